@@ -25,12 +25,12 @@
 #include "agent/stage.h"
 #include "agent/store_clock.h"
 #include "agent/store_threads.h"
-#include "content/scan.h"
 #include "crypto/keyring.h"
 #include "node/download.h"
 #include "node/node.h"
 #include "node/offer.h"
 #include "node/peer_question.h"
+#include "storage/scan.h"
 
 namespace p2p::agent {
 

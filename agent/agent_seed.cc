@@ -6,10 +6,10 @@
 
 #include "absl/strings/str_cat.h"
 #include "agent/agent.h"
-#include "content/hash_record.h"
 #include "crypto/digest.h"
 #include "net/log.h"
 #include "node/own_address.h"
+#include "storage/hash_record.h"
 
 namespace p2p::agent {
 namespace {

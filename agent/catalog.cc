@@ -14,9 +14,9 @@
 #include "absl/strings/str_cat.h"
 #include "base/hex_id.h"
 #include "base/limits.h"
-#include "content/private_file.h"
 #include "crypto/digest.h"
 #include "net/log.h"
+#include "os/private_file.h"
 
 namespace p2p::agent {
 namespace {
@@ -31,7 +31,7 @@ constexpr const char* kFiles = "files";
 constexpr const char* kProofs = "proofs";
 constexpr const char* kData = "data";
 constexpr const char* kDamaged = "damaged";
-constexpr const char* kPartial = ".data.p2p-partial";  // content/partial_folder.h
+constexpr const char* kPartial = ".data.p2p-partial";  // storage/partial_folder.h
 constexpr const char* kClock = "clock";
 constexpr const char* kNames = "names";
 constexpr std::uint64_t kMaxNamesBytes = 4 * 1024 * 1024;

@@ -7,7 +7,7 @@
 //     holding         agent/holding.h
 //     manifest        encoded, as its peers have it
 //     proofs          of a blob: who vouches for its chunks (content/chunk_proofs.h)
-//     files           what its files looked like when they were verified (content/hash_record.h):
+//     files           what its files looked like when they were verified (storage/hash_record.h):
 //                     as long as they look so, nothing is hashed again
 //     damaged         what was its data, and is so no more: an older version of it while it is
 //                     fetched again
@@ -24,10 +24,10 @@
 
 #include "agent/holding.h"
 #include "content/chunk_proofs.h"
-#include "content/file_set.h"
-#include "content/hash_record.h"
 #include "content/manifest.h"
-#include "content/rooted.h"
+#include "os/rooted.h"
+#include "storage/file_set.h"
+#include "storage/hash_record.h"
 
 namespace p2p::agent {
 

@@ -5,41 +5,22 @@ add_library(p2p_content STATIC
   check_chunks.cc
   checked_record.cc
   chunk_proofs.cc
-  file_set.cc
   first_step.cc
-  hash_cache.cc
-  hash_record.cc
   host_report.cc
-  journal.cc
   layout.cc
   link.cc
   manifest.cc
   manifest_codec.cc
-  mounts.cc
   name_link.cc
   name_pattern.cc
-  old_contents.cc
-  on_threads.cc
-  open_files.cc
   outline.cc
   part.cc
   part_check.cc
-  part_record.cc
   partial_chunk.cc
-  partial_folder.cc
   pasted_link.cc
   path_rules.cc
-  place.cc
-  private_file.cc
   release_follower.cc
   release_list.cc
-  reuse_plan.cc
-  rooted.cc
-  scan.cc
   segments.cc
-  store.cc
-  store_copy.cc
-  store_part.cc
-  walk.cc
 )
-target_link_libraries(p2p_content PUBLIC p2p_base p2p_crypto PRIVATE lib_utf8proc Threads::Threads)
+target_link_libraries(p2p_content PUBLIC p2p_base p2p_crypto p2p_os PRIVATE lib_utf8proc Threads::Threads)

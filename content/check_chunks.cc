@@ -5,8 +5,8 @@
 #include "base/cache.h"
 #include "content/chunk_reader.h"
 #include "content/hash_chunks.h"
-#include "content/on_threads.h"
 #include "crypto/digest.h"
+#include "os/on_threads.h"
 
 namespace p2p {
 namespace {

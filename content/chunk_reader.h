@@ -10,7 +10,7 @@
 #include "content/bitfield.h"
 #include "content/layout.h"
 #include "content/manifest.h"
-#include "content/mounts.h"
+#include "os/mounts.h"
 
 namespace p2p {
 

@@ -6,8 +6,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/check.h"
-#include "content/on_threads.h"
 #include "crypto/digest.h"
+#include "os/on_threads.h"
 
 namespace p2p {
 namespace {

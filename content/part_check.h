@@ -1,6 +1,6 @@
 // What of a part can be checked where it lies. A chunk that the part has whole is checked by its
 // hash. One that also holds files that were not fetched cannot be: the record of a part
-// (content/part_record.h) has a hash of what each fetch has in such chunks, its ends.
+// (storage/part_record.h) has a hash of what each fetch has in such chunks, its ends.
 #pragma once
 
 #include <string>

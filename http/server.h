@@ -16,10 +16,10 @@
 #include "base/endpoint.h"
 #include "base/result.h"
 #include "base/time.h"
-#include "content/mounts.h"
 #include "http/message.h"
 #include "net/descriptor_plan.h"
 #include "net/loop.h"
+#include "os/mounts.h"
 
 namespace p2p::net {
 

@@ -19,7 +19,7 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
-#include "content/rooted.h"
+#include "os/rooted.h"
 
 namespace p2p::mount {
 namespace {

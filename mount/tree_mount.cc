@@ -26,10 +26,10 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "base/optional_library.h"
-#include "content/rooted.h"
 #include "mount/mount_point.h"
 #include "mount/tree.h"
 #include "mount/waiting_thread.h"
+#include "os/rooted.h"
 
 namespace p2p::mount {
 namespace {

@@ -5,8 +5,8 @@
 
 #include <algorithm>
 
-#include "content/open_files.h"
-#include "content/rooted.h"
+#include "os/rooted.h"
+#include "storage/open_files.h"
 
 namespace p2p::net {
 namespace {

@@ -12,7 +12,7 @@
 #include <optional>
 #include <vector>
 
-#include "content/mounts.h"
+#include "os/mounts.h"
 
 namespace p2p::net {
 

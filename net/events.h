@@ -18,9 +18,9 @@
 #include "content/chunk_reader.h"
 #include "content/layout.h"
 #include "content/manifest.h"
-#include "content/reuse_plan.h"
 #include "crypto/channel.h"
 #include "net/wire_message.h"
+#include "storage/reuse_plan.h"
 
 namespace p2p::net {
 

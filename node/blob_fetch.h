@@ -6,10 +6,10 @@
 #include <memory>
 #include <optional>
 
-#include "content/store.h"
 #include "node/origin_reader.h"
 #include "node/prefix_hash.h"
 #include "node/swarm_session.h"
+#include "storage/store.h"
 
 namespace p2p::net {
 

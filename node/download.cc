@@ -6,10 +6,10 @@
 #include "absl/strings/str_join.h"
 #include "base/units.h"
 #include "content/blob.h"
-#include "content/place.h"
 #include "crypto/digest.h"
 #include "net/log.h"
 #include "node/link_owners.h"
+#include "storage/place.h"
 
 namespace p2p::net {
 namespace {

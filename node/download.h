@@ -13,12 +13,12 @@
 
 #include "content/link.h"
 #include "content/manifest.h"
-#include "content/store.h"
 #include "node/blob_fetch.h"
 #include "node/fetch_wait.h"
 #include "node/node.h"
 #include "node/old_search.h"
 #include "node/rate_history.h"
+#include "storage/store.h"
 
 namespace p2p::net {
 
@@ -36,7 +36,7 @@ struct DownloadConfig {
   Secret tracker_psk;  // the cluster key, or open_tracker_key()
   // Asked beside those of the link.
   std::vector<HostPort> more_trackers;
-  // Where the content goes, as place_of() takes it (content/place.h).
+  // Where the content goes, as place_of() takes it (storage/place.h).
   std::optional<std::filesystem::path> output;
   std::string zone;                       // where this host is (base/zone.h)
   std::vector<Endpoint> advertised = {};  // how others reach this host; empty: as it knows itself

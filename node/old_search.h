@@ -8,10 +8,10 @@
 #include <optional>
 #include <stop_token>
 
-#include "content/old_contents.h"
-#include "content/reuse_plan.h"
 #include "net/loop.h"
 #include "node/swarm_session.h"
+#include "storage/old_contents.h"
+#include "storage/reuse_plan.h"
 
 namespace p2p::net {
 

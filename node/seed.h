@@ -6,10 +6,10 @@
 #include <optional>
 #include <vector>
 
-#include "content/file_set.h"
 #include "content/link.h"
 #include "content/manifest.h"
 #include "node/offer.h"
+#include "storage/file_set.h"
 
 namespace p2p::net {
 

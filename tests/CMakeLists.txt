@@ -22,7 +22,9 @@ endfunction()
 
 add_subdirectory(base)
 add_subdirectory(crypto)
+add_subdirectory(os)
 add_subdirectory(content)
+add_subdirectory(storage)
 add_subdirectory(tracker)
 add_subdirectory(gossip)
 add_subdirectory(peer)
@@ -41,6 +43,7 @@ add_subdirectory(rules)
 add_subdirectory(protocol)
 add_subdirectory(released)
 add_subdirectory(e2e)
-p2p_common_headers(base_tests crypto_tests content_tests tracker_tests gossip_tests peer_tests net_tests http_tests
+p2p_common_headers(base_tests crypto_tests os_tests content_tests storage_tests
+                   tracker_tests gossip_tests peer_tests net_tests http_tests
                    redis_tests origin_tests mount_tests node_tests agent_tests images_tests tools_tests sim_tests
                    ALSO <catch2/catch.hpp>)

@@ -6,8 +6,8 @@
 #include <fstream>
 
 #include "agent/room_to_come.h"
-#include "content/scan.h"
 #include "crypto/digest.h"
+#include "storage/scan.h"
 #include "tests/support/temp_folder.h"
 
 using namespace p2p;

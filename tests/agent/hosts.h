@@ -9,9 +9,9 @@
 
 #include "agent/agent.h"
 #include "base/random.h"
-#include "content/scan.h"
 #include "crypto/digest.h"
 #include "net/log.h"
+#include "storage/scan.h"
 #include "tests/support/temp_folder.h"
 
 namespace p2p::agent::test {

@@ -1,31 +1,16 @@
 p2p_test(
   content
   bitfield_test.cc
-  child.cc
   chunk_proofs_test.cc
-  failing_syncs.cc
-  file_set_test.cc
   first_step_test.cc
   release_follower_test.cc
-  hash_cache_test.cc
-  journal_test.cc
   layout_test.cc
   link_test.cc
   manifest_codec_test.cc
   manifest_test.cc
-  mounts_test.cc
   name_link_test.cc
   part_test.cc
   pasted_link_test.cc
   path_rules_test.cc
-  place_test.cc
-  private_file_test.cc
-  reuse_test.cc
-  rooted_test.cc
-  scan_test.cc
   segments_test.cc
-  store_crash_test.cc
-  store_hostile_test.cc
-  store_part_test.cc
-  store_property_test.cc
-  store_test.cc)
+)

@@ -5,8 +5,8 @@
 #include <numeric>
 
 #include "content/outline.h"
-#include "tests/content/disk_support.h"
 #include "tests/content/memory_content.h"
+#include "tests/storage/disk_support.h"
 
 using namespace p2p;
 using namespace p2p::test;

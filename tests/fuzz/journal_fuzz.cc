@@ -7,8 +7,8 @@
 #include <cstdint>
 
 #include "base/check.h"
-#include "content/journal.h"
 #include "crypto/digest.h"
+#include "storage/journal.h"
 
 namespace {
 

@@ -19,10 +19,10 @@
 #include <mutex>
 #include <thread>
 
-#include "content/rooted.h"
 #include "mount/mount_point.h"
+#include "os/rooted.h"
 #include "tests/content/support.h"
-#include "tests/content/volume.h"
+#include "tests/storage/volume.h"
 #include "tests/support/temp_folder.h"
 
 using namespace p2p;

@@ -12,7 +12,7 @@
 #include <future>
 #include <thread>
 
-#include "content/rooted.h"
+#include "os/rooted.h"
 #include "tests/support/temp_folder.h"
 
 using p2p::net::DiskThread;

@@ -7,11 +7,11 @@
 #include <thread>
 
 #include "base/random.h"
-#include "content/scan.h"
 #include "crypto/digest.h"
 #include "net/log.h"
 #include "node/fetch.h"
 #include "node/seed.h"
+#include "storage/scan.h"
 #include "tests/support/temp_folder.h"
 
 namespace p2p::test {

@@ -2,8 +2,8 @@
 #include <catch2/catch.hpp>
 #include <future>
 
-#include "content/open_files.h"
 #include "net/transport.h"
+#include "storage/open_files.h"
 #include "tests/net/content_io.h"
 #include "tests/node/honest_side.h"
 

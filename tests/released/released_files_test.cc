@@ -9,10 +9,10 @@
 
 #include "absl/strings/escaping.h"
 #include "agent/catalog.h"
-#include "content/hash_cache.h"
-#include "content/journal.h"
 #include "crypto/digest.h"
 #include "crypto/keyring.h"
+#include "storage/hash_cache.h"
+#include "storage/journal.h"
 #include "tests/support/temp_folder.h"
 #include "tracker/store_record.h"
 

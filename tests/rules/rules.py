@@ -16,23 +16,29 @@ from pathlib import Path
 # node/ composes them. tests/ may include everything.
 CORES = {"tracker", "gossip", "peer"}
 SHELLS = {"net", "http", "redis", "node"}
+DATA = {"base", "crypto", "os", "content", "storage"}
+BELOW_ENGINE = DATA | CORES | SHELLS | {"origin"}
 ROOMS = {
     "base": set(),
     "crypto": {"base"},
-    "content": {"base", "crypto"},
+    "os": {"base", "crypto"},
+    "content": {"base", "crypto", "os"},
+    "storage": DATA,
     "tracker": {"base", "crypto"},
     "gossip": {"base", "crypto"},
     "peer": {"base", "crypto", "content"},
-    "net": {"base", "crypto", "content", "tracker", "peer"},
-    "http": {"base", "content", "net"},
+    "net": DATA | {"tracker", "peer"},
+    "http": {"base", "os", "content", "net"},
     "redis": {"base", "crypto", "tracker", "net", "http"},
     "origin": {"base"},
-    "mount": {"base", "crypto", "content"},
-    "node": {"base", "crypto", "content", "net", "http", "redis", "origin"} | CORES,
-    "agent": {"base", "crypto", "content", "origin"} | CORES | SHELLS,
-    "images": {"base", "crypto", "content", "net", "http", "origin", "agent"},
-    "tools": {"base", "crypto", "content", "origin", "mount", "agent", "images"} | CORES | SHELLS,
-    "tests": {"base", "crypto", "content", "origin", "mount", "agent", "images", "tools"} | CORES | SHELLS,
+    "mount": {"base", "crypto", "os", "content"},
+    "node": BELOW_ENGINE,
+    "engine": BELOW_ENGINE,
+    "agent": BELOW_ENGINE | {"engine"},
+    "release": BELOW_ENGINE | {"engine", "agent"},
+    "images": {"base", "crypto", "os", "content", "net", "http", "origin", "engine", "agent"},
+    "tools": BELOW_ENGINE | {"engine", "mount", "agent", "release", "images"},
+    "tests": BELOW_ENGINE | {"engine", "mount", "agent", "release", "images", "tools"},
 }
 
 # Libraries that one room hides from the others: header, then where it may be included. Tests may

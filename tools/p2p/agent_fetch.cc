@@ -2,10 +2,10 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/limits.h"
-#include "content/place.h"
-#include "content/private_file.h"
 #include "crypto/sha256.h"
 #include "net/log.h"
+#include "os/private_file.h"
+#include "storage/place.h"
 
 namespace p2p::cli {
 namespace {

@@ -5,8 +5,8 @@
 #include <optional>
 
 #include "content/link.h"
-#include "content/store.h"
 #include "node/fetch.h"
+#include "storage/store.h"
 #include "tools/p2p/agent_client.h"
 
 namespace p2p::cli {
@@ -15,7 +15,7 @@ struct AgentFetch {
   Link link;
   // In place of the link; with a SHA-256 that the file is to have, or an empty one.
   std::string url, sha256;
-  std::optional<std::filesystem::path> output;  // as place_of() takes it (content/place.h)
+  std::optional<std::filesystem::path> output;  // as place_of() takes it (storage/place.h)
   bool overwrite = false;
   std::optional<PartPatterns> part;  // taken out of the store
   bool store_only = false;           // nothing is taken out of the store

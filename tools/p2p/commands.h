@@ -17,8 +17,8 @@
 #include "content/link.h"
 #include "content/manifest.h"
 #include "content/part.h"
-#include "content/scan.h"
 #include "crypto/keys.h"
+#include "storage/scan.h"
 #include "tools/p2p/progress_line.h"
 
 namespace p2p::cli {

@@ -6,10 +6,10 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/limits.h"
-#include "content/private_file.h"
 #include "crypto/digest.h"
 #include "mount/chunk_reads.h"
 #include "net/log.h"
+#include "os/private_file.h"
 #include "tools/p2p/exit_code.h"
 #include "tools/p2p/fetch_progress.h"
 #include "tools/p2p/service_notify.h"

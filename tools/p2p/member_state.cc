@@ -9,10 +9,10 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
-#include "content/private_file.h"
 #include "crypto/datagram.h"
 #include "net/log.h"
 #include "node/gossip_service.h"
+#include "os/private_file.h"
 #include "tools/p2p/state_folder.h"
 
 namespace p2p::cli {

@@ -5,7 +5,7 @@
 #include <system_error>
 
 #include "absl/strings/str_cat.h"
-#include "content/rooted.h"
+#include "os/rooted.h"
 
 namespace p2p::cli {
 

@@ -12,8 +12,8 @@
 #include "absl/strings/str_cat.h"
 #include "base/bytes.h"
 #include "base/units.h"
-#include "content/rooted.h"
 #include "net/loop.h"
+#include "os/rooted.h"
 #include "tools/p2p/progress_line.h"
 #include "tools/p2p/standard_streams.h"
 

@@ -10,7 +10,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "base/plain_text.h"
-#include "content/private_file.h"
+#include "os/private_file.h"
 
 namespace p2p::cli {
 namespace {

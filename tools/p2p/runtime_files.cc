@@ -10,8 +10,8 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "content/private_file.h"
-#include "content/rooted.h"
+#include "os/private_file.h"
+#include "os/rooted.h"
 
 namespace p2p::cli {
 namespace {

@@ -9,7 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
-#include "content/private_file.h"
+#include "os/private_file.h"
 #include "tools/p2p/runtime_parts.h"
 
 namespace p2p::cli {

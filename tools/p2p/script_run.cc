@@ -14,7 +14,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "content/rooted.h"
+#include "os/rooted.h"
 
 namespace p2p::cli {
 namespace {

@@ -9,10 +9,10 @@
 
 #include "base/id.h"
 #include "base/result.h"
-#include "content/hash_cache.h"
-#include "content/private_file.h"
-#include "content/rooted.h"
 #include "crypto/keys.h"
+#include "os/private_file.h"
+#include "os/rooted.h"
+#include "storage/hash_cache.h"
 
 namespace p2p::cli {
 

@@ -1,0 +1,7 @@
+add_library(p2p_os STATIC
+  mounts.cc
+  on_threads.cc
+  private_file.cc
+  rooted.cc
+)
+target_link_libraries(p2p_os PUBLIC p2p_base PRIVATE p2p_crypto Threads::Threads)

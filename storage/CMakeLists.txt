@@ -1,0 +1,18 @@
+add_library(p2p_storage STATIC
+  file_set.cc
+  hash_cache.cc
+  hash_record.cc
+  journal.cc
+  old_contents.cc
+  open_files.cc
+  part_record.cc
+  partial_folder.cc
+  place.cc
+  reuse_plan.cc
+  scan.cc
+  store.cc
+  store_copy.cc
+  store_part.cc
+  walk.cc
+)
+target_link_libraries(p2p_storage PUBLIC p2p_content p2p_os)

@@ -1,0 +1,568 @@
+#include "storage/file_set.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <cerrno>
+#include <climits>
+#include <list>
+#include <map>
+#include <mutex>
+#include <optional>
+#include <set>
+
+#include "absl/strings/str_cat.h"
+#include "base/check.h"
+#include "crypto/digest.h"
+#include "os/rooted.h"
+#include "storage/open_files.h"
+
+namespace p2p {
+namespace {
+
+std::int64_t nanoseconds(const timespec& time) {
+  return std::int64_t{time.tv_sec} * 1'000'000'000 + time.tv_nsec;
+}
+
+FileStamp stamp_of(const struct stat& status) {
+  return {static_cast<std::uint64_t>(status.st_size), nanoseconds(status.st_mtim),
+          static_cast<std::uint64_t>(status.st_ino), nanoseconds(status.st_ctim)};
+}
+
+// Among the open files of a set: its folder. Files are numbers from 0.
+constexpr OpenFiles::Key kFolder = SIZE_MAX;
+
+// What an open folder is called; empty where nobody can say.
+std::filesystem::path name_of(const Fd& folder) {
+  std::array<char, PATH_MAX> name;
+  const std::string link = absl::StrCat("/proc/self/fd/", folder.get());
+  const ssize_t length = readlink(link.c_str(), name.data(), name.size());
+  if (length <= 0 || length == static_cast<ssize_t>(name.size())) return {};
+  return std::string(name.data(), static_cast<std::size_t>(length));
+}
+
+// Chunks that were hashed and are being read, each by somebody else. Who reads one may leave before
+// its end: so all sets share these few places, and the one that was read longest ago is given up.
+class HashedChunks {
+ public:
+  static HashedChunks& all() {
+    static auto* const only = new HashedChunks;  // threads may still read when a process ends
+    return *only;
+  }
+
+  // Null: it is not here, or not any more.
+  std::shared_ptr<const Bytes> find(const void* set, ChunkIndex chunk) {
+    const std::lock_guard lock(mutex_);
+    const auto found =
+        std::find_if(latest_first_.begin(), latest_first_.end(),
+                     [&](const Kept& one) { return one.set == set && one.chunk == chunk; });
+    if (found == latest_first_.end()) return nullptr;
+    latest_first_.splice(latest_first_.begin(), latest_first_, found);
+    return found->bytes;
+  }
+  void keep(const void* set, ChunkIndex chunk, std::shared_ptr<const Bytes> bytes) {
+    const std::lock_guard lock(mutex_);
+    latest_first_.push_front({set, chunk, std::move(bytes)});
+    if (latest_first_.size() > kPlaces) latest_first_.pop_back();
+  }
+  void forget(const void* set, std::optional<ChunkIndex> chunk = {}) {
+    const std::lock_guard lock(mutex_);
+    latest_first_.remove_if(
+        [&](const Kept& one) { return one.set == set && one.chunk == chunk.value_or(one.chunk); });
+  }
+
+ private:
+  static constexpr std::size_t kPlaces = 8;
+  struct Kept {
+    const void* set;
+    ChunkIndex chunk;
+    std::shared_ptr<const Bytes> bytes;
+  };
+  std::mutex mutex_;
+  std::list<Kept> latest_first_;  // guarded by mutex_
+};
+
+using SteadyTime = std::chrono::steady_clock::time_point;
+
+// A run of bytes within one file.
+struct Span {
+  std::size_t file;  // index into Impl::files
+  std::uint64_t offset;
+  std::size_t bytes;
+};
+
+}  // namespace
+
+struct FileSet::Impl {
+  struct File {
+    std::uint64_t start;  // within the content
+    std::uint64_t size;
+    std::size_t entry;  // index into the manifest's entries
+  };
+
+  // A file whose stamp is not the expected one.
+  struct Doubt {
+    FileStamp stamp;  // what it looks like now
+    SteadyTime since;
+    std::set<ChunkIndex> proven;  // their hashes match; of a file that has settled
+    bool whole = false;           // all are
+  };
+  struct Seen {
+    std::size_t file;
+    FileStamp stamp;
+    bool same;  // when all of the chunk had been read
+  };
+
+  ~Impl() { HashedChunks::all().forget(this); }
+
+  std::shared_ptr<const Manifest> manifest;
+  Layout layout;
+  std::filesystem::path root;  // for errors
+  Mode mode = Mode::kRead;
+  MountPoint mount;
+  std::string name;  // of the single file within the folder
+  Parts parts;
+  std::vector<File> files;  // in the order of the content
+  std::vector<FileStamp> stamps;
+  OnChange on_change = OnChange::kHash;
+  std::chrono::nanoseconds settle_time = kSettleTime;
+
+  // The root folder, or the one that holds the single file. One that is read may be closed
+  // meanwhile, and is opened again by its name.
+  std::shared_ptr<const Fd> held_folder;
+  std::filesystem::path folder_path;
+  mutable OpenFiles open;
+
+  mutable std::mutex doubts_mutex;
+  mutable std::map<std::size_t, Doubt> doubts;  // by file; guarded by doubts_mutex
+  mutable std::mutex checking_mutex;            // one chunk at a time
+
+  bool is_single() const { return manifest->root == Manifest::Root::kFile; }
+  std::string path_of(std::size_t file) const {
+    if (is_single()) return name;
+    const std::string& path = manifest->entries[files[file].entry].path;
+    if (parts.empty()) return path;
+    const std::string_view first = std::string_view(path).substr(0, path.find('/'));
+    const auto part = parts.find(first);
+    return part == parts.end() ? path : part->second + path.substr(first.size());
+  }
+  std::filesystem::path shown_path(std::size_t file) const {
+    return is_single() ? root : root / path_of(file);
+  }
+
+  Result<std::shared_ptr<const Fd>> folder() const;
+  Result<std::shared_ptr<const Fd>> descriptor(std::size_t file, bool create) const;
+  Result<Fd> open_file(std::size_t file, bool create) const;
+  Opened try_open(int folder, std::size_t file, bool create) const;
+  std::vector<Span> spans(std::uint64_t offset, std::size_t bytes) const;
+  std::optional<FileStamp> stamp_of_open(const Fd& fd) const;
+  Result<std::pair<std::shared_ptr<const Fd>, FileStamp>> look(std::size_t file) const;
+  Error changed(std::size_t file, const char* how) const;
+  Error waits(std::size_t file, const char* how) const;
+  Status read_plain(const Span& span, std::uint8_t* to) const;
+  Result<bool> read_expected(ChunkIndex chunk, const Span& span, std::uint8_t* to) const;
+  bool is_proven(std::size_t file, ChunkIndex chunk, const FileStamp& stamp) const;
+  Status read_checked(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const;
+  Result<bool> check(ChunkIndex chunk, MutableBytes bytes) const;
+  Result<bool> judge(ChunkIndex chunk, bool good, const std::vector<Seen>& seen) const;
+  std::size_t chunks_of(std::size_t file) const;
+  Status look_at_file(int folder, std::size_t file, OnDisk& found) const;
+};
+
+Error FileSet::Impl::changed(std::size_t file, const char* how) const {
+  return Error{ErrorCode::kCorrupt,
+               absl::StrCat("source changed: ", shown_path(file).string(), how, "; seed it again")};
+}
+
+// It may be as it was again, some time.
+Error FileSet::Impl::waits(std::size_t file, const char* how) const {
+  return Error{ErrorCode::kIo, absl::StrCat(shown_path(file).string(), how)};
+}
+
+Result<std::shared_ptr<const Fd>> FileSet::Impl::folder() const {
+  if (held_folder) return held_folder;
+  if (auto found = open.find(kFolder)) return found;
+  Fd fd(::open(folder_path.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+  if (!fd && (errno == EMFILE || errno == ENFILE)) {
+    OpenFiles::close_all();
+    fd = Fd(::open(folder_path.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+  }
+  if (!fd) return system_error("open the folder", folder_path, errno);
+  return open.keep(kFolder, std::make_shared<const Fd>(std::move(fd)));
+}
+
+Opened FileSet::Impl::try_open(int folder, std::size_t file, bool create) const {
+  const int flags = mode == Mode::kRead ? O_RDONLY : create ? O_RDWR | O_CREAT : O_RDWR;
+  Opened opened = try_open_beneath(folder, path_of(file), flags, 0666);
+  if (opened.error_number != EMFILE && opened.error_number != ENFILE) return opened;
+  OpenFiles::close_all();  // we can do with fewer
+  return try_open_beneath(folder, path_of(file), flags, 0666);
+}
+
+Result<Fd> FileSet::Impl::open_file(std::size_t file, bool create) const {
+  P2P_ASSIGN(const auto above, folder());
+  Opened opened = try_open(above->get(), file, create);
+  if (opened.error_number == ENOENT && create && path_of(file).find('/') != std::string::npos) {
+    P2P_TRY(make_folders_beneath(above->get(), path_of(file), false, root));
+    opened = try_open(above->get(), file, create);
+  }
+  if (opened.fd) return std::move(opened.fd);
+  // The folder may be another by now.
+  if (!held_folder) open.close(kFolder);
+  if (!stamps.empty() && is_missing_or_other(opened.error_number))
+    return on_change == OnChange::kFail
+               ? changed(file, " is gone, or is no file any more")
+               : waits(file,
+                       " is gone, or is no file any more; it is seeded again once it is back");
+  return open_error(shown_path(file), opened.error_number);
+}
+
+Result<std::shared_ptr<const Fd>> FileSet::Impl::descriptor(std::size_t file, bool create) const {
+  if (auto found = open.find(file)) return found;
+  // Meanwhile others open theirs, or the same.
+  P2P_ASSIGN(Fd fd, open_file(file, create));
+  return open.keep(file, std::make_shared<const Fd>(std::move(fd)));
+}
+
+std::vector<Span> FileSet::Impl::spans(std::uint64_t offset, std::size_t bytes) const {
+  std::vector<Span> found;
+  // The last file that starts at or before the offset; empty files start where the next one does
+  // and are skipped.
+  auto at =
+      std::upper_bound(files.begin(), files.end(), offset,
+                       [](std::uint64_t value, const File& file) { return value < file.start; });
+  for (auto index = static_cast<std::size_t>(at - files.begin()) - 1; bytes > 0; ++index) {
+    const File& file = files[index];
+    if (offset >= file.start + file.size) continue;
+    const std::uint64_t within = offset - file.start;
+    const auto length =
+        static_cast<std::size_t>(std::min<std::uint64_t>(bytes, file.size - within));
+    found.push_back({index, within, length});
+    offset += length;
+    bytes -= length;
+  }
+  return found;
+}
+
+// Nothing: it has no name any more, or cannot be looked at.
+std::optional<FileStamp> FileSet::Impl::stamp_of_open(const Fd& fd) const {
+  struct stat status {};
+  if (fstat(fd.get(), &status) != 0 || status.st_nlink == 0) return std::nullopt;
+  return stamp_of(status);
+}
+
+// The file that has the name now: what we hold open may have been replaced or removed, or be of a
+// server that has forgotten it.
+Result<std::pair<std::shared_ptr<const Fd>, FileStamp>> FileSet::Impl::look(
+    std::size_t file) const {
+  for (int attempt = 0; attempt < 2; ++attempt) {
+    P2P_ASSIGN(auto fd, descriptor(file, false));
+    if (const auto stamp = stamp_of_open(*fd)) return std::pair(std::move(fd), *stamp);
+    open.close(file);
+  }
+  return waits(file, " is just being replaced, or cannot be looked at");
+}
+
+Status FileSet::Impl::read_plain(const Span& span, std::uint8_t* to) const {
+  P2P_ASSIGN(const auto fd, descriptor(span.file, false));
+  const int failure = try_read_all(fd->get(), to, span.bytes, static_cast<off_t>(span.offset));
+  if (failure == 0) return {};
+  open.close(span.file);  // another descriptor may do
+  return read_error(failure, shown_path(span.file));
+}
+
+// False: what was read may not be given away without a look at its hash. The stamp is looked at
+// after the read, so that it speaks of what was read.
+Result<bool> FileSet::Impl::read_expected(ChunkIndex chunk, const Span& span,
+                                          std::uint8_t* to) const {
+  P2P_ASSIGN(const auto fd, descriptor(span.file, false));
+  const int failure = try_read_all(fd->get(), to, span.bytes, static_cast<off_t>(span.offset));
+  const auto stamp = stamp_of_open(*fd);
+  const bool expected = stamp && *stamp == stamps[span.file];
+  if (failure == 0 && expected) return true;
+  if (on_change == OnChange::kHash)
+    return failure == 0 && stamp && is_proven(span.file, chunk, *stamp);
+  if (!expected) return changed(span.file, " was written to, replaced or removed");
+  return read_error(failure, shown_path(span.file));
+}
+
+bool FileSet::Impl::is_proven(std::size_t file, ChunkIndex chunk, const FileStamp& stamp) const {
+  const std::lock_guard lock(doubts_mutex);
+  const auto found = doubts.find(file);
+  return found != doubts.end() && found->second.stamp == stamp &&
+         (found->second.whole || found->second.proven.contains(chunk));
+}
+
+std::size_t FileSet::Impl::chunks_of(std::size_t file) const {
+  const File& of = files[file];
+  return (of.start + of.size - 1) / layout.chunk_bytes - of.start / layout.chunk_bytes + 1;
+}
+
+// What was hashed is what is given away: the file may be written to between two reads. Only of one
+// that has settled the rest of the chunk is read as it lies there, and nothing is kept for that.
+Status FileSet::Impl::read_checked(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const {
+  const std::lock_guard lock(checking_mutex);
+  HashedChunks& hashed = HashedChunks::all();
+  std::shared_ptr<const Bytes> bytes = hashed.find(this, chunk);
+  if (!bytes) {
+    const auto fresh = std::make_shared<Bytes>(layout.length_of(chunk));
+    P2P_ASSIGN(const bool proven, check(chunk, *fresh));
+    if (!proven) hashed.keep(this, chunk, fresh);
+    bytes = fresh;
+  }
+  std::copy_n(bytes->begin() + offset, out.size(), out.begin());
+  // Who reads a chunk does so in order.
+  if (offset + out.size() == bytes->size()) hashed.forget(this, chunk);
+  return {};
+}
+
+// Fills in the whole chunk. True: read_expected() takes it from now on.
+Result<bool> FileSet::Impl::check(ChunkIndex chunk, MutableBytes bytes) const {
+  std::vector<Seen> seen;
+  std::uint8_t* to = bytes.data();
+  bool whole = true;
+  for (const Span& span : spans(layout.offset_of(chunk), bytes.size())) {
+    P2P_ASSIGN(const auto file, look(span.file));
+    const auto& [fd, stamp] = file;
+    const int failure = try_read_all(fd->get(), to, span.bytes, static_cast<off_t>(span.offset));
+    whole = whole && failure != kTooShort;
+    if (failure != 0 && failure != kTooShort) {
+      open.close(span.file);
+      return read_error(failure, shown_path(span.file));
+    }
+    seen.push_back({span.file, stamp, true});
+    to += span.bytes;
+  }
+  for (Seen& was : seen) {
+    if (was.stamp == stamps[was.file]) continue;
+    const auto now = look(was.file);
+    was.same = now && now->second == was.stamp;
+  }
+  return judge(chunk, whole && chunk_digest(bytes) == manifest->chunk_hashes[chunk], seen);
+}
+
+// Of a chunk that is right, notes which files are so, and tells whether all are; of another, says
+// whether that may change.
+Result<bool> FileSet::Impl::judge(ChunkIndex chunk, bool good,
+                                  const std::vector<Seen>& seen) const {
+  const SteadyTime now = std::chrono::steady_clock::now();
+  const std::lock_guard lock(doubts_mutex);
+  bool all_settled = true;
+  std::size_t doubtful = seen.front().file;
+  for (const Seen& was : seen) {
+    if (was.stamp == stamps[was.file]) continue;
+    doubtful = was.file;
+    Doubt& doubt = doubts[was.file];
+    if (doubt.stamp != was.stamp || doubt.since == SteadyTime()) doubt = {was.stamp, now, {}};
+    // Before, it could be written to again without a trace.
+    const bool settled = was.same && now - doubt.since >= settle_time;
+    all_settled = all_settled && settled;
+    if (!good || !settled || doubt.whole) continue;
+    doubt.proven.insert(chunk);
+    if (doubt.proven.size() < chunks_of(was.file)) continue;
+    doubt.whole = true;
+    doubt.proven.clear();
+  }
+  if (good) return all_settled;
+  return all_settled
+             ? changed(doubtful, " has other bytes now")
+             : waits(doubtful, " is being written to, and is seeded again if it is as it was");
+}
+
+FileSet::FileSet(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}
+FileSet::~FileSet() = default;
+
+Result<std::unique_ptr<FileSet>> FileSet::open(std::shared_ptr<const Manifest> manifest,
+                                               const std::filesystem::path& root, Mode mode,
+                                               Parts parts) {
+  const bool single = manifest->root == Manifest::Root::kFile;
+  std::error_code failure;
+  // A source may be reached through symlinks; what we write into is ours and none.
+  std::filesystem::path real = mode == Mode::kRead ? std::filesystem::canonical(root, failure)
+                                                   : std::filesystem::absolute(root, failure);
+  if (failure) return system_error("find", root, failure.value());
+  const std::filesystem::path folder = single ? real.parent_path() : real;
+  Fd fd(::open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+  if (!fd) return system_error("open the folder", folder, errno);
+  auto files = open_at(std::move(manifest), std::move(fd), real.filename().string(), root, mode);
+  files->impl_->parts = std::move(parts);
+  // What is written to must not be changed for another under us.
+  if (mode == Mode::kRead) files->release_folder();
+  return files;
+}
+
+std::unique_ptr<FileSet> FileSet::open_at(std::shared_ptr<const Manifest> manifest, Fd folder,
+                                          std::string name, std::filesystem::path shown,
+                                          Mode mode) {
+  auto impl = std::make_unique<Impl>();
+  impl->root = std::move(shown);
+  impl->mode = mode;
+  impl->layout = manifest->layout();
+  impl->name = std::move(name);
+  impl->mount = mount_of_descriptor(folder.get());
+  impl->held_folder = std::make_shared<const Fd>(std::move(folder));
+  std::uint64_t start = 0;
+  for (std::size_t i = 0; i < manifest->entries.size(); ++i) {
+    const Entry& entry = manifest->entries[i];
+    if (!entry.is_file()) continue;
+    impl->files.push_back({start, entry.size_bytes, i});
+    start += entry.size_bytes;
+  }
+  impl->manifest = std::move(manifest);
+  return std::unique_ptr<FileSet>(new FileSet(std::move(impl)));
+}
+
+void FileSet::release_folder() {
+  if (!impl_->held_folder) return;
+  impl_->folder_path = name_of(*impl_->held_folder);
+  if (impl_->folder_path.empty()) return;
+  impl_->open.keep(kFolder, std::move(impl_->held_folder));
+  impl_->held_folder = nullptr;
+}
+
+const MountPoint& FileSet::mount() const { return impl_->mount; }
+
+Status FileSet::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const {
+  P2P_CHECK(offset + out.size() <= impl_->layout.length_of(chunk));
+  std::uint8_t* to = out.data();
+  for (const Span& span : impl_->spans(impl_->layout.offset_of(chunk) + offset, out.size())) {
+    if (impl_->stamps.empty()) {
+      P2P_TRY(impl_->read_plain(span, to));
+    } else {
+      P2P_ASSIGN(const bool good, impl_->read_expected(chunk, span, to));
+      if (!good) return impl_->read_checked(chunk, offset, out);
+    }
+    to += span.bytes;
+  }
+  return {};
+}
+
+Status FileSet::write(ChunkIndex chunk, ByteView bytes) {
+  P2P_CHECK(impl_->mode == Mode::kWrite && bytes.size() == impl_->layout.length_of(chunk));
+  const std::uint8_t* from = bytes.data();
+  for (const Span& span : impl_->spans(impl_->layout.offset_of(chunk), bytes.size())) {
+    P2P_ASSIGN(const auto fd, impl_->descriptor(span.file, true));
+    const auto offset_in_file = static_cast<off_t>(span.offset);
+    if (const int failure = try_write_all(fd->get(), from, span.bytes, offset_in_file);
+        failure != 0)
+      return system_error("write", impl_->shown_path(span.file), failure);
+    from += span.bytes;
+  }
+  return {};
+}
+
+void FileSet::expect_stamps(std::vector<FileStamp> stamps, OnChange on_change,
+                            std::chrono::nanoseconds settle_time) {
+  P2P_CHECK(stamps.size() == impl_->files.size());
+  impl_->stamps = std::move(stamps);
+  impl_->on_change = on_change;
+  impl_->settle_time = settle_time;
+}
+
+void FileSet::expect_anything() { expect_stamps(std::vector<FileStamp>(impl_->files.size())); }
+
+Result<std::vector<FileStamp>> FileSet::take_stamps(const std::vector<bool>* entries) const {
+  std::vector<FileStamp> stamps;
+  stamps.reserve(impl_->files.size());
+  P2P_ASSIGN(const auto folder, impl_->folder());
+  Looker looker(folder->get());
+  for (std::size_t i = 0; i < impl_->files.size(); ++i) {
+    if (entries != nullptr && !(*entries)[impl_->files[i].entry]) {
+      stamps.emplace_back();
+      continue;
+    }
+    struct stat status {};
+    if (const int failure = looker.look(impl_->path_of(i), status); failure != 0)
+      return system_error("look at", impl_->shown_path(i), failure);
+    if (!S_ISREG(status.st_mode))
+      return Error{ErrorCode::kCorrupt, impl_->shown_path(i).string() + " is no file any more"};
+    stamps.push_back(stamp_of(status));
+  }
+  return stamps;
+}
+
+Status FileSet::check_lengths(std::size_t most) const {
+  const std::size_t count = impl_->files.size(),
+                    step = std::max<std::size_t>(1, (count + most - 1) / most);
+  P2P_ASSIGN(const auto folder, impl_->folder());
+  Looker looker(folder->get());
+  for (std::size_t i = 0; i < count; i += step) {
+    struct stat status {};
+    if (const int failure = looker.look(impl_->path_of(i), status); failure != 0)
+      return system_error("look at", impl_->shown_path(i), failure);
+    const std::uint64_t bytes = impl_->files[i].size;
+    if (S_ISREG(status.st_mode) && static_cast<std::uint64_t>(status.st_size) == bytes) continue;
+    return Error{ErrorCode::kCorrupt, absl::StrCat(impl_->shown_path(i).string(),
+                                                   " has changed: it had ", bytes, " bytes")};
+  }
+  return {};
+}
+
+Status FileSet::Impl::look_at_file(int folder, std::size_t index, OnDisk& found) const {
+  const File& file = files[index];
+  const std::uint32_t chunk_bytes = layout.chunk_bytes;
+  const auto each_chunk = [&](std::uint64_t from, std::uint64_t to, auto&& change) {
+    if (from >= to) return;
+    for (auto c = (file.start + from) / chunk_bytes; c <= (file.start + to - 1) / chunk_bytes; ++c)
+      change(static_cast<ChunkIndex>(c));
+  };
+  Opened opened = try_open_beneath(folder, path_of(index), O_RDONLY, 0);
+  if (mode == Mode::kWrite && opened.fd && opened.status.st_nlink > 1) {
+    // A copy by hard links was interrupted. What its other name stands for is not written to.
+    P2P_TRY(unlink_beneath(folder, path_of(index), root));
+    opened = {{}, ENOENT};
+  }
+  // What is no file is found when it is written to.
+  if (!opened.fd && !is_missing_or_other(opened.error_number))
+    return open_error(shown_path(index), opened.error_number);
+  const auto size = std::min(
+      file.size, opened.fd ? static_cast<std::uint64_t>(opened.status.st_size) : std::uint64_t{0});
+  each_chunk(size, file.size, [&](ChunkIndex c) { found.whole.reset(c); });
+  for (std::uint64_t at = 0; at < size;) {
+    off_t data = lseek(opened.fd.get(), static_cast<off_t>(at), SEEK_DATA);
+    if (data < 0 && errno == ENXIO) break;
+    if (data < 0) data = static_cast<off_t>(at);  // the file system knows no holes
+    const off_t hole = lseek(opened.fd.get(), data, SEEK_HOLE);
+    const std::uint64_t end = hole > data ? std::min(size, static_cast<std::uint64_t>(hole)) : size;
+    each_chunk(static_cast<std::uint64_t>(data), end, [&](ChunkIndex c) { found.any.set(c); });
+    at = end;
+  }
+  return {};
+}
+
+Status FileSet::check_written() const {
+  P2P_ASSIGN(const auto folder, impl_->folder());
+  for (std::size_t i = 0; i < impl_->files.size(); ++i) {
+    if (impl_->files[i].size == 0) continue;
+    const Opened file = try_open_beneath(folder->get(), impl_->path_of(i), O_RDONLY, 0);
+    if (file.error_number == ENOENT) continue;  // not written yet
+    if (!file.fd) return open_error(impl_->shown_path(i), file.error_number);
+    // Waits for what is being written, and tells what could not be since the file was last asked.
+    if (sync_file_range(file.fd.get(), 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE) != 0 && errno != EINVAL &&
+        errno != ESPIPE && errno != ENOSYS)
+      return system_error("sync", impl_->shown_path(i), errno);
+  }
+  return {};
+}
+
+Result<FileSet::OnDisk> FileSet::look_at_disk() const {
+  const ChunkIndex count = impl_->layout.chunk_count();
+  P2P_ASSIGN(const auto folder, impl_->folder());
+  OnDisk found{Bitfield(count), Bitfield(count, true)};
+  for (std::size_t i = 0; i < impl_->files.size(); ++i)
+    P2P_TRY(impl_->look_at_file(folder->get(), i, found));
+  return found;
+}
+
+std::filesystem::path FileSet::path_of(ChunkIndex chunk) const {
+  return impl_->shown_path(impl_->spans(impl_->layout.offset_of(chunk), 1).front().file);
+}
+
+std::filesystem::path FileSet::path_of_file(std::size_t file) const {
+  return impl_->shown_path(file);
+}
+
+}  // namespace p2p

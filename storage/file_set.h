@@ -1,0 +1,108 @@
+// FileSet: the files of a manifest under one root, addressed as one run of bytes. Rooted: every
+// path is opened beneath the root folder with no symlink followed (openat2 RESOLVE_BENEATH |
+// RESOLVE_NO_SYMLINKS, or component by component with O_NOFOLLOW where the kernel lacks it). Its
+// descriptors are of the budget in storage/open_files.h. Thread-safe.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <filesystem>
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "base/bytes.h"
+#include "base/result.h"
+#include "content/chunk_reader.h"
+#include "content/manifest.h"
+#include "os/rooted.h"
+
+namespace p2p {
+
+// A file that was written to can be written to again without a trace for so long: the time of a
+// file moves in steps, of two seconds on some file systems.
+inline constexpr std::chrono::seconds kSettleTime{2};
+
+// What a file looked like when it was hashed; a difference later means that it may have changed.
+struct FileStamp {
+  std::uint64_t size_bytes = 0;
+  std::int64_t mtime_ns = 0;
+  std::uint64_t inode = 0;
+  // A rename, a chmod or a new link moves it too, so that it says nothing against a file that is
+  // being served: not compared. But nobody can set it back.
+  std::int64_t ctime_ns = 0;
+  bool operator==(const FileStamp& other) const {
+    return size_bytes == other.size_bytes && mtime_ns == other.mtime_ns && inode == other.inode;
+  }
+};
+
+class FileSet : public ChunkReader {
+ public:
+  enum class Mode { kRead, kWrite };
+  // Where paths of the content do not lie under their own names beneath the root: by their first
+  // component, what stands there instead.
+  using Parts = std::map<std::string, std::string, std::less<>>;
+  // `root`: the folder of a folder content, or the file itself; it may be reached through symlinks.
+  // The manifest is shared, not copied. kWrite makes files and folders as they are first written.
+  static Result<std::unique_ptr<FileSet>> open(std::shared_ptr<const Manifest> manifest,
+                                               const std::filesystem::path& root, Mode mode,
+                                               Parts parts = {});
+  // The same beneath a descriptor, with no symlink anywhere. `folder` is the root folder, or the
+  // one that holds the single file `name`; `shown` is the root's name in errors.
+  static std::unique_ptr<FileSet> open_at(std::shared_ptr<const Manifest> manifest, Fd folder,
+                                          std::string name, std::filesystem::path shown, Mode mode);
+  // Its folder may be closed from now on, and is opened again by the name that it has now. Those
+  // from open() that only read have done so. Not while others read.
+  void release_folder();
+  ~FileSet() override;
+
+  Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const override;
+  const MountPoint& mount() const override;
+  // Writes a whole chunk at its place. Errors: kDiskFull, kIo, with the path. Thread-safe.
+  Status write(ChunkIndex chunk, ByteView bytes);
+
+  // What becomes of a file whose stamp differs from now on.
+  enum class OnChange {
+    // Its chunks are hashed before they are given away, until all are known to be good as they lie
+    // there now. kCorrupt ("source changed: PATH ...") is only what does not match its hash, and
+    // has
+    // not been written to for a while; else kIo, and it may be read later.
+    kHash,
+    kFail,  // kCorrupt, also where it is gone: for who only makes the hashes
+  };
+  // One stamp for each file entry, in order. Not while others read.
+  void expect_stamps(std::vector<FileStamp> stamps, OnChange on_change = OnChange::kHash,
+                     std::chrono::nanoseconds settle_time = kSettleTime);
+  // The same where nothing is known of the files: no chunk is given away that was not hashed.
+  void expect_anything();
+  // kCorrupt for what is no regular file. `entries`: of these alone, for each of the manifest's;
+  // the others are not looked at.
+  Result<std::vector<FileStamp>> take_stamps(const std::vector<bool>* entries = nullptr) const;
+
+  // Is each file there, as long as it is to be? Looks at no more than `most` of them, chosen
+  // evenly. kCorrupt for another length, else kIo.
+  Status check_lengths(std::size_t most) const;
+
+  // After a syncfs() that tells no errors: was every file written to the disk? Quick, as nothing is
+  // left to be written.
+  Status check_written() const;
+
+  // What a crash has left. Chunks that have any data on disk (holes found by SEEK_DATA) are
+  // candidates for a check; those whose files all reach to their end may be as they were written.
+  struct OnDisk {
+    Bitfield any, whole;
+  };
+  Result<OnDisk> look_at_disk() const;
+
+  // For messages: the file that the chunk begins in, and the files by their number.
+  std::filesystem::path path_of(ChunkIndex chunk) const;
+  std::filesystem::path path_of_file(std::size_t file) const;
+
+ private:
+  struct Impl;
+  explicit FileSet(std::unique_ptr<Impl> impl);
+  std::unique_ptr<Impl> impl_;
+};
+
+}  // namespace p2p

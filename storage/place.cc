@@ -1,0 +1,109 @@
+#include "storage/place.h"
+
+#include <dirent.h>
+#include <fcntl.h>
+#include <linux/stat.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <memory>
+#include <system_error>
+
+#include "absl/strings/str_cat.h"
+
+namespace p2p {
+namespace {
+
+namespace fs = std::filesystem;
+
+Error taken(const fs::path& target, const std::string& how) {
+  return Error{ErrorCode::kExists, target.string() + how};
+}
+
+std::string inside(const fs::path& target) {
+  return absl::StrCat("put it inside with -o ", target.string(), "/");
+}
+
+// Kernels before 5.8 do not tell; there a volume of another file system is known by its device.
+bool is_mount_point(int parent, const std::string& name) {
+  struct statx status {};
+  if (statx(parent, name.c_str(), AT_SYMLINK_NOFOLLOW, STATX_TYPE, &status) != 0) return false;
+  if (status.stx_attributes_mask & STATX_ATTR_MOUNT_ROOT)
+    return (status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
+  struct stat itself {
+  }, above{};
+  return S_ISDIR(status.stx_mode) && fstatat(parent, name.c_str(), &itself, 0) == 0 &&
+         fstatat(parent, (name + "/..").c_str(), &above, 0) == 0 && itself.st_dev != above.st_dev;
+}
+
+bool leads_to_folder(int parent, const std::string& name) {
+  struct stat status {};
+  return fstatat(parent, name.c_str(), &status, 0) == 0 && S_ISDIR(status.st_mode);
+}
+
+}  // namespace
+
+Result<fs::path> place_of(const std::optional<fs::path>& output, const Manifest& manifest) {
+  if (!output || output->empty()) return fs::path(manifest.name);
+  std::error_code failure;
+  if (!output->has_filename()) {
+    fs::create_directories(output->parent_path(), failure);
+    if (failure) return system_error("make the folder", *output, failure.value());
+    return *output / manifest.name;
+  }
+  const fs::path last = output->filename();
+  const bool goes_inside =
+      last == "." || last == ".." ||
+      (manifest.root == Manifest::Root::kFile && fs::is_directory(*output, failure));
+  return goes_inside ? *output / manifest.name : *output;
+}
+
+Result<Standing> look_at_target(int parent, const std::string& name, const fs::path& target,
+                                Manifest::Root root, bool overwrite) {
+  struct stat status {};
+  if (fstatat(parent, name.c_str(), &status, AT_SYMLINK_NOFOLLOW) != 0) {
+    if (errno == ENOENT) return Standing::kFree;
+    return system_error("look at", target, errno);
+  }
+  const mode_t mode = status.st_mode;
+  if (S_ISDIR(mode)) {
+    if (root == Manifest::Root::kFile)
+      return taken(target, " is a folder, which no file replaces; name another with -o, or " +
+                               inside(target));
+    if (is_mount_point(parent, name)) return Standing::kVolume;
+    if (overwrite) return Standing::kFree;
+    return taken(target, " is there already; name another with -o, or " + inside(target));
+  }
+  if (!S_ISREG(mode) && !S_ISLNK(mode))
+    return taken(target, " is a FIFO, socket or device, and is not replaced");
+  if (S_ISREG(mode) && is_mount_point(parent, name))
+    return taken(target, " is mounted there, and cannot be replaced; name another with -o");
+  if (overwrite) return Standing::kFree;
+  if (leads_to_folder(parent, name))
+    return taken(target, " is there already; name another with -o, or " + inside(target));
+  return taken(target, " is there already; name another with -o, or give --overwrite");
+}
+
+Status check_empty(const Fd& volume, const std::string& partial, const fs::path& target) {
+  P2P_ASSIGN(Fd copy, duplicate(volume, target));
+  const std::unique_ptr<DIR, int (*)(DIR*)> listing(fdopendir(copy.get()), closedir);
+  if (!listing) return system_error("list the folder", target, errno);
+  copy.release();
+  rewinddir(listing.get());  // both descriptors have one place in it
+  for (;;) {
+    errno = 0;
+    const dirent* entry = readdir(listing.get());
+    if (!entry) break;
+    const std::string name = entry->d_name;
+    // A new file system may come with a folder for what its repair finds.
+    if (name == "." || name == ".." || name == "lost+found" || name == partial) continue;
+    return taken(target, absl::StrCat(" is a mounted volume, which cannot be replaced, and '", name,
+                                      "' is in it; empty it, or put the content inside with -o ",
+                                      target.string(), "/"));
+  }
+  if (errno != 0) return system_error("list the folder", target, errno);
+  return {};
+}
+
+}  // namespace p2p

@@ -1,0 +1,33 @@
+// Where a fetched content goes, and what must stay that stands there.
+#pragma once
+
+#include <filesystem>
+#include <optional>
+#include <string>
+
+#include "base/result.h"
+#include "content/manifest.h"
+#include "os/rooted.h"
+
+namespace p2p {
+
+// What `fetch -o OUTPUT` means. The content goes into OUTPUT, under its own name, where that ends
+// in '/' (and is made, where there is none), "." or ".."; a single file also where OUTPUT is a
+// folder that is there. Else it becomes OUTPUT itself. Without an output: its own name.
+Result<std::filesystem::path> place_of(const std::optional<std::filesystem::path>& output,
+                                       const Manifest& manifest);
+
+enum class Standing {
+  kFree,    // nothing is there, or what may be replaced
+  kVolume,  // a mounted folder: it cannot be replaced, but filled
+};
+// What stands at `name` in the folder `parent`, where a content of this kind is to go. No file
+// takes a folder's place. Errors, which tell what to do: kExists for what must stay, kIo.
+Result<Standing> look_at_target(int parent, const std::string& name,
+                                const std::filesystem::path& target, Manifest::Root root,
+                                bool overwrite);
+// kExists where a volume has anything in it, but what every new one has and the folder `partial`.
+Status check_empty(const Fd& volume, const std::string& partial,
+                   const std::filesystem::path& target);
+
+}  // namespace p2p

@@ -1,0 +1,181 @@
+#include "storage/scan.h"
+
+#include <algorithm>
+#include <chrono>
+#include <memory>
+#include <string>
+
+#include "absl/strings/str_cat.h"
+#include "content/hash_chunks.h"
+#include "os/rooted.h"
+#include "storage/walk.h"
+
+namespace p2p {
+namespace {
+
+namespace fs = std::filesystem;
+
+Result<fs::path> resolved(const fs::path& path) {
+  std::error_code failure;
+  fs::path real = fs::canonical(path, failure);
+  if (failure) return system_error("find", path, failure.value());
+  return real;
+}
+
+Error changed_while_hashed(const fs::path& path) {
+  return Error{ErrorCode::kCorrupt,
+               absl::StrCat(path.string(),
+                            " changed while it was hashed; try again when nobody writes to it")};
+}
+
+// All that can be refused before anything is hashed. Room for the hashes is made.
+Status prepare(Manifest& manifest, const std::string& given, const ScanOptions& options) {
+  std::uint64_t total = 0;
+  for (const Entry& entry : manifest.entries) {
+    // Sparse files may claim so much that the sum would overflow.
+    if (entry.size_bytes > kMaxContentBytes - total)
+      return Error{ErrorCode::kLimit,
+                   absl::StrCat(given, " has more than ", kMaxContentBytes, " bytes")};
+    total += entry.size_bytes;
+  }
+  manifest.chunk_bytes = options.chunk_bytes.value_or(pick_chunk_bytes(total));
+  if (!is_valid_chunk_size(manifest.chunk_bytes))
+    return Error{ErrorCode::kUsage, absl::StrCat("a chunk size of ", manifest.chunk_bytes,
+                                                 " bytes: it is a power of two from ",
+                                                 kMinChunkBytes, " to ", kMaxChunkBytes)};
+  const ChunkIndex chunks = Layout{total, manifest.chunk_bytes}.chunk_count();
+  if (chunks > kMaxChunks)
+    return Error{ErrorCode::kLimit, absl::StrCat(given, " would have more than ", kMaxChunks,
+                                                 " chunks; choose a larger --chunk-size")};
+  manifest.chunk_hashes.resize(chunks);
+  if (encoded_manifest_bytes(manifest) > kMaxManifestBytes)
+    return Error{ErrorCode::kLimit,
+                 absl::StrCat("the manifest of ", given, " is over the limit of ",
+                              kMaxManifestBytes, " bytes; ",
+                              manifest.chunk_bytes < kMaxChunkBytes && chunks > kMaxChunks / 2
+                                  ? "choose a larger --chunk-size"
+                                  : "seed it in parts, or as an archive")};
+  return validate_manifest(manifest);
+}
+
+// The first file whose stamp is not as the walk or the first look saw it.
+Status compare_stamps(const Manifest& manifest, const std::vector<FileStamp>& before,
+                      const std::vector<FileStamp>& after, const FileSet& files) {
+  std::size_t file = 0;
+  for (const Entry& entry : manifest.entries) {
+    if (!entry.is_file()) continue;
+    if (before[file] != after[file] || before[file].size_bytes != entry.size_bytes)
+      return changed_while_hashed(files.path_of_file(file));
+    ++file;
+  }
+  return {};
+}
+
+std::int64_t system_clock_ns() {
+  return std::chrono::nanoseconds(std::chrono::system_clock::now().time_since_epoch()).count();
+}
+
+// What the next scan may rely upon: files that were the same before and after, and had been so for
+// a while at the first look.
+HashRecord record_of(const Manifest& manifest, std::vector<FileStamp> before,
+                     const std::vector<FileStamp>& after, std::int64_t first_look_ns) {
+  for (std::size_t i = 0; i < before.size(); ++i) {
+    FileStamp& stamp = before[i];
+    if (stamp != after[i] || stamp.ctime_ns != after[i].ctime_ns ||
+        std::max(stamp.mtime_ns, stamp.ctime_ns) > first_look_ns - kUnsettledNs)
+      stamp.inode = 0;
+  }
+  return {manifest.chunk_bytes, std::move(before), manifest.chunk_hashes};
+}
+
+// Fills in what is known; the chunks that are left.
+Bitfield take_known(Manifest& manifest, const HashRecord& known,
+                    const std::vector<FileStamp>& stamps) {
+  const Layout layout = manifest.layout();
+  Bitfield left(layout.chunk_count(), true);
+  const Bitfield same = unchanged_chunks(known, layout, stamps);
+  for (ChunkIndex i = same.next_set(0); i < same.size(); i = same.next_set(i + 1)) {
+    manifest.chunk_hashes[i] = known.chunk_hashes[i];
+    left.reset(i);
+  }
+  return left;
+}
+
+}  // namespace
+
+Result<Scan> scan_path(const fs::path& path, const ScanOptions& options) {
+  return scan_paths({path}, options);
+}
+
+Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& options) {
+  P2P_ASSIGN(Walked walked, walk_paths(paths, {options.name, true}));
+  P2P_TRY(prepare(walked.manifest,
+                  paths.size() == 1 ? paths.front().string() : walked.manifest.name, options));
+  auto manifest = std::make_shared<Manifest>(std::move(walked.manifest));
+  P2P_ASSIGN(auto files,
+             FileSet::open(manifest, walked.root, FileSet::Mode::kRead, std::move(walked.parts)));
+  const std::int64_t first_look_ns =
+      options.wall_clock_ns ? options.wall_clock_ns() : system_clock_ns();
+  P2P_ASSIGN(const auto stamps, files->take_stamps());
+  P2P_TRY(compare_stamps(*manifest, stamps, stamps, *files));
+  // From here on a file that changes is noticed by the reads themselves, and after the last by a
+  // second look.
+  files->expect_stamps(stamps, FileSet::OnChange::kFail);
+  const Layout layout = manifest->layout();
+  const Bitfield unknown = options.known ? take_known(*manifest, *options.known, stamps)
+                                         : Bitfield(layout.chunk_count(), true);
+  P2P_TRY(hash_readable_chunks(
+      layout, *files, unknown, options.job,
+      [&](ChunkIndex chunk, const Digest& digest) { manifest->chunk_hashes[chunk] = digest; }));
+  auto stamps_after = stamps;
+  if (unknown.count() > 0) {
+    P2P_ASSIGN(stamps_after, files->take_stamps());
+  }
+  P2P_TRY(compare_stamps(*manifest, stamps, stamps_after, *files));
+  files->expect_stamps(stamps);  // now there are hashes to check it by
+  HashRecord record = record_of(*manifest, stamps, stamps_after, first_look_ns);
+  return Scan{std::move(manifest), std::move(files), std::move(record),
+              bytes_of_chunks(layout, unknown), std::move(walked.notes)};
+}
+
+Result<Listing> list_path(const fs::path& path) {
+  P2P_ASSIGN(Walked walked, walk_paths({path}, {"older", false}));
+  P2P_TRY(prepare(walked.manifest, path.string(), {}));
+  auto manifest = std::make_shared<const Manifest>(std::move(walked.manifest));
+  P2P_ASSIGN(auto files, FileSet::open(manifest, walked.root, FileSet::Mode::kRead));
+  return Listing{std::move(manifest), std::move(files)};
+}
+
+Result<std::unique_ptr<FileSet>> open_checked_source(std::shared_ptr<const Manifest> manifest,
+                                                     const fs::path& given, const HashJob& job) {
+  P2P_ASSIGN(const fs::path path, resolved(given));
+  const auto other = [&](const std::string& how) {
+    return Error{ErrorCode::kCorrupt,
+                 absl::StrCat(given.string(), " is not what the link names: ", how)};
+  };
+  std::error_code failure;
+  if (fs::is_directory(path, failure) != (manifest->root == Manifest::Root::kFolder))
+    return other("one is a file, the other a folder");
+  P2P_ASSIGN(auto files, FileSet::open(manifest, path, FileSet::Mode::kRead));
+  auto stamps = files->take_stamps();
+  if (!stamps) return other(stamps.error().message);
+  std::size_t file = 0;
+  for (const Entry& entry : manifest->entries) {
+    if (!entry.is_file()) continue;
+    if (const std::uint64_t bytes = (*stamps)[file++].size_bytes; bytes != entry.size_bytes)
+      return other(absl::StrCat((entry.path.empty() ? path : path / entry.path).string(), " has ",
+                                bytes, " bytes instead of ", entry.size_bytes));
+  }
+  files->expect_stamps(*stamps, FileSet::OnChange::kFail);
+  const ChunkIndex count = manifest->layout().chunk_count();
+  P2P_ASSIGN(const Bitfield good,
+             check_readable_chunks(*manifest, *files, Bitfield(count, true), job));
+  if (const ChunkIndex first = good.next_clear(0); first < count)
+    return other(absl::StrCat(count - good.count(), " of ", count,
+                              " chunks differ, the first is chunk ", first, ", which begins in ",
+                              files->path_of(first).string()));
+  files->expect_stamps(*std::move(stamps));
+  return files;
+}
+
+}  // namespace p2p

@@ -1,0 +1,156 @@
+// A store that fetches a part of its content, or adds to a target that has one.
+//
+// The data folder is as for the whole content: a chunk that is needed may reach into files that are
+// not, which then lie there in parts until commit() removes them.
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <set>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "content/part_check.h"
+#include "storage/store_impl.h"
+
+namespace p2p {
+
+// Has the target a part of this content, which this fetch adds to?
+void Store::Impl::find_old_target() {
+  record.content = content;
+  if (!is_folder() || options.overwrite) return;
+  auto found = PartRecord::find(target);
+  if (!found || found->content != content) return;
+  old_target = Fd(::open(target.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+  if (!old_target) return;
+  record = *std::move(found);
+  adds = true;
+}
+
+Status Store::Impl::choose() {
+  if (!options.part && !adds) return {};
+  const PartPatterns patterns = options.part.value_or(PartPatterns());
+  P2P_ASSIGN(Part wanted, choose_part(*manifest, patterns));
+  if (!is_folder()) return {};  // its one file is all of it
+  if (!adds && wanted.all()) return {};
+  const Part earlier = record.part_of(*manifest);
+  Part all = earlier;
+  all.add(*manifest, wanted);
+  const auto is_same = [&](const PartRecord::Fetch& fetch) { return fetch.patterns == patterns; };
+  adds_fetch = all.all() || std::none_of(record.fetches.begin(), record.fetches.end(), is_same);
+  if (all.all()) record.fetches.clear();
+  if (adds_fetch) record.fetches.push_back({all.all() ? PartPatterns() : patterns, {}});
+  if (record.encode().size() > kMaxPartRecordBytes)
+    return Error{ErrorCode::kLimit, absl::StrCat("the patterns take more than ",
+                                                 kMaxPartRecordBytes, " bytes; give fewer")};
+  if (!adds) {
+    part = std::move(wanted);
+    return {};
+  }
+  Part missing = empty_part(*manifest);
+  Looker looker(old_target.get());
+  for (std::size_t i = 0; i < wanted.chosen.size(); ++i) {
+    if (!wanted.chosen[i]) continue;
+    P2P_ASSIGN(const bool there, stands_there(looker, manifest->entries[i], earlier.chosen[i]));
+    if (!there) missing.choose(*manifest, i);
+  }
+  part = std::move(missing);
+  return {};
+}
+
+// Is the entry in the target? kExists: something else is, which stays. `is_ours`: it was fetched.
+Result<bool> Store::Impl::stands_there(Looker& looker, const Entry& entry, bool is_ours) const {
+  struct stat status {};
+  const int failure = looker.look(entry.path, status);
+  if (failure == ENOENT) return false;
+  const fs::path shown = target / entry.path;
+  if (failure != 0 && !is_missing_or_other(failure)) return system_error("look at", shown, failure);
+  if (failure == 0 && entry.kind == Entry::Kind::kEmptyFolder && S_ISDIR(status.st_mode))
+    return true;
+  const bool is_alike =
+      failure == 0 && (entry.kind == Entry::Kind::kSymlink
+                           ? S_ISLNK(status.st_mode)
+                           : entry.is_file() && S_ISREG(status.st_mode) &&
+                                 static_cast<std::uint64_t>(status.st_size) == entry.size_bytes);
+  if (is_alike && is_ours) return true;
+  return Error{ErrorCode::kExists, absl::StrCat(shown.string(),
+                                                is_ours ? " has changed since it was fetched"
+                                                        : " is in the way of a file of that name",
+                                                "; move it away, and run the same command again")};
+}
+
+// What lies in the data folder and was not asked for.
+Status Store::Impl::remove_others() const {
+  const int root = data.get();
+  Looker looker(root);
+  std::set<std::string> folders;
+  for (std::size_t i = 0; i < manifest->entries.size(); ++i) {
+    const Entry& entry = manifest->entries[i];
+    struct stat status {};
+    if (chosen(i) || looker.look(entry.path, status) != 0) continue;
+    if (S_ISDIR(status.st_mode)) {
+      folders.insert(entry.path);
+      continue;
+    }
+    P2P_TRY(unlink_beneath(root, entry.path, partial.data_path()));
+    if (const std::size_t slash = entry.path.rfind('/'); slash != std::string::npos)
+      folders.insert(entry.path.substr(0, slash));
+  }
+  // Those that led to nothing else; the deepest come first.
+  for (auto each = folders.rbegin(); each != folders.rend(); ++each)
+    for (std::string folder = *each; unlinkat(root, folder.c_str(), AT_REMOVEDIR) == 0;) {
+      const std::size_t slash = folder.rfind('/');
+      if (slash == std::string::npos) break;
+      folder.resize(slash);
+    }
+  return {};
+}
+
+// Before the record is saved: what was fetched now is all in the data folder.
+Status Store::Impl::note_ends() {
+  if (!adds_fetch) return {};
+  // Hard links to another content's files are only opened for reading.
+  P2P_ASSIGN(Fd root, duplicate(data, partial.data_path()));
+  const auto reader = FileSet::open_at(manifest, std::move(root), PartialFolder::kData,
+                                       partial.data_path(), FileSet::Mode::kRead);
+  P2P_ASSIGN(record.fetches.back().ends,
+             hash_ends(*manifest, record.parts_of(*manifest).back(), *reader));
+  return {};
+}
+
+// One after another, into a folder that somebody may use meanwhile. The record is there first, so
+// that a rerun knows what came there before a crash.
+Status Store::Impl::add_to_target() {
+  const fs::path folder = record_folder();
+  P2P_TRY(record.save(parent, target_name, folder));
+  std::string last_folder;
+  for (std::size_t i = 0; i < manifest->entries.size(); ++i) {
+    const Entry& entry = manifest->entries[i];
+    if (!chosen(i)) continue;
+    const bool is_empty_folder = entry.kind == Entry::Kind::kEmptyFolder;
+    const std::size_t slash = entry.path.rfind('/');
+    const std::string above = slash == std::string::npos ? "" : entry.path.substr(0, slash);
+    if (is_empty_folder || above != last_folder)
+      P2P_TRY(make_folders_beneath(old_target.get(), entry.path, is_empty_folder, target));
+    last_folder = above;
+    if (is_empty_folder || move_to(data.get(), old_target.get(), entry.path) == 0) continue;
+    if (errno != EEXIST) return system_error("put into place", target / entry.path, errno);
+    return Error{
+        ErrorCode::kExists,
+        absl::StrCat((target / entry.path).string(),
+                     " has appeared meanwhile; move it away, and run the same command again")};
+  }
+  if (syncfs(old_target.get()) != 0) return system_error("sync", target, errno);
+  return is_whole_now() ? PartRecord::remove(parent, target_name, folder) : Status();
+}
+
+const Part* Store::part() const { return impl_->part ? &*impl_->part : nullptr; }
+
+Bitfield Store::dropped() const {
+  const Manifest& manifest = *impl_->manifest;
+  return impl_->part ? chunks_of_others(manifest, *impl_->part)
+                     : Bitfield(manifest.layout().chunk_count());
+}
+
+}  // namespace p2p

@@ -1,0 +1,35 @@
+// Walking: what there is at one path or several, as a manifest names it. Nothing is hashed.
+#pragma once
+
+#include <filesystem>
+#include <string>
+#include <vector>
+
+#include "base/result.h"
+#include "content/manifest.h"
+#include "storage/file_set.h"
+
+namespace p2p {
+
+struct WalkOptions {
+  std::string name;  // of the content; empty: that of the path, or of the folder that all lie in
+  // False: what cannot travel is passed over, and who may read what is found out when it is read.
+  bool refuses = true;
+};
+
+struct Walked {
+  Manifest manifest;           // without a chunk size and hashes
+  std::filesystem::path root;  // for FileSet: the file, or the folder that all of it lies in
+  FileSet::Parts parts;        // for FileSet, too
+  // What the person should know, a sentence each: what was left out, and who cannot fetch it.
+  std::vector<std::string> notes;
+};
+
+// One path is a file or a folder (a symlink given here is resolved first). Several become a folder,
+// each with its own name in it. Sockets, FIFOs, devices and unfinished fetches in a folder are left
+// out. What else cannot travel is refused, all of it at once: kIo, kLimit. Each error names the
+// paths. kUsage: two of the paths have one name, or all of them together have none.
+Result<Walked> walk_paths(const std::vector<std::filesystem::path>& paths,
+                          const WalkOptions& options);
+
+}  // namespace p2p

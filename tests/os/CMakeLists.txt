@@ -1,0 +1,9 @@
+p2p_test(
+  os
+  ../support/child.cc
+  ../support/failing_syncs.cc
+  mounts_test.cc
+  private_file_test.cc
+  rooted_test.cc
+)
+target_link_libraries(os_tests PRIVATE p2p_storage)

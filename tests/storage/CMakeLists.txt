@@ -1,0 +1,16 @@
+p2p_test(
+  storage
+  ../support/child.cc
+  ../support/failing_syncs.cc
+  file_set_test.cc
+  hash_cache_test.cc
+  journal_test.cc
+  place_test.cc
+  reuse_test.cc
+  scan_test.cc
+  store_crash_test.cc
+  store_hostile_test.cc
+  store_part_test.cc
+  store_property_test.cc
+  store_test.cc
+)
