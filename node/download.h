@@ -14,6 +14,7 @@
 #include "content/link.h"
 #include "content/manifest.h"
 #include "node/blob_fetch.h"
+#include "node/fetch_progress.h"
 #include "node/fetch_wait.h"
 #include "node/node.h"
 #include "node/old_search.h"
@@ -63,33 +64,6 @@ struct DownloadConfig {
   // The content is a blob (content/blob.h); link.content is its blob_id(). An earlier fetch that
   // did not end is not gone on with.
   std::optional<BlobConfig> blob = std::nullopt;
-};
-
-struct FetchProgress {
-  std::string name;
-  bool is_folder = false;
-  std::uint64_t bytes_total = 0;
-  std::uint64_t bytes_verified = 0;  // reused ones too
-  std::uint64_t bytes_reused = 0;    // were on disk, from an earlier run or in an older content
-  std::uint64_t bytes_older = 0;     // of them, in an older content
-  std::uint64_t bytes_fetched = 0;   // payload received, duplicates and corrupt chunks too
-  std::uint64_t bytes_origin = 0;    // of a blob: read from its origin by this host
-  std::optional<Sha256> sha256;      // of a blob that is whole
-  double rate = 0;                   // bytes a second, over the last two seconds
-  std::size_t peers = 0;             // neighbours now
-  std::size_t peers_met = 0;
-  Duration elapsed{0};
-  // The average rate so far as a share of the best half second: 1 is a link that was never idle. 0:
-  // not known yet.
-  double share_of_limit = 0;
-  std::filesystem::path path;
-  // Where a part is fetched: so many entries and bytes of files. The bytes above are those of the
-  // chunks that hold them.
-  struct PartSize {
-    std::size_t entries = 0, of = 0;
-    std::uint64_t bytes = 0;
-  };
-  std::optional<PartSize> part;
 };
 
 struct DownloadHandlers {

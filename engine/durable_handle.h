@@ -1,0 +1,19 @@
+// A handle that survives the loss of its engine, as when the agent restarts.
+#pragma once
+
+#include "engine/engine.h"
+#include "net/loop.h"
+
+namespace p2p::engine {
+
+// Called for each attempt to open. The engine must live until the next call, or as long as the
+// handle.
+using FindEngine = std::function<Result<Engine*>()>;
+
+// As Engine::open(), for a request without a target. After on_open, a lost engine is no failure:
+// the request is reopened until that succeeds, and reads wait meanwhile for at most the request's
+// timeout. on_open and on_complete come once.
+std::unique_ptr<Handle> open_durable(net::Loop& loop, FindEngine find, Request request,
+                                     Events events);
+
+}  // namespace p2p::engine

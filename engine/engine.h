@@ -1,0 +1,65 @@
+// Engine: fetches and serves contents for every command. LocalEngine does the work in this process,
+// and agent::AgentEngine forwards it to the host's agent.
+//
+// The events of a handle come in this order:
+//
+//   on_waiting*  on_open  (on_progress | on_waiting)*  on_complete
+//
+// on_failed may come at any point, and is the last event. After on_complete it means that the
+// content is no longer held or served, as when the agent stops. All calls and events happen on the
+// loop's thread. An event never comes from within open(), and its handler may destroy the handle.
+#pragma once
+
+#include <functional>
+#include <memory>
+
+#include "content/byte_source.h"
+#include "content/manifest.h"
+#include "engine/request.h"
+#include "node/fetch_progress.h"
+#include "node/fetch_wait.h"
+
+namespace p2p::engine {
+
+// One user's hold on a content. While it exists, the content is served to peers and is not evicted.
+// Destroying it cancels whatever no other handle needs; verified chunks are kept for a later
+// request.
+class Handle {
+ public:
+  virtual ~Handle() = default;
+
+  // These are valid from on_open on.
+  virtual ContentId content() const = 0;
+  virtual std::optional<SwarmId> swarm() const = 0;  // an old agent does not report it
+  virtual std::shared_ptr<const Manifest> manifest() const = 0;
+  // Needs Request::reads. A read waits for its chunks and raises their priority. Reads fail with
+  // kInterrupted once the handle is gone.
+  virtual std::shared_ptr<ByteSource> bytes() = 0;
+
+  // The user gives up: on_failed follows, and says what is kept. If the data is already being moved
+  // to its target, on_complete follows instead.
+  virtual void interrupt() = 0;
+};
+
+// Each may be null.
+struct Events {
+  std::function<void()> on_open = nullptr;  // not for a detached request
+  std::function<void(const net::FetchProgress&)> on_progress = nullptr;
+  std::function<void(const net::FetchWait&)> on_waiting = nullptr;  // while no data arrives
+  // The selected files are verified, synced and at their target. `path` says where.
+  std::function<void(const net::FetchProgress&)> on_complete = nullptr;
+  std::function<void(const Error&)> on_failed = nullptr;
+};
+
+class Engine {
+ public:
+  // All handles must be destroyed first.
+  virtual ~Engine() = default;
+
+  virtual std::unique_ptr<Handle> open(Request request, Events events) = 0;
+  // Call it before the process exits, and run the loop until `done`. Peers that fetch from this
+  // process are served for at most `drain`. Open handles may get on_failed.
+  virtual void stop(Duration drain, std::function<void()> done) = 0;
+};
+
+}  // namespace p2p::engine

@@ -1,0 +1,104 @@
+// Request: what a command asks of an engine.
+#pragma once
+
+#include <filesystem>
+#include <functional>
+#include <optional>
+#include <string>
+#include <variant>
+#include <vector>
+
+#include "base/time.h"
+#include "content/blob.h"
+#include "content/link.h"
+#include "content/part.h"
+#include "origin/read_file.h"
+#include "storage/old_contents.h"
+#include "storage/store.h"
+
+namespace p2p::engine {
+
+struct UrlSource {
+  std::string url;
+  std::optional<Sha256> sha256 = std::nullopt;
+  // Without a digest or a cluster key nothing proves a peer's bytes: read all from the server then.
+  bool trusted_only = false;
+};
+
+// A name or an id, as `p2p list` shows it.
+struct StoredSource {
+  std::string text;
+};
+
+// A file whose digest and length are known: a resolved URL, a layer of an image, a model's file.
+// It may carry credentials, so only a LocalEngine takes it.
+struct BlobSource {
+  Sha256 digest;
+  std::uint64_t bytes = 0;
+  // Read when no peer has the file; an empty URL means peers only. Never written to disk.
+  origin::Request origin;
+  std::string name;  // for people: "docker.io/library/debian:12"
+  // The origin demands credentials, so the file is shared only under a cluster key. The caller must
+  // have been authorised by the origin.
+  bool is_closed = false;
+  bool is_url = false;           // `digest` is a url_digest(), since the SHA-256 is unknown
+  bool is_alone = false;         // not shared with any peer
+  origin::FileState state = {};  // the version that the origin must serve
+  std::string file_name;         // default name of a copy
+
+  BlobKind kind() const {
+    return is_url ? BlobKind::kUrl : is_closed ? BlobKind::kClosed : BlobKind::kOpen;
+  }
+};
+
+// The link of a name is resolved to the Link of a release first; see release/.
+using Source = std::variant<Link, UrlSource, StoredSource, BlobSource>;
+
+// When the selected files are fetched.
+enum class Demand {
+  kNow,         // the handle fails if no peer has them within the timeout
+  kBackground,  // as peers offer them; after on_open only reads time out
+  kOnRead,      // only the chunks that are read, which may be evicted again
+  kManifest,    // never: the handle is complete once it has the manifest
+};
+
+// A path that receives the selected files.
+struct Target {
+  std::optional<std::filesystem::path> output = std::nullopt;  // as place_of() takes it
+  bool overwrite = false;
+  CopyMode copy = CopyMode::kAuto;  // out of a cache
+};
+
+// A complete copy of a content on this host.
+struct LocalCopy {
+  std::filesystem::path path;  // absolute
+  std::string name;            // of the content; empty: that of the path
+};
+
+// Opens older versions of a content. Called on a worker thread.
+using OlderVersions = std::function<Result<std::vector<OldSource>>()>;
+// Null if there are no paths.
+OlderVersions older_at(std::vector<std::filesystem::path> paths);
+
+struct Request {
+  Source source;
+  std::vector<HostPort> trackers = {};  // asked in addition to those of the link and the engine
+  PartPatterns part = {};               // empty: all files
+  Demand demand = Demand::kNow;
+  // Without a target the data stays in the engine's cache, or in a temporary folder if it has none.
+  std::optional<Target> target = std::nullopt;
+  bool reads = false;             // the caller uses Handle::bytes()
+  OlderVersions older = nullptr;  // data that they share with the content is not fetched
+  // For a Link, without a target: unless the engine has the content, it verifies this copy and
+  // serves it while the handle is open. If the copy is unusable, an engine with a cache fetches the
+  // content, and one without fails.
+  std::optional<LocalCopy> local_copy = std::nullopt;
+  // How long to wait while no peer has what is missing; 0: for ever.
+  Duration timeout = std::chrono::seconds(30);
+  bool pin = false;  // never evict it
+  // The handle is complete once the request is on disk. The engine goes on without the handle, also
+  // after a restart.
+  bool detach = false;
+};
+
+}  // namespace p2p::engine
