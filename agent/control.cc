@@ -113,7 +113,14 @@ nlohmann::json status_json(const Agent& agent) {
   }
   std::vector<std::string> addresses;
   for (const HostPort& address : agent.addresses()) addresses.push_back(address.to_string());
-  return {{"pid", getpid()},
+  std::vector<std::string> trackers, members;
+  for (const HostPort& tracker : agent.config().trackers) trackers.push_back(tracker.to_string());
+  if (const auto& gossip = agent.config().gossip)
+    for (const HostPort& member : gossip->join) members.push_back(member.to_string());
+  return {{"trackers", trackers},
+          {"join", members},
+          {"zone", agent.config().zone},
+          {"pid", getpid()},
           {"store", agent.config().store.string()},
           {"stored_bytes", agent.stored_bytes()},
           {"max_bytes", agent.policy().max_bytes},
@@ -151,6 +158,7 @@ void Control::on_closed(net::LineClientId id) {
   const auto found = clients_.find(id);
   if (found == clients_.end()) return;
   const auto order = found->second.order;
+  loop_.post([work = std::move(found->second.work)] {});
   clients_.erase(found);
   if (order) agent_.release(*order);
 }
@@ -174,10 +182,14 @@ void Control::end(net::LineClientId id, const Result<nlohmann::json>& outcome) {
 
 void Control::on_line(net::LineClientId id, std::string_view line) {
   Client& client = clients_[id];
-  if (std::exchange(client.busy, true))
+  if (std::exchange(client.busy, true) && !client.work)
     return end(id, Error{ErrorCode::kUsage, "one request a connection"});
   try {
     const nlohmann::json request = nlohmann::json::parse(line);
+    if (client.work) {
+      if (const Status taken = client.work->on_message(request); !taken) end(id, taken.error());
+      return;
+    }
     const std::string op = request.at("op").get<std::string>();
     if (op == "fetch") return request.contains("url") ? fetch_url(id, request) : fetch(id, request);
     if (op == "seed") return seed(id, request);

@@ -22,7 +22,7 @@
 // that a command can tell whether it would be.
 //
 // What was to be changed is on disk when "done" is said, and so is the pin of a fetch at its
-// "ready". An error has "exit_code" (tools/p2p/exit_code.h) and "message".
+// "ready". An error has "exit_code" (base/exit_code.h) and "message".
 #pragma once
 
 #include <map>
@@ -30,6 +30,7 @@
 #include <nlohmann/json.hpp>
 
 #include "agent/agent.h"
+#include "agent/service.h"
 #include "net/line_server.h"
 
 namespace p2p::agent {
@@ -43,15 +44,12 @@ class Control {
 
   Status listen(const std::filesystem::path& path);
 
-  // Requests of this op are answered by another part. It calls `tell` with each line of its answer,
-  // of which "done" or "error" is the last, and returns what is to live as long as the client.
-  using Tell = std::function<void(const Result<nlohmann::json>& line)>;
-  using Service = std::function<std::shared_ptr<void>(const nlohmann::json& request, Tell tell)>;
+  // Requests of this op are answered by `service`.
   void serve(const std::string& op, Service service) { services_[op] = std::move(service); }
 
  private:
   struct Client {
-    std::shared_ptr<void> work;  // of a Service
+    std::shared_ptr<Session> work;  // of a Service
     std::optional<OrderId> order;
     bool busy = false;  // has asked for something
   };

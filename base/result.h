@@ -12,7 +12,7 @@
 namespace p2p {
 
 // What kind of failure it is; the command line maps each kind to its exit code
-// (tools/p2p/exit_code.h).
+// (base/exit_code.h).
 enum class ErrorCode {
   kUsage,        // the person asked for something that makes no sense
   kMalformed,    // bytes or text from outside that do not follow the format

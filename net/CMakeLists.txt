@@ -14,6 +14,7 @@ add_library(p2p_net STATIC
   file_watch.cc
   json_text.cc
   lane.cc
+  line_client.cc
   line_server.cc
   log.cc
   loop.cc

@@ -19,9 +19,9 @@
 #include "absl/strings/str_replace.h"
 #include "agent/json_line.h"
 #include "agent/requests.h"
+#include "base/exit_code.h"
 #include "net/log.h"
 #include "tools/p2p/command_line.h"
-#include "tools/p2p/exit_code.h"
 #include "tools/p2p/state_folder.h"
 
 namespace p2p::cli {

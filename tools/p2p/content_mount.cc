@@ -5,12 +5,12 @@
 #include <set>
 
 #include "absl/strings/str_cat.h"
+#include "base/exit_code.h"
 #include "base/limits.h"
 #include "crypto/digest.h"
 #include "mount/chunk_reads.h"
 #include "net/log.h"
 #include "os/private_file.h"
-#include "tools/p2p/exit_code.h"
 #include "tools/p2p/fetch_progress.h"
 #include "tools/p2p/service_notify.h"
 

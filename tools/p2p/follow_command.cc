@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "base/exit_code.h"
 #include "base/hex_id.h"
 #include "base/units.h"
 #include "content/release_follower.h"
@@ -14,7 +15,6 @@
 #include "node/link_owners.h"
 #include "os/private_file.h"
 #include "tools/p2p/commands.h"
-#include "tools/p2p/exit_code.h"
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/key_file.h"
 #include "tools/p2p/last_word.h"

@@ -46,14 +46,13 @@ Result<std::unique_ptr<ImagesService>> ImagesService::start(net::Loop& loop, age
   P2P_ASSIGN(service->mirror_, images::Mirror::start(loop, service->blobs_, agent.config().origins,
                                                      std::move(config)));
   ImagesService* const self = service.get();
-  control.serve("images", [self](const nlohmann::json&, const agent::Control::Tell& tell) {
+  control.serve("images", [self](const nlohmann::json&, const agent::Tell& tell) {
     tell(self->status());
     return nullptr;
   });
-  control.serve("images_fetch",
-                [self](const nlohmann::json& request, const agent::Control::Tell& tell) {
-                  return self->fetch(request, tell);
-                });
+  control.serve("images_fetch", [self](const nlohmann::json& request, const agent::Tell& tell) {
+    return agent::session_of(self->fetch(request, tell));
+  });
   return service;
 }
 
@@ -81,7 +80,7 @@ nlohmann::json ImagesService::status() const {
 }
 
 std::shared_ptr<void> ImagesService::fetch(const nlohmann::json& request,
-                                           const agent::Control::Tell& tell) const {
+                                           const agent::Tell& tell) const {
   images::FetchOrder order;
   auto name = images::parse_image_name(request.at("image").get<std::string>());
   if (!name) {

@@ -33,8 +33,7 @@ class ImagesService {
  private:
   ImagesService(net::Loop& loop, agent::Agent& agent) : blobs_(loop, agent) {}
   nlohmann::json status() const;
-  std::shared_ptr<void> fetch(const nlohmann::json& request,
-                              const agent::Control::Tell& tell) const;
+  std::shared_ptr<void> fetch(const nlohmann::json& request, const agent::Tell& tell) const;
 
   agent::StoreBlobs blobs_;
   std::vector<std::string> registries_;

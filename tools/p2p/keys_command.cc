@@ -1,9 +1,9 @@
 // p2p keys: which cluster keys a key file holds, and how they are changed. Keys are named by their
 // hints; no secret is printed.
 
+#include "base/exit_code.h"
 #include "crypto/keyring.h"
 #include "tools/p2p/commands.h"
-#include "tools/p2p/exit_code.h"
 #include "tools/p2p/key_file.h"
 #include "tools/p2p/standard_streams.h"
 

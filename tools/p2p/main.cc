@@ -7,6 +7,7 @@
 #include <sstream>
 #include <string>
 
+#include "base/exit_code.h"
 #include "base/version.h"
 #include "crypto/keys.h"
 #include "net/log.h"
@@ -14,7 +15,6 @@
 #include "tools/p2p/command_line.h"
 #include "tools/p2p/command_tree.h"
 #include "tools/p2p/commands.h"
-#include "tools/p2p/exit_code.h"
 #include "tools/p2p/process.h"
 #include "tools/p2p/standard_streams.h"
 
@@ -145,5 +145,5 @@ int main(int argc, char** argv) {
   const Status answered = cli::flush_answer();
   if (answered) return code;
   const int lost = cli::fail(answered.error());
-  return code == cli::kOk ? lost : code;
+  return code == kOk ? lost : code;
 }

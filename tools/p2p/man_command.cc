@@ -8,10 +8,10 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
+#include "base/exit_code.h"
 #include "base/version.h"
 #include "tools/p2p/command_tree.h"
 #include "tools/p2p/commands.h"
-#include "tools/p2p/exit_code.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {

@@ -6,9 +6,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "agent/json_line.h"
+#include "base/exit_code.h"
 #include "base/units.h"
 #include "net/log.h"
-#include "tools/p2p/exit_code.h"
 #include "tools/p2p/member_state.h"
 #include "tools/p2p/observer.h"
 #include "tools/p2p/standard_streams.h"

@@ -3,11 +3,11 @@
 #include <string>
 
 #include "absl/strings/str_cat.h"
+#include "base/exit_code.h"
 #include "mount/mount_point.h"
 #include "net/log.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/content_mount.h"
-#include "tools/p2p/exit_code.h"
 #include "tools/p2p/fetching.h"
 
 namespace p2p::cli {

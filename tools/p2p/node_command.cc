@@ -2,10 +2,10 @@
 #include <memory>
 #include <optional>
 
+#include "base/exit_code.h"
 #include "net/log.h"
 #include "node/table_daemon.h"
 #include "tools/p2p/commands.h"
-#include "tools/p2p/exit_code.h"
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/standard_streams.h"
 

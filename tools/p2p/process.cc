@@ -11,9 +11,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/check.h"
+#include "base/exit_code.h"
 #include "base/version.h"
 #include "net/log.h"
-#include "tools/p2p/exit_code.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {

@@ -7,8 +7,8 @@
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "base/exit_code.h"
 #include "net/log.h"
-#include "tools/p2p/exit_code.h"
 #include "tools/p2p/last_word.h"
 #include "tools/p2p/publisher_key.h"
 #include "tools/p2p/seed_command.h"

@@ -4,8 +4,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "agent/json_line.h"
+#include "base/exit_code.h"
 #include "net/log.h"
-#include "tools/p2p/exit_code.h"
 #include "tools/p2p/observer.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/table_text.h"

@@ -6,7 +6,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "tools/p2p/exit_code.h"
+#include "base/exit_code.h"
 #include "tools/p2p/runtime_files.h"
 #include "tools/p2p/standard_streams.h"
 

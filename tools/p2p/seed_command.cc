@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "base/exit_code.h"
 #include "base/units.h"
 #include "content/pasted_link.h"
 #include "crypto/digest.h"
@@ -17,7 +18,6 @@
 #include "tools/p2p/agent_answer.h"
 #include "tools/p2p/agent_client.h"
 #include "tools/p2p/commands.h"
-#include "tools/p2p/exit_code.h"
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/limit_options.h"
 #include "tools/p2p/piped_file.h"

@@ -9,10 +9,10 @@
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
 #include "agent/json_line.h"
+#include "base/exit_code.h"
 #include "base/units.h"
 #include "net/log.h"
 #include "net/text_width.h"
-#include "tools/p2p/exit_code.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {

@@ -7,7 +7,7 @@
 #include <thread>
 
 #include "absl/strings/str_cat.h"
-#include "tools/p2p/exit_code.h"
+#include "base/exit_code.h"
 #include "tools/p2p/passing_folder.h"
 #include "tools/p2p/standard_streams.h"
 

@@ -2,12 +2,12 @@
 #include <csignal>
 #include <optional>
 
+#include "base/exit_code.h"
 #include "net/address.h"
 #include "net/log.h"
 #include "node/tracker_daemon.h"
 #include "redis/address.h"
 #include "tools/p2p/commands.h"
-#include "tools/p2p/exit_code.h"
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/http_options.h"
 #include "tools/p2p/key_file.h"

@@ -3,7 +3,7 @@
 
 #include "base/result.h"
 
-namespace p2p::cli {
+namespace p2p {
 
 enum ExitCode : int {
   kOk = 0,
@@ -74,4 +74,4 @@ inline ErrorCode error_code_of(int exit_code) {
   return ErrorCode::kIo;
 }
 
-}  // namespace p2p::cli
+}  // namespace p2p

@@ -1,0 +1,93 @@
+#include "agent/client.h"
+
+#include <cerrno>
+#include <cstring>
+#include <nlohmann/json.hpp>
+
+#include "absl/strings/str_cat.h"
+#include "agent/json_line.h"
+#include "agent/requests.h"
+#include "base/exit_code.h"
+
+namespace p2p::agent {
+namespace {
+
+Result<nlohmann::json> decode_event(std::optional<std::string_view> line) {
+  if (!line)
+    return Error{ErrorCode::kUnreachable,
+                 "the agent has gone; when it is back, run the same command again"};
+  nlohmann::json event = nlohmann::json::parse(*line);
+  if (event.at("event") != "error") return event;
+  return Error{error_code_of(event.value("exit_code", 1)), event.value("message", "")};
+}
+
+}  // namespace
+
+Connection::Connection(net::Loop& loop, Fd socket, OnEvent on_event)
+    : lines_(
+          loop, std::move(socket),
+          [ended = ended_, on_event = std::move(on_event)](std::optional<std::string_view> line) {
+            if (*ended) return;
+            try {
+              const Result<nlohmann::json> event = decode_event(line);
+              on_event(event);
+              if (!event || event->at("event") == "done") *ended = true;
+            } catch (const nlohmann::json::exception& problem) {
+              if (std::exchange(*ended, true)) return;
+              on_event(Error{ErrorCode::kMalformed,
+                             absl::StrCat("the agent's answer makes no sense: is it of another "
+                                          "version of p2p? ",
+                                          problem.what())});
+            }
+          }) {}
+
+Connection::~Connection() { *ended_ = true; }
+
+void Connection::send(const nlohmann::json& message) { lines_.send(json_line(message)); }
+
+Result<Client> Client::at(const std::filesystem::path& socket) {
+  Client client;
+  client.socket_ = socket;
+  P2P_ASSIGN(nlohmann::json status, client.ask({{"op", "status"}}));
+  client.status_ = std::make_shared<const nlohmann::json>(std::move(status));
+  return client;
+}
+
+Status Client::understands(const nlohmann::json& request) const {
+  return check_understood(request, [this]() -> Result<nlohmann::json> { return *status_; });
+}
+
+Result<std::unique_ptr<Connection>> Client::start(net::Loop& loop, const nlohmann::json& request,
+                                                  OnEvent on_event) const {
+  Fd socket = net::connect_unix(socket_);
+  if (!socket) {
+    const int failure = errno;
+    return Error{
+        ErrorCode::kUnreachable,
+        absl::StrCat("no agent answers at ", socket_.string(), ": ", std::strerror(failure),
+                     failure == EACCES ? "; its socket is for its user and group"
+                                       : ". Does `p2p agent` run?")};
+  }
+  auto connection = std::make_unique<Connection>(loop, std::move(socket), std::move(on_event));
+  connection->send(request);
+  return connection;
+}
+
+Result<nlohmann::json> Client::ask(
+    const nlohmann::json& request,
+    const std::function<void(const nlohmann::json&)>& on_event) const {
+  P2P_TRY(understands(request));
+  net::Loop loop;
+  Result<nlohmann::json> last = Error{ErrorCode::kInterrupted, "interrupted"};
+  loop.on_termination([&](int) { loop.stop(); });
+  P2P_ASSIGN(const auto connection, start(loop, request, [&](const Result<nlohmann::json>& event) {
+               if (event && event->at("event") != "done")
+                 return on_event ? on_event(*event) : void();
+               last = event;
+               loop.stop();
+             }));
+  loop.run();
+  return last;
+}
+
+}  // namespace p2p::agent

@@ -1,0 +1,59 @@
+// Client: a command's end of the agent's socket protocol (agent/control.h).
+#pragma once
+
+#include <filesystem>
+#include <functional>
+#include <memory>
+#include <nlohmann/json_fwd.hpp>
+#include <optional>
+
+#include "base/result.h"
+#include "net/line_client.h"
+
+namespace p2p::agent {
+
+// Gets each event of a response. An "error" event, a lost connection (kUnreachable) and a JSON
+// exception thrown by this handler (kMalformed) arrive as an Error. Nothing follows an Error or the
+// event "done". The handler may destroy the connection.
+using OnEvent = std::function<void(const Result<nlohmann::json>&)>;
+
+// One request in progress. Destroying it cancels the request.
+class Connection {
+ public:
+  Connection(net::Loop& loop, Fd socket, OnEvent on_event);
+  ~Connection();
+  // A further message of the same request, for a Session.
+  void send(const nlohmann::json& message);
+
+ private:
+  std::shared_ptr<bool> ended_ = std::make_shared<bool>(false);
+  net::LineClient lines_;
+};
+
+// Cheap to copy; holds no connection.
+class Client {
+ public:
+  // Asks the agent at `socket` for its status. Blocks. kUnreachable if none answers there.
+  static Result<Client> at(const std::filesystem::path& socket);
+
+  const std::filesystem::path& socket() const { return socket_; }
+  // As of at(); see status_json().
+  const nlohmann::json& status() const { return *status_; }
+  // kUsage if the agent is of an older version, and would ignore a key of the request.
+  Status understands(const nlohmann::json& request) const;
+
+  // The caller checks understands() for the keys that matter.
+  Result<std::unique_ptr<Connection>> start(net::Loop& loop, const nlohmann::json& request,
+                                            OnEvent on_event) const;
+  // Checks understands(), and blocks until the event "done", which it returns. `on_event` gets the
+  // events before that. kInterrupted after SIGINT or SIGTERM.
+  Result<nlohmann::json> ask(
+      const nlohmann::json& request,
+      const std::function<void(const nlohmann::json&)>& on_event = nullptr) const;
+
+ private:
+  std::filesystem::path socket_;
+  std::shared_ptr<const nlohmann::json> status_;
+};
+
+}  // namespace p2p::agent

@@ -1,0 +1,39 @@
+// Service: answers one op of the agent's socket protocol; see Control::serve().
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <nlohmann/json_fwd.hpp>
+
+#include "base/result.h"
+
+namespace p2p::agent {
+
+// Sends one event to the client. An Error, or an object whose "event" is "done" or missing, ends
+// the response. Call it on the loop's thread; it does nothing once the client is gone.
+using Tell = std::function<void(const Result<nlohmann::json>& event)>;
+
+// The state of one request. It is destroyed after the client is gone, never within a Tell.
+class Session {
+ public:
+  virtual ~Session() = default;
+  // A further line from the client. An error, or a JSON exception, ends the response.
+  virtual Status on_message(const nlohmann::json& /*message*/) {
+    return Error{ErrorCode::kUsage, "one request a connection"};
+  }
+};
+
+// A session that only keeps `work` alive.
+inline std::unique_ptr<Session> session_of(std::shared_ptr<void> work) {
+  struct Owner : Session {
+    std::shared_ptr<void> work;
+  };
+  auto owner = std::make_unique<Owner>();
+  owner->work = std::move(work);
+  return owner;
+}
+
+// May return null. A JSON exception is reported to the client as a malformed request.
+using Service = std::function<std::unique_ptr<Session>(const nlohmann::json& request, Tell tell)>;
+
+}  // namespace p2p::agent

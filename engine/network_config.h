@@ -1,0 +1,27 @@
+// NetworkConfig: how an engine meets other hosts.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "crypto/keyring.h"
+#include "net/bandwidth.h"
+#include "node/gossip_service.h"
+
+namespace p2p::engine {
+
+struct NetworkConfig {
+  // Nothing: the engine accepts no connections, and only observes the gossip cluster.
+  std::optional<Endpoint> listen;
+  std::vector<HostPort> advertised;  // how others reach this host; port 0: the one listened on
+  std::vector<HostPort> trackers;    // used in addition to those of links
+  Keyring cluster_keys;
+  std::optional<net::GossipConfig> gossip;
+  KeyPair identity = KeyPair::random();
+  std::string zone;
+  unsigned threads = 1;
+  net::BandwidthLimits limits;
+};
+
+}  // namespace p2p::engine
