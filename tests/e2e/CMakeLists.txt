@@ -39,10 +39,25 @@ set(topics
 if(NOT P2P_SANITIZE)
   list(APPEND topics package) # of the binary that is shipped
 endif()
-foreach(topic IN LISTS topics)
-  add_test(NAME "e2e: ${topic}"
-           COMMAND ${Python3_EXECUTABLE} -m unittest -v ${topic}_test.py
+
+# `tests` is a file or MODULE.CLASS. Further arguments are test properties.
+function(add_e2e_test name tests)
+  add_test(NAME "e2e: ${name}"
+           COMMAND ${Python3_EXECUTABLE} -m unittest -v ${tests}
            WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
-  set_tests_properties("e2e: ${topic}" PROPERTIES LABELS e2e TIMEOUT 300
+  set_tests_properties("e2e: ${name}" PROPERTIES LABELS e2e TIMEOUT 300 ${ARGN}
                        ENVIRONMENT "P2P_BINARY=$<TARGET_FILE:p2p>;P2P_BUILD=${CMAKE_BINARY_DIR};PYTHONDONTWRITEBYTECODE=1")
+endfunction()
+
+# One entry for each test class of a long file. A class that skips a test is reported as skipped, not as passed.
+function(add_e2e_classes topic)
+  foreach(class IN LISTS ARGN)
+    add_e2e_test("${topic} ${class}" ${topic}_test.${class} SKIP_REGULAR_EXPRESSION "\nOK .skipped=")
+  endforeach()
+endfunction()
+
+foreach(topic IN LISTS topics)
+  add_e2e_test(${topic} ${topic}_test.py)
 endforeach()
+add_e2e_classes(matrix Path Stdout Store Detached Mount Http Follow)
+add_e2e_classes(engine Commands Parts Resume OriginDown Mounts AsRoot)

@@ -26,10 +26,10 @@ INTERRUPTED = 130
 class Process:
     """A process (p2p unless another is named) with its output collected as it comes."""
 
-    def __init__(self, arguments, env, cwd, executable=BINARY, called=BINARY):
+    def __init__(self, arguments, env, cwd, executable=BINARY, called=BINARY, stdout=subprocess.PIPE, **options):
         self.process = subprocess.Popen([called, *map(str, arguments)], executable=executable, env=env, cwd=cwd,
-                                        text=True, errors="replace", stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                                        stderr=subprocess.PIPE)
+                                        text=True, errors="replace", stdin=subprocess.DEVNULL, stdout=stdout,
+                                        stderr=subprocess.PIPE, **options)
         self.out, self.err = [], []
         self._changed = threading.Condition()
         self._readers = [threading.Thread(target=self._collect, args=pair, daemon=True)
@@ -38,7 +38,7 @@ class Process:
             reader.start()
 
     def _collect(self, stream, lines):
-        for line in stream:
+        for line in stream or ():
             with self._changed:
                 lines.append(line.rstrip("\n"))
                 self._changed.notify_all()
@@ -83,6 +83,11 @@ class Process:
         if self.process.poll() is None:
             self.process.send_signal(number)
         return self.wait()
+
+    def close(self):
+        self.stop(signal.SIGKILL)
+        for stream in filter(None, (self.process.stdout, self.process.stderr)):
+            stream.close()
 
 
 class Proxy:
@@ -146,23 +151,19 @@ def free_port():
 class EndToEnd(unittest.TestCase):
     """A folder, a state folder and processes of its own for each test."""
 
+    binary = BINARY
+
     def setUp(self):
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="p2p-e2e-", dir=memory_folder()))
         self.addCleanup(shutil.rmtree, self.folder, True)
         self.env = {key: value for key, value in os.environ.items() if not key.startswith("P2P_")}
         self.env["XDG_STATE_HOME"] = str(self.folder / "state")
 
-    def start(self, *arguments, env=None):
-        process = Process(arguments, {**self.env, **(env or {})}, self.folder)
-
-        def end():
-            if process.process.poll() is None:
-                process.process.kill()
-            process.wait()
-            process.process.stdout.close()
-            process.process.stderr.close()
-
-        self.addCleanup(end)
+    def start(self, *arguments, env=None, binary=None, **options):
+        """`options` are those of subprocess.Popen."""
+        binary = binary or self.binary
+        process = Process(arguments, {**self.env, **(env or {})}, self.folder, binary, binary, **options)
+        self.addCleanup(process.close)
         return process
 
     def run_p2p(self, *arguments, env=None):

@@ -1,0 +1,401 @@
+"""Scenarios that span several commands: a host downloads a chunk once, whatever asks for it and whatever dies meanwhile."""
+
+import concurrent.futures
+import http.client
+import os
+import shutil
+import signal
+import subprocess
+import tempfile
+import unittest
+
+import known_gaps
+from harness import BINARY, CORRUPT, DEADLINE, OK, UNREACHABLE, USAGE, flip_bytes, free_port
+from hosts import COPIES_WITH_READERS, IN_FLIGHT, MIB, Host, Hosts, digest, files_in, http_get, needs_fuse, samples, wait_mounted, wait_until
+
+NOBODY = 65534
+
+
+class Scenario(Hosts):
+    def setUp(self):
+        # Created first, so that it is joined after the processes that its tasks wait for have ended.
+        self.background = concurrent.futures.ThreadPoolExecutor()
+        self.addCleanup(self.background.shutdown)
+        super().setUp()
+        self.host = Host(self, "host")
+        self.got = self.host.folder / "got"
+        self.at = self.folder / "mounted"
+
+    def serve_folder(self, file_bytes=MIB, hold_at=None, **options):
+        self.source = self.random_folder("source/data", file_bytes, **options)
+        self.relay, self.link = self.serve_link(self.source, hold_at)
+
+    def wait_held(self, *processes):
+        """Waits until the relay holds the stream and the host has written what it received."""
+        wait_until(self.relay.is_holding, "the relay holds the stream", *processes)
+        wanted = samples(self.source)
+        wait_until(lambda: self.host.bytes_on_disk(wanted) >= self.relay.sent - IN_FLIGHT, "the received data is on disk", *processes)
+
+    def read_large_mount(self, *flags, after_each_file=lambda: None):
+        """Reads an on-demand mount of 24 MiB twice."""
+        self.serve_folder(2 * MIB, files=[f"{number:02}.bin" for number in range(12)])
+        mount = self.host.mount(self.link, self.at, "--on-demand", *flags)
+        for path in sorted(files_in(self.source)) * 2:
+            with open(self.at / path.name, "rb") as file:
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)  # or the page cache would serve the second pass
+                self.assertEqual(digest(file.read()), digest(path.read_bytes()), path.name)
+            after_each_file()
+        # More than one copy proves eviction. Much more than two means that read-ahead is evicted before it is read.
+        self.assert_copies(self.relay, self.source, least=1.4, most=3)
+        return mount
+
+    def fetch_beside_large_mount(self):
+        other = self.random_file("source/other.bin", 5 * MIB)
+        self.host.run("fetch", self.serve_link(other)[1], "-o", self.got)
+        self.assert_files(other, self.got)
+        self.assert_files(self.source, self.at)
+
+
+class Commands(Scenario):
+    def test_inspect_and_verify_take_listed_names_and_ids(self):
+        self.serve_folder()
+        self.host.start_agent().run("fetch", self.link, "-o", self.got, "--copy", "copy")
+        self.relay.close()
+        entry = self.host.listed()["data"]
+        for name in ("data", entry["id"][:12]):
+            self.assertEqual(self.host.run("inspect", name, "--json").json_lines()[0]["swarm"], entry["swarm"])
+            self.host.run("verify", name, self.got)
+        flip_bytes(self.got / "b.bin", [1000])
+        self.assertEqual(self.host.start("verify", "data", self.got).wait(), CORRUPT)
+
+    def test_inspect_and_verify_use_the_agents_key_and_fetch_no_data(self):
+        self.start_cluster(key=True)
+        self.serve_folder()
+        self.host.start_agent(*self.network_flags)
+        self.assertEqual(self.host.run("inspect", self.link, "--json").json_lines()[0]["name"], "data")
+        self.host.run("verify", self.link, self.source)
+        self.assert_copies(self.relay, self.source, least=0, most=0.01)
+
+    def test_a_network_flag_bypasses_the_agent_and_the_command_says_so(self):
+        self.serve_folder()
+        self.host.start_agent()
+        for flag, value in (("--down-limit", "1GB/s"), ("--up-limit", "1GB/s"), ("--listen", "127.0.0.1:0")):
+            target = self.folder / f"got{flag}"
+            self.assertRegex(self.host.run("fetch", self.link, "-o", target, flag, value).error_text(), f"(?=.*{flag}).*agent")
+            self.assert_files(self.source, target)
+        self.assertEqual(self.host.listed(), {})
+
+    def test_a_network_flag_is_refused_with_an_explicit_agent(self):
+        self.serve_folder()
+        self.host.start_agent()
+        refused = self.host.start("fetch", self.link, "-o", self.got, "--down-limit", "1GB/s", "--agent", self.host.env["P2P_AGENT"])
+        self.assert_refused(refused, (USAGE, "(?=.*--down-limit).*agent"))
+
+
+class Parts(Scenario):
+    def test_two_parts_at_once_share_one_entry(self):
+        self.serve_folder(2 * MIB, hold_at=MIB)
+        self.host.start_agent()
+        fetches = {name: self.host.start("fetch", self.link, "-o", self.folder / name, "--only", name, "--json") for name in ("a.bin", "b.bin")}
+        for fetch in fetches.values():
+            fetch.first_line()
+        self.relay.release()
+        for name, fetch in fetches.items():
+            self.assertEqual(fetch.wait(), OK, fetch.error_text())
+            self.assert_files(self.source, self.folder / name, [name])
+        self.assert_copies(self.relay, self.source, least=2 / 3, most=0.7)
+        self.assertEqual([entry["state"] == "complete" for entry in self.host.listed().values()], [False])
+
+    def test_a_part_survives_a_killed_agent_and_is_completed_by_its_listed_name(self):
+        self.serve_folder()
+        self.host.start_agent().run("fetch", self.link, "--store-only", "--only", "b.bin")
+        self.host.agent.stop(signal.SIGKILL)
+        self.host.restart_agent().run("fetch", "data", "-o", self.got)
+        self.assert_files(self.source, self.got)
+        self.assert_copies(self.relay, self.source)
+
+    def test_a_stored_part_needs_no_peer_and_never_passes_for_the_whole(self):
+        self.serve_folder()
+        self.host.start_agent().run("fetch", self.link, "--store-only", "--only", "b.bin")
+        self.stop_seeder()
+        self.assertEqual(self.host.start("fetch", self.link, "-o", self.got, "--patience", "1").wait(), UNREACHABLE)
+        self.assertFalse(self.got.exists())
+        self.host.run("fetch", self.link, "-o", self.got, "--only", "b.bin")
+        self.assert_files(self.source, self.got, ["b.bin"])
+
+
+class Resume(Scenario):
+    """The process that downloads is killed at 90 %."""
+
+    def serve_file(self, etag):
+        self.source = self.random_file("source/data.bin", 10 * MIB + 1000)
+        self.relay = self.serve_url(self.source, hold_at=9 * MIB, etag=etag)
+
+    def kill(self, process):
+        self.wait_held(process)
+        process.stop(signal.SIGKILL)
+
+    def kill_fetch(self, *flags):
+        """Returns the command line."""
+        command = ("fetch", self.relay.url, "-o", self.got, *flags)
+        first = self.host.start(*command)
+        self.kill(self.host.agent or first)
+        self.assertNotEqual(first.stop(), OK)
+        self.relay.reset()
+        if self.host.agent:
+            self.host.restart_agent()
+        return command
+
+    def check_url(self, by_digest):
+        self.serve_file(etag=not by_digest)
+        self.host.run(*self.kill_fetch(*(("--sha256", self.relay.sha256) if by_digest else ())))
+        self.assert_files(self.source, self.got)
+        self.assert_copies(self.relay, self.source)
+
+    def test_a_url_resumes_by_its_digest(self):
+        self.check_url(by_digest=True)
+
+    def test_a_url_resumes_by_its_etag(self):
+        self.check_url(by_digest=False)
+
+    def test_an_agent_resumes_a_url_by_its_digest(self):
+        self.host.start_agent()
+        self.check_url(by_digest=True)
+
+    def test_an_agent_resumes_a_url_by_its_etag(self):
+        self.host.start_agent()
+        self.check_url(by_digest=False)
+
+    def check_changed_file(self, etag):
+        self.serve_file(etag)
+        command = self.kill_fetch()
+        changed = self.random_file("source/changed.bin", self.source.stat().st_size)
+        self.relay.replace(changed, etag)
+        self.host.run(*command)
+        self.assert_files(changed, self.got)
+
+    def test_a_url_starts_over_when_its_etag_changes(self):
+        self.check_changed_file(etag=True)
+
+    def test_a_url_without_digest_or_etag_starts_over(self):
+        self.check_changed_file(etag=False)
+
+    def test_an_agent_starts_over_without_digest_or_etag(self):
+        self.host.start_agent()
+        self.check_changed_file(etag=False)
+
+    def check_mirror(self, path):
+        mirror, origin = f"127.0.0.1:{free_port()}", f"http://{self.relay.address}"
+        self.host.start_agent("--images", mirror, "--registry", f"registry.test={origin}", "--hub", origin)
+        first = self.background.submit(http_get, mirror, path)
+        self.kill(self.host.agent)
+        self.assertIsInstance(first.exception(DEADLINE), (http.client.HTTPException, ConnectionError))
+        self.relay.reset()
+        self.host.restart_agent()
+        status, body = http_get(mirror, path)
+        self.assertEqual((status, digest(body)), (200, digest(self.source.read_bytes())), body[:200])
+        self.assert_copies(self.relay, self.source)
+
+    def test_a_layer_resumes_through_the_registry_mirror(self):
+        self.serve_file(etag=False)
+        self.check_mirror(f"/v2/team/app/blobs/sha256:{self.relay.sha256}?ns=registry.test")
+
+    def test_a_model_file_resumes_through_the_hub_mirror(self):
+        self.serve_file(etag=True)
+        self.check_mirror("/hf/team/model/resolve/main/weights.bin")
+
+
+class OriginDown(Scenario):
+    """One host has a file that is known by its digest, and the web server has gone."""
+
+    def setUp(self):
+        super().setUp()
+        self.start_cluster()
+        self.source = self.random_file("source/data.bin", MIB + 1000)
+        self.origin = self.serve_url(self.source)
+        self.holder = Host(self, "holder").start_agent(*self.network_flags)
+        self.holder.run("fetch", self.origin.url, "--sha256", self.origin.sha256, "--store-only")
+        self.origin.close()
+
+    def check_fetch(self, host, *flags):
+        host.run("fetch", self.origin.url, "--sha256", self.origin.sha256, "-o", self.got, *flags)
+        self.assert_files(self.source, self.got)
+
+    def test_the_file_comes_from_the_store(self):
+        self.check_fetch(self.holder)
+
+    def test_the_file_comes_from_the_store_after_a_restart(self):
+        self.holder.agent.stop(signal.SIGKILL)
+        self.check_fetch(self.holder.restart_agent())
+
+    def test_the_file_comes_from_a_peer(self):
+        self.check_fetch(self.host, *self.network_flags)
+
+    def test_the_file_comes_from_a_peer_through_an_agent(self):
+        self.check_fetch(self.host.start_agent(*self.network_flags))
+
+    def test_a_file_that_no_peer_has_is_unreachable(self):
+        fetch = self.host.start("fetch", self.origin.url, "--sha256", "ab" * 32, "-o", self.got, "--patience", "1", *self.network_flags)
+        self.assertEqual(fetch.wait(), UNREACHABLE, fetch.error_text())
+        self.assertFalse(self.got.exists())
+
+
+@needs_fuse
+class Mounts(Scenario):
+    def test_part_mount_and_whole_fetch_move_one_copy(self):
+        self.serve_folder(2 * MIB)
+        self.host.start_agent().run("fetch", self.link, "-o", self.folder / "part", "--only", "a.bin")
+        self.assert_files(self.source, self.folder / "part", ["a.bin"])
+        self.assert_copies(self.relay, self.source, least=1 / 3, most=0.36)
+        self.host.mount(self.link, self.at, "--on-demand")
+        for name in ("a.bin", "b.bin"):
+            self.assert_files(self.source / name, self.at / name)
+        self.host.run("fetch", self.link, "-o", self.got)
+        self.assert_files(self.source, self.got)
+        self.assert_files(self.source, self.at)
+        self.assert_copies(self.relay, self.source)
+
+    def check_several(self, ending, *flags):
+        """The first of three mounts ends while most of the content is still missing."""
+        self.serve_folder(2 * MIB, hold_at=2 * MIB)
+        first = self.host.mount(self.link, self.at, *flags)
+        others = {at: self.host.start_mount(self.link, at, *flags) for at in (self.folder / "second", self.folder / "third")}
+        for mount in others.values():
+            wait_mounted(mount)
+        reads = [self.background.submit(self.assert_files, self.source, at) for at in others]
+        self.wait_held(first)
+        self.assertEqual(first.stop(ending), OK if ending == signal.SIGTERM else -ending)
+        self.relay.reset()
+        for read in reads:
+            read.result(DEADLINE)
+        self.assert_copies(self.relay, self.source, most=COPIES_WITH_READERS)
+        for mount in others.values():
+            self.assertEqual(mount.stop(), OK)
+
+    def test_mounts_of_an_agent_outlive_the_first(self):
+        self.host.start_agent()
+        self.check_several(signal.SIGTERM)
+
+    def test_mounts_of_an_agent_outlive_a_killed_first(self):
+        self.host.start_agent()
+        self.check_several(signal.SIGKILL)
+
+    def test_mounts_of_one_cache_outlive_the_first(self):
+        self.check_several(signal.SIGTERM, "--cache", self.host.folder / "shared")
+
+    def test_mounts_of_one_cache_outlive_a_killed_first(self):
+        self.check_several(signal.SIGKILL, "--cache", self.host.folder / "shared")
+
+    def check_restart(self, ending):
+        """A read is waiting when the agent ends, and a file that was opened before stays readable."""
+        self.start_cluster(key=True)
+        self.serve_folder(2 * MIB, hold_at=MIB)
+        mount = self.host.start_agent(*self.network_flags).mount(self.link, self.at, "--on-demand")
+        with open(self.at / "deep/c.bin", "rb") as opened:
+            read = self.background.submit(self.assert_files, self.source / "a.bin", self.at / "a.bin")
+            self.wait_held(mount)
+            self.host.agent.stop(ending)
+            self.relay.reset()
+            self.host.restart_agent()
+            read.result(DEADLINE)
+            self.assertEqual(digest(opened.read()), digest((self.source / "deep/c.bin").read_bytes()))
+        self.assert_files(self.source, self.at)
+        self.assert_copies(self.relay, self.source, most=COPIES_WITH_READERS)
+        self.assertEqual(mount.stop(), OK)
+
+    def test_a_mount_survives_a_restart_of_the_agent(self):
+        self.check_restart(signal.SIGTERM)
+
+    def test_a_mount_survives_a_killed_agent(self):
+        self.check_restart(signal.SIGKILL)
+
+    def test_a_mount_larger_than_the_store_evicts_and_leaves_room_for_a_fetch(self):
+        def check_size():
+            self.assertLessEqual(self.host.bytes_on_disk(samples(self.source)), 12 * MIB)
+
+        self.host.start_agent("--max-size", "10MiB")
+        self.read_large_mount(after_each_file=check_size)
+        self.fetch_beside_large_mount()
+
+    def check_bypass(self, *flags):
+        self.serve_folder()
+        self.host.start_agent().mount(self.link, self.at, *flags)
+        self.assert_files(self.source, self.at)
+        self.assertEqual(self.host.listed(), {})
+
+    def test_a_mount_with_its_own_cache_bypasses_the_agent(self):
+        self.check_bypass("--cache", self.folder / "own")
+        self.assertTrue(samples(self.source) <= samples(self.folder / "own"))
+
+    def test_a_mount_bypasses_the_agent_on_request(self):
+        self.check_bypass("--no-agent")
+
+    def test_an_earlier_release_is_mounted_through_a_named_agent(self):
+        self.start_cluster(key=True)
+        first, second = (self.random_folder(f"source/{name}", 100_000) for name in ("first", "second"))
+        self.serve_name(first)
+        _, name = self.serve_name(second)
+        socket = self.host.start_agent(*self.network_flags).env["P2P_AGENT"]
+        self.host.env["P2P_AGENT"] = str(self.folder / "absent.sock")
+        self.host.mount(name, self.at, "--release", "1", "--agent", socket)
+        self.assert_files(first, self.at)
+
+    def test_a_url_with_another_digest_is_not_mounted(self):
+        origin = self.serve_url(self.random_file("source/data.bin", MIB))
+        mount = self.host.start_mount(origin.url, self.at, "--sha256", "ab" * 32)
+        self.assertEqual(mount.wait(), CORRUPT, mount.error_text())
+        self.assertNotIn("is mounted at", mount.error_text())
+
+
+@unittest.skipUnless(os.geteuid() == 0, "only root can mount a tmpfs and switch users")
+class AsRoot(Scenario):
+    def small_disk(self):
+        disk = self.host.folder / "disk"
+        disk.mkdir()
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=12m", "none", disk], check=True)
+        self.addCleanup(subprocess.run, ["umount", "-l", disk], check=True)
+        return disk
+
+    @needs_fuse
+    def test_a_mount_larger_than_the_caches_disk_evicts(self):
+        self.assertEqual(self.read_large_mount("--cache", self.small_disk()).stop(), OK)
+
+    @needs_fuse
+    def test_a_mount_larger_than_the_agents_disk_evicts_and_leaves_room_for_a_fetch(self):
+        self.host.store = self.small_disk() / "store"
+        self.host.start_agent()
+        self.read_large_mount()
+        self.fetch_beside_large_mount()
+
+    def test_an_older_version_that_the_agent_cannot_read_is_reused(self):
+        self.start_cluster()
+        self.serve_folder()
+        older = self.older_version(self.source)
+        for path in (older, *files_in(older)):
+            path.chmod(0o700)
+        self.folder.chmod(0o755)
+        try:
+            for path in (self.host.folder, self.host.folder / "tmp"):
+                os.chown(path, NOBODY, NOBODY)
+        except OSError as error:
+            self.skipTest(f"there is no second user here: {error}")
+        self.host.start_agent(*self.network_flags, binary=self.public_binary(), user=NOBODY, group=NOBODY, extra_groups=())
+        self.host.run("fetch", self.link, "-o", self.got, "--from", older)
+        self.assert_files(self.source, self.got)
+        self.assert_copies(self.relay, self.source, least=0.5, most=0.56)
+        self.assertEqual([entry["state"] for entry in self.host.listed().values()], ["complete"])
+
+    def public_binary(self):
+        """A copy that every user can run: the build folder may be private, and the test's folder mounted noexec."""
+        folder = tempfile.mkdtemp(prefix="p2p-e2e-")
+        self.addCleanup(shutil.rmtree, folder)
+        copy = shutil.copy(BINARY, folder)
+        for path in (folder, copy):
+            os.chmod(path, 0o755)
+        return copy
+
+
+known_gaps.mark(globals())
+
+if __name__ == "__main__":
+    unittest.main()

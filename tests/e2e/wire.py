@@ -1,0 +1,147 @@
+"""Servers that let a test count and stall a transfer without relying on p2p's own reports."""
+
+import contextlib
+import hashlib
+import http.server
+import math
+import re
+import socket
+import threading
+import time
+
+BLOCK = 16384
+
+
+def shut_down(*sockets):
+    for each in sockets:
+        with contextlib.suppress(OSError):
+            each.shutdown(socket.SHUT_RDWR)
+
+
+class Relay:
+    """A TCP relay in front of a loopback port. `sent` counts the bytes that it has passed from there to its clients."""
+
+    def __init__(self, target_port):
+        self.sent = 0
+        self.first_data_time = None  # when `sent` exceeded what handshakes and headers take
+        self._target_port = target_port
+        self._limit = math.inf
+        self._clients = set()
+        self._changed = threading.Condition()
+        self._listener = socket.create_server(("127.0.0.1", 0))
+        self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def hold_at(self, count):
+        """Stalls all connections once `sent` has reached `count`."""
+        with self._changed:
+            self._limit = count
+            self._changed.notify_all()
+
+    def is_holding(self):
+        return self.sent >= self._limit
+
+    def release(self):
+        self.hold_at(math.inf)
+
+    def reset(self):
+        """Drops all connections, so that bytes held for a dead client are never counted, and ends the hold."""
+        with self._changed:
+            shut_down(*self._clients)
+            self._clients.clear()
+            self.release()
+
+    def close(self):
+        shut_down(self._listener)
+        self._listener.close()
+        self.reset()
+
+    def _accept(self):
+        with contextlib.suppress(OSError):
+            while True:
+                client, _ = self._listener.accept()
+                with self._changed:
+                    self._clients.add(client)
+                threading.Thread(target=self._serve, args=(client,), daemon=True).start()
+
+    def _serve(self, client):
+        with contextlib.suppress(OSError), client, socket.create_connection(("127.0.0.1", self._target_port)) as server:
+            for end in (client, server):
+                end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            upstream = threading.Thread(target=self._pass_up, args=(client, server), daemon=True)
+            upstream.start()
+            with contextlib.suppress(OSError):
+                while (data := server.recv(BLOCK)) and self._admit(client, len(data)):
+                    client.sendall(data)
+            shut_down(client, server)
+            upstream.join()
+
+    @staticmethod
+    def _pass_up(client, server):
+        with contextlib.suppress(OSError):
+            while data := client.recv(BLOCK):
+                server.sendall(data)
+        shut_down(client, server)
+
+    def _admit(self, client, count):
+        with self._changed:
+            self._changed.wait_for(lambda: not self.is_holding() or client not in self._clients)
+            if client not in self._clients:
+                return False
+            self.sent += count
+            if self.first_data_time is None and self.sent > BLOCK:
+                self.first_data_time = time.monotonic()
+            return True
+
+
+class OriginHandler(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def handle(self):
+        with contextlib.suppress(ConnectionError):  # tests kill clients
+            super().handle()
+
+    def do_GET(self):
+        data, headers = self.server.data, self.server.headers
+        first, end = 0, len(data)
+        wanted = re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))
+        if wanted and self.headers.get("If-Range") in (None, headers.get("ETag")):
+            first, end = min(int(wanted[1]), end), min(int(wanted[2] or end) + 1, end)
+            self.send_response(206 if first < end else 416)
+            self.send_header("Content-Range", f"bytes {first}-{end - 1}/{len(data)}" if first < end else f"bytes */{len(data)}")
+        else:
+            self.send_response(200)
+        for name, value in {"Content-Length": end - first, "Accept-Ranges": "bytes", **headers}.items():
+            self.send_header(name, value)
+        self.end_headers()
+        if self.command == "GET":
+            self.wfile.write(memoryview(data)[first:end])
+
+    do_HEAD = do_GET
+
+    def log_message(self, *_):
+        pass
+
+
+class Origin(Relay):
+    """A web server behind a relay. It serves one file at every path, with the headers of a registry and of a model hub."""
+
+    def __init__(self, path, etag=True):
+        self._server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), OriginHandler)
+        super().__init__(self._server.server_port)
+        self.url = f"http://{self.address}/files/{path.name}"
+        self.replace(path, etag)
+        threading.Thread(target=self._server.serve_forever, args=(0.02,), daemon=True).start()
+
+    def replace(self, path, etag=True):
+        data = path.read_bytes()
+        self.sha256 = hashlib.sha256(data).hexdigest()
+        self._server.data = data
+        self._server.headers = {"Docker-Content-Digest": f"sha256:{self.sha256}", "X-Repo-Commit": "c" * 40,
+                                "X-Linked-ETag": f'"{self.sha256}"', "X-Linked-Size": len(data),
+                                **({"ETag": f'"{self.sha256[:32]}"'} if etag else {})}
+
+    def close(self):
+        super().close()
+        self._server.shutdown()
+        self._server.server_close()
