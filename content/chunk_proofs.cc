@@ -33,16 +33,26 @@ Digest ChunkProofs::signed_text(ChunkIndex chunk, const Digest& digest) const {
 void ChunkProofs::vouch(ChunkIndex chunk, const Digest& digest) {
   const Signature signature = own_.sign(signed_text(chunk, digest).view());
   std::lock_guard lock(mutex_);
-  known_[chunk] = Known{digest, {own_.id(), signature}};
+  known_[chunk] = ProvenChunk{digest, {own_.id(), signature}, true};
 }
 
 bool ChunkProofs::accept(ChunkIndex chunk, const Digest& digest, const ChunkProof& proof) {
+  return restore(chunk, {digest, proof, proof.signer == own_.id()});
+}
+
+bool ChunkProofs::restore(ChunkIndex chunk, const ProvenChunk& proven) {
+  const ChunkProof& proof = proven.proof;
   if (refused_.contains(proof.signer) ||
-      !is_signed_by(proof.signer, signed_text(chunk, digest).view(), proof.signature))
+      !is_signed_by(proof.signer, signed_text(chunk, proven.digest).view(), proof.signature))
     return false;
   std::lock_guard lock(mutex_);
-  if (!known_[chunk]) known_[chunk] = Known{digest, proof};
+  if (!known_[chunk]) known_[chunk] = proven;
   return true;
+}
+
+std::optional<ProvenChunk> ChunkProofs::find(ChunkIndex chunk) const {
+  std::lock_guard lock(mutex_);
+  return known_[chunk];
 }
 
 std::optional<ChunkProof> ChunkProofs::proof_of(ChunkIndex chunk) const {
@@ -66,7 +76,7 @@ std::map<SignerId, ChunkIndex> ChunkProofs::signers() const {
   std::lock_guard lock(mutex_);
   std::map<SignerId, ChunkIndex> signers;
   for (const auto& known : known_)
-    if (known && known->proof.signer != own_.id()) ++signers[known->proof.signer];
+    if (known && !known->is_own) ++signers[known->proof.signer];
   return signers;
 }
 
@@ -91,9 +101,9 @@ Result<std::shared_ptr<ChunkProofs>> ChunkProofs::decode(ByteView bytes, const C
   auto proofs = std::make_shared<ChunkProofs>(content, static_cast<ChunkIndex>(digests.size()));
   for (std::size_t chunk = 0; chunk < digests.size(); ++chunk) {
     const ByteView proof = body.subspan(chunk * kProofBytes, kProofBytes);
-    proofs->known_[chunk] = Known{digests[chunk],
-                                  {*SignerId::from_bytes(proof.first(SignerId::kSize)),
-                                   *Signature::from_bytes(proof.subspan(SignerId::kSize))}};
+    proofs->known_[chunk] = ProvenChunk{digests[chunk],
+                                        {*SignerId::from_bytes(proof.first(SignerId::kSize)),
+                                         *Signature::from_bytes(proof.subspan(SignerId::kSize))}};
   }
   return proofs;
 }

@@ -25,6 +25,13 @@ struct ChunkProof {
   bool operator==(const ChunkProof&) const = default;
 };
 
+struct ProvenChunk {
+  Digest digest;
+  ChunkProof proof;
+  bool is_own = false;  // this host read it from the origin, in this run or an earlier one
+  bool operator==(const ProvenChunk&) const = default;
+};
+
 // Those who signed what was not so.
 using RefusedSigners = std::set<SignerId>;
 
@@ -37,7 +44,10 @@ class ChunkProofs {
   // A chunk with this hash has come in with this proof. False: the signer vouches for another, or
   // is refused.
   bool accept(ChunkIndex chunk, const Digest& digest, const ChunkProof& proof);
+  // Like accept(), for a chunk that an earlier run stored.
+  bool restore(ChunkIndex chunk, const ProvenChunk& proven);
   // Of a chunk that is here.
+  std::optional<ProvenChunk> find(ChunkIndex chunk) const;
   std::optional<ChunkProof> proof_of(ChunkIndex chunk) const;
 
   // Of a blob that is whole: the hashes of its chunks.
@@ -51,17 +61,13 @@ class ChunkProofs {
                                                      const std::vector<Digest>& digests);
 
  private:
-  struct Known {
-    Digest digest;
-    ChunkProof proof;
-  };
   Digest signed_text(ChunkIndex chunk, const Digest& digest) const;
 
   const ContentId content_;
   const RefusedSigners refused_;
   const Signer own_ = Signer::random();
   mutable std::mutex mutex_;
-  std::vector<std::optional<Known>> known_;  // guarded by mutex_
+  std::vector<std::optional<ProvenChunk>> known_;  // guarded by mutex_
 };
 
 }  // namespace p2p

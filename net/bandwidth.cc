@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "net/loop.h"
+
 namespace p2p::net {
 
 void Throttle::set(SharedBucket& process, std::uint64_t process_rate, std::uint64_t own_rate,
@@ -48,6 +50,40 @@ bool Throttle::receive(std::size_t bytes, Time now) {
   if (received_ < slice_) return true;
   due_ = take(std::exchange(received_, 0), now);
   return is_due(due_, now);
+}
+
+void Bandwidth::set_limits(const BandwidthLimits& limits, Time now) {
+  const std::lock_guard lock(mutex_);
+  limits_ = limits;
+  up.set_rate(limits.up, now);
+  down.set_rate(limits.down, now);
+  changed_.notify_all();
+}
+
+BlockingThrottle::BlockingThrottle(std::shared_ptr<Bandwidth> bandwidth)
+    : bandwidth_(std::move(bandwidth)) {}
+
+BlockingThrottle::~BlockingThrottle() {
+  if (throttle_.limits()) throttle_.leave(Loop::now());
+}
+
+bool BlockingThrottle::receive(std::size_t bytes, const std::stop_token& stop) {
+  std::unique_lock lock(bandwidth_->mutex_);
+  const auto changed = [this] { return limits_ != bandwidth_->limits_; };
+  while (bytes > 0 && !stop.stop_requested()) {
+    const Time now = Loop::now();
+    if (changed()) {
+      limits_ = bandwidth_->limits_;
+      throttle_.set(bandwidth_->down, limits_.down, limits_.peer_down, now);
+    }
+    if (!throttle_.limits()) break;
+    // Slice by slice, so that peers get their turns in between.
+    const std::size_t slice = std::min(bytes, throttle_.slice());
+    bytes -= slice;
+    if (!throttle_.receive(slice, now))
+      bandwidth_->changed_.wait_for(lock, stop, throttle_.due() - now, changed);
+  }
+  return !stop.stop_requested();
 }
 
 }  // namespace p2p::net

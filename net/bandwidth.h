@@ -3,15 +3,18 @@
 //
 // What counts is every byte on a transport's TCP connections, either way: payload, messages, the
 // frames around them and handshakes. Not the headers of TCP and IP, and not the datagrams of a
-// member of a cluster.
+// member of a cluster. Response bodies from the origin of a blob count as received.
 //
 // Payload waits for its turn, and so does reading, so that TCP holds the sender back. Short
 // messages are counted and wait for nothing: news of the schedule must not grow old.
 #pragma once
 
+#include <condition_variable>
 #include <cstddef>
 #include <cstdint>
+#include <memory>
 #include <mutex>
+#include <stop_token>
 
 #include "base/limits.h"
 #include "base/time.h"
@@ -56,6 +59,15 @@ enum class Flow { kUp, kDown };
 
 struct Bandwidth {
   SharedBucket up, down;
+
+  // Sets the rates of both buckets, and wakes each BlockingThrottle. Thread-safe.
+  void set_limits(const BandwidthLimits& limits, Time now);
+
+ private:
+  friend class BlockingThrottle;
+  std::mutex mutex_;
+  std::condition_variable_any changed_;
+  BandwidthLimits limits_;  // guarded by mutex_
 };
 
 // One direction of a connection: it takes from the process's bucket and from its own, in slices, so
@@ -104,6 +116,23 @@ class Throttle {
   std::size_t paid_ = 0;      // and not spent
   std::size_t received_ = 0;  // and not taken
   Time due_{};
+};
+
+// Applies the download limits to a connection outside the transport, as if it were one peer's. For
+// use by one thread, which may block.
+class BlockingThrottle {
+ public:
+  explicit BlockingThrottle(std::shared_ptr<Bandwidth> bandwidth);
+  BlockingThrottle(const BlockingThrottle&) = delete;
+  ~BlockingThrottle();
+
+  // Counts received bytes, and waits until more may be read. False if `stop` ended the wait.
+  bool receive(std::size_t bytes, const std::stop_token& stop);
+
+ private:
+  const std::shared_ptr<Bandwidth> bandwidth_;
+  BandwidthLimits limits_;  // that throttle_ is set to
+  Throttle throttle_;
 };
 
 }  // namespace p2p::net

@@ -134,9 +134,7 @@ Status Transport::listen(const Endpoint& where) {
 void Transport::set_limits(const BandwidthLimits& limits) {
   if (limits == config_.limits) return;
   config_.limits = limits;
-  const Time now = Loop::now();
-  bandwidth_->up.set_rate(limits.up, now);
-  bandwidth_->down.set_rate(limits.down, now);
+  bandwidth_->set_limits(limits, Loop::now());
   for (auto& lane : lanes_) lane->limit(limits);
 }
 

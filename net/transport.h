@@ -86,6 +86,8 @@ class Transport {
 
   // From now on, in both directions, for all connections: those that wait under other limits too.
   void set_limits(const BandwidthLimits& limits);
+  // For traffic outside the transport that shares its limits.
+  const std::shared_ptr<Bandwidth>& bandwidth() const { return bandwidth_; }
 
   // Always answered by Opened or Closed; kLimit where there is no descriptor left for it.
   ConnectionId dial(const Endpoint& remote, const Secret& psk);

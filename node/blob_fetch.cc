@@ -14,11 +14,13 @@ constexpr Duration kLookInterval = std::chrono::milliseconds(100);
 
 }  // namespace
 
-BlobFetch::BlobFetch(Loop& loop, BlobConfig config, const ContentId& content)
+BlobFetch::BlobFetch(Loop& loop, BlobConfig config, const ContentId& content,
+                     std::shared_ptr<Bandwidth> bandwidth)
     : loop_(loop),
       config_(std::move(config)),
       layout_{config_.bytes, blob_chunk_bytes(config_.bytes)},
-      proofs_(std::make_shared<ChunkProofs>(content, layout_.chunk_count(), config_.refused)) {}
+      proofs_(std::make_shared<ChunkProofs>(content, layout_.chunk_count(), config_.refused)),
+      bandwidth_(std::move(bandwidth)) {}
 
 void BlobFetch::start(SwarmSession& session, const std::shared_ptr<Store>& store) {
   session_ = &session;
@@ -53,7 +55,8 @@ void BlobFetch::read() {
   handlers.on_end = [this](const Status& read) { on_end(read); };
   reader_ = std::make_unique<OriginReader>(
       loop_,
-      OriginReader::Config{config_.client, config_.origin, config_.state, layout_, store_, proofs_},
+      OriginReader::Config{config_.client, config_.origin, config_.state, layout_, store_, proofs_,
+                           bandwidth_, received_bytes_},
       nowhere(), std::move(handlers));
 }
 
@@ -81,6 +84,12 @@ void BlobFetch::on_end(const Status& read) {
   session_->on_reading_failed();
 }
 
+bool BlobFetch::is_resumable() const {
+  // Without a digest, the chunks belong to an ETag that the origin has replaced.
+  const bool is_outdated = !config_.digest && failure_ && failure_->code == ErrorCode::kCorrupt;
+  return config_.resumes && !is_mismatch() && !is_outdated;
+}
+
 void BlobFetch::stop() {
   turn_ = false;
   reader_.reset();
@@ -91,7 +100,7 @@ void BlobFetch::check(std::function<void(const Status&)> done) {
   hash_->finish([this, done = std::move(done)](const Result<Sha256>& found) {
     if (!found) return done(found.error());
     digest_ = *found;
-    if (!config_.digest || *found == *config_.digest) return done({});
+    if (!is_mismatch()) return done({});
     done(Error{ErrorCode::kCorrupt,
                absl::StrCat("this is another file than was wanted: its SHA-256 is ", found->hex(),
                             ", not ", config_.digest->hex())});

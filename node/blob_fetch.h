@@ -2,6 +2,7 @@
 // host's turn, and holds the whole against its SHA-256.
 #pragma once
 
+#include <atomic>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -25,11 +26,15 @@ struct BlobConfig {
   // of a file that is another by then.
   origin::FileState state = {};
   RefusedSigners refused = {};
+  // The content id identifies the bytes, by a SHA-256 or a strong ETag, so a partial download is
+  // kept and resumed.
+  bool resumes = true;
 };
 
 class BlobFetch {
  public:
-  BlobFetch(Loop& loop, BlobConfig config, const ContentId& content);
+  BlobFetch(Loop& loop, BlobConfig config, const ContentId& content,
+            std::shared_ptr<Bandwidth> bandwidth);
 
   const std::shared_ptr<ChunkProofs>& proofs() const { return proofs_; }
   // When the session's swarm has started.
@@ -44,9 +49,16 @@ class BlobFetch {
   // What it turned out to be, after check().
   const std::optional<Sha256>& digest() const { return digest_; }
 
+  // check() found another SHA-256 than the expected one.
+  bool is_mismatch() const { return digest_ && config_.digest && *digest_ != *config_.digest; }
+  // Whether a later download can use the chunks stored so far.
+  bool is_resumable() const;
+
   bool reading() const { return reader_ != nullptr; }
   // Of what was read so far.
   std::uint64_t origin_bytes() const { return origin_bytes_; }
+  // Also counts incomplete and skipped chunks, which can take minutes under a low rate limit.
+  std::uint64_t received_bytes() const { return *received_bytes_; }
   // Why the origin gave nothing when it was last asked.
   const std::optional<Error>& failure() const { return failure_; }
 
@@ -60,6 +72,9 @@ class BlobFetch {
   const BlobConfig config_;
   const Layout layout_;
   const std::shared_ptr<ChunkProofs> proofs_;
+  const std::shared_ptr<Bandwidth> bandwidth_;
+  const std::shared_ptr<std::atomic<std::uint64_t>> received_bytes_ =
+      std::make_shared<std::atomic<std::uint64_t>>(0);
   SwarmSession* session_ = nullptr;
   std::shared_ptr<Store> store_;
   std::optional<PrefixHash> hash_;

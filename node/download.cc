@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "base/check.h"
 #include "base/units.h"
 #include "content/blob.h"
 #include "crypto/digest.h"
@@ -62,7 +63,8 @@ Download::Download(Node& node, DownloadConfig config, DownloadHandlers handlers)
       next_checkpoint_(started_ + kCheckpointInterval),
       hopeful_(started_),
       progressed_(started_) {
-  if (config_.blob) blob_.emplace(node.loop(), *config_.blob, content_);
+  if (config_.blob)
+    blob_.emplace(node.loop(), *config_.blob, content_, node.transport().bandwidth());
 }
 
 Download::~Download() {
@@ -163,6 +165,11 @@ void Download::on_manifest(Bytes encoded) {
   manifest_ = std::make_shared<const Manifest>(std::move(*decoded));
   if (handlers_.on_manifest) handlers_.on_manifest(manifest_);
   if (config_.manifest_only) end({});
+  if (config_.select && !ended_) {
+    wanted_ = config_.select(*manifest_);
+    P2P_CHECK(wanted_.size() == 0 || wanted_.size() == manifest_->layout().chunk_count());
+    if (wanted_.all()) wanted_ = {};
+  }
   if (ended_) return;
   // Where exactly is known once the disk has been looked at.
   target_ = !config_.output                  ? std::filesystem::path(manifest_->name)
@@ -179,7 +186,9 @@ void Download::open_store() {
   options.overwrite = config_.overwrite;
   options.part = config_.part;
   options.resume_job.stop = stop_opening_.get_token();
-  options.resumes = !blob_;  // nothing tells whether what lies there is right
+  options.selected = wanted_;
+  options.resumes = !blob_ || blob_->is_resumable();
+  if (blob_ && options.resumes) options.proofs = blob_->proofs();
   options.checks_space = !config_.on_demand;
   in_background(
       Loop::Job::kOpen,
@@ -368,7 +377,10 @@ bool Download::names_unreachable_peers() const {
                      [](const AnnounceClient& announcer) { return announcer.names_peers(); });
 }
 
-bool Download::keeps_parts() const { return store_ && !blob_ && !config_.is_passing; }
+bool Download::keeps_parts() const {
+  if (!store_ || config_.is_passing) return false;
+  return !blob_ || (blob_->is_resumable() && (!store_->resumed().none() || verified_chunks() > 0));
+}
 
 std::string Download::what_was_tried() const {
   std::set<std::string> texts;
@@ -391,7 +403,7 @@ std::uint32_t Download::verified_chunks() const {
 }
 
 std::uint64_t Download::received_bytes() const {
-  return swarm_->session().received_bytes() + (blob_ ? blob_->origin_bytes() : 0);
+  return swarm_->session().received_bytes() + (blob_ ? blob_->received_bytes() : 0);
 }
 
 void Download::checkpoint() {
@@ -411,25 +423,28 @@ void Download::checkpoint() {
         // A slow disk is left in peace for most of the time.
         next_checkpoint_ = now + std::max(kCheckpointInterval, (now - began) * 4);
         if (!*written) return end(*written);
-        if (completed_ && (!blob_ || blob_checked_)) commit();
+        if (completed_ && !checking_blob_) commit();
       });
 }
 
 void Download::complete() {
   if (completed_) return;
   completed_ = true;
-  if (blob_) return check_blob();
+  leaves_partial_ =
+      wanted_.size() > 0 && !store_->part() && !swarm_->session().swarm().have().all();
+  if (blob_ && !leaves_partial_) return check_blob();
   if (!checkpointing_) commit();
 }
 
 void Download::check_blob() {
+  checking_blob_ = true;
   blob_->check([this](const Status& right) {
     if (ended_) return;
     if (!right) return end(right);
     auto whole = std::make_shared<Manifest>(*manifest_);
     whole->chunk_hashes = blob_->proofs()->digests();
     manifest_ = std::move(whole);
-    blob_checked_ = true;
+    checking_blob_ = false;
     if (!checkpointing_) commit();
   });
 }
@@ -443,7 +458,7 @@ void Download::commit() {
   auto committed = std::make_shared<Status>();
   in_background(
       Loop::Job::kShort,
-      [store = store_, committed, stays = config_.is_cache,
+      [store = store_, committed, stays = config_.is_cache || leaves_partial_,
        have = swarm_->session().swarm().have()] {
         *committed = stays ? store->checkpoint(have) : store->commit();
       },
@@ -484,8 +499,7 @@ void Download::end(Status outcome) {
   if (older_) older_->stop();
   tick_timer_.arm(kNever);
   if (blob_) blob_->stop();
-  // Nobody could go on with a part of a blob, or say whether it is right.
-  if (blob_ && store_ && !outcome_)
+  if (blob_ && store_ && !outcome_ && !keeps_parts())
     in_background(
         Loop::Job::kShort, [store = store_] { (void)store->discard(); }, [] {});
   if (jobs_ == 0) tell_end();

@@ -61,9 +61,11 @@ struct DownloadConfig {
   std::function<Status()> prepare = nullptr;
   // Where not null: see search_older(), at the start; older contents are required.
   OldSearch::Open older = nullptr;
-  // The content is a blob (content/blob.h); link.content is its blob_id(). An earlier fetch that
-  // did not end is not gone on with.
+  // The content is a blob (content/blob.h); link.content is its blob_id().
   std::optional<BlobConfig> blob = std::nullopt;
+  // If set, called on the loop right after on_manifest. Returns the chunks to fetch (size 0: all)
+  // into a store of the whole content; see leaves_partial(). Not together with `part`.
+  std::function<Bitfield(const Manifest&)> select = nullptr;
 };
 
 struct DownloadHandlers {
@@ -129,6 +131,14 @@ class Download {
   bool takes_from_older() const { return reuse_ != nullptr; }
   // Where it fails now: is what was verified there for the next try?
   bool keeps_parts() const;
+  // The selected chunks are here but others are not, so the download succeeds with a checkpoint
+  // instead of a commit. Its swarm serves from the partial folder.
+  bool leaves_partial() const { return leaves_partial_; }
+  // A blob failed its SHA-256 check, and chunks of an earlier run may be the cause. They are
+  // discarded by on_end, so a new download may succeed.
+  bool may_have_resumed_bad_data() const {
+    return blob_ && blob_->is_mismatch() && reused_bytes_ + unwanted_bytes_ > 0;
+  }
   // Of a blob; else null.
   const BlobFetch* blob() const { return blob_ ? &*blob_ : nullptr; }
   HostedSwarm& swarm() { return *swarm_; }
@@ -177,7 +187,8 @@ class Download {
   std::weak_ptr<const void> opening_;
   std::filesystem::path target_;
   std::uint64_t reused_bytes_ = 0, composed_bytes_ = 0;
-  // Of a part: the chunks that hold it, and those that were here without being wanted.
+  // Of a part or a selection: the chunks that hold it, and those that were here without being
+  // wanted.
   Bitfield wanted_;
   std::uint64_t unwanted_bytes_ = 0;
   std::shared_ptr<OldSearch> older_;  // shared with its jobs
@@ -187,10 +198,11 @@ class Download {
   Time next_checkpoint_;
 
   std::optional<BlobFetch> blob_;
-  bool blob_checked_ = false;  // it is the file that was wanted
+  bool checking_blob_ = false;  // the commit waits for the SHA-256
 
   int jobs_ = 0;  // in the background
   bool checkpointing_ = false;
+  bool leaves_partial_ = false;
   bool completed_ = false;   // every chunk is verified
   bool committing_ = false;  // not to be cancelled
   std::stop_source stop_opening_;

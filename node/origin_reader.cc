@@ -30,6 +30,7 @@ struct OriginReader::Job {
   Bytes chunk_bytes;
   ChunkIndex chunk = 0;
   bool jumps = false;
+  bool has_ranges = true;  // otherwise each request starts at byte 0, and a jump saves nothing
 
   Job(Loop& its_loop, Config its_config, Bitfield its_wanted, Handlers its_handlers)
       : config(std::move(its_config)),
@@ -64,13 +65,28 @@ Status OriginReader::Job::run(const std::shared_ptr<Job>& job) {
     return Error{ErrorCode::kIo, "the system has no thread left to read from the origin"};
   origin::FileState state = job->config.state;
   state.bytes = job->config.layout.total_bytes;
+  const std::stop_token stopped = job->stop.get_token();
+  BlockingThrottle throttle(job->config.bandwidth);
+  const auto count = [&](ByteView bytes) -> Status {
+    *job->config.received_bytes += bytes.size();
+    if (throttle.receive(bytes.size(), stopped)) return {};
+    return Error{ErrorCode::kInterrupted, "interrupted"};
+  };
+  const auto on_bytes = [&](ByteView bytes) -> Status {
+    P2P_TRY(count(bytes));
+    return take(job, bytes);
+  };
+  const auto on_skipped = [&](ByteView bytes) {
+    job->has_ranges = false;
+    return count(bytes);
+  };
   while (const auto first = job->next_wanted(0)) {
     job->chunk = *first;
     job->chunk_bytes.clear();
     job->jumps = false;
-    const Status read = origin::read_file(
-        *job->config.client, job->config.request, state, job->config.layout.offset_of(*first),
-        [&job](ByteView bytes) { return take(job, bytes); }, job->stop.get_token());
+    const Status read =
+        origin::read_file(*job->config.client, job->config.request, state,
+                          job->config.layout.offset_of(*first), on_bytes, stopped, {}, on_skipped);
     if (!read && !job->jumps) return read;
   }
   return {};
@@ -81,7 +97,9 @@ Status OriginReader::Job::take(const std::shared_ptr<Job>& job, ByteView bytes) 
   while (!bytes.empty()) {
     if (job->chunk_bytes.empty()) {
       const auto next = job->next_wanted(job->chunk);
-      job->jumps = !next || layout.offset_of(*next) - layout.offset_of(job->chunk) > kSkippedBytes;
+      job->jumps =
+          !next || (job->has_ranges &&
+                    layout.offset_of(*next) - layout.offset_of(job->chunk) > kSkippedBytes);
       if (job->jumps) return Error{ErrorCode::kInterrupted, "the rest is wanted later, or never"};
     }
     const std::size_t taken =

@@ -2,6 +2,8 @@
 // place, with this host's word for it.
 #pragma once
 
+#include <atomic>
+#include <cstdint>
 #include <functional>
 #include <memory>
 #include <stop_token>
@@ -9,6 +11,7 @@
 #include "content/bitfield.h"
 #include "content/chunk_proofs.h"
 #include "content/chunk_reader.h"
+#include "net/bandwidth.h"
 #include "net/disk_thread.h"
 #include "net/loop.h"
 #include "origin/read_file.h"
@@ -24,6 +27,8 @@ class OriginReader {
     Layout layout;
     std::shared_ptr<ChunkWriter> writer;
     std::shared_ptr<ChunkProofs> proofs;
+    std::shared_ptr<Bandwidth> bandwidth;                        // whose download limits apply
+    std::shared_ptr<std::atomic<std::uint64_t>> received_bytes;  // counts bytes as they arrive
   };
   struct Handlers {
     std::function<void(ChunkIndex)> on_chunk;  // it is on disk

@@ -12,16 +12,6 @@
 namespace p2p::net {
 namespace {
 
-// What stands behind the last '/', decoded.
-std::string name_of(std::string_view url) {
-  url = url.substr(0, url.find_first_of("?#"));
-  const std::size_t host = url.find("://") + 3;
-  const std::size_t slash = url.rfind('/');
-  const auto name =
-      slash == url.npos || slash < host ? std::nullopt : percent_decoded(url.substr(slash + 1));
-  return name && check_name(*name) ? *name : "download";
-}
-
 // Some servers answer no HEAD, and presigned URLs are good for GET alone: then a GET tells, of
 // which the body is not read.
 Result<origin::Answer> ask(origin::Client& client, origin::Request request,
@@ -48,6 +38,15 @@ bool is_url(std::string_view text) {
   return absl::StartsWithIgnoreCase(begin, "http://") || absl::EqualsIgnoreCase(begin, "https://");
 }
 
+std::string file_name_of_url(std::string_view url) {
+  url = url.substr(0, url.find_first_of("?#"));
+  const std::size_t host = url.find("://") + 3;
+  const std::size_t slash = url.rfind('/');
+  const auto name =
+      slash == url.npos || slash < host ? std::nullopt : percent_decoded(url.substr(slash + 1));
+  return name && check_name(*name) ? *name : "download";
+}
+
 Result<UrlBlob> look_at_url(std::shared_ptr<origin::Client> client, const std::string& url,
                             const std::optional<Sha256>& sha256, const std::stop_token& stop) {
   UrlBlob blob;
@@ -57,6 +56,10 @@ Result<UrlBlob> look_at_url(std::shared_ptr<origin::Client> client, const std::s
   if (answer.status == 401 || answer.status == 403)
     return Error{ErrorCode::kRefused,
                  absl::StrCat(shown, " is not for everybody: the server answers ", answer.status)};
+  if (answer.status / 100 == 5 || answer.status == 408 || answer.status == 429)
+    return Error{ErrorCode::kUnreachable,
+                 absl::StrCat("cannot read ", shown, ": the server answers ", answer.status,
+                              "; try again later")};
   if (answer.status / 100 != 2)
     return Error{ErrorCode::kUsage, absl::StrCat("there is no file at ", shown,
                                                  ": the server answers ", answer.status)};
@@ -69,7 +72,7 @@ Result<UrlBlob> look_at_url(std::shared_ptr<origin::Client> client, const std::s
   const std::string_view tag = answer.header("etag");
   const bool is_strong = tag.size() > 2 && tag.front() == '"';
   blob.config.bytes = *answer.file_bytes;
-  blob.config.name = name_of(url);
+  blob.config.name = file_name_of_url(url);
   blob.config.digest = sha256;
   if (!sha256) {
     blob.config.state.etag = std::string(is_strong ? tag : "");
@@ -79,6 +82,7 @@ Result<UrlBlob> look_at_url(std::shared_ptr<origin::Client> client, const std::s
   blob.kind = sha256 ? BlobKind::kOpen : BlobKind::kUrl;
   blob.digest = sha256 ? *sha256 : url_digest(url, tag, *answer.file_bytes);
   blob.is_shared = sha256 || is_strong;
+  blob.config.resumes = blob.is_shared;
   return blob;
 }
 

@@ -5,6 +5,7 @@
 #include <optional>
 #include <stop_token>
 #include <string>
+#include <string_view>
 
 #include "content/blob.h"
 #include "node/blob_fetch.h"
@@ -22,8 +23,12 @@ struct UrlBlob {
 
 bool is_url(std::string_view text);
 
+// The last component of the URL's path, decoded; "download" if that is not a valid file name.
+std::string file_name_of_url(std::string_view url);
+
 // Asks the server. Blocks. `sha256`: what the file is to be, where somebody has told it. Errors:
-// kRefused, kUsage (no such file), kUnreachable; with the URL, but for what is secret in it.
+// kRefused, kUsage (no such file), kUnreachable (the server is down: no connection, a timeout, or
+// status 408, 429 or 5xx); with the URL, but for what is secret in it.
 Result<UrlBlob> look_at_url(std::shared_ptr<origin::Client> client, const std::string& url,
                             const std::optional<Sha256>& sha256, const std::stop_token& stop = {});
 

@@ -42,12 +42,14 @@ bool wait(Duration duration, const std::stop_token& stop) {
 class Reading {
  public:
   Reading(const Request& request, FileState& state, std::uint64_t first,
-          const std::function<Status(ByteView)>& on_bytes)
+          const std::function<Status(ByteView)>& on_bytes,
+          const std::function<Status(ByteView)>& on_skipped)
       : request_(request),
         shown_(shown_url(request.url)),
         state_(state),
         position_(first),
-        on_bytes_(on_bytes) {}
+        on_bytes_(on_bytes),
+        on_skipped_(on_skipped) {}
 
   // One request. An error ends the reading; what may be over next time is trouble().
   Status try_once(Client& client, const std::stop_token& stop);
@@ -73,6 +75,7 @@ class Reading {
   FileState& state_;
   std::uint64_t position_;  // of the next byte to pass on
   const std::function<Status(ByteView)>& on_bytes_;
+  const std::function<Status(ByteView)>& on_skipped_;
   bool knows_ranges_ = true;
 
   // Of the request that is running:
@@ -165,6 +168,7 @@ Status Reading::on_body(ByteView bytes) {
     return changed(absl::StrCat("it had ", *state_.bytes, " bytes, and has more"));
   const auto had = static_cast<std::size_t>(std::min<std::uint64_t>(position_ - at_, bytes.size()));
   at_ += bytes.size();
+  if (had > 0 && on_skipped_) P2P_TRY(on_skipped_(bytes.first(had)));
   const ByteView fresh = bytes.subspan(had);
   if (fresh.empty()) return {};
   P2P_TRY(on_bytes_(fresh));
@@ -199,8 +203,8 @@ Status Reading::check_length(std::uint64_t bytes) {
 
 Status read_file(Client& client, const Request& request, FileState& state, std::uint64_t first,
                  const std::function<Status(ByteView)>& on_bytes, const std::stop_token& stop,
-                 const Patience& patience) {
-  Reading reading(request, state, first, on_bytes);
+                 const Patience& patience, const std::function<Status(ByteView)>& on_skipped) {
+  Reading reading(request, state, first, on_bytes, on_skipped);
   Random random(
       static_cast<std::uint64_t>(std::chrono::steady_clock::now().time_since_epoch().count()));
   Duration pause = patience.first_pause;

@@ -46,9 +46,10 @@ struct Patience {
 // From byte `first` on; `request` says url and headers. Returns what on_bytes returns where that is
 // an error. kCorrupt: the file changed while it was read; kRefused: 401 or 403; kUsage: 404, and
 // what else no further try would change; kUnreachable: no byte came in all tries; kInterrupted:
-// `stop`.
+// `stop`. `on_skipped` gets the unwanted bytes that a server sends because it ignores Range.
 Status read_file(Client& client, const Request& request, FileState& state, std::uint64_t first,
                  const std::function<Status(ByteView)>& on_bytes, const std::stop_token& stop = {},
-                 const Patience& patience = {});
+                 const Patience& patience = {},
+                 const std::function<Status(ByteView)>& on_skipped = nullptr);
 
 }  // namespace p2p::origin

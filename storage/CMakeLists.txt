@@ -8,6 +8,7 @@ add_library(p2p_storage STATIC
   part_record.cc
   partial_folder.cc
   place.cc
+  proof_journal.cc
   reuse_plan.cc
   scan.cc
   store.cc

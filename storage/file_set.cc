@@ -170,6 +170,7 @@ struct FileSet::Impl {
   Result<bool> judge(ChunkIndex chunk, bool good, const std::vector<Seen>& seen) const;
   std::size_t chunks_of(std::size_t file) const;
   Status look_at_file(int folder, std::size_t file, OnDisk& found) const;
+  Result<bool> trim_file(int folder, std::size_t index, const Bitfield& kept) const;
 };
 
 Error FileSet::Impl::changed(std::size_t file, const char* how) const {
@@ -452,6 +453,55 @@ Status FileSet::write(ChunkIndex chunk, ByteView bytes) {
     from += span.bytes;
   }
   return {};
+}
+
+// For a file that at least one kept chunk touches.
+Result<bool> FileSet::Impl::trim_file(int folder, std::size_t index, const Bitfield& kept) const {
+  const File& file = files[index];
+  const auto last = static_cast<ChunkIndex>((file.start + file.size - 1) / layout.chunk_bytes);
+  Opened opened;
+  for (auto chunk = static_cast<ChunkIndex>(file.start / layout.chunk_bytes); chunk <= last;
+       ++chunk) {
+    if (kept.test(chunk)) continue;
+    // One hole for each run of chunks, and past the end of the file for the last run: a block is
+    // only freed if the hole covers all of it (fallocate(2)).
+    const std::uint64_t from = std::max(layout.offset_of(chunk), file.start) - file.start;
+    while (chunk <= last && !kept.test(chunk)) ++chunk;
+    const std::uint64_t to =
+        chunk <= last ? layout.offset_of(chunk) - file.start : file.size + layout.chunk_bytes;
+    if (!opened.fd) opened = try_open(folder, index, false);
+    if (!opened.fd) return open_error(shown_path(index), opened.error_number);
+    while (fallocate(opened.fd.get(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
+                     static_cast<off_t>(from), static_cast<off_t>(to - from)) != 0) {
+      // Splitting an extent can itself need space.
+      if (errno == EOPNOTSUPP || errno == ENOSYS || errno == ENOSPC || errno == EDQUOT)
+        return false;
+      if (errno != EINTR) return system_error("punch a hole in", shown_path(index), errno);
+    }
+  }
+  return true;
+}
+
+Result<bool> FileSet::keep_only(const Bitfield& kept) {
+  P2P_CHECK(impl_->mode == Mode::kWrite && kept.size() == impl_->layout.chunk_count());
+  P2P_ASSIGN(const auto folder, impl_->folder());
+  Looker looker(folder->get());
+  ChunkIndex next_kept = kept.next_set(0);
+  for (std::size_t i = 0; i < impl_->files.size(); ++i) {
+    if (impl_->files[i].size == 0) continue;
+    const auto first = static_cast<ChunkIndex>(impl_->files[i].start / impl_->layout.chunk_bytes);
+    if (next_kept < first) next_kept = kept.next_set(first);
+    if (next_kept - first < impl_->chunks_of(i)) {
+      P2P_ASSIGN(const bool trimmed, impl_->trim_file(folder->get(), i, kept));
+      if (!trimmed) return false;
+      continue;
+    }
+    struct stat status {};
+    if (is_missing_or_other(looker.look(impl_->path_of(i), status))) continue;
+    impl_->open.close(i);  // an open file keeps its blocks
+    P2P_TRY(unlink_beneath(folder->get(), impl_->path_of(i), impl_->root));
+  }
+  return true;
 }
 
 void FileSet::expect_stamps(std::vector<FileStamp> stamps, OnChange on_change,

@@ -62,6 +62,11 @@ class FileSet : public ChunkReader {
   // Writes a whole chunk at its place. Errors: kDiskFull, kIo, with the path. Thread-safe.
   Status write(ChunkIndex chunk, ByteView bytes);
 
+  // Frees the disk space of all other chunks: removes the files that no kept chunk touches, and
+  // punches holes in the rest. False if the file system cannot punch one. Not while others read or
+  // write.
+  Result<bool> keep_only(const Bitfield& kept);
+
   // What becomes of a file whose stamp differs from now on.
   enum class OnChange {
     // Its chunks are hashed before they are given away, until all are known to be good as they lie

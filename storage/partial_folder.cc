@@ -18,7 +18,6 @@ namespace {
 
 namespace fs = std::filesystem;
 
-constexpr const char* kJournal = "journal";
 constexpr const char* kLock = "lock";
 constexpr const char* kOwner = "content";
 constexpr const char* kReplacing = "replacing";
@@ -137,9 +136,7 @@ Status PartialFolder::claim(const ContentId& content) {
   P2P_ASSIGN(const bool ours, is_of(content));
   P2P_ASSIGN(const bool used_up, is_used_up());
   // The journal first, so that it never speaks of what is gone; the owner last.
-  if (!ours || used_up)
-    for (const char* name : {kJournal, kData, kUnsynced})
-      P2P_TRY(remove_tree_at(folder_.get(), name, path_));
+  if (!ours || used_up) P2P_TRY(clear());
   for (const char* name : {kReplacing, kFilling})
     P2P_TRY(remove_tree_at(folder_.get(), name, path_));
   if (ours) return {};
@@ -154,6 +151,20 @@ Bytes PartialFolder::read_journal() const {
 
 Status PartialFolder::write_journal(ByteView bytes) const {
   return replace_small_file(folder_, kJournal, bytes, path_);
+}
+
+Status PartialFolder::remove_journal() const {
+  struct stat status {};
+  if (fstatat(folder_.get(), kJournal, &status, AT_SYMLINK_NOFOLLOW) != 0 && errno == ENOENT)
+    return {};
+  P2P_TRY(remove_tree_at(folder_.get(), kJournal, path_));
+  return sync_fd(folder_.get(), path_);
+}
+
+Status PartialFolder::clear() const {
+  P2P_TRY(remove_journal());
+  for (const char* name : {kData, kUnsynced}) P2P_TRY(remove_tree_at(folder_.get(), name, path_));
+  return {};
 }
 
 // Not synced itself: what the kernel shows wrongly is forgotten with this note.

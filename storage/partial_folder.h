@@ -5,7 +5,7 @@
 //   lock       held (flock) by the process that fetches; the kernel lets go of it when that dies
 //   content    the hex id of the content that all this is of
 //   data       the file or folder, as far as it has been fetched
-//   journal    storage/journal.h
+//   journal    storage/journal.h; for a blob, storage/proof_journal.h
 //   data.new   is there from a failed sync on: nobody knows whether the disk has what the journal
 //              does not name, whatever the kernel still shows, and it is fetched anew
 //   replacing  the number (inode) of `data`, from just before it changes places with an old target
@@ -27,6 +27,7 @@ namespace p2p {
 class PartialFolder {
  public:
   static constexpr const char* kData = "data";
+  static constexpr const char* kJournal = "journal";
   static constexpr const char* kOld = "old";
 
   // Is a folder of this name one?
@@ -53,6 +54,10 @@ class PartialFolder {
   Bytes read_journal() const;
   // Whole or not at all. The data it speaks of must have been synced.
   Status write_journal(ByteView bytes) const;
+  // Durable on return. Needs no free space.
+  Status remove_journal() const;
+  // Removes the journal, then the data.
+  Status clear() const;
 
   // A sync has failed. The kernel tells that once, and calls what it could not write clean from
   // then on (fsync(2)); so it is noted for those who come later, up to the next boot at least.

@@ -103,8 +103,13 @@ Status Store::Impl::prepare() {
   P2P_TRY(choose());
   P2P_TRY(partial.claim(content));
   P2P_TRY(check_names());
-  if (!options.resumes)
-    P2P_TRY(remove_tree_at(partial.fd().get(), PartialFolder::kData, partial.path()));
+  // After a failed sync, hashing proves nothing about the disk, and a blob has no other evidence.
+  if (!options.resumes || (options.proofs && partial.is_unsynced())) P2P_TRY(partial.clear());
+  if (options.proofs) {
+    P2P_ASSIGN(Fd file, open_beneath(partial.fd().get(), PartialFolder::kJournal, O_RDWR | O_CREAT,
+                                     0600, partial.path()));
+    proof_journal.emplace(std::move(file), partial.path() / PartialFolder::kJournal, content);
+  }
   P2P_ASSIGN(const bool found, open_data());
   resumed = Bitfield(manifest->layout().chunk_count());
   return found ? find_resumed() : check_space(resumed);
@@ -114,9 +119,15 @@ Status Store::Impl::check_names() const {
   const auto [first, second] = first_colliding_paths(*manifest);
   if (first.empty() && second.empty()) return {};
   const auto& test = options.tells_names_apart;
-  P2P_ASSIGN(const bool apart,
-             test ? Result<bool>(test(partial.path())) : partial.tells_names_apart());
-  if (apart) return {};
+  const Result<bool> apart =
+      test ? Result<bool>(test(partial.path())) : partial.tells_names_apart();
+  if (!apart) {
+    // A full disk has no room for the probe, but existing data means that it passed before.
+    const bool passed = apart.error().code == ErrorCode::kDiskFull &&
+                        faccessat(partial.fd().get(), PartialFolder::kData, F_OK, 0) == 0;
+    return passed ? Status() : apart.error();
+  }
+  if (*apart) return {};
   return Error{ErrorCode::kMalformed,
                absl::StrCat("the file system of ", target.string(), " cannot hold both '", first,
                             "' and '", second, "'; fetch to one that tells them apart")};
@@ -148,8 +159,8 @@ Status Store::Impl::check_space(const Bitfield& present) const {
   if (!options.checks_space) return {};
   const Layout layout = manifest->layout();
   std::uint64_t missing = layout.total_bytes - bytes_of_chunks(layout, present);
-  if (part) {
-    Bitfield lacking = part->chunks(*manifest);
+  if (part || options.selected.size() > 0) {
+    Bitfield lacking = part ? part->chunks(*manifest) : options.selected;
     for (ChunkIndex i = present.next_set(0); i < present.size(); i = present.next_set(i + 1))
       lacking.reset(i);
     missing = bytes_of_chunks(layout, lacking);
@@ -169,6 +180,7 @@ Status Store::Impl::find_resumed() {
   const ChunkIndex count = manifest->layout().chunk_count();
   P2P_ASSIGN(const FileSet::OnDisk found, files->look_at_disk());
   P2P_TRY(check_space(found.any));
+  if (proof_journal) return resume_blob(found);
   Bitfield trusted(count);
   if (auto journal = decode_journal(partial.read_journal(), content, count))
     trusted = std::move(*journal);
@@ -189,6 +201,19 @@ Status Store::Impl::find_resumed() {
              check_readable_chunks(*manifest, *files, unsure, options.resume_job));
   for (ChunkIndex i = good.next_set(0); i < count; i = good.next_set(i + 1)) resumed.set(i);
   return {};
+}
+
+Status Store::Impl::resume_blob(const FileSet::OnDisk& found) {
+  Bitfield recorded = found.whole;
+  for (ChunkIndex i = recorded.next_set(0); i < recorded.size(); i = recorded.next_set(i + 1))
+    if (!proof_journal->read(i)) recorded.reset(i);
+  return hash_readable_chunks(
+      manifest->layout(), *files, recorded, options.resume_job,
+      [this](ChunkIndex chunk, const Digest& digest) {
+        const auto proven = proof_journal->read(chunk);
+        if (proven && proven->digest == digest && options.proofs->restore(chunk, *proven))
+          resumed.set(chunk);
+      });
 }
 
 Status Store::Impl::sync_data() const {
@@ -404,6 +429,7 @@ Status Store::Impl::place() {
   if (!adds && part && !is_free) P2P_TRY(record.save(parent, target_name, beside));
   at_target->release_folder();
   files = std::move(at_target);
+  proof_journal.reset();
   placed = true;
   return {};
 }
@@ -466,7 +492,10 @@ Status Store::write_chunk(ChunkIndex chunk, ByteView verified_bytes) {
   const std::shared_lock lock(impl_->files_mutex);
   // A duplicate that comes in after the end: the same bytes are in place already.
   if (impl_->placed) return {};
-  return impl_->files->write(chunk, verified_bytes);
+  P2P_TRY(impl_->files->write(chunk, verified_bytes));
+  if (!impl_->proof_journal) return {};
+  const auto proven = impl_->options.proofs->find(chunk);
+  return proven ? impl_->proof_journal->write(chunk, *proven) : Status();
 }
 
 Status Store::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const {
@@ -477,7 +506,23 @@ Status Store::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) con
 Status Store::checkpoint(const Bitfield& verified) {
   P2P_CHECK(verified.size() == impl_->manifest->layout().chunk_count());
   P2P_TRY(impl_->sync_data());
+  if (impl_->proof_journal) return impl_->proof_journal->sync();
   return impl_->partial.write_journal(encode_journal(impl_->content, verified));
+}
+
+Status Store::evict(const Bitfield& chunks) {
+  Bitfield& kept = impl_->resumed;
+  P2P_CHECK(!impl_->placed && chunks.size() == kept.size());
+  for (ChunkIndex i = chunks.next_set(0); i < chunks.size(); i = chunks.next_set(i + 1))
+    kept.reset(i);
+  // The journal must forget the chunks before their data goes. If it cannot be rewritten it is
+  // removed, which only makes open() hash the data. A blob's data is always hashed.
+  if (!impl_->proof_journal && !checkpoint(kept)) P2P_TRY(impl_->partial.remove_journal());
+  P2P_ASSIGN(const bool punched, impl_->files->keep_only(kept));
+  if (!punched) return evict(Bitfield(kept.size(), true));  // removes files, and needs no holes
+  // The sync also makes the freed blocks available on file systems that free them lazily.
+  const Status journaled = checkpoint(kept);
+  return journaled || journaled.error().code == ErrorCode::kDiskFull ? Status() : journaled;
 }
 
 Status Store::commit() {

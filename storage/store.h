@@ -20,6 +20,8 @@
 
 namespace p2p {
 
+class ChunkProofs;
+
 struct StoreOptions {
   bool overwrite = false;  // replace what is at the target, atomically, at commit()
   HashJob resume_job = {};
@@ -29,6 +31,10 @@ struct StoreOptions {
   // what it lacks (storage/part_record.h).
   std::optional<PartPatterns> part = std::nullopt;
   bool checks_space = true;  // open() refuses what the file system has no room for
+  Bitfield selected = {};    // the chunks that the space check counts; size 0: all
+  // Makes a blob resumable. write_chunk() journals the chunk's entry in `proofs`, and open()
+  // restores the entries of the chunks that it resumes.
+  std::shared_ptr<ChunkProofs> proofs = nullptr;
   // Tests stand in for a file system that folds names; by default the store tries in the partial
   // folder.
   std::function<bool(const std::filesystem::path& folder)> tells_names_apart = nullptr;
@@ -73,6 +79,12 @@ class Store : public ChunkReader, public ChunkWriter {
   // Syncs the data, then writes the journal for `verified`, which must have been written before the
   // call. Blocking, may take seconds: for a worker thread. One call at a time.
   Status checkpoint(const Bitfield& verified);
+
+  // Frees the disk space of these chunks and removes them from resumed(); the next open() resumes
+  // the others, and chunks of zeros that a hole stands for. On a file system that cannot punch
+  // holes, all chunks are evicted. Crash-safe, and works on a full disk. Blocking; only for a store
+  // that was just opened and that nobody else reads or writes.
+  Status evict(const Bitfield& chunks);
 
   // All chunks, or those of the part, are verified: makes empty files and folders, modes and
   // symlinks, syncs everything, renames into place, syncs the parent, removes the partial folder.

@@ -8,6 +8,7 @@
 #include "storage/file_set.h"
 #include "storage/part_record.h"
 #include "storage/partial_folder.h"
+#include "storage/proof_journal.h"
 #include "storage/store.h"
 
 namespace p2p {
@@ -51,6 +52,8 @@ struct Store::Impl {
   std::shared_mutex files_mutex;
   std::unique_ptr<FileSet> files;  // guarded by files_mutex
 
+  std::optional<ProofJournal> proof_journal;  // with options.proofs, until the data is in place
+
   bool is_folder() const { return manifest->root == Manifest::Root::kFolder; }
 
   Status prepare();
@@ -59,6 +62,7 @@ struct Store::Impl {
   Result<bool> open_data();
   Status check_space(const Bitfield& present) const;
   Status find_resumed();
+  Status resume_blob(const FileSet::OnDisk& found);
   Status sync_data() const;
   Status try_sync_data() const;
   Status finish_entries();
