@@ -25,7 +25,6 @@ set(topics
   reach_out
   refusal
   release
-  released
   service
   store
   store_access
@@ -61,3 +60,4 @@ foreach(topic IN LISTS topics)
 endforeach()
 add_e2e_classes(matrix Path Stdout Store Detached Mount Http Follow)
 add_e2e_classes(engine Commands Parts Resume OriginDown Mounts AsRoot)
+add_e2e_classes(released Beside1cb07e5 Agents1cb07e5 Beside95243c0 Agents95243c0 Names95243c0 Stored Stored95243c0)

@@ -71,6 +71,10 @@ def wait_mounted(process):
     return process
 
 
+def wait_release(follower, number):
+    follower.wait_line(follower.err, lambda line: f"release {number} of app is current" in line)
+
+
 class Host:
     """Its commands use its agent once that is started, and never look for another."""
 

@@ -5,6 +5,7 @@ import unittest
 from unittest import mock
 
 KNOWN_GAPS = """
+an_old_agent_does_not_take_a_part_for_the_whole an_old_agent_does_not_take_what_a_mount_read_for_the_whole
 a_layer_resumes_through_the_registry_mirror a_model_file_resumes_through_the_hub_mirror a_mount_bypasses_the_agent_on_request
 a_mount_larger_than_the_agents_disk_evicts_and_leaves_room_for_a_fetch a_mount_larger_than_the_caches_disk_evicts
 a_mount_larger_than_the_store_evicts_and_leaves_room_for_a_fetch a_mount_survives_a_killed_agent a_mount_survives_a_restart_of_the_agent
@@ -46,7 +47,7 @@ def mark(module):
     if os.environ.get("P2P_NO_GAPS"):
         return
     for case in module.values():
-        if isinstance(case, type) and issubclass(case, unittest.TestCase):
+        if isinstance(case, type):
             for name, test in list(vars(case).items()):
                 if name.removeprefix("test_") in KNOWN_GAPS:
                     for deadline in ("harness.DEADLINE", "hosts.DEADLINE"):  # many gaps fail by a timeout

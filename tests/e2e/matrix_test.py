@@ -12,7 +12,7 @@ import unittest
 import known_gaps
 from harness import OK
 from hosts import (CHUNK, COPIES_WITH_READERS, IN_FLIGHT, MIB, SAMPLE_STEP, Host, Hosts, digest, http_get, needs_fuse, samples, wait_mounted,
-                   wait_until)
+                   wait_release, wait_until)
 from matrix_cells import TABLE
 
 SIGNALS = {"term": signal.SIGTERM, "kill": signal.SIGKILL}
@@ -272,7 +272,7 @@ class Follow(Output):
             return super().begin()
         _, *self.source = self.serve_name(self.older)
         command = self.launch()
-        self.wait_release(command, 1)
+        wait_release(command, 1)
         self.stop_seeder()
         self.serve()
         return command
@@ -283,10 +283,6 @@ class Follow(Output):
             flags, self.host.env["P2P_DOWN_LIMIT"] = self.key_flags, self.settings[1]
         return self.host.follow(self.source[0], self.target, *flags)
 
-    @staticmethod
-    def wait_release(command, number):
-        command.wait_line(command.err, lambda line: f"release {number} of app is current" in line)
-
     def check_interrupted(self, exit_code):
         if self.cell.older:
             self.assert_files(self.older, self.target / "current")
@@ -294,7 +290,7 @@ class Follow(Output):
             self.assertFalse((self.target / "current").exists())
 
     def check(self, command):
-        self.wait_release(command, 2 if self.cell.older else 1)
+        wait_release(command, 2 if self.cell.older else 1)
         self.assert_files(self.content, self.target / "current")
         self.assertEqual(command.stop(), OK, command.error_text())
 

@@ -1,4 +1,4 @@
-"""This version beside the one that is released, each in every part, and what one has stored opened by the other."""
+"""This version beside each released one, in every role, and what one has stored opened by the other."""
 
 import contextlib
 import functools
@@ -17,7 +17,9 @@ import tempfile
 import time
 import unittest
 
-from harness import BINARY, DEADLINE, MALFORMED, OK, EndToEnd, Process, Proxy, free_port
+import known_gaps
+from harness import BINARY, DEADLINE, MALFORMED, OK, USAGE, Proxy, free_port
+from hosts import IN_FLIGHT, MIB, Host, Hosts, digest, http_get, needs_fuse, samples, wait_release, wait_until
 from store_test import Redis
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -25,30 +27,17 @@ sys.path.insert(0, str(ROOT / "tests/released"))
 
 import contents  # noqa: E402
 
-NEW = BINARY
-OLD = None  # once it is unpacked
-PACKED = pathlib.Path(os.environ.get("P2P_RELEASED", ROOT.parent / "shared/release/p2p-1cb07e5.xz"))
-MIB = 1024 * 1024
-
-
-def setUpModule():
-    if not PACKED.exists():
-        return
-    global OLD
-    folder = pathlib.Path(tempfile.mkdtemp(prefix="p2p-released-"))
-    unittest.addModuleCleanup(shutil.rmtree, folder, True)
-    OLD = str(folder / "p2p")
-    pathlib.Path(OLD).write_bytes(lzma.decompress(PACKED.read_bytes()))
-    os.chmod(OLD, 0o755)
+OLD, NEW = "released", "new"
+RELEASED = pathlib.Path(os.environ.get("P2P_RELEASED", ROOT.parent / "shared/release"))  # the folder with p2p-COMMIT.xz
 
 
 def for_each(cases):
-    """Runs a test with each of these, as a subtest of its own. They are asked for when OLD is there."""
+    """Runs a test with each of these, as a subtest of its own."""
     def of(test):
         @functools.wraps(test)
         def run(self):
             for case in cases():
-                with self.subTest(case=[{OLD: "released", NEW: "new"}.get(part, str(part)) for part in case]):
+                with self.subTest(case=[str(part) for part in case]):
                     test(self, *case)
                 self.doCleanups()
                 self.setUp()
@@ -70,32 +59,37 @@ def free_gossip_port():
         return probe.getsockname()[1]
 
 
-class Versions(EndToEnd):
+class Versions(Hosts):
     """Starts processes of either version: of that which by() names."""
+
+    commit = None  # of the released binary that a subclass needs
+
+    @classmethod
+    def setUpClass(cls):
+        cls.binaries = {NEW: BINARY}
+        if not cls.commit:
+            return
+        compressed = (RELEASED.parent if RELEASED.is_file() else RELEASED) / f"p2p-{cls.commit}.xz"
+        if not compressed.exists():
+            raise unittest.SkipTest(f"there is no released binary at {compressed}; P2P_RELEASED may name its folder")
+        binary = pathlib.Path(tempfile.mkdtemp(prefix="p2p-released-"), "p2p")  # `follow` of 95243c0 needs this name
+        cls.addClassCleanup(shutil.rmtree, binary.parent, True)
+        binary.write_bytes(lzma.decompress(compressed.read_bytes()))
+        binary.chmod(0o755)
+        cls.binaries[OLD] = str(binary)
 
     def setUp(self):
         super().setUp()
-        self.binary = NEW
+        self.host = Host(self, "host")
+        self.got, self.at = self.folder / "got", self.folder / "mounted"
 
     @contextlib.contextmanager
-    def by(self, binary):
-        before, self.binary = self.binary, binary
-        yield
-        self.binary = before
-
-    def start(self, *arguments, env=None):
-        process = Process(arguments, {**self.env, **(env or {})}, self.folder, executable=self.binary,
-                          called=self.binary)
-
-        def end():
-            if process.process.poll() is None:
-                process.process.kill()
-            process.wait()
-            process.process.stdout.close()
-            process.process.stderr.close()
-
-        self.addCleanup(end)
-        return process
+    def by(self, version):
+        before, self.binary = self.binary, self.binaries[version]
+        try:
+            yield
+        finally:
+            self.binary = before
 
     def agent(self, *arguments):
         """An agent on the store and socket of the test, once it answers."""
@@ -125,11 +119,8 @@ class Versions(EndToEnd):
             self.assertNotRegex(process.error_text(), "violation|bad message|malformed|another version")
 
 
-class Beside(Versions):
-    @classmethod
-    def setUpClass(cls):
-        if not OLD:
-            raise unittest.SkipTest(f"there is no released binary at {PACKED}; P2P_RELEASED may name it")
+class Beside:
+    """Tests for every released version."""
 
     @for_each(lambda: (case for case in itertools.product((OLD, NEW), repeat=3) if len(set(case)) > 1))
     def test_a_seeder_a_tracker_and_a_fetcher_of_any_version_work_together(self, seeding, tracking, fetching):
@@ -186,22 +177,6 @@ class Beside(Versions):
             fetcher = self.fetch(link, self.folder / "got", "--from", older)
         self.assert_fetched(fetcher, source, self.folder / "got")
         self.assertGreater(fetcher.json_lines()[-1]["bytes_older"], 3 * MIB)
-
-    def test_names_that_the_released_version_does_not_know_are_refused_there_by_their_version(self):
-        tree = self.folder / "tree"
-        self.random_file("tree/dev-disk-by\\x2duuid.swap", 1000)
-        _, link = self.seed(tree)
-        with self.by(OLD):
-            refused = self.fetch(link, self.folder / "got")
-        self.assertEqual(refused.wait(), MALFORMED)
-        self.assertIn("it has version 2 and this p2p reads version 1; is there a newer p2p?", refused.error_text())
-        # All others have the id, and so the link, that they had.
-        (tree / "dev-disk-by\\x2duuid.swap").rename(tree / "plain")
-        ids = []
-        for binary in (OLD, NEW):
-            with self.by(binary):
-                ids.append(self.run_p2p("inspect", tree).out)
-        self.assertEqual(ids[0][0], ids[1][0])
 
     @both_ways
     def test_members_of_both_versions_are_one_cluster(self, first, second):
@@ -347,8 +322,299 @@ class Beside(Versions):
         self.assertEqual(*identities)
 
 
-class Stored(Versions):
-    """What released versions stored, as tests/released has it."""
+class Agents:
+    """New commands and stores with the agent of every released version."""
+
+    def setUp(self):
+        super().setUp()
+        del self.host.env["P2P_LISTEN"]  # 1cb07e5 takes it as a request to work without the agent
+
+    def beside_old_agent(self):
+        self.source = self.random_folder("source/data", MIB)
+        self.relay, self.link = self.serve_link(self.source)
+        with self.by(OLD):
+            self.host.start_agent()
+
+    def test_a_part_is_fetched_beside_an_old_agent(self):
+        self.beside_old_agent()
+        self.host.run("fetch", self.link, "--only", "b.bin", "-o", self.got)
+        self.assert_files(self.source, self.got, ["b.bin"])
+        self.assert_copies(self.relay, self.source, least=1 / 3, most=0.4)
+
+    def test_a_part_is_copied_from_an_old_agent_that_has_the_whole(self):
+        self.beside_old_agent()
+        self.host.run("fetch", self.link, "--store-only")
+        self.stop_seeder()
+        for number, source in enumerate((self.link, self.host.listed()["data"]["id"][:12])):
+            self.host.run("fetch", source, "--only", "b.bin", "-o", f"got{number}")
+            self.assert_files(self.source, self.folder / f"got{number}", ["b.bin"])
+
+    def test_a_part_for_the_store_of_an_old_agent_is_refused(self):
+        self.beside_old_agent()
+        for flag in ("--store-only", "--detach"):
+            self.assert_refused(self.host.start("fetch", self.link, "--only", "b.bin", flag), (USAGE, "agent"))
+        self.assertEqual(self.host.listed(), {})
+
+    def test_an_older_version_is_reused_beside_an_old_agent(self):
+        self.beside_old_agent()
+        self.host.run("fetch", self.link, "--from", self.older_version(self.source), "-o", self.got)
+        self.assert_files(self.source, self.got)
+        self.assert_copies(self.relay, self.source, least=0.5, most=0.56)
+
+    def test_stdout_works_beside_an_old_agent(self):
+        self.beside_old_agent()
+        file = self.source / "b.bin"
+        for source in ((self.link, "--only", "b.bin"), (self.serve_link(file)[1],), (self.serve_url(file).url,)):
+            with open(self.got, "wb") as out:
+                self.host.run("fetch", *source, "-o", "-", stdout=out)
+            self.assert_files(file, self.got)
+
+    def test_inspect_and_verify_fetch_no_data_beside_an_old_agent(self):
+        self.beside_old_agent()
+        self.assertEqual(self.host.run("inspect", self.link, "--json").json_lines()[0]["name"], "data")
+        self.host.run("verify", self.link, self.source)
+        self.assertEqual(self.host.listed(), {})
+        self.assert_copies(self.relay, self.source, least=0, most=0.01)
+
+    @needs_fuse
+    def test_a_mount_works_beside_an_old_agent(self):
+        self.beside_old_agent()
+        for flags in (("--on-demand",), ()):
+            mount = self.host.mount(self.link, self.at, *flags)
+            self.assert_files(self.source, self.at)
+            self.assertEqual(mount.stop(), OK)
+
+    def test_a_follower_works_beside_an_old_agent(self):
+        self.start_cluster()
+        self.beside_old_agent()
+        wait_release(self.host.follow(self.serve_name(self.source)[1], self.got), 1)
+        self.assert_files(self.source, self.got / "current")
+        self.assertEqual(self.host.listed()["data"]["state"], "complete")
+
+    def downgrade(self, ending):
+        """Replaces the new agent, whose store has some of `source`, by the old one."""
+        self.assertTrue(0 < self.host.bytes_on_disk(samples(self.source)) < 5 * MIB)
+        self.host.agent.stop(ending)
+        self.relay.close()
+        with self.by(OLD):
+            self.host.restart_agent()
+            wait_until(lambda: "checking" not in self.states(), "the old agent has read its store")
+            self.assertNotIn("complete", self.states())
+
+    def states(self):
+        return {entry["state"] for entry in self.host.listed().values()}
+
+    def check_partial_entry(self, fill, ending):
+        self.start_cluster()
+        self.source = self.random_folder("source/data", 2 * MIB)
+        self.relay, link = self.serve_link(self.source)
+        self.host.start_agent()
+        fill(link)
+        self.stop_seeder()
+        self.downgrade(ending)
+        relay, link = self.serve_link(self.source)
+        with self.by(OLD):
+            self.host.run("fetch", link, "-o", self.got)
+        self.assert_files(self.source, self.got)
+        self.assert_copies(relay, self.source, least=1 / 6)
+        # After another upgrade, leftovers of the partial entry do not hide that it is complete.
+        self.stop_seeder()
+        self.host.agent.stop(ending)
+        self.host.restart_agent().run("fetch", link, "-o", "again")
+        self.assert_files(self.source, self.folder / "again")
+
+    def test_an_old_agent_does_not_take_a_part_for_the_whole(self):
+        self.check_partial_entry(lambda link: self.host.run("fetch", link, "--store-only", "--pin", "--only", "b.bin"), signal.SIGTERM)
+
+    @needs_fuse
+    def test_an_old_agent_does_not_take_what_a_mount_read_for_the_whole(self):
+        def fill(link):
+            mount = self.host.mount(link, self.at, "--on-demand")
+            self.assert_files(self.source / "deep/c.bin", self.at / "deep/c.bin")
+            mount.stop()
+
+        self.check_partial_entry(fill, signal.SIGKILL)
+
+    def test_an_old_agent_does_not_take_an_unfinished_url_for_the_whole(self):
+        self.source = self.random_file("source/data.bin", 4 * MIB)
+        self.relay = self.serve_url(self.source, hold_at=2 * MIB)
+        fetch = self.host.start_agent().start("fetch", self.relay.url, "--sha256", self.relay.sha256, "--store-only")
+        wait_until(lambda: self.host.bytes_on_disk(samples(self.source)) >= 2 * MIB - IN_FLIGHT, "half is stored", fetch)
+        self.downgrade(signal.SIGTERM)
+        if self.commit != "1cb07e5":  # which fetches no URLs
+            with self.by(OLD):
+                self.host.run("fetch", self.serve_url(self.source).url, "--sha256", self.relay.sha256, "-o", self.got)
+            self.assert_files(self.source, self.got)
+
+
+class Beside1cb07e5(Beside, Versions):
+    commit = "1cb07e5"
+
+    def test_names_that_the_released_version_does_not_know_are_refused_there_by_their_version(self):
+        tree = self.folder / "tree"
+        self.random_file("tree/dev-disk-by\\x2duuid.swap", 1000)
+        _, link = self.seed(tree)
+        with self.by(OLD):
+            refused = self.fetch(link, self.folder / "got")
+        self.assertEqual(refused.wait(), MALFORMED)
+        self.assertIn("it has version 2 and this p2p reads version 1; is there a newer p2p?", refused.error_text())
+        # All others have the id, and so the link, that they had.
+        (tree / "dev-disk-by\\x2duuid.swap").rename(tree / "plain")
+        ids = []
+        for binary in (OLD, NEW):
+            with self.by(binary):
+                ids.append(self.run_p2p("inspect", tree).out)
+        self.assertEqual(ids[0][0], ids[1][0])
+
+
+class Agents1cb07e5(Agents, Versions):
+    commit = "1cb07e5"
+
+
+class Beside95243c0(Beside, Versions):
+    commit = "95243c0"
+
+    @both_ways
+    def test_a_url_is_shared_between_versions(self, holding, fetching):
+        self.start_cluster()
+        source = self.random_file("source.bin", MIB)
+        origin = self.serve_url(source)
+        with self.by(holding):
+            Host(self, "holder").start_agent(*self.network_flags).run("fetch", origin.url, "--sha256", origin.sha256, "--store-only")
+        with self.by(fetching):
+            self.host.run("fetch", origin.url, "--sha256", origin.sha256, "-o", self.got, *self.network_flags)
+        self.assert_files(source, self.got)
+        self.assert_copies(origin, source)
+
+    @both_ways
+    def test_a_part_is_extended_by_the_other_version(self, first, second):
+        source = self.random_folder("source/data", MIB)
+        relay, link = self.serve_link(source)
+        for version, name in ((first, "a.bin"), (second, "b.bin")):
+            with self.by(version):
+                self.host.run("fetch", link, "--only", name, "-o", self.got)
+        self.assert_files(source, self.got, ["a.bin", "b.bin"])
+        self.assert_copies(relay, source, least=2 / 3, most=0.75)
+
+
+class Agents95243c0(Agents, Versions):
+    commit = "95243c0"
+
+    @both_ways
+    def test_a_url_is_fetched_and_kept_by_an_agent_of_the_other_version(self, first, second):
+        source = self.random_file("source.bin", MIB)
+        origin = self.serve_url(source)
+        for serving, asking in ((first, second), (second, first)):
+            with self.by(serving):
+                self.host.start_agent()
+            with self.by(asking):
+                self.host.run("fetch", origin.url, "-o", asking)
+            self.assert_files(source, self.folder / asking)
+            self.host.agent.stop()
+        self.assert_copies(origin, source)
+
+    def test_an_old_command_does_not_take_a_new_agents_part_for_the_whole(self):
+        source = self.random_folder("source/data", MIB)
+        _, link = self.serve_link(source)
+        self.host.start_agent().run("fetch", link, "--only", "a.bin", "-o", "first")
+        with self.by(OLD):
+            self.host.run("fetch", link, "--only", "b.bin", "-o", "second")
+            self.host.run("fetch", link, "-o", self.got)
+        self.assert_files(source, self.folder / "second", ["b.bin"])
+        self.assert_files(source, self.got)
+
+
+class Names95243c0(Versions):
+    commit = "95243c0"
+
+    def publish(self, version, number):
+        with self.by(version):
+            return self.serve_name(self.random_folder(f"build-{number}", 100_000))[1]
+
+    def roll_back(self, version):
+        with self.by(version):
+            self.publisher.run("publish", "app", "--back", "--key", "publisher.key", *self.network_flags)
+
+    def follow(self, version, link, host=None):
+        host = host or self.host
+        with self.by(version):
+            return host.follow(link, host.folder / "app", *self.key_flags)
+
+    def assert_current(self, follower, number, build=None, host=None):
+        wait_release(follower, number)
+        self.assert_files(self.folder / f"build-{build or number}", (host or self.host).folder / "app/current")
+
+    @for_each(lambda: (case for case in itertools.product((OLD, NEW), repeat=3) if len(set(case)) > 1))
+    def test_a_publisher_a_tracker_and_a_follower_of_any_version_work_together(self, publishing, tracking, following):
+        with self.by(tracking):
+            self.start_cluster(key=tracking == publishing)
+        link = self.publish(publishing, 1)
+        follower = self.follow(following, link)
+        self.assert_current(follower, 1)
+        self.assertEqual(self.publish(publishing, 2), link)
+        self.assert_current(follower, 2)
+        with self.by(following):
+            self.host.run("fetch", link, "--release", "1", "-o", self.got, *self.key_flags)
+        self.assert_files(self.folder / "build-1", self.got)
+        self.assert_no_violation(*self.processes)
+
+    @both_ways
+    def test_a_publisher_and_a_follower_change_version_and_roll_back(self, first, second):
+        self.start_cluster()
+        links = set()
+        for number, version in enumerate((first, second), start=1):
+            links.add(self.publish(version, number))
+            self.assertEqual(len(links), 1)
+            follower = self.follow(version, *links)
+            self.assert_current(follower, number)
+            self.assertEqual(follower.stop(), OK)
+            self.stop_seeder()
+        self.roll_back(first)
+        self.assert_current(self.follow(first, *links), 3, build=1)
+
+    @both_ways
+    def test_a_follower_gets_a_release_from_one_of_the_other_version(self, first, second):
+        self.start_cluster()
+        link = self.publish(first, 1)
+        self.assert_current(self.follow(first, link), 1)
+        self.stop_seeder()
+        late = Host(self, "late")
+        self.assert_current(self.follow(second, link, late), 1, host=late)
+
+    @both_ways
+    def test_a_canary_of_one_version_releases_a_follower_of_the_other(self, first, second):
+        self.start_cluster()
+        link = self.publish(first, 1)
+        canary = Host(self, "canary")
+        canary.env["P2P_ZONE"] = "rack-7"
+        followers = {canary: self.follow(second, link, canary), self.host: self.follow(first, link)}
+        for host, follower in followers.items():
+            self.assert_current(follower, 1, host=host)
+        self.publisher.env.update(P2P_FIRST="rack-7", P2P_WELL_FOR="1")
+        self.publish(first, 2)
+        for host, follower in followers.items():
+            self.assert_current(follower, 2, host=host)
+
+    def test_an_old_follower_uses_a_new_agent(self):
+        self.start_cluster()
+        self.host.start_agent(*self.network_flags)
+        self.assert_current(self.follow(OLD, self.publish(NEW, 1)), 1)
+        self.assertEqual([(entry["state"], entry["pinned"]) for entry in self.host.listed().values()], [("complete", True)])
+
+    @both_ways
+    def test_a_publisher_seeds_through_an_agent_of_the_other_version(self, serving, publishing):
+        self.start_cluster()
+        source = self.random_folder("build-1", 100_000)
+        with self.by(serving):
+            self.publisher.start_agent(*self.network_flags)
+        with self.by(publishing):
+            self.publisher.run("keygen", "--publisher", "-o", "publisher.key")
+            link = self.publisher.run("publish", "app", source, "--key", "publisher.key", *self.tracker_flags).first_line()
+        self.assert_current(self.follow(NEW, link), 1)
+
+
+class Archive(Versions):
+    """Unpacks an archive of tests/released. Needs no released binary."""
 
     def unpack(self, archive):
         with tarfile.open(archive) as file:
@@ -360,14 +626,19 @@ class Stored(Versions):
 
     def seed_again(self, name):
         """A seeder of the content under its first secret. It lies elsewhere than it did then."""
-        _, link = self.seed(self.sources / name, "--chunk-size", "64KiB", "--no-agent")
-        self.assertEqual(re.sub("/s=[^#]*", "", link), re.sub("/s=[^#]*", "", self.links[name]))
+        _, link = self.seed(self.sources / name, "--chunk-size", "64KiB", "--no-agent", *self.tracker_flags)
+        self.assertEqual(re.sub("/[st]=[^#]*", "", link), re.sub("/s=[^#]*", "", self.links[name]))
         return link
+
+
+class Stored(Archive):
+    """What every released version stored."""
 
     @for_each(archives)
     def test_a_store_is_opened_whole_and_its_fetch_goes_on(self, archive):
         self.unpack(archive)
-        self.agent()
+        self.start_cluster()
+        self.agent(*self.tracker_flags)
         stored = self.wait_stored(lambda stored: all(
             stored[name]["state"] == "complete" for name in (contents.SMALL, contents.PINNED)))
         self.assertEqual({name: one["pinned"] for name, one in stored.items()},
@@ -401,6 +672,92 @@ class Stored(Versions):
             self.assertGreater(after["epoch"], before["epoch"])
         self.assertEqual(len(self.run_p2p("keys", "list", "cluster.key").out[:-1]), 2)
 
+
+class Stored95243c0(Archive):
+    """The formats that 95243c0 added."""
+
+    def setUp(self):
+        super().setUp()
+        self.unpack(ROOT / "tests/released/95243c0.tar.xz")
+        self.start_cluster()
+
+    def link_without_peers(self, name):
+        """The stored link, with this test's empty tracker in place of its addresses."""
+        return re.sub("/[st]=[^#]*", f"/t={self.tracker_flags[1]}", self.links[name])
+
+    def test_blobs_are_served_without_reading_their_origins(self):
+        file, layer = (self.serve_url(self.sources / name) for name in (contents.BY_DIGEST, contents.LAYER))
+        mirror = f"127.0.0.1:{free_port()}"
+        self.host.store = self.folder / "blob-store"
+        self.host.start_agent(*self.network_flags, "--images", mirror, "--registry", f"registry.test=http://{layer.address}",
+                              "--hub", f"http://{layer.address}")
+        wait_until(lambda: [entry["state"] for entry in self.host.listed().values()] == ["complete"] * 3, "all blobs are complete")
+        # The second host needs the stored proofs.
+        for host in (self.host, Host(self, "peer")):
+            host.run("fetch", file.url, "--sha256", file.sha256, "-o", host.folder / "got", *self.tracker_flags)
+            self.assert_files(self.sources / contents.BY_DIGEST, host.folder / "got")
+        status, body = http_get(mirror, f"/v2/team/app/blobs/sha256:{layer.sha256}?ns=registry.test")
+        self.assertEqual((status, digest(body)), (200, digest((self.sources / contents.LAYER).read_bytes())))
+        self.assertLess(file.sent + layer.sent, 10_000, "the origins sent more than headers")
+
+    @needs_fuse
+    def test_a_whole_mount_cache_needs_no_peer(self):
+        self.host.env["XDG_CACHE_HOME"] = str(self.folder / "cache")
+        for flags in ((), ("--cache", self.folder / "cache/p2p/mounts")):
+            mount = self.host.mount(self.link_without_peers(contents.PINNED), self.at, *flags)
+            self.assert_same(self.sources / contents.PINNED, self.at)
+            self.assertEqual(mount.stop(), OK)
+
+    @needs_fuse
+    def test_a_partial_mount_cache_serves_what_it_has_and_is_completed(self):
+        source, mounted = self.sources / contents.UNFINISHED, self.at / contents.UNFINISHED
+        cache = ("--cache", self.folder / "cache/p2p/mounts")
+        mount = self.host.mount(self.link_without_peers(contents.UNFINISHED), self.at, *cache, "--on-demand", "--patience", "1")
+        with open(mounted, "rb", buffering=0) as file:
+            self.assertEqual(file.read(contents.MOUNT_READ_BYTES), source.read_bytes()[:contents.MOUNT_READ_BYTES])
+            with self.assertRaises(OSError):
+                os.pread(file.fileno(), 1, source.stat().st_size - 1)
+        self.assertEqual(mount.stop(), OK)
+        self.host.mount(self.seed_again(contents.UNFINISHED), self.at, *cache)
+        self.assert_files(source, mounted)
+
+    def test_a_part_is_completed_in_place(self):
+        """A part record holds no manifest, so this needs a peer."""
+        part = self.folder / "part"
+        inode = (part / "notes.txt").stat().st_ino
+        self.host.run("fetch", self.seed_again(contents.PINNED), "-o", part)
+        self.assert_same(self.sources / contents.PINNED, part)
+        self.assertEqual((part / "notes.txt").stat().st_ino, inode)
+
+    def publish(self, *arguments, key="publisher.key"):
+        self.publisher.env["XDG_STATE_HOME"] = str(self.folder / "publisher-state")
+        link = self.publisher.start("publish", "app", *arguments, "--key", key, *self.tracker_flags).first_line()
+        self.assertEqual(link, self.link_without_peers("app"))
+        return link
+
+    def test_a_publishers_keys_and_releases_are_kept(self):
+        link = self.publish("--confirm")
+        releases = self.host.run("releases", link, "--json").json_lines()
+        self.assertEqual({release["content"] for release in releases}, set((self.folder / "follower/history").read_text().split()))
+        self.publisher.run("keygen", "--publisher", "--root", "publisher.key.root", "-o", "next.key")
+        self.publish(self.sources / contents.SMALL, key="next.key")
+        self.host.run("fetch", link, "-o", self.got)
+        self.assert_files(self.sources / contents.SMALL, self.got)
+
+    def test_a_followers_folder_is_served_and_rolls_back_without_a_peer(self):
+        link, into = self.link_without_peers("app"), self.folder / "follower"
+        follower = self.host.follow(link, into)
+        # Only the follower's folder has the signed record and the data.
+        late = Host(self, "late").follow(link, self.got)
+        wait_release(late, 2)
+        self.assert_same(self.sources / contents.RELEASES[1], (self.got / "current").resolve())
+        late.stop()
+        self.publish("--back")
+        wait_release(follower, 3)
+        self.assert_same(self.sources / contents.RELEASES[0], (into / "current").resolve())
+
+
+known_gaps.mark(globals())
 
 if __name__ == "__main__":
     unittest.main()

@@ -3,6 +3,10 @@
 import os
 
 SMALL, PINNED, UNFINISHED = "small.txt", "tree", "unfinished.txt"
+# From 95243c0 on.
+BY_DIGEST, BY_ETAG, LAYER = BLOBS = "by-digest.txt", "by-etag.txt", "layer.txt"
+RELEASES = "release-1", "release-2"
+MOUNT_READ_BYTES = 4096  # read from the start of UNFINISHED through an on-demand mount
 
 
 def text(size):
@@ -20,3 +24,9 @@ def make(folder):
     (root / "tool").write_bytes(b"#!/bin/sh\n")
     (root / "tool").chmod(0o755)
     os.symlink("notes.txt", root / "link")
+    for number, name in enumerate(BLOBS):
+        (folder / name).write_bytes(text(140_000 + number))
+    for name in RELEASES:
+        (folder / name).mkdir()
+        (folder / name / "version").write_text(name)
+        (folder / name / "notes.txt").write_bytes(text(70_000))

@@ -4,6 +4,7 @@
     make.py BINARY COMMIT     writes COMMIT.tar.xz beside this script
 """
 
+import contextlib
 import os
 import pathlib
 import shutil
@@ -17,10 +18,14 @@ sys.path.insert(0, str(HERE.parent / "e2e"))
 os.environ["P2P_BINARY"] = str(pathlib.Path(sys.argv[1]).resolve())
 
 import contents  # noqa: E402
-from harness import EndToEnd, free_port  # noqa: E402
+from harness import free_port  # noqa: E402
+from hosts import Host, Hosts, files_in, http_get, wait_release, wait_until  # noqa: E402
+from wire import Relay  # noqa: E402
+
+UNFINISHED_BYTES = 450_000  # that an unfinished fetch has received
 
 
-class Maker(EndToEnd):
+class Maker(Hosts):
     def runTest(self):
         self.kept = self.folder / "kept"
         self.kept.mkdir()
@@ -33,6 +38,13 @@ class Maker(EndToEnd):
         self.keep_store()
         self.keep_member()
         self.keep_store_record()
+        if sys.argv[2] != "1cb07e5":
+            self.keep_blobs()
+            self.keep_mount_cache()
+            self.keep_part()
+            self.keep_name()
+        for path in files_in(self.kept):
+            self.assertFalse(self.folder.name.encode() in path.read_bytes(), f"{path} contains a path of this machine")
         with tarfile.open(HERE / f"{sys.argv[2]}.tar.xz", "w:xz", format=tarfile.PAX_FORMAT, preset=9) as archive:
             archive.add(self.kept, ".", filter=self.without_owner)
 
@@ -47,9 +59,9 @@ class Maker(EndToEnd):
         self.assertEqual(process.wait(), 0, process.error_text())
         return process.out[0]
 
-    def seed_kept(self, name, *arguments):
+    def seed_kept(self, name, *arguments, **options):
         """A seeder of one of the contents, and its link, which is kept too."""
-        seeder, link = self.seed(self.sources / name, "--chunk-size", "64KiB", "--no-agent", *arguments)
+        seeder, link = self.seed(self.sources / name, "--chunk-size", "64KiB", "--no-agent", *arguments, **options)
         with open(self.kept / "links", "a") as file:
             print(name, link, file=file)
         return seeder, link
@@ -67,13 +79,19 @@ class Maker(EndToEnd):
             seeder, link = self.seed_kept(name)
             self.said("fetch", link, "--store-only", *pin, "--json", "--agent", "agent.sock")
             seeder.stop()
-        seeder, link = self.seed_kept(contents.UNFINISHED, "--up-limit", "200kB/s")
+        port = free_port()
+        relay = Relay(port)
+        self.addCleanup(relay.close)
+        seeder, link = self.seed_kept(contents.UNFINISHED, "--advertise", relay.address, listen=f"127.0.0.1:{port}")
+        relay.hold_at(UNFINISHED_BYTES)
         self.said("fetch", link, "--store-only", "--detach", "--json", "--agent", "agent.sock")
-        fetcher = self.fetch(link, self.kept / contents.UNFINISHED, "--no-agent")
-        while len(list(self.kept.rglob("journal"))) < 2:
-            time.sleep(0.05)
-        fetcher.stop()
+        wait_until(lambda: list(self.kept.rglob("journal")), "the agent has written a journal")
         agent.stop()
+        relay.reset()
+        relay.hold_at(relay.sent + UNFINISHED_BYTES)
+        fetcher = self.fetch(link, self.kept / contents.UNFINISHED, "--no-agent")
+        wait_until(lambda: len(list(self.kept.rglob("journal"))) == 2, "the fetch has written a journal")
+        fetcher.stop()
         seeder.stop()
 
     def keep_member(self):
@@ -104,6 +122,57 @@ class Maker(EndToEnd):
             time.sleep(0.05)
         (self.kept / "redis-key").write_bytes(keys)
         (self.kept / "redis-record").write_bytes(ask("HVALS", keys.decode()))
+
+    def keep_blobs(self):
+        """A second store, with a URL known by its digest, one known by its ETag, and a layer."""
+        by_digest, by_etag, layer = (self.serve_url(self.sources / name) for name in contents.BLOBS)
+        host, mirror = Host(self, "blobs"), f"127.0.0.1:{free_port()}"
+        host.store = self.kept / "blob-store"
+        host.start_agent("--images", mirror, "--registry", f"registry.test=http://{layer.address}", "--hub", f"http://{layer.address}")
+        self.assertEqual(http_get(mirror, f"/v2/team/app/blobs/sha256:{layer.sha256}?ns=registry.test")[0], 200)
+        host.run("fetch", by_digest.url, "--sha256", by_digest.sha256, "--store-only")
+        host.run("fetch", by_etag.url, "--store-only")
+        host.agent.stop()
+
+    @contextlib.contextmanager
+    def seeded_again(self, name):
+        seeder, link = self.seed(self.sources / name, "--chunk-size", "64KiB", "--no-agent")
+        yield link
+        seeder.stop()
+
+    def keep_mount_cache(self):
+        """One content whole, and the start of another."""
+        host, at = Host(self, "mounts"), self.folder / "mounted"
+        host.env["XDG_CACHE_HOME"] = str(self.kept / "cache")
+        with self.seeded_again(contents.PINNED) as link:
+            mount = host.mount(link, at)
+            self.assert_same(self.sources / contents.PINNED, at)
+            mount.stop()
+        with self.seeded_again(contents.UNFINISHED) as link:
+            mount = host.mount(link, at, "--on-demand")
+            with open(at / contents.UNFINISHED, "rb", buffering=0) as file:
+                file.read(contents.MOUNT_READ_BYTES)
+            mount.stop()
+
+    def keep_part(self):
+        with self.seeded_again(contents.PINNED) as link:
+            Host(self, "part").run("fetch", link, "--only", "notes.txt", "-o", self.kept / "part")
+
+    def keep_name(self):
+        """A publisher's keys and state after two releases, and a folder that followed both."""
+        self.start_cluster()
+        self.publisher.env["XDG_STATE_HOME"] = str(self.kept / "publisher-state")
+        host = Host(self, "follower")
+        for number, name in enumerate(contents.RELEASES, start=1):
+            _, link = self.serve_name(self.sources / name)
+            follower = host.follow(link, self.kept / "follower")
+            wait_release(follower, number)
+            follower.stop()
+            self.seeder.stop()
+        for key in self.folder.glob("publisher.key*"):
+            shutil.copy(key, self.kept)
+        with open(self.kept / "links", "a") as file:
+            print("app", link, file=file)
 
 
 if __name__ == "__main__":
