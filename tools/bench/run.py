@@ -2,6 +2,7 @@
 """Runs the benchmarks, all or those named, and rewrites docs/performance.md with what came of them.
 
     run.py [--rounds N] [--page] [NAME...]     a name is that of a file here; all of them by default
+    run.py --beside BINARY [NAME...]           compares with another p2p and leaves the page alone; see beside.py
 
 A run of all rewrites the page; of some, with --page, their sections alone, which then say of which commit they are.
 """
@@ -13,6 +14,7 @@ import os
 import pathlib
 import platform
 import subprocess
+import sys
 
 import measure
 
@@ -24,6 +26,7 @@ PAGE = pathlib.Path(__file__).resolve().parents[2] / "docs" / "performance.md"
 HEAD = """# How fast it is
 
 `./dev bench` writes this page. All figures come from one run of it, except in sections that name their own commit.
+`./dev bench --beside BINARY` instead compares this build with another `p2p`, and only prints the result.
 
 - Programs that are compared take turns for several rounds. A figure is the median; the brackets hold the smallest and the largest.
 - A ratio is the median of the ratios of the rounds, so that other load on the machine cancels out.
@@ -80,10 +83,14 @@ def with_sections(page, sections):
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter, allow_abbrev=False)
     parser.add_argument("names", nargs="*", choices=[[], *BENCHMARKS], metavar="NAME")
     parser.add_argument("--rounds", type=int)
     parser.add_argument("--page", action="store_true", help="put the sections of those named into the page")
+    parser.add_argument("--beside", metavar="BINARY", help="compare with this p2p instead of other programs")
+    if any(argument.partition("=")[0] == "--beside" for argument in sys.argv):
+        beside = importlib.import_module("beside")
+        return measure.main(beside.__doc__, beside.sections, beside.extend)
     options = parser.parse_args()
     sections = [section for name in options.names or BENCHMARKS for section in run(name, options.rounds)]
     if options.names:
