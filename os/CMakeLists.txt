@@ -3,5 +3,6 @@ add_library(p2p_os STATIC
   on_threads.cc
   private_file.cc
   rooted.cc
+  temp_folder.cc
 )
 target_link_libraries(p2p_os PUBLIC p2p_base PRIVATE p2p_crypto Threads::Threads)

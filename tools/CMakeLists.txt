@@ -52,7 +52,6 @@ add_executable(p2p
   p2p/node_command.cc
   p2p/observer.cc
   p2p/options.cc
-  p2p/passing_folder.cc
   p2p/piped_file.cc
   p2p/process.cc
   p2p/progress_line.cc

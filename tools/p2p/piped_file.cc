@@ -39,7 +39,7 @@ void handle_signals(void (*handler)(int)) {
 
 }  // namespace
 
-PipedFile::PipedFile(std::unique_ptr<PassingFolder> folder, std::filesystem::path path)
+PipedFile::PipedFile(std::unique_ptr<TemporaryFolder> folder, std::filesystem::path path)
     : folder_(std::move(folder)), path_(std::move(path)) {
   std::snprintf(file_to_remove, sizeof file_to_remove, "%s", path_.c_str());
   std::snprintf(folder_to_remove, sizeof folder_to_remove, "%s", folder_->path().c_str());
@@ -53,7 +53,7 @@ Result<std::unique_ptr<PipedFile>> PipedFile::read() {
     return Error{ErrorCode::kUsage,
                  "- stands for what is piped into this command, and nothing is: "
                  "`tar c FOLDER | p2p seed - --name FOLDER.tar`"};
-  P2P_ASSIGN(auto folder, PassingFolder::make("seed"));
+  P2P_ASSIGN(auto folder, TemporaryFolder::make("seed"));
   const std::filesystem::path path = folder->path() / "stdin";
   auto piped = std::make_unique<PipedFile>(std::move(folder), path);
   if (Status filled = piped->fill(); !filled)

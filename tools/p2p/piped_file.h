@@ -5,7 +5,7 @@
 #include <memory>
 
 #include "base/result.h"
-#include "tools/p2p/passing_folder.h"
+#include "os/temp_folder.h"
 
 namespace p2p::cli {
 
@@ -16,7 +16,7 @@ class PipedFile {
   // Reads stdin to its end, with progress on a line. kUsage where that is a terminal; kDiskFull,
   // kIo.
   static Result<std::unique_ptr<PipedFile>> read();
-  PipedFile(std::unique_ptr<PassingFolder> folder, std::filesystem::path path);
+  PipedFile(std::unique_ptr<TemporaryFolder> folder, std::filesystem::path path);
   ~PipedFile();
 
   const std::filesystem::path& path() const { return path_; }
@@ -24,7 +24,7 @@ class PipedFile {
  private:
   Status fill();
 
-  std::unique_ptr<PassingFolder> folder_;
+  std::unique_ptr<TemporaryFolder> folder_;
   std::filesystem::path path_;
 };
 

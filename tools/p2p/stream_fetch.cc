@@ -8,7 +8,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/exit_code.h"
-#include "tools/p2p/passing_folder.h"
+#include "os/temp_folder.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {
@@ -116,7 +116,7 @@ Status find_file(const Manifest& manifest, const PartPatterns& patterns, std::ui
 }  // namespace
 
 Status fetch_to_stdout(net::FetchConfig config, net::FetchHandlers handlers) {
-  P2P_ASSIGN(auto folder, PassingFolder::make("fetch"));
+  P2P_ASSIGN(auto folder, TemporaryFolder::make("fetch"));
   config.output = folder->path() / "content";
   config.is_passing = true;
   // Peers are served for as long as whoever reads takes.

@@ -1,5 +1,6 @@
-#include "tools/p2p/passing_folder.h"
+#include "os/temp_folder.h"
 
+#include <algorithm>
 #include <cerrno>
 #include <cstdlib>
 #include <system_error>
@@ -7,22 +8,22 @@
 #include "absl/strings/str_cat.h"
 #include "os/rooted.h"
 
-namespace p2p::cli {
+namespace p2p {
 
-Result<std::unique_ptr<PassingFolder>> PassingFolder::make(const std::string& purpose) {
+Result<std::unique_ptr<TemporaryFolder>> TemporaryFolder::make(const std::string& purpose) {
   const char* named = std::getenv("TMPDIR");
   const std::string place = named && *named ? named : "/var/tmp";
   std::string name = absl::StrCat(place, "/p2p-", purpose, "-XXXXXX");
   if (!mkdtemp(name.data())) return system_error("make a folder in", place, errno);
-  return std::make_unique<PassingFolder>(place, name);
+  return std::make_unique<TemporaryFolder>(place, name);
 }
 
-PassingFolder::~PassingFolder() {
+TemporaryFolder::~TemporaryFolder() {
   std::error_code ignored;
   std::filesystem::remove_all(path_, ignored);
 }
 
-Error PassingFolder::without_path(Error error) const {
+Error TemporaryFolder::without_path(Error error) const {
   std::string& text = error.message;
   for (std::size_t at = 0; (at = text.find(path_.string(), at)) != std::string::npos;) {
     const std::size_t end = text.find_first_of(" :;,'", at);
@@ -30,10 +31,10 @@ Error PassingFolder::without_path(Error error) const {
     at += place_.string().size();
   }
   if (error.code != ErrorCode::kDiskFull) return error;
-  // Nothing is kept here that the same command could go on with.
+  // The usual advice promises a resume, but this folder is not kept.
   text.resize(std::min(text.size(), text.find("; free some space")));
   text += "; free some space there, or name another place by TMPDIR";
   return error;
 }
 
-}  // namespace p2p::cli
+}  // namespace p2p
