@@ -2,6 +2,7 @@ add_library(p2p_os STATIC
   mounts.cc
   on_threads.cc
   private_file.cc
+  remove_tree.cc
   rooted.cc
   temp_folder.cc
 )

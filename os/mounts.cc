@@ -2,16 +2,20 @@
 
 #include <fcntl.h>
 #include <poll.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <array>
 #include <cerrno>
 #include <climits>
+#include <cstdint>
+#include <cstdio>
 #include <mutex>
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "os/private_file.h"
 #include "os/rooted.h"
 
 namespace p2p {
@@ -95,6 +99,21 @@ fs::path plain_absolute(const fs::path& path) {
   return plain.has_filename() ? plain : plain.parent_path();
 }
 
+std::optional<fs::path> path_of_descriptor(int fd) {
+  std::array<char, PATH_MAX> name;
+  const ssize_t length =
+      readlink(absl::StrCat("/proc/self/fd/", fd).c_str(), name.data(), name.size());
+  if (length <= 0) return std::nullopt;
+  return fs::path(std::string(name.data(), static_cast<std::size_t>(length)));
+}
+
+// Bypasses Table: renaming a folder changes the paths of the mounts in it without a notification.
+std::optional<std::set<std::string, std::less<>>> current_mounts() {
+  const auto text = read_whole_file("/proc/self/mountinfo", UINT64_MAX);
+  if (!text) return std::nullopt;
+  return parse_mounts(*text);
+}
+
 }  // namespace
 
 std::set<std::string, std::less<>> parse_mounts(std::string_view table) {
@@ -116,11 +135,62 @@ std::set<std::string, std::less<>> parse_mounts(std::string_view table) {
 MountPoint mount_of(const fs::path& path) { return table().find(plain_absolute(path)); }
 
 MountPoint mount_of_descriptor(int fd) {
-  std::array<char, PATH_MAX> name;
-  const ssize_t length =
-      readlink(absl::StrCat("/proc/self/fd/", fd).c_str(), name.data(), name.size());
-  if (length <= 0) return "/";
-  return mount_of(fs::path(std::string(name.data(), static_cast<std::size_t>(length))));
+  const auto path = path_of_descriptor(fd);
+  return path ? mount_of(*path) : "/";
+}
+
+bool is_mount_point(int fd) {
+  struct statx status {};
+  if (statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, 0, &status) == 0 &&
+      (status.stx_attributes_mask & STATX_ATTR_MOUNT_ROOT) != 0)
+    return (status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
+  // Renaming "." always fails, but with EXDEV only between two mounts, even of one file system
+  // (rename(2)). Unlike st_dev this reveals bind mounts, and it needs no /proc.
+  if (renameat(fd, ".", fd, "../.") != 0) {
+    if (errno == EXDEV) return true;
+    struct stat inside {
+    }, above{};
+    if (errno == EBUSY && fstat(fd, &inside) == 0 && fstatat(fd, "..", &above, 0) == 0 &&
+        inside.st_dev == above.st_dev)
+      return false;
+  }
+  const auto path = path_of_descriptor(fd);
+  const auto mounts = current_mounts();
+  return path && mounts && mounts->contains(path->native());
+}
+
+bool is_mount_point(int folder, const fs::path& path) {
+  const Fd entry(openat(folder, path.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
+  return entry && is_mount_point(entry.get());
+}
+
+std::optional<std::vector<fs::path>> list_mounts_beneath(int folder) {
+  const auto path = path_of_descriptor(folder);
+  const auto mounts = path ? current_mounts() : std::nullopt;
+  if (!path || !mounts) return std::nullopt;
+  const std::string prefix = (*path / "").string();
+  std::vector<fs::path> found;
+  for (const std::string& mount : *mounts) {
+    if (mount == prefix || !mount.starts_with(prefix)) continue;
+    // The table also lists mounts that a later mount above them hides.
+    const char* relative = mount.c_str() + prefix.size();
+    const Fd entry(openat(folder, relative, O_PATH | O_NOFOLLOW | O_CLOEXEC));
+    if (entry ? is_mount_point(entry.get()) : errno != ENOENT) found.emplace_back(relative);
+  }
+  return found;
+}
+
+std::optional<fs::path> find_mount_beneath(const fs::path& folder) {
+  const Fd opened(open(folder.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
+  if (!opened) return std::nullopt;
+  if (const auto listed = list_mounts_beneath(opened.get()))
+    return listed->empty() ? std::nullopt : std::optional(folder / listed->front());
+  std::error_code failure;
+  fs::recursive_directory_iterator each(folder, fs::directory_options::skip_permission_denied,
+                                        failure);
+  for (; !failure && each != fs::end(each); each.increment(failure))
+    if (is_mount_point(AT_FDCWD, each->path())) return each->path();
+  return std::nullopt;
 }
 
 PathWalk::PathWalk(const fs::path& path) : at_("/") {

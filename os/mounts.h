@@ -5,9 +5,11 @@
 
 #include <deque>
 #include <filesystem>
+#include <optional>
 #include <set>
 #include <string>
 #include <string_view>
+#include <vector>
 
 namespace p2p {
 
@@ -20,6 +22,18 @@ using MountPoint = std::string;
 MountPoint mount_of(const std::filesystem::path& path);
 // Of what an open descriptor stands for.
 MountPoint mount_of_descriptor(int fd);
+
+// Whether an open folder or file is the root of a mount, bind mounts included. Before Linux 5.8, a
+// mounted file or a folder without search permission is only recognised if /proc is mounted.
+bool is_mount_point(int fd);
+// The same for `path` relative to `folder`, which may be AT_FDCWD. A final symlink is not followed.
+bool is_mount_point(int folder, const std::filesystem::path& path);
+
+// The mount points below an open folder, relative to it. Nothing if /proc cannot tell.
+std::optional<std::vector<std::filesystem::path>> list_mounts_beneath(int folder);
+// Any mount point below `folder`, not counting the folder itself. Walks the tree if /proc is
+// missing.
+std::optional<std::filesystem::path> find_mount_beneath(const std::filesystem::path& folder);
 
 // The way to a path, from one file system to the next, as the kernel goes it: each symlink is
 // followed where it stands, and ".." leads out of where it led. Looks at one file system at a time.

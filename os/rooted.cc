@@ -12,6 +12,7 @@
 #include <string_view>
 
 #include "absl/strings/str_cat.h"
+#include "os/mounts.h"
 
 namespace p2p {
 namespace {
@@ -100,6 +101,11 @@ const char* advice(int error_number) {
   }
 }
 
+Error mount_point_error(const fs::path& path) {
+  return Error{ErrorCode::kIo,
+               path.string() + " is a mount point and was not removed; unmount it first"};
+}
+
 using Listing = std::unique_ptr<DIR, int (*)(DIR*)>;
 
 // Removes what is in trees: folders are emptied from below, each with its descriptor held. What
@@ -128,15 +134,20 @@ Status Remover::move_up(int folder, const std::string& name, const fs::path& sho
 Result<Fd> unlink_or_open(int folder, const std::string& name, const fs::path& shown) {
   if (unlinkat(folder, name.c_str(), 0) == 0 || errno == ENOENT) return Fd();
   const int why = errno;
+  // NFS also returns EBUSY, for its placeholders of deleted files that are still open.
+  if (why == EBUSY && !name.starts_with(".nfs")) return mount_point_error(shown / name);
   if (why != EISDIR && why != EPERM) return system_error("remove", shown / name, why);
   Fd tree(openat(folder, name.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
   if (!tree)  // EPERM and no folder: a file that may not be removed
     return system_error("remove", shown / name, errno == ENOTDIR || errno == ELOOP ? why : errno);
+  // The descriptor is checked, not the name, so a mount that appears later is never entered.
+  if (is_mount_point(tree.get())) return mount_point_error(shown / name);
   struct stat status {};
-  // What is to go may have been write-protected by its maker. Where this fails the removals tell.
+  // The folder may be write-protected. If that cannot be changed, the removals report it. On old
+  // kernels, a mount point may only be recognised once it has search permission.
   if (fstat(tree.get(), &status) == 0 && (status.st_mode & S_IRWXU) != S_IRWXU &&
-      fchmod(tree.get(), (status.st_mode & 07777) | S_IRWXU) != 0)
-    errno = 0;
+      fchmod(tree.get(), (status.st_mode & 07777) | S_IRWXU) == 0 && is_mount_point(tree.get()))
+    return mount_point_error(shown / name);
   return tree;
 }
 
@@ -162,7 +173,11 @@ Status Remover::remove(int folder, const std::string& name, unsigned depth, cons
     if (bytes > 0) on_freed(bytes);
     return {};
   }
-  if (depth == kMaxHeldFolders) return move_up(folder, name, shown);
+  if (depth == kMaxHeldFolders) {
+    const auto mounts = list_mounts_beneath(tree.get());  // they would move with the folder
+    if (mounts && !mounts->empty()) return mount_point_error(shown / name / mounts->front());
+    return move_up(folder, name, shown);
+  }
   P2P_TRY(empty(std::move(tree), depth, shown / name));
   return remove_folder(folder, name, shown);
 }

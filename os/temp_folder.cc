@@ -3,9 +3,9 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstdlib>
-#include <system_error>
 
 #include "absl/strings/str_cat.h"
+#include "os/remove_tree.h"
 #include "os/rooted.h"
 
 namespace p2p {
@@ -18,10 +18,7 @@ Result<std::unique_ptr<TemporaryFolder>> TemporaryFolder::make(const std::string
   return std::make_unique<TemporaryFolder>(place, name);
 }
 
-TemporaryFolder::~TemporaryFolder() {
-  std::error_code ignored;
-  std::filesystem::remove_all(path_, ignored);
-}
+TemporaryFolder::~TemporaryFolder() { [[maybe_unused]] const Status removed = remove_tree(path_); }
 
 Error TemporaryFolder::without_path(Error error) const {
   std::string& text = error.message;

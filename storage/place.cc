@@ -2,7 +2,6 @@
 
 #include <dirent.h>
 #include <fcntl.h>
-#include <linux/stat.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -11,6 +10,7 @@
 #include <system_error>
 
 #include "absl/strings/str_cat.h"
+#include "os/mounts.h"
 
 namespace p2p {
 namespace {
@@ -23,18 +23,6 @@ Error taken(const fs::path& target, const std::string& how) {
 
 std::string inside(const fs::path& target) {
   return absl::StrCat("put it inside with -o ", target.string(), "/");
-}
-
-// Kernels before 5.8 do not tell; there a volume of another file system is known by its device.
-bool is_mount_point(int parent, const std::string& name) {
-  struct statx status {};
-  if (statx(parent, name.c_str(), AT_SYMLINK_NOFOLLOW, STATX_TYPE, &status) != 0) return false;
-  if (status.stx_attributes_mask & STATX_ATTR_MOUNT_ROOT)
-    return (status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
-  struct stat itself {
-  }, above{};
-  return S_ISDIR(status.stx_mode) && fstatat(parent, name.c_str(), &itself, 0) == 0 &&
-         fstatat(parent, (name + "/..").c_str(), &above, 0) == 0 && itself.st_dev != above.st_dev;
 }
 
 bool leads_to_folder(int parent, const std::string& name) {
@@ -72,8 +60,14 @@ Result<Standing> look_at_target(int parent, const std::string& name, const fs::p
       return taken(target, " is a folder, which no file replaces; name another with -o, or " +
                                inside(target));
     if (is_mount_point(parent, name)) return Standing::kVolume;
-    if (overwrite) return Standing::kFree;
-    return taken(target, " is there already; name another with -o, or " + inside(target));
+    if (!overwrite)
+      return taken(target, " is there already; name another with -o, or " + inside(target));
+    // The swap would carry the mount away with the old tree.
+    if (const auto mount = find_mount_beneath(target))
+      return taken(target,
+                   absl::StrCat(" cannot be replaced: ", mount->string(),
+                                " is a mount point; unmount it, or name another target with -o"));
+    return Standing::kFree;
   }
   if (!S_ISREG(mode) && !S_ISLNK(mode))
     return taken(target, " is a FIFO, socket or device, and is not replaced");

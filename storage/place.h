@@ -22,7 +22,8 @@ enum class Standing {
   kVolume,  // a mounted folder: it cannot be replaced, but filled
 };
 // What stands at `name` in the folder `parent`, where a content of this kind is to go. No file
-// takes a folder's place. Errors, which tell what to do: kExists for what must stay, kIo.
+// takes a folder's place, and a folder that contains a mount point is not replaced. Errors, which
+// tell what to do: kExists for what must stay, kIo.
 Result<Standing> look_at_target(int parent, const std::string& name,
                                 const std::filesystem::path& target, Manifest::Root root,
                                 bool overwrite);

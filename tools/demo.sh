@@ -30,7 +30,8 @@ clean_up() {
   trap - EXIT INT TERM HUP
   for process in "${processes[@]}"; do kill "$process" 2>/dev/null || true; done
   for process in "${processes[@]}"; do wait "$process" 2>/dev/null || true; done
-  rm -rf "$work"
+  # rm would descend into a bind mount. The random name finds any in the mount table.
+  grep -qsF "/${work##*/}" /proc/self/mountinfo || rm -rf "$work"
   exit "$status"
 }
 trap clean_up EXIT

@@ -34,6 +34,7 @@ set(topics
   trackers
   typed
   url
+  volumes
 )
 if(NOT P2P_SANITIZE)
   list(APPEND topics package) # of the binary that is shipped

@@ -4,6 +4,7 @@ p2p_test(
   ../support/failing_syncs.cc
   mounts_test.cc
   private_file_test.cc
+  remove_tree_test.cc
   rooted_test.cc
 )
 target_link_libraries(os_tests PRIVATE p2p_storage)

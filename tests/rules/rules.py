@@ -80,6 +80,9 @@ OTHER_NOUN = re.compile(r"piece", re.IGNORECASE)
 CLOCK = re.compile(r"\b(steady_clock|system_clock|clock_gettime|random_device|sleep_for|usleep)\b")
 CLOCKLESS = {"base"} | CORES
 
+# std::filesystem::remove_all descends into mounted volumes.
+REMOVE_ALL = re.compile(r"\b(fs|filesystem)::remove_all\b")
+
 INCLUDE = re.compile(r'\s*#\s*include\s*([<"])([^>"]+)[>"]')
 
 
@@ -101,6 +104,8 @@ def check_source_line(path, line):
     include = INCLUDE.match(line)
     if include:
         yield from check_include(path, *include.groups())
+    if not path.startswith("tests/") and REMOVE_ALL.search(line):
+        yield "remove_all crosses mount points: use remove_tree() of os/remove_tree.h"
     if OTHER_NOUN.search(line):
         yield "the noun is chunk, never piece"
     if path.split("/", 1)[0] in CLOCKLESS and CLOCK.search(line):
@@ -175,6 +180,9 @@ SELF_TESTS = [
     ("tools/p2p/runtime_toml.cc", "#include <toml++/toml.h>\n", None),
     ("tools/p2p/main.cc", "#include <toml++/toml.h>\n", "toml++"),
     ("crypto/a.cc", "#include <spdlog/spdlog.h>\n", "logging"),
+    ("agent/a.cc", "std::filesystem::remove_all(path);\n", "crosses mount points"),
+    ("tools/a.cc", "fs::remove_all(path, ignored);\n", "crosses mount points"),
+    ("tests/a.cc", "fs::remove_all(path);\n", None),
     ("peer/a.h", "int first_piece;\n", "never piece"),
     ("peer/a.h", "// Pieces are here.\n", "never piece"),
     ("peer/a.cc", "auto now = std::chrono::steady_clock::now();\n", "no clock"),

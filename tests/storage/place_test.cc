@@ -120,3 +120,28 @@ TEST_CASE("what a crash left half in a volume is taken back, and put there again
   succeed(store->commit());
   CHECK(snapshot(temp / "volume") == snapshot(temp / "tree"));
 }
+
+TEST_CASE("a volume that is mounted inside the target during the fetch stops the swap") {
+  const TempFolder temp;
+  const Sample sample = sample_of(make_tree(temp / "tree"));
+  write_file(temp / "app/program", "old");
+  {
+    const auto store = try_open(sample, temp / "app", true).value();
+    write_missing(*store, sample);
+    const Volume volume(temp / "app/data");
+    if (!volume) {
+      WARN("no volume: mounting takes root");
+      return;
+    }
+    write_file(temp / "app/data/rows", "rows");
+    const Error error = error_of(store->commit());
+    CHECK(error.code == ErrorCode::kExists);
+    CHECK(contains(error.message, "app/data is a mount point"));
+    CHECK(is_there(temp / "app/data/rows"));
+    CHECK(is_there(temp / "app/program"));
+  }
+  const auto store = try_open(sample, temp / "app", true).value();
+  write_missing(*store, sample);
+  succeed(store->commit());
+  CHECK(snapshot(temp / "app") == snapshot(temp / "tree"));
+}

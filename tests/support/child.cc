@@ -117,6 +117,16 @@ void fail_syncs() {
   add_filter(filter);
 }
 
+void forbid_statx() {
+  sock_filter filter[] = {
+      BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(seccomp_data, nr)),
+      BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_statx, 0, 1),
+      BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | ENOSYS),
+      BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
+  };
+  add_filter(filter);
+}
+
 void forbid_newer_calls() {
   // The flags of renameat2 are its fifth argument; the lower half of it, which little-endian
   // machines have first.

@@ -26,6 +26,7 @@ void become_nobody();                                                    // if i
 void mount_memory(const std::string& path, const std::string& options);  // a tmpfs seen by it alone
 void remount_read_only(const std::string& path);
 void fail_syncs();          // as a disk that cannot be written to
+void forbid_statx();        // as before Linux 4.11
 void forbid_newer_calls();  // openat2, and renameat2 with flags, as on an older kernel
 
 }  // namespace p2p::test

@@ -6,7 +6,6 @@ import argparse
 import contextlib
 import os
 import pathlib
-import shutil
 import signal
 import subprocess
 import sys
@@ -78,7 +77,7 @@ def look(agent: Agent, link: str, folder: pathlib.Path) -> dict[str, float | Non
     target = folder / "fetched"
 
     def fetch(*arguments: str) -> object:
-        shutil.rmtree(target, ignore_errors=True)
+        measure.remove_tree(target, ignore_errors=True)
         target.unlink(missing_ok=True)
         return agent.run("-q", "fetch", link, "-o", target, *arguments)
 

@@ -7,7 +7,6 @@ third way syncs after tar as well.
 """
 
 import os
-import shutil
 import subprocess
 
 import measure
@@ -34,7 +33,7 @@ class P2p:
     def run(self):
         run = measure.timed([self.binary, "-q", "fetch", self.server.link, "-o", self.target, "--listen", "127.0.0.1:0"],
                             self.server.pid, env=self.server.env)
-        shutil.rmtree(self.target)
+        measure.remove_tree(self.target)
         return run
 
 
@@ -46,7 +45,7 @@ class Tar:
         self.target.mkdir()
         run = measure.timed(["bash", "-ec", self.script], self.server.pid,
                             env={**os.environ, "URL": self.server.url + "/tree.tar"}, cwd=self.target)
-        shutil.rmtree(self.target)
+        measure.remove_tree(self.target)
         return run
 
 

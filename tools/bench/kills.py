@@ -8,7 +8,6 @@ import json
 import os
 import pathlib
 import random
-import shutil
 import subprocess
 import sys
 import time
@@ -111,7 +110,7 @@ class Kills:
             raise Lost(f"{name[:12]} cannot be copied out again")
         if not same(source, target):
             raise Lost(f"{name[:12]} was copied out otherwise than it is")
-        shutil.rmtree(target)
+        measure.remove_tree(target)
         self.host.promised.setdefault(name, {"pinned": False})["whole"] = True
 
     def pin(self) -> None:

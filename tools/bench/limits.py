@@ -10,7 +10,6 @@ agent's, changed by SIGHUP while it serves or fetches.
 import contextlib
 import os
 import pathlib
-import shutil
 import signal
 import statistics
 import subprocess
@@ -93,7 +92,7 @@ class Bench:
     @staticmethod
     def remove(target):
         for left in target.parent.glob(f"*{target.name}*"):
-            shutil.rmtree(left) if left.is_dir() else left.unlink()
+            measure.remove_tree(left) if left.is_dir() else left.unlink()
 
     def start(self, running, way, others, rate, *flags):
         """The process that is limited, once it runs."""

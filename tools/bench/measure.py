@@ -9,7 +9,6 @@ import contextlib
 import dataclasses
 import os
 import pathlib
-import shutil
 import signal
 import socket
 import statistics
@@ -17,6 +16,9 @@ import subprocess
 import sys
 import tempfile
 import time
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "cluster"))
+from trees import remove_tree  # noqa: E402
 
 TICKS = os.sysconf("SC_CLK_TCK")
 # Whoever is not root could not read what the processes have used otherwise.
@@ -138,7 +140,7 @@ def scratch_folder(in_memory=True):
     try:
         yield folder
     finally:
-        shutil.rmtree(folder, ignore_errors=True)
+        remove_tree(folder, ignore_errors=True)
 
 
 def stop(process):

@@ -91,7 +91,7 @@ class Bench:
     @contextlib.contextmanager
     def mounted(self, *flags: str) -> Iterator[pathlib.Path]:
         """The folder, with nothing of it fetched yet."""
-        shutil.rmtree(self.cache, ignore_errors=True)
+        measure.remove_tree(self.cache, ignore_errors=True)
         process = self.start(paths.NEAR, "mount", self.link, str(self.mount_point), "--cache", str(self.cache), *flags)
         try:
             deadline = time.monotonic() + DEADLINE_S
@@ -131,7 +131,7 @@ class Bench:
             sys.exit("the fetch fails")
         took = time.monotonic() - began
         for left in self.folder.glob("fetched*"):
-            shutil.rmtree(left) if left.is_dir() else left.unlink()
+            measure.remove_tree(left) if left.is_dir() else left.unlink()
         return took
 
 
@@ -209,7 +209,7 @@ def python_import(options: argparse.Namespace, folder: pathlib.Path) -> measure.
                     bench.wait_until_whole()
                     whole.append(time.monotonic() - began)
         plain = [import_json(library) for _ in range(options.rounds)]
-        shutil.rmtree(library)
+        measure.remove_tree(library)
         share = statistics.median(one / all_ for one, all_ in zip(imported, whole))
         rows.append([name, measure.spread(imported), measure.spread(plain), measure.spread(whole)])
         targets.append(measure.Target(f"{name}: at most a tenth of the time of the whole", f"{share:.3f}", share <= 0.1))

@@ -9,7 +9,6 @@ libtorrent and aria2 (BitTorrent, unencrypted), in turn, several rounds. CPU is 
 import hashlib
 import http.server
 import os
-import shutil
 import socket
 import statistics
 import subprocess
@@ -135,7 +134,7 @@ class Aria2:
         self.folder.mkdir()
         run = measure.timed([*self._common(), "--listen-port", str(measure.free_port()), "--dir", self.folder,
                              "--seed-time=0", self.torrent], self.server.pid)
-        shutil.rmtree(self.folder)
+        measure.remove_tree(self.folder)
         return run
 
     def stop(self):
@@ -173,6 +172,7 @@ while not handle.status().is_seeding:
 
 LIBTORRENT_MAKE = """
 import sys
+
 import libtorrent as lt
 files = lt.file_storage()
 lt.add_files(files, sys.argv[1])
@@ -202,7 +202,7 @@ class Libtorrent:
     def run(self):
         self.folder.mkdir()
         run = measure.timed([DEBIAN_PYTHON, "-c", LIBTORRENT, self.torrent, self.folder, self.port], self.server.pid)
-        shutil.rmtree(self.folder)
+        measure.remove_tree(self.folder)
         return run
 
     def stop(self):

@@ -33,7 +33,7 @@ def lo_bytes():
 
 def remove(path):
     if path.is_dir() and not path.is_symlink():
-        shutil.rmtree(path)
+        measure.remove_tree(path)
     else:
         path.unlink(missing_ok=True)
 
@@ -160,7 +160,7 @@ def unpack_sources(version, cache, folder):
     archive = place / "linux.tar"
     with open(archive, "wb") as out:
         subprocess.run(["xz", "-dc", packed], stdout=out, check=True)
-    shutil.rmtree(place / "usr")
+    measure.remove_tree(place / "usr")
     tree = place / "linux"
     tree.mkdir()
     subprocess.run(["tar", "xf", archive, "-C", tree, "--strip-components=1"], check=True)
@@ -217,7 +217,7 @@ def sections(options):
             place = folder / f"work-{number}"
             yield section(f"The next release of the Linux sources, as {what}", SOURCES, versions, releases[0][number],
                           releases[1][number], place, options)
-            shutil.rmtree(place)
+            measure.remove_tree(place)
         versions = newest_two(PROGRAM)
         old, new = [unpack_package(PROGRAM, version, options.cache, folder / f"program-{version.replace(':', '-')}")
                     for version in versions]

@@ -8,7 +8,6 @@ a file of 1 KiB, each fetched by either version from a seeder of its own, in tur
 import argparse
 import contextlib
 import pathlib
-import shutil
 from collections.abc import Iterator
 
 import folder as many_files
@@ -26,7 +25,7 @@ class Fetch:
         run = measure.timed([self.binary, "-q", "fetch", self.server.link, "-o", self.target, "--listen", "127.0.0.1:0"],
                             self.server.pid, env=self.server.env)
         if self.target.is_dir():
-            shutil.rmtree(self.target)
+            measure.remove_tree(self.target)
         else:
             self.target.unlink()
         return run

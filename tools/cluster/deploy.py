@@ -45,6 +45,7 @@ sys.dont_write_bytecode = True
 import host  # noqa: E402
 import network  # noqa: E402
 from scenario import Link  # noqa: E402
+from trees import remove_tree  # noqa: E402
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 DEPLOY = ROOT / "tools/deploy"
@@ -500,7 +501,7 @@ def main(arguments):
             LOG.parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(folder / "log", LOG)
             print(f"deploy: what the programs said is in {LOG}", file=sys.stderr)
-        shutil.rmtree(folder, ignore_errors=True)
+        remove_tree(folder, ignore_errors=True)
     return 0
 
 

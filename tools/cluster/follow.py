@@ -24,7 +24,6 @@ import os
 import pathlib
 import random
 import re
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -35,6 +34,7 @@ sys.dont_write_bytecode = True
 
 import network  # noqa: E402
 from fleet import RATE, Fleet  # noqa: E402
+from trees import remove_tree  # noqa: E402
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 SKIPPED = 77
@@ -77,7 +77,7 @@ def full(fleet: Fleet) -> str:
     host = fleet.hosts[1]
     fleet.end(host)
     disk = fleet.folder / host / "srv"
-    shutil.rmtree(disk)
+    remove_tree(disk)
     disk.mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4m", "tmpfs", disk], check=True)
     try:
@@ -198,7 +198,7 @@ def main() -> int:
         finally:
             for host in list(fleet.running):
                 fleet.end(host)
-    shutil.rmtree(folder, ignore_errors=True)
+    remove_tree(folder, ignore_errors=True)
     return 0
 
 

@@ -6,11 +6,11 @@ What it boots is a Debian that mmdebstrap installed once (base_system); the host
 
 import os
 import pathlib
-import shutil
 import subprocess
 import time
 
 import network
+from trees import remove_tree
 
 SUITE = "bookworm"
 # What a host of a cluster has before anybody installs p2p there. python3-apt is Ansible's wish.
@@ -32,7 +32,7 @@ def base_system(folder):
     if stamp.exists() and stamp.read_text() == wanted:
         return folder
     stamp.unlink(missing_ok=True)
-    shutil.rmtree(folder, ignore_errors=True)
+    remove_tree(folder, ignore_errors=True)
     folder.parent.mkdir(parents=True, exist_ok=True)
     done = subprocess.run(
         ["mmdebstrap", "--quiet", "--variant=minbase", f"--include={','.join(PACKAGES)}",

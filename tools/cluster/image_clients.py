@@ -18,7 +18,6 @@ import io
 import json
 import os
 import pathlib
-import shutil
 import socket
 import subprocess
 import sys
@@ -30,6 +29,7 @@ from collections.abc import Callable, Iterator
 import containerd
 from images import digest
 from token_server import TokenServer
+from trees import remove_tree
 
 IMAGE, CREDENTIALS = "team/app", "user:secret"
 START_TIMEOUT_S, PULL_TIMEOUT_S = 30, 60
@@ -125,7 +125,7 @@ class Lab:
     def push(self, registry: Registry, tag: str, text: str) -> str:
         """An index of two platforms, whose layers hold the text. Returns the digest of the index."""
         folder = self.folder / "layout"
-        shutil.rmtree(folder, ignore_errors=True)
+        remove_tree(folder, ignore_errors=True)
         (folder / "blobs" / "sha256").mkdir(parents=True)
 
         def keep(data: bytes) -> bytes:
@@ -174,14 +174,14 @@ class Lab:
 
     def skopeo(self, registry: Registry, tag: str) -> str:
         target = self.folder / "skopeo"
-        shutil.rmtree(target, ignore_errors=True)
+        remove_tree(target, ignore_errors=True)
         failure = self.run(["skopeo", "--registries-conf", self.registries_conf(registry), "copy", "--override-arch", "amd64", *(
             ["--src-creds", CREDENTIALS] if registry.private else []), f"docker://{registry.name}/{IMAGE}:{tag}", f"dir:{target}"])
         return failure or text_of((path.read_bytes() for path in target.iterdir()))
 
     def podman(self, registry: Registry, tag: str) -> str:
         target = self.folder / "podman"
-        shutil.rmtree(target, ignore_errors=True)
+        remove_tree(target, ignore_errors=True)
         failure = self.run(["podman", "--root", target / "root", "--runroot", target / "run", "--storage-driver", "vfs", "pull", "-q", "--arch",
                             "amd64", *(["--creds", CREDENTIALS] if registry.private else []), f"{registry.name}/{IMAGE}:{tag}"],
                            CONTAINERS_REGISTRIES_CONF=str(self.registries_conf(registry)))
@@ -192,7 +192,7 @@ class Lab:
         if "containerd" in self.processes:  # as a new host has it
             self.processes["containerd"].kill()
             self.processes["containerd"].wait()
-            shutil.rmtree(target)
+            remove_tree(target)
         log = self.stack.enter_context(open(self.folder / "containerd.log", "ab"))
         process = self.processes["containerd"] = subprocess.Popen(containerd.command(target), stdout=log, stderr=log)
         self.stack.callback(process.wait)
@@ -262,7 +262,9 @@ def main() -> int:
     options = parser.parse_args()
     # Certificates are looked at by their paths, and sockets have short ones.
     all_right = False
-    with tempfile.TemporaryDirectory(prefix="p2p-clients-") as folder, contextlib.ExitStack() as stack:
+    with contextlib.ExitStack() as stack:
+        folder = tempfile.mkdtemp(prefix="p2p-clients-")
+        stack.callback(remove_tree, folder, ignore_errors=True)
         all_right = check(str(pathlib.Path(options.binary).resolve()), pathlib.Path(folder), stack)
     return 0 if all_right else 1
 

@@ -31,6 +31,7 @@ from typing import IO, Any
 import containerd
 import network
 import scenario
+from trees import remove_tree
 
 TRACKER_PORT, AGENT_PORT, MIRROR_PORT, REGISTRY_PORT = 7000, 7947, 7949, 5000
 IMAGE, TAG = "team/app", "v1"
@@ -79,7 +80,7 @@ class Lab:
         for log in self.logs:
             log.close()
         self.network.__exit__()
-        shutil.rmtree(self.folder, ignore_errors=True)
+        remove_tree(self.folder, ignore_errors=True)
 
     def start(self, name: str, host: str, *command: object) -> None:
         """A process on a host, known by its name from now on."""
@@ -184,7 +185,7 @@ class Lab:
     def clear_containerd(self, host: str) -> None:
         """As a new host has it: nothing of the image."""
         self.kill(f"containerd-{host}")
-        shutil.rmtree(self.folder / f"containerd-{host}")
+        remove_tree(self.folder / f"containerd-{host}")
         self.start_containerd(host)
 
     # ---- runs
@@ -309,7 +310,7 @@ def run(options: argparse.Namespace) -> None:
             for name in [name for name in lab.processes if name.startswith(("agent-", "tracker"))]:
                 lab.kill(name)
             for folder in lab.folder.glob("store-*"):
-                shutil.rmtree(folder)
+                remove_tree(folder)
         if options.keep_logs:
             for log in lab.folder.glob("*.log"):
                 shutil.copy(log, options.keep_logs)

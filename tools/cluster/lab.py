@@ -17,6 +17,7 @@ import time
 
 import network
 from scenario import percentile
+from trees import remove_tree
 
 TRACKER_PORT = 7000
 SEED_PORT = 7001
@@ -188,7 +189,7 @@ class Lab:
         for process in self.processes.values():
             process.kill()
         self.network.__exit__()
-        shutil.rmtree(self.folder, ignore_errors=True)
+        remove_tree(self.folder, ignore_errors=True)
 
     def now(self):
         return time.monotonic() - self._epoch

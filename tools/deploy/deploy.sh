@@ -47,7 +47,7 @@ one_host() {
   # shellcheck disable=SC2016
   "${ssh[@]}" "$host" 'root=; [ "$(id -u)" = 0 ] || root="sudo -n"
     d=$(mktemp -d) && tar -C "$d" --no-same-owner --no-same-permissions -xf - && $root sh "$d/script.sh"'"$(quoted "${words[@]}")"' <"$d/stdin"
-    e=$?; rm -rf "$d"; exit $e' <"$work/bundle.tar" >"$work/told/$host" 2>"$work/said/$host" || status=$?
+    e=$?; rm -f "${d:?}"/*; rmdir "$d"; exit $e' <"$work/bundle.tar" >"$work/told/$host" 2>"$work/said/$host" || status=$?
   if ((status == 0)) && [[ -s $work/told/$host ]]; then
     sed "s/^/$host: /" "$work/told/$host" # a line, so that lines of several hosts do not mix
     tail -n 1 "$work/told/$host" | sed -E 's/([0-9a-f]{12})[0-9a-f]{52}/\1/' >"$work/done/$host"
@@ -198,7 +198,8 @@ umask 077
 WORK=$(mktemp -d)
 clean_up() {
   if [[ -e $WORK/seed.pid ]]; then kill "$(<"$WORK/seed.pid")" 2>/dev/null || true; fi
-  rm -rf "$WORK"
+  # rm would descend into a bind mount. The random name finds any in the mount table.
+  grep -qsF "/${WORK##*/}" /proc/self/mountinfo || rm -rf "$WORK"
 }
 trap clean_up EXIT
 trap 'exit 130' INT
