@@ -1,4 +1,5 @@
 add_library(p2p_os STATIC
+  atomic_file.cc
   mounts.cc
   on_threads.cc
   private_file.cc

@@ -10,6 +10,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "crypto/digest.h"
+#include "os/atomic_file.h"
 #include "os/private_file.h"
 #include "os/rooted.h"
 
@@ -72,20 +73,8 @@ Status HashCache::save(const Digest& key, const HashRecord& record) const {
   const Bytes bytes = encode_hash_record(record, key);
   if (bytes.size() > limits_.bytes) return {};
   P2P_TRY(make_folder(folder_, 0700));
-  const fs::path path = file_of(key);
-  // Two processes have two temporary files, and the later rename stays.
-  const fs::path temporary = absl::StrCat(path.string(), ".", getpid(), ".new");
-  const auto write = [&]() -> Status {
-    const Fd file(
-        ::open(temporary.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600));
-    if (!file) return system_error("write", temporary, errno);
-    // Not synced: the checksum tells what a crash has left.
-    P2P_TRY(write_all(file.get(), bytes.data(), bytes.size(), 0, temporary));
-    if (rename(temporary.c_str(), path.c_str()) != 0) return system_error("write", path, errno);
-    return {};
-  };
-  Status written = write();
-  if (!written) unlink(temporary.c_str());
+  // Not synced: the checksum reveals a file that a crash has damaged.
+  Status written = write_file_atomically(file_of(key), text_of(bytes), {.sync = false});
   make_room();
   return written;
 }

@@ -2,6 +2,7 @@ p2p_test(
   os
   ../support/child.cc
   ../support/failing_syncs.cc
+  atomic_file_test.cc
   mounts_test.cc
   private_file_test.cc
   remove_tree_test.cc
