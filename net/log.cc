@@ -8,6 +8,7 @@
 #include <cstdio>
 #include <ctime>
 
+#include "base/redact.h"
 #include "net/json_text.h"
 #include "net/terminal_text.h"
 
@@ -65,8 +66,9 @@ std::string json_line(spdlog::level::level_enum level, const std::string& text) 
   return json.end_object().take();
 }
 
-void write(spdlog::level::level_enum level, const std::string& text) {
+void write(spdlog::level::level_enum level, const std::string& message) {
   if (!logger().should_log(level)) return;
+  const std::string text = redact_secrets(message);
   if (auto wipe = before_line.load()) wipe();
   logger().log(level, format == LogFormat::kJson ? json_line(level, text) : terminal_text(text));
 }

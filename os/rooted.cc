@@ -12,6 +12,7 @@
 #include <string_view>
 
 #include "absl/strings/str_cat.h"
+#include "base/redact.h"
 #include "os/mounts.h"
 
 namespace p2p {
@@ -212,6 +213,8 @@ Fd::~Fd() {
 Error system_error(const std::string& what, const fs::path& path, int error_number) {
   if (path.empty() && (error_number == EINVAL || error_number == ENOENT))
     return Error{ErrorCode::kUsage, "a path is empty"};
+  if ((error_number == ENOENT || error_number == ENAMETOOLONG) && is_key_text(path.native()))
+    return Error{ErrorCode::kIo, kKeyInsteadOfPath};
   const bool full = error_number == ENOSPC || error_number == EDQUOT;
   const ErrorCode other = error_number == EFBIG ? ErrorCode::kLimit : ErrorCode::kIo;
   return Error{full ? ErrorCode::kDiskFull : other,

@@ -6,6 +6,7 @@ p2p_test(
   plain_text_test.cc
   random_test.cc
   rate_limiter_test.cc
+  redact_test.cc
   token_bucket_test.cc
   units_test.cc
   zone_test.cc)
