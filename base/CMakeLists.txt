@@ -1,2 +1,9 @@
 add_library(p2p_base STATIC canonical_msgpack.cc check.cc endpoint.cc msgpack_codec.cc plain_text.cc random.cc rate_limiter.cc redact.cc units.cc)
 target_link_libraries(p2p_base PUBLIC lib_msgpack lib_absl)
+
+add_custom_target(p2p_revision
+  COMMAND ${CMAKE_COMMAND} -DSOURCE=${CMAKE_SOURCE_DIR} -DOUTPUT=${CMAKE_BINARY_DIR} -P ${CMAKE_SOURCE_DIR}/cmake/revision.cmake
+  BYPRODUCTS ${CMAKE_BINARY_DIR}/commit.cc ${CMAKE_BINARY_DIR}/revision.cmake
+  COMMENT "Looking up the commit" VERBATIM)
+add_library(p2p_commit STATIC ${CMAKE_BINARY_DIR}/commit.cc)
+add_dependencies(p2p_commit p2p_revision)

@@ -34,6 +34,7 @@ set(topics
   trackers
   typed
   url
+  version
   volumes
 )
 if(NOT P2P_SANITIZE)

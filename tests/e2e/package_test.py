@@ -95,8 +95,9 @@ class Package(EndToEnd):
         self.assertEqual(needed, {"adduser", "init-system-helpers", "libc6"})
 
     def test_its_version_and_date_are_those_of_the_program(self):
-        version = run(BINARY, "--version").split()[1]
-        self.assertEqual(self.field("Version"), version)
+        said, version = run(BINARY, "--version"), self.field("Version")
+        self.assertEqual(version.split("+")[0], said.split()[1])
+        self.assertEqual(re.findall(r"\.g(\w{7})", version), re.findall(r"\((\w{7})", said))
         date = run(BINARY, "man").split(".TH P2P 1 ")[1].split()[0]
         first = self.changelog().split("\n -- ")
         self.assertIn(f"p2p ({version})", first[0])

@@ -3,6 +3,7 @@
 
 install(TARGETS p2p RUNTIME DESTINATION bin)
 install(CODE "set(P2P_BINARY \"$<TARGET_FILE:p2p>\")\nset(P2P_DEPLOY \"${CMAKE_CURRENT_SOURCE_DIR}\")")
+install(CODE "set(P2P_BUILD \"${CMAKE_BINARY_DIR}\")\nset(P2P_VERSION ${PROJECT_VERSION})")
 install(SCRIPT install_generated.cmake)
 install(SCRIPT install_services.cmake)
 # For whoever deploys from an installed package.
@@ -14,6 +15,8 @@ set(CPACK_SET_DESTDIR ON) # some places are absolute
 set(CPACK_INSTALL_PREFIX /usr)
 set(CPACK_STRIP_FILES ON)
 set(CPACK_PACKAGE_NAME p2p)
+set(CPACK_P2P_BUILD ${CMAKE_BINARY_DIR})
+set(CPACK_PROJECT_CONFIG_FILE ${CMAKE_CURRENT_SOURCE_DIR}/cpack_version.cmake)
 set(CPACK_PACKAGE_DESCRIPTION_SUMMARY "distribute files and folders from peer to peer")
 set(CPACK_PACKAGE_DESCRIPTION
     "Copies a file or a folder from one host to many, as fast as the hosts' own

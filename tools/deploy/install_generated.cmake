@@ -26,7 +26,12 @@ print(bash-completion/completions/p2p completion bash)
 print(zsh/vendor-completions/_p2p completion zsh)
 print(fish/vendor_completions.d/p2p.fish completion fish)
 
-file(COPY "${P2P_DEPLOY}/debian/changelog" DESTINATION "${share}/doc/p2p")
+# The newest entry of the changelog must have the package's full version.
+include("${P2P_DEPLOY}/../../cmake/package_version.cmake")
+p2p_package_version(version "${P2P_VERSION}" "${P2P_BUILD}")
+file(READ "${P2P_DEPLOY}/debian/changelog" changelog)
+string(REPLACE "p2p (${P2P_VERSION})" "p2p (${version})" changelog "${changelog}")
+file(WRITE "${share}/doc/p2p/changelog" "${changelog}")
 compress(doc/p2p/changelog)
 
 # The binary has the libraries of cmake/libraries.cmake in it, whose licences want to be told. Where

@@ -30,7 +30,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: owner
-          image: registry.example/p2p:0.1.0
+          image: registry.example/p2p:0.2.0
           command: [sh, -c, "chown 10001:10001 /var/lib/p2p /run/p2p && chmod 750 /var/lib/p2p"]
           securityContext:
             allowPrivilegeEscalation: false
@@ -42,7 +42,7 @@ spec:
         # Images too: take the '#' away from what follows, from `host` below, and add `--images, "127.0.0.1:7949"` to the
         # agent's args. containerd has to be restarted once on each node that has no config_path yet; its containers go on.
         # - name: images
-        #   image: registry.example/p2p:0.1.0
+        #   image: registry.example/p2p:0.2.0
         #   args: [images, setup, --root, /host, --containerd, --mirror, "127.0.0.1:7949"]
         #   securityContext:
         #     runAsUser: 0
@@ -53,7 +53,7 @@ spec:
         #     - {name: host, mountPath: /host/etc/containerd}
       containers:
         - name: agent
-          image: registry.example/p2p:0.1.0
+          image: registry.example/p2p:0.2.0
           args: [agent, --store, /var/lib/p2p/store, --socket, /run/p2p/agent.sock, --max-size, 100GiB, --max-idle, 30d,
                  --listen, "0.0.0.0:7947", --advertise, "$(NODE_ADDRESS):7947", --tracker, "p2p-tracker.p2p.svc:7000",
                  --cluster-key, /etc/p2p/cluster.key, --metrics, "$(NODE_ADDRESS):7948", --log-format, json]

@@ -9,7 +9,7 @@ spec:
     supplementalGroups: [10001] # who may use the agent's socket, and read its store
   initContainers:
     - name: fetch
-      image: registry.example/p2p:0.1.0
+      image: registry.example/p2p:0.2.0
       args: [fetch, "-", --output, /data/model, --agent, /run/p2p/agent.sock]
       command: [sh, -c, 'printf "%s\n" "$LINK" | exec p2p "$@"', p2p]
       env:

@@ -7,7 +7,7 @@ metadata:
 spec:
   initContainers:
     - name: model
-      image: registry.example/p2p:0.1.0
+      image: registry.example/p2p:0.2.0
       restartPolicy: Always # it runs for as long as the server
       args: [mount, "-", /mounted/model, --allow-others, --cache, /cache, --patience, 5m]
       command: [sh, -c, 'printf "%s\n" "$LINK" | exec p2p "$@"', p2p]

@@ -34,7 +34,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: tracker
-          image: registry.example/p2p:0.1.0
+          image: registry.example/p2p:0.2.0
           # The names are those that the service below has within the cluster: any other that leads here is refused.
           args: [tracker, --listen, "0.0.0.0:7000", --metrics, "0.0.0.0:9090", --http, "127.0.0.1:9091",
                  --http-host, "p2p-tracker,p2p-tracker.p2p,p2p-tracker.p2p.svc,p2p-tracker.p2p.svc.cluster.local",
