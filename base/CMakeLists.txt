@@ -7,3 +7,4 @@ add_custom_target(p2p_revision
   COMMENT "Looking up the commit" VERBATIM)
 add_library(p2p_commit STATIC ${CMAKE_BINARY_DIR}/commit.cc)
 add_dependencies(p2p_commit p2p_revision)
+p2p_compile_alone(msgpack_codec.cc units.cc)

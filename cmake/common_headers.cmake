@@ -20,3 +20,22 @@ function(p2p_common_headers first)
     target_precompile_headers(${target} REUSE_FROM ${first})
   endforeach()
 endfunction()
+
+# p2p_unity(TARGET...): compiles each target as one translation unit. Most of a source's compile time goes
+# to instantiating the templates in our own headers, which a precompiled header does not save. Names in
+# anonymous namespaces must be unique within a target; p2p_compile_alone() exempts a source.
+option(P2P_UNITY "compile each library as one translation unit" ON)
+function(p2p_unity)
+  if(NOT P2P_UNITY)
+    return()
+  endif()
+  foreach(target IN LISTS ARGN)
+    set_target_properties(${target} PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 0)
+    # It is meant for headers, and a unity file includes sources.
+    target_compile_options(${target} PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-subobject-linkage>)
+  endforeach()
+endfunction()
+
+function(p2p_compile_alone)
+  set_source_files_properties(${ARGN} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+endfunction()

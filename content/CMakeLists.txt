@@ -24,3 +24,4 @@ add_library(p2p_content STATIC
   segments.cc
 )
 target_link_libraries(p2p_content PUBLIC p2p_base p2p_crypto p2p_os PRIVATE lib_utf8proc Threads::Threads)
+p2p_compile_alone(manifest_codec.cc name_link.cc part_check.cc pasted_link.cc release_list.cc)

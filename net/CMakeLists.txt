@@ -36,3 +36,4 @@ add_library(p2p_net STATIC
   wire_message.cc
 )
 target_link_libraries(p2p_net PUBLIC p2p_base p2p_crypto p2p_content p2p_storage p2p_tracker p2p_peer lib_uv PRIVATE lib_zstd lib_spdlog lib_utf8proc)
+p2p_compile_alone(log.cc path_watch.cc)

@@ -17,3 +17,4 @@ add_library(p2p_storage STATIC
   walk.cc
 )
 target_link_libraries(p2p_storage PUBLIC p2p_content p2p_os)
+p2p_compile_alone(partial_folder.cc walk.cc)
