@@ -14,3 +14,4 @@ add_library(p2p_images STATIC
   waiting.cc
 )
 target_link_libraries(p2p_images PUBLIC p2p_agent p2p_origin)
+p2p_compile_alone(image_manifest.cc registry.cc)

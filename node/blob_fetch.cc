@@ -10,7 +10,7 @@ namespace p2p::net {
 namespace {
 
 // What neighbours have is left out of what is read, as of so long ago at most.
-constexpr Duration kLookInterval = std::chrono::milliseconds(100);
+constexpr Duration kRescanInterval = std::chrono::milliseconds(100);
 
 }  // namespace
 
@@ -28,7 +28,7 @@ void BlobFetch::start(SwarmSession& session, const std::shared_ptr<Store>& store
   hash_.emplace(loop_, store->target(), layout_, store);
   timer_.emplace(loop_, [this] {
     if (!turn_ || reader_) return;
-    nowhere().none() ? timer_->arm(Loop::now() + kLookInterval) : read();
+    nowhere().none() ? timer_->arm(Loop::now() + kRescanInterval) : read();
   });
   if (turn_) read();
 }
@@ -69,7 +69,7 @@ void BlobFetch::on_read(ChunkIndex chunk) {
 void BlobFetch::on_chunk() {
   const Time now = Loop::now();
   if (now < next_look_) return;
-  next_look_ = now + kLookInterval;
+  next_look_ = now + kRescanInterval;
   hash_->advance(session_->swarm().have());
   if (reader_) reader_->set_wanted(nowhere());
 }
@@ -77,7 +77,7 @@ void BlobFetch::on_chunk() {
 // Chunks that a neighbour had may be nowhere again.
 void BlobFetch::on_end(const Status& read) {
   reader_.reset();
-  if (read) return timer_->arm(Loop::now() + kLookInterval);
+  if (read) return timer_->arm(Loop::now() + kRescanInterval);
   failure_ = read.error();
   log_warn(absl::StrCat("cannot read a file from its origin: ", read.error().message));
   turn_ = false;
