@@ -19,6 +19,7 @@
 #include "base/units.h"
 #include "content/hash_chunks.h"
 #include "crypto/digest.h"
+#include "os/mounts.h"
 #include "storage/file_set.h"
 #include "storage/journal.h"
 #include "storage/partial_folder.h"
@@ -457,10 +458,7 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
                  absl::StrCat("'", target.string(), "' is no name for a file or folder")};
   impl->find_old_target();
   if (!impl->adds) P2P_TRY(check_new_place(target, impl->manifest->root, options.overwrite));
-  P2P_ASSIGN(const Standing standing,
-             look_at_target(AT_FDCWD, target.string(), target, impl->manifest->root,
-                            options.overwrite || impl->adds));
-  impl->is_volume = standing == Standing::kVolume;
+  impl->is_volume = impl->is_folder() && is_mount_point(AT_FDCWD, target);
   const fs::path parent = impl->is_volume            ? target
                           : target.has_parent_path() ? target.parent_path()
                                                      : fs::path(".");
