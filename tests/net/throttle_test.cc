@@ -1,8 +1,10 @@
 // What a connection may send and receive when, in virtual time.
 #include <catch2/catch.hpp>
+#include <future>
 #include <vector>
 
 #include "net/bandwidth.h"
+#include "net/loop.h"
 
 using namespace p2p;
 using namespace p2p::net;
@@ -190,4 +192,21 @@ TEST_CASE("what a connection has received before it leaves is counted, however l
     gone.leave(kStart);
   }
   CHECK(process.take(0, kStart) == kStart + 1s);
+}
+
+TEST_CASE("a blocking throttle queues behind peer traffic until it is stopped or limits change") {
+  const auto bandwidth = std::make_shared<Bandwidth>();
+  bandwidth->set_limits({.down = 1'000'000}, Loop::now());
+  bandwidth->down.take(3'600'000'000, Loop::now());  // an hour's worth
+  std::stop_source stop;
+  auto received = std::async(std::launch::async, [&] {
+    return BlockingThrottle(bandwidth).receive(10'000, stop.get_token());
+  });
+  CHECK(received.wait_for(100ms) == std::future_status::timeout);
+  const bool stops = GENERATE(false, true);
+  if (stops)
+    stop.request_stop();
+  else
+    bandwidth->set_limits({.down = 2'000'000}, Loop::now());
+  CHECK(received.get() == !stops);
 }

@@ -8,7 +8,9 @@ p2p_test(
   place_test.cc
   reuse_test.cc
   scan_test.cc
+  store_blob_test.cc
   store_crash_test.cc
+  store_evict_test.cc
   store_hostile_test.cc
   store_part_test.cc
   store_property_test.cc

@@ -543,3 +543,27 @@ TEST_CASE("processes that fetch to one target over and over never harm each othe
   CHECK(snapshot(temp / "out") == whole);
   CHECK_FALSE(is_there(partial_of(temp / "out")));
 }
+
+TEST_CASE("evicting, killed at any system call, keeps the other chunks and resumes no hole") {
+  const TempFolder temp;
+  const Sample sample = sample_of(make_tree(temp / "tree"));
+  const fs::path target = temp / "out";
+  const Bitfield evicted = first_chunks(sample, 2);
+  for (int stop = 1;; stop += 2 * kEvery) {
+    leave_behind(sample, target, sample.count(), true);
+    auto store = open_store(sample, target);
+    const auto killed = kill_at(stop, [&] { _exit(store->evict(evicted) ? 0 : 1); });
+    if (!killed) {
+      WARN("tracing is not allowed here");
+      return;
+    }
+    store.reset();
+    store = open_store(sample, target);
+    CHECK(is_honest(*store, sample));
+    CHECK(has_bits(store->resumed(), journalled(sample, target)));
+    CHECK(store->resumed().next_clear(evicted.count()) == sample.count());
+    if (*killed) continue;
+    CHECK(store->resumed().next_set(0) == evicted.count());
+    return;
+  }
+}
