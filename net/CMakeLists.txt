@@ -24,6 +24,7 @@ add_library(p2p_net STATIC
   parcels.cc
   path_watch.cc
   socket_error.cc
+  stepped_loop.cc
   strand_pool.cc
   strands.cc
   tcp_socket.cc

@@ -46,4 +46,4 @@ add_subdirectory(e2e)
 p2p_common_headers(base_tests crypto_tests os_tests content_tests storage_tests
                    tracker_tests gossip_tests peer_tests net_tests http_tests
                    redis_tests origin_tests mount_tests node_tests agent_tests images_tests tools_tests sim_tests
-                   ALSO <catch2/catch.hpp>)
+                   images_setup_tests ALSO <catch2/catch.hpp>)

@@ -1,20 +1,15 @@
 find_package(nlohmann_json REQUIRED)
-# Apart, so that its fuzz target needs no other room.
-add_library(p2p_config STATIC p2p/config_text.cc)
-target_link_libraries(p2p_config PUBLIC p2p_base PRIVATE lib_toml CLI11::CLI11)
-# What tests look at closely, and no command.
+# The parser is a library, so that tests and fuzz targets can link it.
 add_library(p2p_tools STATIC
-  p2p/runtime_containerd.cc
-  p2p/runtime_docker.cc
-  p2p/runtime_files.cc
-  p2p/runtime_hosts.cc
-  p2p/runtime_podman.cc
-  p2p/runtime_setup.cc
-  p2p/runtime_status.cc
-  p2p/runtime_toml.cc
+  p2p/parser/command_line.cc
+  p2p/parser/command_spec.cc
+  p2p/parser/command_tree.cc
+  p2p/parser/config_text.cc
+  p2p/parser/parser.cc
+  p2p/parser/usage_errors.cc
+  p2p/parser/variables.cc
 )
-target_link_libraries(p2p_tools PUBLIC p2p_config p2p_base p2p_content p2p_images lib_absl nlohmann_json::nlohmann_json
-                      PRIVATE lib_toml CLI11::CLI11)
+target_link_libraries(p2p_tools PUBLIC p2p_base p2p_content PRIVATE lib_toml CLI11::CLI11)
 
 # What `p2p follow` runs is the script that brings releases to hosts.
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS deploy/release.sh)
@@ -26,8 +21,6 @@ add_executable(p2p
   p2p/agent_client.cc
   p2p/agent_command.cc
   p2p/agent_fetch.cc
-  p2p/command_line.cc
-  p2p/command_tree.cc
   p2p/completion_command.cc
   p2p/content_mount.cc
   p2p/fetch_command.cc
@@ -67,19 +60,14 @@ add_executable(p2p
   p2p/service_notify.cc
   p2p/standard_streams.cc
   p2p/state_folder.cc
-  p2p/stepped_loop.cc
   p2p/store_commands.cc
   p2p/stream_fetch.cc
   p2p/table_text.cc
   p2p/tracker_command.cc
-  p2p/usage_errors.cc
-  p2p/variables.cc
 )
 # What strangers' bytes reach has no table of functions that can be written to.
 target_link_options(p2p PRIVATE -Wl,-z,relro,-z,now)
-target_link_libraries(p2p PRIVATE p2p_agent p2p_images p2p_mount p2p_tools CLI11::CLI11 nlohmann_json::nlohmann_json)
-# Each command's file would make the compiler chew the whole option parser again: four times the work.
-set_target_properties(p2p PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 7)
+target_link_libraries(p2p PRIVATE p2p_agent p2p_images p2p_images_setup p2p_mount p2p_tools nlohmann_json::nlohmann_json)
 add_subdirectory(sim)
 add_subdirectory(bench)
 add_subdirectory(deploy)

@@ -16,8 +16,6 @@ foreach(source IN LISTS targets)
     string(REGEX REPLACE "^#include \"([a-z]+)/.*" "p2p_\\1" room "${include}")
     list(APPEND rooms ${room})
   endforeach()
-  # Of the tools only configurations are read here.
-  list(TRANSFORM rooms REPLACE "^p2p_tools$" "p2p_config")
   list(REMOVE_DUPLICATES rooms)
   list(FILTER rooms EXCLUDE REGEX "^p2p_(absl|tests)$")
   set(missing ${rooms})

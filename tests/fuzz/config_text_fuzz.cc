@@ -5,7 +5,7 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
-#include "tools/p2p/config_text.h"
+#include "tools/p2p/parser/config_text.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   const std::string_view text = p2p::text_of(p2p::ByteView(data, size));

@@ -8,3 +8,4 @@ p2p_test(images
   scripted_registry.cc
   ../http/client.cc
 )
+add_subdirectory(setup)

@@ -64,10 +64,14 @@ LIBRARIES = [
     ),
     (
         re.compile(r"toml\+\+/"),
-        re.compile(r"tools/p2p/(config_text|runtime_toml)\.cc"),
-        "toml++ is included by tools/p2p/config_text.cc and runtime_toml.cc alone",
+        re.compile(r"(tools/p2p/parser/config_text|images/setup/runtime_toml)\.cc"),
+        "toml++ is included by tools/p2p/parser/config_text.cc and runtime_toml.cc alone",
     ),
-    (re.compile(r"CLI/"), re.compile(r"tools/"), "CLI11 belongs to tools/"),
+    (
+        re.compile(r"CLI/"),
+        re.compile(r"tools/(p2p/parser/parser|sim/\w*main)\.cc"),
+        "CLI11 is slow to compile: declare flags with tools/p2p/parser/command_spec.h",
+    ),
     (re.compile(r"spdlog/"), re.compile(r"net/|tools/"), "logging belongs to net/ and tools/"),
 ]
 
@@ -174,10 +178,12 @@ SELF_TESTS = [
     ("peer/message_codec.cc", '#include "base/msgpack_codec.h"\n', None),
     ("peer/swarm.cc", '#include "base/msgpack_codec.h"\n', "msgpack"),
     ("peer/message_codec.h", '#include "base/msgpack_codec.h"\n', "msgpack"),
-    ("tools/a.cc", "#include <CLI/CLI.hpp>\n#include <spdlog/spdlog.h>\n", None),
+    ("tools/p2p/parser/parser.cc", "#include <CLI/CLI.hpp>\n", None),
+    ("tools/p2p/seed_command.cc", "#include <CLI/CLI.hpp>\n", "CLI11"),
+    ("tools/a.cc", "#include <spdlog/spdlog.h>\n", None),
     ("net/a.cc", "#include <CLI/CLI.hpp>\n", "CLI11"),
-    ("tools/p2p/config_text.cc", "#include <toml++/toml.h>\n", None),
-    ("tools/p2p/runtime_toml.cc", "#include <toml++/toml.h>\n", None),
+    ("tools/p2p/parser/config_text.cc", "#include <toml++/toml.h>\n", None),
+    ("images/setup/runtime_toml.cc", "#include <toml++/toml.h>\n", None),
     ("tools/p2p/main.cc", "#include <toml++/toml.h>\n", "toml++"),
     ("crypto/a.cc", "#include <spdlog/spdlog.h>\n", "logging"),
     ("agent/a.cc", "std::filesystem::remove_all(path);\n", "crosses mount points"),

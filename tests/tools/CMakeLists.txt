@@ -1,8 +1,3 @@
-p2p_test(
-  tools
+p2p_test(tools
   config_text_test.cc
-  runtime_containerd_test.cc
-  runtime_docker_test.cc
-  runtime_files_test.cc
-  runtime_podman_test.cc
-  runtime_setup_test.cc)
+)

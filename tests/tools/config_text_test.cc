@@ -1,4 +1,4 @@
-#include "tools/p2p/config_text.h"
+#include "tools/p2p/parser/config_text.h"
 
 #include <catch2/catch.hpp>
 

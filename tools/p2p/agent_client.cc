@@ -21,7 +21,7 @@
 #include "agent/requests.h"
 #include "base/exit_code.h"
 #include "net/log.h"
-#include "tools/p2p/command_line.h"
+#include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/state_folder.h"
 
 namespace p2p::cli {
@@ -103,7 +103,7 @@ Result<int> try_connect(const std::filesystem::path& path, int& failure) {
 
 bool is_interrupted() { return interrupted != 0; }
 
-void add_agent_options(CLI::App& command, AgentOptions& options, bool can_do_without) {
+void add_agent_options(CommandSpec& command, AgentOptions& options, bool can_do_without) {
   add_file_option(command, "--agent", options.socket,
                   can_do_without ? "The socket of this host's agent, which does the work where it "
                                    "runs; looked for at the usual places by default"

@@ -22,7 +22,7 @@ struct AgentOptions {
 };
 
 // --agent and, for commands that can do without one, --no-agent.
-void add_agent_options(CLI::App& command, AgentOptions& options, bool can_do_without);
+void add_agent_options(CommandSpec& command, AgentOptions& options, bool can_do_without);
 
 // Does the person insist on an agent? P2P_AGENT only says where the one of this host is.
 bool demands_agent(const AgentOptions& options);

@@ -15,13 +15,13 @@
 #include "node/node.h"
 #include "os/rooted.h"
 #include "tools/p2p/agent_client.h"
-#include "tools/p2p/command_line.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/http_options.h"
 #include "tools/p2p/images_service.h"
 #include "tools/p2p/key_file.h"
 #include "tools/p2p/limit_options.h"
+#include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/service_notify.h"
 #include "tools/p2p/state_folder.h"
 
@@ -196,9 +196,9 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
 
 }  // namespace
 
-void add_agent(CLI::App& app, Run& run) {
+void add_agent(CommandSpec& app, Run& run) {
   auto options = std::make_shared<AgentDaemonOptions>();
-  CLI::App* command = app.add_subcommand(
+  CommandSpec* command = app.add_subcommand(
       "agent", "Keep a store of contents on this host, and fetch and serve for all its commands");
   add_flag_option(*command, "--store", options->store,
                   "The folder of the store; in the state folder by default")
@@ -226,7 +226,7 @@ void add_agent(CLI::App& app, Run& run) {
                   "never one that is pinned or in use. No limit by default");
   add_flag_option(*command, "--max-idle", options->max_idle_seconds,
                   "A content that nobody used for so long goes, like 30d; never by default")
-      ->transform(CLI::Validator(read_idle_time, ""))
+      ->transform(read_idle_time)
       ->type_name("TIME");
   add_list_option(*command, "--tracker", options->trackers,
                   "A tracker (HOST:PORT) to announce at and to ask; may be repeated");
@@ -237,8 +237,7 @@ void add_agent(CLI::App& app, Run& run) {
                   "Key file of `p2p keygen`; changes of the file are taken over");
   add_flag_option(*command, "--zone", options->zone,
                   "Where this host is, like rack-17: little is fetched from other zones");
-  add_flag_option(*command, "--lanes", options->lanes, "Worker threads, 1 to 64")
-      ->check(CLI::Range(1u, 64u));
+  add_flag_option(*command, "--lanes", options->lanes, "Worker threads, 1 to 64")->range(1u, 64u);
   command->footer(
       "Example:\n  p2p agent --store /var/lib/p2p/store --max-size 200GiB --tracker "
       "tracker.example:7000");

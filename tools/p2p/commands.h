@@ -2,12 +2,11 @@
 // set to its body, which returns the exit code.
 #pragma once
 
-#include <CLI/CLI.hpp>
 #include <functional>
 #include <memory>
 #include <optional>
 #include <string>
-#include <tuple>
+#include <string_view>
 #include <utility>
 #include <vector>
 
@@ -19,70 +18,43 @@
 #include "content/part.h"
 #include "crypto/keys.h"
 #include "storage/scan.h"
+#include "tools/p2p/parser/command_spec.h"
 #include "tools/p2p/progress_line.h"
 
 namespace p2p::cli {
 
 using Run = std::function<int()>;
 
-void add_seed(CLI::App& app, Run& run);
-void add_fetch(CLI::App& app, Run& run);
-void add_publish(CLI::App& app, Run& run);
-void add_follow(CLI::App& app, Run& run);
-void add_releases(CLI::App& app, Run& run);
-void add_mount(CLI::App& app, Run& run);
-void add_umount(CLI::App& app, Run& run);
-void add_tracker(CLI::App& app, Run& run);
-void add_agent(CLI::App& app, Run& run);
-void add_images(CLI::App& app, Run& run);
-void add_store_commands(CLI::App& app, Run& run);
-void add_node(CLI::App& app, Run& run);
-void add_members(CLI::App& app, Run& run);
-void add_reachability(CLI::App& app, Run& run);
-void add_lookup(CLI::App& app, Run& run);
-void add_keygen(CLI::App& app, Run& run);
-void add_keys(CLI::App& app, Run& run);
-void add_inspect(CLI::App& app, Run& run);
-void add_verify(CLI::App& app, Run& run);
+void add_seed(CommandSpec& app, Run& run);
+void add_fetch(CommandSpec& app, Run& run);
+void add_publish(CommandSpec& app, Run& run);
+void add_follow(CommandSpec& app, Run& run);
+void add_releases(CommandSpec& app, Run& run);
+void add_mount(CommandSpec& app, Run& run);
+void add_umount(CommandSpec& app, Run& run);
+void add_tracker(CommandSpec& app, Run& run);
+void add_agent(CommandSpec& app, Run& run);
+void add_images(CommandSpec& app, Run& run);
+void add_store_commands(CommandSpec& app, Run& run);
+void add_node(CommandSpec& app, Run& run);
+void add_members(CommandSpec& app, Run& run);
+void add_reachability(CommandSpec& app, Run& run);
+void add_lookup(CommandSpec& app, Run& run);
+void add_keygen(CommandSpec& app, Run& run);
+void add_keys(CommandSpec& app, Run& run);
+void add_inspect(CommandSpec& app, Run& run);
+void add_verify(CommandSpec& app, Run& run);
 // What these two print is made from all that was added to the app, which must outlive the run.
-void add_completion(CLI::App& app, Run& run);
-void add_man(CLI::App& app, Run& run);
-
-// A flag that can also stand in the environment: --chunk-size is P2P_CHUNK_SIZE there.
-template <typename T>
-CLI::Option* add_flag_option(CLI::App& command, const std::string& flags, T& value,
-                             const std::string& help) {
-  CLI::Option* option = command.add_option(flags, value, help);
-  std::string name = "P2P_" + option->get_lnames().front();
-  for (char& c : name)
-    c = c == '-' ? '_' : static_cast<char>(std::toupper(static_cast<unsigned char>(c)));
-  return option->envname(name);
-}
-
-// One whose value is a path, which completions then offer.
-inline CLI::Option* add_file_option(CLI::App& command, const std::string& flags, std::string& value,
-                                    const std::string& help) {
-  return add_flag_option(command, flags, value, help)->type_name("FILE");
-}
-
-// One that may be repeated, or hold several with commas between them. Each takes one argument, so
-// that what follows is not taken for one more.
-inline CLI::Option* add_list_option(CLI::App& command, const std::string& flags,
-                                    std::vector<std::string>& values, const std::string& help) {
-  return add_flag_option(command, flags, values, help)->delimiter(',')->allow_extra_args(false);
-}
+void add_completion(CommandSpec& app, Run& run);
+void add_man(CommandSpec& app, Run& run);
 
 // Which files of a folder. Each argument is one pattern: a name may have commas.
-inline void add_part_options(CLI::App& command, PartPatterns& part, const std::string& only_help,
-                             const std::string& except_help) {
-  for (const auto& [flag, patterns, help] : {std::tuple("--only", &part.only, only_help),
-                                             std::tuple("--except", &part.except, except_help)})
-    add_flag_option(command, flag, *patterns, help)->type_name("PATTERN")->allow_extra_args(false);
-}
+void add_part_options(CommandSpec& command, PartPatterns& part, std::string_view only_help,
+                      std::string_view except_help);
 
 // For transform() of a flag that takes seconds, `least` or more: "30", or a time like "5m"
 // (base/units.h).
-CLI::Validator seconds_from(double least);
+FlagSpec::Validator seconds_from(double least);
 
 // Reads the command line and its --config file once more, for a daemon that takes over changes:
 // callbacks of the commands are called again, with new options.

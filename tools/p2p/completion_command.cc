@@ -8,8 +8,8 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
 #include "base/exit_code.h"
-#include "tools/p2p/command_tree.h"
 #include "tools/p2p/commands.h"
+#include "tools/p2p/parser/command_tree.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {
@@ -317,13 +317,13 @@ std::string fish_script(const Command& program) {
 
 }  // namespace
 
-void add_completion(CLI::App& app, Run& run) {
+void add_completion(CommandSpec& app, Run& run) {
   auto shell = std::make_shared<std::string>();
-  CLI::App* command =
+  CommandSpec* command =
       app.add_subcommand("completion", "Print what a shell needs to complete command lines of p2p");
   command->add_option("SHELL", *shell, "bash, zsh or fish")
       ->required()
-      ->check(CLI::IsMember({"bash", "zsh", "fish"}));
+      ->one_of({"bash", "zsh", "fish"});
   command->footer(
       "Example:\n"
       "  source <(p2p completion bash)       in ~/.bashrc\n"

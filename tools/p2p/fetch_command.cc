@@ -279,9 +279,9 @@ Result<int> fetch(const FetchOptions& given) {
 
 }  // namespace
 
-void add_fetch(CLI::App& app, Run& run) {
+void add_fetch(CommandSpec& app, Run& run) {
   auto options = std::make_shared<FetchOptions>();
-  CLI::App* command = app.add_subcommand("fetch", "Fetch what a link names");
+  CommandSpec* command = app.add_subcommand("fetch", "Fetch what a link names");
   command
       ->add_option("LINK", options->link,
                    "The link, or - to read it from stdin. For a content that the agent has, its "
@@ -297,18 +297,17 @@ void add_fetch(CLI::App& app, Run& run) {
       "name by default");
   add_flag_option(*command, "--sha256", options->sha256,
                   "Of a file at an address: what it is to be, 64 hexadecimal digits")
-      ->check([](const std::string& text) {
+      ->transform([](const std::string& text) {
         return parse_sha256(text) ? "" : "a SHA-256 has 64 hexadecimal digits";
       });
   add_flag_option(*command, "--from", options->older,
                   "An older version on this disk, file or folder: what the content shares with it "
                   "is not fetched. May be repeated; may be what --overwrite replaces")
-      ->type_name("PATH")
-      ->allow_extra_args(false);
+      ->type_name("PATH");
   add_flag_option(*command, "--release", options->release,
                   "Of the link of a name: this release, in place of the newest")
       ->type_name("N")
-      ->check(CLI::Range(std::uint64_t{1}, std::uint64_t{1} << 53));
+      ->range(std::uint64_t{1}, std::uint64_t{1} << 53);
   add_part_options(*command, options->part,
                    "Fetch only what matches: '*.json', 'model-0000[1-4]*', docs/, as in a "
                    ".gitignore. May be repeated. Into a target that has a part already: what it "
@@ -340,15 +339,16 @@ void add_fetch(CLI::App& app, Run& run) {
       ->envname("P2P_DETACH");
   command->add_flag("--pin", options->pin, "Keep it in the agent's store until `p2p unpin`")
       ->envname("P2P_PIN");
-  add_flag_option(*command, "--copy", options->copy,
-                  "How it comes out of the agent's store: clone (needs a file system that can), "
-                  "link (hard links: read-only, shared with the store), copy, or auto: the first "
-                  "of these that can be done")
-      ->transform(
-          CLI::CheckedTransformer(std::map<std::string, CopyMode>{{"auto", CopyMode::kAuto},
-                                                                  {"clone", CopyMode::kClone},
-                                                                  {"link", CopyMode::kLink},
-                                                                  {"copy", CopyMode::kCopy}}));
+  command
+      ->add_enum("--copy", options->copy,
+                 "How it comes out of the agent's store: clone (needs a file system that can), "
+                 "link (hard links: read-only, shared with the store), copy, or auto: the first "
+                 "of these that can be done",
+                 {{"auto", CopyMode::kAuto},
+                  {"clone", CopyMode::kClone},
+                  {"copy", CopyMode::kCopy},
+                  {"link", CopyMode::kLink}})
+      ->from_environment();
   command
       ->add_flag("--overwrite", options->overwrite,
                  "Replace what is at the target; a folder is replaced only by a folder")

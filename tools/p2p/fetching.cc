@@ -5,7 +5,7 @@
 
 namespace p2p::cli {
 
-void add_fetching_options(CLI::App& command, FetchingOptions& options) {
+void add_fetching_options(CommandSpec& command, FetchingOptions& options) {
   add_list_option(command, "--tracker", options.trackers,
                   "A tracker (HOST:PORT) to ask beside those of the link; may be repeated");
   add_gossip_options(command, options.gossip);
@@ -15,8 +15,7 @@ void add_fetching_options(CLI::App& command, FetchingOptions& options) {
   add_flag_option(command, "--zone", options.zone,
                   "Where this host is, like rack-17: little is fetched from other zones");
   add_limit_options(command, options.limits);
-  add_flag_option(command, "--lanes", options.lanes, "Worker threads, 1 to 64")
-      ->check(CLI::Range(1u, 64u));
+  add_flag_option(command, "--lanes", options.lanes, "Worker threads, 1 to 64")->range(1u, 64u);
 }
 
 Status take_link(const FetchingOptions& options, const std::optional<Secret>& cluster_key,

@@ -22,7 +22,7 @@ struct FetchingOptions {
 };
 
 // All but --patience, whose meaning each command explains.
-void add_fetching_options(CLI::App& command, FetchingOptions& options);
+void add_fetching_options(CommandSpec& command, FetchingOptions& options);
 // Of the content that the link names.
 Status take_link(const FetchingOptions& options, const std::optional<Secret>& cluster_key,
                  net::FetchConfig& config);

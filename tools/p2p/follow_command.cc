@@ -291,9 +291,9 @@ Result<int> follow(const FollowOptions& given) {
 
 }  // namespace
 
-void add_follow(CLI::App& app, Run& run) {
+void add_follow(CommandSpec& app, Run& run) {
   auto options = std::make_shared<FollowOptions>();
-  CLI::App* command = app.add_subcommand(
+  CommandSpec* command = app.add_subcommand(
       "follow", "Keep a folder at the newest release of a name, now and whenever it moves");
   command->add_option("NAME-LINK", options->link, "The name's link, or - to read it from stdin")
       ->required();
@@ -303,8 +303,8 @@ void add_follow(CLI::App& app, Run& run) {
   add_flag_option(*command, "--then", options->then,
                   "Run by sh after each switch, again until it succeeds");
   add_flag_option(*command, "--keep", options->keep, "So many releases stay, with the present one")
-      ->capture_default_str()
-      ->check(CLI::Range(1u, 1000u));
+      ->show_default()
+      ->range(1u, 1000u);
   add_flag_option(*command, "--zone", options->zone,
                   "Where this host is, like rack-17: a release may go to one zone first");
   add_file_option(*command, "--cluster-key", options->cluster_key, "Key file of `p2p keygen`");

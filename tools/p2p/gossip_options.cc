@@ -45,7 +45,7 @@ Result<std::vector<HostPort>> parse_join(const std::vector<std::string>& texts,
   return join;
 }
 
-void add_gossip_options(CLI::App& command, GossipOptions& options) {
+void add_gossip_options(CommandSpec& command, GossipOptions& options) {
   add_flag_option(command, "--gossip", options.gossip,
                   "ADDR:PORT (UDP) at which to be a member of the cluster, whose members know who "
                   "has what without a tracker");

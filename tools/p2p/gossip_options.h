@@ -23,7 +23,7 @@ struct GossipOptions {
 // The members that --join and a link name. kUsage.
 Result<std::vector<HostPort>> parse_join(const std::vector<std::string>& texts,
                                          const std::vector<HostPort>& of_link);
-void add_gossip_options(CLI::App& command, GossipOptions& options);
+void add_gossip_options(CommandSpec& command, GossipOptions& options);
 
 struct Membership {
   net::GossipConfig config;

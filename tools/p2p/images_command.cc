@@ -7,18 +7,20 @@
 #include "agent/json_line.h"
 #include "base/exit_code.h"
 #include "base/units.h"
+#include "images/setup/runtime_setup.h"
 #include "net/terminal_text.h"
 #include "tools/p2p/agent_answer.h"
 #include "tools/p2p/agent_client.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/progress_line.h"
-#include "tools/p2p/runtime_setup.h"
 #include "tools/p2p/runtime_setup_command.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/table_text.h"
 
 namespace p2p::cli {
 namespace {
+
+using namespace images::setup;
 
 struct ImagesCommandOptions {
   AgentOptions agent;
@@ -110,16 +112,15 @@ Result<int> fetch_image(const ImagesCommandOptions& options) {
 
 }  // namespace
 
-void add_images(CLI::App& app, Run& run) {
+void add_images(CommandSpec& app, Run& run) {
   auto options = std::make_shared<ImagesCommandOptions>();
-  CLI::App* command = app.add_subcommand(
+  CommandSpec* command = app.add_subcommand(
       "images", "What container runtimes got through this host's agent, and how they are set up");
-  command->require_subcommand(0, 1);
   add_agent_options(*command, options->agent, false);
   command->add_flag("--json", options->json, "JSON in place of text")->envname("P2P_JSON");
   add_runtime_setup(*command, run);
 
-  CLI::App* fetch = command->add_subcommand("fetch", "Bring an image into this host's store");
+  CommandSpec* fetch = command->add_subcommand("fetch", "Bring an image into this host's store");
   fetch->add_option("IMAGE", options->image, "As for `docker pull`: debian:12, HOST:5000/app:v1")
       ->required();
   fetch->callback([options, &run] { run = body_of(options, fetch_image); });
@@ -127,9 +128,7 @@ void add_images(CLI::App& app, Run& run) {
       "Example:\n  p2p agent --images 127.0.0.1:7949 ...   offers the mirror\n"
       "  p2p images setup                        makes the runtime of this host ask it\n"
       "  p2p images fetch debian:12              before a rollout");
-  command->callback([command, options, &run] {
-    if (command->get_subcommands().empty()) run = body_of(options, show_images);
-  });
+  command->callback([options, &run] { run = body_of(options, show_images); });
 }
 
 }  // namespace p2p::cli

@@ -8,7 +8,7 @@
 
 namespace p2p::cli {
 
-void add_images_options(CLI::App& command, ImagesOptions& options) {
+void add_images_options(CommandSpec& command, ImagesOptions& options) {
   add_flag_option(command, "--images", options.listen,
                   "ADDR:PORT of a registry mirror for this host's containerd, Docker, Podman or "
                   "CRI-O, like 127.0.0.1:7949: see `p2p images setup`. None by default");

@@ -18,7 +18,7 @@ struct ImagesOptions {
   std::vector<std::string> registries;  // --registry: HOST or HOST=URL
   std::string hub;                      // --hub
 };
-void add_images_options(CLI::App& command, ImagesOptions& options);
+void add_images_options(CommandSpec& command, ImagesOptions& options);
 
 class ImagesService {
  public:

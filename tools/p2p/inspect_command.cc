@@ -310,9 +310,9 @@ Result<int> verify(const InspectOptions& options) {
 
 }  // namespace
 
-void add_inspect(CLI::App& app, Run& run) {
+void add_inspect(CommandSpec& app, Run& run) {
   auto options = std::make_shared<InspectOptions>();
-  CLI::App* command = app.add_subcommand(
+  CommandSpec* command = app.add_subcommand(
       "inspect", "What a link names, or what id a path would get, without serving it");
   command->add_option("LINK-OR-PATH", options->subject, "A link, a file or a folder")->required();
   add_flag_option(*command, "--chunk-size", options->chunk_size, "For a path: as in seed");
@@ -333,9 +333,9 @@ void add_inspect(CLI::App& app, Run& run) {
   });
 }
 
-void add_verify(CLI::App& app, Run& run) {
+void add_verify(CommandSpec& app, Run& run) {
   auto options = std::make_shared<InspectOptions>();
-  CLI::App* command =
+  CommandSpec* command =
       app.add_subcommand("verify", "Does what lies at a path match a link, chunk by chunk?");
   command->add_option("LINK", options->subject, "The link, or - to read it from stdin")
       ->required()

@@ -62,9 +62,9 @@ Result<int> remove_key(const KeysOptions& options) {
   return kOk;
 }
 
-CLI::App* add_edit(CLI::App& keys, Run& run, const std::string& name, const std::string& help,
-                   Edit edit, const std::shared_ptr<KeysOptions>& options) {
-  CLI::App* command = keys.add_subcommand(name, help);
+CommandSpec* add_edit(CommandSpec& keys, Run& run, const std::string& name, const std::string& help,
+                      Edit edit, const std::shared_ptr<KeysOptions>& options) {
+  CommandSpec* command = keys.add_subcommand(name, help);
   command->add_option("FILE", options->file, "Key file of `p2p keygen`")->required();
   command->callback([options, edit, &run] { run = body_of(options, edit); });
   return command;
@@ -72,10 +72,9 @@ CLI::App* add_edit(CLI::App& keys, Run& run, const std::string& name, const std:
 
 }  // namespace
 
-void add_keys(CLI::App& app, Run& run) {
+void add_keys(CommandSpec& app, Run& run) {
   auto options = std::make_shared<KeysOptions>();
-  CLI::App* keys = app.add_subcommand("keys", "List and change the cluster keys in a file");
-  keys->require_subcommand(1);
+  CommandSpec* keys = app.add_subcommand("keys", "List and change the cluster keys in a file");
   add_edit(*keys, run, "list", "Print the name of each key; the first is in use", list_keys,
            options);
   add_edit(*keys, run, "add", "Add a key, not in use yet, and print its name", add_key, options)

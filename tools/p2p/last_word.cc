@@ -34,8 +34,8 @@ struct Owners {
   NameLink link;  // with the members that own the name among the trackers
 };
 
-Result<Owners> owners_of(SteppedLoop& loop, const NameLink& link, const std::string& cluster_key,
-                         Duration patience) {
+Result<Owners> owners_of(net::SteppedLoop& loop, const NameLink& link,
+                         const std::string& cluster_key, Duration patience) {
   P2P_ASSIGN(const Keyring keys, read_cluster_keys(cluster_key));
   Owners owners{keys.empty() ? open_tracker_key() : keys[0], link};
   if (link.members.empty()) return owners;
@@ -63,7 +63,7 @@ bool all_answer(const NameClient& client, const NameLink& link) {
 
 // Until all have answered, and `is_enough` so long after the first. Nobody is waited for longer
 // than kOtherTrackers after that: it may be off.
-Status wait_for_answers(SteppedLoop& loop, const NameClient& client, const NameLink& link,
+Status wait_for_answers(net::SteppedLoop& loop, const NameClient& client, const NameLink& link,
                         Duration patience, const std::function<bool(Duration waited)>& is_enough) {
   Time answered_at = kNever;
   P2P_TRY(loop.run_until(net::Loop::now() + patience, [&] {
@@ -79,7 +79,8 @@ Error nobody_answers(const NameClient& client, const NameLink& link) {
   return Error{ErrorCode::kUnreachable, why_silent(client, link)};
 }
 
-Result<std::vector<HostReport>> hosts_of(SteppedLoop& loop, NameClient& client, Duration patience) {
+Result<std::vector<HostReport>> hosts_of(net::SteppedLoop& loop, NameClient& client,
+                                         Duration patience) {
   std::map<SignerId, HostReport> latest;
   bool is_done = false;
   client.ask_reports(
@@ -158,8 +159,9 @@ Result<NameLink> read_name_link(const std::string& argument) {
   return NameLink::parse(text);
 }
 
-Result<LastWord> last_word(SteppedLoop& loop, const NameLink& link, const std::string& cluster_key,
-                           Duration patience, std::optional<NameWord> known, bool hosts) {
+Result<LastWord> last_word(net::SteppedLoop& loop, const NameLink& link,
+                           const std::string& cluster_key, Duration patience,
+                           std::optional<NameWord> known, bool hosts) {
   P2P_ASSIGN(const Owners owners, owners_of(loop, link, cluster_key, patience));
   LastWord last;
   if (known) {
@@ -182,7 +184,7 @@ Result<LastWord> last_word(SteppedLoop& loop, const NameLink& link, const std::s
   return last;
 }
 
-Status say_word(SteppedLoop& loop, const NameLink& link, const std::string& cluster_key,
+Status say_word(net::SteppedLoop& loop, const NameLink& link, const std::string& cluster_key,
                 const NameWord& word, Duration patience) {
   P2P_ASSIGN(const Owners owners, owners_of(loop, link, cluster_key, patience));
   bool is_outdone = false;
@@ -217,7 +219,7 @@ Result<Link> read_content_link(const std::string& argument, const std::string& c
                  "--release is for the link of a name; this one names a single content"};
   }
   P2P_ASSIGN(const NameLink link, NameLink::parse(text));
-  SteppedLoop loop;
+  net::SteppedLoop loop;
   P2P_ASSIGN(const LastWord last,
              last_word(loop, link, cluster_key, patience > Duration::zero() ? patience : kForEver));
   const Release* release = number == 0 ? last.releases.current() : last.releases.find(number);

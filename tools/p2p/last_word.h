@@ -10,8 +10,8 @@
 #include "content/link.h"
 #include "content/name_link.h"
 #include "content/release_list.h"
+#include "net/stepped_loop.h"
 #include "node/name_client.h"
-#include "tools/p2p/stepped_loop.h"
 
 namespace p2p::cli {
 
@@ -40,12 +40,12 @@ Result<net::NameClientConfig> follower_config(const NameLink& link, const std::s
 // Asks all trackers of the link, and the members that own the name, and waits for the first that
 // knows. kUnreachable where none answers. `known`: from earlier. `hosts`: how those that follow
 // stand, too.
-Result<LastWord> last_word(SteppedLoop& loop, const NameLink& link, const std::string& cluster_key,
-                           Duration patience, std::optional<NameWord> known = {},
-                           bool hosts = false);
+Result<LastWord> last_word(net::SteppedLoop& loop, const NameLink& link,
+                           const std::string& cluster_key, Duration patience,
+                           std::optional<NameWord> known = {}, bool hosts = false);
 // Tells all of them, and returns once they know: those that do not answer are warned of. An error
 // where none has heard it.
-Status say_word(SteppedLoop& loop, const NameLink& link, const std::string& cluster_key,
+Status say_word(net::SteppedLoop& loop, const NameLink& link, const std::string& cluster_key,
                 const NameWord& word, Duration patience);
 
 // Why no tracker or member tells anything; empty where one does.

@@ -31,7 +31,7 @@ std::vector<std::string> LimitOptions::given_flags() const {
   return flags;
 }
 
-void add_limit_options(CLI::App& command, LimitOptions& options) {
+void add_limit_options(CommandSpec& command, LimitOptions& options) {
   add_flag_option(command, "--up-limit", options.up,
                   "Send no faster than this to all together, like 10MB/s, or in bits 80Mbit/s or "
                   "80Mbps; 10m is "

@@ -17,7 +17,7 @@ struct LimitOptions {
   std::vector<std::string> given_flags() const;
 };
 
-void add_limit_options(CLI::App& command, LimitOptions& options);
+void add_limit_options(CommandSpec& command, LimitOptions& options);
 
 // kUsage where one is no rate, or less than kLeastBytesPerSecond and not 0.
 Result<net::BandwidthLimits> parse_limits(const LimitOptions& options);

@@ -45,7 +45,7 @@ struct Found {
 
 class Lookup {
  public:
-  Lookup(SteppedLoop& loop, const SwarmId& swarm, Duration patience)
+  Lookup(net::SteppedLoop& loop, const SwarmId& swarm, Duration patience)
       : loop_(loop), patience_(patience), client_(loop.loop(), swarm) {}
 
   // In their order, until `enough` have answered or all were asked.
@@ -98,7 +98,7 @@ class Lookup {
     return client_.answer(*owner.question);
   }
 
-  SteppedLoop& loop_;
+  net::SteppedLoop& loop_;
   Duration patience_;
   net::LookupClient client_;
   std::vector<Owner> owners_;
@@ -188,7 +188,7 @@ Result<int> lookup(const LookupOptions& options) {
   const Secret owner_psk = cluster_key.value_or(open_tracker_key());
   const Duration patience = from_seconds(options.observer.patience_seconds);
 
-  SteppedLoop loop;
+  net::SteppedLoop loop;
   Lookup asking(loop, swarm, patience);
   // A member of this host is asked where nobody else is named.
   const bool names_others = !trackers.empty() || !link.seeders.empty();
@@ -224,9 +224,9 @@ Result<int> lookup(const LookupOptions& options) {
 
 }  // namespace
 
-void add_lookup(CLI::App& app, Run& run) {
+void add_lookup(CommandSpec& app, Run& run) {
   auto options = std::make_shared<LookupOptions>();
-  CLI::App* command =
+  CommandSpec* command =
       app.add_subcommand("lookup", "Who knows who has a content, and who has how much of it");
   command->add_option("LINK", options->link, "The link, or - to read it from stdin")
       ->required()

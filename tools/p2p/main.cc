@@ -1,9 +1,7 @@
 // p2p: the command line. Each command stands in a file of its own.
 #include <malloc.h>
 
-#include <CLI/CLI.hpp>
 #include <algorithm>
-#include <map>
 #include <sstream>
 #include <string>
 
@@ -12,9 +10,8 @@
 #include "crypto/keys.h"
 #include "net/log.h"
 #include "node/node.h"
-#include "tools/p2p/command_line.h"
-#include "tools/p2p/command_tree.h"
 #include "tools/p2p/commands.h"
+#include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/process.h"
 #include "tools/p2p/standard_streams.h"
 
@@ -37,26 +34,21 @@ struct Globals {
 };
 
 // The whole command line. `run` is set to the body of the command that is chosen.
-void build(CLI::App& app, Globals& globals, Run& run) {
-  app.description("Distributes files and folders from peer to peer: chunked, encrypted, verified.");
-  app.name("p2p");
-  app.formatter(help_formatter());
-  app.set_version_flag("--version", std::string("p2p ") + kProgramVersion);
+void build(CommandSpec& app, Globals& globals, Run& run) {
+  static const std::string version = std::string("p2p ") + kProgramVersion;
+  app.add("--version", FlagSpec::Version{version.c_str()},
+          "Display program version information and exit");
   app.add_option("--config", globals.config,
                  "A TOML file with flags, in a [section] for each command")
       ->envname("P2P_CONFIG")
       ->type_name("FILE");
-  app.require_subcommand(1);
-  app.fallthrough();
   app.add_flag("-v,--verbose", globals.verbose, "Say more about connections")
       ->envname("P2P_VERBOSE");
   app.add_flag("-q,--quiet", globals.quiet, "Warnings and errors only")->envname("P2P_QUIET");
-  std::map<std::string, net::LogFormat> formats{{"text", net::LogFormat::kText},
-                                                {"json", net::LogFormat::kJson}};
-  app.add_option("--log-format", globals.log_format, "text, or json: an object a line on stderr")
-      ->envname("P2P_LOG_FORMAT")
-      ->transform(CLI::Transformer(formats, CLI::ignore_case))
-      ->option_text("text|json");
+  app.add_enum("--log-format", globals.log_format, "text, or json: an object a line on stderr",
+               {{"text", net::LogFormat::kText}, {"json", net::LogFormat::kJson}})
+      ->from_environment()
+      ->ignore_case();
   app.footer(
       "Example:\n"
       "  here:   p2p seed big.iso           prints a link\n"
@@ -89,7 +81,8 @@ void build(CLI::App& app, Globals& globals, Run& run) {
 
 // The parser and what it writes to, in one: its options are bound to places in the rest.
 struct Program {
-  CLI::App app;
+  CommandSpec app{"p2p",
+                  "Distributes files and folders from peer to peer: chunked, encrypted, verified."};
   Globals globals;
   Run run;
   Program() { build(app, globals, run); }
@@ -98,12 +91,12 @@ struct Program {
 Words typed;
 
 int run_command_line() {
-  Program scout, program;
+  Program program;
   if (typed.empty()) {
-    print(program.app.help());
+    print(Parser(program.app, {}).help());
     return kUsage;
   }
-  const auto asked = read_command_line(scout.app, program.app, typed);
+  const auto asked = read_command_line(program.app, typed);
   if (!asked) {
     // Such a message may have lines of its own.
     std::istringstream lines("p2p: " + asked.error().message +
@@ -126,8 +119,8 @@ int run_command_line() {
 }  // namespace
 
 Status parse_command_line_again() {
-  Program scout, program;
-  P2P_TRY(read_command_line(scout.app, program.app, typed));
+  Program program;
+  P2P_TRY(read_command_line(program.app, typed));
   return {};
 }
 

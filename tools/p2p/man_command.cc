@@ -10,8 +10,8 @@
 #include "absl/strings/str_replace.h"
 #include "base/exit_code.h"
 #include "base/version.h"
-#include "tools/p2p/command_tree.h"
 #include "tools/p2p/commands.h"
+#include "tools/p2p/parser/command_tree.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {
@@ -264,9 +264,9 @@ int print_man(const ManOptions& options, const Command& program) {
 
 }  // namespace
 
-void add_man(CLI::App& app, Run& run) {
+void add_man(CommandSpec& app, Run& run) {
   auto options = std::make_shared<ManOptions>();
-  CLI::App* command = app.add_subcommand("man", "Print a manual page, for man -l")->group("");
+  CommandSpec* command = app.add_subcommand("man", "Print a manual page, for man -l")->hidden();
   command->add_option("COMMAND", options->command, "The command; without it p2p itself");
   command->add_flag("--list", options->list, "Print the names of the pages");
   command->callback([options, &app, &run] {

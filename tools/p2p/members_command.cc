@@ -73,7 +73,7 @@ void print_table(const std::vector<Member>& members) {
 
 Result<int> members(const MembersOptions& options) {
   P2P_ASSIGN(net::GossipConfig config, cluster_config(options.cluster));
-  SteppedLoop loop;
+  net::SteppedLoop loop;
   Observer observer(loop, std::move(config),
                     from_seconds(options.cluster.observer.patience_seconds));
   P2P_TRY(observer.join());
@@ -93,14 +93,14 @@ Result<int> members(const MembersOptions& options) {
 
 }  // namespace
 
-void add_members(CLI::App& app, Run& run) {
+void add_members(CommandSpec& app, Run& run) {
   auto options = std::make_shared<MembersOptions>();
-  CLI::App* command =
+  CommandSpec* command =
       app.add_subcommand("members", "Who is in the cluster, and who was until a day ago");
   add_cluster_options(*command, options->cluster);
   add_list_option(*command, "--status", options->statuses,
                   "Only those that are alive, suspect, dead or left; may be repeated")
-      ->check(CLI::IsMember({"alive", "suspect", "dead", "left"}));
+      ->one_of({"alive", "suspect", "dead", "left"});
   command->add_flag("--json", options->json, "One JSON object a line for each member")
       ->envname("P2P_JSON");
   command->footer(

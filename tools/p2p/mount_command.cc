@@ -53,9 +53,9 @@ Result<int> mount_link(const MountCommandOptions& options) {
 
 }  // namespace
 
-void add_mount(CLI::App& app, Run& run) {
+void add_mount(CommandSpec& app, Run& run) {
   auto options = std::make_shared<MountCommandOptions>();
-  CLI::App* command =
+  CommandSpec* command =
       app.add_subcommand("mount", "Show what a link names as a read-only folder, at once");
   command->add_option("LINK", options->link, "The link, or - to read it from stdin")->required();
   command
@@ -89,9 +89,9 @@ void add_mount(CLI::App& app, Run& run) {
   command->callback([options, &run] { run = body_of(options, mount_link); });
 }
 
-void add_umount(CLI::App& app, Run& run) {
+void add_umount(CommandSpec& app, Run& run) {
   auto folder = std::make_shared<std::string>();
-  CLI::App* command = app.add_subcommand("umount", "End a mount of `p2p mount`");
+  CommandSpec* command = app.add_subcommand("umount", "End a mount of `p2p mount`");
   command->add_option("DIR", *folder, "Where it is mounted")->required()->type_name("FOLDER");
   command->callback([folder, &run] {
     run = [folder] {

@@ -56,9 +56,9 @@ Result<int> run_node(const NodeOptions& options) {
 
 }  // namespace
 
-void add_node(CLI::App& app, Run& run) {
+void add_node(CommandSpec& app, Run& run) {
   auto options = std::make_shared<NodeOptions>();
-  CLI::App* command = app.add_subcommand(
+  CommandSpec* command = app.add_subcommand(
       "node", "Be a member of a cluster that needs no tracker, and print where others join");
   add_gossip_options(*command, options->gossip);
   add_flag_option(*command, "--listen", options->listen,

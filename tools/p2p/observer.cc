@@ -20,7 +20,7 @@ constexpr std::size_t kShownPlaces = 4;
 
 }  // namespace
 
-void add_observer_options(CLI::App& command, ObserverOptions& options) {
+void add_observer_options(CommandSpec& command, ObserverOptions& options) {
   add_list_option(
       command, "--join", options.join,
       "A member (HOST:PORT) of the cluster to ask; may be repeated. Without it, members "
@@ -40,7 +40,7 @@ Result<net::GossipConfig> observer_config(const ObserverOptions& options,
   return observer_of({}, {}, keys, known_on_this_host());
 }
 
-void add_cluster_options(CLI::App& command, ClusterOptions& options) {
+void add_cluster_options(CommandSpec& command, ClusterOptions& options) {
   command.add_option("LINK", options.link, "A link whose cluster is meant; - reads it from stdin");
   add_observer_options(command, options.observer);
 }
@@ -51,7 +51,7 @@ Result<net::GossipConfig> cluster_config(const ClusterOptions& options) {
   return observer_config(options.observer, link.members);
 }
 
-Observer::Observer(SteppedLoop& loop, net::GossipConfig config, Duration patience)
+Observer::Observer(net::SteppedLoop& loop, net::GossipConfig config, Duration patience)
     : loop_(loop),
       config_(config),
       patience_(patience),

@@ -7,9 +7,9 @@
 #include <vector>
 
 #include "content/link.h"
+#include "net/stepped_loop.h"
 #include "node/gossip_service.h"
 #include "tools/p2p/commands.h"
-#include "tools/p2p/stepped_loop.h"
 
 namespace p2p::cli {
 
@@ -20,7 +20,7 @@ struct ObserverOptions {
 };
 
 // Adds --join, --cluster-key and --patience.
-void add_observer_options(CLI::App& command, ObserverOptions& options);
+void add_observer_options(CommandSpec& command, ObserverOptions& options);
 
 // Whom to ask: those of --join and of the link; where neither names anybody, the members that this
 // host was one of earlier, and those that run on it. Errors: the flags, the key file.
@@ -32,13 +32,13 @@ struct ClusterOptions {
   ObserverOptions observer;
   std::string link;
 };
-void add_cluster_options(CLI::App& command, ClusterOptions& options);
+void add_cluster_options(CommandSpec& command, ClusterOptions& options);
 Result<net::GossipConfig> cluster_config(const ClusterOptions& options);
 
 class Observer {
  public:
   // The loop must outlive it.
-  Observer(SteppedLoop& loop, net::GossipConfig config, Duration patience);
+  Observer(net::SteppedLoop& loop, net::GossipConfig config, Duration patience);
 
   // Until its view is that of the member that answered last; a view that still grows is waited for.
   // kUnreachable, with what to do, where nobody answers; kInterrupted.
@@ -58,7 +58,7 @@ class Observer {
   Error nobody_answers();
   Result<bool> ping_all(const std::set<PeerId>& members);
 
-  SteppedLoop& loop_;
+  net::SteppedLoop& loop_;
   net::GossipConfig config_;
   Duration patience_;
   std::optional<std::size_t> absent_answers_;

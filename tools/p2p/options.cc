@@ -22,12 +22,12 @@
 #include "net/log.h"
 #include "node/fetch.h"
 #include "node/node.h"
-#include "tools/p2p/command_line.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/key_file.h"
+#include "tools/p2p/parser/command_line.h"
+#include "tools/p2p/parser/usage_errors.h"
 #include "tools/p2p/standard_streams.h"
-#include "tools/p2p/usage_errors.h"
 
 namespace p2p::cli {
 namespace {
@@ -77,16 +77,20 @@ Result<HostPort> parse_one_advertised(const std::string& given) {
 
 }  // namespace
 
-CLI::Validator seconds_from(double least) {
-  return CLI::Validator(
-      [least](std::string& text) {
-        const auto seconds = parse_seconds(text);
-        if (!seconds) return seconds.error().message;
-        if (*seconds < least) return absl::StrCat("'", text, "' is less than ", least, " seconds");
-        text = absl::StrFormat("%.9f", *seconds);
-        return std::string();
-      },
-      "");
+void add_part_options(CommandSpec& command, PartPatterns& part, std::string_view only_help,
+                      std::string_view except_help) {
+  add_flag_option(command, "--only", part.only, only_help)->type_name("PATTERN");
+  add_flag_option(command, "--except", part.except, except_help)->type_name("PATTERN");
+}
+
+FlagSpec::Validator seconds_from(double least) {
+  return [least](std::string& text) {
+    const auto seconds = parse_seconds(text);
+    if (!seconds) return seconds.error().message;
+    if (*seconds < least) return absl::StrCat("'", text, "' is less than ", least, " seconds");
+    text = absl::StrFormat("%.9f", *seconds);
+    return std::string();
+  };
 }
 
 int fail(const Error& error) {

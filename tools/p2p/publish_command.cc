@@ -240,7 +240,7 @@ class Publication {
   const PublishOptions& options_;
   PublisherKey key_;
   NameLink link_;
-  SteppedLoop loop_;
+  net::SteppedLoop loop_;
   std::optional<std::filesystem::path> kept_;
   LastWord last_;
 };
@@ -287,13 +287,13 @@ Result<int> publish(const PublishOptions& options) {
 
 }  // namespace
 
-void add_publish(CLI::App& app, Run& run) {
+void add_publish(CommandSpec& app, Run& run) {
   auto options = std::make_shared<PublishOptions>();
-  CLI::App* command = app.add_subcommand(
+  CommandSpec* command = app.add_subcommand(
       "publish",
       "Offer a file or folder under a name that hosts follow, and print the name's link");
   command->add_option("NAME", options->name, "What it is called, like app")->required();
-  command->add_option("PATH", options->seed.paths, "The file or folder")->expected(0, 1);
+  command->add_option("PATH", options->seed.paths, "The file or folder")->at_most_one();
   add_file_option(*command, "--key", options->key, "Key file of `p2p keygen --publisher`");
   add_flag_option(*command, "--note", options->note, "A line for those who run it");
   add_flag_option(
@@ -306,7 +306,7 @@ void add_publish(CLI::App& app, Run& run) {
                   "How long the first hosts must run it before the others follow")
       ->transform(seconds_from(0))
       ->type_name("SECONDS")
-      ->capture_default_str();
+      ->show_default();
   command->add_flag("--back", options->back, "Publish the release before once more");
   command->add_flag("--confirm", options->confirm,
                     "Say again what is current, so that nobody takes it for forgotten");

@@ -40,7 +40,7 @@ void print_table(const gossip::MemberTable& table, const std::set<PeerId>& silen
 
 Result<int> reachability(const ReachabilityOptions& options) {
   P2P_ASSIGN(net::GossipConfig config, cluster_config(options.cluster));
-  SteppedLoop loop;
+  net::SteppedLoop loop;
   Observer observer(loop, std::move(config),
                     from_seconds(options.cluster.observer.patience_seconds));
   P2P_TRY(observer.join());
@@ -72,9 +72,9 @@ Result<int> reachability(const ReachabilityOptions& options) {
 
 }  // namespace
 
-void add_reachability(CLI::App& app, Run& run) {
+void add_reachability(CommandSpec& app, Run& run) {
   auto options = std::make_shared<ReachabilityOptions>();
-  CLI::App* command = app.add_subcommand(
+  CommandSpec* command = app.add_subcommand(
       "reachability", "Ping every member of the cluster from here, and say who does not answer");
   add_cluster_options(*command, options->cluster);
   command->add_flag("--json", options->json, "One JSON object a line for each that is silent")

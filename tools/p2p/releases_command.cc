@@ -70,7 +70,7 @@ std::string standing_text(const Release& release, const ReleaseList& releases) {
 
 Result<int> list_releases(const ReleasesOptions& options) {
   P2P_ASSIGN(const NameLink link, read_name_link(options.link));
-  SteppedLoop loop;
+  net::SteppedLoop loop;
   P2P_ASSIGN(const LastWord last, last_word(loop, link, options.cluster_key,
                                             from_seconds(options.patience_seconds), {}, true));
   const std::vector<Release>& releases = last.releases.releases;
@@ -106,9 +106,9 @@ Result<int> list_releases(const ReleasesOptions& options) {
 
 }  // namespace
 
-void add_releases(CLI::App& app, Run& run) {
+void add_releases(CommandSpec& app, Run& run) {
   auto options = std::make_shared<ReleasesOptions>();
-  CLI::App* command = app.add_subcommand("releases", "List what was published under a name");
+  CommandSpec* command = app.add_subcommand("releases", "List what was published under a name");
   command->add_option("NAME-LINK", options->link, "The name's link, or - to read it from stdin")
       ->required();
   add_file_option(*command, "--cluster-key", options->cluster_key, "Key file of `p2p keygen`");

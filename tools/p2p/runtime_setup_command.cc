@@ -7,11 +7,13 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "base/exit_code.h"
-#include "tools/p2p/runtime_files.h"
+#include "images/setup/runtime_files.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {
 namespace {
+
+using namespace images::setup;
 
 struct SetupOptions {
   bool containerd = false, podman = false, docker = false;
@@ -87,9 +89,9 @@ Result<int> set_up(const SetupOptions& options) {
 
 }  // namespace
 
-void add_runtime_setup(CLI::App& images, Run& run, const std::vector<std::string>& registries) {
+void add_runtime_setup(CommandSpec& images, Run& run, const std::vector<std::string>& registries) {
   auto options = std::make_shared<SetupOptions>();
-  CLI::App* command = images.add_subcommand(
+  CommandSpec* command = images.add_subcommand(
       "setup", "Set up containerd, Podman, CRI-O and Docker to ask this host's agent first");
   command->add_flag("--containerd", options->containerd, "Only containerd, of Kubernetes too")
       ->envname("P2P_CONTAINERD");
@@ -102,14 +104,14 @@ void add_runtime_setup(CLI::App& images, Run& run, const std::vector<std::string
       ->envname("P2P_UNDO");
   add_flag_option(*command, "--mirror", options->mirror,
                   "Where the agent's --images listens, as ADDR:PORT")
-      ->capture_default_str();
+      ->show_default();
   add_list_option(*command, "--registry", options->registries,
                   "A registry that the mirror serves, as the agent's --registry has it; may be "
                   "repeated. Without it the usual public ones");
   add_flag_option(*command, "--root", options->root,
                   "Where the host's files are, for a container that has them mounted")
       ->type_name("FOLDER")
-      ->capture_default_str();
+      ->show_default();
   command->footer(
       "Example:\n"
       "  p2p images setup --dry-run     shows each file and what would change in it\n"

@@ -2,17 +2,17 @@
 // registry mirror of its agent first.
 #pragma once
 
-#include <CLI/CLI.hpp>
 #include <string>
 #include <vector>
 
+#include "images/setup/runtime_setup.h"
 #include "tools/p2p/commands.h"
-#include "tools/p2p/runtime_setup.h"
 
 namespace p2p::cli {
 
 // Adds `setup` to `p2p images`. `registries`: those that the mirror serves by default.
-void add_runtime_setup(CLI::App& images, Run& run,
-                       const std::vector<std::string>& registries = public_registries());
+void add_runtime_setup(
+    CommandSpec& images, Run& run,
+    const std::vector<std::string>& registries = images::setup::public_registries());
 
 }  // namespace p2p::cli

@@ -20,12 +20,12 @@
 #include "tools/p2p/commands.h"
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/limit_options.h"
+#include "tools/p2p/parser/variables.h"
 #include "tools/p2p/piped_file.h"
 #include "tools/p2p/progress_line.h"
 #include "tools/p2p/seed_progress.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/state_folder.h"
-#include "tools/p2p/variables.h"
 
 namespace p2p::cli {
 namespace {
@@ -324,7 +324,7 @@ Result<int> seed(const SeedOptions& options) {
   return seed_what_is_there(of_file);
 }
 
-void add_seeding_options(CLI::App& command, SeedOptions& options) {
+void add_seeding_options(CommandSpec& command, SeedOptions& options) {
   add_list_option(command, "--tracker", options.trackers,
                   "A tracker (HOST:PORT) that the link is to name; may be repeated. The content is "
                   "announced at the two that its id chooses, at others where those fail");
@@ -344,14 +344,13 @@ void add_seeding_options(CLI::App& command, SeedOptions& options) {
                 "Hash all of it, also files that have not changed since they were last hashed")
       ->envname("P2P_REHASH");
   add_limit_options(command, options.limits);
-  add_flag_option(command, "--lanes", options.lanes, "Worker threads, 1 to 64")
-      ->check(CLI::Range(1u, 64u));
+  add_flag_option(command, "--lanes", options.lanes, "Worker threads, 1 to 64")->range(1u, 64u);
   add_agent_options(command, options.agent, true);
 }
 
-void add_seed(CLI::App& app, Run& run) {
+void add_seed(CommandSpec& app, Run& run) {
   auto options = std::make_shared<SeedOptions>();
-  CLI::App* command =
+  CommandSpec* command =
       app.add_subcommand("seed", "Offer a file or folder, and print the link to it");
   command
       ->add_option("PATH", options->paths,

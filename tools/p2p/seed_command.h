@@ -35,6 +35,6 @@ struct SeedOptions {
 // Returns when the seeding has ended, or when an agent has taken it over.
 Result<int> seed(const SeedOptions& options);
 // The flags that say how this host seeds.
-void add_seeding_options(CLI::App& command, SeedOptions& options);
+void add_seeding_options(CommandSpec& command, SeedOptions& options);
 
 }  // namespace p2p::cli

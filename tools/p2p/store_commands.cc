@@ -156,10 +156,11 @@ Result<int> collect_garbage(const StoreOptions& options) {
 
 using Body = Result<int> (*)(const StoreOptions&);
 
-std::pair<CLI::App*, std::shared_ptr<StoreOptions>> add(CLI::App& app, Run& run, const char* name,
-                                                        const char* help, Body body) {
+std::pair<CommandSpec*, std::shared_ptr<StoreOptions>> add(CommandSpec& app, Run& run,
+                                                           const char* name, const char* help,
+                                                           Body body) {
   auto options = std::make_shared<StoreOptions>();
-  CLI::App* command = app.add_subcommand(name, help);
+  CommandSpec* command = app.add_subcommand(name, help);
   add_agent_options(*command, options->agent, false);
   command->callback([options, &run, body] {
     run = [options, body] {
@@ -170,7 +171,7 @@ std::pair<CLI::App*, std::shared_ptr<StoreOptions>> add(CLI::App& app, Run& run,
   return {command, options};
 }
 
-void add_for_contents(CLI::App& app, Run& run, const char* name, const char* help, Body body) {
+void add_for_contents(CommandSpec& app, Run& run, const char* name, const char* help, Body body) {
   const auto [command, options] = add(app, run, name, help, body);
   command
       ->add_option("CONTENT", options->contents,
@@ -195,7 +196,7 @@ Result<Link> link_or_content(const std::string& text, const AgentOptions& option
   });
 }
 
-void add_store_commands(CLI::App& app, Run& run) {
+void add_store_commands(CommandSpec& app, Run& run) {
   for (const auto& [name, help, body] :
        {std::tuple("list", "What the agent of this host has", Body(list_contents)),
         std::tuple("status", "How the agent of this host stands", Body(show_status))}) {

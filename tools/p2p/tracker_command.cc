@@ -126,9 +126,9 @@ Result<int> make_key(const KeygenOptions& options) {
 
 }  // namespace
 
-void add_tracker(CLI::App& app, Run& run) {
+void add_tracker(CommandSpec& app, Run& run) {
   auto options = std::make_shared<TrackerOptions>();
-  CLI::App* command = app.add_subcommand("tracker", "Run a tracker, and print its address");
+  CommandSpec* command = app.add_subcommand("tracker", "Run a tracker, and print its address");
   add_flag_option(*command, "--listen", options->listen,
                   "ADDR:PORT to listen on; any free port by default");
   add_file_option(*command, "--cluster-key", options->cluster_key,
@@ -143,8 +143,8 @@ void add_tracker(CLI::App& app, Run& run) {
                   "Connections that one address may open, and fifty times as many at once. More "
                   "than 20 are for a site behind one address: its announces, entries and contents "
                   "are limited in proportion. 0: no limits of an address")
-      ->capture_default_str()
-      ->check(CLI::Range(0u, net::kMaxHandshakesPerSecond));
+      ->show_default()
+      ->range(0u, net::kMaxHandshakesPerSecond);
   add_flag_option(*command, "--http", options->http,
                   "ADDR:PORT to answer HTTP on: a page at /, /metrics, /healthz, /readyz. Off by "
                   "default: whoever reaches it may read it");
@@ -160,9 +160,9 @@ void add_tracker(CLI::App& app, Run& run) {
   command->callback([options, &run] { run = body_of(options, track); });
 }
 
-void add_keygen(CLI::App& app, Run& run) {
+void add_keygen(CommandSpec& app, Run& run) {
   auto options = std::make_shared<KeygenOptions>();
-  CLI::App* command = app.add_subcommand("keygen", "Make a cluster key, or a publisher's keys");
+  CommandSpec* command = app.add_subcommand("keygen", "Make a cluster key, or a publisher's keys");
   add_file_option(*command, "-o,--output", options->output,
                   "File to write, for the user alone; stdout by default");
   command

@@ -1,0 +1,296 @@
+// Docker's daemon.json, as its documentation and daemon/config/config.go have it: the daemon does
+// not start where a flag says what the file says. From version 29 on its images are containerd's,
+// and /etc/docker/certs.d has a hosts.toml for each registry.
+#include <algorithm>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+#include "images/setup/runtime_parts.h"
+
+namespace p2p::images::setup {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr const char* kKey = "registry-mirrors";
+constexpr const char* kHub = "docker.io";
+constexpr std::string_view kBlanks = " \t\r\n";
+
+// ---- flags of the daemon ----
+
+struct FlagLine {
+  std::string shown;  // FILE:LINE
+  std::string text;
+  bool is_of_unit = false;
+};
+
+// The lines that may hold flags. An empty ExecStart= takes back those before it, as systemd.unit(5)
+// says.
+Status append_flag_lines(RuntimeFiles& files, const fs::path& path, bool is_unit,
+                         std::vector<FlagLine>& lines) {
+  P2P_ASSIGN(const std::optional<std::string> text, files.read(path));
+  if (!text) return {};
+  std::size_t number = 0;
+  bool goes_on = false;
+  for (const std::string& each : lines_with_ends(*text)) {
+    ++number;
+    std::string_view line = each;
+    while (!line.empty() && kBlanks.find(line.back()) != kBlanks.npos) line.remove_suffix(1);
+    while (!line.empty() && kBlanks.find(line.front()) != kBlanks.npos) line.remove_prefix(1);
+    if (line.starts_with('#') || line.starts_with(';')) continue;
+    if (is_unit && line == "ExecStart=")
+      lines.erase(std::remove_if(lines.begin(), lines.end(),
+                                 [](const FlagLine& old) { return old.is_of_unit; }),
+                  lines.end());
+    if (!is_unit || goes_on || line.starts_with("ExecStart=") || line.starts_with("Environment="))
+      lines.push_back(
+          {absl::StrCat(files.shown(path).string(), ":", number), std::string(line), is_unit});
+    goes_on = line.ends_with('\\') && !lines.empty();
+  }
+  return {};
+}
+
+Result<std::vector<FlagLine>> flag_lines(RuntimeFiles& files) {
+  std::vector<FlagLine> lines;
+  for (const char* folder :
+       {"/etc/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system"}) {
+    const fs::path unit = fs::path(folder) / "docker.service";
+    P2P_ASSIGN(const std::optional<std::string> text, files.read(unit));
+    if (!text) continue;
+    P2P_TRY(append_flag_lines(files, unit, true, lines));
+    break;
+  }
+  const fs::path drop_ins = "/etc/systemd/system/docker.service.d";
+  P2P_ASSIGN(const std::vector<std::string> names, files.list(drop_ins));
+  for (const std::string& name : names)
+    if (name.ends_with(".conf")) P2P_TRY(append_flag_lines(files, drop_ins / name, true, lines));
+  for (const char* variables : {"/etc/default/docker", "/etc/sysconfig/docker"})
+    P2P_TRY(append_flag_lines(files, variables, false, lines));
+  return lines;
+}
+
+// Where the daemon's configuration is, after a look at its flags.
+Result<fs::path> config_place(RuntimeFiles& files) {
+  P2P_ASSIGN(const std::vector<FlagLine> lines, flag_lines(files));
+  fs::path place = kDockerConfig;
+  for (const FlagLine& line : lines) {
+    if (line.text.find("--registry-mirror") != line.text.npos)
+      return Error{ErrorCode::kUsage,
+                   absl::StrCat(line.shown, ": dockerd gets --registry-mirror as a flag, and does ",
+                                "not start when ", kDockerConfig, " has ", kKey,
+                                " too: move the flag's value there, then run this again")};
+    constexpr std::string_view kFlag = "--config-file";
+    const std::size_t at = line.text.find(kFlag);
+    if (at == line.text.npos) continue;
+    std::string_view value = std::string_view(line.text).substr(at + kFlag.size());
+    value.remove_prefix(std::min(value.find_first_not_of(" =\"'"), value.size()));
+    value = value.substr(0, value.find_first_of(" \t\"'"));
+    if (value.starts_with('/')) place = std::string(value);
+  }
+  return place;
+}
+
+// ---- daemon.json as text ----
+
+// Where a member of the outermost object stands in a text that is JSON.
+struct Member {
+  std::string key;
+  std::size_t begin = 0;  // of the key
+  std::size_t value = 0, end = 0;
+};
+
+std::size_t skip_blanks(std::string_view text, std::size_t at) {
+  return std::min(text.find_first_not_of(kBlanks, at), text.size());
+}
+
+std::size_t end_of_text(std::string_view text, std::size_t at) {
+  for (++at; at < text.size() && text[at] != '"'; ++at) at += text[at] == '\\';
+  return std::min(at + 1, text.size());
+}
+
+std::size_t end_of_value(std::string_view text, std::size_t at) {
+  for (std::size_t depth = 0; at < text.size();) {
+    const char c = text[at];
+    if (c == '"') {
+      at = end_of_text(text, at);
+      if (depth == 0) return at;
+      continue;
+    }
+    const bool closes = c == ']' || c == '}';
+    if (depth == 0 && (closes || c == ',' || kBlanks.find(c) != kBlanks.npos)) return at;
+    ++at;
+    depth += c == '[' || c == '{';
+    if (closes && --depth == 0) return at;
+  }
+  return at;
+}
+
+std::vector<Member> members_of(std::string_view text) {
+  std::vector<Member> members;
+  std::size_t at = skip_blanks(text, text.find('{') + 1);
+  while (at < text.size() && text[at] == '"') {
+    Member member;
+    member.begin = at;
+    at = end_of_text(text, at);
+    member.key =
+        nlohmann::json::parse(text.substr(member.begin, at - member.begin)).get<std::string>();
+    at = skip_blanks(text, text.find(':', at) + 1);
+    member.value = at;
+    at = member.end = end_of_value(text, at);
+    members.push_back(std::move(member));
+    at = skip_blanks(text, at);
+    if (at < text.size() && text[at] == ',') at = skip_blanks(text, at + 1);
+  }
+  return members;
+}
+
+std::size_t line_at(std::string_view text, std::size_t at) {
+  at = std::min(at, text.size());
+  return 1 + static_cast<std::size_t>(std::count(text.begin(), text.begin() + at, '\n'));
+}
+
+bool is_blank(std::string_view text) { return text.find_first_not_of(kBlanks) == text.npos; }
+
+// What the text says; an empty one says nothing. kMalformed with the line.
+Result<nlohmann::json> read_object(const std::string& text, const std::string& shown) {
+  if (is_blank(text)) return nlohmann::json::object();
+  try {
+    nlohmann::json json = nlohmann::json::parse(text);
+    if (json.is_object()) return json;
+    return Error{ErrorCode::kMalformed, absl::StrCat(shown, ":1: this is no object of JSON")};
+  } catch (const nlohmann::json::parse_error& failure) {
+    return Error{ErrorCode::kMalformed,
+                 absl::StrCat(shown, ":", line_at(text, failure.byte == 0 ? 0 : failure.byte - 1),
+                              ": this is no JSON")};
+  }
+}
+
+const Member* mirrors_of(const std::vector<Member>& members) {
+  // Of two with the same name the last counts.
+  for (auto member = members.rbegin(); member != members.rend(); ++member)
+    if (member->key == kKey) return &*member;
+  return nullptr;
+}
+
+std::string line_end_of(std::string_view text) {
+  return text.find("\r\n") == text.npos ? "\n" : "\r\n";
+}
+
+std::string with_mirror(const std::string& text, const std::string& url) {
+  const std::string quoted = toml_quoted(url), end = line_end_of(text);
+  if (is_blank(text))
+    return absl::StrCat("{", end, "  \"", kKey, "\": [", quoted, "]", end, "}", end);
+  const std::vector<Member> members = members_of(text);
+  std::string changed = text;
+  if (const Member* mirrors = mirrors_of(members)) {
+    const std::size_t first = skip_blanks(text, mirrors->value + 1);
+    const std::string between = text.substr(mirrors->value + 1, first - mirrors->value - 1);
+    if (text[first] == ']') return changed.insert(mirrors->value + 1, quoted);
+    return changed.insert(first, absl::StrCat(quoted, ",", between.empty() ? " " : between));
+  }
+  const std::string member = absl::StrCat("\"", kKey, "\": [", quoted, "]");
+  if (members.empty())
+    return changed.replace(text.find('{') + 1, text.find('}') - text.find('{') - 1,
+                           absl::StrCat(end, "  ", member, end));
+  // As the last one is set off from what is before it.
+  const std::size_t key = members.back().begin;
+  const std::size_t before = text.find_last_not_of(kBlanks, key - 1) + 1;
+  return changed.insert(members.back().end,
+                        absl::StrCat(",", text.substr(before, key - before), member));
+}
+
+// With all of the text of a member or an element gone, and the comma that parted it from others.
+std::string without(const std::string& text, std::size_t begin, std::size_t end) {
+  const std::size_t next = skip_blanks(text, end);
+  const std::size_t before = text.find_last_not_of(kBlanks, begin - 1);
+  if (next < text.size() && text[next] == ',')
+    end = skip_blanks(text, next + 1);
+  else if (text[before] == ',')
+    begin = before;
+  return text.substr(0, begin) + text.substr(end);
+}
+
+std::string without_mirror(const std::string& text, const std::string& url) {
+  const std::vector<Member> members = members_of(text);
+  const Member* mirrors = mirrors_of(members);
+  if (!mirrors || text[mirrors->value] != '[') return text;
+  std::size_t count = 0, begin = 0, end = 0;
+  for (std::size_t at = skip_blanks(text, mirrors->value + 1); text[at] != ']'; ++count) {
+    const std::size_t last = end_of_value(text, at);
+    const nlohmann::json value = nlohmann::json::parse(text.substr(at, last - at));
+    if (value == url || value == url + "/") begin = at, end = last;
+    at = skip_blanks(text, last);
+    if (text[at] == ',') at = skip_blanks(text, at + 1);
+  }
+  if (end == 0) return text;
+  return count == 1 ? without(text, mirrors->begin, mirrors->end) : without(text, begin, end);
+}
+
+}  // namespace
+
+Result<RuntimeNotes> set_up_docker(RuntimeFiles& files, const MirrorSetup& setup) {
+  RuntimeNotes notes;
+  const bool has_hub =
+      std::find(setup.registries.begin(), setup.registries.end(), kHub) != setup.registries.end();
+  if (has_hub) {
+    P2P_ASSIGN(const fs::path place, config_place(files));
+    const std::string shown = files.shown(place).string(), url = "http://" + setup.mirror;
+    P2P_ASSIGN(const std::optional<std::string> old, files.read(place));
+    const std::string text = old.value_or("");
+    P2P_ASSIGN(nlohmann::json expected, read_object(text, shown));
+    nlohmann::json& mirrors = expected[kKey];
+    if (mirrors.is_null()) mirrors = nlohmann::json::array();
+    const auto is_url = [&](const nlohmann::json& each) {
+      return each == url || each == url + "/";
+    };
+    if (!mirrors.is_array() || std::none_of(mirrors.begin(), mirrors.end(), is_url)) {
+      const std::vector<Member> members = is_blank(text) ? std::vector<Member>() : members_of(text);
+      const Member* there = mirrors_of(members);
+      const auto unfit =
+          Error{ErrorCode::kMalformed,
+                absl::StrCat(shown, ":", there ? line_at(text, there->begin) : 1, ": ", kKey,
+                             " must be a list of addresses, like [", toml_quoted(url), "]")};
+      if (!mirrors.is_array() || (there && text[there->value] != '[')) return unfit;
+      mirrors.insert(mirrors.begin(), url);
+      std::string changed = with_mirror(text, url);
+      const auto now = read_object(changed, shown);
+      if (!now || *now != expected) return unfit;
+      files.replace(place, std::move(changed));
+      notes.command = "systemctl reload docker";
+    }
+  }
+  // From version 29 on. The mirror of docker.io is in daemon.json, which counts where it has no
+  // folder here.
+  for (const std::string& registry : setup.registries) {
+    const fs::path there = hosts_folder_of(files, {kDockerHostsRoot}, registry);
+    if (there.empty() && registry == kHub) continue;
+    P2P_TRY(add_to_hosts(files, there.empty() ? fs::path(kDockerHostsRoot) / registry : there,
+                         setup.mirror));
+  }
+  notes.lines.push_back(
+      "Docker before version 29, and one that keeps its images as it did before, asks the mirror "
+      "for images of docker.io alone");
+  return notes;
+}
+
+Result<RuntimeNotes> take_out_of_docker(RuntimeFiles& files, const MirrorSetup& setup) {
+  RuntimeNotes notes;
+  P2P_TRY(take_out_of_hosts(files, kDockerHostsRoot));
+  const auto flags = config_place(files);
+  const fs::path place = flags ? *flags : fs::path(kDockerConfig);
+  P2P_ASSIGN(const std::optional<std::string> old, files.read(place));
+  if (!old || is_blank(*old)) return notes;
+  const std::string shown = files.shown(place).string();
+  P2P_TRY(read_object(*old, shown));
+  std::string text = without_mirror(*old, "http://" + setup.mirror);
+  if (text == *old) return notes;
+  P2P_ASSIGN(const nlohmann::json rest, read_object(text, shown));
+  if (rest.empty() && !files.has_backup(place))
+    files.remove(place);
+  else
+    files.replace(place, std::move(text));
+  notes.command = "systemctl reload docker";
+  return notes;
+}
+
+}  // namespace p2p::images::setup

@@ -1,0 +1,360 @@
+#include "images/setup/runtime_files.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <set>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "os/private_file.h"
+#include "os/rooted.h"
+
+namespace p2p::images::setup {
+namespace {
+
+namespace fs = std::filesystem;
+
+// Lines around a change that are shown.
+constexpr std::size_t kContextLines = 3;
+// Above so many pairs of lines, what lies between the first and the last change is shown as one.
+constexpr std::size_t kMaxComparedPairs = 4'000'000;
+constexpr mode_t kNewFileMode = 0644;
+constexpr mode_t kNewFolderMode = 0755;
+
+Status sync_folder(const fs::path& folder) {
+  const Fd opened(open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (!opened) return system_error("open the folder", folder, errno);
+  if (fsync(opened.get()) != 0 && errno != EINVAL) return system_error("sync", folder, errno);
+  return {};
+}
+
+// A new file with this text, and with the owner and permissions of `like` where that is a file.
+Status write_new(const fs::path& path, const std::string& text, const fs::path& like) {
+  const Fd file(open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600));
+  if (!file) return system_error("write", path, errno);
+  struct stat old {};
+  const bool is_like = stat(like.c_str(), &old) == 0;
+  const Status filled = [&]() -> Status {
+    if (is_like && fchown(file.get(), old.st_uid, old.st_gid) != 0)
+      return system_error("give its owner to", path, errno);
+    if (fchmod(file.get(), is_like ? old.st_mode & 07777 : kNewFileMode) != 0)
+      return system_error("give its permissions to", path, errno);
+    P2P_TRY(write_all(file.get(), text.data(), text.size(), 0, path));
+    return sync_fd(file.get(), path);
+  }();
+  if (!filled) unlink(path.c_str());
+  return filled;
+}
+
+// Makes the folder and those above it. What was made is appended to `made`.
+Status make_folders(const fs::path& folder, std::vector<fs::path>& made) {
+  std::error_code failure;
+  if (fs::is_directory(folder, failure)) return {};
+  if (folder.has_parent_path() && folder.parent_path() != folder)
+    P2P_TRY(make_folders(folder.parent_path(), made));
+  P2P_TRY(make_folder(folder, kNewFolderMode));
+  // The umask of who runs this must not keep a runtime out.
+  if (chmod(folder.c_str(), kNewFolderMode) != 0)
+    return system_error("give its permissions to", folder, errno);
+  made.push_back(folder);
+  return {};
+}
+
+// Where to copy what the file was: never over an older copy. None: there is such a copy already.
+Result<std::optional<fs::path>> backup_place(const fs::path& path, const std::string& text) {
+  for (std::size_t number = 1;; ++number) {
+    const fs::path place = absl::StrCat(path.string(), std::string(kBackupSuffix),
+                                        number == 1 ? "" : absl::StrCat(".", number));
+    std::error_code failure;
+    if (!fs::exists(fs::symlink_status(place, failure))) return std::optional<fs::path>(place);
+    const auto old = read_whole_file(place, kMaxRuntimeFileBytes);
+    if (old && *old == text) return std::optional<fs::path>();
+  }
+}
+
+// What takes the place of a file, or makes place for it, when all is prepared.
+struct Prepared {
+  fs::path temporary, path;  // no temporary: the file goes
+  bool folder_goes = false;
+};
+
+void drop(const std::vector<Prepared>& prepared, const std::vector<fs::path>& made) {
+  for (const Prepared& each : prepared)
+    if (!each.temporary.empty()) unlink(each.temporary.c_str());
+  // Those below come last. Only what is empty goes.
+  for (auto folder = made.rbegin(); folder != made.rend(); ++folder) rmdir(folder->c_str());
+}
+
+// ---- what differs ----
+
+// For each line of `before` and `after`: does the other have it too, in the same order?
+struct Kept {
+  std::vector<bool> before, after;
+};
+
+Kept longest_common(const std::vector<std::string>& before, const std::vector<std::string>& after) {
+  Kept kept{std::vector<bool>(before.size(), false), std::vector<bool>(after.size(), false)};
+  std::size_t first = 0;
+  while (first < std::min(before.size(), after.size()) && before[first] == after[first])
+    kept.before[first] = kept.after[first] = true, ++first;
+  std::size_t last = 0;
+  while (last < std::min(before.size(), after.size()) - first &&
+         before[before.size() - 1 - last] == after[after.size() - 1 - last]) {
+    kept.before[before.size() - 1 - last] = kept.after[after.size() - 1 - last] = true;
+    ++last;
+  }
+  const std::size_t rows = before.size() - first - last, columns = after.size() - first - last;
+  if (rows == 0 || columns == 0 || rows > kMaxComparedPairs / columns) return kept;
+  // length[i][j]: how many lines the rest from i on and the rest from j on have in common.
+  std::vector<std::vector<std::uint32_t>> length(rows + 1, std::vector<std::uint32_t>(columns + 1));
+  for (std::size_t i = rows; i-- > 0;)
+    for (std::size_t j = columns; j-- > 0;)
+      length[i][j] = before[first + i] == after[first + j]
+                         ? length[i + 1][j + 1] + 1
+                         : std::max(length[i + 1][j], length[i][j + 1]);
+  for (std::size_t i = 0, j = 0; i < rows && j < columns;) {
+    if (before[first + i] == after[first + j])
+      kept.before[first + i++] = kept.after[first + j++] = true;
+    else if (length[i + 1][j] >= length[i][j + 1])
+      ++i;
+    else
+      ++j;
+  }
+  return kept;
+}
+
+struct ShownLine {
+  char mark;
+  std::string_view text;
+  std::size_t before, after;  // how many lines of each stand above it
+};
+
+std::vector<ShownLine> shown_lines(const std::vector<std::string>& before,
+                                   const std::vector<std::string>& after) {
+  const Kept kept = longest_common(before, after);
+  std::vector<ShownLine> lines;
+  for (std::size_t i = 0, j = 0; i < before.size() || j < after.size();) {
+    if (i < before.size() && !kept.before[i]) {
+      lines.push_back({'-', before[i], i, j});
+      ++i;
+    } else if (j < after.size() && !kept.after[j]) {
+      lines.push_back({'+', after[j], i, j});
+      ++j;
+    } else {
+      lines.push_back({' ', before[i], i, j});
+      ++i, ++j;
+    }
+  }
+  return lines;
+}
+
+void append_hunk(const std::vector<ShownLine>& lines, std::size_t first, std::size_t end,
+                 std::string& text) {
+  std::size_t removed = 0, added = 0;
+  for (std::size_t i = first; i < end; ++i) {
+    removed += lines[i].mark != '+';
+    added += lines[i].mark != '-';
+  }
+  absl::StrAppend(&text, "@@ -", lines[first].before + (removed > 0), ",", removed, " +",
+                  lines[first].after + (added > 0), ",", added, " @@\n");
+  for (std::size_t i = first; i < end; ++i) {
+    std::string_view line = lines[i].text;
+    const bool ends = line.ends_with('\n');
+    if (ends) line.remove_suffix(1);
+    if (line.ends_with('\r')) line.remove_suffix(1);
+    absl::StrAppend(&text, std::string(1, lines[i].mark), std::string(line), "\n");
+    if (!ends) text += "\\ No newline at end of file\n";
+  }
+}
+
+}  // namespace
+
+fs::path RuntimeFiles::shown(const fs::path& path) const { return root_ / path.relative_path(); }
+
+Result<fs::path> RuntimeFiles::place_of(const fs::path& path) const {
+  std::error_code failure;
+  const fs::path place = fs::weakly_canonical(shown(path), failure);
+  if (failure)
+    return Error{ErrorCode::kIo,
+                 absl::StrCat("cannot find ", shown(path).string(), ": ", failure.message())};
+  const fs::path root = fs::weakly_canonical(root_, failure);
+  const auto [end, unused] = std::mismatch(root.begin(), root.end(), place.begin(), place.end());
+  if (end != root.end() && !end->empty())
+    return Error{ErrorCode::kUsage, absl::StrCat(shown(path).string(), " is a link to ",
+                                                 place.string(), ", which is not in ",
+                                                 root_.string(), ": run this on the host itself")};
+  return place;
+}
+
+Result<std::optional<std::string>> RuntimeFiles::read(const fs::path& path) {
+  P2P_ASSIGN(const fs::path place, place_of(path));
+  if (const auto known = files_.find(place); known != files_.end()) return known->second.after;
+  struct stat status {};
+  std::optional<std::string> text;
+  if (stat(place.c_str(), &status) == 0) {
+    P2P_ASSIGN(text, read_whole_file(place, kMaxRuntimeFileBytes));
+    if (text->find('\0') != text->npos)
+      return Error{ErrorCode::kMalformed,
+                   absl::StrCat(place.string(), " is no text in UTF-8: save it as UTF-8")};
+  } else if (errno != ENOENT && errno != ENOTDIR) {
+    return system_error("read", place, errno);
+  }
+  files_[place] = {text, text};
+  return text;
+}
+
+Result<std::vector<std::string>> RuntimeFiles::list(const fs::path& folder) {
+  P2P_ASSIGN(const fs::path place, place_of(folder));
+  std::set<std::string> names;
+  std::error_code failure;
+  for (fs::directory_iterator each(place, failure), end; !failure && each != end;
+       each.increment(failure))
+    names.insert(each->path().filename().string());
+  if (failure && failure != std::errc::no_such_file_or_directory &&
+      failure != std::errc::not_a_directory)
+    return system_error("read the folder", place, failure.value());
+  for (const auto& [path, file] : files_) {
+    if (path.parent_path() == place && !file.after) names.erase(path.filename().string());
+    // A file that is prepared brings its folders along.
+    const fs::path below = path.lexically_relative(place);
+    if (file.after && !below.empty() && *below.begin() != ".." && *below.begin() != ".")
+      names.insert(below.begin()->string());
+  }
+  return std::vector<std::string>(names.begin(), names.end());
+}
+
+bool RuntimeFiles::has_folder(const fs::path& folder) {
+  const auto place = place_of(folder);
+  if (!place) return false;
+  std::error_code failure;
+  if (fs::is_directory(*place, failure)) return true;
+  return std::any_of(files_.begin(), files_.end(), [&](const auto& each) {
+    const fs::path below = each.first.lexically_relative(*place);
+    return each.second.after && !below.empty() && *below.begin() != "..";
+  });
+}
+
+bool RuntimeFiles::has_backup(const fs::path& path) {
+  const auto place = place_of(path);
+  std::error_code failure;
+  return place && fs::exists(place->string() + std::string(kBackupSuffix), failure);
+}
+
+void RuntimeFiles::replace(const fs::path& path, std::string text) {
+  const auto place = place_of(path);
+  P2P_CHECK(place.has_value());
+  files_[*place].after = std::move(text);
+}
+
+void RuntimeFiles::remove(const fs::path& path, Removal removal) {
+  const auto place = place_of(path);
+  P2P_CHECK(place.has_value());
+  File& file = files_[*place];
+  file.after.reset();
+  file.removal = removal;
+}
+
+std::vector<RuntimeFiles::Change> RuntimeFiles::changes() const {
+  std::vector<Change> changes;
+  for (const auto& [path, file] : files_)
+    if (file.before != file.after) changes.push_back({path, file.before, file.after, file.removal});
+  return changes;
+}
+
+Status RuntimeFiles::write(std::vector<std::string>& backups) const {
+  std::vector<Prepared> prepared;
+  std::vector<fs::path> made;
+  const std::string suffix = absl::StrCat(".p2p-", getpid());
+  const Status ready = [&]() -> Status {
+    for (const Change& change : changes()) {
+      P2P_TRY(make_folders(change.path.parent_path(), made));
+      if (change.before) {
+        // Somebody may have changed it since it was read.
+        P2P_ASSIGN(const std::string now, read_whole_file(change.path, kMaxRuntimeFileBytes));
+        if (now != *change.before)
+          return Error{ErrorCode::kIo,
+                       absl::StrCat(change.path.string(),
+                                    " was just changed by somebody else: ", "run this again")};
+        P2P_ASSIGN(const std::optional<fs::path> backup, backup_place(change.path, now));
+        std::error_code failure;
+        const bool is_ours =
+            now.find(kSetupMark) != now.npos &&
+            !fs::exists(change.path.string() + std::string(kBackupSuffix), failure);
+        if (backup && change.after && !is_ours) {
+          P2P_TRY(write_new(*backup, now, change.path));
+          backups.push_back(backup->string());
+        }
+      }
+      if (change.after) {
+        const fs::path temporary = change.path.string() + suffix;
+        P2P_TRY(write_new(temporary, *change.after, change.path));
+        prepared.push_back({temporary, change.path});
+      } else {
+        prepared.push_back({{}, change.path, change.removal == Removal::kWithFolder});
+      }
+    }
+    return {};
+  }();
+  if (!ready) {
+    drop(prepared, made);
+    return Error{ready.error().code,
+                 absl::StrCat(ready.error().message, "; no configuration was changed")};
+  }
+  std::string done;
+  for (const Prepared& each : prepared) {
+    const int placed = each.temporary.empty() ? unlink(each.path.c_str())
+                                              : rename(each.temporary.c_str(), each.path.c_str());
+    if (placed != 0) {
+      const Error error = system_error("replace", each.path, errno);
+      drop(prepared, made);
+      return Error{error.code, done.empty() ? error.message + "; no configuration was changed"
+                                            : error.message + "; changed before that:" + done};
+    }
+    absl::StrAppend(&done, " ", each.path.string());
+    if (each.folder_goes) rmdir(each.path.parent_path().c_str());
+  }
+  std::error_code failure;
+  for (const Prepared& each : prepared)
+    if (fs::is_directory(each.path.parent_path(), failure))
+      P2P_TRY(sync_folder(each.path.parent_path()));
+  return {};
+}
+
+std::vector<std::string> lines_with_ends(std::string_view text) {
+  std::vector<std::string> lines;
+  while (!text.empty()) {
+    const std::size_t end = std::min(text.find('\n'), text.size() - 1) + 1;
+    lines.emplace_back(text.substr(0, end));
+    text.remove_prefix(end);
+  }
+  return lines;
+}
+
+std::string difference(const RuntimeFiles::Change& change) {
+  const auto before = lines_with_ends(change.before.value_or(""));
+  const auto after = lines_with_ends(change.after.value_or(""));
+  const std::string path = change.path.string();
+  std::string text = absl::StrCat("--- ", change.before ? path : "/dev/null", "\n+++ ",
+                                  change.after ? path : "/dev/null", "\n");
+  const std::vector<ShownLine> lines = shown_lines(before, after);
+  for (std::size_t at = 0; at < lines.size();) {
+    if (lines[at].mark == ' ') {
+      ++at;
+      continue;
+    }
+    // To the last change that has no more than twice the context between it and the one before.
+    std::size_t last = at;
+    for (std::size_t i = at; i < lines.size() && i <= last + 2 * kContextLines; ++i)
+      if (lines[i].mark != ' ') last = i;
+    const std::size_t end = std::min(last + 1 + kContextLines, lines.size());
+    append_hunk(lines, at - std::min(at, kContextLines), end, text);
+    at = end;
+  }
+  return text;
+}
+
+}  // namespace p2p::images::setup

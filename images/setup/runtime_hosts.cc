@@ -1,0 +1,141 @@
+// hosts.toml, as containerd's docs/hosts.md and core/remotes/docker/config/hosts.go have it.
+#include <algorithm>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "images/setup/runtime_parts.h"
+
+namespace p2p::images::setup {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr const char* kHostsFile = "hosts.toml";
+
+// Without hosts.toml the certificates of a folder count, with it only those that it names. So a new
+// one names them. The lines are empty where there are none.
+Result<std::vector<std::string>> certificate_lines(RuntimeFiles& files, const fs::path& folder) {
+  P2P_ASSIGN(const std::vector<std::string> names, files.list(folder));
+  std::vector<std::string> authorities, clients;
+  for (const std::string& name : names) {
+    if (name.ends_with(".crt")) authorities.push_back(toml_quoted(name));
+    if (!name.ends_with(".cert")) continue;
+    const std::string key = name.substr(0, name.size() - 5) + ".key";
+    const bool has_key = std::find(names.begin(), names.end(), key) != names.end();
+    clients.push_back(
+        absl::StrCat("[", toml_quoted(name), ", ", toml_quoted(has_key ? key : ""), "]"));
+  }
+  std::vector<std::string> lines;
+  if (!authorities.empty())
+    lines.push_back(absl::StrCat("ca = [", absl::StrJoin(authorities, ", "), "]"));
+  if (!clients.empty())
+    lines.push_back(absl::StrCat("client = [", absl::StrJoin(clients, ", "), "]"));
+  if (!lines.empty()) lines.insert(lines.begin(), std::string(kSetupMark));
+  return lines;
+}
+
+bool is_host(const TomlSection& section) {
+  return section.path.size() >= 2 && section.path[0] == "host";
+}
+
+// Ours, with whatever people have added to it.
+const TomlSection* our_host(const TomlText& toml) {
+  for (const TomlSection& section : toml.sections())
+    if (section.path.size() == 2 && is_host(section) && section.header > 0 &&
+        toml.line(section.header - 1) == kSetupMark)
+      return &section;
+  return nullptr;
+}
+
+// A mirror that has moved: each header of its host, and nothing else.
+Status rename_host(RuntimeFiles& files, const fs::path& path, const TomlText& toml,
+                   const std::string& from, const std::string& to) {
+  nlohmann::json expected = toml.tree();
+  expected["host"][to] = expected["host"][from];
+  expected["host"].erase(from);
+  std::string text = toml.with(0, 0, {});
+  for (const TomlSection& section : toml.sections()) {
+    if (!section.is_below({"host", from})) continue;
+    std::string header = absl::StrCat("[host.", toml_quoted(to));
+    for (std::size_t i = 2; i < section.path.size(); ++i)
+      absl::StrAppend(&header, ".", toml_quoted(section.path[i]));
+    P2P_ASSIGN(const TomlText now, TomlText::parse(text, toml.shown()));
+    text = now.with(section.header, section.header + 1, {header + "]"});
+  }
+  return replace_toml(files, path, toml, text, expected, toml.line_of({"host", from}),
+                      absl::StrCat("[host.", toml_quoted(to), "]"));
+}
+
+}  // namespace
+
+fs::path hosts_folder_of(RuntimeFiles& files, const std::vector<fs::path>& roots,
+                         const std::string& registry) {
+  std::vector<std::string> names = {registry, "_default"};
+  if (const std::size_t colon = registry.rfind(':'); colon != registry.npos && colon > 0)
+    names.insert(names.begin(),
+                 absl::StrCat(registry.substr(0, colon), "_", registry.substr(colon + 1), "_"));
+  for (const fs::path& root : roots)
+    for (const std::string& name : names)
+      if (files.has_folder(root / name)) return root / name;
+  return {};
+}
+
+Status add_to_hosts(RuntimeFiles& files, const fs::path& folder, const std::string& mirror) {
+  const fs::path path = folder / kHostsFile;
+  P2P_ASSIGN(const std::optional<std::string> old, files.read(path));
+  if (!old || old->empty()) {
+    P2P_ASSIGN(const std::vector<std::string> lines, certificate_lines(files, folder));
+    files.replace(path, lines.empty() ? "" : absl::StrJoin(lines, "\n") + "\n");
+  }
+  P2P_ASSIGN(const TomlText toml, read_toml(files, path));
+  const std::string url = "http://" + mirror;
+  if (toml.at({"host", url}).is_object()) return {};
+  if (const TomlSection* ours = our_host(toml))
+    return rename_host(files, path, toml, ours->path[1], url);
+
+  const auto first = std::find_if(toml.sections().begin(), toml.sections().end(), is_host);
+  const std::size_t index = first == toml.sections().end() ? toml.lines().size() : first->begin;
+  const std::string header = absl::StrCat("[host.", toml_quoted(url), "]");
+  const std::string capabilities = R"(capabilities = ["pull", "resolve"])";
+  nlohmann::json expected = toml.tree();
+  expected["host"][url]["capabilities"] = {"pull", "resolve"};
+  return replace_toml(
+      files, path, toml,
+      toml.with_section(index, {std::string(kSetupMark), header, "  " + capabilities}), expected,
+      toml.line_of({"host"}), absl::StrCat(header, " with ", capabilities));
+}
+
+Status take_out_of_hosts(RuntimeFiles& files, const fs::path& root) {
+  P2P_ASSIGN(const std::vector<std::string> names, files.list(root));
+  for (const std::string& name : names) {
+    const fs::path path = root / name / kHostsFile;
+    P2P_ASSIGN(const std::optional<std::string> old, files.read(path));
+    if (!old || old->find(kSetupMark) == old->npos) continue;
+    P2P_ASSIGN(TomlText toml, read_toml(files, path));
+    if (const TomlSection* ours = our_host(toml)) {
+      // What belongs to the host goes with it, its headers too.
+      const KeyPath host = ours->path;
+      for (bool found = true; found;) {
+        found = false;
+        for (std::size_t i = toml.sections().size(); i-- > 0 && !found;) {
+          if (!toml.sections()[i].is_below(host)) continue;
+          const std::string text = toml.without_section(toml.sections()[i], kSetupMark);
+          P2P_ASSIGN(toml, TomlText::parse(text, toml.shown()));
+          found = true;
+        }
+      }
+    }
+    const std::string rest = toml.with(0, 0, {});
+    P2P_ASSIGN(const std::vector<std::string> lines, certificate_lines(files, root / name));
+    const bool is_ours =
+        rest.empty() || (!lines.empty() && rest == absl::StrJoin(lines, "\n") + "\n");
+    // An empty folder of a registry would hide what containerd reads for all others.
+    if (is_ours && !files.has_backup(path))
+      files.remove(path, RuntimeFiles::Removal::kWithFolder);
+    else
+      files.replace(path, is_ours ? "" : rest);
+  }
+  return {};
+}
+
+}  // namespace p2p::images::setup

@@ -1,0 +1,58 @@
+// What the files of the runtimes have in common, for runtime_setup.cc and those beside it.
+#pragma once
+
+#include <cstddef>
+#include <filesystem>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/result.h"
+#include "images/setup/runtime_files.h"
+#include "images/setup/runtime_setup.h"
+#include "images/setup/runtime_toml.h"
+
+namespace p2p::images::setup {
+
+// Stands above a line that took the place of another, whose text follows here.
+inline constexpr std::string_view kReplacedMark = "# `p2p images setup` replaced: ";
+
+Result<RuntimeNotes> set_up_containerd(RuntimeFiles& files, const MirrorSetup& setup);
+Result<RuntimeNotes> take_out_of_containerd(RuntimeFiles& files);
+// What containerd says of itself in config.toml, for runtime_status().
+struct ContainerdFacts {
+  std::vector<std::filesystem::path> files;  // that it reads when it starts
+  std::vector<std::string> credentials;      // registries whose credentials stand in them
+  bool reads_images = true;                  // its CRI plugin is not disabled
+};
+Result<ContainerdFacts> containerd_facts(RuntimeFiles& files);
+
+Result<RuntimeNotes> set_up_podman(RuntimeFiles& files, const MirrorSetup& setup);
+Result<RuntimeNotes> take_out_of_podman(RuntimeFiles& files);
+
+inline constexpr const char* kDockerConfig = "/etc/docker/daemon.json";
+inline constexpr const char* kDockerHostsRoot = "/etc/docker/certs.d";
+Result<RuntimeNotes> set_up_docker(RuntimeFiles& files, const MirrorSetup& setup);
+Result<RuntimeNotes> take_out_of_docker(RuntimeFiles& files, const MirrorSetup& setup);
+
+// The hosts.toml files that containerd reads at each pull, and Docker from version 29 on.
+// The folder that counts for a registry: the first that exists in `roots`, in the order in which
+// containerd looks; empty: there is none.
+std::filesystem::path hosts_folder_of(RuntimeFiles& files,
+                                      const std::vector<std::filesystem::path>& roots,
+                                      const std::string& registry);
+// Puts the mirror before the other hosts of a folder, which is made where it is missing.
+Status add_to_hosts(RuntimeFiles& files, const std::filesystem::path& folder,
+                    const std::string& mirror);
+// Of all folders of a root.
+Status take_out_of_hosts(RuntimeFiles& files, const std::filesystem::path& root);
+
+// An empty text where the file is missing.
+Result<TomlText> read_toml(RuntimeFiles& files, const std::filesystem::path& path);
+// Puts `text` in the place of `before`, if it means `expected`. Else the error names the line that
+// is in the way, and what the person has to add.
+Status replace_toml(RuntimeFiles& files, const std::filesystem::path& path, const TomlText& before,
+                    const std::string& text, const nlohmann::json& expected, std::size_t line,
+                    const std::string& by_hand);
+
+}  // namespace p2p::images::setup

@@ -1,0 +1,157 @@
+#include "images/setup/runtime_setup.h"
+
+#include <algorithm>
+#include <cctype>
+#include <system_error>
+
+#include "absl/strings/str_cat.h"
+#include "base/endpoint.h"
+#include "images/setup/runtime_parts.h"
+
+namespace p2p::images::setup {
+namespace {
+
+namespace fs = std::filesystem;
+
+// A DNS name has up to 253 characters, and a port five.
+constexpr std::size_t kMaxRegistryBytes = 260;
+
+// What shows that a runtime is there, the surest first.
+struct Traces {
+  Runtime runtime;
+  std::vector<const char*> sockets, programs, folders;
+};
+
+const std::vector<Traces>& all_traces() {
+  static const std::vector<Traces> kTraces = {
+      {Runtime::kContainerd,
+       {"run/containerd/containerd.sock"},
+       {"containerd"},
+       {"etc/containerd"}},
+      {Runtime::kPodman,
+       {"run/podman/podman.sock", "run/crio/crio.sock"},
+       {"podman", "crio", "buildah", "skopeo"},
+       {"etc/containers"}},
+      {Runtime::kDocker, {"run/docker.sock"}, {"dockerd"}, {"etc/docker"}}};
+  return kTraces;
+}
+
+std::string trace_of(const Traces& traces, const fs::path& root) {
+  std::error_code failure;
+  std::vector<std::string> places(traces.sockets.begin(), traces.sockets.end());
+  for (const char* program : traces.programs)
+    for (const char* folder : {"usr/bin/", "usr/local/bin/", "usr/sbin/", "usr/local/sbin/"})
+      places.push_back(absl::StrCat(folder, program));
+  places.insert(places.end(), traces.folders.begin(), traces.folders.end());
+  for (const std::string& place : places)
+    if (fs::exists(root / place, failure)) return (root / place).string();
+  return {};
+}
+
+// The name of a folder, too: so nothing but what a host and a port have.
+bool is_registry(std::string_view name) {
+  const auto fits = [](char c) {
+    return std::isalnum(static_cast<unsigned char>(c)) ||
+           std::string_view("-.:_[]").find(c) != std::string_view::npos;
+  };
+  return !name.empty() && name.size() <= kMaxRegistryBytes && name[0] != '.' && name[0] != '_' &&
+         std::all_of(name.begin(), name.end(), fits);
+}
+
+}  // namespace
+
+std::string_view name_of(Runtime runtime) {
+  switch (runtime) {
+    case Runtime::kContainerd:
+      return "containerd";
+    case Runtime::kPodman:
+      return "Podman and CRI-O";
+    case Runtime::kDocker:
+      return "Docker";
+  }
+  return "";
+}
+
+std::vector<FoundRuntime> find_runtimes(const fs::path& root) {
+  std::vector<FoundRuntime> found;
+  for (const Traces& traces : all_traces())
+    if (std::string trace = trace_of(traces, root); !trace.empty())
+      found.push_back({traces.runtime, std::move(trace)});
+  return found;
+}
+
+Result<MirrorSetup> parse_mirror_setup(const std::string& mirror,
+                                       const std::vector<std::string>& registries) {
+  MirrorSetup setup;
+  const auto place = Endpoint::parse(mirror);
+  if (!place || !place->is_dialable())
+    return Error{
+        ErrorCode::kUsage,
+        absl::StrCat("the mirror's address must be like 127.0.0.1:7949, not '", mirror, "'")};
+  setup.mirror = place->to_string();
+  for (const std::string& each : registries) {
+    const std::string name = each.substr(0, each.find('='));
+    if (!is_registry(name))
+      return Error{ErrorCode::kUsage,
+                   absl::StrCat("'", name, "' is no registry: write it as image names have it, ",
+                                "like quay.io or registry.example:5000")};
+    if (std::find(setup.registries.begin(), setup.registries.end(), name) == setup.registries.end())
+      setup.registries.push_back(name);
+  }
+  if (setup.registries.empty())
+    return Error{ErrorCode::kUsage, "there is no registry to set up: name one by --registry"};
+  return setup;
+}
+
+const std::vector<std::string>& public_registries() {
+  static const std::vector<std::string> kPublic = {
+      "docker.io",       "quay.io",        "ghcr.io",           "gcr.io",
+      "registry.k8s.io", "public.ecr.aws", "mcr.microsoft.com", "registry.gitlab.com"};
+  return kPublic;
+}
+
+Result<RuntimeNotes> set_up_runtime(Runtime runtime, RuntimeFiles& files,
+                                    const MirrorSetup& setup) {
+  switch (runtime) {
+    case Runtime::kContainerd:
+      return set_up_containerd(files, setup);
+    case Runtime::kPodman:
+      return set_up_podman(files, setup);
+    case Runtime::kDocker:
+      return set_up_docker(files, setup);
+  }
+  return RuntimeNotes();
+}
+
+Result<RuntimeNotes> take_out_of_runtime(Runtime runtime, RuntimeFiles& files,
+                                         const MirrorSetup& setup) {
+  switch (runtime) {
+    case Runtime::kContainerd:
+      return take_out_of_containerd(files);
+    case Runtime::kPodman:
+      return take_out_of_podman(files);
+    case Runtime::kDocker:
+      return take_out_of_docker(files, setup);
+  }
+  return RuntimeNotes();
+}
+
+Result<TomlText> read_toml(RuntimeFiles& files, const fs::path& path) {
+  P2P_ASSIGN(const std::optional<std::string> text, files.read(path));
+  return TomlText::parse(text.value_or(""), files.shown(path).string());
+}
+
+Status replace_toml(RuntimeFiles& files, const fs::path& path, const TomlText& before,
+                    const std::string& text, const nlohmann::json& expected, std::size_t line,
+                    const std::string& by_hand) {
+  const auto after = TomlText::parse(text, before.shown());
+  if (!after || after->tree() != expected)
+    return Error{ErrorCode::kMalformed,
+                 absl::StrCat(before.shown(), ":", std::max<std::size_t>(line, 1),
+                              ": this is written in a way that `p2p images setup` cannot extend; ",
+                              "add by hand: ", by_hand)};
+  files.replace(path, text);
+  return {};
+}
+
+}  // namespace p2p::images::setup

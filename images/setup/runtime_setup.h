@@ -1,0 +1,60 @@
+// Sets up the container runtimes of a host to ask the registry mirror of its p2p agent first. Each
+// goes on by the registry itself where the mirror does not answer or does not have an image.
+#pragma once
+
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/result.h"
+#include "images/setup/runtime_files.h"
+
+namespace p2p::images::setup {
+
+enum class Runtime { kContainerd, kPodman, kDocker };
+inline constexpr Runtime kRuntimes[] = {Runtime::kContainerd, Runtime::kPodman, Runtime::kDocker};
+
+// As people know it: "Podman and CRI-O" read the same files.
+std::string_view name_of(Runtime runtime);
+
+struct FoundRuntime {
+  Runtime runtime;
+  std::string trace;  // the path that shows that it is there
+};
+// Those whose program, socket or configuration folder is beneath the root.
+std::vector<FoundRuntime> find_runtimes(const std::filesystem::path& root);
+
+struct MirrorSetup {
+  std::string mirror;                   // ADDR:PORT, which speaks plain HTTP
+  std::vector<std::string> registries;  // as image names have them: docker.io, HOST:5000
+};
+// Takes what --images and --registry of the agent take: HOST or HOST=URL for each registry.
+Result<MirrorSetup> parse_mirror_setup(const std::string& mirror,
+                                       const std::vector<std::string>& registries);
+
+// Those that the agent's mirror serves where nothing else is said.
+const std::vector<std::string>& public_registries();
+
+// What is to be said of a runtime once its files are written.
+struct RuntimeNotes {
+  std::vector<std::string> lines;
+  std::string command;  // which makes it read them; empty: it reads them at each pull
+};
+
+// Prepares the changes in `files`; none where the runtime is set up already. An error names the
+// file and its line, and then nothing must be written.
+Result<RuntimeNotes> set_up_runtime(Runtime runtime, RuntimeFiles& files, const MirrorSetup& setup);
+// Takes out again what set_up_runtime() put in, whatever has changed around it.
+Result<RuntimeNotes> take_out_of_runtime(Runtime runtime, RuntimeFiles& files,
+                                         const MirrorSetup& setup);
+
+struct RuntimeStatus {
+  Runtime runtime;
+  bool is_set_up = false;  // its files are; what the sentence says may still be in the way
+  std::string sentence;
+};
+// Whether each runtime of the host asks the mirror, as its files and the time of its start tell.
+std::vector<RuntimeStatus> runtime_status(const std::filesystem::path& root,
+                                          const MirrorSetup& setup);
+
+}  // namespace p2p::images::setup

@@ -1,0 +1,120 @@
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <charconv>
+#include <cstdint>
+#include <ctime>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/strings/str_split.h"
+#include "images/setup/runtime_parts.h"
+#include "os/private_file.h"
+
+namespace p2p::images::setup {
+namespace {
+
+namespace fs = std::filesystem;
+
+// Of what /proc says of a process or of the system: a few KiB.
+constexpr std::uint64_t kMaxProcBytes = 1024 * 1024;
+
+std::int64_t number_in(std::string_view text) {
+  std::int64_t number = 0;
+  std::from_chars(text.data(), text.data() + text.size(), number);
+  return number;
+}
+
+// When the system started, in seconds since 1970; 0: unknown.
+std::time_t boot_time(const fs::path& proc) {
+  const auto text = read_whole_file(proc / "stat", kMaxProcBytes);
+  if (!text) return 0;
+  const std::size_t at = text->find("btime ");
+  return at == text->npos ? 0 : number_in(std::string_view(*text).substr(at + 6));
+}
+
+// When the process of this name started that runs for the longest time; 0: none is seen.
+std::time_t start_of(const fs::path& root, const std::string& name) {
+  const fs::path proc = root / "proc";
+  const std::time_t boot = boot_time(proc);
+  std::time_t first = 0;
+  std::error_code failure;
+  for (fs::directory_iterator each(proc, failure), end; !failure && each != end;
+       each.increment(failure)) {
+    const std::string id = each->path().filename().string();
+    if (id.find_first_not_of("0123456789") != id.npos) continue;
+    const auto text = read_whole_file(each->path() / "stat", kMaxProcBytes);
+    if (!text) continue;
+    // "PID (NAME) STATE ...": the name may hold anything; the 22nd field is the start, in ticks.
+    const std::size_t open = text->find('('), close = text->rfind(')');
+    if (open == text->npos || close == text->npos || close < open ||
+        text->substr(open + 1, close - open - 1) != name)
+      continue;
+    const std::vector<std::string> fields = absl::StrSplit(text->substr(close + 1), ' ');
+    if (fields.size() <= 20) continue;
+    const std::time_t start = boot + number_in(fields[20]) / sysconf(_SC_CLK_TCK);
+    if (first == 0 || start < first) first = start;
+  }
+  return first;
+}
+
+// Was one of the files changed after the process had started?
+bool is_stale(const RuntimeFiles& files, const std::vector<fs::path>& paths,
+              const std::string& process) {
+  const std::time_t start = start_of(files.root(), process);
+  return start != 0 && std::any_of(paths.begin(), paths.end(), [&](const fs::path& path) {
+           struct stat status {};
+           return stat(files.shown(path).c_str(), &status) == 0 && status.st_mtime > start;
+         });
+}
+
+std::string sentence_of(Runtime runtime, RuntimeFiles& files, const MirrorSetup& setup) {
+  std::string sentence = absl::StrCat("set up to ask ", setup.mirror, " first");
+  if (runtime == Runtime::kContainerd) {
+    const auto facts = containerd_facts(files);
+    if (!facts) return sentence;
+    if (!facts->reads_images)
+      return "its CRI plugin is disabled: only nerdctl, and `ctr` with --hosts-dir, ask the mirror";
+    if (is_stale(files, facts->files, "containerd"))
+      return "set up, but containerd was started before its configuration changed: run "
+             "`systemctl restart containerd`; containers go on running";
+    // It looks credentials up by the address that it asks, and that is the mirror's. Those that
+    // come with a pull, as the kubelet sends them, go to the mirror too.
+    if (!facts->credentials.empty())
+      absl::StrAppend(&sentence, "; but images that need the credentials in config.toml (",
+                      absl::StrJoin(facts->credentials, ", "),
+                      ") come from the registry: containerd does not send these to a mirror, as it "
+                      "does pull secrets");
+  } else if (runtime == Runtime::kPodman) {
+    absl::StrAppend(&sentence, "; images that need credentials come from the registry");
+  } else if (is_stale(files, {kDockerConfig}, "dockerd")) {
+    absl::StrAppend(&sentence, "; dockerd was started before that: `systemctl reload docker`, if ",
+                    "that was not done since");
+  }
+  return sentence;
+}
+
+}  // namespace
+
+std::vector<RuntimeStatus> runtime_status(const fs::path& root, const MirrorSetup& setup) {
+  std::vector<RuntimeStatus> all;
+  for (const FoundRuntime& found : find_runtimes(root)) {
+    RuntimeFiles files(root);
+    // Set up is what setting up would not change.
+    const auto notes = set_up_runtime(found.runtime, files, setup);
+    RuntimeStatus status{found.runtime, notes && files.changes().empty(), ""};
+    if (!notes)
+      status.sentence = "not set up: " + notes.error().message;
+    else if (!status.is_set_up)
+      status.sentence =
+          absl::StrCat("not set up to ask ", setup.mirror, " for all registries: `p2p ",
+                       "images setup` does it, and with --dry-run shows how");
+    else
+      status.sentence = sentence_of(found.runtime, files, setup);
+    all.push_back(std::move(status));
+  }
+  return all;
+}
+
+}  // namespace p2p::images::setup

@@ -1,0 +1,96 @@
+#include "images/setup/runtime_setup.h"
+
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "tests/images/setup/runtime_host.h"
+
+using namespace p2p;
+using namespace p2p::images::setup;
+using namespace p2p::images::setup::test;
+
+namespace {
+
+const RuntimeStatus* status_of(const std::vector<RuntimeStatus>& all, Runtime runtime) {
+  for (const RuntimeStatus& status : all)
+    if (status.runtime == runtime) return &status;
+  return nullptr;
+}
+
+}  // namespace
+
+TEST_CASE("runtimes are found by what is installed, running or configured") {
+  RuntimeHost host;
+  CHECK(find_runtimes(host.root.path()).empty());
+  host.write("/etc/docker/key.json", "");
+  host.write("/usr/local/bin/crio", "");
+  host.write("/etc/containerd/config.toml", "");
+  host.write("/run/containerd/containerd.sock", "");
+  const auto found = find_runtimes(host.root.path());
+  REQUIRE(found.size() == 3);
+  CHECK(found[0].trace == host.place("/run/containerd/containerd.sock"));
+  CHECK(found[1].trace == host.place("/usr/local/bin/crio"));
+  CHECK(found[2].trace == host.place("/etc/docker"));
+}
+
+TEST_CASE("registries are named as the agent takes them, and nothing else is a folder's name") {
+  const auto setup = parse_mirror_setup(
+      "127.0.0.1:7949", {"docker.io", "a.example:5000=http://127.0.0.1:5000", "docker.io"});
+  REQUIRE(setup.has_value());
+  CHECK(setup->registries == std::vector<std::string>{"docker.io", "a.example:5000"});
+  for (const char* name : {"", "..", "a/b", "_default", "https://a", "a b", "a\n"})
+    CHECK_FALSE(parse_mirror_setup("127.0.0.1:7949", {name}).has_value());
+  CHECK(parse_mirror_setup("127.0.0.1:7949", {std::string(260, 'a')}).has_value());
+  CHECK_FALSE(parse_mirror_setup("127.0.0.1:7949", {std::string(261, 'a')}).has_value());
+  for (const char* mirror : {"", "127.0.0.1", "http://127.0.0.1:1", "0.0.0.0:7949", "127.0.0.1:0"})
+    CHECK_FALSE(parse_mirror_setup(mirror, {"docker.io"}).has_value());
+}
+
+TEST_CASE("a status says whether a runtime asks the mirror, and what is in the way") {
+  RuntimeHost host;
+  host.write("/usr/bin/containerd", "");
+  const auto containerd = [&] {
+    const auto all = runtime_status(host.root.path(), host.setup);
+    REQUIRE(all.size() == 1);
+    return all[0];
+  };
+  CHECK_FALSE(containerd().is_set_up);
+  CHECK(contains(containerd().sentence, "not set up"));
+  host.change(Runtime::kContainerd);
+  CHECK(containerd().is_set_up);
+  CHECK(containerd().sentence == "set up to ask 127.0.0.1:7949 first");
+
+  // It started 100 s after the system, which was long before the files were written.
+  const std::string start = std::to_string(100 * sysconf(_SC_CLK_TCK));
+  host.write("/proc/stat", "cpu 1 2\nbtime 1000000000\n");
+  host.write("/proc/17/stat",
+             "17 (containerd) S"
+             " 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 " +
+                 start + " 0\n");
+  CHECK(contains(containerd().sentence, "was started before"));
+  host.write("/proc/stat", "btime 9000000000\n");
+  CHECK_FALSE(contains(containerd().sentence, "was started before"));
+
+  const std::string config = host.read("/etc/containerd/config.toml");
+  host.write("/etc/containerd/config.toml",
+             config +
+                 "[plugins.\"io.containerd.grpc.v1.cri\".registry.configs.\"a.example\".auth]\n"
+                 "username = \"u\"\n");
+  CHECK(contains(containerd().sentence, "(a.example)"));
+  host.write("/etc/containerd/config.toml", "x");
+  CHECK(contains(containerd().sentence, "config.toml:1: "));
+}
+
+TEST_CASE("Podman and Docker have a status too") {
+  RuntimeHost host;
+  host.write("/usr/bin/podman", "");
+  host.write("/usr/bin/dockerd", "");
+  for (const Runtime runtime : {Runtime::kPodman, Runtime::kDocker}) {
+    const auto before = runtime_status(host.root.path(), host.setup);
+    REQUIRE(status_of(before, runtime));
+    CHECK_FALSE(status_of(before, runtime)->is_set_up);
+    host.change(runtime);
+    const auto after = runtime_status(host.root.path(), host.setup);
+    CHECK(status_of(after, runtime)->is_set_up);
+  }
+}

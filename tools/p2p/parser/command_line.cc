@@ -1,0 +1,370 @@
+#include "tools/p2p/parser/command_line.h"
+
+#include <algorithm>
+#include <cerrno>
+#include <cstdlib>
+#include <cstring>
+#include <filesystem>
+#include <fstream>
+#include <map>
+#include <optional>
+#include <utility>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/strings/str_replace.h"
+#include "content/pasted_link.h"
+#include "tools/p2p/parser/config_text.h"
+#include "tools/p2p/parser/usage_errors.h"
+#include "tools/p2p/parser/variables.h"
+
+namespace p2p::cli {
+namespace {
+
+struct LastRead {
+  Origins origins;
+  std::map<std::string, std::string> places;  // of a flag's value that was not typed
+};
+
+LastRead& last_read() {
+  static LastRead instance;
+  return instance;
+}
+
+Error usage(std::string message) { return Error{ErrorCode::kUsage, std::move(message)}; }
+
+// ---- words ----
+
+// `p2p help fetch` and `p2p fetch help` are `p2p fetch --help`.
+Words with_help_flag(const CommandSpec& app, Words words) {
+  const bool first = !words.empty() && words.front() == "help";
+  const bool last = words.size() > 1 && words.back() == "help";
+  std::error_code ignored;
+  if (!first && !last) return words;
+  Words path(words.begin() + (first ? 1 : 0), words.end() - (first ? 0 : 1));
+  const CommandSpec* at = &app;
+  for (const std::string& word : path) {
+    const CommandSpec* below = at->find_subcommand(word);
+    if (!below) break;
+    at = below;
+  }
+  const bool all = path.empty() || at->name == path.back();
+  // A file or a content may have this name.
+  if (!first && (!all || std::filesystem::exists("help", ignored))) return words;
+  if (all) path.push_back("--help");
+  return path;
+}
+
+// A link that was pasted without quotes, and has blanks in it, came as several words.
+Words with_whole_links(Words words) {
+  constexpr std::size_t kMostParts = 8;
+  for (std::size_t i = 0; i + 1 < words.size(); ++i) {
+    if (!is_meant_as_link(words[i])) continue;
+    if (const auto link = parse_pasted_link(words[i]); link && link->secret) continue;
+    std::string whole = words[i];
+    for (std::size_t end = i + 1; end < std::min(words.size(), i + kMostParts); ++end) {
+      whole += words[end];
+      const auto link = parse_pasted_link(whole);
+      if (!link || !link->secret) continue;
+      words[i] = whole;
+      words.erase(words.begin() + static_cast<std::ptrdiff_t>(i + 1),
+                  words.begin() + static_cast<std::ptrdiff_t>(end + 1));
+      break;
+    }
+  }
+  return words;
+}
+
+bool takes_value(const CommandSpec& app, const std::string& flag) {
+  const FlagSpec* option = app.find_flag(flag);
+  if (option) return option->takes_value();
+  return std::any_of(app.subcommands.begin(), app.subcommands.end(),
+                     [&](const CommandSpec& each) { return takes_value(each, flag); });
+}
+
+// "--zone=" has an empty value; the parser would take the next word for it.
+Words with_empty_values(const CommandSpec& app, const Words& words) {
+  Words all;
+  for (const std::string& word : words) {
+    const std::string flag = word.substr(0, word.size() - (word.empty() ? 0 : 1));
+    const bool empty = absl::StartsWith(word, "--") && word.back() == '=' && takes_value(app, flag);
+    all.push_back(empty ? flag : word);
+    if (empty) all.emplace_back();
+  }
+  return all;
+}
+
+// ---- the file ----
+
+struct ConfigFile {
+  std::string path;
+  std::string named_by;  // "--config" or its variable
+  ConfigText text;
+
+  std::string line(std::size_t number) const { return absl::StrCat("line ", number, " of ", path); }
+};
+
+Result<std::string> read_file(const std::string& path, const std::string& named_by) {
+  std::error_code ignored;
+  errno = 0;
+  std::ifstream file(path, std::ios::binary);
+  std::string text(kMaxConfigBytes + 1, '\0');
+  if (file) file.read(text.data(), static_cast<std::streamsize>(text.size()));
+  const int failure = std::filesystem::is_directory(path, ignored) ? EISDIR : errno;
+  // A file that is read in part would leave out what stands further down: a tracker's key.
+  if (!file.is_open() || file.bad() || (file.fail() && !file.eof()) || failure == EISDIR)
+    return usage(absl::StrCat(named_by, ": cannot read ", path, ": ",
+                              failure == 0 ? "it cannot be opened" : std::strerror(failure)));
+  text.resize(static_cast<std::size_t>(file.gcount()));
+  if (text.size() > kMaxConfigBytes)
+    return usage(
+        absl::StrCat(named_by, ": the file has more than ", kMaxConfigBytes, " bytes: ", path));
+  return text;
+}
+
+Result<std::optional<ConfigFile>> read_config(const Words& typed_paths) {
+  ConfigFile file;
+  file.named_by = "--config";
+  if (!typed_paths.empty()) {
+    file.path = typed_paths.back();
+  } else {
+    file.path = variable("P2P_CONFIG");
+    file.named_by = "P2P_CONFIG";
+    if (file.path.empty()) return std::optional<ConfigFile>();
+  }
+  P2P_ASSIGN(const std::string text, read_file(file.path, file.named_by));
+  auto read = parse_config(text);
+  if (!read) return usage(absl::StrCat(file.named_by, ": ", file.path, ": ", read.error().message));
+  file.text = *std::move(read);
+  return std::optional(std::move(file));
+}
+
+// Names are told apart by their letters alone: "Max_Size" is max-size.
+std::string plain_name(const std::string& name) {
+  const std::string small = absl::StrReplaceAll(absl::AsciiStrToLower(name), {{"_", "-"}});
+  return small.substr(std::min(small.find_first_not_of('-'), small.size()));
+}
+
+const CommandSpec* command_called(const CommandSpec& app, const std::string& name) {
+  return app.find_subcommand(plain_name(name));
+}
+
+const FlagSpec* option_called(const CommandSpec& app, const std::string& name) {
+  for (const FlagSpec& flag : app.flags) {
+    if (flag.is_builtin() || flag.name == "--config") continue;
+    for (const std::string& each : {flag.name, flag.short_name})
+      if (!each.empty() && plain_name(each) == plain_name(name)) return &flag;
+  }
+  return nullptr;
+}
+
+std::vector<std::string> names_in(const CommandSpec& app) {
+  std::vector<std::string> names;
+  for (const FlagSpec& flag : app.flags)
+    if (!flag.is_positional()) names.push_back(flag.name.substr(2));
+  for (const CommandSpec& below : app.subcommands) names.push_back(below.name);
+  return names;
+}
+
+std::string on_next_line(std::string question) {
+  if (!question.empty()) question[0] = '\n';  // it begins with a blank
+  return question;
+}
+
+// Of the file's settings, by the option that they are for.
+using Found = std::map<const FlagSpec*, Setting>;
+
+// What each setting of the file is for, also those for other commands. The first counts where one
+// is there twice, as it always did.
+Result<Found> find_settings(const CommandSpec& app, const ConfigFile& file) {
+  Found found;
+  for (const Setting& setting : file.text.settings) {
+    const std::string where = absl::StrCat(file.line(setting.line), ", ", file.named_by, ": ");
+    const CommandSpec* at = &app;
+    std::string named;
+    for (std::size_t i = 0; i + 1 < setting.path.size(); ++i) {
+      const CommandSpec* const below = command_called(*at, setting.path[i]);
+      absl::StrAppend(&named, named.empty() ? "" : ".", setting.path[i]);
+      if (!below)
+        return usage(absl::StrCat(where, "there is no command ", named,
+                                  on_next_line(did_you_mean(setting.path[i], names_in(*at)))));
+      at = below;
+    }
+    const std::string& name = setting.path.back();
+    const FlagSpec* option = option_called(*at, name);
+    // What all commands have may stand in any section.
+    if (!option) option = option_called(app, name);
+    if (!option)
+      return usage(absl::StrCat(where, "there is no flag ", absl::StrJoin(setting.path, "."),
+                                on_next_line(did_you_mean(name, names_in(*at)))));
+    const auto [place, is_new] = found.emplace(option, setting);
+    Setting& first = place->second;
+    if (!is_new && setting.goes_on && option->repeats())
+      first.values.insert(first.values.end(), setting.values.begin(), setting.values.end());
+    else if (!is_new)
+      last_read().origins.warnings.push_back(absl::StrCat(file.line(setting.line), ": ", name,
+                                                          " stands in line ", first.line,
+                                                          " already, and that one counts"));
+  }
+  return found;
+}
+
+void warn_of_odd_lines(const ConfigFile& file) {
+  constexpr std::size_t kShown = 5;
+  std::vector<std::size_t> lines = file.text.odd_lines;
+  if (lines.empty()) return;
+  const bool more = lines.size() > kShown;
+  if (more) lines.resize(kShown);
+  last_read().origins.warnings.push_back(
+      absl::StrCat(file.path, ": line ", absl::StrJoin(lines, ", "), more ? " and others" : "",
+                   lines.size() == 1 ? " is" : " are",
+                   " no TOML, and read as earlier versions did: text needs quotes, a comment "
+                   "begins with '#', and "
+                   "a flag alone is `name = true`"));
+}
+
+Status give(Parser& parser, const FlagSpec& flag, const Setting& setting,
+            const std::string& where) {
+  // An empty list sets nothing. For the key it must be an error, or the cluster would be open.
+  if (setting.values.empty() && flag.name == "--cluster-key") parser.add_value(flag, "");
+  if (setting.values.empty()) return {};
+  if (!flag.takes_value()) {
+    if (!parser.add_switch(flag, setting.values.back()))
+      return usage(absl::StrCat(where, ": ", setting.path.back(), " is true or false"));
+  } else if (flag.repeats()) {
+    for (const std::string& value : setting.values) parser.add_value(flag, value);
+  } else {
+    // An unquoted value was split into words.
+    parser.add_value(flag, absl::StrJoin(setting.values, " "));
+  }
+  return {};
+}
+
+// ---- all three ----
+
+struct UnsetFlag {
+  const FlagSpec* flag;
+  std::string command;  // "seed"; empty for a global flag
+};
+
+// `p2p verify PATH` with a link in the environment: the word that was typed is not the link.
+bool lacks_an_argument(const Parser& typed, const CommandSpec& command) {
+  return std::any_of(command.flags.begin(), command.flags.end(), [&](const FlagSpec& flag) {
+    return flag.is_positional() && flag.is_required && typed.values(flag).empty();
+  });
+}
+
+// The flags of the chosen commands for which no value was typed.
+std::vector<UnsetFlag> unset_flags(const Parser& typed, const Chain& chosen) {
+  std::vector<UnsetFlag> unset;
+  for (const CommandSpec* command : chosen) {
+    const bool shifts = lacks_an_argument(typed, *command);
+    for (const FlagSpec& flag : command->flags)
+      if (typed.values(flag).empty() || (shifts && flag.is_positional()))
+        unset.push_back({&flag, command == chosen.front() ? "" : command->name});
+  }
+  return unset;
+}
+
+Status fill_from_file(Parser& parser, const ConfigFile& file, const Chain& chosen,
+                      std::vector<UnsetFlag>& unset) {
+  P2P_ASSIGN(const Found found, find_settings(*chosen.front(), file));
+  warn_of_odd_lines(file);
+  for (const CommandSpec* command : chosen)
+    for (const FlagSpec& flag : command->flags) {
+      const auto setting = found.find(&flag);
+      if (setting == found.end()) continue;
+      const std::string where = file.line(setting->second.line);
+      if (std::erase_if(unset, [&](const UnsetFlag& each) { return each.flag == &flag; }) == 0) {
+        last_read().origins.overruled.push_back(
+            absl::StrCat(setting->second.path.back(), " in ", where));
+        continue;
+      }
+      P2P_TRY(give(parser, flag, setting->second, where));
+      last_read().places[flag.name] = where;
+    }
+  return {};
+}
+
+void fill_from_environment(Parser& parser, const Parser& typed, const CommandSpec& innermost,
+                           const std::vector<UnsetFlag>& unset) {
+  const GivenFlags given = [&](const std::string& name) -> std::string {
+    const FlagSpec* flag = innermost.find_flag(name);
+    for (const Parser* source : {&typed, &std::as_const(parser)})
+      if (flag && !source->values(*flag).empty()) return source->values(*flag).back();
+    return "";
+  };
+  for (int dependency = 0; dependency < kDependencies; ++dependency)
+    for (const auto& [flag, command] : unset) {
+      if (flag->variable.empty() || dependency_of(command, flag->name) != dependency) continue;
+      const auto value = value_of_variable(command, flag->name, flag->variable, given);
+      if (!value) continue;
+      parser.add_value(*flag, value->text);
+      last_read().places[flag->name] = value->name;
+    }
+}
+
+// An empty path would silently leave the cluster open.
+Status check_key(const Parser& parser, const CommandSpec& command) {
+  const FlagSpec* key = command.find_flag("--cluster-key");
+  if (!key || parser.values(*key).empty() || !parser.values(*key).back().empty()) return {};
+  return usage(with_origin(
+      "--cluster-key: it is empty. Name the key's file, or leave it out where all may join."));
+}
+
+Result<std::string> read(const CommandSpec& app, const Words& words) {
+  // The first pass finds out what was typed. Bad or missing values are reported by the second,
+  // which also has the file and the environment.
+  Parser typed(app, words);
+  const Parser::Outcome first = typed.parse();
+  if (first.kind == Parser::Outcome::kVersion) return first.text + "\n";
+  if (first.kind == Parser::Outcome::kValueMissing)
+    return usage(absl::StrCat("'", words.back(), "' needs a value behind it."));
+  const Chain chosen = typed.chosen();
+  const bool help = std::any_of(chosen.begin(), chosen.end(), [&](const CommandSpec* each) {
+    return !typed.values(*each->find_flag("--help")).empty();
+  });
+  if (help && typed.unmatched().empty()) return typed.help();
+  P2P_TRY(check_words(typed));
+  P2P_ASSIGN(const auto file, read_config(typed.values(*app.find_flag("--config"))));
+
+  Parser parser(app, words);
+  std::vector<UnsetFlag> unset = unset_flags(typed, chosen);
+  if (file) {
+    last_read().origins.config_file = file->path;
+    P2P_TRY(fill_from_file(parser, *file, chosen, unset));
+  }
+  fill_from_environment(parser, typed, *chosen.back(), unset);
+  if (const Parser::Outcome second = parser.parse(); second.kind != Parser::Outcome::kParsed)
+    return usage(with_origin(value_error(parser, chosen, second.text).message));
+  P2P_TRY(check_key(parser, *chosen.back()));
+  chosen.back()->on_chosen();
+  return std::string();
+}
+
+}  // namespace
+
+Result<std::string> read_command_line(const CommandSpec& app, Words words) {
+  last_read() = LastRead();
+  words = with_whole_links(with_help_flag(app, with_empty_values(app, words)));
+  Result<std::string> text = read(app, words);
+  if (!text) return Error{text.error().code, without_secrets(text.error().message)};
+  return text;
+}
+
+const Origins& origins() { return last_read().origins; }
+
+std::string with_origin(const std::string& message) {
+  const std::size_t colon = message.find(':');
+  if (colon == message.npos) return message;
+  const auto place = last_read().places.find(message.substr(0, colon));
+  if (place == last_read().places.end()) return message;
+  const bool is_line = absl::StartsWith(place->second, "line ");
+  const std::string name = message.substr(message.find_first_not_of('-'), colon);
+  return absl::StrCat(place->second, is_line ? ", " + name.substr(0, name.find(':')) : "",
+                      message.substr(colon));
+}
+
+}  // namespace p2p::cli

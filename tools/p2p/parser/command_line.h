@@ -1,0 +1,30 @@
+// How the words of a command line, a file and the environment become what a command runs with. A
+// flag that is typed counts more than its line in the file, and that more than its variable.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "base/result.h"
+#include "tools/p2p/parser/parser.h"
+
+namespace p2p::cli {
+
+// Reads all three into the flags' targets and calls the chosen command's callback. Returns the text
+// of --help or --version, or "" if a command is to run. Errors are kUsage, name the place of the
+// mistake, and contain no secret.
+Result<std::string> read_command_line(const CommandSpec& app, Words words);
+
+// What was read last, for a daemon that reads again.
+struct Origins {
+  std::string config_file;             // empty: there is none
+  std::vector<std::string> overruled;  // "max-size, in line 3": a flag of the command line counts
+  std::vector<std::string> warnings;   // for the log
+};
+const Origins& origins();
+
+// An error names a flag first: "--listen: ...". Where its value was not typed, the same with the
+// line or the variable that it came from.
+std::string with_origin(const std::string& message);
+
+}  // namespace p2p::cli

@@ -1,0 +1,147 @@
+#include "tools/p2p/parser/command_spec.h"
+
+#include <algorithm>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_cat.h"
+
+namespace p2p::cli {
+
+FlagSpec* FlagSpec::envname(std::string_view text) {
+  variable = text;
+  return this;
+}
+
+FlagSpec* FlagSpec::from_environment() {
+  variable = "P2P_" + absl::AsciiStrToUpper(name.substr(2));
+  std::replace(variable.begin(), variable.end(), '-', '_');
+  return this;
+}
+
+FlagSpec* FlagSpec::type_name(std::string_view text) {
+  placeholder = text;
+  return this;
+}
+
+FlagSpec* FlagSpec::required() {
+  is_required = true;
+  return this;
+}
+
+FlagSpec* FlagSpec::show_default() {
+  if (const auto* value = std::get_if<unsigned*>(&target)) default_text = absl::StrCat(**value);
+  if (const auto* value = std::get_if<std::uint64_t*>(&target))
+    default_text = absl::StrCat(**value);
+  if (const auto* value = std::get_if<double*>(&target)) default_text = absl::StrCat(**value);
+  if (const auto* value = std::get_if<std::string*>(&target)) default_text = absl::StrCat(**value);
+  return this;
+}
+
+FlagSpec* FlagSpec::range(std::uint64_t min, std::uint64_t max) {
+  bounds = {min, max};
+  return this;
+}
+
+FlagSpec* FlagSpec::one_of(std::initializer_list<const char*> names) {
+  for (const char* choice : names) choices.push_back({choice, 0});
+  validator = [allowed = choices](const std::string& text) {
+    for (const Choice& choice : allowed)
+      if (text == choice.name) return "";
+    return "not a choice";
+  };
+  return this;
+}
+
+FlagSpec* FlagSpec::ignore_case() {
+  ignores_case = true;
+  return this;
+}
+
+FlagSpec* FlagSpec::transform(Validator function) {
+  validator = std::move(function);
+  return this;
+}
+
+FlagSpec* FlagSpec::at_most_one() {
+  is_single = true;
+  return this;
+}
+
+bool FlagSpec::is_positional() const { return !name.starts_with('-'); }
+
+bool FlagSpec::is_builtin() const {
+  return std::holds_alternative<Help>(target) || std::holds_alternative<Version>(target);
+}
+
+bool FlagSpec::is_integer() const {
+  return std::holds_alternative<unsigned*>(target) ||
+         std::holds_alternative<std::uint64_t*>(target);
+}
+
+bool FlagSpec::takes_value() const {
+  return !is_builtin() && !std::holds_alternative<bool*>(target);
+}
+
+bool FlagSpec::repeats() const {
+  return std::holds_alternative<std::vector<std::string>*>(target) && !is_single;
+}
+
+CommandSpec::CommandSpec(std::string_view command_name, std::string_view description)
+    : name(command_name), help(description) {
+  add("-h,--help", FlagSpec::Help{}, "Print this help message and exit");
+}
+
+CommandSpec::~CommandSpec() = default;
+
+CommandSpec* CommandSpec::add_subcommand(std::string_view command_name,
+                                         std::string_view description) {
+  return &subcommands.emplace_back(command_name, description);
+}
+
+FlagSpec* CommandSpec::add(std::string_view names, FlagSpec::Target target,
+                           std::string_view description) {
+  FlagSpec& flag = flags.emplace_back();
+  if (const std::size_t comma = names.find(','); comma != names.npos) {
+    flag.short_name = names.substr(0, comma);
+    names.remove_prefix(comma + 1);
+  }
+  flag.name = names;
+  flag.target = target;
+  flag.help = description;
+  return &flag;
+}
+
+void CommandSpec::footer(std::string_view text) { footer_text = text; }
+
+void CommandSpec::callback(std::function<void()> function) { on_chosen = std::move(function); }
+
+CommandSpec* CommandSpec::hidden() {
+  is_hidden = true;
+  return this;
+}
+
+const FlagSpec* CommandSpec::find_flag(std::string_view flag_name) const {
+  for (const FlagSpec& flag : flags)
+    if (flag.name == flag_name) return &flag;
+  return nullptr;
+}
+
+const CommandSpec* CommandSpec::find_subcommand(std::string_view command_name) const {
+  for (const CommandSpec& command : subcommands)
+    if (command.name == command_name) return &command;
+  return nullptr;
+}
+
+FlagSpec* add_file_option(CommandSpec& command, std::string_view names, std::string& value,
+                          std::string_view help) {
+  return add_flag_option(command, names, value, help)->type_name("FILE");
+}
+
+FlagSpec* add_list_option(CommandSpec& command, std::string_view names,
+                          std::vector<std::string>& values, std::string_view help) {
+  FlagSpec* flag = add_flag_option(command, names, values, help);
+  flag->splits_at_commas = true;
+  return flag;
+}
+
+}  // namespace p2p::cli

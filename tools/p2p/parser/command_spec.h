@@ -1,0 +1,130 @@
+// Commands and their flags as data. Parsing, --help, manual pages, completions, the environment and
+// the configuration file all work from these declarations.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <initializer_list>
+#include <list>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <variant>
+#include <vector>
+
+namespace p2p::cli {
+
+// A flag or a positional argument. The setters return `this`, so that calls can be chained.
+struct FlagSpec {
+  struct Help {};
+  struct Version {
+    const char* text;
+  };
+  struct Enum {
+    void* value;
+    void (*assign)(void* value, int number);
+  };
+  // Receives the parsed value, and must outlive parsing.
+  using Target =
+      std::variant<Help, Version, Enum, bool*, unsigned*, std::uint64_t*, double*, std::string*,
+                   std::optional<double>*, std::optional<std::string>*, std::vector<std::string>*>;
+  // Returns an error message, or "" for a valid value, which it may rewrite.
+  using Validator = std::function<std::string(std::string&)>;
+  struct Choice {
+    const char* name;
+    int number;
+  };
+
+  FlagSpec* envname(std::string_view text);
+  // Derives the variable from the name: --chunk-size is P2P_CHUNK_SIZE.
+  FlagSpec* from_environment();
+  // The placeholder in --help. Completions offer paths for FILE, PATH and FOLDER.
+  FlagSpec* type_name(std::string_view text);
+  FlagSpec* required();
+  // Shows the target's present value in --help.
+  FlagSpec* show_default();
+  FlagSpec* range(std::uint64_t min, std::uint64_t max);
+  FlagSpec* one_of(std::initializer_list<const char*> names);
+  FlagSpec* ignore_case();
+  FlagSpec* transform(Validator function);
+  // For a positional list.
+  FlagSpec* at_most_one();
+
+  bool is_positional() const;
+  bool is_builtin() const;  // --help or --version
+  bool is_integer() const;
+  bool takes_value() const;
+  bool repeats() const;
+
+  std::string name;        // "--output", or "LINK"
+  std::string short_name;  // "-o", or empty
+  std::string help, variable, placeholder, default_text;
+  Target target;
+  Validator validator;
+  std::vector<Choice> choices;
+  std::optional<std::pair<std::uint64_t, std::uint64_t>> bounds;
+  bool is_required = false, ignores_case = false, splits_at_commas = false, is_single = false;
+};
+
+// Pointers to a command's flags and subcommands stay valid for as long as it lives.
+struct CommandSpec {
+  CommandSpec(std::string_view command_name, std::string_view description);
+  CommandSpec(const CommandSpec&) = delete;
+  CommandSpec& operator=(const CommandSpec&) = delete;
+  ~CommandSpec();
+
+  CommandSpec* add_subcommand(std::string_view command_name, std::string_view description);
+
+  // `names` is "--zone", "-o,--output", or "LINK" for a positional argument. A flag whose target is
+  // a list may be repeated, and takes one word each time.
+  FlagSpec* add(std::string_view names, FlagSpec::Target target, std::string_view description);
+  template <typename T>
+  FlagSpec* add_option(std::string_view names, T& value, std::string_view description) {
+    return add(names, &value, description);
+  }
+  FlagSpec* add_flag(std::string_view names, bool& value, std::string_view description) {
+    return add(names, &value, description);
+  }
+  template <typename E>
+  FlagSpec* add_enum(std::string_view names, E& value, std::string_view description,
+                     std::initializer_list<std::pair<const char*, E>> choices) {
+    const auto assign = [](void* to, int number) { *static_cast<E*>(to) = static_cast<E>(number); };
+    FlagSpec* flag = add(names, FlagSpec::Enum{&value, assign}, description);
+    for (const auto& [text, choice] : choices)
+      flag->choices.push_back({text, static_cast<int>(choice)});
+    return flag;
+  }
+
+  void footer(std::string_view text);
+  // Called after a successful parse, for the innermost command only. A command without a callback
+  // requires a subcommand.
+  void callback(std::function<void()> function);
+  // Leaves the command out of --help, manual pages and completions.
+  CommandSpec* hidden();
+
+  // Null if there is none.
+  const FlagSpec* find_flag(std::string_view flag_name) const;
+  const CommandSpec* find_subcommand(std::string_view command_name) const;
+
+  std::string name, help, footer_text;
+  std::list<FlagSpec> flags;
+  std::list<CommandSpec> subcommands;
+  std::function<void()> on_chosen;
+  bool is_hidden = false;
+};
+
+// A flag that can also be set in the environment.
+template <typename T>
+FlagSpec* add_flag_option(CommandSpec& command, std::string_view names, T& value,
+                          std::string_view help) {
+  return command.add_option(names, value, help)->from_environment();
+}
+// The same for a path.
+FlagSpec* add_file_option(CommandSpec& command, std::string_view names, std::string& value,
+                          std::string_view help);
+// The same for a list, whose values may also be separated by commas.
+FlagSpec* add_list_option(CommandSpec& command, std::string_view names,
+                          std::vector<std::string>& values, std::string_view help);
+
+}  // namespace p2p::cli

@@ -1,0 +1,180 @@
+#include "tools/p2p/parser/parser.h"
+
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <map>
+#include <sstream>
+#include <utility>
+
+#include "tools/p2p/parser/command_tree.h"
+
+namespace p2p::cli {
+namespace {
+
+using Options = std::map<const FlagSpec*, CLI::Option*>;
+
+class HelpFormatter : public CLI::Formatter {
+ public:
+  explicit HelpFormatter(const Options& options) : options_(options) {}
+
+  std::string make_usage(const CLI::App* app, std::string name) const override {
+    if (app->get_parent()) return Formatter::make_usage(app, std::move(name));
+    return "Usage: p2p seed PATH    offers a file or folder, and prints its link\n"
+           "       p2p fetch LINK   fetches it\n"
+           "       p2p COMMAND --help\n";
+  }
+
+  std::string make_option_opts(const CLI::Option* option) const override {
+    for (const auto& [flag, bound] : options_)
+      if (bound == option) return help_suffix(*flag);
+    return "";
+  }
+
+ private:
+  const Options& options_;
+};
+
+// Visits a flag's target and creates the option that writes to it.
+struct OptionMaker {
+  CLI::App& app;
+  const FlagSpec& flag;
+  std::string names;
+
+  CLI::Option* operator()(FlagSpec::Help) const { return app.get_help_ptr(); }
+  CLI::Option* operator()(FlagSpec::Version version) const {
+    return app.set_version_flag(names, std::string(version.text));
+  }
+  CLI::Option* operator()(bool* value) const { return app.add_flag(names, *value, flag.help); }
+
+  CLI::Option* operator()(FlagSpec::Enum target) const {
+    std::map<std::string, int> numbers;
+    for (const auto& choice : flag.choices) numbers[choice.name] = choice.number;
+    CLI::Option* option = app.add_option_function<int>(
+        names, [target](const int& number) { target.assign(target.value, number); });
+    if (flag.ignores_case) return option->transform(CLI::Transformer(numbers, CLI::ignore_case));
+    return option->transform(CLI::CheckedTransformer(numbers));
+  }
+
+  template <typename T>
+  CLI::Option* operator()(T* value) const {
+    CLI::Option* option = app.add_option(names, *value);
+    if constexpr (std::is_integral_v<T>) {
+      if (flag.bounds)
+        option->check(
+            CLI::Range(static_cast<T>(flag.bounds->first), static_cast<T>(flag.bounds->second)));
+    }
+    return option;
+  }
+};
+
+CLI::Option* make_option(CLI::App& app, const FlagSpec& flag) {
+  std::string names = flag.short_name.empty() ? flag.name : flag.short_name + "," + flag.name;
+  CLI::Option* option = std::visit(OptionMaker{app, flag, std::move(names)}, flag.target);
+  option->description(flag.help)->required(flag.is_required);
+  if (flag.validator) option->transform(CLI::Validator(flag.validator, ""));
+  if (flag.splits_at_commas) option->delimiter(',');
+  if (flag.is_single) option->expected(0, 1);
+  if (!flag.is_positional()) option->allow_extra_args(false);
+  return option;
+}
+
+}  // namespace
+
+struct Parser::Impl {
+  Impl(const CommandSpec& spec, const Words& words)
+      : program(spec), reversed_words(words.rbegin(), words.rend()), root(spec.help, spec.name) {}
+
+  void declare(CLI::App& app, const CommandSpec& command) {
+    app.footer(command.footer_text);
+    for (const FlagSpec& flag : command.flags) options[&flag] = make_option(app, flag);
+    if (!command.subcommands.empty()) app.require_subcommand(command.on_chosen ? 0 : 1, 1);
+    for (const CommandSpec& subcommand : command.subcommands) {
+      CLI::App* below = app.add_subcommand(subcommand.name, subcommand.help);
+      if (subcommand.is_hidden) below->group("");
+      // Skipping the flags of commands that cannot be chosen shortens start-up.
+      if (std::count(reversed_words.begin(), reversed_words.end(), subcommand.name) > 0)
+        declare(*below, subcommand);
+    }
+  }
+
+  const CommandSpec& program;
+  Words reversed_words;
+  Options options;
+  CLI::App root;
+};
+
+Parser::Parser(const CommandSpec& program, const Words& words)
+    : impl_(std::make_unique<Impl>(program, words)) {
+  impl_->root.formatter(std::make_shared<HelpFormatter>(impl_->options));
+  impl_->root.fallthrough();
+  impl_->declare(impl_->root, program);
+}
+
+Parser::~Parser() = default;
+
+void Parser::add_value(const FlagSpec& flag, const std::string& value) {
+  impl_->options.at(&flag)->add_result(value);
+}
+
+bool Parser::add_switch(const FlagSpec& flag, const std::string& value) {
+  try {
+    add_value(flag, impl_->options.at(&flag)->get_flag_value(flag.name, value));
+    return true;
+  } catch (const std::exception&) {
+    return false;
+  }
+}
+
+Parser::Outcome Parser::parse() {
+  try {
+    impl_->root.parse(std::move(impl_->reversed_words));
+    return {Outcome::kParsed, ""};
+  } catch (const CLI::CallForVersion& version) {
+    return {Outcome::kVersion, version.what()};
+  } catch (const CLI::ArgumentMismatch& mismatch) {
+    const bool missing = std::string_view(mismatch.what()).ends_with(" missing");
+    return {missing ? Outcome::kValueMissing : Outcome::kFailed, mismatch.what()};
+  } catch (const std::exception& error) {
+    return {Outcome::kFailed, error.what()};
+  }
+}
+
+Chain Parser::chosen() const {
+  Chain chain = {&impl_->program};
+  for (const CLI::App* app = &impl_->root; !app->get_subcommands().empty();) {
+    app = app->get_subcommands().front();
+    chain.push_back(chain.back()->find_subcommand(app->get_name()));
+  }
+  return chain;
+}
+
+const Words& Parser::values(const FlagSpec& flag) const {
+  return impl_->options.at(&flag)->results();
+}
+
+Words Parser::unmatched() const { return impl_->root.remaining(true); }
+
+std::optional<std::string> Parser::rejection(const FlagSpec& flag) {
+  try {
+    impl_->options.at(&flag)->run_callback();
+    return std::nullopt;
+  } catch (const std::exception& error) {
+    return error.what();
+  }
+}
+
+std::string Parser::help() const { return impl_->root.help(); }
+
+std::vector<Setting> parse_ini_line(const std::string& text) {
+  std::istringstream stream(text);
+  std::vector<Setting> settings;
+  for (const CLI::ConfigItem& item : CLI::ConfigBase().from_config(stream)) {
+    // "++" and "--" mark the start and the end of a section.
+    if (item.name == "++" || item.name == "--" || item.name.empty()) continue;
+    settings.push_back({item.parents, item.inputs});
+    settings.back().path.push_back(item.name);
+  }
+  return settings;
+}
+
+}  // namespace p2p::cli

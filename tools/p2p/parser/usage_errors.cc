@@ -1,0 +1,211 @@
+#include "tools/p2p/parser/usage_errors.h"
+
+#include <algorithm>
+#include <filesystem>
+#include <map>
+#include <numeric>
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "content/pasted_link.h"
+#include "tools/p2p/parser/command_tree.h"
+
+namespace p2p::cli {
+namespace {
+
+constexpr std::size_t kSecretCharacters = 43;
+// So much of one is told from a short word behind a '#'.
+constexpr std::size_t kLeastOfSecret = 12;
+
+bool is_of_secret(char c) {
+  return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
+         c == '_';
+}
+
+bool is_flag(const std::string& word) { return word.size() > 1 && word[0] == '-'; }
+
+// As a message may repeat it.
+std::string shown(const std::string& word) {
+  if (is_meant_as_link(word)) return "a link";
+  if (word.size() == kSecretCharacters && std::all_of(word.begin(), word.end(), is_of_secret))
+    return "what may be a secret";
+  return absl::StrCat("'", word.substr(0, word.find('#')), "'");
+}
+
+// How many letters are to be changed, left out, added or swapped.
+std::size_t distance(const std::string& a, const std::string& b) {
+  std::vector<std::size_t> before, last(b.size() + 1), now(b.size() + 1);
+  std::iota(last.begin(), last.end(), std::size_t{0});
+  for (std::size_t i = 1; i <= a.size(); ++i) {
+    now[0] = i;
+    for (std::size_t j = 1; j <= b.size(); ++j) {
+      now[j] =
+          std::min({last[j] + 1, now[j - 1] + 1, last[j - 1] + (a[i - 1] == b[j - 1] ? 0 : 1)});
+      if (i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1])
+        now[j] = std::min(now[j], before[j - 2] + 1);
+    }
+    before = std::exchange(last, now);
+  }
+  return last[b.size()];
+}
+
+std::vector<std::string> flags_of(const Command& command) {
+  std::vector<std::string> flags;
+  for (const Parameter& flag : command.flags)
+    flags.insert(flags.end(), flag.names.begin(), flag.names.end());
+  return flags;
+}
+
+bool has(const std::vector<std::string>& all, const std::string& one) {
+  return std::find(all.begin(), all.end(), one) != all.end();
+}
+
+Error usage(std::string message) { return Error{ErrorCode::kUsage, std::move(message)}; }
+
+Error unknown_flag(const Chain& chain, const std::string& word) {
+  const std::string flag = word.substr(0, word.find('='));
+  const Command program = describe(*chain.front()), command = describe(*chain.back());
+  std::vector<std::string> known = flags_of(command);
+  if (has(known, flag))
+    return usage(absl::StrCat("'", flag, "' is a flag of `", name_of(chain),
+                              "`: write it behind the command"));
+  for (const std::string& each : flags_of(program)) known.push_back(each);
+  const std::string meant = did_you_mean(flag, known);
+  std::string others;
+  for (const Command* other : all_commands(program))
+    if (others.empty() && has(flags_of(*other), flag))
+      others = absl::StrCat(" `", other->name(), "` has it.");
+  return usage(
+      absl::StrCat("There is no flag ", shown(flag),
+                   others.empty() && chain.size() == 1 ? "" : " of `" + name_of(chain) + "`", ".",
+                   others.empty() ? meant : others));
+}
+
+std::vector<std::string> names_below(const CommandSpec& app) {
+  std::vector<std::string> names;
+  for (const Command& below : describe(app).commands) names.push_back(below.words.back());
+  return names;
+}
+
+Error unknown_command(const Chain& chain, const std::string& word) {
+  if (chain.size() == 1 && is_meant_as_link(word))
+    return usage("A link needs a command before it: p2p fetch 'p2p://...'");
+  std::error_code ignored;
+  const std::vector<std::string> names = names_below(*chain.back());
+  std::string meant = did_you_mean(word, names);
+  if (meant.empty() && chain.size() == 1 && std::filesystem::exists(word, ignored))
+    meant = " To offer this file or folder: p2p seed " + word;
+  return usage(absl::StrCat("There is no command ", shown(word), chain.size() == 1 ? "" : " of `",
+                            chain.size() == 1 ? "" : name_of(chain) + "`", ".", meant,
+                            meant.empty() ? " There are " + absl::StrJoin(names, ", ") + "." : ""));
+}
+
+std::string one_of(std::vector<std::string> choices) {
+  if (choices.size() < 2) return absl::StrJoin(choices, "");
+  const std::string last = choices.back();
+  choices.pop_back();
+  return absl::StrCat(absl::StrJoin(choices, ", "), " or ", last);
+}
+
+// In the order of the enum's values, which may differ from the order in --help.
+std::vector<std::string> choices_of(const FlagSpec& flag) {
+  std::multimap<int, const char*> sorted;
+  for (const auto& choice : flag.choices) sorted.emplace(choice.number, choice.name);
+  std::vector<std::string> names;
+  names.reserve(sorted.size());
+  for (const auto& [number, name] : sorted) names.emplace_back(name);
+  return names;
+}
+
+// Explains why the parser rejected `values` with the message `text`.
+std::string value_text(const FlagSpec& flag, const Words& values, const std::string& text) {
+  const std::string& value = values.back();
+  if (flag.takes_value() && !flag.repeats() && values.size() > 1)
+    return absl::StrCat("it is given ", values.size(), " times, and takes one value.");
+  if (const auto choices = choices_of(flag); !choices.empty()) {
+    std::string wrong = value;
+    for (const std::string& each : values)
+      if (!has(choices, each)) wrong = each;
+    return absl::StrCat(shown(wrong), " is not a choice. Use ", one_of(choices), ".");
+  }
+  if (!flag.takes_value()) return absl::StrCat(shown(value), " is neither true nor false.");
+  if (flag.is_integer() && flag.placeholder.empty()) {
+    const std::string range =
+        flag.bounds ? absl::StrCat(" from ", flag.bounds->first, " to ", flag.bounds->second) : "";
+    return absl::StrCat(shown(value), " is no whole number", range, ".");
+  }
+  const std::string name = flag.name + ": ";
+  if (absl::StartsWith(text, name)) return text.substr(name.size());
+  return absl::StrCat(shown(value), " makes no sense here.");
+}
+
+}  // namespace
+
+std::string name_of(const Chain& chain) {
+  return absl::StrJoin(chain, " ",
+                       [](std::string* text, const CommandSpec* app) { text->append(app->name); });
+}
+
+std::string did_you_mean(const std::string& word, const std::vector<std::string>& known) {
+  std::size_t least = 1 + std::max<std::size_t>(1, word.size() / 3);
+  std::string nearest;
+  if (word.size() > kSecretCharacters) return nearest;
+  for (const std::string& each : known)
+    if (const std::size_t changes = distance(word, each);
+        changes < least && 2 * changes < each.size())
+      least = changes, nearest = each;
+  return nearest.empty() ? nearest : absl::StrCat(" Did you mean '", nearest, "'?");
+}
+
+Status check_words(const Parser& parser) {
+  const Chain chain = parser.chosen();
+  std::vector<std::string> unknown = parser.unmatched();
+  std::erase(unknown, "--");
+  const auto flag = std::find_if(unknown.begin(), unknown.end(), is_flag);
+  const bool has_commands = !chain.back()->subcommands.empty();
+  // The value of an unknown flag is a word too many as well.
+  if (flag != unknown.end()) return unknown_flag(chain, *flag);
+  if (!unknown.empty() && has_commands) return unknown_command(chain, unknown.front());
+  if (!unknown.empty()) {
+    const Command command = describe(*chain.back());
+    std::vector<std::string> takes;
+    for (const Parameter& argument : command.arguments) takes.push_back(argument.value);
+    const bool has_target = chain.back()->find_flag("--output") && !takes.empty();
+    return usage(
+        absl::StrCat("`", name_of(chain), "` takes ",
+                     takes.empty() ? "no argument" : "only " + absl::StrJoin(takes, " and "),
+                     ": leave ", shown(unknown.front()), " out",
+                     has_target ? ", or write -o before it to put the content there" : "", "."));
+  }
+  if (has_commands && !chain.back()->on_chosen)
+    return usage(absl::StrCat("`", name_of(chain),
+                              "` needs a command: ", one_of(names_below(*chain.back())), "."));
+  return {};
+}
+
+Error value_error(Parser& parser, const Chain& chain, const std::string& failure) {
+  for (const CommandSpec* command : chain) {
+    for (const FlagSpec& flag : command->flags) {
+      const Words& values = parser.values(flag);
+      if (flag.is_required && values.empty())
+        return usage(absl::StrCat("`", name_of(chain), "` needs ", flag.name, ": ", flag.help));
+      if (values.empty()) continue;
+      if (const auto text = parser.rejection(flag))
+        return usage(absl::StrCat(flag.name, ": ", value_text(flag, values, *text)));
+    }
+  }
+  return usage(failure);
+}
+
+std::string without_secrets(std::string message) {
+  for (std::size_t at = 0; (at = message.find('#', at)) != message.npos; ++at) {
+    std::size_t end = at + 1;
+    while (end < message.size() && is_of_secret(message[end])) ++end;
+    if (end - at > kLeastOfSecret) message.replace(at + 1, end - at - 1, "...");
+  }
+  return message;
+}
+
+}  // namespace p2p::cli

@@ -1,0 +1,91 @@
+#include "tools/p2p/parser/variables.h"
+
+#include <algorithm>
+#include <cctype>
+#include <cstdlib>
+#include <filesystem>
+#include <initializer_list>
+
+#include "base/endpoint.h"
+
+namespace p2p::cli {
+namespace {
+
+bool is_one_of(const std::string& flag, std::initializer_list<const char*> flags) {
+  return std::find(flags.begin(), flags.end(), flag) != flags.end();
+}
+
+// Flags of a fetch or seed that an agent does not take from a command.
+bool is_for_own_process(const std::string& flag) {
+  return is_one_of(flag,
+                   {"--listen", "--gossip", "--join", "--cluster-key", "--advertise", "--from",
+                    "--up-limit", "--down-limit", "--peer-up-limit", "--peer-down-limit"});
+}
+
+bool is_for_agent(const std::string& flag) {
+  return is_one_of(flag, {"--store-only", "--detach", "--pin"});
+}
+
+bool is_client(const std::string& command) { return command == "fetch" || command == "seed"; }
+
+bool needs_agent(const GivenFlags& given) {
+  const auto is_given = [&](const char* flag) {
+    return !is_one_of(given(flag), {"", "0", "false", "no", "off"});
+  };
+  return !is_given("--no-agent") && (is_given("--agent") || is_given("--store-only") ||
+                                     is_given("--detach") || is_given("--pin"));
+}
+
+// Does the variable that all commands share mean this command?
+bool makes_sense(const std::string& command, const std::string& flag, const std::string& value,
+                 const GivenFlags& given) {
+  // A folder for the agent, redis://HOST:PORT for the tracker.
+  if (flag == "--store") return (value.find("://") != value.npos) == (command == "tracker");
+  // What to fetch is not what is seeded.
+  if (command == "seed" && flag == "--link") return false;
+  std::error_code ignored;
+  if (command == "keygen" && flag == "--output")
+    return value != "-" && value.back() != '/' && !std::filesystem::is_directory(value, ignored);
+  if (command == "node" && flag == "--advertise") return IpAddress::parse(value).has_value();
+  if (flag == "--store-password-file") return !given("--store").empty();
+  if (command == "tracker" && flag == "--http-host")
+    return !given("--http").empty() || !given("--metrics").empty();
+  if (command == "fetch" && (is_for_agent(flag) || flag == "--json"))
+    return given("--output") != "-";
+  return !is_client(command) || !is_for_own_process(flag) || !needs_agent(given);
+}
+
+std::string own_name(const std::string& command, const std::string& shared) {
+  std::string name = "P2P_";
+  for (const char c : command)
+    name += c == '-' ? '_' : static_cast<char>(std::toupper(static_cast<unsigned char>(c)));
+  return name + shared.substr(3);
+}
+
+}  // namespace
+
+std::string variable(const std::string& name) {
+  const char* const value = std::getenv(name.c_str());
+  const std::string text = value ? value : "";
+  return text.find_first_not_of(" \t\r\n") == text.npos ? "" : text;
+}
+
+int dependency_of(const std::string& command, const std::string& flag) {
+  if (is_client(command) && is_for_own_process(flag)) return 2;
+  const bool second = is_for_agent(flag) || flag == "--json" || flag == "--http-host" ||
+                      flag == "--store-password-file";
+  return second ? 1 : 0;
+}
+
+std::optional<VariableValue> value_of_variable(const std::string& command, const std::string& flag,
+                                               const std::string& shared, const GivenFlags& given) {
+  if (!command.empty()) {
+    const std::string name = own_name(command, shared);
+    if (std::string value = variable(name); !value.empty()) return VariableValue{name, value};
+  }
+  std::string value = variable(shared);
+  if (value.empty() || !makes_sense(command, flag, value, given)) return std::nullopt;
+  return VariableValue{shared, std::move(value)};
+}
+
+}  // namespace p2p::cli
