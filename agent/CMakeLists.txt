@@ -15,6 +15,7 @@ add_library(p2p_agent STATIC
   readable.cc
   requests.cc
   retention.cc
+  socket_path.cc
   store_blobs.cc
 )
 target_link_libraries(p2p_agent PUBLIC p2p_node nlohmann_json::nlohmann_json)

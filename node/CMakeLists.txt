@@ -9,6 +9,7 @@ add_library(p2p_node STATIC
   hosted_swarm.cc
   link_owners.cc
   lookup_client.cc
+  member_state.cc
   name_client.cc
   name_history.cc
   node.cc

@@ -1,10 +1,13 @@
 add_library(p2p_os STATIC
   atomic_file.cc
+  key_file.cc
   mounts.cc
   on_threads.cc
   private_file.cc
   remove_tree.cc
   rooted.cc
+  service_notify.cc
+  state_folder.cc
   temp_folder.cc
 )
 target_link_libraries(p2p_os PUBLIC p2p_base PRIVATE p2p_crypto Threads::Threads)

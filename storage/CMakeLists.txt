@@ -11,6 +11,7 @@ add_library(p2p_storage STATIC
   proof_journal.cc
   reuse_plan.cc
   scan.cc
+  seed_state.cc
   store.cc
   store_copy.cc
   store_part.cc

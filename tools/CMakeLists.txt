@@ -10,6 +10,8 @@ add_library(p2p_tools STATIC
   p2p/parser/variables.cc
 )
 target_link_libraries(p2p_tools PUBLIC p2p_base p2p_content PRIVATE lib_toml CLI11::CLI11)
+# Each of these includes a large header-only library.
+p2p_compile_alone(p2p/parser/config_text.cc p2p/parser/parser.cc)
 
 # What `p2p follow` runs is the script that brings releases to hosts.
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS deploy/release.sh)
@@ -32,16 +34,15 @@ add_executable(p2p
   p2p/images_command.cc
   p2p/images_service.cc
   p2p/inspect_command.cc
-  p2p/key_file.cc
   p2p/keys_command.cc
   p2p/last_word.cc
   p2p/limit_options.cc
   p2p/lookup_command.cc
   p2p/main.cc
   p2p/man_command.cc
-  p2p/member_state.cc
   p2p/members_command.cc
   p2p/mount_command.cc
+  p2p/network_options.cc
   p2p/node_command.cc
   p2p/observer.cc
   p2p/options.cc
@@ -57,9 +58,7 @@ add_executable(p2p
   p2p/script_run.cc
   p2p/seed_command.cc
   p2p/seed_progress.cc
-  p2p/service_notify.cc
   p2p/standard_streams.cc
-  p2p/state_folder.cc
   p2p/store_commands.cc
   p2p/stream_fetch.cc
   p2p/table_text.cc

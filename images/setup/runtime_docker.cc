@@ -14,7 +14,7 @@ namespace fs = std::filesystem;
 
 constexpr const char* kKey = "registry-mirrors";
 constexpr const char* kHub = "docker.io";
-constexpr std::string_view kBlanks = " \t\r\n";
+constexpr std::string_view kJsonWhitespace = " \t\r\n";
 
 // ---- flags of the daemon ----
 
@@ -35,8 +35,10 @@ Status append_flag_lines(RuntimeFiles& files, const fs::path& path, bool is_unit
   for (const std::string& each : lines_with_ends(*text)) {
     ++number;
     std::string_view line = each;
-    while (!line.empty() && kBlanks.find(line.back()) != kBlanks.npos) line.remove_suffix(1);
-    while (!line.empty() && kBlanks.find(line.front()) != kBlanks.npos) line.remove_prefix(1);
+    while (!line.empty() && kJsonWhitespace.find(line.back()) != kJsonWhitespace.npos)
+      line.remove_suffix(1);
+    while (!line.empty() && kJsonWhitespace.find(line.front()) != kJsonWhitespace.npos)
+      line.remove_prefix(1);
     if (line.starts_with('#') || line.starts_with(';')) continue;
     if (is_unit && line == "ExecStart=")
       lines.erase(std::remove_if(lines.begin(), lines.end(),
@@ -100,7 +102,7 @@ struct Member {
 };
 
 std::size_t skip_blanks(std::string_view text, std::size_t at) {
-  return std::min(text.find_first_not_of(kBlanks, at), text.size());
+  return std::min(text.find_first_not_of(kJsonWhitespace, at), text.size());
 }
 
 std::size_t end_of_text(std::string_view text, std::size_t at) {
@@ -117,7 +119,8 @@ std::size_t end_of_value(std::string_view text, std::size_t at) {
       continue;
     }
     const bool closes = c == ']' || c == '}';
-    if (depth == 0 && (closes || c == ',' || kBlanks.find(c) != kBlanks.npos)) return at;
+    if (depth == 0 && (closes || c == ',' || kJsonWhitespace.find(c) != kJsonWhitespace.npos))
+      return at;
     ++at;
     depth += c == '[' || c == '{';
     if (closes && --depth == 0) return at;
@@ -149,7 +152,9 @@ std::size_t line_at(std::string_view text, std::size_t at) {
   return 1 + static_cast<std::size_t>(std::count(text.begin(), text.begin() + at, '\n'));
 }
 
-bool is_blank(std::string_view text) { return text.find_first_not_of(kBlanks) == text.npos; }
+bool is_blank(std::string_view text) {
+  return text.find_first_not_of(kJsonWhitespace) == text.npos;
+}
 
 // What the text says; an empty one says nothing. kMalformed with the line.
 Result<nlohmann::json> read_object(const std::string& text, const std::string& shown) {
@@ -194,7 +199,7 @@ std::string with_mirror(const std::string& text, const std::string& url) {
                            absl::StrCat(end, "  ", member, end));
   // As the last one is set off from what is before it.
   const std::size_t key = members.back().begin;
-  const std::size_t before = text.find_last_not_of(kBlanks, key - 1) + 1;
+  const std::size_t before = text.find_last_not_of(kJsonWhitespace, key - 1) + 1;
   return changed.insert(members.back().end,
                         absl::StrCat(",", text.substr(before, key - before), member));
 }
@@ -202,7 +207,7 @@ std::string with_mirror(const std::string& text, const std::string& url) {
 // With all of the text of a member or an element gone, and the comma that parted it from others.
 std::string without(const std::string& text, std::size_t begin, std::size_t end) {
   const std::size_t next = skip_blanks(text, end);
-  const std::size_t before = text.find_last_not_of(kBlanks, begin - 1);
+  const std::size_t before = text.find_last_not_of(kJsonWhitespace, begin - 1);
   if (next < text.size() && text[next] == ',')
     end = skip_blanks(text, next + 1);
   else if (text[before] == ',')

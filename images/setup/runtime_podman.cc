@@ -153,7 +153,7 @@ Status add_entry(RuntimeFiles& files, const std::string& registry, const std::st
 }
 
 // What is ours in a file, but for the mark: entries that we made go whole.
-Result<std::string> without_ours(TomlText toml) {
+Result<std::string> without_our_mirrors(TomlText toml) {
   for (bool found = true; found;) {
     found = false;
     for (std::size_t i = toml.sections().size(); i-- > 0 && !found;) {
@@ -176,7 +176,7 @@ Status take_out_of(RuntimeFiles& files, const fs::path& path) {
   P2P_ASSIGN(const std::optional<std::string> old, files.read(path));
   if (!old || old->find(kSetupMark) == old->npos) return {};
   P2P_ASSIGN(TomlText toml, read_toml(files, path));
-  P2P_ASSIGN(std::string text, without_ours(std::move(toml)));
+  P2P_ASSIGN(std::string text, without_our_mirrors(std::move(toml)));
   if (text.empty() && !files.has_backup(path))
     files.remove(path);
   else

@@ -19,16 +19,16 @@
 #include "absl/strings/str_replace.h"
 #include "agent/json_line.h"
 #include "agent/requests.h"
+#include "agent/socket_path.h"
 #include "base/exit_code.h"
 #include "net/log.h"
+#include "os/state_folder.h"
 #include "tools/p2p/parser/command_line.h"
-#include "tools/p2p/state_folder.h"
 
 namespace p2p::cli {
 namespace {
 
-constexpr const char* kSystemSocket = "/run/p2p/agent.sock";
-constexpr std::size_t kMaxSocketPath = sizeof(sockaddr_un::sun_path) - 1;
+using agent::kMaxSocketPath;
 // How soon an interruption is noticed.
 constexpr int kPollMs = 100;
 
@@ -39,41 +39,6 @@ void notice_interruptions() {
   action.sa_handler = [](int) { interrupted = 1; };
   sigaction(SIGINT, &action, nullptr);
   sigaction(SIGTERM, &action, nullptr);
-}
-
-std::filesystem::path user_socket() {
-  const char* folder = std::getenv("XDG_RUNTIME_DIR");
-  return folder && *folder == '/' ? std::filesystem::path(folder) / "p2p" / "agent.sock"
-                                  : std::filesystem::path();
-}
-
-// Where a user without a session has one (cron, su, containers).
-std::filesystem::path state_socket() {
-  const auto folder = state_folder();
-  return folder ? *folder / "agent.sock" : std::filesystem::path();
-}
-
-// The last resort: a service's user may have no home. Where somebody else made the folder, none.
-std::filesystem::path temporary_socket() {
-  const std::string folder = absl::StrCat("/tmp/p2p-", geteuid());
-  struct stat found {};
-  const bool there = lstat(folder.c_str(), &found) == 0;
-  const bool own =
-      S_ISDIR(found.st_mode) && found.st_uid == geteuid() && (found.st_mode & 022) == 0;
-  return there && !own ? std::filesystem::path() : std::filesystem::path(folder) / "agent.sock";
-}
-
-// Can a socket be made there? Makes the folder where it is missing, for its user alone, or in /run
-// for all who may be in the socket's group.
-bool is_place_for_socket(const std::filesystem::path& socket) {
-  if (socket.empty() || socket.string().size() > kMaxSocketPath) return false;
-  const std::filesystem::path folder = socket.parent_path();
-  std::error_code failure;
-  std::filesystem::create_directories(folder.parent_path(), failure);
-  mkdir(folder.c_str(), socket == kSystemSocket ? 0755 : 0700);
-  struct stat found {};
-  const bool own = lstat(folder.c_str(), &found) == 0 && found.st_uid == geteuid();
-  return (own || socket == kSystemSocket) && access(folder.c_str(), W_OK | X_OK) == 0;
 }
 
 // The variable that all commands of a host share: P2P_UP_LIMIT.
@@ -102,21 +67,6 @@ Result<int> try_connect(const std::filesystem::path& path, int& failure) {
 }  // namespace
 
 bool is_interrupted() { return interrupted != 0; }
-
-void add_agent_options(CommandSpec& command, AgentOptions& options, bool can_do_without) {
-  add_file_option(command, "--agent", options.socket,
-                  can_do_without ? "The socket of this host's agent, which does the work where it "
-                                   "runs; looked for at the usual places by default"
-                                 : "The socket of this host's agent; looked for at the usual "
-                                   "places by default");
-  if (!can_do_without) return;
-  command.add_flag("--no-agent", options.never, "Do it in this process, also where an agent runs")
-      ->envname("P2P_NO_AGENT");
-}
-
-bool demands_agent(const AgentOptions& options) {
-  return !options.never && !options.socket.empty() && with_origin("--agent:") == "--agent:";
-}
 
 std::vector<std::string> own_network_flags(const std::string& listen, const GossipOptions& gossip,
                                            const std::string& cluster_key,
@@ -155,19 +105,8 @@ std::string flag_without_agent(const std::vector<std::string>& flags, const Agen
   return "";
 }
 
-std::filesystem::path make_agent_socket_folder() {
-  if (const char* folder = std::getenv("RUNTIME_DIRECTORY"); folder && *folder == '/')
-    return std::filesystem::path(folder) / "agent.sock";
-  std::vector<std::filesystem::path> places = {user_socket(), state_socket(), temporary_socket()};
-  places.insert(geteuid() == 0 ? places.begin() : places.end(), kSystemSocket);
-  for (const std::filesystem::path& place : places)
-    if (is_place_for_socket(place)) return place;
-  return kSystemSocket;
-}
-
 Result<std::optional<AgentClient>> AgentClient::connect(const AgentOptions& options) {
-  std::vector<std::filesystem::path> places = {kSystemSocket, user_socket(), state_socket(),
-                                               temporary_socket()};
+  std::vector<std::filesystem::path> places = {agent::find_socket().value_or("")};
   const bool named = !options.socket.empty();
   if (named) places = {options.socket};
   if (options.never) places.clear();
@@ -192,11 +131,7 @@ Result<std::optional<AgentClient>> AgentClient::connect(const AgentOptions& opti
 Result<AgentClient> AgentClient::require(const AgentOptions& options) {
   P2P_ASSIGN(auto client, connect(options));
   if (client) return *std::move(client);
-  return Error{ErrorCode::kUnreachable,
-               absl::StrCat("no agent runs on this host that this user may speak to: start `p2p "
-                            "agent`, or name its socket by --agent (looked at ",
-                            kSystemSocket,
-                            user_socket().empty() ? "" : " and " + user_socket().string(), ")")};
+  return agent::no_agent_error();
 }
 
 AgentClient::AgentClient(AgentClient&& other) noexcept

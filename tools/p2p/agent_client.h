@@ -13,19 +13,9 @@
 #include "tools/p2p/commands.h"
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/limit_options.h"
+#include "tools/p2p/network_options.h"
 
 namespace p2p::cli {
-
-struct AgentOptions {
-  std::string socket;
-  bool never = false;
-};
-
-// --agent and, for commands that can do without one, --no-agent.
-void add_agent_options(CommandSpec& command, AgentOptions& options, bool can_do_without);
-
-// Does the person insist on an agent? P2P_AGENT only says where the one of this host is.
-bool demands_agent(const AgentOptions& options);
 
 // Those that are given of the flags about a process's own network, which an agent does not take
 // from a command.
@@ -37,11 +27,6 @@ std::vector<std::string> own_network_flags(const std::string& listen, const Goss
 // empty: none. A variable of the whole host, like P2P_LISTEN, is no reason where the agent has a
 // value for the same flag. Where it is one, the log says so: the person may not know.
 std::string flag_without_agent(const std::vector<std::string>& flags, const AgentOptions& options);
-
-// Where an agent listens that nobody told otherwise, in a folder that is made where it is missing:
-// systemd's RUNTIME_DIRECTORY, for root /run/p2p, for others XDG_RUNTIME_DIR, else the state
-// folder.
-std::filesystem::path make_agent_socket_folder();
 
 class AgentClient {
  public:
@@ -73,10 +58,6 @@ class AgentClient {
   std::filesystem::path place_;
   std::string unread_;
 };
-
-// A link; or, where an agent runs, the link of a content that it has, by what `p2p list` shows of
-// it: its name, or its id.
-Result<Link> link_or_content(const std::string& text, const AgentOptions& options);
 
 // Has the person asked this process to end? From the first AgentClient on.
 bool is_interrupted();

@@ -9,21 +9,21 @@
 #include "agent/agent.h"
 #include "agent/control.h"
 #include "agent/http.h"
+#include "agent/socket_path.h"
 #include "base/exit_code.h"
 #include "base/units.h"
 #include "net/log.h"
 #include "node/node.h"
+#include "os/key_file.h"
 #include "os/rooted.h"
-#include "tools/p2p/agent_client.h"
+#include "os/service_notify.h"
+#include "os/state_folder.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/http_options.h"
 #include "tools/p2p/images_service.h"
-#include "tools/p2p/key_file.h"
 #include "tools/p2p/limit_options.h"
 #include "tools/p2p/parser/command_line.h"
-#include "tools/p2p/service_notify.h"
-#include "tools/p2p/state_folder.h"
 
 namespace p2p::cli {
 namespace {
@@ -151,7 +151,7 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
   P2P_TRY(agent.start());
   agent::Control control(loop, agent, [](ErrorCode code) -> int { return exit_code_of(code); });
   const std::filesystem::path socket =
-      options.socket.empty() ? make_agent_socket_folder() : std::filesystem::path(options.socket);
+      options.socket.empty() ? agent::prepare_socket_path() : std::filesystem::path(options.socket);
   P2P_TRY(control.listen(socket));
   P2P_ASSIGN(const auto images, ImagesService::start(loop, agent, control, options.images));
   if (images)

@@ -14,12 +14,15 @@
 #include "base/result.h"
 #include "base/time.h"
 #include "content/link.h"
-#include "content/manifest.h"
-#include "content/part.h"
 #include "crypto/keys.h"
-#include "storage/scan.h"
 #include "tools/p2p/parser/command_spec.h"
 #include "tools/p2p/progress_line.h"
+
+namespace p2p {
+struct Manifest;
+struct PartPatterns;
+struct ScanOptions;
+}  // namespace p2p
 
 namespace p2p::cli {
 
@@ -90,7 +93,7 @@ Result<Link> read_link(const std::string& argument);
 Result<std::string> read_link_text(const std::string& argument);
 // A file of one short line (a password), without the blanks around it.
 Result<std::string> read_short_file(const std::string& flag, const std::string& path);
-// The key that is in use, of the key file (tools/p2p/key_file.h).
+// The key that is in use, of the key file (os/key_file.h).
 Result<std::optional<Secret>> read_cluster_key(const std::string& path);
 // The secret that peers of a link share: its own, or the cluster key.
 Result<Secret> peer_secret(const Link& link, const std::optional<Secret>& cluster_key);

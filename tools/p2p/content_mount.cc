@@ -11,8 +11,8 @@
 #include "mount/chunk_reads.h"
 #include "net/log.h"
 #include "os/private_file.h"
+#include "os/service_notify.h"
 #include "tools/p2p/fetch_progress.h"
-#include "tools/p2p/service_notify.h"
 
 namespace p2p::cli {
 namespace {

@@ -13,14 +13,14 @@
 #include "content/release_follower.h"
 #include "net/log.h"
 #include "node/link_owners.h"
+#include "os/key_file.h"
 #include "os/private_file.h"
+#include "os/service_notify.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/gossip_options.h"
-#include "tools/p2p/key_file.h"
 #include "tools/p2p/last_word.h"
 #include "tools/p2p/release_script.h"
 #include "tools/p2p/script_run.h"
-#include "tools/p2p/service_notify.h"
 
 namespace p2p::cli {
 namespace {

@@ -6,9 +6,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "net/log.h"
+#include "node/member_state.h"
 #include "node/node.h"
-#include "tools/p2p/key_file.h"
-#include "tools/p2p/member_state.h"
+#include "os/key_file.h"
 
 namespace p2p::cli {
 namespace {
@@ -66,16 +66,16 @@ Result<std::optional<Membership>> membership_of(const GossipOptions& options,
     P2P_ASSIGN(config.listen, parse_place("--gossip", options.gossip));
   }
   if (advertised) config.advertised = Endpoint{*advertised, config.listen.port};
-  P2P_ASSIGN(const MemberState state, open_member_state(config.listen.port));
+  P2P_ASSIGN(const net::MemberState state, net::open_member_state(config.listen.port));
   membership.identity = state.identity;
   config.epoch = state.epoch;
   config.known = state.known;
   if (!state.known_file.empty()) {
     config.keep = [file = state.known_file](const std::vector<Endpoint>& members) {
-      keep_known(file, members);
+      net::keep_known(file, members);
     };
     config.renew = [file = state.identity_file] {
-      const MemberState renewed = renewed_member(file);
+      const net::MemberState renewed = net::renewed_member(file);
       return gossip::MemberKey{renewed.identity.public_key, renewed.epoch};
     };
   }
@@ -90,7 +90,7 @@ Result<net::GossipConfig> observer_of(const std::vector<std::string>& join,
   if (config.join.empty() && config.known.empty())
     return Error{ErrorCode::kUsage, "--join: the HOST:PORT of a member of the cluster is needed"};
   config.observer = true;
-  config.epoch = passing_member().epoch;
+  config.epoch = net::passing_member().epoch;
   return config;
 }
 

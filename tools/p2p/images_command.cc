@@ -10,8 +10,8 @@
 #include "images/setup/runtime_setup.h"
 #include "net/terminal_text.h"
 #include "tools/p2p/agent_answer.h"
-#include "tools/p2p/agent_client.h"
 #include "tools/p2p/commands.h"
+#include "tools/p2p/network_options.h"
 #include "tools/p2p/progress_line.h"
 #include "tools/p2p/runtime_setup_command.h"
 #include "tools/p2p/standard_streams.h"
@@ -19,8 +19,6 @@
 
 namespace p2p::cli {
 namespace {
-
-using namespace images::setup;
 
 struct ImagesCommandOptions {
   AgentOptions agent;
@@ -54,16 +52,18 @@ void print_images(const nlohmann::json& images) {
 }
 
 Result<int> show_images(const ImagesCommandOptions& options) {
-  P2P_ASSIGN(AgentClient agent, AgentClient::require(options.agent));
+  P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
   P2P_ASSIGN(nlohmann::json answer, agent.ask({{"op", "images"}}));
   return read_answers([&]() -> Result<int> {
     const auto registries = answer.at("registries").get<std::vector<std::string>>();
     const std::string mirror = answer.at("mirror");
-    P2P_ASSIGN(const MirrorSetup setup, parse_mirror_setup(mirror, registries));
-    const std::vector<RuntimeStatus> runtimes = runtime_status("/", setup);
+    P2P_ASSIGN(const images::setup::MirrorSetup setup,
+               images::setup::parse_mirror_setup(mirror, registries));
+    const std::vector<images::setup::RuntimeStatus> runtimes =
+        images::setup::runtime_status("/", setup);
     if (options.json) {
       answer.erase("event");
-      for (const RuntimeStatus& runtime : runtimes)
+      for (const images::setup::RuntimeStatus& runtime : runtimes)
         answer["runtimes"].push_back({{"runtime", std::string(name_of(runtime.runtime))},
                                       {"set_up", runtime.is_set_up},
                                       {"status", runtime.sentence}});
@@ -72,7 +72,7 @@ Result<int> show_images(const ImagesCommandOptions& options) {
     }
     print(absl::StrCat("mirror     ", mirror, ", for ", registries.size(),
                        registries.size() == 1 ? " registry\n" : " registries\n"));
-    for (const RuntimeStatus& runtime : runtimes) print(runtime.sentence + "\n");
+    for (const images::setup::RuntimeStatus& runtime : runtimes) print(runtime.sentence + "\n");
     if (runtimes.empty()) print("no containerd, Podman, CRI-O or Docker was found on this host\n");
     print(absl::StrCat("requests   ", agent::json_line(answer.at("requests")), ", ",
                        agent::json_line(answer.at("hits")), " for what was here or at peers; ",
@@ -83,30 +83,27 @@ Result<int> show_images(const ImagesCommandOptions& options) {
 }
 
 Result<int> fetch_image(const ImagesCommandOptions& options) {
-  P2P_ASSIGN(AgentClient agent, AgentClient::require(options.agent));
-  P2P_TRY(agent.send({{"op", "images_fetch"}, {"image", options.image}}));
+  P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
   ProgressLine line;
+  const auto show_progress = [&](const nlohmann::json& answer) {
+    if (options.json) return print(agent::json_line(answer) + "\n");
+    line.draw(absl::StrCat(options.image, "  ", agent::json_line(answer.at("blobs")), " of ",
+                           agent::json_line(answer.at("blobs_total")), " files  ",
+                           format_bytes(answer.at("bytes").get<std::uint64_t>()), " of ",
+                           format_bytes(answer.at("bytes_total").get<std::uint64_t>())));
+  };
+  P2P_ASSIGN(const nlohmann::json answer,
+             agent.ask({{"op", "images_fetch"}, {"image", options.image}}, show_progress));
+  line.wipe();
   return read_answers([&]() -> Result<int> {
-    for (;;) {
-      P2P_ASSIGN(nlohmann::json answer, agent.next());
-      const std::string event = answer.at("event");
-      if (options.json) print(agent::json_line(answer) + "\n");
-      if (event == "progress") {
-        if (!options.json)
-          line.draw(absl::StrCat(options.image, "  ", agent::json_line(answer.at("blobs")), " of ",
-                                 agent::json_line(answer.at("blobs_total")), " files  ",
-                                 format_bytes(answer.at("bytes").get<std::uint64_t>()), " of ",
-                                 format_bytes(answer.at("bytes_total").get<std::uint64_t>())));
-        continue;
-      }
-      line.wipe();
-      if (!options.json)
-        print(absl::StrCat("fetched ", answer.at("image").get<std::string>(), ": ",
-                           format_bytes(answer.at("bytes").get<std::uint64_t>()), " in ",
-                           agent::json_line(answer.at("blobs")), " files, ",
-                           answer.at("digest").get<std::string>(), "\n"));
-      return kOk;
-    }
+    if (options.json)
+      print(agent::json_line(answer) + "\n");
+    else
+      print(absl::StrCat("fetched ", answer.at("image").get<std::string>(), ": ",
+                         format_bytes(answer.at("bytes").get<std::uint64_t>()), " in ",
+                         agent::json_line(answer.at("blobs")), " files, ",
+                         answer.at("digest").get<std::string>(), "\n"));
+    return kOk;
   });
 }
 

@@ -9,6 +9,7 @@
 #include "agent/json_line.h"
 #include "base/exit_code.h"
 #include "base/units.h"
+#include "content/part.h"
 #include "content/part_check.h"
 #include "content/pasted_link.h"
 #include "crypto/digest.h"

@@ -3,8 +3,8 @@
 
 #include "base/exit_code.h"
 #include "crypto/keyring.h"
+#include "os/key_file.h"
 #include "tools/p2p/commands.h"
-#include "tools/p2p/key_file.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {

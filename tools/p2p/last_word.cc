@@ -10,10 +10,10 @@
 #include "base/units.h"
 #include "net/log.h"
 #include "node/link_owners.h"
+#include "os/key_file.h"
 #include "os/private_file.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/gossip_options.h"
-#include "tools/p2p/key_file.h"
 #include "tools/p2p/observer.h"
 #include "tools/p2p/standard_streams.h"
 

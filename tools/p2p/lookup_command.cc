@@ -13,7 +13,7 @@
 #include "net/log.h"
 #include "node/link_owners.h"
 #include "node/lookup_client.h"
-#include "tools/p2p/key_file.h"
+#include "os/key_file.h"
 #include "tools/p2p/observer.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/table_text.h"

@@ -9,7 +9,7 @@
 #include "base/exit_code.h"
 #include "base/units.h"
 #include "net/log.h"
-#include "tools/p2p/member_state.h"
+#include "node/member_state.h"
 #include "tools/p2p/observer.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/table_text.h"
@@ -29,7 +29,7 @@ struct MembersOptions {
 // Of the live ones since their start, by their own clocks; of others since they are what they are.
 Duration age_of(const Member& member) {
   if (member.status != MemberStatus::kAlive) return net::Loop::now() - member.since;
-  const std::uint64_t now = clock_ms();
+  const std::uint64_t now = net::clock_ms();
   return std::chrono::milliseconds(now - std::min(now, member.claim->epoch));
 }
 

@@ -8,9 +8,9 @@
 #include "gossip/ownership.h"
 #include "net/log.h"
 #include "net/udp_silence.h"
+#include "node/member_state.h"
+#include "os/key_file.h"
 #include "tools/p2p/gossip_options.h"
-#include "tools/p2p/key_file.h"
-#include "tools/p2p/member_state.h"
 
 namespace p2p::cli {
 namespace {
@@ -37,7 +37,7 @@ Result<net::GossipConfig> observer_config(const ObserverOptions& options,
                                           const std::vector<HostPort>& of_link) {
   P2P_ASSIGN(const Keyring keys, read_cluster_keys(options.cluster_key));
   if (!options.join.empty() || !of_link.empty()) return observer_of(options.join, of_link, keys);
-  return observer_of({}, {}, keys, known_on_this_host());
+  return observer_of({}, {}, keys, net::known_on_this_host());
 }
 
 void add_cluster_options(CommandSpec& command, ClusterOptions& options) {
@@ -55,7 +55,7 @@ Observer::Observer(net::SteppedLoop& loop, net::GossipConfig config, Duration pa
     : loop_(loop),
       config_(config),
       patience_(patience),
-      gossip_(loop.loop(), std::move(config), passing_member().identity.public_key,
+      gossip_(loop.loop(), std::move(config), net::passing_member().identity.public_key,
               Random(random_seed()),
               {nullptr, [this](const PeerId& id) { reached_.insert(id); },
                [this](std::size_t answers) { absent_answers_ = answers; }}) {}

@@ -9,11 +9,11 @@
 #include "absl/strings/str_cat.h"
 #include "base/exit_code.h"
 #include "net/log.h"
+#include "os/state_folder.h"
 #include "tools/p2p/last_word.h"
 #include "tools/p2p/publisher_key.h"
 #include "tools/p2p/seed_command.h"
 #include "tools/p2p/standard_streams.h"
-#include "tools/p2p/state_folder.h"
 
 namespace p2p::cli {
 namespace {

@@ -13,8 +13,6 @@
 namespace p2p::cli {
 namespace {
 
-using namespace images::setup;
-
 struct SetupOptions {
   bool containerd = false, podman = false, docker = false;
   bool dry_run = false, undo = false;
@@ -23,13 +21,13 @@ struct SetupOptions {
 };
 
 // Those that flags name, else those that are there.
-Result<std::vector<Runtime>> chosen_runtimes(const SetupOptions& options) {
-  std::vector<Runtime> runtimes;
-  if (options.containerd) runtimes.push_back(Runtime::kContainerd);
-  if (options.podman) runtimes.push_back(Runtime::kPodman);
-  if (options.docker) runtimes.push_back(Runtime::kDocker);
+Result<std::vector<images::setup::Runtime>> chosen_runtimes(const SetupOptions& options) {
+  std::vector<images::setup::Runtime> runtimes;
+  if (options.containerd) runtimes.push_back(images::setup::Runtime::kContainerd);
+  if (options.podman) runtimes.push_back(images::setup::Runtime::kPodman);
+  if (options.docker) runtimes.push_back(images::setup::Runtime::kDocker);
   if (!runtimes.empty()) return runtimes;
-  for (const FoundRuntime& found : find_runtimes(options.root)) {
+  for (const images::setup::FoundRuntime& found : images::setup::find_runtimes(options.root)) {
     print(absl::StrCat("found ", std::string(name_of(found.runtime)), ": ", found.trace, "\n"));
     runtimes.push_back(found.runtime);
   }
@@ -47,11 +45,12 @@ Error as_root(Error error) {
 }
 
 Result<int> set_up(const SetupOptions& options) {
-  P2P_ASSIGN(const MirrorSetup setup, parse_mirror_setup(options.mirror, options.registries));
-  P2P_ASSIGN(const std::vector<Runtime> runtimes, chosen_runtimes(options));
-  RuntimeFiles files(options.root);
+  P2P_ASSIGN(const images::setup::MirrorSetup setup,
+             images::setup::parse_mirror_setup(options.mirror, options.registries));
+  P2P_ASSIGN(const std::vector<images::setup::Runtime> runtimes, chosen_runtimes(options));
+  images::setup::RuntimeFiles files(options.root);
   std::vector<std::string> notes, commands;
-  for (const Runtime runtime : runtimes) {
+  for (const images::setup::Runtime runtime : runtimes) {
     auto said = options.undo ? take_out_of_runtime(runtime, files, setup)
                              : set_up_runtime(runtime, files, setup);
     if (!said) return as_root(std::move(said).error());
@@ -59,13 +58,13 @@ Result<int> set_up(const SetupOptions& options) {
       notes.push_back(absl::StrCat(std::string(name_of(runtime)), ": ", line));
     if (!said->command.empty()) commands.push_back(said->command);
   }
-  const std::vector<RuntimeFiles::Change> changes = files.changes();
+  const std::vector<images::setup::RuntimeFiles::Change> changes = files.changes();
   if (options.dry_run) {
-    for (const RuntimeFiles::Change& change : changes) print(difference(change));
+    for (const images::setup::RuntimeFiles::Change& change : changes) print(difference(change));
   } else {
     std::vector<std::string> backups;
     if (Status written = files.write(backups); !written) return as_root(std::move(written).error());
-    for (const RuntimeFiles::Change& change : changes)
+    for (const images::setup::RuntimeFiles::Change& change : changes)
       print(absl::StrCat(!change.after   ? "removed "
                          : change.before ? "changed "
                                          : "wrote ",

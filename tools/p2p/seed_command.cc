@@ -15,17 +15,17 @@
 #include "node/seed.h"
 #include "os/rooted.h"
 #include "storage/scan.h"
+#include "storage/seed_state.h"
 #include "tools/p2p/agent_answer.h"
-#include "tools/p2p/agent_client.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/limit_options.h"
+#include "tools/p2p/network_options.h"
 #include "tools/p2p/parser/variables.h"
 #include "tools/p2p/piped_file.h"
 #include "tools/p2p/progress_line.h"
 #include "tools/p2p/seed_progress.h"
 #include "tools/p2p/standard_streams.h"
-#include "tools/p2p/state_folder.h"
 
 namespace p2p::cli {
 namespace {
@@ -215,16 +215,8 @@ Result<int> seed_path(const SeedOptions& options, net::SeedConfig config) {
   });
 }
 
-// Flags that say how this process is to seed by itself.
-std::string own_flag(const SeedOptions& options) {
-  auto flags =
-      own_network_flags(options.listen, options.gossip, options.cluster_key, options.limits);
-  if (!options.advertised.empty()) flags.insert(flags.begin(), "--advertise");
-  return flag_without_agent(flags, options.agent);
-}
-
 // The agent goes on when the command has ended.
-Result<int> seed_through(AgentClient agent, const SeedOptions& options) {
+Result<int> seed_through(const agent::Client& agent, const SeedOptions& options) {
   std::error_code failure;
   const std::string& given = options.paths.front();
   const std::filesystem::path path = std::filesystem::absolute(given, failure);
@@ -242,31 +234,27 @@ Result<int> seed_through(AgentClient agent, const SeedOptions& options) {
   ProgressLine line;
   P2P_ASSIGN(const ScanOptions how, scan_options(line, options.chunk_size));
   if (how.chunk_bytes) request["chunk_bytes"] = *how.chunk_bytes;
-  P2P_TRY(agent.send(request));
-  for (;;) {
-    P2P_ASSIGN(const nlohmann::json answer, agent.next());
-    if (answer.at("event") == "progress") {
-      if (how.job.progress)
-        how.job.progress(answer.value("bytes_hashed", std::uint64_t{0}),
-                         answer.value("bytes_total", std::uint64_t{0}));
-      continue;
-    }
-    line.wipe();
-    for (const auto& note : answer.value("notes", std::vector<std::string>())) net::log_warn(note);
-    P2P_ASSIGN(const Link link, Link::parse(answer.at("link").get<std::string>()));
-    if (options.on_link)
-      P2P_TRY(options.on_link(link));
-    else
-      print(link_line(link, options.output()));
-    // Agents of older versions do not say it.
-    if (answer.value("in_store", false))
-      net::log_info("the agent has " + given +
-                    " in its store already, and seeds it from there; it is pinned, until `p2p "
-                    "unpin` or `p2p rm`");
-    else
-      net::log_info("the agent seeds " + given + " from where it lies, until `p2p rm`");
-    return kOk;
-  }
+  const auto show_progress = [&](const nlohmann::json& event) {
+    if (how.job.progress)
+      how.job.progress(event.value("bytes_hashed", std::uint64_t{0}),
+                       event.value("bytes_total", std::uint64_t{0}));
+  };
+  P2P_ASSIGN(const nlohmann::json answer, agent.ask(request, show_progress));
+  line.wipe();
+  for (const auto& note : answer.value("notes", std::vector<std::string>())) net::log_warn(note);
+  P2P_ASSIGN(const Link link, Link::parse(answer.at("link").get<std::string>()));
+  if (options.on_link)
+    P2P_TRY(options.on_link(link));
+  else
+    print(link_line(link, options.output()));
+  // Agents of older versions do not say it.
+  if (answer.value("in_store", false))
+    net::log_info("the agent has " + given +
+                  " in its store already, and seeds it from there; it is pinned, until `p2p "
+                  "unpin` or `p2p rm`");
+  else
+    net::log_info("the agent seeds " + given + " from where it lies, until `p2p rm`");
+  return kOk;
 }
 
 // P2P_LINK says what to fetch. Where that is what lies at the path, this is one more seeder of it,
@@ -294,12 +282,11 @@ Result<int> seed_what_is_there(const SeedOptions& given) {
     if (demands_agent(options.agent))
       return Error{ErrorCode::kUsage,
                    why + ": give --no-agent, or put it in a file or folder of its own"};
-  } else if (const std::string flag = own_flag(options); flag.empty()) {
-    P2P_ASSIGN(auto agent, AgentClient::connect(options.agent));
-    if (agent) return read_answers([&] { return seed_through(*std::move(agent), options); });
-  } else if (demands_agent(options.agent)) {
-    return Error{ErrorCode::kUsage,
-                 flag + " is for a seed without an agent; give --no-agent, or leave it out"};
+    if (agent_listens(options.agent))
+      net::log_info(why + ", so this works without the agent of this host");
+  } else {
+    P2P_ASSIGN(const auto agent, choose_agent(options));
+    if (agent) return read_answers([&] { return seed_through(*agent, options); });
   }
   P2P_ASSIGN(net::SeedConfig config, seed_config(options));
   return options.link.empty() ? seed_path(options, std::move(config))

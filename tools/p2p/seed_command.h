@@ -7,24 +7,17 @@
 #include <vector>
 
 #include "content/link.h"
-#include "tools/p2p/agent_client.h"
 #include "tools/p2p/commands.h"
-#include "tools/p2p/gossip_options.h"
-#include "tools/p2p/limit_options.h"
+#include "tools/p2p/network_options.h"
 #include "tools/p2p/seed_progress.h"
 
 namespace p2p::cli {
 
-struct SeedOptions {
+struct SeedOptions : NetworkOptions {
   std::vector<std::string> paths;
-  std::string name, link, listen, chunk_size, cluster_key, zone;
-  std::vector<std::string> trackers, advertised;
-  unsigned lanes = default_lanes();
+  std::string name, link, chunk_size;
   bool rehash = false, json = false;
   SeedOutput output() const { return json ? SeedOutput::kJson : SeedOutput::kText; }
-  GossipOptions gossip;
-  AgentOptions agent;
-  LimitOptions limits;
   bool is_piped = false;  // the path is a file that goes with this command
   // In place of printing the link: it is called once others can fetch by it.
   std::function<Status(const Link&)> on_link = nullptr;

@@ -9,8 +9,8 @@
 #include "content/pasted_link.h"
 #include "net/terminal_text.h"
 #include "tools/p2p/agent_answer.h"
-#include "tools/p2p/agent_client.h"
 #include "tools/p2p/commands.h"
+#include "tools/p2p/network_options.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/table_text.h"
 
@@ -66,7 +66,7 @@ void print_contents(const nlohmann::json& contents) {
 }
 
 Result<int> list_contents(const StoreOptions& options) {
-  P2P_ASSIGN(AgentClient agent, AgentClient::require(options.agent));
+  P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
   P2P_ASSIGN(const nlohmann::json answer, agent.ask({{"op", "list"}}));
   const nlohmann::json& contents = answer.at("contents");
   if (!options.json) {
@@ -78,8 +78,8 @@ Result<int> list_contents(const StoreOptions& options) {
 }
 
 Result<int> show_status(const StoreOptions& options) {
-  P2P_ASSIGN(AgentClient agent, AgentClient::require(options.agent));
-  P2P_ASSIGN(nlohmann::json answer, agent.ask({{"op", "status"}}));
+  P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
+  nlohmann::json answer = agent.status();
   answer.erase("event");
   if (options.json) {
     print(agent::json_line(answer) + "\n");
@@ -116,13 +116,13 @@ std::string id_of(const std::string& text) {
 // next is done all the same; the first error gives the exit code.
 Result<int> for_each(const StoreOptions& options, const std::string& op,
                      const std::function<void(const nlohmann::json&)>& done) {
+  P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
   int code = kOk;
   for (const std::string& content : options.contents) {
-    P2P_ASSIGN(AgentClient agent, AgentClient::require(options.agent));
     const auto answer = agent.ask({{"op", op}, {"id", id_of(content)}});
     if (answer) {
       done(*answer);
-    } else if (is_interrupted()) {
+    } else if (answer.error().code == ErrorCode::kInterrupted) {
       return answer.error();
     } else {
       const int failed = fail(answer.error());
@@ -148,7 +148,7 @@ Result<int> print_links(const StoreOptions& options) {
 }
 
 Result<int> collect_garbage(const StoreOptions& options) {
-  P2P_ASSIGN(AgentClient agent, AgentClient::require(options.agent));
+  P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
   P2P_ASSIGN(const nlohmann::json answer, agent.ask({{"op", "gc"}}));
   print(absl::StrCat("removed ", format_bytes(answer.at("bytes").get<std::uint64_t>()), "\n"));
   return kOk;
@@ -181,20 +181,6 @@ void add_for_contents(CommandSpec& app, Run& run, const char* name, const char* 
 }
 
 }  // namespace
-
-Result<Link> link_or_content(const std::string& text, const AgentOptions& options) {
-  auto link = read_link(text);
-  if (link || text == "-" || text.starts_with("p2p:")) return link;
-  const auto agent = AgentClient::connect(options);
-  if (!agent || !*agent) return link;
-  return read_answers([&]() -> Result<Link> {
-    P2P_ASSIGN(AgentClient asked, AgentClient::require(options));
-    const auto answer = asked.ask({{"op", "link"}, {"id", text}});
-    if (answer) return Link::parse(answer->at("link").get<std::string>());
-    return Error{link.error().code,
-                 absl::StrCat(link.error().message, "; and ", answer.error().message)};
-  });
-}
 
 void add_store_commands(CommandSpec& app, Run& run) {
   for (const auto& [name, help, body] :

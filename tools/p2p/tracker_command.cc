@@ -6,15 +6,15 @@
 #include "net/address.h"
 #include "net/log.h"
 #include "node/tracker_daemon.h"
+#include "os/key_file.h"
+#include "os/private_file.h"
+#include "os/service_notify.h"
 #include "redis/address.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/http_options.h"
-#include "tools/p2p/key_file.h"
 #include "tools/p2p/publisher_key.h"
-#include "tools/p2p/service_notify.h"
 #include "tools/p2p/standard_streams.h"
-#include "tools/p2p/state_folder.h"
 
 namespace p2p::cli {
 namespace {

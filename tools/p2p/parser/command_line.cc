@@ -8,6 +8,7 @@
 #include <fstream>
 #include <map>
 #include <optional>
+#include <set>
 #include <utility>
 
 #include "absl/strings/ascii.h"
@@ -25,6 +26,7 @@ namespace {
 
 struct LastRead {
   Origins origins;
+  std::set<std::string> typed;
   std::map<std::string, std::string> places;  // of a flag's value that was not typed
 };
 
@@ -32,8 +34,6 @@ LastRead& last_read() {
   static LastRead instance;
   return instance;
 }
-
-Error usage(std::string message) { return Error{ErrorCode::kUsage, std::move(message)}; }
 
 // ---- words ----
 
@@ -115,11 +115,11 @@ Result<std::string> read_file(const std::string& path, const std::string& named_
   const int failure = std::filesystem::is_directory(path, ignored) ? EISDIR : errno;
   // A file that is read in part would leave out what stands further down: a tracker's key.
   if (!file.is_open() || file.bad() || (file.fail() && !file.eof()) || failure == EISDIR)
-    return usage(absl::StrCat(named_by, ": cannot read ", path, ": ",
-                              failure == 0 ? "it cannot be opened" : std::strerror(failure)));
+    return usage_error(absl::StrCat(named_by, ": cannot read ", path, ": ",
+                                    failure == 0 ? "it cannot be opened" : std::strerror(failure)));
   text.resize(static_cast<std::size_t>(file.gcount()));
   if (text.size() > kMaxConfigBytes)
-    return usage(
+    return usage_error(
         absl::StrCat(named_by, ": the file has more than ", kMaxConfigBytes, " bytes: ", path));
   return text;
 }
@@ -136,7 +136,8 @@ Result<std::optional<ConfigFile>> read_config(const Words& typed_paths) {
   }
   P2P_ASSIGN(const std::string text, read_file(file.path, file.named_by));
   auto read = parse_config(text);
-  if (!read) return usage(absl::StrCat(file.named_by, ": ", file.path, ": ", read.error().message));
+  if (!read)
+    return usage_error(absl::StrCat(file.named_by, ": ", file.path, ": ", read.error().message));
   file.text = *std::move(read);
   return std::optional(std::move(file));
 }
@@ -188,8 +189,9 @@ Result<Found> find_settings(const CommandSpec& app, const ConfigFile& file) {
       const CommandSpec* const below = command_called(*at, setting.path[i]);
       absl::StrAppend(&named, named.empty() ? "" : ".", setting.path[i]);
       if (!below)
-        return usage(absl::StrCat(where, "there is no command ", named,
-                                  on_next_line(did_you_mean(setting.path[i], names_in(*at)))));
+        return usage_error(
+            absl::StrCat(where, "there is no command ", named,
+                         on_next_line(did_you_mean(setting.path[i], names_in(*at)))));
       at = below;
     }
     const std::string& name = setting.path.back();
@@ -197,8 +199,8 @@ Result<Found> find_settings(const CommandSpec& app, const ConfigFile& file) {
     // What all commands have may stand in any section.
     if (!option) option = option_called(app, name);
     if (!option)
-      return usage(absl::StrCat(where, "there is no flag ", absl::StrJoin(setting.path, "."),
-                                on_next_line(did_you_mean(name, names_in(*at)))));
+      return usage_error(absl::StrCat(where, "there is no flag ", absl::StrJoin(setting.path, "."),
+                                      on_next_line(did_you_mean(name, names_in(*at)))));
     const auto [place, is_new] = found.emplace(option, setting);
     Setting& first = place->second;
     if (!is_new && setting.goes_on && option->repeats())
@@ -232,7 +234,7 @@ Status give(Parser& parser, const FlagSpec& flag, const Setting& setting,
   if (setting.values.empty()) return {};
   if (!flag.takes_value()) {
     if (!parser.add_switch(flag, setting.values.back()))
-      return usage(absl::StrCat(where, ": ", setting.path.back(), " is true or false"));
+      return usage_error(absl::StrCat(where, ": ", setting.path.back(), " is true or false"));
   } else if (flag.repeats()) {
     for (const std::string& value : setting.values) parser.add_value(flag, value);
   } else {
@@ -310,7 +312,7 @@ void fill_from_environment(Parser& parser, const Parser& typed, const CommandSpe
 Status check_key(const Parser& parser, const CommandSpec& command) {
   const FlagSpec* key = command.find_flag("--cluster-key");
   if (!key || parser.values(*key).empty() || !parser.values(*key).back().empty()) return {};
-  return usage(with_origin(
+  return usage_error(with_origin(
       "--cluster-key: it is empty. Name the key's file, or leave it out where all may join."));
 }
 
@@ -321,7 +323,7 @@ Result<std::string> read(const CommandSpec& app, const Words& words) {
   const Parser::Outcome first = typed.parse();
   if (first.kind == Parser::Outcome::kVersion) return first.text + "\n";
   if (first.kind == Parser::Outcome::kValueMissing)
-    return usage(absl::StrCat("'", words.back(), "' needs a value behind it."));
+    return usage_error(absl::StrCat("'", words.back(), "' needs a value behind it."));
   const Chain chosen = typed.chosen();
   const bool help = std::any_of(chosen.begin(), chosen.end(), [&](const CommandSpec* each) {
     return !typed.values(*each->find_flag("--help")).empty();
@@ -338,8 +340,12 @@ Result<std::string> read(const CommandSpec& app, const Words& words) {
   }
   fill_from_environment(parser, typed, *chosen.back(), unset);
   if (const Parser::Outcome second = parser.parse(); second.kind != Parser::Outcome::kParsed)
-    return usage(with_origin(value_error(parser, chosen, second.text).message));
+    return usage_error(with_origin(value_error(parser, chosen, second.text).message));
   P2P_TRY(check_key(parser, *chosen.back()));
+  last_read().origins.command = chosen.back()->name;
+  for (const CommandSpec* command : chosen)
+    for (const FlagSpec& flag : command->flags)
+      if (!typed.values(flag).empty()) last_read().typed.insert(flag.name);
   chosen.back()->on_chosen();
   return std::string();
 }
@@ -355,6 +361,12 @@ Result<std::string> read_command_line(const CommandSpec& app, Words words) {
 }
 
 const Origins& origins() { return last_read().origins; }
+
+std::string origin_of(const std::string& flag) {
+  const auto place = last_read().places.find(flag);
+  if (place != last_read().places.end()) return place->second;
+  return last_read().typed.contains(flag) ? flag : "";
+}
 
 std::string with_origin(const std::string& message) {
   const std::size_t colon = message.find(':');

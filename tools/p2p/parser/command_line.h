@@ -17,11 +17,16 @@ Result<std::string> read_command_line(const CommandSpec& app, Words words);
 
 // What was read last, for a daemon that reads again.
 struct Origins {
+  std::string command;                 // "fetch"
   std::string config_file;             // empty: there is none
   std::vector<std::string> overruled;  // "max-size, in line 3": a flag of the command line counts
   std::vector<std::string> warnings;   // for the log
 };
 const Origins& origins();
+
+// Where a flag's value came from: the flag's name if it was typed, the name of a variable, or
+// "line 3 of FILE". Empty if the flag was not given.
+std::string origin_of(const std::string& flag);
 
 // An error names a flag first: "--listen: ...". Where its value was not typed, the same with the
 // line or the variable that it came from.

@@ -62,22 +62,20 @@ bool has(const std::vector<std::string>& all, const std::string& one) {
   return std::find(all.begin(), all.end(), one) != all.end();
 }
 
-Error usage(std::string message) { return Error{ErrorCode::kUsage, std::move(message)}; }
-
 Error unknown_flag(const Chain& chain, const std::string& word) {
   const std::string flag = word.substr(0, word.find('='));
   const Command program = describe(*chain.front()), command = describe(*chain.back());
   std::vector<std::string> known = flags_of(command);
   if (has(known, flag))
-    return usage(absl::StrCat("'", flag, "' is a flag of `", name_of(chain),
-                              "`: write it behind the command"));
+    return usage_error(absl::StrCat("'", flag, "' is a flag of `", name_of(chain),
+                                    "`: write it behind the command"));
   for (const std::string& each : flags_of(program)) known.push_back(each);
   const std::string meant = did_you_mean(flag, known);
   std::string others;
   for (const Command* other : all_commands(program))
     if (others.empty() && has(flags_of(*other), flag))
       others = absl::StrCat(" `", other->name(), "` has it.");
-  return usage(
+  return usage_error(
       absl::StrCat("There is no flag ", shown(flag),
                    others.empty() && chain.size() == 1 ? "" : " of `" + name_of(chain) + "`", ".",
                    others.empty() ? meant : others));
@@ -91,15 +89,16 @@ std::vector<std::string> names_below(const CommandSpec& app) {
 
 Error unknown_command(const Chain& chain, const std::string& word) {
   if (chain.size() == 1 && is_meant_as_link(word))
-    return usage("A link needs a command before it: p2p fetch 'p2p://...'");
+    return usage_error("A link needs a command before it: p2p fetch 'p2p://...'");
   std::error_code ignored;
   const std::vector<std::string> names = names_below(*chain.back());
   std::string meant = did_you_mean(word, names);
   if (meant.empty() && chain.size() == 1 && std::filesystem::exists(word, ignored))
     meant = " To offer this file or folder: p2p seed " + word;
-  return usage(absl::StrCat("There is no command ", shown(word), chain.size() == 1 ? "" : " of `",
-                            chain.size() == 1 ? "" : name_of(chain) + "`", ".", meant,
-                            meant.empty() ? " There are " + absl::StrJoin(names, ", ") + "." : ""));
+  return usage_error(
+      absl::StrCat("There is no command ", shown(word), chain.size() == 1 ? "" : " of `",
+                   chain.size() == 1 ? "" : name_of(chain) + "`", ".", meant,
+                   meant.empty() ? " There are " + absl::StrJoin(names, ", ") + "." : ""));
 }
 
 std::string one_of(std::vector<std::string> choices) {
@@ -173,15 +172,15 @@ Status check_words(const Parser& parser) {
     std::vector<std::string> takes;
     for (const Parameter& argument : command.arguments) takes.push_back(argument.value);
     const bool has_target = chain.back()->find_flag("--output") && !takes.empty();
-    return usage(
+    return usage_error(
         absl::StrCat("`", name_of(chain), "` takes ",
                      takes.empty() ? "no argument" : "only " + absl::StrJoin(takes, " and "),
                      ": leave ", shown(unknown.front()), " out",
                      has_target ? ", or write -o before it to put the content there" : "", "."));
   }
   if (has_commands && !chain.back()->on_chosen)
-    return usage(absl::StrCat("`", name_of(chain),
-                              "` needs a command: ", one_of(names_below(*chain.back())), "."));
+    return usage_error(absl::StrCat(
+        "`", name_of(chain), "` needs a command: ", one_of(names_below(*chain.back())), "."));
   return {};
 }
 
@@ -190,13 +189,14 @@ Error value_error(Parser& parser, const Chain& chain, const std::string& failure
     for (const FlagSpec& flag : command->flags) {
       const Words& values = parser.values(flag);
       if (flag.is_required && values.empty())
-        return usage(absl::StrCat("`", name_of(chain), "` needs ", flag.name, ": ", flag.help));
+        return usage_error(
+            absl::StrCat("`", name_of(chain), "` needs ", flag.name, ": ", flag.help));
       if (values.empty()) continue;
       if (const auto text = parser.rejection(flag))
-        return usage(absl::StrCat(flag.name, ": ", value_text(flag, values, *text)));
+        return usage_error(absl::StrCat(flag.name, ": ", value_text(flag, values, *text)));
     }
   }
-  return usage(failure);
+  return usage_error(failure);
 }
 
 std::string without_secrets(std::string message) {

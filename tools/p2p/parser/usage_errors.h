@@ -2,12 +2,17 @@
 #pragma once
 
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "base/result.h"
 #include "tools/p2p/parser/parser.h"
 
 namespace p2p::cli {
+
+inline Error usage_error(std::string message) {
+  return Error{ErrorCode::kUsage, std::move(message)};
+}
 
 // "p2p keys add"
 std::string name_of(const Chain& chain);

@@ -1,4 +1,4 @@
-#include "tools/p2p/key_file.h"
+#include "os/key_file.h"
 
 #include <sys/stat.h>
 #include <unistd.h>
@@ -11,9 +11,10 @@
 #include "absl/strings/str_cat.h"
 #include "base/check.h"
 #include "base/plain_text.h"
-#include "tools/p2p/state_folder.h"
+#include "os/private_file.h"
+#include "os/rooted.h"
 
-namespace p2p::cli {
+namespace p2p {
 namespace {
 
 // One byte more than a key file may have, if there are so many.
@@ -149,4 +150,4 @@ Status KeyFile::change_to(std::vector<std::string> lines) {
   return {};
 }
 
-}  // namespace p2p::cli
+}  // namespace p2p

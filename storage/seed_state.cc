@@ -1,18 +1,13 @@
-#include "tools/p2p/state_folder.h"
+#include "storage/seed_state.h"
 
-#include <fcntl.h>
-#include <sys/stat.h>
-#include <unistd.h>
-
-#include <cerrno>
-#include <cstdio>
-#include <cstdlib>
-#include <cstring>
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/str_cat.h"
+#include "os/private_file.h"
+#include "os/rooted.h"
+#include "os/state_folder.h"
 
-namespace p2p::cli {
+namespace p2p {
 namespace {
 
 constexpr const char* kSeeds = "seeds";
@@ -20,32 +15,12 @@ constexpr const char* kSeeds = "seeds";
 // One has some 80.
 constexpr std::uint64_t kMaxSeedStateBytes = 64 * 1024;
 
-Status make_private_folder(const std::filesystem::path& folder) {
-  return make_folder(folder, 0700);
-}
-
-Result<std::filesystem::path> make_root_folder() {
-  P2P_ASSIGN(const std::filesystem::path folder, state_folder());
-  std::error_code failure;
-  std::filesystem::create_directories(folder.parent_path(), failure);
-  P2P_TRY(make_private_folder(folder));
-  return folder;
-}
-
 Result<std::filesystem::path> seed_file(const ContentId& content) {
   P2P_ASSIGN(const std::filesystem::path folder, state_folder());
   return folder / kSeeds / (content.hex() + ".json");
 }
 
 }  // namespace
-
-Result<std::filesystem::path> state_folder() {
-  if (const char* xdg = std::getenv("XDG_STATE_HOME"); xdg && *xdg == '/')
-    return std::filesystem::path(xdg) / "p2p";
-  if (const char* home = std::getenv("HOME"); home && *home == '/')
-    return std::filesystem::path(home) / ".local" / "state" / "p2p";
-  return Error{ErrorCode::kIo, "no place to keep the secret of a link: set HOME or XDG_STATE_HOME"};
-}
 
 Result<SeedState> load_seed_state(const ContentId& content) {
   const auto place = seed_file(content);
@@ -78,15 +53,9 @@ Status save_seed_state(const ContentId& content, const SeedState& state) {
   return write_private_file(path, json.dump() + "\n", Replace::kYes);
 }
 
-Result<std::filesystem::path> make_state_folder(const std::string& name) {
-  P2P_ASSIGN(const std::filesystem::path folder, make_root_folder());
-  P2P_TRY(make_private_folder(folder / name));
-  return folder / name;
-}
-
 Result<HashCache> open_hash_cache() {
-  P2P_ASSIGN(const std::filesystem::path folder, make_root_folder());
+  P2P_ASSIGN(const std::filesystem::path folder, make_state_folder());
   return HashCache(folder / "hashes");
 }
 
-}  // namespace p2p::cli
+}  // namespace p2p

@@ -1,7 +1,7 @@
 // What a service tells systemd, or whatever speaks that protocol: sd_notify(3) without its library.
 #pragma once
 
-namespace p2p::cli {
+namespace p2p {
 
 enum class ServiceState {
   kReady,      // also after a reload
@@ -14,4 +14,4 @@ enum class ServiceState {
 // cannot tell still serves.
 void notify_service(ServiceState state);
 
-}  // namespace p2p::cli
+}  // namespace p2p

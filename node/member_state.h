@@ -11,7 +11,7 @@
 #include "base/result.h"
 #include "crypto/keys.h"
 
-namespace p2p::cli {
+namespace p2p::net {
 
 // Of the wall clock, since 1970: what epochs are made of.
 std::uint64_t clock_ms();
@@ -37,7 +37,7 @@ MemberState passing_member();
 MemberState renewed_member(const std::filesystem::path& identity_file);
 
 // Where members may be, as far as this host knows: those on it, which includes kUsualGossipPort,
-// and those that they kept. At most net::kMaxKnownMembers, each once.
+// and those that they kept. At most kMaxKnownMembers, each once.
 std::vector<Endpoint> known_on_this_host();
 // What the examples use; a cluster may use any.
 inline constexpr std::uint16_t kUsualGossipPort = 7946;
@@ -45,4 +45,4 @@ inline constexpr std::uint16_t kUsualGossipPort = 7946;
 // Replaces what is kept; problems are logged.
 void keep_known(const std::filesystem::path& file, const std::vector<Endpoint>& members);
 
-}  // namespace p2p::cli
+}  // namespace p2p::net

@@ -11,7 +11,7 @@
 #include "base/result.h"
 #include "crypto/keyring.h"
 
-namespace p2p::cli {
+namespace p2p {
 
 // All keys of the file at `path`. An empty ring where `path` is empty. kUsage, with the flag's name
 // and what to do.
@@ -47,4 +47,4 @@ class KeyFile {
   Keyring keys_;
 };
 
-}  // namespace p2p::cli
+}  // namespace p2p

@@ -1,4 +1,4 @@
-#include "tools/p2p/service_notify.h"
+#include "os/service_notify.h"
 
 #include <sys/socket.h>
 #include <sys/un.h>
@@ -16,7 +16,7 @@
 #include <thread>
 #include <utility>
 
-namespace p2p::cli {
+namespace p2p {
 namespace {
 
 std::string message_of(ServiceState state) {
@@ -109,4 +109,4 @@ void notify_service(ServiceState state) {
   if (Manager* const manager = Manager::find()) manager->tell(message_of(state));
 }
 
-}  // namespace p2p::cli
+}  // namespace p2p

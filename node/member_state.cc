@@ -1,4 +1,4 @@
-#include "tools/p2p/member_state.h"
+#include "node/member_state.h"
 
 #include <algorithm>
 #include <chrono>
@@ -13,9 +13,9 @@
 #include "net/log.h"
 #include "node/gossip_service.h"
 #include "os/private_file.h"
-#include "tools/p2p/state_folder.h"
+#include "os/state_folder.h"
 
-namespace p2p::cli {
+namespace p2p::net {
 namespace {
 
 // Of an identity, or of the members that were known: both are far smaller.
@@ -51,7 +51,7 @@ std::vector<Endpoint> read_known(const std::filesystem::path& path) {
   const std::vector<std::string> lines = absl::StrSplit(*text, '\n');
   for (const std::string& line : lines)
     if (const auto endpoint = Endpoint::parse(line);
-        endpoint && endpoint->is_dialable() && known.size() < net::kMaxKnownMembers)
+        endpoint && endpoint->is_dialable() && known.size() < kMaxKnownMembers)
       known.push_back(*endpoint);
   return known;
 }
@@ -80,7 +80,7 @@ MemberState passing_member() {
 MemberState renewed_member(const std::filesystem::path& identity_file) {
   MemberState state = passing_member();
   if (const Status kept = keep_identity(identity_file, state); !kept)
-    net::log_warn("the new identity of this member is not kept: " + kept.error().message);
+    log_warn("the new identity of this member is not kept: " + kept.error().message);
   return state;
 }
 
@@ -90,8 +90,8 @@ Result<MemberState> open_member_state(std::uint16_t port) {
   const std::filesystem::path file = folder / absl::StrCat(port, ".json");
   auto lock = lock_file(folder / absl::StrCat(port, ".lock"));
   if (!lock && lock.error().code == ErrorCode::kExists) {
-    net::log_info(absl::StrCat("another process is this host's member at port ", port,
-                               ": this one is a new member"));
+    log_info(absl::StrCat("another process is this host's member at port ", port,
+                          ": this one is a new member"));
     return passing_member();
   }
   if (!lock) return lock.error();
@@ -127,7 +127,7 @@ std::vector<Endpoint> known_on_this_host() {
   }
   for (const Endpoint& member : kept)
     if (std::find(found.begin(), found.end(), member) == found.end()) found.push_back(member);
-  if (found.size() > net::kMaxKnownMembers) found.resize(net::kMaxKnownMembers);
+  if (found.size() > kMaxKnownMembers) found.resize(kMaxKnownMembers);
   return found;
 }
 
@@ -135,7 +135,7 @@ void keep_known(const std::filesystem::path& file, const std::vector<Endpoint>& 
   std::string text;
   for (const Endpoint& member : members) absl::StrAppend(&text, member.to_string(), "\n");
   if (const Status written = write_private_file(file, text, Replace::kYes); !written)
-    net::log_warn("the members of the cluster are not kept: " + written.error().message);
+    log_warn("the members of the cluster are not kept: " + written.error().message);
 }
 
-}  // namespace p2p::cli
+}  // namespace p2p::net

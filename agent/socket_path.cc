@@ -1,0 +1,81 @@
+#include "agent/socket_path.h"
+
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cstdlib>
+#include <string>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "net/line_client.h"
+#include "os/state_folder.h"
+
+namespace p2p::agent {
+namespace {
+
+constexpr const char* kSystemSocket = "/run/p2p/agent.sock";
+
+std::filesystem::path user_socket() {
+  const char* folder = std::getenv("XDG_RUNTIME_DIR");
+  return folder && *folder == '/' ? std::filesystem::path(folder) / "p2p" / "agent.sock"
+                                  : std::filesystem::path();
+}
+
+// Where a user without a session has one (cron, su, containers).
+std::filesystem::path state_socket() {
+  const auto folder = state_folder();
+  return folder ? *folder / "agent.sock" : std::filesystem::path();
+}
+
+// The last resort: a service's user may have no home. Where somebody else made the folder, none.
+std::filesystem::path temporary_socket() {
+  const std::string folder = absl::StrCat("/tmp/p2p-", geteuid());
+  struct stat found {};
+  const bool there = lstat(folder.c_str(), &found) == 0;
+  const bool own =
+      S_ISDIR(found.st_mode) && found.st_uid == geteuid() && (found.st_mode & 022) == 0;
+  return there && !own ? std::filesystem::path() : std::filesystem::path(folder) / "agent.sock";
+}
+
+// Can a socket be made there? Makes the folder where it is missing, for its user alone, or in /run
+// for all who may be in the socket's group.
+bool is_place_for_socket(const std::filesystem::path& socket) {
+  if (socket.empty() || socket.string().size() > kMaxSocketPath) return false;
+  const std::filesystem::path folder = socket.parent_path();
+  std::error_code failure;
+  std::filesystem::create_directories(folder.parent_path(), failure);
+  mkdir(folder.c_str(), socket == kSystemSocket ? 0755 : 0700);
+  struct stat found {};
+  const bool own = lstat(folder.c_str(), &found) == 0 && found.st_uid == geteuid();
+  return (own || socket == kSystemSocket) && access(folder.c_str(), W_OK | X_OK) == 0;
+}
+
+}  // namespace
+
+std::filesystem::path prepare_socket_path() {
+  if (const char* folder = std::getenv("RUNTIME_DIRECTORY"); folder && *folder == '/')
+    return std::filesystem::path(folder) / "agent.sock";
+  std::vector<std::filesystem::path> places = {user_socket(), state_socket(), temporary_socket()};
+  places.insert(geteuid() == 0 ? places.begin() : places.end(), kSystemSocket);
+  for (const std::filesystem::path& place : places)
+    if (is_place_for_socket(place)) return place;
+  return kSystemSocket;
+}
+
+std::optional<std::filesystem::path> find_socket() {
+  for (const auto& path :
+       {std::filesystem::path(kSystemSocket), user_socket(), state_socket(), temporary_socket()})
+    if (!path.empty() && net::connect_unix(path)) return path;
+  return std::nullopt;
+}
+
+Error no_agent_error() {
+  return Error{ErrorCode::kUnreachable,
+               absl::StrCat("no agent runs on this host that this user may speak to: start `p2p "
+                            "agent`, or name its socket by --agent (looked at ",
+                            kSystemSocket,
+                            user_socket().empty() ? "" : " and " + user_socket().string(), ")")};
+}
+
+}  // namespace p2p::agent

@@ -1,0 +1,25 @@
+// Where the agent's socket is when no flag names it.
+#pragma once
+
+#include <sys/un.h>
+
+#include <cstddef>
+#include <filesystem>
+#include <optional>
+
+#include "base/result.h"
+
+namespace p2p::agent {
+
+inline constexpr std::size_t kMaxSocketPath = sizeof(sockaddr_un::sun_path) - 1;
+
+// The path for a new agent, whose folder is created if needed: in systemd's RUNTIME_DIRECTORY, for
+// root in /run/p2p, otherwise in XDG_RUNTIME_DIR or the state folder.
+std::filesystem::path prepare_socket_path();
+
+// The first default path that this user can connect to. Sends no request.
+std::optional<std::filesystem::path> find_socket();
+// For a command that needs an agent, after find_socket() has found none.
+Error no_agent_error();
+
+}  // namespace p2p::agent

@@ -1,0 +1,199 @@
+#include "tools/p2p/network_options.h"
+
+#include <algorithm>
+#include <nlohmann/json.hpp>
+#include <utility>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_replace.h"
+#include "agent/socket_path.h"
+#include "net/log.h"
+#include "node/node.h"
+#include "os/key_file.h"
+#include "tools/p2p/agent_answer.h"
+#include "tools/p2p/parser/command_line.h"
+
+namespace p2p::cli {
+namespace {
+
+using MaybeAgent = std::optional<agent::Client>;
+using Flags = std::vector<std::string>;
+
+// "UP_LIMIT" for --up-limit.
+std::string variable_suffix(const std::string& flag) {
+  return absl::AsciiStrToUpper(absl::StrReplaceAll(flag.substr(2), {{"-", "_"}}));
+}
+
+// Whether the flag's value comes from the variable that all commands share.
+bool is_host_wide(const std::string& flag) {
+  return origin_of(flag) == "P2P_" + variable_suffix(flag);
+}
+
+// The given flags that configure a process, and so cannot be part of a request to the agent.
+Flags process_flags(const NetworkOptions& options) {
+  Flags flags;
+  if (!options.advertised.empty()) flags.emplace_back("--advertise");
+  if (!options.listen.empty()) flags.emplace_back("--listen");
+  if (!options.gossip.gossip.empty()) flags.emplace_back("--gossip");
+  if (!options.gossip.join.empty()) flags.emplace_back("--join");
+  if (!options.cluster_key.empty()) flags.emplace_back("--cluster-key");
+  const Flags limits = options.limits.given_flags();
+  flags.insert(flags.end(), limits.begin(), limits.end());
+  return flags;
+}
+
+// The given flags that the agent's own settings would override.
+Flags overridden_flags(const NetworkOptions& options, const agent::Client& agent) {
+  Flags flags;
+  if (!options.zone.empty() && options.zone != agent.status().value("zone", ""))
+    flags.emplace_back("--zone");
+  if (!origin_of("--lanes").empty() && !is_host_wide("--lanes")) flags.emplace_back("--lanes");
+  return flags;
+}
+
+Result<MaybeAgent> connect(const AgentOptions& options) {
+  if (options.never) return MaybeAgent();
+  if (options.socket.size() > agent::kMaxSocketPath)
+    return Error{ErrorCode::kUsage, absl::StrCat("--agent: the path of a socket has at most ",
+                                                 agent::kMaxSocketPath, " bytes")};
+  const auto socket =
+      options.socket.empty() ? agent::find_socket() : std::filesystem::path(options.socket);
+  if (!socket) return MaybeAgent();
+  P2P_ASSIGN(agent::Client client, agent::Client::at(*socket));
+  return MaybeAgent(std::move(client));
+}
+
+Result<MaybeAgent> bypass(const std::string& flag, const AgentOptions& options, AgentUse use) {
+  if (use == AgentUse::kRequired || (use == AgentUse::kIfRunning && demands_agent(options)))
+    return Error{ErrorCode::kUsage,
+                 absl::StrCat(flag, " is for a ", origins().command,
+                              " without an agent; give --no-agent, or leave it out")};
+  if (!agent_listens(options)) return MaybeAgent();
+  const std::string origin = origin_of(flag);
+  std::string text = origin.starts_with("P2P_") ? origin : flag;
+  text += " is set";
+  if (origin.starts_with("line ")) absl::StrAppend(&text, " in ", origin);
+  text += ", so this works without the agent of this host";
+  if (is_host_wide(flag))
+    absl::StrAppend(&text, ". If it is meant for the agent alone, call it P2P_AGENT_",
+                    variable_suffix(flag));
+  net::log_info(text);
+  return MaybeAgent();
+}
+
+Result<MaybeAgent> choose(const NetworkOptions& options, AgentUse use) {
+  const Flags flags = process_flags(options);
+  for (const std::string& flag : flags)
+    if (!is_host_wide(flag)) return bypass(flag, options.agent, use);
+  if (!flags.empty() && !agent_listens(options.agent))
+    return bypass(flags.front(), options.agent, use);
+  if (use == AgentUse::kIfCompatible && !demands_agent(options.agent) &&
+      !agent_listens(options.agent)) {
+    if (!options.agent.never && !options.agent.socket.empty())
+      net::log_info(
+          absl::StrCat("no agent answers at ", options.agent.socket, ", so this works without it"));
+    return MaybeAgent();
+  }
+
+  P2P_ASSIGN(MaybeAgent agent, connect(options.agent));
+  if (!agent && use == AgentUse::kRequired) return agent::no_agent_error();
+  if (!agent) return agent;
+  // The first release does not report its settings.
+  const Flags settings = agent->status().value("settings", Flags());
+  for (const std::string& flag : flags)
+    if (std::find(settings.begin(), settings.end(), flag.substr(2)) == settings.end())
+      return bypass(flag, options.agent, use);
+  for (const std::string& flag : overridden_flags(options, *agent)) {
+    if (use == AgentUse::kIfCompatible) return bypass(flag, options.agent, use);
+    net::log_warn(with_origin(absl::StrCat(
+        flag, ": the agent's own setting applies; change it there, or pass --no-agent")));
+  }
+  return agent;
+}
+
+}  // namespace
+
+void add_agent_options(CommandSpec& command, AgentOptions& options, bool can_do_without) {
+  add_file_option(command, "--agent", options.socket,
+                  can_do_without ? "The socket of this host's agent, which does the work where it "
+                                   "runs; looked for at the usual places by default"
+                                 : "The socket of this host's agent; looked for at the usual "
+                                   "places by default");
+  if (!can_do_without) return;
+  command.add_flag("--no-agent", options.never, "Do it in this process, also where an agent runs")
+      ->envname("P2P_NO_AGENT");
+}
+
+bool agent_listens(const AgentOptions& options) {
+  if (options.never) return false;
+  return options.socket.empty() ? agent::find_socket().has_value()
+                                : static_cast<bool>(net::connect_unix(options.socket));
+}
+
+bool demands_agent(const AgentOptions& options) {
+  return !options.never && !options.socket.empty() && origin_of("--agent") == "--agent";
+}
+
+void add_network_options(CommandSpec& command, NetworkOptions& options) {
+  add_list_option(command, "--tracker", options.trackers,
+                  "A tracker (HOST:PORT) to ask beside those of the link; may be repeated");
+  add_gossip_options(command, options.gossip);
+  add_flag_option(command, "--listen", options.listen,
+                  "ADDR:PORT to listen on; any free port by default");
+  add_file_option(command, "--cluster-key", options.cluster_key, "Key file of `p2p keygen`");
+  add_flag_option(command, "--zone", options.zone,
+                  "Where this host is, like rack-17: little is fetched from other zones");
+  add_limit_options(command, options.limits);
+  add_flag_option(command, "--lanes", options.lanes, "Worker threads, 1 to 64")->range(1u, 64u);
+  add_agent_options(command, options.agent, true);
+}
+
+Result<std::optional<agent::Client>> choose_agent(const NetworkOptions& options, AgentUse use) {
+  return read_answers([&] { return choose(options, use); });
+}
+
+Result<agent::Client> require_agent(const AgentOptions& options) {
+  P2P_ASSIGN(MaybeAgent agent, connect(options));
+  if (!agent) return agent::no_agent_error();
+  return *std::move(agent);
+}
+
+Result<engine::NetworkConfig> network_config(const NetworkOptions& options,
+                                             const std::vector<HostPort>& members_of_link) {
+  engine::NetworkConfig config;
+  P2P_ASSIGN(config.cluster_keys, read_cluster_keys(options.cluster_key));
+  P2P_ASSIGN(config.trackers, parse_trackers(options.trackers));
+  P2P_ASSIGN(config.advertised, parse_advertised(options.advertised));
+  P2P_ASSIGN(config.zone, parse_zone(options.zone));
+  P2P_ASSIGN(config.limits, parse_limits(options.limits));
+  config.threads = options.lanes;
+  config.listen = net::default_listen_endpoint();
+  if (!options.listen.empty()) {
+    P2P_ASSIGN(config.listen, parse_listen(options.listen));
+  }
+  std::optional<IpAddress> address;
+  for (const HostPort& each : config.advertised)
+    if (auto ip = IpAddress::parse(each.host); ip && !address) address = *ip;
+  P2P_ASSIGN(auto membership,
+             membership_of(options.gossip, members_of_link, options.cluster_key, address));
+  if (membership) {
+    config.gossip = std::move(membership->config);
+    config.identity = membership->identity;
+  }
+  return config;
+}
+
+Result<Link> link_or_content(const std::string& text, const AgentOptions& options) {
+  auto link = read_link(text);
+  if (link || text == "-" || text.starts_with("p2p:")) return link;
+  const auto agent = require_agent(options);
+  if (!agent) return link;
+  const auto response = agent->ask({{"op", "link"}, {"id", text}});
+  if (!response)
+    return Error{link.error().code,
+                 absl::StrCat(link.error().message, "; and ", response.error().message)};
+  return read_answers([&] { return Link::parse(response->at("link").get<std::string>()); });
+}
+
+}  // namespace p2p::cli
