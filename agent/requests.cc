@@ -36,6 +36,7 @@ Requests own_requests() {
   Requests requests = first_requests();
   requests["fetch"].insert({"tell_waiting", "url", "sha256"});
   requests["seed"].insert("name");
+  requests["name"] = {"link", "follows", "known"};
   requests["images"] = {};
   requests["images_fetch"] = {"image", "platform"};
   return requests;

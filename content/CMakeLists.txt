@@ -5,13 +5,10 @@ add_library(p2p_content STATIC
   check_chunks.cc
   checked_record.cc
   chunk_proofs.cc
-  first_step.cc
-  host_report.cc
   layout.cc
   link.cc
   manifest.cc
   manifest_codec.cc
-  name_link.cc
   name_pattern.cc
   outline.cc
   part.cc
@@ -19,8 +16,6 @@ add_library(p2p_content STATIC
   partial_chunk.cc
   pasted_link.cc
   path_rules.cc
-  release_follower.cc
-  release_list.cc
   segments.cc
 )
 target_link_libraries(p2p_content PUBLIC p2p_base p2p_crypto p2p_os PRIVATE lib_utf8proc Threads::Threads)

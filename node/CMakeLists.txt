@@ -10,7 +10,6 @@ add_library(p2p_node STATIC
   link_owners.cc
   lookup_client.cc
   member_state.cc
-  name_client.cc
   name_history.cc
   node.cc
   offer.cc

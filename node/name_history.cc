@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "content/host_report.h"
+#include "tracker/follower_state.h"
 
 namespace p2p::net {
 namespace {
@@ -19,7 +19,7 @@ void thin_out(std::vector<NamePoint>& points) {
 }  // namespace
 
 std::size_t running_hosts(const tracker::NameView::Hosts& hosts) {
-  const auto current = hosts.states.find(static_cast<std::uint8_t>(HostReport::State::kCurrent));
+  const auto current = hosts.states.find(static_cast<std::uint8_t>(FollowerState::kCurrent));
   return hosts.others + (current == hosts.states.end() ? 0 : current->second);
 }
 

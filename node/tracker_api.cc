@@ -6,8 +6,8 @@
 
 #include "absl/strings/escaping.h"
 #include "base/hex_id.h"
-#include "content/host_report.h"
 #include "net/json_text.h"
+#include "tracker/follower_state.h"
 #include "tracker/swarm_view.h"
 
 namespace p2p::net {
@@ -140,14 +140,14 @@ std::string TrackerApi::names() const {
     json.field("hosts", view.hosts).key("releases").begin_array();
     for (const auto& [release, hosts] : view.releases) {
       json.begin_object().field("number", release);
-      json.field(text_of(HostReport::State::kCurrent), running_hosts(hosts));
+      json.field(text_of(FollowerState::kCurrent), running_hosts(hosts));
       std::size_t others = 0;  // in a state that a later version has
       for (const auto& [number, count] : hosts.states) {
-        const auto state = static_cast<HostReport::State>(number);
+        const auto state = static_cast<FollowerState>(number);
         const char* const text = text_of(state);
         if (text == nullptr)
           others += count;
-        else if (state != HostReport::State::kCurrent)
+        else if (state != FollowerState::kCurrent)
           json.field(text, count);
       }
       json.field("others", others).end_object();

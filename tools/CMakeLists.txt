@@ -35,13 +35,13 @@ add_executable(p2p
   p2p/images_service.cc
   p2p/inspect_command.cc
   p2p/keys_command.cc
-  p2p/last_word.cc
   p2p/limit_options.cc
   p2p/lookup_command.cc
   p2p/main.cc
   p2p/man_command.cc
   p2p/members_command.cc
   p2p/mount_command.cc
+  p2p/names.cc
   p2p/network_options.cc
   p2p/node_command.cc
   p2p/observer.cc
@@ -51,7 +51,6 @@ add_executable(p2p
   p2p/progress_line.cc
   p2p/publish_command.cc
   p2p/releases_command.cc
-  p2p/publisher_key.cc
   p2p/reachability_command.cc
   ${CMAKE_CURRENT_BINARY_DIR}/release_script.cc
   p2p/runtime_setup_command.cc
@@ -66,7 +65,7 @@ add_executable(p2p
 )
 # What strangers' bytes reach has no table of functions that can be written to.
 target_link_options(p2p PRIVATE -Wl,-z,relro,-z,now)
-target_link_libraries(p2p PRIVATE p2p_agent p2p_images p2p_images_setup p2p_mount p2p_tools nlohmann_json::nlohmann_json)
+target_link_libraries(p2p PRIVATE p2p_agent p2p_release p2p_images p2p_images_setup p2p_mount p2p_tools nlohmann_json::nlohmann_json)
 add_subdirectory(sim)
 add_subdirectory(bench)
 add_subdirectory(deploy)

@@ -2,13 +2,10 @@ p2p_test(
   content
   bitfield_test.cc
   chunk_proofs_test.cc
-  first_step_test.cc
-  release_follower_test.cc
   layout_test.cc
   link_test.cc
   manifest_codec_test.cc
   manifest_test.cc
-  name_link_test.cc
   part_test.cc
   pasted_link_test.cc
   path_rules_test.cc

@@ -4,9 +4,9 @@
 #include <cstdint>
 
 #include "base/check.h"
-#include "content/name_link.h"
-#include "content/release_list.h"
 #include "crypto/name_word.h"
+#include "release/name_link.h"
+#include "release/release_list.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   const p2p::ByteView given(data, size);

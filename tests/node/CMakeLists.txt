@@ -8,7 +8,6 @@ p2p_test(node
   later_version_test.cc
   link_owners_test.cc
   member_test.cc
-  name_client_test.cc
   node_test.cc
   outline_cache_test.cc
   owner_connections_test.cc

@@ -49,13 +49,13 @@ TEST_CASE("a release goes to all hosts after a good first step, and to no other 
                     [&](std::size_t, const Release& release) { return release.number != bad; });
   world.publish();
   world.run_for(1min);
-  const std::uint64_t good = world.publish(FirstStep{200, "", 30});
-  const std::size_t first = world.in_first_step();
+  const std::uint64_t good = world.publish(CanaryStage{200, "", 30});
+  const std::size_t first = world.canaries();
   world.run_for(20s);
   CHECK(world.switched_to(good) == first);
   world.run_for(5min);
   CHECK((world.switched_to(good) == config.hosts || first == 0));
-  bad = world.publish(FirstStep{200, "", 30});
+  bad = world.publish(CanaryStage{200, "", 30});
   world.run_for(30min);
-  CHECK(world.switched_to(bad) == world.in_first_step());
+  CHECK(world.switched_to(bad) == world.canaries());
 }

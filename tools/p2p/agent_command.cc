@@ -18,6 +18,7 @@
 #include "os/rooted.h"
 #include "os/service_notify.h"
 #include "os/state_folder.h"
+#include "release/agent_names.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/http_options.h"
@@ -147,11 +148,13 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
   net::Loop loop;
   KeyFileWatch keys(loop, options.cluster_key);
   P2P_ASSIGN(agent::AgentConfig config, agent_config(options));
+  release::NameService names(loop, config.cluster_keys);
   agent::Agent agent(loop, std::move(config));
   P2P_TRY(agent.start());
   agent::Control control(loop, agent, [](ErrorCode code) -> int { return exit_code_of(code); });
   const std::filesystem::path socket =
       options.socket.empty() ? agent::prepare_socket_path() : std::filesystem::path(options.socket);
+  control.serve(release::kNameOp, names.service());
   P2P_TRY(control.listen(socket));
   P2P_ASSIGN(const auto images, ImagesService::start(loop, agent, control, options.images));
   if (images)
@@ -172,7 +175,10 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
     metrics->add_metrics(more_metrics);
     net::log_info("metrics at http://" + metrics->local().to_string() + "/metrics");
   }
-  keys.set_on_change([&](const Keyring& ring) { agent.set_cluster_keys(ring); });
+  keys.set_on_change([&](const Keyring& ring) {
+    agent.set_cluster_keys(ring);
+    names.set_keys(ring);
+  });
   loop.on_signal(SIGHUP, [&](int) {
     notify_service(ServiceState::kReloading);
     if (const Status done = reload(agent, options); !done)

@@ -21,8 +21,8 @@
 #include "tools/p2p/fetch_progress.h"
 #include "tools/p2p/fetching.h"
 #include "tools/p2p/gossip_options.h"
-#include "tools/p2p/last_word.h"
 #include "tools/p2p/limit_options.h"
+#include "tools/p2p/names.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/stream_fetch.h"
 

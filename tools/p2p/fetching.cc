@@ -1,7 +1,7 @@
 #include "tools/p2p/fetching.h"
 
 #include "node/own_address.h"
-#include "tools/p2p/last_word.h"
+#include "tools/p2p/names.h"
 
 namespace p2p::cli {
 

@@ -10,15 +10,15 @@
 #include "base/exit_code.h"
 #include "base/hex_id.h"
 #include "base/units.h"
-#include "content/release_follower.h"
 #include "net/log.h"
 #include "node/link_owners.h"
 #include "os/key_file.h"
 #include "os/private_file.h"
 #include "os/service_notify.h"
+#include "release/rollout.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/gossip_options.h"
-#include "tools/p2p/last_word.h"
+#include "tools/p2p/names.h"
 #include "tools/p2p/release_script.h"
 #include "tools/p2p/script_run.h"
 
@@ -58,14 +58,14 @@ std::optional<ContentId> current_of(const std::filesystem::path& into) {
   return id_of_hex<ContentId>(id);
 }
 
-// The shell around ReleaseFollower: runs the release script, and tells others how this host stands.
+// The shell around HostRollout: runs the release script, and tells others how this host stands.
 class Follower {
  public:
-  Follower(net::Loop& loop, const FollowOptions& options, net::NameClientConfig config,
-           const Signer& host)
+  Follower(net::Loop& loop, const FollowOptions& options, const release::OpenSession& open,
+           const release::SessionRequest& request, const Signer& host)
       : loop_(loop),
         options_(options),
-        link_(config.link),
+        link_(request.link),
         host_(host),
         core_(host.id(), options.zone, current_of(options.into)),
         core_timer_(loop,
@@ -75,33 +75,34 @@ class Follower {
                     }),
         stale_timer_(loop, [this] { warn_of_stale(); }),
         silence_timer_(loop, [this] { tell_of_silence(); }),
-        client_(loop, std::move(config), [this](const NameWord& word, const ReleaseList& releases) {
-          on_word(word, releases);
-        }) {
-    // What was known is brought again: the host may have been killed before it was done.
-    const std::optional<NameWord>& known = client_.last();
-    if (const auto releases = known ? ReleaseList::of(*known, link_.secret) : std::nullopt)
-      on_releases(*releases);
+        client_(open(
+            loop, request,
+            {[this](const NameWord& word, const ReleaseList& releases) { on_word(word, releases); },
+             [this](ByteView sealed) {
+               if (const auto report = HostReport::open(sealed, link_.secret))
+                 core_.on_report(*report, net::Loop::now());
+             },
+             [this] {
+               core_.on_reports_end(net::Loop::now());
+               drain();
+             }})) {
+    if (request.known) on_releases(*ReleaseList::of(*request.known, link_.secret));
     if (!run_) serve();
     warn_of_stale();
     silence_timer_.arm(net::Loop::now() + kSilenceLook);
   }
-
-  void set_keys(const Keyring& keys) { client_.set_keys(keys); }
 
   // What is being brought ends at once. How long other members need to hear of it.
   Duration leave() {
     run_.reset();
     serving_.reset();
     for (net::Timer* timer : {&core_timer_, &stale_timer_, &silence_timer_}) timer->arm(kNever);
-    client_.stop();
-    return client_.has_left() ? Duration::zero() : 2 * gossip::kLeaving;
+    return client_->stop();
   }
 
  private:
   void on_word(const NameWord& word, const ReleaseList& releases) {
-    const Status kept = keep_word(std::filesystem::path(options_.into) / kLastWord, word);
-    if (!kept) net::log_warn(kept.error().message);
+    release::save_record(std::filesystem::path(options_.into) / kLastWord, word);
     on_releases(releases);
   }
 
@@ -117,14 +118,14 @@ class Follower {
     core_timer_.arm(core_.next_timeout());
   }
 
-  void act(const FollowMoved& moved) {
+  void act(const NewRelease& moved) {
     run_.reset();
     const Release& release = moved.release;
     net::log_info(absl::StrCat(link_.name, " is release ", release.number, " now",
                                release.note.empty() ? "" : ": " + release.note));
   }
 
-  void act(const FollowBring& bring) {
+  void act(const InstallRelease& bring) {
     std::vector<std::string> arguments = {options_.into, "release", "-", "--keep",
                                           absl::StrCat(options_.keep)};
     if (!options_.then.empty()) arguments.insert(arguments.end(), {"--then", options_.then});
@@ -133,7 +134,7 @@ class Follower {
     run_.reset();
     brought_ = bring.release;
     auto started = start_script(arguments, bring.release, [this](int code) { on_brought(code); });
-    if (!started) return core_.on_brought(started.error().message, false, net::Loop::now());
+    if (!started) return core_.on_installed(started.error().message, false, net::Loop::now());
     run_ = *std::move(started);
   }
 
@@ -141,7 +142,7 @@ class Follower {
                                                   const Release& release,
                                                   std::function<void(int exit_code)> on_end) {
     return ScriptRun::start(loop_, kReleaseScript, arguments,
-                            link_of(release, link_).to_string() + "\n", std::move(on_end));
+                            release.link(link_).to_string() + "\n", std::move(on_end));
   }
 
   void on_brought(int exit_code) {
@@ -150,7 +151,7 @@ class Follower {
     const std::string failure = exit_code == kOk ? ""
                                 : is_current     ? "its command failed"
                                                  : meaning_of(exit_code);
-    core_.on_brought(failure, is_current, net::Loop::now());
+    core_.on_installed(failure, is_current, net::Loop::now());
     serve();
     drain();
   }
@@ -178,22 +179,17 @@ class Follower {
     if (started) serving_ = *std::move(started);
   }
 
-  void act(const FollowAsk&) {
-    client_.ask_reports(
-        true, [this](const HostReport& report) { core_.on_report(report, net::Loop::now()); },
-        [this] {
-          core_.on_reports_end(net::Loop::now());
-          drain();
-        });
-  }
+  void act(const PollCanaries&) { client_->request_reports(true); }
 
-  void act(const FollowStands& stands) {
-    client_.report({host_.id(), host_name(), stands.number, stands.state, seconds_since_1970(),
-                    stands.why, stands.runs},
-                   host_, stands.is_first);
+  void act(const ReportState& stands) {
+    const HostReport report{host_.id(),           host_name(), stands.number, stands.state,
+                            release::unix_time(), stands.why,  stands.runs};
+    client_->report({stands.is_canary, report.seal(host_, link_.secret),
+                     tracker::ShownFollower{link_.name, stands.number,
+                                            static_cast<std::uint8_t>(stands.state), stands.runs}});
     const std::string release = absl::StrCat("release ", stands.number, " of ", link_.name);
     switch (stands.state) {
-      case HostReport::State::kComing:
+      case HostReport::State::kFetching:
         return;
       case HostReport::State::kCurrent:
         net::log_info(release + " is current in " + options_.into);
@@ -206,15 +202,16 @@ class Follower {
             ". Next try in ", format_duration(stands.retry)));
       case HostReport::State::kWaiting:
         if (stands.why.empty()) return;
-        return stands.is_bad ? net::log_warn("this host stays as it is: " + stands.why)
-                             : net::log_info("this host waits for the first step: " + stands.why);
+        return stands.has_failed
+                   ? net::log_warn("this host stays as it is: " + stands.why)
+                   : net::log_info("this host waits for the first step: " + stands.why);
     }
   }
 
   // Once for each reason.
   void tell_of_silence() {
     silence_timer_.arm(net::Loop::now() + kSilenceLook);
-    const std::string why = why_silent(client_, link_);
+    const std::string why = client_->status().problem;
     const bool is_new = std::exchange(silence_, why) != why;
     if (is_new && !why.empty()) net::log_warn(why);
     if (why.empty() && releases_.current() == nullptr && !std::exchange(told_of_nothing_, true))
@@ -222,9 +219,7 @@ class Follower {
   }
 
   void warn_of_stale() {
-    if (releases_.confirmed > 0)
-      if (const std::string warning = stale_text(link_.name, releases_); !warning.empty())
-        net::log_warn(warning);
+    release::warn_if_stale(link_, releases_);
     stale_timer_.arm(net::Loop::now() + kStaleLook);
   }
 
@@ -233,14 +228,14 @@ class Follower {
   NameLink link_;
   Signer host_;
   ReleaseList releases_;
-  ReleaseFollower core_;
+  HostRollout core_;
   std::string silence_;
   bool told_of_nothing_ = false;
   net::Timer core_timer_, stale_timer_, silence_timer_;
   std::optional<Release> brought_;  // last
   std::optional<ContentId> served_;
   std::unique_ptr<ScriptRun> run_, serving_;
-  net::NameClient client_;
+  std::unique_ptr<release::NameSession> client_;
 };
 
 // By which this host signs its reports; made where there is none.
@@ -269,19 +264,21 @@ Result<int> follow(const FollowOptions& given) {
   if (!lock && lock.error().code == ErrorCode::kExists)
     return Error{ErrorCode::kExists, "another `p2p follow` runs for " + options.into};
   if (!lock) return lock.error();
-  if (keeps_another_name(into / kLastWord, link))
+  if (release::is_record_of_other_name(into / kLastWord, link))
     return Error{ErrorCode::kExists,
                  absl::StrCat(options.into,
                               " follows another name already; take another folder, or "
                               "remove ",
                               (into / kLastWord).string(), " to let it follow ", link.name)};
   P2P_ASSIGN(const Signer host, host_key(options.into));
-  P2P_ASSIGN(net::NameClientConfig config, follower_config(link, options.cluster_key));
-  config.known = read_kept_word(into / kLastWord, link);
+  NetworkOptions network;
+  network.cluster_key = options.cluster_key;
+  P2P_ASSIGN(const auto open, name_sessions(network, std::nullopt));
+  release::SessionRequest request{link, std::nullopt, true};
+  if (const auto known = release::load_record(into / kLastWord, link))
+    request.known = known->record;
   net::Loop loop;
-  KeyFileWatch keys(loop, options.cluster_key);
-  auto follower = std::make_unique<Follower>(loop, options, std::move(config), host);
-  keys.set_on_change([&](const Keyring& ring) { follower->set_keys(ring); });
+  auto follower = std::make_unique<Follower>(loop, options, open, request, host);
   net::Timer leave_timer(loop, [&] { loop.stop(); });
   loop.on_termination([&](int) { leave_timer.arm(net::Loop::now() + follower->leave()); });
   loop.run();

@@ -19,7 +19,7 @@
 #include "storage/scan.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/fetch_progress.h"
-#include "tools/p2p/last_word.h"
+#include "tools/p2p/names.h"
 #include "tools/p2p/progress_line.h"
 #include "tools/p2p/standard_streams.h"
 

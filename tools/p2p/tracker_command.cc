@@ -10,10 +10,10 @@
 #include "os/private_file.h"
 #include "os/service_notify.h"
 #include "redis/address.h"
+#include "release/publisher_key.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/http_options.h"
-#include "tools/p2p/publisher_key.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {
@@ -101,7 +101,7 @@ struct KeygenOptions {
 Result<int> make_publisher(const KeygenOptions& options) {
   if (options.output.empty())
     return Error{ErrorCode::kUsage, "-o FILE is missing: a publisher has two files"};
-  P2P_TRY(PublisherKey::make(options.output, options.root));
+  P2P_TRY(release::PublisherKey::make(options.output, options.root));
   tell("wrote " + options.output + ", which signs what is published");
   if (options.root.empty())
     tell("wrote " + options.output +

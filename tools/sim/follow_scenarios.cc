@@ -66,10 +66,10 @@ Figures bad_release_in_steps(const ClusterScenario& scenario) {
   world.publish();
   world.run_for(1min);
   bad = 2;
-  world.publish(FirstStep{kTwentieth, "", 60});
+  world.publish(CanaryStage{kTwentieth, "", 60});
   world.run_for(30min);
   const std::size_t switched = world.switched_to(bad);
-  const std::size_t first = world.in_first_step();
+  const std::size_t first = world.canaries();
   const std::uint64_t good = world.publish();
   world.run_for(1min);
   return {{"hosts of the first step", static_cast<double>(first)},

@@ -91,12 +91,12 @@ Duration FollowWorld::travel() {
 
 // ---- the publisher ----
 
-std::uint64_t FollowWorld::publish(std::optional<FirstStep> first) {
+std::uint64_t FollowWorld::publish(std::optional<CanaryStage> canary) {
   Release release;
   release.time = static_cast<std::int64_t>(seconds_since_1970(now_));
   for (std::uint8_t& byte : release.content.bytes)
     byte = static_cast<std::uint8_t>(random_.below(256));
-  release.first = std::move(first);
+  release.canary = std::move(canary);
   releases_.confirmed = release.time;
   releases_.add(release);
   said_ = now_;
@@ -128,10 +128,10 @@ std::size_t FollowWorld::switched_to(std::uint64_t release) const {
   }));
 }
 
-std::size_t FollowWorld::in_first_step() const {
+std::size_t FollowWorld::canaries() const {
   const Release& last = *releases_.current();
   return static_cast<std::size_t>(std::ranges::count_if(hosts_, [&](const Host& host) {
-    return host.core && last.first && last.first->includes(host.signer.id(), last.content, "");
+    return host.core && last.canary && last.canary->includes(host.signer.id(), last.content, "");
   }));
 }
 
@@ -265,30 +265,30 @@ void FollowWorld::drain_host(std::size_t number) {
   });
 }
 
-void FollowWorld::act(std::size_t number, const FollowAction& action) {
+void FollowWorld::act(std::size_t number, const RolloutAction& action) {
   Host& host = hosts_[number];
-  if (const auto* bring = std::get_if<FollowBring>(&action)) {
+  if (const auto* bring = std::get_if<InstallRelease>(&action)) {
     const Release release = bring->release;
     at(now_ + config_.fetch, [this, number, release, turn = ++host.brings] {
       Host& there = hosts_[number];
       if (there.brings != turn) return;
       there.switched.push_back(release.number);
-      there.core->on_brought(runs_(number, release) ? "" : "it does not run", true, now_);
+      there.core->on_installed(runs_(number, release) ? "" : "it does not run", true, now_);
       drain_host(number);
     });
-  } else if (std::holds_alternative<FollowAsk>(action)) {
+  } else if (std::holds_alternative<PollCanaries>(action)) {
     host.told.assign(owners_.size(), 0);
     for (std::size_t owner = 0; owner < owners_.size(); ++owner)
       to_owner(number, owner, tracker::ReportsRequest{name_.swarm(), {}, true});
-  } else if (const auto* stands = std::get_if<FollowStands>(&action)) {
+  } else if (const auto* stands = std::get_if<ReportState>(&action)) {
     const HostReport report{host.signer.id(),
                             absl::StrCat("host-", number),
                             stands->number,
                             stands->state,
                             static_cast<std::int64_t>(seconds_since_1970(now_)),
                             stands->why};
-    if (config_.by_lot) host.announcer->set_spread(stands->is_first ? 0 : config_.spread, now_);
-    host.announcer->set_report({stands->is_first, report.seal(host.signer, secret_), {}}, now_);
+    if (config_.by_lot) host.announcer->set_spread(stands->is_canary ? 0 : config_.spread, now_);
+    host.announcer->set_report({stands->is_canary, report.seal(host.signer, secret_), {}}, now_);
     // What that makes the announcer do.
     at(now_, [this, number] { drain_host(number); });
   }

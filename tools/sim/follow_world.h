@@ -12,9 +12,9 @@
 
 #include "base/random.h"
 #include "base/time.h"
-#include "content/release_follower.h"
 #include "crypto/name_word.h"
 #include "crypto/signature.h"
+#include "release/rollout.h"
 #include "tracker/announcer.h"
 #include "tracker/owner.h"
 
@@ -41,7 +41,7 @@ class FollowWorld {
               std::function<bool(std::size_t host, const Release& release)> runs);
 
   // Says to all owners that this is the next release, and returns its number.
-  std::uint64_t publish(std::optional<FirstStep> first = {});
+  std::uint64_t publish(std::optional<CanaryStage> canary = {});
   void run_for(Duration duration);
 
   Time now() const { return now_; }
@@ -50,7 +50,7 @@ class FollowWorld {
   // Hosts on which this release was ever made current, whether it then ran or not.
   std::size_t switched_to(std::uint64_t release) const;
   // Of the last release.
-  std::size_t in_first_step() const;
+  std::size_t canaries() const;
 
  private:
   struct OwnerNode {
@@ -60,7 +60,7 @@ class FollowWorld {
   };
   struct Host {
     std::unique_ptr<tracker::Announcer> announcer;
-    std::optional<ReleaseFollower> core;  // the publisher has none
+    std::optional<HostRollout> core;  // the publisher has none
     Signer signer;
     std::vector<tracker::ConnectionId> connections;  // by owner; 0: none
     std::vector<std::size_t> told;                   // reports, since it asked, by owner
@@ -93,7 +93,7 @@ class FollowWorld {
   void hear(std::size_t host, const tracker::Reports& reports, std::size_t owner);
   void drain_owner(std::size_t owner);
   void drain_host(std::size_t host);
-  void act(std::size_t host, const FollowAction& action);
+  void act(std::size_t host, const RolloutAction& action);
 
   FollowConfig config_;
   std::function<bool(std::size_t, const Release&)> runs_;

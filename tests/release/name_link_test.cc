@@ -1,10 +1,10 @@
-#include "content/name_link.h"
+#include "release/name_link.h"
 
 #include <catch2/catch.hpp>
 
 #include "base/random.h"
 #include "content/link.h"
-#include "content/release_list.h"
+#include "release/release_list.h"
 
 using namespace p2p;
 
@@ -55,7 +55,7 @@ TEST_CASE("a list of releases keeps the last that there is room for") {
     release.time = 1'700'000'000 + static_cast<std::int64_t>(i);
     release.content.bytes.fill(static_cast<std::uint8_t>(i));
     if (i % 2 == 0) release.secret = Secret::random();
-    if (i % 4 == 0) release.first = FirstStep{50, "rack-7", 300};
+    if (i % 4 == 0) release.canary = CanaryStage{50, "rack-7", 300};
     release.note = std::string(i % 3 == 0 ? kMaxNoteBytes : 10, 'n');
     list.add(release);
     REQUIRE(list.current()->number == i);

@@ -1,4 +1,4 @@
-#include "content/release_list.h"
+#include "release/release_list.h"
 
 #include <algorithm>
 
@@ -11,7 +11,7 @@ namespace {
 constexpr std::uint32_t kListElements = 2;
 constexpr std::uint32_t kReleaseElements = 6;
 constexpr std::size_t kUsualListBytes = 400;
-constexpr std::uint32_t kStepElements = 3;
+constexpr std::uint32_t kStageElements = 3;
 constexpr std::uint64_t kMaxTime = std::uint64_t{1} << 40;
 
 }  // namespace
@@ -28,9 +28,9 @@ void ReleaseList::add(Release release) {
     releases.erase(releases.begin());
 }
 
-// Canonical msgpack: [confirmed, [[number, time, content, secret or empty, note, content's
-// name]...]], and behind the last of a release in steps [permille, zone, seconds]. A later version
-// may put more behind the last element of each.
+// Canonical msgpack: [confirmed, [[number, time, content, secret or empty, note, content
+// name]...]]. A release with a canary stage also has [permille, zone, seconds]. Later versions may
+// append elements to the list and to a release.
 Bytes ReleaseList::encode() const {
   Bytes bytes;
   CanonicalWriter writer(bytes, kUsualListBytes);
@@ -38,18 +38,18 @@ Bytes ReleaseList::encode() const {
   writer.uint(static_cast<std::uint64_t>(confirmed));
   writer.array(static_cast<std::uint32_t>(releases.size()));
   for (const Release& release : releases) {
-    writer.array(kReleaseElements + release.first.has_value());
+    writer.array(kReleaseElements + release.canary.has_value());
     writer.uint(release.number);
     writer.uint(static_cast<std::uint64_t>(release.time));
     writer.bin(release.content.view());
     writer.bin(release.secret ? release.secret->view() : ByteView());
     writer.str(release.note);
     writer.str(release.content_name);
-    if (!release.first) continue;
-    writer.array(kStepElements);
-    writer.uint(release.first->permille);
-    writer.str(release.first->zone);
-    writer.uint(release.first->well_seconds);
+    if (!release.canary) continue;
+    writer.array(kStageElements);
+    writer.uint(release.canary->permille);
+    writer.str(release.canary->zone);
+    writer.uint(release.canary->bake_seconds);
   }
   writer.finish();
   return bytes;
@@ -75,12 +75,12 @@ Result<ReleaseList> ReleaseList::decode(ByteView bytes) {
     release.note = std::string(reader.str(kMaxNoteBytes, "note"));
     release.content_name = std::string(reader.str(kMaxContentNameBytes, "name"));
     if (fields <= kReleaseElements) continue;
-    reader.tuple(kStepElements, "step");
-    FirstStep& first = release.first.emplace();
-    first.permille = static_cast<std::uint16_t>(reader.uint(1000, "permille"));
-    first.zone = std::string(reader.str(kMaxZoneBytes, "zone"));
-    if (!is_zone(first.zone)) reader.fail("zone", "not printable ASCII without spaces");
-    first.well_seconds = static_cast<std::uint32_t>(reader.uint(UINT32_MAX, "seconds"));
+    reader.tuple(kStageElements, "canary stage");
+    CanaryStage& stage = release.canary.emplace();
+    stage.permille = static_cast<std::uint16_t>(reader.uint(1000, "permille"));
+    stage.zone = std::string(reader.str(kMaxZoneBytes, "zone"));
+    if (!is_zone(stage.zone)) reader.fail("zone", "not printable ASCII without spaces");
+    stage.bake_seconds = static_cast<std::uint32_t>(reader.uint(UINT32_MAX, "seconds"));
     reader.skip(fields - kReleaseElements - 1, "release");
   }
   if (elements > kListElements) reader.skip(elements - kListElements, "releases");
@@ -88,8 +88,8 @@ Result<ReleaseList> ReleaseList::decode(ByteView bytes) {
   return list;
 }
 
-std::optional<ReleaseList> ReleaseList::of(const NameWord& word, const Secret& secret) {
-  const auto text = word.read(secret);
+std::optional<ReleaseList> ReleaseList::of(const NameWord& record, const Secret& secret) {
+  const auto text = record.read(secret);
   if (!text) return std::nullopt;
   auto releases = decode(*text);
   return releases ? std::optional(*std::move(releases)) : std::nullopt;

@@ -1,4 +1,4 @@
-#include "content/name_link.h"
+#include "release/name_link.h"
 
 #include <algorithm>
 
@@ -11,7 +11,7 @@ namespace {
 
 constexpr std::string_view kScheme = "p2p://";
 
-// Where the name ends, in the text behind the scheme; nothing where that has none.
+// Position of the '@' that ends the name, or npos. `text` starts after the scheme.
 std::size_t end_of_name(std::string_view text) {
   const std::size_t end = text.find_first_of("@/#");
   return end != std::string_view::npos && text[end] == '@' ? end : std::string_view::npos;
@@ -48,7 +48,7 @@ Result<NameLink> NameLink::parse(std::string_view text) {
   link.name = std::string(text.substr(begin, end));
   if (const Status named = check_name(link.name); !named)
     return Error{ErrorCode::kMalformed, "not the link of a name: " + named.error().message};
-  // What follows is spelled as the link of a content.
+  // The rest has the syntax of a content's link.
   const auto rest = parse_pasted_link(
       absl::StrCat(std::string(text.substr(0, begin)), std::string(text.substr(begin + end + 1))));
   if (!rest || !rest->secret || !rest->seeders.empty() ||

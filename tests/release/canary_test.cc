@@ -1,4 +1,4 @@
-#include "content/first_step.h"
+#include "release/canary.h"
 
 #include <catch2/catch.hpp>
 
@@ -18,52 +18,51 @@ HostReport report(std::uint8_t number, State state, std::int64_t since = 10) {
 
 }  // namespace
 
-TEST_CASE("about as many hosts are of the first step as were asked for, others each time") {
-  const FirstStep step{50, "", 60};
+TEST_CASE("about as many hosts are canaries as were asked for, others each time") {
+  const CanaryStage stage{50, "", 60};
   std::size_t first = 0, again = 0;
   for (std::uint64_t i = 0; i < 20'000; ++i) {
     SignerId id;
     put_u64(id.bytes.data(), i);
-    const bool now = step.includes(id, ContentId{{1}}, "");
+    const bool now = stage.includes(id, ContentId{{1}}, "");
     first += now;
-    again += now && step.includes(id, ContentId{{2}}, "");
+    again += now && stage.includes(id, ContentId{{2}}, "");
   }
   CHECK(first > 850);
   CHECK(first < 1150);
   CHECK(again < 100);
-  const FirstStep zone{0, "rack-7", 60};
+  const CanaryStage zone{0, "rack-7", 60};
   CHECK(zone.includes(host(1), {}, "rack-7"));
   CHECK_FALSE(zone.includes(host(1), {}, "rack-8"));
 }
 
-TEST_CASE("others follow when those of the first step have been well for long enough") {
-  StepJudge judge(7, FirstStep{50, "", 60});
+TEST_CASE("others follow when the canaries have been healthy for the bake time") {
+  CanaryJudge judge(7, CanaryStage{50, "", 60});
   Time now{};
-  CHECK_FALSE(judge.may_follow(now));
-  for (std::uint8_t i = 0; i < 10; ++i) judge.hear(report(i, State::kComing), now);
+  CHECK_FALSE(judge.has_passed(now));
+  for (std::uint8_t i = 0; i < 10; ++i) judge.add(report(i, State::kFetching), now);
   now += 100s;
-  CHECK_FALSE(judge.may_follow(now));
-  for (std::uint8_t i = 0; i < 10; ++i) judge.hear(report(i, State::kCurrent, 20), now);
-  CHECK_FALSE(judge.may_follow(now + 59s));
-  CHECK(judge.may_follow(now + 60s));
+  CHECK_FALSE(judge.has_passed(now));
+  for (std::uint8_t i = 0; i < 10; ++i) judge.add(report(i, State::kCurrent, 20), now);
+  CHECK_FALSE(judge.has_passed(now + 59s));
+  CHECK(judge.has_passed(now + 60s));
   // One of ten may fail.
-  judge.hear(report(3, State::kFailed, 30), now + 60s);
-  CHECK(judge.may_follow(now + 60s));
-  judge.hear(report(4, State::kFailed, 30), now + 60s);
-  CHECK(judge.is_bad());
-  CHECK_FALSE(judge.may_follow(now + 600s));
-  CHECK(judge.text() ==
-        "of 10 hosts of the first step 8 run it and 2 have failed, like web-3: exit code 1");
+  judge.add(report(3, State::kFailed, 30), now + 60s);
+  CHECK(judge.has_passed(now + 60s));
+  judge.add(report(4, State::kFailed, 30), now + 60s);
+  CHECK(judge.has_failed());
+  CHECK_FALSE(judge.has_passed(now + 600s));
+  CHECK(judge.text() == "of 10 canaries 8 run it and 2 have failed, like web-3: exit code 1");
 }
 
 TEST_CASE("an older report, and one on another release, change nothing") {
-  StepJudge judge(7, FirstStep{50, "", 0});
-  judge.hear(report(1, State::kFailed, 20), Time{});
-  judge.hear(report(1, State::kCurrent, 10), Time{});
+  CanaryJudge judge(7, CanaryStage{50, "", 0});
+  judge.add(report(1, State::kFailed, 20), Time{});
+  judge.add(report(1, State::kCurrent, 10), Time{});
   HostReport other = report(2, State::kCurrent, 30);
   other.number = 6;
-  judge.hear(other, Time{});
-  CHECK(judge.is_bad());
+  judge.add(other, Time{});
+  CHECK(judge.has_failed());
 }
 
 TEST_CASE("a host's report is read by holders of the name's link, and is its own") {

@@ -1,9 +1,9 @@
-// NameLink: names what a publisher signs under a name, now and later. It never changes.
+// NameLink: the permanent link to all releases that a publisher signs under a name.
 //
 //   p2p://NAME@ROOT/t=HOST:PORT/j=HOST:PORT#SECRET
 //
-// NAME: letters, digits, '-', '_' and '.'. ROOT is the publisher's root key; the rest is as in a
-// Link: trackers, and members of a cluster.
+// NAME consists of letters, digits, '-', '_' and '.'. ROOT is the publisher's root key. Trackers
+// and members are as in a Link.
 #pragma once
 
 #include <string>
@@ -27,14 +27,14 @@ struct NameLink {
 
   NameKey key() const { return NameKey::of(root, name, secret); }
 
-  // Also as it was pasted (content/pasted_link.h). Errors: kMalformed.
+  // Accepts pasted text (content/pasted_link.h). Errors: kMalformed.
   static Result<NameLink> parse(std::string_view text);
   std::string to_string() const;
-  // kUsage: it is no name.
+  // kUsage for an invalid name.
   static Status check_name(std::string_view name);
 };
 
-// Is it meant as a name's link, and not as a content's?
+// Distinguishes a name's link from a content's, without validating it.
 bool is_meant_as_name_link(std::string_view text);
 
 }  // namespace p2p

@@ -1,4 +1,4 @@
-#include "node/name_client.h"
+#include "release/name_client.h"
 
 #include <catch2/catch.hpp>
 
@@ -34,10 +34,10 @@ class LyingTracker {
     REQUIRE(transport_.listen(any_port()));
   }
   Endpoint where() const { return transport_.local(); }
-  void say(const NameWord& word) {
+  void say(const NameWord& record) {
     transport_.send(
         follower_,
-        net::WireMessage(tracker::Message(tracker::Handout{name_, 0ms, {}, word.encode()})));
+        net::WireMessage(tracker::Message(tracker::Handout{name_, 0ms, {}, record.encode()})));
   }
   bool is_followed() const { return follower_ != 0; }
 
@@ -63,18 +63,18 @@ class LyingTracker {
 
 }  // namespace
 
-TEST_CASE("a follower believes no tracker, only the publisher, and no older word") {
+TEST_CASE("a follower believes no tracker, only the publisher, and no older record") {
   init_crypto();
   net::set_log_level(net::LogLevel::kError);
   const Publisher publisher, thief;
   net::Loop loop;
   LyingTracker tracker(loop, NameKey::of(publisher.root.id(), "app", publisher.secret).swarm());
   std::vector<std::uint64_t> heard;
-  net::NameClientConfig config{publisher.link(tracker.where()), open_tracker_key()};
-  config.known = publisher.say(5);
-  net::NameClient client(loop, config, [&](const NameWord& word, const ReleaseList&) {
-    heard.push_back(word.number);
-  });
+  release::SessionRequest request{publisher.link(tracker.where())};
+  request.known = publisher.say(5);
+  release::NameClient client(
+      loop, Keyring(), request,
+      {[&](const NameWord& record, const ReleaseList&) { heard.push_back(record.number); }});
 
   NameWord forged = publisher.say(9), half_signed = publisher.say(9), stolen = publisher.say(9);
   forged.sealed.back() ^= 1;
@@ -84,13 +84,12 @@ TEST_CASE("a follower believes no tracker, only the publisher, and no older word
   net::Timer timer(loop, [&] {
     if (!tracker.is_followed()) return timer.arm(net::Loop::now() + 10ms);
     if (!heard.empty()) return loop.stop();
-    for (const NameWord& word : {forged, half_signed, stolen, thief.say(9), publisher.say(4),
-                                 publisher.say(5), publisher.say(6)})
-      tracker.say(word);
+    for (const NameWord& record : {forged, half_signed, stolen, thief.say(9), publisher.say(4),
+                                   publisher.say(5), publisher.say(6)})
+      tracker.say(record);
     timer.arm(net::Loop::now() + 50ms);
   });
   timer.arm(net::Loop::now());
   loop.run();
   CHECK(heard == std::vector<std::uint64_t>{6});
-  CHECK(client.last()->number == 6);
 }

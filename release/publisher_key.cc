@@ -1,4 +1,4 @@
-#include "tools/p2p/publisher_key.h"
+#include "release/publisher_key.h"
 
 #include <chrono>
 #include <map>
@@ -12,14 +12,14 @@
 #include "base/plain_text.h"
 #include "os/private_file.h"
 
-namespace p2p::cli {
+namespace p2p::release {
 namespace {
 
 constexpr std::size_t kMaxBytes = 4096;
 constexpr const char* kKeyHead = "p2p publisher 1";
 constexpr const char* kRootHead = "p2p publisher root 1";
 
-// What stands behind the first word of each line.
+// Maps the first word of each line to the rest.
 using Fields = std::map<std::string, std::string>;
 
 Result<Fields> read_fields(const std::filesystem::path& path, const char* head) {
@@ -65,7 +65,7 @@ Result<Secret> secret_of(const std::filesystem::path& path, const Fields& fields
 
 std::string hex(ByteView bytes) { return absl::BytesToHexString(std::string(text_of(bytes))); }
 
-// Appointments follow one another as their makers' clocks do: nothing but the root has to be kept.
+// Serials are timestamps, so the root file needs no counter.
 std::uint64_t next_serial() {
   return static_cast<std::uint64_t>(std::chrono::duration_cast<std::chrono::microseconds>(
                                         std::chrono::system_clock::now().time_since_epoch())
@@ -118,8 +118,8 @@ NameLink PublisherKey::link_of(const std::string& name, std::vector<HostPort> tr
           std::move(members)};
 }
 
-NameWord PublisherKey::say(const NameLink& link, std::uint64_t number, ByteView text) const {
+NameWord PublisherKey::sign(const NameLink& link, std::uint64_t number, ByteView text) const {
   return NameWord::say(appointment_, signer_, link.key(), number, link.secret, text);
 }
 
-}  // namespace p2p::cli
+}  // namespace p2p::release

@@ -1,4 +1,4 @@
-#include "content/host_report.h"
+#include "release/host_report.h"
 
 #include "base/field_codec.h"
 #include "crypto/digest.h"
@@ -9,7 +9,7 @@ namespace {
 
 constexpr std::uint32_t kElements = 7;
 constexpr std::size_t kUsualBytes = 200;
-constexpr std::uint64_t kMaxTime = std::uint64_t{1} << 40;
+constexpr std::uint64_t kMaxReportTime = std::uint64_t{1} << 40;
 
 Digest signed_text(ByteView text) {
   Hasher hasher = Hasher::derive("p2p 1 host report");
@@ -52,27 +52,13 @@ std::optional<HostReport> HostReport::open(ByteView sealed, const Secret& name_s
   report.number = reader.uint(UINT64_MAX, "number");
   report.state =
       static_cast<State>(reader.uint(static_cast<std::uint8_t>(State::kWaiting), "state"));
-  report.since = static_cast<std::int64_t>(reader.uint(kMaxTime, "since"));
+  report.since = static_cast<std::int64_t>(reader.uint(kMaxReportTime, "since"));
   report.why = std::string(reader.str(kMaxWhyBytes, "why"));
   report.runs = reader.uint(UINT64_MAX, "runs");
   if (elements > kElements) reader.skip(elements - kElements, "report");
   if (!reader.finish("report") || !is_signed_by(report.host, signed_text(text).view(), signature))
     return std::nullopt;
   return report;
-}
-
-const char* text_of(HostReport::State state) {
-  switch (state) {
-    case HostReport::State::kComing:
-      return "fetching";
-    case HostReport::State::kCurrent:
-      return "current";
-    case HostReport::State::kFailed:
-      return "failed";
-    case HostReport::State::kWaiting:
-      return "waiting";
-  }
-  return nullptr;
 }
 
 }  // namespace p2p

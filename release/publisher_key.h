@@ -1,10 +1,10 @@
-// The files of a publisher (crypto/name_word.h). Text, a line each:
+// A publisher's key files (crypto/name_word.h). They are text, with these lines:
 //
 //   publisher.key        "p2p publisher 1", "root HEX", "serial N", "appointed HEX", "signer KEY",
 //                        "names SECRET"
 //   publisher.key.root   "p2p publisher root 1", "key KEY", "names SECRET"
 //
-// The root is needed only to appoint another key. It is to be kept elsewhere.
+// The root is needed only to appoint a new signing key, and should be kept offline.
 #pragma once
 
 #include <filesystem>
@@ -13,21 +13,21 @@
 
 #include "base/endpoint.h"
 #include "base/result.h"
-#include "content/name_link.h"
+#include "release/name_link.h"
 
-namespace p2p::cli {
+namespace p2p::release {
 
 class PublisherKey {
  public:
-  // A new publisher, with the root beside the key, or, where `root` is named, another key that it
-  // appoints. kExists where `path` is there.
+  // Writes a signing key appointed by the root in the file `root`. If that is empty, a new root is
+  // written beside the key. kExists if `path` exists.
   static Status make(const std::filesystem::path& path, const std::string& root);
   static Result<PublisherKey> read(const std::filesystem::path& path);
 
-  // Always the same for a name, its trackers and members.
+  // The same arguments always give the same link.
   NameLink link_of(const std::string& name, std::vector<HostPort> trackers,
                    std::vector<HostPort> members) const;
-  NameWord say(const NameLink& link, std::uint64_t number, ByteView text) const;
+  NameWord sign(const NameLink& link, std::uint64_t number, ByteView text) const;
   const Appointment& appointment() const { return appointment_; }
 
  private:
@@ -36,7 +36,7 @@ class PublisherKey {
 
   Appointment appointment_;
   Signer signer_;
-  Secret names_;  // of which the secret of each name's link is made
+  Secret names_;  // each name's secret is derived from it
 };
 
-}  // namespace p2p::cli
+}  // namespace p2p::release

@@ -1,0 +1,19 @@
+# Formats and decisions, without I/O: all that the simulator and the fuzz targets link.
+add_library(p2p_release_core STATIC
+  canary.cc
+  host_report.cc
+  name_link.cc
+  release_list.cc
+  rollout.cc
+)
+target_link_libraries(p2p_release_core PUBLIC p2p_content)
+
+add_library(p2p_release STATIC
+  agent_names.cc
+  name_client.cc
+  name_owners.cc
+  publisher.cc
+  publisher_key.cc
+  records.cc
+)
+target_link_libraries(p2p_release PUBLIC p2p_release_core p2p_agent)

@@ -1,0 +1,268 @@
+#include "release/agent_names.h"
+
+#include <algorithm>
+#include <list>
+#include <nlohmann/json.hpp>
+#include <string>
+#include <utility>
+
+#include "absl/strings/escaping.h"
+#include "release/name_client.h"
+#include "release/records.h"
+
+namespace p2p::release {
+
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(OwnerStatus, problem, all_responded, all_refused, lagging,
+                                   members)
+
+namespace {
+
+using nlohmann::json;
+
+constexpr Duration kReconnectDelay = std::chrono::milliseconds(500);
+// How often the agent checks for a new status. A command waits for it; a follower only logs it.
+constexpr Duration kQueryStatusPoll = std::chrono::milliseconds(10);
+constexpr Duration kFollowStatusPoll = std::chrono::seconds(1);
+
+std::string to_base64(ByteView bytes) { return absl::Base64Escape(std::string(text_of(bytes))); }
+
+// Empty if malformed.
+Bytes from_base64(const json& text) {
+  std::string bytes;
+  if (!absl::Base64Unescape(text.get<std::string>(), &bytes)) return {};
+  return {bytes.begin(), bytes.end()};
+}
+
+// The command's end.
+class Proxy : public NameSession {
+ public:
+  Proxy(net::Loop& loop, agent::Client agent, SessionRequest request, SessionEvents events)
+      : loop_(loop),
+        agent_(std::move(agent)),
+        request_(std::move(request)),
+        events_(std::move(events)),
+        reconnect_timer_(loop, [this] { connect(); }) {
+    connect();
+  }
+
+  void report(tracker::FollowerReport report) override {
+    const auto shown = report.shown.value_or(tracker::ShownFollower());
+    report_ = {{"do", "report"},
+               {"canary", report.is_first},
+               {"sealed", to_base64(report.sealed)},
+               {"release", shown.release},
+               {"state", shown.state},
+               {"runs", shown.runs}};
+    if (connection_) connection_->send(report_);
+  }
+
+  void request_reports(bool only_canaries) override {
+    if (connection_) connection_->send({{"do", "reports"}, {"only_canaries", only_canaries}});
+  }
+
+  OwnerStatus status() const override { return status_; }
+
+  Duration stop() override {
+    connection_.reset();
+    reconnect_timer_.arm(kNever);
+    return {};
+  }
+
+ private:
+  void connect() {
+    json request = {
+        {"op", kNameOp}, {"link", request_.link.to_string()}, {"follows", request_.follows}};
+    if (request_.known) request["known"] = to_base64(request_.known->encode());
+    auto started = agent_.start(loop_, request, [this](const Result<json>& event) {
+      event ? on_event(*event) : on_lost(event.error());
+    });
+    if (!started) return on_lost(started.error());
+    connection_ = *std::move(started);
+    if (!report_.is_null()) connection_->send(report_);
+  }
+
+  void on_lost(const Error& why) {
+    status_ = {why.message};
+    reconnect_timer_.arm(net::Loop::now() + kReconnectDelay);
+    connection_.reset();
+  }
+
+  void on_event(const json& event) {
+    const auto kind = event.at("event").get<std::string>();
+    if (kind == "status") status_ = event.get<OwnerStatus>();
+    if (kind == "record") on_record(from_base64(event.at("record")));
+    if (kind == "report" && events_.on_report) events_.on_report(from_base64(event.at("sealed")));
+    if (kind == "reports_end" && events_.on_reports_end) events_.on_reports_end();
+  }
+
+  // A follower often has more privileges than the agent, so it verifies records itself.
+  void on_record(ByteView encoded) {
+    const auto verified = verify_record(encoded, request_.link);
+    if (!verified || (request_.known && verified->record.rank() <= request_.known->rank())) return;
+    request_.known = verified->record;
+    if (events_.on_record) events_.on_record(verified->record, verified->releases);
+  }
+
+  net::Loop& loop_;
+  agent::Client agent_;
+  SessionRequest request_;
+  SessionEvents events_;
+  json report_;
+  OwnerStatus status_{"the agent does not respond"};
+  std::unique_ptr<agent::Connection> connection_;
+  net::Timer reconnect_timer_;
+};
+
+// The agent's end.
+class Relay {
+ public:
+  Relay(net::Loop& loop, const Keyring& keys, const SessionRequest& request, agent::Tell tell)
+      : name_(request.link.name),
+        tell_(std::move(tell)),
+        poll_interval_(request.follows ? kFollowStatusPoll : kQueryStatusPoll),
+        client_(loop, keys, request, events()),
+        status_timer_(loop, [this] { send_status(); }) {
+    status_timer_.arm(net::Loop::now());
+  }
+
+  void set_keys(const Keyring& keys) { client_.set_keys(keys); }
+
+  Status on_message(const json& message) {
+    const auto action = message.at("do").get<std::string>();
+    if (action == "reports") {
+      client_.request_reports(message.at("only_canaries").get<bool>());
+      return {};
+    }
+    if (action != "report") return Error{ErrorCode::kUsage, "unknown message in a name session"};
+    Bytes sealed = from_base64(message.at("sealed"));
+    if (sealed.empty() || sealed.size() > tracker::kMaxFollowerReportBytes)
+      return Error{ErrorCode::kMalformed, "the follower's report is malformed or too long"};
+    client_.report({message.at("canary").get<bool>(), std::move(sealed),
+                    tracker::ShownFollower{name_, message.at("release").get<std::uint64_t>(),
+                                           message.at("state").get<std::uint8_t>(),
+                                           message.at("runs").get<std::uint64_t>()}});
+    return {};
+  }
+
+  void stop() {
+    status_timer_.arm(kNever);
+    expires_at_ = net::Loop::now() + client_.stop();
+  }
+  Time expires_at() const { return expires_at_; }
+
+ private:
+  SessionEvents events() {
+    return {[this](const NameWord& record, const ReleaseList&) {
+              tell_(json{{"event", "record"}, {"record", to_base64(record.encode())}});
+            },
+            [this](ByteView sealed) {
+              tell_(json{{"event", "report"}, {"sealed", to_base64(sealed)}});
+            },
+            [this] {
+              tell_(json{{"event", "reports_end"}});
+            }};
+  }
+
+  void send_status() {
+    status_timer_.arm(net::Loop::now() + poll_interval_);
+    const OwnerStatus status = client_.status();
+    if (std::exchange(sent_, status) == status) return;
+    json event = status;
+    event["event"] = "status";
+    tell_(event);
+  }
+
+  std::string name_;
+  agent::Tell tell_;
+  Duration poll_interval_;
+  std::optional<OwnerStatus> sent_;
+  Time expires_at_ = kNever;
+  NameClient client_;
+  net::Timer status_timer_;
+};
+
+Result<SessionRequest> decode_request(const json& encoded) {
+  SessionRequest request;
+  P2P_ASSIGN(request.link, NameLink::parse(encoded.at("link").get<std::string>()));
+  request.follows = encoded.value("follows", false);
+  if (!encoded.contains("known")) return request;
+  const auto known = verify_record(from_base64(encoded.at("known")), request.link);
+  if (!known)
+    return Error{ErrorCode::kMalformed,
+                 "the record is not signed by the publisher of " + request.link.name};
+  request.known = known->record;
+  return request;
+}
+
+}  // namespace
+
+bool serves_names(const agent::Client& agent) {
+  return agent.understands({{"op", kNameOp}}).has_value();
+}
+
+OpenSession sessions_through(agent::Client agent) {
+  return [agent = std::move(agent)](net::Loop& loop, SessionRequest request, SessionEvents events) {
+    return std::make_unique<Proxy>(loop, agent, std::move(request), std::move(events));
+  };
+}
+
+// Owns the relays, because a relay needs time to leave the gossip cluster after its client is gone.
+struct NameService::State {
+  State(net::Loop& agent_loop, Keyring cluster_keys)
+      : loop(agent_loop), keys(std::move(cluster_keys)), expiry_timer(loop, [this] { expire(); }) {}
+
+  void expire() {
+    relays.remove_if([](const Relay& relay) { return relay.expires_at() <= net::Loop::now(); });
+    Time next = kNever;
+    for (const Relay& relay : relays) next = std::min(next, relay.expires_at());
+    expiry_timer.arm(next);
+  }
+
+  net::Loop& loop;
+  Keyring keys;
+  std::list<Relay> relays;
+  net::Timer expiry_timer;
+};
+
+class NameService::Session : public agent::Session {
+ public:
+  Session(std::weak_ptr<State> state, Relay& relay) : state_(std::move(state)), relay_(relay) {}
+
+  ~Session() override {
+    const auto state = state_.lock();
+    if (!state) return;
+    relay_.stop();
+    state->expiry_timer.arm(net::Loop::now());
+  }
+
+  Status on_message(const json& message) override {
+    return state_.expired() ? Status() : relay_.on_message(message);
+  }
+
+ private:
+  std::weak_ptr<State> state_;
+  Relay& relay_;
+};
+
+NameService::NameService(net::Loop& loop, Keyring keys)
+    : state_(std::make_shared<State>(loop, std::move(keys))) {}
+
+void NameService::set_keys(const Keyring& keys) {
+  state_->keys = keys;
+  for (Relay& relay : state_->relays)
+    if (relay.expires_at() == kNever) relay.set_keys(keys);
+}
+
+agent::Service NameService::service() {
+  return [this](const json& encoded, agent::Tell tell) -> std::unique_ptr<agent::Session> {
+    const auto request = decode_request(encoded);
+    if (!request) {
+      tell(request.error());
+      return nullptr;
+    }
+    return std::make_unique<Session>(
+        state_, state_->relays.emplace_back(state_->loop, state_->keys, *request, std::move(tell)));
+  };
+}
+
+}  // namespace p2p::release

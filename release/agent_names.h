@@ -1,0 +1,43 @@
+// Both ends of the op "name" on the agent's socket: a NameSession that the agent runs for a
+// command. The cluster key stays in the agent, and signing keys stay in the command. Bytes are in
+// base64.
+//
+//   request    link, follows, known
+//   messages   "do": "report" (canary, sealed, release, state, runs), "reports" (only_canaries)
+//   events     "record" (record), "report" (sealed), "reports_end", "status" (see OwnerStatus)
+//
+// The session lasts until the connection closes. Unknown events are ignored.
+#pragma once
+
+#include <memory>
+
+#include "agent/client.h"
+#include "agent/service.h"
+#include "crypto/keyring.h"
+#include "release/name_session.h"
+
+namespace p2p::release {
+
+inline constexpr const char* kNameOp = "name";
+
+// False for an agent of an earlier version.
+bool serves_names(const agent::Client& agent);
+// Sessions reconnect when the agent restarts, and send their record and report again.
+OpenSession sessions_through(agent::Client agent);
+
+// Must be destroyed before the loop. Its sessions may outlive it.
+class NameService {
+ public:
+  NameService(net::Loop& loop, Keyring keys);
+
+  void set_keys(const Keyring& keys);
+  // For Control::serve(kNameOp, ...).
+  agent::Service service();
+
+ private:
+  struct State;
+  class Session;
+  std::shared_ptr<State> state_;
+};
+
+}  // namespace p2p::release

@@ -1,0 +1,228 @@
+#include "release/name_client.h"
+
+#include <algorithm>
+#include <chrono>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/time/clock.h"
+#include "gossip/ownership.h"
+#include "net/log.h"
+#include "node/link_owners.h"
+#include "node/node.h"
+#include "release/records.h"
+
+namespace p2p::release {
+namespace {
+
+// The trackers of one name, and the members that own it.
+constexpr std::size_t kMaxConnections = kMaxLinkAddresses + 2 * gossip::kOwners;
+constexpr Duration kDiscoveryPoll = std::chrono::milliseconds(10);
+// Under churn the member table may never be in sync. It is used once it has not grown for this
+// long.
+constexpr Duration kTableStable = std::chrono::seconds(5);
+
+}  // namespace
+
+NameClient::NameClient(net::Loop& loop, Keyring keys, SessionRequest request, SessionEvents events)
+    : loop_(loop),
+      keys_(std::move(keys)),
+      request_(std::move(request)),
+      events_(std::move(events)),
+      swarm_(request_.link.key().swarm()),
+      transport_(loop, net::short_messages(), [this](const net::Event& event) { on_event(event); }),
+      connections_(loop, transport_, Random(random_seed()), kMaxConnections),
+      discovery_timer_(loop, [this] { discover_owners(); }) {
+  if (!request_.link.trackers.empty())
+    announce_at(request_.link.trackers, request_.follows ? net::kTrackerSpread : 0);
+  if (!request_.link.members.empty()) join_cluster();
+}
+
+Secret NameClient::psk() const { return keys_.empty() ? open_tracker_key() : keys_[0]; }
+
+net::AnnounceClient& NameClient::announce_at(const std::vector<HostPort>& owners,
+                                             std::size_t spread) {
+  tracker::AnnouncerConfig config;
+  config.swarm = swarm_;
+  config.spread = spread;
+  net::AnnounceClient& client =
+      clients_.emplace_back(loop_, connections_, net::rank_trackers(swarm_, owners, psk()), config,
+                            Random(random_seed()), [](const std::vector<tracker::PeerRecord>&) {});
+  client.set_on_word(
+      [this](const HostPort& owner, const auto& record) { on_record(owner, record); });
+  client.set_on_reports(
+      [this](const HostPort& owner, const auto& reports) { on_reports(owner, reports); });
+  client.set_word(request_.known ? request_.known->encode() : Bytes());
+  return client;
+}
+
+void NameClient::join_cluster() {
+  net::GossipConfig config;
+  config.listen = net::default_listen_endpoint();
+  config.join = request_.link.members;
+  config.is_closed = !keys_.empty();
+  config.keys = config.is_closed ? keys_ : Keyring::of({psk()}).value();
+  config.epoch = static_cast<std::uint64_t>(absl::ToUnixMillis(absl::Now()));
+  config.observer = !request_.follows;
+  net::GossipHandlers handlers;
+  if (request_.follows) handlers.on_change = [this] { table_owners_->rank(psk()); };
+  gossip_.emplace(loop_, std::move(config), KeyPair::random().public_key, Random(random_seed()),
+                  std::move(handlers));
+  // Without a service port this member owns nothing.
+  if (const auto started = gossip_->start(0); !started) {
+    gossip_failure_ = started.error().message;
+    gossip_.reset();
+  } else if (request_.follows) {
+    table_client_ = &announce_at({}, gossip::kOwnersOfOne);
+    table_owners_.emplace(*gossip_, swarm_, *table_client_, Random(random_seed()).next());
+  } else {
+    is_discovering_ = true;
+    discovery_timer_.arm(net::Loop::now());
+  }
+}
+
+// Waits for the whole member table: a partial one would give the wrong owners.
+void NameClient::discover_owners() {
+  const Time now = net::Loop::now();
+  const gossip::Membership& membership = gossip_->membership();
+  discovery_timer_.arm(now + kDiscoveryPoll);
+  if (membership.table().live() > members_) {
+    members_ = membership.table().live();
+    table_grew_at_ = now;
+  }
+  const bool is_stable = members_ > 0 && now - table_grew_at_ > kTableStable;
+  if (!membership.in_step() && !is_stable) return;
+  auto candidates = gossip_->owners_of(swarm_, gossip::kOwners);
+  if (membership.asks_owners() && !is_stable) return;
+  discovery_timer_.arm(kNever);
+  is_discovering_ = false;
+  const auto members = gossip::owners_to_ask(membership.table(), std::move(candidates));
+  std::vector<HostPort> owners;
+  owners.reserve(members.size());
+  for (const gossip::ClaimPtr& member : members)
+    owners.push_back({member->endpoint.address.to_string(), member->service_port});
+  if (owners.empty())
+    gossip_failure_ = "no member of the cluster keeps names: run `p2p node` on some hosts";
+  announce_at(net::new_trackers(request_.link.trackers, owners), 0);
+}
+
+void NameClient::set_keys(const Keyring& keys) {
+  keys_ = keys;
+  for (net::AnnounceClient& client : clients_) client.set_psk(psk());
+  if (!gossip_ || keys.empty()) return;
+  gossip_->set_keys(keys);
+  if (table_owners_) table_owners_->rank(psk());
+}
+
+Duration NameClient::stop() {
+  events_ = {};
+  discovery_timer_.arm(kNever);
+  for (net::AnnounceClient& client : clients_) client.stop();
+  if (!table_owners_) return {};
+  gossip_->leave();
+  return gossip_->left() ? Duration::zero() : 2 * gossip::kLeaving;
+}
+
+void NameClient::on_event(const net::Event& event) {
+  const net::ConnectionId id = event.connection;
+  if (!connections_.owns(id)) return;
+  if (const auto* opened = std::get_if<net::Opened>(&event.what)) {
+    connections_.on_opened(id, *opened);
+  } else if (const auto* closed = std::get_if<net::Closed>(&event.what)) {
+    connections_.on_closed(id, closed->why);
+  } else if (const auto* received = std::get_if<net::Received>(&event.what)) {
+    if (const auto* message = std::get_if<tracker::Message>(&received->message))
+      connections_.on_message(id, *message);
+  }
+}
+
+// Owners are not trusted: every record is verified here.
+void NameClient::on_record(const HostPort& owner, const std::optional<Bytes>& encoded) {
+  if (!encoded || encoded->empty()) {
+    responses_[owner] = encoded ? Response::kAcknowledged : Response::kUnsupported;
+    return;
+  }
+  const auto verified = verify_record(*encoded, request_.link);
+  if (!verified)
+    return net::log_warn(
+        absl::StrCat(owner.to_string(), " sent a record for ", request_.link.name,
+                     " that its publisher did not sign, or that needs a later version of p2p"));
+  responses_[owner] = Response::kAcknowledged;
+  if (request_.known && verified->record.rank() <= request_.known->rank()) return;
+  request_.known = verified->record;
+  responses_ = {{owner, Response::kAcknowledged}};
+  for (net::AnnounceClient& client : clients_) client.set_word(verified->record.encode());
+  if (events_.on_record) events_.on_record(verified->record, verified->releases);
+}
+
+void NameClient::report(tracker::FollowerReport report) {
+  // A canary reports to all owners, because each waiting host polls only a few.
+  if (table_client_) table_client_->set_spread(report.is_first ? 0 : gossip::kOwnersOfOne);
+  if (keys_.empty()) report.shown.reset();
+  for (net::AnnounceClient& client : clients_) client.set_report(report);
+}
+
+void NameClient::request_reports(bool only_canaries) {
+  only_canaries_ = only_canaries;
+  reports_received_.clear();
+  for (net::AnnounceClient& client : clients_) client.ask_reports(std::nullopt, {}, only_canaries);
+}
+
+void NameClient::on_reports(const HostPort& owner, const tracker::Reports& reports) {
+  if (!events_.on_report) return;
+  for (const tracker::Reports::Entry& entry : reports.reports) events_.on_report(entry.sealed);
+  const std::size_t received = reports_received_[owner] += reports.reports.size();
+  const bool is_enough = only_canaries_ && received >= kMaxJudgedHosts;
+  if (reports.reports.size() == tracker::kReportsInMessage && !is_enough)
+    for (net::AnnounceClient& client : clients_)
+      client.ask_reports(owner, reports.reports.back().follower, only_canaries_);
+  else if (events_.on_reports_end)
+    events_.on_reports_end();
+}
+
+OwnerStatus NameClient::status() const {
+  OwnerStatus status{problem()};
+  if (request_.follows) return status;
+  status.members = members_;
+  status.all_responded = !is_discovering_;
+  status.all_refused = !is_discovering_ && responses_.empty();
+  for (const net::AnnounceClient& client : clients_)
+    for (const auto& owner : client.standings()) {
+      const auto response = responses_.find(owner.where);
+      status.all_responded &= response != responses_.end();
+      status.all_refused &= owner.refused;
+      if (response == responses_.end() || response->second != Response::kAcknowledged)
+        status.lagging.push_back(owner.where.to_string());
+    }
+  status.all_refused &= !status.lagging.empty();
+  return status;
+}
+
+std::string NameClient::problem() const {
+  if (std::ranges::any_of(responses_,
+                          [](const auto& one) { return one.second == Response::kAcknowledged; }))
+    return "";
+  const NameLink& link = request_.link;
+  const char* const kind = link.members.empty()    ? "tracker"
+                           : link.trackers.empty() ? "member"
+                                                   : "tracker or member";
+  if (!responses_.empty())
+    return absl::StrCat("each ", kind, " that answers for ", link.name,
+                        " is of a version that keeps no names: upgrade them first");
+  std::vector<std::string> failures;
+  for (const net::AnnounceClient& client : clients_)
+    for (const std::string& failure : client.failures())
+      if (!failure.empty() && failure.find("knows of no peer") == std::string::npos)
+        failures.push_back(failure);
+  if (!gossip_failure_.empty()) failures.push_back(gossip_failure_);
+  if (gossip_ && gossip_->is_alone())
+    failures.push_back(absl::StrCat(
+        "check that a member runs at ", link.members.front().to_string(),
+        ", that UDP reaches it, and ",
+        keys_.empty() ? "whether it needs a --cluster-key" : "that it has the same cluster key"));
+  return absl::StrCat("no ", kind, " answers for ", link.name, failures.empty() ? "" : ": ",
+                      absl::StrJoin(failures, "; "));
+}
+
+}  // namespace p2p::release

@@ -1,0 +1,68 @@
+// NameClient: a NameSession with its own connections. It runs Announcers that have no content.
+#pragma once
+
+#include <deque>
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "net/transport.h"
+#include "node/announce_client.h"
+#include "node/gossip_service.h"
+#include "node/table_owners.h"
+#include "release/name_session.h"
+
+namespace p2p::release {
+
+class NameClient : public NameSession {
+ public:
+  // `keys` is empty in an open cluster.
+  NameClient(net::Loop& loop, Keyring keys, SessionRequest request, SessionEvents events);
+
+  void set_keys(const Keyring& keys);
+
+  void report(tracker::FollowerReport report) override;
+  void request_reports(bool only_canaries) override;
+  OwnerStatus status() const override;
+  Duration stop() override;
+
+ private:
+  enum class Response {
+    kAcknowledged,  // the owner has our newest record
+    kUnsupported,   // its version keeps no names
+  };
+
+  Secret psk() const;
+  net::AnnounceClient& announce_at(const std::vector<HostPort>& owners, std::size_t spread);
+  void join_cluster();
+  void discover_owners();
+  void on_event(const net::Event& event);
+  void on_record(const HostPort& owner, const std::optional<Bytes>& encoded);
+  void on_reports(const HostPort& owner, const tracker::Reports& reports);
+  std::string problem() const;
+
+  net::Loop& loop_;
+  Keyring keys_;
+  SessionRequest request_;  // `known` is kept up to date
+  SessionEvents events_;
+  SwarmId swarm_;
+  std::map<HostPort, Response> responses_;
+  bool only_canaries_ = false;
+  std::map<HostPort, std::size_t> reports_received_;  // since the last request
+  net::Transport transport_;
+  net::OwnerConnections connections_;
+  std::deque<net::AnnounceClient> clients_;  // stable addresses
+  std::optional<net::GossipService> gossip_;
+  std::string gossip_failure_;
+  // For a session that follows.
+  net::AnnounceClient* table_client_ = nullptr;
+  std::optional<net::TableOwners> table_owners_;
+  // For any other session.
+  bool is_discovering_ = false;
+  std::size_t members_ = 0;
+  Time table_grew_at_;
+  net::Timer discovery_timer_;
+};
+
+}  // namespace p2p::release

@@ -1,0 +1,57 @@
+#include "release/records.h"
+
+#include <chrono>
+#include <string>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
+#include "base/units.h"
+#include "net/log.h"
+#include "os/private_file.h"
+
+namespace p2p::release {
+namespace {
+
+constexpr auto kStaleAfter = std::chrono::hours(24 * 30);
+
+}  // namespace
+
+std::optional<VerifiedRecord> verify_record(ByteView encoded, const NameLink& link) {
+  auto record = NameWord::decode(encoded);
+  if (!record || record->swarm() != link.key().swarm() || !record->is_genuine())
+    return std::nullopt;
+  auto releases = ReleaseList::of(*record, link.secret);
+  if (!releases) return std::nullopt;
+  return VerifiedRecord{*std::move(record), *std::move(releases)};
+}
+
+std::optional<VerifiedRecord> load_record(const std::filesystem::path& file, const NameLink& link) {
+  const auto bytes = read_whole_file(file, kMaxNameWordBytes);
+  return bytes ? verify_record(bytes_of(*bytes), link) : std::nullopt;
+}
+
+bool is_record_of_other_name(const std::filesystem::path& file, const NameLink& link) {
+  const auto bytes = read_whole_file(file, kMaxNameWordBytes);
+  if (!bytes) return false;
+  const auto record = NameWord::decode(bytes_of(*bytes));
+  return record && record->swarm() != link.key().swarm();
+}
+
+void save_record(const std::filesystem::path& file, const NameWord& record) {
+  const Status saved =
+      write_private_file(file, std::string(text_of(record.encode())), Replace::kYes);
+  if (!saved) net::log_warn(saved.error().message);
+}
+
+void warn_if_stale(const NameLink& link, const ReleaseList& releases) {
+  const std::chrono::seconds age(unix_time() - releases.confirmed);
+  if (releases.confirmed == 0 || age <= kStaleAfter) return;
+  net::log_warn(absl::StrCat(
+      "the publisher of ", link.name, " has not confirmed it for ", format_duration(age),
+      ": there may be a later release that no tracker here knows of, or a clock is wrong"));
+}
+
+std::int64_t unix_time() { return absl::ToUnixSeconds(absl::Now()); }
+
+}  // namespace p2p::release

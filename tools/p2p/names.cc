@@ -1,0 +1,84 @@
+#include "tools/p2p/names.h"
+
+#include <memory>
+#include <utility>
+
+#include "net/log.h"
+#include "os/key_file.h"
+#include "release/agent_names.h"
+#include "release/name_client.h"
+
+namespace p2p::cli {
+namespace {
+
+constexpr Duration kNoNameTimeout = std::chrono::hours(24 * 365);
+
+class KeyFileNameClient : public release::NameClient {
+ public:
+  KeyFileNameClient(net::Loop& loop, const std::string& key_file, const Keyring& keys,
+                    release::SessionRequest request, release::SessionEvents events)
+      : NameClient(loop, keys, std::move(request), std::move(events)), watch_(loop, key_file) {
+    watch_.set_on_change([this](const Keyring& changed) { set_keys(changed); });
+  }
+
+ private:
+  KeyFileWatch watch_;
+};
+
+Result<release::OpenSession> direct_sessions(const std::string& key_file) {
+  P2P_ASSIGN(const Keyring keys, read_cluster_keys(key_file));
+  return release::OpenSession([key_file, keys](net::Loop& loop, release::SessionRequest request,
+                                               release::SessionEvents events) {
+    return std::make_unique<KeyFileNameClient>(loop, key_file, keys, std::move(request),
+                                               std::move(events));
+  });
+}
+
+}  // namespace
+
+Result<NameLink> read_name_link(const std::string& argument) {
+  P2P_ASSIGN(const std::string text, read_link_text(argument));
+  return NameLink::parse(text);
+}
+
+Result<release::OpenSession> name_sessions(const NetworkOptions& options,
+                                           const std::optional<agent::Client>& agent) {
+  if (agent && release::serves_names(*agent)) return release::sessions_through(*agent);
+  if (agent)
+    net::log_info("the agent is of an earlier version, so the name is looked up without it");
+  return direct_sessions(options.cluster_key);
+}
+
+Result<release::NameOwners> name_owners(const NameLink& link, const NetworkOptions& options,
+                                        const std::optional<agent::Client>& agent,
+                                        Duration timeout) {
+  P2P_ASSIGN(release::OpenSession open, name_sessions(options, agent));
+  release::OpenSession fallback;
+  if (agent && release::serves_names(*agent) && !demands_agent(options.agent))
+    if (auto direct = direct_sessions(options.cluster_key)) fallback = *std::move(direct);
+  return release::NameOwners(link, std::move(open), std::move(fallback), timeout);
+}
+
+Result<Link> resolve_name(const NameLink& link, std::uint64_t release,
+                          const NetworkOptions& options, const std::optional<agent::Client>& agent,
+                          Duration timeout) {
+  P2P_ASSIGN(auto owners, name_owners(link, options, agent,
+                                      timeout > Duration::zero() ? timeout : kNoNameTimeout));
+  return owners.resolve(release);
+}
+
+Result<Link> read_content_link(const std::string& argument, const std::string& cluster_key,
+                               Duration timeout, std::uint64_t release) {
+  P2P_ASSIGN(const std::string text, read_link_text(argument));
+  if (!is_meant_as_name_link(text)) {
+    if (release == 0) return read_link(text);
+    return Error{ErrorCode::kUsage,
+                 "--release is for the link of a name; this one names a single content"};
+  }
+  P2P_ASSIGN(const NameLink link, NameLink::parse(text));
+  NetworkOptions options;
+  options.cluster_key = cluster_key;
+  return resolve_name(link, release, options, std::nullopt, timeout);
+}
+
+}  // namespace p2p::cli

@@ -1,0 +1,34 @@
+// How commands reach the owners of a name: through the agent if it can do that, otherwise directly
+// with the key of --cluster-key.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include "release/name_owners.h"
+#include "tools/p2p/network_options.h"
+
+namespace p2p::cli {
+
+// "-" reads it from stdin, which keeps its secret out of the process list.
+Result<NameLink> read_name_link(const std::string& argument);
+
+// The sessions follow changes of the cluster key.
+Result<release::OpenSession> name_sessions(const NetworkOptions& options,
+                                           const std::optional<agent::Client>& agent);
+Result<release::NameOwners> name_owners(const NameLink& link, const NetworkOptions& options,
+                                        const std::optional<agent::Client>& agent,
+                                        Duration timeout);
+
+// The link of a release; 0 is the newest. Blocks, for ever if `timeout` is 0. kUsage if the name
+// does not list the release.
+Result<Link> resolve_name(const NameLink& link, std::uint64_t release,
+                          const NetworkOptions& options, const std::optional<agent::Client>& agent,
+                          Duration timeout);
+
+// As read_link(), but resolves the link of a name, without an agent.
+Result<Link> read_content_link(const std::string& argument, const std::string& cluster_key,
+                               Duration timeout, std::uint64_t release = 0);
+
+}  // namespace p2p::cli
