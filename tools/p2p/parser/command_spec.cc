@@ -95,7 +95,9 @@ CommandSpec::~CommandSpec() = default;
 
 CommandSpec* CommandSpec::add_subcommand(std::string_view command_name,
                                          std::string_view description) {
-  return &subcommands.emplace_back(command_name, description);
+  CommandSpec& command = subcommands.emplace_back(command_name, description);
+  command.footer_text = footer_text;
+  return &command;
 }
 
 FlagSpec* CommandSpec::add(std::string_view names, FlagSpec::Target target,

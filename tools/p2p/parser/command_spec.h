@@ -96,6 +96,7 @@ struct CommandSpec {
     return flag;
   }
 
+  // Also the default of subcommands that are added afterwards.
   void footer(std::string_view text);
   // Called after a successful parse, for the innermost command only. A command without a callback
   // requires a subcommand.
