@@ -1,21 +1,18 @@
 find_package(nlohmann_json REQUIRED)
 add_library(p2p_agent STATIC
-  agent.cc
-  agent_blobs.cc
-  agent_contents.cc
-  agent_older.cc
-  agent_room.cc
-  agent_seed.cc
-  catalog.cc
+  agent_engine.cc
   client.cc
   control.cc
-  holding.cc
+  copy_out.cc
+  fetch_json.cc
+  fetch_service.cc
   http.cc
-  older.cc
-  readable.cc
+  mount_cache.cc
+  older_channel.cc
+  read_channel.cc
   requests.cc
-  retention.cc
   socket_path.cc
   store_blobs.cc
+  store_service.cc
 )
-target_link_libraries(p2p_agent PUBLIC p2p_node nlohmann_json::nlohmann_json)
+target_link_libraries(p2p_agent PUBLIC p2p_engine nlohmann_json::nlohmann_json)

@@ -7,6 +7,8 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "content/link.h"
+#include "engine/http_body.h"
+#include "engine/network.h"
 #include "http/metrics.h"
 #include "net/json_text.h"
 
@@ -55,8 +57,8 @@ std::optional<ContentId> whole_id(const std::string& text) {
 }
 
 void answer(const net::HttpRequest& request, const std::string& path, const ContentId& id,
-            std::shared_ptr<Readable> readable, net::HttpReply reply) {
-  const Manifest& manifest = readable->manifest();
+            const Manifest& manifest, std::shared_ptr<engine::Reader> readable,
+            net::HttpReply reply) {
   const bool list = path.empty() && manifest.root == Manifest::Root::kFolder;
   const auto place = place_of(manifest, path);
   if (!list && !place) return reply.text(404, "the content has no such file");
@@ -80,12 +82,12 @@ void answer(const net::HttpRequest& request, const std::string& path, const Cont
   const net::HttpRange range = net::parse_range(net::range_of(request, etag), place->bytes);
   if (range.kind == net::HttpRange::Kind::kWhole)
     return reply.stream(200, std::move(headers), place->bytes,
-                        Readable::body(readable, place->first, place->bytes));
+                        engine::http_body(readable, place->first, place->bytes));
   headers.emplace_back("Content-Range", net::content_range(range, place->bytes));
   if (range.kind == net::HttpRange::Kind::kUnsatisfiable)
     return reply.text(416, "the range begins past the end of the file", {headers.back()});
   reply.stream(206, std::move(headers), range.length,
-               Readable::body(readable, place->first + range.first, range.length));
+               engine::http_body(readable, place->first + range.first, range.length));
 }
 
 }  // namespace
@@ -101,8 +103,9 @@ struct Http::Opening {
   bool done = false;
 };
 
-Result<std::unique_ptr<Http>> Http::start(net::Loop& loop, Agent& agent, const Endpoint& where,
-                                          std::vector<std::string> names, Serves serves) {
+Result<std::unique_ptr<Http>> Http::start(net::Loop& loop, engine::LocalEngine& agent,
+                                          const Endpoint& where, std::vector<std::string> names,
+                                          Serves serves) {
   std::unique_ptr<Http> made(new Http(agent, serves));
   net::HttpLimits limits;
   limits.host_names = std::move(names);
@@ -148,12 +151,18 @@ void Http::content(const net::HttpRequest& request, net::HttpReply reply) {
         "a content is asked for by its whole id: all 64 digits, as `p2p list --json` "
         "shows them, or the 43 characters of its link. Fewer digits do only for "
         "programs on the agent's own host that ask by localhost or a loopback address");
-  const auto id = agent_.find(whole ? whole->hex() : text);
+  const auto id = agent_.contents().find(whole ? whole->hex() : text);
   if (!id) return reply.text(404, id.error().message);
+  const engine::Transfer& transfer = *agent_.contents().get(*id);
   // Its origin says who may have it.
-  if (agent_.is_blob(*id))
+  if (transfer.entry().holding.blob)
     return reply.text(404,
                       "this is a file of a registry or a web server: ask for it by its name there");
+  // A request that needs no key does not start again what has failed or was cancelled.
+  if (transfer.step() == engine::Step::kIdle)
+    return reply.text(
+        503,
+        "the agent has only a part of this content, and is not fetching the rest: `p2p fetch` it");
   std::erase_if(openings_, [](const auto& each) { return each.second.expired(); });
   std::shared_ptr<Opening> opening = openings_[*id].lock();
   const bool first = opening == nullptr || opening->done;
@@ -162,19 +171,22 @@ void Http::content(const net::HttpRequest& request, net::HttpReply reply) {
   opening->requests.push_back(
       {request, slash == std::string::npos ? "" : rest.substr(slash + 1), std::move(reply)});
   if (!first) return;
-  agent_.open(*id, [opening, id = *id](const Result<std::shared_ptr<Readable>>& readable) {
+  engine::Request wanted{engine::StoredSource{id->hex()}};
+  wanted.demand = engine::Demand::kOnRead;
+  agent_.read(std::move(wanted), [opening, id = *id](const auto& readable, const auto& manifest) {
     opening->done = true;
     for (auto& [asked, path, waiting] : std::exchange(opening->requests, {}))
-      readable ? answer(asked, path, id, *readable, std::move(waiting))
+      readable ? answer(asked, path, id, *manifest, *readable, std::move(waiting))
                : waiting.text(503, readable.error().message);
   });
 }
 
-std::string metrics_text(Agent& agent, const std::function<void(net::MetricsText&)>& more) {
-  std::map<Activity, std::size_t> activities;
+std::string metrics_text(engine::LocalEngine& agent,
+                         const std::function<void(net::MetricsText&)>& more) {
+  std::map<engine::Activity, std::size_t> activities;
   std::size_t peers = 0, problems = 0, pinned = 0;
   double rate = 0;
-  for (const ContentReport& report : agent.report()) {
+  for (const engine::ContentReport& report : agent.report()) {
     ++activities[report.activity];
     peers += report.peers;
     rate += report.rate;
@@ -183,7 +195,7 @@ std::string metrics_text(Agent& agent, const std::function<void(net::MetricsText
   }
   net::MetricsText metrics;
   metrics.gauge("p2p_agent_contents", "Contents in the store, by what becomes of them.");
-  for (const Activity activity : kActivities)
+  for (const engine::Activity activity : engine::kActivities)
     metrics.sample(static_cast<double>(activities[activity]),
                    {{"activity", activity_name(activity)}});
   metrics.gauge("p2p_agent_contents_pinned", "Contents that are pinned.")
@@ -191,18 +203,18 @@ std::string metrics_text(Agent& agent, const std::function<void(net::MetricsText
   metrics.gauge("p2p_agent_contents_with_problems", "Contents whose last fetch or check failed.")
       .sample(static_cast<double>(problems));
   metrics.gauge("p2p_agent_store_bytes", "Size of all contents in the store.")
-      .sample(static_cast<double>(agent.stored_bytes()));
+      .sample(static_cast<double>(agent.contents().stored_bytes()));
   metrics.gauge("p2p_agent_store_limit_bytes", "What the store may hold; 0: no limit.")
-      .sample(static_cast<double>(agent.policy().max_bytes));
+      .sample(static_cast<double>(agent.context().evictor->limits().max_bytes));
   metrics.gauge("p2p_agent_peers", "Neighbours in all swarms together.")
       .sample(static_cast<double>(peers));
   metrics.gauge("p2p_agent_receive_bytes_per_second", "What comes in now, in all fetches together.")
       .sample(rate);
-  const AgentCounts& counts = agent.counts();
+  const engine::Counters& counts = agent.context().counters;
   metrics.counter("p2p_agent_fetches_total", "Fetches that ended, by how.");
   metrics.sample(static_cast<double>(counts.fetched), {{"outcome", "complete"}});
   metrics.sample(static_cast<double>(counts.failed), {{"outcome", "failed"}});
-  const net::PayloadBytes payload = agent.payload();
+  const net::PayloadBytes payload = agent.network().node().payload();
   metrics.counter("p2p_agent_received_bytes_total", "Payload that came in, in vain too.")
       .sample(static_cast<double>(payload.received));
   metrics.counter("p2p_agent_sent_bytes_total", "Payload that went out, of whole chunks.")

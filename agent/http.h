@@ -17,7 +17,7 @@
 #include <string>
 #include <vector>
 
-#include "agent/agent.h"
+#include "engine/local_engine.h"
 #include "http/metrics.h"
 #include "http/server.h"
 
@@ -30,8 +30,8 @@ class Http {
     kMetrics,  // /metrics, /healthz and /readyz, and nothing else
   };
   // `agent` must outlive it. `names`: see net::HttpLimits::host_names.
-  static Result<std::unique_ptr<Http>> start(net::Loop& loop, Agent& agent, const Endpoint& where,
-                                             std::vector<std::string> names,
+  static Result<std::unique_ptr<Http>> start(net::Loop& loop, engine::LocalEngine& agent,
+                                             const Endpoint& where, std::vector<std::string> names,
                                              Serves serves = Serves::kAll);
   const Endpoint& local() const { return server_->local(); }
   // Other parts' metrics, behind the agent's.
@@ -42,11 +42,11 @@ class Http {
  private:
   struct Opening;
 
-  Http(Agent& agent, Serves serves) : agent_(agent), serves_(serves) {}
+  Http(engine::LocalEngine& agent, Serves serves) : agent_(agent), serves_(serves) {}
   void handle(const net::HttpRequest& request, net::HttpReply reply);
   void content(const net::HttpRequest& request, net::HttpReply reply);
 
-  Agent& agent_;
+  engine::LocalEngine& agent_;
   const Serves serves_;
   std::function<void(net::MetricsText&)> more_;
   // Contents that the agent is asked to open, which may take until somebody is found who has them.
@@ -55,7 +55,7 @@ class Http {
 };
 
 // What Prometheus reads of an agent.
-std::string metrics_text(Agent& agent,
+std::string metrics_text(engine::LocalEngine& agent,
                          const std::function<void(net::MetricsText&)>& more = nullptr);
 
 }  // namespace p2p::agent

@@ -8,6 +8,8 @@
 #include "content/blob.h"
 #include "crypto/digest.h"
 #include "crypto/sha256.h"
+#include "engine/cache/cache.h"
+#include "engine/notes.h"
 
 namespace p2p::agent {
 namespace {
@@ -40,15 +42,15 @@ std::optional<NameRecord> decode_name_record(ByteView bytes, const std::string& 
     if (!digest || json.at("name") != name) return std::nullopt;
     const NameRecord record{*digest, json.at("bytes").get<std::uint64_t>(),
                             json.at("told").get<std::int64_t>()};
-    if (record.told > wall_clock_seconds() + kClockSeconds) return std::nullopt;
+    if (record.told > engine::wall_clock_seconds() + kClockSeconds) return std::nullopt;
     return record;
   } catch (const nlohmann::json::exception&) {
     return std::nullopt;
   }
 }
 
-StoreBlobs::StoreBlobs(net::Loop& loop, Agent& agent) : loop_(loop), agent_(agent) {
-  const std::string text = agent.load_names();
+StoreBlobs::StoreBlobs(net::Loop& loop, engine::LocalEngine& agent) : loop_(loop), agent_(agent) {
+  const std::string text = agent.context().cache->catalog()->load_names();
   for (const absl::string_view line : absl::StrSplit(text, '\n', absl::SkipEmpty())) {
     const auto json = nlohmann::json::parse(line.begin(), line.end(), nullptr, false);
     if (!json.is_object()) continue;
@@ -65,54 +67,17 @@ void StoreBlobs::save() const {
     text.append(line.begin(), line.end());
     text += '\n';
   }
-  agent_.save_names(std::move(text));
+  agent_.context().cache->change(
+      [text](const engine::Catalog& catalog) { return catalog.save_names(text); });
 }
 
-StoreBlobs::~StoreBlobs() { alive_.reset(); }
-
-void StoreBlobs::release(OrderId order) {
-  loop_.post([this, alive = std::weak_ptr<bool>(alive_), order] {
-    if (!alive.expired()) agent_.release(order);
-  });
-}
-
-// The order stays until the blob is whole, also where its reader goes away: the next try of a
-// client finds it here.
-void StoreBlobs::open(BlobOrder order, OnOpen done) {
-  const ContentId id = blob_id(order.digest, order.kind());
-  const auto answer = std::make_shared<OnOpen>(std::move(done));
-  const auto tell = [answer](const Result<std::shared_ptr<Readable>>& readable) {
-    if (*answer) std::exchange(*answer, nullptr)(readable);
-  };
-  const auto number = std::make_shared<OrderId>();
-  FetchOrder fetch;
-  fetch.blob = std::move(order);
-  // The agent may be done with it after this object is gone.
-  const auto end = [this, alive = std::weak_ptr<bool>(alive_), number] {
-    if (!alive.expired()) release(*number);
-  };
-  OrderHandlers handlers;
-  handlers.on_ready = [end](const Ready&) { end(); };
-  handlers.on_failed = [end, tell](const Error& why) {
-    end();
-    tell(why);
-  };
-  *number = agent_.fetch(std::move(fetch), std::move(handlers));
-  agent_.open(id, [tell](const Result<std::shared_ptr<Readable>>& readable) {
-    if (readable) tell(readable);  // on_failed knows better why not
-  });
+void StoreBlobs::open(engine::BlobSource blob, OnOpen done) {
+  agent_.read({std::move(blob)},
+              [done = std::move(done)](auto reader, const auto&) { done(std::move(reader)); });
 }
 
 void StoreBlobs::find(const Sha256& digest, OnFound done) {
-  if (const auto bytes = agent_.bytes_of_blob(digest))
-    return loop_.post([done = std::move(done), bytes] { done(bytes); });
-  agent_.ask_others(blob_id(digest, BlobKind::kOpen),
-                    [done = std::move(done)](const std::optional<Bytes>& answer) {
-                      if (!answer) return done(std::nullopt);
-                      const auto manifest = decode_manifest(*answer);
-                      if (!manifest) return done(std::nullopt);
-                      done(manifest->layout().total_bytes);
-                    });
+  agent_.notes().find_blob(digest, std::move(done));
 }
 
 void StoreBlobs::remember(const std::string& name, const NameRecord& record) {
@@ -121,7 +86,7 @@ void StoreBlobs::remember(const std::string& name, const NameRecord& record) {
 
 // Returns whether it is news.
 bool StoreBlobs::learn(const std::string& name, const NameRecord& record) {
-  if (names_.size() == kMaxNotes && !names_.contains(name))
+  if (names_.size() == engine::kMaxNotes && !names_.contains(name))
     names_.erase(std::min_element(names_.begin(), names_.end(), [](const auto& a, const auto& b) {
       return a.second.told < b.second.told;
     }));
@@ -129,17 +94,17 @@ bool StoreBlobs::learn(const std::string& name, const NameRecord& record) {
   const bool is_same = !is_new && known->second.digest == record.digest;
   known->second = record;
   if (is_same) return false;
-  agent_.offer_note(name_id(name), encode_name_record(name, record));
+  agent_.notes().offer(name_id(name), encode_name_record(name, record));
   return true;
 }
 
 void StoreBlobs::look_up(const std::string& name, OnName done) {
   if (const auto known = names_.find(name); known != names_.end())
     return loop_.post([done = std::move(done), record = known->second] { done(record); });
-  agent_.ask_others(name_id(name),
-                    [done = std::move(done), name](const std::optional<Bytes>& answer) {
-                      done(answer ? decode_name_record(*answer, name) : std::nullopt);
-                    });
+  agent_.notes().ask(name_id(name),
+                     [done = std::move(done), name](const std::optional<Bytes>& answer) {
+                       done(answer ? decode_name_record(*answer, name) : std::nullopt);
+                     });
 }
 
 }  // namespace p2p::agent

@@ -5,31 +5,28 @@
 #include <map>
 #include <string>
 
-#include "agent/agent.h"
 #include "agent/blobs.h"
+#include "engine/local_engine.h"
 
 namespace p2p::agent {
 
 class StoreBlobs : public Blobs {
  public:
   // The agent must outlive it.
-  StoreBlobs(net::Loop& loop, Agent& agent);
-  ~StoreBlobs() override;
+  StoreBlobs(net::Loop& loop, engine::LocalEngine& agent);
 
-  void open(BlobOrder order, OnOpen done) override;
+  void open(engine::BlobSource order, OnOpen done) override;
   void find(const Sha256& digest, OnFound done) override;
   void remember(const std::string& name, const NameRecord& record) override;
   void look_up(const std::string& name, OnName done) override;
 
  private:
-  void release(OrderId order);
   bool learn(const std::string& name, const NameRecord& record);
   void save() const;
 
   net::Loop& loop_;
-  Agent& agent_;
+  engine::LocalEngine& agent_;
   std::map<std::string, NameRecord> names_;  // that this agent has heard of from an origin
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
 };
 
 // A record as it goes from host to host.

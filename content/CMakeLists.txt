@@ -2,6 +2,7 @@
 add_library(p2p_content STATIC
   bitfield.cc
   blob.cc
+  byte_source.cc
   check_chunks.cc
   checked_record.cc
   chunk_proofs.cc

@@ -26,6 +26,9 @@ class ByteSource {
   virtual void cancel(Read read) = 0;
 };
 
+// Unique in this process, and above all numbers that a caller counts from zero.
+ByteSource::Read next_read_number();
+
 // Fills `out`, and blocks until that is done or fails.
 Status read_blocking(ByteSource& source, std::uint64_t offset, MutableBytes out);
 

@@ -3,7 +3,7 @@
 //
 // The events of a handle come in this order:
 //
-//   on_waiting*  on_open  (on_progress | on_waiting)*  on_complete
+//   on_open, then on_complete; on_progress and on_waiting at any time before on_complete
 //
 // on_failed may come at any point, and is the last event. After on_complete it means that the
 // content is no longer held or served, as when the agent stops. All calls and events happen on the
@@ -32,6 +32,8 @@ class Handle {
   virtual ContentId content() const = 0;
   virtual std::optional<SwarmId> swarm() const = 0;  // an old agent does not report it
   virtual std::shared_ptr<const Manifest> manifest() const = 0;
+  // The selected files, less those that the target is known to have. Null without patterns.
+  virtual const Part* part() const { return nullptr; }
   // Needs Request::reads. A read waits for its chunks and raises their priority. Reads fail with
   // kInterrupted once the handle is gone.
   virtual std::shared_ptr<ByteSource> bytes() = 0;

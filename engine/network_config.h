@@ -7,6 +7,7 @@
 
 #include "crypto/keyring.h"
 #include "net/bandwidth.h"
+#include "net/connection_limits.h"
 #include "node/gossip_service.h"
 
 namespace p2p::engine {
@@ -22,6 +23,9 @@ struct NetworkConfig {
   std::string zone;
   unsigned threads = 1;
   net::BandwidthLimits limits;
+  net::ConnectionTimeouts timeouts;
+  // Peers that claim to have chunks and send nothing for this long count as having none.
+  Duration stall_timeout = std::chrono::minutes(2);
 };
 
 }  // namespace p2p::engine

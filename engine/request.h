@@ -43,6 +43,7 @@ struct BlobSource {
   bool is_closed = false;
   bool is_url = false;           // `digest` is a url_digest(), since the SHA-256 is unknown
   bool is_alone = false;         // not shared with any peer
+  bool resumes = true;           // false if nothing identifies the version of the file
   origin::FileState state = {};  // the version that the origin must serve
   std::string file_name;         // default name of a copy
 
@@ -100,5 +101,9 @@ struct Request {
   // after a restart.
   bool detach = false;
 };
+
+// kUsage, with the reason, if the options do not combine. `is_blob`: the source has turned out to
+// be one.
+Status check_request(const Request& request, bool is_blob = false);
 
 }  // namespace p2p::engine

@@ -16,3 +16,4 @@ add_library(p2p_images STATIC
 target_link_libraries(p2p_images PUBLIC p2p_agent p2p_origin)
 p2p_compile_alone(image_manifest.cc registry.cc)
 add_subdirectory(setup)
+p2p_compile_alone(image_manifest.cc registry.cc)

@@ -1,6 +1,6 @@
 #include "images/counts.h"
 
-#include "agent/agent.h"
+#include "engine/report.h"
 
 namespace p2p::images {
 namespace {
@@ -58,7 +58,7 @@ void Counter::answered(const std::string& image, const IpAddress& from, bool is_
   ImageRequest request = last(image);
   request.from = from;
   ++request.answers;
-  request.answered = agent::wall_clock_seconds();
+  request.answered = engine::wall_clock_seconds();
   request.is_remembered = is_remembered;
   images_.put(image, std::move(request));
 }
@@ -69,7 +69,7 @@ void Counter::refused(const std::string& image, const IpAddress& from, const Ref
   if (image.empty()) return;
   ImageRequest request = last(image);
   request.from = from;
-  request.refused = agent::wall_clock_seconds();
+  request.refused = engine::wall_clock_seconds();
   request.refusal = why.reason;
   request.why = why.why;
   images_.put(image, std::move(request));

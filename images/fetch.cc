@@ -63,7 +63,7 @@ class Job {
  private:
   struct Open {
     Sha256 digest;
-    std::shared_ptr<agent::Readable> readable;
+    std::shared_ptr<engine::Reader> readable;
   };
 
   Result<FoundManifest> manifest(const ImageName& name) {

@@ -226,12 +226,12 @@ void Hub::send_large(const net::HttpRequest& request, const HubPath& path, File 
       absl::StrCat(url_.substr(url_.find("://") + 3), "/", path.repository, "/", path.file);
   const std::string there = file.request.url;
   const LfsPointer large = *file.large;
-  std::shared_ptr<agent::Readable> readable;
+  std::shared_ptr<engine::Reader> readable;
   if (!request.head) {
     auto opened = source_->waiting().open(
         {large.digest, large.bytes, std::move(file.request), name, file.is_closed}, until,
         [counter = counter_, name] { counter->add_hit(name); });
-    const bool fits = opened && (*opened)->manifest().layout().total_bytes == large.bytes;
+    const bool fits = opened && (*opened)->size() == large.bytes;
     if (!fits) {
       const std::string why =
           opened ? "it has another length than its hub says" : opened.error().message;
@@ -251,7 +251,7 @@ void Hub::send_large(const net::HttpRequest& request, const HubPath& path, File 
               {"X-Linked-ETag", etag},
               {"X-Linked-Size", absl::StrCat(large.bytes)}},
              [readable, counter = counter_](std::uint64_t first, std::uint64_t length) {
-               return counted_body(agent::Readable::body(readable, first, length), counter);
+               return counted_body(engine::http_body(readable, first, length), counter);
              }});
 }
 

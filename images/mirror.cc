@@ -120,7 +120,7 @@ class Mirror::Exchange {
     const Sha256 digest = found.order.digest;
     const std::string image = found.order.name;
     const std::uint64_t bytes = found.order.bytes;
-    std::shared_ptr<agent::Readable> readable;
+    std::shared_ptr<engine::Reader> readable;
     if (!request_.head) {
       const auto fail = [&](const std::string& why) {
         refuse({Refusal::kFailed,
@@ -129,12 +129,11 @@ class Mirror::Exchange {
       auto opened = source_->waiting().open(std::move(found.order), until_, on_found());
       if (!opened) return fail(opened.error().message);
       readable = *std::move(opened);
-      if (readable->manifest().layout().total_bytes != bytes)
-        return fail("it has another length than its registry says");
+      if (readable->size() != bytes) return fail("it has another length than its registry says");
     }
     send(digest, "application/octet-stream", bytes, found.is_remembered,
          [readable](std::uint64_t first, std::uint64_t length) {
-           return agent::Readable::body(readable, first, length);
+           return engine::http_body(readable, first, length);
          });
   }
 

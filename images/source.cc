@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "agent/agent.h"
+#include "engine/report.h"
 
 namespace p2p::images {
 namespace {
@@ -79,7 +79,7 @@ void Source::learn(const ImageName& name, const FoundManifest& found) {
     known_.put(key_of(name, blob.digest), {blob.bytes, found.image});
 }
 
-Outcome<FoundManifest> Source::read(agent::BlobOrder order, Time until,
+Outcome<FoundManifest> Source::read(engine::BlobSource order, Time until,
                                     const std::function<void()>& on_found) {
   FoundManifest found{order.digest, nullptr, nullptr, order.name};
   {
@@ -114,7 +114,7 @@ Outcome<FoundManifest> Source::manifest(const ImageName& name, const std::string
   const auto registry = registries_.find(name.registry);
   if (registry == registries_.end()) return not_listed(name);
   const Item item{Item::Kind::kManifest, name.repository, reference_of(name)};
-  agent::BlobOrder order;
+  engine::BlobSource order;
   order.name = image_of(name);
   const auto before = known(name);
   if (const auto request = before ? registry->second->public_request(item) : std::nullopt) {
@@ -131,7 +131,7 @@ Outcome<FoundManifest> Source::manifest(const ImageName& name, const std::string
     order.origin = std::move(told.request);
     order.is_closed = told.is_closed;
     if (!name.digest && !told.is_closed)
-      waiting_->remember(order.name, {order.digest, order.bytes, agent::wall_clock_seconds()});
+      waiting_->remember(order.name, {order.digest, order.bytes, engine::wall_clock_seconds()});
   }
   auto outcome = read(std::move(order), until, on_found);
   if (const auto* found = std::get_if<FoundManifest>(&outcome)) learn(name, *found);

@@ -67,7 +67,7 @@ struct FoundManifest {
 };
 
 struct FoundBlob {
-  agent::BlobOrder order;
+  engine::BlobSource order;
   bool is_remembered = false;
 };
 
@@ -105,7 +105,7 @@ class Source {
   static std::string key_of(const ImageName& name, const Sha256& digest);
   std::optional<Known> known(const ImageName& name) const;
   void learn(const ImageName& name, const FoundManifest& found);
-  Outcome<FoundManifest> read(agent::BlobOrder order, Time until,
+  Outcome<FoundManifest> read(engine::BlobSource order, Time until,
                               const std::function<void()>& on_found);
   Outcome<FoundManifest> remembered(const ImageName& name, const std::string& why, Time until);
   Outcome<FoundManifest> read_here(const Sha256& digest, const std::string& image, Time until);

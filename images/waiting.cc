@@ -77,10 +77,10 @@ void Waiting::post(std::function<void()> task) {
   });
 }
 
-Result<std::shared_ptr<agent::Readable>> Waiting::open(agent::BlobOrder order, Time until,
-                                                       std::function<void()> on_found,
-                                                       const std::stop_token& stop) {
-  using Opened = Result<std::shared_ptr<agent::Readable>>;
+Result<std::shared_ptr<engine::Reader>> Waiting::open(engine::BlobSource order, Time until,
+                                                      std::function<void()> on_found,
+                                                      const std::stop_token& stop) {
+  using Opened = Result<std::shared_ptr<engine::Reader>>;
   const auto answer = std::make_shared<Answer<Opened>>();
   post([this, answer, order = std::move(order), on_found = std::move(on_found)]() mutable {
     if (on_found && !order.is_closed)
@@ -163,7 +163,7 @@ void Waiting::stop_late_ones() {
   for (Stop& stop : late) stop.source.request_stop();
 }
 
-Status read_through(const std::shared_ptr<agent::Readable>& readable, const Sha256& digest,
+Status read_through(const std::shared_ptr<engine::Reader>& readable, const Sha256& digest,
                     Time until, const std::stop_token& stop,
                     const std::function<void(ByteView)>& on_bytes) {
   // Kept by whoever wakes us, which may be long after we have gone.
@@ -173,7 +173,7 @@ Status read_through(const std::shared_ptr<agent::Readable>& readable, const Sha2
     bool woken = false;
   };
   const auto wake = std::make_shared<Wake>();
-  const auto body = agent::Readable::body(readable, 0, readable->manifest().layout().total_bytes);
+  const auto body = engine::http_body(readable, 0, readable->size());
   Bytes block(kReadBytes);
   Sha256Hasher hasher;
   while (!stop.stop_requested()) {
@@ -211,10 +211,10 @@ Status read_through(const std::shared_ptr<agent::Readable>& readable, const Sha2
   return Error{ErrorCode::kInterrupted, "interrupted"};
 }
 
-Result<std::string> read_whole(const std::shared_ptr<agent::Readable>& readable,
+Result<std::string> read_whole(const std::shared_ptr<engine::Reader>& readable,
                                const Sha256& digest, std::size_t most_bytes, Time until,
                                const std::stop_token& stop) {
-  const std::uint64_t size = readable->manifest().layout().total_bytes;
+  const std::uint64_t size = readable->size();
   if (size > most_bytes)
     return Error{ErrorCode::kLimit, absl::StrCat("it has ", size, " bytes, and ", most_bytes,
                                                  " are the most that is read")};

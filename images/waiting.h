@@ -32,9 +32,9 @@ class Waiting : public std::enable_shared_from_this<Waiting> {
 
   // `on_found`: called, on the loop's thread, where the blob was here already, or peers had it. It
   // is not asked for closed ones. May come after this has returned.
-  Result<std::shared_ptr<agent::Readable>> open(agent::BlobOrder order, Time until,
-                                                std::function<void()> on_found = nullptr,
-                                                const std::stop_token& stop = {});
+  Result<std::shared_ptr<engine::Reader>> open(engine::BlobSource order, Time until,
+                                               std::function<void()> on_found = nullptr,
+                                               const std::stop_token& stop = {});
   // How long each of them is; nothing where it cannot be had without its origin.
   std::vector<std::optional<std::uint64_t>> find(const std::vector<Sha256>& digests, Time until);
   void remember(std::string name, agent::NameRecord record);
@@ -72,13 +72,13 @@ class Waiting : public std::enable_shared_from_this<Waiting> {
 
 // All of what it has, which is at most `most_bytes`, as it comes in. kUnreachable where it does not
 // come in time, kCorrupt where it is not what its digest says.
-Result<std::string> read_whole(const std::shared_ptr<agent::Readable>& readable,
+Result<std::string> read_whole(const std::shared_ptr<engine::Reader>& readable,
                                const Sha256& digest, std::size_t most_bytes, Time until,
                                const std::stop_token& stop);
 
 // Reads it to its end, and calls `on_bytes` with what came since the last call; false ends it. It
 // waits as long as there is somebody who may bring more. Errors as above, and kInterrupted.
-Status read_through(const std::shared_ptr<agent::Readable>& readable, const Sha256& digest,
+Status read_through(const std::shared_ptr<engine::Reader>& readable, const Sha256& digest,
                     Time until, const std::stop_token& stop,
                     const std::function<void(ByteView)>& on_bytes);
 

@@ -1,7 +1,5 @@
 add_library(p2p_mount STATIC
-  chunk_reads.cc
   mount_point.cc
-  read_ahead.cc
   tree.cc
   tree_mount.cc
   waiting_thread.cc

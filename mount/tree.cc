@@ -27,9 +27,17 @@ bool is_before_folder(std::string_view path, std::string_view name) {
 
 }  // namespace
 
-Tree::Tree(std::shared_ptr<const Manifest> manifest) : manifest_(std::move(manifest)) {
+Tree::Tree(std::shared_ptr<const Manifest> manifest, const std::vector<bool>& shown) {
+  Manifest part{manifest->root, manifest->name};
+  std::uint64_t first_byte = 0;
+  for (std::size_t i = 0; i < manifest->entries.size(); ++i) {
+    if (shown.empty() || shown[i]) first_bytes_.push_back(first_byte);
+    if (!shown.empty() && shown[i]) part.entries.push_back(manifest->entries[i]);
+    first_byte += manifest->entries[i].size_bytes;
+  }
+  manifest_ =
+      shown.empty() ? std::move(manifest) : std::make_shared<const Manifest>(std::move(part));
   const std::size_t entries = manifest_->entries.size();
-  first_bytes_.reserve(entries);
   folders_.push_back({0, static_cast<std::uint32_t>(entries), 0, 0});
   std::uint32_t open = 0;  // the folder that holds the last entry
   std::string_view last;
@@ -45,7 +53,6 @@ Tree::Tree(std::shared_ptr<const Manifest> manifest) : manifest_(std::move(manif
                           static_cast<std::uint32_t>(slash + 1)});
       open = static_cast<std::uint32_t>(folders_.size() - 1);
     }
-    first_bytes_.push_back(total_bytes_);
     total_bytes_ += manifest_->entries[entry].size_bytes;
     last = path;
   }

@@ -31,7 +31,8 @@ struct Item {
 class Tree {
  public:
   // A content that is a single file is a folder with that file in it.
-  explicit Tree(std::shared_ptr<const Manifest> manifest);
+  // `shown`: for each entry of the manifest; empty: all.
+  explicit Tree(std::shared_ptr<const Manifest> manifest, const std::vector<bool>& shown = {});
 
   // Nothing for a number that no call has given.
   std::optional<Item> look(Node node) const;

@@ -161,13 +161,13 @@ class OpenReads {
     bool has_signal = false;
   };
 
-  MountedBytes::Read add(fuse_req_t request, pid_t thread) {
+  ByteSource::Read add(fuse_req_t request, pid_t thread) {
     const std::lock_guard lock(mutex_);
     reads_.emplace(++last_, One{request, thread});
     return last_;
   }
   // Null: it was answered.
-  fuse_req_t take(MountedBytes::Read read) {
+  fuse_req_t take(ByteSource::Read read) {
     const std::lock_guard lock(mutex_);
     const auto found = reads_.find(read);
     if (found == reads_.end()) return nullptr;
@@ -179,7 +179,7 @@ class OpenReads {
   }
   // The same as take(), on a thread that nobody joins: the session must outlast what it does with
   // the request, up to end_answer().
-  fuse_req_t begin_answer(MountedBytes::Read read) {
+  fuse_req_t begin_answer(ByteSource::Read read) {
     const std::lock_guard lock(mutex_);
     const auto found = reads_.find(read);
     if (found == reads_.end()) return nullptr;
@@ -202,16 +202,16 @@ class OpenReads {
   }
   bool have_signals() const { return with_signal_ > 0; }
   // Those whose threads must end.
-  std::vector<MountedBytes::Read> dying() {
+  std::vector<ByteSource::Read> dying() {
     const std::lock_guard lock(mutex_);
-    std::vector<MountedBytes::Read> found;
+    std::vector<ByteSource::Read> found;
     for (const auto& [read, one] : reads_)
       if (one.has_signal && is_dying(one.thread)) found.push_back(read);
     return found;
   }
 
  private:
-  using Reads = absl::flat_hash_map<MountedBytes::Read, One>;
+  using Reads = absl::flat_hash_map<ByteSource::Read, One>;
   fuse_req_t erase(Reads::iterator found) {
     const One one = found->second;
     reads_.erase(found);
@@ -221,7 +221,7 @@ class OpenReads {
 
   std::mutex mutex_;
   // Guarded by mutex_.
-  MountedBytes::Read last_ = 0;
+  ByteSource::Read last_ = 0;
   Reads reads_;
   int answering_ = 0;  // begun, and not ended
   std::condition_variable answered_;
@@ -252,8 +252,8 @@ class Received {
 }  // namespace
 
 struct TreeMount::Impl {
-  Impl(std::shared_ptr<const Manifest> manifest, MountedBytes& given_bytes, MountOptions given)
-      : tree(std::move(manifest)), bytes(given_bytes), options(std::move(given)) {}
+  Impl(std::shared_ptr<const Manifest> manifest, ByteSource& given_bytes, MountOptions given)
+      : tree(std::move(manifest), given.shown), bytes(given_bytes), options(std::move(given)) {}
   ~Impl();
 
   Status start(const std::filesystem::path& folder);
@@ -269,7 +269,7 @@ struct TreeMount::Impl {
   void let_dying_go();
 
   const Tree tree;
-  MountedBytes& bytes;
+  ByteSource& bytes;
   const MountOptions options;
   const uid_t user = getuid();
   const gid_t group = getgid();
@@ -451,7 +451,7 @@ void TreeMount::Impl::read(fuse_req_t request, Node node, std::uint64_t from, st
     return (void)fuse().reply_err(request, item ? EISDIR : ENOENT);
   size = std::min<std::uint64_t>(size, item->size_bytes - std::min(from, item->size_bytes));
   if (size == 0) return (void)fuse().reply_buf(request, nullptr, 0);
-  const MountedBytes::Read id = reads->add(request, fuse().req_ctx(request)->pid);
+  const ByteSource::Read id = reads->add(request, fuse().req_ctx(request)->pid);
   // From here on the request may have its answer, and be gone.
   fuse().req_interrupt_func(
       request,
@@ -471,7 +471,7 @@ void TreeMount::Impl::read(fuse_req_t request, Node node, std::uint64_t from, st
 }
 
 void TreeMount::Impl::let_dying_go() {
-  for (const MountedBytes::Read id : reads->dying()) {
+  for (const ByteSource::Read id : reads->dying()) {
     const fuse_req_t waiting = reads->take(id);
     if (waiting == nullptr) continue;
     fuse().reply_err(waiting, EINTR);
@@ -567,7 +567,7 @@ TreeMount::TreeMount(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}
 TreeMount::~TreeMount() = default;
 
 Result<std::unique_ptr<TreeMount>> TreeMount::open(std::shared_ptr<const Manifest> manifest,
-                                                   MountedBytes& bytes,
+                                                   ByteSource& bytes,
                                                    const std::filesystem::path& folder,
                                                    MountOptions options) {
   auto impl = std::make_unique<Impl>(std::move(manifest), bytes, std::move(options));

@@ -1,5 +1,6 @@
 #include "net/line_server.h"
 
+#include <fcntl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/un.h>
@@ -216,6 +217,16 @@ void LineServer::send(LineClientId id, std::string_view line) {
   if (status == 0) return;
   delete write;
   state_->close(*client);
+}
+
+Fd LineServer::take(LineClientId id) {
+  const std::shared_ptr<Client> client = state_->clients.at(id);
+  uv_os_fd_t fd = -1;
+  uv_fileno(reinterpret_cast<uv_handle_t*>(&client->pipe), &fd);
+  Fd taken(fcntl(fd, F_DUPFD_CLOEXEC, 0));
+  state_->close(*client);
+  if (taken) fcntl(taken.get(), F_SETFL, 0);
+  return taken;
 }
 
 void LineServer::close(LineClientId id) {

@@ -11,6 +11,7 @@
 
 #include "base/result.h"
 #include "net/loop.h"
+#include "os/rooted.h"
 
 namespace p2p::net {
 
@@ -44,6 +45,9 @@ class LineServer {
   void send(LineClientId client, std::string_view line);
   // After what was sent.
   void close(LineClientId client);
+  // Hands the connection over as a blocking socket; on_closed is called for it. The client must not
+  // have sent anything after its last line.
+  Fd take(LineClientId client);
 
  private:
   struct State;

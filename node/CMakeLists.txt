@@ -3,7 +3,6 @@ add_library(p2p_node STATIC
   announce_client.cc
   blob_fetch.cc
   download.cc
-  fetch.cc
   fetch_wait.cc
   gossip_service.cc
   hosted_swarm.cc

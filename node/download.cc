@@ -87,11 +87,9 @@ void Download::start(Bytes known_manifest) {
     known_manifest = encode_manifest(blob_manifest(config_.blob->bytes, config_.blob->name));
   }
   swarm_ = &node_.host(std::move(session), session_handlers());
-  if (config_.on_demand) swarm_->session().set_reading({}, true);
   announce();
   find_link_seeders();
-  if (config_.older && !config_.manifest_only)
-    search_older(std::move(config_.older), OldSearch::Need::kRequired);
+  if (config_.older) search_older(std::move(config_.older), OldSearch::Need::kRequired);
   tick_timer_.arm(Loop::now() + kProgressInterval);
   if (known_manifest.empty()) return;
   swarm_->session().set_manifest_known();
@@ -156,6 +154,7 @@ void Download::find_link_seeders() {
 }
 
 void Download::on_manifest(Bytes encoded) {
+  if (ended_) return;
   auto decoded = decode_manifest(encoded);
   if (!decoded)
     return end(Error{
@@ -163,8 +162,9 @@ void Download::on_manifest(Bytes encoded) {
         absl::StrCat("what the link names has no valid list of files: ", decoded.error().message)});
   encoded_manifest_ = std::move(encoded);
   manifest_ = std::make_shared<const Manifest>(std::move(*decoded));
+  layout_ = manifest_->layout();
+  synced_ = Bitfield(layout_.chunk_count());
   if (handlers_.on_manifest) handlers_.on_manifest(manifest_);
-  if (config_.manifest_only) end({});
   if (config_.select && !ended_) {
     wanted_ = config_.select(*manifest_);
     P2P_CHECK(wanted_.size() == 0 || wanted_.size() == manifest_->layout().chunk_count());
@@ -189,7 +189,7 @@ void Download::open_store() {
   options.selected = wanted_;
   options.resumes = !blob_ || blob_->is_resumable();
   if (blob_ && options.resumes) options.proofs = blob_->proofs();
-  options.checks_space = !config_.on_demand;
+  options.checks_space = config_.checks_space;
   in_background(
       Loop::Job::kOpen,
       [opened, options, prepare = config_.prepare, manifest = manifest_, content = content_,
@@ -211,7 +211,7 @@ void Download::on_store_open(Result<std::unique_ptr<Store>> opened) {
   store_ = std::move(*opened);
   target_ = store_->target();
   const Bitfield have = store_->resumed();
-  const Layout layout = manifest_->layout();
+  const Layout& layout = layout_;
   if (const Part* part = store_->part()) wanted_ = part->chunks(*manifest_);
   // What need not be fetched, since it is here or not wanted.
   Bitfield settled = have;
@@ -242,6 +242,7 @@ void Download::start_swarm(Bitfield have, std::shared_ptr<const ReusePlan> reuse
                                                   std::move(encoded_manifest_), std::move(reuse),
                                                   blob_ ? blob_->proofs() : nullptr});
   if (handlers_.on_open) handlers_.on_open(store_, have);
+  if (ended_) return;
   swarm_->session().start(std::move(io), std::move(have), wanted_);
   if (blob_) blob_->start(swarm_->session(), store_);
   if (swarm_->session().swarm().is_done()) complete();
@@ -252,13 +253,9 @@ void Download::tick() {
   const Time now = Loop::now();
   rates_.on_total(received_bytes(), now);
   swarm_->refresh(node_.owner_service());
-  if (handlers_.on_waiting)
-    if (const auto wait = waiting(config_.patience, started_, now)) handlers_.on_waiting(*wait);
-  if (handlers_.on_progress && manifest_) handlers_.on_progress(progress());
-  if (ended_) return;
   watch_hope(now);
-  auto why = outlasts_peers() ? std::nullopt : verdict(config_.patience, started_, now);
-  if (why) return end(std::move(*why));
+  if (handlers_.on_tick) handlers_.on_tick();
+  if (ended_) return;
   if (now >= next_checkpoint_) checkpoint();
   tick_timer_.arm(now + kProgressInterval);
 }
@@ -282,7 +279,8 @@ void Download::watch_hope(Time now) {
     if (announcer.any_refused() && first_refusal_ == kNever) first_refusal_ = now;
 }
 
-std::optional<Error> Download::verdict(Duration patience, Time since, Time now) const {
+std::optional<Error> Download::verdict(Duration patience, Time since, Time now,
+                                       bool is_resumable) const {
   const SwarmSession& session = swarm_->session();
   if (is_hopeful_ || completed_ || ended_) return std::nullopt;
   const Duration waited = now - std::max(hopeful_, since);
@@ -298,23 +296,42 @@ std::optional<Error> Download::verdict(Duration patience, Time since, Time now) 
                                     "If the cluster has a new key since, seed the content again.")};
   const bool patient = patience == Duration::zero() || patience > kCorruptPatience;
   if (!lie_.empty() && waited >= (patient ? kCorruptPatience : patience))
-    return Error{ErrorCode::kCorrupt,
-                 absl::StrCat("the content cannot be completed: ", lie_,
-                              ", and no other peer has what is missing. ",
-                              outlasts_peers() ? "Seed a sound copy"
-                              : keeps_parts()
-                                  ? "What was verified is kept; run the same command again when a "
+    return Error{
+        ErrorCode::kCorrupt,
+        absl::StrCat("the content cannot be completed: ", lie_,
+                     ", and no other peer has what is missing. ",
+                     is_resumable ? "What was verified is kept; run the same command again when a "
                                     "sound copy is seeded"
-                                  : "Run the same command again when a sound copy is seeded")};
+                                  : "Seed a sound copy, and try again")};
   if (patience > Duration::zero() && waited >= patience)
-    return Error{ErrorCode::kUnreachable,
-                 absl::StrCat("for ", format_duration(patience),
-                              " no peer had what is missing: ", what_was_tried(), ". ",
-                              hint(config_, all_owners_failed(), names_unreachable_peers()),
-                              keeps_parts() && !outlasts_peers()
-                                  ? " What was verified is kept; run the same command again."
-                                  : "")};
+    return Error{
+        ErrorCode::kUnreachable,
+        absl::StrCat(
+            "for ", format_duration(patience), " no peer had what is missing: ", what_was_tried(),
+            ". ", hint(config_, all_owners_failed(), names_unreachable_peers()),
+            is_resumable ? " What was verified is kept; run the same command again." : "")};
   return std::nullopt;
+}
+
+std::optional<Error> Download::read_verdict(ChunkIndex chunk, Duration patience,
+                                            Time& since) const {
+  const SwarmSession& session = swarm_->session();
+  const Time now = Loop::now();
+  if (is_hopeful_ && session.running() && session.swarm().next_nowhere(chunk) != chunk) {
+    since = now;
+    return std::nullopt;
+  }
+  if (auto why = verdict(patience, since, now, false)) return why;
+  if (patience == Duration::zero() || now - since < patience) return std::nullopt;
+  return Error{ErrorCode::kUnreachable, absl::StrCat("for ", format_duration(patience),
+                                                     " no connected peer had what is read")};
+}
+
+bool Download::sync(const Bitfield& chunks) {
+  if (!chunks.has_any_not_in(synced_)) return true;
+  const SwarmSession& session = swarm_->session();
+  if (!ended_ && session.running() && !chunks.has_any_not_in(session.swarm().have())) checkpoint();
+  return false;
 }
 
 std::optional<FetchWait> Download::waiting(Duration patience, Time since, Time now) const {
@@ -332,7 +349,7 @@ std::optional<FetchWait> Download::waiting(Duration patience, Time since, Time n
   }
   FetchWait wait{manifest_ ? "no peer has what is missing" : "looking for peers", search().text(),
                  std::nullopt};
-  if (patience > Duration::zero() && !outlasts_peers())
+  if (patience > Duration::zero())
     wait.gives_up_in = std::max(Duration::zero(), patience - (now - std::max(hopeful_, since)));
   return wait;
 }
@@ -378,7 +395,7 @@ bool Download::names_unreachable_peers() const {
 }
 
 bool Download::keeps_parts() const {
-  if (!store_ || config_.is_passing) return false;
+  if (!store_) return false;
   return !blob_ || (blob_->is_resumable() && (!store_->resumed().none() || verified_chunks() > 0));
 }
 
@@ -417,18 +434,19 @@ void Download::checkpoint() {
   const Time began = Loop::now();
   in_background(
       Loop::Job::kShort, [store = store_, have, written] { *written = store->checkpoint(have); },
-      [this, written, began] {
+      [this, written, began, have] {
         checkpointing_ = false;
         const Time now = Loop::now();
         // A slow disk is left in peace for most of the time.
         next_checkpoint_ = now + std::max(kCheckpointInterval, (now - began) * 4);
         if (!*written) return end(*written);
+        synced_ = have;
         if (completed_ && !checking_blob_) commit();
       });
 }
 
 void Download::complete() {
-  if (completed_) return;
+  if (completed_ || ended_) return;
   completed_ = true;
   leaves_partial_ =
       wanted_.size() > 0 && !store_->part() && !swarm_->session().swarm().have().all();
@@ -458,12 +476,13 @@ void Download::commit() {
   auto committed = std::make_shared<Status>();
   in_background(
       Loop::Job::kShort,
-      [store = store_, committed, stays = config_.is_cache || leaves_partial_,
+      [store = store_, committed, stays = leaves_partial_,
        have = swarm_->session().swarm().have()] {
         *committed = stays ? store->checkpoint(have) : store->commit();
       },
       [this, committed] {
         if (!*committed) return end(*committed);
+        synced_ = swarm_->session().swarm().have();
         rates_.on_total(received_bytes(), Loop::now());
         end({});
       });
@@ -513,7 +532,7 @@ void Download::tell_end() {
 }
 
 std::uint64_t Download::wanted_bytes() const {
-  const Layout layout = manifest_->layout();
+  const Layout& layout = layout_;
   return wanted_.size() == 0 ? layout.total_bytes : bytes_of_chunks(layout, wanted_);
 }
 
@@ -534,7 +553,7 @@ FetchProgress Download::progress() const {
   }
   if (session.running()) {
     const Bitfield& have = session.swarm().have();
-    const Layout layout = manifest_->layout();
+    const Layout& layout = layout_;
     progress.bytes_verified = std::uint64_t{have.count()} * layout.chunk_bytes;
     // The last chunk may be shorter than the others.
     if (have.size() > 0 && have.test(have.size() - 1))

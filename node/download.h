@@ -44,18 +44,9 @@ struct DownloadConfig {
   bool overwrite = false;
   // See StoreOptions.
   std::optional<PartPatterns> part = std::nullopt;
-  bool is_passing = false;  // what was fetched is kept by nobody where the download fails
-  // For who reads from the store while it fills: what is complete stays where it was fetched to,
-  // and is found there again. Once the store is open nothing that peers lack ends the download;
-  // verdict() says what it means for who waits.
-  bool is_cache = false;
-  // Only what read_from() names is fetched.
-  bool on_demand = false;
-  // Without anyone who has what is missing; 0: for ever.
-  Duration patience = std::chrono::seconds(30);
-  // With peers that claim to have it and send nothing; `patience` follows.
+  bool checks_space = true;
+  // Peers that claim to have it and send nothing for this long count as having nothing.
   Duration stall_patience = std::chrono::minutes(2);
-  bool manifest_only = false;  // stop as soon as the manifest is there
   // Where not null: called on another thread when the manifest is there, before anything is
   // written. An error ends the download.
   std::function<Status()> prepare = nullptr;
@@ -75,10 +66,9 @@ struct DownloadHandlers {
   // Of a part, store->part() tells what is fetched.
   std::function<void(const std::shared_ptr<const Store>&, const Bitfield& have)> on_open = nullptr;
   std::function<void(ChunkIndex)> on_chunk = nullptr;
-  // Each kProgressInterval, from the manifest on. May cancel the download.
-  std::function<void(const FetchProgress&)> on_progress = nullptr;
-  // The same while nothing comes in, also before the manifest.
-  std::function<void(const FetchWait&)> on_waiting = nullptr;
+  // Each kProgressInterval. A download never gives up for want of peers: ask verdict(), and cancel
+  // it.
+  std::function<void()> on_tick = nullptr;
   // Once, when nothing of it runs in the background any more: complete, synced and in place; or why
   // not, what was verified being kept. The download may be destroyed then, not within the call.
   std::function<void(const Status&)> on_end = nullptr;
@@ -107,7 +97,13 @@ class Download {
 
   // Why who has waited for it since then, with this patience (0: for ever), would give it up now.
   // Nobody would while the store is opened or older contents are searched.
-  std::optional<Error> verdict(Duration patience, Time since, Time now) const;
+  // `is_resumable`: the message says that the verified chunks are kept.
+  std::optional<Error> verdict(Duration patience, Time since, Time now, bool is_resumable) const;
+  // The same for a read that has waited for this chunk `since` then, which is moved while it may
+  // come.
+  std::optional<Error> read_verdict(ChunkIndex chunk, Duration patience, Time& since) const;
+  // Whether the journal has these chunks. If they are only verified so far, a checkpoint begins.
+  bool sync(const Bitfield& chunks);
 
   // Has anybody something that is missing, and does it come in?
   bool is_hopeful() const { return is_hopeful_; }
@@ -125,6 +121,9 @@ class Download {
   const Bytes& encoded_manifest() const { return encoded_manifest_; }
   // Once it is open: the chunks can be read as they are verified, and afterwards.
   const std::shared_ptr<Store>& store() const { return store_; }
+  // After the end, so that a download that waits for its jobs does not keep the store locked.
+  std::shared_ptr<Store> release_store() { return std::move(store_); }
+  const Layout& layout() const { return layout_; }
   // Lives as long as the store is being opened: until then it may take the place, and its lock.
   const std::weak_ptr<const void>& opening() const { return opening_; }
   // From on_open on: older contents have some of it.
@@ -157,8 +156,6 @@ class Download {
   std::string what_was_tried() const;
   Search search() const;
   bool all_owners_failed() const;
-  // See DownloadConfig::is_cache.
-  bool outlasts_peers() const { return config_.is_cache && store_ != nullptr; }
   bool names_unreachable_peers() const;
   std::uint32_t verified_chunks() const;
   std::uint64_t received_bytes() const;  // of chunks, from peers and from an origin
@@ -183,6 +180,7 @@ class Download {
 
   Bytes encoded_manifest_;
   std::shared_ptr<const Manifest> manifest_;
+  Layout layout_;
   std::shared_ptr<Store> store_;
   std::weak_ptr<const void> opening_;
   std::filesystem::path target_;
@@ -195,6 +193,7 @@ class Download {
   std::shared_ptr<const ReusePlan> reuse_;
   Time transfer_started_;
   std::uint64_t verified_at_checkpoint_ = 0;
+  Bitfield synced_;
   Time next_checkpoint_;
 
   std::optional<BlobFetch> blob_;

@@ -20,14 +20,11 @@ configure_file(p2p/release_script.cc.in release_script.cc @ONLY)
 
 # One source a line, so that two who add one each do not meet.
 add_executable(p2p
-  p2p/agent_client.cc
   p2p/agent_command.cc
-  p2p/agent_fetch.cc
   p2p/completion_command.cc
-  p2p/content_mount.cc
+  p2p/engine_choice.cc
   p2p/fetch_command.cc
   p2p/fetch_progress.cc
-  p2p/fetching.cc
   p2p/follow_command.cc
   p2p/gossip_options.cc
   p2p/http_options.cc
@@ -59,7 +56,6 @@ add_executable(p2p
   p2p/seed_progress.cc
   p2p/standard_streams.cc
   p2p/store_commands.cc
-  p2p/stream_fetch.cc
   p2p/table_text.cc
   p2p/tracker_command.cc
 )

@@ -1,13 +1,6 @@
 p2p_test(agent
-  agent_test.cc
-  agent_random_test.cc
   blobs_test.cc
-  catalog_test.cc
-  clock_test.cc
-  holding_test.cc
   http_test.cc
   ../http/client.cc
-  older_test.cc
   requests_test.cc
-  retention_test.cc
 )

@@ -5,7 +5,7 @@
 #include "agent/store_blobs.h"
 #include "content/blob.h"
 #include "crypto/sha256.h"
-#include "tests/agent/hosts.h"
+#include "tests/engine/hosts.h"
 #include "tests/http/client.h"
 
 using namespace p2p;
@@ -49,8 +49,8 @@ class Origin {
   p2p::test::HttpFixture server_;
 };
 
-BlobOrder order_of(const std::string& text, const std::string& url) {
-  BlobOrder order;
+engine::BlobSource order_of(const std::string& text, const std::string& url) {
+  engine::BlobSource order;
   order.digest = sha256_of(bytes_of(text));
   order.bytes = text.size();
   order.origin.url = url;
@@ -64,9 +64,9 @@ struct Reader {
   std::atomic<bool> done = false;
 
   // Reads all of it, on a thread that may wait.
-  void read(const std::shared_ptr<Readable>& readable, std::size_t bytes) {
+  void read(const std::shared_ptr<engine::Reader>& readable, std::size_t bytes) {
     thread = std::thread([this, readable, bytes] {
-      const auto body = Readable::body(readable, 0, bytes);
+      const auto body = engine::http_body(readable, 0, bytes);
       Bytes block(100'000);
       for (;;) {
         std::atomic<bool> woken = false;
@@ -121,14 +121,14 @@ class Cluster {
 TEST_CASE("a blob is read from its origin, kept, and served after a restart without it") {
   const OnDisk disk;
   const std::string text = random_text(3 * kMiB + 17, 1);
-  BlobOrder order;
+  engine::BlobSource order;
   {
     Origin origin(text);
     order = order_of(text, origin.url());
     Host host(disk);
     StoreBlobs blobs(host.loop(), host.agent());
     Reader reader;
-    blobs.open(order, [&](const Result<std::shared_ptr<Readable>>& readable) {
+    blobs.open(order, [&](const Result<std::shared_ptr<engine::Reader>>& readable) {
       REQUIRE(readable.has_value());
       reader.read(*readable, text.size());
     });
@@ -147,7 +147,7 @@ TEST_CASE("a blob is read from its origin, kept, and served after a restart with
   CHECK(found == text.size());
   order.origin = {};
   Reader reader;
-  blobs.open(order, [&](const Result<std::shared_ptr<Readable>>& readable) {
+  blobs.open(order, [&](const Result<std::shared_ptr<engine::Reader>>& readable) {
     REQUIRE(readable.has_value());
     reader.read(*readable, text.size());
   });
@@ -158,13 +158,13 @@ TEST_CASE("a blob is read from its origin, kept, and served after a restart with
 TEST_CASE("of several hosts one reads the blob, and those who come later need no origin") {
   const std::string text = random_text(5 * kMiB, 2);
   std::optional<Origin> origin(text);
-  BlobOrder order = order_of(text, origin->url());
+  engine::BlobSource order = order_of(text, origin->url());
   Cluster cluster(3);
   auto& hosts = cluster.hosts;
   auto& blobs = cluster.blobs;
   std::deque<Reader> readers(3);
   const auto want = [&](std::size_t i) {
-    blobs[i].open(order, [&, i](const Result<std::shared_ptr<Readable>>& readable) {
+    blobs[i].open(order, [&, i](const Result<std::shared_ptr<engine::Reader>>& readable) {
       REQUIRE(readable.has_value());
       readers[i].read(*readable, text.size());
     });
@@ -228,11 +228,11 @@ TEST_CASE("what is not the file that was wanted is not kept") {
   const OnDisk disk;
   const std::string text = random_text(kMiB, 3);
   Origin origin(text);
-  BlobOrder order = order_of(text, origin.url());
+  engine::BlobSource order = order_of(text, origin.url());
   order.digest.bytes[0] ^= 1;
   Host host(disk);
   StoreBlobs blobs(host.loop(), host.agent());
-  blobs.open(order, [](const Result<std::shared_ptr<Readable>>&) {});
+  blobs.open(order, [](const Result<std::shared_ptr<engine::Reader>>&) {});
   host.run_until([&] { return host.agent().counts().failed == 1; });
   CHECK(host.agent().report().empty());
   host.run_until([&] { return fs::is_empty(disk.store() / "contents"); });

@@ -8,14 +8,14 @@ namespace {
 
 constexpr std::size_t kMaxBytes = 256 * 1024 * 1024;
 
-std::shared_ptr<agent::Readable> readable(const std::string& text) {
+std::shared_ptr<engine::Reader> readable(const std::string& text) {
   const auto content = std::make_shared<MemoryContent>(text);
   auto manifest = std::make_shared<Manifest>();
   manifest->name = "blob";
   manifest->chunk_bytes = content->layout().chunk_bytes;
   manifest->entries = {Entry{Entry::Kind::kFile, "", text.size(), ""}};
-  return std::make_shared<agent::Readable>(manifest, content,
-                                           Bitfield(content->layout().chunk_count(), true));
+  return std::make_shared<engine::Reader>(manifest, content,
+                                          Bitfield(content->layout().chunk_count(), true));
 }
 
 }  // namespace
@@ -26,7 +26,7 @@ MemoryBlobs::~MemoryBlobs() {
 
 void MemoryBlobs::put(const std::string& text) { stored_[sha256_of(bytes_of(text))] = text; }
 
-void MemoryBlobs::open(agent::BlobOrder order, OnOpen done) {
+void MemoryBlobs::open(engine::BlobSource order, OnOpen done) {
   orders_.push_back(order);
   if (const auto found = stored_.find(order.digest); found != stored_.end())
     return loop_.post([done, blob = readable(found->second)] { done(blob); });

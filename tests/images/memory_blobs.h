@@ -20,7 +20,7 @@ class MemoryBlobs : public agent::Blobs {
       : loop_(loop), client_(std::move(client)) {}
   ~MemoryBlobs() override;
 
-  void open(agent::BlobOrder order, OnOpen done) override;
+  void open(engine::BlobSource order, OnOpen done) override;
   void find(const Sha256& digest, OnFound done) override;
   void remember(const std::string& name, const agent::NameRecord& record) override;
   void look_up(const std::string& name, OnName done) override;
@@ -31,7 +31,7 @@ class MemoryBlobs : public agent::Blobs {
   void forget(const Sha256& digest) { stored_.erase(digest); }
   // From now on blobs that are not here never come.
   void hang() { hangs_ = true; }
-  const std::vector<agent::BlobOrder>& orders() const { return orders_; }
+  const std::vector<engine::BlobSource>& orders() const { return orders_; }
   const std::map<std::string, agent::NameRecord>& names() const { return names_; }
   std::size_t origin_reads() const { return reads_; }
 
@@ -41,7 +41,7 @@ class MemoryBlobs : public agent::Blobs {
   std::map<Sha256, std::string> stored_;
   std::set<Sha256> closed_;
   std::map<std::string, agent::NameRecord> names_;
-  std::vector<agent::BlobOrder> orders_;
+  std::vector<engine::BlobSource> orders_;
   std::vector<std::thread> threads_;
   std::size_t reads_ = 0;
   bool hangs_ = false;

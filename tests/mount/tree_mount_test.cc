@@ -28,7 +28,7 @@
 using namespace p2p;
 using namespace p2p::test;
 using namespace std::chrono_literals;
-using mount::MountedBytes;
+using ByteSource;
 using mount::MountOptions;
 using mount::TreeMount;
 
@@ -52,7 +52,7 @@ bool can_mount() {
 }
 
 // A content whose bytes from `held_from` on are not there until give().
-class HeldBytes : public MountedBytes {
+class HeldBytes : public ByteSource {
  public:
   explicit HeldBytes(std::size_t size, std::size_t held_from) : held_from_(held_from) {
     for (std::size_t i = 0; i < size; ++i)
@@ -300,7 +300,7 @@ TEST_CASE("a signal that a program handles breaks no read", "[mount]") {
 
 TEST_CASE("bytes that cannot be had are an error for the reader", "[mount]") {
   if (!can_mount()) return;
-  struct Failing : MountedBytes {
+  struct Failing : ByteSource {
     void read(Read, std::uint64_t, std::size_t, Done done) override {
       done(Error{ErrorCode::kUnreachable, "nobody has it"});
     }

@@ -8,9 +8,9 @@
 #include <map>
 
 #include "absl/strings/escaping.h"
-#include "agent/catalog.h"
 #include "crypto/digest.h"
 #include "crypto/keyring.h"
+#include "engine/cache/catalog.h"
 #include "storage/hash_cache.h"
 #include "storage/journal.h"
 #include "tests/support/temp_folder.h"

@@ -6,12 +6,14 @@
 #include <memory>
 
 #include "absl/strings/str_cat.h"
-#include "agent/agent.h"
 #include "agent/control.h"
+#include "agent/fetch_service.h"
 #include "agent/http.h"
 #include "agent/socket_path.h"
+#include "agent/store_service.h"
 #include "base/exit_code.h"
 #include "base/units.h"
+#include "engine/network.h"
 #include "net/log.h"
 #include "node/node.h"
 #include "os/key_file.h"
@@ -20,6 +22,7 @@
 #include "os/state_folder.h"
 #include "release/agent_names.h"
 #include "tools/p2p/commands.h"
+#include "tools/p2p/engine_choice.h"
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/http_options.h"
 #include "tools/p2p/images_service.h"
@@ -35,20 +38,18 @@ constexpr std::uint16_t kUsualAgentPort = 7947;
 // A smaller store was hardly meant.
 constexpr std::uint64_t kLeastLikelyStore = 1024 * 1024;
 
-struct AgentDaemonOptions {
-  std::string store, socket, listen, cluster_key, zone, max_size;
-  std::string http, metrics;
-  std::vector<std::string> trackers, advertised, http_hosts;
+// A stopping agent serves the peers that still fetch from it for this long.
+constexpr Duration kDrainTime = std::chrono::seconds(10);
+
+struct AgentDaemonOptions : NetworkOptions {
+  std::string store, socket, max_size, http, metrics;
+  std::vector<std::string> http_hosts;
   double max_idle_seconds = 0;
-  unsigned lanes = default_lanes();
-  GossipOptions gossip;
-  LimitOptions limits;
   ImagesOptions images;
 };
 
-Result<agent::AgentPolicy> policy_of(const AgentDaemonOptions& options) {
-  agent::AgentPolicy policy;
-  P2P_ASSIGN(policy.limits, parse_limits(options.limits));
+Result<engine::CacheLimits> policy_of(const AgentDaemonOptions& options) {
+  engine::CacheLimits policy;
   policy.max_idle_seconds = static_cast<std::int64_t>(options.max_idle_seconds);
   if (options.max_size.empty()) return policy;
   auto bytes = parse_size(options.max_size);
@@ -88,43 +89,21 @@ Result<std::filesystem::path> store_of(const AgentDaemonOptions& options) {
   return *state / "store";
 }
 
-Result<agent::AgentConfig> agent_config(const AgentDaemonOptions& options) {
-  agent::AgentConfig config;
-  P2P_ASSIGN(config.store, store_of(options));
-  P2P_ASSIGN(config.policy, policy_of(options));
-  config.listen = net::default_listen_endpoint();
-  config.listen.port = kUsualAgentPort;
-  if (!options.listen.empty()) {
-    P2P_ASSIGN(config.listen, parse_listen(options.listen));
-  }
-  P2P_ASSIGN(config.trackers, parse_trackers(options.trackers));
-  P2P_ASSIGN(config.advertised, parse_advertised(options.advertised));
-  P2P_ASSIGN(config.cluster_keys, read_cluster_keys(options.cluster_key));
-  P2P_ASSIGN(config.zone, parse_zone(options.zone));
-  config.lanes = options.lanes;
-  std::optional<IpAddress> address;
-  for (const HostPort& each : config.advertised)
-    if (auto ip = IpAddress::parse(each.host); ip && !address) address = *ip;
-  P2P_ASSIGN(auto membership, membership_of(options.gossip, {}, options.cluster_key, address));
-  if (!membership) return config;
-  config.gossip = std::move(membership->config);
-  config.identity = membership->identity;
-  return config;
-}
-
 // Of the command line and its file, as they were read last.
 std::shared_ptr<AgentDaemonOptions> last_parsed;
 
 // What SIGHUP changes; the rest needs a restart.
-Status reload(agent::Agent& agent, const AgentDaemonOptions& running) {
+Status reload(engine::LocalEngine& agent, const AgentDaemonOptions& running) {
   P2P_TRY(parse_command_line_again());
   const Origins& from = origins();
   if (from.config_file.empty()) {
     net::log_info("there is no configuration to read again: --config names none");
     return {};
   }
-  P2P_ASSIGN(const agent::AgentPolicy policy, policy_of(*last_parsed));
-  agent.set_policy(policy);
+  P2P_ASSIGN(const engine::CacheLimits policy, policy_of(*last_parsed));
+  P2P_ASSIGN(const net::BandwidthLimits rates, parse_limits(last_parsed->limits));
+  agent.network().set_limits(rates);
+  agent.set_limits(policy);
   const AgentDaemonOptions& now = *last_parsed;
   if (now.store != running.store || now.socket != running.socket || now.listen != running.listen ||
       now.cluster_key != running.cluster_key || now.zone != running.zone ||
@@ -146,12 +125,19 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
   umask(022);  // who may enter the store may read what it holds
   P2P_ASSIGN(const HttpAddresses where, parse_http_addresses(options.http, options.metrics));
   net::Loop loop;
-  KeyFileWatch keys(loop, options.cluster_key);
-  P2P_ASSIGN(agent::AgentConfig config, agent_config(options));
-  release::NameService names(loop, config.cluster_keys);
-  agent::Agent agent(loop, std::move(config));
-  P2P_TRY(agent.start());
-  agent::Control control(loop, agent, [](ErrorCode code) -> int { return exit_code_of(code); });
+  engine::EngineConfig config;
+  config.is_daemon = true;
+  P2P_ASSIGN(config.cache, store_of(options));
+  P2P_ASSIGN(config.limits, policy_of(options));
+  NetworkOptions network = options;
+  if (network.listen.empty()) network.listen = absl::StrCat(":", kUsualAgentPort);
+  P2P_ASSIGN(const auto started, start_local_engine(loop, network, {}, config));
+  engine::LocalEngine& agent = *started;
+  release::NameService names(loop, agent.network().config().cluster_keys);
+  agent.network().on_new_keys([&](const Keyring& keys) { names.set_keys(keys); });
+  agent::Control control(loop);
+  agent::serve_fetches(control, agent);
+  agent::serve_store(control, agent);
   const std::filesystem::path socket =
       options.socket.empty() ? agent::prepare_socket_path() : std::filesystem::path(options.socket);
   control.serve(release::kNameOp, names.service());
@@ -175,25 +161,20 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
     metrics->add_metrics(more_metrics);
     net::log_info("metrics at http://" + metrics->local().to_string() + "/metrics");
   }
-  keys.set_on_change([&](const Keyring& ring) {
-    agent.set_cluster_keys(ring);
-    names.set_keys(ring);
-  });
   loop.on_signal(SIGHUP, [&](int) {
     notify_service(ServiceState::kReloading);
     if (const Status done = reload(agent, options); !done)
       net::log_error("nothing is changed: " + with_origin(done.error().message));
     notify_service(ServiceState::kReady);
   });
-  loop.on_termination([&, asked = false](int) mutable {
-    // Asked twice: what still hangs is not waited for. The store is sound after any death.
-    if (std::exchange(asked, true)) std::_Exit(kInterrupted);
+  on_interrupt(loop, [&] {
     notify_service(ServiceState::kStopping);
     net::log_info("stopping, once those who fetch from here have what they need");
-    agent.stop([&] { loop.stop(); });
+    agent.stop(kDrainTime, [&] { loop.stop(); });
   });
   net::log_info(absl::StrCat("an agent with ", agent.report().size(), " contents in ",
-                             agent.config().store.string(), ", at ", agent.local().to_string(),
+                             config.cache->string(), ", at ",
+                             agent.network().node().transport().local().to_string(),
                              " for peers and ", socket.string(), " for this host"));
   notify_service(ServiceState::kReady);
   loop.run();

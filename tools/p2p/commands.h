@@ -98,11 +98,6 @@ Result<std::optional<Secret>> read_cluster_key(const std::string& path);
 // The secret that peers of a link share: its own, or the cluster key.
 Result<Secret> peer_secret(const Link& link, const std::optional<Secret>& cluster_key);
 
-// A manifest that only peers know; `trackers` are asked beside those of the link. Runs a loop of
-// its own; Ctrl-C ends it.
-Result<Manifest> manifest_from_peers(const Link& link, const std::optional<Secret>& cluster_key,
-                                     Duration patience, std::vector<HostPort> trackers = {});
-
 // How to scan: progress on the line, and the chunk size of the flag where it is given.
 Result<ScanOptions> scan_options(ProgressLine& line, const std::string& chunk_size);
 

@@ -6,45 +6,43 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
-#include "agent/control.h"
+#include "agent/fetch_json.h"
 #include "agent/json_line.h"
 #include "base/exit_code.h"
+#include "base/redact.h"
 #include "base/units.h"
 #include "crypto/sha256.h"
+#include "engine/stream.h"
 #include "net/log.h"
-#include "node/fetch.h"
-#include "node/own_address.h"
 #include "node/url_blob.h"
-#include "tools/p2p/agent_answer.h"
-#include "tools/p2p/agent_fetch.h"
 #include "tools/p2p/commands.h"
+#include "tools/p2p/engine_choice.h"
 #include "tools/p2p/fetch_progress.h"
-#include "tools/p2p/fetching.h"
-#include "tools/p2p/gossip_options.h"
-#include "tools/p2p/limit_options.h"
-#include "tools/p2p/names.h"
+#include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/standard_streams.h"
-#include "tools/p2p/stream_fetch.h"
 
 namespace p2p::cli {
 namespace {
 
-struct FetchOptions : FetchingOptions {
-  std::string sha256, output;
+struct FetchOptions : NetworkOptions {
+  SourceOptions source;
+  std::string output;
   std::vector<std::string> older;
   PartPatterns part;
+  double patience_seconds = 30;
   std::optional<double> linger_seconds;
-  std::uint64_t release = 0;  // of a name; 0: the newest
   bool json = false, overwrite = false;
-  // Of a fetch by the agent.
-  AgentOptions agent;
+  // These need the agent.
   bool store_only = false, detach = false, pin = false;
   CopyMode copy = CopyMode::kAuto;
 };
 
 // A JSON line about twice a second is plenty for a machine.
 constexpr Duration kJsonInterval = std::chrono::milliseconds(500);
-// Of a part, as many as a person wants to read.
+// Without --linger, peers that still fetch from this process are served for this long. In a
+// simulated swarm with slow hosts, the last of the others finished a third sooner.
+constexpr Duration kCourtesy = std::chrono::seconds(2);
+// Maximum number of selected files to list.
 constexpr std::size_t kShownFiles = 20;
 
 void print_json(const nlohmann::json& json) {
@@ -57,42 +55,6 @@ nlohmann::json to_json(const char* event, const net::FetchProgress& progress) {
   nlohmann::json json = agent::progress_json(progress);
   json["event"] = event;
   return json;
-}
-
-// What a web server has: read from there, and shared with those who fetch the same.
-Status take_url(const FetchOptions& options, const std::optional<Secret>& cluster_key,
-                net::FetchConfig& config) {
-  P2P_ASSIGN(net::UrlBlob blob, net::look_at_url(std::make_shared<origin::Client>(), options.link,
-                                                 parse_sha256(options.sha256)));
-  config.link.content = blob_id(blob.digest, blob.kind);
-  config.psk = blob.is_shared ? cluster_key.value_or(open_blob_key()) : Secret::random();
-  if (!blob.is_shared)
-    net::log_info(
-        "this host reads the whole file from the web server: the server does not say by a strong "
-        "ETag which file it is, so other hosts may mean another one. With --sha256 they share it");
-  config.blob = std::move(blob.config);
-  return {};
-}
-
-Result<net::FetchConfig> fetch_config(const FetchOptions& options) {
-  net::FetchConfig config;
-  P2P_ASSIGN(const auto cluster_key, read_cluster_key(options.cluster_key));
-  if (net::is_url(options.link)) {
-    P2P_TRY(take_url(options, cluster_key, config));
-  } else {
-    P2P_TRY(take_link(options, cluster_key, config));
-  }
-  P2P_TRY(take_network(options, cluster_key, config));
-  if (!options.output.empty()) config.output = options.output;
-  config.overwrite = options.overwrite;
-  if (!options.part.empty()) config.part = options.part;
-  if (!options.older.empty())
-    config.older =
-        [paths = std::vector<std::filesystem::path>(options.older.begin(), options.older.end())] {
-          return OldContents::open(paths);
-        };
-  if (options.linger_seconds) config.linger = from_seconds(*options.linger_seconds);
-  return config;
 }
 
 // What was chosen, before it is fetched.
@@ -109,172 +71,166 @@ void tell_part(const Manifest& manifest, const Part& part) {
   if (left > 0) tell(absl::StrCat("  and ", left, " more"));
 }
 
-// What the person sees. `options` and `line` must outlive them.
-net::FetchHandlers shown_by(const FetchOptions& options, FetchLine& line) {
-  net::FetchHandlers handlers;
-  if (!options.part.empty() && !options.json && net::logs(net::LogLevel::kInfo)) {
-    const auto known = std::make_shared<std::shared_ptr<const Manifest>>();
-    handlers.on_manifest = [known](const auto& manifest) { *known = manifest; };
-    handlers.on_open = [&, known](const std::shared_ptr<const Store>& store, const Bitfield&) {
-      if (store->part() == nullptr || store->part()->entries == 0) return;
-      line.wipe();
-      tell_part(**known, *store->part());
-    };
+// Shows a fetch, and ends when its output is complete.
+class FetchRun {
+ public:
+  FetchRun(const FetchOptions& options, const Job& job) : options_(options), job_(job) {}
+
+  Status run() {
+    P2P_ASSIGN(engine_, make_engine(loop_, options_, job_.agent, job_.members()));
+    handle_ = engine_->open(job_.request, {[this] { on_open(); },
+                                           [this](const auto& progress) { on_progress(progress); },
+                                           [this](const auto& wait) { on_waiting(wait); },
+                                           [this](const auto& done) { on_complete(done); },
+                                           [this](const Error& why) { on_failed(why); }});
+    on_interrupt(loop_, [this] {
+      is_interrupted_ = true;
+      if (stream_) return end(Error{ErrorCode::kInterrupted, "interrupted"});
+      handle_ && !is_complete_ ? handle_->interrupt() : end({});
+    });
+    loop_.run();
+    return outcome_;
   }
-  handlers.on_progress = [&, next_json = Time()](const net::FetchProgress& progress) mutable {
-    if (!options.json) return line.on_progress(progress);
-    if (net::Loop::now() < next_json) return;
-    next_json = net::Loop::now() + kJsonInterval;
-    print_json(to_json("progress", progress));
-  };
-  handlers.on_waiting = [&, next_json = Time()](const net::FetchWait& wait) mutable {
-    if (!options.json) return line.on_waiting(wait);
-    if (net::Loop::now() < next_json) return;
-    next_json = net::Loop::now() + kJsonInterval;
+
+  bool was_open() const { return was_open_; }
+
+ private:
+  void on_open() {
+    was_open_ = true;
+    const Part* const part = handle_->part();
+    if (!job_.request.reads) {
+      if (part == nullptr || part->entries == 0 || part->all() || !is_verbose()) return;
+      line_.wipe();
+      return tell_part(*handle_->manifest(), *part);
+    }
+    const auto sink = [](ByteView bytes) { return write_to_stdout(text_of(bytes)); };
+    auto stream = engine::Stream::start(loop_, *handle_, sink,
+                                        [this](const Status& written) { on_written(written); });
+    if (!stream) return end(stream.error());
+    stream_ = *std::move(stream);
+  }
+
+  void on_written(const Status& written) {
+    if (!written && written.error().code == ErrorCode::kInterrupted)
+      return;  // on_failed has the reason
+    if (!written) return end(written);
+    stream_.reset();
+    if (is_complete_) linger();
+  }
+
+  void on_progress(const net::FetchProgress& progress) {
+    if (!options_.json) return line_.on_progress(progress);
+    if (is_due(next_progress_)) print_json(to_json("progress", progress));
+  }
+
+  void on_waiting(const net::FetchWait& wait) {
+    if (!options_.json) return line_.on_waiting(wait);
     nlohmann::json json = agent::wait_json(wait);
     json["event"] = "waiting";
-    print_json(json);
-  };
-  handlers.on_done = [&](const net::FetchProgress& progress) {
-    line.wipe();
-    if (!options.json && net::logs(net::LogLevel::kInfo)) {
-      net::FetchProgress shown = progress;
-      // Where the agent keeps it tells nobody anything.
-      if (options.store_only) shown.path = progress.name + " into the agent's store";
-      tell(done_text(shown));
-      if (progress.sha256 && options.sha256.empty())
-        tell(absl::StrCat("its SHA-256, as the server gave it: ", progress.sha256->hex(),
+    if (is_due(next_waiting_)) print_json(json);
+  }
+
+  void on_complete(net::FetchProgress done) {
+    is_complete_ = true;
+    if (options_.detach) return end({});
+    line_.wipe();
+    if (options_.json) {
+      nlohmann::json json = to_json("done", done);
+      json["peers"] = done.peers_met;
+      print_json(json);
+    } else if (is_verbose()) {
+      if (!job_.request.target)
+        done.path = done.name + (options_.store_only ? " into the agent's store" : "");
+      tell(done_text(done));
+      if (done.sha256 && options_.source.sha256.empty())
+        tell(absl::StrCat("its SHA-256, as the server gave it: ", done.sha256->hex(),
                           " (with --sha256 the next fetch checks it)"));
     }
-    if (options.linger_seconds.value_or(0) > 0)
-      net::log_info("seeding for those who are still fetching; stop with Ctrl-C");
-    if (options.json) {
-      nlohmann::json json = to_json("done", progress);
-      json["peers"] = progress.peers_met;
-      print_json(json);
-    }
-  };
-  return handlers;
-}
+    if (!stream_) linger();
+  }
 
-// Flags that say how this process is to fetch by itself.
-std::string own_flag(const FetchOptions& options) {
-  if (!options.older.empty()) return "--from";
-  return flag_without_agent(
-      own_network_flags(options.listen, options.gossip, options.cluster_key, options.limits),
-      options.agent);
-}
+  void on_failed(const Error& why) { end(is_complete_ && !stream_ ? Status() : why); }
 
-// Agents fetch contents whole: a part comes from the agent only where it has all of the content.
-Result<std::optional<AgentClient>> agent_for_part(const FetchOptions& options) {
-  P2P_ASSIGN(auto agent, AgentClient::connect(options.agent));
-  if (!agent) return std::optional<AgentClient>();
-  P2P_ASSIGN(const Link link, link_or_content(options.link, options.agent));
-  const auto listed = agent->ask({{"op", "list"}});
-  if (listed)
-    for (const nlohmann::json& content : listed->at("contents"))
-      if (content.at("id") == link.content.hex() && content.at("state") == "complete")
-        return AgentClient::connect(options.agent);
-  return std::optional<AgentClient>();
-}
+  void linger() {
+    // A pipeline waits for this process, so only a typed --linger delays it.
+    if (is_interrupted_ || (job_.request.reads && origin_of("--linger") != "--linger"))
+      return end({});
+    if (options_.linger_seconds.value_or(0) <= 0)
+      return end({}, options_.linger_seconds ? Duration::zero() : kCourtesy);
+    net::log_info(job_.agent ? "--linger is not needed: the agent goes on seeding"
+                             : "seeding for those who are still fetching; stop with Ctrl-C");
+    job_.agent ? end({})
+               : linger_timer_.arm(net::Loop::now() + from_seconds(*options_.linger_seconds));
+  }
 
-// By the agent of this host where one runs; nothing where none does.
-Result<std::optional<AgentClient>> agent_for(const FetchOptions& options) {
-  if (!options.output.empty() && (options.detach || options.store_only))
+  void end(const Status& outcome, Duration drain = Duration::zero()) {
+    if (outcome_) outcome_ = outcome;
+    engine_->stop(drain, [this] { loop_.stop(); });
+    stream_.reset();
+    handle_.reset();
+  }
+
+  bool is_verbose() const { return !options_.json && net::logs(net::LogLevel::kInfo); }
+
+  static bool is_due(Time& next) {
+    if (net::Loop::now() < next) return false;
+    next = net::Loop::now() + kJsonInterval;
+    return true;
+  }
+
+  const FetchOptions& options_;
+  const Job& job_;
+  FetchLine line_;
+  net::Loop loop_;
+  std::unique_ptr<engine::Engine> engine_;
+  std::unique_ptr<engine::Handle> handle_;
+  std::unique_ptr<engine::Stream> stream_;
+  net::Timer linger_timer_{loop_, [this] { end({}); }};
+  Time next_progress_, next_waiting_;
+  bool was_open_ = false, is_complete_ = false, is_interrupted_ = false;
+  Status outcome_;
+};
+
+Result<engine::Request> fetch_request(const FetchOptions& options) {
+  const bool stays_in_store = options.store_only || options.detach;
+  if (stays_in_store && !options.output.empty())
     return Error{
         ErrorCode::kUsage,
         absl::StrCat(options.detach ? "--detach" : "--store-only",
                      " leaves the content in the agent's store, and writes no -o ", options.output,
                      ": leave -o out now, and run `p2p fetch LINK -o ", options.output,
-                     "` when you want it there, which takes it from the "
-                     "store")};
-  const bool needed = options.store_only || options.detach || options.pin;
-  const std::string flag = own_flag(options);
-  if (!flag.empty() && (needed || demands_agent(options.agent)))
-    return Error{ErrorCode::kUsage,
-                 flag + " is for a fetch without an agent; give --no-agent, or leave it out"};
-  if (!flag.empty()) return std::optional<AgentClient>();
-  if (!options.part.empty()) {
-    if (needed)
-      return Error{ErrorCode::kUsage,
-                   "the agent's store keeps whole contents: leave out --only and --except, or give "
-                   "-o PATH alone"};
-    return read_answers([&] { return agent_for_part(options); });
-  }
-  if (!needed) return AgentClient::connect(options.agent);
-  P2P_ASSIGN(AgentClient agent, AgentClient::require(options.agent));
-  return std::optional(std::move(agent));
+                     "` when you want it there, which takes it from the store")};
+  engine::Request request;
+  request.reads = options.output == "-";
+  if (request.reads && options.json)
+    return Error{ErrorCode::kUsage, "--json and -o - would both write to stdout"};
+  if (!stays_in_store && !request.reads)
+    request.target = {std::nullopt, options.overwrite, options.copy};
+  if (request.target && !options.output.empty()) request.target->output = options.output;
+  request.part = options.part;
+  // A variable or a configuration file may set --from for all fetches.
+  if (origin_of("--from") == "--from" || !(net::is_url(options.source.text) || options.detach))
+    request.older = engine::older_at({options.older.begin(), options.older.end()});
+  request.timeout = from_seconds(options.patience_seconds);
+  request.pin = options.pin;
+  request.detach = options.detach;
+  return request;
 }
 
-Result<int> fetch_through(AgentClient agent, const FetchOptions& options) {
-  AgentFetch wanted;
-  if (net::is_url(options.link)) {
-    if (options.detach)
-      return Error{ErrorCode::kUsage,
-                   "--detach is for links: the agent does not go on with a file "
-                   "from a web server after a restart"};
-    wanted.url = options.link;
-    wanted.sha256 = options.sha256;
-  } else {
-    P2P_ASSIGN(wanted.link, link_or_content(options.link, options.agent));
+Result<int> fetch(const FetchOptions& options) {
+  P2P_ASSIGN(const engine::Request request, fetch_request(options));
+  AgentUse use = request.reads || request.older || !request.part.empty() ? AgentUse::kIfCompatible
+                                                                         : AgentUse::kIfRunning;
+  if (options.store_only || options.detach || options.pin) use = AgentUse::kRequired;
+  P2P_ASSIGN(Job job, plan_job(options.source, request, options, use));
+  if (origin_of("--copy") == "--copy" && !(job.agent && request.target))
+    net::log_info("--copy has no effect: nothing is copied out of an agent's store");
+  for (;;) {
+    FetchRun fetching(options, job);
+    const Status fetched = fetching.run();
+    if (fetched) return kOk;
+    if (fetching.was_open() || !job.retry_without_agent(fetched.error())) return fetched.error();
   }
-  P2P_ASSIGN(const auto trackers, parse_trackers(options.trackers));
-  net::add_addresses(wanted.link.trackers, trackers);
-  if (!options.output.empty()) wanted.output = options.output;
-  wanted.overwrite = options.overwrite;
-  if (!options.part.empty()) wanted.part = options.part;
-  wanted.detach = options.detach;
-  wanted.store_only = options.store_only || options.detach;
-  wanted.pin = options.pin;
-  wanted.copy = options.copy;
-  wanted.patience = from_seconds(options.patience_seconds);
-  FetchLine line;
-  P2P_TRY(fetch_by_agent(std::move(agent), wanted, shown_by(options, line)));
-  return kOk;
-}
-
-// Always by this process: nobody else has its stdout.
-Result<int> fetch_as_stream(const FetchOptions& options) {
-  if (options.json) return Error{ErrorCode::kUsage, "--json and -o - would both write to stdout"};
-  if (options.store_only || options.detach || options.pin)
-    return Error{ErrorCode::kUsage, "-o - goes past the agent's store"};
-  P2P_ASSIGN(net::FetchConfig config, fetch_config(options));
-  FetchLine line;
-  P2P_TRY(fetch_to_stdout(std::move(config), shown_by(options, line)));
-  return kOk;
-}
-
-Result<int> fetch(const FetchOptions& given) {
-  FetchOptions options = given;
-  if (given.link == "-" || given.release != 0 || is_meant_as_name_link(given.link)) {
-    P2P_ASSIGN(const Link link,
-               read_content_link(given.link, given.cluster_key,
-                                 from_seconds(given.patience_seconds), given.release));
-    options.link = link.to_string();
-  }
-  if (!options.sha256.empty() && !net::is_url(options.link))
-    return Error{ErrorCode::kUsage,
-                 "--sha256 is for a file at an http:// or https:// address: a "
-                 "link says itself what the content is to be"};
-  P2P_TRY(check_patterns(options.part));
-  if (!options.part.empty() && net::is_url(options.link))
-    return Error{ErrorCode::kUsage,
-                 "--only and --except choose files of a folder; an address names one file"};
-  if (options.output == "-") return fetch_as_stream(options);
-  P2P_ASSIGN(auto agent, agent_for(options));
-  if (agent) return read_answers([&] { return fetch_through(*std::move(agent), options); });
-  P2P_ASSIGN(net::FetchConfig config, fetch_config(options));
-  FetchLine line;
-  net::Loop loop;
-  net::Fetch job(loop, std::move(config), shown_by(options, line));
-  loop.on_termination([&, asked = false](int) mutable {
-    // Asked twice: whatever still hangs (a disk, a name server) is not waited for. The store is
-    // sound after any death.
-    if (std::exchange(asked, true)) std::_Exit(kInterrupted);
-    job.interrupt();
-  });
-  P2P_TRY(job.run());
-  return kOk;
 }
 
 }  // namespace
@@ -283,7 +239,7 @@ void add_fetch(CommandSpec& app, Run& run) {
   auto options = std::make_shared<FetchOptions>();
   CommandSpec* command = app.add_subcommand("fetch", "Fetch what a link names");
   command
-      ->add_option("LINK", options->link,
+      ->add_option("LINK", options->source.text,
                    "The link, or - to read it from stdin. For a content that the agent has, its "
                    "name or id is "
                    "enough. Or the https:// address of a file: one host reads it there, the others "
@@ -295,19 +251,11 @@ void add_fetch(CommandSpec& app, Run& run) {
       *command, "-o,--output", options->output,
       "Where to put it: a new name, or a folder to put it in; - is stdout. The content's "
       "name by default");
-  add_flag_option(*command, "--sha256", options->sha256,
-                  "Of a file at an address: what it is to be, 64 hexadecimal digits")
-      ->transform([](const std::string& text) {
-        return parse_sha256(text) ? "" : "a SHA-256 has 64 hexadecimal digits";
-      });
+  add_source_options(*command, options->source, "P2P_");
   add_flag_option(*command, "--from", options->older,
                   "An older version on this disk, file or folder: what the content shares with it "
                   "is not fetched. May be repeated; may be what --overwrite replaces")
       ->type_name("PATH");
-  add_flag_option(*command, "--release", options->release,
-                  "Of the link of a name: this release, in place of the newest")
-      ->type_name("N")
-      ->range(std::uint64_t{1}, std::uint64_t{1} << 53);
   add_part_options(*command, options->part,
                    "Fetch only what matches: '*.json', 'model-0000[1-4]*', docs/, as in a "
                    ".gitignore. May be repeated. Into a target that has a part already: what it "
@@ -325,12 +273,11 @@ void add_fetch(CommandSpec& app, Run& run) {
                   "ever")
       ->transform(seconds_from(0))
       ->type_name("SECONDS");
-  add_fetching_options(*command, *options);
+  add_network_options(*command, *options);
   command
       ->add_flag("--json", options->json,
                  "One JSON object a line on stdout, the last with the totals")
       ->envname("P2P_JSON");
-  add_agent_options(*command, options->agent, true);
   command->add_flag("--store-only", options->store_only, "Into the agent's store, and nowhere else")
       ->envname("P2P_STORE_ONLY");
   command
@@ -361,7 +308,7 @@ void add_fetch(CommandSpec& app, Run& run) {
       if (options->json)
         print_json({{"event", "error"},
                     {"exit_code", static_cast<int>(exit_code_of(result.error().code))},
-                    {"message", result.error().message}});
+                    {"message", redact_secrets(result.error().message)}});
       return fail(result.error());
     };
   });

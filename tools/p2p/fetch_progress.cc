@@ -7,6 +7,7 @@
 #include "absl/strings/str_format.h"
 #include "base/units.h"
 #include "net/log.h"
+#include "net/loop.h"
 #include "net/terminal_text.h"
 #include "net/text_width.h"
 

@@ -5,7 +5,8 @@
 #include <cstddef>
 #include <string>
 
-#include "node/download.h"
+#include "node/fetch_progress.h"
+#include "node/fetch_wait.h"
 #include "tools/p2p/progress_line.h"
 
 namespace p2p::cli {

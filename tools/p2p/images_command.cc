@@ -3,10 +3,10 @@
 #include <memory>
 
 #include "absl/strings/str_cat.h"
-#include "agent/agent.h"
 #include "agent/json_line.h"
 #include "base/exit_code.h"
 #include "base/units.h"
+#include "engine/report.h"
 #include "images/setup/runtime_setup.h"
 #include "net/terminal_text.h"
 #include "tools/p2p/agent_answer.h"
@@ -28,7 +28,7 @@ struct ImagesCommandOptions {
 
 std::string ago(std::int64_t time) {
   if (time == 0) return "-";
-  const std::int64_t seconds = agent::wall_clock_seconds() - time;
+  const std::int64_t seconds = engine::wall_clock_seconds() - time;
   return seconds < 1 ? "now" : format_duration(std::chrono::seconds(seconds)) + " ago";
 }
 

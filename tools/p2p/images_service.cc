@@ -22,7 +22,8 @@ void add_images_options(CommandSpec& command, ImagesOptions& options) {
       "default");
 }
 
-Result<std::unique_ptr<ImagesService>> ImagesService::start(net::Loop& loop, agent::Agent& agent,
+Result<std::unique_ptr<ImagesService>> ImagesService::start(net::Loop& loop,
+                                                            engine::LocalEngine& agent,
                                                             agent::Control& control,
                                                             const ImagesOptions& options) {
   if (options.listen.empty()) {
@@ -43,7 +44,7 @@ Result<std::unique_ptr<ImagesService>> ImagesService::start(net::Loop& loop, age
   }
   std::unique_ptr<ImagesService> service(new ImagesService(loop, agent));
   for (const auto& registry : config.registries) service->registries_.push_back(registry.name);
-  P2P_ASSIGN(service->mirror_, images::Mirror::start(loop, service->blobs_, agent.config().origins,
+  P2P_ASSIGN(service->mirror_, images::Mirror::start(loop, service->blobs_, agent.context().origins,
                                                      std::move(config)));
   ImagesService* const self = service.get();
   control.serve("images", [self](const nlohmann::json&, const agent::Tell& tell) {

@@ -23,7 +23,7 @@ void add_images_options(CommandSpec& command, ImagesOptions& options);
 class ImagesService {
  public:
   // Null where none is wanted. `agent` and `control` must outlive it.
-  static Result<std::unique_ptr<ImagesService>> start(net::Loop& loop, agent::Agent& agent,
+  static Result<std::unique_ptr<ImagesService>> start(net::Loop& loop, engine::LocalEngine& agent,
                                                       agent::Control& control,
                                                       const ImagesOptions& options);
 
@@ -31,7 +31,7 @@ class ImagesService {
   void add_metrics(net::MetricsText& metrics) const;
 
  private:
-  ImagesService(net::Loop& loop, agent::Agent& agent) : blobs_(loop, agent) {}
+  ImagesService(net::Loop& loop, engine::LocalEngine& agent) : blobs_(loop, agent) {}
   nlohmann::json status() const;
   std::shared_ptr<void> fetch(const nlohmann::json& request, const agent::Tell& tell) const;
 

@@ -14,20 +14,20 @@
 #include "content/pasted_link.h"
 #include "crypto/digest.h"
 #include "net/log.h"
-#include "node/fetch.h"
+#include "node/url_blob.h"
 #include "storage/part_record.h"
 #include "storage/scan.h"
 #include "tools/p2p/commands.h"
+#include "tools/p2p/engine_choice.h"
 #include "tools/p2p/fetch_progress.h"
-#include "tools/p2p/names.h"
 #include "tools/p2p/progress_line.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {
 namespace {
 
-struct InspectOptions {
-  std::string subject, path, cluster_key, chunk_size;
+struct InspectOptions : NetworkOptions {
+  std::string subject, path, chunk_size;
   double patience_seconds = 5;
   bool json = false, files = false;
   PartPatterns part;
@@ -35,9 +35,30 @@ struct InspectOptions {
 
 constexpr std::size_t kShownRanges = 20;
 
-Result<Manifest> manifest_of(const Link& link, const InspectOptions& options) {
-  P2P_ASSIGN(const auto cluster_key, read_cluster_key(options.cluster_key));
-  return manifest_from_peers(link, cluster_key, from_seconds(options.patience_seconds));
+// A content that has a link, and the way to its manifest.
+struct Subject {
+  Link link;
+  Job job;
+};
+
+Result<Subject> subject_of(const InspectOptions& options) {
+  if (net::is_url(options.subject))
+    return Error{ErrorCode::kMalformed,
+                 "not a p2p link: a file at a URL has no manifest; `p2p fetch --sha256` checks it"};
+  engine::Request request;
+  request.demand = engine::Demand::kManifest;
+  request.timeout = from_seconds(options.patience_seconds);
+  P2P_ASSIGN(Job job,
+             plan_job({options.subject}, std::move(request), options, AgentUse::kIfCompatible));
+  const auto* const given = std::get_if<Link>(&job.request.source);
+  P2P_ASSIGN(Link link, given != nullptr ? Result<Link>(*given)
+                                         : link_or_content(options.subject, options.agent));
+  return Subject{std::move(link), std::move(job)};
+}
+
+Result<Manifest> manifest_of(const Subject& subject, const InspectOptions& options) {
+  P2P_ASSIGN(const FoundManifest found, fetch_manifest(subject.job, options));
+  return *found.manifest;
 }
 
 const char* kind_text(Entry::Kind kind) {
@@ -142,8 +163,8 @@ Result<int> inspect_path(const InspectOptions& options) {
 }
 
 Result<int> inspect_link(const InspectOptions& options) {
-  P2P_ASSIGN(const Link link, read_content_link(options.subject, options.cluster_key,
-                                                from_seconds(options.patience_seconds)));
+  P2P_ASSIGN(const Subject subject, subject_of(options));
+  const Link& link = subject.link;
   if (!options.json) {
     for (const HostPort& tracker : link.trackers)
       print(absl::StrCat("tracker    ", tracker.to_string(), "\n"));
@@ -154,22 +175,35 @@ Result<int> inspect_link(const InspectOptions& options) {
     if (const auto swarm = swarm_of(link, options)) print("swarm      " + swarm->hex() + "\n");
     P2P_TRY(flush_answer());
   }
-  auto manifest = manifest_of(link, options);
+  auto manifest = fetch_manifest(subject.job, options);
   if (!manifest) {
     if (!options.json) print(absl::StrCat("content    ", link.content.hex(), "\n"));
     return std::move(manifest).error();
   }
-  P2P_TRY(print_manifest(*manifest, link.content, options, swarm_of(link, options)));
+  // Under a cluster key that only the agent has, only the agent knows the swarm.
+  const auto swarm = swarm_of(link, options);
+  if (!swarm && !options.json) print("swarm      " + manifest->swarm->hex() + "\n");
+  P2P_TRY(
+      print_manifest(*manifest->manifest, link.content, options, swarm ? swarm : manifest->swarm));
   return kOk;
 }
 
+Result<int> inspect(const InspectOptions& options) {
+  const std::string& text = options.subject;
+  std::error_code ignored;
+  const bool is_link =
+      is_meant_as_link(text) || text == "-" || net::is_url(text) ||
+      (!std::filesystem::exists(text, ignored) && link_or_content(text, options.agent));
+  return is_link ? inspect_link(options) : inspect_path(options);
+}
+
 // The manifest of the link: from the path itself where it gives the same id, else from peers.
-Result<Manifest> manifest_for_verify(const Link& link, const InspectOptions& options,
+Result<Manifest> manifest_for_verify(const Subject& subject, const InspectOptions& options,
                                      const ScanOptions& how) {
   if (auto scanned = scan_path(options.path, how);
-      scanned && content_id_of(encode_manifest(*scanned->manifest)) == link.content)
+      scanned && content_id_of(encode_manifest(*scanned->manifest)) == subject.link.content)
     return *scanned->manifest;
-  return manifest_of(link, options);
+  return manifest_of(subject, options);
 }
 
 // What differs beside the bytes: entries that are missing, more, or of another kind.
@@ -246,10 +280,11 @@ int tell_verdict(const std::string& path, const std::vector<std::string>& differ
 }
 
 // What was fetched there is a part of the content: nothing else is asked for.
-Result<int> verify_part(const Link& link, const PartRecord& record, const InspectOptions& options) {
+Result<int> verify_part(const Subject& subject, const PartRecord& record,
+                        const InspectOptions& options) {
   ProgressLine line;
   P2P_ASSIGN(const ScanOptions how, scan_options(line, ""));
-  P2P_ASSIGN(Manifest manifest, manifest_of(link, options));
+  P2P_ASSIGN(Manifest manifest, manifest_of(subject, options));
   const auto content = std::make_shared<const Manifest>(std::move(manifest));
   const Part part = record.part_of(*content);
   Manifest expected;
@@ -276,13 +311,13 @@ Result<int> verify_part(const Link& link, const PartRecord& record, const Inspec
 }
 
 Result<int> verify(const InspectOptions& options) {
-  P2P_ASSIGN(const Link link, read_content_link(options.subject, options.cluster_key,
-                                                from_seconds(options.patience_seconds)));
+  P2P_ASSIGN(const Subject subject, subject_of(options));
+  const Link& link = subject.link;
   if (const auto record = PartRecord::find(options.path); record && record->content == link.content)
-    return verify_part(link, *record, options);
+    return verify_part(subject, *record, options);
   ProgressLine line;
   P2P_ASSIGN(ScanOptions how, scan_options(line, ""));
-  P2P_ASSIGN(Manifest manifest, manifest_for_verify(link, options, how));
+  P2P_ASSIGN(Manifest manifest, manifest_for_verify(subject, options, how));
   const auto expected = std::make_shared<const Manifest>(std::move(manifest));
   how.chunk_bytes = expected->chunk_bytes;
   P2P_ASSIGN(const Scan found, scan_path(options.path, how));
@@ -315,7 +350,10 @@ void add_inspect(CommandSpec& app, Run& run) {
   auto options = std::make_shared<InspectOptions>();
   CommandSpec* command = app.add_subcommand(
       "inspect", "What a link names, or what id a path would get, without serving it");
-  command->add_option("LINK-OR-PATH", options->subject, "A link, a file or a folder")->required();
+  command
+      ->add_option("LINK-OR-PATH", options->subject,
+                   "A link, a file, a folder, or a name or id from `p2p list`")
+      ->required();
   add_flag_option(*command, "--chunk-size", options->chunk_size, "For a path: as in seed");
   add_file_option(*command, "--cluster-key", options->cluster_key,
                   "For a link: key file of `p2p keygen`");
@@ -327,11 +365,9 @@ void add_inspect(CommandSpec& app, Run& run) {
   add_part_options(*command, options->part, "List only what matches, as `p2p fetch` chooses it",
                    "List all but what matches");
   command->add_flag("--json", options->json, "One JSON object")->envname("P2P_JSON");
+  add_agent_options(*command, options->agent, true);
   command->footer("Example:\n  p2p inspect 'p2p://...#...' --files\n  p2p inspect ./release");
-  command->callback([options, &run] {
-    const bool link = is_meant_as_link(options->subject) || options->subject == "-";
-    run = body_of(options, link ? inspect_link : inspect_path);
-  });
+  command->callback([options, &run] { run = body_of(options, inspect); });
 }
 
 void add_verify(CommandSpec& app, Run& run) {
@@ -347,6 +383,7 @@ void add_verify(CommandSpec& app, Run& run) {
                   "Seconds to look for a peer that has the manifest")
       ->transform(seconds_from(0))
       ->type_name("SECONDS");
+  add_agent_options(*command, options->agent, true);
   command->footer("Example:\n  p2p verify 'p2p://...#...' /srv/big.iso");
   command->callback([options, &run] { run = body_of(options, verify); });
 }

@@ -3,17 +3,26 @@
 #include <string>
 
 #include "absl/strings/str_cat.h"
+#include "agent/json_line.h"
+#include "agent/mount_cache.h"
 #include "base/exit_code.h"
+#include "engine/durable_handle.h"
 #include "mount/mount_point.h"
+#include "mount/tree_mount.h"
 #include "net/log.h"
+#include "os/service_notify.h"
 #include "tools/p2p/commands.h"
-#include "tools/p2p/content_mount.h"
-#include "tools/p2p/fetching.h"
+#include "tools/p2p/engine_choice.h"
+#include "tools/p2p/fetch_progress.h"
 
 namespace p2p::cli {
 namespace {
 
-struct MountCommandOptions : FetchingOptions {
+struct MountCommandOptions : NetworkOptions {
+  SourceOptions source;
+  PartPatterns part;
+  std::vector<std::string> older;
+  double patience_seconds = 30;
   std::string folder, cache;
   bool on_demand = false, allow_others = false;
 };
@@ -32,23 +41,138 @@ Result<std::filesystem::path> cache_folder(const std::string& given) {
   return Error{ErrorCode::kUsage, "no place to keep what is fetched: name one by --cache"};
 }
 
+// Shows a handle as a folder until it is unmounted, or until a signal.
+class MountRun {
+ public:
+  MountRun(const MountCommandOptions& options, const Job& job, std::filesystem::path folder,
+           mount::MountOptions how)
+      : options_(options), job_(job), folder_(std::move(folder)), how_(std::move(how)) {}
+
+  Status run() {
+    if (job_.agent) {
+      P2P_ASSIGN(agent_, make_engine(loop_, options_, job_.agent, {}));
+    } else {
+      P2P_ASSIGN(const std::filesystem::path folder, cache_folder(options_.cache));
+      cache_.emplace(loop_, folder, job_.request.source, [this](engine::EngineConfig config) {
+        return start_local_engine(loop_, options_, job_.members(), std::move(config));
+      });
+    }
+    const auto find = [this] { return cache_ ? cache_->find_engine() : agent_.get(); };
+    handle_ = engine::open_durable(loop_, find, job_.request, events());
+    on_interrupt(loop_, [this] {
+      end(was_mounted_ ? Status() : Error{ErrorCode::kInterrupted, "interrupted"});
+    });
+    loop_.run();
+    return outcome_;
+  }
+
+  bool was_mounted() const { return was_mounted_; }
+
+ private:
+  engine::Events events() {
+    engine::Events events;
+    if (!job_.is_blob) events.on_open = [this] { mount(); };
+    if (!options_.on_demand)
+      events.on_progress = [this](const auto& progress) { line_.on_progress(progress); };
+    events.on_waiting = [this](const auto& wait) { line_.on_waiting(wait); };
+    events.on_complete = [this](const auto&) {
+      line_.wipe();
+      net::log_info("all of it is on this disk now");
+      if (job_.is_blob) mount();
+    };
+    events.on_failed = [this](const Error& why) { end(why); };
+    return events;
+  }
+
+  void mount() {
+    how_.shown_name = "p2p:" + handle_->content().hex().substr(0, kShownIdDigits);
+    if (handle_->part() != nullptr) how_.shown = handle_->part()->chosen;
+    how_.on_unmounted = [this] { loop_.post([this] { end({}); }); };
+    auto mounted = mount::TreeMount::open(handle_->manifest(), *handle_->bytes(), folder_, how_);
+    if (!mounted) return end(mounted.error());
+    mount_ = *std::move(mounted);
+    was_mounted_ = true;
+    line_.wipe();
+    net::log_info(absl::StrCat(handle_->manifest()->name, " is mounted at ", folder_.string(),
+                               "; Ctrl-C or `p2p umount` ends it"));
+    notify_service(ServiceState::kReady);
+  }
+
+  void end(const Status& outcome) {
+    if (!handle_) return;
+    outcome_ = outcome;
+    if (was_mounted_) notify_service(ServiceState::kStopping);
+    mount_.reset();
+    handle_.reset();
+    cache_ ? cache_->stop([this] { loop_.stop(); }) : loop_.stop();
+  }
+
+  const MountCommandOptions& options_;
+  const Job& job_;
+  const std::filesystem::path folder_;
+  mount::MountOptions how_;
+  FetchLine line_;
+  net::Loop loop_;
+  std::unique_ptr<engine::Engine> agent_;
+  std::optional<agent::MountCache> cache_;
+  std::unique_ptr<engine::Handle> handle_;
+  std::unique_ptr<mount::TreeMount> mount_;
+  bool was_mounted_ = false;
+  Status outcome_;
+};
+
+// A cache that is named, or that has the content already, is used in place of the agent's store.
+Status prefer_own_cache(const MountCommandOptions& options, Job& job) {
+  if (!options.cache.empty()) {
+    if (!job.may_bypass_agent)
+      return Error{ErrorCode::kUsage,
+                   "--cache is for a mount without an agent; leave out one of --cache and --agent"};
+    if (std::holds_alternative<engine::StoredSource>(job.request.source)) {
+      P2P_ASSIGN(job.request.source, link_or_content(options.source.text, options.agent));
+    }
+    job.bypass_agent("--cache is set");
+    return {};
+  }
+  const auto* const link = std::get_if<Link>(&job.request.source);
+  const auto folder = cache_folder("");
+  if (!job.may_bypass_agent || !folder || link == nullptr ||
+      (!link->secret && options.cluster_key.empty()))
+    return {};
+  std::error_code ignored;
+  if (const auto kept = *folder / link->content.hex();
+      std::filesystem::exists(kept, ignored) &&
+      !job.agent->ask({{"op", "find"}, {"id", link->content.hex()}}))
+    job.bypass_agent("an earlier mount has left this content in " + kept.string());
+  return {};
+}
+
 Result<int> mount_link(const MountCommandOptions& options) {
-  ContentMountConfig config;
-  P2P_ASSIGN(const auto cluster_key, read_cluster_key(options.cluster_key));
-  P2P_TRY(take_link(options, cluster_key, config.fetch));
-  P2P_TRY(take_network(options, cluster_key, config.fetch));
-  config.fetch.on_demand = options.on_demand;
-  P2P_ASSIGN(config.cache, cache_folder(options.cache));
-  config.options.shown_name =
-      absl::StrCat("p2p:", config.fetch.link.content.hex().substr(0, kShownIdDigits));
-  config.options.allow_others = options.allow_others;
-  config.options.time = kTimeOfFiles;
-  P2P_TRY(mount::TreeMount::check_host(config.options));
-  bool mended = false;
-  P2P_ASSIGN(config.folder, mount::make_ready(options.folder, mended));
-  if (mended) net::log_info("a mount was left there whose process had died; it is cleared away");
-  P2P_TRY(mount_content(std::move(config)));
-  return kOk;
+  engine::Request request;
+  request.part = options.part;
+  request.demand = options.on_demand ? engine::Demand::kOnRead : engine::Demand::kBackground;
+  request.reads = true;
+  request.older = engine::older_at({options.older.begin(), options.older.end()});
+  request.timeout = from_seconds(options.patience_seconds);
+  P2P_ASSIGN(Job job,
+             plan_job(options.source, std::move(request), options, AgentUse::kIfCompatible));
+  if (job.agent) P2P_TRY(prefer_own_cache(options, job));
+  if (job.is_blob) job.request.demand = engine::Demand::kNow;
+  if (auto* const url = std::get_if<engine::UrlSource>(&job.request.source))
+    url->trusted_only = true;
+
+  mount::MountOptions how;
+  how.allow_others = options.allow_others;
+  how.time = kTimeOfFiles;
+  P2P_TRY(mount::TreeMount::check_host(how));
+  bool was_stale = false;
+  P2P_ASSIGN(const std::filesystem::path folder, mount::make_ready(options.folder, was_stale));
+  if (was_stale) net::log_info("a mount was left there whose process had died; it is cleared away");
+  for (;;) {
+    MountRun mounting(options, job, folder, how);
+    const Status ended = mounting.run();
+    if (ended) return kOk;
+    if (mounting.was_mounted() || !job.retry_without_agent(ended.error())) return ended.error();
+  }
 }
 
 }  // namespace
@@ -57,7 +181,10 @@ void add_mount(CommandSpec& app, Run& run) {
   auto options = std::make_shared<MountCommandOptions>();
   CommandSpec* command =
       app.add_subcommand("mount", "Show what a link names as a read-only folder, at once");
-  command->add_option("LINK", options->link, "The link, or - to read it from stdin")->required();
+  command
+      ->add_option("LINK", options->source.text,
+                   "A link, a URL, a name or id from `p2p list`, or - to read a link from stdin")
+      ->required();
   command
       ->add_option("DIR", options->folder,
                    "An empty folder, or a new one: the content's files are in it until `p2p umount "
@@ -70,7 +197,8 @@ void add_mount(CommandSpec& app, Run& run) {
                  "background")
       ->envname("P2P_ON_DEMAND");
   add_flag_option(*command, "--cache", options->cache,
-                  "Where what was fetched stays for the next time; ~/.cache/p2p/mounts by default")
+                  "Keep the data here instead of in the agent's store; without an agent "
+                  "~/.cache/p2p/mounts by default")
       ->type_name("FOLDER");
   add_flag_option(*command, "--patience", options->patience_seconds,
                   "Seconds, or a time like 5m, that a read waits while no peer has what it needs, "
@@ -82,7 +210,25 @@ void add_mount(CommandSpec& app, Run& run) {
                  "Other users of this host may read it too. Who is not root needs the line "
                  "user_allow_other in /etc/fuse.conf for this")
       ->envname("P2P_ALLOW_OTHERS");
-  add_fetching_options(*command, *options);
+  // P2P_ONLY and the like are for `fetch`, and must not change the mounts of existing scripts.
+  add_source_options(*command, options->source, "P2P_MOUNT_");
+  command
+      ->add_option("--only", options->part.only,
+                   "Show and fetch only what matches, as in `p2p fetch`; may be repeated")
+      ->type_name("PATTERN")
+      ->envname("P2P_MOUNT_ONLY");
+  command
+      ->add_option("--except", options->part.except,
+                   "Show and fetch all but what matches; may be repeated")
+      ->type_name("PATTERN")
+      ->envname("P2P_MOUNT_EXCEPT");
+  command
+      ->add_option(
+          "--from", options->older,
+          "An older version on this disk; shared data is copied from it before the folder appears")
+      ->type_name("PATH")
+      ->envname("P2P_MOUNT_FROM");
+  add_network_options(*command, *options);
   command->footer(
       "Example:\n  p2p mount 'p2p://...#...' /srv/model\n\n"
       "It runs until it is unmounted, and gives to other peers what it has.");

@@ -67,18 +67,4 @@ Result<Link> resolve_name(const NameLink& link, std::uint64_t release,
   return owners.resolve(release);
 }
 
-Result<Link> read_content_link(const std::string& argument, const std::string& cluster_key,
-                               Duration timeout, std::uint64_t release) {
-  P2P_ASSIGN(const std::string text, read_link_text(argument));
-  if (!is_meant_as_name_link(text)) {
-    if (release == 0) return read_link(text);
-    return Error{ErrorCode::kUsage,
-                 "--release is for the link of a name; this one names a single content"};
-  }
-  P2P_ASSIGN(const NameLink link, NameLink::parse(text));
-  NetworkOptions options;
-  options.cluster_key = cluster_key;
-  return resolve_name(link, release, options, std::nullopt, timeout);
-}
-
 }  // namespace p2p::cli

@@ -27,8 +27,4 @@ Result<Link> resolve_name(const NameLink& link, std::uint64_t release,
                           const NetworkOptions& options, const std::optional<agent::Client>& agent,
                           Duration timeout);
 
-// As read_link(), but resolves the link of a name, without an agent.
-Result<Link> read_content_link(const std::string& argument, const std::string& cluster_key,
-                               Duration timeout, std::uint64_t release = 0);
-
 }  // namespace p2p::cli

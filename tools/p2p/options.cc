@@ -20,7 +20,6 @@
 #include "content/part.h"
 #include "content/pasted_link.h"
 #include "net/log.h"
-#include "node/fetch.h"
 #include "node/node.h"
 #include "os/key_file.h"
 #include "release/name_link.h"
@@ -200,27 +199,6 @@ Result<Secret> peer_secret(const Link& link, const std::optional<Secret>& cluste
   return Error{ErrorCode::kMalformed,
                "this link has no secret after a '#': copy all of it, or give the --cluster-key "
                "that it was seeded with"};
-}
-
-Result<Manifest> manifest_from_peers(const Link& link, const std::optional<Secret>& cluster_key,
-                                     Duration patience, std::vector<HostPort> trackers) {
-  net::FetchConfig config;
-  config.link = link;
-  config.more_trackers = std::move(trackers);
-  P2P_ASSIGN(config.psk, peer_secret(link, cluster_key));
-  config.tracker_psk = cluster_key.value_or(open_tracker_key());
-  config.patience = patience;
-  config.manifest_only = true;
-  if (!link.members.empty()) {
-    Keyring keys;
-    if (cluster_key) keys = Keyring::of({*cluster_key}).value();
-    P2P_ASSIGN(config.gossip, observer_of({}, link.members, keys));
-  }
-  net::Loop loop;
-  net::Fetch query(loop, config, {});
-  loop.on_termination([&](int) { query.interrupt(); });
-  P2P_TRY(query.run());
-  return decode_manifest(query.encoded_manifest());
 }
 
 Result<ScanOptions> scan_options(ProgressLine& line, const std::string& chunk_size) {

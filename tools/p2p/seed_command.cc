@@ -11,13 +11,13 @@
 #include "content/pasted_link.h"
 #include "crypto/digest.h"
 #include "net/log.h"
-#include "node/fetch.h"
 #include "node/seed.h"
 #include "os/rooted.h"
 #include "storage/scan.h"
 #include "storage/seed_state.h"
 #include "tools/p2p/agent_answer.h"
 #include "tools/p2p/commands.h"
+#include "tools/p2p/engine_choice.h"
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/limit_options.h"
 #include "tools/p2p/network_options.h"
@@ -95,18 +95,16 @@ Result<Source> scan(const SeedOptions& options) {
 
 // The content of a link that this host has already: the manifest comes from the path where that
 // gives the same id, else from the link's peers; then every chunk is checked.
-Result<Source> source_of_link(const SeedOptions& options, const Link& link,
-                              const net::SeedConfig& seed) {
+Result<Source> source_of_link(const SeedOptions& options, const Link& link) {
   if (auto scanned = scan(options);
       scanned && content_id_of(encode_manifest(*scanned->manifest)) == link.content)
     return scanned;
   if (options.paths.size() > 1)
     return Error{ErrorCode::kUsage,
                  "these paths are not what the link names: give the one file or folder that is"};
-  P2P_ASSIGN(Manifest manifest, manifest_from_peers(link, seed.cluster_key,
-                                                    net::FetchConfig().patience, seed.trackers));
+  P2P_ASSIGN(const FoundManifest found, fetch_manifest({{link}}, options));
   Source source;
-  source.manifest = std::make_shared<const Manifest>(std::move(manifest));
+  source.manifest = found.manifest;
   ProgressLine line;
   P2P_ASSIGN(const ScanOptions how, scan_options(line, ""));
   P2P_ASSIGN(source.files, open_checked_source(source.manifest, options.paths.front(), how.job));
@@ -184,7 +182,7 @@ Result<int> serve(const SeedOptions& options, net::SeedConfig config,
 // remembered.
 Result<int> seed_link(const SeedOptions& options, net::SeedConfig config) {
   P2P_ASSIGN(const Link link, read_link(options.link));
-  P2P_ASSIGN(Source source, source_of_link(options, link, config));
+  P2P_ASSIGN(Source source, source_of_link(options, link));
   config.manifest = source.manifest;
   config.files = std::move(source.files);
   config.link_secret = link.secret;

@@ -12,7 +12,6 @@
 #include "absl/strings/str_cat.h"
 #include "net/log.h"
 #include "net/terminal_text.h"
-#include "tools/p2p/agent_client.h"
 
 namespace p2p::cli {
 namespace {
@@ -44,7 +43,7 @@ int try_write(std::string_view bytes) {
       bytes.remove_prefix(static_cast<std::size_t>(count));
     } else if (errno == EAGAIN) {
       wait_for(STDOUT_FILENO, POLLOUT);
-    } else if (errno != EINTR || is_interrupted()) {
+    } else if (errno != EINTR) {
       return errno;
     }
   }
@@ -117,7 +116,7 @@ Result<bool> append_stdin_line(std::string& text, std::size_t max_bytes) {
                                                          max_bytes, " characters")};
     } else if (errno == EAGAIN) {
       wait_for(STDIN_FILENO, POLLIN);
-    } else if (errno != EINTR || is_interrupted()) {
+    } else if (errno != EINTR) {
       if (errno == EINTR) return Error{ErrorCode::kInterrupted, "interrupted"};
       return Error{ErrorCode::kIo,
                    absl::StrCat("cannot read stdin: ",

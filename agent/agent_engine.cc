@@ -1,0 +1,291 @@
+#include "agent/agent_engine.h"
+
+#include <algorithm>
+#include <nlohmann/json.hpp>
+#include <utility>
+
+#include "agent/copy_out.h"
+#include "agent/fetch_json.h"
+#include "agent/json_line.h"
+#include "agent/older_channel.h"
+#include "agent/read_channel.h"
+#include "base/hex_id.h"
+#include "engine/lifetime.h"
+#include "net/line_server.h"
+#include "os/private_file.h"
+
+namespace p2p::agent {
+namespace {
+
+Error agent_gone() {
+  return {ErrorCode::kUnreachable,
+          "the agent has gone; when it is back, run the same command again"};
+}
+
+struct OpenChannel {
+  Fd socket;
+  Bytes greeting;
+};
+
+// Blocks.
+Result<OpenChannel> open_channel(const std::filesystem::path& path, const char* op,
+                                 const std::string& token) {
+  Fd socket = net::connect_unix(path);
+  if (!socket || !net::send_all(socket, json_line({{"op", op}, {"token", token}}) + "\n"))
+    return agent_gone();
+  auto greeting = receive_greeting(socket, kMaxManifestBytes);
+  if (!greeting) return agent_gone();
+  return OpenChannel{std::move(socket), *std::move(greeting)};
+}
+
+// The keys that an older agent must know. It ignores trackers for a URL, as it always has; and the
+// command can copy a part out of a whole content.
+Status check_version(const Client& client, const engine::Request& request) {
+  nlohmann::json json = request_json(request);
+  json.erase("trackers");
+  if (request.target) json.erase("only"), json.erase("except");
+  return client.understands(json);
+}
+
+class RemoteHandle : public engine::Handle {
+ public:
+  RemoteHandle(net::Loop& loop, Client client, engine::Request request, engine::Events events)
+      : loop_(loop),
+        client_(std::move(client)),
+        request_(std::move(request)),
+        events_(std::move(events)) {
+    check(start());
+  }
+  ~RemoteHandle() override { disconnect(); }
+
+  ContentId content() const override { return content_; }
+  std::optional<SwarmId> swarm() const override { return swarm_; }
+  std::shared_ptr<const Manifest> manifest() const override { return manifest_; }
+  const Part* part() const override { return part_ ? &*part_ : nullptr; }
+  std::shared_ptr<ByteSource> bytes() override { return bytes_; }
+
+  void interrupt() override {
+    stop_.request_stop();
+    connection_.reset();
+    if (!is_copying_) check(Error{ErrorCode::kInterrupted, "interrupted"});
+  }
+
+ private:
+  Status start() {
+    P2P_TRY(check_request(request_));
+    P2P_TRY(check_version(client_, request_));
+    if (request_.target) P2P_TRY(check_target(*request_.target, nullptr));
+    if (!request_.older) return send();
+    in_background<std::vector<OldSource>>(request_.older, [this](auto sources) -> Status {
+      P2P_ASSIGN(older_, std::move(sources));
+      return send();
+    });
+    return {};
+  }
+
+  Status send() {
+    std::vector<Layout> layouts(older_.size());
+    std::ranges::transform(older_, layouts.begin(), &OldSource::layout);
+    nlohmann::json json = request_json(request_, layouts);
+    json["tell_waiting"] = json["tell_open"] = true;
+    if (json_line(json).size() > net::kMaxLineBytes)
+      return Error{ErrorCode::kLimit,
+                   "the request is too long for the agent: give fewer patterns, or --no-agent"};
+    P2P_ASSIGN(connection_, client_.start(loop_, json, [this](const Result<nlohmann::json>& event) {
+      if (event) return check(on_event(*event));
+      lost_ = event.error();
+      if (!is_copying_) check(*lost_);  // a copy from the store's files needs no agent
+    }));
+    return {};
+  }
+
+  Status on_event(const nlohmann::json& event) {
+    const std::string name = event.at("event");
+    token_ = event.value("token", token_);
+    content_ = id_of_hex<ContentId>(event.value("id", "")).value_or(content_);
+    if (name == "progress") return on_progress(event);
+    if (name == "ready") return on_ready(event);
+    if (name == "waiting") emit(events_.on_waiting, wait_of(event));
+    if (name == "done") emit(events_.on_complete, progress_);
+    if (name == "supply") connect("supply", &RemoteHandle::on_supply_channel);
+    if (name == "open") {
+      swarm_ = id_of_hex<SwarmId>(event.value("swarm", ""));
+      connect("read", &RemoteHandle::on_read_channel);
+    }
+    return {};
+  }
+
+  // If a channel is refused, the request has failed, and its own connection says why.
+  void connect(const char* op, Status (RemoteHandle::*then)(OpenChannel)) {
+    in_background<OpenChannel>(
+        [path = client_.socket(), op, token = token_] { return open_channel(path, op, token); },
+        [this, then](Result<OpenChannel> channel) {
+          if (channel) return (this->*then)(*std::move(channel));
+          refusal_timer_.arm(net::Loop::now() + std::chrono::seconds(1));
+          return Status();
+        });
+  }
+
+  Status on_supply_channel(OpenChannel channel) {
+    supply_.emplace(std::move(channel.socket), join_older(std::exchange(older_, {})));
+    return {};
+  }
+
+  Status on_read_channel(OpenChannel channel) {
+    if (request_.reads) bytes_ = std::make_shared<ReadClient>(std::move(channel.socket));
+    return on_manifest(channel.greeting);
+  }
+
+  Status on_manifest(ByteView encoded) {
+    auto manifest = decode_manifest(encoded);
+    if (!manifest)
+      return Error{ErrorCode::kCorrupt,
+                   "the agent's manifest is damaged: " + manifest.error().message};
+    manifest_ = std::make_shared<const Manifest>(*std::move(manifest));
+    if (!request_.part.empty()) {
+      P2P_ASSIGN(part_, choose_part(*manifest_, request_.part));
+    }
+    emit(events_.on_open);
+    if (is_ready_) finish();
+    return {};
+  }
+
+  Status on_progress(const nlohmann::json& event) {
+    const bool is_first = progress_.name.empty();
+    progress_ = progress_of(event);
+    // The first released agent does not say whether it is a folder.
+    if (is_first && request_.target && event.contains("folder"))
+      P2P_TRY(check_target(*request_.target, &progress_));
+    emit(events_.on_progress, progress_);
+    return {};
+  }
+
+  Status on_ready(const nlohmann::json& event) {
+    const std::filesystem::path manifest = event.at("manifest").get<std::string>();
+    progress_.path = event.at("data").get<std::string>();
+    progress_.name = event.at("name");
+    progress_.bytes_total = progress_.bytes_verified = event.at("bytes");
+    if (progress_.peers_met == 0 && progress_.bytes_fetched + progress_.bytes_origin == 0)
+      progress_.bytes_reused = progress_.bytes_total;
+    is_seeded_ = !progress_.path.empty() && progress_.path.parent_path() != manifest.parent_path();
+    is_ready_ = true;
+    if (manifest_) finish();
+    if (swarm_) return {};
+    // An older agent sends no "open".
+    const auto encoded = read_whole_file(manifest, kMaxManifestBytes);
+    if (encoded) return on_manifest(bytes_of(*encoded));
+    if (request_.target)
+      return Error{encoded.error().code,
+                   encoded.error().message +
+                       ". To copy from an agent's store, this user must be in its group"};
+    finish();
+    return {};
+  }
+
+  void finish() {
+    if (manifest_) progress_.is_folder = manifest_->root == Manifest::Root::kFolder;
+    if (part_ && !part_->all())
+      progress_.part = {part_->entries, part_->chosen.size(), part_->bytes};
+    if (!request_.target) return complete(progress_);
+    CopyOut job{content_,       manifest_,  *request_.target, request_.part,
+                progress_.path, is_seeded_, nullptr};
+    if (swarm_)
+      job.open_bytes = [open = bytes_, path = client_.socket(),
+                        token = token_]() -> Result<std::shared_ptr<ByteSource>> {
+        if (open) return {open};
+        P2P_ASSIGN(OpenChannel channel, open_channel(path, "read", token));
+        return {std::make_shared<ReadClient>(std::move(channel.socket))};
+      };
+    is_copying_ = true;
+    in_background<net::FetchProgress>(
+        [job, done = progress_, stop = stop_.get_token()]() mutable -> Result<net::FetchProgress> {
+          P2P_TRY(copy_out(job, stop, done));
+          return done;
+        },
+        [this](const Result<net::FetchProgress>& done) -> Status {
+          is_copying_ = false;
+          if (done) complete(*done);
+          if (lost_) return *lost_;
+          if (done) return {};
+          return done.error().code == ErrorCode::kInterrupted && !stop_.stop_requested()
+                     ? agent_gone()
+                     : done.error();
+        });
+  }
+
+  void complete(net::FetchProgress done) {
+    done.elapsed = net::Loop::now() - began_;
+    emit(events_.on_complete, std::move(done));
+  }
+
+  template <typename T>
+  void in_background(std::function<Result<T>()> job, std::function<Status(Result<T>)> then) {
+    auto result = std::make_shared<Result<T>>(Error{});
+    loop_.work(
+        ".", net::Loop::Job::kLong, [result, job = std::move(job)] { *result = job(); },
+        jobs_.guard([this, result, then = std::move(then)] { check(then(std::move(*result))); }));
+  }
+
+  // Events are posted, since their handlers may destroy this.
+  template <typename Handler, typename... Arguments>
+  void emit(const Handler& handler, Arguments... arguments) {
+    if (handler) loop_.post(lifetime_.guard([handler, arguments...] { handler(arguments...); }));
+  }
+
+  void check(const Status& step) {
+    if (step) return;
+    emit(std::exchange(events_, {}).on_failed, step.error());
+    disconnect();
+  }
+
+  void disconnect() {
+    stop_.request_stop();
+    jobs_.end();
+    connection_.reset();
+    supply_.reset();
+    if (bytes_) bytes_->close();
+  }
+
+  net::Loop& loop_;
+  const Client client_;
+  const engine::Request request_;
+  engine::Events events_;
+  const Time began_ = net::Loop::now();
+  std::unique_ptr<Connection> connection_;
+  std::string token_;
+  std::vector<OldSource> older_;
+  std::optional<ReadServer> supply_;
+  std::shared_ptr<ReadClient> bytes_;
+  ContentId content_;
+  std::optional<SwarmId> swarm_;
+  std::shared_ptr<const Manifest> manifest_;
+  std::optional<Part> part_;
+  net::FetchProgress progress_;
+  bool is_ready_ = false, is_seeded_ = false, is_copying_ = false;
+  std::optional<Error> lost_;
+  net::Timer refusal_timer_{loop_, [this] { check(agent_gone()); }};
+  std::stop_source stop_;
+  engine::Lifetime jobs_, lifetime_;
+};
+
+}  // namespace
+
+bool AgentEngine::supports(const Client& client, const engine::Request& request) {
+  if (!check_version(client, request)) return false;
+  if (request.part.empty() || client.understands(request_json(request))) return true;
+  // An older agent would fetch the whole content for a part, so it is used only if it has all of
+  // it.
+  const auto* const link = std::get_if<Link>(&request.source);
+  const auto listed = client.ask({{"op", "list"}});
+  if (link == nullptr || !listed) return false;
+  for (const nlohmann::json& content : listed->value("contents", nlohmann::json::array()))
+    if (content.value("id", "") == link->content.hex())
+      return content.value("state", "") == "complete";
+  return false;
+}
+
+std::unique_ptr<engine::Handle> AgentEngine::open(engine::Request request, engine::Events events) {
+  return std::make_unique<RemoteHandle>(loop_, client_, std::move(request), std::move(events));
+}
+
+}  // namespace p2p::agent

@@ -1,0 +1,32 @@
+// Copies a content from the agent's store to a target. The command does this, so the files belong
+// to its user and the agent needs no access to the target.
+#pragma once
+
+#include <filesystem>
+#include <functional>
+#include <memory>
+#include <stop_token>
+
+#include "engine/engine.h"
+
+namespace p2p::agent {
+
+struct CopyOut {
+  ContentId content;
+  std::shared_ptr<const Manifest> manifest;
+  engine::Target target;
+  PartPatterns part;
+  std::filesystem::path data;  // of the whole content; empty if the agent has only a part
+  bool is_seeded = false;      // `data` is a user's path, and not in the store
+  // Used if `data` is empty or not accessible. Null for an older agent.
+  std::function<Result<std::shared_ptr<ByteSource>>()> open_bytes;
+};
+
+// Blocks. Sets the path and the part of `progress`.
+Status copy_out(const CopyOut& job, const std::stop_token& stop, net::FetchProgress& progress);
+
+// Refuses early what copy_out() would refuse. Without `known`, only a target that no content may
+// replace.
+Status check_target(const engine::Target& target, const net::FetchProgress* known);
+
+}  // namespace p2p::agent

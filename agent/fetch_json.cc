@@ -1,0 +1,171 @@
+#include "agent/fetch_json.h"
+
+#include <algorithm>
+#include <array>
+#include <nlohmann/json.hpp>
+
+#include "content/pasted_link.h"
+#include "node/own_address.h"
+
+namespace p2p::agent {
+namespace {
+
+constexpr std::array<std::string_view, 4> kDemands = {"now", "background", "on_read",
+                                                      "manifest"};  // by Demand
+constexpr double kMaxTimeoutSeconds = 100 * 365 * 86400.0;
+
+template <typename T>
+T field(const nlohmann::json& json, const char* name, T fallback = T()) {
+  const auto found = json.find(name);
+  return found == json.end() || found->is_null() ? std::move(fallback) : found->get<T>();
+}
+
+Result<engine::Source> source_of(const nlohmann::json& json) {
+  if (json.contains("id")) return engine::Source(engine::StoredSource{json.at("id")});
+  if (!json.contains("url")) {
+    P2P_ASSIGN(Link link, parse_pasted_link(json.at("link").get<std::string>()));
+    return engine::Source(std::move(link));
+  }
+  const auto text = field<std::string>(json, "sha256");
+  const auto sha256 = parse_sha256(text);
+  if (!text.empty() && !sha256)
+    return Error{ErrorCode::kUsage, "a SHA-256 has 64 hexadecimal digits"};
+  return engine::Source(
+      engine::UrlSource{json.at("url"), sha256, field<bool>(json, "trusted_only")});
+}
+
+}  // namespace
+
+nlohmann::json request_json(const engine::Request& request, const std::vector<Layout>& older) {
+  nlohmann::json json = {{"op", "fetch"},
+                         {"patience", to_seconds(request.timeout)},
+                         {"pin", request.pin},
+                         {"detach", request.detach}};
+  if (const auto* const given = std::get_if<Link>(&request.source)) {
+    Link link = *given;
+    net::add_addresses(link.trackers, request.trackers);
+    json["link"] = link.to_string();
+  } else if (const auto* const url = std::get_if<engine::UrlSource>(&request.source)) {
+    json["url"] = url->url;
+    if (url->sha256) json["sha256"] = url->sha256->hex();
+    if (url->trusted_only) json["trusted_only"] = true;
+  } else {
+    json["id"] = std::get<engine::StoredSource>(request.source).text;
+  }
+  if (!json.contains("link"))
+    for (const HostPort& tracker : request.trackers)
+      json["trackers"].push_back(tracker.to_string());
+  if (!request.part.only.empty()) json["only"] = request.part.only;
+  if (!request.part.except.empty()) json["except"] = request.part.except;
+  if (request.demand != engine::Demand::kNow)
+    json["demand"] = kDemands.at(static_cast<std::size_t>(request.demand));
+  if (request.reads) json["reads"] = true;
+  if (request.older) json["older"] = nlohmann::json::array();
+  for (const Layout& layout : older)
+    json["older"].push_back({{"bytes", layout.total_bytes}, {"chunk_bytes", layout.chunk_bytes}});
+  if (const auto& copy = request.local_copy)
+    json["local_copy"] = {{"path", copy->path.string()}, {"name", copy->name}};
+  return json;
+}
+
+Result<engine::Request> request_of(const nlohmann::json& json) {
+  engine::Request request;
+  P2P_ASSIGN(request.source, source_of(json));
+  P2P_ASSIGN(request.trackers, trackers_of(json));
+  request.part = {field<std::vector<std::string>>(json, "only"),
+                  field<std::vector<std::string>>(json, "except")};
+  const auto* const demand = std::ranges::find(kDemands, field<std::string>(json, "demand", "now"));
+  if (demand == kDemands.end()) return Error{ErrorCode::kUsage, "the agent knows no such demand"};
+  request.demand = static_cast<engine::Demand>(demand - kDemands.begin());
+  request.reads = field<bool>(json, "reads");
+  if (const auto copy = json.find("local_copy"); copy != json.end()) {
+    request.local_copy = {copy->at("path").get<std::string>(), copy->at("name").get<std::string>()};
+    if (!request.local_copy->path.is_absolute())
+      return Error{ErrorCode::kUsage, "the path of a local copy must be absolute"};
+  }
+  request.timeout = from_seconds(
+      std::clamp(field(json, "patience", to_seconds(request.timeout)), 0.0, kMaxTimeoutSeconds));
+  request.pin = field<bool>(json, "pin");
+  request.detach = field<bool>(json, "detach");
+  return request;
+}
+
+Result<std::vector<Layout>> older_layouts_of(const nlohmann::json& request) {
+  std::vector<Layout> layouts;
+  for (const nlohmann::json& each : request.at("older")) {
+    const Layout layout{each.at("bytes"), each.at("chunk_bytes")};
+    if (!is_valid_chunk_size(layout.chunk_bytes) || layout.total_bytes > kMaxContentBytes)
+      return Error{ErrorCode::kLimit, "an older version has a size that no content can have"};
+    layouts.push_back(layout);
+  }
+  return layouts;
+}
+
+Result<std::vector<HostPort>> trackers_of(const nlohmann::json& request) {
+  std::vector<HostPort> trackers;
+  for (const std::string& text : field<std::vector<std::string>>(request, "trackers")) {
+    P2P_ASSIGN(HostPort tracker, HostPort::parse(text));
+    trackers.push_back(std::move(tracker));
+  }
+  return trackers;
+}
+
+nlohmann::json progress_json(const net::FetchProgress& progress) {
+  nlohmann::json json = {{"name", progress.name},
+                         {"folder", progress.is_folder},
+                         {"bytes_total", progress.bytes_total},
+                         {"bytes_verified", progress.bytes_verified},
+                         {"bytes_fetched", progress.bytes_fetched},
+                         {"bytes_reused", progress.bytes_reused},
+                         {"bytes_older", progress.bytes_older},
+                         {"seconds", to_seconds(progress.elapsed)},
+                         {"bytes_per_second", progress.rate},
+                         {"peers", progress.peers},
+                         {"share_of_limit", progress.share_of_limit},
+                         {"path", progress.path.string()}};
+  if (progress.bytes_origin > 0) json["bytes_origin"] = progress.bytes_origin;
+  if (progress.part)
+    json["part"] = {{"entries", progress.part->entries},
+                    {"of", progress.part->of},
+                    {"bytes", progress.part->bytes}};
+  if (progress.sha256) json["sha256"] = progress.sha256->hex();
+  return json;
+}
+
+nlohmann::json wait_json(const net::FetchWait& wait) {
+  nlohmann::json json = {
+      {"waits_for", wait.what}, {"because", wait.why}, {"gives_up_in_seconds", nullptr}};
+  if (wait.gives_up_in) json["gives_up_in_seconds"] = to_seconds(*wait.gives_up_in);
+  return json;
+}
+
+net::FetchProgress progress_of(const nlohmann::json& json) {
+  net::FetchProgress progress;
+  progress.name = json.value("name", "");
+  progress.is_folder = json.value("folder", false);
+  progress.bytes_total = json.value("bytes_total", std::uint64_t{0});
+  progress.bytes_verified = json.value("bytes_verified", std::uint64_t{0});
+  progress.bytes_fetched = json.value("bytes_fetched", std::uint64_t{0});
+  progress.bytes_reused = json.value("bytes_reused", std::uint64_t{0});
+  progress.bytes_older = json.value("bytes_older", std::uint64_t{0});
+  progress.elapsed = from_seconds(json.value("seconds", 0.0));
+  progress.rate = json.value("bytes_per_second", 0.0);
+  progress.peers = json.value("peers", std::size_t{0});
+  progress.peers_met = json.value("peers_met", std::size_t{0});
+  progress.share_of_limit = json.value("share_of_limit", 0.0);
+  progress.bytes_origin = json.value("bytes_origin", std::uint64_t{0});
+  progress.sha256 = parse_sha256(json.value("sha256", ""));
+  if (const auto part = json.find("part"); part != json.end())
+    progress.part =
+        net::FetchProgress::PartSize{part->at("entries"), part->at("of"), part->at("bytes")};
+  return progress;
+}
+
+net::FetchWait wait_of(const nlohmann::json& json) {
+  net::FetchWait wait{json.value("waits_for", ""), json.value("because", ""), std::nullopt};
+  if (const auto left = json.find("gives_up_in_seconds"); left != json.end() && left->is_number())
+    wait.gives_up_in = from_seconds(left->get<double>());
+  return wait;
+}
+
+}  // namespace p2p::agent

@@ -1,0 +1,24 @@
+// The JSON form of a request and of its progress, for the socket and for `fetch --json`. The
+// decoders may throw JSON exceptions.
+#pragma once
+
+#include <nlohmann/json_fwd.hpp>
+#include <vector>
+
+#include "engine/engine.h"
+
+namespace p2p::agent {
+
+// Leaves out each key that has its default, so that an older agent takes all that it can do. The
+// target stays with the command, and so do the older versions, of which `older` gives the sizes.
+nlohmann::json request_json(const engine::Request& request, const std::vector<Layout>& older = {});
+Result<engine::Request> request_of(const nlohmann::json& json);
+Result<std::vector<Layout>> older_layouts_of(const nlohmann::json& request);
+Result<std::vector<HostPort>> trackers_of(const nlohmann::json& request);
+
+nlohmann::json progress_json(const net::FetchProgress& progress);
+net::FetchProgress progress_of(const nlohmann::json& json);
+nlohmann::json wait_json(const net::FetchWait& wait);
+net::FetchWait wait_of(const nlohmann::json& json);
+
+}  // namespace p2p::agent

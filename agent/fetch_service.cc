@@ -1,0 +1,136 @@
+#include "agent/fetch_service.h"
+
+#include <map>
+#include <nlohmann/json.hpp>
+
+#include "agent/fetch_json.h"
+#include "agent/older_channel.h"
+#include "agent/read_channel.h"
+#include "engine/cache/cache.h"
+
+namespace p2p::agent {
+namespace {
+
+// The agent's disk threads wait for these reads, so a stopped command must not hold them for long.
+constexpr Duration kOlderReadTimeout = std::chrono::seconds(10);
+
+class FetchSession;
+// By their tokens, which are random: a token opens one content to the client that requested it.
+using FetchSessions = std::map<std::string, FetchSession*>;
+
+class FetchSession : public Session {
+ public:
+  FetchSession(engine::LocalEngine& engine, std::shared_ptr<FetchSessions> all, Tell tell)
+      : engine_(engine), all_(std::move(all)), tell_(std::move(tell)) {
+    all_->emplace(token_, this);
+  }
+  ~FetchSession() override {
+    all_->erase(token_);
+    if (older_) older_->close();
+  }
+
+  Status start(const nlohmann::json& json) {
+    P2P_ASSIGN(request_, request_of(json));
+    // Released commands take any event that they do not know for the last one.
+    tells_waiting_ = json.value("tell_waiting", false);
+    tells_open_ = json.value("tell_open", false);
+    request_.reads |= tells_open_;
+    if (json.contains("older")) {
+      P2P_ASSIGN(older_layouts_, older_layouts_of(json));
+      tell_(nlohmann::json{{"event", "supply"}, {"token", token_}});
+    } else {
+      open();
+    }
+    return {};
+  }
+
+  void on_supply_channel(Fd socket) {
+    if (handle_ || !send_greeting(socket, {})) return;
+    older_ = std::make_shared<ReadClient>(std::move(socket), kOlderReadTimeout);
+    request_.older = [sources = split_older(older_, older_layouts_)] { return sources; };
+    open();
+  }
+
+  void on_read_channel(Fd socket) {
+    if (!handle_ || !handle_->manifest()) return;
+    reads_.emplace(std::move(socket), handle_->bytes() ? handle_->bytes() : join_older({}),
+                   [manifest = handle_->manifest()] { return encode_manifest(*manifest); });
+  }
+
+ private:
+  void open() {
+    engine::Events events;
+    if (tells_open_)
+      events.on_open = [this] {
+        send("open", {{"token", token_},
+                      {"id", handle_->content().hex()},
+                      {"swarm", handle_->swarm()->hex()}});
+      };
+    events.on_progress = [this](const net::FetchProgress& progress) {
+      // The last report is never skipped: it has the totals.
+      if (!is_due(next_progress_) && progress.bytes_verified < progress.bytes_total) return;
+      nlohmann::json event = progress_json(progress);
+      event["peers_met"] = progress.peers_met;
+      send("progress", std::move(event));
+    };
+    if (tells_waiting_)
+      events.on_waiting = [this](const net::FetchWait& wait) {
+        if (is_due(next_waiting_)) send("waiting", wait_json(wait));
+      };
+    events.on_complete = [this](const net::FetchProgress& done) {
+      const ContentId id = handle_->content();
+      if (request_.detach) return send("done", {{"id", id.hex()}});
+      send("ready", {{"id", id.hex()},
+                     {"name", done.name},
+                     {"bytes", done.bytes_total},
+                     {"data", done.path.string()},
+                     {"manifest", engine_.context().cache->catalog()->manifest_path(id).string()}});
+    };
+    events.on_failed = tell_;
+    handle_ = engine_.open(request_, std::move(events));
+  }
+
+  static bool is_due(Time& next) {
+    if (net::Loop::now() < next) return false;
+    next = net::Loop::now() + kProgressEventInterval;
+    return true;
+  }
+
+  void send(const char* name, nlohmann::json event) {
+    event["event"] = name;
+    tell_(event);
+  }
+
+  engine::LocalEngine& engine_;
+  const std::shared_ptr<FetchSessions> all_;
+  const Tell tell_;
+  const std::string token_ = Secret::random().reveal();
+  engine::Request request_;
+  bool tells_waiting_ = false, tells_open_ = false;
+  Time next_progress_, next_waiting_;
+  std::vector<Layout> older_layouts_;
+  std::shared_ptr<ReadClient> older_;
+  std::unique_ptr<engine::Handle> handle_;
+  std::optional<ReadServer> reads_;
+};
+
+}  // namespace
+
+void serve_fetches(Control& control, engine::LocalEngine& engine) {
+  const auto sessions = std::make_shared<FetchSessions>();
+  control.serve("fetch", [&engine, sessions](const nlohmann::json& request, const Tell& tell) {
+    auto session = std::make_unique<FetchSession>(engine, sessions, tell);
+    if (const Status started = session->start(request); !started) tell(started.error());
+    return session;
+  });
+  const auto channel = [sessions](void (FetchSession::*accept)(Fd)) {
+    return [sessions, accept](const nlohmann::json& request, Fd socket) {
+      const auto found = sessions->find(request.at("token").get<std::string>());
+      if (found != sessions->end()) (found->second->*accept)(std::move(socket));
+    };
+  };
+  control.serve_channel("read", channel(&FetchSession::on_read_channel));
+  control.serve_channel("supply", channel(&FetchSession::on_supply_channel));
+}
+
+}  // namespace p2p::agent

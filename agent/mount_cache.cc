@@ -1,0 +1,145 @@
+#include "agent/mount_cache.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <thread>
+
+#include "absl/strings/str_cat.h"
+#include "agent/agent_engine.h"
+#include "agent/fetch_service.h"
+#include "agent/store_service.h"
+#include "base/hex_id.h"
+#include "net/log.h"
+#include "os/private_file.h"
+#include "os/remove_tree.h"
+#include "storage/partial_folder.h"
+
+namespace p2p::agent {
+namespace {
+
+namespace fs = std::filesystem;
+
+// Another mount may hold the store's lock for this long without a socket, while it starts or ends.
+constexpr Duration kHandoverTimeout = std::chrono::seconds(5);
+constexpr Duration kHandoverPoll = std::chrono::milliseconds(20);
+
+std::string store_name_of(const engine::Source& source) {
+  const auto* const url = std::get_if<engine::UrlSource>(&source);
+  if (url == nullptr) return std::get<Link>(source).content.hex();
+  return url->sha256.value_or(sha256_of(bytes_of(url->url))).hex();
+}
+
+// Version 0.1.0 kept the manifest and the partial folder at the top. A crash between the two
+// renames is repaired by the next call.
+Status migrate_store(const fs::path& store) {
+  const std::string partial = PartialFolder::name_for(PartialFolder::kData);
+  const fs::path entry = store / "contents" / store.filename();
+  std::error_code failure;
+  if (!fs::exists(store / partial, failure)) return {};
+  P2P_ASSIGN(const Fd lock, lock_file(store / partial / "lock"));
+  // After a downgrade both layouts have data.
+  if (fs::exists(entry / partial, failure) || fs::exists(entry / PartialFolder::kData, failure))
+    return {};
+  fs::create_directories(entry, failure);
+  for (const std::string& name : {std::string("manifest"), partial})
+    if (rename((store / name).c_str(), (entry / name).c_str()) != 0 && errno != ENOENT)
+      return system_error("move", store / name, errno);
+  return {};
+}
+
+// Evicts the least recently mounted stores first, and none unless that frees enough.
+void evict_unused_stores(const fs::path& folder, std::uint64_t bytes) {
+  std::vector<std::pair<fs::file_time_type, fs::path>> stores;
+  std::error_code failure, ignored;
+  for (fs::directory_iterator each(folder, failure), end; !failure && each != end;
+       each.increment(failure))
+    if (id_of_hex<ContentId>(each->path().filename().string()) && !each->is_symlink(ignored) &&
+        fs::exists(each->path() / "lock", ignored))
+      stores.emplace_back(each->last_write_time(ignored), each->path());
+  std::ranges::sort(stores);
+  std::vector<std::pair<Fd, fs::path>> victims;
+  for (const auto& [time, store] : stores) {
+    auto lock = lock_file(store / "lock");
+    const std::uint64_t size = lock && bytes > 0 ? engine::disk_bytes_of(store / "contents") : 0;
+    if (size == 0) continue;
+    victims.emplace_back(*std::move(lock), store);
+    bytes -= std::min(bytes, size);
+  }
+  if (bytes > 0) return;
+  for (const auto& [lock, store] : victims) {
+    net::log_info("evicting the unused mount cache " + store.string());
+    // The lock file stays, since another mount may be about to take it.
+    if (const Status removed = remove_tree(store / "contents"); !removed)
+      net::log_warn(removed.error().message);
+  }
+}
+
+}  // namespace
+
+MountCache::MountCache(net::Loop& loop, const fs::path& folder, const engine::Source& source,
+                       StartEngine start)
+    : loop_(loop), store_(folder / store_name_of(source)), start_(std::move(start)) {}
+
+// By descriptor, since the store's path is too long for a socket's address.
+fs::path MountCache::socket() const {
+  return absl::StrCat("/proc/self/fd/", store_fd_.get(), "/socket");
+}
+
+Result<engine::Engine*> MountCache::find_engine() {
+  for (const Time deadline = net::Loop::now() + kHandoverTimeout; !control_;
+       std::this_thread::sleep_for(kHandoverPoll)) {
+    const Status hosted = try_to_host();
+    if (hosted) break;
+    if (hosted.error().code != ErrorCode::kExists) return hosted.error();
+    if (auto client = Client::at(socket())) {
+      if (!engine_)
+        net::log_info(
+            "another mount fetches this content into the same cache; its network settings apply "
+            "while it runs");
+      engine_ = std::make_unique<AgentEngine>(loop_, *std::move(client));
+      break;
+    }
+    if (net::Loop::now() >= deadline)
+      return Error{engine_ ? ErrorCode::kUnreachable : ErrorCode::kExists,
+                   absl::StrCat("another process has this content mounted from ", store_.string(),
+                                " and does not share it, as version 0.1.0 does not: use its "
+                                "folder, or another --cache")};
+  }
+  return engine_.get();
+}
+
+void MountCache::stop(std::function<void()> done) {
+  engine_ ? engine_->stop(Duration::zero(), std::move(done)) : loop_.post(std::move(done));
+}
+
+Status MountCache::try_to_host() {
+  if (!store_fd_) {
+    std::error_code failure;
+    fs::create_directories(store_.parent_path(), failure);
+    if (failure) return system_error("make the cache", store_.parent_path(), failure.value());
+    P2P_TRY(make_folder(store_, 0700));
+    store_fd_ = Fd(::open(store_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    if (!store_fd_) return system_error("open the folder", store_, errno);
+  }
+  {
+    P2P_ASSIGN(const Fd lock, lock_file(store_ / "lock"));
+    P2P_TRY(migrate_store(store_));
+  }
+  engine::EngineConfig config;
+  config.cache = store_;
+  config.reclaim = [folder = store_.parent_path()](std::uint64_t bytes) {
+    evict_unused_stores(folder, bytes);
+  };
+  P2P_ASSIGN(auto local, start_(std::move(config)));
+  control_ = std::make_unique<Control>(loop_);
+  serve_fetches(*control_, *local);
+  serve_store(*control_, *local);
+  engine_ = std::move(local);
+  if (const Status shared = control_->listen(socket()); !shared)
+    net::log_warn("other mounts cannot share this cache: " + shared.error().message);
+  return {};
+}
+
+}  // namespace p2p::agent

@@ -1,0 +1,216 @@
+#include "agent/read_channel.h"
+
+#include <sys/socket.h>
+
+#include <array>
+#include <cerrno>
+#include <map>
+#include <mutex>
+#include <set>
+#include <system_error>
+#include <thread>
+
+#include "base/exit_code.h"
+#include "net/line_client.h"
+
+namespace p2p::agent {
+namespace {
+
+using RequestHeader = std::array<std::uint8_t, 20>;
+using ResponseHeader = std::array<std::uint8_t, 13>;
+
+Error channel_ended() {
+  return {ErrorCode::kInterrupted, "the connection between command and agent has ended"};
+}
+
+// `may_wait` is asked whenever the socket's receive timeout expires.
+bool receive_all(const Fd& socket, MutableBytes out,
+                 const std::function<bool()>& may_wait = nullptr) {
+  while (!out.empty()) {
+    const ssize_t count = recv(socket.get(), out.data(), out.size(), MSG_WAITALL);
+    if (count < 0 && (errno == EINTR || (errno == EAGAIN && may_wait && may_wait()))) continue;
+    if (count <= 0) return false;
+    out = out.subspan(static_cast<std::size_t>(count));
+  }
+  return true;
+}
+
+// The thread is detached, since it may wait for a disk that hangs.
+template <typename State>
+void run_until_end(const std::shared_ptr<State>& state) {
+  try {
+    std::thread([state] {
+      state->run();
+      state->end();
+    }).detach();
+  } catch (const std::system_error&) {
+    state->end();
+  }
+}
+
+}  // namespace
+
+bool send_greeting(const Fd& socket, ByteView greeting) {
+  std::array<std::uint8_t, 4> length{};
+  put_u32(length.data(), static_cast<std::uint32_t>(greeting.size()));
+  return net::send_all(socket, text_of(length)) && net::send_all(socket, text_of(greeting));
+}
+
+// A refusal is a line of JSON, whose first bytes make a length above any limit.
+Result<Bytes> receive_greeting(const Fd& socket, std::size_t max_bytes) {
+  std::array<std::uint8_t, 4> length{};
+  if (!receive_all(socket, length) || get_u32(length.data()) > max_bytes) return channel_ended();
+  Bytes greeting(get_u32(length.data()));
+  if (!receive_all(socket, greeting)) return channel_ended();
+  return greeting;
+}
+
+struct ReadServer::State : std::enable_shared_from_this<State> {
+  Fd socket;
+  std::shared_ptr<ByteSource> source;
+  std::function<Bytes()> greeting;
+  std::mutex mutex;  // for sending, and for `pending`
+  std::set<ByteSource::Read> pending;
+
+  void run() {
+    if (greeting && !send_greeting(socket, greeting())) return;
+    for (RequestHeader header{}; receive_all(socket, header);) {
+      const ByteSource::Read read = get_u64(header.data());
+      const std::uint32_t bytes = get_u32(header.data() + 16);
+      std::unique_lock lock(mutex);
+      if (bytes == 0) {
+        pending.erase(read);
+        lock.unlock();
+        source->cancel(read);
+        continue;
+      }
+      if (bytes > kMaxReadBytes || pending.size() == kMaxPendingReads) return;
+      if (!pending.insert(read).second) continue;
+      lock.unlock();
+      source->read(read, get_u64(header.data() + 8), bytes,
+                   [self = shared_from_this(), read](const Result<ByteView>& got) {
+                     self->respond(read, got);
+                   });
+    }
+  }
+
+  void respond(ByteSource::Read read, const Result<ByteView>& got) {
+    const std::string_view body = got ? text_of(*got) : std::string_view(got.error().message);
+    ResponseHeader header{};
+    put_u64(header.data(), read);
+    header[8] = static_cast<std::uint8_t>(got ? kOk : exit_code_of(got.error().code));
+    put_u32(header.data() + 9, static_cast<std::uint32_t>(body.size()));
+    const std::lock_guard lock(mutex);
+    if (pending.erase(read) > 0 && net::send_all(socket, text_of(header)))
+      net::send_all(socket, body);
+  }
+
+  void end() {
+    shutdown(socket.get(), SHUT_RDWR);
+    std::unique_lock lock(mutex);
+    const auto abandoned = std::exchange(pending, {});
+    lock.unlock();
+    for (const ByteSource::Read read : abandoned) source->cancel(read);
+  }
+};
+
+ReadServer::ReadServer(Fd socket, std::shared_ptr<ByteSource> source,
+                       std::function<Bytes()> greeting)
+    : state_(std::make_shared<State>()) {
+  state_->socket = std::move(socket);
+  state_->source = std::move(source);
+  state_->greeting = std::move(greeting);
+  run_until_end(state_);
+}
+
+ReadServer::~ReadServer() { shutdown(state_->socket.get(), SHUT_RDWR); }
+
+struct ReadClient::State {
+  struct Pending {
+    std::size_t bytes;
+    Done done;
+    bool has_seen_silence = false;
+  };
+  Fd socket;
+  std::mutex send_mutex;  // apart, so that responses are taken while a request blocks
+  std::mutex mutex;       // for the rest
+  std::map<Read, Pending> pending;
+  bool has_ended = false;
+
+  void send(Read read, std::uint64_t offset, std::size_t bytes) {
+    RequestHeader header{};
+    put_u64(header.data(), read);
+    put_u64(header.data() + 8, offset);
+    put_u32(header.data() + 16, static_cast<std::uint32_t>(bytes));
+    const std::lock_guard lock(send_mutex);
+    net::send_all(socket, text_of(header));  // run() notices a failure
+  }
+
+  // A read may have begun just before the first expiry, so only the second counts.
+  bool may_wait() {
+    const std::lock_guard lock(mutex);
+    return pending.empty() || !std::exchange(pending.begin()->second.has_seen_silence, true);
+  }
+
+  void run() {
+    Bytes buffer;
+    for (ResponseHeader header{}; receive_all(socket, header, [this] { return may_wait(); });) {
+      const std::uint32_t bytes = get_u32(header.data() + 9);
+      if (bytes > kMaxReadBytes) return;
+      if (buffer.size() < bytes) buffer.resize(bytes);
+      const MutableBytes body = MutableBytes(buffer).first(bytes);
+      if (!receive_all(socket, body)) return;
+      std::unique_lock lock(mutex);
+      const auto found = pending.extract(get_u64(header.data()));
+      lock.unlock();
+      if (!found) continue;
+      const Pending& read = found.mapped();
+      if (header[8] != kOk)
+        read.done(Error{error_code_of(header[8]), std::string(text_of(body))});
+      else if (read.bytes != bytes)
+        read.done(Error{ErrorCode::kMalformed, "a read was answered with another length"});
+      else
+        read.done(ByteView(body));
+    }
+  }
+
+  void end() {
+    shutdown(socket.get(), SHUT_RDWR);
+    std::unique_lock lock(mutex);
+    has_ended = true;
+    const auto failed = std::exchange(pending, {});
+    lock.unlock();
+    for (const auto& [read, one] : failed) one.done(channel_ended());
+  }
+};
+
+ReadClient::ReadClient(Fd socket, Duration timeout) : state_(std::make_shared<State>()) {
+  const auto micros = std::chrono::duration_cast<std::chrono::microseconds>(timeout).count();
+  const timeval limit{micros / 1'000'000, micros % 1'000'000};
+  setsockopt(socket.get(), SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
+  state_->socket = std::move(socket);
+  run_until_end(state_);
+}
+
+void ReadClient::read(Read read, std::uint64_t offset, std::size_t bytes, Done done) {
+  std::unique_lock lock(state_->mutex);
+  const bool has_ended = state_->has_ended;
+  if (has_ended || bytes > kMaxReadBytes || state_->pending.size() == kMaxPendingReads) {
+    lock.unlock();
+    return done(has_ended ? channel_ended()
+                          : Error{ErrorCode::kLimit, "too many or too large reads at once"});
+  }
+  state_->pending.emplace(read, State::Pending{bytes, std::move(done)});
+  lock.unlock();
+  state_->send(read, offset, bytes);
+}
+
+void ReadClient::cancel(Read read) {
+  state_->send(read, 0, 0);
+  const std::lock_guard lock(state_->mutex);
+  state_->pending.erase(read);
+}
+
+void ReadClient::close() { shutdown(state_->socket.get(), SHUT_RDWR); }
+
+}  // namespace p2p::agent

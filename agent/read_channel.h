@@ -1,0 +1,59 @@
+// A ByteSource across a Unix socket. Commands read cached contents from the agent this way, and the
+// agent reads a command's older versions, so neither needs access to the other's files.
+//
+//   request    u64 read, u64 offset, u32 length      length 0 cancels the read
+//   response   u64 read, u8 exit code, u32 length, then the bytes, or an error's message
+//
+// Numbers are big-endian. Responses come in any order. Each end has a thread of its own, so the
+// loops handle no data.
+#pragma once
+
+#include <memory>
+
+#include "base/limits.h"
+#include "base/time.h"
+#include "content/byte_source.h"
+#include "os/rooted.h"
+
+namespace p2p::agent {
+
+inline constexpr std::size_t kMaxReadBytes = kMaxChunkBytes;
+// Of one channel; a client with more is disconnected.
+inline constexpr std::size_t kMaxPendingReads = 4096;
+
+// The agent opens each channel with u32 length and that many bytes. Both block.
+bool send_greeting(const Fd& socket, ByteView greeting);
+Result<Bytes> receive_greeting(const Fd& socket, std::size_t max_bytes);
+
+class ReadServer {
+ public:
+  // `greeting` may be null. It is called, and its result sent, on the server's thread.
+  ReadServer(Fd socket, std::shared_ptr<ByteSource> source,
+             std::function<Bytes()> greeting = nullptr);
+  ReadServer(const ReadServer&) = delete;
+  // Disconnects, and does not wait for reads.
+  ~ReadServer();
+
+ private:
+  struct State;
+  std::shared_ptr<State> state_;
+};
+
+// Reads fail with kInterrupted once the channel has ended.
+class ReadClient : public ByteSource {
+ public:
+  // `timeout`: the channel ends if the server is silent for this long while reads wait; 0: never.
+  explicit ReadClient(Fd socket, Duration timeout = Duration::zero());
+  ReadClient(const ReadClient&) = delete;
+  ~ReadClient() override { close(); }
+
+  void read(Read read, std::uint64_t offset, std::size_t bytes, Done done) override;
+  void cancel(Read read) override;
+  void close();
+
+ private:
+  struct State;
+  std::shared_ptr<State> state_;
+};
+
+}  // namespace p2p::agent

@@ -1,0 +1,28 @@
+find_package(nlohmann_json REQUIRED)
+add_library(p2p_engine STATIC
+  attempt.cc
+  cache/cache.cc
+  cache/catalog.cc
+  cache/evictor.cc
+  cache/holding.cc
+  cache/older.cc
+  cache/retention.cc
+  consumer.cc
+  consumers.cc
+  contents.cc
+  durable_handle.cc
+  http_body.cc
+  in_place.cc
+  local_engine.cc
+  network.cc
+  notes.cc
+  read_ahead.cc
+  reader.cc
+  report.cc
+  request.cc
+  seeder.cc
+  stream.cc
+  transfer.cc
+  url_resolver.cc
+)
+target_link_libraries(p2p_engine PUBLIC p2p_node PRIVATE nlohmann_json::nlohmann_json)

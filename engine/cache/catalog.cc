@@ -1,0 +1,368 @@
+#include "engine/cache/catalog.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstdio>
+#include <optional>
+#include <utility>
+
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "base/hex_id.h"
+#include "base/limits.h"
+#include "crypto/digest.h"
+#include "net/log.h"
+#include "os/private_file.h"
+
+namespace p2p::engine {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr const char* kContents = "contents";
+constexpr const char* kRemoved = "removed";
+constexpr const char* kHolding = "holding";
+constexpr const char* kManifest = "manifest";
+constexpr const char* kFiles = "files";
+constexpr const char* kProofs = "proofs";
+constexpr const char* kData = "data";
+constexpr const char* kDamaged = "damaged";
+constexpr const char* kPartial = ".data.p2p-partial";  // storage/partial_folder.h
+constexpr const char* kClock = "clock";
+constexpr const char* kNames = "names";
+constexpr std::uint64_t kMaxNamesBytes = 4 * 1024 * 1024;
+constexpr std::uint64_t kMaxClockBytes = 64;
+// Of an holding, and of a record of files: a million of them, and all the chunks' hashes.
+constexpr std::uint64_t kMaxHoldingBytes = 64 * 1024;
+constexpr std::uint64_t kMaxRecordBytes = 256 * 1024 * 1024;
+
+// A record of files is of a content: its key.
+Digest key_of(const ContentId& content) { return *Digest::from_bytes(content.view()); }
+
+// Copies of a content may share its files with the store (hard links): nobody is to change them by
+// mistake. All may read them, so that a link is of use to others than its maker.
+Status make_read_only(const Manifest& manifest, const fs::path& parent, const std::string& name) {
+  const bool folder = manifest.root == Manifest::Root::kFolder;
+  const fs::path shown = folder ? parent / name : parent;
+  const Fd root(::open(shown.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW));
+  if (!root) return system_error("open the folder", shown, errno);
+  for (const p2p::Entry& entry : manifest.entries) {
+    if (!entry.is_file()) continue;
+    const std::string& path = folder ? entry.path : name;
+    P2P_ASSIGN(const Fd file, open_beneath(root.get(), path, O_RDONLY, 0, shown));
+    const mode_t mode = entry.kind == p2p::Entry::Kind::kExecutable ? 0555 : 0444;
+    if (fchmod(file.get(), mode) != 0) return system_error("set the mode of", shown / path, errno);
+  }
+  return {};
+}
+
+std::string_view text_of(ByteView bytes) {
+  return {reinterpret_cast<const char*>(bytes.data()), bytes.size()};
+}
+
+}  // namespace
+
+std::uint64_t disk_bytes_of(const fs::path& tree) {
+  constexpr std::uint64_t kBlockBytes = 512;  // of st_blocks, whatever those of the disk have
+  std::uint64_t bytes = 0;
+  std::error_code failure;
+  for (fs::recursive_directory_iterator each(tree, failure), end; !failure && each != end;
+       each.increment(failure)) {
+    struct stat status {};
+    if (lstat(each->path().c_str(), &status) == 0 && S_ISREG(status.st_mode))
+      bytes += static_cast<std::uint64_t>(status.st_blocks) * kBlockBytes;
+  }
+  return bytes;
+}
+
+Result<Catalog> Catalog::open(const fs::path& folder) {
+  Catalog catalog;
+  catalog.folder_ = folder;
+  P2P_TRY(make_folder(folder, 0750));
+  auto lock = lock_file(folder / "lock");
+  if (!lock && lock.error().code == ErrorCode::kExists)
+    return Error{ErrorCode::kExists, "another agent runs with the store " + folder.string()};
+  P2P_ASSIGN(catalog.lock_, std::move(lock));
+  P2P_TRY(make_folder(folder / kContents, 0755));
+  P2P_TRY(make_folder(folder / kRemoved, 0700));
+  return catalog;
+}
+
+fs::path Catalog::folder_of(const ContentId& content) const {
+  return folder_ / kContents / content.hex();
+}
+
+std::vector<Left> Catalog::load(bool expects_records) const {
+  std::vector<Left> all;
+  std::error_code failure;
+  // Not by a range: its steps throw where a folder cannot be read.
+  for (fs::directory_iterator each(folder_ / kContents, failure), end; !failure && each != end;
+       each.increment(failure))
+    if (const auto id = id_of_hex<ContentId>(each->path().filename().string())) {
+      if (std::error_code none; !expects_records && !fs::exists(each->path() / kHolding, none))
+        continue;
+      auto left = load_one(*id);
+      if (left) all.push_back(*std::move(left));
+    }
+  if (failure)
+    net::log_error(
+        absl::StrCat("cannot read ", (folder_ / kContents).string(), ": ", failure.message()));
+  std::sort(all.begin(), all.end(),
+            [](const Left& a, const Left& b) { return a.holding.content < b.holding.content; });
+  return all;
+}
+
+std::optional<Left> Catalog::load_one(const ContentId& id) const {
+  const fs::path folder = folder_of(id);
+  std::error_code failure;
+  const auto text = read_whole_file(folder / kHolding, kMaxHoldingBytes);
+  if (auto holding = text ? decode_holding(*text, id) : Result<Holding>(text.error()))
+    return Left{*std::move(holding), std::nullopt};
+  const bool has_record = fs::exists(folder / kHolding, failure) || failure;
+  const bool has_data =
+      fs::exists(folder / kData, failure) || fs::exists(folder / kPartial, failure);
+  if (!has_record && !has_data) {  // an agent died while it began, or removed, it
+    if (const Status removed = remove(id); !removed) net::log_warn(removed.error().message);
+    return std::nullopt;
+  }
+  Left left{salvage_holding(text ? *text : "", id), std::nullopt};
+  Holding& holding = left.holding;
+  if (!text) holding.pinned = has_record;
+  left.problem = text ? decode_holding(*text, id).error() : text.error();
+  if (!text && !has_record) left.problem->message = "its record is lost";
+  const auto held = load_manifest(holding);
+  if (held) {
+    holding.name = held->manifest->name;
+    holding.bytes = held->manifest->layout().total_bytes;
+  }
+  net::log_warn(absl::StrCat("content ", id.short_hex(), " in ", folder.string(),
+                             " is not served: ", left.problem->message,
+                             ". Fetch it again by its link, or remove it"));
+  return left;
+}
+
+std::int64_t Catalog::load_clock() const {
+  const auto text = read_whole_file(folder_ / kClock, kMaxClockBytes);
+  std::int64_t seconds = 0;
+  return text && absl::SimpleAtoi(*text, &seconds) ? seconds : 0;
+}
+
+Status Catalog::save_clock(std::int64_t seconds) const {
+  return write_private_file(folder_ / kClock, absl::StrCat(seconds, "\n"), Replace::kYes);
+}
+
+std::string Catalog::load_names() const {
+  const auto text = read_whole_file(folder_ / kNames, kMaxNamesBytes);
+  return text ? *text : "";
+}
+
+Status Catalog::save_names(const std::string& text) const {
+  return write_private_file(folder_ / kNames, text, Replace::kYes);
+}
+
+Found Catalog::look(const Holding& holding) const {
+  const ContentId& id = holding.content;
+  Found found;
+  std::error_code failure;
+  found.has_damaged = fs::exists(damaged_of(id), failure);
+  if (auto held = load_manifest(holding))
+    found.held = *std::move(held);
+  else
+    found.problem = std::move(held).error();
+  if (found.held.manifest) {
+    auto files = open_files(holding, found.held.manifest);
+    // What is known to be complete is trusted until it is read. Else an agent may have died just
+    // before it was known: it is complete where nothing has changed since.
+    const bool trusted =
+        files && (holding.state == Holding::State::kComplete || is_unchanged(id, **files));
+    if (trusted) {
+      found.files = *std::move(files);
+      found.has_data = true;
+      return found;
+    }
+    if (!files) found.problem = std::move(files).error();
+  }
+  found.has_data = fs::exists(data_of(holding), failure);
+  if (!found.has_data && holding.in_store())
+    found.partial_bytes = disk_bytes_of(folder_of(id) / kPartial);
+  return found;
+}
+
+Status Catalog::make_place(const ContentId& content) const {
+  return make_folder(folder_of(content), 0755);
+}
+
+Status Catalog::save(const Holding& holding) const {
+  const fs::path folder = folder_of(holding.content);
+  P2P_TRY(make_folder(folder, 0755));
+  return write_private_file(folder / kHolding, encode_holding(holding), Replace::kYes);
+}
+
+fs::path Catalog::manifest_path(const ContentId& content) const {
+  return folder_of(content) / kManifest;
+}
+
+Status Catalog::save_manifest(const ContentId& content, ByteView encoded) const {
+  const fs::path path = manifest_path(content);
+  P2P_TRY(make_folder(folder_of(content), 0755));
+  P2P_TRY(write_private_file(path, std::string(text_of(encoded)), Replace::kYes));
+  // Who may read the store may take contents out of it, and needs it for that.
+  if (chmod(path.c_str(), 0644) != 0) return system_error("set the mode of", path, errno);
+  return {};
+}
+
+Result<Held> Catalog::load_manifest(const ContentId& content) const {
+  return read_manifest(content, content);
+}
+
+Result<Held> Catalog::load_manifest(const Holding& holding) const {
+  const ContentId& content = holding.content;
+  if (!holding.blob) return read_manifest(content, content);
+  if (!holding.blob->manifest)
+    return Error{ErrorCode::kIo, "this file was never fetched as a whole"};
+  P2P_ASSIGN(Held held, read_manifest(content, *holding.blob->manifest));
+  P2P_ASSIGN(const std::string text,
+             read_whole_file(folder_of(content) / kProofs, kMaxRecordBytes));
+  P2P_ASSIGN(held.proofs,
+             ChunkProofs::decode(bytes_of(text), content, held.manifest->chunk_hashes));
+  return held;
+}
+
+Status Catalog::save_proofs(const ContentId& content, const ChunkProofs& proofs) const {
+  return write_private_file(folder_of(content) / kProofs, std::string(text_of(proofs.encode())),
+                            Replace::kYes);
+}
+
+// `manifest_id` is that of the content, unless this is a blob.
+Result<Held> Catalog::read_manifest(const ContentId& content, const ContentId& manifest_id) const {
+  const fs::path path = manifest_path(content);
+  P2P_ASSIGN(const std::string text, read_whole_file(path, kMaxManifestBytes));
+  Held held;
+  held.encoded_manifest.assign(text.begin(), text.end());
+  if (content_id_of(held.encoded_manifest) != manifest_id)
+    return Error{ErrorCode::kMalformed, path.string() + " is damaged"};
+  P2P_ASSIGN(Manifest manifest, decode_manifest(held.encoded_manifest));
+  held.manifest = std::make_shared<const Manifest>(std::move(manifest));
+  return held;
+}
+
+Result<std::unique_ptr<FileSet>> Catalog::seal(
+    const Holding& holding, std::shared_ptr<const Manifest> manifest,
+    const std::optional<std::vector<FileStamp>>& as_checked) const {
+  // Without it nobody could read what is sealed here after a restart.
+  if (!load_manifest(holding)) P2P_TRY(save_manifest(holding.content, encode_manifest(*manifest)));
+  if (holding.in_store()) P2P_TRY(make_read_only(*manifest, folder_of(holding.content), kData));
+  P2P_ASSIGN(auto files, FileSet::open(manifest, data_of(holding), FileSet::Mode::kRead));
+  P2P_ASSIGN(std::vector<FileStamp> stamps, files->take_stamps());
+  if (as_checked && *as_checked != stamps)
+    return Error{ErrorCode::kCorrupt,
+                 data_of(holding).string() + " was changed while it was checked"};
+  P2P_TRY(save_record(holding.content, {manifest->chunk_bytes, stamps, manifest->chunk_hashes}));
+  files->expect_stamps(std::move(stamps));
+  return files;
+}
+
+bool Catalog::is_unchanged(const ContentId& content, const FileSet& files) const {
+  const auto then = load_record(content);
+  const auto now = files.take_stamps();
+  return then && now && then->stamps == *now;
+}
+
+bool Catalog::is_linked(const Holding& holding, const Manifest& manifest) const {
+  const auto first =
+      std::find_if(manifest.entries.begin(), manifest.entries.end(),
+                   [](const auto& each) { return each.is_file() && each.size_bytes; });
+  if (first == manifest.entries.end()) return false;
+  fs::path path = data_of(holding);
+  if (manifest.root == Manifest::Root::kFolder) path /= first->path;
+  struct stat status {};
+  return lstat(path.c_str(), &status) == 0 && status.st_nlink > 1;
+}
+
+Status Catalog::save_record(const ContentId& content, const HashRecord& record) const {
+  const Bytes bytes = encode_hash_record(record, key_of(content));
+  return write_private_file(folder_of(content) / kFiles, std::string(text_of(bytes)),
+                            Replace::kYes);
+}
+
+Result<HashRecord> Catalog::load_record(const ContentId& content) const {
+  P2P_ASSIGN(const std::string text, read_whole_file(folder_of(content) / kFiles, kMaxRecordBytes));
+  return decode_hash_record(bytes_of(text), key_of(content));
+}
+
+Result<std::unique_ptr<FileSet>> Catalog::open_files(
+    const Holding& holding, std::shared_ptr<const Manifest> manifest) const {
+  const auto files = std::count_if(manifest->entries.begin(), manifest->entries.end(),
+                                   [](const auto& each) { return each.is_file(); });
+  P2P_ASSIGN(auto opened,
+             FileSet::open(std::move(manifest), data_of(holding), FileSet::Mode::kRead));
+  auto record = load_record(holding.content);
+  if (record && record->stamps.size() == static_cast<std::size_t>(files)) {
+    opened->expect_stamps(std::move(record->stamps));
+  } else {
+    net::log_warn(absl::StrCat("the hashes that were kept of ", data_of(holding).string(),
+                               " cannot be read: they are hashed again as they are needed"));
+    opened->expect_anything();
+  }
+  return opened;
+}
+
+Status Catalog::remove(const ContentId& content) const {
+  P2P_TRY(move_away(folder_of(content), content));
+  const fs::path parent = folder_ / kContents;
+  const Fd folder(::open(parent.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (!folder) return system_error("open the folder", parent, errno);
+  return sync_fd(folder.get(), parent);
+}
+
+Status Catalog::remove_data(const ContentId& content) const {
+  P2P_TRY(remove_damaged(content));
+  P2P_TRY(move_away(folder_of(content) / kPartial, content));
+  return move_away(folder_of(content) / kData, content);
+}
+
+Status Catalog::set_aside_damaged(const ContentId& content) const {
+  const fs::path data = folder_of(content) / kData;
+  struct stat there {};
+  if (lstat(data.c_str(), &there) != 0 && errno == ENOENT) return {};
+  P2P_TRY(remove_damaged(content));
+  if (rename(data.c_str(), damaged_of(content).c_str()) == 0) return {};
+  return system_error("set aside", data, errno);
+}
+
+Status Catalog::remove_damaged(const ContentId& content) const {
+  return move_away(damaged_of(content), content);
+}
+
+Status Catalog::move_away(const fs::path& path, const ContentId& content) const {
+  // To a name that nothing else there has.
+  for (int number = 0;; ++number) {
+    const fs::path away = folder_ / kRemoved / absl::StrCat(content.hex(), "-", number);
+    // A file would replace a file.
+    struct stat taken {};
+    if (lstat(away.c_str(), &taken) == 0) continue;
+    if (rename(path.c_str(), away.c_str()) == 0 || errno == ENOENT) return {};
+    return system_error("remove", path, errno);
+  }
+}
+
+Status Catalog::empty_removed(const OnFreed& on_freed) const {
+  const fs::path path = folder_ / kRemoved;
+  const Fd folder(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW));
+  if (!folder) return system_error("open the folder", path, errno);
+  return empty_folder(folder, path, on_freed);
+}
+
+fs::path Catalog::damaged_of(const ContentId& content) const {
+  return folder_of(content) / kDamaged;
+}
+
+fs::path Catalog::data_of(const Holding& holding) const {
+  return holding.in_store() ? folder_of(holding.content) / kData : fs::path(holding.source);
+}
+
+}  // namespace p2p::engine

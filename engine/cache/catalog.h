@@ -1,0 +1,138 @@
+// Catalog: an agent's store folder.
+//
+//   lock              held (flock) by the agent that runs; the kernel lets go of it when that dies
+//   clock             engine/cache/store_clock.h, in seconds, as text
+//   names             what origins said of names, a JSON object a line (agent/store_blobs.h)
+//   contents/ID/      one content, ID in hex
+//     holding         engine/cache/holding.h
+//     manifest        encoded, as its peers have it
+//     proofs          of a blob: who vouches for its chunks (content/chunk_proofs.h)
+//     files           what its files looked like when they were verified (storage/hash_record.h):
+//                     as long as they look so, nothing is hashed again
+//     damaged         what was its data, and is so no more: an older version of it while it is
+//                     fetched again
+//     data            the file or folder; while it is fetched, the partial folder beside it
+//   removed/          what is being removed: out of contents/ by one rename, then tree by tree
+//
+// Everything small is replaced as a whole, and synced before it is relied upon.
+#pragma once
+
+#include <filesystem>
+#include <memory>
+#include <optional>
+#include <vector>
+
+#include "content/chunk_proofs.h"
+#include "content/manifest.h"
+#include "engine/cache/holding.h"
+#include "os/rooted.h"
+#include "storage/file_set.h"
+#include "storage/hash_record.h"
+
+namespace p2p::engine {
+
+// What of a content is on disk beside its holding.
+struct Held {
+  Bytes encoded_manifest;
+  std::shared_ptr<const Manifest> manifest;
+  std::shared_ptr<ChunkProofs> proofs = nullptr;  // of a blob
+};
+
+// One content as the last agent left it.
+struct Left {
+  Holding holding;
+  // Why its record cannot be used: it cannot be read, or is of another version. Then `holding` is
+  // what could be made out, pinned where even that is not known.
+  std::optional<Error> problem;
+};
+
+// What lies on the disk of one content.
+struct Found {
+  Held held;                       // empty where the manifest is not there, or damaged
+  std::unique_ptr<FileSet> files;  // where all of it was verified, and looks as it did then
+  bool has_data = false;           // something is where its data belongs
+  bool has_damaged = false;
+  std::uint64_t partial_bytes = 0;  // of a fetch that is not at its end
+  Error problem;                    // why there are no files
+};
+
+// What the tree takes of the disk: its files may have holes. As far as it can be read.
+std::uint64_t disk_bytes_of(const std::filesystem::path& tree);
+
+class Catalog {
+ public:
+  // Makes the folder where it is missing (its parent must exist) and takes the lock: kExists where
+  // another agent has it.
+  static Result<Catalog> open(const std::filesystem::path& folder);
+
+  // What the last agent left, in the order of their ids. What holds neither a record nor data is
+  // removed.
+  // `expects_records`: false skips contents without a record, which look() still finds.
+  std::vector<Left> load(bool expects_records = true) const;
+  // Of the clock, as it was saved last; 0 where it was not, or is lost.
+  std::int64_t load_clock() const;
+  Status save_clock(std::int64_t seconds) const;
+  std::string load_names() const;  // empty where there are none
+  Status save_names(const std::string& text) const;
+
+  // Looks at all that is there of the content. May take long, and for ever where its source lies on
+  // a disk that does not answer.
+  Found look(const Holding& holding) const;
+
+  // The folder of a content that is new.
+  Status make_place(const ContentId& content) const;
+  // Makes the content's folder where it is missing. On disk when it returns.
+  Status save(const Holding& holding) const;
+  Status save_manifest(const ContentId& content, ByteView encoded) const;
+  // kMalformed where it is not the content's.
+  Result<Held> load_manifest(const ContentId& content) const;
+  // The same where it may be a blob.
+  Result<Held> load_manifest(const Holding& holding) const;
+  Status save_proofs(const ContentId& content, const ChunkProofs& proofs) const;
+
+  // What the files at data_of() look like now is to be trusted from now on: the files. Those in the
+  // store are made read-only, and the manifest is written where it is not there. `as_checked`: what
+  // they looked like before they were hashed; kCorrupt where somebody has changed them since.
+  Result<std::unique_ptr<FileSet>> seal(
+      const Holding& holding, std::shared_ptr<const Manifest> manifest,
+      const std::optional<std::vector<FileStamp>>& as_checked = std::nullopt) const;
+  // Do the files look as they did when they were sealed last?
+  bool is_unchanged(const ContentId& content, const FileSet& files) const;
+  // As seal(), with what a scan has found.
+  Status save_record(const ContentId& content, const HashRecord& record) const;
+  Result<HashRecord> load_record(const ContentId& content) const;
+  // Do its files in the store have other names beside? As far as the first of them says. Copies
+  // that were made by hard links share them.
+  bool is_linked(const Holding& holding, const Manifest& manifest) const;
+  // The files. Those that do not look as they did are hashed as they are read.
+  Result<std::unique_ptr<FileSet>> open_files(const Holding& holding,
+                                              std::shared_ptr<const Manifest> manifest) const;
+
+  // Out of the way at once; empty_removed() frees the space, in the background.
+  Status remove(const ContentId& content) const;
+  // Its data becomes what lies at damaged_of(), in place of what was there; where there is none
+  // that stays.
+  Status set_aside_damaged(const ContentId& content) const;
+  // As remove(), of that alone.
+  Status remove_damaged(const ContentId& content) const;
+  // As remove(), of all that is there of its data in the store.
+  Status remove_data(const ContentId& content) const;
+  Status empty_removed(const OnFreed& on_freed = nullptr) const;
+
+  // Where its data is when it is complete: in the store, or where its source lies.
+  std::filesystem::path data_of(const Holding& holding) const;
+  std::filesystem::path damaged_of(const ContentId& content) const;
+  std::filesystem::path manifest_path(const ContentId& content) const;
+  const std::filesystem::path& folder() const { return folder_; }
+
+ private:
+  std::optional<Left> load_one(const ContentId& id) const;
+  Result<Held> read_manifest(const ContentId& content, const ContentId& manifest) const;
+  std::filesystem::path folder_of(const ContentId& content) const;
+  Status move_away(const std::filesystem::path& path, const ContentId& content) const;
+
+  std::filesystem::path folder_;
+  Fd lock_;
+};
+
+}  // namespace p2p::engine

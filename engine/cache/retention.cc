@@ -1,0 +1,89 @@
+#include "engine/cache/retention.h"
+
+#include <algorithm>
+
+namespace p2p::engine {
+namespace {
+
+// What may go, in the order in which it does.
+std::vector<Kept> candidates_of(const std::vector<Kept>& kept) {
+  std::vector<Kept> candidates;
+  for (const Kept& one : kept)
+    if (!one.pinned && !one.in_use) candidates.push_back(one);
+  std::sort(candidates.begin(), candidates.end(), [](const Kept& a, const Kept& b) {
+    if (a.idle_seconds != b.idle_seconds) return a.idle_seconds > b.idle_seconds;
+    return a.last_used != b.last_used ? a.last_used < b.last_used : a.content < b.content;
+  });
+  return candidates;
+}
+
+// How far the store is from its limits, and the disk from being full.
+struct Balance {
+  Balance(const std::vector<Kept>& kept, const Room& room)
+      : bytes(room.bytes),
+        contents(room.contents),
+        blobs(room.blobs),
+        needed(room.missing_bytes),
+        free_bytes(room.free_bytes) {
+    for (const Kept& one : kept) {
+      bytes += one.bytes;
+      ++(one.is_blob ? blobs : contents);
+      if (one.growing && one.bytes > one.disk_bytes) needed += one.bytes - one.disk_bytes;
+    }
+  }
+  void remove(const Kept& one) {
+    bytes -= one.bytes;
+    freed += one.disk_bytes;
+    --(one.is_blob ? blobs : contents);
+  }
+  static bool is_above(std::uint64_t value, std::uint64_t limit) {
+    return limit > 0 && value > limit;
+  }
+  bool fits() const {
+    return !free_bytes || needed <= *free_bytes || needed - *free_bytes <= freed;
+  }
+  bool is_well(const RetentionLimits& limits) const {
+    return !is_above(bytes, limits.max_bytes) && !is_above(contents, limits.max_contents) &&
+           !is_above(blobs, limits.max_blobs) && fits();
+  }
+  // Is it of use to remove this one?
+  bool gains_by(const Kept& one, const RetentionLimits& limits) const {
+    const bool too_many =
+        one.is_blob ? is_above(blobs, limits.max_blobs) : is_above(contents, limits.max_contents);
+    return too_many || is_above(bytes, limits.max_bytes) || (!fits() && one.disk_bytes > 0);
+  }
+
+  std::uint64_t bytes;
+  std::size_t contents, blobs;
+  std::uint64_t needed, freed = 0;  // of the disk
+  std::optional<std::uint64_t> free_bytes;
+};
+
+}  // namespace
+
+std::vector<ContentId> to_remove(const std::vector<Kept>& kept, const RetentionLimits& limits) {
+  Balance balance(kept, {});
+  std::vector<ContentId> removed;
+  for (const Kept& one : candidates_of(kept)) {
+    const bool too_old = limits.max_idle_seconds > 0 && one.idle_seconds >= limits.max_idle_seconds;
+    if (!too_old && !balance.gains_by(one, limits)) continue;
+    removed.push_back(one.content);
+    balance.remove(one);
+  }
+  return removed;
+}
+
+std::optional<std::vector<ContentId>> make_room(const std::vector<Kept>& kept,
+                                                const RetentionLimits& limits, const Room& room) {
+  Balance balance(kept, room);
+  std::vector<ContentId> removed;
+  for (const Kept& one : candidates_of(kept)) {
+    if (!balance.gains_by(one, limits)) continue;
+    removed.push_back(one.content);
+    balance.remove(one);
+  }
+  if (!balance.is_well(limits)) return std::nullopt;
+  return removed;
+}
+
+}  // namespace p2p::engine

@@ -1,0 +1,50 @@
+// Which contents an agent's store lets go of. A policy without clock or disk: what there is goes
+// in, what is to be removed comes out. Never what is pinned or in use; of the others those go first
+// that nobody has used for longest.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <vector>
+
+#include "base/id.h"
+
+namespace p2p::engine {
+
+struct Kept {
+  ContentId content;
+  std::uint64_t bytes = 0;        // as the store's limit counts it: all that it is to have
+  std::uint64_t disk_bytes = 0;   // that it takes now, and that are free when it is gone
+  std::int64_t idle_seconds = 0;  // since somebody used it
+  std::int64_t last_used = 0;  // seconds since 1970: for the order of those that are idle as long
+  bool pinned = false;
+  bool in_use = false;   // being fetched, read or copied out, or by a peer that lacks chunks
+  bool growing = false;  // being fetched: it is going to take all of its bytes
+  bool is_blob = false;  // its number has a limit of its own
+};
+
+struct RetentionLimits {
+  std::uint64_t max_bytes = 0;        // of all contents together; 0: no limit
+  std::int64_t max_idle_seconds = 0;  // one that nobody used for so long goes; 0: never
+  std::size_t max_contents = 0;       // 0: no limit
+  std::size_t max_blobs = 0;          // which do not count as contents; 0: no limit
+};
+
+// For what is to come.
+struct Room {
+  std::uint64_t bytes = 0;          // as the store's limit counts it
+  std::uint64_t missing_bytes = 0;  // that are not on the disk yet
+  std::size_t contents = 0;
+  std::optional<std::uint64_t> free_bytes;  // of the disk; where the file system says it
+  std::size_t blobs = 0;
+};
+
+// What goes now: all that is idle for too long, then as much as is needed to be within the limits.
+std::vector<ContentId> to_remove(const std::vector<Kept>& kept, const RetentionLimits& limits);
+
+// What has to go so that there is room, also for what is being fetched already. Where there is none
+// whatever goes, nothing is to go: std::nullopt.
+std::optional<std::vector<ContentId>> make_room(const std::vector<Kept>& kept,
+                                                const RetentionLimits& limits, const Room& room);
+
+}  // namespace p2p::engine

@@ -1,0 +1,111 @@
+#include "engine/consumer.h"
+
+#include <utility>
+
+namespace p2p::engine {
+
+class Consumer::LocalHandle : public Handle {
+ public:
+  explicit LocalHandle(std::shared_ptr<Consumer> consumer) : consumer_(std::move(consumer)) {}
+  ~LocalHandle() override {
+    consumer_->state_ = State::kClosed;
+    if (consumer_->reader_) consumer_->reader_->close({ErrorCode::kInterrupted, "interrupted"});
+    if (const auto on_close = consumer_->on_close) on_close();
+  }
+
+  ContentId content() const override { return consumer_->content; }
+  std::optional<SwarmId> swarm() const override { return consumer_->swarm_; }
+  std::shared_ptr<const Manifest> manifest() const override { return consumer_->manifest_; }
+  const Part* part() const override { return consumer_->part ? &*consumer_->part : nullptr; }
+  std::shared_ptr<ByteSource> bytes() override { return consumer_->reader_; }
+
+  void interrupt() override {
+    if (const auto on_interrupt = consumer_->on_interrupt) return on_interrupt();
+    consumer_->fail({ErrorCode::kInterrupted, "interrupted"});
+  }
+
+ private:
+  const std::shared_ptr<Consumer> consumer_;
+};
+
+Consumer::Consumer(net::Loop& loop, Request its_request, Events events)
+    : request(std::move(its_request)),
+      since(net::Loop::now()),
+      loop_(loop),
+      events_(std::move(events)) {}
+
+std::unique_ptr<Handle> Consumer::make_handle() {
+  has_handle_ = true;
+  return std::make_unique<LocalHandle>(shared_from_this());
+}
+
+bool Consumer::is_holding() const {
+  if (state_ == State::kFailed || state_ == State::kClosed) return false;
+  if (request.demand == Demand::kManifest) return !is_complete();
+  if (has_handle_ || reader_.use_count() > 1) return true;
+  return !is_complete() && !(is_guest() && is_open());
+}
+
+void Consumer::post(std::function<void(const Events&)> deliver) {
+  loop_.post([self = shared_from_this(), deliver = std::move(deliver)] {
+    if (self->state_ != State::kClosed) deliver(self->events_);
+  });
+}
+
+void Consumer::open(const SwarmId& swarm, std::shared_ptr<const Manifest> manifest,
+                    std::function<void()> on_need) {
+  swarm_ = swarm;
+  manifest_ = std::move(manifest);
+  const auto* const blob = std::get_if<BlobSource>(&request.source);
+  // The same bytes may have been cached under another name.
+  if (blob && !blob->file_name.empty() && blob->file_name != manifest_->name) {
+    auto renamed = std::make_shared<Manifest>(*manifest_);
+    renamed->name = blob->file_name;
+    manifest_ = std::move(renamed);
+  }
+  if (request.reads && request.demand != Demand::kManifest)
+    reader_ = std::make_shared<Reader>(
+        Reader::Config{manifest_->layout(), net::Loop::now, std::move(on_need),
+                       blob && !has_handle_ ? kMirrorPriorityDelay : Duration::zero()});
+  // The copy of the reader keeps is_holding() true until the event is delivered.
+  post([reader = reader_](const Events& events) {
+    if (events.on_open) events.on_open();
+  });
+}
+
+void Consumer::report(net::FetchProgress progress) {
+  progress_ = std::move(progress);
+  if (manifest_) progress_.name = manifest_->name;
+  if (events_.on_progress)
+    post([now = progress_](const Events& events) { events.on_progress(now); });
+}
+
+void Consumer::report(const net::FetchWait& wait) {
+  if (events_.on_waiting) post([wait](const Events& events) { events.on_waiting(wait); });
+}
+
+void Consumer::complete(const std::filesystem::path& path) {
+  if (state_ != State::kWaiting) return;
+  state_ = State::kComplete;
+  if (manifest_ && progress_.name.empty()) {  // nothing was downloaded
+    const Layout layout = manifest_->layout();
+    progress_.name = manifest_->name;
+    progress_.is_folder = manifest_->root == Manifest::Root::kFolder;
+    progress_.bytes_total = chunks ? bytes_of_chunks(layout, *chunks) : layout.total_bytes;
+    progress_.bytes_reused = progress_.bytes_total;
+    if (part) progress_.part = {part->entries, part->chosen.size(), part->bytes};
+  }
+  progress_.bytes_verified = progress_.bytes_total;
+  progress_.path = path;
+  if (events_.on_complete)
+    post([done = progress_](const Events& events) { events.on_complete(done); });
+}
+
+void Consumer::fail(const Error& why) {
+  if (state_ == State::kFailed || state_ == State::kClosed) return;
+  state_ = State::kFailed;
+  if (events_.on_failed) post([why](const Events& events) { events.on_failed(why); });
+  if (reader_) reader_->close(why);
+}
+
+}  // namespace p2p::engine

@@ -1,0 +1,73 @@
+// Consumer: one request inside a LocalEngine. Its events are posted to the loop, so no handler runs
+// while the engine is in the middle of a change.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <optional>
+
+#include "engine/engine.h"
+#include "engine/reader.h"
+#include "net/loop.h"
+
+namespace p2p::engine {
+
+// If all hosts fetched a blob in order, they would have little to exchange. So the mirrors' reads
+// get priority only when their clients need to see progress.
+inline constexpr Duration kMirrorPriorityDelay = std::chrono::seconds(3);
+
+class Consumer : public std::enable_shared_from_this<Consumer> {
+ public:
+  Consumer(net::Loop& loop, Request its_request, Events events);
+
+  // Without a handle, a consumer lasts until it is complete and its reader is released.
+  std::unique_ptr<Handle> make_handle();
+  bool has_handle() const { return has_handle_; }
+
+  bool is_waiting() const { return state_ == State::kWaiting && !pending_failure; }
+  bool is_complete() const { return state_ == State::kComplete; }
+  bool is_open() const { return manifest_ != nullptr; }
+  // It keeps the content from being evicted.
+  bool is_holding() const;
+  // It reads what others fetch, as a client of the agent's HTTP server does.
+  bool is_guest() const { return !has_handle_ && request.demand == Demand::kOnRead; }
+  const std::shared_ptr<Reader>& reader() const { return reader_; }
+  const std::shared_ptr<const Manifest>& manifest() const { return manifest_; }
+
+  void open(const SwarmId& swarm, std::shared_ptr<const Manifest> manifest,
+            std::function<void()> on_need);
+  void report(net::FetchProgress progress);
+  void report(const net::FetchWait& wait);
+  // `path` is empty while only a part of the content is stored.
+  void complete(const std::filesystem::path& path);
+  void fail(const Error& why);
+
+  Request request;
+  ContentId content;
+  // Set while it belongs to a transfer.
+  std::function<void()> on_close, on_interrupt;
+  std::uint64_t number = 0;  // in order of arrival
+  Time since;                // of the arrival
+  std::optional<Part> part;  // the selected files, once the manifest is known
+  // The chunks of that part in a cache. Nothing: the consumer waits for the whole download.
+  std::optional<Bitfield> chunks;
+  bool has_room = false;  // its selection is reserved in the cache
+  // Delivered when the download, which was cancelled for this consumer, has stopped writing.
+  std::optional<Error> pending_failure;
+
+ private:
+  class LocalHandle;
+  enum class State { kWaiting, kComplete, kFailed, kClosed };
+  void post(std::function<void(const Events&)> deliver);
+
+  net::Loop& loop_;
+  const Events events_;
+  State state_ = State::kWaiting;
+  bool has_handle_ = false;
+  std::optional<SwarmId> swarm_;
+  std::shared_ptr<const Manifest> manifest_;
+  std::shared_ptr<Reader> reader_;
+  net::FetchProgress progress_;
+};
+
+}  // namespace p2p::engine

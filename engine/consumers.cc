@@ -1,0 +1,169 @@
+#include "engine/consumers.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "crypto/digest.h"
+
+namespace p2p::engine {
+namespace {
+
+void disconnect(Consumer& consumer) {
+  consumer.on_close = consumer.on_interrupt = nullptr;
+  if (consumer.reader()) consumer.reader()->close({ErrorCode::kInterrupted, "interrupted"});
+}
+
+}  // namespace
+
+void unite(Bitfield& chunks, const Bitfield& more) {
+  if (chunks.size() == 0) chunks = Bitfield(more.size());
+  for (ChunkIndex i = more.next_set(0); i < more.size(); i = more.next_set(i + 1)) chunks.set(i);
+}
+
+Consumers::Consumers(const CacheEntry& entry, std::function<void()> on_need)
+    : entry_(entry), on_need_(std::move(on_need)) {}
+
+Consumers::~Consumers() {
+  for (const auto& consumer : all_) disconnect(*consumer);
+}
+
+void Consumers::add(std::shared_ptr<Consumer> consumer) {
+  consumer->content = entry_.holding.content;
+  consumer->number = next_number_++;
+  consumer->since = net::Loop::now();
+  all_.push_back(std::move(consumer));
+}
+
+bool Consumers::prune() {
+  const auto drop = [](const std::shared_ptr<Consumer>& consumer) {
+    if (consumer->is_holding()) return false;
+    disconnect(*consumer);
+    return true;
+  };
+  return std::erase_if(all_, drop) > 0;
+}
+
+std::vector<std::shared_ptr<Consumer>> Consumers::all(const Filter& filter) const {
+  std::vector<std::shared_ptr<Consumer>> found;
+  for (const auto& consumer : all_)
+    if (consumer->is_holding() && (!filter || filter(*consumer))) found.push_back(consumer);
+  return found;
+}
+
+bool Consumers::any(const Filter& filter) const { return !all(filter).empty(); }
+
+void Consumers::fail(const Error& why, const Filter& filter) {
+  for (const auto& consumer : all(filter)) consumer->fail(consumer->pending_failure.value_or(why));
+}
+
+Selection Consumers::selection(const Filter& filter) const {
+  Selection selection;
+  for (const auto& consumer : all(filter)) {
+    const Request& request = consumer->request;
+    if (!consumer->is_waiting() || request.demand == Demand::kManifest) continue;
+    if (request.demand == Demand::kOnRead)
+      selection.on_read = true;
+    else if (consumer->chunks)
+      unite(selection.chunks, *consumer->chunks);
+    else if (request.part.empty() || consumer->part)
+      selection.whole = true;
+  }
+  return selection;
+}
+
+void Consumers::apply_manifest(bool selects_chunks) {
+  for (const auto& consumer : all(&Consumer::is_waiting)) {
+    const Request& request = consumer->request;
+    if (request.demand == Demand::kManifest) {
+      open(*consumer);
+      consumer->complete({});
+    } else if (!request.part.empty() && !consumer->part) {
+      auto part = choose_part(*entry_.manifest, request.part);
+      if (!part) {
+        consumer->fail(part.error());
+        continue;
+      }
+      if (selects_chunks && !part->all()) consumer->chunks = part->chunks(*entry_.manifest);
+      consumer->part = *std::move(part);
+    }
+  }
+}
+
+void Consumers::open(Consumer& consumer) {
+  if (consumer.is_open()) return;
+  consumer.open(swarm_id_of(entry_.holding.content, entry_.holding.psk), entry_.manifest, on_need_);
+  if (consumer.reader() && store_) consumer.reader()->resume(store_, have_);
+}
+
+void Consumers::resume(std::shared_ptr<const ChunkReader> store, Bitfield have) {
+  store_ = std::move(store);
+  have_ = std::move(have);
+  for (const auto& consumer : all_)
+    if (consumer->reader()) consumer->reader()->resume(store_, have_);
+}
+
+void Consumers::suspend() {
+  store_.reset();
+  for (const auto& consumer : all_)
+    if (consumer->reader()) consumer->reader()->suspend();
+}
+
+void Consumers::add_chunk(ChunkIndex chunk) {
+  have_.set(chunk);
+  if (!last_use_.empty()) last_use_[chunk] = ++uses_;
+  for (const auto& consumer : all_)
+    if (consumer->reader()) consumer->reader()->add(chunk);
+}
+
+void Consumers::remove_chunks(const Bitfield& chunks) {
+  for (ChunkIndex i = chunks.next_set(0); i < chunks.size(); i = chunks.next_set(i + 1))
+    have_.reset(i);
+}
+
+Reader::Need Consumers::need(bool on_demand) {
+  if (on_demand && !entry_.holding.blob) last_use_.resize(have_.size());
+  Reader::Need sum;
+  std::vector<std::vector<ChunkIndex>> lists;
+  for (const auto& consumer : all_) {
+    if (!consumer->reader() || !consumer->is_holding()) continue;
+    // A mount's latency counts. Other readers take the content in order, and want throughput.
+    const bool is_mount = consumer->has_handle() && consumer->request.demand != Demand::kNow;
+    Reader::Need need = consumer->reader()->need(on_demand || is_mount);
+    sum.is_blocked |= need.is_blocked;
+    sum.is_pressing |= need.is_pressing && is_mount;
+    if (!last_use_.empty())
+      for (const ChunkIndex chunk : need.used) last_use_[chunk] = ++uses_;
+    if (!need.chunks.empty()) lists.push_back(std::move(need.chunks));
+  }
+  // Round robin, so that the read-ahead of one reader does not delay the next.
+  Bitfield listed(lists.empty() ? 0 : have_.size());
+  for (std::size_t i = 0; !lists.empty(); ++i) {
+    for (const auto& list : lists)
+      if (listed.set(list[i])) sum.chunks.push_back(list[i]);
+    std::erase_if(lists, [i](const auto& list) { return list.size() == i + 1; });
+  }
+  return sum;
+}
+
+std::vector<ChunkIndex> Consumers::evictable() const {
+  if (!any() || have_.all() || entry_.holding.pinned || last_use_.empty()) return {};
+  Bitfield needed(have_.size());
+  for (const auto& consumer : all()) {
+    if (consumer->reader()) consumer->reader()->mark_awaited(needed);
+    if (consumer->request.demand == Demand::kOnRead) continue;
+    if (!consumer->chunks) return {};
+    unite(needed, *consumer->chunks);
+  }
+  std::vector<ChunkIndex> chunks;
+  for (ChunkIndex i = have_.next_set(0); i < have_.size(); i = have_.next_set(i + 1))
+    if (!needed.test(i)) chunks.push_back(i);
+  std::ranges::sort(chunks, {}, [&](ChunkIndex i) { return std::pair(last_use_[i], i); });
+  return chunks;
+}
+
+void Consumers::fail_reads(const Error& why) {
+  for (const auto& consumer : all_)
+    if (consumer->reader()) consumer->reader()->review([&](ChunkIndex, Time&) { return why; });
+}
+
+}  // namespace p2p::engine

@@ -1,0 +1,137 @@
+#include "engine/contents.h"
+
+#include <algorithm>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "base/units.h"
+#include "crypto/digest.h"
+#include "engine/cache/cache.h"
+#include "engine/cache/evictor.h"
+#include "net/log.h"
+
+namespace p2p::engine {
+namespace {
+
+// A shorter prefix of an id would let a typing error match.
+constexpr std::size_t kMinIdDigits = 4;
+constexpr std::size_t kShownCandidates = 8, kShownIdDigits = 12;
+
+// Keeps the most recently used entries, if there are more than a node can host.
+void drop_excess(std::vector<Left>& all) {
+  std::ranges::sort(all, std::greater(), [](const Left& each) { return each.holding.last_used; });
+  for (const bool blobs : {false, true}) {
+    const std::size_t most = blobs ? kMaxBlobs : kMaxContents;
+    std::size_t count = 0;
+    std::erase_if(all, [&](const Left& each) {
+      return each.holding.blob.has_value() == blobs && ++count > most;
+    });
+    if (count > most)
+      net::log_warn(absl::StrCat("the store has ", count, blobs ? " files of images" : " contents",
+                                 ", more than the ", most,
+                                 " that an agent may have: the others are not served"));
+  }
+}
+
+}  // namespace
+
+void Contents::load() {
+  std::vector<Left> saved = context_.cache->catalog()->load(context_.is_daemon);
+  drop_excess(saved);
+  const std::int64_t now = context_.cache->clock().seconds(net::Loop::now());
+  for (Left& left : saved) {
+    Transfer& transfer = add(left.holding.content, context_.cache);
+    CacheEntry& entry = transfer.entry();
+    entry.holding = std::move(left.holding);
+    entry.is_dirty = !entry.holding.used_at;  // idle time counts from this start on
+    entry.holding.used_at = std::min(entry.holding.used_at.value_or(now), now);
+    if (left.problem) {
+      entry.is_unknown = true;
+      entry.problem = {Problem::Kind::kUnreadable, left.problem->message};
+    } else if (entry.holding.is_transient && !entry.holding.pinned) {
+      remove(entry.holding.content);
+    } else if (context_.is_daemon) {
+      transfer.restore();
+    }
+  }
+}
+
+Transfer& Contents::add(const ContentId& id, std::shared_ptr<Storage> storage) {
+  return *(transfers_[id] = std::make_unique<Transfer>(context_, std::move(storage), id,
+                                                       [this, id] { remove(id); }));
+}
+
+void Contents::remove(ContentId id, OnDone done) {
+  Transfer& transfer = *transfers_.at(id);
+  const CacheEntry entry = transfer.entry();
+  transfer.consumers().fail(
+      {ErrorCode::kInterrupted, "somebody removed it from the agent's store"});
+  transfers_.erase(id);
+  context_.counters.removed += entry.holding.in_store() && !entry.holding.is_transient;
+  if (context_.cache) return context_.cache->remove(entry, std::move(done));
+  if (done) context_.loop.post([done] { done({}); });
+}
+
+Transfer* Contents::get(const ContentId& id) const {
+  const auto found = transfers_.find(id);
+  return found == transfers_.end() ? nullptr : found->second.get();
+}
+
+Result<ContentId> Contents::find(const std::string& text) const {
+  std::vector<const Holding*> found;
+  for (const auto& [id, transfer] : transfers_) {
+    const Holding& holding = transfer->entry().holding;
+    if (id.hex() == text || (holding.blob && holding.blob->digest.hex() == text)) return id;
+    const bool by_id = text.size() >= kMinIdDigits &&
+                       (id.hex().starts_with(text) || link_text_of(id).starts_with(text) ||
+                        swarm_id_of(id, holding.psk).hex().starts_with(text));
+    if (by_id || (!text.empty() && (holding.name == text || holding.source == text)))
+      found.push_back(&holding);
+  }
+  if (found.size() == 1) return found.front()->content;
+  if (found.empty())
+    return Error{
+        ErrorCode::kUsage,
+        absl::StrCat("the agent has no content with the name '", text,
+                     "', and none with an id that begins so",
+                     text.size() < kMinIdDigits
+                         ? absl::StrCat(" (of an id give ", kMinIdDigits, " digits or more)")
+                         : "",
+                     "; `p2p list` shows what it has")};
+  std::vector<std::string> each;
+  for (const Holding* holding : found)
+    if (each.size() < kShownCandidates)
+      each.push_back(absl::StrCat(holding->content.hex().substr(0, kShownIdDigits), " (",
+                                  holding->source.empty() ? holding->name : holding->source, ", ",
+                                  format_bytes(holding->bytes), ")"));
+  return Error{ErrorCode::kUsage,
+               absl::StrCat("'", text, "' may be any of ", found.size(),
+                            " contents; give the id of one: ", absl::StrJoin(each, ", "),
+                            found.size() > each.size() ? ", ..." : "")};
+}
+
+Result<std::vector<ContentId>> Contents::find_all(const std::string& text) const {
+  std::vector<ContentId> blobs;
+  for (const auto& [id, transfer] : transfers_)
+    if (const Holding& holding = transfer->entry().holding; holding.blob && holding.name == text)
+      blobs.push_back(id);
+  if (!blobs.empty()) return blobs;
+  P2P_ASSIGN(const ContentId one, find(text));
+  return std::vector<ContentId>{one};
+}
+
+std::optional<std::uint64_t> Contents::bytes_of_blob(const Sha256& digest) const {
+  const Transfer* const transfer = get(blob_id(digest, BlobKind::kOpen));
+  if (transfer == nullptr) return std::nullopt;
+  const CacheEntry& entry = transfer->entry();
+  const bool is_intact = entry.is_complete() && entry.problem.kind == Problem::Kind::kNone;
+  return is_intact || transfer->is_in_use() ? std::optional(entry.holding.bytes) : std::nullopt;
+}
+
+std::uint64_t Contents::stored_bytes() const {
+  std::uint64_t bytes = 0;
+  for (const auto& [id, transfer] : transfers_) bytes += transfer->entry().counted_bytes();
+  return bytes;
+}
+
+}  // namespace p2p::engine

@@ -1,0 +1,41 @@
+// Contents: the transfers of an engine, by content id.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "engine/transfer.h"
+
+namespace p2p::engine {
+
+class Contents {
+ public:
+  explicit Contents(Context& context) : context_(context) {}
+
+  // Adds the entries of the cache.
+  void load();
+  // The content must be new.
+  Transfer& add(const ContentId& id, std::shared_ptr<Storage> storage);
+  // Fails its consumers, and removes it from the cache. `done` runs when that is on disk.
+  void remove(ContentId id, OnDone done = nullptr);
+
+  // Null if there is none.
+  Transfer* get(const ContentId& id) const;
+  const std::map<ContentId, std::unique_ptr<Transfer>>& all() const { return transfers_; }
+  // By what `p2p list` and a tracker's page show: a name, a seeded path, or a prefix of the content
+  // id (in hex, or as in a link) or of the swarm id. kUsage unless exactly one content matches.
+  Result<ContentId> find(const std::string& text) const;
+  // The same, but the name of an image gives all its blobs.
+  Result<std::vector<ContentId>> find_all(const std::string& text) const;
+  // The length of a public blob that is stored or being fetched.
+  std::optional<std::uint64_t> bytes_of_blob(const Sha256& digest) const;
+  std::uint64_t stored_bytes() const;
+
+ private:
+  Context& context_;
+  std::map<ContentId, std::unique_ptr<Transfer>> transfers_;
+};
+
+}  // namespace p2p::engine

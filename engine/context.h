@@ -1,0 +1,34 @@
+// Context: the parts that all classes of one LocalEngine share.
+#pragma once
+
+#include <memory>
+#include <stop_token>
+
+#include "engine/report.h"
+#include "net/loop.h"
+#include "origin/client.h"
+
+namespace p2p::engine {
+
+class Cache;
+class Evictor;
+class Network;
+
+struct Context {
+  net::Loop& loop;
+  Network& network;
+  std::shared_ptr<origin::Client> origins;
+  bool is_daemon = false;  // see EngineConfig
+  // Both are null in an engine without a cache.
+  std::shared_ptr<Cache> cache = nullptr;
+  Evictor* evictor = nullptr;
+  Counters counters = {};
+  std::stop_source stop = std::stop_source();
+
+  bool is_stopping() const { return stop.stop_requested(); }
+  Error stopping_error() const {
+    return {ErrorCode::kInterrupted, is_daemon ? "the agent is stopping" : "interrupted"};
+  }
+};
+
+}  // namespace p2p::engine

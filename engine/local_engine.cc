@@ -1,0 +1,329 @@
+#include "engine/local_engine.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "engine/cache/cache.h"
+#include "engine/in_place.h"
+#include "engine/network.h"
+#include "engine/notes.h"
+#include "engine/url_resolver.h"
+#include "net/log.h"
+
+namespace p2p::engine {
+namespace {
+
+constexpr Duration kTickInterval = std::chrono::seconds(1);
+constexpr std::uint64_t kTicksPerTidy = 10;
+// A crash loses at most this much of the cache's clock.
+constexpr std::uint64_t kTicksPerClockSave = 600;
+constexpr Duration kDrainPoll = std::chrono::milliseconds(20);
+constexpr Duration kLeavePoll = std::chrono::milliseconds(1);
+// A command waits no longer than this for its good-byes to be sent.
+constexpr Duration kShortGoodbye = std::chrono::milliseconds(500);
+// A stopping engine waits this long for the disk jobs of its downloads, which may hang.
+constexpr Duration kDiskJobsTimeout = std::chrono::seconds(5);
+
+}  // namespace
+
+LocalEngine::LocalEngine(net::Loop& loop, EngineConfig config)
+    : config_(std::move(config)),
+      network_(std::make_unique<Network>(loop, config_.network)),
+      context_{loop, *network_, config_.origins, config_.is_daemon},
+      contents_(context_),
+      seeder_(context_, contents_),
+      notes_(std::make_unique<Notes>(context_, contents_)),
+      urls_(std::make_unique<UrlResolver>(context_, contents_, *notes_)),
+      tick_timer_(loop, [this] { tick(); }),
+      drain_timer_(loop, [this] { drain(); }) {}
+
+LocalEngine::~LocalEngine() {
+  context_.stop.request_stop();
+  for (const auto& [id, transfer] : contents_.all())
+    if (transfer->entry().is_dirty) transfer->save();
+}
+
+Status LocalEngine::start() {
+  if (config_.cache) {
+    P2P_ASSIGN(Catalog catalog, Catalog::open(*config_.cache));
+    context_.cache = std::make_shared<Cache>(context_.loop, std::move(catalog), config_.is_daemon);
+    context_.evictor =
+        &evictor_.emplace(contents_, *context_.cache, config_.limits, config_.reclaim);
+  }
+  P2P_TRY(network_->start(config_.is_daemon));
+  if (config_.cache) contents_.load();
+  tick_timer_.arm(net::Loop::now() + kTickInterval);
+  return {};
+}
+
+// ---- requests ----
+
+std::unique_ptr<Handle> LocalEngine::open(Request request, Events events) {
+  const auto consumer =
+      std::make_shared<Consumer>(context_.loop, std::move(request), std::move(events));
+  std::unique_ptr<Handle> handle = consumer->make_handle();
+  resolve(consumer);
+  return handle;
+}
+
+void LocalEngine::read(Request request, OnReader done) {
+  struct Pending {
+    OnReader done;
+    Consumer* consumer = nullptr;  // alive during its events
+  };
+  const auto pending = std::make_shared<Pending>(Pending{std::move(done)});
+  Events events;
+  events.on_open = lifetime_.guard([pending] {
+    std::exchange(pending->done, nullptr)(pending->consumer->reader(),
+                                          pending->consumer->manifest());
+  });
+  events.on_failed = lifetime_.guard([pending](const Error& why) {
+    if (pending->done) std::exchange(pending->done, nullptr)(why, nullptr);
+  });
+  request.reads = true;
+  const auto consumer =
+      std::make_shared<Consumer>(context_.loop, std::move(request), std::move(events));
+  pending->consumer = consumer.get();
+  resolve(consumer);
+}
+
+void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
+  const Request& request = consumer->request;
+  if (const Status valid = check_request(request); !valid) return consumer->fail(valid.error());
+  if (const auto* const url = std::get_if<UrlSource>(&request.source))
+    return urls_->resolve(UrlSource(*url), request.trackers,
+                          [this, consumer](Result<BlobSource> blob) {
+                            if (!blob) return consumer->fail(blob.error());
+                            consumer->request.source = *std::move(blob);
+                            attach(consumer);
+                          });
+  const auto* const link = std::get_if<Link>(&request.source);
+  if (link == nullptr || !request.local_copy || !content_of(request)) return attach(consumer);
+  const Transfer* const known = contents_.get(link->content);
+  if (known != nullptr && known->entry().is_complete() && known->step() != Step::kIdle)
+    return attach(consumer);
+  SeedRequest seed{request.local_copy->path, *link, request.trackers, std::nullopt,
+                   request.local_copy->name};
+  seed.is_transient = true;
+  seeder_.seed(std::move(seed), [this, consumer](const Result<Link>& seeded) {
+    if (!seeded && !context_.cache) return consumer->fail(seeded.error());
+    if (!seeded) net::log_warn(seeded.error().message + "; fetching the content from peers");
+    attach(consumer);
+  });
+}
+
+void LocalEngine::attach(const std::shared_ptr<Consumer>& consumer) {
+  if (!consumer->is_waiting()) return;
+  if (const Status attached = try_attach(consumer); !attached) consumer->fail(attached.error());
+}
+
+Result<ContentId> LocalEngine::content_of(const Request& request) const {
+  if (const auto* const blob = std::get_if<BlobSource>(&request.source))
+    return blob_id(blob->digest, blob->kind());
+  if (const auto* const stored = std::get_if<StoredSource>(&request.source)) {
+    P2P_ASSIGN(const ContentId id, contents_.find(stored->text));
+    P2P_ASSIGN(const Transfer* const transfer, existing(id));
+    const CacheEntry& entry = transfer->entry();
+    if (entry.holding.blob && !entry.is_complete() && transfer->step() == Step::kIdle)
+      return Error{ErrorCode::kUsage, "the agent has only a part of " + entry.holding.name +
+                                          "; fetch it by its URL to resume"};
+    P2P_TRY(check_request(request, entry.holding.blob.has_value()));
+    return id;
+  }
+  const Link& link = std::get<Link>(request.source);
+  if (link.secret || !network_->config().cluster_keys.empty()) return link.content;
+  return Error{ErrorCode::kMalformed,
+               absl::StrCat("this link has no secret after a '#': copy all of it, or ",
+                            config_.is_daemon ? "start the agent with" : "give",
+                            " the --cluster-key that it was seeded with")};
+}
+
+Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
+  const Request& request = consumer->request;
+  P2P_CHECK(!request.target || !context_.cache);
+  if (stopping()) return context_.stopping_error();
+  P2P_ASSIGN(const ContentId id, content_of(request));
+  const auto* const blob = std::get_if<BlobSource>(&request.source);
+  notes_->end_question(id);
+  Transfer* transfer = contents_.get(id);
+  // Nothing tells whether the cached copy of an unversioned URL is still the server's file.
+  const bool is_stale =
+      transfer != nullptr && blob != nullptr && !blob->resumes && !transfer->consumers().any();
+  if (is_stale) consumer->request.pin |= transfer->entry().holding.pinned;
+  if (is_stale || (transfer != nullptr && request.target)) {
+    if (transfer->consumers().any())
+      return Error{ErrorCode::kExists, transfer->entry().title() + " is open at another path"};
+    contents_.remove(id);
+    transfer = nullptr;
+  }
+  const bool is_added = transfer == nullptr;
+  if (is_added) {
+    if (evictor_)
+      P2P_TRY(evictor_->admit(blob != nullptr));
+    else if (contents_.all().size() >= kMaxContents)
+      return Error{ErrorCode::kLimit,
+                   absl::StrCat("one process serves at most ", kMaxContents, " contents")};
+    using Made = Result<std::shared_ptr<Storage>>;
+    P2P_ASSIGN(auto storage,
+               context_.cache ? Made(context_.cache) : in_place_storage(context_.loop, request));
+    transfer = &contents_.add(id, std::move(storage));
+    transfer->entry().holding.is_transient = true;  // until a request stores data in a cache
+  }
+  if (request.detach) return detach(*transfer, consumer);
+  transfer->attach(consumer,
+                   is_added && (!context_.cache || (blob != nullptr && config_.is_daemon &&
+                                                    !context_.cache->is_removing(id))));
+  return {};
+}
+
+// A second consumer, without a handle, does the work.
+Status LocalEngine::detach(Transfer& transfer, const std::shared_ptr<Consumer>& consumer) {
+  Request request = consumer->request;
+  Holding record;
+  record.detached_parts = transfer.entry().holding.detached_parts;
+  record.detached_parts.push_back(request.part);
+  if (encode_holding(record).size() > kMaxDetachedPatternBytes) {
+    if (transfer.entry().holding.is_transient && !transfer.consumers().any())
+      contents_.remove(transfer.entry().holding.content);
+    return Error{
+        ErrorCode::kLimit,
+        absl::StrCat("the patterns of detached fetches of one content may take ",
+                     kMaxDetachedPatternBytes, " bytes; give fewer, or leave out --detach")};
+  }
+  request.timeout = Duration::zero();
+  request.reads = false;
+  Events events;
+  events.on_failed = [consumer](const Error& why) {
+    if (consumer->is_waiting()) return consumer->fail(why);
+    if (why.code == ErrorCode::kUsage) net::log_warn("a detached fetch has failed: " + why.message);
+  };
+  consumer->content = transfer.entry().holding.content;
+  transfer.attach(std::make_shared<Consumer>(context_.loop, std::move(request), std::move(events)));
+  transfer.save([consumer](const Status& saved) {
+    saved ? consumer->complete({}) : consumer->fail(saved.error());
+  });
+  return {};
+}
+
+// ---- the cache ----
+
+Result<Transfer*> LocalEngine::existing(const ContentId& id) const {
+  Transfer* const transfer = contents_.get(id);
+  if (transfer == nullptr)
+    return Error{ErrorCode::kUsage, "the agent does not have content " + id.hex() + " any more"};
+  if (transfer->entry().is_unknown)
+    return Error{ErrorCode::kMalformed,
+                 transfer->entry().problem.text + ": fetch the content again by its link"};
+  return transfer;
+}
+
+void LocalEngine::refuse(OnDone done, Error why) {
+  context_.loop.post(
+      lifetime_.guard([done = std::move(done), why = std::move(why)] { done(why); }));
+}
+
+std::vector<ContentReport> LocalEngine::report() const {
+  const std::set<ContentId> borrowed = evictor_ ? evictor_->borrowed() : std::set<ContentId>();
+  std::vector<ContentReport> reports;
+  for (const auto& [id, transfer] : contents_.all())
+    reports.emplace_back(transfer->report()).in_use |= borrowed.contains(id);
+  return reports;
+}
+
+Result<Link> LocalEngine::link_of(const ContentId& id) const {
+  P2P_ASSIGN(const Transfer* const transfer, existing(id));
+  const Holding& holding = transfer->entry().holding;
+  if (!holding.blob) return network_->link_of(holding);
+  return Error{ErrorCode::kUsage, holding.name +
+                                      " has no link: it was read from a registry or a web server, "
+                                      "and other hosts fetch it by its name there"};
+}
+
+void LocalEngine::set_pinned(const ContentId& id, bool pinned, OnDone done) {
+  const auto transfer = existing(id);
+  if (!transfer) return refuse(std::move(done), transfer.error());
+  (*transfer)->entry().holding.pinned = pinned;
+  (*transfer)->save(std::move(done));
+}
+
+void LocalEngine::remove(const ContentId& id, OnDone done) {
+  Transfer* const transfer = contents_.get(id);
+  if (transfer == nullptr) return refuse(std::move(done), existing(id).error());
+  const auto uses_data = [](const Consumer& each) {
+    return each.is_complete() ||
+           (each.reader() && (each.request.demand != Demand::kNow || each.reader()->was_read()));
+  };
+  if (!transfer->consumers().any(uses_data)) return contents_.remove(id, std::move(done));
+  refuse(std::move(done),
+         {ErrorCode::kUsage, transfer->entry().holding.name +
+                                 " is being read, or copied out of the store, or is held by a "
+                                 "mount or a follower; run the command again when that has ended"});
+}
+
+void LocalEngine::remove_unused(std::function<void(std::uint64_t)> done) {
+  const std::uint64_t before = contents_.stored_bytes();
+  evictor_->evict_unused();
+  context_.cache->change(
+      nullptr, [done = std::move(done), bytes = before - contents_.stored_bytes()](const Status&) {
+        done(bytes);
+      });
+}
+
+void LocalEngine::set_limits(const CacheLimits& limits) {
+  evictor_->set_limits(limits);
+  tidy();
+}
+
+void LocalEngine::tick() {
+  ++ticks_;
+  network_->tick();
+  seeder_.tick();
+  for (const auto& [id, transfer] : contents_.all()) transfer->tick();
+  if (evictor_ && ticks_ % kTicksPerTidy == 0) tidy();
+  if (evictor_ && ticks_ % kTicksPerClockSave == 0) context_.cache->save_clock();
+  tick_timer_.arm(net::Loop::now() + kTickInterval);
+}
+
+void LocalEngine::tidy() {
+  evictor_->enforce_limits();
+  for (const auto& [id, transfer] : contents_.all())
+    if (transfer->entry().is_dirty) transfer->save();
+  seeder_.check_paths(nullptr);
+}
+
+// ---- stopping ----
+
+void LocalEngine::stop(Duration drain, std::function<void()> done) {
+  on_stopped_ = std::move(done);
+  drain_by_ = net::Loop::now() + drain;
+  if (context_.stop.request_stop())
+    for (const auto& [id, transfer] : contents_.all()) transfer->stop();
+  context_.loop.post(lifetime_.guard([this] { this->drain(); }));
+}
+
+void LocalEngine::drain() {
+  const Time now = net::Loop::now();
+  net::Node& node = network_->node();
+  const auto any = [this](auto test) {
+    return std::ranges::any_of(contents_.all(),
+                               [&](const auto& each) { return test(*each.second); });
+  };
+  if (left_at_ == kNever) {
+    if (now < drain_by_ && any(std::mem_fn(&Transfer::is_needed_by_peers)))
+      return drain_timer_.arm(now + kDrainPoll);
+    left_at_ = now;
+    tick_timer_.arm(kNever);
+    node.stop();
+  }
+  const Duration waited = now - left_at_;
+  const bool has_left = config_.is_daemon ? node.quiet() || waited >= net::kGoodbye
+                                          : node.has_said_all() || waited >= kShortGoodbye;
+  const bool is_writing = network_->has_disk_jobs() ||
+                          any([](const Transfer& each) { return each.step() == Step::kFetching; });
+  if (!has_left || (is_writing && waited < kDiskJobsTimeout))
+    return drain_timer_.arm(now + kLeavePoll);
+  if (on_stopped_) std::exchange(on_stopped_, nullptr)();
+}
+
+}  // namespace p2p::engine

@@ -1,0 +1,63 @@
+// Network: an engine's node, with the host's keys, trackers, zone and limits. Every swarm of the
+// engine takes its settings from here.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <vector>
+
+#include "engine/cache/holding.h"
+#include "engine/network_config.h"
+#include "node/offer.h"
+
+namespace p2p::net {
+class Download;
+struct DownloadConfig;
+}  // namespace p2p::net
+
+namespace p2p::engine {
+
+class Network {
+ public:
+  Network(net::Loop& loop, NetworkConfig config);
+  ~Network();
+  // Listens, and joins the cluster. `is_seeder`: links name this host, so it answers announces.
+  Status start(bool is_seeder);
+
+  const NetworkConfig& config() const { return config_; }
+  net::Node& node() const { return *node_; }
+  std::vector<HostPort> addresses() const;
+  void set_cluster_keys(const Keyring& keys);
+  void on_new_keys(std::function<void(const Keyring&)> handler) {
+    on_new_keys_ = std::move(handler);
+  }
+  void set_limits(const net::BandwidthLimits& limits);
+
+  // The secret of the swarms that every host in reach may join.
+  Secret public_psk() const;
+  bool can_find_peers(const Holding& holding) const;
+  net::LinkOwners owners_of(const Holding& holding) const;
+  net::OfferConfig offer_config(const Holding& holding) const;
+  net::DownloadConfig download_config(const Holding& holding) const;
+  Link link_of(const Holding& holding) const;
+
+  // Ends the download, drops its swarm, and keeps it until its disk jobs are done.
+  void retire(const ContentId& content, std::unique_ptr<net::Download> download);
+  // For a worker thread: blocks while retired downloads, or their last peers, hold the content's
+  // store and its lock.
+  std::function<void()> wait_until_closed(const ContentId& content) const;
+  bool has_disk_jobs() const;
+  void tick();
+
+ private:
+  std::vector<Endpoint> advertised() const;
+
+  net::Loop& loop_;
+  NetworkConfig config_;
+  std::function<void(const Keyring&)> on_new_keys_;
+  std::unique_ptr<net::Node> node_;
+  std::vector<std::unique_ptr<net::Download>> retired_;
+  std::multimap<ContentId, std::weak_ptr<const void>> open_stores_;
+};
+
+}  // namespace p2p::engine

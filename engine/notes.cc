@@ -1,0 +1,76 @@
+#include "engine/notes.h"
+
+#include <algorithm>
+
+#include "crypto/digest.h"
+#include "engine/cache/evictor.h"
+#include "engine/network.h"
+
+namespace p2p::engine {
+
+static_assert(kMaxContents <= net::kMaxHostedSwarms &&
+              kMaxBlobs + kMaxNotes <= net::kMaxHostedBlobs);
+
+void Notes::offer(const ContentId& id, Bytes note) {
+  if (context_.is_stopping()) return;
+  Network& network = context_.network;
+  auto dropped = notes_.find(id);
+  if (dropped == notes_.end() && notes_.size() == kMaxNotes)
+    dropped =
+        std::ranges::min_element(notes_, {}, [](const auto& each) { return each.second.number; });
+  if (dropped != notes_.end()) network.node().drop(notes_.extract(dropped).mapped().swarm);
+  end_question(id);
+  Holding holding;
+  holding.content = id;
+  holding.psk = network.public_psk();
+  holding.blob = Holding::Blob{};
+  net::Offer offered{network.offer_config(holding),
+                     std::make_shared<const Manifest>(blob_manifest(0)), std::move(note)};
+  offered.owners = network.owners_of(holding);
+  notes_[id] = {net::offer(network.node(), std::move(offered)).id(), next_number_++};
+}
+
+void Notes::ask(const ContentId& id, OnAnswer done, const std::vector<HostPort>& trackers) {
+  if (const auto open = questions_.find(id); open != questions_.end())
+    return open->second.waiting.push_back(std::move(done));
+  Network& network = context_.network;
+  Holding holding;
+  holding.trackers = trackers;
+  const Transfer* const transfer = contents_.get(id);
+  const bool is_hosted =
+      notes_.contains(id) || (transfer != nullptr && transfer->step() != Step::kIdle);
+  if (is_hosted || questions_.size() == kMaxNotes || context_.is_stopping() ||
+      !network.can_find_peers(holding))
+    return context_.loop.post(lifetime_.guard([done] { done(std::nullopt); }));
+  const Secret psk = network.public_psk();
+  Question& question = questions_[id];
+  question.waiting.push_back(std::move(done));
+  question.asked = std::make_unique<net::PeerQuestion>(
+      network.node(),
+      net::QuestionConfig{id, swarm_id_of(id, psk), psk, network.owners_of(holding),
+                          kQuestionTimeout},
+      [this, id, &question](const std::optional<Bytes>& answer) {
+        context_.loop.post(
+            question.lifetime.guard([this, id, answer] { end_question(id, answer); }));
+      });
+}
+
+void Notes::end_question(const ContentId& id, const std::optional<Bytes>& answer) {
+  const auto question = questions_.extract(id);
+  if (!question) return;
+  for (const OnAnswer& done : question.mapped().waiting)
+    context_.loop.post(lifetime_.guard([done, answer] { done(answer); }));
+}
+
+void Notes::find_blob(const Sha256& digest, std::function<void(std::optional<std::uint64_t>)> done,
+                      const std::vector<HostPort>& trackers) {
+  if (const auto bytes = contents_.bytes_of_blob(digest))
+    return context_.loop.post(lifetime_.guard([done, bytes] { done(bytes); }));
+  const auto on_answer = [this, digest, done](const std::optional<Bytes>& answer) {
+    const auto manifest = answer ? decode_manifest(*answer) : Error{};
+    done(manifest ? manifest->layout().total_bytes : contents_.bytes_of_blob(digest));
+  };
+  ask(blob_id(digest, BlobKind::kOpen), on_answer, trackers);
+}
+
+}  // namespace p2p::engine

@@ -1,0 +1,54 @@
+// Notes: small facts that hosts offer each other in place of a manifest, such as the digest of an
+// image tag or the length of a blob. They stand in for an origin that is down. Nothing proves them.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <optional>
+#include <vector>
+
+#include "engine/contents.h"
+#include "node/peer_question.h"
+
+namespace p2p::engine {
+
+inline constexpr std::size_t kMaxNotes = 1000;
+inline constexpr Duration kQuestionTimeout = std::chrono::seconds(3);
+
+// Callbacks run on the loop, never within the call.
+class Notes {
+ public:
+  using OnAnswer = std::function<void(const std::optional<Bytes>&)>;
+
+  Notes(Context& context, const Contents& contents) : context_(context), contents_(contents) {}
+
+  // Replaces an earlier note of this id. Beyond kMaxNotes the oldest note is dropped.
+  void offer(const ContentId& id, Bytes note);
+  // Asks the peers at the engine's trackers and at these.
+  void ask(const ContentId& id, OnAnswer done, const std::vector<HostPort>& trackers = {});
+  // The length of a public blob that this engine or a peer has.
+  void find_blob(const Sha256& digest, std::function<void(std::optional<std::uint64_t>)> done,
+                 const std::vector<HostPort>& trackers = {});
+  // Frees the question's swarm, so that a transfer can host it.
+  void end_question(const ContentId& id, const std::optional<Bytes>& answer = std::nullopt);
+
+ private:
+  struct Note {
+    SwarmId swarm;
+    std::uint64_t number;
+  };
+  struct Question {
+    std::unique_ptr<net::PeerQuestion> asked;
+    std::vector<OnAnswer> waiting;
+    Lifetime lifetime;
+  };
+
+  Context& context_;
+  const Contents& contents_;
+  std::map<ContentId, Note> notes_;
+  std::uint64_t next_number_ = 0;
+  std::map<ContentId, Question> questions_;
+  Lifetime lifetime_;
+};
+
+}  // namespace p2p::engine

@@ -1,0 +1,262 @@
+#include "engine/reader.h"
+
+#include <algorithm>
+#include <system_error>
+#include <thread>
+#include <utility>
+
+#include "net/log.h"
+
+namespace p2p::engine {
+namespace {
+
+// Maximum number of waiting reads that get priority at once.
+constexpr std::size_t kMaxUrgent = 64;
+// Bounds Need::used while nobody collects it.
+constexpr std::size_t kMaxUsed = 4096;
+constexpr Duration kPressingTime = std::chrono::milliseconds(50);
+constexpr Duration kWorkerIdleTime = std::chrono::seconds(1);
+
+}  // namespace
+
+Reader::Reader(Config config)
+    : config_(std::move(config)), have_(config_.layout.chunk_count()), ahead_(config_.layout) {}
+
+MountPoint Reader::mount() const {
+  const std::lock_guard lock(mutex_);
+  return mount_;
+}
+
+ChunkIndex Reader::chunk_at(std::uint64_t offset) const {
+  return static_cast<ChunkIndex>(offset / config_.layout.chunk_bytes);
+}
+
+bool Reader::is_present(ChunkIndex first, ChunkIndex last) const {
+  for (ChunkIndex chunk = first; chunk <= last; ++chunk)
+    if (!have_.test(chunk)) return false;
+  return true;
+}
+
+void Reader::notify() {
+  if (!closed_ && config_.on_need && !std::exchange(is_notified_, true)) config_.on_need();
+}
+
+void Reader::note_read(std::uint64_t offset, std::size_t bytes) {
+  const bool has_moved = std::exchange(position_, chunk_at(offset)) != chunk_at(offset);
+  if (have_.all()) return;
+  ahead_.on_read(offset, bytes, config_.now());
+  if (!has_moved) return;
+  const ChunkIndex last = chunk_at(offset + bytes - 1);
+  for (ChunkIndex chunk = *position_; chunk <= last && used_.size() < kMaxUsed; ++chunk)
+    used_.push_back(chunk);
+  notify();
+}
+
+void Reader::read(Read read, std::uint64_t offset, std::size_t bytes, Done done) {
+  if (bytes == 0 || offset > size() || bytes > size() - offset)
+    return done(Error{ErrorCode::kUsage, "a read lies outside the content"});
+  {
+    const std::lock_guard lock(mutex_);
+    note_read(offset, bytes);
+  }
+  answer(read, offset, bytes, std::move(done));
+}
+
+void Reader::answer(Read read, std::uint64_t offset, std::size_t bytes, Done done) {
+  std::shared_ptr<const ChunkReader> store;
+  {
+    const std::lock_guard lock(mutex_);
+    if (is_present(chunk_at(offset), chunk_at(offset + bytes - 1))) store = store_;
+  }
+  if (!store)
+    return wait(read, offset, bytes, [=, this, done = std::move(done)](const Status& ready) {
+      run_on_worker([=, this] { ready ? answer(read, offset, bytes, done) : done(ready.error()); });
+    });
+  thread_local Bytes block;
+  if (block.size() < bytes) block.resize(bytes);
+  const MutableBytes out = MutableBytes(block).first(bytes);
+  const Status copied = copy(*store, offset, out);
+  store.reset();  // `done` may block, and the next download needs the store's lock
+  copied ? done(ByteView(out)) : done(copied.error());
+}
+
+Result<std::size_t> Reader::read_present(std::uint64_t offset, MutableBytes out) {
+  std::unique_lock lock(mutex_);
+  if (closed_) return *closed_;
+  const ChunkIndex first = chunk_at(offset), last = chunk_at(offset + out.size() - 1);
+  ChunkIndex end = first;
+  while (end <= last && have_.test(end)) ++end;
+  if (end == first) return std::size_t{0};
+  if (end <= last) out = out.first(config_.layout.offset_of(end) - offset);
+  note_read(offset, out.size());
+  const std::shared_ptr<const ChunkReader> store = store_;
+  lock.unlock();
+  P2P_TRY(copy(*store, offset, out));
+  return out.size();
+}
+
+Status Reader::copy(const ChunkReader& store, std::uint64_t offset, MutableBytes out) {
+  while (!out.empty()) {
+    const ChunkIndex chunk = chunk_at(offset);
+    const auto within = static_cast<std::uint32_t>(offset - config_.layout.offset_of(chunk));
+    const auto count = std::min<std::size_t>(out.size(), config_.layout.length_of(chunk) - within);
+    if (Status got = store.read(chunk, within, out.first(count)); !got) {
+      log_failure(got.error());
+      return got;
+    }
+    out = out.subspan(count);
+    offset += count;
+  }
+  return {};
+}
+
+void Reader::log_failure(const Error& why) {
+  const std::lock_guard lock(mutex_);
+  if (std::exchange(last_failure_, why.message) != why.message)
+    net::log_warn("a read fails: " + why.message);
+}
+
+void Reader::wait(Read read, std::uint64_t offset, std::size_t bytes,
+                  std::function<void(const Status&)> ready) {
+  const ChunkIndex first = chunk_at(offset), last = chunk_at(offset + bytes - 1);
+  std::unique_lock lock(mutex_);
+  if (!closed_ && !is_present(first, last)) {
+    const auto same = waiting_.find(read);  // a caller may poll
+    const Time since = same == waiting_.end() ? config_.now() : same->second.since;
+    waiting_.insert_or_assign(read, Waiting{first, last, std::move(ready), since});
+    return notify();
+  }
+  const Status outcome = closed_ ? *closed_ : Status();
+  lock.unlock();
+  ready(outcome);
+}
+
+void Reader::cancel(Read read) {
+  const std::lock_guard lock(mutex_);
+  waiting_.erase(read);
+}
+
+void Reader::resume(std::shared_ptr<const ChunkReader> store, Bitfield have) {
+  std::unique_lock lock(mutex_);
+  if (closed_) return;
+  mount_ = store->mount();
+  store_ = std::move(store);
+  have_ = std::move(have);
+  wake(std::move(lock));
+}
+
+void Reader::suspend() {
+  const std::lock_guard lock(mutex_);
+  store_.reset();
+  have_ = Bitfield(have_.size());
+}
+
+void Reader::add(ChunkIndex chunk) {
+  std::unique_lock lock(mutex_);
+  if (!store_) return;
+  have_.set(chunk);
+  wake(std::move(lock));
+}
+
+void Reader::close(const Error& why) {
+  suspend();
+  std::unique_lock lock(mutex_);
+  if (!closed_) closed_ = why;
+  has_work_.notify_one();
+  wake(std::move(lock));
+}
+
+void Reader::wake(std::unique_lock<std::mutex> lock) {
+  std::vector<std::function<void(const Status&)>> woken;
+  for (auto one = waiting_.begin(); one != waiting_.end();) {
+    if (closed_ || is_present(one->second.first, one->second.last))
+      woken.push_back(std::move(waiting_.extract(one++).mapped().ready));
+    else
+      ++one;
+  }
+  if (woken.empty()) return;
+  last_wake_ = config_.now();
+  const Status outcome = closed_ ? *closed_ : Status();
+  lock.unlock();
+  for (const auto& ready : woken) ready(outcome);
+}
+
+bool Reader::was_read() const {
+  const std::lock_guard lock(mutex_);
+  return position_ || !waiting_.empty();
+}
+
+Reader::Need Reader::need(bool read_ahead) {
+  const std::lock_guard lock(mutex_);
+  is_notified_ = false;
+  const Time now = config_.now();
+  Need need{{},
+            std::exchange(used_, {}),
+            !waiting_.empty(),
+            !waiting_.empty() || now < last_wake_ + kPressingTime};
+  const auto add = [&](ChunkIndex chunk) {
+    if (chunk < have_.size() && std::ranges::find(need.chunks, chunk) == need.chunks.end())
+      need.chunks.push_back(chunk);
+  };
+  for (const auto& [read, one] : waiting_)
+    if (need.chunks.size() < kMaxUrgent && now - one.since >= config_.priority_delay)
+      add(have_.next_clear(one.first));
+  if (read_ahead) {
+    for (const ChunkIndex chunk : ahead_.next(have_, now)) add(chunk);
+  } else if (position_ && config_.priority_delay == Duration::zero()) {
+    add(have_.next_clear(*position_));
+  }
+  return need;
+}
+
+void Reader::mark_awaited(Bitfield& chunks) const {
+  const std::lock_guard lock(mutex_);
+  for (const auto& [read, one] : waiting_)
+    for (ChunkIndex chunk = one.first; chunk <= one.last; ++chunk) chunks.set(chunk);
+}
+
+void Reader::review(const Verdict& verdict) {
+  std::vector<std::pair<Waiting, Error>> failed;
+  {
+    const std::lock_guard lock(mutex_);
+    for (auto one = waiting_.begin(); one != waiting_.end();) {
+      if (auto why = verdict(have_.next_clear(one->second.first), one->second.since))
+        failed.emplace_back(std::move(waiting_.extract(one++).mapped()), *std::move(why));
+      else
+        ++one;
+    }
+  }
+  for (const auto& [read, why] : failed) {
+    log_failure(why);
+    read.ready(why);
+  }
+}
+
+// The worker is detached, since neither a hung disk nor a stalled client may block the loop.
+void Reader::run_on_worker(std::function<void()> job) {
+  std::unique_lock lock(mutex_);
+  try {
+    if (!has_worker_) std::thread([self = shared_from_this()] { self->work(); }).detach();
+  } catch (const std::system_error&) {
+    lock.unlock();
+    return job();
+  }
+  has_worker_ = true;
+  jobs_.push_back(std::move(job));
+  has_work_.notify_one();
+}
+
+void Reader::work() {
+  std::unique_lock lock(mutex_);
+  for (;;) {
+    has_work_.wait_for(lock, kWorkerIdleTime, [this] { return closed_ || !jobs_.empty(); });
+    if (jobs_.empty()) break;
+    auto jobs = std::exchange(jobs_, {});
+    lock.unlock();
+    for (; !jobs.empty(); jobs.pop_front()) jobs.front()();
+    lock.lock();
+  }
+  has_worker_ = false;
+}
+
+}  // namespace p2p::engine

@@ -1,0 +1,60 @@
+// The state of an engine's contents, for `p2p list` and the metrics.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include "base/result.h"
+#include "engine/cache/holding.h"
+
+namespace p2p::engine {
+
+enum class Activity { kIdle, kChecking, kFetching, kServing };
+inline constexpr Activity kActivities[] = {Activity::kIdle, Activity::kChecking,
+                                           Activity::kFetching, Activity::kServing};
+std::string_view activity_name(Activity activity);
+
+struct Problem {
+  enum class Kind {
+    kNone,
+    kNoRoom,      // in the cache, or on its disk
+    kDamaged,     // the data no longer matches its hashes
+    kMissing,     // a seeded path, or a file in it
+    kChanged,     // a seeded file has another length
+    kNoAnswer,    // the disk of a seeded path hangs
+    kUnreadable,  // the entry's record or data
+    kNotFetched,  // no peer has it, or the fetch was cancelled
+  };
+  Kind kind = Kind::kNone;
+  std::string text;
+
+  static Problem of(const Error& why);
+};
+// As in `p2p list --json`: "no-room". Empty for kNone.
+std::string_view problem_name(Problem::Kind kind);
+
+struct ContentReport {
+  Holding holding;
+  Activity activity = Activity::kIdle;
+  std::string problem;
+  Problem::Kind problem_kind = Problem::Kind::kNone;
+  std::int64_t idle_seconds = 0;  // by the cache's clock
+  bool in_use = false;
+  std::uint64_t bytes_verified = 0;
+  std::uint64_t bytes_older = 0;  // the share of those that was reused from older versions
+  std::size_t peers = 0;
+  double rate = 0;  // bytes received a second
+};
+
+// Since the engine started.
+struct Counters {
+  std::uint64_t fetched = 0, failed = 0;  // downloads that ended
+  std::uint64_t older_bytes = 0;          // reused by downloads that succeeded
+  std::uint64_t removed = 0;              // cache entries
+  std::uint64_t origin_bytes = 0;
+};
+
+std::int64_t wall_clock_seconds();  // since 1970
+
+}  // namespace p2p::engine

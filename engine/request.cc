@@ -1,0 +1,44 @@
+#include "engine/request.h"
+
+namespace p2p::engine {
+
+OlderVersions older_at(std::vector<std::filesystem::path> paths) {
+  if (paths.empty()) return nullptr;
+  return [paths = std::move(paths)]() -> Result<std::vector<OldSource>> {
+    std::vector<OldSource> sources;
+    for (const std::filesystem::path& path : paths) {
+      P2P_ASSIGN(OldSource source, OldContents::source_at(path));
+      sources.push_back(std::move(source));
+    }
+    return sources;
+  };
+}
+
+Status check_request(const Request& request, bool is_blob) {
+  const auto refuse = [](const char* why) { return Error{ErrorCode::kUsage, why}; };
+  P2P_TRY(check_patterns(request.part));
+  if (request.older && request.detach)
+    return refuse(
+        "--from and --detach do not combine: the older version is read by this command, which "
+        "--detach ends at once");
+  if (request.older && request.demand == Demand::kOnRead)
+    return refuse(
+        "--from and --on-demand do not combine: --from copies all shared data first, and "
+        "--on-demand stores only what is read");
+  if (!is_blob && !std::holds_alternative<UrlSource>(request.source)) return {};
+  if (!request.part.empty())
+    return refuse("--only and --except choose files of a folder; a URL names one file");
+  if (request.older)
+    return refuse(
+        "--from needs a link: the chunk hashes of a file at a URL are not known in advance, so no "
+        "older data can be matched");
+  if (request.detach)
+    return refuse(
+        "--detach is for links: the agent does not store a URL and its credentials, so it could "
+        "not go on after a restart");
+  if (request.demand == Demand::kOnRead)
+    return refuse("--on-demand needs a link: a file at a URL can be checked only as a whole");
+  return {};
+}
+
+}  // namespace p2p::engine

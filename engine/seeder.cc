@@ -1,0 +1,227 @@
+#include "engine/seeder.h"
+
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "crypto/digest.h"
+#include "engine/cache/cache.h"
+#include "engine/cache/evictor.h"
+#include "engine/in_place.h"
+#include "engine/network.h"
+#include "net/log.h"
+#include "node/own_address.h"
+#include "storage/scan.h"
+
+namespace p2p::engine {
+namespace {
+
+// Callers of check_paths() wait at most this long.
+constexpr Duration kCheckWait = std::chrono::seconds(1);
+// A larger folder is checked by a sample of its files.
+constexpr std::size_t kMaxCheckedFiles = 10'000;
+
+// Reads no data. `manifest` may be null.
+Problem check_path(const std::filesystem::path& path, std::shared_ptr<const Manifest> manifest) {
+  struct stat there {};
+  if (stat(path.c_str(), &there) != 0) {
+    const int failure = errno;
+    const bool is_gone = failure == ENOENT || failure == ENOTDIR;
+    return {Problem::Kind::kMissing,
+            is_gone ? path.string() + " is gone" : system_error("look at", path, failure).message};
+  }
+  if (!manifest) return {};
+  const auto files = FileSet::open(std::move(manifest), path, FileSet::Mode::kRead);
+  const Status seen = files ? (*files)->check_lengths(kMaxCheckedFiles) : Status(files.error());
+  if (seen) return {};
+  const bool has_changed = seen.error().code == ErrorCode::kCorrupt;
+  return {has_changed ? Problem::Kind::kChanged : Problem::Kind::kMissing, seen.error().message};
+}
+
+struct Scanned {
+  Scan scan;
+  Bytes encoded;
+};
+
+Result<Scanned> scan_for(const SeedRequest& request, ScanOptions options) {
+  // A link does not say its chunk size, and a local copy comes without one: all are tried then.
+  for (std::uint32_t next = kMinChunkBytes;; next *= 2) {
+    P2P_ASSIGN(Scan scan, scan_path(request.path, options));
+    Bytes encoded = encode_manifest(*scan.manifest);
+    if (!request.link || request.link->content == content_id_of(encoded))
+      return Scanned{std::move(scan), std::move(encoded)};
+    if (!request.is_transient || next > kMaxChunkBytes)
+      return Error{ErrorCode::kCorrupt, request.path.string() + " is not what the link names"};
+    options.chunk_bytes = next;
+  }
+}
+
+}  // namespace
+
+void Seeder::seed(SeedRequest request, OnLink done) {
+  std::optional<ContentId> before;
+  for (const auto& [id, transfer] : contents_.all())
+    if (transfer->entry().holding.source == request.path && !request.rehash) before = id;
+  auto scanned = std::make_shared<Result<Scanned>>(Error{});
+  context_.loop.work(
+      request.path, net::Loop::Job::kLong,
+      [request, scanned, before, catalog = context_.cache ? context_.cache->catalog() : nullptr,
+       stop = context_.stop.get_token()] {
+        ScanOptions options;
+        options.chunk_bytes = request.chunk_bytes;
+        options.name = request.name;
+        options.job.stop = stop;
+        options.job.progress = [&](std::uint64_t hashed, std::uint64_t total) {
+          if (request.on_progress && !stop.stop_requested()) request.on_progress(hashed, total);
+        };
+        if (before && catalog)
+          if (auto known = catalog->load_record(*before))
+            options.known = std::make_shared<HashRecord>(*std::move(known));
+        *scanned = scan_for(request, options);
+      },
+      lifetime_.guard([this, request, scanned, done = std::move(done)] {
+        if (context_.is_stopping()) return done(context_.stopping_error());
+        if (!*scanned) return done(scanned->error());
+        const Status served =
+            on_scanned(request, std::move((*scanned)->scan), (*scanned)->encoded, done);
+        if (!served) done(served.error());
+      }));
+}
+
+Status Seeder::on_scanned(const SeedRequest& request, Scan scan, const Bytes& encoded,
+                          const OnLink& done) {
+  const ContentId id = content_id_of(encoded);
+  if (request.on_notes) request.on_notes(scan.notes);
+  for (const auto& [other, stale] : contents_.all()) {
+    if (stale->entry().holding.source != request.path || other == id) continue;
+    net::log_info(absl::StrCat(request.path.string(), " has changed: content ", other.short_hex(),
+                               " is no longer served"));
+    stale->consumers().fail(
+        {ErrorCode::kCorrupt, request.path.string() + ", where it was, has changed"});
+    contents_.remove(other);
+    break;
+  }
+  const bool is_known = contents_.get(id) != nullptr;
+  if (!is_known && context_.evictor != nullptr) P2P_TRY(context_.evictor->admit(false));
+  Transfer& transfer =
+      is_known
+          ? *contents_.get(id)
+          : contents_.add(id, context_.cache ? context_.cache : in_place_storage(context_.loop));
+  CacheEntry& entry = transfer.entry();
+  const auto link_when_saved = [&] {
+    return lifetime_.guard(
+        [done, link = context_.network.link_of(entry.holding)](const Status& saved) {
+          done(saved ? Result<Link>(link) : saved.error());
+        });
+  };
+  // The cache's own copy is safer than a path that others may change. It then stays, as a path
+  // would.
+  if (entry.holding.in_store() && entry.is_complete() && transfer.step() != Step::kIdle) {
+    entry.holding.pinned |= !request.is_transient;
+    transfer.save(link_when_saved());
+    return {};
+  }
+  const CacheEntry before = entry;
+  entry = CacheEntry{holding_for(request, *scan.manifest, before, is_known && !before.is_unknown),
+                     scan.manifest};
+  transfer.touch();
+  if (context_.cache)
+    context_.cache->change(
+        [holding = entry.holding, encoded,
+         record = std::move(scan.record)](const Catalog& catalog) -> Status {
+          P2P_TRY(catalog.save_manifest(holding.content, encoded));
+          P2P_TRY(catalog.save_record(holding.content, record));
+          return catalog.save(holding);
+        },
+        request.is_transient ? OnDone() : link_when_saved());
+  transfer.serve(std::move(scan.files));
+  if (context_.cache && is_known && before.holding.in_store()) context_.cache->remove_data(before);
+  // A transient entry needs its consumer before the loop turns.
+  if (request.is_transient || !context_.cache) link_when_saved()(Status());
+  return {};
+}
+
+// A known content keeps its secret, and so its link.
+Holding Seeder::holding_for(const SeedRequest& request, const Manifest& manifest,
+                            const CacheEntry& before, bool is_known) const {
+  Holding holding;
+  holding.content = before.holding.content;
+  holding.state = Holding::State::kComplete;
+  const Keyring& keys = context_.network.config().cluster_keys;
+  const auto secret = request.link ? request.link->secret : std::nullopt;
+  holding.psk =
+      is_known ? before.holding.psk : secret.value_or(keys.empty() ? Secret::random() : keys[0]);
+  holding.has_link_secret = is_known       ? before.holding.has_link_secret
+                            : request.link ? secret.has_value()
+                                           : keys.empty();
+  if (request.link) {
+    holding.trackers = request.link->trackers;
+    holding.seeders = request.link->seeders;
+    holding.members = request.link->members;
+  }
+  net::add_addresses(holding.trackers, request.trackers);
+  holding.name = manifest.name;
+  holding.bytes = manifest.layout().total_bytes;
+  holding.pinned = before.holding.pinned;
+  holding.added = before.holding.added;
+  holding.source = request.path.string();
+  holding.is_transient = request.is_transient;
+  return holding;
+}
+
+// One check at a time for each path, since its disk may hang.
+void Seeder::check_paths(std::function<void()> done) {
+  const Time now = net::Loop::now();
+  for (const auto& [id, transfer] : contents_.all()) {
+    CacheEntry& entry = transfer->entry();
+    if (entry.holding.in_store() || entry.is_unknown) continue;
+    if (const auto [check, is_new] = checks_.try_emplace(id, now); !is_new) {
+      if (now - check->second >= kDiskTimeout)
+        entry.problem = {Problem::Kind::kNoAnswer,
+                         absl::StrCat("the disk with ", entry.holding.source, " does not answer")};
+      continue;
+    }
+    auto found = std::make_shared<Problem>();
+    context_.loop.work(
+        entry.holding.source, net::Loop::Job::kShort,
+        [path = entry.holding.source, manifest = entry.manifest, found] {
+          *found = check_path(path, manifest);
+        },
+        lifetime_.guard([this, id = id, found] {
+          on_path_checked(id, std::move(*found));
+          tick();
+        }));
+  }
+  if (!done) return;
+  waiting_for_checks_.push_back(std::move(done));
+  context_.loop.post(lifetime_.guard([this] { tick(); }));
+}
+
+void Seeder::tick() {
+  const Time now = net::Loop::now();
+  if (std::ranges::any_of(checks_,
+                          [now](const auto& check) { return now - check.second < kCheckWait; }))
+    return;
+  for (const auto& done : std::exchange(waiting_for_checks_, {})) done();
+}
+
+void Seeder::on_path_checked(const ContentId& id, Problem found) {
+  using Kind = Problem::Kind;
+  checks_.erase(id);
+  Transfer* const transfer = contents_.get(id);
+  if (transfer == nullptr || transfer->entry().holding.in_store()) return;
+  Problem& problem = transfer->entry().problem;
+  if (found.kind != Kind::kNone) {
+    absl::StrAppend(&found.text, ": put it back, or forget it by `p2p rm ", id.hex().substr(0, 12),
+                    "`");
+    problem = std::move(found);
+  } else if (problem.kind == Kind::kMissing || problem.kind == Kind::kChanged ||
+             problem.kind == Kind::kNoAnswer) {
+    problem = {};
+    if (transfer->step() == Step::kIdle) transfer->restore();
+  }
+}
+
+}  // namespace p2p::engine

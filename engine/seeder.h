@@ -1,0 +1,62 @@
+// Seeder: serves paths of this host from where they are, and watches that they still exist.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "engine/contents.h"
+
+namespace p2p {
+struct Scan;
+}
+
+namespace p2p::engine {
+
+// A seeded path whose check takes this long is reported as hanging.
+inline constexpr Duration kDiskTimeout = std::chrono::seconds(30);
+
+struct SeedRequest {
+  std::filesystem::path path;      // absolute
+  std::optional<Link> link;        // to become one more seeder of this link
+  std::vector<HostPort> trackers;  // for the link, in addition to the engine's
+  std::optional<std::uint32_t> chunk_bytes;
+  std::string name;  // of the content; empty: that of the path
+  bool rehash = false;
+  bool is_transient = false;  // the caller attaches a consumer, and the seeding ends with that
+  // Called on the hashing threads.
+  std::function<void(std::uint64_t done_bytes, std::uint64_t total_bytes)> on_progress = nullptr;
+  // Warnings about the path, a sentence each.
+  std::function<void(const std::vector<std::string>& notes)> on_notes = nullptr;
+};
+
+// Callbacks run on the loop, never within the call, and not after the seeder is gone.
+class Seeder {
+ public:
+  using OnLink = std::function<void(Result<Link>)>;
+
+  Seeder(Context& context, Contents& contents) : context_(context), contents_(contents) {}
+
+  // Files that have not changed since the path was last seeded are not hashed again.
+  void seed(SeedRequest request, OnLink done);
+  // Updates the problems of all seeded paths. `done` may be null, and does not wait for a hung
+  // disk.
+  void check_paths(std::function<void()> done);
+  void tick();
+
+ private:
+  Status on_scanned(const SeedRequest& request, Scan scan, const Bytes& encoded,
+                    const OnLink& done);
+  Holding holding_for(const SeedRequest& request, const Manifest& manifest,
+                      const CacheEntry& before, bool is_known) const;
+  void on_path_checked(const ContentId& id, Problem found);
+
+  Context& context_;
+  Contents& contents_;
+  std::map<ContentId, Time> checks_;  // that are running, with their start
+  std::vector<std::function<void()>> waiting_for_checks_;
+  Lifetime lifetime_;
+};
+
+}  // namespace p2p::engine

@@ -1,0 +1,82 @@
+#include "engine/stream.h"
+
+#include <mutex>
+#include <system_error>
+#include <thread>
+
+#include "absl/strings/str_cat.h"
+
+namespace p2p::engine {
+namespace {
+
+struct Range {
+  std::uint64_t first = 0, end = 0;
+};
+
+Result<Range> range_of_file(const Manifest& manifest, const Part* part) {
+  if (part == nullptr && manifest.root == Manifest::Root::kFolder)
+    return Error{ErrorCode::kUsage,
+                 absl::StrCat(manifest.name,
+                              " is a folder, which has no one stream of bytes: fetch it to a path, "
+                              "or choose one file of it by --only")};
+  Range range;
+  std::size_t files = 0;
+  std::uint64_t start = 0;
+  for (std::size_t i = 0; i < manifest.entries.size(); ++i) {
+    const Entry& entry = manifest.entries[i];
+    if ((part == nullptr || part->chosen[i]) && entry.is_file() && ++files == 1)
+      range = {start, start + entry.size_bytes};
+    start += entry.size_bytes;
+  }
+  if (files == 1) return range;
+  return Error{
+      ErrorCode::kUsage,
+      absl::StrCat(files, " files of ", manifest.name,
+                   " match, and stdout takes one: choose it by --only, or fetch them to a path")};
+}
+
+Status copy(ByteSource& source, Range range, std::uint32_t chunk_bytes, const Stream::Sink& sink) {
+  for (Bytes block; range.first < range.end; range.first += block.size()) {
+    block.resize(std::min(chunk_bytes - range.first % chunk_bytes, range.end - range.first));
+    P2P_TRY(read_blocking(source, range.first, block));
+    P2P_TRY(sink(block));
+  }
+  return {};
+}
+
+}  // namespace
+
+struct Stream::State {
+  std::mutex mutex;
+  net::Loop* loop = nullptr;  // null once the stream is gone
+};
+
+Result<std::unique_ptr<Stream>> Stream::start(net::Loop& loop, Handle& handle, Sink sink,
+                                              std::function<void(const Status&)> done) {
+  P2P_ASSIGN(const Range range, range_of_file(*handle.manifest(), handle.part()));
+  auto stream = std::make_unique<Stream>();
+  stream->state_ = std::make_shared<State>();
+  stream->state_->loop = &loop;
+  try {
+    std::thread([state = stream->state_, source = handle.bytes(), range,
+                 chunk_bytes = handle.manifest()->chunk_bytes, sink = std::move(sink),
+                 done = std::move(done)] {
+      const Status outcome = copy(*source, range, chunk_bytes, sink);
+      const std::lock_guard lock(state->mutex);
+      if (state->loop == nullptr) return;
+      state->loop->post([state, done, outcome] {
+        if (state->loop != nullptr) done(outcome);
+      });
+    }).detach();
+  } catch (const std::system_error& failure) {
+    return Error{ErrorCode::kIo, absl::StrCat("cannot start a thread: ", failure.what())};
+  }
+  return stream;
+}
+
+Stream::~Stream() {
+  const std::lock_guard lock(state_->mutex);
+  state_->loop = nullptr;
+}
+
+}  // namespace p2p::engine

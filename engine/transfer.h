@@ -1,0 +1,109 @@
+// Transfer: the state machine of one content.
+//
+//   idle -> looking -> serving                            the storage has it, unchanged
+//                   -> checking -> sealing -> serving     it has data that must be hashed first
+//                   -> fetching -> sealing -> serving
+//                               -> serving a part         and back, when more is selected
+//
+// Each request for a served content compares its file stamps, and a change leads to checking. A
+// failure leads to idle, with the verified chunks kept. A consumer completes only when its result,
+// and its pin, survive a crash.
+#pragma once
+
+#include <memory>
+#include <optional>
+#include <stop_token>
+
+#include "engine/consumers.h"
+#include "engine/context.h"
+#include "engine/lifetime.h"
+#include "engine/stage.h"
+#include "engine/storage.h"
+
+namespace p2p::net {
+class HostedSwarm;
+struct BlobConfig;
+}  // namespace p2p::net
+
+namespace p2p::engine {
+
+class Attempt;
+
+// Downloads of one blob, if peers sign wrong chunks.
+inline constexpr unsigned kMaxBlobAttempts = 3;
+
+class Transfer {
+ public:
+  // `remove` destroys the transfer, once nothing of it is worth keeping.
+  Transfer(Context& context, std::shared_ptr<Storage> storage, const ContentId& id,
+           std::function<void()> remove);
+  ~Transfer();
+
+  CacheEntry& entry() { return entry_; }
+  const CacheEntry& entry() const { return entry_; }
+  Consumers& consumers() { return consumers_; }
+  Step step() const { return stage_.step(); }
+  // Null while it is not hosted.
+  net::HostedSwarm* swarm() const { return swarm_; }
+  bool is_needed_by_peers() const;
+  bool is_in_use() const;
+  ContentReport report() const;
+
+  // `is_new`: the storage is known to have nothing of the content.
+  void attach(const std::shared_ptr<Consumer>& consumer, bool is_new = false);
+  // Serves what the storage has, and resumes the detached requests of the record.
+  void restore();
+  // Serves these complete files, in place of whatever it did.
+  void serve(std::shared_ptr<const ChunkReader> files);
+  // Evicts the less recently used half of the chunks that only on-demand readers need. False if
+  // there are none.
+  bool evict_chunks();
+  // Gives back room that is reserved for on-demand reads, down to this size of the entry.
+  void limit_reads(std::uint64_t bytes);
+  void touch();
+  void save(OnDone done = nullptr);
+  void tick();
+  // Fails the handles, and ends downloads. A complete content is served on.
+  void stop();
+
+ private:
+  bool adopt(const Request& request);
+  void adopt_blob(const BlobSource& blob);
+  void add_detached(PartPatterns part);
+  void update();
+  void record_intent();
+
+  void look();
+  void on_looked(Found found);
+  void check();
+  void on_checked(Result<std::vector<FileStamp>> outcome);
+  void check_stamps();
+  void download(bool is_new = false);
+  net::BlobConfig blob_config() const;
+  void restart();
+  void on_downloaded();
+  void on_download_failed(const Error& why);
+  bool may_retry_blob(const Error& why);
+  void seal(std::optional<std::vector<FileStamp>> as_checked = std::nullopt);
+  void on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> sealed);
+  void complete_consumers(std::uint64_t until);
+
+  void host();
+  bool is_hosted_with_data() const;
+  void unhost();
+  void fail(Problem problem, const Error& why);
+
+  Context& context_;
+  const std::shared_ptr<Storage> storage_;
+  const std::function<void()> remove_;
+  Lifetime lifetime_;
+  CacheEntry entry_;
+  Consumers consumers_;
+  Stage stage_;
+  std::unique_ptr<Attempt> attempt_;   // after a download it goes on serving
+  net::HostedSwarm* swarm_ = nullptr;  // owned by the node
+  std::stop_source stop_check_;
+  RefusedSigners refused_;  // of a blob
+};
+
+}  // namespace p2p::engine

@@ -1,0 +1,11 @@
+p2p_test(engine
+  catalog_test.cc
+  clock_test.cc
+  engine_random_test.cc
+  holding_test.cc
+  local_engine_test.cc
+  older_test.cc
+  read_ahead_test.cc
+  reader_test.cc
+  retention_test.cc
+)

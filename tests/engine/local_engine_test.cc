@@ -1,0 +1,371 @@
+#include "engine/local_engine.h"
+
+#include <catch2/catch.hpp>
+
+#include "tests/engine/hosts.h"
+
+using namespace p2p;
+using namespace p2p::engine;
+using namespace p2p::engine::test;
+
+TEST_CASE("what was damaged of a complete content goes, where the agent died before it did") {
+  const OnDisk disk;
+  Release release = disk.release("thing", 2 * kMiB);
+  disk.put(release, State::kComplete);
+  disk.put_damaged(release);
+  {
+    Host host(disk);
+    host.run_until_served(release);
+    CHECK(host.agent().stored_bytes() == 2 * kMiB);
+  }
+  CHECK_FALSE(disk.has_damaged(release));
+  CHECK(fs::is_empty(disk.store() / "removed"));
+  CHECK(fs::exists(disk.place_of(release) / "data"));
+}
+
+TEST_CASE("it goes also where the agent died before it knew the content to be complete") {
+  const OnDisk disk;
+  Release release = disk.release("thing", 2 * kMiB);
+  disk.put(release, State::kWanted);
+  disk.put_damaged(release);
+  {
+    Host host(disk);
+    host.run_until_is(release, Activity::kServing);
+    CHECK(host.agent().stored_bytes() == 2 * kMiB);
+  }
+  CHECK_FALSE(disk.has_damaged(release));
+}
+
+TEST_CASE("of a content that was given up what is damaged stays, and counts after a restart") {
+  const OnDisk disk;
+  Release release = disk.release("thing", 2 * kMiB);
+  disk.put(release, State::kPartial, false);
+  disk.put_damaged(release);
+  {
+    Host host(disk);
+    host.run_until([&] { return host.agent().stored_bytes() == 2 * kMiB; });
+  }
+  CHECK(disk.has_damaged(release));
+}
+
+TEST_CASE("data that somebody removed leaves nothing that counts as damaged") {
+  const OnDisk disk;
+  Release release = disk.release("thing", 2 * kMiB);
+  disk.put(release, State::kComplete);
+  Host host(disk);
+  host.run_until_served(release);
+  fs::remove(disk.place_of(release) / "data");
+  host.want(release);
+  host.run_until_is(release, Activity::kFetching);
+  CHECK(host.agent().stored_bytes() == 2 * kMiB);
+}
+
+TEST_CASE("a content whose manifest is on the disk already has its name and counts") {
+  const OnDisk disk;
+  Release release = disk.release("thing", 2 * kMiB);
+  disk.put_manifest(release);
+  Host host(disk);
+  host.want(release);
+  host.run_until_is(release, Activity::kFetching);
+  CHECK(host.report_of(release)->holding.name == "thing");
+  CHECK(host.agent().stored_bytes() == 2 * kMiB);
+}
+
+TEST_CASE("what one fetch has borrowed makes room for another") {
+  const OnDisk disk;
+  Release old = disk.release("thing-1", 2 * kMiB), next = disk.release("thing-2", 2 * kMiB);
+  Release other = disk.release("else", 2 * kMiB);
+  disk.put(old, State::kComplete);
+  disk.put(next, State::kWanted, false);
+  disk.put_manifest(other);
+  Host host(disk, 5 * kMiB);
+  host.run_until_is(next, Activity::kFetching);
+  REQUIRE(host.report_of(old)->in_use);
+  host.want(other);
+  host.run_until_is(other, Activity::kFetching);
+  CHECK_FALSE(host.report_of(old).has_value());
+  CHECK(host.report_of(next)->activity == Activity::kFetching);
+}
+
+TEST_CASE("what one fetch has borrowed stays where another has no room without it either") {
+  const OnDisk disk;
+  Release old = disk.release("thing-1", 2 * kMiB), next = disk.release("thing-2", 2 * kMiB);
+  Release other = disk.release("else", 4 * kMiB);
+  disk.put(old, State::kComplete);
+  disk.put(next, State::kWanted, false);
+  disk.put_manifest(other);
+  Host host(disk, 5 * kMiB);
+  host.run_until_is(next, Activity::kFetching);
+  host.want(other);
+  host.run_until([&] { return !host.report_of(other)->problem.empty(); });
+  CHECK(host.report_of(other)->problem_kind == Problem::Kind::kNoRoom);
+  CHECK(host.report_of(other)->activity == Activity::kIdle);
+  CHECK(host.report_of(old)->in_use);
+  CHECK(host.report_of(next)->activity == Activity::kFetching);
+}
+
+TEST_CASE("what was borrowed is given back as soon as nothing was found in it") {
+  const OnDisk disk;
+  Release old = disk.release("thing-1", 2 * kMiB), next = disk.release("thing-2", 2 * kMiB);
+  disk.put(old, State::kComplete);
+  disk.put_manifest(next);
+  Host host(disk);
+  host.run_until_served(old);
+  fs::remove(disk.place_of(old) / "data");
+  host.want(next);
+  host.run_until_is(next, Activity::kFetching);
+  host.run_until([&] { return !host.report_of(old)->in_use; });
+  CHECK(host.report_of(next)->activity == Activity::kFetching);
+}
+
+TEST_CASE("for want of room the older version goes first, then what is damaged") {
+  for (const std::uint64_t most : {7, 5, 3}) {
+    const OnDisk disk;
+    Release old = disk.release("thing-1", 2 * kMiB), next = disk.release("thing-2", 2 * kMiB);
+    disk.put(old, State::kComplete);
+    disk.put(next, State::kWanted, false);
+    disk.put_damaged(next);
+    {
+      Host host(disk, most * kMiB);
+      host.run_until_is(next, Activity::kFetching);
+      CHECK(host.report_of(old).has_value() == (most == 7));
+      CHECK(host.report_of(next)->activity == Activity::kFetching);
+      CHECK(host.agent().stored_bytes() == (most - 1) * kMiB);
+    }
+    CHECK(disk.has_damaged(next) == (most > 3));
+  }
+}
+
+TEST_CASE("who is told of progress may release any order of the content") {
+  const OnDisk disk;
+  Release release = disk.release("thing", 2 * kMiB);
+  disk.put(release, State::kWanted, false);
+  Host host(disk);
+  std::vector<OrderId> orders;
+  int told = 0;
+  for (int i = 0; i < 3; ++i) {
+    OrderHandlers handlers{nullptr, [](const Ready&) {}, [](const Error&) {}};
+    handlers.on_progress = [&](const net::FetchProgress&) {
+      ++told;
+      for (const OrderId order : orders) host.agent().release(order);
+    };
+    orders.push_back(host.agent().fetch({release.link()}, std::move(handlers)));
+  }
+  host.run_until([&] { return told > 0; });
+  CHECK(told == 1);
+}
+
+TEST_CASE("what is removed while it is fetched, and wanted again at once, is fetched") {
+  const OnDisk disk, seeding;
+  Release release = disk.release("thing", 2 * kMiB);
+  Host seeder(seeding);
+  Result<Link> link = Error{};
+  bool seeded = false;
+  seeder.agent().seed({release.source, release.link()}, [&](Result<Link> made) {
+    link = std::move(made);
+    seeded = true;
+  });
+  seeder.run_until([&] { return seeded; });
+  REQUIRE(link.has_value());
+  disk.put_manifest(release);
+  Host host(disk, 0, &seeder);
+  bool removed = false;
+  std::optional<Status> outcome;
+  host.agent().fetch({*link},
+                     {nullptr, [](const Ready&) {}, [&](const Error&) { removed = true; }});
+  host.run_until_is(release, Activity::kFetching);
+  Status gone = Error{};
+  host.agent().remove(release.id(), [&](const Status& done) { gone = done; });
+  CHECK(removed);
+  host.agent().fetch({*link}, {nullptr, [&](const Ready&) { outcome = Status(); },
+                               [&](const Error& why) { outcome = why; }});
+  host.run_until([&] { return outcome.has_value(); });
+  INFO((*outcome ? "" : outcome->error().message));
+  CHECK(outcome->has_value());
+  CHECK(gone.has_value());
+}
+
+TEST_CASE("whoever asks for a content, or seeds it, while it is checked and sealed is answered") {
+  const OnDisk disk;
+  Release release = disk.release("thing", 2 * kMiB);
+  disk.put(release, State::kWanted);
+  Host host(disk);
+  int asked = 0, ready = 0, seeded = 0;
+  host.run_until([&] {  // at each step of it
+    ++asked;
+    host.agent().fetch({release.link()}, {nullptr, [&](const Ready&) { ++ready; },
+                                          [](const Error& why) { FAIL(why.message); }});
+    host.agent().seed({release.source},
+                      [&](const Result<Link>& link) { seeded += link.has_value(); });
+    return host.report_of(release)->activity == Activity::kServing;
+  });
+  host.run_until([&] { return ready == asked && seeded == asked; });
+}
+
+TEST_CASE("what was answered is on the disk, whatever else is being written") {
+  const OnDisk disk;
+  Release release = disk.release("thing", 2 * kMiB), other = disk.release("other", kMiB);
+  disk.put(release, State::kWanted);
+  disk.put(other, State::kComplete);
+  Host host(disk);
+  const auto on_disk = [&](const Release& one) {
+    std::ifstream file(disk.place_of(one) / "holding");
+    const std::string text(std::istreambuf_iterator<char>(file), {});
+    return decode_holding(text, one.id());
+  };
+  CHECK(host.answer_to([&](auto done) { host.agent().set_pinned(release.id(), true, done); }));
+  CHECK(on_disk(release)->pinned);
+  host.run_until_is(release, Activity::kServing);
+  // A pin that comes while the content is sealed does not bring its old state back.
+  CHECK(host.answer_to([&](auto done) { host.agent().set_pinned(release.id(), false, done); }));
+  CHECK_FALSE(on_disk(release)->pinned);
+  CHECK(on_disk(release)->state == State::kComplete);
+  CHECK(host.answer_to([&](auto done) { host.agent().remove(other.id(), done); }));
+  CHECK_FALSE(fs::exists(disk.place_of(other)));
+  CHECK_FALSE(host.answer_to([&](auto done) { host.agent().remove(other.id(), done); }));
+  CHECK_FALSE(host.answer_to([&](auto done) { host.agent().set_pinned(other.id(), true, done); }));
+}
+
+TEST_CASE("no clock of the machine makes a content old, and the time that agents ran does") {
+  const OnDisk disk;
+  constexpr std::int64_t kDay = 24 * 3600;
+  Release old = disk.release("old", kMiB), odd = disk.release("odd", kMiB);
+  Release released = disk.release("released", kMiB);
+  old.holding.used_at = 0;
+  odd.holding.used_at = 29 * kDay;
+  odd.holding.last_used = -5;         // used in 1969
+  released.holding.last_used = kDay;  // as an older version has it, without the store's clock
+  for (Release* const each : {&old, &odd, &released}) disk.put(*each, State::kComplete);
+  REQUIRE(Catalog::open(disk.store())->save_clock(31 * kDay).has_value());
+  Host host(disk);
+  for (const Release* const each : {&old, &odd, &released}) host.run_until_served(*each);
+  CHECK(host.report_of(odd)->idle_seconds / kDay == 2);
+  CHECK(host.report_of(released)->idle_seconds < kDay);
+  AgentPolicy policy;
+  policy.max_idle_seconds = 30 * kDay;
+  host.agent().set_policy(policy);
+  CHECK_FALSE(host.report_of(old).has_value());
+  CHECK(host.report_of(odd).has_value());
+  CHECK(host.report_of(released).has_value());
+}
+
+TEST_CASE("nothing goes for a fetch that does not fit, and that takes no room of others") {
+  const OnDisk disk;
+  Release small = disk.release("small", kMiB), large = disk.release("large", 4 * kMiB);
+  disk.put(small, State::kComplete);
+  disk.put_manifest(large);
+  Host host(disk, 3 * kMiB);
+  host.run_until_served(small);
+  std::optional<Error> why;
+  host.agent().fetch({large.link()},
+                     {nullptr, [](const Ready&) {}, [&](const Error& told) { why = told; }});
+  host.run_until([&] { return why.has_value(); });
+  CHECK(why->code == ErrorCode::kLimit);
+  CHECK(host.report_of(large)->problem_kind == Problem::Kind::kNoRoom);
+  CHECK(host.agent().stored_bytes() == kMiB);
+  host.agent().set_policy(host.agent().policy());  // tidies up
+  CHECK(host.report_of(small).has_value());
+}
+
+TEST_CASE("a content whose record is of another version is counted, listed and can be had again") {
+  const OnDisk disk;
+  Release release = disk.release("thing", 2 * kMiB), gone = disk.release("gone", kMiB);
+  for (Release* const each : {&release, &gone}) {
+    disk.put(*each, State::kComplete);
+    std::ofstream(disk.place_of(*each) / "holding") << "{\"version\": 2}";
+  }
+  Host host(disk);
+  CHECK(host.agent().stored_bytes() == 3 * kMiB);
+  CHECK(host.report_of(release)->problem_kind == Problem::Kind::kUnreadable);
+  CHECK(host.report_of(release)->holding.name == "thing");
+  CHECK_FALSE(host.agent().link_of(release.id()).has_value());
+  CHECK_FALSE(
+      host.answer_to([&](auto done) { host.agent().set_pinned(release.id(), true, done); }));
+  CHECK(host.answer_to([&](auto done) { host.agent().remove(gone.id(), done); }));
+  host.want(release);
+  host.run_until_is(release, Activity::kServing);
+  CHECK(host.report_of(release)->problem.empty());
+  CHECK(host.report_of(release)->holding.state == State::kComplete);
+}
+
+TEST_CASE("a seeded path that is gone is said to be, and served again when it is back") {
+  const OnDisk disk;
+  Release release = disk.release("thing", kMiB);
+  const fs::path away = release.source.string() + ".away";
+  bool seeded = false;
+  {
+    Host host(disk);
+    host.agent().seed({release.source},
+                      [&](const Result<Link>& link) { seeded = link.has_value(); });
+    host.run_until([&] { return seeded; });
+  }
+  fs::rename(release.source, away);
+  Host host(disk);
+  host.run_until([&] { return host.report_of(release)->problem_kind == Problem::Kind::kMissing; });
+  CHECK(host.report_of(release)->activity == Activity::kIdle);
+  fs::rename(away, release.source);
+  host.run_until([&] {
+    host.agent().set_policy({});  // looks after all
+    return host.report_of(release)->activity == Activity::kServing;
+  });
+  CHECK(host.report_of(release)->problem.empty());
+}
+
+TEST_CASE("what is removed and wanted again at once is not taken for what lies there still") {
+  const OnDisk disk;
+  Release release = disk.release("thing", kMiB);
+  disk.put(release, State::kComplete);
+  Host host(disk);
+  host.run_until_served(release);
+  bool removed = false;
+  host.agent().remove(release.id(), [&](const Status& done) { removed = done.has_value(); });
+  host.want(release);
+  host.run_until_is(release, Activity::kFetching);
+  CHECK(removed);
+  CHECK(host.report_of(release)->holding.state == State::kWanted);
+}
+
+TEST_CASE("an agent that stops gives up what it hashes") {
+  const OnDisk disk;
+  const fs::path large = disk.store() / "large";
+  std::ofstream(large).flush();
+  fs::resize_file(large, 1'000'000 * kMiB);  // a hole: longer to hash than the test may take
+  Host host(disk);
+  SeedOrder order;
+  order.path = large;
+  std::optional<Result<Link>> answer;
+  host.agent().seed(std::move(order), [&](Result<Link> link) { answer = std::move(link); });
+  bool is_stopped = false;
+  host.agent().stop([&] { is_stopped = true; });
+  host.run_until([&] { return is_stopped && answer.has_value(); });
+  CHECK(answer->error().code == ErrorCode::kInterrupted);
+}
+
+TEST_CASE("what is seeded and lies in the store already stays there, as its path would") {
+  const OnDisk disk;
+  Release release = disk.release("thing", 2 * kMiB);
+  disk.put(release, State::kComplete);
+  Host host(disk);
+  host.run_until_served(release);
+  SeedOrder order;
+  order.path = release.source;
+  order.chunk_bytes = kMinChunkBytes;
+  std::optional<Result<Link>> answer;
+  host.agent().seed(std::move(order), [&](Result<Link> link) { answer = std::move(link); });
+  host.run_until([&] { return answer.has_value(); });
+  REQUIRE(answer->has_value());
+  CHECK((*answer)->content == release.id());
+  CHECK(host.agent().is_in_store(release.id()));
+  CHECK(host.report_of(release)->holding.pinned);
+}
+
+TEST_CASE("contents of an older version's store are idle from their first start on, not each") {
+  const OnDisk disk;
+  Release release = disk.release("thing", 2 * kMiB);
+  REQUIRE_FALSE(release.holding.used_at.has_value());
+  disk.put(release, State::kComplete);
+  { Host host(disk); }
+  const auto catalog = Catalog::open(disk.store());
+  REQUIRE(catalog.has_value());
+  CHECK(catalog->load().at(0).holding.used_at.has_value());
+}

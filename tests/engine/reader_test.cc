@@ -1,0 +1,155 @@
+// Reads of a content whose chunks come one by one.
+#include <atomic>
+#include <catch2/catch.hpp>
+#include <chrono>
+#include <future>
+#include <thread>
+
+#include "mount/chunk_reads.h"
+
+using namespace p2p;
+using namespace std::chrono_literals;
+using engine::ChunkReads;
+
+namespace {
+
+constexpr std::uint32_t kChunk = 64 * 1024;
+constexpr ChunkIndex kChunks = 10;
+constexpr auto kLong = 20s;  // nothing here takes it, unless it hangs
+
+std::uint8_t byte_at(std::uint64_t offset) {
+  return static_cast<std::uint8_t>((offset * 2654435761u) >> 20);
+}
+
+// Fails a test that reads a chunk before it is there.
+class Chunks : public ChunkReader {
+ public:
+  Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const override {
+    if (!present[chunk]) return Error{ErrorCode::kCorrupt, "it is not there"};
+    for (std::size_t i = 0; i < out.size(); ++i)
+      out[i] = byte_at(std::uint64_t{chunk} * kChunk + offset + i);
+    return {};
+  }
+  std::array<std::atomic<bool>, kChunks> present = {};
+};
+
+struct Fixture {
+  explicit Fixture(std::vector<ChunkIndex> here = {}) {
+    Bitfield have(kChunks);
+    for (const ChunkIndex chunk : here) {
+      have.set(chunk);
+      store->present[chunk] = true;
+    }
+    reads.emplace(ChunkReads::Config{store, Layout{kChunks * kChunk, kChunk}, have,
+                                     [this] { return now.load(); }, [this] { ++needs; },
+                                     [this](const Error&) { ++unreadable; }});
+  }
+
+  // What comes of a read: the number of right bytes, or the error.
+  using Outcome = Result<std::size_t>;
+  std::future<Outcome> read(std::uint64_t offset, std::size_t bytes) {
+    auto promise = std::make_shared<std::promise<Outcome>>();
+    reads->read(++last, offset, bytes, [promise, offset](const Result<ByteView>& got) {
+      if (!got) return promise->set_value(got.error());
+      std::size_t right = 0;
+      while (right < got->size() && (*got)[right] == byte_at(offset + right)) ++right;
+      promise->set_value(right);
+    });
+    return promise->get_future();
+  }
+  void come(ChunkIndex chunk) {
+    store->present[chunk] = true;
+    reads->add(chunk);
+  }
+
+  std::shared_ptr<Chunks> store = std::make_shared<Chunks>();
+  std::atomic<Time> now = Time{};
+  std::atomic<int> needs = 0, unreadable = 0;
+  ByteSource::Read last = 0;
+  std::optional<ChunkReads> reads;
+};
+
+bool is_answered(std::future<Fixture::Outcome>& read) {
+  return read.wait_for(0s) == std::future_status::ready;
+}
+
+std::size_t right_bytes(std::future<Fixture::Outcome>& read) {
+  REQUIRE(read.wait_for(kLong) == std::future_status::ready);
+  return read.get().value();
+}
+
+}  // namespace
+
+TEST_CASE("What is here is read at once, over the borders of chunks") {
+  Fixture some({2, 3, 4});
+  auto read = some.read(3 * kChunk - 100, kChunk + 200);
+  REQUIRE(is_answered(read));
+  CHECK(right_bytes(read) == kChunk + 200);
+}
+
+TEST_CASE("A read waits for all of its chunks, and no other waits for it") {
+  Fixture some({0});
+  auto waits = some.read(kChunk - 10, kChunk + 20);  // chunks 0, 1 and 2
+  CHECK(some.needs == 1);
+  CHECK(some.reads->needed().chunks.front() == 1);
+  CHECK(some.reads->needed().is_pressing);
+  auto other = some.read(0, 100);
+  CHECK(right_bytes(other) == 100);
+  some.come(1);
+  CHECK_FALSE(is_answered(waits));
+  CHECK(some.reads->needed().chunks.front() == 2);
+  some.come(2);
+  CHECK(right_bytes(waits) == kChunk + 20);
+  CHECK(some.reads->needed().is_pressing);  // it may go on at once
+  some.now = some.now.load() + 1s;
+  CHECK_FALSE(some.reads->needed().is_pressing);
+}
+
+TEST_CASE("Chunks that somebody waits for are needed first, the oldest read before the others") {
+  Fixture some;
+  auto first = some.read(7 * kChunk, 10), second = some.read(2 * kChunk, 10);
+  const auto chunks = some.reads->needed().chunks;
+  REQUIRE(chunks.size() >= 2);
+  CHECK(chunks[0] == 7);
+  CHECK(chunks[1] == 2);
+}
+
+TEST_CASE("A read that is given up gets the error, and the chunk may still come") {
+  Fixture some;
+  some.now = Time{5s};
+  auto lost = some.read(3 * kChunk, 10), kept = some.read(4 * kChunk, 10);
+  some.reads->review([](ChunkIndex chunk, Time& since) -> std::optional<Error> {
+    CHECK(since == Time{5s});
+    since = Time{6s};
+    if (chunk == 3) return Error{ErrorCode::kUnreachable, "nobody"};
+    return std::nullopt;
+  });
+  REQUIRE(is_answered(lost));
+  CHECK(lost.get().error().message == "nobody");
+  CHECK_FALSE(is_answered(kept));
+  some.reads->review([](ChunkIndex chunk, Time& since) -> std::optional<Error> {
+    CHECK(chunk == 4);
+    CHECK(since == Time{6s});
+    return std::nullopt;
+  });
+  some.come(3);
+  auto again = some.read(3 * kChunk, 10);
+  CHECK(right_bytes(again) == 10);
+}
+
+TEST_CASE("Nobody asks for the chunk of a read that is cancelled") {
+  Fixture some;
+  auto read = some.read(3 * kChunk, 10);
+  some.reads->cancel(some.last);
+  some.now = some.now.load() + 10s;
+  CHECK(some.reads->needed().chunks.empty());
+}
+
+TEST_CASE("What has become unreadable is told, and to the reader too") {
+  Fixture some({3});
+  some.store->present[3] = false;
+  auto read = some.read(3 * kChunk, 10);
+  REQUIRE(is_answered(read));
+  CHECK_FALSE(read.get().has_value());
+  CHECK(some.unreadable == 1);
+}

@@ -1,0 +1,202 @@
+#include "tools/p2p/engine_choice.h"
+
+#include <algorithm>
+#include <cstdlib>
+#include <nlohmann/json.hpp>
+#include <utility>
+
+#include "agent/agent_engine.h"
+#include "base/exit_code.h"
+#include "engine/network.h"
+#include "net/log.h"
+#include "node/url_blob.h"
+#include "os/key_file.h"
+#include "tools/p2p/agent_answer.h"
+#include "tools/p2p/names.h"
+#include "tools/p2p/parser/command_line.h"
+
+namespace p2p::cli {
+namespace {
+
+class WatchedEngine : public engine::LocalEngine {
+ public:
+  WatchedEngine(net::Loop& loop, engine::EngineConfig config, std::unique_ptr<KeyFileWatch> keys)
+      : LocalEngine(loop, std::move(config)), keys_(std::move(keys)) {
+    keys_->set_on_change([this](const Keyring& ring) { network().set_cluster_keys(ring); });
+  }
+
+ private:
+  const std::unique_ptr<KeyFileWatch> keys_;
+};
+
+Status resolve_source(const SourceOptions& source, const NetworkOptions& options, Job& job) {
+  engine::Request& request = job.request;
+  P2P_ASSIGN(const std::string text, read_link_text(source.text));
+  const bool is_name = !net::is_url(text) && is_meant_as_name_link(text);
+  // P2P_RELEASE is a common name, and may be meant for another program.
+  if (source.release != 0 && !is_name && origin_of("--release") != "P2P_RELEASE")
+    return Error{ErrorCode::kUsage,
+                 "--release is for the link of a name; this one names a single content"};
+  if (net::is_url(text)) {
+    request.source = engine::UrlSource{text, parse_sha256(source.sha256)};
+    return {};
+  }
+  if (!source.sha256.empty())
+    return Error{ErrorCode::kUsage,
+                 "--sha256 is for a file at an http:// or https:// URL: a link says itself what "
+                 "the content is to be"};
+  if (is_name) {
+    P2P_ASSIGN(const NameLink name, NameLink::parse(text));
+    P2P_ASSIGN(request.source,
+               resolve_name(name, source.release, options, job.agent, request.timeout));
+    return {};
+  }
+  if (job.agent && !text.starts_with("p2p:") && !read_link(text))
+    if (const auto found = job.agent->ask({{"op", "find"}, {"id", text}})) {
+      request.source = engine::StoredSource{found->at("id")};
+      job.is_blob = found->at("blob");
+      return {};
+    }
+  P2P_ASSIGN(request.source,
+             source.text == "-" ? read_link(text) : link_or_content(text, options.agent));
+  return {};
+}
+
+Status check_agent(Job& job, AgentUse use) {
+  if (use == AgentUse::kIfCompatible && !agent::AgentEngine::supports(*job.agent, job.request)) {
+    job.bypass_agent("the agent is of an earlier version, which cannot do this");
+    return {};
+  }
+  const auto settings = job.agent->status().value("settings", std::vector<std::string>());
+  const auto* const link = std::get_if<Link>(&job.request.source);
+  if (job.may_bypass_agent && link != nullptr && link->secret && link->trackers.empty() &&
+      !link->members.empty() && std::ranges::count(settings, "gossip") == 0)
+    job.bypass_agent("the link names a gossip cluster, of which the agent is no member");
+  return {};
+}
+
+// A process that only wants a manifest neither listens nor becomes a member.
+Result<std::unique_ptr<engine::Engine>> start_observer(net::Loop& loop,
+                                                       const NetworkOptions& options,
+                                                       const std::vector<HostPort>& members) {
+  engine::EngineConfig config;
+  P2P_ASSIGN(config.network.cluster_keys, read_cluster_keys(options.cluster_key));
+  P2P_ASSIGN(config.network.trackers, parse_trackers(options.trackers));
+  if (!members.empty()) {
+    P2P_ASSIGN(config.network.gossip, observer_of({}, members, config.network.cluster_keys));
+  }
+  auto local = std::make_unique<engine::LocalEngine>(loop, std::move(config));
+  P2P_TRY(local->start());
+  return {std::move(local)};
+}
+
+}  // namespace
+
+void add_source_options(CommandSpec& command, SourceOptions& options,
+                        const std::string& variable_prefix) {
+  command
+      .add_option("--sha256", options.sha256,
+                  "Expected SHA-256 of the file at the URL, 64 hexadecimal digits")
+      ->envname(variable_prefix + "SHA256")
+      ->transform([](const std::string& text) {
+        return parse_sha256(text) ? "" : "a SHA-256 has 64 hexadecimal digits";
+      });
+  command
+      .add_option("--release", options.release,
+                  "For the link of a name: this release instead of the newest")
+      ->envname(variable_prefix + "RELEASE")
+      ->type_name("N")
+      ->range(1, std::uint64_t{1} << 53);
+}
+
+std::vector<HostPort> Job::members() const {
+  const auto* const link = std::get_if<Link>(&request.source);
+  return link != nullptr ? link->members : std::vector<HostPort>();
+}
+
+void Job::bypass_agent(const std::string& reason) {
+  net::log_info(reason + ", so this works without the agent of this host");
+  agent.reset();
+  request.trackers.clear();  // they are part of this process's network
+}
+
+bool Job::retry_without_agent(const Error& failure) {
+  const auto* const link = std::get_if<Link>(&request.source);
+  const bool is_url = std::holds_alternative<engine::UrlSource>(request.source);
+  if (!agent || !may_bypass_agent || !(is_url || (link != nullptr && link->secret))) return false;
+  const bool has_no_room =
+      failure.code == ErrorCode::kLimit || failure.code == ErrorCode::kDiskFull;
+  // The agent's key may not fit the link's tracker, and it lacks this process's proxy and
+  // certificates.
+  const bool has_no_access =
+      failure.code == ErrorCode::kRefused || (is_url && failure.code == ErrorCode::kUnreachable);
+  if (!has_no_room && !has_no_access) return false;
+  net::log_warn(failure.message);
+  bypass_agent(has_no_room ? "the agent has no room for it" : "the agent cannot reach it");
+  return true;
+}
+
+Result<Job> plan_job(const SourceOptions& source, engine::Request request,
+                     const NetworkOptions& options, AgentUse use) {
+  P2P_TRY(check_request(request, net::is_url(source.text)));
+  Job job{std::move(request), std::nullopt,
+          use == AgentUse::kIfCompatible && !demands_agent(options.agent)};
+  P2P_ASSIGN(job.agent, choose_agent(options, use));
+  P2P_TRY(read_answers([&] { return resolve_source(source, options, job); }));
+  job.is_blob |= std::holds_alternative<engine::UrlSource>(job.request.source);
+  P2P_TRY(check_request(job.request, job.is_blob));
+  if (!job.agent) return job;
+  P2P_ASSIGN(job.request.trackers, parse_trackers(options.trackers));
+  P2P_TRY(read_answers([&] { return check_agent(job, use); }));
+  return job;
+}
+
+Result<std::unique_ptr<engine::LocalEngine>> start_local_engine(
+    net::Loop& loop, const NetworkOptions& options, const std::vector<HostPort>& members_of_link,
+    engine::EngineConfig config) {
+  auto keys = std::make_unique<KeyFileWatch>(loop, options.cluster_key);  // before the file is read
+  P2P_ASSIGN(config.network, network_config(options, members_of_link));
+  auto local = std::make_unique<WatchedEngine>(loop, std::move(config), std::move(keys));
+  P2P_TRY(local->start());
+  return {std::move(local)};
+}
+
+Result<std::unique_ptr<engine::Engine>> make_engine(net::Loop& loop, const NetworkOptions& options,
+                                                    const std::optional<agent::Client>& agent,
+                                                    const std::vector<HostPort>& members_of_link) {
+  if (agent) return {std::make_unique<agent::AgentEngine>(loop, *agent)};
+  P2P_ASSIGN(auto local, start_local_engine(loop, options, members_of_link));
+  return {std::move(local)};
+}
+
+Result<FoundManifest> fetch_manifest(Job job, const NetworkOptions& options) {
+  job.request.demand = engine::Demand::kManifest;
+  Result<FoundManifest> found = Error{};
+  do {
+    net::Loop loop;
+    P2P_ASSIGN(const auto engine, job.agent ? make_engine(loop, options, job.agent, {})
+                                            : start_observer(loop, options, job.members()));
+    std::unique_ptr<engine::Handle> handle;
+    const auto end = [&](Result<FoundManifest> result) {
+      found = std::move(result);
+      handle.reset();
+      engine->stop({}, [&] { loop.stop(); });
+    };
+    engine::Events events;
+    events.on_open = [&] { end(FoundManifest{handle->manifest(), handle->swarm()}); };
+    events.on_failed = end;
+    handle = engine->open(job.request, std::move(events));
+    on_interrupt(loop, [&] { end(Error{ErrorCode::kInterrupted, "interrupted"}); });
+    loop.run();
+  } while (!found && job.retry_without_agent(found.error()));
+  return found;
+}
+
+void on_interrupt(net::Loop& loop, std::function<void()> handler) {
+  loop.on_termination([handler = std::move(handler), seen = std::make_shared<bool>(false)](int) {
+    if (std::exchange(*seen, true)) std::_Exit(kInterrupted);
+    handler();
+  });
+}
+
+}  // namespace p2p::cli

@@ -1,0 +1,64 @@
+// From a command's arguments to a request, and to the engine that takes it.
+#pragma once
+
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "engine/local_engine.h"
+#include "tools/p2p/network_options.h"
+
+namespace p2p::cli {
+
+// The arguments that name a content.
+struct SourceOptions {
+  std::string
+      text;  // a link, the link of a name, a URL, a name or id of `p2p list`, or "-" for stdin
+  std::string sha256;
+  std::uint64_t release = 0;  // of a name; 0: the newest
+};
+// --sha256 and --release. Their variables begin with `variable_prefix`.
+void add_source_options(CommandSpec& command, SourceOptions& options,
+                        const std::string& variable_prefix);
+
+// A request, and who works on it.
+struct Job {
+  engine::Request request;
+  std::optional<agent::Client> agent;  // nothing: this process
+  // Earlier releases ran this command without the agent, so it must not fail because of the agent.
+  bool may_bypass_agent = false;
+  bool is_blob = false;  // its bytes are checked only when all are there
+
+  std::vector<HostPort> members() const;
+  // Leaves the work to this process, and logs the reason.
+  void bypass_agent(const std::string& reason);
+  // After a failure before any output: bypasses the agent, if this process may do better.
+  bool retry_without_agent(const Error& failure);
+};
+
+// Resolves the source into `request`, and chooses the engine. Blocks.
+Result<Job> plan_job(const SourceOptions& source, engine::Request request,
+                     const NetworkOptions& options, AgentUse use);
+
+// An engine in this process follows changes of the key file.
+Result<std::unique_ptr<engine::Engine>> make_engine(net::Loop& loop, const NetworkOptions& options,
+                                                    const std::optional<agent::Client>& agent,
+                                                    const std::vector<HostPort>& members_of_link);
+// Sets the network of `config`.
+Result<std::unique_ptr<engine::LocalEngine>> start_local_engine(
+    net::Loop& loop, const NetworkOptions& options, const std::vector<HostPort>& members_of_link,
+    engine::EngineConfig config = {});
+
+struct FoundManifest {
+  std::shared_ptr<const Manifest> manifest;
+  std::optional<SwarmId> swarm;
+};
+// Blocks until it is found, or until Ctrl-C.
+Result<FoundManifest> fetch_manifest(Job job, const NetworkOptions& options);
+
+// Calls `handler` at the first SIGINT or SIGTERM. The second ends the process at once, whatever
+// hangs: the stores are sound after any death.
+void on_interrupt(net::Loop& loop, std::function<void()> handler);
+
+}  // namespace p2p::cli
