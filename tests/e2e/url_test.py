@@ -1,22 +1,26 @@
 """Files that lie on a web server: one host reads them there, the others get them from each other."""
 
+import contextlib
 import hashlib
 import http.server
+import itertools
 import signal
 import threading
 import time
 
 from agent_test import Agents
 from gossip_test import free_gossip_port
-from harness import CORRUPT, OK, UNREACHABLE, USAGE, EndToEnd, free_port
+from harness import CORRUPT, DEADLINE, INTERRUPTED, OK, REFUSED, UNREACHABLE, USAGE, EndToEnd, flip_bytes, free_port
 
 
 class WebServer:
     """Serves bytes that a test may change, with strong ETags and ranges, and counts what it sends."""
 
-    def __init__(self, data, bytes_per_second=None, with_tags=True):
+    def __init__(self, data, bytes_per_second=None, with_tags=True, with_ranges=True):
         self.data, self.sent = data, 0
         self.becomes = None  # (after so many bytes, other data), and the connection breaks
+        self.stalls_at = None  # the response stops at this offset until the client disconnects
+        self.error_status = None
         outer = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -26,13 +30,17 @@ class WebServer:
                 self.answer(with_body=False)
 
             def do_GET(self):
-                self.answer(with_body=True)
+                with contextlib.suppress(ConnectionError):
+                    self.answer(with_body=True)
 
             def answer(self, with_body):
+                if outer.error_status:
+                    self.send_error(outer.error_status)
+                    return
                 data, first = outer.data, 0
                 tag = f'"{hashlib.sha256(data).hexdigest()[:16]}"'
                 wanted = self.headers.get("Range")
-                if wanted and self.headers.get("If-Range", tag) == tag:
+                if with_ranges and wanted and self.headers.get("If-Range", tag) == tag:
                     first = int(wanted.removeprefix("bytes=").split("-")[0])
                     self.send_response(206)
                     self.send_header("Content-Range", f"bytes {first}-{len(data) - 1}/{len(data)}")
@@ -43,6 +51,9 @@ class WebServer:
                     self.send_header("ETag", tag)
                 self.end_headers()
                 for at in range(first, len(data) if with_body else first, 65536):
+                    if outer.stalls_at is not None and at >= outer.stalls_at:
+                        self.rfile.read()
+                        return
                     block = data[at:at + 65536]
                     self.wfile.write(block)
                     outer.sent += len(block)
@@ -131,6 +142,83 @@ class UrlTest(EndToEnd):
         self.assertEqual(fetched.wait(), CORRUPT, fetched.error_text())
         self.assertIn("changed while it was read", fetched.error_text())
         self.assertEqual([path.name for path in self.folder.iterdir() if "copy" in path.name], [])
+
+    def stop_at_90_percent(self, server, number, *arguments):
+        server.stalls_at = len(server.data) * 9 // 10
+        fetched = self.fetch_url(server.url, "-o", "copy", *arguments)
+        self.wait_for_partial(server.stalls_at)
+        fetched.stop(number)
+        self.assertEqual(fetched.wait(), -number if number == signal.SIGKILL else INTERRUPTED)
+        server.stalls_at = None
+        return fetched.error_text()
+
+    def wait_for_partial(self, size):
+        data, deadline = self.folder / ".copy.p2p-partial/data", time.monotonic() + DEADLINE
+        while not data.exists() or data.stat().st_size < size:
+            self.assertLess(time.monotonic(), deadline)
+            time.sleep(0.01)
+
+    def assert_completes(self, server, *arguments):
+        fetched = self.fetch_url(server.url, "-o", "copy", *arguments)
+        self.assertEqual(fetched.wait(), OK, fetched.error_text())
+        self.assertEqual((self.folder / "copy").read_bytes(), server.data)
+        self.assertFalse((self.folder / ".copy.p2p-partial").exists())
+        (self.folder / "copy").unlink()
+        return fetched.error_text()
+
+    def test_resumes_by_digest_or_strong_etag(self):
+        for number, by_digest in itertools.product((signal.SIGINT, signal.SIGKILL), (False, True)):
+            with self.subTest(signal=number, by_digest=by_digest):
+                server, data = self.serve(10_000_000, with_tags=not by_digest)
+                digest = ["--sha256", hashlib.sha256(data).hexdigest()] if by_digest else []
+                errors = self.stop_at_90_percent(server, number, *digest)
+                self.assertEqual("is kept" in errors, number == signal.SIGINT)
+                self.assertIn("resuming", self.assert_completes(server, *digest))
+                self.assertLessEqual(server.sent, 1.05 * len(data))
+
+    def test_does_not_resume_a_file_that_may_have_changed(self):
+        for with_tags in (False, True):
+            with self.subTest(with_tags=with_tags):
+                server, data = self.serve(2_000_000, with_tags=with_tags)
+                self.stop_at_90_percent(server, signal.SIGKILL)
+                server.data = data[::-1]
+                self.assertNotIn("resuming", self.assert_completes(server))
+
+    def test_keeps_nothing_that_it_cannot_resume(self):
+        server, _ = self.serve(2_000_000, with_tags=False)
+        self.assertNotIn("is kept", self.stop_at_90_percent(server, signal.SIGINT))
+        self.assertFalse((self.folder / ".copy.p2p-partial").exists())
+
+    def test_a_server_without_ranges_fills_all_gaps_in_one_limited_pass(self):
+        server, data = self.serve(10_000_000, with_ranges=False)
+        self.stop_at_90_percent(server, signal.SIGKILL)
+        flip_bytes(self.folder / ".copy.p2p-partial/data", [5_000_000])
+        server.sent, began = 0, time.monotonic()
+        self.assertIn("resuming", self.assert_completes(server, "--down-limit", "10MB/s"))
+        self.assertGreater(time.monotonic() - began, 0.9)
+        self.assertLessEqual(server.sent, len(data))
+
+    def test_download_limits_apply_to_the_server(self):
+        server, _ = self.serve(1_000_000)
+        for flag in ("--down-limit", "--peer-down-limit"):
+            began = time.monotonic()
+            self.assert_completes(server, flag, "1MB/s")
+            self.assertGreater(time.monotonic() - began, 0.9, flag)  # a lower bound holds under any load
+
+    def test_a_limited_read_outlasts_the_timeout_and_can_be_interrupted(self):
+        server, _ = self.serve(10_000_000)
+        fetched = self.fetch_url(server.url, "-o", "copy", "--down-limit", "20kB/s", "--patience", "2s")
+        self.wait_for_partial(1)  # the first chunk takes over three seconds
+        fetched.stop(signal.SIGINT)
+        self.assertEqual(fetched.wait(), INTERRUPTED, fetched.error_text())
+
+    def test_a_server_that_is_down_differs_from_one_that_refuses(self):
+        server, _ = self.serve(1000)
+        for status, code in {403: REFUSED, 404: USAGE, 408: UNREACHABLE, 429: UNREACHABLE, 503: UNREACHABLE}.items():
+            server.error_status = status
+            fetched = self.fetch_url(server.url)
+            self.assertEqual(fetched.wait(), code, fetched.error_text())
+            self.assertIn(f"answers {status}", fetched.error_text())
 
     def test_refusals_say_what_to_do(self):
         server, _ = self.serve(1000)
