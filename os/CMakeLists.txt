@@ -1,5 +1,6 @@
 add_library(p2p_os STATIC
   atomic_file.cc
+  child_process.cc
   key_file.cc
   mounts.cc
   on_threads.cc

@@ -10,10 +10,14 @@ target_link_libraries(p2p_release_core PUBLIC p2p_content)
 
 add_library(p2p_release STATIC
   agent_names.cc
+  deployment.cc
+  follower.cc
   name_client.cc
   name_owners.cc
   publisher.cc
   publisher_key.cc
   records.cc
+  release_seeder.cc
+  releases_folder.cc
 )
 target_link_libraries(p2p_release PUBLIC p2p_release_core p2p_agent)

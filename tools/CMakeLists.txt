@@ -13,11 +13,6 @@ target_link_libraries(p2p_tools PUBLIC p2p_base p2p_content PRIVATE lib_toml CLI
 # Each of these includes a large header-only library.
 p2p_compile_alone(p2p/parser/config_text.cc p2p/parser/parser.cc)
 
-# What `p2p follow` runs is the script that brings releases to hosts.
-set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS deploy/release.sh)
-file(READ deploy/release.sh release_script)
-configure_file(p2p/release_script.cc.in release_script.cc @ONLY)
-
 # One source a line, so that two who add one each do not meet.
 add_executable(p2p
   p2p/agent_command.cc
@@ -26,6 +21,8 @@ add_executable(p2p
   p2p/fetch_command.cc
   p2p/fetch_progress.cc
   p2p/follow_command.cc
+  p2p/deploy_command.cc
+  p2p/deploy_options.cc
   p2p/gossip_options.cc
   p2p/http_options.cc
   p2p/images_command.cc
@@ -49,9 +46,7 @@ add_executable(p2p
   p2p/publish_command.cc
   p2p/releases_command.cc
   p2p/reachability_command.cc
-  ${CMAKE_CURRENT_BINARY_DIR}/release_script.cc
   p2p/runtime_setup_command.cc
-  p2p/script_run.cc
   p2p/seed_command.cc
   p2p/seed_progress.cc
   p2p/standard_streams.cc

@@ -10,6 +10,7 @@ set(topics
   deploy
   docs
   exit_code
+  follow
   gossip
   http
   images_setup

@@ -15,6 +15,7 @@ class Releases(EndToEnd):
     def setUp(self):
         super().setUp()
         self.app = self.folder / "app"
+        self.seeders = []
         programs = self.folder / "programs"
         programs.mkdir()
         (programs / "p2p").symlink_to(BINARY)
@@ -36,7 +37,8 @@ class Releases(EndToEnd):
         folder.mkdir()
         self.random_file(f"v{number}/data", 100_000)
         (folder / "number").write_text(str(number))
-        _, link = self.seed(folder)
+        seeder, link = self.seed(folder)
+        self.seeders.append(seeder)
         inspected = self.run_p2p("inspect", "--json", folder)
         return folder, link, inspected.json_lines()[0]["content"]
 
@@ -88,6 +90,36 @@ class OnAHost(Releases):
             self.release("release", link, "--keep", "1")
         self.assertEqual(self.there(), {versions[2][2], "notes"})
 
+    def test_a_volume_mounted_in_an_old_release_keeps_its_files(self):
+        (_, first, old), (_, second, _), (_, third, newest) = (self.version(number) for number in range(3))
+        self.release("release", first)
+        precious = self.random_file("volume/precious", 10)
+        inside = self.app / "releases" / old / "uploads"
+        inside.mkdir()
+        script = 'mount --bind "$1" "$2" && "$3" "$4" release "$5" --keep 1 && test -e "$2/precious"'
+        done = subprocess.run(["unshare", "-rm", "sh", "-c", script, "sh", precious.parent, inside, DEPLOY / "release.sh",
+                               self.app, second], env=self.env, capture_output=True, text=True, timeout=60)
+        self.assertEqual(done.returncode, OK, done.stderr)
+        self.assertIn(f"{inside} is a mount point", done.stderr)
+        self.assertEqual(self.current(), "1")
+        self.release("release", third, "--keep", "1")
+        self.assertEqual(self.there(), {newest})
+        self.assertTrue(precious.exists())
+
+    def test_a_release_is_served_from_the_folder(self):
+        folder = self.random_file("v/data", 1000).parent
+        seeder, link = self.seed(folder, "--tracker", self.tracker()[1])
+        self.release("release", link)
+        seeder.stop()
+        server = Process([self.app, "serve", link, "--", "--name", "v"], self.env, self.folder, executable=DEPLOY / "release.sh")
+        self.addCleanup(server.stop)
+        self.assert_fetched(self.fetch(link, "copy"), folder, self.folder / "copy")
+
+    def test_the_variables_of_a_follower_do_not_reach_a_release(self):
+        self.env["P2P_THEN"] = "exit 1"
+        _, link, identity = self.version(1)
+        self.assertEqual(self.release("release", link), f"released {identity}")
+
     def test_a_rollback_goes_to_the_version_before_and_does_so_once(self):
         versions = [self.version(number) for number in range(3)]
         for _, link, _ in versions:
@@ -110,9 +142,8 @@ class OnAHost(Releases):
         versions = [self.version(number) for number in range(2)]
         for _, link, _ in versions:
             self.release("release", link)
-        (self.folder / "programs/p2p").unlink()
-        (self.folder / "programs/p2p").write_text("#!/bin/sh\nexit 1\n")
-        (self.folder / "programs/p2p").chmod(0o755)
+        for seeder in self.seeders:
+            seeder.stop()
         self.release("release", versions[0][1])
         self.assertEqual(self.current(), "0")
 
@@ -251,6 +282,16 @@ class WithAnAgent(Releases):
         self.assertEqual(self.pinned(), {identity for _, _, identity in versions[1:]})
         self.assertEqual(self.there(), self.pinned())
 
+    def test_a_kept_release_becomes_current_while_the_agent_is_down(self):
+        versions = [self.version(number) for number in range(3)]
+        for _, link, _ in versions:
+            self.release("release", link)
+        self.env["P2P_AGENT"] = str(self.folder / "gone")
+        self.release("rollback", versions[2][2])
+        self.release("release", versions[0][2], "--keep", "1")
+        self.assertEqual(self.current(), "0")
+        self.assertEqual(len(self.there()), 3)  # they are still pinned
+
     def test_what_could_not_be_fetched_is_not_pinned(self):
         self.version(1)
         gone = "p2p://" + "A" * 43 + "/s=127.0.0.1:1#" + "A" * 43
@@ -307,6 +348,19 @@ class OnManyHosts(Releases):
         self.assertRegex(told, r"(?m)^unchanged [0-9a-f]{12}: 2 of 3$")
         self.assertEqual(self.current(), "0")
         self.assertRegex(self.deploy("status", self.app), r"(?m)^current [0-9a-f]{12}: 3 of 3$")
+
+    def test_hosts_with_an_old_p2p_get_this_one_for_the_run(self):
+        _, link, _ = self.version(1)
+        old = self.folder / "old/p2p"
+        old.parent.mkdir()
+        old.write_text('#!/bin/sh\n[ "$1" = --version ] && echo p2p 0.1.0\n')
+        old.chmod(0o755)
+        path = f"{old.parent}:{self.folder}/programs:/usr/bin:/bin"
+        self.env |= {"P2P_PARALLEL": "1", "P2P_SSH": f"env PATH={path} ssh-here"}
+        self.deploy("release", self.app, link)
+        self.assertEqual(self.current(), "1")
+        self.env["PATH"] = path
+        self.assertIn("upgrade p2p on this host first", self.deploy("status", self.app, code=1))
 
     def test_a_host_that_cannot_be_reached_is_named_and_the_others_are_done(self):
         self.env |= {"DOWN": "web-2", "P2P_PARALLEL": "1"}

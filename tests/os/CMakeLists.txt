@@ -3,6 +3,7 @@ p2p_test(
   ../support/child.cc
   ../support/failing_syncs.cc
   atomic_file_test.cc
+  child_process_test.cc
   mounts_test.cc
   private_file_test.cc
   remove_tree_test.cc

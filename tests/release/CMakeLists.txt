@@ -2,5 +2,6 @@ p2p_test(release
   canary_test.cc
   name_client_test.cc
   name_link_test.cc
+  releases_folder_test.cc
   rollout_test.cc
 )

@@ -4,8 +4,8 @@
 #
 #   follow.sh FOLDER follow LINK [--then COMMAND] [--keep N] [-- FOLLOW-FLAG...]
 #
-#   LINK: of the name; `-` reads it from stdin. The flags are those of `p2p follow`. Where the host has the cluster's key, in
-#   /etc/p2p/cluster.key, it is used.
+#   LINK: of the name; `-` reads it from stdin. The flags are those of `p2p follow`. The follower uses the host's agent if
+#   there is one, and otherwise the cluster key in /etc/p2p/cluster.key, if that exists.
 #
 # What is as it should be already stays untouched. `systemctl disable --now follow-NAME` ends it; the folder stays as it is.
 #
@@ -30,7 +30,7 @@ fi
 FOLDER=$1
 LINK=$3
 shift 3
-case $FOLDER in /*) ;; *) die 2 "the folder is to begin with '/', not '$FOLDER'" ;; esac
+case $FOLDER in /*) ;; *) die 2 "the folder's path must be absolute" ;; esac
 if [ "$LINK" = - ]; then LINK=$(cat); fi
 LINK=$(printf '%s' "$LINK" | tr -d '[:space:]') # a mail may have broken it
 NAME=${LINK#*p2p://}
@@ -51,7 +51,9 @@ while [ $# -gt 0 ]; do
   [ "$1" = -- ] || words="$words$(quoted "$1")"
   shift
 done
-if [ -z "$has_key" ] && [ -e "$KEY" ]; then words="$words --cluster-key$(quoted "$KEY")"; fi
+# A variable, because the flag would make the follower bypass the agent.
+environment=
+if [ -z "$has_key" ] && [ -e "$KEY" ]; then environment=" env$(quoted "P2P_CLUSTER_KEY=$KEY")"; fi
 
 # put FILE MODE: stdin becomes the file; sets `changed` where it was another
 changed=
@@ -71,7 +73,7 @@ umask 077
 # The link is a secret: nobody else reads it here, and no list of processes shows it.
 put "$ETC/p2p/follow/$NAME" 600 <<END
 # Written by follow.sh, which replaces it
-exec p2p follow - --into$words <<'LINK'
+exec$environment p2p follow - --into$words <<'LINK'
 $LINK
 LINK
 END
@@ -79,7 +81,7 @@ put "$ETC/systemd/system/follow-$NAME.service" 644 <<END
 [Unit]
 Description=Follows the name $NAME
 Wants=network-online.target
-After=network-online.target
+After=network-online.target p2p-agent.service
 
 [Service]
 ExecStart=/bin/sh /etc/p2p/follow/$NAME

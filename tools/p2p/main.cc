@@ -61,6 +61,7 @@ void build(CommandSpec& app, Globals& globals, Run& run) {
   add_publish(app, run);
   add_follow(app, run);
   add_releases(app, run);
+  add_deploy(app, run);
   add_mount(app, run);
   add_umount(app, run);
   add_tracker(app, run);

@@ -270,8 +270,8 @@ std::vector<UnsetFlag> unset_flags(const Parser& typed, const Chain& chosen) {
   return unset;
 }
 
-Status fill_from_file(Parser& parser, const ConfigFile& file, const Chain& chosen,
-                      std::vector<UnsetFlag>& unset) {
+Result<Found> fill_from_file(Parser& parser, const ConfigFile& file, const Chain& chosen,
+                             std::vector<UnsetFlag>& unset) {
   P2P_ASSIGN(const Found found, find_settings(*chosen.front(), file));
   warn_of_odd_lines(file);
   for (const CommandSpec* command : chosen)
@@ -287,7 +287,31 @@ Status fill_from_file(Parser& parser, const ConfigFile& file, const Chain& chose
       P2P_TRY(give(parser, flag, setting->second, where));
       last_read().places[flag.name] = where;
     }
-  return {};
+  return found;
+}
+
+// Whether the flag got a value; see FlagSpec::inherits().
+Result<bool> inherit(Parser& parser, const CommandSpec& app, const std::optional<ConfigFile>& file,
+                     const Found& found, const UnsetFlag& unset) {
+  const FlagSpec& flag = *unset.flag;
+  if (flag.inherited_from.empty() || !variable(own_name(unset.command, flag.variable)).empty())
+    return false;
+  for (const std::string& command : flag.inherited_from) {
+    const auto setting = found.find(app.find_subcommand(command)->find_flag(flag.name));
+    std::string place = own_name(command, flag.variable);
+    if (setting != found.end()) {
+      place = file->line(setting->second.line);
+      P2P_TRY(give(parser, flag, setting->second, place));
+    } else if (const std::string value = variable(place); !value.empty()) {
+      parser.add_value(flag, value);
+    } else {
+      continue;
+    }
+    last_read().places[flag.name] = place;
+    last_read().origins.inherited[flag.name] = command;
+    return true;
+  }
+  return false;
 }
 
 void fill_from_environment(Parser& parser, const Parser& typed, const CommandSpec& innermost,
@@ -334,9 +358,14 @@ Result<std::string> read(const CommandSpec& app, const Words& words) {
 
   Parser parser(app, words);
   std::vector<UnsetFlag> unset = unset_flags(typed, chosen);
+  Found found;
   if (file) {
     last_read().origins.config_file = file->path;
-    P2P_TRY(fill_from_file(parser, *file, chosen, unset));
+    P2P_ASSIGN(found, fill_from_file(parser, *file, chosen, unset));
+  }
+  for (auto flag = unset.begin(); flag != unset.end();) {
+    P2P_ASSIGN(const bool is_set, inherit(parser, app, file, found, *flag));
+    flag = is_set ? unset.erase(flag) : flag + 1;
   }
   fill_from_environment(parser, typed, *chosen.back(), unset);
   if (const Parser::Outcome second = parser.parse(); second.kind != Parser::Outcome::kParsed)

@@ -2,6 +2,7 @@
 // flag that is typed counts more than its line in the file, and that more than its variable.
 #pragma once
 
+#include <map>
 #include <string>
 #include <vector>
 
@@ -21,6 +22,7 @@ struct Origins {
   std::string config_file;             // empty: there is none
   std::vector<std::string> overruled;  // "max-size, in line 3": a flag of the command line counts
   std::vector<std::string> warnings;   // for the log
+  std::map<std::string, std::string> inherited;  // for a flag, the command whose setting it took
 };
 const Origins& origins();
 

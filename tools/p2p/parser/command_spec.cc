@@ -23,6 +23,11 @@ FlagSpec* FlagSpec::type_name(std::string_view text) {
   return this;
 }
 
+FlagSpec* FlagSpec::inherits(std::string_view command) {
+  inherited_from.emplace_back(command);
+  return this;
+}
+
 FlagSpec* FlagSpec::required() {
   is_required = true;
   return this;

@@ -39,6 +39,9 @@ struct FlagSpec {
   FlagSpec* envname(std::string_view text);
   // Derives the variable from the name: --chunk-size is P2P_CHUNK_SIZE.
   FlagSpec* from_environment();
+  // Unless the flag is set for its own command, it takes the setting of that command: its section
+  // in the file, then its variable (P2P_FETCH_ZONE). Both override the shared variable.
+  FlagSpec* inherits(std::string_view command);
   // The placeholder in --help. Completions offer paths for FILE, PATH and FOLDER.
   FlagSpec* type_name(std::string_view text);
   FlagSpec* required();
@@ -60,6 +63,7 @@ struct FlagSpec {
   std::string name;        // "--output", or "LINK"
   std::string short_name;  // "-o", or empty
   std::string help, variable, placeholder, default_text;
+  std::vector<std::string> inherited_from;  // in order of precedence
   Target target;
   Validator validator;
   std::vector<Choice> choices;

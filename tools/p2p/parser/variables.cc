@@ -26,7 +26,9 @@ bool is_for_agent(const std::string& flag) {
   return is_one_of(flag, {"--store-only", "--detach", "--pin"});
 }
 
-bool is_client(const std::string& command) { return command == "fetch" || command == "seed"; }
+bool is_client(const std::string& command) {
+  return command == "fetch" || command == "seed" || command == "deploy";
+}
 
 bool needs_agent(const GivenFlags& given) {
   const auto is_given = [&](const char* flag) {
@@ -55,14 +57,14 @@ bool makes_sense(const std::string& command, const std::string& flag, const std:
   return !is_client(command) || !is_for_own_process(flag) || !needs_agent(given);
 }
 
+}  // namespace
+
 std::string own_name(const std::string& command, const std::string& shared) {
   std::string name = "P2P_";
   for (const char c : command)
     name += c == '-' ? '_' : static_cast<char>(std::toupper(static_cast<unsigned char>(c)));
   return name + shared.substr(3);
 }
-
-}  // namespace
 
 std::string variable(const std::string& name) {
   const char* const value = std::getenv(name.c_str());

@@ -11,6 +11,9 @@ namespace p2p::cli {
 // Empty where it is not set, or set to nothing but blanks.
 std::string variable(const std::string& name);
 
+// P2P_AGENT_STORE for "agent" and P2P_STORE.
+std::string own_name(const std::string& command, const std::string& shared);
+
 struct VariableValue {
   std::string name, text;
 };

@@ -1,0 +1,213 @@
+#include "release/deployment.h"
+
+#include <algorithm>
+#include <nlohmann/json.hpp>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "agent/agent_engine.h"
+#include "net/log.h"
+#include "os/remove_tree.h"
+
+namespace p2p::release {
+namespace {
+
+constexpr Duration kCommandPoll = std::chrono::milliseconds(10);
+// Each reused release is read in full. Two cover the fix for a bad release.
+constexpr std::size_t kReusedReleases = 2;
+
+// An application may have written into its release. That must not block the next one, so an
+// unreadable release is skipped, unlike a path that the user named.
+engine::OlderVersions older_versions(std::vector<std::filesystem::path> named,
+                                     std::vector<std::filesystem::path> releases) {
+  if (releases.empty()) return engine::older_at(std::move(named));
+  return [open_named = engine::older_at(std::move(named)), releases = std::move(releases)] {
+    Result<std::vector<OldSource>> sources = open_named ? open_named() : std::vector<OldSource>();
+    if (!sources) return sources;
+    for (const std::filesystem::path& path : releases) {
+      auto source = OldContents::source_at(path);
+      source ? sources->push_back(*std::move(source)) : net::log_warn(source.error().message);
+    }
+    return sources;
+  };
+}
+
+void warn_not_removed(const ContentId& id, const Error& why) {
+  net::log_warn(absl::StrCat("old release ", id.short_hex(), " is not removed: ", why.message));
+}
+
+}  // namespace
+
+Deployment::Deployment(net::Loop& loop, ReleasesFolder folder, Backend backend,
+                       DeployOptions options, DeployEvents events)
+    : loop_(loop),
+      folder_(std::move(folder)),
+      backend_(std::move(backend)),
+      options_(std::move(options)),
+      events_(std::move(events)),
+      command_timer_(loop, [this] { fail_unless(poll_command()); }) {}
+
+void Deployment::install(const Link& link) {
+  id_ = link.content;
+  fail_unless(begin_install(link));
+}
+
+void Deployment::roll_back(const ContentId& bad) {
+  options_.prune = false;
+  fail_unless(begin_roll_back(bad));
+}
+
+Status Deployment::begin_install(const Link& link) {
+  P2P_ASSIGN(lock_, folder_.lock());
+  if (!folder_.has(id_)) return fetch(link);
+  if (folder_.current() != id_) return switch_current();
+  if (!options_.command.empty() && folder_.is_command_pending()) return run_command();
+  finish(Outcome::kUnchanged);
+  return {};
+}
+
+Status Deployment::begin_roll_back(const ContentId& bad) {
+  if (!folder_.exists())
+    return Error{ErrorCode::kIo, "nothing was ever released to " + folder_.path().string()};
+  P2P_ASSIGN(lock_, folder_.lock());
+  if (folder_.current() != bad) {
+    finish(Outcome::kUnchanged);
+    return {};
+  }
+  P2P_ASSIGN(id_, folder_.roll_back(!options_.command.empty()));
+  return run_command();
+}
+
+Status Deployment::fetch(const Link& link) {
+  P2P_ASSIGN(const std::vector<ContentId> kept, folder_.kept());
+  std::vector<std::filesystem::path> latest(std::min(kept.size(), kReusedReleases));
+  for (std::size_t i = 0; i < latest.size(); ++i)
+    latest[i] = folder_.path_of(kept[kept.size() - 1 - i]);
+  engine::Request request{link, backend_.trackers};
+  request.target = {folder_.path_of(id_), options_.overwrite, options_.copy};
+  request.timeout = options_.timeout;
+  request.older = older_versions(options_.older, std::move(latest));
+  // An agent of an earlier version finds older versions in its store, by their name.
+  if (backend_.uses_agent && !agent::AgentEngine::supports(*backend_.agent, request))
+    request.older = nullptr;
+
+  engine::Events events;
+  events.on_progress = events_.on_progress;
+  events.on_waiting = events_.on_waiting;
+  events.on_complete = [this](const net::FetchProgress& progress) {
+    auto handle = std::move(fetch_);
+    if (events_.on_fetched) events_.on_fetched(std::move(handle), progress);
+    backend_.uses_agent ? pin() : fail_unless(switch_current());
+  };
+  // A handle that was passed on may fail later, which is not a failure of the deployment.
+  events.on_failed = [this, alive = std::weak_ptr<bool>(alive_)](const Error& why) {
+    if (alive.expired() || !fetch_) return;
+    finish(Error{why.code, absl::StrCat(id_.short_hex(), " could not be fetched: ", why.message)});
+  };
+  if (events_.on_invalidate) events_.on_invalidate(id_);
+  P2P_ASSIGN(engine::Engine* const engine, backend_.engine());
+  fetch_ = engine->open(std::move(request), std::move(events));
+  return {};
+}
+
+// Not part of the request, so that a failed fetch leaves no pin behind.
+void Deployment::pin() {
+  ask_agent("pin", id_, [this](const Status& pinned) {
+    if (!pinned)
+      net::log_warn(
+          absl::StrCat("the agent may evict ", id_.short_hex(), ": ", pinned.error().message));
+    fail_unless(switch_current());
+  });
+}
+
+Status Deployment::switch_current() {
+  P2P_TRY(folder_.switch_to(id_, options_.keep, !options_.command.empty()));
+  return run_command();
+}
+
+Status Deployment::run_command() {
+  if (options_.command.empty()) {
+    prune();
+    return {};
+  }
+  P2P_ASSIGN(ChildProcess child,
+             ChildProcess::start({"sh", "-c", options_.command}, options_.child));
+  command_.emplace(std::move(child));
+  return poll_command();
+}
+
+Status Deployment::poll_command() {
+  const std::optional<int> exit_code = command_->poll();
+  if (!exit_code) {
+    command_timer_.arm(net::Loop::now() + kCommandPoll);
+    return {};
+  }
+  command_failed_ = *exit_code != 0;
+  if (command_failed_)
+    return Error{ErrorCode::kIo, absl::StrCat(id_.hex(), " is current now, but this failed: ",
+                                              options_.command, " (exit code ", *exit_code, ")")};
+  P2P_TRY(folder_.mark_command_done());
+  prune();
+  return {};
+}
+
+// Failures from here on are warnings: the next deployment tries again.
+void Deployment::prune() {
+  if (options_.prune) {
+    auto obsolete = folder_.obsolete();
+    obsolete ? obsolete_.swap(*obsolete) : net::log_warn(obsolete.error().message);
+  }
+  prune_next();
+}
+
+void Deployment::prune_next() {
+  if (obsolete_.empty()) return finish(Outcome::kSwitched);
+  const ContentId id = obsolete_.extract(obsolete_.begin()).value();
+  ask_agent("unpin", id, [this, id](const Status& unpinned) {
+    // The files are the only record of the pin, so they stay while the agent is down. Other errors
+    // mean that the agent does not have the content.
+    if (unpinned || unpinned.error().code != ErrorCode::kUnreachable) return remove(id);
+    warn_not_removed(id, unpinned.error());
+    prune_next();
+  });
+}
+
+void Deployment::remove(const ContentId& id) {
+  if (events_.on_invalidate) events_.on_invalidate(id);
+  loop_.work(
+      folder_.path(), net::Loop::Job::kLong,
+      [id, paths = folder_.retire(id)] {
+        if (!paths) return warn_not_removed(id, paths.error());
+        for (const std::filesystem::path& path : *paths)
+          if (const Status removed = remove_tree(path); !removed)
+            warn_not_removed(id, removed.error());
+      },
+      [this, alive = std::weak_ptr<bool>(alive_)] {
+        if (!alive.expired()) prune_next();
+      });
+}
+
+void Deployment::finish(const Result<Outcome>& outcome) {
+  lock_ = Fd();
+  loop_.post([outcome, on_done = events_.on_done, alive = std::weak_ptr<bool>(alive_)] {
+    if (!alive.expired()) on_done(outcome);
+  });
+}
+
+void Deployment::fail_unless(const Status& status) {
+  if (!status) finish(status.error());
+}
+
+void Deployment::ask_agent(const char* op, const ContentId& id,
+                           const std::function<void(const Status&)>& done) {
+  if (!backend_.agent) return done({});
+  auto started = backend_.agent->start(loop_, {{"op", op}, {"id", id.hex()}},
+                                       [done](const Result<nlohmann::json>& event) {
+                                         if (!event) return done(event.error());
+                                         if (event->at("event") == "done") done({});
+                                       });
+  if (!started) return done(started.error());
+  agent_request_ = *std::move(started);
+}
+
+}  // namespace p2p::release

@@ -1,0 +1,96 @@
+// Deployment: one change of a ReleasesFolder, made under its lock.
+//
+//   install     fetch, pin, switch, run the command, remove the releases that are no longer kept
+//   roll back   switch, run the command
+//
+// It may be destroyed or killed at any point; repeating the change completes it.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <optional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "os/child_process.h"
+#include "release/backend.h"
+#include "release/releases_folder.h"
+
+namespace p2p::release {
+
+struct DeployOptions {
+  std::size_t keep = 3;  // including the current release
+  bool prune = true;     // false leaves the removal of old releases to a later deployment
+  std::string command;   // run by sh after a switch
+  ChildOptions child;
+  // For the fetch; see engine::Request.
+  Duration timeout = std::chrono::seconds(30);
+  CopyMode copy = CopyMode::kAuto;
+  bool overwrite = false;
+  std::vector<std::filesystem::path> older;  // in addition to the latest releases
+};
+
+enum class Outcome { kUnchanged, kSwitched };
+
+struct DeployEvents {
+  // The last event. It never comes from within a call, and may destroy the deployment.
+  std::function<void(const Result<Outcome>&)> on_done;
+  // The files of this content are about to be fetched or removed: close any handle on them.
+  std::function<void(const ContentId&)> on_invalidate = nullptr;
+  // Passes on the handle of the completed fetch, which serves the release while it is held.
+  std::function<void(std::unique_ptr<engine::Handle>, const net::FetchProgress&)> on_fetched =
+      nullptr;
+  std::function<void(const net::FetchProgress&)> on_progress = nullptr;
+  std::function<void(const net::FetchWait&)> on_waiting = nullptr;
+};
+
+class Deployment {
+ public:
+  Deployment(net::Loop& loop, ReleasesFolder folder, Backend backend, DeployOptions options,
+             DeployEvents events);
+
+  // Call one of these, once. A release that the folder has is not fetched.
+  void install(const Link& link);
+  // Changes nothing unless `bad` is current.
+  void roll_back(const ContentId& bad);
+
+  // After on_done with an error: the switch happened, but the command did not succeed.
+  bool command_failed() const { return command_failed_; }
+
+ private:
+  // Each step starts the next one, at once or from a callback.
+  Status begin_install(const Link& link);
+  Status begin_roll_back(const ContentId& bad);
+  Status fetch(const Link& link);
+  void pin();
+  Status switch_current();
+  Status run_command();
+  Status poll_command();
+  void prune();
+  void prune_next();
+  void remove(const ContentId& id);
+  void finish(const Result<Outcome>& outcome);
+
+  void fail_unless(const Status& status);
+  // Succeeds at once without an agent.
+  void ask_agent(const char* op, const ContentId& id,
+                 const std::function<void(const Status&)>& done);
+
+  net::Loop& loop_;
+  ReleasesFolder folder_;
+  Backend backend_;
+  DeployOptions options_;
+  DeployEvents events_;
+  Fd lock_;
+  ContentId id_;
+  std::unique_ptr<engine::Handle> fetch_;
+  std::unique_ptr<agent::Connection> agent_request_;
+  std::optional<ChildProcess> command_;
+  bool command_failed_ = false;
+  net::Timer command_timer_;
+  std::set<ContentId> obsolete_;
+  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+};
+
+}  // namespace p2p::release

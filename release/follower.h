@@ -1,0 +1,73 @@
+// Follower: keeps a ReleasesFolder at the release that this host should run. It carries out the
+// decisions of a HostRollout, reports the host's state, and serves the kept releases.
+//
+// It adds these files to the folder:
+//
+//   .last-word     the newest signed record
+//   .host-key      signs this host's reports, and decides whether it is a canary
+//   .follow-lock   flock()ed while a follower runs
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "release/deployment.h"
+#include "release/name_session.h"
+#include "release/release_seeder.h"
+#include "release/rollout.h"
+
+namespace p2p::release {
+
+// A folder that this process has locked to follow a name.
+struct FollowedFolder {
+  // kExists if another follower runs there, or if the folder follows another name.
+  static Result<FollowedFolder> claim(const std::filesystem::path& path, const NameLink& link);
+
+  ReleasesFolder releases;
+  NameLink link;
+  Signer host_key;
+  Fd lock;
+};
+
+struct FollowerConfig {
+  Backend backend;
+  OpenSession open_session;
+  std::string zone;
+  DeployOptions deploy;
+  std::function<void()> on_current = nullptr;  // a release is current and its command has succeeded
+};
+
+class Follower {
+ public:
+  Follower(net::Loop& loop, FollowedFolder folder, FollowerConfig config);
+
+  // Cancels all work and closes all handles. Returns the time of NameSession::stop().
+  Duration stop();
+
+ private:
+  SessionEvents session_events();
+  void apply_record();
+  void drain();
+  void act(const NewRelease& action);
+  void act(const InstallRelease& action);
+  void act(const PollCanaries& action);
+  void act(const ReportState& action);
+  void on_deployed(const ContentId& id, const Result<Outcome>& outcome);
+  void check_owners();
+  void check_staleness();
+
+  net::Loop& loop_;
+  FollowedFolder folder_;
+  FollowerConfig config_;
+  std::optional<VerifiedRecord> newest_;
+  HostRollout rollout_;
+  std::optional<std::string> logged_problem_;
+  net::Timer rollout_timer_, owners_timer_, staleness_timer_;
+  std::optional<ReleaseSeeder> seeder_;  // until stop()
+  std::optional<Deployment> deployment_;
+  std::unique_ptr<NameSession> session_;
+};
+
+}  // namespace p2p::release

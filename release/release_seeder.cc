@@ -1,0 +1,120 @@
+#include "release/release_seeder.h"
+
+#include <algorithm>
+#include <climits>
+#include <string>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "agent/agent_engine.h"
+#include "base/hex_id.h"
+#include "base/units.h"
+#include "net/log.h"
+#include "os/private_file.h"
+
+namespace p2p::release {
+namespace {
+
+constexpr const char* kRecords = ".records";
+constexpr const char* kNameSuffix = ".name";
+// The backoff is long because each attempt may hash the whole release.
+constexpr Duration kFirstRetry = std::chrono::seconds(2);
+constexpr Duration kLastRetry = std::chrono::hours(6);
+
+std::optional<Release> find_content(const ReleaseList& list, const ContentId& id) {
+  const auto found =
+      std::ranges::find(list.releases.rbegin(), list.releases.rend(), id, &Release::content);
+  return found == list.releases.rend() ? std::nullopt : std::optional(*found);
+}
+
+}  // namespace
+
+ReleaseSeeder::ReleaseSeeder(net::Loop& loop, ReleasesFolder folder, Backend backend, NameLink link)
+    : loop_(loop),
+      folder_(std::move(folder)),
+      backend_(std::move(backend)),
+      link_(std::move(link)) {}
+
+std::filesystem::path ReleaseSeeder::file_of(const ContentId& id, const char* suffix) const {
+  return folder_.path() / kRecords / (id.hex() + suffix);
+}
+
+void ReleaseSeeder::update(const VerifiedRecord& newest) {
+  const auto kept = folder_.kept();
+  if (!kept) return net::log_warn(kept.error().message);
+  forget_removed();
+  // Newest first: other hosts are most likely to need that one.
+  for (auto id = kept->rbegin(); id != kept->rend(); ++id) serve(*id, newest);
+}
+
+void ReleaseSeeder::adopt(std::unique_ptr<engine::Handle> fetch, const VerifiedRecord& newest) {
+  const ContentId id = fetch->content();
+  const std::string name = fetch->manifest()->name;
+  entries_[id].fetch = std::move(fetch);
+  serve(id, newest);
+  if (name.size() <= kMaxContentNameBytes) return;
+  const Status saved = write_private_file(file_of(id, kNameSuffix), name, Replace::kYes);
+  if (!saved) net::log_warn(saved.error().message);
+}
+
+std::optional<Release> ReleaseSeeder::remember(const ContentId& id, const VerifiedRecord& newest) {
+  const std::filesystem::path file = file_of(id);
+  const auto record = load_record(file, link_);
+  auto stored = record ? find_content(record->releases, id) : std::nullopt;
+  auto listed = find_content(newest.releases, id);
+  if (!listed || (stored && stored->secret == listed->secret)) return stored;
+  const Status made = make_folder(file.parent_path(), 0700);
+  made ? save_record(file, newest.record) : net::log_warn(made.error().message);
+  return listed;
+}
+
+void ReleaseSeeder::forget_removed() {
+  std::erase_if(entries_, [&](const auto& entry) { return !folder_.has(entry.first); });
+  std::error_code failure, ignored;
+  for (std::filesystem::directory_iterator file(folder_.path() / kRecords, failure), end;
+       !failure && file != end; file.increment(failure))
+    if (const auto id = id_of_hex<ContentId>(file->path().stem().string()); id && !folder_.has(*id))
+      std::filesystem::remove(file->path(), ignored);
+}
+
+void ReleaseSeeder::serve(const ContentId& id, const VerifiedRecord& newest) {
+  auto release = remember(id, newest);
+  if (!release) return net::log_debug(id.short_hex() + " is not served: no record lists it");
+  Entry& entry = entries_[id];
+  if (entry.release && entry.release->secret == release->secret) return;
+  // The same content was published again under another secret.
+  if (entry.release) entry = {};
+  entry.release = std::move(release);
+  entry.retry_timer = std::make_unique<net::Timer>(loop_, [this, &entry] { open(entry); });
+  open(entry);
+}
+
+void ReleaseSeeder::open(Entry& entry) {
+  const Release& release = *entry.release;
+  engine::Request request{release.link(link_), backend_.trackers};
+  request.local_copy = {folder_.path_of(release.content), release.content_name};
+  if (const auto name = read_whole_file(file_of(release.content, kNameSuffix), NAME_MAX))
+    request.local_copy->name = *name;
+  // An agent of an earlier version serves the pinned copy in its store.
+  if (backend_.uses_agent && !agent::AgentEngine::supports(*backend_.agent, request))
+    request.local_copy.reset();
+  engine::Events events;
+  events.on_complete = [this, &entry](const net::FetchProgress&) {
+    entry.fetch.reset();
+    net::log_info(absl::StrCat("serving release ", entry.release->number, " of ", link_.name));
+  };
+  events.on_failed = [this, &entry](const Error& why) { on_failed(entry, why); };
+  entry.durable =
+      engine::open_durable(loop_, backend_.engine, std::move(request), std::move(events));
+}
+
+void ReleaseSeeder::on_failed(Entry& entry, const Error& why) {
+  entry.retry_delay = std::clamp(2 * entry.retry_delay, kFirstRetry, kLastRetry);
+  entry.retry_timer->arm(net::Loop::now() + entry.retry_delay);
+  net::log_warn(absl::StrCat("cannot serve release ", entry.release->number, " of ", link_.name,
+                             ": ", why.message, ". Next try in ",
+                             format_duration(entry.retry_delay)));
+  entry.durable.reset();
+}
+
+}  // namespace p2p::release

@@ -1,0 +1,50 @@
+// ReleaseSeeder: serves every release that a follower's folder keeps, by holding a handle on each.
+//
+// Serving a release needs the secret of its link, but a name lists only its latest releases. So
+// FOLDER/.records/ID stores a signed record that lists the release. If the content's name is too
+// long for a record, it is stored in ID.name.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <optional>
+
+#include "release/backend.h"
+#include "release/records.h"
+#include "release/releases_folder.h"
+
+namespace p2p::release {
+
+class ReleaseSeeder {
+ public:
+  ReleaseSeeder(net::Loop& loop, ReleasesFolder folder, Backend backend, NameLink link);
+
+  // Opens and closes handles to match the folder. `newest` is the name's newest record.
+  void update(const VerifiedRecord& newest);
+  // Holds the handle of a completed fetch until a durable one has replaced it.
+  void adopt(std::unique_ptr<engine::Handle> fetch, const VerifiedRecord& newest);
+  void close(const ContentId& id) { entries_.erase(id); }
+
+ private:
+  struct Entry {
+    std::optional<Release> release;
+    std::unique_ptr<engine::Handle> fetch, durable;
+    std::unique_ptr<net::Timer> retry_timer;
+    Duration retry_delay{};
+  };
+
+  std::optional<Release> remember(const ContentId& id, const VerifiedRecord& newest);
+  std::filesystem::path file_of(const ContentId& id, const char* suffix = "") const;
+  void forget_removed();
+  void serve(const ContentId& id, const VerifiedRecord& newest);
+  void open(Entry& entry);
+  void on_failed(Entry& entry, const Error& why);
+
+  net::Loop& loop_;
+  ReleasesFolder folder_;
+  Backend backend_;
+  NameLink link_;
+  std::map<ContentId, Entry> entries_;
+};
+
+}  // namespace p2p::release

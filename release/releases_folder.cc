@@ -1,0 +1,188 @@
+#include "release/releases_folder.h"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstdio>
+#include <map>
+#include <string>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+#include "base/hex_id.h"
+#include "crypto/keys.h"
+#include "os/atomic_file.h"
+#include "os/mounts.h"
+#include "os/private_file.h"
+#include "storage/part_record.h"
+
+namespace p2p::release {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr const char* kCurrent = "current";
+constexpr const char* kNextCurrent = ".current.next";
+constexpr const char* kHistory = "history";
+constexpr const char* kCommandPending = ".then-pending";
+constexpr const char* kLock = ".lock";
+// Subject to the umask: several users of one group may deploy to a folder.
+constexpr mode_t kFileMode = 0666;
+
+bool is_there(const fs::path& path) { return access(path.c_str(), F_OK) == 0; }
+
+Status touch(const fs::path& path) {
+  if (Fd(::open(path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, kFileMode))) return {};
+  return system_error("create", path, errno);
+}
+
+Status remove_file(const fs::path& path) {
+  if (unlink(path.c_str()) == 0 || errno == ENOENT) return {};
+  return system_error("remove", path, errno);
+}
+
+// The entries named ID, ID.* or .ID.*.
+using Entries = std::map<ContentId, std::vector<fs::path>>;
+Result<Entries> list_entries(const fs::path& releases) {
+  Entries entries;
+  std::error_code failure;
+  for (fs::directory_iterator entry(releases, failure), end; !failure && entry != end;
+       entry.increment(failure)) {
+    std::string name = entry->path().filename();
+    if (name.starts_with('.')) name.erase(0, 1);
+    if (const auto id = id_of_hex<ContentId>(name.substr(0, name.find('.'))))
+      entries[*id].push_back(entry->path());
+  }
+  if (failure) return system_error("list", releases, failure.value());
+  return entries;
+}
+
+Status check_no_mount(const fs::path& entry) {
+  std::error_code ignored;
+  std::optional<fs::path> mount;
+  if (is_mount_point(AT_FDCWD, entry))
+    mount = entry;
+  else if (fs::is_directory(fs::symlink_status(entry, ignored)))
+    mount = find_mount_beneath(entry);
+  if (!mount) return {};
+  return Error{ErrorCode::kExists, (entry / *mount).string() + " is a mount point; unmount it"};
+}
+
+}  // namespace
+
+bool ReleasesFolder::exists() const { return is_there(releases()); }
+
+bool ReleasesFolder::has(const ContentId& id) const {
+  return is_there(path_of(id)) && !is_there(releases() / PartRecord::name_for(id.hex()));
+}
+
+std::optional<ContentId> ReleasesFolder::current() const {
+  std::error_code ignored;
+  const fs::path target = fs::read_symlink(path_ / kCurrent, ignored);
+  if (target.parent_path() != "releases") return std::nullopt;
+  return id_of_hex<ContentId>(target.filename().string());
+}
+
+Result<std::vector<ContentId>> ReleasesFolder::previous() const {
+  std::vector<ContentId> ids;
+  if (!is_there(path_ / kHistory)) return ids;
+  P2P_ASSIGN(const std::string text, read_whole_file(path_ / kHistory, kMaxHistoryBytes));
+  const auto end = current();
+  for (const absl::string_view line : absl::StrSplit(text, '\n')) {
+    const auto id = id_of_hex<ContentId>(std::string(absl::StripAsciiWhitespace(line)));
+    if (id && id == end) break;
+    if (id && has(*id)) ids.push_back(*id);
+  }
+  return ids;
+}
+
+Result<std::vector<ContentId>> ReleasesFolder::kept() const {
+  P2P_ASSIGN(std::vector<ContentId> ids, previous());
+  if (const auto id = current(); id && has(*id)) ids.push_back(*id);
+  return ids;
+}
+
+bool ReleasesFolder::is_command_pending() const { return is_there(path_ / kCommandPending); }
+
+Result<Fd> ReleasesFolder::lock() {
+  std::error_code failure;
+  fs::create_directories(releases(), failure);
+  if (failure) return system_error("create", releases(), failure.value());
+  P2P_TRY(touch(path_ / kLock));
+  Result<Fd> held = lock_file(path_ / kLock);
+  if (!held && held.error().code == ErrorCode::kExists)
+    return Error{ErrorCode::kExists, "another release is under way in " + path_.string()};
+  if (is_there(path_ / kCurrent) && !fs::is_symlink(path_ / kCurrent, failure))
+    return Error{ErrorCode::kExists,
+                 (path_ / kCurrent).string() + " exists and is no symbolic link: move it away"};
+  return held;
+}
+
+Status ReleasesFolder::switch_to(const ContentId& id, std::size_t keep, bool has_command) {
+  P2P_CHECK(keep > 0);
+  P2P_ASSIGN(std::vector<ContentId> history, kept());
+  std::erase(history, id);
+  history.push_back(id);
+  if (history.size() > keep)
+    history.erase(history.begin(), history.end() - static_cast<std::ptrdiff_t>(keep));
+  return commit(history, has_command);
+}
+
+Result<ContentId> ReleasesFolder::roll_back(bool has_command) {
+  P2P_ASSIGN(const std::vector<ContentId> history, previous());
+  if (history.empty())
+    return Error{ErrorCode::kIo,
+                 "there is no version before the current one in " + releases().string()};
+  P2P_TRY(commit(history, has_command));
+  return history.back();
+}
+
+Status ReleasesFolder::commit(const std::vector<ContentId>& history, bool has_command) {
+  std::string text;
+  for (const ContentId& id : history) absl::StrAppend(&text, id.hex(), "\n");
+  P2P_TRY(write_file_atomically(path_ / kHistory, text, {.mode = 0644, .single_writer = true}));
+  if (has_command) P2P_TRY(touch(path_ / kCommandPending));
+  const fs::path next = path_ / kNextCurrent;
+  P2P_TRY(remove_file(next));
+  if (symlink(("releases/" + history.back().hex()).c_str(), next.c_str()) != 0)
+    return system_error("create", next, errno);
+  // The release, the marker and the new link must reach the disk before the switch does.
+  P2P_TRY(sync_parent_folder(path_of(history.back())));
+  P2P_TRY(sync_parent_folder(next));
+  if (std::rename(next.c_str(), (path_ / kCurrent).c_str()) != 0)
+    return system_error("replace", path_ / kCurrent, errno);
+  return sync_parent_folder(next);
+}
+
+Status ReleasesFolder::mark_command_done() { return remove_file(path_ / kCommandPending); }
+
+Result<std::set<ContentId>> ReleasesFolder::obsolete() const {
+  P2P_ASSIGN(const Entries entries, list_entries(releases()));
+  P2P_ASSIGN(const std::vector<ContentId> history, previous());
+  std::set<ContentId> ids;
+  for (const auto& [id, paths] : entries) ids.insert(id);
+  for (const ContentId& id : history) ids.erase(id);
+  if (const auto id = current()) ids.erase(*id);
+  return ids;
+}
+
+Result<std::vector<fs::path>> ReleasesFolder::retire(const ContentId& id) {
+  P2P_ASSIGN(Entries entries, list_entries(releases()));
+  std::vector<fs::path> paths = std::move(entries[id]);
+  for (const fs::path& path : paths) P2P_TRY(check_no_mount(path));
+  // The data goes first: without its part record, a part would count as a whole release.
+  std::ranges::partition(paths, [&](const fs::path& path) { return path == path_of(id); });
+  for (fs::path& path : paths) {
+    fs::path retired =
+        releases() / absl::StrCat(".", id.hex(), ".removed-", absl::Hex(random_seed()));
+    if (std::rename(path.c_str(), retired.c_str()) != 0) return system_error("remove", path, errno);
+    path = std::move(retired);
+  }
+  P2P_TRY(sync_parent_folder(path_of(id)));
+  return paths;
+}
+
+}  // namespace p2p::release

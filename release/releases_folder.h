@@ -1,0 +1,68 @@
+// ReleasesFolder: the releases of one application on a host.
+//
+//   releases/ID     a complete release, named by its content id; releases/.ID.* belongs to it
+//   current         a symlink to one of them, replaced atomically
+//   history         the ids that were current, one per line, newest last
+//   .then-pending   exists while the command after a switch has yet to succeed
+//   .lock           flock()ed during a change
+//
+// The history is written before the switch. After a crash it may therefore end in an id that never
+// became current, and readers ignore all lines after the current one.
+#pragma once
+
+#include <filesystem>
+#include <optional>
+#include <set>
+#include <utility>
+#include <vector>
+
+#include "base/id.h"
+#include "os/rooted.h"
+
+namespace p2p::release {
+
+inline constexpr std::uint64_t kMaxHistoryBytes = 1 << 24;
+
+class ReleasesFolder {
+ public:
+  // `path` is absolute, and need not exist.
+  explicit ReleasesFolder(std::filesystem::path path) : path_(std::move(path)) {}
+
+  const std::filesystem::path& path() const { return path_; }
+  std::filesystem::path path_of(const ContentId& id) const { return releases() / id.hex(); }
+  bool exists() const;
+  // False if only some files of the release were fetched.
+  bool has(const ContentId& id) const;
+  // The target of `current`, even if its files are gone.
+  std::optional<ContentId> current() const;
+  // The releases before the current one that are still there, oldest first.
+  Result<std::vector<ContentId>> previous() const;
+  // previous(), then the current release if it is there.
+  Result<std::vector<ContentId>> kept() const;
+  bool is_command_pending() const;
+
+  // Creates the folder if needed. kExists if it is locked, or if `current` is not a symlink.
+  // The methods below need the lock.
+  Result<Fd> lock();
+
+  // Makes `id` current, and cuts the history to `keep` releases. Survives a power cut.
+  Status switch_to(const ContentId& id, std::size_t keep, bool has_command);
+  // Makes the last of previous() current, and drops the current release from the history.
+  Result<ContentId> roll_back(bool has_command);
+  Status mark_command_done();
+
+  // The contents that have files in releases/ but are not kept.
+  Result<std::set<ContentId>> obsolete() const;
+  // Renames the files of a content, so that a half-deleted release is never taken for a whole one.
+  // Returns the new paths, which may be deleted without the lock. A release that contains a mount
+  // point is left intact, with an error.
+  Result<std::vector<std::filesystem::path>> retire(const ContentId& id);
+
+ private:
+  std::filesystem::path releases() const { return path_ / "releases"; }
+  Status commit(const std::vector<ContentId>& history, bool has_command);
+
+  std::filesystem::path path_;
+};
+
+}  // namespace p2p::release

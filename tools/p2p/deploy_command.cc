@@ -1,0 +1,225 @@
+// p2p deploy: one change of a releases folder. Scripts rely on the last line of its stdout.
+#include <climits>
+#include <memory>
+#include <nlohmann/json.hpp>
+#include <optional>
+#include <utility>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_cat.h"
+#include "agent/fetch_json.h"
+#include "agent/json_line.h"
+#include "base/exit_code.h"
+#include "base/hex_id.h"
+#include "net/log.h"
+#include "tools/p2p/deploy_options.h"
+#include "tools/p2p/engine_choice.h"
+#include "tools/p2p/fetch_progress.h"
+#include "tools/p2p/standard_streams.h"
+
+namespace p2p::cli {
+namespace {
+
+constexpr Duration kAgentStartTimeout = std::chrono::seconds(30);
+// Without --linger, peers that still fetch from this process are served for at most this long.
+constexpr Duration kDeployDrain = std::chrono::seconds(2);
+
+struct DeployCommandOptions : InstallOptions {
+  std::string folder, action, link;
+  std::optional<double> linger_seconds;
+  bool overwrite = false, json = false, pin = false;
+};
+
+struct NamedRelease {
+  ContentId id;
+  std::optional<Link> link;
+};
+
+Result<NamedRelease> read_release(const std::string& argument) {
+  if (argument.empty()) return Error{ErrorCode::kUsage, "the link or id of a release is missing"};
+  P2P_ASSIGN(const std::string text, read_link_text(argument));
+  if (const auto id = id_of_hex<ContentId>(std::string(absl::StripAsciiWhitespace(text))))
+    return NamedRelease{*id, std::nullopt};
+  P2P_ASSIGN(const Link link, read_link(text));
+  return NamedRelease{link.content, link};
+}
+
+Status print_history(const release::ReleasesFolder& folder) {
+  P2P_ASSIGN(const auto previous, folder.previous());
+  for (const ContentId& id : previous) print(absl::StrCat("before ", id.hex(), "\n"));
+  const auto current = folder.current();
+  print(absl::StrCat("current ", current ? current->hex() : "(none)", "\n"));
+  return {};
+}
+
+// Runs a Deployment and shows its progress.
+class DeployRun {
+ public:
+  DeployRun(const DeployCommandOptions& options, release::ReleasesFolder folder)
+      : options_(options), folder_(std::move(folder)) {}
+
+  Status install(NamedRelease named) {
+    const bool must_fetch = !folder_.has(named.id);
+    auto chosen = choose_backend(
+        options_, net::Loop::now() + (must_fetch ? kAgentStartTimeout : Duration::zero()));
+    if (!chosen && (must_fetch || chosen.error().code != ErrorCode::kUnreachable))
+      return chosen.error();
+    release::DeployOptions how = options_.for_deployment();
+    how.overwrite = options_.overwrite;
+    how.prune = chosen.has_value();
+    if (!chosen)
+      net::log_warn("old releases stay, since they cannot be unpinned: " + chosen.error().message);
+    release::Backend backend = chosen ? *std::move(chosen) : release::Backend();
+    if (must_fetch && options_.pin && !backend.uses_agent)
+      return Error{ErrorCode::kUnreachable, "--pin needs an agent"};
+    if (must_fetch && !named.link) {
+      P2P_ASSIGN(named.link, link_or_content(named.id.hex(), options_.agent));
+    }
+    const Link link = named.link.value_or(Link{named.id});
+    backend.engine = [&]() -> Result<engine::Engine*> {
+      P2P_ASSIGN(engine_, make_engine(loop_, options_, backend.engine_agent(), link.members));
+      return engine_.get();
+    };
+    may_linger_ = !backend.uses_agent;
+    deployment_.emplace(loop_, folder_, backend, std::move(how), events("released "));
+    deployment_->install(link);
+    return run();
+  }
+
+  Status roll_back(const ContentId& bad) {
+    deployment_.emplace(loop_, folder_, release::Backend(), options_.for_deployment(),
+                        events("rolled back to "));
+    deployment_->roll_back(bad);
+    return run();
+  }
+
+ private:
+  Status run() {
+    on_interrupt(loop_, [this] { end({}); });
+    loop_.run();
+    return result_;
+  }
+
+  release::DeployEvents events(const char* switched) {
+    release::DeployEvents events;
+    events.on_progress = [this](const auto& progress) { line_.on_progress(progress); };
+    events.on_waiting = [this](const auto& wait) { line_.on_waiting(wait); };
+    events.on_fetched = [this](std::unique_ptr<engine::Handle> handle,
+                               const net::FetchProgress& done) {
+      fetched_ = std::move(handle);
+      show_fetched(done);
+    };
+    events.on_done = [this, switched](const Result<release::Outcome>& outcome) {
+      on_done(outcome, switched);
+    };
+    return events;
+  }
+
+  void show_fetched(const net::FetchProgress& done) {
+    line_.wipe();
+    if (options_.json) {
+      nlohmann::json totals = agent::progress_json(done);
+      totals.update({{"event", "done"}, {"peers", done.peers_met}});
+      print(agent::json_line(totals) + "\n");
+    } else if (net::logs(net::LogLevel::kInfo)) {
+      tell(done_text(done));
+    }
+  }
+
+  void on_done(const Result<release::Outcome>& outcome, const char* switched) {
+    if (!outcome) {
+      result_ = outcome.error();
+      return end({});
+    }
+    const auto current = folder_.current();
+    print(absl::StrCat(*outcome == release::Outcome::kSwitched ? switched : "unchanged ",
+                       current ? current->hex() : "(nothing is current)", "\n"));
+    result_ = flush_answer();
+    if (!fetched_ || !may_linger_ || !options_.linger_seconds) return end(kDeployDrain);
+    linger_timer_.arm(net::Loop::now() + from_seconds(*options_.linger_seconds));
+  }
+
+  void end(Duration drain) {
+    line_.wipe();
+    deployment_.reset();
+    engine_ ? engine_->stop(drain, [this] { loop_.stop(); }) : loop_.stop();
+    fetched_.reset();
+  }
+
+  const DeployCommandOptions& options_;
+  release::ReleasesFolder folder_;
+  FetchLine line_;
+  net::Loop loop_;
+  std::unique_ptr<engine::Engine> engine_;
+  std::unique_ptr<engine::Handle> fetched_;
+  std::optional<release::Deployment> deployment_;
+  bool may_linger_ = false;
+  net::Timer linger_timer_{loop_, [this] { end({}); }};
+  Status result_ = Error{ErrorCode::kInterrupted, "interrupted; run the same command to continue"};
+};
+
+Result<int> deploy(const DeployCommandOptions& options) {
+  std::error_code failure;
+  const release::ReleasesFolder folder(std::filesystem::absolute(options.folder, failure));
+  if (failure) return system_error("find", options.folder, failure.value());
+  if (options.action == "status") {
+    if (!options.link.empty()) return Error{ErrorCode::kUsage, "status takes no link"};
+    P2P_TRY(print_history(folder));
+    return kOk;
+  }
+  P2P_ASSIGN(const NamedRelease named, read_release(options.link));
+  if (options.action == "path") {
+    print(folder.path_of(named.id).string() + "\n");
+    return kOk;
+  }
+  DeployRun change(options, folder);
+  P2P_TRY(options.action == "release" ? change.install(named) : change.roll_back(named.id));
+  return kOk;
+}
+
+}  // namespace
+
+void add_deploy(CommandSpec& app, Run& run) {
+  auto options = std::make_shared<DeployCommandOptions>();
+  CommandSpec* command = app.add_subcommand(
+      "deploy", "Make a content the current release in a folder of this host, or roll it back");
+  command->add_option("FOLDER", options->folder, "The folder with `releases` and `current`")
+      ->required();
+  command
+      ->add_option(
+          "ACTION", options->action,
+          "release: fetch LINK and switch to it. rollback: if LINK is current, switch to the "
+          "release before. status: list the history. path: print where LINK is installed")
+      ->required()
+      ->one_of({"release", "rollback", "status", "path"});
+  command->add_option("LINK", options->link, "A link or a content id, or - to read it from stdin");
+  // P2P_THEN and P2P_KEEP are meant for the host's follower.
+  command
+      ->add_option("--then", options->then,
+                   "Run by sh after the switch; if it fails, repeat the release to run it again")
+      ->envname("P2P_DEPLOY_THEN");
+  command->add_option("--keep", options->keep, "Releases to keep, including the current one")
+      ->envname("P2P_DEPLOY_KEEP")
+      ->show_default()
+      ->range(1, UINT_MAX);
+  add_install_options(*command, *options);
+  add_flag_option(*command, "--linger", options->linger_seconds,
+                  "Seconds, or a time like 5m, to go on seeding after a fetch without an agent")
+      ->transform(seconds_from(0))
+      ->type_name("SECONDS")
+      ->inherits("fetch");
+  add_flag_option(*command, "--overwrite", options->overwrite,
+                  "Replace an incomplete copy of the release")
+      ->inherits("fetch");
+  add_flag_option(*command, "--pin", options->pin,
+                  "Insist on fetching through the agent, which pins every kept release")
+      ->inherits("fetch");
+  add_flag_option(*command, "--json", options->json,
+                  "Print the totals of a fetch as a JSON line before the result")
+      ->inherits("fetch");
+  command->footer(
+      "Example:\n  p2p deploy /srv/app release 'p2p://...#...' --then 'systemctl reload app'");
+  command->callback([options, &run] { run = body_of(options, deploy); });
+}
+
+}  // namespace p2p::cli

@@ -1,0 +1,90 @@
+#include "tools/p2p/deploy_options.h"
+
+#include <iterator>
+#include <utility>
+
+#include "agent/agent_engine.h"
+#include "net/log.h"
+#include "net/stepped_loop.h"
+#include "os/child_process.h"
+
+namespace p2p::cli {
+namespace {
+
+constexpr Duration kAgentStartPoll = std::chrono::milliseconds(500);
+
+bool is_agent_unit_enabled() {
+  auto systemctl =
+      ChildProcess::start({"systemctl", "-q", "is-enabled", "p2p-agent"}, {.silent = true});
+  return systemctl && systemctl->wait() == 0;
+}
+
+Result<release::Backend> try_backend(const InstallOptions& options) {
+  if (!options.agent.never && !agent_listens(options.agent) && is_agent_unit_enabled())
+    return Error{ErrorCode::kUnreachable,
+                 "p2p-agent is enabled and does not answer: see `systemctl status p2p-agent`, or "
+                 "pass --no-agent"};
+  release::Backend backend;
+  P2P_ASSIGN(backend.agent, choose_agent(options));
+  engine::Request request;
+  request.older = engine::older_at({options.older.begin(), options.older.end()});
+  if (backend.agent && request.older && !agent::AgentEngine::supports(*backend.agent, request)) {
+    net::log_info("the agent is too old for --from, so this works without the agent of this host");
+    backend.agent.reset();
+  }
+  backend.uses_agent = backend.agent.has_value();
+  if (backend.uses_agent) {
+    P2P_ASSIGN(backend.trackers, parse_trackers(options.trackers));
+  } else if (auto bypassed = require_agent(options.agent)) {
+    backend.agent = *std::move(bypassed);
+  }
+  return backend;
+}
+
+}  // namespace
+
+release::DeployOptions InstallOptions::for_deployment() const {
+  release::DeployOptions options;
+  options.keep = keep;
+  options.command = then;
+  options.timeout = from_seconds(timeout_seconds);
+  options.copy = copy;
+  options.older.assign(older.begin(), older.end());
+  return options;
+}
+
+void add_install_options(CommandSpec& command, InstallOptions& options) {
+  const auto own_flags = std::ssize(command.flags);
+  add_network_options(command, options);
+  add_flag_option(command, "--patience", options.timeout_seconds,
+                  "Seconds, or a time like 5m, to wait while no peer has the release; 30 by "
+                  "default, 0: for ever")
+      ->transform(seconds_from(0))
+      ->type_name("SECONDS");
+  add_flag_option(
+      command, "--from", options.older,
+      "A file or folder to reuse data from, besides the latest releases; may be repeated")
+      ->type_name("PATH");
+  command
+      .add_enum("--copy", options.copy,
+                "How a release comes out of the agent's store, as for `p2p fetch`",
+                {{"auto", CopyMode::kAuto},
+                 {"clone", CopyMode::kClone},
+                 {"copy", CopyMode::kCopy},
+                 {"link", CopyMode::kLink}})
+      ->from_environment();
+  for (auto flag = std::next(command.flags.begin(), own_flags); flag != command.flags.end(); ++flag)
+    flag->inherits("fetch");
+}
+
+Result<release::Backend> choose_backend(const InstallOptions& options, Time deadline) {
+  for (bool is_first = true;; is_first = false) {
+    auto backend = try_backend(options);
+    if (backend || backend.error().code != ErrorCode::kUnreachable || net::Loop::now() >= deadline)
+      return backend;
+    if (is_first) net::log_warn("waiting for the agent: " + backend.error().message);
+    P2P_TRY(net::SteppedLoop().run_until(net::Loop::now() + kAgentStartPoll, [] { return false; }));
+  }
+}
+
+}  // namespace p2p::cli
