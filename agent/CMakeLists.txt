@@ -9,6 +9,7 @@ add_library(p2p_agent STATIC
   http.cc
   mount_cache.cc
   older_channel.cc
+  queries.cc
   read_channel.cc
   requests.cc
   socket_path.cc

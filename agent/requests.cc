@@ -41,6 +41,10 @@ Requests own_requests() {
   requests["find"] = {"id"};
   requests["seed"].insert("name");
   requests["name"] = {"link", "follows", "known"};
+  for (const char* op : {"members", "reachability", "lookup"})
+    requests[op] = {"join", "known", "timeout", "page_rows"};
+  requests["members"].insert("statuses");
+  requests["lookup"].insert({"link", "trackers", "host_trackers", "members"});
   requests["images"] = {};
   requests["images_fetch"] = {"image", "platform"};
   return requests;

@@ -4,11 +4,14 @@
 
 namespace p2p::net {
 
-SteppedLoop::SteppedLoop()
-    : look_(loop_, [this] {
+SteppedLoop::SteppedLoop(std::stop_token stop)
+    : look_(loop_, [this, stop = std::move(stop)] {
+        if (stop.stop_requested()) interrupted_ = true;
         if (interrupted_ || done_() || Loop::now() >= deadline_) return loop_.stop();
         look_.arm(Loop::now() + kLook);
-      }) {
+      }) {}
+
+SteppedLoop::SteppedLoop() : SteppedLoop(std::stop_token()) {
   loop_.on_termination([this](int) { interrupted_ = true; });
 }
 

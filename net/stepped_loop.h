@@ -3,6 +3,7 @@
 #pragma once
 
 #include <functional>
+#include <stop_token>
 
 #include "base/result.h"
 #include "net/loop.h"
@@ -12,6 +13,8 @@ namespace p2p::net {
 class SteppedLoop {
  public:
   SteppedLoop();
+  // For another thread than the main one: `stop` interrupts it, and signals do not.
+  explicit SteppedLoop(std::stop_token stop);
   Loop& loop() { return loop_; }
   // Runs until `done`, which is looked at every kLook, or the deadline; tells whether it is done.
   // kInterrupted.

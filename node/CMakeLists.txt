@@ -8,9 +8,12 @@ add_library(p2p_node STATIC
   hosted_swarm.cc
   link_owners.cc
   lookup_client.cc
+  lookup_query.cc
+  member_queries.cc
   member_state.cc
   name_history.cc
   node.cc
+  observer.cc
   offer.cc
   old_search.cc
   origin_reader.cc

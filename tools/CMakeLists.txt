@@ -38,13 +38,13 @@ add_executable(p2p
   p2p/names.cc
   p2p/network_options.cc
   p2p/node_command.cc
-  p2p/observer.cc
   p2p/options.cc
   p2p/piped_file.cc
   p2p/process.cc
   p2p/progress_line.cc
   p2p/publish_command.cc
   p2p/releases_command.cc
+  p2p/query_options.cc
   p2p/reachability_command.cc
   p2p/runtime_setup_command.cc
   p2p/seed_command.cc

@@ -23,6 +23,7 @@ set(topics
   page
   part
   process
+  queries
   reach_out
   refusal
   release

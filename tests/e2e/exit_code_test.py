@@ -1,5 +1,6 @@
 """Which failure gives which exit code, from which command: the same everywhere, as the README lists them."""
 
+import contextlib
 import os
 import pathlib
 import socket
@@ -112,10 +113,12 @@ class ExitCodes(EndToEnd):
                     server.bind(str(self.folder / "other.sock"))
                     server.listen()
                     command = self.start(*arguments, "--agent", "other.sock")
-                    client, _ = server.accept()
-                    with client:
-                        client.sendall(answer)
-                        self.assertEqual(command.wait(), MALFORMED, command.error_text())
+                    server.settimeout(0.05)
+                    while command.process.poll() is None:  # it requests the status first, on a connection of its own
+                        with contextlib.suppress(TimeoutError), server.accept()[0] as client:
+                            if client.recv(65536):
+                                client.sendall(answer)
+                    self.assertEqual(command.wait(), MALFORMED, command.error_text())
                     self.assertIn("makes no sense", command.error_text())
 
 

@@ -335,6 +335,12 @@ class Agents:
         with self.by(OLD):
             self.host.start_agent()
 
+    def test_lookup_works_beside_an_old_agent(self):
+        self.beside_old_agent()
+        lookup = self.host.run("lookup", self.link, "--json")
+        self.assertTrue(lookup.json_lines()[0]["answered"])
+        self.assertIn("earlier version", lookup.error_text())
+
     def test_a_part_is_fetched_beside_an_old_agent(self):
         self.beside_old_agent()
         self.host.run("fetch", self.link, "--only", "b.bin", "-o", self.got)

@@ -9,6 +9,7 @@
 #include "agent/control.h"
 #include "agent/fetch_service.h"
 #include "agent/http.h"
+#include "agent/queries.h"
 #include "agent/socket_path.h"
 #include "agent/store_service.h"
 #include "base/exit_code.h"
@@ -142,6 +143,9 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
       options.socket.empty() ? agent::prepare_socket_path() : std::filesystem::path(options.socket);
   control.serve(release::kNameOp, names.service());
   P2P_TRY(control.listen(socket));
+  const auto queries =
+      agent::query_service(loop, [&] { return agent.network().config().cluster_keys; });
+  for (const char* op : agent::kQueryOps) control.serve(op, queries);
   P2P_ASSIGN(const auto images, ImagesService::start(loop, agent, control, options.images));
   if (images)
     net::log_info("a mirror of registries at http://" + images->local().to_string() +

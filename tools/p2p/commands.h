@@ -14,6 +14,7 @@
 #include "base/result.h"
 #include "base/time.h"
 #include "content/link.h"
+#include "content/peer_secret.h"
 #include "crypto/keys.h"
 #include "tools/p2p/parser/command_spec.h"
 #include "tools/p2p/progress_line.h"
@@ -96,8 +97,6 @@ Result<std::string> read_link_text(const std::string& argument);
 Result<std::string> read_short_file(const std::string& flag, const std::string& path);
 // The key that is in use, of the key file (os/key_file.h).
 Result<std::optional<Secret>> read_cluster_key(const std::string& path);
-// The secret that peers of a link share: its own, or the cluster key.
-Result<Secret> peer_secret(const Link& link, const std::optional<Secret>& cluster_key);
 
 // How to scan: progress on the line, and the chunk size of the flag where it is given.
 Result<ScanOptions> scan_options(ProgressLine& line, const std::string& chunk_size);

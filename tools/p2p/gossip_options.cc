@@ -8,6 +8,7 @@
 #include "net/log.h"
 #include "node/member_state.h"
 #include "node/node.h"
+#include "node/observer.h"
 #include "os/key_file.h"
 
 namespace p2p::cli {
@@ -83,15 +84,11 @@ Result<std::optional<Membership>> membership_of(const GossipOptions& options,
 }
 
 Result<net::GossipConfig> observer_of(const std::vector<std::string>& join,
-                                      const std::vector<HostPort>& of_link, const Keyring& keys,
-                                      std::vector<Endpoint> known) {
-  P2P_ASSIGN(net::GossipConfig config, config_of(join, of_link, keys));
-  config.known = std::move(known);
-  if (config.join.empty() && config.known.empty())
+                                      const std::vector<HostPort>& of_link, const Keyring& keys) {
+  P2P_ASSIGN(std::vector<HostPort> members, parse_join(join, of_link));
+  if (members.empty())
     return Error{ErrorCode::kUsage, "--join: the HOST:PORT of a member of the cluster is needed"};
-  config.observer = true;
-  config.epoch = net::passing_member().epoch;
-  return config;
+  return net::observer_config(keys, std::move(members), {});
 }
 
 KeyFileWatch::KeyFileWatch(net::Loop& loop, const std::string& path) : path_(path) {

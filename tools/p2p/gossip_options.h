@@ -38,11 +38,10 @@ Result<std::optional<Membership>> membership_of(const GossipOptions& options,
                                                 const std::string& cluster_key,
                                                 const std::optional<IpAddress>& advertised);
 
-// The same for who only looks on; an empty ring for an open cluster. `known` as in GossipConfig.
+// The same for who only looks on; an empty ring for an open cluster.
 // kUsage where nobody is named.
 Result<net::GossipConfig> observer_of(const std::vector<std::string>& join,
-                                      const std::vector<HostPort>& of_link, const Keyring& keys,
-                                      std::vector<Endpoint> known = {});
+                                      const std::vector<HostPort>& of_link, const Keyring& keys);
 
 // Takes over changes of the key file while the loop runs. Make it before the file is read; empty
 // where there is no file. A file that cannot be read changes nothing.

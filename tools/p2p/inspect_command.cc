@@ -12,6 +12,7 @@
 #include "content/part.h"
 #include "content/part_check.h"
 #include "content/pasted_link.h"
+#include "content/peer_secret.h"
 #include "crypto/digest.h"
 #include "net/log.h"
 #include "node/url_blob.h"

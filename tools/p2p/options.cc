@@ -166,9 +166,10 @@ Result<std::string> read_link_text(const std::string& argument) {
 Result<Link> read_link(const std::string& argument) {
   P2P_ASSIGN(const std::string text, read_link_text(argument));
   if (is_meant_as_name_link(text))
-    return Error{ErrorCode::kMalformed,
-                 "this is the link of a name, which stands for one content after the other: "
-                 "`fetch`, `follow`, `releases`, `mount`, `inspect` and `verify` take it"};
+    return Error{
+        ErrorCode::kMalformed,
+        "this is the link of a name, which stands for one content after the other: "
+        "`fetch`, `follow`, `releases`, `mount`, `lookup`, `inspect` and `verify` take it"};
   return parse_pasted_link(text);
 }
 
@@ -191,14 +192,6 @@ Result<std::string> read_short_file(const std::string& flag, const std::string& 
 Result<std::optional<Secret>> read_cluster_key(const std::string& path) {
   P2P_ASSIGN(const Keyring keys, read_cluster_keys(path));
   return keys.empty() ? std::nullopt : std::optional(keys[0]);
-}
-
-Result<Secret> peer_secret(const Link& link, const std::optional<Secret>& cluster_key) {
-  if (link.secret) return *link.secret;
-  if (cluster_key) return *cluster_key;
-  return Error{ErrorCode::kMalformed,
-               "this link has no secret after a '#': copy all of it, or give the --cluster-key "
-               "that it was seeded with"};
 }
 
 Result<ScanOptions> scan_options(ProgressLine& line, const std::string& chunk_size) {

@@ -1,4 +1,4 @@
-#include "tools/p2p/observer.h"
+#include "node/observer.h"
 
 #include <algorithm>
 #include <utility>
@@ -6,13 +6,11 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "gossip/ownership.h"
-#include "net/log.h"
 #include "net/udp_silence.h"
 #include "node/member_state.h"
-#include "os/key_file.h"
-#include "tools/p2p/gossip_options.h"
+#include "node/node.h"
 
-namespace p2p::cli {
+namespace p2p::net {
 namespace {
 
 // Of those that were asked, in an error text.
@@ -20,58 +18,41 @@ constexpr std::size_t kShownPlaces = 4;
 
 }  // namespace
 
-void add_observer_options(CommandSpec& command, ObserverOptions& options) {
-  add_list_option(
-      command, "--join", options.join,
-      "A member (HOST:PORT) of the cluster to ask; may be repeated. Without it, members "
-      "that this host has known, and those on it");
-  add_file_option(command, "--cluster-key", options.cluster_key,
-                  "Key file of `p2p keygen`, where the cluster has one");
-  add_flag_option(command, "--patience", options.patience_seconds,
-                  "Seconds to wait while nobody answers")
-      ->transform(seconds_from(0.1))
-      ->type_name("SECONDS");
+GossipConfig observer_config(const Keyring& keys, std::vector<HostPort> join,
+                             std::vector<Endpoint> known) {
+  GossipConfig config;
+  config.join = std::move(join);
+  config.known = std::move(known);
+  config.is_closed = !keys.empty();
+  config.keys = config.is_closed ? keys : Keyring::of({open_tracker_key()}).value();
+  config.listen = default_listen_endpoint();
+  config.observer = true;
+  config.epoch = passing_member().epoch;
+  return config;
 }
 
-Result<net::GossipConfig> observer_config(const ObserverOptions& options,
-                                          const std::vector<HostPort>& of_link) {
-  P2P_ASSIGN(const Keyring keys, read_cluster_keys(options.cluster_key));
-  if (!options.join.empty() || !of_link.empty()) return observer_of(options.join, of_link, keys);
-  return observer_of({}, {}, keys, net::known_on_this_host());
-}
-
-void add_cluster_options(CommandSpec& command, ClusterOptions& options) {
-  command.add_option("LINK", options.link, "A link whose cluster is meant; - reads it from stdin");
-  add_observer_options(command, options.observer);
-}
-
-Result<net::GossipConfig> cluster_config(const ClusterOptions& options) {
-  if (options.link.empty()) return observer_config(options.observer, {});
-  P2P_ASSIGN(const Link link, read_link(options.link));
-  return observer_config(options.observer, link.members);
-}
-
-Observer::Observer(net::SteppedLoop& loop, net::GossipConfig config, Duration patience)
+Observer::Observer(SteppedLoop& loop, GossipConfig config, Duration patience)
     : loop_(loop),
       config_(config),
       patience_(patience),
-      gossip_(loop.loop(), std::move(config), net::passing_member().identity.public_key,
+      gossip_(loop.loop(), std::move(config), passing_member().identity.public_key,
               Random(random_seed()),
               {nullptr, [this](const PeerId& id) { reached_.insert(id); },
                [this](std::size_t answers) { absent_answers_ = answers; }}) {}
 
-Status Observer::join() {
+Status Observer::join(std::vector<std::string>& warnings) {
   P2P_TRY(gossip_.start(0));
   const auto in_step = [&] { return gossip_.membership().in_step(); };
   for (std::size_t known = 0;;) {
-    P2P_ASSIGN(const bool done, loop_.run_until(net::Loop::now() + patience_, in_step));
+    P2P_ASSIGN(const bool done, loop_.run_until(Loop::now() + patience_, in_step));
     if (done) return {};
     const auto& heard = gossip_.membership().heard_view();
     if (!heard) return nobody_answers();
     if (table().live() <= std::exchange(known, table().live())) {
-      net::log_warn(absl::StrCat("of ", heard->live, " members ", table().live(),
-                                 " are known here: the cluster changes faster than it is learned, "
-                                 "or packets are lost"));
+      warnings.push_back(
+          absl::StrCat("of ", heard->live, " members ", table().live(),
+                       " are known here: the cluster changes faster than it is learned, "
+                       "or packets are lost"));
       return {};
     }
   }
@@ -100,7 +81,7 @@ Error Observer::nobody_answers() {
     });
   const auto resolved = loop_.run_until(kNever, [&] { return waiting == 0; });
   if (!resolved) return resolved.error();
-  if (std::any_of(places.begin(), places.end(), net::is_udp_silent)) {
+  if (std::any_of(places.begin(), places.end(), is_udp_silent)) {
     absl::StrAppend(&text,
                     "; who is there may not have this cluster key, or UDP is not let through. ",
                     config_.is_closed ? "Is --cluster-key the file that the members have?"
@@ -125,7 +106,7 @@ Status Observer::learn_absent() {
 
 Result<std::vector<gossip::ClaimPtr>> Observer::owners_of(const SwarmId& swarm) {
   std::vector<gossip::ClaimPtr> owners;
-  P2P_TRY(loop_.run_until(net::Loop::now() + patience_, [&] {
+  P2P_TRY(loop_.run_until(Loop::now() + patience_, [&] {
     owners = gossip_.owners_of(swarm, gossip::kOwners);
     return !gossip_.membership().asks_owners();
   }));
@@ -134,11 +115,11 @@ Result<std::vector<gossip::ClaimPtr>> Observer::owners_of(const SwarmId& swarm) 
 
 // False: all have answered meanwhile.
 Result<bool> Observer::ping_all(const std::set<PeerId>& members) {
-  const Time start = net::Loop::now();
+  const Time start = Loop::now();
   auto next = members.begin();
   double sent = 0;
   P2P_TRY(loop_.run_until(kNever, [&] {
-    const double due = 1 + to_seconds(net::Loop::now() - start) * kReachPerSecond;
+    const double due = 1 + to_seconds(Loop::now() - start) * kReachPerSecond;
     for (; next != members.end() && sent < due; ++next) {
       if (reached_.contains(*next)) continue;
       gossip_.reach(*next);
@@ -149,7 +130,7 @@ Result<bool> Observer::ping_all(const std::set<PeerId>& members) {
   const auto all_answered = [&] {
     return std::includes(reached_.begin(), reached_.end(), members.begin(), members.end());
   };
-  return loop_.run_until(net::Loop::now() + kReachInterval, all_answered);
+  return loop_.run_until(Loop::now() + kReachInterval, all_answered);
 }
 
 Result<std::set<PeerId>> Observer::find_silent(std::set<PeerId> members) {
@@ -162,4 +143,4 @@ Result<std::set<PeerId>> Observer::find_silent(std::set<PeerId> members) {
   return members;
 }
 
-}  // namespace p2p::cli
+}  // namespace p2p::net

@@ -1,0 +1,42 @@
+// The ops "members", "reachability" and "lookup" (node/queries.h). The command says whom to ask,
+// and the agent adds its cluster key, which never leaves it.
+//
+//   op             takes                     result
+//   all three      join, known, timeout      rows (as --json prints them), warnings
+//   members        statuses
+//   reachability                             pinged
+//   lookup         link, trackers,           swarm, responded
+//                  host_trackers, members
+//
+// A large cluster has more rows than the socket buffers. So the agent sends them in "rows" events
+// of at most "page_rows" each, and waits for a message after each. "done" has the rest of the
+// result.
+#pragma once
+
+#include <cstddef>
+#include <functional>
+#include <nlohmann/json_fwd.hpp>
+
+#include "agent/client.h"
+#include "agent/service.h"
+#include "crypto/keyring.h"
+#include "net/stepped_loop.h"
+
+namespace p2p::agent {
+
+inline constexpr const char* kQueryOps[] = {"members", "reachability", "lookup"};
+// Each running query has its own threads and sockets.
+inline constexpr std::size_t kMaxQueries = 8;
+inline constexpr std::size_t kMaxQueryAddresses = 128;  // in each list of a request
+inline constexpr std::size_t kMaxPageRows = 1000;
+
+// Runs a query on this thread. kMalformed for a bad request.
+Result<nlohmann::json> run_query(net::SteppedLoop& loop, const nlohmann::json& request,
+                                 const Keyring& keys);
+// Has the agent run it, and blocks until the result is complete.
+Result<nlohmann::json> run_query(const Client& agent, const nlohmann::json& request);
+
+// Serves all of kQueryOps. `keys` returns the current cluster keys.
+Service query_service(net::Loop& loop, std::function<Keyring()> keys);
+
+}  // namespace p2p::agent

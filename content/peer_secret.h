@@ -1,0 +1,18 @@
+#pragma once
+
+#include <optional>
+
+#include "content/link.h"
+
+namespace p2p {
+
+// The secret that peers of a link share: its own, or the cluster key.
+inline Result<Secret> peer_secret(const Link& link, const std::optional<Secret>& cluster_key) {
+  if (link.secret) return *link.secret;
+  if (cluster_key) return *cluster_key;
+  return Error{ErrorCode::kMalformed,
+               "this link has no secret after a '#': copy all of it, or give the --cluster-key "
+               "that it was seeded with"};
+}
+
+}  // namespace p2p

@@ -1,0 +1,145 @@
+#include <algorithm>
+#include <span>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "content/peer_secret.h"
+#include "crypto/digest.h"
+#include "gossip/ownership.h"
+#include "node/link_owners.h"
+#include "node/lookup_client.h"
+#include "node/observer.h"
+#include "node/queries.h"
+
+namespace p2p::net {
+namespace {
+
+class PeerLookup {
+ public:
+  PeerLookup(SteppedLoop& loop, const QueryConfig& config, const SwarmId& swarm)
+      : loop_(loop),
+        config_(config),
+        swarm_(swarm),
+        owner_psk_(config.keys.empty() ? open_tracker_key() : config.keys[0]),
+        client_(loop.loop(), swarm) {}
+
+  Status ask_members(std::vector<std::string>& warnings) {
+    Observer observer(loop_, observer_config(config_.keys, config_.join, config_.known),
+                      config_.timeout);
+    P2P_TRY(observer.join(warnings));
+    P2P_ASSIGN(const auto claims, observer.owners_of(swarm_));
+    for (const gossip::ClaimPtr& claim : claims)
+      owners_.push_back({{{claim->endpoint.address.to_string(), claim->service_port}, owner_psk_},
+                         gossip::name_of(observer.table().find(claim->id)->status),
+                         claim->id});
+    return ask_new_owners(gossip::kAskedOwners);
+  }
+
+  Status ask_trackers(const std::vector<HostPort>& trackers) {
+    for (const OwnerAddress& tracker : rank_trackers(swarm_, trackers, owner_psk_))
+      owners_.push_back({tracker, "tracker"});
+    return ask_new_owners(kTrackerSpread);
+  }
+
+  Status ask_seeders(const std::vector<HostPort>& seeders, const Secret& psk) {
+    for (const HostPort& seeder : seeders) owners_.push_back({{seeder, psk}, "seeder"});
+    return ask_new_owners(seeders.size());
+  }
+
+  bool has_owners() const { return !owners_.empty(); }
+
+  void collect(LookupResult& result) const {
+    for (const Candidate& owner : owners_) {
+      const std::string address = owner.address.where.to_string();
+      result.owners.push_back({owner.member ? owner.member->hex() : address, owner.address.where,
+                               owner.status, owner.request.has_value(), has_responded(owner),
+                               summary(owner)});
+      if (!has_responded(owner)) continue;
+      for (const tracker::PeerRecord& record : **response(owner)) {
+        LookupResult::Peer& peer = result.peers[record.endpoint];
+        peer.complete |= record.complete;
+        // The larger share comes from the later announce.
+        peer.have_percent = std::max(peer.have_percent, record.have_percent);
+        peer.told_by.push_back(owner.member ? owner.member->short_hex() : address);
+      }
+    }
+  }
+
+ private:
+  struct Candidate {
+    OwnerAddress address;
+    std::string status;
+    std::optional<PeerId> member = std::nullopt;
+    std::optional<std::size_t> request = std::nullopt;
+  };
+
+  // Asks the owners added since the last call, in order, until `wanted` of them have responded.
+  Status ask_new_owners(std::size_t wanted) {
+    auto rest = std::span(owners_).subspan(std::exchange(first_new_, owners_.size()));
+    while (!rest.empty() && wanted > 0) {
+      const auto batch = rest.first(std::min(rest.size(), wanted));
+      rest = rest.subspan(batch.size());
+      for (Candidate& owner : batch) owner.request = client_.ask(owner.address);
+      P2P_TRY(loop_.run_until(Loop::now() + config_.timeout, [&] {
+        return std::all_of(batch.begin(), batch.end(),
+                           [&](const Candidate& owner) { return response(owner).has_value(); });
+      }));
+      for (const Candidate& owner : batch)
+        if (has_responded(owner)) --wanted;
+    }
+    return {};
+  }
+
+  const std::optional<LookupClient::Answer>& response(const Candidate& owner) const {
+    return client_.answer(*owner.request);
+  }
+
+  bool has_responded(const Candidate& owner) const {
+    return owner.request && response(owner) && response(owner)->has_value();
+  }
+
+  std::string summary(const Candidate& owner) const {
+    if (!owner.request) return "not asked";
+    if (!response(owner)) return "no answer";
+    if (!*response(owner)) return response(owner)->error().message;
+    const std::size_t count = (*response(owner))->size();
+    return absl::StrCat(count, count == 1 ? " peer" : " peers");
+  }
+
+  SteppedLoop& loop_;
+  const QueryConfig& config_;
+  SwarmId swarm_;
+  Secret owner_psk_;
+  LookupClient client_;
+  std::vector<Candidate> owners_;
+  std::size_t first_new_ = 0;
+};
+
+}  // namespace
+
+Result<LookupResult> look_up_peers(SteppedLoop& loop, const QueryConfig& config, const Link& link,
+                                   const std::vector<HostPort>& host_trackers) {
+  P2P_ASSIGN(const Secret psk,
+             peer_secret(link, config.keys.empty() ? std::nullopt : std::optional(config.keys[0])));
+  LookupResult result;
+  result.swarm = swarm_id_of(link.content, psk);
+  PeerLookup lookup(loop, config, result.swarm);
+  if (!config.join.empty() || !config.known.empty()) {
+    if (const Status asked = lookup.ask_members(result.warnings); !asked) {
+      const bool has_others =
+          !link.trackers.empty() || !link.seeders.empty() || !host_trackers.empty();
+      if (!has_others || asked.error().code != ErrorCode::kUnreachable) return asked.error();
+      result.warnings.push_back(asked.error().message);
+    }
+  }
+  P2P_TRY(lookup.ask_trackers(link.trackers));
+  std::vector<HostPort> others = host_trackers;
+  for (const HostPort& tracker : link.trackers) std::erase(others, tracker);
+  P2P_TRY(lookup.ask_trackers(others));
+  if (!lookup.has_owners() || (link.trackers.empty() && link.members.empty()))
+    P2P_TRY(lookup.ask_seeders(link.seeders, psk));
+  lookup.collect(result);
+  return result;
+}
+
+}  // namespace p2p::net
