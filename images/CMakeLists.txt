@@ -7,6 +7,7 @@ add_library(p2p_images STATIC
   hub.cc
   image_manifest.cc
   mirror.cc
+  mirror_service.cc
   name.cc
   registry.cc
   route.cc

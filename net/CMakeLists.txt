@@ -13,6 +13,7 @@ add_library(p2p_net STATIC
   disk_thread.cc
   file_watch.cc
   json_text.cc
+  key_file_watch.cc
   lane.cc
   line_client.cc
   line_server.cc

@@ -8,6 +8,7 @@ add_library(p2p_os STATIC
   remove_tree.cc
   rooted.cc
   service_notify.cc
+  startup_pages.cc
   state_folder.cc
   temp_folder.cc
 )

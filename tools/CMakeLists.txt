@@ -26,7 +26,7 @@ add_executable(p2p
   p2p/gossip_options.cc
   p2p/http_options.cc
   p2p/images_command.cc
-  p2p/images_service.cc
+  p2p/images_options.cc
   p2p/inspect_command.cc
   p2p/keys_command.cc
   p2p/limit_options.cc

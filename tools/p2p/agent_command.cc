@@ -15,6 +15,7 @@
 #include "base/exit_code.h"
 #include "base/units.h"
 #include "engine/network.h"
+#include "images/mirror_service.h"
 #include "net/log.h"
 #include "node/node.h"
 #include "os/key_file.h"
@@ -26,7 +27,7 @@
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/http_options.h"
-#include "tools/p2p/images_service.h"
+#include "tools/p2p/images_options.h"
 #include "tools/p2p/limit_options.h"
 #include "tools/p2p/parser/command_line.h"
 
@@ -146,10 +147,13 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
   const auto queries =
       agent::query_service(loop, [&] { return agent.network().config().cluster_keys; });
   for (const char* op : agent::kQueryOps) control.serve(op, queries);
-  P2P_ASSIGN(const auto images, ImagesService::start(loop, agent, control, options.images));
-  if (images)
+  P2P_ASSIGN(auto mirror, mirror_config(options.images));
+  std::unique_ptr<images::MirrorService> images;
+  if (mirror) {
+    P2P_ASSIGN(images, images::MirrorService::start(loop, agent, control, *std::move(mirror)));
     net::log_info("a mirror of registries at http://" + images->local().to_string() +
                   "; `p2p images setup` makes this host's container runtime ask it");
+  }
   const auto more_metrics = [&images](net::MetricsText& text) {
     if (images) images->add_metrics(text);
   };

@@ -8,6 +8,7 @@
 #include "agent/agent_engine.h"
 #include "base/exit_code.h"
 #include "engine/network.h"
+#include "net/key_file_watch.h"
 #include "net/log.h"
 #include "node/url_blob.h"
 #include "os/key_file.h"
@@ -20,13 +21,14 @@ namespace {
 
 class WatchedEngine : public engine::LocalEngine {
  public:
-  WatchedEngine(net::Loop& loop, engine::EngineConfig config, std::unique_ptr<KeyFileWatch> keys)
+  WatchedEngine(net::Loop& loop, engine::EngineConfig config,
+                std::unique_ptr<net::KeyFileWatch> keys)
       : LocalEngine(loop, std::move(config)), keys_(std::move(keys)) {
     keys_->set_on_change([this](const Keyring& ring) { network().set_cluster_keys(ring); });
   }
 
  private:
-  const std::unique_ptr<KeyFileWatch> keys_;
+  const std::unique_ptr<net::KeyFileWatch> keys_;
 };
 
 Status resolve_source(const SourceOptions& source, const NetworkOptions& options, Job& job) {
@@ -154,7 +156,8 @@ Result<Job> plan_job(const SourceOptions& source, engine::Request request,
 Result<std::unique_ptr<engine::LocalEngine>> start_local_engine(
     net::Loop& loop, const NetworkOptions& options, const std::vector<HostPort>& members_of_link,
     engine::EngineConfig config) {
-  auto keys = std::make_unique<KeyFileWatch>(loop, options.cluster_key);  // before the file is read
+  auto keys =
+      std::make_unique<net::KeyFileWatch>(loop, options.cluster_key);  // before the file is read
   P2P_ASSIGN(config.network, network_config(options, members_of_link));
   auto local = std::make_unique<WatchedEngine>(loop, std::move(config), std::move(keys));
   P2P_TRY(local->start());

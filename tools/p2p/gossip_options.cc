@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "net/log.h"
 #include "node/member_state.h"
 #include "node/node.h"
 #include "node/observer.h"
@@ -89,20 +88,6 @@ Result<net::GossipConfig> observer_of(const std::vector<std::string>& join,
   if (members.empty())
     return Error{ErrorCode::kUsage, "--join: the HOST:PORT of a member of the cluster is needed"};
   return net::observer_config(keys, std::move(members), {});
-}
-
-KeyFileWatch::KeyFileWatch(net::Loop& loop, const std::string& path) : path_(path) {
-  if (!path.empty()) watch_.emplace(loop, path, [this] { take_keys(); });
-}
-
-void KeyFileWatch::take_keys() {
-  if (!on_change_ || path_.empty()) return;
-  const Result<Keyring> keys = read_cluster_keys(path_);
-  if (!keys) return net::log_warn("the cluster keys stay as they were: " + keys.error().message);
-  on_change_(*keys);
-  std::string names;
-  for (std::size_t i = 0; i < keys->size(); ++i) names += " " + hint_text(keys->hint(i));
-  net::log_info("the cluster keys are now" + names);
 }
 
 }  // namespace p2p::cli

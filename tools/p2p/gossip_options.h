@@ -7,7 +7,6 @@
 #include <string>
 #include <vector>
 
-#include "net/file_watch.h"
 #include "node/gossip_service.h"
 #include "tools/p2p/commands.h"
 
@@ -42,22 +41,5 @@ Result<std::optional<Membership>> membership_of(const GossipOptions& options,
 // kUsage where nobody is named.
 Result<net::GossipConfig> observer_of(const std::vector<std::string>& join,
                                       const std::vector<HostPort>& of_link, const Keyring& keys);
-
-// Takes over changes of the key file while the loop runs. Make it before the file is read; empty
-// where there is no file. A file that cannot be read changes nothing.
-class KeyFileWatch {
- public:
-  KeyFileWatch(net::Loop& loop, const std::string& path);
-  void set_on_change(std::function<void(const Keyring&)> on_change) {
-    on_change_ = std::move(on_change);
-  }
-  // Reads the file now, without waiting until it is seen to have changed.
-  void take_keys();
-
- private:
-  std::string path_;
-  std::function<void(const Keyring&)> on_change_;
-  std::optional<net::FileWatch> watch_;
-};
 
 }  // namespace p2p::cli

@@ -3,6 +3,7 @@
 #include <memory>
 #include <utility>
 
+#include "net/key_file_watch.h"
 #include "net/log.h"
 #include "os/key_file.h"
 #include "release/agent_names.h"
@@ -22,7 +23,7 @@ class KeyFileNameClient : public release::NameClient {
   }
 
  private:
-  KeyFileWatch watch_;
+  net::KeyFileWatch watch_;
 };
 
 Result<release::OpenSession> direct_sessions(const std::string& key_file) {

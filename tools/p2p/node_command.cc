@@ -3,8 +3,10 @@
 #include <optional>
 
 #include "base/exit_code.h"
+#include "net/key_file_watch.h"
 #include "net/log.h"
 #include "node/table_daemon.h"
+#include "os/startup_pages.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/standard_streams.h"
@@ -22,7 +24,7 @@ struct NodeOptions {
 
 Result<int> run_node(const NodeOptions& options) {
   net::Loop loop;
-  KeyFileWatch keys(loop, options.cluster_key);
+  net::KeyFileWatch keys(loop, options.cluster_key);
   std::optional<IpAddress> advertised;
   if (!options.advertised.empty()) {
     const auto address = IpAddress::parse(options.advertised);

@@ -10,6 +10,7 @@
 #include "base/units.h"
 #include "content/pasted_link.h"
 #include "crypto/digest.h"
+#include "net/key_file_watch.h"
 #include "net/log.h"
 #include "node/seed.h"
 #include "os/rooted.h"
@@ -144,7 +145,7 @@ Result<int> serve(const SeedOptions& options, net::SeedConfig config,
                   const std::function<void(std::uint16_t)>& started) {
   const std::shared_ptr<const Manifest> manifest = config.manifest;
   net::Loop loop;
-  KeyFileWatch keys(loop, options.cluster_key);
+  net::KeyFileWatch keys(loop, options.cluster_key);
   SeedProgress shown(loop, options.output());
   config.on_fetcher_gone = [&](const net::Fetcher& fetcher, bool complete) {
     shown.on_fetcher_gone(fetcher, complete);

@@ -4,6 +4,7 @@
 
 #include "base/exit_code.h"
 #include "net/address.h"
+#include "net/key_file_watch.h"
 #include "net/log.h"
 #include "node/tracker_daemon.h"
 #include "os/key_file.h"
@@ -68,7 +69,7 @@ Result<int> track(const TrackerOptions& options) {
   config.handshakes_per_second = options.handshakes_per_second;
   P2P_ASSIGN(config.http, http_of(options));
   net::Loop loop;
-  KeyFileWatch keys(loop, options.cluster_key);
+  net::KeyFileWatch keys(loop, options.cluster_key);
   P2P_ASSIGN(config.cluster_keys, read_cluster_keys(options.cluster_key));
   const bool open = config.cluster_keys.empty();
   net::TrackerDaemon daemon(loop, config);

@@ -1,0 +1,100 @@
+#include "images/mirror_service.h"
+
+#include <nlohmann/json.hpp>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "images/fetch.h"
+
+namespace p2p::images {
+
+Result<std::unique_ptr<MirrorService>> MirrorService::start(net::Loop& loop,
+                                                            engine::LocalEngine& agent,
+                                                            agent::Control& control,
+                                                            MirrorConfig config) {
+  std::unique_ptr<MirrorService> service(new MirrorService(loop, agent));
+  for (const auto& registry : config.registries) service->registries_.push_back(registry.name);
+  P2P_ASSIGN(service->mirror_,
+             Mirror::start(loop, service->blobs_, agent.context().origins, std::move(config)));
+  MirrorService* const self = service.get();
+  control.serve("images", [self](const nlohmann::json&, const agent::Tell& tell) {
+    tell(self->status());
+    return nullptr;
+  });
+  control.serve("images_fetch", [self](const nlohmann::json& request, const agent::Tell& tell) {
+    return agent::session_of(self->fetch(request, tell));
+  });
+  return service;
+}
+
+nlohmann::json MirrorService::status() const {
+  const MirrorCounts counts = mirror_->counts();
+  nlohmann::json refusals = nlohmann::json::object();
+  for (std::size_t i = 0; i < std::size(kRefusals); ++i)
+    refusals[std::string(refusal_name(kRefusals[i]))] = counts.refusals[i];
+  nlohmann::json images = nlohmann::json::array();
+  for (const ImageRequest& each : counts.images)
+    images.push_back({{"image", each.image},
+                      {"from", each.from.to_string()},
+                      {"answers", each.answers},
+                      {"hits", each.hits},
+                      {"answered", each.answered},
+                      {"remembered", each.is_remembered},
+                      {"refused", each.refused},
+                      {"refusal", each.refused ? std::string(refusal_name(each.refusal)) : ""},
+                      {"why", each.why}});
+  return {{"event", "done"},           {"mirror", mirror_->local().to_string()},
+          {"registries", registries_}, {"requests", counts.requests},
+          {"hits", counts.hits},       {"bytes", counts.bytes},
+          {"refusals", refusals},      {"images", images}};
+}
+
+std::shared_ptr<void> MirrorService::fetch(const nlohmann::json& request,
+                                           const agent::Tell& tell) const {
+  FetchOrder order;
+  auto name = parse_image_name(request.at("image").get<std::string>());
+  if (!name) {
+    tell(name.error());
+    return nullptr;
+  }
+  order.image = *std::move(name);
+  FetchHandlers handlers;
+  handlers.on_progress = [tell](const FetchProgress& progress) {
+    tell(nlohmann::json{{"event", "progress"},
+                        {"bytes", progress.bytes},
+                        {"bytes_total", progress.total_bytes},
+                        {"blobs", progress.blobs},
+                        {"blobs_total", progress.total_blobs}});
+  };
+  handlers.on_done = [tell](const Result<FetchedImage>& fetched) {
+    if (!fetched) return tell(fetched.error());
+    tell(nlohmann::json{{"event", "done"},
+                        {"image", fetched->name},
+                        {"digest", "sha256:" + fetched->digest.hex()},
+                        {"bytes", fetched->bytes},
+                        {"blobs", fetched->blobs},
+                        {"remembered", fetched->is_remembered}});
+  };
+  return images::fetch(mirror_->source(), std::move(order), std::move(handlers));
+}
+
+void MirrorService::add_metrics(net::MetricsText& metrics) const {
+  const MirrorCounts counts = mirror_->counts();
+  metrics
+      .counter("p2p_images_requests_total",
+               "Requests for manifests and blobs of images and models.")
+      .sample(static_cast<double>(counts.requests));
+  metrics
+      .counter("p2p_images_hits_total",
+               "Of them, for what was in the store or with peers when it was asked for.")
+      .sample(static_cast<double>(counts.hits));
+  metrics.counter("p2p_images_sent_bytes_total", "Bytes given to clients of this host.")
+      .sample(static_cast<double>(counts.bytes));
+  metrics.counter("p2p_images_refusals_total",
+                  "Requests that clients were sent on to the registry with, by reason.");
+  for (std::size_t i = 0; i < std::size(kRefusals); ++i)
+    metrics.sample(static_cast<double>(counts.refusals[i]),
+                   {{"reason", refusal_name(kRefusals[i])}});
+}
+
+}  // namespace p2p::images

@@ -1,0 +1,41 @@
+#include "tools/p2p/images_options.h"
+
+#include <utility>
+
+namespace p2p::cli {
+
+void add_images_options(CommandSpec& command, ImagesOptions& options) {
+  add_flag_option(command, "--images", options.listen,
+                  "ADDR:PORT of a registry mirror for this host's containerd, Docker, Podman or "
+                  "CRI-O, like 127.0.0.1:7949: see `p2p images setup`. None by default");
+  add_list_option(
+      command, "--registry", options.registries,
+      "A registry that the mirror may ask, as names of images have it: HOST, or HOST=URL "
+      "where it is reached elsewhere; may be repeated. The usual public ones by default");
+  add_flag_option(
+      command, "--hub", options.hub,
+      "URL of the model hub that the mirror serves below /hf; https://huggingface.co by "
+      "default");
+}
+
+Result<std::optional<images::MirrorConfig>> mirror_config(const ImagesOptions& options) {
+  if (options.listen.empty()) {
+    if (options.registries.empty()) return std::optional<images::MirrorConfig>();
+    return Error{ErrorCode::kUsage,
+                 "--registry names what the mirror may ask, and there is none: give --images too"};
+  }
+  images::MirrorConfig config;
+  P2P_ASSIGN(config.listen, parse_place("--images", options.listen));
+  if (!options.registries.empty()) config.registries.clear();
+  for (const std::string& text : options.registries) {
+    auto registry = images::parse_registry_address(text);
+    if (!registry) return Error{registry.error().code, "--registry: " + registry.error().message};
+    config.registries.push_back(*std::move(registry));
+  }
+  if (!options.hub.empty()) {
+    P2P_ASSIGN(config.hub, images::parse_base_url(options.hub, "--hub"));
+  }
+  return std::optional(std::move(config));
+}
+
+}  // namespace p2p::cli
