@@ -76,6 +76,18 @@ bool got_response(const Result<nlohmann::json>& result) {
   return result && result->value("responded", true);
 }
 
+// A link may belong to an open cluster, whose owners do not accept the agent's key. The agent's own
+// trackers may still respond, but know no peer.
+bool may_succeed_without_key(const Result<nlohmann::json>& result) {
+  if (!result) return result.error().code == ErrorCode::kUnreachable;
+  bool owner_failed = false;
+  for (const nlohmann::json& row : result->at("rows")) {
+    if (row.contains("peer")) return false;
+    owner_failed |= row.value("asked", false) && !row.value("answered", false);
+  }
+  return owner_failed;
+}
+
 Result<nlohmann::json> query_through(const agent::Client& agent, const QueryOptions& options,
                                      const nlohmann::json& request) {
   if (!agent.understands(request)) {
@@ -83,9 +95,7 @@ Result<nlohmann::json> query_through(const agent::Client& agent, const QueryOpti
     return query_directly(options, request);
   }
   auto result = agent::run_query(agent, with_agent_network(request, agent.status()));
-  if (got_response(result) || (!result && result.error().code != ErrorCode::kUnreachable))
-    return result;
-  // The link may belong to an open cluster, which does not accept the agent's key.
+  if (!may_succeed_without_key(result)) return result;
   auto direct = query_directly(options, request);
   if (!direct && direct.error().code == ErrorCode::kInterrupted) return direct;
   if (!got_response(direct)) return result;
