@@ -35,7 +35,9 @@ struct Globals {
 
 // The whole command line. `run` is set to the body of the command that is chosen.
 void build(CommandSpec& app, Globals& globals, Run& run) {
-  static const std::string version = std::string("p2p ") + kProgramVersion;
+  const std::string commit = program_commit();
+  static const std::string version =
+      std::string("p2p ") + kProgramVersion + (commit.empty() ? "" : " (" + commit + ")");
   app.add("--version", FlagSpec::Version{version.c_str()},
           "Display program version information and exit");
   app.add_option("--config", globals.config,
