@@ -9,7 +9,6 @@ import contextlib
 import functools
 import os
 import pathlib
-import shutil
 import statistics
 import time
 from collections.abc import Callable, Iterator
@@ -40,7 +39,7 @@ def compare(title: str, trials: list[Trial], rounds: int) -> measure.Section:
 def fetch(binary: str, seeder: measure.Seeder, target: pathlib.Path) -> Figures:
     run = measure.timed([binary, "-q", "fetch", seeder.link, "-o", target, "--listen", "127.0.0.1:0", "--no-agent"], seeder.pid, env=seeder.env)
     if target.is_dir():
-        shutil.rmtree(target)
+        measure.remove_tree(target)
     else:
         target.unlink()
     return {"wall": run.wall, "CPU of both ends": run.cpu}
