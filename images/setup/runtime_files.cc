@@ -1,6 +1,5 @@
 #include "images/setup/runtime_files.h"
 
-#include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -10,6 +9,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "os/atomic_file.h"
 #include "os/private_file.h"
 #include "os/rooted.h"
 
@@ -25,29 +25,11 @@ constexpr std::size_t kMaxComparedPairs = 4'000'000;
 constexpr mode_t kNewFileMode = 0644;
 constexpr mode_t kNewFolderMode = 0755;
 
-Status sync_folder(const fs::path& folder) {
-  const Fd opened(open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-  if (!opened) return system_error("open the folder", folder, errno);
-  if (fsync(opened.get()) != 0 && errno != EINVAL) return system_error("sync", folder, errno);
-  return {};
-}
-
-// A new file with this text, and with the owner and permissions of `like` where that is a file.
-Status write_new(const fs::path& path, const std::string& text, const fs::path& like) {
-  const Fd file(open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600));
-  if (!file) return system_error("write", path, errno);
+// Keeps the owner and permissions of `path`, if it exists.
+WriteOptions options_like(const fs::path& path) {
   struct stat old {};
-  const bool is_like = stat(like.c_str(), &old) == 0;
-  const Status filled = [&]() -> Status {
-    if (is_like && fchown(file.get(), old.st_uid, old.st_gid) != 0)
-      return system_error("give its owner to", path, errno);
-    if (fchmod(file.get(), is_like ? old.st_mode & 07777 : kNewFileMode) != 0)
-      return system_error("give its permissions to", path, errno);
-    P2P_TRY(write_all(file.get(), text.data(), text.size(), 0, path));
-    return sync_fd(file.get(), path);
-  }();
-  if (!filled) unlink(path.c_str());
-  return filled;
+  if (stat(path.c_str(), &old) != 0) return {.mode = kNewFileMode};
+  return {.mode = old.st_mode & 07777, .owner = old.st_uid, .group = old.st_gid};
 }
 
 // Makes the folder and those above it. What was made is appended to `made`.
@@ -76,15 +58,25 @@ Result<std::optional<fs::path>> backup_place(const fs::path& path, const std::st
   }
 }
 
-// What takes the place of a file, or makes place for it, when all is prepared.
+// A replacement or removal that is applied once all of them are prepared.
 struct Prepared {
-  fs::path temporary, path;  // no temporary: the file goes
-  bool folder_goes = false;
+  std::optional<StagedFile> staged;  // none: the file is removed
+  fs::path path;
+  bool removes_folder = false;
+  bool is_removed = false;
+
+  Status apply() {
+    if (staged) return staged->commit();
+    if (unlink(path.c_str()) != 0) return system_error("remove", path, errno);
+    is_removed = true;
+    const fs::path folder = path.parent_path();
+    return sync_parent_folder(removes_folder && rmdir(folder.c_str()) == 0 ? folder : path);
+  }
+  bool is_applied() const { return staged ? staged->is_committed() : is_removed; }
 };
 
-void drop(const std::vector<Prepared>& prepared, const std::vector<fs::path>& made) {
-  for (const Prepared& each : prepared)
-    if (!each.temporary.empty()) unlink(each.temporary.c_str());
+void drop(std::vector<Prepared>& prepared, const std::vector<fs::path>& made) {
+  prepared.clear();
   // Those below come last. Only what is empty goes.
   for (auto folder = made.rbegin(); folder != made.rend(); ++folder) rmdir(folder->c_str());
 }
@@ -268,7 +260,6 @@ std::vector<RuntimeFiles::Change> RuntimeFiles::changes() const {
 Status RuntimeFiles::write(std::vector<std::string>& backups) const {
   std::vector<Prepared> prepared;
   std::vector<fs::path> made;
-  const std::string suffix = absl::StrCat(".p2p-", getpid());
   const Status ready = [&]() -> Status {
     for (const Change& change : changes()) {
       P2P_TRY(make_folders(change.path.parent_path(), made));
@@ -285,14 +276,16 @@ Status RuntimeFiles::write(std::vector<std::string>& backups) const {
             now.find(kSetupMark) != now.npos &&
             !fs::exists(change.path.string() + std::string(kBackupSuffix), failure);
         if (backup && change.after && !is_ours) {
-          P2P_TRY(write_new(*backup, now, change.path));
+          WriteOptions options = options_like(change.path);
+          options.replace = false;
+          P2P_TRY(write_file_atomically(*backup, now, options));
           backups.push_back(backup->string());
         }
       }
       if (change.after) {
-        const fs::path temporary = change.path.string() + suffix;
-        P2P_TRY(write_new(temporary, *change.after, change.path));
-        prepared.push_back({temporary, change.path});
+        P2P_ASSIGN(StagedFile staged,
+                   StagedFile::write(change.path, *change.after, options_like(change.path)));
+        prepared.push_back({std::move(staged), change.path});
       } else {
         prepared.push_back({{}, change.path, change.removal == Removal::kWithFolder});
       }
@@ -305,22 +298,16 @@ Status RuntimeFiles::write(std::vector<std::string>& backups) const {
                  absl::StrCat(ready.error().message, "; no configuration was changed")};
   }
   std::string done;
-  for (const Prepared& each : prepared) {
-    const int placed = each.temporary.empty() ? unlink(each.path.c_str())
-                                              : rename(each.temporary.c_str(), each.path.c_str());
-    if (placed != 0) {
-      const Error error = system_error("replace", each.path, errno);
+  for (Prepared& each : prepared) {
+    const Status applied = each.apply();
+    if (each.is_applied()) absl::StrAppend(&done, " ", each.path.string());
+    if (!applied) {
+      const Error& error = applied.error();
       drop(prepared, made);
       return Error{error.code, done.empty() ? error.message + "; no configuration was changed"
                                             : error.message + "; changed before that:" + done};
     }
-    absl::StrAppend(&done, " ", each.path.string());
-    if (each.folder_goes) rmdir(each.path.parent_path().c_str());
   }
-  std::error_code failure;
-  for (const Prepared& each : prepared)
-    if (fs::is_directory(each.path.parent_path(), failure))
-      P2P_TRY(sync_folder(each.path.parent_path()));
   return {};
 }
 
