@@ -170,7 +170,19 @@ void remember_secrets(std::string_view input) {
   Spans found = find_secrets(input);
   // Within one argument, the password of a URL may contain blanks.
   if (input.find("://") < input.find_first_of(kBlanks)) find_password(input, found);
-  for (const Text secret : found) KnownSecrets::instance().add(secret);
+  for (const Text secret : found) {
+    // A lone login may be a user's name, and a short word may occur in any message.
+    const bool is_login =
+        input.substr(0, static_cast<std::size_t>(secret.data() - input.data())).ends_with("://");
+    const bool is_word = secret.size() < kSecretFragmentLength &&
+                         std::all_of(secret.begin(), secret.end(), absl::ascii_islower);
+    if (!is_login && !is_word) KnownSecrets::instance().add(secret);
+    // Parsers of URLs and lists cut a password at these characters.
+    if (const std::size_t cut = secret.find_first_of("#?,"); cut != Text::npos) {
+      KnownSecrets::instance().add(secret.substr(0, cut));
+      KnownSecrets::instance().add(secret.substr(cut + 1));
+    }
+  }
 }
 
 bool is_key_text(std::string_view text) {

@@ -11,6 +11,7 @@
 #include "absl/strings/str_cat.h"
 #include "base/check.h"
 #include "base/plain_text.h"
+#include "base/redact.h"
 #include "os/private_file.h"
 #include "os/rooted.h"
 
@@ -20,6 +21,7 @@ namespace {
 // One byte more than a key file may have, if there are so many.
 Result<std::string> read_text(const std::filesystem::path& path) {
   std::ifstream file(path, std::ios::binary);
+  if (!file && is_key_text(path.native())) return Error{ErrorCode::kUsage, kKeyInsteadOfPath};
   std::string text(kMaxKeyFileBytes + 1, '\0');
   if (file) file.read(text.data(), static_cast<std::streamsize>(text.size()));
   if (!file.is_open() || file.bad() || (file.fail() && !file.eof()))

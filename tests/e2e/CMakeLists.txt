@@ -27,6 +27,7 @@ set(topics
   reach_out
   refusal
   release
+  secrets
   service
   store
   store_access

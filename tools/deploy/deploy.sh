@@ -25,7 +25,10 @@ HERE=$(dirname "$(readlink -f "${BASH_SOURCE[0]}")")
 HOST_TOO_OLD=10 # exit code of release.sh
 
 die() {
-  printf 'deploy: %s\n' "$*" >&2
+  # A message may quote a link, a key or a URL with a password.
+  printf 'deploy: %s\n' "$*" | LC_ALL=C sed -E "s/#[[:alnum:]_-]{12,}/#[redacted]/g
+    s/(^|[' ])[[:alnum:]_-]{43}($|['[:space:]])/\\1[redacted]\\2/g
+    s,(://[^/: ]*:)[^ ]*@,\\1[redacted]@,g" >&2
   exit 2
 }
 usage() {

@@ -93,7 +93,7 @@ FlagSpec::Validator seconds_from(double least) {
 }
 
 int fail(const Error& error) {
-  const std::string message = without_secrets(with_origin(error.message));
+  const std::string message = with_origin(error.message);
   if (net::log_format() == net::LogFormat::kJson)
     net::log_error(message);
   else

@@ -5,6 +5,7 @@
 
 #include <cstdio>
 
+#include "base/redact.h"
 #include "net/log.h"
 #include "net/loop.h"
 #include "net/terminal_text.h"
@@ -44,7 +45,7 @@ void ProgressLine::draw(const std::string& text) {
   if (now < next_draw_) return;
   next_draw_ = now + kRedrawInterval;
   std::fprintf(stderr, "\r%s\x1b[K",
-               net::cut_to_width(net::terminal_text(text), columns()).c_str());
+               net::cut_to_width(net::terminal_text(redact_secrets(text)), columns()).c_str());
   std::fflush(stderr);
   drawn_ = true;
 }

@@ -10,6 +10,7 @@
 #include "absl/strings/str_join.h"
 #include "agent/json_line.h"
 #include "base/exit_code.h"
+#include "base/redact.h"
 #include "base/units.h"
 #include "net/log.h"
 #include "net/text_width.h"
@@ -165,7 +166,7 @@ std::string link_line(const Link& link, SeedOutput output) {
 void print_seed_error(const Error& why) {
   print(agent::json_line({{"event", "error"},
                           {"exit_code", static_cast<int>(exit_code_of(why.code))},
-                          {"message", why.message}}) +
+                          {"message", redact_secrets(why.message)}}) +
         "\n");
 }
 

@@ -10,6 +10,7 @@
 #include <optional>
 
 #include "absl/strings/str_cat.h"
+#include "base/redact.h"
 #include "net/log.h"
 #include "net/terminal_text.h"
 
@@ -74,7 +75,9 @@ void occupy_closed_streams() {
   }
 }
 
-void tell(std::string_view line) { std::fprintf(stderr, "%s\n", net::terminal_text(line).c_str()); }
+void tell(std::string_view line) {
+  std::fprintf(stderr, "%s\n", net::terminal_text(redact_secrets(line)).c_str());
+}
 
 void print(std::string_view text) {
   answer().unwritten.append(net::terminal_text(text, net::Lines::kMany));

@@ -1,6 +1,8 @@
 // p2p tracker and p2p keygen.
 #include <csignal>
+#include <filesystem>
 #include <optional>
+#include <system_error>
 
 #include "base/exit_code.h"
 #include "net/address.h"
@@ -37,6 +39,11 @@ Result<std::optional<net::StoreAddress>> store_of(const TrackerOptions& options)
   if (!file.empty()) {
     if (!store.password.empty())
       return Error{ErrorCode::kUsage, "--store-password-file: there is a password in --store too"};
+    // A password has no recognisable form, so a value that is no file is not repeated.
+    if (std::error_code failure; !std::filesystem::exists(std::filesystem::status(file, failure)))
+      return Error{ErrorCode::kUsage,
+                   "--store-password-file: cannot read the file: " + failure.message() +
+                       "; pass a file's path, not the password"};
     P2P_ASSIGN(store.password, read_short_file("--store-password-file", file));
     if (store.password.empty() || store.password.size() > net::kMaxStorePasswordBytes)
       return Error{ErrorCode::kUsage, "--store-password-file: " + file + " holds no password"};

@@ -16,6 +16,8 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
+#include "absl/strings/str_split.h"
+#include "base/redact.h"
 #include "content/pasted_link.h"
 #include "tools/p2p/parser/config_text.h"
 #include "tools/p2p/parser/usage_errors.h"
@@ -135,10 +137,15 @@ Result<std::optional<ConfigFile>> read_config(const Words& typed_paths) {
     if (file.path.empty()) return std::optional<ConfigFile>();
   }
   P2P_ASSIGN(const std::string text, read_file(file.path, file.named_by));
+  // Word by word, because "#word" is a comment here and not the end of a link.
+  for (const auto word : absl::StrSplit(text, absl::ByAnyChar(" \t\r\n\"'"), absl::SkipEmpty()))
+    if (word.front() != '#') remember_secrets(std::string(word));
   auto read = parse_config(text);
   if (!read)
     return usage_error(absl::StrCat(file.named_by, ": ", file.path, ": ", read.error().message));
   file.text = *std::move(read);
+  for (const Setting& setting : file.text.settings)
+    for (const std::string& value : setting.values) remember_secrets(value);
   return std::optional(std::move(file));
 }
 
@@ -327,6 +334,7 @@ void fill_from_environment(Parser& parser, const Parser& typed, const CommandSpe
       if (flag->variable.empty() || dependency_of(command, flag->name) != dependency) continue;
       const auto value = value_of_variable(command, flag->name, flag->variable, given);
       if (!value) continue;
+      remember_secrets(value->text);
       parser.add_value(*flag, value->text);
       last_read().places[flag->name] = value->name;
     }
@@ -384,9 +392,8 @@ Result<std::string> read(const CommandSpec& app, const Words& words) {
 Result<std::string> read_command_line(const CommandSpec& app, Words words) {
   last_read() = LastRead();
   words = with_whole_links(with_help_flag(app, with_empty_values(app, words)));
-  Result<std::string> text = read(app, words);
-  if (!text) return Error{text.error().code, without_secrets(text.error().message)};
-  return text;
+  for (const std::string& word : words) remember_secrets(word);
+  return read(app, words);
 }
 
 const Origins& origins() { return last_read().origins; }

@@ -15,23 +15,15 @@
 namespace p2p::cli {
 namespace {
 
-constexpr std::size_t kSecretCharacters = 43;
-// So much of one is told from a short word behind a '#'.
-constexpr std::size_t kLeastOfSecret = 12;
-
-bool is_of_secret(char c) {
-  return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
-         c == '_';
-}
+// Longer words get no spelling suggestion.
+constexpr std::size_t kMaxSuggestedLength = 43;
 
 bool is_flag(const std::string& word) { return word.size() > 1 && word[0] == '-'; }
 
 // As a message may repeat it.
 std::string shown(const std::string& word) {
   if (is_meant_as_link(word)) return "a link";
-  if (word.size() == kSecretCharacters && std::all_of(word.begin(), word.end(), is_of_secret))
-    return "what may be a secret";
-  return absl::StrCat("'", word.substr(0, word.find('#')), "'");
+  return absl::StrCat("'", word, "'");
 }
 
 // How many letters are to be changed, left out, added or swapped.
@@ -150,7 +142,7 @@ std::string name_of(const Chain& chain) {
 std::string did_you_mean(const std::string& word, const std::vector<std::string>& known) {
   std::size_t least = 1 + std::max<std::size_t>(1, word.size() / 3);
   std::string nearest;
-  if (word.size() > kSecretCharacters) return nearest;
+  if (word.size() > kMaxSuggestedLength) return nearest;
   for (const std::string& each : known)
     if (const std::size_t changes = distance(word, each);
         changes < least && 2 * changes < each.size())
@@ -197,15 +189,6 @@ Error value_error(Parser& parser, const Chain& chain, const std::string& failure
     }
   }
   return usage_error(failure);
-}
-
-std::string without_secrets(std::string message) {
-  for (std::size_t at = 0; (at = message.find('#', at)) != message.npos; ++at) {
-    std::size_t end = at + 1;
-    while (end < message.size() && is_of_secret(message[end])) ++end;
-    if (end - at > kLeastOfSecret) message.replace(at + 1, end - at - 1, "...");
-  }
-  return message;
 }
 
 }  // namespace p2p::cli

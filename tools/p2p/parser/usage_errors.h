@@ -26,7 +26,4 @@ Error value_error(Parser& parser, const Chain& chain, const std::string& failure
 // " Did you mean 'fetch'?", or nothing.
 std::string did_you_mean(const std::string& word, const std::vector<std::string>& known);
 
-// Links' secrets are left out, wherever they stand.
-std::string without_secrets(std::string message);
-
 }  // namespace p2p::cli
