@@ -10,7 +10,8 @@
 
 using namespace p2p;
 using namespace p2p::agent;
-using namespace p2p::agent::test;
+using namespace p2p::engine::test;
+using engine::Activity;
 
 namespace {
 
@@ -135,7 +136,7 @@ TEST_CASE("a blob is read from its origin, kept, and served after a restart with
     host.run_until([&] { return reader.done.load(); });
     CHECK(reader.text == text);
     CHECK(origin.sent == text.size());
-    host.run_until([&] { return host.agent().counts().fetched == 1; });
+    host.run_until([&] { return host.agent().context().counters.fetched == 1; });
     host.run_until([&] { return host.agent().report()[0].holding.state == State::kComplete; });
   }
   Host host(disk);
@@ -176,7 +177,8 @@ TEST_CASE("of several hosts one reads the blob, and those who come later need no
   CHECK(readers[1].text == text);
   CHECK(origin->sent <= text.size() + 2 * kMinChunkBytes);
   cluster.run_until([&] {
-    return hosts[0].agent().counts().fetched == 1 && hosts[1].agent().counts().fetched == 1;
+    return hosts[0].agent().context().counters.fetched == 1 &&
+           hosts[1].agent().context().counters.fetched == 1;
   });
   origin.reset();
   std::optional<std::uint64_t> found;
@@ -233,7 +235,7 @@ TEST_CASE("what is not the file that was wanted is not kept") {
   Host host(disk);
   StoreBlobs blobs(host.loop(), host.agent());
   blobs.open(order, [](const Result<std::shared_ptr<engine::Reader>>&) {});
-  host.run_until([&] { return host.agent().counts().failed == 1; });
+  host.run_until([&] { return host.agent().context().counters.failed == 1; });
   CHECK(host.agent().report().empty());
   host.run_until([&] { return fs::is_empty(disk.store() / "contents"); });
 }

@@ -4,6 +4,7 @@
 #include <deque>
 
 #include "net/log.h"
+#include "tests/engine/hosts.h"
 #include "tests/http/client.h"
 #include "tests/support/temp_folder.h"
 
@@ -15,47 +16,29 @@ namespace {
 // An agent that looks for a content nobody has, and answers HTTP.
 class Seeking {
  public:
-  Seeking() : agent_(loop_, config()) {
+  Seeking() : agent_(loop_, engine::test::agent_config(folder_ / "store")) {
     net::set_log_level(net::LogLevel::kError);
     REQUIRE(agent_.start().has_value());
-    agent_.fetch({link_, false, true}, {nullptr, [](const Ready&) {}, [](const Error&) {}});
+    agent_.open({.source = link_, .detach = true}, {});
     auto started = Http::start(loop_, agent_, *Endpoint::parse("127.0.0.1:0"), {});
     REQUIRE(started.has_value());
     http_ = *std::move(started);
   }
   ~Seeking() {
-    agent_.stop([this] { loop_.stop(); });
+    agent_.stop(Duration::zero(), [this] { loop_.stop(); });
     loop_.run();
   }
   Http& http() { return *http_; }
   void ask(test::HttpClient& client) const {
     client.send("GET /content/" + link_.content.hex() + " HTTP/1.1\r\nHost: localhost\r\n\r\n");
   }
-  void run_until(const std::function<bool()>& done) {
-    const Time deadline = net::Loop::now() + std::chrono::seconds(60);
-    bool is_done = false;
-    net::Timer timer(loop_, [&] {
-      is_done = done();
-      if (is_done || net::Loop::now() > deadline) return loop_.stop();
-      timer.arm(net::Loop::now() + std::chrono::milliseconds(10));
-    });
-    timer.arm(net::Loop::now());
-    loop_.run();
-    REQUIRE(is_done);
-  }
+  void run_until(const std::function<bool()>& done) { engine::test::run_until(loop_, done); }
 
  private:
-  AgentConfig config() const {
-    AgentConfig config;
-    config.store = folder_ / "store";
-    config.listen = *Endpoint::parse("127.0.0.1:0");
-    return config;
-  }
-
   test::TempFolder folder_;
   const Link link_{ContentId{{1, 2, 3}}, {}, {}, Secret::random(), {}};
   net::Loop loop_;
-  Agent agent_;
+  engine::LocalEngine agent_;
   std::unique_ptr<Http> http_;
 };
 

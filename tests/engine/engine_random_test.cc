@@ -85,13 +85,13 @@ class Life {
                              Release(folder_.path(), "thing" + std::to_string(i), kReleaseBytes)))
                          .
                          operator*();
-      seeder_->seed({thing.release.source, thing.release.link()},
-                    [&](Result<Link> link) { thing.link = *std::move(link); });
+      seeder_->seeder().seed({thing.release.source, thing.release.link()},
+                             [&](Result<Link> link) { thing.link = *std::move(link); });
       run_until([&] { return thing.link.has_value(); });
     }
     start(host_, store());
   }
-  ~Life() { host_.reset(), seeder_.reset(); }
+  ~Life() { handles_.clear(), host_.reset(), seeder_.reset(); }
 
   void live() {
     for (int step = 0; step < kSteps; ++step) {
@@ -102,11 +102,8 @@ class Life {
   }
 
  private:
-  void start(std::optional<Agent>& agent, const std::string& store) {
-    AgentConfig config;
-    config.store = folder_ / store;
-    config.listen = *Endpoint::parse("127.0.0.1:0");
-    agent.emplace(loop_, std::move(config));
+  void start(std::optional<LocalEngine>& agent, const std::string& store) {
+    agent.emplace(loop_, agent_config(folder_ / store));
     REQUIRE(agent->start().has_value());
   }
   std::string store() const { return "store" + std::to_string(life_); }
@@ -144,36 +141,35 @@ class Life {
     const bool pins = random_.chance(0.3);
     const auto here = thing.is_here.ask();
     const auto pinned = pins ? thing.is_pinned.ask() : std::function<void(bool)>();
-    const auto order = std::make_shared<OrderId>();
+    const int number = ++requests_;
     const int asked = thing.is_here.asked();
-    OrderHandlers handlers;
-    handlers.on_ready = [=, this, &thing](const Ready& ready) {
-      waiting_.erase(*order);
+    Events events;
+    events.on_complete = [=, this, &thing](const net::FetchProgress& done) {
+      waiting_.erase(number);
       if (thing.is_here.asked() != asked) return;
-      const bool is_good = bytes_of_file(ready.data) == bytes_of_file(thing.release.source);
-      INFO(ready.data << (thing.is_seeded ? ", seeded" : ""));
+      const bool is_good = bytes_of_file(done.path) == bytes_of_file(thing.release.source);
+      INFO(done.path << (thing.is_seeded ? ", seeded" : ""));
       CHECK(is_good);
       here(true);
       if (pinned) pinned(true);
     };
-    handlers.on_failed = [=, this, &thing](const Error& why) {
-      waiting_.erase(*order);
+    events.on_failed = [=, this, &thing](const Error& why) {
+      waiting_.erase(number);
       // Only what somebody meddled with may fail.
       INFO(why.message);
       CHECK((thing.is_here.asked() != asked || thing.is_seeded));
     };
-    *order = host_->fetch({*thing.link, pins, random_.chance(0.2)}, std::move(handlers));
-    orders_.push_back(*order);
-    waiting_.insert(*order);
+    if (random_.chance(0.2)) host_->open({.source = *thing.link, .detach = true}, {});
+    handles_[number] = host_->open({.source = *thing.link, .pin = pins}, std::move(events));
+    waiting_.insert(number);
   }
 
   void release_one() {
-    if (orders_.empty()) return;
-    const std::size_t which = random_.below(orders_.size());
-    const OrderId order = orders_[which];
-    orders_.erase(orders_.begin() + static_cast<std::ptrdiff_t>(which));
-    waiting_.erase(order);
-    host_->release(order);
+    if (handles_.empty()) return;
+    const auto which =
+        std::next(handles_.begin(), static_cast<std::ptrdiff_t>(random_.below(handles_.size())));
+    waiting_.erase(which->first);
+    handles_.erase(which);
   }
 
   void pin(Thing& thing, bool pinned) {
@@ -209,7 +205,7 @@ class Life {
     thing.is_seeded = true;
     ++thing.scans;
     ++unanswered_;
-    host_->seed({mine(thing)}, [=, this, &thing](Result<Link> link) {
+    host_->seeder().seed({mine(thing)}, [=, this, &thing](Result<Link> link) {
       --unanswered_;
       --thing.scans;
       if (thing.is_here.asked() != asked) return;
@@ -245,9 +241,10 @@ class Life {
 
   void read(Thing& thing) {
     if (random_.chance(0.5)) return read_.clear();
-    host_->open(thing.release.id(), [this](Result<std::shared_ptr<engine::Reader>> readable) {
-      if (readable) read_.push_back(*std::move(readable));
-    });
+    host_->read({.source = StoredSource{thing.release.id().hex()}, .demand = Demand::kOnRead},
+                [this](Result<std::shared_ptr<Reader>> reader, const auto&) {
+                  if (reader) read_.push_back(*std::move(reader));
+                });
   }
 
   void collect() {
@@ -266,10 +263,10 @@ class Life {
     ++life_;
     leave(folder_ / before, folder_ / store());
     read_.clear();
+    handles_.clear();
     host_.reset();
     fs::remove_all(folder_ / before);
     waiting_.clear();
-    orders_.clear();
     for (const auto& thing : things_) thing->scans = 0;
     unanswered_ = 0;
     start(host_, store());
@@ -308,11 +305,11 @@ class Life {
   TempFolder folder_;
   net::Loop loop_;
   std::vector<std::unique_ptr<Thing>> things_;
-  std::optional<Agent> seeder_, host_;
+  std::optional<LocalEngine> seeder_, host_;
   std::vector<std::shared_ptr<engine::Reader>> read_;
-  std::vector<OrderId> orders_;
-  std::set<OrderId> waiting_;  // of them, without an answer
-  int unanswered_ = 0, life_ = 0, changes_ = 0;
+  std::map<int, std::unique_ptr<Handle>> handles_;
+  std::set<int> waiting_;  // of them, without an answer
+  int requests_ = 0, unanswered_ = 0, life_ = 0, changes_ = 0;
 };
 
 }  // namespace

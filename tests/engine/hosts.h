@@ -10,6 +10,7 @@
 #include "base/random.h"
 #include "crypto/digest.h"
 #include "engine/local_engine.h"
+#include "engine/network.h"
 #include "net/log.h"
 #include "storage/scan.h"
 #include "tests/support/temp_folder.h"
@@ -87,27 +88,104 @@ class OnDisk {
   TempFolder folder_;
 };
 
+// `done` is polled on the loop. The deadline only ends a test that hangs.
+inline void run_until(net::Loop& loop, const std::function<bool()>& done) {
+  const Time deadline = net::Loop::now() + std::chrono::seconds(60);
+  bool is_done = false;
+  net::Timer timer(loop, [&] {
+    is_done = done();
+    if (is_done || net::Loop::now() > deadline) return loop.stop();
+    timer.arm(net::Loop::now() + std::chrono::milliseconds(1));
+  });
+  timer.arm(net::Loop::now());
+  loop.run();
+  REQUIRE(is_done);
+}
+
+inline EngineConfig agent_config(const fs::path& store, std::uint64_t max_bytes = 0,
+                                 std::vector<HostPort> trackers = {}) {
+  EngineConfig config;
+  config.network.listen = *Endpoint::parse("127.0.0.1:0");
+  config.network.trackers = std::move(trackers);
+  config.cache = store;
+  config.limits.max_bytes = max_bytes;
+  config.is_daemon = true;
+  return config;
+}
+
+// A handle that records its events and checks their order.
+struct Tracked {
+  Tracked() = default;
+  Tracked(Engine& engine, Request request) : handle(engine.open(std::move(request), events())) {}
+  Tracked(const Tracked&) = delete;
+
+  Events events() {
+    return {.on_open =
+                [this] {
+                  CHECK_FALSE((is_open || has_ended()));
+                  is_open = true;
+                },
+            .on_complete =
+                [this](const net::FetchProgress& progress) {
+                  CHECK_FALSE(has_ended());
+                  done = progress;
+                },
+            .on_failed =
+                [this](const Error& why) {
+                  CHECK_FALSE(failure.has_value());
+                  failure = why;
+                }};
+  }
+  bool has_ended() const { return done || failure; }
+  void require_open(net::Loop& loop) const {
+    run_until(loop, [this] { return is_open || failure; });
+    if (failure) FAIL(failure->message);
+  }
+  net::FetchProgress require_complete(net::Loop& loop) const {
+    run_until(loop, [this] { return has_ended(); });
+    if (failure) FAIL(failure->message);
+    return *done;
+  }
+  Error require_failure(net::Loop& loop) const {
+    run_until(loop, [this] { return has_ended(); });
+    REQUIRE(failure.has_value());
+    return *failure;
+  }
+
+  bool is_open = false;
+  std::optional<net::FetchProgress> done;
+  std::optional<Error> failure;
+  std::unique_ptr<Handle> handle;
+};
+
 class Host {
  public:
   // Beside another, it runs on the loop of that.
   explicit Host(const OnDisk& disk, std::uint64_t max_bytes = 0, Host* beside = nullptr,
                 std::vector<HostPort> trackers = {})
       : loop_(beside ? beside->loop_ : own_loop_.emplace()),
-        agent_(loop_, config(disk, max_bytes, std::move(trackers))) {
+        agent_(loop_, agent_config(disk.store(), max_bytes, std::move(trackers))) {
     REQUIRE(agent_.start().has_value());
   }
   ~Host() {
     if (agent_.stopping()) return;  // a test has stopped it
-    agent_.stop([this] { loop_.stop(); });
+    agent_.stop(Duration::zero(), [this] { loop_.stop(); });
     loop_.run();
   }
-  engine::LocalEngine& agent() { return agent_; }
+  LocalEngine& agent() { return agent_; }
   net::Loop& loop() { return loop_; }
   // For ever, whoever has it.
-  void want(const Release& release) {
-    agent_.fetch({release.link(), false, true},
-                 {nullptr, [](const Ready&) {}, [](const Error&) {}});
+  void want(const Release& release) { agent_.open({.source = release.link(), .detach = true}, {}); }
+  // Returns the link that names this host.
+  Link seed(const Release& release) {
+    std::optional<Result<Link>> link;
+    agent_.seeder().seed({release.source, release.link(), {}, kMinChunkBytes},
+                         [&](Result<Link> made) { link = std::move(made); });
+    run_until([&] { return link.has_value(); });
+    REQUIRE(link->has_value());
+    return **link;
   }
+  std::uint64_t stored_bytes() const { return agent_.contents().stored_bytes(); }
   void run_until_is(const Release& release, Activity activity) {
     run_until([&] {
       const auto report = report_of(release);
@@ -122,7 +200,7 @@ class Host {
     });
   }
   // What the agent answers, once it does.
-  Status answer_to(const std::function<void(Agent::OnDone)>& ask) {
+  Status answer_to(const std::function<void(OnDone)>& ask) {
     std::optional<Status> answer;
     ask([&](const Status& done) { answer = done; });
     CHECK_FALSE(answer.has_value());  // never within the call
@@ -134,33 +212,12 @@ class Host {
       if (report.holding.content == release.id()) return std::move(report);
     return std::nullopt;
   }
-  void run_until(const std::function<bool()>& done) {
-    const Time deadline = net::Loop::now() + std::chrono::seconds(60);
-    bool is_done = false;
-    net::Timer timer(loop_, [&] {
-      is_done = done();
-      if (is_done || net::Loop::now() > deadline) return loop_.stop();
-      timer.arm(net::Loop::now() + std::chrono::milliseconds(1));
-    });
-    timer.arm(net::Loop::now());
-    loop_.run();
-    REQUIRE(is_done);
-  }
+  void run_until(const std::function<bool()>& done) { test::run_until(loop_, done); }
 
  private:
-  static AgentConfig config(const OnDisk& disk, std::uint64_t max_bytes,
-                            std::vector<HostPort> trackers) {
-    AgentConfig config;
-    config.trackers = std::move(trackers);
-    config.store = disk.store();
-    config.listen = *Endpoint::parse("127.0.0.1:0");
-    config.policy.max_bytes = max_bytes;
-    return config;
-  }
-
   std::optional<net::Loop> own_loop_;
   net::Loop& loop_;
-  Agent agent_;
+  LocalEngine agent_;
 };
 
 }  // namespace p2p::engine::test

@@ -1,6 +1,7 @@
 #include "engine/local_engine.h"
 
 #include <catch2/catch.hpp>
+#include <deque>
 
 #include "tests/engine/hosts.h"
 
@@ -16,7 +17,7 @@ TEST_CASE("what was damaged of a complete content goes, where the agent died bef
   {
     Host host(disk);
     host.run_until_served(release);
-    CHECK(host.agent().stored_bytes() == 2 * kMiB);
+    CHECK(host.stored_bytes() == 2 * kMiB);
   }
   CHECK_FALSE(disk.has_damaged(release));
   CHECK(fs::is_empty(disk.store() / "removed"));
@@ -31,7 +32,7 @@ TEST_CASE("it goes also where the agent died before it knew the content to be co
   {
     Host host(disk);
     host.run_until_is(release, Activity::kServing);
-    CHECK(host.agent().stored_bytes() == 2 * kMiB);
+    CHECK(host.stored_bytes() == 2 * kMiB);
   }
   CHECK_FALSE(disk.has_damaged(release));
 }
@@ -43,7 +44,7 @@ TEST_CASE("of a content that was given up what is damaged stays, and counts afte
   disk.put_damaged(release);
   {
     Host host(disk);
-    host.run_until([&] { return host.agent().stored_bytes() == 2 * kMiB; });
+    host.run_until([&] { return host.stored_bytes() == 2 * kMiB; });
   }
   CHECK(disk.has_damaged(release));
 }
@@ -57,7 +58,7 @@ TEST_CASE("data that somebody removed leaves nothing that counts as damaged") {
   fs::remove(disk.place_of(release) / "data");
   host.want(release);
   host.run_until_is(release, Activity::kFetching);
-  CHECK(host.agent().stored_bytes() == 2 * kMiB);
+  CHECK(host.stored_bytes() == 2 * kMiB);
 }
 
 TEST_CASE("a content whose manifest is on the disk already has its name and counts") {
@@ -68,7 +69,7 @@ TEST_CASE("a content whose manifest is on the disk already has its name and coun
   host.want(release);
   host.run_until_is(release, Activity::kFetching);
   CHECK(host.report_of(release)->holding.name == "thing");
-  CHECK(host.agent().stored_bytes() == 2 * kMiB);
+  CHECK(host.stored_bytes() == 2 * kMiB);
 }
 
 TEST_CASE("what one fetch has borrowed makes room for another") {
@@ -130,7 +131,7 @@ TEST_CASE("for want of room the older version goes first, then what is damaged")
       host.run_until_is(next, Activity::kFetching);
       CHECK(host.report_of(old).has_value() == (most == 7));
       CHECK(host.report_of(next)->activity == Activity::kFetching);
-      CHECK(host.agent().stored_bytes() == (most - 1) * kMiB);
+      CHECK(host.stored_bytes() == (most - 1) * kMiB);
     }
     CHECK(disk.has_damaged(next) == (most > 3));
   }
@@ -141,16 +142,14 @@ TEST_CASE("who is told of progress may release any order of the content") {
   Release release = disk.release("thing", 2 * kMiB);
   disk.put(release, State::kWanted, false);
   Host host(disk);
-  std::vector<OrderId> orders;
+  std::vector<std::unique_ptr<Handle>> handles(3);
   int told = 0;
-  for (int i = 0; i < 3; ++i) {
-    OrderHandlers handlers{nullptr, [](const Ready&) {}, [](const Error&) {}};
-    handlers.on_progress = [&](const net::FetchProgress&) {
-      ++told;
-      for (const OrderId order : orders) host.agent().release(order);
-    };
-    orders.push_back(host.agent().fetch({release.link()}, std::move(handlers)));
-  }
+  Events events;
+  events.on_progress = [&](const net::FetchProgress&) {
+    ++told;
+    handles.clear();
+  };
+  for (auto& handle : handles) handle = host.agent().open({release.link()}, events);
   host.run_until([&] { return told > 0; });
   CHECK(told == 1);
 }
@@ -159,29 +158,16 @@ TEST_CASE("what is removed while it is fetched, and wanted again at once, is fet
   const OnDisk disk, seeding;
   Release release = disk.release("thing", 2 * kMiB);
   Host seeder(seeding);
-  Result<Link> link = Error{};
-  bool seeded = false;
-  seeder.agent().seed({release.source, release.link()}, [&](Result<Link> made) {
-    link = std::move(made);
-    seeded = true;
-  });
-  seeder.run_until([&] { return seeded; });
-  REQUIRE(link.has_value());
+  const Link link = seeder.seed(release);
   disk.put_manifest(release);
   Host host(disk, 0, &seeder);
-  bool removed = false;
-  std::optional<Status> outcome;
-  host.agent().fetch({*link},
-                     {nullptr, [](const Ready&) {}, [&](const Error&) { removed = true; }});
+  Tracked first(host.agent(), {link});
   host.run_until_is(release, Activity::kFetching);
   Status gone = Error{};
   host.agent().remove(release.id(), [&](const Status& done) { gone = done; });
-  CHECK(removed);
-  host.agent().fetch({*link}, {nullptr, [&](const Ready&) { outcome = Status(); },
-                               [&](const Error& why) { outcome = why; }});
-  host.run_until([&] { return outcome.has_value(); });
-  INFO((*outcome ? "" : outcome->error().message));
-  CHECK(outcome->has_value());
+  Tracked second(host.agent(), {link});
+  CHECK(first.require_failure(host.loop()).code == ErrorCode::kInterrupted);
+  second.require_complete(host.loop());
   CHECK(gone.has_value());
 }
 
@@ -190,16 +176,16 @@ TEST_CASE("whoever asks for a content, or seeds it, while it is checked and seal
   Release release = disk.release("thing", 2 * kMiB);
   disk.put(release, State::kWanted);
   Host host(disk);
-  int asked = 0, ready = 0, seeded = 0;
+  std::deque<Tracked> requests;
+  std::size_t seeded = 0;
   host.run_until([&] {  // at each step of it
-    ++asked;
-    host.agent().fetch({release.link()}, {nullptr, [&](const Ready&) { ++ready; },
-                                          [](const Error& why) { FAIL(why.message); }});
-    host.agent().seed({release.source},
-                      [&](const Result<Link>& link) { seeded += link.has_value(); });
+    requests.emplace_back(host.agent(), Request{release.link()});
+    host.agent().seeder().seed({release.source},
+                               [&](const Result<Link>& link) { seeded += link.has_value(); });
     return host.report_of(release)->activity == Activity::kServing;
   });
-  host.run_until([&] { return ready == asked && seeded == asked; });
+  for (const Tracked& request : requests) request.require_complete(host.loop());
+  host.run_until([&] { return seeded == requests.size(); });
 }
 
 TEST_CASE("what was answered is on the disk, whatever else is being written") {
@@ -241,9 +227,7 @@ TEST_CASE("no clock of the machine makes a content old, and the time that agents
   for (const Release* const each : {&old, &odd, &released}) host.run_until_served(*each);
   CHECK(host.report_of(odd)->idle_seconds / kDay == 2);
   CHECK(host.report_of(released)->idle_seconds < kDay);
-  AgentPolicy policy;
-  policy.max_idle_seconds = 30 * kDay;
-  host.agent().set_policy(policy);
+  host.agent().set_limits({.max_idle_seconds = 30 * kDay});
   CHECK_FALSE(host.report_of(old).has_value());
   CHECK(host.report_of(odd).has_value());
   CHECK(host.report_of(released).has_value());
@@ -256,14 +240,11 @@ TEST_CASE("nothing goes for a fetch that does not fit, and that takes no room of
   disk.put_manifest(large);
   Host host(disk, 3 * kMiB);
   host.run_until_served(small);
-  std::optional<Error> why;
-  host.agent().fetch({large.link()},
-                     {nullptr, [](const Ready&) {}, [&](const Error& told) { why = told; }});
-  host.run_until([&] { return why.has_value(); });
-  CHECK(why->code == ErrorCode::kLimit);
+  CHECK(Tracked(host.agent(), {large.link()}).require_failure(host.loop()).code ==
+        ErrorCode::kLimit);
   CHECK(host.report_of(large)->problem_kind == Problem::Kind::kNoRoom);
-  CHECK(host.agent().stored_bytes() == kMiB);
-  host.agent().set_policy(host.agent().policy());  // tidies up
+  CHECK(host.stored_bytes() == kMiB);
+  host.agent().set_limits({3 * kMiB});  // tidies up
   CHECK(host.report_of(small).has_value());
 }
 
@@ -275,7 +256,7 @@ TEST_CASE("a content whose record is of another version is counted, listed and c
     std::ofstream(disk.place_of(*each) / "holding") << "{\"version\": 2}";
   }
   Host host(disk);
-  CHECK(host.agent().stored_bytes() == 3 * kMiB);
+  CHECK(host.stored_bytes() == 3 * kMiB);
   CHECK(host.report_of(release)->problem_kind == Problem::Kind::kUnreadable);
   CHECK(host.report_of(release)->holding.name == "thing");
   CHECK_FALSE(host.agent().link_of(release.id()).has_value());
@@ -295,8 +276,8 @@ TEST_CASE("a seeded path that is gone is said to be, and served again when it is
   bool seeded = false;
   {
     Host host(disk);
-    host.agent().seed({release.source},
-                      [&](const Result<Link>& link) { seeded = link.has_value(); });
+    host.agent().seeder().seed({release.source},
+                               [&](const Result<Link>& link) { seeded = link.has_value(); });
     host.run_until([&] { return seeded; });
   }
   fs::rename(release.source, away);
@@ -305,7 +286,7 @@ TEST_CASE("a seeded path that is gone is said to be, and served again when it is
   CHECK(host.report_of(release)->activity == Activity::kIdle);
   fs::rename(away, release.source);
   host.run_until([&] {
-    host.agent().set_policy({});  // looks after all
+    host.agent().set_limits({});  // looks after all
     return host.report_of(release)->activity == Activity::kServing;
   });
   CHECK(host.report_of(release)->problem.empty());
@@ -331,12 +312,13 @@ TEST_CASE("an agent that stops gives up what it hashes") {
   std::ofstream(large).flush();
   fs::resize_file(large, 1'000'000 * kMiB);  // a hole: longer to hash than the test may take
   Host host(disk);
-  SeedOrder order;
+  SeedRequest order;
   order.path = large;
   std::optional<Result<Link>> answer;
-  host.agent().seed(std::move(order), [&](Result<Link> link) { answer = std::move(link); });
+  host.agent().seeder().seed(std::move(order),
+                             [&](Result<Link> link) { answer = std::move(link); });
   bool is_stopped = false;
-  host.agent().stop([&] { is_stopped = true; });
+  host.agent().stop(Duration::zero(), [&] { is_stopped = true; });
   host.run_until([&] { return is_stopped && answer.has_value(); });
   CHECK(answer->error().code == ErrorCode::kInterrupted);
 }
@@ -347,15 +329,16 @@ TEST_CASE("what is seeded and lies in the store already stays there, as its path
   disk.put(release, State::kComplete);
   Host host(disk);
   host.run_until_served(release);
-  SeedOrder order;
+  SeedRequest order;
   order.path = release.source;
   order.chunk_bytes = kMinChunkBytes;
   std::optional<Result<Link>> answer;
-  host.agent().seed(std::move(order), [&](Result<Link> link) { answer = std::move(link); });
+  host.agent().seeder().seed(std::move(order),
+                             [&](Result<Link> link) { answer = std::move(link); });
   host.run_until([&] { return answer.has_value(); });
   REQUIRE(answer->has_value());
   CHECK((*answer)->content == release.id());
-  CHECK(host.agent().is_in_store(release.id()));
+  CHECK(host.report_of(release)->holding.in_store());
   CHECK(host.report_of(release)->holding.pinned);
 }
 

@@ -1,15 +1,17 @@
 // Reads of a content whose chunks come one by one.
+#include "engine/reader.h"
+
 #include <atomic>
 #include <catch2/catch.hpp>
 #include <chrono>
 #include <future>
 #include <thread>
 
-#include "mount/chunk_reads.h"
+#include "net/log.h"
 
 using namespace p2p;
 using namespace std::chrono_literals;
-using engine::ChunkReads;
+using engine::Reader;
 
 namespace {
 
@@ -40,10 +42,9 @@ struct Fixture {
       have.set(chunk);
       store->present[chunk] = true;
     }
-    reads.emplace(ChunkReads::Config{store, Layout{kChunks * kChunk, kChunk}, have,
-                                     [this] { return now.load(); }, [this] { ++needs; },
-                                     [this](const Error&) { ++unreadable; }});
+    reads->resume(store, have);
   }
+  ~Fixture() { reads->close({ErrorCode::kInterrupted, "the test has ended"}); }
 
   // What comes of a read: the number of right bytes, or the error.
   using Outcome = Result<std::size_t>;
@@ -64,9 +65,10 @@ struct Fixture {
 
   std::shared_ptr<Chunks> store = std::make_shared<Chunks>();
   std::atomic<Time> now = Time{};
-  std::atomic<int> needs = 0, unreadable = 0;
+  std::atomic<int> needs = 0;
   ByteSource::Read last = 0;
-  std::optional<ChunkReads> reads;
+  std::shared_ptr<Reader> reads = std::make_shared<Reader>(Reader::Config{
+      Layout{kChunks * kChunk, kChunk}, [this] { return now.load(); }, [this] { ++needs; }});
 };
 
 bool is_answered(std::future<Fixture::Outcome>& read) {
@@ -76,6 +78,13 @@ bool is_answered(std::future<Fixture::Outcome>& read) {
 std::size_t right_bytes(std::future<Fixture::Outcome>& read) {
   REQUIRE(read.wait_for(kLong) == std::future_status::ready);
   return read.get().value();
+}
+
+std::string failure_of(std::future<Fixture::Outcome>& read) {
+  REQUIRE(read.wait_for(kLong) == std::future_status::ready);
+  const Fixture::Outcome outcome = read.get();
+  REQUIRE_FALSE(outcome.has_value());
+  return outcome.error().message;
 }
 
 }  // namespace
@@ -91,24 +100,24 @@ TEST_CASE("A read waits for all of its chunks, and no other waits for it") {
   Fixture some({0});
   auto waits = some.read(kChunk - 10, kChunk + 20);  // chunks 0, 1 and 2
   CHECK(some.needs == 1);
-  CHECK(some.reads->needed().chunks.front() == 1);
-  CHECK(some.reads->needed().is_pressing);
+  CHECK(some.reads->need(true).chunks.front() == 1);
+  CHECK(some.reads->need(true).is_pressing);
   auto other = some.read(0, 100);
   CHECK(right_bytes(other) == 100);
   some.come(1);
   CHECK_FALSE(is_answered(waits));
-  CHECK(some.reads->needed().chunks.front() == 2);
+  CHECK(some.reads->need(true).chunks.front() == 2);
   some.come(2);
   CHECK(right_bytes(waits) == kChunk + 20);
-  CHECK(some.reads->needed().is_pressing);  // it may go on at once
+  CHECK(some.reads->need(true).is_pressing);  // it may go on at once
   some.now = some.now.load() + 1s;
-  CHECK_FALSE(some.reads->needed().is_pressing);
+  CHECK_FALSE(some.reads->need(true).is_pressing);
 }
 
 TEST_CASE("Chunks that somebody waits for are needed first, the oldest read before the others") {
   Fixture some;
   auto first = some.read(7 * kChunk, 10), second = some.read(2 * kChunk, 10);
-  const auto chunks = some.reads->needed().chunks;
+  const auto chunks = some.reads->need(true).chunks;
   REQUIRE(chunks.size() >= 2);
   CHECK(chunks[0] == 7);
   CHECK(chunks[1] == 2);
@@ -124,8 +133,7 @@ TEST_CASE("A read that is given up gets the error, and the chunk may still come"
     if (chunk == 3) return Error{ErrorCode::kUnreachable, "nobody"};
     return std::nullopt;
   });
-  REQUIRE(is_answered(lost));
-  CHECK(lost.get().error().message == "nobody");
+  CHECK(failure_of(lost) == "nobody");
   CHECK_FALSE(is_answered(kept));
   some.reads->review([](ChunkIndex chunk, Time& since) -> std::optional<Error> {
     CHECK(chunk == 4);
@@ -142,14 +150,20 @@ TEST_CASE("Nobody asks for the chunk of a read that is cancelled") {
   auto read = some.read(3 * kChunk, 10);
   some.reads->cancel(some.last);
   some.now = some.now.load() + 10s;
-  CHECK(some.reads->needed().chunks.empty());
+  CHECK(some.reads->need(true).chunks.empty());
 }
 
 TEST_CASE("What has become unreadable is told, and to the reader too") {
   Fixture some({3});
   some.store->present[3] = false;
-  auto read = some.read(3 * kChunk, 10);
-  REQUIRE(is_answered(read));
-  CHECK_FALSE(read.get().has_value());
-  CHECK(some.unreadable == 1);
+  static int log_lines = 0;
+  net::set_log_level(net::LogLevel::kWarn);
+  net::set_before_log_line([] { ++log_lines; });
+  for (int i = 0; i < 2; ++i) {
+    auto read = some.read(3 * kChunk, 10);
+    REQUIRE(is_answered(read));
+    CHECK_FALSE(read.get().has_value());
+  }
+  net::set_before_log_line(nullptr);
+  CHECK(log_lines == 1);
 }

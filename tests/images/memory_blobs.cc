@@ -10,12 +10,10 @@ constexpr std::size_t kMaxBytes = 256 * 1024 * 1024;
 
 std::shared_ptr<engine::Reader> readable(const std::string& text) {
   const auto content = std::make_shared<MemoryContent>(text);
-  auto manifest = std::make_shared<Manifest>();
-  manifest->name = "blob";
-  manifest->chunk_bytes = content->layout().chunk_bytes;
-  manifest->entries = {Entry{Entry::Kind::kFile, "", text.size(), ""}};
-  return std::make_shared<engine::Reader>(manifest, content,
-                                          Bitfield(content->layout().chunk_count(), true));
+  auto reader =
+      std::make_shared<engine::Reader>(engine::Reader::Config{content->layout(), net::Loop::now});
+  reader->resume(content, Bitfield(content->layout().chunk_count(), true));
+  return reader;
 }
 
 }  // namespace

@@ -19,3 +19,4 @@ p2p_test(node
   ../net/far_end.cc
   ../net/hostile_peer.cc
 )
+target_link_libraries(node_tests PRIVATE p2p_engine)

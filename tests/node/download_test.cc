@@ -24,7 +24,6 @@ TEST_CASE("a download that was refused is not given up while its store is opened
   config.psk = Secret::random();
   config.tracker_psk = open_tracker_key();
   config.output = content.folder / "got";
-  config.patience = Duration::zero();
   config.prepare = [opening = may_open.get_future().share()] {
     opening.wait();
     return Status();
@@ -33,13 +32,12 @@ TEST_CASE("a download that was refused is not given up while its store is opened
   std::unique_ptr<net::Download> download;
   std::optional<Error> verdict;
   int looked_at = 0;
-  handlers.on_progress = [&](const net::FetchProgress&) {
+  handlers.on_tick = [&] {
     const auto& announcers = download->swarm().announcers();
     const bool refused = std::any_of(announcers.begin(), announcers.end(),
                                      [](const auto& each) { return each.any_refused(); });
-    // The download itself looks after it was told of progress.
     if (!refused || ++looked_at < 2) return;
-    verdict = download->verdict(Duration::zero(), Time{}, net::Loop::now());
+    verdict = download->verdict(Duration::zero(), Time{}, net::Loop::now(), true);
     may_open.set_value();
     download->cancel({ErrorCode::kInterrupted, "seen"});
   };

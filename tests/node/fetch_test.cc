@@ -1,6 +1,4 @@
 // What hostile and missing seeders do to a fetch, and when it gives up.
-#include "node/fetch.h"
-
 #include <future>
 
 #include "tests/net/hostile_peer.h"
@@ -23,10 +21,10 @@ struct Trap {
   Link link_with(const Seeder& honest) const {
     return content.link({listener.where(), honest.where()});
   }
-  net::FetchConfig impatient(const Link& link) const {
-    net::FetchConfig config = Fetcher::config(content, link);
-    config.patience = std::chrono::milliseconds(300);
-    config.stall_patience = std::chrono::milliseconds(300);
+  FetchConfig impatient(const Link& link) const {
+    FetchConfig config = Fetcher::config(content, link);
+    config.timeout = std::chrono::milliseconds(300);
+    config.stall_timeout = std::chrono::milliseconds(300);
     return config;
   }
   // Admits the fetch that dials, with the manifest and all chunks to offer.
@@ -344,7 +342,7 @@ TEST_CASE("a fetch whose own address is in the link does not mistake itself for 
   const Endpoint own = trap.listener.where();
   trap.listener.close();
   const Seeder honest(trap.content);
-  net::FetchConfig config = Fetcher::config(trap.content, trap.content.link({own, honest.where()}));
+  FetchConfig config = Fetcher::config(trap.content, trap.content.link({own, honest.where()}));
   config.listen = own;
   Fetcher fetcher(std::move(config));
   trap.check_complete(fetcher);
@@ -352,7 +350,7 @@ TEST_CASE("a fetch whose own address is in the link does not mistake itself for 
 
 TEST_CASE("a port that is taken ends the fetch with what to do") {
   Trap trap;
-  net::FetchConfig config = Fetcher::config(trap.content, trap.link());
+  FetchConfig config = Fetcher::config(trap.content, trap.link());
   config.listen = trap.listener.where();
   Fetcher fetcher(std::move(config));
   const Status outcome = fetcher.wait();
@@ -363,8 +361,8 @@ TEST_CASE("a port that is taken ends the fetch with what to do") {
 TEST_CASE("a target whose parent folder is missing ends the fetch and names it") {
   Trap trap;
   const Seeder honest(trap.content);
-  net::FetchConfig config = Fetcher::config(trap.content, trap.content.link({honest.where()}));
-  config.output = trap.content.folder / "missing" / "got";
+  FetchConfig config = Fetcher::config(trap.content, trap.content.link({honest.where()}));
+  config.target->output = trap.content.folder / "missing" / "got";
   Fetcher fetcher(std::move(config));
   const Status outcome = fetcher.wait();
   CHECK(outcome.error().code == ErrorCode::kIo);
@@ -395,13 +393,13 @@ TEST_CASE("a fetch is interrupted while it dials, before the manifest, and in th
 TEST_CASE("a fetch that is interrupted when all is verified ends as done") {
   Trap trap;
   const Seeder honest(trap.content);
-  net::FetchConfig config = Fetcher::config(trap.content, trap.content.link({honest.where()}));
-  config.linger = std::chrono::hours(1);
+  FetchConfig config = Fetcher::config(trap.content, trap.content.link({honest.where()}));
+  config.lingers = true;
   Fetcher* running = nullptr;
-  net::FetchHandlers handlers;
-  handlers.on_done = [&](const net::FetchProgress&) { running->interrupt(); };
+  engine::Events handlers;
+  handlers.on_complete = [&](const net::FetchProgress&) { running->interrupt(); };
   std::atomic<bool> ready = false;
-  handlers.on_manifest = [&](const auto&) {
+  handlers.on_open = [&] {
     while (!ready) std::this_thread::yield();
   };
   Fetcher fetcher(std::move(config), std::move(handlers));
@@ -427,9 +425,9 @@ TEST_CASE("a fetch begins while others read whole contents on the same file syst
     over.set_value();
   });
   late.arm(net::Loop::now() + std::chrono::seconds(10));
-  net::FetchConfig config = Fetcher::config(content, content.link({seeder.where()}));
-  config.older = [path = content.source] { return OldContents::open({path}); };
-  net::Fetch fetch(loop, std::move(config), {});
+  FetchConfig config = Fetcher::config(content, content.link({seeder.where()}));
+  config.older = engine::older_at({content.source});
+  DirectFetch fetch(loop, std::move(config), {});
   const Status outcome = fetch.run();
   INFO((outcome ? "" : outcome.error().message));
   CHECK(outcome.has_value());

@@ -8,8 +8,8 @@
 
 #include "base/random.h"
 #include "crypto/digest.h"
+#include "engine/local_engine.h"
 #include "net/log.h"
-#include "node/fetch.h"
 #include "node/seed.h"
 #include "storage/scan.h"
 #include "tests/support/temp_folder.h"
@@ -106,21 +106,59 @@ class Seeder {
   std::thread thread_;
 };
 
+struct FetchConfig : engine::Request, engine::NetworkConfig {
+  bool lingers = false;  // until it is interrupted
+};
+
+// One request to an engine without a cache, as a command makes it.
+class DirectFetch {
+ public:
+  DirectFetch(net::Loop& loop, FetchConfig config, engine::Events events)
+      : loop_(loop), config_(std::move(config)), events_(std::move(events)) {}
+
+  Status run() {
+    engine::LocalEngine engine(loop_, {config_});
+    P2P_TRY(engine.start());
+    std::optional<Status> outcome;
+    const auto stop = [&] { engine.stop(Duration::zero(), [this] { loop_.stop(); }); };
+    engine::Events events = events_;
+    events.on_complete = [&](const net::FetchProgress& done) {
+      outcome = Status();
+      if (events_.on_complete) events_.on_complete(done);
+      if (!config_.lingers) stop();
+    };
+    events.on_failed = [&](const Error& why) {
+      if (!outcome) outcome = why;
+      stop();
+    };
+    handle_ = engine.open(config_, std::move(events));
+    loop_.run();
+    handle_.reset();
+    return outcome.value();
+  }
+  void interrupt() {
+    if (handle_) handle_->interrupt();
+  }
+
+ private:
+  net::Loop& loop_;
+  const FetchConfig config_;
+  const engine::Events events_;
+  std::unique_ptr<engine::Handle> handle_;
+};
+
 // A fetch of a content into its folder, from wherever the link says.
 class Fetcher {
  public:
-  static net::FetchConfig config(const Content& content, const Link& link) {
-    net::FetchConfig config;
-    config.link = link;
-    config.psk = *link.secret;
-    config.tracker_psk = open_tracker_key();
-    config.output = content.folder / "got";
+  static FetchConfig config(const Content& content, const Link& link) {
+    FetchConfig config;
+    config.source = link;
+    config.target = {.output = content.folder / "got", .overwrite = true};
     config.listen = any_port();
-    config.overwrite = true;
     return config;
   }
-  explicit Fetcher(net::FetchConfig config, net::FetchHandlers handlers = {})
-      : fetch_(loop_, std::move(config), std::move(handlers)),
+  explicit Fetcher(FetchConfig config, engine::Events events = {})
+      : fetch_(loop_, std::move(config), std::move(events)),
         thread_([this] { outcome_ = fetch_.run(); }) {}
   ~Fetcher() {
     if (!thread_.joinable()) return;
@@ -138,7 +176,7 @@ class Fetcher {
 
  private:
   net::Loop loop_;
-  net::Fetch fetch_;
+  DirectFetch fetch_;
   Status outcome_;
   std::thread thread_;
 };

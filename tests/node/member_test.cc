@@ -55,7 +55,7 @@ TEST_CASE("who knows a member alone finds the content by the hash table") {
   const Content content(1 << 20);
   const Secret key = Secret::random();
   const Seeder seeder(content, any_port(), {}, member_of(key));
-  net::FetchConfig config = Fetcher::config(content, content.link({}));
+  FetchConfig config = Fetcher::config(content, content.link({}));
   config.gossip = member_of(key, seeder.members());
   Fetcher fetcher(std::move(config));
   const Status outcome = fetcher.wait();

@@ -42,10 +42,10 @@ class ChangingContent : public MemoryContent {
 };
 
 template <typename Kind>
-net::FetchConfig config_with(const Content& content, const Seeder& seeder, std::string older) {
-  net::FetchConfig config = Fetcher::config(content, content.link({seeder.where()}));
+FetchConfig config_with(const Content& content, const Seeder& seeder, std::string older) {
+  FetchConfig config = Fetcher::config(content, content.link({seeder.where()}));
   config.older = [older = std::make_shared<Kind>(std::move(older))] {
-    return Result(std::make_unique<OldContents>(std::vector<OldSource>{{older->layout(), older}}));
+    return std::vector<OldSource>{{older->layout(), older}};
   };
   return config;
 }
@@ -55,10 +55,10 @@ struct Outcome {
   net::FetchProgress progress;
 };
 
-Outcome fetched(net::FetchConfig config) {
+Outcome fetched(FetchConfig config) {
   Outcome outcome;
-  net::FetchHandlers handlers;
-  handlers.on_done = [&](const net::FetchProgress& progress) { outcome.progress = progress; };
+  engine::Events handlers;
+  handlers.on_complete = [&](const net::FetchProgress& progress) { outcome.progress = progress; };
   outcome.status = Fetcher(std::move(config), std::move(handlers)).wait();
   INFO((outcome.status ? "" : outcome.status.error().message));
   REQUIRE(outcome.status.has_value());
@@ -113,8 +113,8 @@ TEST_CASE("the older version may be what is replaced") {
   const std::filesystem::path current = content.folder / "got";
   const std::string older = older_text(content);
   std::ofstream(current, std::ios::binary).write(older.data(), static_cast<long>(older.size()));
-  net::FetchConfig config = Fetcher::config(content, content.link({seeder.where()}));
-  config.older = [current] { return OldContents::open({current}); };
+  FetchConfig config = Fetcher::config(content, content.link({seeder.where()}));
+  config.older = engine::older_at({current});
   const Outcome outcome = fetched(std::move(config));
   CHECK(outcome.progress.bytes_fetched < 40'000);
   CHECK(read_file(current) == content.bytes);
@@ -123,10 +123,8 @@ TEST_CASE("the older version may be what is replaced") {
 TEST_CASE("what a fetch began it ends with another older version") {
   const Content content(kSize);
   const Seeder seeder(content);
-  net::FetchConfig broken = Fetcher::config(content, content.link({seeder.where()}));
-  broken.older = [&]() -> Result<std::unique_ptr<OldContents>> {
-    return OldContents::open({content.folder / "not there"});
-  };
+  FetchConfig broken = Fetcher::config(content, content.link({seeder.where()}));
+  broken.older = engine::older_at({content.folder / "not there"});
   const Status failed = Fetcher(broken).wait();
   REQUIRE_FALSE(failed.has_value());
   CHECK(failed.error().code == ErrorCode::kUsage);
@@ -141,15 +139,14 @@ TEST_CASE("when a fetch has ended nothing of its older version is held any more"
   const Seeder seeder(content);
   auto older = std::make_shared<MemoryContent>(older_text(content));
   const std::weak_ptr<MemoryContent> held = older;
-  net::FetchConfig config = Fetcher::config(content, content.link({seeder.where()}));
+  FetchConfig config = Fetcher::config(content, content.link({seeder.where()}));
   config.older = [&older] {
     const Layout layout = older->layout();
-    return Result(
-        std::make_unique<OldContents>(std::vector<OldSource>{{layout, std::move(older)}}));
+    return std::vector<OldSource>{{layout, std::move(older)}};
   };
   bool ended = false, still_held = true;
-  net::FetchHandlers handlers;
-  handlers.on_done = [&](const net::FetchProgress& progress) {
+  engine::Events handlers;
+  handlers.on_complete = [&](const net::FetchProgress& progress) {
     ended = progress.bytes_older > 0;
     still_held = !held.expired();
   };
@@ -163,8 +160,8 @@ TEST_CASE("several who fetch beside the same older version all end with the same
   const Seeder seeder(content);
   std::vector<std::unique_ptr<Fetcher>> fetchers;
   for (int i = 0; i < 4; ++i) {
-    net::FetchConfig config = config_with<MemoryContent>(content, seeder, older_text(content));
-    config.output = content.folder / ("got" + std::to_string(i));
+    FetchConfig config = config_with<MemoryContent>(content, seeder, older_text(content));
+    config.target->output = content.folder / ("got" + std::to_string(i));
     fetchers.push_back(std::make_unique<Fetcher>(std::move(config)));
   }
   for (int i = 0; i < 4; ++i) {
@@ -201,13 +198,13 @@ void serve_no_outline(HostilePeer peer, const Content& content) {
 TEST_CASE("where nobody has an outline the older version is not read to its end") {
   const Content content(kSize);
   HostileListener listener;
-  net::FetchConfig config = Fetcher::config(content, content.link({listener.where()}));
+  FetchConfig config = Fetcher::config(content, content.link({listener.where()}));
   config.older = [older = std::make_shared<EndlessContent>()] {
-    return Result(std::make_unique<OldContents>(std::vector<OldSource>{{older->layout(), older}}));
+    return std::vector<OldSource>{{older->layout(), older}};
   };
   std::promise<void> opened;
-  net::FetchHandlers handlers;
-  handlers.on_open = [&](const auto&, const Bitfield&) { opened.set_value(); };
+  engine::Events handlers;
+  handlers.on_open = [&] { opened.set_value(); };
   Fetcher fetcher(std::move(config), std::move(handlers));
   std::thread serving([&] { serve_no_outline(listener.accept_join(content.secret), content); });
   CHECK(opened.get_future().wait_for(std::chrono::seconds(30)) == std::future_status::ready);
@@ -238,8 +235,10 @@ OptionalOutcome fetched_beside(const Content& content, const Seeder& seeder,
     outcome = {download->progress(), download->swarm().session().outline_bytes()};
     loop.stop();
   };
-  download = std::make_unique<net::Download>(
-      node, Fetcher::config(content, content.link({seeder.where()})), std::move(handlers));
+  net::DownloadConfig config{content.link({seeder.where()}), content.secret, open_tracker_key()};
+  config.output = content.folder / "got";
+  config.overwrite = true;
+  download = std::make_unique<net::Download>(node, std::move(config), std::move(handlers));
   download->start();
   download->search_older(
       [olders] {

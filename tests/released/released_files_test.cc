@@ -47,11 +47,11 @@ std::vector<fs::path> stored() {
 }
 
 // The records of a store's contents, by name.
-std::map<std::string, agent::Holding> holdings_of(const fs::path& store) {
-  std::map<std::string, agent::Holding> found;
+std::map<std::string, engine::Holding> holdings_of(const fs::path& store) {
+  std::map<std::string, engine::Holding> found;
   for (const auto& entry : fs::directory_iterator(store / "contents")) {
     const auto id = id_of<ContentId>(entry.path().filename().string());
-    const auto holding = agent::decode_holding(read_file(entry.path() / "holding"), id);
+    const auto holding = engine::decode_holding(read_file(entry.path() / "holding"), id);
     REQUIRE(holding.has_value());
     found.emplace(holding->name, *holding);
   }
@@ -61,13 +61,13 @@ std::map<std::string, agent::Holding> holdings_of(const fs::path& store) {
 }  // namespace
 
 TEST_CASE("a store's records, manifests and hashes are read") {
-  using State = agent::Holding::State;
+  using State = engine::Holding::State;
   for (const fs::path& folder : stored()) {
     CAPTURE(folder);
     const TempFolder copy;
     fs::copy(folder / "store", copy.path() / "store",
              fs::copy_options::recursive | fs::copy_options::copy_symlinks);
-    const auto catalog = agent::Catalog::open(copy.path() / "store");
+    const auto catalog = engine::Catalog::open(copy.path() / "store");
     REQUIRE(catalog.has_value());
     const auto contents = holdings_of(folder / "store");
     REQUIRE(contents.size() == 3);
