@@ -1,6 +1,7 @@
 # Tests mirror the rooms: one binary a room, each test case its own ctest entry.
 find_package(Catch2 2 REQUIRED)
 include(Catch)
+include(unity.cmake)
 # What is tested is compiled as it is shipped; the tests themselves need a third less time so.
 add_compile_options($<$<CONFIG:RelWithDebInfo>:-O1>)
 add_library(catch_main STATIC support/catch_main.cc)
@@ -14,7 +15,8 @@ endif()
 
 # p2p_test(ROOM SOURCES...): tests/ROOM/*.cc against the room's library.
 function(p2p_test room)
-  add_executable(${room}_tests ${ARGN})
+  add_executable(${room}_tests)
+  p2p_add_test_sources(${room}_tests ${ARGN})
   target_link_libraries(${room}_tests PRIVATE p2p_${room} catch_main)
   target_compile_definitions(${room}_tests PRIVATE P2P_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
   catch_discover_tests(${room}_tests TEST_PREFIX "${room}: " PROPERTIES TIMEOUT ${P2P_TEST_TIMEOUT})

@@ -3,6 +3,8 @@
 # an ordinary test that replays its corpus with a few hundred changes to each seed.
 add_custom_target(fuzzers)
 add_custom_target(fuzz_replays)
+add_library(fuzz_replay_main OBJECT EXCLUDE_FROM_ALL replay_main.cc)
+target_link_libraries(fuzz_replay_main PRIVATE p2p_base)
 file(GLOB targets CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*_fuzz.cc)
 foreach(source IN LISTS targets)
   get_filename_component(target ${source} NAME_WE)
@@ -36,7 +38,7 @@ foreach(source IN LISTS targets)
     target_link_options(${target} PRIVATE -fsanitize=fuzzer)
     add_dependencies(fuzzers ${target})
   else()
-    target_sources(${target} PRIVATE replay_main.cc)
+    target_link_libraries(${target} PRIVATE fuzz_replay_main)
     add_dependencies(fuzz_replays ${target})
     add_test(NAME "fuzz corpus: ${name}"
              COMMAND ${target} ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${name})

@@ -15,7 +15,7 @@ using namespace std::chrono_literals;
 constexpr std::size_t kTrackers = 2;
 constexpr std::size_t kPlacesOfMember = 10'000;
 
-FollowConfig config_of(const ClusterScenario& scenario) {
+FollowConfig follow_config_of(const ClusterScenario& scenario) {
   FollowConfig config;
   config.seed = scenario.seed;
   config.hosts = scenario.members;
@@ -43,14 +43,14 @@ Figures news(const FollowConfig& config) {
 }  // namespace
 
 Figures news_at_trackers(const ClusterScenario& scenario) {
-  FollowConfig config = config_of(scenario);
+  FollowConfig config = follow_config_of(scenario);
   config.owners = config.spread = kTrackers;
   return news(config);
 }
 
 // Some members hold contents, and take fewer connections.
 Figures news_at_members(const ClusterScenario& scenario) {
-  FollowConfig config = config_of(scenario);
+  FollowConfig config = follow_config_of(scenario);
   config.owners = 2 * gossip::kOwners;
   config.spread = gossip::kOwnersOfOne;
   config.by_lot = true;
@@ -61,7 +61,7 @@ Figures news_at_members(const ClusterScenario& scenario) {
 Figures bad_release_in_steps(const ClusterScenario& scenario) {
   constexpr std::uint16_t kTwentieth = 50;
   std::uint64_t bad = 0;
-  FollowWorld world(config_of(scenario),
+  FollowWorld world(follow_config_of(scenario),
                     [&](std::size_t, const Release& release) { return release.number != bad; });
   world.publish();
   world.run_for(1min);
