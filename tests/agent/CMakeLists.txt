@@ -1,6 +1,9 @@
 p2p_test(agent
   blobs_test.cc
+  fetch_json_test.cc
   http_test.cc
   ../http/client.cc
+  mount_cache_test.cc
+  read_channel_test.cc
   requests_test.cc
 )

@@ -1,6 +1,7 @@
 p2p_test(engine
   catalog_test.cc
   clock_test.cc
+  durable_handle_test.cc
   engine_random_test.cc
   holding_test.cc
   local_engine_test.cc
@@ -8,4 +9,6 @@ p2p_test(engine
   read_ahead_test.cc
   reader_test.cc
   retention_test.cc
+  selection_random_test.cc
+  selection_test.cc
 )

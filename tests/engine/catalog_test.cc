@@ -56,7 +56,7 @@ struct Stored {
 
 TEST_CASE(
     "what a catalog holds is there again when it is opened anew, and is read without a hash") {
-  const test::TempFolder folder;
+  const p2p::test::TempFolder folder;
   std::optional<Stored> stored;
   {
     const auto catalog = Catalog::open(folder.path() / "store");
@@ -76,7 +76,7 @@ TEST_CASE(
 }
 
 TEST_CASE("the files of a store are read-only, and may be run where the content says so") {
-  const test::TempFolder folder;
+  const p2p::test::TempFolder folder;
   const auto catalog = Catalog::open(folder.path() / "store");
   REQUIRE(catalog.has_value());
   const Stored stored(*catalog, folder.path(), "text");
@@ -88,7 +88,7 @@ TEST_CASE("the files of a store are read-only, and may be run where the content 
 }
 
 TEST_CASE("a stored file that was changed since is not read") {
-  const test::TempFolder folder;
+  const p2p::test::TempFolder folder;
   const auto catalog = Catalog::open(folder.path() / "store");
   REQUIRE(catalog.has_value());
   const Stored stored(*catalog, folder.path(), "text");
@@ -99,7 +99,7 @@ TEST_CASE("a stored file that was changed since is not read") {
 }
 
 TEST_CASE("a second agent does not get the same store") {
-  const test::TempFolder folder;
+  const p2p::test::TempFolder folder;
   const auto first = Catalog::open(folder.path() / "store");
   REQUIRE(first.has_value());
   const auto second = Catalog::open(folder.path() / "store");
@@ -108,7 +108,7 @@ TEST_CASE("a second agent does not get the same store") {
 }
 
 TEST_CASE("a record that is damaged, of another version or lost leaves its content in sight") {
-  const test::TempFolder folder;
+  const p2p::test::TempFolder folder;
   const auto catalog = Catalog::open(folder.path() / "store");
   REQUIRE(catalog.has_value());
   const Stored stored(*catalog, folder.path(), "text");
@@ -134,7 +134,7 @@ TEST_CASE("a record that is damaged, of another version or lost leaves its conte
 }
 
 TEST_CASE("a folder with neither record nor data, as a death leaves it, is removed") {
-  const test::TempFolder folder;
+  const p2p::test::TempFolder folder;
   const auto catalog = Catalog::open(folder.path() / "store");
   REQUIRE(catalog.has_value());
   const Stored stored(*catalog, folder.path(), "text");
@@ -147,7 +147,7 @@ TEST_CASE("a folder with neither record nor data, as a death leaves it, is remov
 
 TEST_CASE(
     "what was sealed just before its agent died is known to be complete, and what changed not") {
-  const test::TempFolder folder;
+  const p2p::test::TempFolder folder;
   const auto catalog = Catalog::open(folder.path() / "store");
   REQUIRE(catalog.has_value());
   const Stored stored(*catalog, folder.path(), "text");
@@ -163,7 +163,7 @@ TEST_CASE(
 }
 
 TEST_CASE("the store's clock is kept, and begins anew where it is lost") {
-  const test::TempFolder folder;
+  const p2p::test::TempFolder folder;
   const auto catalog = Catalog::open(folder.path() / "store");
   REQUIRE(catalog.has_value());
   CHECK(catalog->load_clock() == 0);
@@ -174,7 +174,7 @@ TEST_CASE("the store's clock is kept, and begins anew where it is lost") {
 }
 
 TEST_CASE("a damaged manifest is refused, and without the record of its files they are hashed") {
-  const test::TempFolder folder;
+  const p2p::test::TempFolder folder;
   const auto catalog = Catalog::open(folder.path() / "store");
   REQUIRE(catalog.has_value());
   const Stored stored(*catalog, folder.path(), "text");
@@ -191,7 +191,7 @@ TEST_CASE("a damaged manifest is refused, and without the record of its files th
 
 TEST_CASE(
     "what is removed is gone at once, also twice, and its room when the removed are emptied") {
-  const test::TempFolder folder;
+  const p2p::test::TempFolder folder;
   const auto catalog = Catalog::open(folder.path() / "store");
   REQUIRE(catalog.has_value());
   const Stored stored(*catalog, folder.path(), "text");
@@ -207,7 +207,7 @@ TEST_CASE(
 }
 
 TEST_CASE("damaged data is set aside, in place of what was, and removed alone") {
-  const test::TempFolder folder;
+  const p2p::test::TempFolder folder;
   const auto catalog = Catalog::open(folder / "store");
   REQUIRE(catalog.has_value());
   const Stored stored(*catalog, folder.path(), "text");
@@ -232,7 +232,7 @@ TEST_CASE("damaged data is set aside, in place of what was, and removed alone") 
 }
 
 TEST_CASE("what was changed while it was checked is not sealed") {
-  const test::TempFolder folder;
+  const p2p::test::TempFolder folder;
   const auto catalog = Catalog::open(folder.path() / "store");
   REQUIRE(catalog.has_value());
   const Stored stored(*catalog, folder.path(), "text");
@@ -250,7 +250,7 @@ TEST_CASE("what was changed while it was checked is not sealed") {
 }
 
 TEST_CASE("what is sealed has its manifest on the disk, or is not sealed") {
-  const test::TempFolder folder;
+  const p2p::test::TempFolder folder;
   const auto catalog = Catalog::open(folder.path() / "store");
   REQUIRE(catalog.has_value());
   const Stored stored(*catalog, folder.path(), "text");
@@ -265,7 +265,7 @@ TEST_CASE("what is sealed has its manifest on the disk, or is not sealed") {
 
 TEST_CASE(
     "emptying what was removed tells how much room each file gives back, and links give none") {
-  const test::TempFolder folder;
+  const p2p::test::TempFolder folder;
   const auto catalog = Catalog::open(folder.path() / "store");
   REQUIRE(catalog.has_value());
   const Stored stored(*catalog, folder.path(), std::string(200'000, 'x'));

@@ -94,3 +94,21 @@ TEST_CASE("of a record of another version what can be made out is kept") {
   CHECK(salvage_holding("nonsense", holding.content).content == holding.content);
   CHECK(salvage_holding("{\"name\": 7, \"pinned\": \"no\"}", holding.content).name.empty());
 }
+
+TEST_CASE("detached parts and the transient flag are saved only when they are set") {
+  Holding holding = example();
+  const std::string plain = encode_holding(holding);
+  CHECK(plain.find("detached_parts") == plain.npos);
+  CHECK(plain.find("transient") == plain.npos);
+  CHECK_FALSE(decode_holding(plain, holding.content).value().is_transient);
+
+  holding.detached_parts = {{.only = {"*.bin", "a \"b\""}}, {.except = {"logs/"}}};
+  holding.is_transient = true;
+  const Holding read = decode_holding(encode_holding(holding), holding.content).value();
+  CHECK(read.detached_parts == holding.detached_parts);
+  CHECK(read.is_transient);
+
+  for (const char* wrong : {R"({"transient": 1,)", R"({"detached_parts": [7],)",
+                            R"({"detached_parts": [{"only": [1], "except": []}],)"})
+    CHECK_FALSE(decode_holding(wrong + plain.substr(1), holding.content).has_value());
+}

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <catch2/catch.hpp>
+#include <cstdlib>
 #include <filesystem>
 #include <fstream>
 #include <optional>
@@ -13,6 +14,7 @@
 #include "engine/network.h"
 #include "net/log.h"
 #include "storage/scan.h"
+#include "tests/engine/reads.h"
 #include "tests/support/temp_folder.h"
 
 namespace p2p::engine::test {
@@ -24,14 +26,20 @@ using p2p::test::TempFolder;
 inline constexpr std::uint64_t kMiB = 1024 * 1024;
 
 // A file of random bytes, and what an agent remembers of it. Nobody seeds it.
+// With `files`, a folder of that many equal parts, named "0" to "9".
 struct Release {
-  Release(const fs::path& folder, const std::string& name, std::uint64_t bytes)
-      : source(folder / name) {
-    net::set_log_level(net::LogLevel::kError);
-    std::string text(bytes, '\0');
+  Release(const fs::path& folder, const std::string& name, std::uint64_t bytes, unsigned files = 0)
+      : source(folder / name), text(bytes, '\0') {
+    net::set_log_level(std::getenv("P2P_VERBOSE") ? net::LogLevel::kDebug : net::LogLevel::kError);
     Random random(bytes + name.back());
     for (char& byte : text) byte = static_cast<char>(random.next());
-    std::ofstream(source, std::ios::binary) << text;
+    if (files == 0)
+      std::ofstream(source, std::ios::binary) << text;
+    else
+      fs::create_directory(source);
+    for (unsigned i = 0; i < files; ++i)
+      std::ofstream(source / std::to_string(i), std::ios::binary)
+          << text.substr(i * (bytes / files), bytes / files);
     ScanOptions options;
     options.chunk_bytes = kMinChunkBytes;
     auto scan = scan_path(source, options);
@@ -47,6 +55,7 @@ struct Release {
   Link link() const { return {id(), {}, {}, holding.psk, {}}; }
 
   fs::path source;
+  std::string text;
   std::shared_ptr<const Manifest> manifest;
   Bytes encoded;
   Holding holding;
@@ -56,8 +65,8 @@ struct Release {
 class OnDisk {
  public:
   OnDisk() { fs::create_directory(store()); }
-  Release release(const std::string& name, std::uint64_t bytes) const {
-    return Release(folder_.path(), name, bytes);
+  Release release(const std::string& name, std::uint64_t bytes, unsigned files = 0) const {
+    return Release(folder_.path(), name, bytes, files);
   }
   void put(Release& release, State state, bool with_data = true) const {
     auto catalog = Catalog::open(store());
@@ -151,6 +160,13 @@ struct Tracked {
     REQUIRE(failure.has_value());
     return *failure;
   }
+  void check_read(net::Loop& loop, const Release& release, std::uint64_t offset,
+                  std::size_t bytes) const {
+    const StartedRead read(*handle->bytes(), offset, bytes);
+    run_until(loop, [&] { return read.has_ended(); });
+    CAPTURE(offset, bytes);
+    CHECK((read.text() == release.text.substr(offset, bytes)));
+  }
 
   bool is_open = false;
   std::optional<net::FetchProgress> done;
@@ -184,6 +200,16 @@ class Host {
     run_until([&] { return link.has_value(); });
     REQUIRE(link->has_value());
     return **link;
+  }
+  std::uint64_t received_bytes() const { return agent_.network().node().payload().received; }
+  // Chunks that were in flight when an entry lost its reserved room exceed the limit until it is
+  // next enforced.
+  void check_limit(std::uint64_t max_bytes) {
+    CHECK(stored_bytes() <= 2 * max_bytes);
+    run_until([&] {
+      if (stored_bytes() > max_bytes) agent_.set_limits({max_bytes});
+      return stored_bytes() <= max_bytes;
+    });
   }
   std::uint64_t stored_bytes() const { return agent_.contents().stored_bytes(); }
   void run_until_is(const Release& release, Activity activity) {

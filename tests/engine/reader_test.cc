@@ -167,3 +167,63 @@ TEST_CASE("What has become unreadable is told, and to the reader too") {
   net::set_before_log_line(nullptr);
   CHECK(log_lines == 1);
 }
+
+TEST_CASE("A suspended reader releases its store, and reads wait for the next one") {
+  Fixture some({1, 2});
+  some.reads->suspend();
+  CHECK(some.store.use_count() == 1);
+  auto kept = some.read(kChunk, 10), evicted = some.read(2 * kChunk, 10);
+  some.come(1);
+  CHECK_FALSE(is_answered(kept));
+  Bitfield have(kChunks);
+  have.set(1);
+  some.reads->resume(some.store, have);
+  CHECK(right_bytes(kept) == 10);
+  CHECK(some.reads->need(false).chunks == std::vector<ChunkIndex>{2});
+  some.come(2);
+  CHECK(right_bytes(evicted) == 10);
+}
+
+TEST_CASE("A closed reader fails waiting and later reads with the first reason") {
+  Fixture some({1});
+  auto waiting = some.read(0, 10);
+  some.reads->need(true);
+  const int needs = some.needs;
+  some.reads->close({ErrorCode::kCorrupt, "first"});
+  some.reads->close({ErrorCode::kIo, "second"});
+  some.reads->resume(some.store, Bitfield(kChunks, true));
+  auto later = some.read(kChunk, 10);
+  CHECK(failure_of(waiting) == "first");
+  CHECK(failure_of(later) == "first");
+  CHECK(some.needs == needs);
+  CHECK(some.store.use_count() == 1);
+}
+
+TEST_CASE("A read outside the content is refused") {
+  Fixture some;
+  const std::pair<std::uint64_t, std::size_t> ranges[] = {
+      {0, 0}, {kChunks * kChunk, 1}, {1, kChunks * kChunk}, {UINT64_MAX, 2}, {2, SIZE_MAX}};
+  for (const auto& [offset, bytes] : ranges) {
+    auto read = some.read(offset, bytes);
+    CHECK(failure_of(read) == "a read lies outside the content");
+  }
+}
+
+TEST_CASE("read_present() stops at the first missing chunk") {
+  Fixture some({0, 2});
+  Bytes out(2 * kChunk);
+  CHECK(some.reads->read_present(kChunk - 5, out).value() == 5);
+  CHECK(out[4] == byte_at(kChunk - 1));
+  CHECK(some.reads->read_present(kChunk, out).value() == 0);
+}
+
+TEST_CASE("A delayed read gets priority by the time of its first poll") {
+  Time now;
+  const auto reader = std::make_shared<Reader>(
+      Reader::Config{Layout{kChunks * kChunk, kChunk}, [&] { return now; }, nullptr, 3s});
+  for (int i = 0; i < 3; ++i, now += 1s) {
+    reader->wait(1, 4 * kChunk, 1, [](const Status&) {});
+    CHECK(reader->need(false).chunks.empty());
+  }
+  CHECK(reader->need(false).chunks == std::vector<ChunkIndex>{4});
+}

@@ -32,7 +32,15 @@ foreach(source IN LISTS targets)
     continue()
   endif()
 
-  add_executable(${target} ${source})
+  # A line "// Built from: SOURCE... LIBRARY..." replaces these, where they would take long to compile.
+  file(STRINGS ${source} built_from REGEX "^// Built from: ")
+  string(REGEX MATCHALL "[a-z_/]+[.]cc" more_sources "${built_from}")
+  list(TRANSFORM more_sources PREPEND ${CMAKE_SOURCE_DIR}/)
+  if(built_from)
+    string(REGEX MATCHALL "p2p_[a-z]+" rooms "${built_from}")
+  endif()
+
+  add_executable(${target} ${source} ${more_sources})
   target_link_libraries(${target} PRIVATE p2p_base ${rooms})
   if(P2P_FUZZ)
     target_link_options(${target} PRIVATE -fsanitize=fuzzer)

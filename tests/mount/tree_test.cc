@@ -147,3 +147,24 @@ TEST_CASE("random trees are as their paths say", "[tree]") {
     }
   }
 }
+
+TEST_CASE("a tree of some entries hides the others and keeps the offsets", "[tree]") {
+  const auto manifest = shared(
+      folder_of({file("a", 1), file("b/c", 2), file("b/d/e", 4), file("f/g", 8), file("h", 16)}));
+  for (unsigned mask = 1; mask < 32; ++mask) {
+    CAPTURE(mask);
+    std::vector<bool> shown(manifest->entries.size());
+    for (std::size_t i = 0; i < shown.size(); ++i) shown[i] = (mask >> i & 1) != 0;
+    const Tree tree(manifest, shown);
+    std::map<std::string, Node> found;
+    walk(tree, kRoot, "", found);
+    CHECK(tree.total_bytes() == mask);
+    CHECK(found.contains("b") == (shown[1] || shown[2]));
+    CHECK(found.contains("f") == shown[3]);
+    for (std::size_t i = 0; i < shown.size(); ++i) {
+      const Entry& entry = manifest->entries[i];
+      REQUIRE(found.contains(entry.path) == shown[i]);
+      if (shown[i]) CHECK(tree.look(found[entry.path])->first_byte == entry.size_bytes - 1);
+    }
+  }
+}

@@ -71,7 +71,7 @@ struct Host {
   }
   void on_event(const Event& event) {
     if (!owners.owns(event.connection)) return;
-    if (const auto* opened = std::get_if<Opened>(&event.what))
+    if (const auto* opened = std::get_if<net::Opened>(&event.what))
       owners.on_opened(event.connection, *opened);
     if (const auto* received = std::get_if<Received>(&event.what))
       owners.on_message(event.connection, std::get<tracker::Message>(received->message));

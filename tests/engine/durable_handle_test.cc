@@ -1,0 +1,150 @@
+#include "engine/durable_handle.h"
+
+#include <catch2/catch.hpp>
+#include <deque>
+
+#include "tests/engine/hosts.h"
+
+using namespace p2p;
+using namespace p2p::engine;
+using namespace p2p::engine::test;
+
+namespace {
+
+const ContentId kContent{{1, 2, 3}};
+const Error kLost{ErrorCode::kInterrupted, "the agent is stopping"};
+
+// One call of Engine::open(), whose events the test sends.
+struct Opened {
+  Request request;
+  Events events;
+  std::shared_ptr<HeldReads> reads = std::make_shared<HeldReads>();
+  bool is_closed = false;
+};
+
+class FakeHandle : public Handle {
+ public:
+  explicit FakeHandle(Opened& opened) : opened_(opened) {}
+  ~FakeHandle() override { opened_.is_closed = true; }
+  ContentId content() const override { return kContent; }
+  std::optional<SwarmId> swarm() const override { return std::nullopt; }
+  std::shared_ptr<const Manifest> manifest() const override { return std::make_shared<Manifest>(); }
+  std::shared_ptr<ByteSource> bytes() override { return opened_.reads; }
+  void interrupt() override {}
+
+ private:
+  Opened& opened_;
+};
+
+struct FakeEngine : Engine {
+  std::unique_ptr<Handle> open(Request request, Events events) override {
+    return std::make_unique<FakeHandle>(
+        opened.emplace_back(Opened{std::move(request), std::move(events)}));
+  }
+  void stop(Duration, std::function<void()>) override {}
+
+  Opened& start(Demand demand, Duration timeout = Duration::zero()) {
+    const auto find = [this]() -> Result<Engine*> {
+      if (is_down) return Error{ErrorCode::kUnreachable, "no agent answers"};
+      return this;
+    };
+    user.handle = open_durable(
+        loop, find,
+        {.source = StoredSource{"model"}, .demand = demand, .reads = true, .timeout = timeout},
+        user.events());
+    return opened.at(0);
+  }
+  Opened& reopened() {
+    run_until(loop, [this] { return !opened.back().is_closed; });
+    return opened.back();
+  }
+  StartedRead read() const { return {*user.handle->bytes(), 0, 4}; }
+
+  net::Loop loop;
+  bool is_down = false;
+  std::deque<Opened> opened;
+  Tracked user;
+};
+
+}  // namespace
+
+TEST_CASE_METHOD(FakeEngine, "a durable handle repeats interrupted reads on the next engine") {
+  Opened& first = start(Demand::kOnRead);
+  first.events.on_open();
+  const StartedRead before = read(), cancelled = read();
+  first.reads->answer(before, kLost);
+  first.events.on_failed(kLost);
+  CHECK(first.is_closed);
+  CHECK(user.handle->content() == kContent);
+  const StartedRead meanwhile = read();
+  user.handle->bytes()->cancel(cancelled.number());
+
+  Opened& second = reopened();
+  CHECK(std::get<StoredSource>(second.request.source).text == kContent.hex());
+  second.events.on_open();
+  second.reads->wait_for_count(2);
+  second.reads->answer(before, bytes_of("data"));
+  second.reads->answer(meanwhile, Error{ErrorCode::kIo, "bad disk"});
+  CHECK(before.text() == "data");
+  CHECK(meanwhile.error().message == "bad disk");
+  CHECK_FALSE(user.has_ended());
+}
+
+TEST_CASE_METHOD(FakeEngine, "a durable handle reports failures other than a lost engine") {
+  Opened& first = start(Demand::kNow);
+  Error why = kLost;
+  SECTION("any failure before it is open") {}
+  SECTION("corrupt data, or its own timeout") {
+    first.events.on_open();
+    why.code = GENERATE(ErrorCode::kCorrupt, ErrorCode::kUnreachable);
+  }
+  first.events.on_failed(why);
+  CHECK(user.require_failure(loop).code == why.code);
+  CHECK(opened.size() == 1);
+  CHECK(read().error().code == ErrorCode::kInterrupted);
+}
+
+TEST_CASE_METHOD(FakeEngine, "reads time out while the engine is down, and the handle recovers") {
+  Opened& first = start(Demand::kOnRead, std::chrono::milliseconds(1));
+  first.events.on_open();
+  is_down = true;
+  first.events.on_failed(kLost);
+  const StartedRead early = read();
+  run_until(loop, [&] { return early.has_ended(); });
+  CHECK(early.error().code == ErrorCode::kUnreachable);
+  is_down = false;
+  Opened& second = reopened();
+  second.events.on_open();
+  const StartedRead late = read();
+  second.reads->answer(late, bytes_of("data"));
+  CHECK(late.text() == "data");
+}
+
+TEST_CASE_METHOD(FakeEngine,
+                 "a complete durable handle reads again only when the new one is complete") {
+  Opened& first = start(Demand::kNow);
+  first.events.on_open();
+  first.events.on_complete({});
+  first.events.on_failed(kLost);
+  const StartedRead waiting = read();
+  Opened& second = reopened();
+  second.events.on_open();
+  second.reads->wait_for_count(0);
+  second.events.on_complete({});
+  second.reads->answer(waiting, bytes_of("data"));
+  CHECK(waiting.text() == "data");
+}
+
+TEST_CASE_METHOD(FakeEngine, "ending a durable handle fails its waiting reads") {
+  Opened& first = start(Demand::kOnRead);
+  first.events.on_open();
+  const StartedRead waiting = read();
+  if (GENERATE(false, true)) first.events.on_failed(kLost);
+  SECTION("by an interrupt") {
+    user.handle->interrupt();
+    CHECK(user.require_failure(loop).code == ErrorCode::kInterrupted);
+  }
+  SECTION("by its destruction") { user.handle.reset(); }
+  CHECK(waiting.error().code == ErrorCode::kInterrupted);
+  CHECK(first.is_closed);
+}

@@ -1,0 +1,32 @@
+// A fetch request that the agent accepts can be encoded again, and means the same then.
+//
+// Input: the request's line.
+// Built from: agent/fetch_json.cc p2p_node
+#include <cstddef>
+#include <cstdint>
+#include <nlohmann/json.hpp>
+
+#include "agent/fetch_json.h"
+#include "base/check.h"
+
+extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
+  using namespace p2p;
+  Result<engine::Request> request = Error{};
+  try {
+    const auto json = nlohmann::json::parse(data, data + size);
+    request = agent::request_of(json);
+    if (json.contains("older")) (void)agent::older_layouts_of(json);
+  } catch (const nlohmann::json::exception&) {
+    return 0;
+  }
+  if (!request) return 0;
+  P2P_CHECK(request->timeout >= Duration::zero());
+  const nlohmann::json encoded = agent::request_json(*request);
+  auto again = agent::request_of(encoded);
+  P2P_CHECK(again.has_value());
+  // The timeout is sent as a floating-point number.
+  P2P_CHECK(std::chrono::abs(again->timeout - request->timeout) < std::chrono::milliseconds(1));
+  again->timeout = request->timeout;
+  P2P_CHECK(agent::request_json(*again) == encoded);
+  return 0;
+}
