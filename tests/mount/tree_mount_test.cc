@@ -28,7 +28,6 @@
 using namespace p2p;
 using namespace p2p::test;
 using namespace std::chrono_literals;
-using ByteSource;
 using mount::MountOptions;
 using mount::TreeMount;
 

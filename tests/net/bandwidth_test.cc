@@ -65,7 +65,7 @@ struct Line {
     }
   }
   void note_at_sender(const Event& event) {
-    if (std::holds_alternative<Opened>(event.what)) {
+    if (std::holds_alternative<net::Opened>(event.what)) {
       at_sender.push_back(event.connection);
       ++opened;
     }
@@ -77,7 +77,7 @@ struct Line {
     check();
   }
   void note(const Event& event) {
-    opened += std::holds_alternative<Opened>(event.what);
+    opened += std::holds_alternative<net::Opened>(event.what);
     if (const auto* data = std::get_if<ChunkData>(&event.what))
       received[event.connection] += data->bytes;
     if (const auto* message = std::get_if<Received>(&event.what))

@@ -33,7 +33,7 @@ class Listening {
   explicit Listening(TransportConfig config) {
     config.accepted_psks = {psk};
     transport_.emplace(loop_, std::move(config), [this](const Event& event) {
-      opened += std::holds_alternative<Opened>(event.what) ? 1 : 0;
+      opened += std::holds_alternative<net::Opened>(event.what) ? 1 : 0;
       ++events;
     });
     REQUIRE(transport_->listen(*Endpoint::parse("127.0.0.1:0")).has_value());

@@ -10,6 +10,7 @@
 
 using namespace p2p;
 using namespace p2p::sim;
+using sim::HostReport;
 using std::chrono::milliseconds;
 using std::chrono::minutes;
 using std::chrono::seconds;
