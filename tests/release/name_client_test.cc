@@ -3,10 +3,8 @@
 #include <catch2/catch.hpp>
 
 #include "net/log.h"
-#include "tests/node/honest_side.h"
 
 using namespace p2p;
-using namespace p2p::test;
 using namespace std::chrono_literals;
 
 namespace {
@@ -31,7 +29,7 @@ class LyingTracker {
  public:
   LyingTracker(net::Loop& loop, const SwarmId& name)
       : name_(name), transport_(loop, config(), [this](const net::Event& event) { on(event); }) {
-    REQUIRE(transport_.listen(any_port()));
+    REQUIRE(transport_.listen(Endpoint::parse("127.0.0.1:0").value()));
   }
   Endpoint where() const { return transport_.local(); }
   void say(const NameWord& record) {

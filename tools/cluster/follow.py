@@ -65,12 +65,12 @@ def absent(fleet: Fleet) -> str:
 def steps(fleet: Fleet) -> str:
     bad = fleet.publish(SMALL_BYTES, "--first", "20%", "--well-for", "0", bad=True)
     fleet.wait(lambda: any(fleet.current(host) == bad for host in fleet.hosts))
-    time.sleep(15)  # several looks at the first step
+    time.sleep(15)  # several polls of the canaries
     switched = sum(fleet.current(host) == bad for host in fleet.hosts)
     said = re.findall(r"(\d+) of \d+ hosts get it first", fleet.log("publisher"))
     if not said or int(said[-1]) != switched:
         raise SystemExit(f"steps: {switched} hosts had the bad version, and {said} were to get it first")
-    return f"{switched} of {len(fleet.hosts)} hosts had a bad version, those of its first step"
+    return f"{switched} of {len(fleet.hosts)} hosts had a bad version, its canaries"
 
 
 def full(fleet: Fleet) -> str:
@@ -85,7 +85,7 @@ def full(fleet: Fleet) -> str:
         fleet.follow(host)
         fleet.wait(lambda: fleet.all_name(before))
         version = fleet.publish(8 * 2**20)
-        fleet.wait(lambda: f"release {version} of app could not be brought here" in fleet.log(host))
+        fleet.wait(lambda: f"release {version} of app could not be installed" in fleet.log(host))
         if fleet.current(host) != before:
             raise SystemExit("full: the host has lost the version that it had")
         subprocess.run(["mount", "-o", "remount,size=64m", disk], check=True)

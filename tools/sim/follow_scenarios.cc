@@ -72,7 +72,7 @@ Figures bad_release_in_steps(const ClusterScenario& scenario) {
   const std::size_t first = world.canaries();
   const std::uint64_t good = world.publish();
   world.run_for(1min);
-  return {{"hosts of the first step", static_cast<double>(first)},
+  return {{"canaries", static_cast<double>(first)},
           {"hosts that had the bad release after 30 min", static_cast<double>(switched)},
           {"hosts with the next one a minute later", static_cast<double>(world.switched_to(good))}};
 }
