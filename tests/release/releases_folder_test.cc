@@ -17,7 +17,7 @@ using Ids = std::vector<ContentId>;
 
 ContentId id(std::uint64_t number) { return ContentId{{static_cast<std::uint8_t>(number)}}; }
 
-struct Host {
+struct LockedFolder {
   void install(const ContentId& content, std::size_t keep = 3) {
     fs::create_directories(folder.path_of(content));
     REQUIRE(folder.switch_to(content, keep, false));
@@ -39,7 +39,7 @@ struct Host {
 
 TEST_CASE("random releases, rollbacks and interrupted switches match a model") {
   Random random(GENERATE(1u, 2u, 3u));
-  Host host;
+  LockedFolder host;
   Ids model = {id(0)};
   host.install(id(0));
   for (int i = 0; i < 200; ++i) {
@@ -68,7 +68,7 @@ TEST_CASE("random releases, rollbacks and interrupted switches match a model") {
 }
 
 TEST_CASE("a release whose removal was interrupted is gone, and is cleaned up later") {
-  Host host;
+  LockedFolder host;
   host.install(id(1));
   host.install(id(2), 1);
   REQUIRE(host.folder.retire(id(1)));
@@ -79,7 +79,7 @@ TEST_CASE("a release whose removal was interrupted is gone, and is cleaned up la
 }
 
 TEST_CASE("a history over the limit is an error, and makes no release obsolete") {
-  Host host;
+  LockedFolder host;
   host.install(id(1));
   host.install(id(2));
   fs::resize_file(host.temp / "history", release::kMaxHistoryBytes + 1);
