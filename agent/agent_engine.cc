@@ -106,6 +106,9 @@ class RemoteHandle : public engine::Handle {
     if (name == "progress") return on_progress(event);
     if (name == "ready") return on_ready(event);
     if (name == "waiting") emit(events_.on_waiting, wait_of(event));
+    if (name == "done" && !request_.detach)
+      return Error{ErrorCode::kMalformed,
+                   "the agent's answer makes no sense: is it of another version of p2p?"};
     if (name == "done") emit(events_.on_complete, progress_);
     if (name == "supply") connect("supply", &RemoteHandle::on_supply_channel);
     if (name == "open") {

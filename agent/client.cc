@@ -17,7 +17,7 @@ Result<nlohmann::json> decode_event(std::optional<std::string_view> line) {
     return Error{ErrorCode::kUnreachable,
                  "the agent has gone; when it is back, run the same command again"};
   nlohmann::json event = nlohmann::json::parse(*line);
-  if (event.at("event") != "error") return event;
+  if (event.at("event").get<std::string>() != "error") return event;
   return Error{error_code_of(event.value("exit_code", 1)), event.value("message", "")};
 }
 

@@ -146,6 +146,10 @@ void Attempt::on_chunk(ChunkIndex chunk) {
 void Attempt::update() {
   if (was_cancelled_) return;
   if (download_->manifest()) admit();
+  // Cancelling a fetch stops its download, also for the HTTP clients that read along.
+  if (has_unfinished_ && is_running_ && !consumers_.any(std::not_fn(&Consumer::is_guest)))
+    consumers_.fail(
+        {ErrorCode::kUnreachable, "the fetch of this content ended before all of it was here"});
   if (!consumers_.any()) {
     if (is_running_) cancel({ErrorCode::kInterrupted, "nobody waits for it any more"});
     return;
@@ -285,15 +289,12 @@ void Attempt::complete_parts() {
 }
 
 void Attempt::apply_timeout(Consumer& consumer, Time now) {
-  const auto is_host = [](const Consumer& each) { return each.is_waiting() && !each.is_guest(); };
   if (consumer.is_guest() && consumers_.any(waits_for_files)) return;
   const Duration timeout = consumer.request.timeout;
   const bool may_fail =
       consumer.is_waiting() && (consumer.request.demand == Demand::kNow || !consumer.is_open());
   if (may_fail) {
     if (const auto why = download_->verdict(timeout, consumer.since, now, is_resumable(consumer))) {
-      if (is_host(consumer) && consumers_.all(is_host).size() == 1)
-        consumers_.fail(*why, &Consumer::is_guest);
       return give_up(consumer, *why);
     }
   } else if (consumer.reader() && consumers_.is_readable()) {

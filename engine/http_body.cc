@@ -40,6 +40,7 @@ class Body : public net::HttpBody {
 
 std::shared_ptr<net::HttpBody> http_body(std::shared_ptr<Reader> reader, std::uint64_t first,
                                          std::uint64_t length) {
+  reader->will_read(first, length);
   return std::make_shared<Body>(std::move(reader), first, length);
 }
 

@@ -20,7 +20,10 @@ constexpr Duration kWorkerIdleTime = std::chrono::seconds(1);
 }  // namespace
 
 Reader::Reader(Config config)
-    : config_(std::move(config)), have_(config_.layout.chunk_count()), ahead_(config_.layout) {}
+    : config_(std::move(config)),
+      have_(config_.layout.chunk_count()),
+      ahead_(config_.layout),
+      selected_(config_.selected) {}
 
 MountPoint Reader::mount() const {
   const std::lock_guard lock(mutex_);
@@ -131,6 +134,14 @@ void Reader::wait(Read read, std::uint64_t offset, std::size_t bytes,
   ready(outcome);
 }
 
+void Reader::will_read(std::uint64_t offset, std::uint64_t bytes) {
+  const std::lock_guard lock(mutex_);
+  if (bytes == 0 || have_.all()) return;
+  if (selected_.size() == 0) selected_ = Bitfield(have_.size());
+  const ChunkIndex end = std::min(chunk_at(offset + bytes - 1) + 1, have_.size());
+  for (ChunkIndex chunk = chunk_at(offset); chunk < end; ++chunk) selected_.set(chunk);
+}
+
 void Reader::cancel(Read read) {
   const std::lock_guard lock(mutex_);
   waiting_.erase(read);
@@ -202,7 +213,8 @@ Reader::Need Reader::need(bool read_ahead) {
     if (need.chunks.size() < kMaxUrgent && now - one.since >= config_.priority_delay)
       add(have_.next_clear(one.first));
   if (read_ahead) {
-    for (const ChunkIndex chunk : ahead_.next(have_, now)) add(chunk);
+    for (const ChunkIndex chunk : ahead_.next(have_, now))
+      if (selected_.size() == 0 || selected_.test(chunk)) add(chunk);
   } else if (position_ && config_.priority_delay == Duration::zero()) {
     add(have_.next_clear(*position_));
   }

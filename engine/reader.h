@@ -27,6 +27,7 @@ class Reader : public ByteSource, public std::enable_shared_from_this<Reader> {
     std::function<void()> on_need = nullptr;
     // A read gets priority only after it has waited this long.
     Duration priority_delay{0};
+    Bitfield selected = {};  // read-ahead stays within these chunks, unless its size is 0
   };
   explicit Reader(Config config);
 
@@ -42,6 +43,9 @@ class Reader : public ByteSource, public std::enable_shared_from_this<Reader> {
   Result<std::size_t> read_present(std::uint64_t offset, MutableBytes out);
   void wait(Read read, std::uint64_t offset, std::size_t bytes,
             std::function<void(const Status&)> ready);
+
+  // Declares a range that will be read. From then on, read-ahead stays within such ranges.
+  void will_read(std::uint64_t offset, std::uint64_t bytes);
 
   // ---- for the transfer ----
 
@@ -95,6 +99,7 @@ class Reader : public ByteSource, public std::enable_shared_from_this<Reader> {
   std::optional<Error> closed_;
   std::map<Read, Waiting> waiting_;  // the oldest first
   ReadAhead ahead_;
+  Bitfield selected_;
   std::optional<ChunkIndex> position_;  // of the last read
   std::vector<ChunkIndex> used_;
   Time last_wake_ = Time::min();

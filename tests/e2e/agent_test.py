@@ -496,7 +496,7 @@ class Commands(Agents):
         self.env["P2P_AGENT"] = str(self.folder / "host.sock")
         source = self.random_file("file", 100_000)
         seeder = self.start("seed", source, "--listen", "127.0.0.1:0")
-        self.assert_fetched(self.run_p2p("fetch", seeder.first_line(), "-o", "copy", "--from", source), source,
+        self.assert_fetched(self.run_p2p("fetch", seeder.first_line(), "-o", "copy", "--up-limit", "1GB/s"), source,
                             self.folder / "copy")
         self.assertFalse(self.contents("host"))
 

@@ -9,7 +9,6 @@ import subprocess
 import tempfile
 import unittest
 
-import known_gaps
 from harness import BINARY, CORRUPT, DEADLINE, OK, UNREACHABLE, USAGE, flip_bytes, free_port
 from hosts import COPIES_WITH_READERS, IN_FLIGHT, MIB, Host, Hosts, digest, files_in, http_get, needs_fuse, samples, wait_mounted, wait_until
 
@@ -394,8 +393,6 @@ class AsRoot(Scenario):
             os.chmod(path, 0o755)
         return copy
 
-
-known_gaps.mark(globals())
 
 if __name__ == "__main__":
     unittest.main()

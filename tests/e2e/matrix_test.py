@@ -9,7 +9,6 @@ import signal
 import time
 import unittest
 
-import known_gaps
 from harness import OK
 from hosts import (CHUNK, COPIES_WITH_READERS, IN_FLIGHT, MIB, SAMPLE_STEP, Host, Hosts, digest, http_get, needs_fuse, samples, wait_mounted,
                    wait_release, wait_until)
@@ -294,8 +293,6 @@ class Follow(Output):
         self.assert_files(self.content, self.target / "current")
         self.assertEqual(command.stop(), OK, command.error_text())
 
-
-known_gaps.mark(globals())
 
 if __name__ == "__main__":
     unittest.main()

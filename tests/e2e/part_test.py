@@ -81,7 +81,6 @@ class Part(EndToEnd):
         seeder, link = self.seed(self.model)
         agent = self.start("agent", "--store", "store", "--socket", "a.sock", "--listen", "127.0.0.1:0")
         agent.wait_line(agent.err, lambda line: "an agent with" in line)
-        # It does not have it yet: the command fetches its part alone.
         by_agent = ("fetch", link, "-o", self.out, "--agent", "a.sock")
         code, _, said = self.ask(*by_agent, "--only", "weights-1")
         self.assertEqual(code, OK, said)
@@ -92,7 +91,7 @@ class Part(EndToEnd):
         self.assertIn("from the agent's store", said)
         self.assertEqual(self.names(), ["weights-1", "weights-2"])
         code, _, said = self.ask("fetch", link, "--store-only", "--agent", "a.sock", "--only", "weights-2")
-        self.assertEqual(code, USAGE, said)
+        self.assertEqual(code, OK, said)
 
     def test_who_has_a_part_gives_it_on(self):
         seeder, link = self.seed(self.model)

@@ -17,7 +17,6 @@ import tempfile
 import time
 import unittest
 
-import known_gaps
 from harness import BINARY, DEADLINE, MALFORMED, OK, USAGE, Proxy, free_port
 from hosts import IN_FLIGHT, MIB, Host, Hosts, digest, http_get, needs_fuse, samples, wait_release, wait_until
 from store_test import Redis
@@ -762,8 +761,6 @@ class Stored95243c0(Archive):
         wait_release(follower, 3)
         self.assert_same(self.sources / contents.RELEASES[0], (into / "current").resolve())
 
-
-known_gaps.mark(globals())
 
 if __name__ == "__main__":
     unittest.main()
