@@ -13,6 +13,7 @@ add_library(p2p_engine STATIC
   durable_handle.cc
   http_body.cc
   in_place.cc
+  kept_hashes.cc
   local_engine.cc
   network.cc
   notes.cc
@@ -20,6 +21,7 @@ add_library(p2p_engine STATIC
   reader.cc
   report.cc
   request.cc
+  seed.cc
   seeder.cc
   stream.cc
   transfer.cc

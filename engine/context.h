@@ -8,7 +8,14 @@
 #include "net/loop.h"
 #include "origin/client.h"
 
+namespace p2p::net {
+struct Fetcher;
+}
+
 namespace p2p::engine {
+
+// A peer that lacked chunks of a served content has all that it wants, or has left.
+using OnFetcherGone = std::function<void(const net::Fetcher&, bool complete)>;
 
 class Cache;
 class Evictor;
@@ -19,6 +26,7 @@ struct Context {
   Network& network;
   std::shared_ptr<origin::Client> origins;
   bool is_daemon = false;  // see EngineConfig
+  OnFetcherGone on_fetcher_gone = nullptr;
   // Both are null in an engine without a cache.
   std::shared_ptr<Cache> cache = nullptr;
   Evictor* evictor = nullptr;

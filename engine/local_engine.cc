@@ -30,7 +30,7 @@ constexpr Duration kDiskJobsTimeout = std::chrono::seconds(5);
 LocalEngine::LocalEngine(net::Loop& loop, EngineConfig config)
     : config_(std::move(config)),
       network_(std::make_unique<Network>(loop, config_.network)),
-      context_{loop, *network_, config_.origins, config_.is_daemon},
+      context_{loop, *network_, config_.origins, config_.is_daemon, config_.on_fetcher_gone},
       contents_(context_),
       seeder_(context_, contents_),
       notes_(std::make_unique<Notes>(context_, contents_)),
@@ -317,8 +317,9 @@ void LocalEngine::drain() {
     node.stop();
   }
   const Duration waited = now - left_at_;
-  const bool has_left = config_.is_daemon ? node.quiet() || waited >= net::kGoodbye
-                                          : node.has_said_all() || waited >= kShortGoodbye;
+  const bool has_left = network_->config().answers_announces
+                            ? node.quiet() || waited >= net::kGoodbye
+                            : node.has_said_all() || waited >= kShortGoodbye;
   const bool is_writing = network_->has_disk_jobs() ||
                           any([](const Transfer& each) { return each.step() == Step::kFetching; });
   if (!has_left || (is_writing && waited < kDiskJobsTimeout))

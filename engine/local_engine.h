@@ -30,6 +30,7 @@ struct EngineConfig {
   Reclaim reclaim = nullptr;
   // A daemon serves its cache from the start, resumes detached requests, and logs each fetch.
   bool is_daemon = false;
+  OnFetcherGone on_fetcher_gone = nullptr;
   std::shared_ptr<origin::Client> origins = std::make_shared<origin::Client>();
 };
 

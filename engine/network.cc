@@ -3,7 +3,9 @@
 #include <algorithm>
 #include <thread>
 
+#include "absl/strings/str_cat.h"
 #include "net/lane.h"
+#include "net/log.h"
 #include "node/download.h"
 #include "node/own_address.h"
 
@@ -19,17 +21,30 @@ Network::Network(net::Loop& loop, NetworkConfig config) : loop_(loop), config_(s
 
 Network::~Network() = default;
 
-Status Network::start(bool is_seeder) {
+Status Network::listen(const Endpoint& where) {
+  if (where.port == 0 && config_.preferred_port != 0) {
+    if (node_->transport().listen({where.address, config_.preferred_port})) return {};
+    net::log_warn(
+        absl::StrCat("port ", config_.preferred_port,
+                     ", which the last link of this content names, is taken by another process: "
+                     "the link changes, and the old link does not lead here any more"));
+  }
+  return node_->transport().listen(where);
+}
+
+Status Network::start(bool is_daemon) {
+  config_.answers_announces |= is_daemon;
+  const bool is_seeder = config_.answers_announces;
   auto& gossip = config_.gossip;
   if (gossip && !config_.listen) gossip->observer = true;
   net::TransportConfig transport = net::transport_config(
       {gossip, config_.identity, config_.threads, config_.limits, config_.timeouts});
-  if (is_seeder && !gossip) {
+  if (is_daemon && !gossip) {
     transport.accepted_psks = config_.cluster_keys.secrets();
     transport.max_connections = net::kMaxMemberConnections;
   }
   node_ = std::make_unique<net::Node>(loop_, std::move(transport));
-  if (config_.listen) P2P_TRY(node_->transport().listen(*config_.listen));
+  if (config_.listen) P2P_TRY(listen(*config_.listen));
   if (is_seeder) net::warn_without_network(config_.advertised, node_->transport().local());
   if (is_seeder || (gossip && !gossip->observer)) {
     tracker::OwnerConfig owner;

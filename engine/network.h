@@ -21,8 +21,8 @@ class Network {
  public:
   Network(net::Loop& loop, NetworkConfig config);
   ~Network();
-  // Listens, and joins the cluster. `is_seeder`: links name this host, so it answers announces.
-  Status start(bool is_seeder);
+  // Listens, and joins the cluster.
+  Status start(bool is_daemon);
 
   const NetworkConfig& config() const { return config_; }
   net::Node& node() const { return *node_; }
@@ -50,6 +50,7 @@ class Network {
   void tick();
 
  private:
+  Status listen(const Endpoint& where);
   std::vector<Endpoint> advertised() const;
 
   net::Loop& loop_;

@@ -23,6 +23,8 @@ struct NetworkConfig {
   std::string zone;
   unsigned threads = 1;
   net::BandwidthLimits limits;
+  std::uint16_t preferred_port = 0;  // used if it is free and `listen` names none
+  bool answers_announces = false;    // links name this host as a seeder
   net::ConnectionTimeouts timeouts;
   // Peers that claim to have chunks and send nothing for this long count as having none.
   Duration stall_timeout = std::chrono::minutes(2);

@@ -85,13 +85,13 @@ void Seeder::seed(SeedRequest request, OnLink done) {
         if (context_.is_stopping()) return done(context_.stopping_error());
         if (!*scanned) return done(scanned->error());
         const Status served =
-            on_scanned(request, std::move((*scanned)->scan), (*scanned)->encoded, done);
+            serve(request, std::move((*scanned)->scan), (*scanned)->encoded, done);
         if (!served) done(served.error());
       }));
 }
 
-Status Seeder::on_scanned(const SeedRequest& request, Scan scan, const Bytes& encoded,
-                          const OnLink& done) {
+Status Seeder::serve(const SeedRequest& request, Scan scan, const Bytes& encoded,
+                     const OnLink& done) {
   const ContentId id = content_id_of(encoded);
   if (request.on_notes) request.on_notes(scan.notes);
   for (const auto& [other, stale] : contents_.all()) {

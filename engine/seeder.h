@@ -40,14 +40,15 @@ class Seeder {
 
   // Files that have not changed since the path was last seeded are not hashed again.
   void seed(SeedRequest request, OnLink done);
+  // The second half of seed(). Unless it fails, `done` follows; within the call if nothing has to
+  // be saved.
+  Status serve(const SeedRequest& request, Scan scan, const Bytes& encoded, const OnLink& done);
   // Updates the problems of all seeded paths. `done` may be null, and does not wait for a hung
   // disk.
   void check_paths(std::function<void()> done);
   void tick();
 
  private:
-  Status on_scanned(const SeedRequest& request, Scan scan, const Bytes& encoded,
-                    const OnLink& done);
   Holding holding_for(const SeedRequest& request, const Manifest& manifest,
                       const CacheEntry& before, bool is_known) const;
   void on_path_checked(const ContentId& id, Problem found);

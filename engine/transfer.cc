@@ -525,6 +525,7 @@ void Transfer::host() {
     if (why.code == ErrorCode::kCorrupt)
       entry_.problem = Problem::of(why);  // other errors may pass
   };
+  config.on_fetcher_gone = context_.on_fetcher_gone;
   swarm_ = &net::host_offer(context_.network.node(), config);
 }
 

@@ -9,8 +9,8 @@
 #include "base/random.h"
 #include "crypto/digest.h"
 #include "engine/local_engine.h"
+#include "engine/seed.h"
 #include "net/log.h"
-#include "node/seed.h"
 #include "storage/scan.h"
 #include "tests/support/temp_folder.h"
 
@@ -72,7 +72,7 @@ class Seeder {
     auto link = seed_.start();
     REQUIRE(link.has_value());
     members_ = link->members;
-    thread_ = std::thread([this] { seed_.run(); });
+    thread_ = std::thread([this] { loop_.run(); });
     where_ = Endpoint{listen.address, link->seeders.front().port};
   }
   ~Seeder() {
@@ -84,23 +84,24 @@ class Seeder {
   const std::vector<HostPort>& members() const { return members_; }
 
  private:
-  static net::SeedConfig config(const Content& content, const Endpoint& listen,
-                                const net::ConnectionTimeouts& timeouts,
-                                std::optional<net::GossipConfig> gossip) {
-    net::SeedConfig config;
-    config.gossip = std::move(gossip);
-    config.manifest = content.manifest;
+  static engine::SeedConfig config(const Content& content, const Endpoint& listen,
+                                   const net::ConnectionTimeouts& timeouts,
+                                   std::optional<net::GossipConfig> gossip) {
+    engine::SeedConfig config;
+    config.network.gossip = std::move(gossip);
+    config.path = content.source;
+    config.scan.manifest = content.manifest;
     auto files = FileSet::open(content.manifest, content.source, FileSet::Mode::kRead);
     REQUIRE(files.has_value());
-    config.files = std::move(*files);
-    config.link_secret = content.secret;
-    config.listen = listen;
-    config.timeouts = timeouts;
+    config.scan.files = std::move(*files);
+    config.link.secret = content.secret;
+    config.network.listen = listen;
+    config.network.timeouts = timeouts;
     return config;
   }
 
   net::Loop loop_;
-  net::Seed seed_;
+  engine::Seed seed_;
   Endpoint where_;
   std::vector<HostPort> members_;
   std::thread thread_;

@@ -44,6 +44,7 @@ ROOMS = {
 # Libraries that one room hides from the others: header, then where it may be included. Tests may
 # include any of them.
 LIBRARIES = [
+    (re.compile(r"node/download\.h"), re.compile(r"engine/|node/download\.cc"), "only the engine drives a Download"),
     (re.compile(r"uv\.h|uv/"), re.compile(r"net/"), "libuv belongs to net/"),
     (re.compile(r"hiredis"), re.compile(r"redis/\w+\.cc"), "hiredis belongs to the sources of redis/"),
     (re.compile(r"ev(ent2?|http)(\.h|/)"), re.compile(r"http/\w+\.cc"), "libevent belongs to the sources of http/"),
@@ -136,6 +137,8 @@ def check_tree(root):
 
 # path, text, and a part of the message that must appear (None: allowed).
 SELF_TESTS = [
+    ("tools/a.cc", '#include "node/download.h"\n', "only the engine"),
+    ("engine/a.cc", '#include "node/download.h"\n', None),
     ("base/a.h", '#include "base/b.h"\n#include <vector>\n', None),
     ("base/a.h", '#include "absl/strings/escaping.h"\n', None),
     ("base/a.h", '#include "crypto/keys.h"\n', "base/ may not include crypto/keys.h"),

@@ -10,9 +10,10 @@
 #include "base/units.h"
 #include "content/pasted_link.h"
 #include "crypto/digest.h"
+#include "engine/kept_hashes.h"
+#include "engine/seed.h"
 #include "net/key_file_watch.h"
 #include "net/log.h"
-#include "node/seed.h"
 #include "os/rooted.h"
 #include "storage/scan.h"
 #include "storage/seed_state.h"
@@ -34,27 +35,6 @@ namespace {
 // What is seeded of stdin is called so where no name is given.
 constexpr const char* kPipedName = "stdin";
 
-// Less than this is hashed sooner than looked up.
-constexpr std::uint64_t kMinKeptBytes = 1024 * 1024;
-
-// What is to be served, and under which secrets.
-struct Source {
-  std::shared_ptr<const Manifest> manifest;
-  std::shared_ptr<FileSet> files;
-};
-
-// Of one path, or of several that are one content.
-Result<Digest> cache_key_of(const std::vector<std::filesystem::path>& paths,
-                            std::uint32_t chunk_bytes) {
-  std::string keys;
-  for (const std::filesystem::path& path : paths) {
-    P2P_ASSIGN(const Digest key, HashCache::key_of(path, chunk_bytes));
-    if (paths.size() == 1) return key;
-    keys += key.hex();
-  }
-  return chunk_digest(bytes_of(keys));
-}
-
 // A path may be scanned more than once until it is known what it is.
 void tell_once(const std::vector<std::string>& notes) {
   static bool told = false;
@@ -62,41 +42,23 @@ void tell_once(const std::vector<std::string>& notes) {
   for (const std::string& note : notes) net::log_warn(note);
 }
 
-// With the hashes of an earlier scan, which are kept for the next.
-Result<Scan> scan_with_cache(const SeedOptions& options, ScanOptions how) {
-  const std::vector<std::filesystem::path> paths(options.paths.begin(), options.paths.end());
-  const auto cache = open_hash_cache();
-  P2P_ASSIGN(const Digest key, cache_key_of(paths, how.chunk_bytes.value_or(0)));
-  if (cache && !options.rehash)
-    if (auto known = cache->load(key)) how.known = std::make_shared<HashRecord>(*std::move(known));
-  P2P_ASSIGN(Scan scanned, scan_paths(paths, how));
-  tell_once(scanned.notes);
-  const std::uint64_t total = scanned.manifest->layout().total_bytes;
-  if (!cache || total < kMinKeptBytes || options.is_piped) return scanned;
-  if (how.known && scanned.hashed_bytes == 0) {
-    cache->touch(key);
-  } else if (Status kept = cache->save(key, scanned.record); !kept) {
-    net::log_warn("all will be hashed again next time: " + kept.error().message);
-  }
-  if (how.known && scanned.hashed_bytes == 0)
-    net::log_info("nothing has changed since it was last hashed");
-  else if (how.known && scanned.hashed_bytes < total)
-    net::log_info(absl::StrCat("hashed ", format_bytes(scanned.hashed_bytes), " of ",
-                               format_bytes(total), ": the rest has not changed since last time"));
-  return scanned;
-}
-
-Result<Source> scan(const SeedOptions& options) {
+Result<Scan> scan(const SeedOptions& options) {
   ProgressLine line;
   P2P_ASSIGN(ScanOptions how, scan_options(line, options.chunk_size));
   how.name = options.name;
-  P2P_ASSIGN(Scan scanned, scan_with_cache(options, std::move(how)));
-  return Source{scanned.manifest, std::move(scanned.files)};
+  using enum engine::KeptHashes;
+  P2P_ASSIGN(Scan scanned, engine::scan_with_kept_hashes(
+                               {options.paths.begin(), options.paths.end()}, std::move(how),
+                               options.is_piped ? kIgnore
+                               : options.rehash ? kReplace
+                                                : kUse));
+  tell_once(scanned.notes);
+  return scanned;
 }
 
 // The content of a link that this host has already: the manifest comes from the path where that
 // gives the same id, else from the link's peers; then every chunk is checked.
-Result<Source> source_of_link(const SeedOptions& options, const Link& link) {
+Result<Scan> source_of_link(const SeedOptions& options, const Link& link) {
   if (auto scanned = scan(options);
       scanned && content_id_of(encode_manifest(*scanned->manifest)) == link.content)
     return scanned;
@@ -104,7 +66,7 @@ Result<Source> source_of_link(const SeedOptions& options, const Link& link) {
     return Error{ErrorCode::kUsage,
                  "these paths are not what the link names: give the one file or folder that is"};
   P2P_ASSIGN(const FoundManifest found, fetch_manifest({{link}}, options));
-  Source source;
+  Scan source;
   source.manifest = found.manifest;
   ProgressLine line;
   P2P_ASSIGN(const ScanOptions how, scan_options(line, ""));
@@ -112,52 +74,20 @@ Result<Source> source_of_link(const SeedOptions& options, const Link& link) {
   return source;
 }
 
-Result<net::SeedConfig> seed_config(const SeedOptions& options) {
-  net::SeedConfig config;
-  P2P_ASSIGN(config.cluster_key, read_cluster_key(options.cluster_key));
-  P2P_ASSIGN(config.zone, parse_zone(options.zone));
-  config.lanes = options.lanes;
-  P2P_ASSIGN(config.limits, parse_limits(options.limits));
-  if (!options.listen.empty()) {
-    P2P_ASSIGN(config.listen, parse_listen(options.listen));
-  }
-  P2P_ASSIGN(config.trackers, parse_trackers(options.trackers));
-  P2P_ASSIGN(config.advertised, parse_advertised(options.advertised));
-  return config;
-}
-
-// A member of the cluster that the flags or the link name.
-Status be_member(const SeedOptions& options, const std::vector<HostPort>& of_link,
-                 net::SeedConfig& config) {
-  std::optional<IpAddress> advertised;
-  for (const HostPort& address : config.advertised)
-    if (auto ip = IpAddress::parse(address.host); ip && !advertised) advertised = *ip;
-  P2P_ASSIGN(auto membership,
-             membership_of(options.gossip, of_link, options.cluster_key, advertised));
-  if (!membership) return {};
-  config.gossip = std::move(membership->config);
-  config.identity = membership->identity;
-  return {};
-}
-
 // Prints the link and serves until a signal. `started` gets the port once it is known.
-Result<int> serve(const SeedOptions& options, net::SeedConfig config,
+Result<int> serve(const SeedOptions& options, engine::SeedConfig config,
                   const std::function<void(std::uint16_t)>& started) {
-  const std::shared_ptr<const Manifest> manifest = config.manifest;
+  const std::shared_ptr<const Manifest> manifest = config.scan.manifest;
+  config.path = options.paths.front();
   net::Loop loop;
   net::KeyFileWatch keys(loop, options.cluster_key);
   SeedProgress shown(loop, options.output());
   config.on_fetcher_gone = [&](const net::Fetcher& fetcher, bool complete) {
     shown.on_fetcher_gone(fetcher, complete);
   };
-  net::Seed seeder(loop, std::move(config));
+  engine::Seed seeder(loop, std::move(config));
   P2P_ASSIGN(const Link link, seeder.start());
   keys.set_on_change([&](const Keyring& ring) { seeder.set_cluster_keys(ring); });
-  const std::string text = link.to_string();
-  if (text.size() > kMaxLinkBytes)
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("the link would have ", text.size(), " characters, more than the ",
-                              kMaxLinkBytes, " allowed; name fewer trackers and addresses")};
   started(seeder.port());
   // Nobody could fetch by a link that nobody has; who gives --link has one.
   if (options.on_link) {
@@ -175,38 +105,34 @@ Result<int> serve(const SeedOptions& options, net::SeedConfig config,
   shown.say(absl::StrCat("seeding ", manifest->name, ": ", format_bytes(layout.total_bytes), " in ",
                          layout.chunk_count(), layout.chunk_count() == 1 ? " chunk" : " chunks",
                          "; stop with Ctrl-C"));
-  seeder.run();
+  loop.run();
   return kOk;
 }
 
 // One more seeder of a link: its secret and addresses are the link's, and nothing needs to be
 // remembered.
-Result<int> seed_link(const SeedOptions& options, net::SeedConfig config) {
-  P2P_ASSIGN(const Link link, read_link(options.link));
-  P2P_ASSIGN(Source source, source_of_link(options, link));
-  config.manifest = source.manifest;
-  config.files = std::move(source.files);
-  config.link_secret = link.secret;
-  config.more_trackers = std::exchange(config.trackers, link.trackers);
-  config.seeders = link.seeders;
-  P2P_TRY(be_member(options, link.members, config));
+Result<int> seed_link(const SeedOptions& options) {
+  engine::SeedConfig config;
+  P2P_ASSIGN(config.link, read_link(options.link));
+  P2P_ASSIGN(config.network, network_config(options, config.link.members));
+  if (config.network.cluster_keys.empty()) P2P_TRY(peer_secret(config.link, std::nullopt));
+  P2P_ASSIGN(config.scan, source_of_link(options, config.link));
   return serve(options, std::move(config), [](std::uint16_t) {});
 }
 
 // A content of this host's own: the same secret and port as last time make the same link.
-Result<int> seed_path(const SeedOptions& options, net::SeedConfig config) {
-  P2P_ASSIGN(Source source, scan(options));
+Result<int> seed_path(const SeedOptions& options) {
+  engine::SeedConfig config;
+  P2P_ASSIGN(config.network, network_config(options, {}));
+  P2P_ASSIGN(config.scan, scan(options));
   if (options.paths.size() > 1)
     net::log_info(absl::StrCat("these ", options.paths.size(), " paths are seeded as one folder, ",
-                               source.manifest->name));
-  config.manifest = source.manifest;
-  config.files = std::move(source.files);
-  const ContentId content = content_id_of(encode_manifest(*config.manifest));
+                               config.scan.manifest->name));
+  const ContentId content = content_id_of(encode_manifest(*config.scan.manifest));
   P2P_ASSIGN(SeedState state, load_seed_state(content));
-  if (!config.cluster_key) config.link_secret = state.secret;
-  const bool any_port = !config.listen || config.listen->port == 0;
-  if (any_port) config.preferred_port = state.port;
-  P2P_TRY(be_member(options, {}, config));
+  if (config.network.cluster_keys.empty()) config.link.secret = state.secret;
+  const bool any_port = config.network.listen->port == 0;
+  if (any_port) config.network.preferred_port = state.port;
   return serve(options, std::move(config), [&](std::uint16_t port) {
     if (any_port && state.port == 0) state.port = port;
     if (Status saved = save_seed_state(content, state); !saved)
@@ -287,9 +213,7 @@ Result<int> seed_what_is_there(const SeedOptions& given) {
     P2P_ASSIGN(const auto agent, choose_agent(options));
     if (agent) return read_answers([&] { return seed_through(*agent, options); });
   }
-  P2P_ASSIGN(net::SeedConfig config, seed_config(options));
-  return options.link.empty() ? seed_path(options, std::move(config))
-                              : seed_link(options, std::move(config));
+  return options.link.empty() ? seed_path(options) : seed_link(options);
 }
 
 }  // namespace

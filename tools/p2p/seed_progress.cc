@@ -71,7 +71,7 @@ std::string line_of(const std::vector<net::Fetcher>& fetchers, double rate, std:
 SeedProgress::SeedProgress(net::Loop& loop, SeedOutput output)
     : output_(output), sent_(net::Loop::now()), timer_(loop, [this] { tick(); }) {}
 
-void SeedProgress::start(net::Seed& seeder) {
+void SeedProgress::start(engine::Seed& seeder) {
   seeder_ = &seeder;
   timer_.arm(net::Loop::now() + kLookInterval);
 }

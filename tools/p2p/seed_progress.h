@@ -8,8 +8,8 @@
 #include <vector>
 
 #include "content/link.h"
+#include "engine/seed.h"
 #include "node/rate_history.h"
-#include "node/seed.h"
 #include "tools/p2p/progress_line.h"
 
 namespace p2p::cli {
@@ -22,10 +22,10 @@ class SeedProgress {
 
   // To a person at a terminal as it is, else as a line of the log.
   void say(const std::string& text) const;
-  // To be called by the seeder: see net::SeedConfig.
+  // To be called by the seeder: see engine::SeedConfig.
   void on_fetcher_gone(const net::Fetcher& fetcher, bool complete);
   // The seeder serves now, and must outlive the calls that follow.
-  void start(net::Seed& seeder);
+  void start(engine::Seed& seeder);
   // Ends the seeder. On a terminal it goes on for those who fetch, until the person says it again.
   void on_signal(int number);
 
@@ -36,7 +36,7 @@ class SeedProgress {
   void stop();
 
   SeedOutput output_;
-  net::Seed* seeder_ = nullptr;
+  engine::Seed* seeder_ = nullptr;
   ProgressLine line_;
   net::RateHistory sent_;
   std::size_t done_ = 0;  // who got all of it here

@@ -1,0 +1,50 @@
+#include "engine/kept_hashes.h"
+
+#include "absl/strings/str_cat.h"
+#include "base/units.h"
+#include "crypto/digest.h"
+#include "net/log.h"
+#include "storage/seed_state.h"
+
+namespace p2p::engine {
+namespace {
+
+// A smaller content is hashed faster than it is looked up.
+constexpr std::uint64_t kMinKeptBytes = 1024 * 1024;
+
+Result<Digest> cache_key_of(const std::vector<std::filesystem::path>& paths,
+                            std::uint32_t chunk_bytes) {
+  std::string keys;
+  for (const std::filesystem::path& path : paths) {
+    P2P_ASSIGN(const Digest key, HashCache::key_of(path, chunk_bytes));
+    if (paths.size() == 1) return key;
+    keys += key.hex();
+  }
+  return chunk_digest(bytes_of(keys));
+}
+
+}  // namespace
+
+Result<Scan> scan_with_kept_hashes(const std::vector<std::filesystem::path>& paths, ScanOptions how,
+                                   KeptHashes use) {
+  const auto cache = open_hash_cache();
+  P2P_ASSIGN(const Digest key, cache_key_of(paths, how.chunk_bytes.value_or(0)));
+  if (cache && use == KeptHashes::kUse)
+    if (auto known = cache->load(key)) how.known = std::make_shared<HashRecord>(*std::move(known));
+  P2P_ASSIGN(Scan scanned, scan_paths(paths, how));
+  const std::uint64_t total = scanned.manifest->layout().total_bytes;
+  if (!cache || total < kMinKeptBytes || use == KeptHashes::kIgnore) return scanned;
+  if (how.known && scanned.hashed_bytes == 0) {
+    cache->touch(key);
+  } else if (Status kept = cache->save(key, scanned.record); !kept) {
+    net::log_warn("all will be hashed again next time: " + kept.error().message);
+  }
+  if (how.known && scanned.hashed_bytes == 0)
+    net::log_info("nothing has changed since it was last hashed");
+  else if (how.known && scanned.hashed_bytes < total)
+    net::log_info(absl::StrCat("hashed ", format_bytes(scanned.hashed_bytes), " of ",
+                               format_bytes(total), ": the rest has not changed since last time"));
+  return scanned;
+}
+
+}  // namespace p2p::engine

@@ -1,0 +1,12 @@
+// Scans that hash only what has changed, by the hashes in the user's state folder.
+#pragma once
+
+#include "storage/scan.h"
+
+namespace p2p::engine {
+
+enum class KeptHashes { kUse, kReplace, kIgnore };
+Result<Scan> scan_with_kept_hashes(const std::vector<std::filesystem::path>& paths, ScanOptions how,
+                                   KeptHashes use);
+
+}  // namespace p2p::engine
