@@ -171,7 +171,11 @@ void Attempt::admit() {
     if (room) continue;
     consumer->has_room = false;
     // Readers of the same content may have filled the cache.
-    consumers_.evictable().empty() ? give_up(*consumer, room.error()) : evict_chunks(room.error());
+    const std::uint64_t spare =
+        consumers_.evictable().size() * std::uint64_t{download_->layout().chunk_bytes};
+    const bool would_fit =
+        spare > 0 && context_.evictor->reserve(entry_, bytes - std::min(bytes, spare));
+    would_fit ? evict_chunks(room.error()) : give_up(*consumer, room.error());
   }
   selection_ = consumers_.selection(is_admitted);
   entry_.reserved_bytes = std::min(entry_.reserved_bytes, bytes_for(selection_));
