@@ -128,7 +128,7 @@ Link Network::link_of(const Holding& holding) const {
 void Network::retire(const ContentId& content, std::unique_ptr<net::Download> download) {
   download->abandon();
   open_stores_.emplace(content, download->opening());
-  open_stores_.emplace(content, download->release_store());
+  download->release_store();
   node_->drop(download->swarm().id());
   if (!download->idle()) retired_.push_back(std::move(download));
 }

@@ -180,8 +180,13 @@ void Download::on_manifest(Bytes encoded) {
 }
 
 void Download::open_store() {
-  auto opened = std::make_shared<std::optional<Result<std::unique_ptr<Store>>>>();
-  opening_ = opened;
+  // A weak pointer to the store would expire before its destructor has released the lock.
+  struct Owner {
+    std::shared_ptr<const void> token = std::make_shared<char>();  // outlives the store
+    Result<std::unique_ptr<Store>> store = Error{};
+  };
+  const auto opened = std::make_shared<Owner>();
+  opening_ = opened->token;
   StoreOptions options;
   options.overwrite = config_.overwrite;
   options.part = config_.part;
@@ -195,20 +200,22 @@ void Download::open_store() {
       [opened, options, prepare = config_.prepare, manifest = manifest_, content = content_,
        output = config_.output] {
         if (const Status ready = prepare ? prepare() : Status(); !ready)
-          *opened = ready.error();
+          opened->store = ready.error();
         else if (options.resume_job.stop.stop_requested())  // another may have its place by now
-          *opened = Error{ErrorCode::kInterrupted, "interrupted"};
+          opened->store = Error{ErrorCode::kInterrupted, "interrupted"};
         else if (const auto target = place_of(output, *manifest); !target)
-          *opened = target.error();
+          opened->store = target.error();
         else
-          *opened = Store::open(manifest, content, *target, options);
+          opened->store = Store::open(manifest, content, *target, options);
       },
-      [this, opened] { on_store_open(std::move(**opened)); });
+      [this, opened] {
+        if (!opened->store) return end(opened->store.error());
+        on_store_open({opened, opened->store->get()});
+      });
 }
 
-void Download::on_store_open(Result<std::unique_ptr<Store>> opened) {
-  if (!opened) return end(std::move(opened).error());
-  store_ = std::move(*opened);
+void Download::on_store_open(std::shared_ptr<Store> store) {
+  store_ = std::move(store);
   target_ = store_->target();
   const Bitfield have = store_->resumed();
   const Layout& layout = layout_;

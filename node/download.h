@@ -122,9 +122,9 @@ class Download {
   // Once it is open: the chunks can be read as they are verified, and afterwards.
   const std::shared_ptr<Store>& store() const { return store_; }
   // After the end, so that a download that waits for its jobs does not keep the store locked.
-  std::shared_ptr<Store> release_store() { return std::move(store_); }
+  void release_store() { store_.reset(); }
   const Layout& layout() const { return layout_; }
-  // Lives as long as the store is being opened: until then it may take the place, and its lock.
+  // Lives from the opening of the store until its last user has released it, and with it the lock.
   const std::weak_ptr<const void>& opening() const { return opening_; }
   // From on_open on: older contents have some of it.
   bool takes_from_older() const { return reuse_ != nullptr; }
@@ -148,7 +148,7 @@ class Download {
   void find_link_seeders();
   void on_manifest(Bytes encoded);
   void open_store();
-  void on_store_open(Result<std::unique_ptr<Store>> opened);
+  void on_store_open(std::shared_ptr<Store> store);
   void start_swarm(Bitfield have, std::shared_ptr<const ReusePlan> reuse);
   std::uint64_t wanted_bytes() const;
   void tick();
