@@ -130,7 +130,12 @@ Status prefer_own_cache(const MountCommandOptions& options, Job& job) {
     if (std::holds_alternative<engine::StoredSource>(job.request.source)) {
       P2P_ASSIGN(job.request.source, link_or_content(options.source.text, options.agent));
     }
-    job.bypass_agent("--cache is set");
+    const auto* const link = std::get_if<Link>(&job.request.source);
+    if (link != nullptr && !link->secret && options.cluster_key.empty())
+      net::log_warn(
+          "--cache is not used: only the agent has the cluster key, so the data goes to its store");
+    else
+      job.bypass_agent("--cache is set");
     return {};
   }
   const auto* const link = std::get_if<Link>(&job.request.source);
