@@ -140,7 +140,8 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
 
 Result<Listing> list_path(const fs::path& path) {
   P2P_ASSIGN(Walked walked, walk_paths({path}, {"older", false}));
-  P2P_TRY(prepare(walked.manifest, path.string(), {}));
+  const ScanOptions defaults;
+  P2P_TRY(prepare(walked.manifest, path.string(), defaults));
   auto manifest = std::make_shared<const Manifest>(std::move(walked.manifest));
   P2P_ASSIGN(auto files, FileSet::open(manifest, walked.root, FileSet::Mode::kRead));
   return Listing{std::move(manifest), std::move(files)};
