@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "crypto/name_word.h"
+#include "crypto/signed_record.h"
 #include "net/log.h"
 
 namespace p2p::net {
@@ -97,7 +97,7 @@ void WordStore::write(const SwarmId& name, ByteView word) {
 
 bool WordStore::on_published(std::string_view channel, std::string_view payload) {
   if (channel != channel_) return false;
-  if (const auto word = NameWord::decode(bytes_of(payload))) tell(word->swarm(), payload);
+  if (const auto word = SignedRecord::decode(bytes_of(payload))) tell(word->swarm(), payload);
   return true;
 }
 

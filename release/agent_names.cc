@@ -152,7 +152,7 @@ class Relay {
 
  private:
   SessionEvents events() {
-    return {[this](const NameWord& record, const ReleaseList&) {
+    return {[this](const SignedRecord& record, const ReleaseList&) {
               tell_(json{{"event", "record"}, {"record", to_base64(record.encode())}});
             },
             [this](ByteView sealed) {

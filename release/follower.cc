@@ -95,7 +95,7 @@ Duration Follower::stop() {
 
 SessionEvents Follower::session_events() {
   SessionEvents events;
-  events.on_record = [this](const NameWord& record, const ReleaseList& releases) {
+  events.on_record = [this](const SignedRecord& record, const ReleaseList& releases) {
     save_record(folder_.releases.path() / kRecordFile, record);
     newest_ = {record, releases};
     apply_record();

@@ -12,7 +12,7 @@
 
 #include "base/endpoint.h"
 #include "base/result.h"
-#include "crypto/name_word.h"
+#include "crypto/signed_record.h"
 
 namespace p2p {
 

@@ -44,7 +44,7 @@ Result<OwnerStatus> NameOwners::wait_for_owners(const NameSession& session,
 
 Result<std::unique_ptr<NameSession>> NameOwners::synchronize(NameState& state,
                                                              SessionEvents events) {
-  events.on_record = [&state](const NameWord& record, const ReleaseList& releases) {
+  events.on_record = [&state](const SignedRecord& record, const ReleaseList& releases) {
     state.record = record;
     state.releases = releases;
   };
@@ -99,7 +99,7 @@ Result<Link> NameOwners::resolve(std::uint64_t number) {
   return release->link(link_);
 }
 
-Status NameOwners::publish(const NameWord& record) {
+Status NameOwners::publish(const SignedRecord& record) {
   NameState state;
   state.record = record;
   P2P_ASSIGN(const auto session, synchronize(state));

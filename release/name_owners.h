@@ -14,7 +14,7 @@
 namespace p2p::release {
 
 struct NameState {
-  std::optional<NameWord> record;  // none if nothing was published
+  std::optional<SignedRecord> record;  // none if nothing was published
   ReleaseList releases;
   std::vector<HostReport> hosts;  // sorted by host name
 };
@@ -32,7 +32,7 @@ class NameOwners {
   // The link of a release; 0 is the newest. kUsage if it is not listed.
   Result<Link> resolve(std::uint64_t number);
   // Succeeds once an owner has the record. kExists if an owner has a newer one.
-  Status publish(const NameWord& record);
+  Status publish(const SignedRecord& record);
 
  private:
   // Exchanges records with the owners, and keeps the newest in `state`, which must outlive the

@@ -21,7 +21,7 @@ namespace p2p::release {
 struct SessionRequest {
   NameLink link;
   // Sent to owners that lack it. Records that are not newer are ignored.
-  std::optional<NameWord> known = std::nullopt;
+  std::optional<SignedRecord> known = std::nullopt;
   // A long-lived session, which uses a few owners and replaces those that fail. Otherwise all
   // present owners are contacted.
   bool follows = false;
@@ -30,7 +30,7 @@ struct SessionRequest {
 // Each may be null. None is called while the session is being opened, or may destroy it.
 struct SessionEvents {
   // A verified record that is newer than all before it.
-  std::function<void(const NameWord&, const ReleaseList&)> on_record = nullptr;
+  std::function<void(const SignedRecord&, const ReleaseList&)> on_record = nullptr;
   std::function<void(ByteView sealed)> on_report = nullptr;  // for HostReport::open()
   std::function<void()> on_reports_end = nullptr;  // one owner has sent all of its reports
 };

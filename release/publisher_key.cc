@@ -118,8 +118,8 @@ NameLink PublisherKey::link_of(const std::string& name, std::vector<HostPort> tr
           std::move(members)};
 }
 
-NameWord PublisherKey::sign(const NameLink& link, std::uint64_t number, ByteView text) const {
-  return NameWord::say(appointment_, signer_, link.key(), number, link.secret, text);
+SignedRecord PublisherKey::sign(const NameLink& link, std::uint64_t number, ByteView text) const {
+  return SignedRecord::sign(appointment_, signer_, link.key(), number, link.secret, text);
 }
 
 }  // namespace p2p::release

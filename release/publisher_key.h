@@ -1,4 +1,4 @@
-// A publisher's key files (crypto/name_word.h). They are text, with these lines:
+// A publisher's key files (crypto/signed_record.h). They are text, with these lines:
 //
 //   publisher.key        "p2p publisher 1", "root HEX", "serial N", "appointed HEX", "signer KEY",
 //                        "names SECRET"
@@ -27,7 +27,7 @@ class PublisherKey {
   // The same arguments always give the same link.
   NameLink link_of(const std::string& name, std::vector<HostPort> trackers,
                    std::vector<HostPort> members) const;
-  NameWord sign(const NameLink& link, std::uint64_t number, ByteView text) const;
+  SignedRecord sign(const NameLink& link, std::uint64_t number, ByteView text) const;
   const Appointment& appointment() const { return appointment_; }
 
  private:

@@ -18,7 +18,7 @@ constexpr auto kStaleAfter = std::chrono::hours(24 * 30);
 }  // namespace
 
 std::optional<VerifiedRecord> verify_record(ByteView encoded, const NameLink& link) {
-  auto record = NameWord::decode(encoded);
+  auto record = SignedRecord::decode(encoded);
   if (!record || record->swarm() != link.key().swarm() || !record->is_genuine())
     return std::nullopt;
   auto releases = ReleaseList::of(*record, link.secret);
@@ -27,18 +27,18 @@ std::optional<VerifiedRecord> verify_record(ByteView encoded, const NameLink& li
 }
 
 std::optional<VerifiedRecord> load_record(const std::filesystem::path& file, const NameLink& link) {
-  const auto bytes = read_whole_file(file, kMaxNameWordBytes);
+  const auto bytes = read_whole_file(file, kMaxSignedRecordBytes);
   return bytes ? verify_record(bytes_of(*bytes), link) : std::nullopt;
 }
 
 bool is_record_of_other_name(const std::filesystem::path& file, const NameLink& link) {
-  const auto bytes = read_whole_file(file, kMaxNameWordBytes);
+  const auto bytes = read_whole_file(file, kMaxSignedRecordBytes);
   if (!bytes) return false;
-  const auto record = NameWord::decode(bytes_of(*bytes));
+  const auto record = SignedRecord::decode(bytes_of(*bytes));
   return record && record->swarm() != link.key().swarm();
 }
 
-void save_record(const std::filesystem::path& file, const NameWord& record) {
+void save_record(const std::filesystem::path& file, const SignedRecord& record) {
   const Status saved =
       write_private_file(file, std::string(text_of(record.encode())), Replace::kYes);
   if (!saved) net::log_warn(saved.error().message);

@@ -12,7 +12,7 @@
 namespace p2p::release {
 
 struct VerifiedRecord {
-  NameWord record;
+  SignedRecord record;
   ReleaseList releases;
 };
 
@@ -22,7 +22,7 @@ std::optional<VerifiedRecord> load_record(const std::filesystem::path& file, con
 // False for a missing or damaged file.
 bool is_record_of_other_name(const std::filesystem::path& file, const NameLink& link);
 // A failure is only logged: the owners still have the record.
-void save_record(const std::filesystem::path& file, const NameWord& record);
+void save_record(const std::filesystem::path& file, const SignedRecord& record);
 
 // Logs a warning if the publisher has not confirmed the list for 30 days.
 void warn_if_stale(const NameLink& link, const ReleaseList& releases);

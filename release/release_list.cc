@@ -88,7 +88,7 @@ Result<ReleaseList> ReleaseList::decode(ByteView bytes) {
   return list;
 }
 
-std::optional<ReleaseList> ReleaseList::of(const NameWord& record, const Secret& secret) {
+std::optional<ReleaseList> ReleaseList::of(const SignedRecord& record, const Secret& secret) {
   const auto text = record.read(secret);
   if (!text) return std::nullopt;
   auto releases = decode(*text);

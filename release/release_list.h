@@ -1,5 +1,5 @@
 // ReleaseList: the latest releases of a name, newest last. It is the payload of the name's signed
-// record (crypto/name_word.h).
+// record (crypto/signed_record.h).
 #pragma once
 
 #include <cstdint>
@@ -12,7 +12,7 @@
 #include "base/result.h"
 #include "content/link.h"
 #include "crypto/keys.h"
-#include "crypto/name_word.h"
+#include "crypto/signed_record.h"
 #include "release/canary.h"
 #include "release/name_link.h"
 
@@ -54,7 +54,7 @@ struct ReleaseList {
   Bytes encode() const;
   static Result<ReleaseList> decode(ByteView bytes);  // errors: kMalformed
   // Nothing if the secret is wrong, or the payload needs a later version.
-  static std::optional<ReleaseList> of(const NameWord& record, const Secret& secret);
+  static std::optional<ReleaseList> of(const SignedRecord& record, const Secret& secret);
   bool operator==(const ReleaseList&) const = default;
 };
 

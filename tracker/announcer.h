@@ -117,7 +117,7 @@ class Announcer {
   // Whether it lacks chunks that nobody it knows has. Who begins to starve asks again as soon as a
   // hungry peer may.
   void set_starving(bool starving, Time now);
-  // Follows a name, whose swarm it is: this is its last word (crypto/name_word.h) as far as we
+  // Follows a name, whose swarm it is: this is its last word (crypto/signed_record.h) as far as we
   // know, or empty. All owners are told at once.
   void set_word(Bytes word, Time now);
   // How this follower stands; all owners are told at once.

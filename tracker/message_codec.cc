@@ -153,7 +153,7 @@ Reports read_reports(CanonicalReader& reader) {
 }
 
 Bytes read_word(CanonicalReader& reader) {
-  const ByteView word = reader.bin(kMaxNameWordBytes, "word");
+  const ByteView word = reader.bin(kMaxSignedRecordBytes, "word");
   return {word.begin(), word.end()};
 }
 

@@ -16,7 +16,7 @@
 #include "base/result.h"
 #include "base/time.h"
 #include "base/zone.h"
-#include "crypto/name_word.h"
+#include "crypto/signed_record.h"
 
 namespace p2p::tracker {
 
@@ -53,7 +53,7 @@ enum class Event : std::uint8_t { kNone = 0, kStarted = 1, kCompleted = 2, kStop
 struct ShownFollower {
   std::string name;           // that it follows; printable ASCII
   std::uint64_t release = 0;  // that it has, or is to have
-  std::uint8_t state = 0;     // content/host_report.h; later versions may know others
+  std::uint8_t state = 0;     // tracker/follower_state.h; later versions may know others
   std::uint64_t runs = 0;     // the release that is current there
   bool operator==(const ShownFollower&) const = default;
 };
@@ -80,8 +80,8 @@ struct Announce {
   std::string zone;                  // base/zone.h; empty: none
   // It lacks chunks and has nobody to ask for them: whom it knows may all lack the same.
   bool starving = false;
-  // From who follows a name, whose swarm this is: the last word that it knows (crypto/name_word.h),
-  // or an empty one.
+  // From who follows a name, whose swarm this is: the last word that it knows
+  // (crypto/signed_record.h), or an empty one.
   std::optional<Bytes> word = {};
   // Beside a word: how the follower stands. Nothing where it has nothing to tell.
   std::optional<FollowerReport> report = {};

@@ -6,10 +6,10 @@
 namespace p2p::tracker {
 
 NameTable::Heard NameTable::check(const Name* known, const SwarmId& name, ByteView word,
-                                  std::optional<NameWord>& later) const {
+                                  std::optional<SignedRecord>& later) const {
   if (word.empty() || (known != nullptr && std::ranges::equal(known->word, word)))
     return Heard::kNothing;
-  auto decoded = NameWord::decode(word);
+  auto decoded = SignedRecord::decode(word);
   if (!decoded || decoded->swarm() != name) return Heard::kFalse;
   // Signatures take time: what is older is not looked at.
   if (known != nullptr && !known->word.empty() && decoded->rank() <= known->rank)
@@ -19,7 +19,8 @@ NameTable::Heard NameTable::check(const Name* known, const SwarmId& name, ByteVi
   return Heard::kNews;
 }
 
-NameTable::Heard NameTable::take(Name& name, ByteView word, const std::optional<NameWord>& later) {
+NameTable::Heard NameTable::take(Name& name, ByteView word,
+                                 const std::optional<SignedRecord>& later) {
   if (!later) return Heard::kNothing;
   name.word.assign(word.begin(), word.end());
   name.rank = later->rank();
@@ -29,7 +30,7 @@ NameTable::Heard NameTable::take(Name& name, ByteView word, const std::optional<
 NameTable::Heard NameTable::hear(const SwarmId& name, ByteView word, ConnectionId from,
                                  const std::optional<IpAddress>& founder, Time now) {
   auto found = names_.find(name);
-  std::optional<NameWord> later;
+  std::optional<SignedRecord> later;
   if (check(found == names_.end() ? nullptr : &found->second, name, word, later) == Heard::kFalse)
     return Heard::kFalse;
   if (found == names_.end()) {
@@ -48,7 +49,7 @@ NameTable::Heard NameTable::hear(const SwarmId& name, ByteView word, ConnectionI
 NameTable::Heard NameTable::hear_stored(const SwarmId& name, ByteView word, Time now) {
   const auto found = names_.find(name);
   if (found == names_.end()) return Heard::kNothing;
-  std::optional<NameWord> later;
+  std::optional<SignedRecord> later;
   if (check(&found->second, name, word, later) == Heard::kFalse) return Heard::kFalse;
   found->second.spoken_of = now;
   return take(found->second, word, later);

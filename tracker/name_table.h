@@ -1,5 +1,5 @@
-// NameTable: the last word of each name that an owner was told of (crypto/name_word.h), and who is
-// connected to hear of the next.
+// NameTable: the last word of each name that an owner was told of (crypto/signed_record.h), and who
+// is connected to hear of the next.
 //
 // Who follows a name says its word with every announce, so that an owner that has forgotten it, or
 // never heard it, has it from the first follower that comes.
@@ -18,7 +18,7 @@
 #include "base/endpoint.h"
 #include "base/id.h"
 #include "base/time.h"
-#include "crypto/name_word.h"
+#include "crypto/signed_record.h"
 #include "tracker/messages.h"
 #include "tracker/peer_table.h"
 
@@ -39,7 +39,7 @@ struct NameView {
   std::string shown_name;
   std::size_t hosts = 0;  // that are connected, and tell
   struct Hosts {
-    // That are to have it, in each state (content/host_report.h).
+    // That are to have it, in each state (tracker/follower_state.h).
     std::map<std::uint8_t, std::size_t> states;
     std::size_t others = 0;  // that run it, and are to have another
   };
@@ -97,8 +97,8 @@ class NameTable {
   // Sets `later` where the word is later than the one that is known, and genuine. kFalse: it is
   // not.
   Heard check(const Name* known, const SwarmId& name, ByteView word,
-              std::optional<NameWord>& later) const;
-  static Heard take(Name& name, ByteView word, const std::optional<NameWord>& later);
+              std::optional<SignedRecord>& later) const;
+  static Heard take(Name& name, ByteView word, const std::optional<SignedRecord>& later);
   bool make_room(Time now);
   void erase(const SwarmId& name);
 

@@ -17,9 +17,9 @@
 #include "crypto/digest.h"
 #include "crypto/keyring.h"
 #include "crypto/keys.h"
-#include "crypto/name_word.h"
 #include "crypto/psk_list.h"
 #include "crypto/rendezvous.h"
+#include "crypto/signed_record.h"
 #include "gossip/member_table.h"
 #include "gossip/messages.h"
 #include "peer/messages.h"
@@ -178,7 +178,7 @@ TEST_CASE("the page's name and word are ours") {
   const std::size_t begin = at + marker.size();
   const std::string bytes =
       absl::HexStringToBytes(words.substr(begin, words.find('\n', begin) - begin));
-  const auto word = NameWord::decode(bytes_of(bytes));
+  const auto word = SignedRecord::decode(bytes_of(bytes));
   REQUIRE(word);
   CHECK(word->appointment == appointment);
   CHECK(word->swarm() == swarm);

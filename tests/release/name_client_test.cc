@@ -16,11 +16,12 @@ struct Publisher {
   NameLink link(const Endpoint& tracker) const {
     return {"app", root.id(), {{tracker.address.to_string(), tracker.port}}, secret};
   }
-  NameWord say(std::uint64_t number) const {
+  SignedRecord say(std::uint64_t number) const {
     ReleaseList releases;
     releases.add({});
-    return NameWord::say(Appointment::make(root, signer.id(), 1), signer,
-                         NameKey::of(root.id(), "app", secret), number, secret, releases.encode());
+    return SignedRecord::sign(Appointment::make(root, signer.id(), 1), signer,
+                              NameKey::of(root.id(), "app", secret), number, secret,
+                              releases.encode());
   }
 };
 
@@ -32,7 +33,7 @@ class LyingTracker {
     REQUIRE(transport_.listen(Endpoint::parse("127.0.0.1:0").value()));
   }
   Endpoint where() const { return transport_.local(); }
-  void say(const NameWord& record) {
+  void say(const SignedRecord& record) {
     transport_.send(
         follower_,
         net::WireMessage(tracker::Message(tracker::Handout{name_, 0ms, {}, record.encode()})));
@@ -72,9 +73,9 @@ TEST_CASE("a follower believes no tracker, only the publisher, and no older reco
   request.known = publisher.say(5);
   release::NameClient client(
       loop, Keyring(), request,
-      {[&](const NameWord& record, const ReleaseList&) { heard.push_back(record.number); }});
+      {[&](const SignedRecord& record, const ReleaseList&) { heard.push_back(record.number); }});
 
-  NameWord forged = publisher.say(9), half_signed = publisher.say(9), stolen = publisher.say(9);
+  SignedRecord forged = publisher.say(9), half_signed = publisher.say(9), stolen = publisher.say(9);
   forged.sealed.back() ^= 1;
   half_signed.signature = {};
   // Signed by somebody whom the root has not appointed.
@@ -82,8 +83,8 @@ TEST_CASE("a follower believes no tracker, only the publisher, and no older reco
   net::Timer timer(loop, [&] {
     if (!tracker.is_followed()) return timer.arm(net::Loop::now() + 10ms);
     if (!heard.empty()) return loop.stop();
-    for (const NameWord& record : {forged, half_signed, stolen, thief.say(9), publisher.say(4),
-                                   publisher.say(5), publisher.say(6)})
+    for (const SignedRecord& record : {forged, half_signed, stolen, thief.say(9), publisher.say(4),
+                                       publisher.say(5), publisher.say(6)})
       tracker.say(record);
     timer.arm(net::Loop::now() + 50ms);
   });

@@ -18,7 +18,8 @@ struct Publisher {
   NameKey name = NameKey::of(root.id(), "app", secret);
 
   Bytes say(std::uint64_t number, std::uint64_t serial = 1) const {
-    return NameWord::say(Appointment::make(root, root.id(), serial), root, name, number, secret, {})
+    return SignedRecord::sign(Appointment::make(root, root.id(), serial), root, name, number,
+                              secret, {})
         .encode();
   }
 };

@@ -101,13 +101,13 @@ std::uint64_t FollowWorld::publish(std::optional<CanaryStage> canary) {
   releases_.add(release);
   said_ = now_;
   say(hosts_.back(),
-      NameWord::say(Appointment::make(publisher_, publisher_.id(), 1), publisher_, name_,
-                    releases_.current()->number, secret_, releases_.encode()));
+      SignedRecord::sign(Appointment::make(publisher_, publisher_.id(), 1), publisher_, name_,
+                         releases_.current()->number, secret_, releases_.encode()));
   drain_host(hosts_.size() - 1);
   return releases_.current()->number;
 }
 
-void FollowWorld::say(Host& host, NameWord word) {
+void FollowWorld::say(Host& host, SignedRecord word) {
   host.word = std::move(word);
   host.heard = now_;
   host.announcer->set_word(host.word->encode(), now_);
@@ -242,7 +242,7 @@ void FollowWorld::drain_host(std::size_t number) {
       to_owner(number, send->owner, send->message);
     } else if (const auto* heard = std::get_if<tracker::HeardWord>(&*action)) {
       if (!heard->word || heard->word->empty()) continue;
-      auto word = NameWord::decode(*heard->word);
+      auto word = SignedRecord::decode(*heard->word);
       if (!word || !word->is_genuine() || (host.word && word->rank() <= host.word->rank()))
         continue;
       const auto releases = ReleaseList::of(*word, secret_);

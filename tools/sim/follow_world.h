@@ -12,8 +12,8 @@
 
 #include "base/random.h"
 #include "base/time.h"
-#include "crypto/name_word.h"
 #include "crypto/signature.h"
+#include "crypto/signed_record.h"
 #include "release/rollout.h"
 #include "tracker/announcer.h"
 #include "tracker/owner.h"
@@ -64,7 +64,7 @@ class FollowWorld {
     Signer signer;
     std::vector<tracker::ConnectionId> connections;  // by owner; 0: none
     std::vector<std::size_t> told;                   // reports, since it asked, by owner
-    std::optional<NameWord> word;
+    std::optional<SignedRecord> word;
     Time heard{}, wake = kNever;
     std::uint64_t brings = 0;  // what ended counts only if it is the last that was begun
     std::vector<std::uint64_t> switched;
@@ -85,7 +85,7 @@ class FollowWorld {
   void at(Time when, std::function<void()> what);
   Duration travel();
   void add_host(std::size_t spread, bool follows);
-  void say(Host& host, NameWord word);
+  void say(Host& host, SignedRecord word);
   void connect(std::size_t host, std::size_t owner);
   void disconnect(std::size_t host, std::size_t owner);
   void to_owner(std::size_t host, std::size_t owner, const tracker::Message& message);

@@ -1,4 +1,4 @@
-#include "crypto/name_word.h"
+#include "crypto/signed_record.h"
 
 #include <catch2/catch.hpp>
 
@@ -15,8 +15,8 @@ struct Publisher {
   Appointment appointment = Appointment::make(root, signer.id(), 1);
   NameKey name = NameKey::of(root.id(), "app", secret);
 
-  NameWord say(std::uint64_t number, std::string_view text) const {
-    return NameWord::say(appointment, signer, name, number, secret, bytes_of(text));
+  SignedRecord say(std::uint64_t number, std::string_view text) const {
+    return SignedRecord::sign(appointment, signer, name, number, secret, bytes_of(text));
   }
 };
 
@@ -24,10 +24,10 @@ struct Publisher {
 
 TEST_CASE("the word of a name is read by holders of its link, and comes back as it was") {
   const Publisher publisher;
-  const NameWord word = publisher.say(7, "version 7");
+  const SignedRecord word = publisher.say(7, "version 7");
   CHECK(word.is_genuine());
   CHECK(word.swarm() == publisher.name.swarm());
-  const auto read = NameWord::decode(word.encode());
+  const auto read = SignedRecord::decode(word.encode());
   REQUIRE(read);
   CHECK(*read == word);
   const auto text = read->read(publisher.secret);
@@ -38,20 +38,22 @@ TEST_CASE("the word of a name is read by holders of its link, and comes back as 
 
 TEST_CASE("nobody else can say or change a word") {
   const Publisher publisher;
-  const NameWord word = publisher.say(7, "version 7");
+  const SignedRecord word = publisher.say(7, "version 7");
   SECTION("with a key that the root has not appointed") {
     const Signer thief = Signer::random();
     const Appointment own = Appointment::make(thief, thief.id(), 9);
     Appointment forged = own;
     forged.root = publisher.root.id();
-    CHECK_FALSE(NameWord::say(forged, thief, publisher.name, 8, publisher.secret, {}).is_genuine());
+    CHECK_FALSE(
+        SignedRecord::sign(forged, thief, publisher.name, 8, publisher.secret, {}).is_genuine());
     // Under a root of its own it is a word of another name.
-    const NameWord other = NameWord::say(own, thief, publisher.name, 8, publisher.secret, {});
+    const SignedRecord other =
+        SignedRecord::sign(own, thief, publisher.name, 8, publisher.secret, {});
     CHECK(other.is_genuine());
     CHECK(other.swarm() != publisher.name.swarm());
   }
   SECTION("by another number, serial, label or text") {
-    NameWord changed = word;
+    SignedRecord changed = word;
     ++changed.number;
     CHECK_FALSE(changed.is_genuine());
     changed = word;
@@ -70,7 +72,7 @@ TEST_CASE("nobody else can say or change a word") {
     for (int i = 0; i < 300; ++i) {
       Bytes bytes = good;
       bytes[random.below(bytes.size())] ^= static_cast<std::uint8_t>(1 + random.below(255));
-      const auto read = NameWord::decode(bytes);
+      const auto read = SignedRecord::decode(bytes);
       CHECK_FALSE((read && read->is_genuine() && read->swarm() == word.swarm()));
     }
   }
@@ -78,7 +80,7 @@ TEST_CASE("nobody else can say or change a word") {
 
 TEST_CASE("a later appointment beats every word of the key before") {
   Publisher publisher;
-  const NameWord stolen = publisher.say(UINT64_MAX, "mine");
+  const SignedRecord stolen = publisher.say(UINT64_MAX, "mine");
   publisher.signer = Signer::random();
   publisher.appointment = Appointment::make(publisher.root, publisher.signer.id(), 2);
   CHECK(publisher.say(1, "ours").rank() > stolen.rank());

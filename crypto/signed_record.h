@@ -1,5 +1,5 @@
-// NameWord: what a publisher says of a name, as whoever passes it on sees it. Anybody can check who
-// said it and which word is the newer; only holders of the name's link can read it.
+// SignedRecord: what a publisher says of a name, as whoever passes it on sees it. Anybody can check
+// who said it and which word is the newer; only holders of the name's link can read it.
 //
 // A publisher has a root key, which stays offline, and appoints the key that signs. A later
 // appointment takes the place of all before: words of a key that was lost or stolen count no more,
@@ -18,7 +18,7 @@
 
 namespace p2p {
 
-inline constexpr std::size_t kMaxNameWordBytes = 1536;
+inline constexpr std::size_t kMaxSignedRecordBytes = 1536;
 // What is left of that for what the publisher says.
 inline constexpr std::size_t kMaxSaidBytes = 1200;
 
@@ -47,15 +47,16 @@ struct NameKey {
 // Of the links of a publisher's names each has its own, made of the one secret that it keeps.
 Secret name_secret(const Secret& of_publisher, std::string_view name);
 
-struct NameWord {
+struct SignedRecord {
   Appointment appointment;
   Digest label;
   std::uint64_t number = 0;
   Bytes sealed;
   Signature signature;  // of the appointed key
 
-  static NameWord say(const Appointment& appointment, const Signer& signer, const NameKey& name,
-                      std::uint64_t number, const Secret& secret, ByteView text);
+  static SignedRecord sign(const Appointment& appointment, const Signer& signer,
+                           const NameKey& name, std::uint64_t number, const Secret& secret,
+                           ByteView text);
   // Checks both signatures.
   bool is_genuine() const;
   SwarmId swarm() const { return NameKey{appointment.root, label}.swarm(); }
@@ -65,8 +66,8 @@ struct NameWord {
   std::optional<Bytes> read(const Secret& secret) const;
 
   Bytes encode() const;
-  static Result<NameWord> decode(ByteView bytes);  // errors: kMalformed, kLimit
-  bool operator==(const NameWord&) const = default;
+  static Result<SignedRecord> decode(ByteView bytes);  // errors: kMalformed, kLimit
+  bool operator==(const SignedRecord&) const = default;
 };
 
 }  // namespace p2p

@@ -4,13 +4,13 @@
 #include <cstdint>
 
 #include "base/check.h"
-#include "crypto/name_word.h"
+#include "crypto/signed_record.h"
 #include "release/name_link.h"
 #include "release/release_list.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   const p2p::ByteView given(data, size);
-  if (const auto word = p2p::NameWord::decode(given))
+  if (const auto word = p2p::SignedRecord::decode(given))
     P2P_CHECK(p2p::text_of(word->encode()) == p2p::text_of(given));
   if (const auto releases = p2p::ReleaseList::decode(given)) {
     const auto again = p2p::ReleaseList::decode(releases->encode());

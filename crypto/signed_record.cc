@@ -1,4 +1,4 @@
-#include "crypto/name_word.h"
+#include "crypto/signed_record.h"
 
 #include "base/field_codec.h"
 #include "crypto/derived_key.h"
@@ -30,7 +30,7 @@ Digest signed_by_root(const Appointment& appointment) {
   return hasher.finish();
 }
 
-Digest signed_by_signer(const NameWord& word) {
+Digest signed_by_signer(const SignedRecord& word) {
   Hasher hasher = Hasher::derive("p2p 1 name word");
   hasher.update(word.swarm().view());
   add_number(hasher, word.appointment.serial);
@@ -78,25 +78,26 @@ Secret name_secret(const Secret& of_publisher, std::string_view name) {
   return key_of(hasher);
 }
 
-NameWord NameWord::say(const Appointment& appointment, const Signer& signer, const NameKey& name,
-                       std::uint64_t number, const Secret& secret, ByteView text) {
-  NameWord word{appointment, name.label, number, seal_text(seal_key_of(secret), text), {}};
+SignedRecord SignedRecord::sign(const Appointment& appointment, const Signer& signer,
+                                const NameKey& name, std::uint64_t number, const Secret& secret,
+                                ByteView text) {
+  SignedRecord word{appointment, name.label, number, seal_text(seal_key_of(secret), text), {}};
   word.signature = signer.sign(signed_by_signer(word).view());
   return word;
 }
 
-bool NameWord::is_genuine() const {
+bool SignedRecord::is_genuine() const {
   return is_signed_by(appointment.signer, signed_by_signer(*this).view(), signature) &&
          appointment.is_genuine();
 }
 
-std::optional<Bytes> NameWord::read(const Secret& secret) const {
+std::optional<Bytes> SignedRecord::read(const Secret& secret) const {
   return open_sealed_text(seal_key_of(secret), sealed);
 }
 
 // Canonical msgpack: [root, signer, serial, signature of the root, label, number, sealed,
 // signature].
-Bytes NameWord::encode() const {
+Bytes SignedRecord::encode() const {
   Bytes bytes;
   CanonicalWriter writer(bytes, kUsualWordBytes);
   writer.array(kElements);
@@ -112,10 +113,11 @@ Bytes NameWord::encode() const {
   return bytes;
 }
 
-Result<NameWord> NameWord::decode(ByteView bytes) {
-  if (bytes.size() > kMaxNameWordBytes) return Error{ErrorCode::kLimit, "word of a name: too long"};
+Result<SignedRecord> SignedRecord::decode(ByteView bytes) {
+  if (bytes.size() > kMaxSignedRecordBytes)
+    return Error{ErrorCode::kLimit, "word of a name: too long"};
   CanonicalReader reader(bytes);
-  NameWord word;
+  SignedRecord word;
   reader.tuple(kElements, "word");
   word.appointment.root = read_id<SignerId>(reader, "root");
   word.appointment.signer = read_id<SignerId>(reader, "signer");
@@ -123,7 +125,7 @@ Result<NameWord> NameWord::decode(ByteView bytes) {
   word.appointment.signature = read_signature(reader, "signature of the root");
   word.label = read_id<Digest>(reader, "label");
   word.number = reader.uint(UINT64_MAX, "number");
-  const ByteView sealed = reader.bin(kMaxNameWordBytes, "sealed");
+  const ByteView sealed = reader.bin(kMaxSignedRecordBytes, "sealed");
   word.sealed.assign(sealed.begin(), sealed.end());
   word.signature = read_signature(reader, "signature");
   P2P_TRY(reader.finish("word of a name"));
