@@ -53,8 +53,9 @@ TEST_CASE("fragments of a remembered secret are redacted") {
   CHECK(redact_secrets(lower) == kRedacted);
   CHECK(redact_secrets(lower.substr(3, kSecretFragmentLength)) == kRedacted);
   CHECK(redact_secrets(lower.substr(3, kSecretFragmentLength - 1)) != kRedacted);
-  remember_secrets(
-      "redis://deploy-account@a redis://:password@a http://me:first-half#other-half@a");
+  remember_secrets("redis://deploy-account@a");
+  remember_secrets("redis://:password@a");
+  remember_secrets("http://me:first-half#other-half@a");
   CHECK(redact_secrets("/home/deploy-account/password") == "/home/deploy-account/password");
   CHECK(redact_secrets("http://me:first-half") == "http://me:[redacted]");
   const std::string shortest(kMinRememberedLength, '!'), shorter(kMinRememberedLength - 1, '~');
