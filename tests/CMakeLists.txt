@@ -19,7 +19,9 @@ function(p2p_test room)
   p2p_add_test_sources(${room}_tests ${ARGN})
   target_link_libraries(${room}_tests PRIVATE p2p_${room} catch_main)
   target_compile_definitions(${room}_tests PRIVATE P2P_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
-  catch_discover_tests(${room}_tests TEST_PREFIX "${room}: " PROPERTIES TIMEOUT ${P2P_TEST_TIMEOUT})
+  # A name that ctest mangles, as one with a semicolon, must fail and not pass without running.
+  catch_discover_tests(${room}_tests TEST_PREFIX "${room}: " EXTRA_ARGS --warn NoTests
+                       PROPERTIES TIMEOUT ${P2P_TEST_TIMEOUT})
 endfunction()
 
 add_subdirectory(base)

@@ -57,7 +57,7 @@ TEST_CASE("two that greet know each other within ten packets") {
   REQUIRE(cores[0].table().summary() == cores[1].table().summary());
 }
 
-TEST_CASE("nothing is learned from a greeting; it is answered once, to who sent it") {
+TEST_CASE("nothing is learned from a greeting, it is answered once, to who sent it") {
   OneMember one;
   const Friend other = stranger();
   one.hear(greeting(other), Greet{77});
@@ -210,7 +210,7 @@ TEST_CASE("in company about kGreetersInCompany members greet a seed in each inte
   }
 }
 
-TEST_CASE("one who is thought dead is greeted now and then; not who left, or never answered") {
+TEST_CASE("one who is thought dead is greeted now and then, not who left, or never answered") {
   Random random(kSeed);
   OneMember one;
   one.know(5, random);

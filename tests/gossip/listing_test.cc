@@ -222,7 +222,7 @@ TEST_CASE("who says that one lives who is dead is told so") {
   REQUIRE(records[0].records[0].status == MemberStatus::kDead);
 }
 
-TEST_CASE("what a sync brings is not told on; what is told is") {
+TEST_CASE("what a sync brings is not told on, what is told is") {
   for (const bool synced : {true, false}) {
     Proven proven;
     const News news = alive(claim_of(random_id(proven.random)));

@@ -161,7 +161,7 @@ TEST_CASE("digests are equal when the live claims are, and differ otherwise") {
   }
 }
 
-TEST_CASE("a suspicion does not change a digest; a death, a departure and a return do") {
+TEST_CASE("a suspicion does not change a digest, a death, a departure and a return do") {
   MemberTable table;
   const ClaimPtr claim = claim_of(id_of(1));
   table.put(alive(claim_of(id_of(2))), kStart);
@@ -315,7 +315,7 @@ TEST_CASE("ids of one bucket stand in the circle in their own order") {
     REQUIRE(table.successor(ids[i])->claim->id == ids[(i + 1) % 4]);
 }
 
-TEST_CASE("one who moved or started anew is proven no longer; one who changed its port is") {
+TEST_CASE("one who moved or started anew is proven no longer, one who changed its port is") {
   MemberTable table;
   const PeerId id = id_of(3);
   const auto proven_after = [&](const Claim& claim, MemberStatus status) {

@@ -416,7 +416,7 @@ TEST_CASE("a place where nobody can be is refused wherever it stands") {
   }
 }
 
-TEST_CASE("news and the target of a Relay are somewhere; a sender's own place may be unsaid") {
+TEST_CASE("news and the target of a Relay are somewhere, a sender's own place may be unsaid") {
   const Endpoint real = address(0x010203);
   const Bytes none = {0xc4, 0};
   for (const Packet& packet :

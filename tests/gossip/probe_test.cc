@@ -238,7 +238,7 @@ TEST_CASE("a suspect that says nothing is dead after kSuspicionMax and a last ca
   REQUIRE(company.one.now() - last->at <= kAckTimeout + 20ms);
 }
 
-TEST_CASE("each further accuser makes the time shorter; the same one again does not") {
+TEST_CASE("each further accuser makes the time shorter, the same one again does not") {
   for (const std::size_t more :
        {std::size_t{0}, std::size_t{1}, std::size_t{2}, kConfirmations, std::size_t{10}}) {
     Company company;
@@ -396,7 +396,7 @@ TEST_CASE("who found it silent for another accuses it too when it is suspected")
   }
 }
 
-TEST_CASE("one who is doubted is probed at once; not itself, nor who is unknown or suspected") {
+TEST_CASE("one who is doubted is probed at once, not itself, nor who is unknown or suspected") {
   Company company;
   OneMember& one = company.one;
   one.run_for(100ms);

@@ -136,7 +136,7 @@ TEST_CASE("above kMaxIncarnation there is nothing: another life must begin") {
   REQUIRE(company.one.superseded()[0].epoch == kEpoch);
 }
 
-TEST_CASE("a changed port or address is a new claim, and told; the same again is not") {
+TEST_CASE("a changed port or address is a new claim, and told, the same again is not") {
   Company company;
   company.one.call([](Membership& core, Time now) { core.set_service_port(7001, now); });
   REQUIRE(company.incarnation() == 1);

@@ -70,7 +70,7 @@ TEST_CASE("what was told least comes first") {
   REQUIRE(fills(queue.take(kPlenty, 1, 1000)) == Fills{2, 3, 1});
 }
 
-TEST_CASE("hearing the very news counts as telling it; other news of the member does not") {
+TEST_CASE("hearing the very news counts as telling it, other news of the member does not") {
   UpdateQueue queue;
   queue.add(of(1, 3, MemberStatus::kSuspect));
   for (std::uint32_t i = 0; i < UpdateQueue::limit(5) - 1; ++i)

@@ -84,7 +84,7 @@ TEST_CASE("a dial with the wrong secret ends as refused, and is counted") {
   CHECK(pair.server.turned_away().by_key == 1);
 }
 
-TEST_CASE("the accepted secrets may change while it listens; who is connected stays") {
+TEST_CASE("the accepted secrets may change while it listens, who is connected stays") {
   init_crypto();
   for (const unsigned lanes : {0u, 2u}) {
     Pair pair;

@@ -89,7 +89,7 @@ TEST_CASE("a socket on [::] takes and sends both kinds of addresses") {
   }
 }
 
-TEST_CASE("the greatest datagram arrives whole; a longer one, and none in its place, does not") {
+TEST_CASE("the greatest datagram arrives whole, a longer one, and none in its place, does not") {
   Loop loop;
   Deadline deadline(loop);
   Receiver receiver(loop, 2);

@@ -13,7 +13,7 @@ OutlineCache::Kept detail(std::size_t bytes) {
 
 }  // namespace
 
-TEST_CASE("the outlines of all contents share one bound; what was asked for last stays") {
+TEST_CASE("the outlines of all contents share one bound, what was asked for last stays") {
   OutlineCache cache(1000);
   const std::uint64_t one = cache.new_owner(), other = cache.new_owner();
   cache.keep(one, {0, 5}, detail(400));

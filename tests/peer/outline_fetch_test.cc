@@ -82,7 +82,7 @@ TEST_CASE("an outline comes in parts, from one neighbour") {
   CHECK(fetch.all<OutlineDone>()[0]->outline->groups.size() == 30'000);
 }
 
-TEST_CASE("who has no outline is passed over; where nobody has one it is done without") {
+TEST_CASE("who has no outline is passed over, where nobody has one it is done without") {
   Fetch fetch;
   fetch.core.on_connected(1, fetch.now);
   fetch.core.on_part(1, {}, fetch.now);
@@ -116,7 +116,7 @@ TEST_CASE("a neighbour has longer for its first answer the larger the content is
   CHECK(core.next_timeout() == Time{} + kOutlinePartTimeout + seconds(2000));
 }
 
-TEST_CASE("an outline that does not fit, or not the content, disconnects; the next is asked") {
+TEST_CASE("an outline that does not fit, or not the content, disconnects, the next is asked") {
   Fetch fetch;
   fetch.core.on_connected(1, fetch.now);
   fetch.core.on_connected(2, fetch.now);

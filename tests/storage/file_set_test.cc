@@ -85,7 +85,7 @@ std::size_t used_memory() {
 
 }  // namespace
 
-TEST_CASE("a file that changed while it is seeded is not served; one that is gone may come back") {
+TEST_CASE("a file that changed while it is seeded is not served, one that is gone may come back") {
   const FewOpenFiles few;
   for (int how = 0; how < 7; ++how) {
     const Source fresh;
@@ -255,7 +255,7 @@ TEST_CASE("a file that grew or was touched without being scanned is read as it i
   CHECK(contains(error.message, "source-1 is shorter than it should be"));
 }
 
-TEST_CASE("a source may be reached through links; what is written may not") {
+TEST_CASE("a source may be reached through links, what is written may not") {
   const TempFolder temp;
   const Sample file = file_sample(temp, 1000), tree = sample_of(make_tree(temp / "tree"));
   fs::create_symlink(temp / "source-1", temp / "to-file");

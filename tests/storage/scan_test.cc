@@ -85,7 +85,7 @@ TEST_CASE("the same source gives the same manifest, whatever the order on disk a
   }
 }
 
-TEST_CASE("a file becomes one entry with its name; a link given is what it points to") {
+TEST_CASE("a file becomes one entry with its name, a link given is what it points to") {
   const TempFolder temp;
   write_file(temp / "file", random_text(100'000, 1), true);
   fs::create_symlink("file", temp / "link");

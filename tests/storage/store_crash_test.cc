@@ -465,7 +465,7 @@ TEST_CASE("killed at any system call while it fills a volume, it can be gone on 
 }
 
 TEST_CASE(
-    "killed with SIGKILL while it writes, all that it told of is found; the lock is no hindrance") {
+    "killed with SIGKILL while it writes, all that it told of is found, the lock is no hindrance") {
   const TempFolder temp;
   const Sample sample = file_sample(temp, 3'000'000);
   for (std::uint32_t wanted = 1; wanted < sample.count(); wanted += 7) {

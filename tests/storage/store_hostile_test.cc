@@ -360,7 +360,7 @@ TEST_CASE("a place that cannot be written is refused by name") {
   fs::permissions(temp.path(), fs::perms::owner_all);
 }
 
-TEST_CASE("a fetch does with few descriptors; with too few it says so, and loses nothing") {
+TEST_CASE("a fetch does with few descriptors, with too few it says so, and loses nothing") {
   const TempFolder temp;
   for (std::size_t i = 0; i < 100; ++i)
     write_file(temp / "tree" / std::to_string(i), random_text(5000, i));
