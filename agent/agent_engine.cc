@@ -17,6 +17,8 @@
 namespace p2p::agent {
 namespace {
 
+constexpr Duration kChannelCheck = std::chrono::seconds(1);
+
 Error agent_gone() {
   return {ErrorCode::kUnreachable,
           "the agent has gone; when it is back, run the same command again"};
@@ -124,7 +126,7 @@ class RemoteHandle : public engine::Handle {
         [path = client_.socket(), op, token = token_] { return open_channel(path, op, token); },
         [this, then](Result<OpenChannel> channel) {
           if (channel) return (this->*then)(*std::move(channel));
-          refusal_timer_.arm(net::Loop::now() + std::chrono::seconds(1));
+          channel_timer_.arm(net::Loop::now() + kChannelCheck);
           return Status();
         });
   }
@@ -136,7 +138,14 @@ class RemoteHandle : public engine::Handle {
 
   Status on_read_channel(OpenChannel channel) {
     if (request_.reads) bytes_ = std::make_shared<ReadClient>(std::move(channel.socket));
+    if (bytes_) channel_timer_.arm(net::Loop::now() + kChannelCheck);
     return on_manifest(channel.greeting);
+  }
+
+  // For a channel that was refused or has ended while the request's own connection says nothing.
+  void check_channel() {
+    if (!bytes_ || bytes_->has_ended()) return check(agent_gone());
+    channel_timer_.arm(net::Loop::now() + kChannelCheck);
   }
 
   Status on_manifest(ByteView encoded) {
@@ -266,7 +275,7 @@ class RemoteHandle : public engine::Handle {
   net::FetchProgress progress_;
   bool is_ready_ = false, is_seeded_ = false, is_copying_ = false;
   std::optional<Error> lost_;
-  net::Timer refusal_timer_{loop_, [this] { check(agent_gone()); }};
+  net::Timer channel_timer_{loop_, [this] { check_channel(); }};
   std::stop_source stop_;
   engine::Lifetime jobs_, lifetime_;
 };

@@ -5,7 +5,6 @@
 #include <nlohmann/json.hpp>
 
 #include "content/pasted_link.h"
-#include "node/own_address.h"
 
 namespace p2p::agent {
 namespace {
@@ -43,7 +42,7 @@ nlohmann::json request_json(const engine::Request& request, const std::vector<La
                          {"detach", request.detach}};
   if (const auto* const given = std::get_if<Link>(&request.source)) {
     Link link = *given;
-    net::add_addresses(link.trackers, request.trackers);
+    add_addresses(link.trackers, request.trackers);
     json["link"] = link.to_string();
   } else if (const auto* const url = std::get_if<engine::UrlSource>(&request.source)) {
     json["url"] = url->url;

@@ -211,6 +211,11 @@ void ReadClient::cancel(Read read) {
   state_->pending.erase(read);
 }
 
+bool ReadClient::has_ended() const {
+  const std::lock_guard lock(state_->mutex);
+  return state_->has_ended;
+}
+
 void ReadClient::close() { shutdown(state_->socket.get(), SHUT_RDWR); }
 
 }  // namespace p2p::agent

@@ -50,6 +50,7 @@ class ReadClient : public ByteSource {
   void read(Read read, std::uint64_t offset, std::size_t bytes, Done done) override;
   void cancel(Read read) override;
   void close();
+  bool has_ended() const;
 
  private:
   struct State;

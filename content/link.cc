@@ -103,4 +103,11 @@ std::string Link::to_string() const {
   return text;
 }
 
+void add_addresses(std::vector<HostPort>& addresses, const std::vector<HostPort>& more) {
+  for (const HostPort& address : more)
+    if (addresses.size() < kMaxLinkAddresses &&
+        std::find(addresses.begin(), addresses.end(), address) == addresses.end())
+      addresses.push_back(address);
+}
+
 }  // namespace p2p

@@ -38,4 +38,7 @@ struct Link {
 // The content's id as links spell it.
 std::string link_text_of(const ContentId& content);
 
+// Adds those of `more` that are not there yet, up to kMaxLinkAddresses in all.
+void add_addresses(std::vector<HostPort>& addresses, const std::vector<HostPort>& more);
+
 }  // namespace p2p

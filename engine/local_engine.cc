@@ -182,6 +182,7 @@ Status LocalEngine::detach(Transfer& transfer, const std::shared_ptr<Consumer>& 
   Request request = consumer->request;
   Holding record;
   record.detached_parts = transfer.entry().holding.detached_parts;
+  std::erase(record.detached_parts, request.part);
   record.detached_parts.push_back(request.part);
   if (encode_holding(record).size() > kMaxDetachedPatternBytes) {
     if (transfer.entry().holding.is_transient && !transfer.consumers().any())
@@ -199,6 +200,9 @@ Status LocalEngine::detach(Transfer& transfer, const std::shared_ptr<Consumer>& 
     if (why.code == ErrorCode::kUsage) net::log_warn("a detached fetch has failed: " + why.message);
   };
   consumer->content = transfer.entry().holding.content;
+  // The new request replaces an equal one, so that a cron job does not pile them up.
+  for (const auto& other : transfer.consumers().all())
+    if (other->request.detach && other->request.part == request.part) other->complete({});
   transfer.attach(std::make_shared<Consumer>(context_.loop, std::move(request), std::move(events)));
   transfer.save([consumer](const Status& saved) {
     saved ? consumer->complete({}) : consumer->fail(saved.error());

@@ -118,10 +118,10 @@ net::DownloadConfig Network::download_config(const Holding& holding) const {
 Link Network::link_of(const Holding& holding) const {
   Link link{holding.content, config_.trackers, addresses(), {}, {}};
   if (holding.has_link_secret) link.secret = holding.psk;
-  net::add_addresses(link.trackers, holding.trackers);
-  net::add_addresses(link.seeders, holding.seeders);
+  add_addresses(link.trackers, holding.trackers);
+  add_addresses(link.seeders, holding.seeders);
   if (config_.gossip) link.members = net::member_addresses(*node_->gossip(), config_.gossip->join);
-  net::add_addresses(link.members, holding.members);
+  add_addresses(link.members, holding.members);
   return link;
 }
 

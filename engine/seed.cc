@@ -6,7 +6,6 @@
 #include "absl/strings/str_join.h"
 #include "engine/network.h"
 #include "net/log.h"
-#include "node/own_address.h"
 
 namespace p2p::engine {
 namespace {
@@ -44,7 +43,7 @@ Result<Link> Seed::start() {
                                  [&](const Result<Link>& own) {
                                    link.content = own->content;
                                    link.members = own->members;
-                                   net::add_addresses(link.seeders, own->seeders);
+                                   add_addresses(link.seeders, own->seeders);
                                  }));
   swarm_ = engine_.contents().get(link.content)->swarm();
   if (const std::size_t length = link.to_string().size(); length > kMaxLinkBytes)

@@ -12,7 +12,6 @@
 #include "engine/in_place.h"
 #include "engine/network.h"
 #include "net/log.h"
-#include "node/own_address.h"
 #include "storage/scan.h"
 
 namespace p2p::engine {
@@ -161,7 +160,7 @@ Holding Seeder::holding_for(const SeedRequest& request, const Manifest& manifest
     holding.seeders = request.link->seeders;
     holding.members = request.link->members;
   }
-  net::add_addresses(holding.trackers, request.trackers);
+  add_addresses(holding.trackers, request.trackers);
   holding.name = manifest.name;
   holding.bytes = manifest.layout().total_bytes;
   holding.pinned = before.holding.pinned;

@@ -10,7 +10,6 @@
 #include "engine/cache/cache.h"
 #include "engine/network.h"
 #include "net/log.h"
-#include "node/own_address.h"
 #include "storage/scan.h"
 
 namespace p2p::engine {
@@ -98,11 +97,11 @@ bool Transfer::adopt(const Request& request) {
       holding.trackers = holding.seeders = holding.members = {};
     }
     if (holding.psk != psk) return false;
-    net::add_addresses(holding.trackers, link->trackers);
-    net::add_addresses(holding.seeders, link->seeders);
-    net::add_addresses(holding.members, link->members);
+    add_addresses(holding.trackers, link->trackers);
+    add_addresses(holding.seeders, link->seeders);
+    add_addresses(holding.members, link->members);
   }
-  net::add_addresses(holding.trackers, request.trackers);
+  add_addresses(holding.trackers, request.trackers);
   const bool has_more = holding.trackers != before.trackers || holding.seeders != before.seeders;
   return !holding.blob && (holding.psk != before.psk ||
                            (has_more && attempt_ && !attempt_->download().is_hopeful()));

@@ -43,11 +43,4 @@ std::vector<HostPort> member_addresses(const GossipService& gossip,
   return addresses;
 }
 
-void add_addresses(std::vector<HostPort>& addresses, const std::vector<HostPort>& more) {
-  for (const HostPort& address : more)
-    if (addresses.size() < kMaxLinkAddresses &&
-        std::find(addresses.begin(), addresses.end(), address) == addresses.end())
-      addresses.push_back(address);
-}
-
 }  // namespace p2p::net

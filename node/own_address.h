@@ -21,7 +21,4 @@ void warn_without_network(const std::vector<HostPort>& advertised, const Endpoin
 std::vector<HostPort> member_addresses(const GossipService& gossip,
                                        const std::vector<HostPort>& join);
 
-// Adds those of `more` that are not there yet, up to kMaxLinkAddresses in all.
-void add_addresses(std::vector<HostPort>& addresses, const std::vector<HostPort>& more);
-
 }  // namespace p2p::net

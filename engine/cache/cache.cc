@@ -100,7 +100,7 @@ void Cache::save(const CacheEntry& entry, OnDone done) {
   if (entry.is_unknown || (!keeps_records_ && !entry.holding.blob))
     return change(nullptr, std::move(done));
   Holding holding = entry.holding;
-  if (!keeps_records_) holding.psk = open_blob_key();
+  if (!keeps_records_) holding.psk = Secret::random();
   change([holding](const Catalog& catalog) { return catalog.save(holding); }, std::move(done));
 }
 

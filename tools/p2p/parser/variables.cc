@@ -17,9 +17,8 @@ bool is_one_of(const std::string& flag, std::initializer_list<const char*> flags
 
 // Flags of a fetch or seed that an agent does not take from a command.
 bool is_for_own_process(const std::string& flag) {
-  return is_one_of(flag,
-                   {"--listen", "--gossip", "--join", "--cluster-key", "--advertise", "--from",
-                    "--up-limit", "--down-limit", "--peer-up-limit", "--peer-down-limit"});
+  return is_one_of(flag, {"--listen", "--gossip", "--join", "--cluster-key", "--advertise",
+                          "--up-limit", "--down-limit", "--peer-up-limit", "--peer-down-limit"});
 }
 
 bool is_for_agent(const std::string& flag) {
