@@ -10,8 +10,8 @@
 namespace p2p::engine {
 namespace {
 
-// Maximum number of waiting reads that get priority at once.
-constexpr std::size_t kMaxUrgent = 64;
+// Maximum number of awaited chunks that get priority at once.
+constexpr std::size_t kMaxUrgent = 512;
 // Bounds Need::used while nobody collects it.
 constexpr std::size_t kMaxUsed = 4096;
 constexpr Duration kPressingTime = std::chrono::milliseconds(50);
@@ -209,9 +209,12 @@ Reader::Need Reader::need(bool read_ahead) {
     if (chunk < have_.size() && std::ranges::find(need.chunks, chunk) == need.chunks.end())
       need.chunks.push_back(chunk);
   };
-  for (const auto& [read, one] : waiting_)
-    if (need.chunks.size() < kMaxUrgent && now - one.since >= config_.priority_delay)
-      add(have_.next_clear(one.first));
+  for (const auto& [read, one] : waiting_) {
+    if (now - one.since < config_.priority_delay) continue;
+    for (ChunkIndex chunk = one.first; chunk <= one.last && need.chunks.size() < kMaxUrgent;
+         ++chunk)
+      if (!have_.test(chunk)) add(chunk);
+  }
   if (read_ahead) {
     for (const ChunkIndex chunk : ahead_.next(have_, now))
       if (selected_.size() == 0 || selected_.test(chunk)) add(chunk);

@@ -227,3 +227,9 @@ TEST_CASE("A delayed read gets priority by the time of its first poll") {
   }
   CHECK(reader->need(false).chunks == std::vector<ChunkIndex>{4});
 }
+
+TEST_CASE("All missing chunks of a waiting read are needed at once") {
+  Fixture some({2});
+  auto large = some.read(kChunk, 4 * kChunk), later = some.read(8 * kChunk, 10);
+  CHECK(some.reads->need(false).chunks == std::vector<ChunkIndex>{1, 3, 4, 8});
+}
