@@ -256,7 +256,8 @@ void Swarm::make_way(Time now) {
     return chunk < taken_.size() && !taken_.test(chunk);
   });
   for (const auto& neighbour : neighbours_) {
-    std::uint64_t bytes = 0;  // that come before the end of the ask
+    if (!neighbour->ready) continue;  // its chunks are not known yet
+    std::uint64_t bytes = 0;          // that come before the end of the ask
     for (const Ask& ask : neighbour->asks)
       if (!ask.cancelled) bytes += bytes_left(ask);
     const bool is_next_there = next != reading_.end() && neighbour->have.test(*next);

@@ -163,6 +163,15 @@ TEST_CASE("On demand all is completed when the last chunk was read") {
   CHECK(probe.all<Completed>().size() == 1);
 }
 
+TEST_CASE("A read may begin before a new neighbour has listed its chunks") {
+  Probe probe(10, Bitfield(10));
+  probe.swarm.on_connected(1, PeerId(), false, probe.now);
+  probe.swarm.set_reading({7}, probe.now, true);
+  probe.say(1, Chunks{Bitfield(10, true)});
+  REQUIRE(probe.said<Request>(1).size() == 1);
+  CHECK(probe.said<Request>(1)[0].chunk == 7);
+}
+
 TEST_CASE("What was asked for makes way for a chunk that somebody waits for") {
   Probe probe(20, Bitfield(20));
   Bitfield most(20, true);
