@@ -103,6 +103,7 @@ class RemoteHandle : public engine::Handle {
 
   Status on_event(const nlohmann::json& event) {
     const std::string name = event.at("event");
+    silence_ = {};
     token_ = event.value("token", token_);
     content_ = id_of_hex<ContentId>(event.value("id", "")).value_or(content_);
     if (name == "progress") return on_progress(event);
@@ -138,13 +139,20 @@ class RemoteHandle : public engine::Handle {
 
   Status on_read_channel(OpenChannel channel) {
     if (request_.reads) bytes_ = std::make_shared<ReadClient>(std::move(channel.socket));
-    if (bytes_) channel_timer_.arm(net::Loop::now() + kChannelCheck);
+    channel_timer_.arm(net::Loop::now() + kChannelCheck);
     return on_manifest(channel.greeting);
   }
 
-  // For a channel that was refused or has ended while the request's own connection says nothing.
+  // Notices an agent that hangs, and a channel that was refused or has ended alone. The silence is
+  // counted in checks, so that it does not grow while this process is stopped.
   void check_channel() {
-    if (!bytes_ || bytes_->has_ended()) return check(agent_gone());
+    if (!manifest_ || (bytes_ && bytes_->has_ended())) return check(agent_gone());
+    if (!connection_ || (is_ready_ && !bytes_)) return;
+    if (request_.timeout > Duration::zero() &&
+        silence_ >= std::max(request_.timeout, kResponseTimeout))
+      return check(agent_hangs());
+    if (silence_ == Duration::zero()) connection_->send({{"ping", true}});
+    silence_ += kChannelCheck;
     channel_timer_.arm(net::Loop::now() + kChannelCheck);
   }
 
@@ -275,6 +283,7 @@ class RemoteHandle : public engine::Handle {
   net::FetchProgress progress_;
   bool is_ready_ = false, is_seeded_ = false, is_copying_ = false;
   std::optional<Error> lost_;
+  Duration silence_{0};
   net::Timer channel_timer_{loop_, [this] { check_channel(); }};
   std::stop_source stop_;
   engine::Lifetime jobs_, lifetime_;

@@ -12,6 +12,9 @@
 namespace p2p::agent {
 namespace {
 
+// Longer than kResponseTimeout, since no --patience can extend it.
+constexpr Duration kStatusTimeout = std::chrono::seconds(30);
+
 Result<nlohmann::json> decode_event(std::optional<std::string_view> line) {
   if (!line)
     return Error{ErrorCode::kUnreachable,
@@ -22,6 +25,12 @@ Result<nlohmann::json> decode_event(std::optional<std::string_view> line) {
 }
 
 }  // namespace
+
+Error agent_hangs() {
+  return {ErrorCode::kUnreachable,
+          "the agent does not respond: is it stopped, or does its disk hang? --no-agent works "
+          "without it"};
+}
 
 Connection::Connection(net::Loop& loop, Fd socket, OnEvent on_event)
     : lines_(
@@ -86,6 +95,11 @@ Result<nlohmann::json> Client::ask(
                last = event;
                loop.stop();
              }));
+  net::Timer timeout(loop, [&] {
+    last = agent_hangs();
+    loop.stop();
+  });
+  if (!status_) timeout.arm(net::Loop::now() + kStatusTimeout);
   loop.run();
   return last;
 }

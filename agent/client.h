@@ -30,6 +30,10 @@ class Connection {
   net::LineClient lines_;
 };
 
+// An agent that is silent for this long counts as hanging.
+inline constexpr Duration kResponseTimeout = std::chrono::seconds(10);
+Error agent_hangs();
+
 // Cheap to copy; holds no connection.
 class Client {
  public:

@@ -12,6 +12,7 @@
 //                      ready: id, name, bytes, data, manifest     `data` is empty for a partial
 //                      entry The connection is the handle. A detached fetch ends with "done"
 //                      instead.
+//                      pong, for each further line {"ping": true}
 //   read, supply       none: the connection becomes a read channel (agent/read_channel.h)
 //   seed               progress: bytes_hashed; done: link, notes, in_store
 //   status, list, find, link, pin, unpin, rm, gc      done

@@ -44,6 +44,12 @@ class FetchSession : public Session {
     return {};
   }
 
+  Status on_message(const nlohmann::json& message) override {
+    if (!message.contains("ping")) return Session::on_message(message);
+    send("pong", {});
+    return {};
+  }
+
   void on_supply_channel(Fd socket) {
     if (handle_ || !send_greeting(socket, {})) return;
     older_ = std::make_shared<ReadClient>(std::move(socket), kOlderReadTimeout);

@@ -66,7 +66,7 @@ void Consumer::open(const SwarmId& swarm, std::shared_ptr<const Manifest> manife
   if (request.reads && request.demand != Demand::kManifest)
     reader_ = std::make_shared<Reader>(
         Reader::Config{manifest_->layout(), net::Loop::now, std::move(on_need),
-                       blob && !has_handle_ ? kMirrorPriorityDelay : Duration::zero(),
+                       blob && !has_handle_ ? kMirrorPriorityDelay : Duration::zero(), !has_handle_,
                        chunks.value_or(Bitfield())});
   // The copy of the reader keeps is_holding() true until the event is delivered.
   post([reader = reader_](const Events& events) {

@@ -80,6 +80,9 @@ class RetriedReads : public ByteSource, public std::enable_shared_from_this<Retr
   void finish(Read read, const Result<ByteView>& got) {
     std::unique_lock lock(mutex_);
     const auto found = pending_.extract(read);
+    if (found && !got && !is_closed_ &&
+        std::exchange(last_failure_, got.error().message) != got.error().message)
+      net::log_warn("a read fails: " + last_failure_);
     lock.unlock();
     if (found) found.mapped().done(got);
   }
@@ -87,6 +90,7 @@ class RetriedReads : public ByteSource, public std::enable_shared_from_this<Retr
   std::mutex mutex_;
   std::shared_ptr<ByteSource> source_;
   std::map<Read, Pending> pending_;
+  std::string last_failure_;
   bool is_closed_ = false;
 };
 

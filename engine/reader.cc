@@ -115,7 +115,7 @@ Status Reader::copy(const ChunkReader& store, std::uint64_t offset, MutableBytes
 
 void Reader::log_failure(const Error& why) {
   const std::lock_guard lock(mutex_);
-  if (std::exchange(last_failure_, why.message) != why.message)
+  if (config_.logs_failures && std::exchange(last_failure_, why.message) != why.message)
     net::log_warn("a read fails: " + why.message);
 }
 

@@ -27,6 +27,7 @@ class Reader : public ByteSource, public std::enable_shared_from_this<Reader> {
     std::function<void()> on_need = nullptr;
     // A read gets priority only after it has waited this long.
     Duration priority_delay{0};
+    bool logs_failures = true;
     Bitfield selected = {};  // read-ahead stays within these chunks, unless its size is 0
   };
   explicit Reader(Config config);

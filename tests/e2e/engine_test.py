@@ -308,6 +308,18 @@ class Mounts(Scenario):
     def test_a_mount_survives_a_killed_agent(self):
         self.check_restart(signal.SIGKILL)
 
+    def test_reads_fail_while_the_agent_hangs_and_work_afterwards(self):
+        self.serve_folder()
+        mount = self.host.start_agent().mount(self.link, self.at, "--on-demand", "--patience", "3")
+        self.host.agent.process.send_signal(signal.SIGSTOP)
+        try:
+            self.assertIsInstance(self.background.submit((self.at / "a.bin").read_bytes).exception(DEADLINE), OSError)
+        finally:
+            self.host.agent.process.send_signal(signal.SIGCONT)
+        mount.wait_line(mount.err, lambda line: "a read fails: the agent does not respond" in line)
+        mount.wait_line(mount.err, lambda line: "reconnected" in line)
+        self.assert_files(self.source, self.at)
+
     def test_a_mount_larger_than_the_store_evicts_and_leaves_room_for_a_fetch(self):
         def check_size():
             self.assertLessEqual(self.host.bytes_on_disk(samples(self.source)), 12 * MIB)
