@@ -140,7 +140,13 @@ Result<ContentId> LocalEngine::content_of(const Request& request) const {
 }
 
 Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
-  const Request& request = consumer->request;
+  Request& request = consumer->request;
+  // While the old copy of an unversioned URL is in use, the new one gets another entry.
+  for (auto* url = std::get_if<BlobSource>(&request.source); url != nullptr && !url->resumes;) {
+    Transfer* const old = contents_.get(blob_id(url->digest, url->kind()));
+    if (old == nullptr || !old->entry().is_complete() || !old->consumers().any()) break;
+    url->digest = sha256_of(url->digest.view());
+  }
   P2P_CHECK(!request.target || !context_.cache);
   if (stopping()) return context_.stopping_error();
   P2P_ASSIGN(const ContentId id, content_of(request));

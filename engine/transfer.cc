@@ -309,7 +309,7 @@ void Transfer::download(bool is_new) {
          "tracker by --tracker, or a member of the cluster by --join"});
   unhost();
   if (entry_.is_complete()) {  // a repair
-    if (!consumers_.any(awaits_result)) add_detached({});
+    if (!consumers_.selection().whole) add_detached({});
     holding.state = State::kWanted;
     save();
   }

@@ -92,6 +92,16 @@ class Commands(Scenario):
 
 
 class Parts(Scenario):
+    def test_a_part_that_finds_damage_repairs_the_whole_content(self):
+        self.serve_folder()
+        self.host.start_agent().run("fetch", self.link, "--store-only", "--pin")
+        stored = next(self.host.folder.glob("store/contents/*/data/b.bin"))
+        stored.chmod(0o644)
+        stored.write_bytes(bytes(stored.stat().st_size))
+        self.host.run("fetch", self.link, "-o", self.got, "--only", "a.bin")
+        wait_until(lambda: self.host.listed()["data"]["state"] == "complete", "the content is whole again")
+        self.assert_files(self.source, stored.parent)
+
     def test_two_parts_at_once_share_one_entry(self):
         self.serve_folder(2 * MIB, hold_at=MIB)
         self.host.start_agent()
@@ -319,6 +329,14 @@ class Mounts(Scenario):
         mount.wait_line(mount.err, lambda line: "a read fails: the agent does not respond" in line)
         mount.wait_line(mount.err, lambda line: "reconnected" in line)
         self.assert_files(self.source, self.at)
+
+    def test_a_url_without_a_version_is_read_again_while_it_is_mounted(self):
+        source = self.random_file("source/file.bin", MIB)
+        origin, url = self.serve_url(source, etag=False)
+        self.host.start_agent().mount(url, self.at)
+        self.host.run("fetch", url, "-o", self.got)
+        self.assert_same(source, self.got)
+        self.assertGreaterEqual(origin.sent, 2 * MIB)
 
     def test_a_mount_larger_than_the_store_evicts_and_leaves_room_for_a_fetch(self):
         def check_size():
