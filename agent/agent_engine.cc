@@ -45,6 +45,7 @@ Result<OpenChannel> open_channel(const std::filesystem::path& path, const char* 
 Status check_version(const Client& client, const engine::Request& request) {
   nlohmann::json json = request_json(request);
   json.erase("trackers");
+  json.erase("local_copy");  // it serves from its store instead
   if (request.target) json.erase("only"), json.erase("except");
   return client.understands(json);
 }

@@ -63,7 +63,8 @@ nlohmann::json request_json(const engine::Request& request, const std::vector<La
   for (const Layout& layout : older)
     json["older"].push_back({{"bytes", layout.total_bytes}, {"chunk_bytes", layout.chunk_bytes}});
   if (const auto& copy = request.local_copy)
-    json["local_copy"] = {{"path", copy->path.string()}, {"name", copy->name}};
+    json["local_copy"] = {
+        {"path", copy->path.string()}, {"name", copy->name}, {"manifest", copy->manifest.string()}};
   return json;
 }
 
@@ -78,7 +79,8 @@ Result<engine::Request> request_of(const nlohmann::json& json) {
   request.demand = static_cast<engine::Demand>(demand - kDemands.begin());
   request.reads = field<bool>(json, "reads");
   if (const auto copy = json.find("local_copy"); copy != json.end()) {
-    request.local_copy = {copy->at("path").get<std::string>(), copy->at("name").get<std::string>()};
+    request.local_copy = {copy->at("path").get<std::string>(), copy->at("name").get<std::string>(),
+                          copy->value("manifest", "")};
     if (!request.local_copy->path.is_absolute())
       return Error{ErrorCode::kUsage, "the path of a local copy must be absolute"};
   }

@@ -101,11 +101,13 @@ void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
   const auto* const link = std::get_if<Link>(&request.source);
   if (link == nullptr || !request.local_copy || !content_of(request)) return attach(consumer);
   const Transfer* const known = contents_.get(link->content);
-  if (known != nullptr && known->entry().is_complete() && known->step() != Step::kIdle)
+  if (known != nullptr && known->entry().is_complete() && known->step() != Step::kIdle &&
+      known->entry().problem.kind == Problem::Kind::kNone)
     return attach(consumer);
   SeedRequest seed{request.local_copy->path, *link, request.trackers, std::nullopt,
                    request.local_copy->name};
   seed.is_transient = true;
+  seed.manifest = request.local_copy->manifest;
   seeder_.seed(std::move(seed), [this, consumer](const Result<Link>& seeded) {
     if (!seeded && !context_.cache) return consumer->fail(seeded.error());
     if (!seeded) net::log_warn(seeded.error().message + "; fetching the content from peers");

@@ -74,6 +74,8 @@ struct Target {
 struct LocalCopy {
   std::filesystem::path path;  // absolute
   std::string name;            // of the content; empty: that of the path
+  // A file with the encoded manifest, if there is one. With it, files that were added do no harm.
+  std::filesystem::path manifest = {};
 };
 
 // Opens older versions of a content. Called on a worker thread.

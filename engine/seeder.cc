@@ -12,6 +12,7 @@
 #include "engine/in_place.h"
 #include "engine/network.h"
 #include "net/log.h"
+#include "os/private_file.h"
 #include "storage/scan.h"
 
 namespace p2p::engine {
@@ -44,17 +45,30 @@ struct Scanned {
   Bytes encoded;
 };
 
-Result<Scanned> scan_for(const SeedRequest& request, ScanOptions options) {
-  // A link does not say its chunk size, and a local copy comes without one: all are tried then.
-  for (std::uint32_t next = kMinChunkBytes;; next *= 2) {
-    P2P_ASSIGN(Scan scan, scan_path(request.path, options));
-    Bytes encoded = encode_manifest(*scan.manifest);
-    if (!request.link || request.link->content == content_id_of(encoded))
-      return Scanned{std::move(scan), std::move(encoded)};
-    if (!request.is_transient || next > kMaxChunkBytes)
-      return Error{ErrorCode::kCorrupt, request.path.string() + " is not what the link names"};
-    options.chunk_bytes = next;
-  }
+Result<Scanned> check_against(ByteView encoded, const std::filesystem::path& path,
+                              const HashJob& job) {
+  P2P_ASSIGN(Manifest manifest, decode_manifest(encoded));
+  Scanned checked{{std::make_shared<const Manifest>(std::move(manifest))},
+                  Bytes(encoded.begin(), encoded.end())};
+  Scan& scan = checked.scan;
+  // The stamps come first, so that a change during the check is noticed later.
+  P2P_ASSIGN(const auto before, FileSet::open(scan.manifest, path, FileSet::Mode::kRead));
+  P2P_ASSIGN(auto stamps, before->take_stamps());
+  P2P_ASSIGN(scan.files, open_checked_source(scan.manifest, path, job));
+  scan.record = {scan.manifest->chunk_bytes, std::move(stamps), scan.manifest->chunk_hashes};
+  return checked;
+}
+
+Result<Scanned> scan_for(const SeedRequest& request, const ScanOptions& options) {
+  if (request.link && !request.manifest.empty())
+    if (const auto kept = read_whole_file(request.manifest, kMaxManifestBytes);
+        kept && content_id_of(bytes_of(*kept)) == request.link->content)
+      return check_against(bytes_of(*kept), request.path, options.job);
+  P2P_ASSIGN(Scan scan, scan_path(request.path, options));
+  Bytes encoded = encode_manifest(*scan.manifest);
+  if (request.link && request.link->content != content_id_of(encoded))
+    return Error{ErrorCode::kCorrupt, request.path.string() + " is not what the link names"};
+  return Scanned{std::move(scan), std::move(encoded)};
 }
 
 }  // namespace
@@ -216,6 +230,11 @@ void Seeder::on_path_checked(const ContentId& id, Problem found) {
     absl::StrAppend(&found.text, ": put it back, or forget it by `p2p rm ", id.hex().substr(0, 12),
                     "`");
     problem = std::move(found);
+    // A durable handle is reopened then, and offers its own copy.
+    transfer->consumers().fail({ErrorCode::kUnreachable, problem.text}, [&](const Consumer& each) {
+      return each.request.local_copy &&
+             each.request.local_copy->path != transfer->entry().holding.source;
+    });
   } else if (problem.kind == Kind::kMissing || problem.kind == Kind::kChanged ||
              problem.kind == Kind::kNoAnswer) {
     problem = {};

@@ -25,6 +25,7 @@ struct SeedRequest {
   std::string name;  // of the content; empty: that of the path
   bool rehash = false;
   bool is_transient = false;  // the caller attaches a consumer, and the seeding ends with that
+  std::filesystem::path manifest = {};  // see LocalCopy
   // Called on the hashing threads.
   std::function<void(std::uint64_t done_bytes, std::uint64_t total_bytes)> on_progress = nullptr;
   // Warnings about the path, a sentence each.

@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "agent/agent_engine.h"
 #include "base/hex_id.h"
 #include "base/units.h"
 #include "net/log.h"
@@ -16,7 +15,7 @@ namespace p2p::release {
 namespace {
 
 constexpr const char* kRecords = ".records";
-constexpr const char* kNameSuffix = ".name";
+constexpr const char* kManifestSuffix = ".manifest";
 // The backoff is long because each attempt may hash the whole release.
 constexpr Duration kFirstRetry = std::chrono::seconds(2);
 constexpr Duration kLastRetry = std::chrono::hours(6);
@@ -49,11 +48,19 @@ void ReleaseSeeder::update(const VerifiedRecord& newest) {
 
 void ReleaseSeeder::adopt(std::unique_ptr<engine::Handle> fetch, const VerifiedRecord& newest) {
   const ContentId id = fetch->content();
-  const std::string name = fetch->manifest()->name;
+  if (!folder_.has(id)) return;  // a part, which only an agent serves
+  save_manifest(*fetch);
   entries_[id].fetch = std::move(fetch);
   serve(id, newest);
-  if (name.size() <= kMaxContentNameBytes) return;
-  const Status saved = write_private_file(file_of(id, kNameSuffix), name, Replace::kYes);
+}
+
+void ReleaseSeeder::save_manifest(const engine::Handle& handle) {
+  if (!handle.manifest()) return;
+  const std::filesystem::path file = file_of(handle.content(), kManifestSuffix);
+  const std::string encoded(text_of(encode_manifest(*handle.manifest())));
+  if (const auto kept = read_whole_file(file, kMaxManifestBytes); kept && *kept == encoded) return;
+  Status saved = make_folder(file.parent_path(), 0700);
+  if (saved) saved = write_private_file(file, encoded, Replace::kYes);
   if (!saved) net::log_warn(saved.error().message);
 }
 
@@ -92,15 +99,12 @@ void ReleaseSeeder::serve(const ContentId& id, const VerifiedRecord& newest) {
 void ReleaseSeeder::open(Entry& entry) {
   const Release& release = *entry.release;
   engine::Request request{release.link(link_), backend_.trackers};
-  request.local_copy = {folder_.path_of(release.content), release.content_name};
-  if (const auto name = read_whole_file(file_of(release.content, kNameSuffix), NAME_MAX))
-    request.local_copy->name = *name;
-  // An agent of an earlier version serves the pinned copy in its store.
-  if (backend_.uses_agent && !agent::AgentEngine::supports(*backend_.agent, request))
-    request.local_copy.reset();
+  request.local_copy = {folder_.path_of(release.content), release.content_name,
+                        file_of(release.content, kManifestSuffix)};
   engine::Events events;
   events.on_complete = [this, &entry](const net::FetchProgress&) {
     entry.fetch.reset();
+    save_manifest(*entry.durable);
     net::log_info(absl::StrCat("serving release ", entry.release->number, " of ", link_.name));
   };
   events.on_failed = [this, &entry](const Error& why) { on_failed(entry, why); };
@@ -115,6 +119,13 @@ void ReleaseSeeder::on_failed(Entry& entry, const Error& why) {
                              ": ", why.message, ". Next try in ",
                              format_duration(entry.retry_delay)));
   entry.durable.reset();
+  // The folder of an earlier version has no manifests. Peers may have the one that the retry needs.
+  std::error_code ignored;
+  if (std::filesystem::exists(file_of(entry.release->content, kManifestSuffix), ignored)) return;
+  engine::Request request{
+      entry.release->link(link_), backend_.trackers, {}, engine::Demand::kManifest};
+  entry.durable = engine::open_durable(loop_, backend_.engine, std::move(request),
+                                       {[this, &entry] { save_manifest(*entry.durable); }});
 }
 
 }  // namespace p2p::release

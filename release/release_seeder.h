@@ -1,8 +1,8 @@
 // ReleaseSeeder: serves every release that a follower's folder keeps, by holding a handle on each.
 //
 // Serving a release needs the secret of its link, but a name lists only its latest releases. So
-// FOLDER/.records/ID stores a signed record that lists the release. If the content's name is too
-// long for a record, it is stored in ID.name.
+// FOLDER/.records/ID stores a signed record that lists the release. ID.manifest lets it be
+// verified even if the application has added files.
 #pragma once
 
 #include <map>
@@ -35,6 +35,7 @@ class ReleaseSeeder {
 
   std::optional<Release> remember(const ContentId& id, const VerifiedRecord& newest);
   std::filesystem::path file_of(const ContentId& id, const char* suffix = "") const;
+  void save_manifest(const engine::Handle& handle);
   void forget_removed();
   void serve(const ContentId& id, const VerifiedRecord& newest);
   void open(Entry& entry);

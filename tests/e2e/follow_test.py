@@ -132,6 +132,15 @@ class WithAgents(Fleet):
         self.publish(self.build(2))
         self.logged(follower, "release 2 of app is current")
 
+    def test_a_follower_serves_its_copy_once_the_published_path_is_gone(self):
+        self.agent("ci")
+        build = self.build(1)
+        link = self.publish(build)
+        self.logged(self.start("follow", link, "--into", "srv", env=self.on("ci")), "serving release 1")
+        moved = build.rename(self.folder / "moved")
+        self.until(lambda: "srv" in self.finish("list", "--json", env=self.on("ci")).json_lines()[0]["source"])
+        self.assert_served(link, moved, *self.key)
+
     def test_agents_keep_a_name_by_gossip(self):
         first = f"127.0.0.1:{free_port()}"
         self.network = ()
@@ -175,6 +184,17 @@ class WithoutAnAgent(Fleet):
 
     def follow(self, link, *flags, **env):
         return self.start("follow", link, "--into", "srv", *self.key, *flags, env=NO_AGENT | env)
+
+    def test_a_release_is_served_although_its_application_has_added_a_file(self):
+        build = self.build(1)
+        publisher, link = self.publish(build)
+        follower = self.follow(link)
+        self.logged(follower, "release 1 of app is current")
+        follower.stop()
+        publisher.stop(signal.SIGKILL)
+        self.random_file("srv/current/app.log", 100)
+        self.logged(self.follow(link), "serving release 1")
+        self.assert_served(link, build, *self.key)
 
     def test_every_kept_release_is_served_after_a_restart_even_if_no_longer_listed(self):
         self.key = ()  # so each release has a secret of its own
