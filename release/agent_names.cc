@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "absl/strings/escaping.h"
+#include "content/link.h"
 #include "release/name_client.h"
 #include "release/records.h"
 
@@ -244,8 +245,9 @@ class NameService::Session : public agent::Session {
   Relay& relay_;
 };
 
-NameService::NameService(net::Loop& loop, Keyring keys)
-    : state_(std::make_shared<State>(loop, std::move(keys))) {}
+NameService::NameService(net::Loop& loop, Keyring keys,
+                         std::function<std::vector<HostPort>()> members)
+    : state_(std::make_shared<State>(loop, std::move(keys))), members_(std::move(members)) {}
 
 void NameService::set_keys(const Keyring& keys) {
   state_->keys = keys;
@@ -255,11 +257,13 @@ void NameService::set_keys(const Keyring& keys) {
 
 agent::Service NameService::service() {
   return [this](const json& encoded, agent::Tell tell) -> std::unique_ptr<agent::Session> {
-    const auto request = decode_request(encoded);
+    auto request = decode_request(encoded);
     if (!request) {
       tell(request.error());
       return nullptr;
     }
+    // The members in a link are only ways into the cluster, and may be gone.
+    if (!request->link.members.empty()) add_addresses(request->link.members, members_());
     return std::make_unique<Session>(
         state_, state_->relays.emplace_back(state_->loop, state_->keys, *request, std::move(tell)));
   };

@@ -28,7 +28,8 @@ OpenSession sessions_through(agent::Client agent);
 // Must be destroyed before the loop. Its sessions may outlive it.
 class NameService {
  public:
-  NameService(net::Loop& loop, Keyring keys);
+  // `members` gives those of the agent's own cluster.
+  NameService(net::Loop& loop, Keyring keys, std::function<std::vector<HostPort>()> members);
 
   void set_keys(const Keyring& keys);
   // For Control::serve(kNameOp, ...).
@@ -38,6 +39,7 @@ class NameService {
   struct State;
   class Session;
   std::shared_ptr<State> state_;
+  std::function<std::vector<HostPort>()> members_;
 };
 
 }  // namespace p2p::release

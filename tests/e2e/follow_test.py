@@ -144,7 +144,7 @@ class WithAgents(Fleet):
     def test_agents_keep_a_name_by_gossip(self):
         first = f"127.0.0.1:{free_port()}"
         self.network = ()
-        self.agent("ci", "--gossip", first)
+        publisher = self.agent("ci", "--gossip", first)
         self.agent("web", "--gossip", "127.0.0.1:0", "--join", first)
         link = self.publish(self.build(1))
         self.assertIn(f"/j={first}", link)
@@ -153,6 +153,8 @@ class WithAgents(Fleet):
         self.until(lambda: self.states(link) == ["current"])
         self.assertEqual(self.publish(self.build(2)), link)
         self.logged(follower, "release 2 of app is current")
+        publisher.stop()  # the only member that the link names
+        self.assertEqual(self.finish("releases", link, "--json", env=self.on("web")).json_lines()[-1]["number"], 2)
 
     def test_a_name_at_an_open_tracker_is_read_beside_an_agent_with_a_key(self):
         self.agent("ci")

@@ -26,13 +26,16 @@ class KeyFileNameClient : public release::NameClient {
   net::KeyFileWatch watch_;
 };
 
-Result<release::OpenSession> direct_sessions(const std::string& key_file) {
-  P2P_ASSIGN(const Keyring keys, read_cluster_keys(key_file));
-  return release::OpenSession([key_file, keys](net::Loop& loop, release::SessionRequest request,
-                                               release::SessionEvents events) {
-    return std::make_unique<KeyFileNameClient>(loop, key_file, keys, std::move(request),
-                                               std::move(events));
-  });
+Result<release::OpenSession> direct_sessions(const NetworkOptions& options) {
+  P2P_ASSIGN(const Keyring keys, read_cluster_keys(options.cluster_key));
+  P2P_ASSIGN(const auto members, parse_join(options.gossip.join, {}));
+  return release::OpenSession(
+      [key_file = options.cluster_key, keys, members](
+          net::Loop& loop, release::SessionRequest request, release::SessionEvents events) {
+        if (!request.link.members.empty()) add_addresses(request.link.members, members);
+        return std::make_unique<KeyFileNameClient>(loop, key_file, keys, std::move(request),
+                                                   std::move(events));
+      });
 }
 
 }  // namespace
@@ -47,7 +50,7 @@ Result<release::OpenSession> name_sessions(const NetworkOptions& options,
   if (agent && release::serves_names(*agent)) return release::sessions_through(*agent);
   if (agent)
     net::log_info("the agent is of an earlier version, so the name is looked up without it");
-  return direct_sessions(options.cluster_key);
+  return direct_sessions(options);
 }
 
 Result<release::NameOwners> name_owners(const NameLink& link, const NetworkOptions& options,
@@ -56,7 +59,7 @@ Result<release::NameOwners> name_owners(const NameLink& link, const NetworkOptio
   P2P_ASSIGN(release::OpenSession open, name_sessions(options, agent));
   release::OpenSession fallback;
   if (agent && release::serves_names(*agent) && !demands_agent(options.agent))
-    if (auto direct = direct_sessions(options.cluster_key)) fallback = *std::move(direct);
+    if (auto direct = direct_sessions(options)) fallback = *std::move(direct);
   return release::NameOwners(link, std::move(open), std::move(fallback), timeout);
 }
 
