@@ -8,6 +8,7 @@
 #include "agent/agent_engine.h"
 #include "net/log.h"
 #include "os/remove_tree.h"
+#include "storage/part_record.h"
 
 namespace p2p::release {
 namespace {
@@ -30,6 +31,13 @@ engine::OlderVersions older_versions(std::vector<std::filesystem::path> named,
     }
     return sources;
   };
+}
+
+bool has_part(const std::filesystem::path& release, const PartPatterns& part) {
+  const auto record = PartRecord::find(release);
+  std::error_code ignored;
+  return !part.empty() && record && std::filesystem::exists(release, ignored) &&
+         std::ranges::count(record->fetches, part, &PartRecord::Fetch::patterns) > 0;
 }
 
 void warn_not_removed(const ContentId& id, const Error& why) {
@@ -59,7 +67,7 @@ void Deployment::roll_back(const ContentId& bad) {
 
 Status Deployment::begin_install(const Link& link) {
   P2P_ASSIGN(lock_, folder_.lock());
-  if (!folder_.has(id_)) return fetch(link);
+  if (!folder_.has(id_) && !has_part(folder_.path_of(id_), options_.part)) return fetch(link);
   if (folder_.current() != id_) return switch_current();
   if (!options_.command.empty() && folder_.is_command_pending()) return run_command();
   finish(Outcome::kUnchanged);
@@ -83,7 +91,7 @@ Status Deployment::fetch(const Link& link) {
   std::vector<std::filesystem::path> latest(std::min(kept.size(), kReusedReleases));
   for (std::size_t i = 0; i < latest.size(); ++i)
     latest[i] = folder_.path_of(kept[kept.size() - 1 - i]);
-  engine::Request request{link, backend_.trackers};
+  engine::Request request{link, backend_.trackers, options_.part};
   request.target = {folder_.path_of(id_), options_.overwrite, options_.copy};
   request.timeout = options_.timeout;
   request.older = older_versions(options_.older, std::move(latest));

@@ -26,6 +26,7 @@ struct DeployOptions {
   ChildOptions child;
   // For the fetch; see engine::Request.
   Duration timeout = std::chrono::seconds(30);
+  PartPatterns part;
   CopyMode copy = CopyMode::kAuto;
   bool overwrite = false;
   std::vector<std::filesystem::path> older;  // in addition to the latest releases

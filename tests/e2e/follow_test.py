@@ -198,6 +198,15 @@ class WithoutAnAgent(Fleet):
         self.logged(self.follow(link), "serving release 1")
         self.assert_served(link, build, *self.key)
 
+    def test_a_follower_installs_a_part_once(self):
+        publisher, link = self.publish(self.build(1))
+        for _ in range(2):
+            follower = self.follow(link, "--then", f"echo ran >> {self.folder}/runs", P2P_FETCH_EXCEPT="shared")
+            self.logged(follower, "release 1 of app is current")
+            follower.stop()
+        self.assertEqual(os.listdir(self.folder / "srv/current"), ["own"])
+        self.assertEqual((self.folder / "runs").read_text(), "ran\n")
+
     def test_every_kept_release_is_served_after_a_restart_even_if_no_longer_listed(self):
         self.key = ()  # so each release has a secret of its own
         self.network = ("--tracker", self.tracker()[1])

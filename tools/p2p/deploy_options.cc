@@ -49,6 +49,7 @@ release::DeployOptions InstallOptions::for_deployment() const {
   options.command = then;
   options.timeout = from_seconds(timeout_seconds);
   options.copy = copy;
+  options.part = part;
   options.older.assign(older.begin(), older.end());
   return options;
 }
@@ -56,6 +57,10 @@ release::DeployOptions InstallOptions::for_deployment() const {
 void add_install_options(CommandSpec& command, InstallOptions& options) {
   const auto own_flags = std::ssize(command.flags);
   add_network_options(command, options);
+  add_part_options(command, options.part,
+                   "Install only what matches, as in `p2p fetch`; such a release is kept only "
+                   "while it is current",
+                   "Install all but what matches; may be repeated");
   add_flag_option(command, "--patience", options.timeout_seconds,
                   "Seconds, or a time like 5m, to wait while no peer has the release; 30 by "
                   "default, 0: for ever")
@@ -78,6 +83,7 @@ void add_install_options(CommandSpec& command, InstallOptions& options) {
 }
 
 Result<release::Backend> choose_backend(const InstallOptions& options, Time deadline) {
+  P2P_TRY(check_patterns(options.part));
   for (bool is_first = true;; is_first = false) {
     auto backend = try_backend(options);
     if (backend || backend.error().code != ErrorCode::kUnreachable || net::Loop::now() >= deadline)

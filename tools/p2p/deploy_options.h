@@ -16,6 +16,7 @@ struct InstallOptions : NetworkOptions {
   double timeout_seconds = 30;
   CopyMode copy = CopyMode::kAuto;
   std::vector<std::string> older;
+  PartPatterns part;
 
   release::DeployOptions for_deployment() const;
 };
