@@ -12,7 +12,7 @@ inline Result<Secret> peer_secret(const Link& link, const std::optional<Secret>&
   if (cluster_key) return *cluster_key;
   return Error{ErrorCode::kMalformed,
                "this link has no secret after a '#': copy all of it, or give the --cluster-key "
-               "that it was seeded with"};
+               "that it was seeded with. An agent can supply the key, but this command uses none"};
 }
 
 }  // namespace p2p

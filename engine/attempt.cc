@@ -52,6 +52,7 @@ Attempt::Attempt(Context& context, CacheEntry& entry, Consumers& consumers,
     wait();
     return prepare ? prepare() : Status();
   };
+  config.logs_resume = !consumers.any(&Consumer::is_open);
   config.checks_space = context.evictor == nullptr;
   config.select = [this](const Manifest& manifest) {
     if (selection_.whole || selection_.on_read) return selected_;

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "content/peer_secret.h"
 #include "engine/cache/cache.h"
 #include "engine/in_place.h"
 #include "engine/network.h"
@@ -135,10 +136,10 @@ Result<ContentId> LocalEngine::content_of(const Request& request) const {
   }
   const Link& link = std::get<Link>(request.source);
   if (link.secret || !network_->config().cluster_keys.empty()) return link.content;
+  if (!config_.is_daemon) return peer_secret(link, std::nullopt).error();
   return Error{ErrorCode::kMalformed,
-               absl::StrCat("this link has no secret after a '#': copy all of it, or ",
-                            config_.is_daemon ? "start the agent with" : "give",
-                            " the --cluster-key that it was seeded with")};
+               "this link has no secret after a '#': copy all of it, or start the agent with the "
+               "--cluster-key that it was seeded with"};
 }
 
 Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {

@@ -227,7 +227,7 @@ void Download::on_store_open(std::shared_ptr<Store> store) {
         layout.length_of(i);
   for (ChunkIndex i = wanted_.next_clear(0); i < wanted_.size(); i = wanted_.next_clear(i + 1))
     settled.set(i);
-  if (reused_bytes_ > 0)
+  if (reused_bytes_ > 0 && config_.logs_resume)
     log_info(absl::StrCat("resuming: ", format_bytes(reused_bytes_), " of ",
                           format_bytes(wanted_bytes()), " are on disk and verified"));
   if (older_ && settled.all()) older_->stop();

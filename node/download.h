@@ -45,6 +45,7 @@ struct DownloadConfig {
   // See StoreOptions.
   std::optional<PartPatterns> part = std::nullopt;
   bool checks_space = true;
+  bool logs_resume = true;
   // Peers that claim to have it and send nothing for this long count as having nothing.
   Duration stall_patience = std::chrono::minutes(2);
   // Where not null: called on another thread when the manifest is there, before anything is

@@ -142,7 +142,11 @@ Status Evictor::grow(CacheEntry& entry, std::uint64_t taken, std::uint64_t wante
     transfer->limit_reads(other.partial_bytes + unused / 2);
     return grow(entry, taken, wanted);
   }
-  return no_room(entry, taken + chunk_bytes);
+  Error full = no_room(entry, taken + chunk_bytes);
+  if (entry.holding.pinned)
+    full.message = absl::StrCat("the store is full, and no chunk of ", entry.title(),
+                                " can be evicted while it is pinned: run `p2p unpin`");
+  return full;
 }
 
 bool Evictor::evict_chunks(const CacheEntry* except) {
@@ -166,10 +170,10 @@ Error Evictor::no_room(const CacheEntry& entry, std::uint64_t bytes) const {
     if (each.pinned || each.in_use) fixed += each.bytes;
   const std::uint64_t allowed = limits_.max_bytes;
   if (allowed > 0 && bytes > allowed)
-    return {ErrorCode::kLimit,
-            absl::StrCat("no room in the store for ", what, "the whole store may have ",
-                         format_bytes(allowed),
-                         ". Raise the agent's --max-size, or fetch it with --no-agent")};
+    return {ErrorCode::kLimit, absl::StrCat("no room in the store for ", what,
+                                            "the whole store may have ", format_bytes(allowed),
+                                            ". Raise the agent's --max-size, or fetch it with "
+                                            "--no-agent; a mount fits with --on-demand")};
   if (allowed > 0 && fixed + bytes > allowed)
     return {ErrorCode::kLimit, absl::StrCat("no room in the store for ", what, format_bytes(fixed),
                                             " of the ", format_bytes(allowed),

@@ -225,6 +225,8 @@ Result<int> fetch(const FetchOptions& options) {
   P2P_ASSIGN(Job job, plan_job(options.source, request, options, use));
   if (origin_of("--copy") == "--copy" && !(job.agent && request.target))
     net::log_info("--copy has no effect: nothing is copied out of an agent's store");
+  if (origin_of("--overwrite") == "--overwrite" && !request.target)
+    net::log_info("--overwrite has no effect: nothing is written to a path");
   for (;;) {
     FetchRun fetching(options, job);
     const Status fetched = fetching.run();

@@ -100,8 +100,10 @@ std::string done_text(const net::FetchProgress& progress) {
       part ? part_text(part->entries, part->of, part->bytes) : format_bytes(progress.bytes_total);
   if (part && part->entries == 0)
     return absl::StrCat(progress.path.string(), " has all of that already");
-  if (progress.peers_met == 0 && came == 0)
-    return absl::StrCat("fetched ", progress.path.string(), ": all ", what, " were here already");
+  if (came == 0 &&
+      (progress.peers_met == 0 || (progress.bytes_older == 0 && progress.bytes_total > 0)))
+    return absl::StrCat("fetched ", progress.path.string(), part ? ": " : ": all ", what,
+                        " were here already");
   const double seconds = std::max(to_seconds(progress.elapsed), 1e-3);
   const std::string peers =
       absl::StrCat(progress.peers_met, progress.peers_met == 1 ? " peer" : " peers");

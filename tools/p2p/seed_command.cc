@@ -208,7 +208,9 @@ Result<int> seed_what_is_there(const SeedOptions& given) {
       return Error{ErrorCode::kUsage,
                    why + ": give --no-agent, or put it in a file or folder of its own"};
     if (agent_listens(options.agent))
-      net::log_info(why + ", so this works without the agent of this host");
+      net::log_warn(why +
+                    ", so this works without the agent of this host, and without its cluster key "
+                    "and trackers");
   } else {
     P2P_ASSIGN(const auto agent, choose_agent(options));
     if (agent) return read_answers([&] { return seed_through(*agent, options); });
