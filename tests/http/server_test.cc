@@ -149,13 +149,16 @@ TEST_CASE("requests sent one behind the other are answered in order") {
 }
 
 TEST_CASE("a reply may come later, from another thread") {
+  std::mutex mutex;  // the response may arrive before `later` is assigned
   std::thread later;
   HttpFixture server([&](const HttpRequest&, HttpReply reply) {
+    const std::lock_guard lock(mutex);
     later = std::thread([shared = std::make_shared<HttpReply>(std::move(reply))] {
       shared->text(404, "not here");
     });
   });
   const HttpAnswer answer = ask(server.at(), "/");
+  const std::lock_guard lock(mutex);
   later.join();
   CHECK(answer.status == 404);
   CHECK(answer.body == "not here\n");
