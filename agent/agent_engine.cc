@@ -78,6 +78,13 @@ class RemoteHandle : public engine::Handle {
     P2P_TRY(check_request(request_));
     P2P_TRY(check_version(client_, request_));
     if (request_.target) P2P_TRY(check_target(*request_.target, nullptr));
+    const auto* const link = std::get_if<Link>(&request_.source);
+    if (link != nullptr && request_.target && !request_.part.empty() && !request_.pin)
+      request_.present = parts_at(*request_.target, link->content);
+    return prepare();
+  }
+
+  Status prepare() {
     if (!request_.older) return send();
     in_background<std::vector<OldSource>>(request_.older, [this](auto sources) -> Status {
       P2P_ASSIGN(older_, std::move(sources));
@@ -91,6 +98,7 @@ class RemoteHandle : public engine::Handle {
     std::ranges::transform(older_, layouts.begin(), &OldSource::layout);
     nlohmann::json json = request_json(request_, layouts);
     json["tell_waiting"] = json["tell_open"] = true;
+    if (json_line(json).size() > net::kMaxLineBytes) json.erase("present");
     if (json_line(json).size() > net::kMaxLineBytes)
       return Error{ErrorCode::kLimit,
                    "the request is too long for the agent: give fewer patterns, or --no-agent"};
@@ -166,7 +174,7 @@ class RemoteHandle : public engine::Handle {
     if (!request_.part.empty()) {
       P2P_ASSIGN(part_, choose_part(*manifest_, request_.part));
     }
-    emit(events_.on_open);
+    emit(std::exchange(events_.on_open, nullptr));
     if (is_ready_) finish();
     return {};
   }
@@ -228,10 +236,21 @@ class RemoteHandle : public engine::Handle {
           if (done) complete(*done);
           if (lost_) return *lost_;
           if (done) return {};
+          if (done.error().code == ErrorCode::kUsage && !request_.present.empty())
+            return fetch_present_too();
           return done.error().code == ErrorCode::kInterrupted && !stop_.stop_requested()
                      ? agent_gone()
                      : done.error();
         });
+  }
+
+  // The copy has read outside the selection, so the target lacks files that its record lists.
+  Status fetch_present_too() {
+    request_.present.clear();
+    is_ready_ = false;
+    manifest_.reset();
+    channel_timer_.arm(kNever);
+    return prepare();
   }
 
   void complete(net::FetchProgress done) {
@@ -269,7 +288,7 @@ class RemoteHandle : public engine::Handle {
 
   net::Loop& loop_;
   const Client client_;
-  const engine::Request request_;
+  engine::Request request_;
   engine::Events events_;
   const Time began_ = net::Loop::now();
   std::unique_ptr<Connection> connection_;

@@ -5,6 +5,8 @@
 #include "absl/strings/str_cat.h"
 #include "crypto/digest.h"
 #include "net/log.h"
+#include "os/private_file.h"
+#include "storage/part_record.h"
 #include "storage/place.h"
 
 namespace p2p::agent {
@@ -73,6 +75,24 @@ Status copy_out(const CopyOut& job, const std::stop_token& stop, net::FetchProgr
   if (const Part* part = store->part())
     progress.part = {part->entries, part->chosen.size(), part->bytes};
   return {};
+}
+
+std::vector<PartPatterns> parts_at(const engine::Target& target, const ContentId& content) {
+  const std::filesystem::path output = target.output.value_or(".");
+  auto record = PartRecord::find(output);
+  const auto is_found = [&] { return record && record->content == content; };
+  // Or the target lies in `output` under the content's name, which is not known yet.
+  std::error_code failure;
+  for (std::filesystem::directory_iterator each(output, failure), end;
+       !is_found() && !failure && each != end; each.increment(failure))
+    if (std::error_code ignored; PartRecord::is_name_of_one(each->path().filename().string()) &&
+                                 each->is_regular_file(ignored))
+      if (const auto text = read_whole_file(each->path(), kMaxPartRecordBytes))
+        record = PartRecord::decode(*text);
+  std::vector<PartPatterns> parts;
+  if (is_found() && !target.overwrite)
+    for (const PartRecord::Fetch& fetch : record->fetches) parts.push_back(fetch.patterns);
+  return parts;
 }
 
 Status check_target(const engine::Target& target, const net::FetchProgress* known) {

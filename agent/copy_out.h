@@ -25,6 +25,10 @@ struct CopyOut {
 // Blocks. Sets the path and the part of `progress`.
 Status copy_out(const CopyOut& job, const std::stop_token& stop, net::FetchProgress& progress);
 
+// The patterns that earlier fetches of this content have put at the target. A hint: files may have
+// been deleted since.
+std::vector<PartPatterns> parts_at(const engine::Target& target, const ContentId& content);
+
 // Refuses early what copy_out() would refuse. Without `known`, only a target that no content may
 // replace.
 Status check_target(const engine::Target& target, const net::FetchProgress* known);

@@ -58,6 +58,8 @@ nlohmann::json request_json(const engine::Request& request, const std::vector<La
   if (!request.part.except.empty()) json["except"] = request.part.except;
   if (request.demand != engine::Demand::kNow)
     json["demand"] = kDemands.at(static_cast<std::size_t>(request.demand));
+  for (const PartPatterns& part : request.present)
+    json["present"].push_back({{"only", part.only}, {"except", part.except}});
   if (request.reads) json["reads"] = true;
   if (request.older) json["older"] = nlohmann::json::array();
   for (const Layout& layout : older)
@@ -77,6 +79,8 @@ Result<engine::Request> request_of(const nlohmann::json& json) {
   const auto* const demand = std::ranges::find(kDemands, field<std::string>(json, "demand", "now"));
   if (demand == kDemands.end()) return Error{ErrorCode::kUsage, "the agent knows no such demand"};
   request.demand = static_cast<engine::Demand>(demand - kDemands.begin());
+  for (const nlohmann::json& part : json.value("present", nlohmann::json::array()))
+    request.present.push_back({part.at("only"), part.at("except")});
   request.reads = field<bool>(json, "reads");
   if (const auto copy = json.find("local_copy"); copy != json.end()) {
     request.local_copy = {copy->at("path").get<std::string>(), copy->at("name").get<std::string>(),

@@ -237,7 +237,7 @@ std::size_t Attempt::make_room_for(const Reader::Need& need) {
     return std::min<std::size_t>(wanted,
                                  (std::max(entry_.read_bytes, taken) - taken) / layout.chunk_bytes);
   };
-  const auto is_stuck = [&] { return need.is_blocked && fitting() == 0 && selection_.on_read; };
+  const auto is_stuck = [&] { return need.is_blocked && fitting() == 0; };
   if (fitting() == wanted || (!is_stuck() && net::Loop::now() < next_growth_)) return fitting();
   const Status grown =
       context_.evictor->grow(entry_, taken, std::uint64_t{wanted} * layout.chunk_bytes);

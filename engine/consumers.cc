@@ -13,6 +13,16 @@ void disconnect(Consumer& consumer) {
   if (consumer.reader()) consumer.reader()->close({ErrorCode::kInterrupted, "interrupted"});
 }
 
+Bitfield missing_chunks(const Manifest& manifest, const Part& wanted,
+                        const std::vector<PartPatterns>& present) {
+  Part skipped = empty_part(manifest), missing = skipped;
+  for (const PartPatterns& patterns : present)
+    if (const auto part = choose_part(manifest, patterns)) skipped.add(manifest, *part);
+  for (std::size_t i = 0; i < wanted.chosen.size(); ++i)
+    if (wanted.chosen[i] && !skipped.chosen[i]) missing.choose(manifest, i);
+  return missing.chunks(manifest);
+}
+
 }  // namespace
 
 void unite(Bitfield& chunks, const Bitfield& more) {
@@ -83,7 +93,8 @@ void Consumers::apply_manifest(bool selects_chunks) {
         consumer->fail(part.error());
         continue;
       }
-      if (selects_chunks && !part->all()) consumer->chunks = part->chunks(*entry_.manifest);
+      if (selects_chunks && !part->all())
+        consumer->chunks = missing_chunks(*entry_.manifest, *part, request.present);
       consumer->part = *std::move(part);
     }
   }
@@ -146,7 +157,7 @@ Reader::Need Consumers::need(bool on_demand) {
 }
 
 std::vector<ChunkIndex> Consumers::evictable() const {
-  if (!any() || have_.all() || entry_.holding.pinned || last_use_.empty()) return {};
+  if (!any() || have_.all() || entry_.holding.pinned) return {};
   Bitfield needed(have_.size());
   for (const auto& consumer : all()) {
     if (consumer->reader()) consumer->reader()->mark_awaited(needed);
@@ -157,7 +168,8 @@ std::vector<ChunkIndex> Consumers::evictable() const {
   std::vector<ChunkIndex> chunks;
   for (ChunkIndex i = have_.next_set(0); i < have_.size(); i = have_.next_set(i + 1))
     if (!needed.test(i)) chunks.push_back(i);
-  std::ranges::sort(chunks, {}, [&](ChunkIndex i) { return std::pair(last_use_[i], i); });
+  if (!last_use_.empty())
+    std::ranges::sort(chunks, {}, [&](ChunkIndex i) { return std::pair(last_use_[i], i); });
   return chunks;
 }
 

@@ -50,7 +50,8 @@ class Consumers {
 
   // Of all readers together. `on_demand`: no other chunks are fetched, so all readers read ahead.
   Reader::Need need(bool on_demand);
-  // Stored chunks that only on-demand readers need, the least recently used first.
+  // Stored chunks of a held entry that no consumer selects or waits for, the least recently used
+  // first.
   std::vector<ChunkIndex> evictable() const;
   void fail_reads(const Error& why);
 

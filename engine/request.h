@@ -102,6 +102,8 @@ struct Request {
   // The handle is complete once the request is on disk. The engine goes on without the handle, also
   // after a restart.
   bool detach = false;
+  // With `part` and a cache: files that the target has already, and that need not be fetched.
+  std::vector<PartPatterns> present = {};
 };
 
 // kUsage, with the reason, if the options do not combine. `is_blob`: the source has turned out to

@@ -55,7 +55,7 @@ class Transfer {
   void restore();
   // Serves these complete files, in place of whatever it did.
   void serve(std::shared_ptr<const ChunkReader> files);
-  // Evicts the less recently used half of the chunks that only on-demand readers need. False if
+  // Evicts the less recently used half of Consumers::evictable(). False if
   // there are none.
   bool evict_chunks();
   // Gives back room that is reserved for on-demand reads, down to this size of the entry.

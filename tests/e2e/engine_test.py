@@ -92,6 +92,25 @@ class Commands(Scenario):
 
 
 class Parts(Scenario):
+    def test_files_that_the_target_has_are_not_fetched_again(self):
+        self.serve_folder()
+        part = ("fetch", self.link, "-o", self.got, "--except", "b.bin")
+        self.host.start_agent().run(*part)
+        self.host.run("gc")
+        before = self.relay.sent
+        self.host.run(*part)
+        self.assertLess(self.relay.sent - before, IN_FLIGHT)
+        (self.got / "a.bin").unlink()
+        self.host.run(*part)
+        self.assert_files(self.source, self.got, ["a.bin", "deep/c.bin"])
+
+    def test_an_unused_part_makes_room_for_another(self):
+        self.serve_folder()
+        self.host.start_agent("--max-size", "1500KiB")
+        for name in ("a.bin", "b.bin"):
+            self.host.run("fetch", self.link, "-o", self.got, "--only", name)
+        self.assert_files(self.source, self.got, ["a.bin", "b.bin"])
+
     def test_a_part_that_finds_damage_repairs_the_whole_content(self):
         self.serve_folder()
         self.host.start_agent().run("fetch", self.link, "--store-only", "--pin")
@@ -332,9 +351,9 @@ class Mounts(Scenario):
 
     def test_a_url_without_a_version_is_read_again_while_it_is_mounted(self):
         source = self.random_file("source/file.bin", MIB)
-        origin, url = self.serve_url(source, etag=False)
-        self.host.start_agent().mount(url, self.at)
-        self.host.run("fetch", url, "-o", self.got)
+        origin = self.serve_url(source, etag=False)
+        self.host.start_agent().mount(origin.url, self.at)
+        self.host.run("fetch", origin.url, "-o", self.got)
         self.assert_same(source, self.got)
         self.assertGreaterEqual(origin.sent, 2 * MIB)
 
