@@ -122,12 +122,19 @@ class DurableHandle : public Handle {
     events.on_failed = [this](const Error& why) { on_failed(why); };
     events.on_complete = [this, then = events_.on_complete](const net::FetchProgress& done) {
       resume_reads();
+      // By the time of a retry, the server may have another file.
+      if (const auto* const url = std::get_if<UrlSource>(&request_.source);
+          url != nullptr && !url->sha256)
+        request_.source = StoredSource{inner_->content().hex()};
       if (!std::exchange(is_complete_, true) && then) then(done);
     };
     inner_ = (*engine)->open(request_, std::move(events));
   }
 
   void on_open() {
+    if (content_ && content_ != inner_->content())
+      return end(
+          {ErrorCode::kCorrupt, "the file has changed on its server; run the command again"});
     // Readers that have seen checked data must not see a new download before its check.
     if (!is_complete_ || request_.demand != Demand::kNow) resume_reads();
     if (content_) return;
@@ -135,10 +142,8 @@ class DurableHandle : public Handle {
     swarm_ = inner_->swarm();
     manifest_ = inner_->manifest();
     if (inner_->part() != nullptr) part_ = *inner_->part();
-    // A name or a URL may mean another content by the time of a retry.
-    const auto* const url = std::get_if<UrlSource>(&request_.source);
-    if (!std::holds_alternative<Link>(request_.source) && (url == nullptr || !url->sha256))
-      request_.source = StoredSource{content_->hex()};
+    if (auto* const stored = std::get_if<StoredSource>(&request_.source))
+      stored->text = content_->hex();
     request_.older = nullptr;
     if (const auto then = events_.on_open) then();
   }
@@ -151,8 +156,8 @@ class DurableHandle : public Handle {
 
   void on_failed(const Error& why) {
     const bool is_lost = why.code == ErrorCode::kInterrupted || why.code == ErrorCode::kUnreachable;
-    const bool has_timed_out =
-        request_.demand == Demand::kNow && !is_complete_ && why.code == ErrorCode::kUnreachable;
+    const bool has_timed_out = is_connected_ && request_.demand == Demand::kNow && !is_complete_ &&
+                               why.code == ErrorCode::kUnreachable;
     if (!content_ || !is_lost || has_timed_out) return end(why);
     if (!std::exchange(lost_, why))
       net::log_warn("the process that serves the content has gone; reconnecting");

@@ -66,9 +66,14 @@ Result<release::NameOwners> name_owners(const NameLink& link, const NetworkOptio
 Result<Link> resolve_name(const NameLink& link, std::uint64_t release,
                           const NetworkOptions& options, const std::optional<agent::Client>& agent,
                           Duration timeout) {
-  P2P_ASSIGN(auto owners, name_owners(link, options, agent,
+  NameLink asked = link;
+  P2P_ASSIGN(const auto trackers, parse_trackers(options.trackers));
+  add_addresses(asked.trackers, trackers);
+  P2P_ASSIGN(auto owners, name_owners(asked, options, agent,
                                       timeout > Duration::zero() ? timeout : kNoNameTimeout));
-  return owners.resolve(release);
+  P2P_ASSIGN(Link found, owners.resolve(release));
+  found.trackers = link.trackers;  // the engine asks the others as a list of their own
+  return found;
 }
 
 }  // namespace p2p::cli
