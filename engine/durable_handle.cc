@@ -1,5 +1,6 @@
 #include "engine/durable_handle.h"
 
+#include <atomic>
 #include <map>
 #include <mutex>
 #include <utility>
@@ -22,6 +23,7 @@ class RetriedReads : public ByteSource, public std::enable_shared_from_this<Retr
       lock.unlock();
       return done(Error{ErrorCode::kInterrupted, "interrupted"});
     }
+    was_used_ = true;
     pending_.emplace(read, Pending{offset, bytes, std::move(done), net::Loop::now()});
     const auto source = source_;
     lock.unlock();
@@ -35,6 +37,8 @@ class RetriedReads : public ByteSource, public std::enable_shared_from_this<Retr
     lock.unlock();
     if (source) source->cancel(read);
   }
+
+  bool was_used() const { return was_used_; }
 
   // Null while there is no engine.
   void set_source(const std::shared_ptr<ByteSource>& source) {
@@ -87,6 +91,7 @@ class RetriedReads : public ByteSource, public std::enable_shared_from_this<Retr
     if (found) found.mapped().done(got);
   }
 
+  std::atomic<bool> was_used_ = false;
   std::mutex mutex_;
   std::shared_ptr<ByteSource> source_;
   std::map<Read, Pending> pending_;
@@ -156,9 +161,14 @@ class DurableHandle : public Handle {
 
   void on_failed(const Error& why) {
     const bool is_lost = why.code == ErrorCode::kInterrupted || why.code == ErrorCode::kUnreachable;
-    const bool has_timed_out = is_connected_ && request_.demand == Demand::kNow && !is_complete_ &&
-                               why.code == ErrorCode::kUnreachable;
-    if (!content_ || !is_lost || has_timed_out) return end(why);
+    if (!lost_) lost_at_ = net::Loop::now();
+    // Bytes that were read from an unfinished blob must be checked by the download that delivered
+    // them.
+    const bool gives_up =
+        request_.demand == Demand::kNow && !is_complete_ &&
+        (reads_->was_used() || (is_connected_ && why.code == ErrorCode::kUnreachable) ||
+         (request_.timeout > Duration::zero() && net::Loop::now() - lost_at_ >= request_.timeout));
+    if (!content_ || !is_lost || gives_up) return end(why);
     if (!std::exchange(lost_, why))
       net::log_warn("the process that serves the content has gone; reconnecting");
     is_connected_ = false;
@@ -196,6 +206,7 @@ class DurableHandle : public Handle {
   std::optional<Part> part_;
   bool is_connected_ = false, is_complete_ = false;
   std::optional<Error> lost_;
+  Time lost_at_;
   net::Timer retry_;
   Lifetime lifetime_;
 };

@@ -92,6 +92,17 @@ class Commands(Scenario):
 
 
 class Parts(Scenario):
+    def test_a_slow_pipe_survives_a_restart_of_the_agent(self):
+        self.serve_folder()
+        self.host.start_agent()
+        command = [BINARY, "fetch", self.link, "--only", "a.bin", "-o", "-", "--agent", self.host.folder / "agent.sock"]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=self.env) as fetch:
+            self.assertTrue(any(line.startswith(b"fetched") for line in fetch.stderr))
+            self.host.agent.stop()
+            self.host.restart_agent()
+            data, errors = fetch.communicate(timeout=DEADLINE)
+        self.assertEqual((fetch.returncode, digest(data)), (OK, digest((self.source / "a.bin").read_bytes())), errors)
+
     def test_files_that_the_target_has_are_not_fetched_again(self):
         self.serve_folder()
         part = ("fetch", self.link, "-o", self.got, "--except", "b.bin")

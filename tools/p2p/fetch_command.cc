@@ -12,6 +12,7 @@
 #include "base/redact.h"
 #include "base/units.h"
 #include "crypto/sha256.h"
+#include "engine/durable_handle.h"
 #include "engine/stream.h"
 #include "net/log.h"
 #include "node/url_blob.h"
@@ -78,11 +79,16 @@ class FetchRun {
 
   Status run() {
     P2P_ASSIGN(engine_, make_engine(loop_, options_, job_.agent, job_.members()));
-    handle_ = engine_->open(job_.request, {[this] { on_open(); },
-                                           [this](const auto& progress) { on_progress(progress); },
-                                           [this](const auto& wait) { on_waiting(wait); },
-                                           [this](const auto& done) { on_complete(done); },
-                                           [this](const Error& why) { on_failed(why); }});
+    const engine::Events events{[this] { on_open(); },
+                                [this](const auto& progress) { on_progress(progress); },
+                                [this](const auto& wait) { on_waiting(wait); },
+                                [this](const auto& done) { on_complete(done); },
+                                [this](const Error& why) { on_failed(why); }};
+    // A slow pipe may be read for long after the download, and across a restart of the agent.
+    const auto same_agent = [this] { return engine_.get(); };
+    handle_ = job_.agent && job_.request.reads
+                  ? engine::open_durable(loop_, same_agent, job_.request, events)
+                  : engine_->open(job_.request, events);
     on_interrupt(loop_, [this] {
       is_interrupted_ = true;
       if (stream_) return end(Error{ErrorCode::kInterrupted, "interrupted"});
