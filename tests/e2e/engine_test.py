@@ -3,6 +3,7 @@
 import concurrent.futures
 import http.client
 import os
+import random
 import shutil
 import signal
 import subprocess
@@ -301,8 +302,8 @@ class Mounts(Scenario):
         others = {at: self.host.start_mount(self.link, at, *flags) for at in (self.folder / "second", self.folder / "third")}
         for mount in others.values():
             wait_mounted(mount)
-        reads = [self.background.submit(self.assert_files, self.source, at) for at in others]
         self.wait_held(first)
+        reads = [self.background.submit(self.assert_files, self.source, at) for at in others]
         self.assertEqual(first.stop(ending), OK if ending == signal.SIGTERM else -ending)
         self.relay.reset()
         for read in reads:
@@ -367,6 +368,25 @@ class Mounts(Scenario):
         self.host.run("fetch", origin.url, "-o", self.got)
         self.assert_same(source, self.got)
         self.assertGreaterEqual(origin.sent, 2 * MIB)
+
+    def test_hosts_with_small_stores_read_at_random_from_each_other(self):
+        self.start_cluster(key=True)
+        self.serve_folder(4 * MIB)
+        data = {path.relative_to(self.source): path.read_bytes() for path in files_in(self.source)}
+
+        def read(at, seed):
+            chance = random.Random(seed)
+            for _ in range(40):
+                name, offset, size = chance.choice(sorted(data)), chance.randrange(4 * MIB), chance.randrange(1, 100_000)
+                with open(at / name, "rb", buffering=0) as file:
+                    os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_RANDOM)
+                    self.assertEqual(digest(os.pread(file.fileno(), size, offset)), digest(data[name][offset:offset + size]))
+
+        hosts = [Host(self, name).start_agent("--max-size", "4MiB", *self.network_flags) for name in ("a", "b", "c")]
+        for host in hosts:
+            host.mount(self.link, host.folder / "mounted", "--on-demand")
+        for reader in [self.background.submit(read, host.folder / "mounted", seed) for seed, host in enumerate(hosts * 4)]:
+            reader.result(DEADLINE)
 
     def test_a_mount_larger_than_the_store_evicts_and_leaves_room_for_a_fetch(self):
         def check_size():

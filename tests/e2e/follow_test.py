@@ -242,9 +242,9 @@ class WithoutAnAgent(Fleet):
     def test_variables_and_configuration_of_fetch_apply(self):
         _, link = self.publish(self.build(1))
         port = free_port()
-        (self.folder / "p2p.toml").write_text(f'[fetch]\nlisten = "127.0.0.1:{port}"\nonly = ["own"]\n')
+        (self.folder / "p2p.toml").write_text(f'[fetch]\nlisten = "127.0.0.1:{port}"\n')
         for env in ({"P2P_CONFIG": "p2p.toml"}, {"P2P_FETCH_LISTEN": f"127.0.0.1:{port}"}):
-            follower = self.follow(link, **env)
+            follower = self.follow(link, P2P_ONLY="own", **env)
             self.logged(follower, "serving release 1")
             self.logged(follower, "release 1 of app is current")
             socket.create_connection(("127.0.0.1", port)).close()

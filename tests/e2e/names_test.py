@@ -258,7 +258,8 @@ class Names(EndToEnd):
                 self.assertEqual(got, code, text)
                 self.assertIn(said, text)
         link = self.publish("one")
-        for arguments, said in ((("seed", ".", "--link", link), "this is the link of a name"), (("releases", link[:60]), "not the whole link of a name"),
+        for arguments, said in ((("seed", ".", "--link", link), "this is the link of a name"),
+                                (("releases", link[:60]), "not the whole link of a name"),
                                 (("fetch", link, "--release", "9"), "there is no release 9")):
             self.assertIn(said, self.ask(*arguments)[2])
         self.tracking.stop()

@@ -42,6 +42,9 @@ bool makes_sense(const std::string& command, const std::string& flag, const std:
                  const GivenFlags& given) {
   // A folder for the agent, redis://HOST:PORT for the tracker.
   if (flag == "--store") return (value.find("://") != value.npos) == (command == "tracker");
+  // Patterns for other fetches of the host must not cut down a release.
+  if (is_one_of(command, {"follow", "deploy"}) && is_one_of(flag, {"--only", "--except"}))
+    return false;
   // What to fetch is not what is seeded.
   if (command == "seed" && flag == "--link") return false;
   std::error_code ignored;
