@@ -18,7 +18,7 @@
 namespace p2p::agent {
 
 inline constexpr std::size_t kMaxReadBytes = kMaxChunkBytes;
-// Of one channel; a client with more is disconnected.
+// A client with more reads pending on one channel is disconnected.
 inline constexpr std::size_t kMaxPendingReads = 4096;
 
 // The agent opens each channel with u32 length and that many bytes. Both block.

@@ -10,7 +10,7 @@ class Consumer::LocalHandle : public Handle {
   ~LocalHandle() override {
     consumer_->state_ = State::kClosed;
     if (consumer_->reader_) consumer_->reader_->close({ErrorCode::kInterrupted, "interrupted"});
-    if (const auto on_close = consumer_->on_close) on_close();
+    if (const auto notify = consumer_->on_close) notify();
   }
 
   ContentId content() const override { return consumer_->content; }
@@ -20,7 +20,7 @@ class Consumer::LocalHandle : public Handle {
   std::shared_ptr<ByteSource> bytes() override { return consumer_->reader_; }
 
   void interrupt() override {
-    if (const auto on_interrupt = consumer_->on_interrupt) return on_interrupt();
+    if (const auto notify = consumer_->on_interrupt) return notify();
     consumer_->fail({ErrorCode::kInterrupted, "interrupted"});
   }
 

@@ -48,7 +48,7 @@ class Consumers {
   bool is_readable() const { return store_ != nullptr; }
   const Bitfield& have() const { return have_; }
 
-  // Of all readers together. `on_demand`: no other chunks are fetched, so all readers read ahead.
+  // The needs of all readers. `on_demand`: no other chunks are fetched, so all readers read ahead.
   Reader::Need need(bool on_demand);
   // Stored chunks of a held entry that no consumer selects or waits for, the least recently used
   // first.

@@ -19,6 +19,7 @@ void forget_startup_pages() {
       const std::uintptr_t begin = (object->dlpi_addr + segment.p_vaddr) & ~(page - 1);
       const std::uintptr_t end =
           (object->dlpi_addr + segment.p_vaddr + segment.p_memsz) & ~(page - 1);
+      // NOLINTNEXTLINE(performance-no-int-to-ptr): the loader gives addresses as numbers
       if (begin < end) madvise(reinterpret_cast<void*>(begin), end - begin, MADV_DONTNEED);
     }
     return 0;

@@ -174,7 +174,8 @@ Result<std::vector<fs::path>> ReleasesFolder::retire(const ContentId& id) {
   std::vector<fs::path> paths = std::move(entries[id]);
   for (const fs::path& path : paths) P2P_TRY(check_no_mount(path));
   // The data goes first: without its part record, a part would count as a whole release.
-  std::ranges::partition(paths, [&](const fs::path& path) { return path == path_of(id); });
+  std::partition(paths.begin(), paths.end(),
+                 [&](const fs::path& path) { return path == path_of(id); });
   for (fs::path& path : paths) {
     fs::path retired =
         releases() / absl::StrCat(".", id.hex(), ".removed-", absl::Hex(random_seed()));
