@@ -342,7 +342,7 @@ def full(lab):
     version = lab.make_version(3)
     recap, said = lab.play("release.yml", expect_failed=[name], path=version)
     check(lab.changed(recap) == sorted(set(lab.names) - {name}), f"release.yml changed only {lab.changed(recap)}")
-    told = re.search(r"no room for [^\"\\]*", said)
+    told = re.search(r"no room on the store's disk for [^\"\\]*", said)
     check(told, f"{name}'s disk is full, and nobody says so")
     lab.check_current(3, [other for other in lab.names if other != name])
     lab.check_current(1, [name])
