@@ -171,6 +171,14 @@ void Attempt::admit() {
     const Status room = context_.evictor->reserve(entry_, bytes);
     if (room) continue;
     consumer->has_room = false;
+    // A refused request leaves no pin, which would keep a mount from evicting chunks.
+    const auto pins = [](const Consumer& each) { return each.request.pin; };
+    if (consumer->has_pinned && consumers_.all(pins).size() == 1) {
+      entry_.holding.pinned = false;
+      context_.cache->save(entry_, nullptr);
+      give_up(*consumer, room.error());
+      continue;
+    }
     // Readers of the same content may have filled the cache.
     const std::uint64_t spare =
         consumers_.evictable().size() * std::uint64_t{download_->layout().chunk_bytes};

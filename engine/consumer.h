@@ -51,7 +51,8 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
   std::optional<Part> part;  // the selected files, once the manifest is known
   // The chunks of that part in a cache. Nothing: the consumer waits for the whole download.
   std::optional<Bitfield> chunks;
-  bool has_room = false;  // its selection is reserved in the cache
+  bool has_room = false;    // its selection is reserved in the cache
+  bool has_pinned = false;  // the entry was not pinned before this request
   // Delivered when the download, which was cancelled for this consumer, has stopped writing.
   std::optional<Error> pending_failure;
 

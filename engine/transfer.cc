@@ -64,7 +64,7 @@ void Transfer::attach(const std::shared_ptr<Consumer>& consumer, bool is_new) {
   if (!needs_work) return update();
 
   entry_.is_unknown = false;
-  entry_.holding.pinned |= request.pin;
+  consumer->has_pinned = request.pin && !std::exchange(entry_.holding.pinned, true);
   if (wants_data && context_.cache && entry_.holding.in_store())
     entry_.holding.is_transient = false;
   touch();

@@ -394,6 +394,8 @@ class Mounts(Scenario):
 
         self.host.start_agent("--max-size", "10MiB")
         self.read_large_mount(after_each_file=check_size)
+        self.assertNotEqual(self.host.start("fetch", self.link, "--store-only", "--pin").wait(), OK)
+        self.assertFalse(self.host.listed()["data"]["pinned"])
         self.fetch_beside_large_mount()
 
     def check_bypass(self, *flags):
