@@ -139,7 +139,7 @@ class DurableHandle : public Handle {
   void on_open() {
     if (content_ && content_ != inner_->content())
       return end(
-          {ErrorCode::kCorrupt, "the file has changed on its server; run the command again"});
+          {ErrorCode::kCorrupt, "the file may have changed on its server; run the command again"});
     // Readers that have seen checked data must not see a new download before its check.
     if (!is_complete_ || request_.demand != Demand::kNow) resume_reads();
     if (content_) return;

@@ -26,6 +26,27 @@ constexpr Duration kShortGoodbye = std::chrono::milliseconds(500);
 // A stopping engine waits this long for the disk jobs of its downloads, which may hang.
 constexpr Duration kDiskJobsTimeout = std::chrono::seconds(5);
 
+// Nothing tells whether two downloads of an unversioned URL have the same bytes, so each gets an id
+// of its own: the second half of its digest is random. Removes the unused earlier ones, and returns
+// whether one of them was pinned.
+bool begin_new_version(Contents& contents, Sha256& digest) {
+  constexpr std::size_t kHalf = Sha256::kSize / 2;
+  std::vector<ContentId> earlier;
+  bool was_pinned = false;
+  for (const auto& [id, transfer] : contents.all()) {
+    const Holding& holding = transfer->entry().holding;
+    if (!holding.blob ||
+        !std::ranges::equal(holding.blob->digest.view().first(kHalf), digest.view().first(kHalf)) ||
+        transfer->consumers().any())
+      continue;
+    earlier.push_back(id);
+    was_pinned |= holding.pinned;
+  }
+  for (const ContentId& id : earlier) contents.remove(id);
+  std::copy_n(Secret::random().view().begin(), kHalf, digest.bytes.begin() + kHalf);
+  return was_pinned;
+}
+
 }  // namespace
 
 LocalEngine::LocalEngine(net::Loop& loop, EngineConfig config)
@@ -144,23 +165,16 @@ Result<ContentId> LocalEngine::content_of(const Request& request) const {
 
 Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
   Request& request = consumer->request;
-  // While the old copy of an unversioned URL is in use, the new one gets another entry.
-  for (auto* url = std::get_if<BlobSource>(&request.source); url != nullptr && !url->resumes;) {
-    Transfer* const old = contents_.get(blob_id(url->digest, url->kind()));
-    if (old == nullptr || !old->entry().is_complete() || !old->consumers().any()) break;
-    url->digest = sha256_of(url->digest.view());
-  }
+  if (auto* const url = std::get_if<BlobSource>(&request.source);
+      url != nullptr && !url->resumes && !stopping())
+    request.pin |= begin_new_version(contents_, url->digest);
   P2P_CHECK(!request.target || !context_.cache);
   if (stopping()) return context_.stopping_error();
   P2P_ASSIGN(const ContentId id, content_of(request));
   const auto* const blob = std::get_if<BlobSource>(&request.source);
   notes_->end_question(id);
   Transfer* transfer = contents_.get(id);
-  // Nothing tells whether the cached copy of an unversioned URL is still the server's file.
-  const bool is_stale =
-      transfer != nullptr && blob != nullptr && !blob->resumes && !transfer->consumers().any();
-  if (is_stale) consumer->request.pin |= transfer->entry().holding.pinned;
-  if (is_stale || (transfer != nullptr && request.target)) {
+  if (transfer != nullptr && request.target) {
     if (transfer->consumers().any())
       return Error{ErrorCode::kExists, transfer->entry().title() + " is open at another path"};
     contents_.remove(id);

@@ -420,7 +420,7 @@ void Transfer::on_download_failed(const Error& why) {
   const bool may_retry =
       attempt_->was_cancelled() || !consumers_.is_readable() || !consumers_.have().all();
   if (consumers_.any() && may_retry && !context_.is_stopping()) {
-    if (!attempt_->was_cancelled()) {
+    if (!attempt_->was_cancelled() && consumers_.is_readable()) {
       if (why.code == ErrorCode::kDiskFull && evict_chunks()) return;
       consumers_.fail_reads(why);
     }

@@ -368,6 +368,11 @@ class Mounts(Scenario):
         self.host.run("fetch", origin.url, "-o", self.got)
         self.assert_same(source, self.got)
         self.assertGreaterEqual(origin.sent, 2 * MIB)
+        # A handle reconnects by its id, so no later download may have the same one.
+        before = {entry["id"] for entry in self.host.run("list", "--json").json_lines()}
+        self.host.run("fetch", origin.url, "--store-only")
+        after = {entry["id"] for entry in self.host.run("list", "--json").json_lines()}
+        self.assertEqual((len(before), len(after), len(before & after)), (2, 2, 1))
 
     def test_hosts_with_small_stores_read_at_random_from_each_other(self):
         self.start_cluster(key=True)
