@@ -207,9 +207,10 @@ TEST_CASE("where nobody has an outline the older version is not read to its end"
   handlers.on_open = [&] { opened.set_value(); };
   Fetcher fetcher(std::move(config), std::move(handlers));
   std::thread serving([&] { serve_no_outline(listener.accept_join(content.secret), content); });
-  CHECK(opened.get_future().wait_for(std::chrono::seconds(30)) == std::future_status::ready);
+  const auto status = opened.get_future().wait_for(std::chrono::seconds(30));
   fetcher.interrupt();
-  serving.join();
+  serving.join();  // It asserts too, and Catch2's assertions are not thread-safe.
+  CHECK(status == std::future_status::ready);
   CHECK_FALSE(fetcher.wait().has_value());
 }
 
