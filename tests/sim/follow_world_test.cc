@@ -33,7 +33,8 @@ TEST_CASE("all hosts that follow a name hear of a release, whatever is lost on t
   CHECK(world.switched_to(release) == config.hosts);
 }
 
-TEST_CASE("a release goes to all hosts after a good canary stage, and to no other after a bad one") {
+TEST_CASE(
+    "a release goes to all hosts after a good canary stage, and to no other after a bad one") {
   FollowConfig config;
   config.seed = fresh_seed();
   CAPTURE(config.seed);
