@@ -1,6 +1,7 @@
 #include "http/core.h"
 
 #include <event2/buffer.h>
+#include <event2/bufferevent.h>
 #include <event2/event.h>
 #include <event2/http.h>
 #include <event2/http_struct.h>
@@ -225,6 +226,9 @@ void HttpCore::on_request(evhttp_request* request) {
       connection,
       [](evhttp_connection* closed, void* self) {
         static_cast<HttpCore*>(self)->on_closed(closed);
+        // HttpConnections keeps the bufferevent after evhttp closes the socket. Its events must be
+        // removed first, because another thread can reuse the descriptor at once.
+        bufferevent_disable(evhttp_connection_get_bufferevent(closed), EV_READ | EV_WRITE);
       },
       this);
   evhttp_request_set_on_complete_cb(
