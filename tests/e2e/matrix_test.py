@@ -136,7 +136,8 @@ class Output(Hosts):
         return {peer["zone"] for status, body in responses if status == 200 for peer in json.loads(body)["members"]}
 
     def has_all(self):
-        return self.host.bytes_on_disk(self.wanted) == len(self.wanted) * SAMPLE_STEP
+        # One scan can miss files while the agent renames a finished download.
+        return any(self.host.bytes_on_disk(self.wanted) == len(self.wanted) * SAMPLE_STEP for _ in range(2))
 
     def overhead(self):
         """Protocol bytes, and the chunks that selected files share with their neighbours."""
