@@ -111,7 +111,8 @@ struct Mounted {
 
 std::string read_file(const std::filesystem::path& path) {
   std::ifstream file(path, std::ios::binary);
-  REQUIRE(file.good());
+  // Several threads call this, and Catch2's assertions are not thread-safe.
+  if (!file.good()) throw std::runtime_error("cannot open " + path.string());
   return {std::istreambuf_iterator<char>(file), {}};
 }
 
