@@ -1,4 +1,4 @@
-// Where the agent's socket is when no flag names it.
+// The default path of the agent's socket.
 #pragma once
 
 #include <sys/un.h>

@@ -432,7 +432,7 @@ void Transfer::on_download_failed(const Error& why) {
   if (is_blob && !keeps_data && context_.cache) std::function<void()>{remove_}();
 }
 
-// Of several signers, the one with the fewest chunks is the most likely to have lied.
+// If there are several signers, the one with the fewest chunks most likely lied.
 bool Transfer::may_retry_blob(const Error& why) {
   if (why.code != ErrorCode::kCorrupt || context_.is_stopping() || !consumers_.any(awaits_result))
     return false;

@@ -186,8 +186,8 @@ class Download {
   std::weak_ptr<const void> opening_;
   std::filesystem::path target_;
   std::uint64_t reused_bytes_ = 0, composed_bytes_ = 0;
-  // Of a part or a selection: the chunks that hold it, and those that were here without being
-  // wanted.
+  // For a part or a selection, these are the chunks that hold it and the unwanted chunks that were
+  // already present.
   Bitfield wanted_;
   std::uint64_t unwanted_bytes_ = 0;
   std::shared_ptr<OldSearch> older_;  // shared with its jobs

@@ -26,7 +26,7 @@ struct Origins {
 };
 const Origins& origins();
 
-// Where a flag's value came from: the flag's name if it was typed, the name of a variable, or
+// Returns the source of a flag's value: the flag's name if it was typed, the name of a variable, or
 // "line 3 of FILE". Empty if the flag was not given.
 std::string origin_of(const std::string& flag);
 
