@@ -8,15 +8,15 @@ target_compile_definitions(sim_tests PRIVATE P2P_SIM_BINARY="$<TARGET_FILE:p2p-s
 add_dependencies(sim_tests p2p-sim)
 
 add_test(NAME "sim: 200 random scenarios with faults complete" COMMAND p2p-sim --random 200 --fresh-seed)
-set_tests_properties("sim: 200 random scenarios with faults complete" PROPERTIES LABELS sim TIMEOUT 60)
+set_tests_properties("sim: 200 random scenarios with faults complete" PROPERTIES LABELS sim TIMEOUT ${P2P_TEST_TIMEOUT})
 
 add_test(NAME "sim: the benchmark's tapes play to the same actions" COMMAND p2p-swarm-bench 10 60 1)
-set_tests_properties("sim: the benchmark's tapes play to the same actions" PROPERTIES LABELS sim TIMEOUT 60)
+set_tests_properties("sim: the benchmark's tapes play to the same actions" PROPERTIES LABELS sim TIMEOUT ${P2P_TEST_TIMEOUT})
 
 # The lab and the simulator read the same files.
 file(GLOB scenarios CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tools/scenarios/*.toml)
 foreach(file ${scenarios})
   get_filename_component(name ${file} NAME_WE)
   add_test(NAME "sim: scenario ${name} completes" COMMAND p2p-sim --scenario ${file})
-  set_tests_properties("sim: scenario ${name} completes" PROPERTIES LABELS sim TIMEOUT 60)
+  set_tests_properties("sim: scenario ${name} completes" PROPERTIES LABELS sim TIMEOUT ${P2P_TEST_TIMEOUT})
 endforeach()
