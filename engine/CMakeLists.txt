@@ -1,5 +1,6 @@
 find_package(nlohmann_json REQUIRED)
 add_library(p2p_engine STATIC
+  access.cc
   attempt.cc
   cache/cache.cc
   cache/catalog.cc

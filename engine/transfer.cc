@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "base/units.h"
 #include "crypto/digest.h"
+#include "engine/access.h"
 #include "engine/attempt.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
@@ -88,36 +89,30 @@ bool Transfer::adopt(const Request& request) {
 
   const Holding before = holding;
   if (link != nullptr) {
-    const Secret psk = link->secret.value_or(context_.network.public_psk());
     const bool is_unused = stage_.is(Step::kServingPart) && !consumers_.any();
     if (stage_.is(Step::kIdle) || is_unused ||
         (stage_.is(Step::kLooking) && !consumers_.any(&Consumer::is_open))) {
-      holding.has_link_secret = link->secret.has_value();
-      holding.psk = psk;
+      set_access(holding, *link, context_.network);
       holding.trackers = holding.seeders = holding.members = {};
     }
-    if (holding.psk != psk) return false;
+    if (!is_same_swarm(holding, *link, context_.network)) return false;
     add_addresses(holding.trackers, link->trackers);
     add_addresses(holding.seeders, link->seeders);
     add_addresses(holding.members, link->members);
   }
   add_addresses(holding.trackers, request.trackers);
   const bool has_more = holding.trackers != before.trackers || holding.seeders != before.seeders;
-  return !holding.blob && (holding.psk != before.psk ||
+  return !holding.blob && (!is_same_swarm(holding, before) ||
                            (has_more && attempt_ && !attempt_->download().is_hopeful()));
 }
 
-// A blob that must not be shared gets a secret that only this engine knows.
 void Transfer::adopt_blob(const BlobSource& blob) {
   Holding& holding = entry_.holding;
   if (!holding.blob) holding.blob = Holding::Blob{blob.digest, blob.kind(), std::nullopt};
   if (!blob.name.empty()) holding.name = blob.name;
   if (swarm_ != nullptr) return;
   if (!entry_.is_complete()) holding.bytes = blob.bytes;
-  const bool has_key = !context_.network.config().cluster_keys.empty();
-  const bool is_alone = blob.is_alone || (blob.is_closed && !has_key);
-  holding.has_link_secret = is_alone || !has_key;
-  holding.psk = is_alone ? Secret::random() : context_.network.public_psk();
+  set_access(holding, blob, context_.network);
 }
 
 void Transfer::add_detached(PartPatterns part) {
