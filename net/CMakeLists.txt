@@ -24,6 +24,7 @@ add_library(p2p_net STATIC
   packing.cc
   parcels.cc
   path_watch.cc
+  service_health.cc
   socket_error.cc
   stepped_loop.cc
   strand_pool.cc
