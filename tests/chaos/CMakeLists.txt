@@ -1,0 +1,19 @@
+# The fixed seeds of docs/chaos.md. Sanitized binaries need several times the CPU for a step.
+find_package(Python3 REQUIRED COMPONENTS Interpreter)
+set(chaos ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/run.py --binary $<TARGET_FILE:p2p>)
+if(P2P_SANITIZE)
+  set(size --steps 600 --jobs 4)
+else()
+  set(size --steps 2400 --jobs 16)
+endif()
+
+add_test(NAME "chaos: fixed seeds" COMMAND ${chaos} --seed 1 ${size} --shrink 60)
+set_tests_properties("chaos: fixed seeds" PROPERTIES LABELS chaos TIMEOUT 1200 PROCESSORS 2)
+
+# Reports the steps that the fixed seeds have to leave out on this machine.
+add_test(NAME "chaos: mounts, full disks and released hosts" COMMAND ${chaos} --check-machine)
+set_tests_properties("chaos: mounts, full disks and released hosts" PROPERTIES LABELS chaos SKIP_RETURN_CODE 77)
+
+add_test(NAME "chaos: plans and shrinking" COMMAND ${Python3_EXECUTABLE} -B -m unittest plan_test.py
+         WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
+set_tests_properties("chaos: plans and shrinking" PROPERTIES LABELS chaos)

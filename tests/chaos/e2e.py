@@ -1,0 +1,10 @@
+"""The helpers that this test shares with tests/e2e."""
+
+import pathlib
+import sys
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path.append(str(ROOT / "tests/e2e"))
+
+from harness import (CORRUPT, DISK_FULL, EXISTS, FAILED, LIMIT, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE,  # noqa: E402,F401
+                     flip_bytes, free_port, memory_folder)

@@ -1,0 +1,60 @@
+"""Checks that run after every step. Each reports a fault once, so that a scenario can continue."""
+
+import json
+import os
+
+from data import read_tree, summary
+from steps.fetch import collect_fetch
+from verdict import BYTES, DAEMONS, DESTROYS, SILENT, Violation
+
+# Far above the needs of a few small contents. VmHWM is in KiB.
+USAGE_LIMITS = {"VmHWM": 400 * 1024, "Threads": 200, "files": 500}
+
+
+def daemons_run_within_limits(world):
+    for daemon in world.daemons():
+        if daemon.state == "down":
+            continue
+        if daemon.process.code is not None:
+            daemon.state = "down"
+            daemon.host.check(False, DAEMONS, "a daemon ended by itself", daemon.process)
+        elif not daemon.host.binary["sanitized"]:
+            usage = daemon.usage()
+            if any(value > USAGE_LIMITS[key] for key, value in usage.items()):
+                daemon.stop()
+                daemon.host.check(False, DAEMONS, "a daemon grew beyond its limits", f"{usage}\n{daemon.process}")
+
+
+def finished_fetches_are_right(world):
+    for host, fetch in list(world.fetches.items()):
+        if fetch.process.code is not None:
+            collect_fetch(world, host)
+
+
+def user_files_are_unchanged(world):
+    for path, tree in world.model.user_files.items():
+        if (found := read_tree(path)) != tree:
+            del world.model.user_files[path]
+            raise Violation(DESTROYS, "a user's file changed", f"{path} had {summary(tree)}, and now has {summary(found)}")
+
+
+def followers_run_published_releases(world):
+    for host, follower in world.followers.items():
+        release = os.path.realpath(follower.current)
+        if follower.current.is_symlink() and release not in world.model.damaged_releases:
+            found = read_tree(release)
+            if found not in world.model.releases and release == os.path.realpath(follower.current):
+                world.model.damaged_releases.add(release)
+                host.check(False, BYTES, "a follower's current release was never published", f"{release} has {summary(found)}")
+
+
+def logs_are_json(world):
+    for daemon in world.services.values():
+        for line in daemon.process.new_lines():
+            try:
+                json.loads(line)
+            except ValueError:
+                daemon.host.check(False, SILENT, "--log-format json wrote a plain line", line)
+
+
+INVARIANTS = (daemons_run_within_limits, finished_fetches_are_right, user_files_are_unchanged, followers_run_published_releases, logs_are_json)

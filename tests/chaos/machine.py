@@ -1,0 +1,95 @@
+"""Finds out what this machine supports, and runs each scenario in its own process and namespaces."""
+
+import contextlib
+import json
+import lzma
+import os
+import pathlib
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+
+from e2e import ROOT, memory_folder
+from plan import RELEASES
+from verdict import TEST_ERROR
+
+NAMESPACES = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc",
+              "sh", "-c", 'PATH=$PATH:/usr/sbin:/sbin ip link set lo up && exec "$@"', "sh"]
+FUSE_PROBE = "import sys; sys.path.append(sys.argv[1]); import mount_test; sys.exit(mount_test.what_is_missing())"
+
+
+def why_not(*command):
+    """None if the command succeeds."""
+    try:
+        done = subprocess.run(command, capture_output=True, text=True)
+    except OSError as error:
+        return str(error)
+    return (done.stderr.strip() or f"exit code {done.returncode}") if done.returncode else None
+
+
+def describe(binary):
+    data = binary.read_bytes()
+    flags = subprocess.run([binary, "agent", "--help"], capture_output=True, text=True, check=True).stdout.split()
+    return {"path": str(binary), "agent_flags": [flag for flag in flags if flag.startswith("--")],
+            "sanitized": b"__asan_init" in data or b"__tsan_init" in data}
+
+
+class Machine:
+    def __init__(self, binary, scratch):
+        self.skipped = []
+        self._running, self._lock = set(), threading.Lock()
+        self._prefix = ["unshare", *(["--map-root-user"] if os.geteuid() else []), *NAMESPACES]
+        no_namespaces = why_not(*self._prefix, "true")
+        if not self._supports("network isolation", no_namespaces):
+            self._prefix = []
+        self._abilities = {
+            "tmpfs": self._supports("full disks", no_namespaces or why_not(*self._prefix, "mount", "-t", "tmpfs", "none", scratch)),
+            "fuse": self._supports("mounts", no_namespaces or why_not(*self._prefix, sys.executable, "-Bc", FUSE_PROBE, ROOT / "tests/e2e")),
+            "binaries": {"tested": describe(binary), **dict(self._released(scratch))},
+        }
+
+    def _supports(self, feature, obstacle):
+        if obstacle:
+            self.skipped.append(f"{feature}: {obstacle}")
+        return not obstacle
+
+    def _released(self, scratch):
+        folder = pathlib.Path(os.environ.get("P2P_RELEASED", ROOT.parent / "shared/release"))
+        for commit in RELEASES:
+            archive = (folder.parent if folder.is_file() else folder) / f"p2p-{commit}.xz"
+            if self._supports(f"hosts on {commit}", not archive.exists() and f"there is no {archive}; P2P_RELEASED may name its folder"):
+                binary = scratch / commit / "p2p"
+                binary.parent.mkdir()
+                binary.write_bytes(lzma.decompress(archive.read_bytes()))
+                binary.chmod(0o755)
+                yield commit, describe(binary)
+
+    def run(self, **job):
+        """Returns the report of scenario.py. May be called from several threads."""
+        with tempfile.TemporaryDirectory(prefix="p2p-chaos-", dir=memory_folder()) as folder:
+            process = subprocess.Popen([*self._prefix, sys.executable, "-B", ROOT / "tests/chaos/scenario.py"], cwd=folder,
+                                       stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True)
+            with self._lock:
+                self._running.add(process)
+            try:
+                output = process.communicate(json.dumps({**self._abilities, **job}))[0]
+            finally:
+                with self._lock:
+                    self._running.remove(process)
+                    self._kill(process)
+        if process.returncode == 0:
+            return json.loads(output)
+        failure = {"kind": TEST_ERROR, "rule": "the scenario hung or was killed", "detail": process.returncode, "steps": [], "logs": ""}
+        return {"setup": job["setup"], "steps": [], "seconds": [], "required": 0, "violations": [failure]}
+
+    def cancel(self):
+        with self._lock:
+            for process in self._running:
+                self._kill(process)
+
+    @staticmethod
+    def _kill(process):
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)

@@ -1,0 +1,156 @@
+"""One HTTP server in the roles of web server, registry and model hub, with switchable faults."""
+
+import base64
+import collections
+import email.utils
+import http.server
+import json
+import re
+import threading
+import time
+import urllib.parse
+
+from data import CHUNK, noise, sha256
+
+URLS = ("etag", "dated", "bare", "head-zero", "private-file")  # named after how the server treats them
+IMAGES = ("image", "private-image")
+MODELS = ("model", "private-model")
+BLOBS = URLS + IMAGES + MODELS
+FAULTS = ("wrong", "wrong", "slow", "cut", "stall", "busy", "down")
+LOGIN = "user:password"
+AUTHORIZED = {"Authorization": "Basic " + base64.b64encode(LOGIN.encode()).decode()}
+OCI = "application/vnd.oci.image."
+CONFIG = b'{"architecture": "amd64", "os": "linux"}'
+INTERNAL_PAGE = b"a page on the hub's host that is not part of the hub"
+
+Resource = collections.namedtuple("Resource", "body headers")
+
+
+def digest(data):
+    return "sha256:" + sha256(data)
+
+
+def descriptor(kind, data, size=None):
+    return {"mediaType": OCI + kind, "digest": digest(data), "size": len(data) if size is None else size}
+
+
+def corrupt(data):
+    return data[:CHUNK] + bytes([data[CHUNK] ^ 1]) + data[CHUNK + 1:]
+
+
+def is_private(name):
+    return "private" in name
+
+
+class Origin:
+    """A `forged` origin has other bytes under the same URLs, ETags and tags."""
+
+    def __init__(self, forged=False):
+        self._forged = forged
+        self.fault = None
+        self.resources = {"/v2/": Resource(b"{}", {}), "/internal": Resource(INTERNAL_PAGE, {})}
+        self.versions = collections.defaultdict(list)  # item -> its bytes, oldest first
+        self.manifests = collections.defaultdict(dict)  # image -> manifest -> layer
+        self.corrupted = set()  # bodies that have been sent with a wrong byte
+        for item in BLOBS:
+            self.replace(item)
+        server = Server(("127.0.0.1", 0), Handler)
+        server.origin = self
+        self.url = f"http://127.0.0.1:{server.server_port}"
+        threading.Thread(target=server.serve_forever, args=(60,), daemon=True).start()
+
+    @property
+    def healthy(self):
+        return self.fault in (None, "slow")
+
+    def current(self, item):
+        return self.versions[item][-1]
+
+    def replace(self, item):
+        """Publishes a new version of the same length."""
+        number = len(self.versions[item])
+        data = noise(f"{item} {number} {self._forged}")
+        self.versions[item].append(data)
+        if item in IMAGES:
+            self.put_image(item, data)
+        elif item in MODELS:
+            self.put_model(item, data)
+        else:
+            validators = {"bare": {}, "dated": {"Last-Modified": email.utils.formatdate(1e9 + 3600 * number, usegmt=True)}}
+            etag = sha256(f"{item} {number}".encode())[:32]
+            self.resources[f"/files/{item}"] = Resource(data, validators.get(item, {"ETag": f'"{etag}"'}))
+
+    def put_manifest(self, image, kind, **fields):
+        text = json.dumps({"schemaVersion": 2, "mediaType": OCI + kind, **fields}).encode()
+        for name in ("latest", digest(text)):
+            self.resources[f"/v2/{image}/manifests/{name}"] = Resource(text, {"Content-Type": OCI + kind, "Docker-Content-Digest": digest(text)})
+        return text
+
+    def put_image(self, image, layer, size=None):
+        for blob in (layer, CONFIG):
+            self.resources[f"/v2/{image}/blobs/{digest(blob)}"] = Resource(blob, {"Docker-Content-Digest": digest(blob)})
+        config, layers = descriptor("config.v1+json", CONFIG), [descriptor("layer.v1.tar", layer, size)]
+        self.manifests[image][self.put_manifest(image, "manifest.v1+json", config=config, layers=layers)] = layer
+
+    def put_model(self, model, data, size=None):
+        etag, commit = f'"{sha256(data)}"', sha256(data)[:40]
+        headers = {"X-Repo-Commit": commit, "ETag": etag, "X-Linked-Etag": etag, "X-Linked-Size": len(data) if size is None else size}
+        for revision in ("main", commit):
+            self.resources[f"/org/{model}/resolve/{revision}/weights"] = Resource(data, headers)
+
+
+class Server(http.server.ThreadingHTTPServer):
+    request_queue_size = 128
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def log_message(self, *_):
+        pass
+
+    def handle(self):
+        try:
+            super().handle()
+        except ConnectionError:
+            pass  # clients get killed
+
+    def do_GET(self):
+        origin = self.server.origin
+        fault = origin.fault
+        path = urllib.parse.urlsplit(self.path).path  # a proxy request has the whole URL
+        if fault == "down":
+            return
+        if fault == "busy":
+            return self.respond(503)
+        if is_private(path) and self.headers["Authorization"] != AUTHORIZED["Authorization"]:
+            return self.respond(401, {"WWW-Authenticate": 'Basic realm="chaos"'})
+        if path not in origin.resources:
+            return self.respond(404)
+        if path.endswith("head-zero") and self.command == "HEAD":
+            return self.respond(200)
+        body, headers = origin.resources[path]
+        if fault == "wrong" and len(body) > CHUNK:
+            origin.corrupted.add(body)
+            body = corrupt(body)
+        wanted = re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))
+        if not wanted or path.endswith("bare") or self.headers["If-Range"] not in (None, *headers.values()):
+            return self.respond(200, headers, body, fault)
+        first, last = int(wanted[1]), min(int(wanted[2] or len(body)), len(body) - 1)
+        if first > last:
+            return self.respond(416, {"Content-Range": f"bytes */{len(body)}"})
+        self.respond(206, {**headers, "Content-Range": f"bytes {first}-{last}/{len(body)}"}, body[first:last + 1], fault)
+
+    do_HEAD = do_GET
+
+    def respond(self, status, headers=None, body=b"", fault=None):
+        self.send_response(status)
+        for name, value in {"Content-Length": len(body), **(headers or {})}.items():
+            self.send_header(name, value)
+        self.end_headers()
+        for offset in range(0, len(body) if self.command == "GET" else 0, CHUNK):
+            if offset and fault == "cut":
+                return
+            while offset and self.server.origin.fault == "stall":
+                time.sleep(0.05)
+            if fault == "slow":
+                time.sleep(0.05)
+            self.wfile.write(body[offset:offset + CHUNK])

@@ -1,0 +1,19 @@
+"""Importing this package registers all steps. It also has the fixed steps that open and close each scenario."""
+
+from data import ITEMS
+from steps import access, disk, fetch, hostile, messages, mounts, names, outages, store, targets, web  # noqa: F401
+
+OPENING = [f"seed item={item}" for item in ITEMS]
+
+
+def closing(world):
+    """Ends all faults. The model then requires every fetch that has a source to finish."""
+    yield "repair_origin"
+    yield from (f"free_disk host={host}" for host in world.hosts)
+    yield from (f"recover service={service}" for service in world.services)
+    yield "enlarge_store"
+    yield from OPENING
+    yield "publish"
+    for host in world.hosts:
+        yield from (f"{name} host={host}" for name in ("await_fetch", "await_release", "read_mount", "list_store", "download", "pull", "get_model"))
+        yield from (f"fetch host={host} item={item}" for item in ITEMS)

@@ -1,0 +1,141 @@
+"""The ways to get a content by its link."""
+
+import collections
+
+from data import CHUNK, CONTENTS, FOLDERS, ITEMS, main_file, read_tree, remove, summary
+from e2e import OK
+from host import HOSTS
+from plan import RARELY, YES_NO, step
+from verdict import BYTES, DEADLINE, DESTROYS, LIVENESS, SILENT, require
+
+VIA = ("agent", "agent", "agent", "alone")
+SLOTS = ("1", "2")
+
+Running = collections.namedtuple("Running", "process item via target")
+
+
+def target_of(host, item, slot):
+    return host.disk / f"{'folder' if item in FOLDERS else 'file'}{slot}"
+
+
+def fetch_arguments(world, host, item, via):
+    require(item in world.model.links and (via == "alone" or host.agent.up))
+    return ["fetch", world.model.links[item], *host.via(via), *["--linger", "0"] * (via == "alone")]
+
+
+def check_target(host, process, target, allowed, what, before=None):
+    """After success the target is one of the `allowed` trees. After a failure it may also be as it was `before`."""
+    found = read_tree(target)
+    if found not in allowed:
+        detail = f"{target} has {summary(found)}, expected {summary(allowed[-1])}\n{process}"
+        host.check(process.code != OK, BYTES, f"exit code 0 with wrong bytes for {what}", detail)
+        host.check(found == before, DESTROYS if before else BYTES, "a failed fetch left its target neither old nor new", detail)
+    return found
+
+
+def fetch_into(world, host, item, target, run):
+    before = read_tree(target)
+    world.model.user_files.pop(target, None)
+    process = run()
+    if "no room for a second copy" in process.err:
+        world.model.linked.add(target)
+    found = check_target(host, process, target, [CONTENTS[item]], "a link", before)
+    if host.tested and found:
+        world.model.user_files[target] = found
+    else:
+        remove(target)
+
+
+@step(14, host=HOSTS, item=ITEMS, via=VIA, slot=SLOTS, copy=("auto", "auto", "auto", "copy", "link"), old=("delete", "overwrite", "reuse"))
+def fetch(world, host, item, via, slot, copy, old):
+    model, target = world.model, target_of(host, item, slot)
+    arguments = [*fetch_arguments(world, host, item, via), "-o", target]
+    if old == "delete" or not target.exists():
+        remove(target)
+        model.linked.discard(target)
+    else:
+        arguments += ["--overwrite", *["--from", target] * (old == "reuse" and host.tested)]
+    if via == "agent" and host is not model.seeder(item):  # seeded paths are on another file system
+        arguments += ["--copy", copy]
+        if copy == "link":
+            model.linked.add(target)
+    fetch_into(world, host, item, target, lambda: host.transfer(*arguments, must=model.must_get(host, item, via)))
+
+
+@step(3, host=HOSTS, item=ITEMS, via=VIA, slot=SLOTS, after=("0.01", "0.02", "0.05", "0.2"))
+def kill_fetch(world, host, item, via, slot, after):
+    """A later fetch into the same slot resumes."""
+    target = target_of(host, item, slot)
+    arguments = [*fetch_arguments(world, host, item, via), "-o", target, "--overwrite", *["--down-limit", "1MB/s"] * (via == "alone")]
+    fetch_into(world, host, item, target, lambda: host.run(*arguments, seconds=float(after)))
+
+
+@step(4, host=HOSTS, item=ITEMS, via=VIA)
+def start_fetch(world, host, item, via):
+    """Runs beside the following steps, and waits for a source without a timeout."""
+    require(host not in world.fetches and host.tested)
+    target = host.disk / "background"
+    arguments = [*fetch_arguments(world, host, item, via), "-o", target, "--patience", "0", *["--down-limit", "300kB/s"] * (via == "alone")]
+    remove(target)
+    world.fetches[host] = Running(host.start(*arguments), item, via, target)
+
+
+def collect_fetch(world, host, seconds=0):
+    process, item, _, target = world.fetches.pop(host)
+    host.check_exit(process.finish(seconds))
+    check_target(host, process, target, [CONTENTS[item]], "a link")
+
+
+@step(1, host=HOSTS)
+def await_fetch(world, host):
+    require(host in world.fetches)
+    process, item, via, _ = world.fetches[host]
+    must = world.model.must_get(host, item, via) and item not in world.model.relinked
+    collect_fetch(world, host, DEADLINE if must else 0)
+    host.check(not (must and process.killed), LIVENESS, "a waiting fetch does not finish once it has a source", process)
+
+
+@step(3, host=HOSTS, item=FOLDERS, via=VIA, typo=RARELY)
+def fetch_part(world, host, item, via, typo):
+    require(host.tested)
+    arguments = [*fetch_arguments(world, host, item, via), "--only", "main.*", *["--only", "*.typo"] * (typo == "yes")]
+    target = world.new_path(host.folder)
+    process = host.transfer(*arguments, "-o", target, must=world.model.must_get(host, item, via))
+    check_target(host, process, target, [{"main.bin": CONTENTS[item]["main.bin"]}], "a part")
+    remove(target)
+    host.check(typo == "no" or process.code != OK or "*.typo" in process.err, SILENT, "a pattern that matches nothing passes silently", process)
+
+
+@step(3, host=HOSTS, item=ITEMS, via=VIA)
+def stream(world, host, item, via):
+    require(host.tested)
+    name = main_file(CONTENTS[item])
+    arguments = [*fetch_arguments(world, host, item, via), "-o", "-", *["--only", name] * bool(name)]
+    process = host.transfer(*arguments, must=world.model.must_get(host, item, via))
+    data = CONTENTS[item][name]
+    host.check(process.out == data if process.code == OK else data.startswith(process.out), BYTES, "wrong bytes on stdout", process)
+
+
+@step(4, host=HOSTS, item=ITEMS, ranged=YES_NO)
+def get_content(world, host, item, ranged):
+    require(host.agent.up and item in world.model.links)
+    name = main_file(CONTENTS[item])
+    path = f"/content/{world.model.content_id(item)}/{name}".rstrip("/")
+    data, first = CONTENTS[item][name], CHUNK - 10
+
+    def attempt(timeout):
+        status, body = host.get(host.http, path, timeout, {"Range": f"bytes={first}-"} if ranged == "yes" else {})
+        complete = status in (200, 206) and body is not None
+        host.check(not complete or body == (data if status == 200 else data[first:]), BYTES, "wrong bytes from /content", path)
+        return complete
+
+    host.retry(attempt, host.tested and world.model.serves(host, item), "/content does not serve a stored content")
+
+
+@step(3, host=HOSTS, item=ITEMS, slot=SLOTS)
+def verify(world, host, item, slot):
+    target = target_of(host, item, slot)
+    require(host.agent.up and item in world.model.links and target in world.model.user_files)
+    intact = world.model.user_files[target] == CONTENTS[item]
+    process = host.transfer("verify", world.model.links[item], target, must=intact and world.model.must_get(host, item))
+    host.check(intact or process.code != OK, BYTES, "verify accepts a wrong copy", process)
