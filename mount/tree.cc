@@ -27,6 +27,14 @@ bool is_before_folder(std::string_view path, std::string_view name) {
 
 }  // namespace
 
+// Zip has no time before 1980, and make warns of the future.
+std::int64_t time_of(const ContentId& content) {
+  constexpr std::int64_t kEarliest = 315'619'200,
+                         kLatest = 1'577'836'800;  // 1980-01-02, 2020-01-01
+  return kEarliest +
+         static_cast<std::int64_t>(get_u64(content.bytes.data()) % (kLatest - kEarliest));
+}
+
 Tree::Tree(std::shared_ptr<const Manifest> manifest, const std::vector<bool>& shown) {
   Manifest part{manifest->root, manifest->name};
   std::uint64_t first_byte = 0;

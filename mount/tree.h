@@ -28,6 +28,10 @@ struct Item {
   const std::string* target = nullptr;  // of a symlink
 };
 
+// The time of all files of a content, in seconds since 1970. A manifest has no times, and programs
+// detect a changed file by its time, so it is derived from the id.
+std::int64_t time_of(const ContentId& content);
+
 class Tree {
  public:
   // A content that is a single file is a folder with that file in it.

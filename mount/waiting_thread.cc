@@ -42,9 +42,9 @@ bool tells_of_death(std::string_view status) {
 }
 
 bool is_dying(pid_t thread) {
-  if (thread <= 0) return true;  // of another pid namespace
+  if (thread <= 0) return false;  // of another pid namespace
   std::ifstream file(absl::StrCat("/proc/", thread, "/status"));
-  if (!file) return true;
+  if (!file) return false;
   const std::string status{std::istreambuf_iterator<char>(file), {}};
   return tells_of_death(status);
 }

@@ -40,8 +40,8 @@ TEST_CASE("a thread goes on over other signals", "[waiting_thread]") {
   CHECK_FALSE(tells_of_death(status(kNone, kChild, kNone, kNone, kNone)));
 }
 
-TEST_CASE("the kernel tells of threads that run, and of no others", "[waiting_thread]") {
+TEST_CASE("a thread that cannot be seen keeps waiting", "[waiting_thread]") {
   CHECK_FALSE(is_dying(getpid()));
-  CHECK(is_dying(0));
-  CHECK(is_dying(1 << 29));  // more than the kernel gives
+  CHECK_FALSE(is_dying(0));
+  CHECK_FALSE(is_dying(1 << 29));  // more than the kernel gives
 }

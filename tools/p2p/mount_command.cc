@@ -8,6 +8,7 @@
 #include "base/exit_code.h"
 #include "engine/durable_handle.h"
 #include "mount/mount_point.h"
+#include "mount/tree.h"
 #include "mount/tree_mount.h"
 #include "net/log.h"
 #include "os/service_notify.h"
@@ -27,9 +28,6 @@ struct MountCommandOptions : NetworkOptions {
   bool on_demand = false, allow_others = false;
 };
 
-// All files of a content have this time, in seconds: 1980 began the day before, and zip knows
-// nothing earlier.
-constexpr std::int64_t kTimeOfFiles = 315'619'200;
 constexpr std::size_t kShownIdDigits = 12;
 
 Result<std::filesystem::path> cache_folder(const std::string& given) {
@@ -86,6 +84,7 @@ class MountRun {
 
   void mount() {
     how_.shown_name = "p2p:" + handle_->content().hex().substr(0, kShownIdDigits);
+    how_.time = mount::time_of(handle_->content());
     if (handle_->part() != nullptr) how_.shown = handle_->part()->chosen;
     how_.on_unmounted = [this] { loop_.post([this] { end({}); }); };
     auto mounted = mount::TreeMount::open(handle_->manifest(), *handle_->bytes(), folder_, how_);
@@ -167,7 +166,6 @@ Result<int> mount_link(const MountCommandOptions& options) {
 
   mount::MountOptions how;
   how.allow_others = options.allow_others;
-  how.time = kTimeOfFiles;
   P2P_TRY(mount::TreeMount::check_host(how));
   bool was_stale = false;
   P2P_ASSIGN(const std::filesystem::path folder, mount::make_ready(options.folder, was_stale));
