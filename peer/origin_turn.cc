@@ -115,6 +115,8 @@ Time OriginTurn::next_timeout() const {
 }
 
 void OriginTurn::on_timeout(Time now) {
+  // A source that is gone must not keep next_timeout() in the past.
+  if (!has_source(now) && now - progress_ >= kSourceIdle) progress_ = now;
   if (missing_ && has_source(now) && !is_source() && now - progress_ >= kSourceIdle) {
     if (idle_.size() == kMaxIdleSources) idle_.clear();
     idle_.insert(heard_->peer);

@@ -236,4 +236,16 @@ TEST_CASE("Who has all is a source for all, and nobody reads") {
   CHECK(turns.starts == 0);
 }
 
+TEST_CASE("a source that is gone leaves no timeout in the past") {
+  PeerId source;
+  source.bytes[0] = 1;
+  OriginTurn turn(PeerId(), false, Time());
+  turn.on_connected(1, source, Time());
+  turn.on_source(1, {source, 1}, Time());
+  turn.set_missing(true, Time());
+  const Time due = turn.next_timeout();
+  turn.on_timeout(due);
+  CHECK(turn.next_timeout() > due);
+}
+
 }  // namespace p2p::peer
