@@ -18,6 +18,7 @@ add_library(p2p_content STATIC
   pasted_link.cc
   path_rules.cc
   segments.cc
+  verified_chunks.cc
 )
 target_link_libraries(p2p_content PUBLIC p2p_base p2p_crypto p2p_os PRIVATE lib_utf8proc Threads::Threads)
 p2p_compile_alone(manifest_codec.cc name_link.cc part_check.cc pasted_link.cc release_list.cc)

@@ -30,10 +30,12 @@ Digest ChunkProofs::signed_text(ChunkIndex chunk, const Digest& digest) const {
   return hasher.finish();
 }
 
-void ChunkProofs::vouch(ChunkIndex chunk, const Digest& digest) {
+bool ChunkProofs::vouch(ChunkIndex chunk, const Digest& digest) {
   const Signature signature = own_.sign(signed_text(chunk, digest).view());
   std::lock_guard lock(mutex_);
+  if (known_[chunk] && known_[chunk]->digest != digest) return false;
   known_[chunk] = ProvenChunk{digest, {own_.id(), signature}, true};
+  return true;
 }
 
 bool ChunkProofs::accept(ChunkIndex chunk, const Digest& digest, const ChunkProof& proof) {
@@ -47,7 +49,7 @@ bool ChunkProofs::restore(ChunkIndex chunk, const ProvenChunk& proven) {
     return false;
   std::lock_guard lock(mutex_);
   if (!known_[chunk]) known_[chunk] = proven;
-  return true;
+  return known_[chunk]->digest == proven.digest;
 }
 
 std::optional<ProvenChunk> ChunkProofs::find(ChunkIndex chunk) const {

@@ -40,7 +40,9 @@ class ChunkProofs {
   ChunkProofs(const ContentId& content, ChunkIndex chunks, RefusedSigners refused = {});
 
   // This host has read the chunk from the origin, and vouches for it.
-  void vouch(ChunkIndex chunk, const Digest& digest);
+  // The first hash of a chunk is final, since its bytes may have been handed out. So this and
+  // accept() return false for a different one, and the caller must not store the chunk.
+  bool vouch(ChunkIndex chunk, const Digest& digest);
   // A chunk with this hash has come in with this proof. False: the signer vouches for another, or
   // is refused.
   bool accept(ChunkIndex chunk, const Digest& digest, const ChunkProof& proof);

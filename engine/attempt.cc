@@ -25,6 +25,11 @@ bool is_admitted(const Consumer& consumer) {
   return consumer.is_waiting() && (consumer.has_room || !waits_for_files(consumer));
 }
 
+bool offers_origin(const Consumer& consumer) {
+  const auto* const blob = std::get_if<BlobSource>(&consumer.request.source);
+  return blob != nullptr && !blob->origin.url.empty();
+}
+
 bool offers_older(const Consumer& consumer) {
   return consumer.is_waiting() && consumer.request.older;
 }
@@ -84,6 +89,7 @@ net::DownloadHandlers Attempt::download_handlers() {
   handlers.on_open =
       lifetime_.guard([this](const auto& store, const Bitfield& have) { on_open(store, have); });
   handlers.on_chunk = lifetime_.guard([this](ChunkIndex chunk) { on_chunk(chunk); });
+  handlers.on_checked = lifetime_.guard([this] { on_checked(); });
   handlers.on_tick = lifetime_.guard([this] { on_tick(); });
   handlers.on_end = lifetime_.guard([this](const Status& outcome) {
     is_running_ = false;
@@ -114,9 +120,8 @@ void Attempt::on_manifest() {
   const auto is_no_plain_fetch = [](const Consumer& each) {
     return !each.is_guest() && (each.request.demand != Demand::kNow || !each.request.part.empty());
   };
-  const bool searches = context_.evictor != nullptr && !older_from_;
-  if (searches && !holding.blob && !consumers_.any(is_no_plain_fetch))
-    context_.evictor->borrow_older(entry_);
+  const bool searches = context_.evictor != nullptr && !older_from_ && !holding.blob;
+  if (searches && !consumers_.any(is_no_plain_fetch)) context_.evictor->borrow_older(entry_);
   update();
   post(handlers_.on_change);
   if (!searches || was_cancelled_) return;
@@ -124,13 +129,21 @@ void Attempt::on_manifest() {
     download_->search_older(std::move(open), net::OldSearch::Need::kOptional);
 }
 
-void Attempt::on_open(const std::shared_ptr<const Store>& store, const Bitfield& have) {
+void Attempt::on_open(const std::shared_ptr<const ChunkReader>& chunks, const Bitfield& have) {
   if (!download_->takes_from_older()) entry_.borrowed.clear();
   entry_.partial_bytes = bytes_of_chunks(entry_.manifest->layout(), have);
-  consumers_.resume(store, have);
+  Assurance assurance{context_.cache != nullptr, nullptr,
+                      context_.mismatches.contains(entry_.holding.content)};
+  if (const net::BlobFetch* const blob = download_->blob())
+    assurance.is_trusted = [proofs = blob->proofs(),
+                            trusts_peers =
+                                !context_.network.config().cluster_keys.empty()](ChunkIndex chunk) {
+      return trusts_peers || proofs->find(chunk).value_or(ProvenChunk()).is_own;
+    };
+  consumers_.resume(chunks, have, std::move(assurance));
   for (const auto& consumer : consumers_.all()) {
     if (consumer->chunks) consumer->has_room = false;  // its exact need is known only now
-    if (store->part() != nullptr) consumer->part = *store->part();
+    if (const Part* const part = download_->store()->part()) consumer->part = *part;
   }
   update();
   post(handlers_.on_change);
@@ -142,6 +155,17 @@ void Attempt::on_chunk(ChunkIndex chunk) {
   consumers_.add_chunk(chunk);
   const bool slides = !selection_.whole && selected_.size() == 0 && selection_.chunks.size() > 0;
   if (slides && consumers_.have().count() % (kPartWindow / 4) == 0) post([this] { steer(); });
+}
+
+void Attempt::on_checked() {
+  // The repair of a URL without a digest may bring another file than its readers have seen.
+  if (entry_.proofs && entry_.proofs->digests() != download_->manifest()->chunk_hashes)
+    consumers_.fail(
+        {ErrorCode::kCorrupt,
+         "the stored copy was damaged, and the server has another file by now; run the command "
+         "again"},
+        [](const Consumer& each) { return each.reader() && each.reader()->was_checked(); });
+  consumers_.set_checked();
 }
 
 void Attempt::update() {
@@ -206,6 +230,9 @@ bool Attempt::needs_restart() const {
         return offers_older(each) && each.number >= first_late_consumer_;
       }))
     return true;
+  if (download_->blob() != nullptr && !download_->blob()->has_origin() && context_.origins &&
+      consumers_.any(offers_origin))
+    return true;
   if (selected_.size() == 0) return false;
   if (selection_.whole || selection_.on_read) return true;
   Bitfield covered = selected_;
@@ -220,6 +247,8 @@ void Attempt::steer() {
       consumers_.fail_reads({ErrorCode::kUsage, "a read lies outside the selected files"});
     return;
   }
+  if (download_->blob() != nullptr && download_->blob()->is_origin_only())
+    return download_->swarm().session().set_reading({}, true);
   const Bitfield& parts = selection_.chunks;
   const bool on_demand = !selection_.whole && (selected_.size() == 0 || parts.size() == 0);
   Reader::Need need = consumers_.need(on_demand);

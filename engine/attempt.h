@@ -32,7 +32,7 @@ class Attempt {
   void update();
   // Call it when the readers' needs have changed.
   void steer();
-  // A consumer needs chunks, or offers older versions, that this download cannot take.
+  // A consumer needs chunks, or offers older versions or an origin, that this download cannot take.
   bool needs_restart() const;
   void interrupt(Consumer& consumer);
   void report_progress();
@@ -46,8 +46,9 @@ class Attempt {
  private:
   net::DownloadHandlers download_handlers();
   void on_manifest();
-  void on_open(const std::shared_ptr<const Store>& store, const Bitfield& have);
+  void on_open(const std::shared_ptr<const ChunkReader>& chunks, const Bitfield& have);
   void on_chunk(ChunkIndex chunk);
+  void on_checked();
   void on_tick();
   void admit();
   std::uint64_t bytes_for(const Selection& selection) const;

@@ -102,15 +102,18 @@ void Consumers::apply_manifest(bool selects_chunks) {
 
 void Consumers::open(Consumer& consumer) {
   if (consumer.is_open()) return;
+  if (store_ && assurance_.is_trusted && have_.size() == 0) return;  // no chunk to withhold
   consumer.open(swarm_id_of(entry_.holding.content, entry_.holding.psk), entry_.manifest, on_need_);
-  if (consumer.reader() && store_) consumer.reader()->resume(store_, have_);
+  if (consumer.reader() && store_) consumer.reader()->resume(store_, have_, assurance_);
 }
 
-void Consumers::resume(std::shared_ptr<const ChunkReader> store, Bitfield have) {
+void Consumers::resume(std::shared_ptr<const ChunkReader> store, Bitfield have,
+                       Assurance assurance) {
+  assurance_ = std::move(assurance);
   store_ = std::move(store);
   have_ = std::move(have);
   for (const auto& consumer : all_)
-    if (consumer->reader()) consumer->reader()->resume(store_, have_);
+    if (consumer->reader()) consumer->reader()->resume(store_, have_, assurance_);
 }
 
 void Consumers::suspend() {
@@ -124,6 +127,18 @@ void Consumers::add_chunk(ChunkIndex chunk) {
   if (!last_use_.empty()) last_use_[chunk] = ++uses_;
   for (const auto& consumer : all_)
     if (consumer->reader()) consumer->reader()->add(chunk);
+}
+
+void Consumers::set_checked() {
+  assurance_.is_trusted = nullptr;
+  for (const auto& consumer : all_)
+    if (consumer->reader()) consumer->reader()->set_checked();
+}
+
+void Consumers::close_unchecked_readers(const Error& why) {
+  for (const auto& consumer : all_)
+    if (const auto& reader = consumer->reader(); reader && reader->has_unchecked_reads())
+      reader->close(why);
 }
 
 void Consumers::remove_chunks(const Bitfield& chunks) {

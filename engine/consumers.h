@@ -41,9 +41,12 @@ class Consumers {
   void open(Consumer& consumer);
 
   // The chunks in `have` can be read from `store`, until suspend().
-  void resume(std::shared_ptr<const ChunkReader> store, Bitfield have);
+  void resume(std::shared_ptr<const ChunkReader> store, Bitfield have, Assurance assurance);
   void suspend();
   void add_chunk(ChunkIndex chunk);
+  void set_checked();
+  // Before a blob's download starts over, since bytes that were handed out cannot be taken back.
+  void close_unchecked_readers(const Error& why);
   void remove_chunks(const Bitfield& chunks);
   bool is_readable() const { return store_ != nullptr; }
   const Bitfield& have() const { return have_; }
@@ -62,6 +65,7 @@ class Consumers {
   std::uint64_t next_number_ = 0;
   std::shared_ptr<const ChunkReader> store_;
   Bitfield have_;
+  Assurance assurance_;
   std::vector<std::uint64_t> last_use_;  // by chunk; empty until chunks are fetched on demand
   std::uint64_t uses_ = 0;
 };

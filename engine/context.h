@@ -1,6 +1,8 @@
 // Context: the parts that all classes of one LocalEngine share.
 #pragma once
 
+#include <algorithm>
+#include <deque>
 #include <memory>
 #include <stop_token>
 
@@ -21,6 +23,21 @@ class Cache;
 class Evictor;
 class Network;
 
+// The blobs that most recently failed their SHA-256 check; see Assurance::had_mismatch.
+class Mismatches {
+ public:
+  static constexpr std::size_t kMaxBlobs = 1024;
+
+  bool contains(const ContentId& id) const { return std::ranges::count(ids_, id) > 0; }
+  void add(const ContentId& id) {
+    if (!contains(id)) ids_.push_back(id);
+    if (ids_.size() > kMaxBlobs) ids_.pop_front();
+  }
+
+ private:
+  std::deque<ContentId> ids_;
+};
+
 struct Context {
   net::Loop& loop;
   Network& network;
@@ -31,6 +48,8 @@ struct Context {
   std::shared_ptr<Cache> cache = nullptr;
   Evictor* evictor = nullptr;
   Counters counters = {};
+  Mismatches mismatches = {};
+  std::uint64_t damaged_copies = 0;  // found so far
   std::stop_source stop = std::stop_source();
 
   bool is_stopping() const { return stop.stop_requested(); }

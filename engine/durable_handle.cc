@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "engine/lifetime.h"
+#include "engine/reader.h"
 #include "net/log.h"
 
 namespace p2p::engine {
@@ -24,7 +25,9 @@ class RetriedReads : public ByteSource, public std::enable_shared_from_this<Retr
       return done(Error{ErrorCode::kInterrupted, "interrupted"});
     }
     was_used_ = true;
-    pending_.emplace(read, Pending{offset, bytes, std::move(done), net::Loop::now()});
+    const Time now = net::Loop::now();
+    const bool is_repeat = !source_ && now < timed_out_ + kRepeatedReadTime;
+    pending_.emplace(read, Pending{offset, bytes, std::move(done), is_repeat ? Time::min() : now});
     const auto source = source_;
     lock.unlock();
     if (source) forward(*source, read, offset, bytes);
@@ -53,6 +56,8 @@ class RetriedReads : public ByteSource, public std::enable_shared_from_this<Retr
   void fail_older_than(Time time, const Error& why) {
     std::unique_lock lock(mutex_);
     const auto pending = pending_;
+    for (const auto& [read, one] : pending)
+      if (one.since < time && one.since != Time::min()) timed_out_ = net::Loop::now();
     lock.unlock();
     for (const auto& [read, one] : pending)
       if (one.since < time) finish(read, why);
@@ -96,6 +101,7 @@ class RetriedReads : public ByteSource, public std::enable_shared_from_this<Retr
   std::shared_ptr<ByteSource> source_;
   std::map<Read, Pending> pending_;
   std::string last_failure_;
+  Time timed_out_ = Time::min();
   bool is_closed_ = false;
 };
 

@@ -40,6 +40,17 @@ bool Reader::is_present(ChunkIndex first, ChunkIndex last) const {
   return true;
 }
 
+// A reader that has seen the checked blob, such as a mount, sees nothing of a repair before its
+// check.
+bool Reader::is_withheld(ChunkIndex chunk) const {
+  return assurance_.is_trusted && (was_checked_ || chunk + 1 == have_.size());
+}
+
+std::shared_ptr<const ChunkReader> Reader::take_store() {
+  has_unchecked_reads_ |= assurance_.is_trusted != nullptr;
+  return store_;
+}
+
 void Reader::notify() {
   if (!closed_ && config_.on_need && !std::exchange(is_notified_, true)) config_.on_need();
 }
@@ -69,7 +80,7 @@ void Reader::answer(Read read, std::uint64_t offset, std::size_t bytes, Done don
   std::shared_ptr<const ChunkReader> store;
   {
     const std::lock_guard lock(mutex_);
-    if (is_present(chunk_at(offset), chunk_at(offset + bytes - 1))) store = store_;
+    if (is_present(chunk_at(offset), chunk_at(offset + bytes - 1))) store = take_store();
   }
   if (!store)
     return wait(read, offset, bytes, [=, this, done = std::move(done)](const Status& ready) {
@@ -78,8 +89,9 @@ void Reader::answer(Read read, std::uint64_t offset, std::size_t bytes, Done don
   thread_local Bytes block;
   if (block.size() < bytes) block.resize(bytes);
   const MutableBytes out = MutableBytes(block).first(bytes);
-  const Status copied = copy(*store, offset, out);
+  const Result<bool> copied = copy(*store, offset, out);
   store.reset();  // `done` may block, and the next download needs the store's lock
+  if (copied && !*copied) return answer(read, offset, bytes, std::move(done));
   copied ? done(ByteView(out)) : done(copied.error());
 }
 
@@ -92,25 +104,36 @@ Result<std::size_t> Reader::read_present(std::uint64_t offset, MutableBytes out)
   if (end == first) return std::size_t{0};
   if (end <= last) out = out.first(config_.layout.offset_of(end) - offset);
   note_read(offset, out.size());
-  const std::shared_ptr<const ChunkReader> store = store_;
+  const std::shared_ptr<const ChunkReader> store = take_store();
   lock.unlock();
-  P2P_TRY(copy(*store, offset, out));
-  return out.size();
+  P2P_ASSIGN(const bool is_intact, copy(*store, offset, out));
+  return is_intact ? out.size() : std::size_t{0};
 }
 
-Status Reader::copy(const ChunkReader& store, std::uint64_t offset, MutableBytes out) {
+Result<bool> Reader::copy(const ChunkReader& store, std::uint64_t offset, MutableBytes out) {
   while (!out.empty()) {
     const ChunkIndex chunk = chunk_at(offset);
     const auto within = static_cast<std::uint32_t>(offset - config_.layout.offset_of(chunk));
     const auto count = std::min<std::size_t>(out.size(), config_.layout.length_of(chunk) - within);
     if (Status got = store.read(chunk, within, out.first(count)); !got) {
+      if (await_repair(store, chunk)) return false;
       log_failure(got.error());
-      return got;
+      return got.error();
     }
     out = out.subspan(count);
     offset += count;
+    const std::lock_guard lock(mutex_);
+    repairs_.erase(chunk);
   }
-  return {};
+  return true;
+}
+
+bool Reader::await_repair(const ChunkReader& store, ChunkIndex chunk) {
+  const std::lock_guard lock(mutex_);
+  if (&store != store_.get() || !have_.test(chunk)) return true;  // it has begun
+  if (!assurance_.is_repaired || ++repairs_[chunk] > kMaxRepairs) return false;
+  have_.reset(chunk);
+  return true;
 }
 
 void Reader::log_failure(const Error& why) {
@@ -124,9 +147,17 @@ void Reader::wait(Read read, std::uint64_t offset, std::size_t bytes,
   const ChunkIndex first = chunk_at(offset), last = chunk_at(offset + bytes - 1);
   std::unique_lock lock(mutex_);
   if (!closed_ && !is_present(first, last)) {
-    const auto same = waiting_.find(read);  // a caller may poll
-    const Time since = same == waiting_.end() ? config_.now() : same->second.since;
-    waiting_.insert_or_assign(read, Waiting{first, last, std::move(ready), since});
+    const Time now = config_.now();
+    Waiting one{first, last, std::move(ready), now, false};
+    for (const FailedWait& failed : failed_waits_) {
+      if (first < failed.first || first > failed.last || now - failed.end > kRepeatedReadTime)
+        continue;
+      one.since = failed.since;
+      one.is_repeat = true;
+    }
+    if (const auto same = waiting_.find(read); same != waiting_.end())  // a caller may poll
+      one.since = same->second.since;
+    waiting_.insert_or_assign(read, std::move(one));
     return notify();
   }
   const Status outcome = closed_ ? *closed_ : Status();
@@ -142,17 +173,33 @@ void Reader::will_read(std::uint64_t offset, std::uint64_t bytes) {
   for (ChunkIndex chunk = chunk_at(offset); chunk < end; ++chunk) selected_.set(chunk);
 }
 
+bool Reader::is_trusted(std::uint64_t offset, std::uint64_t bytes) const {
+  const std::lock_guard lock(mutex_);
+  if (was_checked_ || bytes == 0) return true;
+  for (ChunkIndex chunk = chunk_at(offset); chunk <= chunk_at(offset + bytes - 1); ++chunk)
+    if (!assurance_.is_trusted || !assurance_.is_trusted(chunk)) return false;
+  return true;
+}
+
+bool Reader::had_mismatch() const {
+  const std::lock_guard lock(mutex_);
+  return assurance_.had_mismatch;
+}
+
 void Reader::cancel(Read read) {
   const std::lock_guard lock(mutex_);
   waiting_.erase(read);
 }
 
-void Reader::resume(std::shared_ptr<const ChunkReader> store, Bitfield have) {
+void Reader::resume(std::shared_ptr<const ChunkReader> store, Bitfield have, Assurance assurance) {
   std::unique_lock lock(mutex_);
   if (closed_) return;
   mount_ = store->mount();
   store_ = std::move(store);
   have_ = std::move(have);
+  assurance_ = std::move(assurance);
+  was_checked_ |= !assurance_.is_trusted;
+  for (ChunkIndex end = have_.size(); end > 0 && is_withheld(end - 1); --end) have_.reset(end - 1);
   wake(std::move(lock));
 }
 
@@ -164,9 +211,29 @@ void Reader::suspend() {
 
 void Reader::add(ChunkIndex chunk) {
   std::unique_lock lock(mutex_);
-  if (!store_) return;
+  if (!store_ || is_withheld(chunk)) return;
   have_.set(chunk);
   wake(std::move(lock));
+}
+
+void Reader::set_checked() {
+  std::unique_lock lock(mutex_);
+  if (!store_) return;
+  assurance_.is_trusted = nullptr;
+  was_checked_ = true;
+  has_unchecked_reads_ = false;
+  have_ = Bitfield(have_.size(), true);
+  wake(std::move(lock));
+}
+
+bool Reader::was_checked() const {
+  const std::lock_guard lock(mutex_);
+  return was_checked_;
+}
+
+bool Reader::has_unchecked_reads() const {
+  const std::lock_guard lock(mutex_);
+  return has_unchecked_reads_;
 }
 
 void Reader::close(const Error& why) {
@@ -240,6 +307,11 @@ void Reader::review(const Verdict& verdict) {
       else
         ++one;
     }
+    const Time now = config_.now();
+    std::erase_if(failed_waits_,
+                  [now](const auto& each) { return now - each.end > kRepeatedReadTime; });
+    for (const auto& [read, why] : failed)
+      if (!read.is_repeat) failed_waits_.push_back({read.first, read.last, read.since, now});
   }
   for (const auto& [read, why] : failed) {
     log_failure(why);

@@ -17,6 +17,23 @@
 
 namespace p2p::engine {
 
+// A read of a damaged chunk fails once this many repairs in a row have not helped.
+inline constexpr unsigned kMaxRepairs = 3;
+// After a failed read-ahead, the kernel repeats the read at once. A read that follows a failed one
+// this soon continues its wait, so that a program waits for one timeout only.
+inline constexpr Duration kRepeatedReadTime = std::chrono::milliseconds(500);
+
+// What readers may assume about stored chunks.
+struct Assurance {
+  // A failed read leads to a repair and another resume(), so the read waits.
+  bool is_repaired = false;
+  // Set for a blob until its SHA-256 is checked, and its last chunk cannot be read meanwhile.
+  // Tells whether a chunk came from the origin or from a trusted peer. Thread-safe.
+  std::function<bool(ChunkIndex)> is_trusted = nullptr;
+  // An earlier download of the blob failed that check, so clients may have wrong parts of it.
+  bool had_mismatch = false;
+};
+
 // Thread-safe. Create it by make_shared, since its worker thread shares the ownership.
 class Reader : public ByteSource, public std::enable_shared_from_this<Reader> {
  public:
@@ -48,12 +65,22 @@ class Reader : public ByteSource, public std::enable_shared_from_this<Reader> {
   // Declares a range that will be read. From then on, read-ahead stays within such ranges.
   void will_read(std::uint64_t offset, std::uint64_t bytes);
 
+  // Whether the range is checked, or came from trusted sources. If not, waiting for the content's
+  // last byte waits for the check.
+  bool is_trusted(std::uint64_t offset, std::uint64_t bytes) const;
+  bool had_mismatch() const;
+
   // ---- for the transfer ----
 
   // Reads wait while there is no store, as at first.
-  void resume(std::shared_ptr<const ChunkReader> store, Bitfield have);
+  void resume(std::shared_ptr<const ChunkReader> store, Bitfield have, Assurance assurance = {});
   void suspend();
   void add(ChunkIndex chunk);
+  // The blob is whole and has passed its check.
+  void set_checked();
+  bool was_checked() const;
+  // It has handed out bytes for which only the current download's check can vouch.
+  bool has_unchecked_reads() const;
   // Fails all reads from now on.
   void close(const Error& why);
   bool was_read() const;
@@ -77,15 +104,24 @@ class Reader : public ByteSource, public std::enable_shared_from_this<Reader> {
     ChunkIndex first, last;
     std::function<void(const Status&)> ready;
     Time since;
+    bool is_repeat;
+  };
+  struct FailedWait {
+    ChunkIndex first, last;
+    Time since, end;
   };
   ChunkIndex chunk_at(std::uint64_t offset) const;
   // These need mutex_.
   bool is_present(ChunkIndex first, ChunkIndex last) const;
+  bool is_withheld(ChunkIndex chunk) const;
+  std::shared_ptr<const ChunkReader> take_store();
   void note_read(std::uint64_t offset, std::size_t bytes);
   void notify();
   void wake(std::unique_lock<std::mutex> lock);
 
-  Status copy(const ChunkReader& store, std::uint64_t offset, MutableBytes out);
+  // False: a chunk is damaged, and counts as missing until it is repaired.
+  Result<bool> copy(const ChunkReader& store, std::uint64_t offset, MutableBytes out);
+  bool await_repair(const ChunkReader& store, ChunkIndex chunk);
   void answer(Read read, std::uint64_t offset, std::size_t bytes, Done done);
   void log_failure(const Error& why);
   void run_on_worker(std::function<void()> job);
@@ -97,6 +133,10 @@ class Reader : public ByteSource, public std::enable_shared_from_this<Reader> {
   std::shared_ptr<const ChunkReader> store_;
   MountPoint mount_;
   Bitfield have_;
+  Assurance assurance_;
+  bool was_checked_ = false, has_unchecked_reads_ = false;
+  std::map<ChunkIndex, unsigned> repairs_;
+  std::vector<FailedWait> failed_waits_;
   std::optional<Error> closed_;
   std::map<Read, Waiting> waiting_;  // the oldest first
   ReadAhead ahead_;

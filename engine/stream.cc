@@ -1,6 +1,5 @@
 #include "engine/stream.h"
 
-#include <mutex>
 #include <system_error>
 #include <thread>
 
@@ -46,37 +45,19 @@ Status copy(ByteSource& source, Range range, std::uint32_t chunk_bytes, const St
 
 }  // namespace
 
-struct Stream::State {
-  std::mutex mutex;
-  net::Loop* loop = nullptr;  // null once the stream is gone
-};
-
 Result<std::unique_ptr<Stream>> Stream::start(net::Loop& loop, Handle& handle, Sink sink,
                                               std::function<void(const Status&)> done) {
   P2P_ASSIGN(const Range range, range_of_file(*handle.manifest(), handle.part()));
-  auto stream = std::make_unique<Stream>();
-  stream->state_ = std::make_shared<State>();
-  stream->state_->loop = &loop;
+  auto stream = std::make_unique<Stream>(loop);
   try {
-    std::thread([state = stream->state_, source = handle.bytes(), range,
-                 chunk_bytes = handle.manifest()->chunk_bytes, sink = std::move(sink),
-                 done = std::move(done)] {
-      const Status outcome = copy(*source, range, chunk_bytes, sink);
-      const std::lock_guard lock(state->mutex);
-      if (state->loop == nullptr) return;
-      state->loop->post([state, done, outcome] {
-        if (state->loop != nullptr) done(outcome);
-      });
+    std::thread([source = handle.bytes(), range, chunk_bytes = handle.manifest()->chunk_bytes,
+                 sink = std::move(sink), done = stream->inbox_.sender(std::move(done))] {
+      done(copy(*source, range, chunk_bytes, sink));
     }).detach();
   } catch (const std::system_error& failure) {
     return Error{ErrorCode::kIo, absl::StrCat("cannot start a thread: ", failure.what())};
   }
   return stream;
-}
-
-Stream::~Stream() {
-  const std::lock_guard lock(state_->mutex);
-  state_->loop = nullptr;
 }
 
 }  // namespace p2p::engine

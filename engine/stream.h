@@ -5,10 +5,11 @@
 #include <memory>
 
 #include "engine/engine.h"
-#include "net/loop.h"
+#include "engine/inbox.h"
 
 namespace p2p::engine {
 
+// Its destructor does not wait for the sink. The copying ends with the handle.
 class Stream {
  public:
   // Called on a thread of its own, and may block for ever: it must own all that it uses.
@@ -18,12 +19,10 @@ class Stream {
   // on the loop. The bytes of a blob are checked only when the handle completes.
   static Result<std::unique_ptr<Stream>> start(net::Loop& loop, Handle& handle, Sink sink,
                                                std::function<void(const Status&)> done);
-  // Does not wait for the sink. The copying ends with the handle.
-  ~Stream();
+  explicit Stream(net::Loop& loop) : inbox_(loop) {}
 
  private:
-  struct State;
-  std::shared_ptr<State> state_;
+  Inbox inbox_;
 };
 
 }  // namespace p2p::engine

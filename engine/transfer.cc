@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/units.h"
+#include "content/verified_chunks.h"
 #include "crypto/digest.h"
 #include "engine/access.h"
 #include "engine/attempt.h"
@@ -118,7 +119,7 @@ void Transfer::adopt_blob(const BlobSource& blob) {
 void Transfer::add_detached(PartPatterns part) {
   Request request{StoredSource()};
   request.part = std::move(part);
-  request.timeout = Duration::zero();
+  if (!entry_.holding.blob) request.timeout = Duration::zero();
   request.detach = true;
   consumers_.add(std::make_shared<Consumer>(context_.loop, std::move(request), Events()));
 }
@@ -190,6 +191,7 @@ void Transfer::save(OnDone done) {
 // Readers without a handle leave unannounced.
 void Transfer::tick() {
   if (consumers_.prune()) update();
+  handle_damage();
 }
 
 void Transfer::stop() {
@@ -275,6 +277,7 @@ void Transfer::on_checked(Result<std::vector<FileStamp>> outcome) {
     entry_.problem = Problem::of(why);
     return consumers_.fail(why, awaits_result);
   }
+  ++context_.damaged_copies;
   // It is not repaired in place: its files may be hard links that a user changed on purpose.
   std::error_code failure;
   if (std::filesystem::exists(storage_->data_of(entry_.holding), failure))
@@ -290,6 +293,53 @@ void Transfer::check_stamps() {
       }));
 }
 
+// ---- damage ----
+
+// The result may be called on any thread.
+std::function<void(const Error&)> Transfer::watch_damage() {
+  is_suspect_ = false;
+  return damage_watch_.emplace(context_.loop).sender<Error>([this](const Error& why) {
+    if (!entry_.holding.in_store()) {  // the user's own files are never repaired
+      if (why.code == ErrorCode::kCorrupt) entry_.problem = Problem::of(why);
+      return;
+    }
+    net::log_warn(
+        absl::StrCat("a read of ", entry_.title(), " from the store has failed verification"));
+    is_suspect_ = true;
+    handle_damage();
+  });
+}
+
+// A step that is about to end is left to finish, and tick() comes back to it.
+void Transfer::handle_damage() {
+  if (!is_suspect_ || context_.is_stopping()) return;
+  if (stage_.is(Step::kServing)) return check();
+  if (stage_.is(Step::kServingPart) || (stage_.is(Step::kFetching) && !consumers_.have().all())) {
+    ++context_.damaged_copies;
+    restart();
+  }
+}
+
+// Prepares the download of an entry that was complete. False: this transfer is destroyed instead.
+bool Transfer::begin_repair() {
+  Holding& holding = entry_.holding;
+  if (holding.blob && !holding.pinned && !consumers_.any()) {
+    net::log_warn(absl::StrCat("dropping ", entry_.title(), "; its next request fetches it again"));
+    std::function<void()>{remove_}();
+    return false;
+  }
+  net::log_info("repairing " + entry_.title());
+  holding.state = State::kWanted;
+  // The peers of the first download may be long gone.
+  for (const auto& consumer : consumers_.all())
+    if (std::holds_alternative<Link>(consumer->request.source)) adopt(consumer->request);
+  if (!consumers_.selection().whole) add_detached({});
+  if (holding.blob && context_.cache)
+    context_.cache->remove_damaged(entry_);  // nothing of it is reused
+  save();
+  return true;
+}
+
 // ---- downloads ----
 
 void Transfer::download(bool is_new) {
@@ -303,14 +353,19 @@ void Transfer::download(bool is_new) {
          "there is nobody to ask for this content: the link names no seeder and no tracker. Name a "
          "tracker by --tracker, or a member of the cluster by --join"});
   unhost();
-  if (entry_.is_complete()) {  // a repair
-    if (!consumers_.selection().whole) add_detached({});
-    holding.state = State::kWanted;
-    save();
-  }
+  if (entry_.is_complete() && !begin_repair()) return;
+  consumers_.close_unchecked_readers(
+      {ErrorCode::kCorrupt, "the download had to start over; run the command again"});
   net::DownloadConfig config = context_.network.download_config(holding);
   storage_->configure(config, holding, is_new, stage_.begin(Step::kFetching));
   if (holding.blob) config.blob = blob_config();
+  if (context_.cache) {
+    // Reads are verified anyway, so a mount or a later attempt need not hash what it resumes.
+    const auto is_mount = [](const Consumer& each) { return each.request.demand != Demand::kNow; };
+    config.trusts_journal =
+        !is_suspect_ && (consumers_.have().size() > 0 || consumers_.any(is_mount));
+    config.on_damage = watch_damage();
+  }
   const auto on_end = [this](const Status& outcome) {
     if (const net::BlobFetch* blob = attempt_->download().blob())
       context_.counters.origin_bytes += blob->origin_bytes();
@@ -338,6 +393,7 @@ net::BlobConfig Transfer::blob_config() const {
     config.origin = blob->origin;
     config.state = blob->state;
     config.resumes = blob->resumes;
+    config.origin_only = refused_.size() + 1 >= kMaxBlobAttempts;
   }
   return config;
 }
@@ -374,6 +430,7 @@ void Transfer::on_downloaded() {
   const net::FetchProgress done = download.progress();
   const bool is_part = download.leaves_partial();
   ++context_.counters.fetched;
+  repairs_ = 0;
   context_.counters.older_bytes += done.bytes_older;
   if (context_.is_daemon)
     net::log_info(absl::StrCat("fetched ", is_part ? "a part of " : "", done.name, " (",
@@ -400,12 +457,17 @@ void Transfer::on_downloaded() {
 
 void Transfer::on_download_failed(const Error& why) {
   const bool is_blob = entry_.holding.blob.has_value();
-  if (is_blob && may_retry_blob(why)) {
-    // Bytes that were handed out cannot be taken back. A mirror's download goes on for the client's
-    // retry.
-    for (const auto& consumer : consumers_.all())
-      if (const auto& reader = consumer->reader(); reader && reader->was_read()) reader->close(why);
-    return download();
+  if (is_blob && attempt_->download().blob()->is_mismatch()) {
+    context_.mismatches.add(entry_.holding.content);
+    consumers_.close_unchecked_readers(why);  // a mirror's download goes on for the client's retry
+    if (may_retry_blob(why)) return download();
+  } else if (context_.cache && !attempt_->was_cancelled() && consumers_.any() &&
+             (is_suspect_ || why.code == ErrorCode::kCorrupt) && ++repairs_ <= kMaxRepairs) {
+    net::log_warn(
+        absl::StrCat("the stored part of ", entry_.title(), " is damaged; fetching it again"));
+    ++context_.damaged_copies;
+    is_suspect_ = true;
+    return look();
   }
   const bool is_fault = !attempt_->was_dismissed();
   context_.counters.failed += is_fault;
@@ -429,8 +491,7 @@ void Transfer::on_download_failed(const Error& why) {
 
 // If there are several signers, the one with the fewest chunks most likely lied.
 bool Transfer::may_retry_blob(const Error& why) {
-  if (why.code != ErrorCode::kCorrupt || context_.is_stopping() || !consumers_.any(awaits_result))
-    return false;
+  if (context_.is_stopping() || !consumers_.any(awaits_result)) return false;
   if (attempt_->download().may_have_resumed_bad_data()) return true;  // which is discarded by now
   const auto signers = attempt_->download().blob()->proofs()->signers();
   if (signers.empty() || refused_.size() + 1 >= kMaxBlobAttempts) return false;
@@ -462,7 +523,7 @@ void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> s
   entry_.problem = {};
   if (context_.cache) context_.cache->remove_damaged(entry_);
   // A swarm never offers a chunk again that it once found changed.
-  if (*sealed && !(is_hosted_with_data() && swarm_->session().swarm().complete())) {
+  if (*sealed && (is_suspect_ || !is_hosted_with_data() || !swarm_->session().swarm().complete())) {
     save();
     return context_.is_stopping() ? fail({}, context_.stopping_error()) : serve(*std::move(sealed));
   }
@@ -497,11 +558,19 @@ void Transfer::serve(std::shared_ptr<const ChunkReader> files) {
   }
   entry_.problem = {};
   if (context_.cache) context_.cache->remove_damaged(entry_);  // left by a crash
-  consumers_.resume(files, Bitfield(entry_.manifest->layout().chunk_count(), true));
+  const Layout layout = entry_.manifest->layout();
+  const bool is_cached = context_.cache && entry_.holding.in_store();
+  const auto verified = std::make_shared<VerifiedChunks>(VerifiedChunks::Config{
+      layout,
+      [manifest = entry_.manifest](ChunkIndex chunk) { return manifest->chunk_hashes[chunk]; },
+      files, nullptr, watch_damage()});
+  consumers_.resume(verified, Bitfield(layout.chunk_count(), true),
+                    {is_cached, nullptr, context_.mismatches.contains(entry_.holding.content)});
   net::Offer offer;
   offer.manifest = entry_.manifest;
   offer.encoded_manifest = encode_manifest(*entry_.manifest);
-  offer.reader = std::move(files);
+  // Peers verify what they receive. Verifying it here too pays only where it leads to a repair.
+  offer.reader = is_cached ? verified : std::move(files);
   offer.proofs = entry_.proofs;
   offer.owners = context_.network.owners_of(entry_.holding);
   net::start_offer(context_.network.node(), *swarm_, std::move(offer));
@@ -515,6 +584,7 @@ void Transfer::serve(std::shared_ptr<const ChunkReader> files) {
 void Transfer::host() {
   net::OfferConfig config = context_.network.offer_config(entry_.holding);
   config.on_source_failed = [this](const Error& why) {
+    if (entry_.holding.in_store()) return;  // see watch_damage()
     net::log_warn(why.message);
     if (why.code == ErrorCode::kCorrupt)
       entry_.problem = Problem::of(why);  // other errors may pass
@@ -533,6 +603,7 @@ void Transfer::unhost() {
   stop_check_.request_stop();
   consumers_.fail({}, [](const Consumer& each) { return each.pending_failure.has_value(); });
   consumers_.suspend();
+  damage_watch_.reset();
   if (!attempt_ && swarm_ != nullptr) context_.network.node().drop(swarm_->id());
   attempt_.reset();
   swarm_ = nullptr;
@@ -541,6 +612,8 @@ void Transfer::unhost() {
 void Transfer::fail(Problem problem, const Error& why) {
   unhost();
   entry_.problem = std::move(problem);
+  repairs_ = 0;
+  refused_.clear();
   consumers_.fail(why);
   update();
 }

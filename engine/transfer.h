@@ -5,9 +5,9 @@
 //                   -> fetching -> sealing -> serving
 //                               -> serving a part         and back, when more is selected
 //
-// Each request for a served content compares its file stamps, and a change leads to checking. A
-// failure leads to idle, with the verified chunks kept. A consumer completes only when its result,
-// and its pin, survive a crash.
+// Each request for a served content compares its file stamps, and each read is verified. A change
+// or a failed read leads to checking. A failure leads to idle, with the verified chunks kept. A
+// consumer completes only when its result, and its pin, survive a crash.
 #pragma once
 
 #include <memory>
@@ -16,6 +16,7 @@
 
 #include "engine/consumers.h"
 #include "engine/context.h"
+#include "engine/inbox.h"
 #include "engine/lifetime.h"
 #include "engine/stage.h"
 #include "engine/storage.h"
@@ -29,7 +30,7 @@ namespace p2p::engine {
 
 class Attempt;
 
-// Downloads of one blob, if peers sign wrong chunks.
+// Downloads of one blob, if peers sign wrong chunks. The last one uses only the origin.
 inline constexpr unsigned kMaxBlobAttempts = 3;
 
 class Transfer {
@@ -78,6 +79,9 @@ class Transfer {
   void check();
   void on_checked(Result<std::vector<FileStamp>> outcome);
   void check_stamps();
+  std::function<void(const Error&)> watch_damage();
+  void handle_damage();
+  bool begin_repair();
   void download(bool is_new = false);
   net::BlobConfig blob_config() const;
   void restart();
@@ -103,7 +107,11 @@ class Transfer {
   std::unique_ptr<Attempt> attempt_;   // after a download it goes on serving
   net::HostedSwarm* swarm_ = nullptr;  // owned by the node
   std::stop_source stop_check_;
-  RefusedSigners refused_;  // of a blob
+  // A read has failed. Readers wait until the data is hashed and offered to them anew.
+  bool is_suspect_ = false;
+  std::optional<Inbox> damage_watch_;  // of the chunks that are offered now
+  unsigned repairs_ = 0;               // of the running download
+  RefusedSigners refused_;             // of a blob
 };
 
 }  // namespace p2p::engine

@@ -22,26 +22,45 @@ BlobFetch::BlobFetch(Loop& loop, BlobConfig config, const ContentId& content,
       proofs_(std::make_shared<ChunkProofs>(content, layout_.chunk_count(), config_.refused)),
       bandwidth_(std::move(bandwidth)) {}
 
-void BlobFetch::start(SwarmSession& session, const std::shared_ptr<Store>& store) {
+void BlobFetch::start(SwarmSession& session, const std::filesystem::path& target,
+                      const ContentIo& io) {
   session_ = &session;
-  store_ = store;
-  hash_.emplace(loop_, store->target(), layout_, store);
-  timer_.emplace(loop_, [this] {
-    if (!turn_ || reader_) return;
-    nowhere().none() ? timer_->arm(Loop::now() + kRescanInterval) : read();
-  });
-  if (turn_) read();
+  writer_ = io.writer;
+  hash_.emplace(loop_, target, layout_, io.reader);
+  if (has_origin())
+    fallback_.emplace(Loop::now(), peer::kStallJitter * Secret::random().view()[0] / 256);
+  update_reader();
 }
 
 void BlobFetch::on_turn(bool reads) {
   turn_ = reads;
-  if (!reads) reader_.reset();
-  if (reads && session_ && !reader_) read();
+  update_reader();
 }
 
-Bitfield BlobFetch::nowhere() const {
+void BlobFetch::tick(Time now) {
+  if (!fallback_) return;
+  const bool was_bypassing = bypasses_peers();
+  fallback_->update({peer_chunks_, reading(), !session_->swarm().next_nowhere(0)}, now);
+  if (bypasses_peers() && !was_bypassing && !failure_)
+    log_warn(
+        absl::StrCat("peers do not deliver ", config_.shown_name, "; reading it from its origin"));
+  update_reader();
+}
+
+bool BlobFetch::bypasses_peers() const {
+  return fallback_->is_active() || (config_.origin_only && !failure_);
+}
+
+// The chunks to read from the origin.
+Bitfield BlobFetch::wanted() const {
   const peer::Swarm& swarm = session_->swarm();
   Bitfield chunks(layout_.chunk_count());
+  if (bypasses_peers()) {
+    for (ChunkIndex i = swarm.have().next_clear(0); i < chunks.size();
+         i = swarm.have().next_clear(i + 1))
+      chunks.set(i);
+    return chunks;
+  }
   for (auto chunk = swarm.next_nowhere(0); chunk; chunk = swarm.next_nowhere(*chunk + 1)) {
     chunks.set(*chunk);
     if (*chunk + 1 == chunks.size()) break;
@@ -49,15 +68,19 @@ Bitfield BlobFetch::nowhere() const {
   return chunks;
 }
 
-void BlobFetch::read() {
+void BlobFetch::update_reader() {
+  if (!fallback_ || !(turn_ || bypasses_peers())) return reader_.reset();
+  if (reader_) return;
+  Bitfield chunks = wanted();
+  if (chunks.none()) return;
   OriginReader::Handlers handlers;
   handlers.on_chunk = [this](ChunkIndex chunk) { on_read(chunk); };
   handlers.on_end = [this](const Status& read) { on_end(read); };
   reader_ = std::make_unique<OriginReader>(
       loop_,
-      OriginReader::Config{config_.client, config_.origin, config_.state, layout_, store_, proofs_,
+      OriginReader::Config{config_.client, config_.origin, config_.state, layout_, writer_, proofs_,
                            bandwidth_, received_bytes_},
-      nowhere(), std::move(handlers));
+      std::move(chunks), std::move(handlers));
 }
 
 void BlobFetch::on_read(ChunkIndex chunk) {
@@ -66,22 +89,23 @@ void BlobFetch::on_read(ChunkIndex chunk) {
   session_->on_chunk_read(chunk);
 }
 
-void BlobFetch::on_chunk() {
+void BlobFetch::on_chunk(ChunkIndex chunk) {
+  peer_chunks_ += !proofs_->find(chunk)->is_own;
   const Time now = Loop::now();
   if (now < next_look_) return;
   next_look_ = now + kRescanInterval;
   hash_->advance(session_->swarm().have());
-  if (reader_) reader_->set_wanted(nowhere());
+  if (reader_) reader_->set_wanted(wanted());
 }
 
-// Chunks that a neighbour had may be nowhere again.
+// The next tick starts another reader if neighbours have left with chunks that were skipped.
 void BlobFetch::on_end(const Status& read) {
   reader_.reset();
-  if (read) return timer_->arm(Loop::now() + kRescanInterval);
+  if (read) return;
   failure_ = read.error();
   log_warn(absl::StrCat("cannot read a file from its origin: ", read.error().message));
-  turn_ = false;
-  session_->on_reading_failed();
+  fallback_->on_origin_failed(Loop::now());
+  if (std::exchange(turn_, false)) session_->on_reading_failed();
 }
 
 bool BlobFetch::is_resumable() const {
@@ -91,7 +115,7 @@ bool BlobFetch::is_resumable() const {
 }
 
 void BlobFetch::stop() {
-  turn_ = false;
+  fallback_.reset();
   reader_.reset();
 }
 

@@ -10,6 +10,7 @@
 #include "node/origin_reader.h"
 #include "node/prefix_hash.h"
 #include "node/swarm_session.h"
+#include "peer/origin_fallback.h"
 #include "storage/store.h"
 
 namespace p2p::net {
@@ -29,6 +30,8 @@ struct BlobConfig {
   // The content id identifies the bytes, by a SHA-256 or a strong ETag, so a partial download is
   // kept and resumed.
   bool resumes = true;
+  // Reads all chunks from the origin at once. The caller must request none from peers.
+  bool origin_only = false;
 };
 
 class BlobFetch {
@@ -38,10 +41,12 @@ class BlobFetch {
 
   const std::shared_ptr<ChunkProofs>& proofs() const { return proofs_; }
   // When the session's swarm has started.
-  void start(SwarmSession& session, const std::shared_ptr<Store>& store);
+  void start(SwarmSession& session, const std::filesystem::path& target, const ContentIo& io);
   // As in SessionHandlers.
   void on_turn(bool reads);
-  void on_chunk();
+  void on_chunk(ChunkIndex chunk);
+  // Call it several times a second.
+  void tick(Time now);
   // Nothing more is read from the origin.
   void stop();
   // All chunks are here: kCorrupt where they are not the file that was wanted.
@@ -54,6 +59,8 @@ class BlobFetch {
   // Whether a later download can use the chunks stored so far.
   bool is_resumable() const;
 
+  bool has_origin() const { return config_.client != nullptr; }
+  bool is_origin_only() const { return config_.origin_only; }
   bool reading() const { return reader_ != nullptr; }
   // Of what was read so far.
   std::uint64_t origin_bytes() const { return origin_bytes_; }
@@ -63,10 +70,11 @@ class BlobFetch {
   const std::optional<Error>& failure() const { return failure_; }
 
  private:
-  void read();
+  void update_reader();
   void on_read(ChunkIndex chunk);
   void on_end(const Status& read);
-  Bitfield nowhere() const;
+  bool bypasses_peers() const;
+  Bitfield wanted() const;
 
   Loop& loop_;
   const BlobConfig config_;
@@ -76,7 +84,9 @@ class BlobFetch {
   const std::shared_ptr<std::atomic<std::uint64_t>> received_bytes_ =
       std::make_shared<std::atomic<std::uint64_t>>(0);
   SwarmSession* session_ = nullptr;
-  std::shared_ptr<Store> store_;
+  std::shared_ptr<ChunkWriter> writer_;
+  std::optional<peer::OriginFallback> fallback_;  // from start() to stop(), if there is an origin
+  std::uint64_t peer_chunks_ = 0;
   std::optional<PrefixHash> hash_;
   std::unique_ptr<OriginReader> reader_;
   bool turn_ = false;
@@ -84,7 +94,6 @@ class BlobFetch {
   std::optional<Error> failure_;
   std::optional<Sha256> digest_;
   Time next_look_ = Time::min();
-  std::optional<Timer> timer_;  // the next reading
 };
 
 }  // namespace p2p::net

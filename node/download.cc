@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/units.h"
 #include "content/blob.h"
+#include "content/verified_chunks.h"
 #include "crypto/digest.h"
 #include "net/log.h"
 #include "node/link_owners.h"
@@ -115,7 +116,7 @@ SessionHandlers Download::session_handlers() {
   if (blob_) {
     handlers.on_chunk = [this](ChunkIndex chunk) {
       if (handlers_.on_chunk) handlers_.on_chunk(chunk);
-      blob_->on_chunk();
+      blob_->on_chunk(chunk);
     };
     handlers.on_turn = [this](bool reads) { blob_->on_turn(reads); };
   }
@@ -194,6 +195,7 @@ void Download::open_store() {
   options.selected = wanted_;
   options.resumes = !blob_ || blob_->is_resumable();
   if (blob_ && options.resumes) options.proofs = blob_->proofs();
+  options.trusts_journal = config_.trusts_journal;
   options.checks_space = config_.checks_space;
   in_background(
       Loop::Job::kOpen,
@@ -248,10 +250,20 @@ void Download::start_swarm(Bitfield have, std::shared_ptr<const ReusePlan> reuse
   auto io = std::make_shared<ContentIo>(ContentIo{manifest_, manifest_->layout(), store_, store_,
                                                   std::move(encoded_manifest_), std::move(reuse),
                                                   blob_ ? blob_->proofs() : nullptr});
-  if (handlers_.on_open) handlers_.on_open(store_, have);
+  if (config_.on_damage) {
+    const auto hash_of = [manifest = manifest_, proofs = io->proofs](ChunkIndex chunk) {
+      return proofs ? proofs->find(chunk).value_or(ProvenChunk()).digest
+                    : manifest->chunk_hashes[chunk];
+    };
+    const auto verified = std::make_shared<VerifiedChunks>(
+        VerifiedChunks::Config{layout_, hash_of, store_, store_, config_.on_damage});
+    io->reader = verified;
+    io->writer = verified;
+  }
+  if (handlers_.on_open) handlers_.on_open(io->reader, have);
   if (ended_) return;
-  swarm_->session().start(std::move(io), std::move(have), wanted_);
-  if (blob_) blob_->start(swarm_->session(), store_);
+  swarm_->session().start(io, std::move(have), wanted_);
+  if (blob_) blob_->start(swarm_->session(), target_, *io);
   if (swarm_->session().swarm().is_done()) complete();
 }
 
@@ -260,6 +272,7 @@ void Download::tick() {
   const Time now = Loop::now();
   rates_.on_total(received_bytes(), now);
   swarm_->refresh(node_.owner_service());
+  if (blob_) blob_->tick(now);
   watch_hope(now);
   if (handlers_.on_tick) handlers_.on_tick();
   if (ended_) return;
@@ -290,6 +303,7 @@ std::optional<Error> Download::verdict(Duration patience, Time since, Time now,
                                        bool is_resumable) const {
   const SwarmSession& session = swarm_->session();
   if (is_hopeful_ || completed_ || ended_) return std::nullopt;
+  if (awaits_origin()) return std::nullopt;
   const Duration waited = now - std::max(hopeful_, since);
   if (blob_ && blob_->failure() && waited >= kRefusedPatience) return blob_->failure();
   if (first_refusal_ != kNever && !session.ever_joined() &&
@@ -299,8 +313,7 @@ std::optional<Error> Download::verdict(Duration patience, Time since, Time now,
                               config_.link.secret
                                   ? "Is the link whole, with everything after '#'? Or is a "
                                     "--cluster-key needed, or wrong?"
-                                  : "Is this the --cluster-key that the content was seeded under? "
-                                    "If the cluster has a new key since, seed the content again.")};
+                                  : "Does the --cluster-key file have the cluster's current key?")};
   const bool patient = patience == Duration::zero() || patience > kCorruptPatience;
   if (!lie_.empty() && waited >= (patient ? kCorruptPatience : patience))
     return Error{
@@ -324,7 +337,8 @@ std::optional<Error> Download::read_verdict(ChunkIndex chunk, Duration patience,
                                             Time& since) const {
   const SwarmSession& session = swarm_->session();
   const Time now = Loop::now();
-  if (is_hopeful_ && session.running() && session.swarm().next_nowhere(chunk) != chunk) {
+  if (awaits_origin() || (is_hopeful_ && session.running() &&
+                          (blob_ || session.swarm().next_nowhere(chunk) != chunk))) {
     since = now;
     return std::nullopt;
   }
@@ -386,6 +400,11 @@ Search Download::search() const {
     found.silent_peers += !seen.contains({endpoint.address.to_string(), endpoint.port});
   if (const GossipService* gossip = node_.gossip()) found.is_alone = gossip->is_alone();
   return found;
+}
+
+// No trouble with peers or trackers ends a download before its origin was tried.
+bool Download::awaits_origin() const {
+  return blob_ && blob_->has_origin() && !blob_->failure() && !blob_->reading();
 }
 
 bool Download::all_owners_failed() const {
@@ -470,6 +489,7 @@ void Download::check_blob() {
     whole->chunk_hashes = blob_->proofs()->digests();
     manifest_ = std::move(whole);
     checking_blob_ = false;
+    if (handlers_.on_checked) handlers_.on_checked();
     if (!checkpointing_) commit();
   });
 }

@@ -45,7 +45,10 @@ struct DownloadConfig {
   // See StoreOptions.
   std::optional<PartPatterns> part = std::nullopt;
   bool checks_space = true;
+  bool trusts_journal = false;
   bool logs_resume = true;
+  // If set, all reads of stored chunks are verified; see VerifiedChunks. Not together with `part`.
+  std::function<void(const Error&)> on_damage = nullptr;
   // Peers that claim to have it and send nothing for this long count as having nothing.
   Duration stall_patience = std::chrono::minutes(2);
   // Where not null: called on another thread when the manifest is there, before anything is
@@ -64,9 +67,12 @@ struct DownloadHandlers {
   // May cancel the download.
   std::function<void(const std::shared_ptr<const Manifest>&)> on_manifest = nullptr;
   // The chunks in `have` can be read from it now; each other one when on_chunk tells.
-  // Of a part, store->part() tells what is fetched.
-  std::function<void(const std::shared_ptr<const Store>&, const Bitfield& have)> on_open = nullptr;
+  // Of a part, store()->part() tells what is fetched.
+  std::function<void(const std::shared_ptr<const ChunkReader>&, const Bitfield& have)> on_open =
+      nullptr;
   std::function<void(ChunkIndex)> on_chunk = nullptr;
+  // A blob is whole and has its expected SHA-256. It is not synced yet.
+  std::function<void()> on_checked = nullptr;
   // Each kProgressInterval. A download never gives up for want of peers: ask verdict(), and cancel
   // it.
   std::function<void()> on_tick = nullptr;
@@ -156,6 +162,7 @@ class Download {
   void watch_hope(Time now);
   std::string what_was_tried() const;
   Search search() const;
+  bool awaits_origin() const;
   bool all_owners_failed() const;
   bool names_unreachable_peers() const;
   std::uint32_t verified_chunks() const;

@@ -121,13 +121,14 @@ Status OriginReader::Job::store(const std::shared_ptr<Job>& job) {
     std::lock_guard lock(job->mutex);
     if (!job->wanted.test(read_now) || job->read.test(read_now)) return {};
   }
-  job->config.proofs->vouch(read_now, chunk_digest(job->chunk_bytes));
-  P2P_TRY(job->config.writer->write_chunk(read_now, job->chunk_bytes));
+  // If a peer has just sent other bytes for this chunk, the SHA-256 check decides.
+  const bool is_accepted = job->config.proofs->vouch(read_now, chunk_digest(job->chunk_bytes));
+  if (is_accepted) P2P_TRY(job->config.writer->write_chunk(read_now, job->chunk_bytes));
   {
     std::lock_guard lock(job->mutex);
     job->read.set(read_now);
   }
-  tell(job, [read_now](const Handlers& each) { each.on_chunk(read_now); });
+  if (is_accepted) tell(job, [read_now](const Handlers& each) { each.on_chunk(read_now); });
   return {};
 }
 

@@ -192,7 +192,7 @@ Status Store::Impl::find_resumed() {
   Bitfield unsure(count);
   for (ChunkIndex i = found.whole.next_set(0); i < count; i = found.whole.next_set(i + 1)) {
     if (trusted.test(i) && found.any.test(i))
-      resumed.set(i);
+      (options.trusts_journal ? resumed : unsure).set(i);
     else if (unsynced)
       continue;  // fetched again
     else if (trusted.test(i) || found.any.test(i) || zeros.test(i))

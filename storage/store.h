@@ -27,6 +27,8 @@ struct StoreOptions {
   HashJob resume_job = {};
   // False: what an earlier fetch left is removed and not looked at, for copy_from() takes it all.
   bool resumes = true;
+  // False: open() also hashes the chunks in the journal, which may have been damaged since.
+  bool trusts_journal = true;
   // Only what matches; nothing: all of it. A target that has a part of this content already gets
   // what it lacks (storage/part_record.h).
   std::optional<PartPatterns> part = std::nullopt;

@@ -10,4 +10,5 @@ p2p_test(
   pasted_link_test.cc
   path_rules_test.cc
   segments_test.cc
+  verified_chunks_test.cc
 )

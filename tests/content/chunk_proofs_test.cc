@@ -70,3 +70,13 @@ TEST_CASE("SHA-256 as others have it") {
   CHECK_FALSE(parse_sha256(empty.hex() + "0"));
   CHECK_FALSE(parse_sha256(std::string(64, 'g')));
 }
+
+TEST_CASE("the first hash of a blob's chunk is final") {
+  ChunkProofs first(content_of(1), 1), second(content_of(1), 1);
+  REQUIRE(first.vouch(0, digest_of(1)));
+  REQUIRE(second.vouch(0, digest_of(2)));
+  CHECK_FALSE(first.accept(0, digest_of(2), *second.proof_of(0)));
+  CHECK_FALSE(first.vouch(0, digest_of(2)));
+  CHECK(first.vouch(0, digest_of(1)));
+  CHECK(first.digests() == std::vector{digest_of(1)});
+}

@@ -233,3 +233,58 @@ TEST_CASE("All missing chunks of a waiting read are needed at once") {
   auto large = some.read(kChunk, 4 * kChunk), later = some.read(8 * kChunk, 10);
   CHECK(some.reads->need(false).chunks == std::vector<ChunkIndex>{1, 3, 4, 8});
 }
+
+TEST_CASE("a read of a damaged chunk waits for up to kMaxRepairs repairs") {
+  Fixture test;
+  const auto offer = [&] { test.reads->resume(test.store, Bitfield(kChunks, true), {true}); };
+  Bytes out(10);
+  for (unsigned repair = 0; repair < engine::kMaxRepairs; ++repair) {
+    offer();
+    CHECK(*test.reads->read_present(0, out) == 0);
+  }
+  auto read = test.read(0, 10);
+  CHECK_FALSE(is_answered(read));
+  const bool helps = GENERATE(true, false);
+  test.store->present[0] = helps;
+  offer();
+  CHECK(static_cast<bool>(read.get()) == helps);
+}
+
+TEST_CASE("the end of a blob is withheld until its check, and all of a repair") {
+  Fixture test;
+  test.reads = std::make_shared<Reader>(
+      Reader::Config{Layout{std::uint64_t{kChunks} * kChunk, kChunk}, [] { return Time(); }});
+  const engine::Assurance unchecked{true, [](ChunkIndex chunk) { return chunk == 0; }};
+  test.reads->resume(test.store, Bitfield(kChunks), unchecked);
+  for (ChunkIndex chunk = 0; chunk < kChunks; ++chunk) test.come(chunk);
+  CHECK(*test.read(0, 10).get() == 10);
+  CHECK(test.reads->has_unchecked_reads());
+  CHECK(test.reads->is_trusted(0, kChunk));
+  CHECK_FALSE(test.reads->is_trusted(1, kChunk));
+
+  for (const std::uint64_t offset : {test.reads->size() - 1, std::uint64_t{0}}) {
+    auto read = test.read(offset, 1);
+    CHECK_FALSE(is_answered(read));
+    test.reads->set_checked();
+    CHECK(*read.get() == 1);
+    test.reads->resume(test.store, Bitfield(kChunks, true), unchecked);
+  }
+}
+
+TEST_CASE("a read that the kernel repeats does not wait for a second timeout") {
+  Fixture test;
+  const auto waited = [&](Duration time) {
+    auto read = test.read(0, 10);
+    test.now = test.now.load() + time;
+    Duration total{};
+    test.reads->review([&](ChunkIndex, Time& since) {
+      total = test.now.load() - since;
+      return Error{ErrorCode::kUnreachable, "timeout"};
+    });
+    CHECK_FALSE(read.get());
+    return total;
+  };
+  CHECK(waited(30s) == 30s);
+  CHECK(waited(1s) == 31s);
+  CHECK(waited(1s) == 1s);
+}

@@ -1,0 +1,123 @@
+#include "content/verified_chunks.h"
+
+#include <algorithm>
+#include <utility>
+#include <vector>
+
+#include "absl/hash/hash.h"
+#include "absl/strings/str_cat.h"
+#include "crypto/digest.h"
+
+namespace p2p {
+namespace {
+
+constexpr std::size_t kHashStepBytes = 16 * kChecksumBlockBytes;
+
+// Direct-mapped by block number. A page takes memory only once it is written.
+std::array<std::uint64_t, kMaxBlockChecksums> block_checksums;
+std::atomic<std::uint64_t> next_block_number = 0;
+
+std::atomic_ref<std::uint64_t> slot_of(std::uint64_t block) {
+  return std::atomic_ref(block_checksums[block % kMaxBlockChecksums]);
+}
+
+// A checksum covers the block's number, so blocks that share a slot cannot pass for each other.
+class Checksums {
+ public:
+  explicit Checksums(std::uint64_t first_block) : first_(first_block) {}
+
+  Checksums& add(ByteView bytes) {
+    using Block = std::pair<std::uint64_t, absl::string_view>;
+    const absl::string_view all(reinterpret_cast<const char*>(bytes.data()), bytes.size());
+    for (std::size_t at = 0; at < all.size(); at += kChecksumBlockBytes)
+      sums_.push_back(
+          absl::Hash<Block>()({first_ + sums_.size(), all.substr(at, kChecksumBlockBytes)}));
+    return *this;
+  }
+  bool are_known() const {
+    for (std::size_t i = 0; i < sums_.size(); ++i)
+      if (slot_of(first_ + i).load(std::memory_order_relaxed) != sums_[i]) return false;
+    return true;
+  }
+  void remember() const {
+    for (std::size_t i = 0; i < sums_.size(); ++i)
+      slot_of(first_ + i).store(sums_[i], std::memory_order_relaxed);
+  }
+
+ private:
+  const std::uint64_t first_;
+  std::vector<std::uint64_t> sums_;
+};
+
+}  // namespace
+
+VerifiedChunks::VerifiedChunks(Config config)
+    : config_(std::move(config)),
+      first_block_(
+          next_block_number.fetch_add(config_.layout.total_bytes / kChecksumBlockBytes + 1)) {}
+
+std::uint64_t VerifiedChunks::block_at(ChunkIndex chunk, std::uint32_t offset) const {
+  return first_block_ + (config_.layout.offset_of(chunk) + offset) / kChecksumBlockBytes;
+}
+
+Status VerifiedChunks::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const {
+  const std::uint32_t lead = offset % kChecksumBlockBytes, first = offset - lead;
+  const std::size_t blocks = (lead + out.size() + kChecksumBlockBytes - 1) / kChecksumBlockBytes;
+  const auto bytes =
+      std::min<std::size_t>(blocks * kChecksumBlockBytes, config_.layout.length_of(chunk) - first);
+  Status outcome;
+  if (bytes == out.size()) {
+    outcome = read_blocks(chunk, first, out);
+  } else {
+    thread_local Bytes aligned;
+    if (aligned.size() < bytes) aligned.resize(bytes);
+    outcome = read_blocks(chunk, first, MutableBytes(aligned).first(bytes));
+    if (outcome) std::copy_n(aligned.begin() + lead, out.size(), out.begin());
+  }
+  if (!outcome && config_.on_damage && !is_reported_.exchange(true))
+    config_.on_damage(outcome.error());
+  return outcome;
+}
+
+Status VerifiedChunks::read_blocks(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const {
+  P2P_TRY(config_.reader->read(chunk, offset, out));
+  Checksums sums(block_at(chunk, offset));
+  if (sums.add(out).are_known()) return {};
+  const std::lock_guard lock(hashing_[chunk % hashing_.size()]);
+  return sums.are_known() ? Status() : hash_chunk(chunk, offset, out);
+}
+
+// The hash covers the caller's own bytes, since a second read of them could return others.
+Status VerifiedChunks::hash_chunk(ChunkIndex chunk, std::uint32_t offset,
+                                  ByteView already_read) const {
+  Hasher hasher;
+  Checksums sums(block_at(chunk, 0));
+  const auto add = [&](ByteView bytes) {
+    hasher.update(bytes);
+    sums.add(bytes);
+  };
+  const auto add_stored = [&](std::size_t at, std::size_t end) -> Status {
+    for (; at < end; at += kHashStepBytes) {
+      thread_local Bytes buffer(kHashStepBytes);
+      const MutableBytes step = MutableBytes(buffer).first(std::min(kHashStepBytes, end - at));
+      P2P_TRY(config_.reader->read(chunk, static_cast<std::uint32_t>(at), step));
+      add(step);
+    }
+    return {};
+  };
+  P2P_TRY(add_stored(0, offset));
+  add(already_read);
+  P2P_TRY(add_stored(offset + already_read.size(), config_.layout.length_of(chunk)));
+  if (hasher.finish() != config_.hash_of(chunk))
+    return Error{ErrorCode::kCorrupt,
+                 absl::StrCat("stored chunk ", chunk, " does not match its hash")};
+  sums.remember();
+  return {};
+}
+
+Status VerifiedChunks::write_chunk(ChunkIndex chunk, ByteView verified_bytes) {
+  Checksums(block_at(chunk, 0)).add(verified_bytes).remember();
+  return config_.writer->write_chunk(chunk, verified_bytes);
+}
+
+}  // namespace p2p

@@ -1,0 +1,53 @@
+// VerifiedChunks: verifies every read of stored chunks, whatever the files' sizes and times say.
+//
+// A chunk's hash covers up to 4 MiB, and a read may want 4 KiB of it. So a chunk that was hashed or
+// written leaves a fast checksum for each of its blocks in memory, and later reads check only the
+// blocks that they touch. A missing or different checksum leads back to the chunk's hash.
+#pragma once
+
+#include <array>
+#include <atomic>
+#include <functional>
+#include <memory>
+#include <mutex>
+
+#include "content/chunk_reader.h"
+
+namespace p2p {
+
+inline constexpr std::size_t kChecksumBlockBytes = std::size_t{16} * 1024;
+// For the whole process: up to 32 MiB of memory, which cover 64 GiB of data.
+inline constexpr std::size_t kMaxBlockChecksums = std::size_t{4} * 1024 * 1024;
+
+// Thread-safe.
+class VerifiedChunks : public ChunkReader, public ChunkWriter {
+ public:
+  struct Config {
+    Layout layout;
+    std::function<Digest(ChunkIndex)> hash_of;  // must never change for a stored chunk
+    std::shared_ptr<const ChunkReader> reader;
+    std::shared_ptr<ChunkWriter> writer = nullptr;
+    // Called for the first read that fails, on its thread.
+    std::function<void(const Error&)> on_damage = nullptr;
+  };
+  explicit VerifiedChunks(Config config);
+
+  // kCorrupt if the stored bytes do not match.
+  Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const override;
+  Status write_chunk(ChunkIndex chunk, ByteView verified_bytes) override;
+  const MountPoint& mount() const override { return config_.reader->mount(); }
+
+ private:
+  // These take whole blocks.
+  Status read_blocks(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const;
+  Status hash_chunk(ChunkIndex chunk, std::uint32_t offset, ByteView already_read) const;
+  std::uint64_t block_at(ChunkIndex chunk, std::uint32_t offset) const;
+
+  const Config config_;
+  const std::uint64_t first_block_;  // block numbers are unique in the process
+  // By chunk number, so that parallel reads of a chunk hash it once.
+  mutable std::array<std::mutex, 8> hashing_;
+  mutable std::atomic<bool> is_reported_ = false;
+};
+
+}  // namespace p2p

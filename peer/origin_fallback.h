@@ -1,0 +1,61 @@
+// OriginFallback: decides when a host reads a blob from its origin out of turn (see OriginTurn),
+// because its peers deliver nothing. It counts only verified chunks, so no claim of a peer can
+// keep it waiting. Sans-IO.
+//
+// Order of calls: update() several times a second, then is_active().
+#pragma once
+
+#include <cstdint>
+
+#include "base/time.h"
+
+namespace p2p::peer {
+
+// While neighbours claim to have all missing chunks.
+inline constexpr Duration kPeerStallTimeout = std::chrono::seconds(12);
+// While another host may be waiting for a slow origin, which more readers would not help.
+inline constexpr Duration kSourceStallTimeout = std::chrono::seconds(30);
+// Each host adds a random part of this, so that the first one can feed the others.
+inline constexpr Duration kStallJitter = std::chrono::seconds(4);
+// Before this many stalls, a fallback ends as soon as peers deliver again.
+inline constexpr unsigned kMaxStalls = 2;
+
+class OriginFallback {
+ public:
+  struct Progress {
+    std::uint64_t peer_chunks = 0;  // verified so far
+    bool is_reading = false;        // this host reads from the origin anyway
+    bool neighbours_have_rest = false;
+  };
+
+  OriginFallback(Time now, Duration jitter) : jitter_(jitter), since_(now) {}
+
+  void update(const Progress& progress, Time now) {
+    const bool has_delivered = progress.peer_chunks != peer_chunks_;
+    peer_chunks_ = progress.peer_chunks;
+    if (has_delivered && stalls_ < kMaxStalls) is_active_ = false;
+    if (has_delivered || progress.is_reading || is_active_) since_ = now;
+    const Duration timeout =
+        progress.neighbours_have_rest ? kPeerStallTimeout : kSourceStallTimeout;
+    if (now - since_ < timeout + jitter_) return;
+    is_active_ = true;
+    ++stalls_;
+  }
+
+  // The origin is tried again after another timeout.
+  void on_origin_failed(Time now) {
+    is_active_ = false;
+    since_ = now;
+  }
+
+  bool is_active() const { return is_active_; }
+
+ private:
+  Duration jitter_;
+  Time since_;
+  std::uint64_t peer_chunks_ = 0;
+  unsigned stalls_ = 0;
+  bool is_active_ = false;
+};
+
+}  // namespace p2p::peer

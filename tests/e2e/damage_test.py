@@ -1,0 +1,205 @@
+"""Damaged stores, wrong origins and stalling peers: a success has the right bytes, and a bad copy is fetched again."""
+
+import contextlib
+import http.client
+import os
+import signal
+
+from harness import DEADLINE, OK, free_port
+from hosts import MIB, Host, Hosts, digest, files_in, http_get, needs_fuse, wait_until
+from wire import Relay
+
+MODEL = "/hf/team/model/resolve/main/data.bin"
+
+
+def rot(path):
+    """Flips one bit, and keeps the size and the time."""
+    before = path.stat()
+    with open(path, "r+b") as file:
+        offset = os.lseek(file.fileno(), 0, os.SEEK_DATA) + 999
+        os.pwrite(file.fileno(), bytes([os.pread(file.fileno(), 1, offset)[0] ^ 1]), offset)
+    os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+
+def truncate(path):
+    os.truncate(path, 500)
+
+
+DAMAGES = (rot, truncate, os.remove)
+
+
+def damage_below(folder, how, name):
+    [path] = [each for each in files_in(folder) if each.name == name and not {"removed", "damaged"} & set(each.parts)]
+    path.chmod(0o644)
+    how(path)
+
+
+def drop_page_cache(root):
+    for path in files_in(root):
+        with open(path, "rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
+def wait_served(host):
+    wait_until(lambda: all(each["activity"] == "serving" for each in host.listed().values()), "all is served")
+
+
+class Contents(Hosts):
+    def setUp(self):
+        super().setUp()
+        self.start_cluster(key=True)
+        self.source = self.random_folder("source", MIB)
+        self.relay, self.link = self.serve_link(self.source)
+        self.host = Host(self, "host")
+        self.at = self.folder / "mounted"
+
+    def check_repairs(self, read, restart=False):
+        self.host.start_agent(*self.network_flags).run("fetch", self.link, "--store-only")
+        read()
+        for how in DAMAGES:
+            damage_below(self.host.store, how, "a.bin")
+            if restart:
+                self.host.agent.stop(signal.SIGKILL)
+                self.host.restart_agent()
+            read()
+            wait_served(self.host)
+        self.assertRegex(http_get(self.host.http, "/metrics")[1].decode(), r"p2p_agent_damaged_copies_total [1-9]")
+        self.assert_copies(self.relay, self.source, most=2)  # intact files are not fetched again
+
+    def read_by_http(self):
+        status, body = http_get(self.host.http, f"/content/{self.link[6:49]}/a.bin")
+        self.assertEqual((status, digest(body)), (200, digest((self.source / "a.bin").read_bytes())))
+
+    def test_http_repairs(self):
+        self.check_repairs(self.read_by_http)
+
+    def test_http_repairs_after_a_restart(self):
+        self.check_repairs(self.read_by_http, restart=True)
+
+    def test_a_fetch_repairs(self):
+        def read():
+            self.host.run("fetch", self.link, "-o", self.folder / "got", "--overwrite")
+            self.assert_files(self.source, self.folder / "got")
+        self.check_repairs(read)
+
+    @needs_fuse
+    def test_a_live_mount_repairs(self):
+        def read():
+            if not self.at.exists():
+                self.host.mount(self.link, self.at)
+            drop_page_cache(self.at)
+            self.assert_files(self.source, self.at)
+        self.check_repairs(read)
+
+    @needs_fuse
+    def test_a_mount_repairs_its_own_partial_cache(self):
+        for how in DAMAGES:
+            mount = self.host.mount(self.link, self.at, "--on-demand", "--only", "a.bin", *self.network_flags)
+            for _ in range(2):
+                drop_page_cache(self.at)
+                self.assert_files(self.source, self.at, ["a.bin"])
+                with contextlib.suppress(ValueError):  # a deleted file stays readable while it is open
+                    damage_below(self.host.folder, how, "a.bin")
+            self.assertEqual(mount.stop(), OK)
+
+    @needs_fuse
+    def test_a_mount_without_a_source_fails_only_the_damaged_file(self):
+        self.host.start_agent(*self.network_flags).run("fetch", self.link, "--store-only")
+        self.stop_seeder()
+        damage_below(self.host.store, rot, "a.bin")
+        self.host.mount(self.link, self.at, "--patience", "1")
+        self.assertRaises(OSError, (self.at / "a.bin").read_bytes)
+        self.assert_files(self.source / "b.bin", self.at / "b.bin")
+
+    def test_a_resumed_fetch_hashes_what_it_kept(self):
+        self.relay.hold_at(2 * MIB)
+        got = self.host.folder / "got"
+        fetch = self.host.start("fetch", self.link, "-o", got, *self.network_flags)
+        wait_until(lambda: self.relay.is_holding() and list(self.host.folder.glob(".got*/journal")), "there is a journal", fetch)
+        fetch.stop(signal.SIGKILL)
+        for path in self.host.folder.glob(".got*/**/*.bin"):
+            rot(path)
+        self.relay.reset()
+        self.host.run("fetch", self.link, "-o", got, *self.network_flags)
+        self.assert_files(self.source, got)
+
+    @needs_fuse
+    def test_a_changed_file_has_another_time_and_hosts_agree(self):
+        def time_on(name, link):
+            Host(self, name).mount(link, self.folder / f"{name}.mounted", *self.network_flags)
+            return int((self.folder / f"{name}.mounted/a.bin").stat().st_mtime)
+        first = time_on("one", self.link)
+        self.assertEqual(time_on("two", self.link), first)
+        self.stop_seeder()
+        self.random_folder("source", MIB)
+        self.assertNotEqual(time_on("three", self.serve_link(self.source)[1]), first)
+
+
+class Blobs(Hosts):
+    def setUp(self):
+        super().setUp()
+        self.start_cluster(key=True)
+        self.source = self.random_file("source/data.bin", 2 * MIB + 1000)
+        self.data = self.source.read_bytes()
+        self.origin = self.serve_url(self.source)
+
+    def start_mirror(self, name):
+        host = Host(self, name)
+        host.mirror = f"127.0.0.1:{free_port()}"
+        return host.start_agent("--images", host.mirror, "--hub", f"http://{self.origin.address}",
+                                "--registry", f"r.test=http://{self.origin.address}", *self.network_flags)
+
+    def get(self, host, **headers):
+        connection = http.client.HTTPConnection(host.mirror, timeout=DEADLINE)
+        self.addCleanup(connection.close)
+        connection.request("GET", MODEL, headers=headers)
+        return connection.getresponse()
+
+    def check_pull(self, host):
+        self.assertEqual(digest(self.get(host).read()), digest(self.data))
+        wait_served(host)
+
+    def test_a_damaged_file_is_read_from_its_origin_again(self):
+        host = self.start_mirror("host")
+        self.check_pull(host)
+        for restart in (False, True):
+            for how in DAMAGES:
+                damage_below(host.store, how, "data")
+                if restart:
+                    host.agent.stop()
+                    host.restart_agent()
+                self.check_pull(host)
+
+    def test_a_damaged_copy_stalls_no_other_host(self):
+        holder = self.start_mirror("holder")
+        self.check_pull(holder)
+        for how in DAMAGES:
+            damage_below(holder.store, how, "data")
+            other = self.start_mirror(how.__name__)
+            self.check_pull(other)
+            self.assertNotIn("corrupt chunk", other.agent.error_text())
+            holder.agent.stop()
+            holder = other
+
+    def test_a_stalling_peer_does_not_block_the_origin(self):
+        port = free_port()
+        relay = self._own(Relay(port), hold_at=MIB)
+        holder = Host(self, "holder")
+        holder.start("fetch", self.origin.url, "--sha256", self.origin.sha256, "-o", holder.folder / "got", "--linger", "5m",
+                     "--listen", f"127.0.0.1:{port}", "--advertise", relay.address, *self.network_flags)
+        wait_until((holder.folder / "got").exists, "the holder has it")
+        self.check_pull(self.start_mirror("host"))
+
+    def test_no_response_completes_with_a_wrong_byte(self):
+        host = self.start_mirror("host")
+        self.origin._server.data = bytes([self.data[0] ^ 1]) + self.data[1:]
+        for headers in ({"Range": "bytes=0-"}, {}):
+            self.origin.hold_at(self.origin.sent + MIB)
+            response = self.get(host, **headers)
+            self.assertEqual(len(response.read(1000)), 1000)
+            self.origin.release()
+            self.assertRaises((http.client.IncompleteRead, ConnectionError), response.read)
+        # A client that resumes has the wrong byte already, so it gets the whole file.
+        self.origin.replace(self.source)
+        response = self.get(host, Range="bytes=1000-")
+        self.assertEqual((response.status, digest(response.read())), (200, digest(self.data)))
