@@ -5,6 +5,7 @@
 #include "absl/strings/str_cat.h"
 #include "agent/json_line.h"
 #include "base/exit_code.h"
+#include "base/json_depth.h"
 #include "base/redact.h"
 
 namespace p2p::agent {
@@ -25,6 +26,8 @@ Status Control::listen(const std::filesystem::path& path) {
 }
 
 Status Control::on_line(net::LineClientId id, std::string_view line) {
+  if (is_nested_too_deeply(line))
+    return Error{ErrorCode::kMalformed, "the request is nested too deeply"};
   try {
     const nlohmann::json request = nlohmann::json::parse(line);
     if (const auto open = sessions_.find(id); open != sessions_.end())

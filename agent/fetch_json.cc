@@ -29,8 +29,7 @@ Result<engine::Source> source_of(const nlohmann::json& json) {
   const auto sha256 = parse_sha256(text);
   if (!text.empty() && !sha256)
     return Error{ErrorCode::kUsage, "a SHA-256 has 64 hexadecimal digits"};
-  return engine::Source(
-      engine::UrlSource{json.at("url"), sha256, field<bool>(json, "trusted_only")});
+  return engine::Source(engine::UrlSource{json.at("url"), sha256});
 }
 
 }  // namespace
@@ -47,7 +46,6 @@ nlohmann::json request_json(const engine::Request& request, const std::vector<La
   } else if (const auto* const url = std::get_if<engine::UrlSource>(&request.source)) {
     json["url"] = url->url;
     if (url->sha256) json["sha256"] = url->sha256->hex();
-    if (url->trusted_only) json["trusted_only"] = true;
   } else {
     json["id"] = std::get<engine::StoredSource>(request.source).text;
   }

@@ -4,6 +4,7 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "content/blob.h"
 #include "crypto/digest.h"
@@ -23,6 +24,11 @@ ContentId name_id(const std::string& name) {
   return ContentId{hasher.finish().bytes};
 }
 
+// Detects damage on the disk, which could turn the record of one tag into that of another.
+std::string checksum_of(const std::string& name, const Sha256& digest) {
+  return sha256_of(bytes_of(absl::StrCat(name, "\n", digest.hex()))).hex();
+}
+
 }  // namespace
 
 Bytes encode_name_record(const std::string& name, const NameRecord& record) {
@@ -30,6 +36,7 @@ Bytes encode_name_record(const std::string& name, const NameRecord& record) {
       {"name", name},
       {"sha256", record.digest.hex()},
       {"bytes", record.bytes},
+      {"check", checksum_of(name, record.digest)},
       {"told", record.told}}.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
   return Bytes(text.begin(), text.end());
 }
@@ -40,6 +47,9 @@ std::optional<NameRecord> decode_name_record(ByteView bytes, const std::string& 
   try {
     const auto digest = parse_sha256(json.at("sha256").get<std::string>());
     if (!digest || json.at("name") != name) return std::nullopt;
+    // Earlier versions write no checksum.
+    if (json.contains("check") && json.at("check") != checksum_of(name, *digest))
+      return std::nullopt;
     const NameRecord record{*digest, json.at("bytes").get<std::uint64_t>(),
                             json.at("told").get<std::int64_t>()};
     if (record.told > engine::wall_clock_seconds() + kClockSeconds) return std::nullopt;
@@ -53,8 +63,8 @@ StoreBlobs::StoreBlobs(net::Loop& loop, engine::LocalEngine& agent) : loop_(loop
   const std::string text = agent.context().cache->catalog()->load_names();
   for (const absl::string_view line : absl::StrSplit(text, '\n', absl::SkipEmpty())) {
     const auto json = nlohmann::json::parse(line.begin(), line.end(), nullptr, false);
-    if (!json.is_object()) continue;
-    const std::string name = json.value("name", "");
+    if (!json.contains("name") || !json.at("name").is_string()) continue;
+    const std::string name = json.at("name");
     if (const auto record = decode_name_record(bytes_of({line.data(), line.size()}), name))
       learn(name, *record);
   }
@@ -101,10 +111,10 @@ bool StoreBlobs::learn(const std::string& name, const NameRecord& record) {
 void StoreBlobs::look_up(const std::string& name, OnName done) {
   if (const auto known = names_.find(name); known != names_.end())
     return loop_.post([done = std::move(done), record = known->second] { done(record); });
-  agent_.notes().ask(name_id(name),
-                     [done = std::move(done), name](const std::optional<Bytes>& answer) {
-                       done(answer ? decode_name_record(*answer, name) : std::nullopt);
-                     });
+  agent_.notes().ask_claim(name_id(name), name,
+                           [done = std::move(done), name](const std::optional<Bytes>& answer) {
+                             done(answer ? decode_name_record(*answer, name) : std::nullopt);
+                           });
 }
 
 }  // namespace p2p::agent

@@ -55,6 +55,7 @@ std::vector<std::string> settings_of(const engine::NetworkConfig& config) {
   };
   add("advertise", !config.advertised.empty());
   add("cluster-key", !config.cluster_keys.empty());
+  add("trust-peers", config.trusts_peers);
   add("gossip", config.gossip.has_value());
   add("join", config.gossip.has_value());
   add("up-limit", config.limits.up > 0);

@@ -2,6 +2,7 @@ find_package(nlohmann_json REQUIRED)
 add_library(p2p_engine STATIC
   access.cc
   attempt.cc
+  blob_size.cc
   cache/cache.cc
   cache/catalog.cc
   cache/evictor.cc
@@ -26,6 +27,7 @@ add_library(p2p_engine STATIC
   seeder.cc
   stream.cc
   transfer.cc
+  trust.cc
   url_resolver.cc
 )
 target_link_libraries(p2p_engine PUBLIC p2p_node PRIVATE nlohmann_json::nlohmann_json)

@@ -6,6 +6,7 @@
 #include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
 #include "engine/network.h"
+#include "engine/trust.h"
 #include "net/log.h"
 
 namespace p2p::engine {
@@ -137,7 +138,7 @@ void Attempt::on_open(const std::shared_ptr<const ChunkReader>& chunks, const Bi
   if (const net::BlobFetch* const blob = download_->blob())
     assurance.is_trusted = [proofs = blob->proofs(),
                             trusts_peers =
-                                !context_.network.config().cluster_keys.empty()](ChunkIndex chunk) {
+                                accepts_claims(context_.network.config())](ChunkIndex chunk) {
       return trusts_peers || proofs->find(chunk).value_or(ProvenChunk()).is_own;
     };
   consumers_.resume(chunks, have, std::move(assurance));

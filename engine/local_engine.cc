@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "content/peer_secret.h"
+#include "engine/blob_size.h"
 #include "engine/cache/cache.h"
 #include "engine/in_place.h"
 #include "engine/network.h"
@@ -172,6 +173,7 @@ Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
   if (stopping()) return context_.stopping_error();
   P2P_ASSIGN(const ContentId id, content_of(request));
   const auto* const blob = std::get_if<BlobSource>(&request.source);
+  if (blob != nullptr) P2P_TRY(check_blob_size(*blob, context_, contents_));
   notes_->end_question(id);
   Transfer* transfer = contents_.get(id);
   if (transfer != nullptr && request.target) {

@@ -28,6 +28,7 @@ struct NetworkConfig {
   net::ConnectionTimeouts timeouts;
   // Peers that claim to have chunks and send nothing for this long count as having none.
   Duration stall_timeout = std::chrono::minutes(2);
+  bool trusts_peers = false;  // --trust-peers; see engine/trust.h
 };
 
 }  // namespace p2p::engine

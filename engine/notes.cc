@@ -5,6 +5,8 @@
 #include "crypto/digest.h"
 #include "engine/cache/evictor.h"
 #include "engine/network.h"
+#include "engine/trust.h"
+#include "net/log.h"
 
 namespace p2p::engine {
 
@@ -35,7 +37,7 @@ void Notes::ask(const ContentId& id, OnAnswer done, const std::vector<HostPort>&
     return open->second.waiting.push_back(std::move(done));
   Network& network = context_.network;
   Holding holding;
-  holding.trackers = trackers;
+  add_addresses(holding.trackers, trackers);
   const Transfer* const transfer = contents_.get(id);
   const bool is_hosted =
       notes_.contains(id) || (transfer != nullptr && transfer->step() != Step::kIdle);
@@ -53,6 +55,21 @@ void Notes::ask(const ContentId& id, OnAnswer done, const std::vector<HostPort>&
         context_.loop.post(
             question.lifetime.guard([this, id, answer] { end_question(id, answer); }));
       });
+}
+
+void Notes::ask_claim(const ContentId& id, const std::string& subject, const OnAnswer& done) {
+  if (accepts_claims(context_.network.config()))
+    return ask(id, [done](const std::optional<Bytes>& note) {
+      done(note && note->size() <= kMaxClaimBytes ? note : std::nullopt);
+    });
+  constexpr Duration kHintInterval = std::chrono::minutes(1);
+  if (context_.network.can_find_peers({}) && net::Loop::now() >= next_hint_) {
+    next_hint_ = net::Loop::now() + kHintInterval;
+    net::log_info("peers are not asked for " + subject +
+                  ": their response cannot be verified. Use a digest or a cluster key, or set "
+                  "--trust-peers on a trusted network");
+  }
+  context_.loop.post(lifetime_.guard([done] { done(std::nullopt); }));
 }
 
 void Notes::end_question(const ContentId& id, const std::optional<Bytes>& answer) {

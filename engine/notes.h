@@ -13,6 +13,8 @@
 namespace p2p::engine {
 
 inline constexpr std::size_t kMaxNotes = 1000;
+inline constexpr std::size_t kMaxClaimBytes =
+    4096;  // the note of the longest image name has under 1,000
 inline constexpr Duration kQuestionTimeout = std::chrono::seconds(3);
 
 // Callbacks run on the loop, never within the call.
@@ -24,8 +26,9 @@ class Notes {
 
   // Replaces an earlier note of this id. Beyond kMaxNotes the oldest note is dropped.
   void offer(const ContentId& id, Bytes note);
-  // Asks the peers at the engine's trackers and at these.
-  void ask(const ContentId& id, OnAnswer done, const std::vector<HostPort>& trackers = {});
+  // A note that cannot be verified, from peers whose claims are accepted (engine/trust.h).
+  // `subject` is for the log.
+  void ask_claim(const ContentId& id, const std::string& subject, const OnAnswer& done);
   // The length of a public blob that this engine or a peer has.
   void find_blob(const Sha256& digest, std::function<void(std::optional<std::uint64_t>)> done,
                  const std::vector<HostPort>& trackers = {});
@@ -43,9 +46,13 @@ class Notes {
     Lifetime lifetime;
   };
 
+  // Asks the peers at the engine's trackers and at these.
+  void ask(const ContentId& id, OnAnswer done, const std::vector<HostPort>& trackers = {});
+
   Context& context_;
   const Contents& contents_;
   std::map<ContentId, Note> notes_;
+  Time next_hint_ = Time::min();
   std::uint64_t next_number_ = 0;
   std::map<ContentId, Question> questions_;
   Lifetime lifetime_;

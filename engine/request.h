@@ -21,8 +21,6 @@ namespace p2p::engine {
 struct UrlSource {
   std::string url;
   std::optional<Sha256> sha256 = std::nullopt;
-  // Without a digest or a cluster key nothing proves a peer's bytes: read all from the server then.
-  bool trusted_only = false;
 };
 
 // A name or an id, as `p2p list` shows it.

@@ -8,9 +8,12 @@ namespace p2p::engine {
 
 class Notes;
 
+// URLs that wait for their servers, including those whose clients have left.
+inline constexpr std::size_t kMaxPendingUrls = 1024;
+
 class UrlResolver {
  public:
-  UrlResolver(Context& context, const Contents& contents, Notes& notes)
+  UrlResolver(Context& context, Contents& contents, Notes& notes)
       : context_(context), contents_(contents), notes_(notes) {}
 
   // With a digest, the server is not needed for a file that the cache or a peer has. `done` runs on
@@ -21,9 +24,12 @@ class UrlResolver {
  private:
   static constexpr unsigned kThreads = 4;  // they wait for web servers
 
+  void apply_trust(BlobSource& blob, const std::vector<HostPort>& trackers);
+
   Context& context_;
-  const Contents& contents_;
+  Contents& contents_;
   Notes& notes_;
+  std::size_t pending_ = 0;
   Lifetime lifetime_;
   net::DiskThread threads_{kThreads};
 };

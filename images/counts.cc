@@ -71,7 +71,7 @@ void Counter::refused(const std::string& image, const IpAddress& from, const Ref
   request.from = from;
   request.refused = engine::wall_clock_seconds();
   request.refusal = why.reason;
-  request.why = why.why;
+  request.why = why.why.substr(0, net::ServiceHealth::kMaxReasonBytes);
   images_.put(image, std::move(request));
 }
 

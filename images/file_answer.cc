@@ -47,7 +47,9 @@ void send_file(const net::HttpRequest& request, net::HttpReply reply, FileAnswer
                         : file.body(first, length);
   };
   headers.emplace_back("Accept-Ranges", "bytes");
-  const net::HttpRange range = net::parse_range(net::range_of(request, file.etag), file.bytes);
+  std::string_view wanted = net::range_of(request, file.etag);
+  if (file.forbids_resume && wanted.ends_with('-')) wanted = {};
+  const net::HttpRange range = net::parse_range(wanted, file.bytes);
   if (range.kind != net::HttpRange::Kind::kWhole)
     headers.emplace_back("Content-Range", net::content_range(range, file.bytes));
   if (range.kind == net::HttpRange::Kind::kUnsatisfiable)

@@ -18,6 +18,8 @@ struct FileAnswer {
   net::HttpHeaders more = {};  // other headers
   // So many bytes from `first` on. Not called for HEAD.
   std::function<std::shared_ptr<net::HttpBody>(std::uint64_t first, std::uint64_t length)> body;
+  // Clients may hold a wrong prefix, so a request to resume ("bytes=N-") gets the whole file.
+  bool forbids_resume = false;
 };
 
 void send_file(const net::HttpRequest& request, net::HttpReply reply, FileAnswer file);

@@ -4,11 +4,16 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_replace.h"
+#include "absl/strings/str_split.h"
+#include "base/json_depth.h"
 #include "crypto/sha256.h"
 #include "images/challenge.h"
 #include "images/file_answer.h"
+#include "origin/probe.h"
 
 namespace p2p::images {
 namespace {
@@ -73,6 +78,19 @@ void remove_field(ordered_json& json) {
 
 }  // namespace
 
+bool is_safe_hub_path(std::string_view path) {
+  std::string text = absl::AsciiStrToLower(std::string(path));
+  while (absl::StrReplaceAll(
+             {{"%25", "%"}, {"%2e", "."}, {"%2f", "/"}, {"%5c", "/"}, {"%3b", ";"}, {"\\", "/"}},
+             &text) > 0) {
+  }
+  for (const absl::string_view segment : absl::StrSplit(text, '/')) {
+    const absl::string_view name = segment.substr(0, segment.find(';'));
+    if (name == "." || name == "..") return false;
+  }
+  return !text.starts_with('/');
+}
+
 std::optional<HubPath> parse_hub_path(std::string_view path) {
   constexpr std::string_view kResolve = "/resolve/";
   const std::size_t at = path.find(kResolve);
@@ -129,6 +147,24 @@ origin::Request Hub::request(const std::string& path, const std::string& authori
   origin::Request request{url_ + "/" + path};
   if (!authorization.empty()) request.headers.emplace_back("Authorization", authorization);
   return request;
+}
+
+void Hub::record(int status) const {
+  origin::is_unavailable({.status = status})
+      ? upstream_.on_failure(absl::StrCat("it responds with status ", status))
+      : upstream_.on_success();
+}
+
+void Hub::record(const Error& failure) const {
+  if (source_->waiting().has_ended()) return;
+  upstream_.on_failure(failure.code == ErrorCode::kInterrupted ? "the request timed out"
+                                                               : failure.message);
+}
+
+Result<origin::Client::Whole> Hub::get(const origin::Request& request, Time until) const {
+  auto whole = client_->get(request, kMaxHubAnswerBytes, source_->waiting().stop_at(until));
+  whole ? record(whole->answer.status) : record(whole.error());
+  return whole;
 }
 
 Result<Hub::File> Hub::look(const HubPath& path, const std::string& authorization,
@@ -188,32 +224,35 @@ Status Hub::look_at_pointer(const HubPath& path, File& file, Time until) const {
   }
   const bool has_kind =
       path.repository.starts_with("datasets/") || path.repository.starts_with("spaces/");
-  const auto info =
-      client_->get(request(absl::StrCat("api/", has_kind ? "" : "models/",
-                                        encoded_path(path.repository), "/revision/", revision),
-                           caller),
-                   kMaxHubAnswerBytes, source_->waiting().stop_at(until));
+  const auto info = get(request(absl::StrCat("api/", has_kind ? "" : "models/",
+                                             encoded_path(path.repository), "/revision/", revision),
+                                caller),
+                        until);
   if (!info) return info.error();
+  if (is_nested_too_deeply(text_of(info->body)))
+    return Error{ErrorCode::kMalformed, "the hub's response is nested too deeply"};
   const auto json = ordered_json::parse(text_of(info->body), nullptr, false);
-  if (json.is_object() && json.contains("sha") && json["sha"].is_string())
+  if (json.is_object() && json.contains("sha") && json["sha"].is_string() &&
+      is_commit(json["sha"].get<std::string>()))
     file.commit = json["sha"].get<std::string>();
   return {};
 }
 
 void Hub::send_small(const net::HttpRequest& request, const File& file, net::HttpReply reply,
                      Time until) const {
-  const auto whole =
-      client_->get(file.request, kMaxHubAnswerBytes, source_->waiting().stop_at(until));
+  const auto whole = get(file.request, until);
   if (!whole) return reply.text(502, whole.error().message);
   if (whole->answer.status != kOk)
     return reply.send(whole->answer.status, plain_type(whole->answer.header("content-type")),
                       std::string(text_of(whole->body)), passed_headers(whole->answer));
   const auto text = std::make_shared<const std::string>(text_of(whole->body));
+  // The branch may have moved since look(), and clients cache a file under its commit.
+  const std::string commit(whole->answer.header("x-repo-commit"));
   send_file(request, std::move(reply),
             {plain_type(whole->answer.header("content-type")),
              std::string(whole->answer.header("etag")),
              text->size(),
-             {{"X-Repo-Commit", file.commit}},
+             {{"X-Repo-Commit", commit.empty() ? file.commit : commit}},
              [text, counter = counter_](std::uint64_t first, std::uint64_t length) {
                counter->add_bytes(length);
                return text_body(text, first, length);
@@ -252,7 +291,8 @@ void Hub::send_large(const net::HttpRequest& request, const HubPath& path, File 
               {"X-Linked-Size", absl::StrCat(large.bytes)}},
              [readable, counter = counter_](std::uint64_t first, std::uint64_t length) {
                return counted_body(engine::http_body(readable, first, length), counter);
-             }});
+             },
+             readable && readable->had_mismatch()});
 }
 
 void Hub::answer_file(const net::HttpRequest& request, const HubPath& path,
@@ -267,6 +307,7 @@ void Hub::answer_file(const net::HttpRequest& request, const HubPath& path,
     file = look(path, authorization, until);
     if (file) file->is_closed = true;
   }
+  file ? record(file->answer.status) : record(file.error());
   if (!file) return reply.text(502, file.error().message);
   if (file->answer.status >= kFirstError)
     return reply.text(file->answer.status,
@@ -280,8 +321,7 @@ void Hub::pass(const net::HttpRequest& request, std::string_view path, net::Http
   origin::Request question = this->request(
       absl::StrCat(encoded_path(path), request.query.empty() ? "" : "?", request.query),
       std::string(request.header("authorization")));
-  const auto got = client_->get(question, kMaxHubAnswerBytes,
-                                source_->waiting().stop_at(net::Loop::now() + kHubTime));
+  const auto got = get(question, net::Loop::now() + kHubTime);
   if (!got) return reply.text(502, got.error().message);
   net::HttpHeaders headers = passed_headers(got->answer);
   // Long lists go on at another address, which is to be asked here too.
@@ -300,6 +340,8 @@ void Hub::pass(const net::HttpRequest& request, std::string_view path, net::Http
 
 void Hub::answer(const net::HttpRequest& request, net::HttpReply reply) const {
   const std::string_view path = std::string_view(request.path).substr(kPrefix.size());
+  if (!is_safe_hub_path(path))
+    return reply.text(400, "a path at the hub has no '.' or '..' segment and no leading slash");
   if (const auto file = parse_hub_path(path); file && !path.starts_with("api/"))
     return answer_file(request, *file, std::move(reply));
   if (path.starts_with("api/") || path.find("/raw/") != path.npos)

@@ -27,6 +27,10 @@ inline constexpr Duration kHubTime = std::chrono::seconds(20);
 inline constexpr std::size_t kMaxHubAnswerBytes = 32 * 1024 * 1024;
 inline constexpr std::size_t kMaxPointerBytes = 1024;  // of git LFS; its specification's limit
 
+// Whether a decoded path stays within its route at the hub: it has no dot segment, even for a
+// server that decodes it again, takes a backslash for a slash, or drops ";parameters".
+bool is_safe_hub_path(std::string_view path);
+
 // A file of a repository, as its address names it.
 struct HubPath {
   std::string repository;  // "org/model", "datasets/org/data"
@@ -58,11 +62,15 @@ class Hub {
         counter_(std::move(counter)) {}
 
   static bool is_asked(std::string_view path) { return path.starts_with("/hf/"); }
+  UpstreamReport health() const { return upstream_.report(); }
   // On a thread that may wait.
   void answer(const net::HttpRequest& request, net::HttpReply reply) const;
 
  private:
   struct File;
+  Result<origin::Client::Whole> get(const origin::Request& request, Time until) const;
+  void record(int status) const;
+  void record(const Error& failure) const;
   void pass(const net::HttpRequest& request, std::string_view path, net::HttpReply reply) const;
   void answer_file(const net::HttpRequest& request, const HubPath& path,
                    net::HttpReply reply) const;
@@ -78,6 +86,7 @@ class Hub {
   const std::shared_ptr<origin::Client> client_;
   const std::shared_ptr<Source> source_;
   const std::shared_ptr<Counter> counter_;
+  mutable Upstream upstream_{"hub", url_};
 };
 
 }  // namespace p2p::images

@@ -8,7 +8,7 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
-#include "base/limits.h"
+#include "base/json_depth.h"
 #include "crypto/sha256.h"
 
 namespace p2p::images {
@@ -91,25 +91,6 @@ Result<std::optional<BlobInfo>> read_blob(const json& item) {
 }
 
 }  // namespace
-
-bool is_nested_too_deeply(std::string_view text) {
-  std::size_t depth = 0;
-  bool quoted = false;
-  for (std::size_t i = 0; i < text.size(); ++i) {
-    const char c = text[i];
-    if (quoted) {
-      if (c == '\\') ++i;
-      quoted = c != '"';
-    } else if (c == '"') {
-      quoted = true;
-    } else if (c == '{' || c == '[') {
-      if (++depth > kMaxNesting) return true;
-    } else if ((c == '}' || c == ']') && depth > 0) {
-      --depth;
-    }
-  }
-  return false;
-}
 
 Platform Platform::of_this_host() {
   utsname names{};

@@ -51,9 +51,6 @@ struct ImageManifest {
   const BlobInfo* find(const Platform& platform) const;
 };
 
-// Is JSON nested more deeply than kMaxNesting? A short text can be, and takes many times its size.
-bool is_nested_too_deeply(std::string_view json);
-
 // kMalformed where it is none; kUsage where it is of a format that has no blobs by digest.
 Result<ImageManifest> parse_image_manifest(std::string_view json);
 

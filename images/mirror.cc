@@ -175,6 +175,12 @@ Mirror::~Mirror() {
   for (auto& [registry, line] : lines_) line.threads.stop();
 }
 
+std::vector<UpstreamReport> Mirror::upstreams() const {
+  std::vector<UpstreamReport> reports = source_->health();
+  if (hub_) reports.push_back(hub_->health());
+  return reports;
+}
+
 void Mirror::ask_hub(const net::HttpRequest& request, net::HttpReply reply) {
   counter_->add_request();
   Line& own = lines_.at("");

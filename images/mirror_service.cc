@@ -27,6 +27,13 @@ Result<std::unique_ptr<MirrorService>> MirrorService::start(net::Loop& loop,
   return service;
 }
 
+std::vector<std::string> MirrorService::warnings() const {
+  std::vector<std::string> all;
+  for (const UpstreamReport& each : mirror_->upstreams())
+    if (each.health.is_down()) all.push_back(each.health.warning());
+  return all;
+}
+
 nlohmann::json MirrorService::status() const {
   const MirrorCounts counts = mirror_->counts();
   nlohmann::json refusals = nlohmann::json::object();
@@ -43,10 +50,17 @@ nlohmann::json MirrorService::status() const {
                       {"refused", each.refused},
                       {"refusal", each.refused ? std::string(refusal_name(each.refusal)) : ""},
                       {"why", each.why}});
+  nlohmann::json upstreams = nlohmann::json::array();
+  for (const UpstreamReport& each : mirror_->upstreams())
+    upstreams.push_back({{"kind", each.kind},
+                         {"name", each.name},
+                         {"state", each.health.state_name()},
+                         {"reason", each.health.reason()}});
   return {{"event", "done"},           {"mirror", mirror_->local().to_string()},
           {"registries", registries_}, {"requests", counts.requests},
           {"hits", counts.hits},       {"bytes", counts.bytes},
-          {"refusals", refusals},      {"images", images}};
+          {"refusals", refusals},      {"images", images},
+          {"upstreams", upstreams},    {"warnings", warnings()}};
 }
 
 std::shared_ptr<void> MirrorService::fetch(const nlohmann::json& request,
@@ -95,6 +109,12 @@ void MirrorService::add_metrics(net::MetricsText& metrics) const {
   for (std::size_t i = 0; i < std::size(kRefusals); ++i)
     metrics.sample(static_cast<double>(counts.refusals[i]),
                    {{"reason", refusal_name(kRefusals[i])}});
+  metrics.gauge("p2p_images_upstream_up",
+                "1 if the last request to a registry or hub got a response, 0 if it failed. Absent "
+                "before the first request.");
+  for (const UpstreamReport& each : mirror_->upstreams())
+    if (each.health.state() != net::ServiceHealth::State::kUnknown)
+      metrics.sample(each.health.is_down() ? 0 : 1, {{"kind", each.kind}, {"upstream", each.name}});
 }
 
 }  // namespace p2p::images

@@ -8,6 +8,9 @@
 
 namespace p2p::images {
 
+// Added to a weight in bytes, so that many tiny entries cannot exceed the limit.
+inline constexpr std::size_t kEntryOverheadBytes = 1024;
+
 template <typename Key, typename Value>
 class Recent {
  public:

@@ -87,19 +87,15 @@ Result<Registry::Access> Registry::anonymous(const std::vector<std::string>& cha
 
 std::optional<Registry::Access> Registry::access(const std::string& repository) const {
   const std::lock_guard lock(mutex_);
-  const auto found = access_.find(repository);
-  if (found == access_.end() || found->second.until <= net::Loop::now()) return std::nullopt;
-  return found->second;
+  const Access* const found = access_.find(repository);
+  if (found == nullptr || found->until <= net::Loop::now()) return std::nullopt;
+  return *found;
 }
 
 void Registry::set_access(const std::string& repository, Access access) {
   const std::lock_guard lock(mutex_);
-  if (access_.size() >= kMaxRepositories) {
-    std::erase_if(access_,
-                  [now = net::Loop::now()](const auto& each) { return each.second.until <= now; });
-    if (access_.size() >= kMaxRepositories) access_.clear();  // it is all found out again
-  }
-  access_[repository] = std::move(access);
+  const std::size_t weight = kEntryOverheadBytes + access.authorization.size();
+  access_.put(repository, std::move(access), weight);
 }
 
 std::optional<origin::Request> Registry::public_request(const Item& item) const {
@@ -132,7 +128,9 @@ Told Registry::told(const Item& item, const Reply& reply, bool is_closed,
   Told here{Told::What::kHere};
   here.is_closed = is_closed;
   here.request = request(item, authorization);
-  here.bytes = answer.file_bytes;
+  // Some servers respond to every HEAD with length 0.
+  if (answer.file_bytes != std::uint64_t{0} || parse_sha256(item.reference) == sha256_of({}))
+    here.bytes = answer.file_bytes;
   if (item.kind == Item::Kind::kBlob) return here;
   // The tag may name another by the time that it is read.
   const auto by_digest = [&](Told known) {
@@ -155,7 +153,7 @@ Told Registry::told(const Item& item, const Reply& reply, bool is_closed,
                                                 "has: it answers ",
                                                 whole->answer.status)};
   here.bytes = whole->body.size();
-  here.digest = sha256_of(whole->body);
+  if (!item.reference.starts_with("sha256:")) here.digest = sha256_of(whole->body);
   return by_digest(std::move(here));
 }
 
@@ -203,6 +201,7 @@ Told Registry::ask(const Item& item, const std::string& authorization,
       return {Told::What::kNoAnswer, address_.name + " did not answer a moment ago"};
   }
   Told told = ask_server(item, authorization, stop);
+  told.what == Told::What::kNoAnswer ? upstream_.on_failure(told.why) : upstream_.on_success();
   if (told.is_silent) {
     const std::lock_guard lock(mutex_);
     away_until_ = net::Loop::now() + kAwayTime;

@@ -5,7 +5,6 @@
 // caller's own credentials are used for the others alone, at each request anew, and are never kept.
 #pragma once
 
-#include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -15,6 +14,8 @@
 
 #include "base/id.h"
 #include "images/address.h"
+#include "images/recent.h"
+#include "images/upstream.h"
 #include "origin/client.h"
 
 namespace p2p::images {
@@ -24,8 +25,8 @@ inline constexpr Duration kAccessTime = std::chrono::minutes(5);
 // A registry that did not answer is not asked again for so long: an image has many layers, and each
 // would wait in vain.
 inline constexpr Duration kAwayTime = std::chrono::seconds(5);
-inline constexpr std::size_t kMaxRepositories =
-    10'000;  // that something is known of, each registry
+// Cached anonymous tokens of one registry: those of some thousand repositories.
+inline constexpr std::size_t kMaxAccessBytes = std::size_t{16} * 1024 * 1024;
 inline constexpr std::size_t kMaxTokenBytes = 64 * 1024;  // an answer with a token
 
 // What is asked for.
@@ -60,6 +61,7 @@ class Registry {
       : address_(std::move(address)), client_(std::move(client)) {}
 
   const RegistryAddress& address() const { return address_; }
+  UpstreamReport health() const { return upstream_.report(); }
 
   // `authorization`: the caller's, or empty. Thread-safe, as all of this.
   Told ask(const Item& item, const std::string& authorization, const std::stop_token& stop);
@@ -93,9 +95,10 @@ class Registry {
 
   const RegistryAddress address_;
   const std::shared_ptr<origin::Client> client_;
+  Upstream upstream_{"registry", address_.name};
   mutable std::mutex mutex_;
   // Guarded by mutex_.
-  std::map<std::string, Access> access_;  // by repository
+  Recent<std::string, Access> access_{kMaxAccessBytes};  // by repository
   Time away_until_{};
 };
 

@@ -56,6 +56,13 @@ Source::Source(net::Loop& loop, agent::Blobs& blobs, const std::shared_ptr<origi
     registries_[address.name] = std::make_unique<Registry>(address, client);
 }
 
+std::vector<UpstreamReport> Source::health() const {
+  std::vector<UpstreamReport> reports;
+  reports.reserve(registries_.size());
+  for (const auto& [name, registry] : registries_) reports.push_back(registry->health());
+  return reports;
+}
+
 std::string Source::key_of(const ImageName& name, const Sha256& digest) {
   return absl::StrCat(name.registry, "/", name.repository, "@", digest.hex());
 }
@@ -74,17 +81,19 @@ std::string Source::image_of(const ImageName& name) const {
 
 void Source::learn(const ImageName& name, const FoundManifest& found) {
   const std::lock_guard lock(mutex_);
-  known_.put(key_of(name, found.digest), {found.text->size(), found.image});
+  known_.put(key_of(name, found.digest), {found.text->size(), found.image, found.is_closed});
   for (const BlobInfo& blob : found.manifest->blobs)
-    known_.put(key_of(name, blob.digest), {blob.bytes, found.image});
+    known_.put(key_of(name, blob.digest), {blob.bytes, found.image, found.is_closed});
 }
 
 Outcome<FoundManifest> Source::read(engine::BlobSource order, Time until,
                                     const std::function<void()>& on_found) {
   FoundManifest found{order.digest, nullptr, nullptr, order.name};
+  found.is_closed = order.is_closed;
+  const ContentId id = blob_id(order.digest, order.kind());
   {
     const std::lock_guard lock(mutex_);
-    if (const Kept* kept = manifests_.find(order.digest)) {
+    if (const Kept* kept = manifests_.find(id)) {
       found.text = kept->text;
       found.manifest = kept->manifest;
       found.was_here = true;
@@ -95,6 +104,10 @@ Outcome<FoundManifest> Source::read(engine::BlobSource order, Time until,
     return Refused{Refusal::kFailed,
                    absl::StrCat("the manifest of ", found.image, " cannot be read: ", why.message)};
   };
+  if (order.bytes > kMaxImageManifestBytes)
+    return fail(
+        {ErrorCode::kLimit, absl::StrCat("its stated length is ", order.bytes,
+                                         " bytes, above the limit of ", kMaxImageManifestBytes)});
   const auto readable = waiting_->open(std::move(order), until, on_found);
   if (!readable) return fail(readable.error());
   auto text =
@@ -105,7 +118,7 @@ Outcome<FoundManifest> Source::read(engine::BlobSource order, Time until,
   found.text = std::make_shared<const std::string>(*std::move(text));
   found.manifest = std::make_shared<const ImageManifest>(*std::move(manifest));
   const std::lock_guard lock(mutex_);
-  manifests_.put(found.digest, {found.text, found.manifest}, found.text->size());
+  manifests_.put(id, {found.text, found.manifest}, kEntryOverheadBytes + found.text->size());
   return found;
 }
 
@@ -117,7 +130,8 @@ Outcome<FoundManifest> Source::manifest(const ImageName& name, const std::string
   engine::BlobSource order;
   order.name = image_of(name);
   const auto before = known(name);
-  if (const auto request = before ? registry->second->public_request(item) : std::nullopt) {
+  const bool is_public = before && !before->is_closed;
+  if (const auto request = is_public ? registry->second->public_request(item) : std::nullopt) {
     order.digest = *name.digest;
     order.bytes = before->bytes;
     order.origin = *request;
@@ -213,7 +227,8 @@ Outcome<FoundBlob> Source::blob(const ImageName& name, const std::string& author
   found.order.digest = *name.digest;
   found.order.name = image_of(name);
   if (before) found.order.bytes = before->bytes;
-  if (const auto request = before ? registry->second->public_request(item) : std::nullopt) {
+  const bool is_public = before && !before->is_closed;
+  if (const auto request = is_public ? registry->second->public_request(item) : std::nullopt) {
     found.order.origin = *request;
     return found;
   }
@@ -224,7 +239,7 @@ Outcome<FoundBlob> Source::blob(const ImageName& name, const std::string& author
     if (!bytes)
       return Refused{Refusal::kAway, absl::StrCat(told.why, ", and sha256:", name.digest->hex(),
                                                   " is neither here nor with peers")};
-    found.order.bytes = *bytes;
+    if (!before) found.order.bytes = *bytes;  // a manifest's length counts before a peer's
     found.is_remembered = true;
     return found;
   }

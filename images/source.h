@@ -64,6 +64,7 @@ struct FoundManifest {
   std::string image;           // that it is a part of, by the name that people know
   bool is_remembered = false;  // the registry did not answer
   bool was_here = false;       // in memory
+  bool is_closed = false;      // the registry required a login
 };
 
 struct FoundBlob {
@@ -81,6 +82,7 @@ class Source {
   Waiting& waiting() { return *waiting_; }
 
   bool knows(const std::string& registry) const { return registries_.count(registry) != 0; }
+  std::vector<UpstreamReport> health() const;
 
   // `authorization`: of who asks, or empty. It goes to the image's own registry alone.
   // `on_found`: see Waiting::open().
@@ -100,6 +102,7 @@ class Source {
   struct Known {
     std::uint64_t bytes = 0;
     std::string image;
+    bool is_closed = false;  // named by a private manifest
   };
 
   static std::string key_of(const ImageName& name, const Sha256& digest);
@@ -115,7 +118,8 @@ class Source {
   std::map<std::string, std::unique_ptr<Registry>> registries_;  // by name
   mutable std::mutex mutex_;
   // Guarded by mutex_.
-  Recent<Sha256, Kept> manifests_{kMaxKeptManifestBytes};
+  // By blob id, so that a request for a public manifest never finds a private one.
+  Recent<ContentId, Kept> manifests_{kMaxKeptManifestBytes};
   // By repository and digest: so the repository's registry has named them.
   Recent<std::string, Known> known_{kMaxKnownBlobs};
 };

@@ -16,9 +16,7 @@ struct UrlBlob {
   Sha256 digest;  // of `kind`
   BlobKind kind;
   BlobConfig config;
-  // Others who fetch the same URL are sure to mean the same file. False: the server gives it no
-  // strong ETag, and nobody has told its SHA-256.
-  bool is_shared = true;
+  bool needs_credentials = false;
 };
 
 bool is_url(std::string_view text);

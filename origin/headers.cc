@@ -60,6 +60,15 @@ std::optional<int> parse_status_line(std::string_view line) {
   return static_cast<int>(*number);
 }
 
+// Seconds since 1970.
+std::optional<std::int64_t> parse_date(std::string_view value) {
+  std::tm parts{};
+  const std::string text(value);
+  const char* end = strptime(text.c_str(), "%a, %d %b %Y %H:%M:%S GMT", &parts);
+  if (end == nullptr || *end != '\0') return std::nullopt;
+  return timegm(&parts);
+}
+
 }  // namespace
 
 std::optional<ContentRange> parse_content_range(std::string_view value) {
@@ -95,13 +104,22 @@ std::optional<Duration> parse_retry_after(std::string_view value, std::int64_t n
     seconds = static_cast<std::int64_t>(
         std::min<std::uint64_t>(number.value_or(UINT64_MAX), kLongestRetryAfter));
   } else {
-    std::tm parts{};
-    const std::string text(value);
-    const char* end = strptime(text.c_str(), "%a, %d %b %Y %H:%M:%S GMT", &parts);
-    if (end == nullptr || *end != '\0') return std::nullopt;
-    seconds = std::clamp<std::int64_t>(std::int64_t{timegm(&parts)} - now, 0, kLongestRetryAfter);
+    const auto date = parse_date(value);
+    if (!date) return std::nullopt;
+    seconds = std::clamp<std::int64_t>(*date - now, 0, kLongestRetryAfter);
   }
   return std::chrono::seconds(seconds);
+}
+
+std::string_view strong_etag(const Answer& answer) {
+  const std::string_view etag = answer.header("etag");
+  return etag.size() > 2 && etag.front() == '"' ? etag : std::string_view();
+}
+
+bool has_strong_date(const Answer& answer) {
+  const auto modified = parse_date(answer.header("last-modified"));
+  const auto now = parse_date(answer.header("date"));
+  return modified && now && *now - *modified >= kStrongDateSeconds;
 }
 
 Status HeaderReader::add(std::string_view line) {

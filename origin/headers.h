@@ -27,6 +27,14 @@ std::optional<ContentRange> parse_content_range(std::string_view value);
 // The value of Retry-After: seconds, or a date. `now`: seconds since 1970.
 std::optional<Duration> parse_retry_after(std::string_view value, std::int64_t now);
 
+// The ETag, or an empty string if it is weak or missing.
+std::string_view strong_etag(const Answer& answer);
+
+// Last-Modified counts in seconds, so it identifies a version only if it is well before the
+// response's Date. The margin allows for a file server with a clock of its own.
+inline constexpr std::int64_t kStrongDateSeconds = 60;
+bool has_strong_date(const Answer& answer);
+
 // Makes an Answer of lines of headers, in the order in which they come.
 class HeaderReader {
  public:

@@ -9,6 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "base/random.h"
 #include "base/units.h"
+#include "crypto/digest.h"
 #include "origin/headers.h"
 #include "origin/shown_url.h"
 
@@ -62,6 +63,11 @@ class Reading {
  private:
   Status on_answer(const Answer& answer);
   Status on_body(ByteView bytes);
+  Status skip(ByteView bytes);
+  Status pass(ByteView bytes);
+  bool compares_bytes() const {
+    return state_.lacks_digest && state_.etag.empty() && !has_strong_date_;
+  }
   // Is it the file that it was?
   Status check(const Answer& answer);
   Status check_length(std::uint64_t bytes);
@@ -77,11 +83,18 @@ class Reading {
   const std::function<Status(ByteView)>& on_bytes_;
   const std::function<Status(ByteView)>& on_skipped_;
   bool knows_ranges_ = true;
+  bool has_strong_date_ = false;
+  Hasher passed_;  // all bytes before position_, if compares_bytes()
 
   // Of the request that is running:
   bool has_file_ = false;         // its body is the file, or a part of it
   std::uint64_t at_ = 0;          // of the body's next byte in the file; never past position_
   std::uint64_t error_body_ = 0;  // so many bytes came of a body that is not the file's
+  bool has_length_ = false;       // its headers state the file's length
+  // Without a length, the last byte waits for the end of the body, which may be longer than
+  // expected.
+  std::optional<std::uint8_t> last_byte_;
+  Hasher skipped_;
   std::string trouble_;
   std::optional<Duration> retry_after_;
 };
@@ -91,10 +104,12 @@ Status Reading::try_once(Client& client, const std::stop_token& stop) {
   error_body_ = 0;
   trouble_.clear();
   retry_after_.reset();
+  last_byte_.reset();
+  skipped_ = Hasher();
 
   Request request = request_;
   request.head = false;
-  request.first_byte = knows_ranges_ ? position_ : 0;
+  request.first_byte = knows_ranges_ && !compares_bytes() ? position_ : 0;
   if (request.first_byte > 0 && !state_.etag.empty())
     request.headers.emplace_back("If-Range", state_.etag);
 
@@ -115,9 +130,13 @@ Status Reading::try_once(Client& client, const std::stop_token& stop) {
   if (!answer) {
     if (is_over || answer.error().code != ErrorCode::kUnreachable) return answer.error();
     if (trouble_.empty()) trouble_ = answer.error().message;
+    if (has_file_ && compares_bytes())
+      trouble_ +=
+          "; the server sends no strong validator, so only a fetch with --sha256 can resume";
     return {};
   }
   if (!has_file_) return {};
+  if (last_byte_) P2P_TRY(pass(ByteView(&*last_byte_, 1)));
   // Where no header said how long the file is, the end of its body does.
   if (!state_.bytes && answer->status == kWhole) P2P_TRY(check_length(at_));
   if (!is_done())
@@ -132,7 +151,10 @@ Status Reading::on_answer(const Answer& answer) {
     if (answer.first_byte > position_)
       return Error{ErrorCode::kMalformed, absl::StrCat(says, " from byte ", answer.first_byte,
                                                        ", and was asked for ", position_)};
+    if (compares_bytes() && answer.first_byte > 0)
+      return Error{ErrorCode::kMalformed, says + " with a range that was not requested"};
     has_file_ = true;
+    has_length_ = answer.file_bytes.has_value();
     at_ = answer.first_byte;
     return check(answer);
   }
@@ -168,25 +190,47 @@ Status Reading::on_body(ByteView bytes) {
     return changed(absl::StrCat("it had ", *state_.bytes, " bytes, and has more"));
   const auto had = static_cast<std::size_t>(std::min<std::uint64_t>(position_ - at_, bytes.size()));
   at_ += bytes.size();
-  if (had > 0 && on_skipped_) P2P_TRY(on_skipped_(bytes.first(had)));
-  const ByteView fresh = bytes.subspan(had);
-  if (fresh.empty()) return {};
-  P2P_TRY(on_bytes_(fresh));
-  position_ += fresh.size();
+  if (had > 0) P2P_TRY(skip(bytes.first(had)));
+  ByteView fresh = bytes.subspan(had);
+  if (!fresh.empty() && !has_length_ && state_.bytes == at_) {
+    last_byte_ = fresh.back();
+    fresh = fresh.first(fresh.size() - 1);
+  }
+  return fresh.empty() ? Status() : pass(fresh);
+}
+
+Status Reading::skip(ByteView bytes) {
+  if (compares_bytes()) {
+    skipped_.update(bytes);
+    if (at_ >= position_ && skipped_.finish() != passed_.finish())
+      return changed(absl::StrCat("its first ", position_, " bytes are different now"));
+  }
+  return on_skipped_ ? on_skipped_(bytes) : Status();
+}
+
+Status Reading::pass(ByteView bytes) {
+  P2P_TRY(on_bytes_(bytes));
+  if (compares_bytes()) passed_.update(bytes);
+  position_ += bytes.size();
   return {};
 }
 
 Status Reading::check(const Answer& answer) {
   if (answer.file_bytes) P2P_TRY(check_length(*answer.file_bytes));
-  const std::string_view etag = answer.header("etag"), time = answer.header("last-modified");
-  const bool is_strong = etag.starts_with('"');
-  if (is_strong && !state_.etag.empty() && etag != state_.etag)
+  const std::string_view etag = strong_etag(answer), time = answer.header("last-modified");
+  // A 206 needs no ETag, since it confirms the If-Range of the request.
+  const bool needs_etag =
+      state_.lacks_digest && (answer.status == kWhole || !answer.header("etag").empty());
+  if ((needs_etag || !etag.empty()) && !state_.etag.empty() && etag != state_.etag)
     return changed("its ETag is another one");
-  if (state_.etag.empty() && !time.empty() && !state_.last_modified.empty() &&
+  if (state_.etag.empty() && (has_strong_date_ || !time.empty()) && !state_.last_modified.empty() &&
       time != state_.last_modified)
     return changed("it has been modified since");
-  if (is_strong) state_.etag = etag;
+  // A validator that first appears now says nothing about the bytes read earlier.
+  if (state_.lacks_digest && position_ > 0) return {};
+  if (!etag.empty()) state_.etag = etag;
   if (state_.last_modified.empty()) state_.last_modified = time;
+  has_strong_date_ = state_.lacks_digest && has_strong_date(answer);
   return {};
 }
 
@@ -204,6 +248,12 @@ Status Reading::check_length(std::uint64_t bytes) {
 Status read_file(Client& client, const Request& request, FileState& state, std::uint64_t first,
                  const std::function<Status(ByteView)>& on_bytes, const std::stop_token& stop,
                  const Patience& patience, const std::function<Status(ByteView)>& on_skipped) {
+  if (state.lacks_digest && state.etag.empty() && first > 0)
+    return Error{
+        ErrorCode::kCorrupt,
+        absl::StrCat(
+            "cannot resume ", shown_url(request.url),
+            ": it has no strong ETag, and may have changed. Fetch it again, or pass --sha256")};
   Reading reading(request, state, first, on_bytes, on_skipped);
   Random random(
       static_cast<std::uint64_t>(std::chrono::steady_clock::now().time_since_epoch().count()));

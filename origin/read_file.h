@@ -30,6 +30,9 @@ struct FileState {
   std::optional<std::uint64_t> bytes;
   std::string etag;  // a strong one
   std::string last_modified;
+  // No digest checks the bytes afterwards, so two responses are joined only if they are shown to be
+  // the same file: by a strong validator, or else by reading it again from byte 0 and comparing.
+  bool lacks_digest = false;
 };
 
 // When to try again, and how often.

@@ -27,7 +27,7 @@ std::string random_name(Random& random) {
 }
 
 Request random_request(Random& random) {
-  engine::UrlSource url{"https://files.example/" + random_name(random), {}, random.chance(0.5)};
+  engine::UrlSource url{"https://files.example/" + random_name(random)};
   if (random.chance(0.5)) url.sha256 = sha256_of(bytes_of(url.url));
   const engine::Source sources[] = {some_link(), url, engine::StoredSource{random_name(random)}};
   Request request{sources[random.below(std::size(sources))]};
@@ -54,7 +54,6 @@ void check_source(const Request& got, const Request& sent) {
     const auto& other = std::get<engine::UrlSource>(got.source);
     CHECK(other.url == url->url);
     CHECK(other.sha256 == url->sha256);
-    CHECK(other.trusted_only == url->trusted_only);
   } else {
     CHECK(std::get<engine::StoredSource>(got.source).text ==
           std::get<engine::StoredSource>(sent.source).text);

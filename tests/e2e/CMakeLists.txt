@@ -35,6 +35,7 @@ set(topics
   swarm
   terminal
   trackers
+  trust
   typed
   url
   version

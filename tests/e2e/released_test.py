@@ -492,6 +492,18 @@ class Beside95243c0(Beside, Versions):
         self.assert_copies(origin, source)
 
     @both_ways
+    def test_a_url_without_a_digest_is_shared_between_versions_under_a_key(self, holding, fetching):
+        self.start_cluster(key=True)
+        source = self.random_file("source.bin", MIB)
+        origin = self.serve_url(source)
+        with self.by(holding):
+            Host(self, "holder").start_agent(*self.network_flags).run("fetch", origin.url, "--store-only")
+        with self.by(fetching):
+            self.host.run("fetch", origin.url, "-o", self.got, *self.network_flags)
+        self.assert_files(source, self.got)
+        self.assert_copies(origin, source)
+
+    @both_ways
     def test_a_part_is_extended_by_the_other_version(self, first, second):
         source = self.random_folder("source/data", MIB)
         relay, link = self.serve_link(source)
@@ -509,6 +521,7 @@ class Agents95243c0(Agents, Versions):
     def test_a_url_is_fetched_and_kept_by_an_agent_of_the_other_version(self, first, second):
         source = self.random_file("source.bin", MIB)
         origin = self.serve_url(source)
+        self.host.env["P2P_TRUST_PEERS"] = "true"  # as the released version always does
         for serving, asking in ((first, second), (second, first)):
             with self.by(serving):
                 self.host.start_agent()

@@ -37,24 +37,25 @@ class WebServer:
                 if outer.error_status:
                     self.send_error(outer.error_status)
                     return
-                data, first = outer.data, 0
+                data, first, end = outer.data, 0, len(outer.data)
                 tag = f'"{hashlib.sha256(data).hexdigest()[:16]}"'
                 wanted = self.headers.get("Range")
                 if with_ranges and wanted and self.headers.get("If-Range", tag) == tag:
-                    first = int(wanted.removeprefix("bytes=").split("-")[0])
+                    first, last = (int(each or end - 1) for each in wanted.removeprefix("bytes=").split("-"))
+                    end = last + 1
                     self.send_response(206)
-                    self.send_header("Content-Range", f"bytes {first}-{len(data) - 1}/{len(data)}")
+                    self.send_header("Content-Range", f"bytes {first}-{last}/{len(data)}")
                 else:
                     self.send_response(200)
-                self.send_header("Content-Length", str(len(data) - first))
+                self.send_header("Content-Length", str(end - first))
                 if with_tags:
                     self.send_header("ETag", tag)
                 self.end_headers()
-                for at in range(first, len(data) if with_body else first, 65536):
+                for at in range(first, end if with_body else first, 65536):
                     if outer.stalls_at is not None and at >= outer.stalls_at:
                         self.rfile.read()
                         return
-                    block = data[at:at + 65536]
+                    block = data[at:min(at + 65536, end)]
                     self.wfile.write(block)
                     outer.sent += len(block)
                     if outer.becomes and outer.sent >= outer.becomes[0]:
@@ -98,7 +99,7 @@ class UrlTest(EndToEnd):
         for known in (False, True):
             server, data = self.serve(6_000_000, bytes_per_second=6_000_000)
             _, tracker = self.tracker()
-            more = ["--sha256", hashlib.sha256(data).hexdigest()] if known else []
+            more = ["--sha256", hashlib.sha256(data).hexdigest()] if known else ["--trust-peers"]
             fetches = [self.fetch_url(server.url, "-o", f"copy-{known}-{number}", "--tracker", tracker, *more)
                        for number in range(4)]
             for number, fetched in enumerate(fetches):
@@ -108,7 +109,7 @@ class UrlTest(EndToEnd):
 
     def assert_shared(self, server, data, find, after_start=lambda: None):
         """Four hosts that find each other so get it, and the server sends it about once."""
-        fetches = [self.fetch_url(server.url, "-o", f"copy-{number}", *find) for number in range(4)]
+        fetches = [self.fetch_url(server.url, "-o", f"copy-{number}", "--trust-peers", *find) for number in range(4)]
         fetches[0].wait_line(fetches[0].err, lambda line: "MiB" in line or "looking" in line or "fetched" in line)
         after_start()
         for number, fetched in enumerate(fetches):
@@ -191,10 +192,11 @@ class UrlTest(EndToEnd):
 
     def test_a_server_without_ranges_fills_all_gaps_in_one_limited_pass(self):
         server, data = self.serve(10_000_000, with_ranges=False)
-        self.stop_at_90_percent(server, signal.SIGKILL)
+        digest = ("--sha256", hashlib.sha256(data).hexdigest())
+        self.stop_at_90_percent(server, signal.SIGKILL, *digest)
         flip_bytes(self.folder / ".copy.p2p-partial/data", [5_000_000])
         server.sent, began = 0, time.monotonic()
-        self.assertIn("resuming", self.assert_completes(server, "--down-limit", "10MB/s"))
+        self.assertIn("resuming", self.assert_completes(server, "--down-limit", "10MB/s", *digest))
         self.assertGreater(time.monotonic() - began, 0.9)
         self.assertLessEqual(server.sent, len(data))
 
@@ -242,7 +244,7 @@ class UrlByAgentTest(Agents):
             fetched = self.fetch_by("host", server.url, "-o", name)
             self.assertEqual(fetched.wait(), OK, fetched.error_text())
             self.assertEqual((self.folder / name).read_bytes(), data)
-        self.assertEqual(server.sent, len(data))
+        self.assertEqual(server.sent, len(data) + 2)  # each fetch confirms the ETag by a GET of one byte
         self.assertEqual(list(self.contents("host")), [server.url])
         refused = self.ask("host", "link", server.url)
         self.assertEqual(refused.wait(), USAGE)

@@ -359,3 +359,52 @@ TEST_CASE("random: whatever a server does, the bytes are those of the file") {
     CHECK(got.state.bytes == file.bytes.size());
   }
 }
+
+TEST_CASE("random: without a digest, two versions of a file are never joined") {
+  const std::string now = "Date: Sun, 06 Nov 1994 08:49:37 GMT\r\n";
+  // None of these identifies a version, so both versions may have the same.
+  const std::vector<std::string> weak = {"", "ETag: W/\"a\"\r\n",
+                                         now + "Last-Modified: Sun, 06 Nov 1994 08:49:37 GMT\r\n"};
+  const std::vector<std::string> strong = {
+      "ETag: \"a\"\r\n", now + "Last-Modified: Sat, 05 Nov 1994 08:49:37 GMT\r\n"};
+  for (std::uint64_t seed = 0; seed < 100; ++seed) {
+    CAPTURE(seed);
+    Random random(seed);
+    const bool is_strong = random.chance(0.4), is_replaced = random.chance(0.6);
+    File first{some_bytes(20'000, seed),
+               is_strong ? strong[random.below(2)] : weak[random.below(3)], random.chance(0.7),
+               random.chance(0.7)};
+    File second = first;
+    if (is_replaced) {
+      second.bytes = some_bytes(20'000, seed + 1);
+      if (is_strong || random.chance(0.5))
+        second.headers = random.chance(0.3) ? "ETag: \"b\"\r\n" : weak[0];
+    }
+    const std::size_t cut = 1000 + random.below(18'000);
+    ScriptedServer server([&](const Asked& asked) {
+      return asked.connection == 0 ? first.cut(asked, cut) : Reply{second.reply(asked)};
+    });
+    const Read got = read(server, 0, {.bytes = 20'000, .lacks_digest = true});
+    CHECK(got.status.has_value() == !is_replaced);
+    CHECK(first.bytes.starts_with(got.bytes));
+    CHECK((got.bytes == first.bytes) == !is_replaced);
+    CHECK(server.asked()[1].has("Range") == is_strong);
+  }
+}
+
+TEST_CASE("without a digest, a later read resumes only by a strong ETag") {
+  const File file;
+  ScriptedServer server([&](const Asked& asked) { return Reply{file.reply(asked)}; });
+  CHECK(code_of(read(server, 5, {.lacks_digest = true})) == ErrorCode::kCorrupt);
+  CHECK(read(server, 5, {.etag = file.etag(), .lacks_digest = true}).bytes == file.bytes.substr(5));
+}
+
+TEST_CASE("a body that is longer than expected never delivers the expected last byte") {
+  ScriptedServer server([](const Asked&) {
+    return Reply{
+        "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n1\r\nd\r\n0\r\n\r\n"};
+  });
+  const Read got = read(server, 0, {.bytes = 3});
+  CHECK(code_of(got) == ErrorCode::kCorrupt);
+  CHECK(got.bytes.size() < 3);
+}

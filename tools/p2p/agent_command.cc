@@ -114,7 +114,8 @@ Status reload(engine::LocalEngine& agent, const AgentDaemonOptions& running) {
       now.images.listen != running.images.listen ||
       now.images.registries != running.images.registries || now.images.hub != running.images.hub ||
       now.http_hosts != running.http_hosts || now.lanes != running.lanes ||
-      now.gossip.gossip != running.gossip.gossip || now.gossip.join != running.gossip.join)
+      now.gossip.gossip != running.gossip.gossip || now.gossip.join != running.gossip.join ||
+      now.trusts_peers != running.trusts_peers)
     net::log_warn("some of what changed in the configuration needs a restart of the agent");
   for (const std::string& warning : from.warnings) net::log_warn(warning);
   for (const std::string& setting : from.overruled)
@@ -231,6 +232,7 @@ void add_agent(CommandSpec& app, Run& run) {
   add_limit_options(*command, options->limits);
   add_file_option(*command, "--cluster-key", options->cluster_key,
                   "Key file of `p2p keygen`; changes of the file are taken over");
+  add_trust_option(*command, *options);
   add_flag_option(*command, "--zone", options->zone,
                   "Where this host is, like rack-17: little is fetched from other zones");
   add_flag_option(*command, "--lanes", options->lanes, "Worker threads, 1 to 64")->range(1u, 64u);

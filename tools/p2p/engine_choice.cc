@@ -43,7 +43,9 @@ Status resolve_source(const SourceOptions& source, const NetworkOptions& options
     request.source = engine::UrlSource{text, parse_sha256(source.sha256)};
     return {};
   }
-  if (!source.sha256.empty())
+  if (origin_of("--sha256") == "P2P_SHA256")
+    net::log_warn("P2P_SHA256 is ignored: the source is not a URL");
+  else if (!source.sha256.empty())
     return Error{ErrorCode::kUsage,
                  "--sha256 is for a file at an http:// or https:// URL: a link says itself what "
                  "the content is to be"};

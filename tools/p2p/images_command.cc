@@ -77,6 +77,8 @@ Result<int> show_images(const ImagesCommandOptions& options) {
     print(absl::StrCat("requests   ", agent::json_line(answer.at("requests")), ", ",
                        agent::json_line(answer.at("hits")), " for what was here or at peers; ",
                        format_bytes(answer.at("bytes").get<std::uint64_t>()), " were given\n"));
+    for (const std::string& warning : answer.value("warnings", std::vector<std::string>()))
+      print(absl::StrCat("warning    ", net::terminal_text(warning), "\n"));
     print_images(answer.at("images"));
     return kOk;
   });

@@ -161,8 +161,6 @@ Result<int> mount_link(const MountCommandOptions& options) {
              plan_job(options.source, std::move(request), options, AgentUse::kIfCompatible));
   if (job.agent) P2P_TRY(prefer_own_cache(options, job));
   if (job.is_blob) job.request.demand = engine::Demand::kNow;
-  if (auto* const url = std::get_if<engine::UrlSource>(&job.request.source))
-    url->trusted_only = true;
 
   mount::MountOptions how;
   how.allow_others = options.allow_others;
@@ -232,6 +230,7 @@ void add_mount(CommandSpec& app, Run& run) {
       ->type_name("PATH")
       ->envname("P2P_MOUNT_FROM");
   add_network_options(*command, *options);
+  add_trust_option(*command, *options);
   command->footer(
       "Example:\n  p2p mount 'p2p://...#...' /srv/model\n\n"
       "It runs until it is unmounted, and gives to other peers what it has.");

@@ -49,6 +49,11 @@ Flags overridden_flags(const NetworkOptions& options, const agent::Client& agent
   if (!options.zone.empty() && options.zone != agent.status().value("zone", ""))
     flags.emplace_back("--zone");
   if (!origin_of("--lanes").empty() && !is_host_wide("--lanes")) flags.emplace_back("--lanes");
+  const Flags settings = agent.status().value("settings", Flags());
+  if (options.trusts_peers && !is_host_wide("--trust-peers") &&
+      std::ranges::count(settings, "trust-peers") + std::ranges::count(settings, "cluster-key") ==
+          0)
+    flags.emplace_back("--trust-peers");
   return flags;
 }
 
@@ -149,6 +154,14 @@ void add_network_options(CommandSpec& command, NetworkOptions& options) {
   add_agent_options(command, options.agent, true);
 }
 
+void add_trust_option(CommandSpec& command, NetworkOptions& options) {
+  command
+      .add_flag("--trust-peers", options.trusts_peers,
+                "Without a cluster key, accept image tags and URLs without --sha256 from any peer; "
+                "for trusted networks only")
+      ->envname("P2P_TRUST_PEERS");
+}
+
 Result<std::optional<agent::Client>> choose_agent(const NetworkOptions& options, AgentUse use) {
   return read_answers([&] { return choose(options, use); });
 }
@@ -167,6 +180,7 @@ Result<engine::NetworkConfig> network_config(const NetworkOptions& options,
   P2P_ASSIGN(config.advertised, parse_advertised(options.advertised));
   P2P_ASSIGN(config.zone, parse_zone(options.zone));
   P2P_ASSIGN(config.limits, parse_limits(options.limits));
+  config.trusts_peers = options.trusts_peers;
   config.threads = options.lanes;
   config.listen = net::default_listen_endpoint();
   if (!options.listen.empty()) {
