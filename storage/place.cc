@@ -30,6 +30,29 @@ bool leads_to_folder(int parent, const std::string& name) {
   return fstatat(parent, name.c_str(), &status, 0) == 0 && S_ISDIR(status.st_mode);
 }
 
+// The kernel's limit for one lookup (path_resolution(7)).
+constexpr int kMaxSymlinkHops = 40;
+
+// Also true for a device that is absent now, such as an inactive logical volume, and for a link to
+// a file descriptor, such as /dev/stdout, whatever that is redirected to.
+bool leads_to_special_file(fs::path link) {
+  std::error_code failure;
+  const fs::file_status end = fs::status(link, failure);
+  if (fs::is_other(end)) return true;
+  for (int hop = 0; hop < kMaxSymlinkHops; ++hop) {
+    const fs::path text = fs::read_symlink(link, failure);
+    if (failure) break;
+    const fs::path next = fs::absolute(link.parent_path() / text, failure);
+    link = fs::weakly_canonical(next.parent_path(), failure) / next.filename();
+    if (failure) break;
+    const std::string& path = link.native();
+    if (path.starts_with("/proc/")) return true;
+    if (!fs::exists(end) && path.starts_with("/dev/") && !path.starts_with("/dev/shm/"))
+      return true;
+  }
+  return false;
+}
+
 }  // namespace
 
 Result<fs::path> place_of(const std::optional<fs::path>& output, const Manifest& manifest) {
@@ -71,6 +94,10 @@ Result<Standing> look_at_target(int parent, const std::string& name, const fs::p
   }
   if (!S_ISREG(mode) && !S_ISLNK(mode))
     return taken(target, " is a FIFO, socket or device, and is not replaced");
+  if (S_ISLNK(mode) && leads_to_special_file(target))
+    return taken(target,
+                 " is a symlink to a FIFO, socket or device, and is not replaced; to write into "
+                 "it, use -o - and redirect the output");
   if (S_ISREG(mode) && is_mount_point(parent, name))
     return taken(target, " is mounted there, and cannot be replaced; name another with -o");
   if (overwrite) return Standing::kFree;
