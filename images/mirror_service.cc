@@ -13,7 +13,10 @@ Result<std::unique_ptr<MirrorService>> MirrorService::start(net::Loop& loop,
                                                             agent::Control& control,
                                                             MirrorConfig config) {
   std::unique_ptr<MirrorService> service(new MirrorService(loop, agent));
-  for (const auto& registry : config.registries) service->registries_.push_back(registry.name);
+  for (const auto& registry : config.registries) {
+    service->registries_.push_back(registry.name);
+    service->registry_urls_.push_back(registry.name + "=" + registry.url);
+  }
   P2P_ASSIGN(service->mirror_,
              Mirror::start(loop, service->blobs_, agent.context().origins, std::move(config)));
   MirrorService* const self = service.get();
@@ -56,11 +59,17 @@ nlohmann::json MirrorService::status() const {
                          {"name", each.name},
                          {"state", each.health.state_name()},
                          {"reason", each.health.reason()}});
-  return {{"event", "done"},           {"mirror", mirror_->local().to_string()},
-          {"registries", registries_}, {"requests", counts.requests},
-          {"hits", counts.hits},       {"bytes", counts.bytes},
-          {"refusals", refusals},      {"images", images},
-          {"upstreams", upstreams},    {"warnings", warnings()}};
+  return {{"event", "done"},
+          {"mirror", mirror_->local().to_string()},
+          {"registries", registries_},
+          {"requests", counts.requests},
+          {"hits", counts.hits},
+          {"bytes", counts.bytes},
+          {"refusals", refusals},
+          {"images", images},
+          {"upstreams", upstreams},
+          {"warnings", warnings()},
+          {"registry_urls", registry_urls_}};
 }
 
 std::shared_ptr<void> MirrorService::fetch(const nlohmann::json& request,

@@ -30,6 +30,7 @@ class MirrorService {
 
   agent::StoreBlobs blobs_;
   std::vector<std::string> registries_;
+  std::vector<std::string> registry_urls_;  // the same as HOST=URL
   std::unique_ptr<Mirror> mirror_;
 };
 

@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
+#include "images/setup/hosts_policy.h"
 #include "images/setup/runtime_parts.h"
 
 namespace p2p::images::setup {
@@ -200,6 +201,30 @@ Result<std::vector<fs::path>> used_roots(RuntimeFiles& files, const std::vector<
   return used;
 }
 
+// Without config_path, newer versions also read Docker's folders. Describes a restriction there
+// that config_path, or a new folder of ours, would hide.
+Result<std::string> restriction_of_docker(RuntimeFiles& files, const MirrorSetup& setup) {
+  P2P_ASSIGN(const std::vector<std::string> names, files.list(kDockerHostsRoot));
+  for (const std::string& name : names) {
+    if (!hosts_folder_of(files, {kHostsRoot}, name).empty()) continue;
+    P2P_ASSIGN(std::string found,
+               restriction_in(files, fs::path(kDockerHostsRoot) / name, name, {setup.mirror, {}}));
+    if (!found.empty()) return found;
+  }
+  return std::string();
+}
+
+// Without config_path, older versions read no folder. Describes a TLS exception that it would
+// enable.
+Result<std::string> dormant_tls_exception(RuntimeFiles& files, const MirrorSetup& setup) {
+  P2P_ASSIGN(const std::vector<std::string> names, files.list(kHostsRoot));
+  for (const std::string& name : names) {
+    P2P_ASSIGN(std::string found, tls_exception_in(files, fs::path(kHostsRoot) / name, setup));
+    if (!found.empty()) return found;
+  }
+  return std::string();
+}
+
 // The file without what is ours; the lines of others that ours had replaced are back.
 Result<std::string> without_ours(TomlText toml) {
   for (std::size_t i = 0; i < toml.lines().size();) {
@@ -243,13 +268,26 @@ Result<RuntimeNotes> set_up_containerd(RuntimeFiles& files, const MirrorSetup& s
   RuntimeNotes notes;
   P2P_ASSIGN(const Config config, read_config(files));
   std::vector<fs::path> roots = roots_of(config.config_path);
+  std::string obstacle;  // to setting config_path
+  if (config.config_path.empty()) {
+    if (!is_disabled(config)) P2P_TRY(check_for_conflicts(config));
+    P2P_ASSIGN(obstacle, restriction_of_docker(files, setup));
+    if (obstacle.empty()) {
+      P2P_ASSIGN(obstacle, dormant_tls_exception(files, setup));
+    } else {
+      roots.emplace_back(kDockerHostsRoot);
+    }
+  }
   if (is_disabled(config)) {
     notes.lines.push_back(
         absl::StrCat(config.files[0].toml.shown(),
                      " has the CRI plugin disabled, as Docker's packages do: only ",
                      "nerdctl, and `ctr` with --hosts-dir, will ask the mirror"));
+  } else if (!obstacle.empty()) {
+    notes.skipped.push_back(absl::StrCat(
+        "Kubernetes may not use the mirror until you set config_path in ",
+        config.decides().toml.shown(), ", which decides whether this applies: ", obstacle));
   } else if (config.config_path.empty()) {
-    P2P_TRY(check_for_conflicts(config));
     P2P_TRY(set_config_path(files, config, kHostsRoot));
     notes.command = kRestart;
     P2P_ASSIGN(const std::vector<std::string> docker, files.list(kDockerHostsRoot));
@@ -270,10 +308,7 @@ Result<RuntimeNotes> set_up_containerd(RuntimeFiles& files, const MirrorSetup& s
                        "use_local_image_pull is true; put all in one folder to be sure"));
     }
   }
-  for (const std::string& registry : setup.registries) {
-    const fs::path there = hosts_folder_of(files, roots, registry);
-    P2P_TRY(add_to_hosts(files, there.empty() ? roots[0] / registry : there, setup.mirror));
-  }
+  P2P_TRY(set_up_hosts(files, roots, setup, notes));
   notes.lines.push_back(
       absl::StrCat("`ctr` reads no configuration of registries: give it --hosts-dir ",
                    roots[0].string(), ", or it asks the registry itself, and does not say so"));

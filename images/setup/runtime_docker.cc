@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
+#include "images/setup/hosts_policy.h"
 #include "images/setup/runtime_parts.h"
 
 namespace p2p::images::setup {
@@ -231,13 +232,52 @@ std::string without_mirror(const std::string& text, const std::string& url) {
   return count == 1 ? without(text, mirrors->begin, mirrors->end) : without(text, begin, end);
 }
 
+Status take_out_of_config(RuntimeFiles& files, const MirrorSetup& setup, RuntimeNotes& notes) {
+  const auto flags = config_place(files);
+  const fs::path place = flags ? *flags : fs::path(kDockerConfig);
+  P2P_ASSIGN(const std::optional<std::string> old, files.read(place));
+  if (!old || is_blank(*old)) return {};
+  const std::string shown = files.shown(place).string();
+  P2P_TRY(read_object(*old, shown));
+  std::string text = without_mirror(*old, "http://" + setup.mirror);
+  if (text == *old) return {};
+  P2P_ASSIGN(const nlohmann::json rest, read_object(text, shown));
+  if (rest.empty() && !files.has_backup(place))
+    files.remove(place);
+  else
+    files.replace(place, std::move(text));
+  notes.command = "systemctl reload docker";
+  return {};
+}
+
+// dockerd ignores registry-mirrors once the folder of docker.io lists a host (daemon/hosts.go).
+Result<bool> would_hide_other_mirrors(RuntimeFiles& files, const fs::path& hub_folder,
+                                      const MirrorSetup& setup) {
+  if (hub_folder.empty()) return false;
+  P2P_ASSIGN(const bool are_hidden, has_other_hosts(files, hub_folder));
+  if (are_hidden) return false;
+  const auto place = config_place(files);
+  if (!place) return true;  // they are given as flags
+  P2P_ASSIGN(const std::optional<std::string> text, files.read(*place));
+  P2P_ASSIGN(const nlohmann::json config,
+             read_object(text.value_or(""), files.shown(*place).string()));
+  const nlohmann::json& mirrors = setting_of(config, kKey);
+  const std::string url = "http://" + setup.mirror;
+  return std::any_of(mirrors.begin(), mirrors.end(),
+                     [&](const nlohmann::json& each) { return each != url; });
+}
+
 }  // namespace
 
 Result<RuntimeNotes> set_up_docker(RuntimeFiles& files, const MirrorSetup& setup) {
   RuntimeNotes notes;
   const bool has_hub =
       std::find(setup.registries.begin(), setup.registries.end(), kHub) != setup.registries.end();
-  if (has_hub) {
+  const fs::path hub_folder = hosts_folder_of(files, {kDockerHostsRoot}, kHub);
+  P2P_ASSIGN(const std::string restriction, restriction_in(files, hub_folder, kHub, setup));
+  if (has_hub && !restriction.empty()) {
+    P2P_TRY(take_out_of_config(files, setup, notes));
+  } else if (has_hub) {
     P2P_ASSIGN(const fs::path place, config_place(files));
     const std::string shown = files.shown(place).string(), url = "http://" + setup.mirror;
     P2P_ASSIGN(const std::optional<std::string> old, files.read(place));
@@ -266,12 +306,21 @@ Result<RuntimeNotes> set_up_docker(RuntimeFiles& files, const MirrorSetup& setup
   }
   // From version 29 on. The mirror of docker.io is in daemon.json, which counts where it has no
   // folder here.
-  for (const std::string& registry : setup.registries) {
-    const fs::path there = hosts_folder_of(files, {kDockerHostsRoot}, registry);
-    if (there.empty() && registry == kHub) continue;
-    P2P_TRY(add_to_hosts(files, there.empty() ? fs::path(kDockerHostsRoot) / registry : there,
-                         setup.mirror));
+  MirrorSetup by_hosts = setup;
+  if (hub_folder.empty()) std::erase(by_hosts.registries, kHub);
+  P2P_ASSIGN(const bool would_hide, would_hide_other_mirrors(files, hub_folder, setup));
+  if (would_hide && restriction.empty()) {
+    for (const std::string& registry : setup.registries) {
+      if (hosts_folder_of(files, {kDockerHostsRoot}, registry) != hub_folder) continue;
+      std::erase(by_hosts.registries, registry);
+      if (registry != kHub)
+        note_skipped(
+            notes, registry,
+            absl::StrCat("a host in ", files.shown(hub_folder).string(), " would turn off ", kKey));
+    }
+    P2P_TRY(take_out_of_folder(files, hub_folder));
   }
+  P2P_TRY(set_up_hosts(files, {kDockerHostsRoot}, by_hosts, notes));
   notes.lines.push_back(
       "Docker before version 29, and one that keeps its images as it did before, asks the mirror "
       "for images of docker.io alone");
@@ -281,20 +330,7 @@ Result<RuntimeNotes> set_up_docker(RuntimeFiles& files, const MirrorSetup& setup
 Result<RuntimeNotes> take_out_of_docker(RuntimeFiles& files, const MirrorSetup& setup) {
   RuntimeNotes notes;
   P2P_TRY(take_out_of_hosts(files, kDockerHostsRoot));
-  const auto flags = config_place(files);
-  const fs::path place = flags ? *flags : fs::path(kDockerConfig);
-  P2P_ASSIGN(const std::optional<std::string> old, files.read(place));
-  if (!old || is_blank(*old)) return notes;
-  const std::string shown = files.shown(place).string();
-  P2P_TRY(read_object(*old, shown));
-  std::string text = without_mirror(*old, "http://" + setup.mirror);
-  if (text == *old) return notes;
-  P2P_ASSIGN(const nlohmann::json rest, read_object(text, shown));
-  if (rest.empty() && !files.has_backup(place))
-    files.remove(place);
-  else
-    files.replace(place, std::move(text));
-  notes.command = "systemctl reload docker";
+  P2P_TRY(take_out_of_config(files, setup, notes));
   return notes;
 }
 

@@ -1,16 +1,16 @@
 // hosts.toml, as containerd's docs/hosts.md and core/remotes/docker/config/hosts.go have it.
 #include <algorithm>
+#include <map>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "images/setup/hosts_policy.h"
 #include "images/setup/runtime_parts.h"
 
 namespace p2p::images::setup {
 namespace {
 
 namespace fs = std::filesystem;
-
-constexpr const char* kHostsFile = "hosts.toml";
 
 // Without hosts.toml the certificates of a folder count, with it only those that it names. So a new
 // one names them. The lines are empty where there are none.
@@ -66,20 +66,6 @@ Status rename_host(RuntimeFiles& files, const fs::path& path, const TomlText& to
                       absl::StrCat("[host.", toml_quoted(to), "]"));
 }
 
-}  // namespace
-
-fs::path hosts_folder_of(RuntimeFiles& files, const std::vector<fs::path>& roots,
-                         const std::string& registry) {
-  std::vector<std::string> names = {registry, "_default"};
-  if (const std::size_t colon = registry.rfind(':'); colon != registry.npos && colon > 0)
-    names.insert(names.begin(),
-                 absl::StrCat(registry.substr(0, colon), "_", registry.substr(colon + 1), "_"));
-  for (const fs::path& root : roots)
-    for (const std::string& name : names)
-      if (files.has_folder(root / name)) return root / name;
-  return {};
-}
-
 Status add_to_hosts(RuntimeFiles& files, const fs::path& folder, const std::string& mirror) {
   const fs::path path = folder / kHostsFile;
   P2P_ASSIGN(const std::optional<std::string> old, files.read(path));
@@ -105,36 +91,82 @@ Status add_to_hosts(RuntimeFiles& files, const fs::path& folder, const std::stri
       toml.line_of({"host"}), absl::StrCat(header, " with ", capabilities));
 }
 
+}  // namespace
+
+fs::path hosts_folder_of(RuntimeFiles& files, const std::vector<fs::path>& roots,
+                         const std::string& registry) {
+  std::vector<std::string> names = {registry, "_default"};
+  if (const std::size_t colon = registry.rfind(':'); colon != registry.npos && colon > 0)
+    names.insert(names.begin(),
+                 absl::StrCat(registry.substr(0, colon), "_", registry.substr(colon + 1), "_"));
+  for (const fs::path& root : roots)
+    for (const std::string& name : names)
+      if (files.has_folder(root / name)) return root / name;
+  return {};
+}
+
+Status set_up_hosts(RuntimeFiles& files, const std::vector<fs::path>& roots,
+                    const MirrorSetup& setup, RuntimeNotes& notes) {
+  // Registries share _default, so a restriction for one of them keeps the mirror from all.
+  std::map<fs::path, std::vector<std::string>> folders;
+  for (const std::string& registry : setup.registries) {
+    const fs::path there = hosts_folder_of(files, roots, registry);
+    folders[there.empty() ? roots[0] / registry : there].push_back(registry);
+  }
+  for (const auto& [folder, registries] : folders) {
+    std::string restriction;
+    for (const std::string& registry : registries) {
+      P2P_ASSIGN(restriction, restriction_in(files, folder, registry, setup));
+      if (!restriction.empty()) break;
+    }
+    if (restriction.empty()) {
+      P2P_TRY(add_to_hosts(files, folder, setup.mirror));
+    } else {
+      P2P_TRY(take_out_of_folder(files, folder));
+      note_skipped(notes, absl::StrJoin(registries, ", "), restriction);
+    }
+  }
+  return {};
+}
+
+Result<bool> has_other_hosts(RuntimeFiles& files, const fs::path& folder) {
+  P2P_ASSIGN(const TomlText toml, read_toml(files, folder / kHostsFile));
+  return toml.at({"host"}).size() > (our_host(toml) != nullptr ? 1u : 0u);
+}
+
 Status take_out_of_hosts(RuntimeFiles& files, const fs::path& root) {
   P2P_ASSIGN(const std::vector<std::string> names, files.list(root));
-  for (const std::string& name : names) {
-    const fs::path path = root / name / kHostsFile;
-    P2P_ASSIGN(const std::optional<std::string> old, files.read(path));
-    if (!old || old->find(kSetupMark) == old->npos) continue;
-    P2P_ASSIGN(TomlText toml, read_toml(files, path));
-    if (const TomlSection* ours = our_host(toml)) {
-      // What belongs to the host goes with it, its headers too.
-      const KeyPath host = ours->path;
-      for (bool found = true; found;) {
-        found = false;
-        for (std::size_t i = toml.sections().size(); i-- > 0 && !found;) {
-          if (!toml.sections()[i].is_below(host)) continue;
-          const std::string text = toml.without_section(toml.sections()[i], kSetupMark);
-          P2P_ASSIGN(toml, TomlText::parse(text, toml.shown()));
-          found = true;
-        }
+  for (const std::string& name : names) P2P_TRY(take_out_of_folder(files, root / name));
+  return {};
+}
+
+Status take_out_of_folder(RuntimeFiles& files, const fs::path& folder) {
+  const fs::path path = folder / kHostsFile;
+  P2P_ASSIGN(const std::optional<std::string> old, files.read(path));
+  if (!old || old->find(kSetupMark) == old->npos) return {};
+  P2P_ASSIGN(TomlText toml, read_toml(files, path));
+  if (const TomlSection* ours = our_host(toml)) {
+    // What belongs to the host goes with it, its headers too.
+    const KeyPath host = ours->path;
+    for (bool found = true; found;) {
+      found = false;
+      for (std::size_t i = toml.sections().size(); i-- > 0 && !found;) {
+        if (!toml.sections()[i].is_below(host)) continue;
+        const std::string text = toml.without_section(toml.sections()[i], kSetupMark);
+        P2P_ASSIGN(toml, TomlText::parse(text, toml.shown()));
+        found = true;
       }
     }
-    const std::string rest = toml.with(0, 0, {});
-    P2P_ASSIGN(const std::vector<std::string> lines, certificate_lines(files, root / name));
-    const bool is_ours =
-        rest.empty() || (!lines.empty() && rest == absl::StrJoin(lines, "\n") + "\n");
-    // An empty folder of a registry would hide what containerd reads for all others.
-    if (is_ours && !files.has_backup(path))
-      files.remove(path, RuntimeFiles::Removal::kWithFolder);
-    else
-      files.replace(path, is_ours ? "" : rest);
   }
+  const std::string rest = toml.with(0, 0, {});
+  P2P_ASSIGN(const std::vector<std::string> lines, certificate_lines(files, folder));
+  const bool is_ours =
+      rest.empty() || (!lines.empty() && rest == absl::StrJoin(lines, "\n") + "\n");
+  // An empty folder of a registry would hide what containerd reads for all others.
+  if (is_ours && !files.has_backup(path))
+    files.remove(path, RuntimeFiles::Removal::kWithFolder);
+  else
+    files.replace(path, is_ours ? "" : rest);
   return {};
 }
 

@@ -36,16 +36,25 @@ Result<RuntimeNotes> set_up_docker(RuntimeFiles& files, const MirrorSetup& setup
 Result<RuntimeNotes> take_out_of_docker(RuntimeFiles& files, const MirrorSetup& setup);
 
 // The hosts.toml files that containerd reads at each pull, and Docker from version 29 on.
+inline constexpr const char* kHostsFile = "hosts.toml";
 // The folder that counts for a registry: the first that exists in `roots`, in the order in which
 // containerd looks; empty: there is none.
 std::filesystem::path hosts_folder_of(RuntimeFiles& files,
                                       const std::vector<std::filesystem::path>& roots,
                                       const std::string& registry);
-// Puts the mirror before the other hosts of a folder, which is made where it is missing.
-Status add_to_hosts(RuntimeFiles& files, const std::filesystem::path& folder,
-                    const std::string& mirror);
+// Puts the mirror before the other hosts in the folder of each registry, which is made in the first
+// root if there is none. Where it would bypass a policy it is taken out instead, and noted.
+Status set_up_hosts(RuntimeFiles& files, const std::vector<std::filesystem::path>& roots,
+                    const MirrorSetup& setup, RuntimeNotes& notes);
+// Whether the folder lists a host that this program did not add.
+Result<bool> has_other_hosts(RuntimeFiles& files, const std::filesystem::path& folder);
+Status take_out_of_folder(RuntimeFiles& files, const std::filesystem::path& folder);
 // Of all folders of a root.
 Status take_out_of_hosts(RuntimeFiles& files, const std::filesystem::path& root);
+
+inline void note_skipped(RuntimeNotes& notes, const std::string& images, const std::string& why) {
+  notes.skipped.push_back("images of " + images + " do not use the mirror: " + why);
+}
 
 // An empty text where the file is missing.
 Result<TomlText> read_toml(RuntimeFiles& files, const std::filesystem::path& path);

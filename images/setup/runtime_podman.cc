@@ -6,6 +6,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "images/route.h"
+#include "images/setup/podman_policy.h"
 #include "images/setup/runtime_parts.h"
 
 namespace p2p::images::setup {
@@ -19,12 +20,20 @@ constexpr const char* kFolder = "/etc/containers/registries.conf.d";
 constexpr const char* kOurFile = "/etc/containers/registries.conf.d/001-p2p.conf";
 // Where it exists, root's Podman reads neither of the above.
 constexpr const char* kRootsOwnFile = "/root/.config/containers/registries.conf";
+// Root's Podman reads this after the host's files. It is never changed.
+constexpr const char* kRootsOwnFolder = "/root/.config/containers/registries.conf.d";
+
+Result<std::vector<fs::path>> drop_ins(RuntimeFiles& files, const fs::path& folder) {
+  std::vector<fs::path> paths;
+  P2P_ASSIGN(const std::vector<std::string> names, files.list(folder));
+  for (const std::string& name : names)
+    if (name.ends_with(".conf")) paths.push_back(folder / name);
+  return paths;
+}
 
 Result<std::vector<fs::path>> all_files(RuntimeFiles& files) {
-  std::vector<fs::path> paths = {kMainFile};
-  P2P_ASSIGN(const std::vector<std::string> names, files.list(kFolder));
-  for (const std::string& name : names)
-    if (name.ends_with(".conf")) paths.push_back(fs::path(kFolder) / name);
+  P2P_ASSIGN(std::vector<fs::path> paths, drop_ins(files, kFolder));
+  paths.insert(paths.begin(), kMainFile);
   return paths;
 }
 
@@ -33,27 +42,16 @@ struct Entry {
   fs::path path;
   std::size_t number = 0;  // which one of its file
   std::string location;
-  bool is_blocked = false;
 };
 
-std::string text_of(const nlohmann::json& table, const char* key) {
-  const auto value = table.find(key);
-  std::string text = value != table.end() && value->is_string() ? value->get<std::string>() : "";
+std::string text_of(const nlohmann::json& value) {
+  std::string text = value.is_string() ? value.get<std::string>() : "";
   while (text.ends_with('/')) text.pop_back();
   return text;
 }
 
-void collect(const fs::path& path, const TomlText& toml, std::map<std::string, Entry>& entries) {
-  std::map<std::string, Entry> of_file;
-  const nlohmann::json& all = toml.at({"registry"});
-  for (std::size_t i = 0; all.is_array() && i < all.size(); ++i) {
-    if (!all[i].is_object()) continue;
-    const std::string location = text_of(all[i], "location"), prefix = text_of(all[i], "prefix");
-    of_file.try_emplace(
-        prefix.empty() ? location : prefix,
-        Entry{path, i, location, all[i].value("blocked", nlohmann::json()) == true});
-  }
-  for (auto& [prefix, entry] : of_file) entries.insert_or_assign(prefix, std::move(entry));
+std::string text_of(const nlohmann::json& table, const char* key) {
+  return text_of(setting_of(table, key));
 }
 
 // "docker.io" of "docker.io/library".
@@ -152,76 +150,126 @@ Status add_entry(RuntimeFiles& files, const std::string& registry, const std::st
                       expected, 1, "[[registry]] with location = " + toml_quoted(registry));
 }
 
-// What is ours in a file, but for the mark: entries that we made go whole.
-Result<std::string> without_our_mirrors(TomlText toml) {
-  for (bool found = true; found;) {
-    found = false;
-    for (std::size_t i = toml.sections().size(); i-- > 0 && !found;) {
-      const TomlSection& section = toml.sections()[i];
-      if (!section.is_below({"registry"}) || !is_ours(toml, section)) continue;
-      // People may have put mirrors of theirs into an entry of ours: then it stays.
-      const bool has_more = section.path.size() == 1 && i + 1 < toml.sections().size() &&
-                            toml.sections()[i + 1].path.size() > 1 &&
-                            toml.sections()[i + 1].is_below({"registry"});
-      const std::string text = has_more ? toml.with(section.header - 1, section.header, {})
-                                        : toml.without_section(section, kSetupMark);
-      P2P_ASSIGN(toml, TomlText::parse(text, toml.shown()));
-      found = true;
-    }
+// Whether an entry says more than its name and our mirror.
+bool has_settings(const TomlText& toml, std::size_t number) {
+  nlohmann::json entry = setting_of(toml.tree(), "registry")[number];
+  const std::string prefix = text_of(entry, "prefix"), location = text_of(entry, "location");
+  if (!prefix.empty() && !location.empty() && prefix != location) return true;
+  std::size_t our_mirrors = 0;
+  for (const TomlSection& section : sections_of(toml, number))
+    our_mirrors += section.path.size() > 1 && is_ours(toml, section);
+  if (setting_of(entry, "mirror").size() > our_mirrors) return true;
+  for (const char* key : {"prefix", "location", "mirror"}) entry.erase(key);
+  return !entry.empty();
+}
+
+// Removes our mirror from an entry. An entry that we made goes too, unless it has gained settings.
+Status take_out_of_entry(RuntimeFiles& files, const fs::path& path, std::size_t number) {
+  P2P_ASSIGN(TomlText toml, read_toml(files, path));
+  for (std::size_t i = sections_of(toml, number).size(); i-- > 0;) {
+    const TomlSection section = sections_of(toml, number)[i];
+    if (!is_ours(toml, section) || !section.is_list) continue;
+    const std::string text = i == 0 && has_settings(toml, number)
+                                 ? toml.with(section.header - 1, section.header, {})
+                                 : toml.without_section(section, kSetupMark);
+    P2P_ASSIGN(toml, TomlText::parse(text, toml.shown()));
+    if (text.empty() && !files.has_backup(path))
+      files.remove(path);
+    else
+      files.replace(path, text);
   }
-  return toml.with(0, 0, {});
+  return {};
 }
 
 Status take_out_of(RuntimeFiles& files, const fs::path& path) {
   P2P_ASSIGN(const std::optional<std::string> old, files.read(path));
   if (!old || old->find(kSetupMark) == old->npos) return {};
-  P2P_ASSIGN(TomlText toml, read_toml(files, path));
-  P2P_ASSIGN(std::string text, without_our_mirrors(std::move(toml)));
-  if (text.empty() && !files.has_backup(path))
-    files.remove(path);
-  else
-    files.replace(path, std::move(text));
+  P2P_ASSIGN(const TomlText toml, read_toml(files, path));
+  for (std::size_t number = toml.at({"registry"}).size(); number-- > 0;)
+    P2P_TRY(take_out_of_entry(files, path, number));
   return {};
 }
 
-// The old form of the main file has lists of names and no mirrors.
-bool is_in_old_lists(const TomlText& toml, const std::string& registry) {
-  for (const char* list : {"insecure", "block"})
-    for (const nlohmann::json& each : toml.at({"registries", list, "registries"}))
-      if (each == registry) return true;
-  return false;
+// The entries that count, by prefix.
+struct Registries {
+  std::map<std::string, Entry> theirs;
+  std::map<std::string, Entry> ours;  // they exist only for the mirror
+  PodmanPolicy policy;                // as it is without ours
+
+  void collect(const fs::path& path, const TomlText& toml) {
+    // The old form of the main file has lists of names and no mirrors.
+    for (const bool blocks : {false, true})
+      for (const nlohmann::json& each :
+           toml.at({"registries", blocks ? "block" : "insecure", "registries"}))
+        policy.add(text_of(each), {toml.shown() + " (old form)", blocks, true});
+    const nlohmann::json& all = setting_of(toml.tree(), "registry");
+    for (std::size_t i = all.is_array() ? all.size() : 0; i-- > 0;) {
+      if (!all[i].is_object()) continue;
+      const Entry entry{path, i, text_of(all[i], "location")};
+      std::string prefix = text_of(all[i], "prefix");
+      if (prefix.empty()) prefix = entry.location;
+      const PodmanPolicy::Rule rule{toml.shown(), setting_of(all[i], "blocked") == true,
+                                    has_settings(toml, i)};
+      if (path == kOurFile && !rule.has_settings) {
+        ours[prefix] = entry;
+      } else if (path.parent_path() != kRootsOwnFolder) {
+        theirs[prefix] = entry;
+        policy.add(prefix, rule);
+      } else if (rule.is_blocked ||
+                 (rule.has_settings && prefix.starts_with("*.") && !theirs.contains(prefix))) {
+        // Root's rules may add to the restrictions, but must not lift them for other users.
+        policy.add(prefix, rule);
+      }
+    }
+  }
+};
+
+Result<Registries> read_registries(RuntimeFiles& files) {
+  P2P_ASSIGN(std::vector<fs::path> paths, all_files(files));
+  P2P_ASSIGN(const std::vector<fs::path> of_root, drop_ins(files, kRootsOwnFolder));
+  paths.insert(paths.end(), of_root.begin(), of_root.end());
+  Registries registries;
+  for (const fs::path& path : paths) {
+    P2P_ASSIGN(const TomlText toml, read_toml(files, path));
+    registries.collect(path, toml);
+  }
+  return registries;
+}
+
+// Takes out what an earlier run added and the policy now forbids.
+Status restore_policy(RuntimeFiles& files) {
+  P2P_ASSIGN(const Registries found, read_registries(files));
+  std::vector<Entry> stale;
+  for (const auto& [prefix, entry] : found.ours)
+    if (found.theirs.contains(prefix) || !found.policy.forbids_new_entry(prefix).empty())
+      stale.push_back(entry);
+  for (const auto& [prefix, entry] : found.theirs)
+    if (!found.policy.forbids_mirror(prefix, entry.location).empty()) stale.push_back(entry);
+  // Removing an entry renumbers the later ones.
+  std::ranges::sort(stale, std::greater(), &Entry::number);
+  for (const Entry& entry : stale) P2P_TRY(take_out_of_entry(files, entry.path, entry.number));
+  return {};
 }
 
 }  // namespace
 
 Result<RuntimeNotes> set_up_podman(RuntimeFiles& files, const MirrorSetup& setup) {
   RuntimeNotes notes;
-  P2P_ASSIGN(const std::vector<fs::path> paths, all_files(files));
-  std::map<std::string, Entry> entries, ours;
-  for (const fs::path& path : paths) {
-    P2P_ASSIGN(const TomlText toml, read_toml(files, path));
-    collect(path, toml, path == kOurFile ? ours : entries);
-  }
-  P2P_ASSIGN(const TomlText main, read_toml(files, kMainFile));
-
-  // An entry of ours would hide one that people have added to the main file since.
-  for (const auto& [prefix, entry] : ours)
-    if (entries.contains(prefix)) {
-      P2P_TRY(take_out_of(files, kOurFile));
-      ours.clear();
-      break;
-    }
+  P2P_TRY(restore_policy(files));
+  P2P_ASSIGN(const Registries found, read_registries(files));
   const auto is_served = [&](const std::string& place) {
     return std::find(setup.registries.begin(), setup.registries.end(), registry_of(place)) !=
            setup.registries.end();
   };
-  for (const auto& [prefix, entry] : entries) {
-    if (entry.is_blocked || (!is_served(prefix) && !is_served(entry.location))) continue;
+  for (const auto& [prefix, entry] : found.theirs) {
+    if (!is_served(prefix) && !is_served(entry.location)) continue;
     if (is_served(entry.location) && !fits_path(entry.location)) continue;  // told below
-    if (is_served(entry.location))
+    if (const std::string why = found.policy.forbids_mirror(prefix, entry.location); !why.empty())
+      note_skipped(notes, prefix, why);
+    else if (is_served(entry.location))
       P2P_TRY(add_mirror(files, entry, setup.mirror));
     else
-      notes.lines.push_back(
+      notes.skipped.push_back(
           absl::StrCat(files.shown(entry.path).string(), " takes images of ", prefix, " from ",
                        entry.location.empty() ? "elsewhere" : entry.location,
                        ", which the mirror does not serve: they do not come through it"));
@@ -234,12 +282,10 @@ Result<RuntimeNotes> set_up_podman(RuntimeFiles& files, const MirrorSetup& setup
                        "a name with capital letters"));
       continue;
     }
-    if (entries.contains(registry)) continue;
-    if (is_in_old_lists(main, registry)) {
-      notes.lines.push_back(absl::StrCat(
-          main.shown(), " has ", registry,
-          " in a list of its old form, which knows no mirrors: ", "write it as [[registry]]"));
-    } else if (const auto made = ours.find(registry); made != ours.end()) {
+    if (found.theirs.contains(registry)) continue;
+    if (const std::string why = found.policy.forbids_new_entry(registry); !why.empty()) {
+      note_skipped(notes, registry, why);
+    } else if (const auto made = found.ours.find(registry); made != found.ours.end()) {
       P2P_TRY(add_mirror(files, made->second, setup.mirror));
     } else {
       P2P_TRY(add_entry(files, registry, setup.mirror));
@@ -248,7 +294,8 @@ Result<RuntimeNotes> set_up_podman(RuntimeFiles& files, const MirrorSetup& setup
   P2P_ASSIGN(const std::optional<std::string> own, files.read(kRootsOwnFile));
   if (own)
     notes.lines.push_back(absl::StrCat("root's Podman reads ", files.shown(kRootsOwnFile).string(),
-                                       " and not ", main.shown(), ": it does not ask the mirror"));
+                                       " and not ", files.shown(kMainFile).string(),
+                                       ": it does not ask the mirror"));
   notes.lines.push_back(
       "Podman reads this at each pull; a running CRI-O after `systemctl reload crio`");
   return notes;

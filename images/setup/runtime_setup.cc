@@ -97,6 +97,7 @@ Result<MirrorSetup> parse_mirror_setup(const std::string& mirror,
                                 "like quay.io or registry.example:5000")};
     if (std::find(setup.registries.begin(), setup.registries.end(), name) == setup.registries.end())
       setup.registries.push_back(name);
+    if (name != each) setup.urls.emplace(name, each.substr(name.size() + 1));
   }
   if (setup.registries.empty())
     return Error{ErrorCode::kUsage, "there is no registry to set up: name one by --registry"};

@@ -2,6 +2,7 @@
 // goes on by the registry itself where the mirror does not answer or does not have an image.
 #pragma once
 
+#include <map>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -25,8 +26,9 @@ struct FoundRuntime {
 std::vector<FoundRuntime> find_runtimes(const std::filesystem::path& root);
 
 struct MirrorSetup {
-  std::string mirror;                   // ADDR:PORT, which speaks plain HTTP
-  std::vector<std::string> registries;  // as image names have them: docker.io, HOST:5000
+  std::string mirror;                            // ADDR:PORT, which speaks plain HTTP
+  std::vector<std::string> registries;           // as image names have them: docker.io, HOST:5000
+  std::map<std::string, std::string> urls = {};  // of those that were given as HOST=URL
 };
 // Takes what --images and --registry of the agent take: HOST or HOST=URL for each registry.
 Result<MirrorSetup> parse_mirror_setup(const std::string& mirror,
@@ -38,7 +40,8 @@ const std::vector<std::string>& public_registries();
 // What is to be said of a runtime once its files are written.
 struct RuntimeNotes {
   std::vector<std::string> lines;
-  std::string command;  // which makes it read them; empty: it reads them at each pull
+  std::string command;               // which makes it read them; empty: it reads them at each pull
+  std::vector<std::string> skipped;  // what was not set up because it would weaken a policy
 };
 
 // Prepares the changes in `files`; none where the runtime is set up already. An error names the

@@ -112,6 +112,8 @@ std::vector<RuntimeStatus> runtime_status(const fs::path& root, const MirrorSetu
                        "images setup` does it, and with --dry-run shows how");
     else
       status.sentence = sentence_of(found.runtime, files, setup);
+    if (notes && !notes->skipped.empty())
+      absl::StrAppend(&status.sentence, "; ", absl::StrJoin(notes->skipped, "; "));
     all.push_back(std::move(status));
   }
   return all;

@@ -12,6 +12,7 @@
 #include <sstream>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "images/setup/runtime_files.h"
 
@@ -183,6 +184,14 @@ std::string TomlText::without_section(const TomlSection& section, std::string_vi
   else if (end == lines_.size() && begin > 0 && line(begin - 1).empty())
     --begin;
   return with(begin, end, {});
+}
+
+const nlohmann::json& setting_of(const nlohmann::json& table, const std::string& key) {
+  static const nlohmann::json kNone;
+  if (!table.is_object()) return kNone;
+  for (auto each = table.begin(); each != table.end(); ++each)
+    if (absl::EqualsIgnoreCase(each.key(), key)) return *each;
+  return kNone;
 }
 
 std::string toml_quoted(std::string_view text) {

@@ -57,8 +57,9 @@ Result<int> show_images(const ImagesCommandOptions& options) {
   return read_answers([&]() -> Result<int> {
     const auto registries = answer.at("registries").get<std::vector<std::string>>();
     const std::string mirror = answer.at("mirror");
-    P2P_ASSIGN(const images::setup::MirrorSetup setup,
-               images::setup::parse_mirror_setup(mirror, registries));
+    P2P_ASSIGN(
+        const images::setup::MirrorSetup setup,
+        images::setup::parse_mirror_setup(mirror, answer.value("registry_urls", registries)));
     const std::vector<images::setup::RuntimeStatus> runtimes =
         images::setup::runtime_status("/", setup);
     if (options.json) {

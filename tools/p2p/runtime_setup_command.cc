@@ -6,8 +6,10 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "base/endpoint.h"
 #include "base/exit_code.h"
 #include "images/setup/runtime_files.h"
+#include "net/log.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {
@@ -50,10 +52,13 @@ Result<int> set_up(const SetupOptions& options) {
   P2P_ASSIGN(const std::vector<images::setup::Runtime> runtimes, chosen_runtimes(options));
   images::setup::RuntimeFiles files(options.root);
   std::vector<std::string> notes, commands;
+  bool has_skipped = false;
   for (const images::setup::Runtime runtime : runtimes) {
     auto said = options.undo ? take_out_of_runtime(runtime, files, setup)
                              : set_up_runtime(runtime, files, setup);
     if (!said) return as_root(std::move(said).error());
+    has_skipped |= !said->skipped.empty();
+    said->lines.insert(said->lines.end(), said->skipped.begin(), said->skipped.end());
     for (const std::string& line : said->lines)
       notes.push_back(absl::StrCat(std::string(name_of(runtime)), ": ", line));
     if (!said->command.empty()) commands.push_back(said->command);
@@ -73,9 +78,14 @@ Result<int> set_up(const SetupOptions& options) {
       print(absl::StrCat("kept the old file as ", backup, "\n"));
   }
   for (const std::string& note : notes) print(note + "\n");
+  if (!options.undo && !Endpoint::parse(setup.mirror)->address.is_loopback())
+    net::log_warn(absl::StrCat("--mirror: ", setup.mirror,
+                               " is not a loopback address; unless it is this host's, pulls and "
+                               "their credentials cross the network without TLS"));
   if (changes.empty()) {
-    print(options.undo
-              ? "nothing to take out\n"
+    print(options.undo ? "nothing to take out\n"
+          : has_skipped
+              ? "nothing to change\n"
               : absl::StrCat("nothing to change: all is set up to ask ", setup.mirror, " first\n"));
   } else if (options.dry_run) {
     print("nothing was written: this is what would change\n");

@@ -62,6 +62,7 @@ struct RuntimeHost {
   std::string said() const {
     std::string all;
     for (const std::string& line : notes.lines) absl::StrAppend(&all, line, "\n");
+    for (const std::string& line : notes.skipped) absl::StrAppend(&all, line, "\n");
     return all;
   }
 
