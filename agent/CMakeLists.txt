@@ -3,7 +3,9 @@ add_library(p2p_agent STATIC
   agent_engine.cc
   client.cc
   control.cc
+  copy_chunks.cc
   copy_out.cc
+  copy_room.cc
   fetch_json.cc
   fetch_service.cc
   http.cc

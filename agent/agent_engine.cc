@@ -1,10 +1,12 @@
 #include "agent/agent_engine.h"
 
 #include <algorithm>
+#include <functional>
 #include <nlohmann/json.hpp>
 #include <utility>
 
 #include "agent/copy_out.h"
+#include "agent/copy_room.h"
 #include "agent/fetch_json.h"
 #include "agent/json_line.h"
 #include "agent/older_channel.h"
@@ -197,6 +199,7 @@ class RemoteHandle : public engine::Handle {
     if (progress_.peers_met == 0 && progress_.bytes_fetched + progress_.bytes_origin == 0)
       progress_.bytes_reused = progress_.bytes_total;
     is_seeded_ = !progress_.path.empty() && progress_.path.parent_path() != manifest.parent_path();
+    stored_manifest_ = manifest;
     is_ready_ = true;
     if (manifest_) finish();
     if (swarm_) return {};
@@ -217,7 +220,8 @@ class RemoteHandle : public engine::Handle {
       progress_.part = {part_->entries, part_->chosen.size(), part_->bytes};
     if (!request_.target) return complete(progress_);
     CopyOut job{content_,       manifest_,  *request_.target, request_.part,
-                progress_.path, is_seeded_, nullptr};
+                progress_.path, is_seeded_, stored_manifest_};
+    if (swarm_) job.request_room = std::bind_front(request_room, client_);
     if (swarm_)
       job.open_bytes = [open = bytes_, path = client_.socket(),
                         token = token_]() -> Result<std::shared_ptr<ByteSource>> {
@@ -299,6 +303,7 @@ class RemoteHandle : public engine::Handle {
   ContentId content_;
   std::optional<SwarmId> swarm_;
   std::shared_ptr<const Manifest> manifest_;
+  std::filesystem::path stored_manifest_;
   std::optional<Part> part_;
   net::FetchProgress progress_;
   bool is_ready_ = false, is_seeded_ = false, is_copying_ = false;

@@ -1,10 +1,18 @@
 #include "agent/copy_out.h"
 
+#include <fcntl.h>
 #include <unistd.h>
 
+#include <algorithm>
+#include <thread>
+
 #include "absl/strings/str_cat.h"
-#include "crypto/digest.h"
+#include "agent/copy_chunks.h"
+#include "base/units.h"
 #include "net/log.h"
+#include "net/loop.h"
+#include "os/disk_space.h"
+#include "os/mounts.h"
 #include "os/private_file.h"
 #include "storage/part_record.h"
 #include "storage/place.h"
@@ -12,57 +20,118 @@
 namespace p2p::agent {
 namespace {
 
+// A copy waits this long for the agent to delete what it has evicted.
+constexpr Duration kEvictionTimeout = std::chrono::minutes(2);
+constexpr Duration kEvictionPoll = std::chrono::milliseconds(100);
+
 const char* verb_of(CopyMode mode) {
   return mode == CopyMode::kClone ? "cloned" : mode == CopyMode::kLink ? "hard-linked" : "copied";
 }
 
-Result<CopyMode> copy_chunks(const CopyOut& job, Store& store, const std::stop_token& stop) {
+// The manifest that a request for a new blob opens with lacks hashes. The stored one has them.
+bool complete_hashes(CopyOut& job) {
+  if (std::ranges::count(job.manifest->chunk_hashes, Digest()) == 0) return true;
+  const auto text = read_whole_file(job.stored_manifest, kMaxManifestBytes);
+  if (!text) return false;
+  const auto stored = decode_manifest(bytes_of(*text));
+  if (!stored || stored->chunk_hashes.size() != job.manifest->chunk_hashes.size()) return false;
+  auto manifest = std::make_shared<Manifest>(*job.manifest);
+  manifest->chunk_hashes = stored->chunk_hashes;
+  job.manifest = std::move(manifest);
+  return true;
+}
+
+// Clears `data` if this user cannot read and verify the files there.
+CopyOut with_usable_files(CopyOut job) {
+  if (access(job.data.c_str(), R_OK) == 0 && complete_hashes(job)) return job;
   if (job.target.copy == CopyMode::kLink || job.target.copy == CopyMode::kClone)
     net::log_warn(absl::StrCat("--copy: the files cannot be ", verb_of(job.target.copy), ", since ",
                                job.data.empty() ? "the agent has only a part of the content"
                                                 : "this user cannot open the agent's store"));
-  P2P_ASSIGN(const auto source, job.open_bytes());
+  job.data.clear();
+  job.target.copy = CopyMode::kCopy;
+  return job;
+}
+
+Status wait_for_room(const CopyOut& job, const std::filesystem::path& target, std::uint64_t bytes,
+                     const std::stop_token& stop) {
+  const auto folder = is_mount_point(AT_FDCWD, target) ? target : target.parent_path() / ".";
+  const Time deadline = net::Loop::now() + kEvictionTimeout;
+  for (; !stop.stop_requested(); std::this_thread::sleep_for(kEvictionPoll)) {
+    const auto disk = disk_space_at(folder);
+    if (!disk) return {};
+    // Also for a copy that fits: the agent keeps its disk reserve.
+    const bool will_fit = job.request_room && job.request_room(disk->device, bytes);
+    if (bytes <= disk->free_bytes) return {};
+    if (!will_fit || net::Loop::now() >= deadline)
+      return Error{ErrorCode::kDiskFull,
+                   absl::StrCat("no room for ", target.string(), ": the copy needs ",
+                                format_bytes(bytes), " and ", format_bytes(disk->free_bytes),
+                                " are free; free some space and run the same command again")};
+  }
+  return Error{ErrorCode::kInterrupted, "interrupted"};
+}
+
+Status copy_bytes(const CopyOut& job, Store& store, const std::stop_token& stop) {
   const Layout layout = job.manifest->layout();
   const Bitfield chunks = store.part() != nullptr ? store.part()->chunks(*job.manifest)
                                                   : Bitfield(layout.chunk_count(), true);
-  Bytes block;
-  for (ChunkIndex chunk = chunks.next_set(0); chunk < chunks.size();
-       chunk = chunks.next_set(chunk + 1)) {
-    if (stop.stop_requested()) return Error{ErrorCode::kInterrupted, "interrupted"};
-    block.resize(layout.length_of(chunk));
-    P2P_TRY(read_blocking(*source, layout.offset_of(chunk), block));
-    // A blob's manifest has no hashes while it is fetched; the agent has checked its SHA-256.
-    if (const Digest& hash = job.manifest->chunk_hashes[chunk];
-        hash != Digest() && hash != chunk_digest(block))
-      return Error{
-          ErrorCode::kCorrupt,
-          absl::StrCat("the agent's copy of ", job.manifest->name, " is damaged; run `p2p rm ",
-                       job.content.short_hex(), "` and fetch it again")};
-    P2P_TRY(store.write_chunk(chunk, block));
-  }
-  return CopyMode::kCopy;
+  P2P_TRY(wait_for_room(job, store.target(), bytes_of_chunks(layout, chunks), stop));
+  return copy_chunks(job, chunks, store, stop);
 }
 
-Result<CopyMode> copy_files(const CopyOut& job, Store& store, const std::stop_token& stop) {
-  // A hard link to a user's file would change with it.
-  const CopyMode mode =
-      job.is_seeded && job.target.copy == CopyMode::kAuto ? CopyMode::kSeparate : job.target.copy;
-  return store.copy_from(job.data, mode, [&](std::uint64_t) { return !stop.stop_requested(); });
+// Called after linking, so that two concurrent commands cannot both pass.
+bool is_only_linked_copy(const CopyOut& job, const Part* part) {
+  const bool is_folder = job.manifest->root == Manifest::Root::kFolder;
+  std::error_code ignored;
+  for (std::size_t i = 0; i < job.manifest->entries.size(); ++i)
+    if (const Entry& entry = job.manifest->entries[i];
+        entry.is_file() && (part == nullptr || part->chosen[i]) &&
+        std::filesystem::hard_link_count(is_folder ? job.data / entry.path : job.data, ignored) !=
+            2)
+      return false;
+  return true;
+}
+
+Result<CopyMode> fill_target(const CopyOut& job, Store& store, const std::stop_token& stop) {
+  const auto share = [&](CopyMode mode) {
+    return store.copy_from(job.data, mode, [&](std::uint64_t) { return !stop.stop_requested(); });
+  };
+  const bool is_auto = job.target.copy == CopyMode::kAuto;
+  if (job.target.copy != CopyMode::kCopy) {
+    Result<CopyMode> shared = share(is_auto ? CopyMode::kClone : job.target.copy);
+    if (shared) return shared;
+    if (shared.error().code == ErrorCode::kCorrupt)
+      net::log_warn(shared.error().message + "; copying the content through the agent instead");
+    else if (!is_auto || shared.error().code != ErrorCode::kUsage)
+      return shared;
+  }
+  const Status copied = copy_bytes(job, store, stop);
+  if (copied) return CopyMode::kCopy;
+  // A content that fits on the disk only once must still be fetchable. A write to this one copy
+  // reaches nobody else: the store verifies what it hands out, and never repairs in place.
+  if (copied.error().code != ErrorCode::kDiskFull || !is_auto || job.is_seeded ||
+      !share(CopyMode::kLink) || !is_only_linked_copy(job, store.part()))
+    return copied.error();
+  net::log_warn(absl::StrCat("no room for a second copy of ", job.manifest->name, ": ",
+                             store.target().string(),
+                             " gets read-only hard links to the agent's store. `p2p rm ",
+                             job.content.short_hex(), "` ends the sharing"));
+  return CopyMode::kLink;
 }
 
 }  // namespace
 
 Status copy_out(const CopyOut& job, const std::stop_token& stop, net::FetchProgress& progress) {
-  const bool by_files = !job.open_bytes || access(job.data.c_str(), R_OK) == 0;
+  const CopyOut usable = with_usable_files(job);
   P2P_ASSIGN(progress.path, place_of(job.target.output, *job.manifest));
   StoreOptions options;
   options.overwrite = job.target.overwrite;
   if (!job.part.empty()) options.part = job.part;
   options.resumes = false;
-  options.checks_space = !by_files || job.target.copy == CopyMode::kCopy;
-  P2P_ASSIGN(const auto store, Store::open(job.manifest, job.content, progress.path, options));
-  const Result<CopyMode> mode =
-      by_files ? copy_files(job, *store, stop) : copy_chunks(job, *store, stop);
+  options.checks_space = false;  // clones and links need none
+  P2P_ASSIGN(const auto store, Store::open(usable.manifest, job.content, progress.path, options));
+  const Result<CopyMode> mode = fill_target(usable, *store, stop);
   if (!mode) {
     (void)store->discard();  // the next copy starts over anyway
     return mode.error();

@@ -2,6 +2,7 @@
 // to its user and the agent needs no access to the target.
 #pragma once
 
+#include <cstdint>
 #include <filesystem>
 #include <functional>
 #include <memory>
@@ -18,11 +19,14 @@ struct CopyOut {
   PartPatterns part;
   std::filesystem::path data;  // of the whole content; empty if the agent has only a part
   bool is_seeded = false;      // `data` is a user's path, and not in the store
-  // Used if `data` is empty or not accessible. Null for an older agent.
-  std::function<Result<std::shared_ptr<ByteSource>>()> open_bytes;
+  std::filesystem::path stored_manifest;
+  // Used if `data` is empty, inaccessible or damaged. Null for an older agent.
+  std::function<Result<std::shared_ptr<ByteSource>>()> open_bytes = nullptr;
+  // As request_room(). Null for an older agent.
+  std::function<bool(std::uint64_t device, std::uint64_t bytes)> request_room = nullptr;
 };
 
-// Blocks. Sets the path and the part of `progress`.
+// Verifies every byte that it places. Blocks. Sets the path and the part of `progress`.
 Status copy_out(const CopyOut& job, const std::stop_token& stop, net::FetchProgress& progress);
 
 // The patterns that earlier fetches of this content have put at the target. A hint: files may have

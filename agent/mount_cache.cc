@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <sys/stat.h>
 
-#include <algorithm>
 #include <thread>
 
 #include "absl/strings/str_cat.h"
@@ -49,27 +48,36 @@ Status migrate_store(const fs::path& store) {
   return {};
 }
 
-// Evicts the least recently mounted stores first, and none unless that frees enough.
-void evict_unused_stores(const fs::path& folder, std::uint64_t bytes) {
-  std::vector<std::pair<fs::file_time_type, fs::path>> stores;
+// Evicts the least recently mounted stores first.
+void evict_unused_stores(const fs::path& folder, const engine::Shortage& shortage) {
+  std::vector<engine::Kept> unused;
   std::error_code failure, ignored;
   for (fs::directory_iterator each(folder, failure), end; !failure && each != end;
-       each.increment(failure))
-    if (id_of_hex<ContentId>(each->path().filename().string()) && !each->is_symlink(ignored) &&
-        fs::exists(each->path() / "lock", ignored))
-      stores.emplace_back(each->last_write_time(ignored), each->path());
-  std::ranges::sort(stores);
-  std::vector<std::pair<Fd, fs::path>> victims;
-  for (const auto& [time, store] : stores) {
-    auto lock = lock_file(store / "lock");
-    const std::uint64_t size = lock && bytes > 0 ? engine::disk_bytes_of(store / "contents") : 0;
-    if (size == 0) continue;
-    victims.emplace_back(*std::move(lock), store);
-    bytes -= std::min(bytes, size);
+       each.increment(failure)) {
+    const auto id = id_of_hex<ContentId>(each->path().filename().string());
+    if (!id || each->is_symlink(ignored) || !fs::exists(each->path() / "lock", ignored) ||
+        !lock_file(each->path() / "lock"))
+      continue;
+    const auto used = each->last_write_time(ignored);
+    if (ignored) continue;
+    const auto idle = fs::file_time_type::clock::now() - used;
+    const Time touched = net::Loop::now() - std::chrono::duration_cast<Duration>(idle);
+    unused.push_back({.content = *id,
+                      .disk_bytes = engine::disk_bytes_of(each->path() / "contents"),
+                      .idle_seconds = idle / std::chrono::seconds(1),
+                      .touched = touched});
   }
-  if (bytes > 0) return;
-  for (const auto& [lock, store] : victims) {
-    net::log_info("evicting the unused mount cache " + store.string());
+  const auto victims =
+      shortage.spared_bytes
+          ? engine::to_restore_reserve(unused, shortage.bytes, *shortage.spared_bytes)
+          : engine::make_room(unused, {}, {.missing_bytes = shortage.bytes, .free_bytes = 0});
+  if (!victims) return;
+  for (const ContentId& id : *victims) {
+    const fs::path store = folder / id.hex();
+    const auto lock = lock_file(store / "lock");
+    if (!lock) continue;
+    net::log_info(
+        absl::StrCat("evicting the unused mount cache ", store.string(), shortage.reason));
     // The lock file stays, since another mount may be about to take it.
     if (const Status removed = remove_tree(store / "contents"); !removed)
       net::log_warn(removed.error().message);
@@ -129,8 +137,8 @@ Status MountCache::try_to_host() {
   }
   engine::EngineConfig config;
   config.cache = store_;
-  config.reclaim = [folder = store_.parent_path()](std::uint64_t bytes) {
-    evict_unused_stores(folder, bytes);
+  config.reclaim = [folder = store_.parent_path()](const engine::Shortage& shortage) {
+    evict_unused_stores(folder, shortage);
   };
   P2P_ASSIGN(auto local, start_(std::move(config)));
   control_ = std::make_unique<Control>(loop_);

@@ -5,6 +5,7 @@ add_library(p2p_engine STATIC
   blob_size.cc
   cache/cache.cc
   cache/catalog.cc
+  cache/disk_reserve.cc
   cache/evictor.cc
   cache/holding.cc
   cache/older.cc

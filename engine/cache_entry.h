@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "base/time.h"
 #include "content/chunk_proofs.h"
 #include "content/manifest.h"
 #include "engine/report.h"
@@ -17,6 +18,7 @@ struct CacheEntry {
   std::shared_ptr<const Manifest> manifest;  // null until it is known
   std::shared_ptr<ChunkProofs> proofs;       // of a complete blob
   Problem problem;
+  Time touched = {};  // the last use in this process; the saved times have whole seconds
   // The saved record is unusable. It is overwritten only by a new fetch or seed of the content.
   bool is_unknown = false;
   bool is_dirty = false;             // the time of use is not saved yet

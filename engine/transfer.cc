@@ -178,6 +178,7 @@ void Transfer::record_intent() {
 }
 
 void Transfer::touch() {
+  entry_.touched = net::Loop::now();
   entry_.holding.last_used = wall_clock_seconds();
   if (context_.cache) entry_.holding.used_at = context_.cache->clock().seconds(net::Loop::now());
   entry_.is_dirty = true;

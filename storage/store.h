@@ -45,9 +45,8 @@ struct StoreOptions {
 // How the files of a copy come to be. kClone: they share their data until one is written to
 // (reflink, on file systems that have it). kLink: they are the same files (hard links), so whoever
 // writes to one writes to both.
-// kAuto: the first of clone, link and copy that the file systems allow.
-// kSeparate: the same without hard links, for a source that somebody may write to.
-enum class CopyMode { kAuto, kClone, kLink, kCopy, kSeparate };
+// kAuto: a clone if the file system can make one, else a copy.
+enum class CopyMode { kAuto, kClone, kLink, kCopy };
 
 class Store : public ChunkReader, public ChunkWriter {
  public:
@@ -94,11 +93,11 @@ class Store : public ChunkReader, public ChunkWriter {
   // that. May be called again after an error.
   Status commit();
 
-  // Takes all of it from a complete copy of the content on this host, in place of whatever an
-  // earlier fetch left; then commit() is all that is left to do. `source` is a file or folder that
-  // was verified; it is not hashed again. `progress` gets the bytes so far, and ends the copy by
-  // answering false (kInterrupted). Returns how it was done. Errors: kIo (kUsage where `mode` is
-  // kClone or kLink, and the file system cannot), kDiskFull. Blocking; before anything is written.
+  // Clones or hard-links the files of a complete copy on this host, in place of all that was
+  // written, and verifies them; then only commit() is left to do. `progress` gets the bytes so far,
+  // from one thread at a time, and interrupts by returning false. Returns `mode`, which must be
+  // kClone or kLink. An error leaves the store empty: kUsage if the file system cannot do it,
+  // kCorrupt for a damaged source, kIo, kDiskFull. Blocking.
   Result<CopyMode> copy_from(const std::filesystem::path& source, CopyMode mode,
                              const std::function<bool(std::uint64_t bytes)>& progress);
 

@@ -1,19 +1,19 @@
+// Fills a Store with clones of, or hard links to, the files of a complete copy.
 #include <fcntl.h>
 #include <linux/fs.h>
 #include <sys/ioctl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
-#include <algorithm>
 #include <cerrno>
 
 #include "absl/strings/str_cat.h"
+#include "base/check.h"
+#include "content/hash_chunks.h"
 #include "storage/store_impl.h"
 
 namespace p2p {
 namespace {
-
-// Between two looks at whether it is to go on.
-constexpr std::size_t kCopiedBytes = 8 * 1024 * 1024;
 
 // The file system has no such thing, or not between these two places or for this user; another way
 // may do.
@@ -39,76 +39,95 @@ class Store::Impl::Copier {
  public:
   Copier(Impl& impl, const fs::path& source, CopyMode mode,
          const std::function<bool(std::uint64_t)>& progress)
-      : impl_(impl), source_(source), wanted_(mode), mode_(mode), progress_(progress) {
-    if (chooses()) mode_ = CopyMode::kClone;
-  }
+      : impl_(impl), source_(source), mode_(mode), progress_(progress) {}
 
   Result<CopyMode> run() {
-    P2P_TRY(make_root());
-    for (std::size_t i = 0; i < impl_.manifest->entries.size(); ++i) {
-      const Entry& entry = impl_.manifest->entries[i];
-      if (!entry.is_file() || !impl_.chosen(i)) continue;
-      P2P_TRY(copy(entry));
-      done_ += entry.size_bytes;
-      if (!progress_(done_)) return interrupted();
+    P2P_TRY(clear());
+    if (const Status shared = share_all(); !shared) {
+      P2P_TRY(clear());
+      return shared.error();
     }
     impl_.linked = mode_ == CopyMode::kLink;
     return mode_;
   }
 
  private:
-  // Is it left to us how?
-  bool chooses() const { return wanted_ == CopyMode::kAuto || wanted_ == CopyMode::kSeparate; }
-
   static Error interrupted() { return {ErrorCode::kInterrupted, "interrupted"}; }
+  static Error damaged(const fs::path& path) {
+    return {ErrorCode::kCorrupt, path.string() + " is damaged or unreadable"};
+  }
 
-  // An empty place for the data; where it comes from.
-  Status make_root() {
-    const int partial = impl_.partial.fd().get();
-    P2P_TRY(remove_tree_at(partial, PartialFolder::kData, impl_.partial.path()));
-    const fs::path folder = impl_.is_folder() ? source_ : source_.parent_path();
-    from_ = Fd(::open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-    if (!from_) return system_error("open the folder", folder, errno);
-    if (!impl_.is_folder()) return {};
-    if (mkdirat(partial, PartialFolder::kData, 0777) != 0)
-      return system_error("make", impl_.partial.data_path(), errno);
-    P2P_ASSIGN(impl_.data, open_beneath(partial, PartialFolder::kData, O_RDONLY | O_DIRECTORY, 0,
-                                        impl_.partial.path()));
-    P2P_ASSIGN(Fd root, duplicate(impl_.data, impl_.partial.data_path()));
-    impl_.files = FileSet::open_at(impl_.manifest, std::move(root), PartialFolder::kData,
-                                   impl_.partial.data_path(), FileSet::Mode::kWrite);
+  Status clear() {
+    P2P_TRY(remove_tree_at(impl_.partial.fd().get(), PartialFolder::kData, impl_.partial.path()));
+    P2P_TRY(impl_.open_data());
     return {};
   }
 
-  Status copy(const Entry& entry) {
+  // A part also takes the other files in its chunks, which the hashes cover. commit() removes them.
+  Status share_all() {
+    const fs::path folder = impl_.is_folder() ? source_ : source_.parent_path();
+    from_ = Fd(::open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    if (!from_) return damaged(folder);
+    const Manifest& manifest = *impl_.manifest;
+    const Bitfield chunks =
+        impl_.part ? impl_.part->chunks(manifest) : Bitfield(manifest.layout().chunk_count(), true);
+    const auto is_hashed = [&](std::uint64_t offset) {
+      return chunks.test(static_cast<ChunkIndex>(offset / manifest.chunk_bytes));
+    };
+    std::uint64_t end = 0;
+    for (std::size_t i = 0; i < manifest.entries.size(); ++i) {
+      const Entry& entry = manifest.entries[i];
+      if (!entry.is_file()) continue;
+      const std::uint64_t start = end;
+      end += entry.size_bytes;
+      if (!impl_.chosen(i) && !(end > start && (is_hashed(start) || is_hashed(end - 1)))) continue;
+      P2P_TRY(share(entry));
+      done_ += entry.size_bytes;
+      if (!progress_(done_)) return interrupted();
+    }
+    return verify(chunks);
+  }
+
+  // Hashes the new files and not the source, which a repair may have replaced by now.
+  Status verify(const Bitfield& chunks) const {
+    const Manifest& manifest = *impl_.manifest;
+    P2P_ASSIGN(Fd root, duplicate(impl_.is_folder() ? impl_.data : impl_.partial.fd(),
+                                  impl_.partial.path()));
+    const auto files = FileSet::open_at(impl_.manifest, std::move(root), PartialFolder::kData,
+                                        source_, FileSet::Mode::kRead);
+    Status outcome;
+    const auto check = [&](ChunkIndex chunk, const Result<Digest>& hash) {
+      if (!hash || *hash != manifest.chunk_hashes[chunk])
+        outcome = damaged(files->path_of(chunk));
+      else if (!progress_(done_))
+        outcome = interrupted();
+      return outcome.has_value();
+    };
+    P2P_TRY(hash_chunks(manifest.layout(), *files, chunks, {}, check));
+    return outcome;
+  }
+
+  Status share(const Entry& entry) const {
     const bool folder = impl_.is_folder();
     const std::string name = folder ? entry.path : source_.filename().string();
     const std::string target = folder ? entry.path : PartialFolder::kData;
     const int root = folder ? impl_.data.get() : impl_.partial.fd().get();
     const fs::path shown = folder ? impl_.partial.data_path() : impl_.partial.path();
-    P2P_ASSIGN(const Fd file, open_beneath(from_.get(), name, O_RDONLY, 0, source_));
+    const Opened file = try_open_beneath(from_.get(), name, O_RDONLY, 0);
+    if (!file.fd || static_cast<std::uint64_t>(file.status.st_size) != entry.size_bytes)
+      return damaged(folder ? source_ / name : source_);
     if (folder) P2P_TRY(make_folders_beneath(root, entry.path, false, shown));
-    for (;;) {
-      const int failure = mode_ == CopyMode::kLink ? link(file, root, target, shown)
-                                                   : fill(file, root, target, entry);
-      if (failure == 0) return {};
-      if (failure == kStopped) return interrupted();
-      if (!is_unsupported(failure) || mode_ == CopyMode::kCopy)
-        return system_error("copy to", shown / target, failure);
-      if (!chooses())
-        return Error{
-            ErrorCode::kUsage,
-            absl::StrCat(wanted_ == CopyMode::kLink ? "cannot hard-link " : "cannot clone ",
-                         source_.string(), " to ", impl_.target.string(),
-                         ": it needs one file system that can, and the right to")};
-      mode_ = mode_ == CopyMode::kClone && wanted_ == CopyMode::kAuto ? CopyMode::kLink
-                                                                      : CopyMode::kCopy;
-    }
+    const int failure = mode_ == CopyMode::kLink ? link(file.fd, root, target, shown)
+                                                 : clone(file.fd, root, target);
+    if (failure == 0) return {};
+    if (!is_unsupported(failure)) return system_error("copy to", shown / target, failure);
+    return Error{ErrorCode::kUsage,
+                 absl::StrCat(mode_ == CopyMode::kLink ? "cannot hard-link " : "cannot clone ",
+                              source_.string(), " to ", impl_.target.string(),
+                              ": it needs one file system that can, and the right to")};
   }
 
-  // 0, an error number, or kStopped.
-  static constexpr int kStopped = -2;
-
+  // These two return 0 or an error number.
   int link(const Fd& file, int root, const std::string& target, const fs::path& shown) const {
     const std::size_t slash = target.rfind('/');
     Fd above;
@@ -125,51 +144,18 @@ class Store::Impl::Copier {
                : errno;
   }
 
-  int fill(const Fd& file, int root, const std::string& target, const Entry& entry) const {
+  static int clone(const Fd& file, int root, const std::string& target) {
     const Opened made = try_open_beneath(root, target, O_WRONLY | O_CREAT | O_TRUNC, 0666);
     if (!made.fd) return made.error_number;
-    if (mode_ == CopyMode::kCopy) return copy_bytes(file.get(), made.fd.get(), entry.size_bytes);
     if (ioctl(made.fd.get(), FICLONE, file.get()) == 0) return 0;
     // Where there are no clones some file systems say that the descriptor is none
     // (ioctl_ficlone(2)).
-    const int failure = errno == EBADF ? EOPNOTSUPP : errno;
-    // The next way makes it anew.
-    [[maybe_unused]] const Status removed = remove_tree_at(root, target, impl_.partial.path());
-    return failure;
-  }
-
-  int copy_bytes(int from, int to, std::uint64_t size) const {
-    for (std::uint64_t copied = 0; copied < size;) {
-      const ssize_t count = copy_file_range(
-          from, nullptr, to, nullptr, std::min<std::uint64_t>(size - copied, kCopiedBytes), 0);
-      if (count < 0 && errno == EINTR) continue;
-      if (count < 0 && is_unsupported(errno)) return copy_by_hand(from, to, copied, size);
-      if (count < 0) return errno;
-      if (count == 0) return EIO;  // it is shorter than it was
-      copied += static_cast<std::uint64_t>(count);
-      if (!progress_(done_ + copied)) return kStopped;
-    }
-    return 0;
-  }
-
-  int copy_by_hand(int from, int to, std::uint64_t copied, std::uint64_t size) const {
-    Bytes block(std::min<std::uint64_t>(size, kCopiedBytes));
-    while (copied < size) {
-      const std::size_t count = std::min<std::uint64_t>(size - copied, block.size());
-      if (const int failure = try_read_all(from, block.data(), count, static_cast<off_t>(copied)))
-        return failure == kTooShort ? EIO : failure;
-      if (const int failure = try_write_all(to, block.data(), count, static_cast<off_t>(copied)))
-        return failure;
-      copied += count;
-      if (!progress_(done_ + copied)) return kStopped;
-    }
-    return 0;
+    return errno == EBADF ? EOPNOTSUPP : errno;
   }
 
   Impl& impl_;
   const fs::path source_;
-  const CopyMode wanted_;
-  CopyMode mode_;
+  const CopyMode mode_;
   const std::function<bool(std::uint64_t)>& progress_;
   Fd from_;
   std::uint64_t done_ = 0;
@@ -177,6 +163,7 @@ class Store::Impl::Copier {
 
 Result<CopyMode> Store::copy_from(const fs::path& source, CopyMode mode,
                                   const std::function<bool(std::uint64_t)>& progress) {
+  P2P_CHECK(mode == CopyMode::kClone || mode == CopyMode::kLink);
   return Impl::Copier(*impl_, source, mode, progress).run();
 }
 

@@ -1,7 +1,5 @@
 #include "engine/cache/cache.h"
 
-#include <sys/statvfs.h>
-
 #include <utility>
 
 #include "net/log.h"
@@ -186,9 +184,14 @@ std::uint64_t Cache::disk_bytes(const CacheEntry& entry) const {
 }
 
 std::optional<std::uint64_t> Cache::free_bytes() const {
-  struct statvfs space {};
-  if (statvfs(catalog_->folder().c_str(), &space) != 0 || space.f_blocks == 0) return std::nullopt;
-  return room_to_come_->bytes() + std::uint64_t{space.f_bavail} * space.f_frsize;
+  const auto space = disk();
+  return space ? std::optional(space->free_bytes) : std::nullopt;
+}
+
+std::optional<DiskSpace> Cache::disk() const {
+  auto space = disk_space_at(catalog_->folder());
+  if (space) space->free_bytes += room_to_come_->bytes();
+  return space;
 }
 
 }  // namespace p2p::engine

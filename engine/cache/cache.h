@@ -10,6 +10,7 @@
 #include "engine/lifetime.h"
 #include "engine/storage.h"
 #include "net/loop.h"
+#include "os/disk_space.h"
 
 namespace p2p::engine {
 
@@ -54,6 +55,7 @@ class Cache : public Storage {
   std::uint64_t disk_bytes(const CacheEntry& entry) const;
   // Includes what pending removals will free. Nothing if the file system does not say.
   std::optional<std::uint64_t> free_bytes() const;
+  std::optional<DiskSpace> disk() const;
 
   const StoreClock& clock() const { return clock_; }
   void save_clock();

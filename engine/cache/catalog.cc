@@ -54,6 +54,8 @@ Status make_read_only(const Manifest& manifest, const fs::path& parent, const st
     if (!entry.is_file()) continue;
     const std::string& path = folder ? entry.path : name;
     P2P_ASSIGN(const Fd file, open_beneath(root.get(), path, O_RDONLY, 0, shown));
+    // A file with a second name is also a user's copy, and keeps the mode that the user gave it.
+    if (struct stat status{}; fstat(file.get(), &status) == 0 && status.st_nlink > 1) continue;
     const mode_t mode = entry.kind == p2p::Entry::Kind::kExecutable ? 0555 : 0444;
     if (fchmod(file.get(), mode) != 0) return system_error("set the mode of", shown / path, errno);
   }

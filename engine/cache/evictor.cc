@@ -17,6 +17,8 @@ namespace {
 constexpr std::uint64_t kGrowthBytes = 64 * 1024 * 1024;
 // On-demand reads leave an eighth of their disk space free, and at most this much.
 constexpr std::uint64_t kMaxDiskMargin = 256 * 1024 * 1024;
+// Recently used entries may take a fifth of the reserve. Of the default, that leaves 16 % free.
+constexpr std::uint64_t kReserveToSparedRatio = 5;
 
 std::uint64_t minus(std::uint64_t a, std::uint64_t b) { return a - std::min(a, b); }
 
@@ -51,6 +53,7 @@ std::vector<Kept> Evictor::kept(View view, const CacheEntry* except) const {
     Kept one{id, entry.counted_bytes(), view == View::kSizes ? 0 : cache_.disk_bytes(entry)};
     one.idle_seconds = cache_.clock().idle_seconds(entry.holding.used_at, now);
     one.last_used = entry.holding.last_used;
+    one.touched = entry.touched;
     one.pinned = entry.holding.pinned;
     one.in_use = transfer->is_in_use() || lent.contains(id);
     one.growing = view != View::kSizes && transfer->step() == Step::kFetching;
@@ -74,7 +77,7 @@ Room Evictor::room_for(const CacheEntry& entry, std::uint64_t bytes) const {
   ++(entry.holding.blob ? room.blobs : room.contents);
   room.free_bytes = cache_.free_bytes();
   if (reclaim_ && room.free_bytes && *room.free_bytes < room.missing_bytes) {
-    reclaim_(room.missing_bytes - *room.free_bytes);
+    reclaim_({room.missing_bytes - *room.free_bytes});
     room.free_bytes = cache_.free_bytes();
   }
   return room;
@@ -97,6 +100,7 @@ Status Evictor::reserve(CacheEntry& entry, std::uint64_t bytes) {
     if (const auto victims =
             make_room(kept(View::kDisk, &entry), retention(), room_for(entry, bytes))) {
       evict(*victims, ", for " + entry.holding.name);
+      keep_reserve(minus(bytes, entry.partial_bytes), &entry);
       entry.reserved_bytes = bytes;
       return {};
     }
@@ -130,6 +134,7 @@ Status Evictor::grow(CacheEntry& entry, std::uint64_t taken, std::uint64_t wante
     const auto victims = make_room(others, retention(), room);
     if (!victims || (!victims->empty() && chunks * chunk_bytes > wanted)) continue;
     evict(*victims, ", for " + entry.holding.name);
+    keep_reserve(minus(room.bytes, entry.partial_bytes), &entry);
     entry.read_bytes = std::max(entry.read_bytes, room.bytes);
     return {};
   }
@@ -213,6 +218,68 @@ Status Evictor::admit(bool is_blob) {
 void Evictor::enforce_limits() {
   evict(to_remove(kept(View::kSizes), retention()), "");
   if (limits_.max_bytes > 0 && contents_.stored_bytes() > limits_.max_bytes) evict_chunks();
+  if (std::exchange(is_probing_disk_, true)) return;
+  // The first look at the disk is on the cache's thread, so a disk that hangs does not stop the
+  // loop.
+  cache_.change(
+      [](const Catalog& catalog) {
+        disk_space_at(catalog.folder());
+        return Status();
+      },
+      lifetime_.guard([this](const Status&) {
+        is_probing_disk_ = false;
+        check_reserve();
+      }));
+}
+
+bool Evictor::make_room_for_copy(std::uint64_t device, std::uint64_t bytes) {
+  const auto disk = cache_.disk();
+  if (!disk || disk->device != device || bytes > disk->total_bytes) return false;
+  const auto victims =
+      make_room(kept(View::kDisk), {}, {.missing_bytes = bytes, .free_bytes = disk->free_bytes});
+  if (!victims) return false;
+  evict(*victims, ", for a copy on the same disk");
+  keep_reserve(bytes);
+  return true;
+}
+
+Shortage Evictor::keep_reserve(std::uint64_t incoming, const CacheEntry* entry) {
+  const auto disk = cache_.disk();
+  const std::uint64_t reserve = disk ? limits_.min_free.bytes_on(disk->total_bytes) : 0;
+  if (reserve == 0) return {};
+  for (const auto& [id, transfer] : contents_.all())
+    if (const CacheEntry& other = transfer->entry();
+        &other != entry && transfer->step() == Step::kFetching)
+      incoming += minus(std::max(other.reserved_bytes, other.read_bytes), other.partial_bytes);
+  // The incoming data is the most recent of all.
+  Shortage shortage{
+      minus(reserve + incoming, disk->free_bytes), minus(reserve / kReserveToSparedRatio, incoming),
+      absl::StrCat(", to keep ", format_bytes(reserve), " of the disk free (--min-free)")};
+  if (shortage.bytes == 0) return shortage;
+  if (reclaim_) reclaim_(shortage);
+  const auto lacking = [&] { return minus(reserve + incoming, cache_.free_bytes().value_or(0)); };
+  evict(to_restore_reserve(kept(View::kDisk, entry), lacking(), *shortage.spared_bytes),
+        shortage.reason);
+  shortage.bytes = lacking();
+  return shortage;
+}
+
+void Evictor::check_reserve() {
+  const Shortage shortage = keep_reserve(0);
+  const bool is_short = shortage.bytes > 0;
+  std::uint64_t on_demand = 0;
+  if (is_short)
+    for (const auto& [id, transfer] : contents_.all()) on_demand += evictable_bytes(*transfer);
+  // A mount is in use, so it loses chunks only if that can restore the reserve.
+  if (on_demand > shortage.bytes + shortage.spared_bytes.value_or(0) && evict_chunks())
+    return net::log_info("evicting chunks of an on-demand mount" + shortage.reason);
+  if (std::exchange(is_below_reserve_, is_short) == is_short) return;
+  const std::string disk = "the disk of " + cache_.catalog()->folder().string();
+  if (!is_short) return net::log_info(disk + " has its reserve (--min-free) again");
+  net::log_warn(absl::StrCat(
+      disk, " is ", format_bytes(shortage.bytes),
+      " short of its reserve, so unpinned contents are evicted at most ", kRecentSeconds / 60,
+      " minutes after their last use. Free some space, or lower --min-free"));
 }
 
 void Evictor::evict_unused() {

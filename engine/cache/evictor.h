@@ -2,14 +2,17 @@
 //
 // For want of room it gives up, in this order: unused entries, the least recently used first; older
 // versions and damaged copies that downloads reuse; chunks of on-demand mounts. Pinned entries
-// stay, and nothing is evicted for a request that would not fit anyway.
+// stay, and nothing is evicted for a request that would not fit anyway. The disk reserve only
+// causes evictions: no request is refused for it.
 #pragma once
 
 #include <functional>
 #include <set>
 
+#include "engine/cache/disk_reserve.h"
 #include "engine/cache/retention.h"
 #include "engine/cache_entry.h"
+#include "engine/lifetime.h"
 #include "storage/old_contents.h"
 
 namespace p2p::engine {
@@ -25,10 +28,18 @@ inline constexpr std::size_t kMaxBlobs = 4000;
 struct CacheLimits {
   std::uint64_t max_bytes = 0;
   std::int64_t max_idle_seconds = 0;
+  DiskReserve min_free = {};
 };
 
-// Frees this many bytes of the cache's disk outside the cache, if it can.
-using Reclaim = std::function<void(std::uint64_t bytes)>;
+struct Shortage {
+  std::uint64_t bytes = 0;
+  // Set if only the reserve is short; see to_restore_reserve(). Otherwise a request needs all of
+  // `bytes`, and freeing less is useless.
+  std::optional<std::uint64_t> spared_bytes = std::nullopt;
+  std::string reason = {};  // ends the log line of each eviction
+};
+// Frees space on the cache's disk outside the cache, if it can.
+using Reclaim = std::function<void(const Shortage&)>;
 
 class Evictor {
  public:
@@ -47,6 +58,8 @@ class Evictor {
   bool evict_chunks(const CacheEntry* except = nullptr);
   // Makes room for one more entry. Errors: kLimit.
   Status admit(bool is_blob);
+  // Makes room for a copy outside the cache. False if it goes to another device or cannot fit.
+  bool make_room_for_copy(std::uint64_t device, std::uint64_t bytes);
   void enforce_limits();
   void evict_unused();
 
@@ -62,6 +75,10 @@ class Evictor {
   std::vector<Kept> kept(View view, const CacheEntry* except = nullptr) const;
   RetentionLimits retention() const;
   Room room_for(const CacheEntry& entry, std::uint64_t bytes) const;
+  // `incoming` bytes are about to be written, for `entry` if that is not null. Returns what the
+  // reserve still lacks.
+  Shortage keep_reserve(std::uint64_t incoming, const CacheEntry* entry = nullptr);
+  void check_reserve();
   bool give_up_more(CacheEntry& entry);
   Error no_room(const CacheEntry& entry, std::uint64_t bytes) const;
   void evict(const std::vector<ContentId>& ids, const std::string& reason);
@@ -70,6 +87,8 @@ class Evictor {
   Cache& cache_;
   CacheLimits limits_;
   const Reclaim reclaim_;
+  bool is_probing_disk_ = false, is_below_reserve_ = false;
+  Lifetime lifetime_;
 };
 
 }  // namespace p2p::engine

@@ -12,6 +12,7 @@ std::vector<Kept> candidates_of(const std::vector<Kept>& kept) {
     if (!one.pinned && !one.in_use) candidates.push_back(one);
   std::sort(candidates.begin(), candidates.end(), [](const Kept& a, const Kept& b) {
     if (a.idle_seconds != b.idle_seconds) return a.idle_seconds > b.idle_seconds;
+    if (a.touched != b.touched) return a.touched < b.touched;
     return a.last_used != b.last_used ? a.last_used < b.last_used : a.content < b.content;
   });
   return candidates;
@@ -83,6 +84,23 @@ std::optional<std::vector<ContentId>> make_room(const std::vector<Kept>& kept,
     balance.remove(one);
   }
   if (!balance.is_well(limits)) return std::nullopt;
+  return removed;
+}
+
+std::vector<ContentId> to_restore_reserve(const std::vector<Kept>& kept, std::uint64_t bytes,
+                                          std::uint64_t spared_bytes) {
+  std::vector<Kept> candidates = candidates_of(kept);
+  while (spared_bytes > 0 && !candidates.empty() &&
+         candidates.back().idle_seconds < kRecentSeconds) {
+    spared_bytes -= std::min(spared_bytes, candidates.back().disk_bytes);
+    candidates.pop_back();
+  }
+  std::vector<ContentId> removed;
+  for (const Kept& one : candidates) {
+    if (bytes == 0 || one.disk_bytes == 0) continue;
+    removed.push_back(one.content);
+    bytes -= std::min(bytes, one.disk_bytes);
+  }
   return removed;
 }
 

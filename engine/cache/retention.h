@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "base/id.h"
+#include "base/time.h"
 
 namespace p2p::engine {
 
@@ -21,6 +22,7 @@ struct Kept {
   bool in_use = false;   // being fetched, read or copied out, or by a peer that lacks chunks
   bool growing = false;  // being fetched: it is going to take all of its bytes
   bool is_blob = false;  // its number has a limit of its own
+  Time touched = {};     // orders the uses within one second
 };
 
 struct RetentionLimits {
@@ -46,5 +48,14 @@ std::vector<ContentId> to_remove(const std::vector<Kept>& kept, const RetentionL
 // whatever goes, nothing is to go: std::nullopt.
 std::optional<std::vector<ContentId>> make_room(const std::vector<Kept>& kept,
                                                 const RetentionLimits& limits, const Room& room);
+
+// An entry counts as recently used for this long.
+inline constexpr std::int64_t kRecentSeconds = 600;
+
+// The entries to evict in order to free `bytes` for the disk reserve, or as much of it as possible.
+// Recently used entries are spared, newest first, until they add up to `spared_bytes`. So a content
+// can be used after its fetch even if other data keeps the disk fuller than the reserve allows.
+std::vector<ContentId> to_restore_reserve(const std::vector<Kept>& kept, std::uint64_t bytes,
+                                          std::uint64_t spared_bytes);
 
 }  // namespace p2p::engine

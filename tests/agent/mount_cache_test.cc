@@ -84,14 +84,14 @@ TEST_CASE_METHOD(Offline,
   REQUIRE(lock.has_value());
   REQUIRE(cache.find_engine().has_value());
 
-  reclaim(5 * kMiB / 2);
+  reclaim({5 * kMiB / 2});
   CHECK(fs::exists(old));
-  reclaim(kMiB / 2);
+  reclaim({kMiB / 2});
   CHECK_FALSE(fs::exists(old));
   CHECK(fs::exists(recent));
-  reclaim(kMiB / 2);
+  reclaim({kMiB / 2});
   CHECK_FALSE(fs::exists(recent));
-  reclaim(1);
+  reclaim({1});
   CHECK(fs::exists(mounted));
   CHECK(fs::exists(foreign));
   CHECK(fs::exists(store / "contents"));

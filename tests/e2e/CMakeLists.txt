@@ -13,6 +13,7 @@ set(topics
   follow
   gossip
   http
+  images_policy
   images_setup
   keys
   man
@@ -27,6 +28,7 @@ set(topics
   reach_out
   refusal
   release
+  safety
   secrets
   service
   store

@@ -1,6 +1,7 @@
 p2p_test(engine
   catalog_test.cc
   clock_test.cc
+  disk_reserve_test.cc
   durable_handle_test.cc
   engine_random_test.cc
   holding_test.cc

@@ -136,3 +136,18 @@ TEST_CASE("of a thousand random stores each has room where it can, and loses not
     CHECK(longest_left <= shortest_gone);
   }
 }
+
+TEST_CASE(
+    "the disk reserve evicts the oldest entries, and spares a bounded amount of recent ones") {
+  std::vector<Kept> all = {kept(1, 10, kRecentSeconds + 1), kept(2, 10, kRecentSeconds),
+                           kept(3, 10, kRecentSeconds - 1), kept(4, 50, 0), kept(5, 10, 0)};
+  all[3].touched += std::chrono::milliseconds(1);
+  CHECK(to_restore_reserve(all, 0, 0).empty());
+  CHECK(to_restore_reserve(all, 10, 0) == std::vector{id(1)});
+  CHECK(to_restore_reserve(all, 1000, 1000) == std::vector{id(1), id(2)});
+  CHECK(to_restore_reserve(all, 1000, 51) == std::vector{id(1), id(2), id(3)});
+  CHECK(to_restore_reserve(all, 1000, 1) == std::vector{id(1), id(2), id(3), id(5)});
+  all[0].pinned = all[1].in_use = true;
+  all[2].disk_bytes = 0;
+  CHECK(to_restore_reserve(all, 1000, 0) == std::vector{id(5), id(4)});
+}

@@ -7,6 +7,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "agent/control.h"
+#include "agent/copy_room.h"
 #include "agent/fetch_service.h"
 #include "agent/http.h"
 #include "agent/queries.h"
@@ -19,6 +20,7 @@
 #include "net/log.h"
 #include "node/node.h"
 #include "os/key_file.h"
+#include "os/private_file.h"
 #include "os/rooted.h"
 #include "os/service_notify.h"
 #include "os/state_folder.h"
@@ -45,6 +47,7 @@ constexpr Duration kDrainTime = std::chrono::seconds(10);
 
 struct AgentDaemonOptions : NetworkOptions {
   std::string store, socket, max_size, http, metrics;
+  std::string min_free = engine::kDefaultMinFree;
   std::vector<std::string> http_hosts;
   double max_idle_seconds = 0;
   ImagesOptions images;
@@ -53,6 +56,7 @@ struct AgentDaemonOptions : NetworkOptions {
 Result<engine::CacheLimits> policy_of(const AgentDaemonOptions& options) {
   engine::CacheLimits policy;
   policy.max_idle_seconds = static_cast<std::int64_t>(options.max_idle_seconds);
+  P2P_ASSIGN(policy.min_free, engine::DiskReserve::parse(options.min_free));
   if (options.max_size.empty()) return policy;
   auto bytes = parse_size(options.max_size);
   if (!bytes) return Error{ErrorCode::kUsage, "--max-size: " + bytes.error().message};
@@ -89,6 +93,16 @@ Result<std::filesystem::path> store_of(const AgentDaemonOptions& options) {
   if (!state)
     return Error{state.error().code, state.error().message + "; name a folder by --store"};
   return *state / "store";
+}
+
+Status make_parent_folders(const std::filesystem::path& path) {
+  const std::filesystem::path parent =
+      (path.has_filename() ? path : path.parent_path()).parent_path();
+  if (std::error_code ignored;
+      !parent.has_relative_path() || std::filesystem::exists(parent, ignored))
+    return {};
+  P2P_TRY(make_parent_folders(parent));
+  return make_folder(parent, 0755);
 }
 
 // Of the command line and its file, as they were read last.
@@ -132,6 +146,7 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
   config.is_daemon = true;
   P2P_ASSIGN(config.cache, store_of(options));
   P2P_ASSIGN(config.limits, policy_of(options));
+  P2P_TRY(make_parent_folders(*config.cache));
   NetworkOptions network = options;
   if (network.listen.empty()) network.listen = absl::StrCat(":", kUsualAgentPort);
   P2P_ASSIGN(const auto started, start_local_engine(loop, network, {}, config));
@@ -141,10 +156,12 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
   agent.network().on_new_keys([&](const Keyring& keys) { names.set_keys(keys); });
   agent::Control control(loop);
   agent::serve_fetches(control, agent);
+  agent::serve_copy_room(control, agent);
   agent::serve_store(control, agent);
   const std::filesystem::path socket =
       options.socket.empty() ? agent::prepare_socket_path() : std::filesystem::path(options.socket);
   control.serve(release::kNameOp, names.service());
+  P2P_TRY(make_parent_folders(socket));
   P2P_TRY(control.listen(socket));
   const auto queries =
       agent::query_service(loop, [&] { return agent.network().config().cluster_keys; });
@@ -221,6 +238,10 @@ void add_agent(CommandSpec& app, Run& run) {
   add_flag_option(*command, "--max-size", options->max_size,
                   "Of the store, like 200GiB: the contents that were used longest ago go first, "
                   "never one that is pinned or in use. No limit by default");
+  add_flag_option(*command, "--min-free", options->min_free,
+                  "Disk space to keep free by evicting unused contents, like 50GiB or 10%; 0 for "
+                  "none. No fetch is refused for it")
+      ->show_default();
   add_flag_option(*command, "--max-idle", options->max_idle_seconds,
                   "A content that nobody used for so long goes, like 30d; never by default")
       ->transform(read_idle_time)

@@ -15,6 +15,7 @@
 #include "tools/p2p/commands.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/fetch_progress.h"
+#include "tools/p2p/parser/command_line.h"
 
 namespace p2p::cli {
 namespace {
@@ -24,7 +25,7 @@ struct MountCommandOptions : NetworkOptions {
   PartPatterns part;
   std::vector<std::string> older;
   double patience_seconds = 30;
-  std::string folder, cache;
+  std::string folder, cache, min_free = engine::kDefaultMinFree;
   bool on_demand = false, allow_others = false;
 };
 
@@ -47,13 +48,19 @@ class MountRun {
       : options_(options), job_(job), folder_(std::move(folder)), how_(std::move(how)) {}
 
   Status run() {
+    P2P_ASSIGN(const auto min_free, engine::DiskReserve::parse(options_.min_free));
     if (job_.agent) {
+      if (origin_of("--min-free") == "--min-free")
+        net::log_warn(
+            "--min-free has no effect: the data is in the agent's store, which has its own");
       P2P_ASSIGN(agent_, make_engine(loop_, options_, job_.agent, {}));
     } else {
       P2P_ASSIGN(const std::filesystem::path folder, cache_folder(options_.cache));
-      cache_.emplace(loop_, folder, job_.request.source, [this](engine::EngineConfig config) {
-        return start_local_engine(loop_, options_, job_.members(), std::move(config));
-      });
+      cache_.emplace(
+          loop_, folder, job_.request.source, [this, min_free](engine::EngineConfig config) {
+            config.limits.min_free = min_free;
+            return start_local_engine(loop_, options_, job_.members(), std::move(config));
+          });
     }
     const auto find = [this] { return cache_ ? cache_->find_engine() : agent_.get(); };
     handle_ = engine::open_durable(loop_, find, job_.request, events());
@@ -201,6 +208,10 @@ void add_mount(CommandSpec& app, Run& run) {
                   "Keep the data here instead of in the agent's store; without an agent "
                   "~/.cache/p2p/mounts by default")
       ->type_name("FOLDER");
+  add_flag_option(*command, "--min-free", options->min_free,
+                  "Without an agent: disk space to keep free by evicting unused mount caches, like "
+                  "50GiB or 10%; 0 for none")
+      ->show_default();
   add_flag_option(*command, "--patience", options->patience_seconds,
                   "Seconds, or a time like 5m, that a read waits while no peer has what it needs, "
                   "before it fails; 30 by default, 0: for ever")

@@ -30,5 +30,5 @@ p2p_tracker_flags: {}
 p2p_keep: 3
 # What a host runs after its switch, by sh: "systemctl reload app".
 p2p_then: ""
-# More flags of `p2p fetch`: ["--copy", "copy"] where programs write into their own folder.
+# More flags of `p2p fetch`: ["--copy", "link"] saves disk space by read-only hard links to the store.
 p2p_fetch_flags: []

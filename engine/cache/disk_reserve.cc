@@ -1,0 +1,30 @@
+#include "engine/cache/disk_reserve.h"
+
+#include <algorithm>
+
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "base/units.h"
+
+namespace p2p::engine {
+
+Result<DiskReserve> DiskReserve::parse(const std::string& text) {
+  if (double share = 0; text.ends_with('%') &&
+                        absl::SimpleAtod(text.substr(0, text.size() - 1), &share) && share >= 0 &&
+                        share < 100)
+    return DiskReserve{.percent = share};
+  // A small number without a unit most likely lacks its "%" or "GiB".
+  if (const auto size = parse_size(text);
+      size && (*size == 0 || *size >= kMiB || !is_bare_number(text)))
+    return DiskReserve{.bytes = *size};
+  return Error{ErrorCode::kUsage, absl::StrCat("--min-free: '", text,
+                                               "' is neither a size nor a percentage below 100; "
+                                               "write it like 50GiB or 20%, or 0 for no reserve")};
+}
+
+std::uint64_t DiskReserve::bytes_on(std::uint64_t disk_bytes) const {
+  const auto share = static_cast<std::uint64_t>(static_cast<double>(disk_bytes) * percent / 100);
+  return std::min(disk_bytes, std::max(bytes, share));
+}
+
+}  // namespace p2p::engine

@@ -1,0 +1,19 @@
+// The size and the free space of a file system.
+#pragma once
+
+#include <cstdint>
+#include <filesystem>
+#include <optional>
+
+namespace p2p {
+
+struct DiskSpace {
+  std::uint64_t device = 0;
+  std::uint64_t total_bytes = 0;
+  std::uint64_t free_bytes = 0;  // for unprivileged users
+};
+
+// Nothing if the path is missing, or its file system reports no size.
+std::optional<DiskSpace> disk_space_at(const std::filesystem::path& path);
+
+}  // namespace p2p
