@@ -6,14 +6,17 @@
 
 #include "agent/fetch_json.h"
 #include "agent/requests.h"
+#include "base/redact.h"
 #include "content/pasted_link.h"
 #include "crypto/digest.h"
+#include "engine/access.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
 
 namespace p2p::agent {
 namespace {
 
+using engine::Access;
 using engine::Activity;
 using engine::ContentReport;
 using engine::Holding;
@@ -24,6 +27,8 @@ nlohmann::json contents_json(const LocalEngine& engine) {
   nlohmann::json contents = nlohmann::json::array();
   for (const ContentReport& report : engine.report()) {
     const Holding& holding = report.holding;
+    const bool is_unknown = engine.contents().get(holding.content)->entry().is_unknown;
+    const Access access = is_unknown ? Access::kNone : access_of(holding, engine.network());
     contents.push_back({{"id", holding.content.hex()},
                         {"swarm", swarm_id_of(holding.content, holding.psk).hex()},
                         {"name", holding.name},
@@ -32,6 +37,8 @@ nlohmann::json contents_json(const LocalEngine& engine) {
                         {"bytes_older", report.bytes_older},
                         {"state", std::string(state_name(holding.state))},
                         {"activity", std::string(activity_name(report.activity))},
+                        {"access", std::string(access_name(access))},
+                        {"open", access == Access::kLink || access == Access::kPublic},
                         {"pinned", holding.pinned},
                         {"in_use", report.in_use},
                         {"added", holding.added},
@@ -100,6 +107,10 @@ nlohmann::json status_json(const LocalEngine& engine) {
       {"stopping", engine.stopping()},
       {"settings", settings_of(engine.network().config())},
       {"understands", own_requests()}};
+  status["cluster_keys"] = nlohmann::json::array();
+  for (const Secret& key : engine.network().config().cluster_keys.secrets())
+    status["cluster_keys"].push_back(hint_text(key_hint_of(key)));
+  status["key_file_problem"] = redact_secrets(engine.network().key_file_problem());
   if (const auto own = engine.network().link_of({}).members; !own.empty())
     status["gossip"] = own.front().to_string();
   return status;
@@ -145,6 +156,10 @@ Status on_change(LocalEngine& engine, const nlohmann::json& request, const Tell&
   };
   const auto outcome =
       std::make_shared<Outcome>(Outcome{ids.size(), nlohmann::json{{"id", ids.front().hex()}}});
+  for (const ContentId& id : ids)
+    if (const engine::CacheEntry& entry = engine.contents().get(id)->entry();
+        entry.holding.pinned && !entry.is_unknown)
+      (*outcome->response)["pinned_content"] = entry.title();
   const auto done = [outcome, tell](const Status& changed) {
     if (!changed && outcome->response) outcome->response = changed.error();
     if (--outcome->left == 0) tell(outcome->response);

@@ -79,26 +79,36 @@ DatagramSealer::DatagramSealer(const PeerId& self, std::uint64_t epoch, const Ke
 }
 
 void DatagramSealer::set_keyring(const Keyring& keyring) {
-  hint_ = keyring.hint(0);
-  key_ = datagram_key(keyring.datagram_root(0), self_, epoch_);
+  P2P_CHECK(!keyring.empty());
+  keys_.resize(keyring.size());
+  for (std::size_t i = 0; i < keyring.size(); ++i)
+    keys_[i] = {keyring.hint(i), datagram_key(keyring.datagram_root(i), self_, epoch_)};
 }
 
-Bytes DatagramSealer::seal(ByteView packet, const SessionTag& receiver) {
-  return seal_with(kVersion, packet, receiver);
+Bytes DatagramSealer::seal(ByteView packet, const SessionTag& receiver,
+                           std::vector<Bytes>* copies) {
+  return seal_next(packet, receiver, copies);
 }
 
-Bytes DatagramSealer::seal_greeting(ByteView packet) {
-  return seal_with(kVersion | kGreetingFlag, packet, {});
+Bytes DatagramSealer::seal_greeting(ByteView packet, std::vector<Bytes>* copies) {
+  return seal_next(packet, {}, copies);
 }
 
-Bytes DatagramSealer::seal_with(std::uint8_t first_byte, ByteView packet, ByteView bound_to) {
+Bytes DatagramSealer::seal_next(ByteView packet, ByteView bound_to, std::vector<Bytes>* copies) {
   P2P_CHECK(packet.size() <= kMaxPacketBytes);
   // A nonce used twice would give the key stream away.
   P2P_CHECK(counter_ != std::numeric_limits<std::uint64_t>::max());
   const std::uint64_t counter = counter_++;
+  for (std::size_t i = 1; copies != nullptr && i < keys_.size(); ++i)
+    copies->push_back(seal_with(keys_[i], counter, packet, bound_to));
+  return seal_with(keys_.front(), counter, packet, bound_to);
+}
+
+Bytes DatagramSealer::seal_with(const Key& key, std::uint64_t counter, ByteView packet,
+                                ByteView bound_to) const {
   Bytes datagram(kDatagramOverhead + packet.size());
-  datagram[0] = first_byte;
-  std::copy(hint_.begin(), hint_.end(), datagram.begin() + kHintAt);
+  datagram[0] = bound_to.empty() ? kVersion | kGreetingFlag : kVersion;
+  std::copy(key.hint.begin(), key.hint.end(), datagram.begin() + kHintAt);
   std::copy(self_.bytes.begin(), self_.bytes.end(), datagram.begin() + kSenderAt);
   put_u64(datagram.data() + kEpochAt, epoch_);
   put_u64(datagram.data() + kCounterAt, counter);
@@ -106,7 +116,7 @@ Bytes DatagramSealer::seal_with(std::uint8_t first_byte, ByteView packet, ByteVi
   P2P_CHECK(crypto_aead_chacha20poly1305_ietf_encrypt(
                 datagram.data() + kDatagramHeaderBytes, nullptr, packet.data(), packet.size(),
                 additional.bytes.data(), additional.size, nullptr, nonce_of(counter).data(),
-                key_.view().data()) == 0);
+                key.secret.view().data()) == 0);
   return datagram;
 }
 

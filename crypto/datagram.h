@@ -45,6 +45,7 @@
 #include <cstdint>
 #include <list>
 #include <variant>
+#include <vector>
 
 #include "absl/container/flat_hash_map.h"
 #include "base/bytes.h"
@@ -90,17 +91,24 @@ class DatagramSealer {
   void set_keyring(const Keyring& keyring);
 
   // At most kMaxPacketBytes. The result is kDatagramOverhead longer.
-  Bytes seal(ByteView packet, const SessionTag& receiver);
-  Bytes seal_greeting(ByteView packet);
+  // `copies` receives the same datagram under each further key of the ring. They share its counter,
+  // so a receiver with several of the keys drops all but one as replays.
+  Bytes seal(ByteView packet, const SessionTag& receiver, std::vector<Bytes>* copies = nullptr);
+  Bytes seal_greeting(ByteView packet, std::vector<Bytes>* copies = nullptr);
 
  private:
-  Bytes seal_with(std::uint8_t first_byte, ByteView packet, ByteView bound_to);
+  struct Key {
+    KeyHint hint;
+    Secret secret;
+  };
+
+  Bytes seal_next(ByteView packet, ByteView bound_to, std::vector<Bytes>* copies);
+  Bytes seal_with(const Key& key, std::uint64_t counter, ByteView packet, ByteView bound_to) const;
 
   PeerId self_;
   std::uint64_t epoch_;
   std::uint64_t counter_ = 0;
-  KeyHint hint_{};
-  Secret key_;
+  std::vector<Key> keys_;
 };
 
 struct OpenedDatagram {

@@ -1,12 +1,30 @@
 // Decides which secret admits a peer to a content's swarm.
 #pragma once
 
+#include <string_view>
+
 #include "engine/cache/holding.h"
 #include "engine/request.h"
 
 namespace p2p::engine {
 
 class Network;
+
+// Who may fetch a content from this host.
+enum class Access {
+  kKey,     // hosts with a current cluster key
+  kLink,    // anyone with its link
+  kPublic,  // anyone who knows the blob's digest
+  kNone,
+};
+Access access_of(const Holding& holding, const Network& network);
+// As in `p2p list --json`.
+std::string_view access_name(Access access);
+
+// Brings a holding in line with the current cluster keys. A public blob is closed by them, or is no
+// longer shared if no SHA-256 proves it. A closed content on a host without keys is served to
+// nobody. Returns whether the record should be saved.
+bool follow_keys(Holding& holding, const Network& network);
 
 void set_access(Holding& holding, const Link& link, const Network& network);
 // A blob that must not be shared gets a secret that only this engine knows.

@@ -6,8 +6,10 @@
 #include "absl/strings/str_join.h"
 #include "base/units.h"
 #include "crypto/digest.h"
+#include "engine/access.h"
 #include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
+#include "engine/network.h"
 #include "net/log.h"
 
 namespace p2p::engine {
@@ -33,6 +35,20 @@ void drop_excess(std::vector<Left>& all) {
   }
 }
 
+void warn_about_access(const Contents& contents, const Network& network) {
+  const bool has_key = !network.config().cluster_keys.empty();
+  const auto count = std::ranges::count_if(contents.all(), [&](const auto& each) {
+    const CacheEntry& entry = each.second->entry();
+    return !entry.is_unknown && (has_key ? access_of(entry.holding, network) == Access::kLink
+                                         : !entry.holding.has_link_secret);
+  });
+  if (count == 0) return;
+  net::log_warn(absl::StrCat(
+      count, count == 1 ? " stored content is " : " stored contents are ",
+      has_key ? "open to anyone with the link, without the cluster key; see `p2p list`"
+              : "closed by a cluster key and not served, since the agent has no --cluster-key"));
+}
+
 }  // namespace
 
 void Contents::load() {
@@ -44,6 +60,7 @@ void Contents::load() {
     CacheEntry& entry = transfer.entry();
     entry.holding = std::move(left.holding);
     entry.is_dirty = !entry.holding.used_at;  // idle time counts from this start on
+    entry.is_dirty |= follow_keys(entry.holding, context_.network) && context_.is_daemon;
     entry.holding.used_at = std::min(entry.holding.used_at.value_or(now), now);
     if (left.problem) {
       entry.is_unknown = true;
@@ -54,6 +71,23 @@ void Contents::load() {
       transfer.restore();
     }
   }
+  if (context_.is_daemon) warn_about_access(*this, context_.network);
+}
+
+void Contents::on_keys_changed() {
+  for (const auto& [id, transfer] : transfers_)
+    transfer->entry().is_dirty |= follow_keys(transfer->entry().holding, context_.network);
+}
+
+void Contents::change_access(Transfer& transfer, const Link& link) {
+  Holding& holding = transfer.entry().holding;
+  set_access(holding, link, context_.network);
+  add_addresses(holding.trackers, link.trackers);
+  net::log_info(transfer.entry().title() + (holding.has_link_secret
+                                                ? " is open to anyone with its link now"
+                                                : " is closed by the cluster key now"));
+  transfer.save();
+  transfer.restore();
 }
 
 Transfer& Contents::add(const ContentId& id, std::shared_ptr<Storage> storage) {
@@ -78,13 +112,17 @@ Transfer* Contents::get(const ContentId& id) const {
 }
 
 Result<ContentId> Contents::find(const std::string& text) const {
+  const net::ClusterKeys& keys = context_.network.node().transport().cluster_keys();
   std::vector<const Holding*> found;
   for (const auto& [id, transfer] : transfers_) {
     const Holding& holding = transfer->entry().holding;
     if (id.hex() == text || (holding.blob && holding.blob->digest.hex() == text)) return id;
+    const auto is_swarm = [&](const Secret& psk) {
+      return swarm_id_of(holding.content, psk).hex().starts_with(text);
+    };
     const bool by_id = text.size() >= kMinIdDigits &&
                        (id.hex().starts_with(text) || link_text_of(id).starts_with(text) ||
-                        swarm_id_of(id, holding.psk).hex().starts_with(text));
+                        std::ranges::any_of(keys.equivalents(holding.psk), is_swarm));
     if (by_id || (!text.empty() && (holding.name == text || holding.source == text)))
       found.push_back(&holding);
   }

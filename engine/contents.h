@@ -16,6 +16,10 @@ class Contents {
 
   // Adds the entries of the cache.
   void load();
+  // Updates the records. The node updates the swarms.
+  void on_keys_changed();
+  // Moves a complete content to the swarm of this link, and disconnects its peers.
+  void change_access(Transfer& transfer, const Link& link);
   // The content must be new.
   Transfer& add(const ContentId& id, std::shared_ptr<Storage> storage);
   // Fails its consumers, and removes it from the cache. `done` runs when that is on disk.

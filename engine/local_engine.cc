@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "content/peer_secret.h"
+#include "engine/access.h"
 #include "engine/blob_size.h"
 #include "engine/cache/cache.h"
 #include "engine/in_place.h"
@@ -75,6 +76,7 @@ Status LocalEngine::start() {
         &evictor_.emplace(contents_, *context_.cache, config_.limits, config_.reclaim);
   }
   P2P_TRY(network_->start(config_.is_daemon));
+  network_->on_new_keys([this](const Keyring&) { contents_.on_keys_changed(); });
   if (config_.cache) contents_.load();
   tick_timer_.arm(net::Loop::now() + kTickInterval);
   return {};
@@ -124,8 +126,9 @@ void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
   const auto* const link = std::get_if<Link>(&request.source);
   if (link == nullptr || !request.local_copy || !content_of(request)) return attach(consumer);
   const Transfer* const known = contents_.get(link->content);
-  if (known != nullptr && known->entry().is_complete() && known->step() != Step::kIdle &&
-      known->entry().problem.kind == Problem::Kind::kNone)
+  if (known != nullptr && known->entry().is_complete() &&
+      (config_.is_daemon || link->secret || !known->entry().holding.has_link_secret) &&
+      known->step() != Step::kIdle && known->entry().problem.kind == Problem::Kind::kNone)
     return attach(consumer);
   SeedRequest seed{request.local_copy->path, *link, request.trackers, std::nullopt,
                    request.local_copy->name};
@@ -161,7 +164,7 @@ Result<ContentId> LocalEngine::content_of(const Request& request) const {
   if (!config_.is_daemon) return peer_secret(link, std::nullopt).error();
   return Error{ErrorCode::kMalformed,
                "this link has no secret after a '#': copy all of it, or start the agent with the "
-               "--cluster-key that it was seeded with"};
+               "--cluster-key of its cluster"};
 }
 
 Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
@@ -195,6 +198,12 @@ Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
     transfer = &contents_.add(id, std::move(storage));
     transfer->entry().holding.is_transient = true;  // until a request stores data in a cache
   }
+  // Otherwise the other hosts that use this link could not fetch from here.
+  if (const auto* const link = std::get_if<Link>(&request.source);
+      link != nullptr && !link->secret && config_.is_daemon &&
+      request.demand != Demand::kManifest && transfer->entry().is_complete() &&
+      access_of(transfer->entry().holding, *network_) == Access::kLink)
+    contents_.change_access(*transfer, *link);
   if (request.detach) return detach(*transfer, consumer);
   transfer->attach(consumer,
                    is_added && (!context_.cache || (blob != nullptr && config_.is_daemon &&

@@ -39,10 +39,8 @@ Status Network::start(bool is_daemon) {
   if (gossip && !config_.listen) gossip->observer = true;
   net::TransportConfig transport = net::transport_config(
       {gossip, config_.identity, config_.threads, config_.limits, config_.timeouts});
-  if (is_daemon && !gossip) {
-    transport.accepted_psks = config_.cluster_keys.secrets();
-    transport.max_connections = net::kMaxMemberConnections;
-  }
+  if (!config_.cluster_keys.empty()) transport.accepted_psks = config_.cluster_keys.secrets();
+  if (is_daemon) transport.max_connections = net::kMaxMemberConnections;
   node_ = std::make_unique<net::Node>(loop_, std::move(transport));
   if (config_.listen) P2P_TRY(listen(*config_.listen));
   if (is_seeder) net::warn_without_network(config_.advertised, node_->transport().local());
@@ -68,7 +66,7 @@ std::vector<Endpoint> Network::advertised() const {
 void Network::set_cluster_keys(const Keyring& keys) {
   config_.cluster_keys = keys;
   node_->set_cluster_keys(keys);
-  if (on_new_keys_) on_new_keys_(keys);
+  for (const auto& handler : on_new_keys_) handler(keys);
 }
 
 void Network::set_limits(const net::BandwidthLimits& limits) {
@@ -87,7 +85,7 @@ bool Network::can_find_peers(const Holding& holding) const {
 
 net::LinkOwners Network::owners_of(const Holding& holding) const {
   return {holding.trackers, config_.trackers, holding.seeders,
-          config_.cluster_keys.empty() ? open_tracker_key() : config_.cluster_keys[0], holding.psk};
+          config_.cluster_keys.empty() ? open_tracker_key() : config_.cluster_keys[0]};
 }
 
 net::OfferConfig Network::offer_config(const Holding& holding) const {

@@ -4,6 +4,7 @@
 
 #include <map>
 #include <memory>
+#include <string>
 #include <vector>
 
 #include "engine/cache/holding.h"
@@ -29,8 +30,11 @@ class Network {
   std::vector<HostPort> addresses() const;
   void set_cluster_keys(const Keyring& keys);
   void on_new_keys(std::function<void(const Keyring&)> handler) {
-    on_new_keys_ = std::move(handler);
+    on_new_keys_.push_back(std::move(handler));
   }
+  // Why the key file cannot be used, so that its last valid keys stay. Empty if it can.
+  const std::string& key_file_problem() const { return key_file_problem_; }
+  void set_key_file_problem(const std::string& problem) { key_file_problem_ = problem; }
   void set_limits(const net::BandwidthLimits& limits);
 
   // The secret of the swarms that every host in reach may join.
@@ -55,7 +59,8 @@ class Network {
 
   net::Loop& loop_;
   NetworkConfig config_;
-  std::function<void(const Keyring&)> on_new_keys_;
+  std::vector<std::function<void(const Keyring&)>> on_new_keys_;
+  std::string key_file_problem_;
   std::unique_ptr<net::Node> node_;
   std::vector<std::unique_ptr<net::Download>> retired_;
   std::multimap<ContentId, std::weak_ptr<const void>> open_stores_;

@@ -39,7 +39,12 @@ Result<Link> Seed::start() {
                                                  " that a link may have; give fewer")};
   P2P_TRY(engine_.start());
   const Bytes encoded = encode_manifest(*config_.scan.manifest);
-  P2P_TRY(engine_.seeder().serve({config_.path, config_.link}, std::move(config_.scan), encoded,
+  SeedRequest request{config_.path, config_.link};
+  config_.scan.notes.clear();  // the caller has reported those of its scan
+  request.on_notes = [](const std::vector<std::string>& notes) {
+    for (const std::string& note : notes) net::log_warn(note);
+  };
+  P2P_TRY(engine_.seeder().serve(request, std::move(config_.scan), encoded,
                                  [&](const Result<Link>& own) {
                                    link.content = own->content;
                                    link.members = own->members;
@@ -60,13 +65,7 @@ std::vector<net::Fetcher> Seed::fetchers() const { return swarm_->session().fetc
 
 std::uint64_t Seed::sent_bytes() const { return swarm_->payload().sent; }
 
-void Seed::set_cluster_keys(const Keyring& keys) {
-  engine_.network().set_cluster_keys(keys);
-  if (!config_.link.secret && keys[0] != swarm_->psk())
-    net::log_warn(
-        "the cluster key has changed, and this content stays closed by the old one: start this "
-        "command again for those who have only the new key");
-}
+void Seed::set_cluster_keys(const Keyring& keys) { engine_.network().set_cluster_keys(keys); }
 
 void Seed::tick() {
   if (is_ending_ && fetchers().empty()) return stop();

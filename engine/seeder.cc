@@ -7,6 +7,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "crypto/digest.h"
+#include "engine/access.h"
 #include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
 #include "engine/in_place.h"
@@ -71,9 +72,38 @@ Result<Scanned> scan_for(const SeedRequest& request, const ScanOptions& options)
   return Scanned{std::move(scan), std::move(encoded)};
 }
 
+// A known content keeps its secret, and so its link, unless the agent has got a cluster key since,
+// or has lost it.
+bool needs_new_secret(const SeedRequest& request, const Holding& holding, const Network& network) {
+  if (network.config().cluster_keys.empty()) return !holding.has_link_secret;
+  return holding.has_link_secret && !(request.link && request.link->secret);
+}
+
+std::optional<std::string> access_note(const SeedRequest& request, bool was_open,
+                                       const Holding& seeded, const Network& network) {
+  if (request.link && !is_same_swarm(seeded, *request.link, network))
+    return seeded.name +
+           " keeps the link that it has on this host. To serve the given link, remove it with `p2p "
+           "rm` first";
+  if (network.config().cluster_keys.empty()) return std::nullopt;
+  if (seeded.has_link_secret)
+    return seeded.name +
+           " is open: its link works without the cluster key. Seed it without --link to close it";
+  if (!was_open) return std::nullopt;
+  return seeded.name +
+         " was open, and is closed by the cluster key now: its old link no longer works on this "
+         "host";
+}
+
 }  // namespace
 
 void Seeder::seed(SeedRequest request, OnLink done) {
+  if (request.link && !request.link->secret && context_.network.config().cluster_keys.empty())
+    return context_.loop.post(lifetime_.guard([done = std::move(done)] {
+      done(Error{ErrorCode::kMalformed,
+                 "this link has no secret after a '#': copy all of it, or start the agent with the "
+                 "--cluster-key of its cluster"});
+    }));
   std::optional<ContentId> before;
   for (const auto& [id, transfer] : contents_.all())
     if (transfer->entry().holding.source == request.path && !request.rehash) before = id;
@@ -106,7 +136,6 @@ void Seeder::seed(SeedRequest request, OnLink done) {
 Status Seeder::serve(const SeedRequest& request, Scan scan, const Bytes& encoded,
                      const OnLink& done) {
   const ContentId id = content_id_of(encoded);
-  if (request.on_notes) request.on_notes(scan.notes);
   for (const auto& [other, stale] : contents_.all()) {
     if (stale->entry().holding.source != request.path || other == id) continue;
     net::log_info(absl::StrCat(request.path.string(), " has changed: content ", other.short_hex(),
@@ -123,6 +152,15 @@ Status Seeder::serve(const SeedRequest& request, Scan scan, const Bytes& encoded
           ? *contents_.get(id)
           : contents_.add(id, context_.cache ? context_.cache : in_place_storage(context_.loop));
   CacheEntry& entry = transfer.entry();
+  const bool keeps_secret =
+      is_known && !entry.is_unknown && !needs_new_secret(request, entry.holding, context_.network);
+  const bool was_open = is_known && !entry.is_unknown && entry.holding.has_link_secret;
+  const Holding seeded = holding_for(request, *scan.manifest, entry, keeps_secret);
+  if (auto note = access_note(request, was_open, seeded, context_.network))
+    scan.notes.push_back(*std::move(note));
+  if (request.on_notes) request.on_notes(scan.notes);
+  if (!keeps_secret && context_.cache && entry.is_complete() && transfer.step() != Step::kIdle)
+    contents_.change_access(transfer, context_.network.link_of(seeded));
   const auto link_when_saved = [&] {
     return lifetime_.guard(
         [done, link = context_.network.link_of(entry.holding)](const Status& saved) {
@@ -137,8 +175,7 @@ Status Seeder::serve(const SeedRequest& request, Scan scan, const Bytes& encoded
     return {};
   }
   const CacheEntry before = entry;
-  entry = CacheEntry{holding_for(request, *scan.manifest, before, is_known && !before.is_unknown),
-                     scan.manifest};
+  entry = CacheEntry{seeded, scan.manifest};
   transfer.touch();
   if (context_.cache)
     context_.cache->change(
@@ -156,19 +193,17 @@ Status Seeder::serve(const SeedRequest& request, Scan scan, const Bytes& encoded
   return {};
 }
 
-// A known content keeps its secret, and so its link.
 Holding Seeder::holding_for(const SeedRequest& request, const Manifest& manifest,
-                            const CacheEntry& before, bool is_known) const {
+                            const CacheEntry& before, bool keeps_secret) const {
   Holding holding;
   holding.content = before.holding.content;
   holding.state = Holding::State::kComplete;
-  const Keyring& keys = context_.network.config().cluster_keys;
-  const auto secret = request.link ? request.link->secret : std::nullopt;
-  holding.psk =
-      is_known ? before.holding.psk : secret.value_or(keys.empty() ? Secret::random() : keys[0]);
-  holding.has_link_secret = is_known       ? before.holding.has_link_secret
-                            : request.link ? secret.has_value()
-                                           : keys.empty();
+  Link link = request.link.value_or(Link());
+  if (!link.secret && context_.network.config().cluster_keys.empty())
+    link.secret = Secret::random();
+  holding.psk = before.holding.psk;
+  holding.has_link_secret = before.holding.has_link_secret;
+  if (!keeps_secret) set_access(holding, link, context_.network);
   if (request.link) {
     holding.trackers = request.link->trackers;
     holding.seeders = request.link->seeders;

@@ -51,7 +51,7 @@ class Seeder {
 
  private:
   Holding holding_for(const SeedRequest& request, const Manifest& manifest,
-                      const CacheEntry& before, bool is_known) const;
+                      const CacheEntry& before, bool keeps_secret) const;
   void on_path_checked(const ContentId& id, Problem found);
 
   Context& context_;

@@ -5,6 +5,7 @@ add_library(p2p_net STATIC
   bandwidth.cc
   chunk_buffer.cc
   chunk_inbox.cc
+  cluster_keys.cc
   connection.cc
   connection_read.cc
   connection_strands.cc

@@ -222,10 +222,38 @@ void Transport::count_closed(ConnectionId id) {
   networks_.erase(found);
 }
 
+void Transport::set_cluster_keys(std::vector<Secret> keys) {
+  cluster_keys_.set(std::move(keys));
+  for (auto& [id, connection] : opened_) close_if_revoked(id, connection);
+}
+
+void Transport::close_if_revoked(ConnectionId id, Established& connection) {
+  if (cluster_keys_.is_removed(connection.psk) && !std::exchange(connection.is_revoked, true))
+    close(id);
+}
+
+void Transport::close(ConnectionId id) {
+  redials_.erase(id);
+  lane_of(id).close(id);
+}
+
 ConnectionId Transport::dial(const Endpoint& remote, const Secret& psk) {
+  std::vector<Secret> psks = cluster_keys_.equivalents(psk);
+  std::rotate(psks.begin(), std::ranges::find(psks, psk), psks.end());
+  return dial_with_any(remote, std::move(psks));
+}
+
+void Transport::dial_next(ConnectionId id, Redial redial) {
+  lane_of(id).dial(id, redial.remote, redial.psks.front());
+  redial.psks.erase(redial.psks.begin());
+  if (!redial.psks.empty()) redials_.emplace(id, std::move(redial));
+}
+
+ConnectionId Transport::dial_with_any(const Endpoint& remote, std::vector<Secret> psks) {
+  P2P_CHECK(!psks.empty());
   const ConnectionId id = next_id_++;
   if (sockets_++ < max_sockets_with_dials_) {
-    lane_of(id).dial(id, remote, psk);
+    dial_next(id, {remote, std::move(psks)});
   } else {
     const Error why{
         ErrorCode::kLimit,
@@ -239,7 +267,7 @@ ConnectionId Transport::dial(const Endpoint& remote, const Secret& psk) {
 
 void Transport::deliver() {
   const std::weak_ptr<bool> alive = alive_;
-  for (const Event& event : events_.take()) {
+  for (Event& event : events_.take()) {
     if (!note(event)) continue;
     handler_(event);
     if (alive.expired()) return;  // the handler ended us
@@ -247,11 +275,24 @@ void Transport::deliver() {
   }
 }
 
-bool Transport::note(const Event& event) {
-  if (std::holds_alternative<Closed>(event.what)) {
-    --sockets_;
-    count_closed(event.connection);
-    opened_.erase(event.connection);
+bool Transport::note_closed(ConnectionId id, Error& why) {
+  if (auto redial = redials_.extract(id); redial && why.code == ErrorCode::kRefused) {
+    dial_next(id, std::move(redial.mapped()));
+    return false;
+  }
+  --sockets_;
+  count_closed(id);
+  if (const auto closed = opened_.extract(id); closed && closed.mapped().is_revoked)
+    why = {ErrorCode::kUnreachable, "the connection's cluster key was removed"};
+  return true;
+}
+
+bool Transport::note(Event& event) {
+  if (auto* closed = std::get_if<Closed>(&event.what)) {
+    return note_closed(event.connection, closed->why);
+  } else if (std::holds_alternative<Received>(event.what)) {
+    const auto found = opened_.find(event.connection);
+    return found == opened_.end() || !found->second.is_revoked;
   } else if (const auto* refused = std::get_if<KeyRefused>(&event.what)) {
     ++turned_away_.by_key;
     if (excess_lines_.allow(refused->address, Loop::now()))
@@ -261,20 +302,22 @@ bool Transport::note(const Event& event) {
   } else if (const auto* opened = std::get_if<Opened>(&event.what)) {
     // Several may have been in their handshake when the last place was taken.
     const bool room = opened->outbound || opened_.size() < config_.max_connections;
-    opened_.emplace(event.connection, 0);
+    redials_.erase(event.connection);
+    Established& connection = opened_[event.connection] = {opened->psk};
+    close_if_revoked(event.connection, connection);
     if (!room) {
       ++turned_away_.full;
       close(event.connection);
     }
-    return room;
+    return room && !connection.is_revoked;
   }
   return true;
 }
 
 void Transport::note_consumed(const Event& event) {
   const auto found = opened_.find(event.connection);
-  if (found == opened_.end() || (found->second += event.weight) < kReportWeight) return;
-  lane_of(event.connection).consumed(event.connection, std::exchange(found->second, 0));
+  if (found == opened_.end() || (found->second.unreported += event.weight) < kReportWeight) return;
+  lane_of(event.connection).consumed(event.connection, std::exchange(found->second.unreported, 0));
 }
 
 }  // namespace p2p::net

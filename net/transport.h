@@ -13,6 +13,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "base/endpoint.h"
 #include "crypto/handshake.h"
+#include "net/cluster_keys.h"
 #include "net/connection_limits.h"
 #include "net/events.h"
 #include "net/lane.h"
@@ -83,6 +84,11 @@ class Transport {
   void set_accepted_psks(const PskList& psks) {
     for (auto& lane : lanes_) lane->accept(psks);
   }
+  // Closes every connection that uses a key of an earlier call which is not among `keys`, with its
+  // parallel connections. No message of it reaches the handler any more. A handshake in progress is
+  // closed when it completes.
+  void set_cluster_keys(std::vector<Secret> keys);
+  const ClusterKeys& cluster_keys() const { return cluster_keys_; }
 
   // From now on, in both directions, for all connections: those that wait under other limits too.
   void set_limits(const BandwidthLimits& limits);
@@ -90,7 +96,10 @@ class Transport {
   const std::shared_ptr<Bandwidth>& bandwidth() const { return bandwidth_; }
 
   // Always answered by Opened or Closed; kLimit where there is no descriptor left for it.
+  // If `psk` is a cluster key that the other side refuses, the other cluster keys are tried.
   ConnectionId dial(const Endpoint& remote, const Secret& psk);
+  // Tries the secrets in order, until the other side accepts one. Opened tells which.
+  ConnectionId dial_with_any(const Endpoint& remote, std::vector<Secret> psks);
   void attach(ConnectionId id, std::shared_ptr<const ContentIo> io) {
     lane_of(id).attach(id, std::move(io));
   }
@@ -108,9 +117,23 @@ class Transport {
   void send_chunk(ConnectionId id, ChunkIndex chunk) { lane_of(id).send_chunk(id, chunk); }
   void stop_sending(ConnectionId id, ChunkIndex chunk) { lane_of(id).stop_sending(id, chunk); }
   // After what was sent before; answered by Closed.
-  void close(ConnectionId id) { lane_of(id).close(id); }
+  void close(ConnectionId id);
 
  private:
+  struct Established {
+    Secret psk;
+    std::size_t unreported = 0;  // weight that was dealt with and is not reported to its lane
+    bool is_revoked = false;
+  };
+  struct Redial {
+    Endpoint remote;
+    std::vector<Secret> psks;  // not tried yet; never empty
+  };
+
+  void dial_next(ConnectionId id, Redial redial);
+  // False: the dial goes on with another secret.
+  bool note_closed(ConnectionId id, Error& why);
+  void close_if_revoked(ConnectionId id, Established& connection);
   void on_incoming(int status);
   // False: the address opens more than its rate, or has as many open as it may.
   bool admit(const IpAddress& address);
@@ -123,7 +146,7 @@ class Transport {
   void count_closed(ConnectionId id);
   void deliver();
   // False: the handler is not to see it.
-  bool note(const Event& event);
+  bool note(Event& event);
   void note_consumed(const Event& event);
   Lane& lane_of(ConnectionId id) { return *lanes_[id % lanes_.size()]; }
 
@@ -143,8 +166,9 @@ class Transport {
   std::size_t sockets_ = 0;
   RateLimiter handshakes_, excess_lines_;
   TurnedAway turned_away_;
-  // Of each connection past its handshake: what was dealt with and is not reported to its lane.
-  absl::flat_hash_map<ConnectionId, std::size_t> opened_;
+  ClusterKeys cluster_keys_;
+  absl::flat_hash_map<ConnectionId, Established> opened_;
+  absl::flat_hash_map<ConnectionId, Redial> redials_;
   // Inbound connections of addresses that have a limit; empty where there is none.
   absl::flat_hash_map<ConnectionId, IpAddress> networks_;
   absl::flat_hash_map<IpAddress, std::size_t> open_of_network_;

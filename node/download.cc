@@ -142,7 +142,6 @@ void Download::announce() {
   owners.more_trackers = config_.more_trackers;
   owners.seeders = config_.link.seeders;
   owners.tracker_psk = config_.tracker_psk;
-  owners.seeder_psk = config_.psk;
   node_.announce(*swarm_, owners);
 }
 

@@ -17,6 +17,8 @@ namespace {
 
 // So that what is due at a time has happened.
 constexpr Duration kMoment = std::chrono::milliseconds(10);
+// The copies of a datagram under its sender's other keys arrive within this time.
+constexpr Duration kCopiesWithin = std::chrono::milliseconds(100);
 
 }  // namespace
 
@@ -229,6 +231,8 @@ void GossipService::on_datagram(const Endpoint& from, MutableBytes datagram) {
   if (left()) return;
   const auto opened = opener_->open(datagram);
   if (const auto* why = std::get_if<DatagramRefusal>(&opened)) return note_refusal(from, *why);
+  last_sender_ = from;
+  last_opened_at_ = Loop::now();
   const auto& good = std::get<OpenedDatagram>(opened);
   const Result<gossip::Packet> packet = gossip::decode_packet(good.packet);
   if (!packet)
@@ -248,6 +252,7 @@ void GossipService::on_datagram(const Endpoint& from, MutableBytes datagram) {
 
 void GossipService::note_refusal(const Endpoint& from, DatagramRefusal why) {
   ++refusals_[static_cast<std::size_t>(why)];
+  if (from == last_sender_ && Loop::now() < last_opened_at_ + kCopiesWithin) return;
   if (why != DatagramRefusal::kUnknownKey || std::exchange(warned_of_key_, true)) return;
   log_warn(absl::StrCat("a datagram of ", from.to_string(),
                         " is sealed with another cluster key, or not from p2p; such ones are "
@@ -263,9 +268,13 @@ void GossipService::drain() {
   while (auto action = membership_->poll_action()) {
     if (const auto* send = std::get_if<gossip::SendPacket>(&*action)) {
       const Bytes packet = gossip::encode_packet(send->packet);
-      socket_.send(send->where,
-                   send->to ? sealer_->seal(packet, session_tag_of(send->to->id, send->to->epoch))
-                            : sealer_->seal_greeting(packet));
+      // The receiver may have any one of the keys.
+      std::vector<Bytes> copies;
+      socket_.send(
+          send->where,
+          send->to ? sealer_->seal(packet, session_tag_of(send->to->id, send->to->epoch), &copies)
+                   : sealer_->seal_greeting(packet, &copies));
+      for (const Bytes& copy : copies) socket_.send(send->where, copy);
     } else if (const auto* reached = std::get_if<gossip::Reached>(&*action)) {
       if (handlers_.on_reached) handlers_.on_reached(reached->id);
     } else if (const auto* known = std::get_if<gossip::AbsentKnown>(&*action)) {

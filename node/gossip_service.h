@@ -121,6 +121,8 @@ class GossipService {
   std::uint64_t told_version_ = 0;
   bool change_is_due_ = false, warned_of_key_ = false, kept_members_ = false;
   bool is_leaving_ = false;  // for good
+  Endpoint last_sender_;     // of the last datagram that opened
+  Time last_opened_at_ = Time::min();
   Time renewed_at_ = Time::min(), hurried_at_ = Time::min();
   std::array<std::uint64_t, kDatagramRefusals> refusals_{};
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);

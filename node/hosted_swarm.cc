@@ -1,5 +1,6 @@
 #include "node/hosted_swarm.h"
 
+#include <algorithm>
 #include <string>
 
 #include "gossip/ownership.h"
@@ -22,40 +23,80 @@ HostedSwarm::HostedSwarm(Loop& loop, Transport& transport, OwnerConnections& own
       transport_(transport),
       owners_(owners),
       id_(config.swarm),
-      psk_(config.psk),
       listen_port_(config.listen_port),
       advertised_(config.advertised),
       zone_(config.book.zone),
       random_(random),
       session_(loop, transport, std::move(config), std::move(handlers), random.fork("session")) {}
 
-tracker::AnnouncerConfig HostedSwarm::announcer_config() const {
+void HostedSwarm::announce(const LinkOwners& owners, GossipService* gossip) {
+  announced_at_ = owners;
+  gossip_ = gossip;
+  for (const Secret& psk : session_.psks()) add_listing(psk);
+}
+
+void HostedSwarm::on_keys_changed() {
+  own_entry_.reset();
+  if (!announced_at_) return;
+  std::vector<Secret> unlisted = session_.psks();
+  for (auto listing = listings_.begin(); listing != listings_.end();) {
+    if (std::erase(unlisted, listing->psk) > 0) {
+      for (AnnounceClient* const client : listing->trackers) client->set_psk(owner_psk(*listing));
+      ++listing;
+      continue;
+    }
+    for (AnnounceClient* const client : listing->clients) {
+      client->stop();
+      announcers_.remove_if([client](const AnnounceClient& each) { return &each == client; });
+    }
+    listing = listings_.erase(listing);
+  }
+  rank_members();
+  for (const Secret& psk : unlisted) add_listing(psk);
+}
+
+// Each cluster key has its own connection to a tracker or member. So removing one key does not
+// interrupt the announces under another, and the limit of swarms on a connection is not halved.
+Secret HostedSwarm::owner_psk(const Listing& listing) const {
+  const ClusterKeys& keys = transport_.cluster_keys();
+  if (keys.is_current(listing.psk)) return listing.psk;
+  return keys.equivalents(announced_at_->tracker_psk).front();
+}
+
+void HostedSwarm::add_listing(const Secret& psk) {
+  const LinkOwners& owners = *announced_at_;
+  Listing& listing = listings_.emplace_back(Listing{psk, {}, {}, {}});
+  const SwarmId id = session_.id_under(psk);
+  for (const std::vector<HostPort>& trackers :
+       {owners.trackers, new_trackers(owners.trackers, owners.more_trackers)})
+    if (!trackers.empty())
+      listing.trackers.push_back(
+          &add_client(listing, rank_trackers(id, trackers, owner_psk(listing)), kTrackerSpread));
+  std::vector<OwnerAddress> seeders;
+  seeders.reserve(owners.seeders.size());
+  for (const HostPort& seeder : owners.seeders) seeders.push_back({seeder, psk});
+  if (!seeders.empty()) add_client(listing, seeders, 0);
+  if (gossip_ == nullptr) return;
+  listing.members.emplace(*gossip_, id, add_client(listing, {}, gossip::kOwners));
+  listing.members->rank(owner_psk(listing));
+}
+
+AnnounceClient& HostedSwarm::add_client(Listing& listing, const std::vector<OwnerAddress>& ranked,
+                                        std::size_t spread) {
   tracker::AnnouncerConfig config;
-  config.swarm = id_;
+  config.swarm = session_.id_under(listing.psk);
+  config.spread = spread;
   config.listen_port = listen_port_;
   config.zone = zone_;
   config.advertised = advertised_;
-  return config;
-}
-
-AnnounceClient& HostedSwarm::announce_to(const std::vector<OwnerAddress>& ranked,
-                                         tracker::AnnouncerConfig config) {
   AnnounceClient& added = announcers_.emplace_back(
       loop_, owners_, ranked, std::move(config),
       random_.fork("announcer " + std::to_string(announcers_.size())),
       [this](const std::vector<tracker::PeerRecord>& found) { add_candidates(found); });
   added.set_on_report([this](bool trusted) { return report(trusted); });
   added.set_on_news([this] { tell_whether_alone(); });
+  listing.clients.push_back(&added);
   return added;
-}
-
-void HostedSwarm::announce_to_trackers(const std::vector<OwnerAddress>& ranked,
-                                       tracker::AnnouncerConfig config) {
-  tracker_announcers_.push_back(&announce_to(ranked, std::move(config)));
-}
-
-void HostedSwarm::set_tracker_psk(const Secret& psk) {
-  for (AnnounceClient* const announcer : tracker_announcers_) announcer->set_psk(psk);
 }
 
 PayloadBytes HostedSwarm::payload() const {
@@ -74,15 +115,10 @@ tracker::Report HostedSwarm::report(bool with_name) {
   return report;
 }
 
-void HostedSwarm::announce_to_table(tracker::AnnouncerConfig config, GossipService& gossip,
-                                    const Secret& table_psk) {
-  config.spread = gossip::kOwners;
-  table_owners_.emplace(gossip, id_, announce_to({}, std::move(config)));
-  rank_members(table_psk);
-}
-
-void HostedSwarm::rank_members(const Secret& table_psk) {
-  if (table_owners_) table_owners_->rank(table_psk);
+void HostedSwarm::rank_members() {
+  if (!announced_at_) return;
+  for (Listing& listing : listings_)
+    if (listing.members) listing.members->rank(owner_psk(listing));
 }
 
 void HostedSwarm::refresh(OwnerService* own_table) {
@@ -103,7 +139,8 @@ void HostedSwarm::tell_own_table(OwnerService& table) {
   own_entry_ = {complete, have / 10};
   std::vector<Endpoint> endpoints = advertised_;
   if (endpoints.empty()) endpoints = reachable_endpoints(transport_.local());
-  table.set_self(id_, std::move(endpoints), complete, zone_, have);
+  for (const Secret& psk : session_.psks())
+    table.set_self(session_.id_under(psk), endpoints, complete, zone_, have);
 }
 
 void HostedSwarm::tell_whether_alone() {
@@ -119,6 +156,7 @@ void HostedSwarm::stop() {
 }
 
 void HostedSwarm::stop_announcing() {
+  announced_at_.reset();
   for (AnnounceClient& announcer : announcers_) announcer.stop();
 }
 

@@ -1,7 +1,9 @@
 // HostedSwarm: one content of a node: its life among its peers, and where it is announced.
+// A content of a closed cluster has a swarm id for each cluster key. It is announced under all of
+// them, and the peers of all meet in one session.
 #pragma once
 
-#include <deque>
+#include <list>
 #include <optional>
 #include <string>
 #include <utility>
@@ -9,6 +11,7 @@
 
 #include "node/announce_client.h"
 #include "node/gossip_service.h"
+#include "node/link_owners.h"
 #include "node/owner_service.h"
 #include "node/swarm_report.h"
 #include "node/swarm_session.h"
@@ -33,31 +36,20 @@ class HostedSwarm {
   HostedSwarm(Loop& loop, Transport& transport, OwnerConnections& owners, SessionConfig config,
               SessionHandlers handlers, Random random);
 
+  // Names it within the node, and stays when the keys change.
   const SwarmId& id() const { return id_; }
-  const Secret& psk() const { return psk_; }
   SwarmSession& session() { return session_; }
   const SwarmSession& session() const { return session_; }
   PayloadBytes payload() const;
 
-  // Once for each list of owners, which is ranked for itself and has a spread of its own. What they
-  // all find goes to the one swarm. The client lives as long as the swarm; set_owners() on it when
-  // the list changes.
-  AnnounceClient& announce_to(const std::vector<OwnerAddress>& ranked,
-                              tracker::AnnouncerConfig config);
-  // The same for trackers, whose secret is the cluster's and may change.
-  void announce_to_trackers(const std::vector<OwnerAddress>& ranked,
-                            tracker::AnnouncerConfig config);
-  void set_tracker_psk(const Secret& psk);
-  // The owners are the members that the hash table names, as they come and go. `gossip` must
-  // outlive this. Once.
-  void announce_to_table(tracker::AnnouncerConfig config, GossipService& gossip,
-                         const Secret& table_psk);
-  // What each owner is to be told of this host.
-  tracker::AnnouncerConfig announcer_config() const;
-  // The members or the key of the table have changed.
-  void rank_members(const Secret& table_psk);
-  // In the order of the calls.
-  const std::deque<AnnounceClient>& announcers() const { return announcers_; }
+  // Announces it at the owners and, if `gossip` is not null, at the members that the hash table
+  // names. `gossip` must outlive this. Once.
+  void announce(const LinkOwners& owners, GossipService* gossip);
+  // The transport's cluster keys have changed.
+  void on_keys_changed();
+  // The members have changed.
+  void rank_members();
+  const std::list<AnnounceClient>& announcers() const { return announcers_; }
 
   // Brings the announcers and the node's own table, if it has one, up to date: progress, and how
   // many peers are wanted.
@@ -72,6 +64,18 @@ class HostedSwarm {
   void stop_announcing();
 
  private:
+  // The announces under one of the session's secrets. The clients are in announcers_.
+  struct Listing {
+    Secret psk;
+    std::vector<AnnounceClient*> clients;
+    std::vector<AnnounceClient*> trackers;  // of `clients`
+    std::optional<TableOwners> members;
+  };
+
+  void add_listing(const Secret& psk);
+  AnnounceClient& add_client(Listing& listing, const std::vector<OwnerAddress>& ranked,
+                             std::size_t spread);
+  Secret owner_psk(const Listing& listing) const;
   void add_candidates(const std::vector<tracker::PeerRecord>& found);
   void tell_own_table(OwnerService& table);
   tracker::Report report(bool with_name);
@@ -80,16 +84,16 @@ class HostedSwarm {
   Transport& transport_;
   OwnerConnections& owners_;
   SwarmId id_;
-  Secret psk_;
   std::uint16_t listen_port_;
   std::vector<Endpoint> advertised_;
   std::string zone_;
   Random random_;
   SwarmSession session_;
-  std::deque<AnnounceClient> announcers_;  // which stay where they are
+  std::optional<LinkOwners> announced_at_;  // from announce() to stop_announcing()
+  GossipService* gossip_ = nullptr;
+  std::list<AnnounceClient> announcers_;
+  std::list<Listing> listings_;
   SwarmReport report_;
-  std::optional<TableOwners> table_owners_;          // of one of announcers_
-  std::vector<AnnounceClient*> tracker_announcers_;  // of announcers_ too
   // Complete, and percent, as our own table knows it.
   std::optional<std::pair<bool, int>> own_entry_;
 };

@@ -4,7 +4,6 @@
 #include <vector>
 
 #include "node/announce_client.h"
-#include "node/hosted_swarm.h"
 
 namespace p2p::net {
 
@@ -18,7 +17,7 @@ struct LinkOwners {
   // with the link's they could push all of those aside that others of the link are announced at.
   std::vector<HostPort> more_trackers;
   std::vector<HostPort> seeders;
-  Secret tracker_psk, seeder_psk;
+  Secret tracker_psk;  // seeders are met with the swarm's secret
 };
 
 // Of `named` those whose owner_name() is not among `known`, each once, in their order.
@@ -28,8 +27,5 @@ std::vector<HostPort> new_trackers(const std::vector<HostPort>& known,
 // All of them, each once, the best owner of the swarm first.
 std::vector<OwnerAddress> rank_trackers(const SwarmId& swarm, const std::vector<HostPort>& trackers,
                                         const Secret& psk);
-
-// Announces the swarm at them.
-void announce_to_link(HostedSwarm& swarm, const LinkOwners& owners);
 
 }  // namespace p2p::net

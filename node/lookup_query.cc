@@ -16,11 +16,12 @@ namespace {
 
 class PeerLookup {
  public:
-  PeerLookup(SteppedLoop& loop, const QueryConfig& config, const SwarmId& swarm)
+  PeerLookup(SteppedLoop& loop, const QueryConfig& config, const SwarmId& swarm,
+             const Secret& owner_psk)
       : loop_(loop),
         config_(config),
         swarm_(swarm),
-        owner_psk_(config.keys.empty() ? open_tracker_key() : config.keys[0]),
+        owner_psk_(owner_psk),
         client_(loop.loop(), swarm) {}
 
   Status ask_members(std::vector<std::string>& warnings) {
@@ -115,15 +116,13 @@ class PeerLookup {
   std::size_t first_new_ = 0;
 };
 
-}  // namespace
-
-Result<LookupResult> look_up_peers(SteppedLoop& loop, const QueryConfig& config, const Link& link,
+Result<LookupResult> look_up_under(const std::optional<Secret>& cluster_key, SteppedLoop& loop,
+                                   const QueryConfig& config, const Link& link,
                                    const std::vector<HostPort>& host_trackers) {
-  P2P_ASSIGN(const Secret psk,
-             peer_secret(link, config.keys.empty() ? std::nullopt : std::optional(config.keys[0])));
+  P2P_ASSIGN(const Secret psk, peer_secret(link, cluster_key));
   LookupResult result;
   result.swarm = swarm_id_of(link.content, psk);
-  PeerLookup lookup(loop, config, result.swarm);
+  PeerLookup lookup(loop, config, result.swarm, cluster_key.value_or(open_tracker_key()));
   if (!config.join.empty() || !config.known.empty()) {
     if (const Status asked = lookup.ask_members(result.warnings); !asked) {
       const bool has_others =
@@ -139,6 +138,21 @@ Result<LookupResult> look_up_peers(SteppedLoop& loop, const QueryConfig& config,
   if (!lookup.has_owners() || (link.trackers.empty() && link.members.empty()))
     P2P_TRY(lookup.ask_seeders(link.seeders, psk));
   lookup.collect(result);
+  return result;
+}
+
+}  // namespace
+
+Result<LookupResult> look_up_peers(SteppedLoop& loop, const QueryConfig& config, const Link& link,
+                                   const std::vector<HostPort>& host_trackers) {
+  const Keyring& keys = config.keys;
+  if (keys.empty()) return look_up_under(std::nullopt, loop, config, link, host_trackers);
+  P2P_ASSIGN(LookupResult result, look_up_under(keys[0], loop, config, link, host_trackers));
+  // During a key rotation, the owners or the peers may know only another key.
+  for (std::size_t i = 1; i < keys.size() && result.peers.empty(); ++i) {
+    P2P_ASSIGN(LookupResult other, look_up_under(keys[i], loop, config, link, host_trackers));
+    if (!other.peers.empty()) result = std::move(other);
+  }
   return result;
 }
 

@@ -19,10 +19,11 @@ Node::Node(Loop& loop, TransportConfig config)
     : loop_(loop),
       random_(random_seed()),
       first_message_timeout_(config.timeouts.first_message),
-      cluster_psks_(config.accepted_psks),
-      transport_(loop, std::move(config), [this](const Event& event) { on_event(event); }),
+      transport_(loop, config, [this](const Event& event) { on_event(event); }),
       owners_(loop, transport_, random_.fork("owners"), transport_.max_connections() / 2),
-      silent_timer_(loop, [this] { close_silent(); }) {}
+      silent_timer_(loop, [this] { close_silent(); }) {
+  transport_.set_cluster_keys(std::move(config.accepted_psks));
+}
 
 void Node::answer_announces(tracker::OwnerConfig config, std::optional<StoreAddress> store) {
   owner_service_.emplace(loop_, transport_, config, random_.fork("owner"), std::move(store));
@@ -33,8 +34,14 @@ HostedSwarm& Node::host(SessionConfig config, SessionHandlers handlers) {
   const auto [place, added] = swarms_.try_emplace(id, loop_, transport_, owners_, std::move(config),
                                                   std::move(handlers), random_.fork(id.hex()));
   P2P_CHECK(added && swarms_.size() <= kMaxHostedSwarms + kMaxHostedBlobs);
+  add_served(place->second);
   accept_psks();
   return place->second;
+}
+
+void Node::add_served(HostedSwarm& swarm) {
+  for (const Secret& psk : swarm.session().psks())
+    served_[swarm.session().id_under(psk)] = {&swarm, psk};
 }
 
 void Node::drop(const SwarmId& swarm) {
@@ -48,7 +55,12 @@ void Node::drop(const SwarmId& swarm) {
     connection.closing = true;
     connection.swarm = nullptr;
   }
-  if (owner_service_) owner_service_->forget_self(swarm);
+  const SwarmSession& session = found->second.session();
+  for (const Secret& psk : session.psks()) {
+    const SwarmId id = session.id_under(psk);
+    served_.erase(id);
+    if (owner_service_) owner_service_->forget_self(id);
+  }
   swarms_.erase(found);  // and `swarm` with it, where that is the swarm's own id
   accept_psks();
 }
@@ -61,7 +73,6 @@ PayloadBytes Node::payload() const {
 
 Result<Endpoint> Node::join_cluster(GossipConfig config, std::uint16_t service_port) {
   P2P_CHECK(owner_service_ || config.observer);
-  table_psk_ = config.keys[0];
   GossipHandlers handlers;
   handlers.on_change = [this] {
     log_debug("members of the cluster: " + std::to_string(gossip_->membership().table().live()));
@@ -74,7 +85,7 @@ Result<Endpoint> Node::join_cluster(GossipConfig config, std::uint16_t service_p
 }
 
 void Node::rank_members() {
-  for (auto& [id, swarm] : swarms_) swarm.rank_members(table_psk_);
+  for (auto& [id, swarm] : swarms_) swarm.rank_members();
 }
 
 void Node::watch_addresses() {
@@ -102,10 +113,7 @@ void Node::on_moved(const std::vector<IpAddress>& addresses, bool any_gone) {
 
 void Node::announce(HostedSwarm& swarm, const LinkOwners& owners) {
   watch_addresses();
-  LinkOwners now = owners;
-  if (tracker_psk_) now.tracker_psk = *tracker_psk_;
-  announce_to_link(swarm, now);
-  if (gossip_) swarm.announce_to_table(swarm.announcer_config(), *gossip_, table_psk_);
+  swarm.announce(owners, gossip());
   swarm.refresh(owner_service());  // so that the first announce says how it stands
   swarm.tell_whether_alone();
 }
@@ -119,24 +127,23 @@ void Node::accept_psks() {
     if (known.emplace(reinterpret_cast<const char*>(bytes.data()), bytes.size()).second)
       accepted.push_back(psk);
   };
-  for (const Secret& psk : cluster_psks_) accept(psk);
-  for (const auto& [id, swarm] : swarms_) accept(swarm.psk());
+  for (const Secret& psk : transport_.cluster_keys().current()) accept(psk);
+  for (const auto& [id, served] : served_) accept(served.psk);
   transport_.set_accepted_psks(std::move(accepted));
 }
 
 void Node::set_cluster_keys(const Keyring& keys) {
-  cluster_psks_ = keys.secrets();
+  transport_.set_cluster_keys(keys.secrets());
+  if (gossip_) gossip_->set_keys(keys);
+  const std::map<SwarmId, Served> before = std::exchange(served_, {});
+  for (auto& [id, swarm] : swarms_) {
+    add_served(swarm);
+    swarm.on_keys_changed();
+  }
+  for (const auto& [id, served] : before)
+    if (owner_service_ && !served_.contains(id)) owner_service_->forget_self(id);
   accept_psks();
-  set_tracker_psk(keys.empty() ? open_tracker_key() : keys[0]);
-  if (!gossip_) return;
-  table_psk_ = keys[0];
-  gossip_->set_keys(keys);
-  rank_members();
-}
-
-void Node::set_tracker_psk(const Secret& psk) {
-  tracker_psk_ = psk;
-  for (auto& [id, swarm] : swarms_) swarm.set_tracker_psk(psk);
+  refresh_announcers();
 }
 
 void Node::refresh_announcers() {
@@ -203,10 +210,19 @@ void Node::on_received(ConnectionId id, const WireMessage& message) {
   hand_on(id, connection, message);
 }
 
+// A member keeps lists for the whole cluster, and the secret of a link opens only its own.
+bool Node::may_announce(const Secret& psk, const tracker::Message& message) const {
+  if (!gossip_ || transport_.cluster_keys().is_current(psk)) return true;
+  const auto found = served_.find(std::visit([](const auto& each) { return each.swarm; }, message));
+  return found != served_.end() && found->second.psk == psk;
+}
+
 void Node::hand_on(ConnectionId id, OpenConnection& connection, const WireMessage& message) {
   const Opened& from = connection.opened;
   if (const auto* announce = std::get_if<tracker::Message>(&message)) {
     if (connection.to_owner) return owners_.on_message(id, *announce);
+    if (!may_announce(from.psk, *announce))
+      return close(id, connection, "announces another swarm without a cluster key");
     if (owner_service_) {
       if (!std::exchange(connection.announces, true)) owner_service_->on_opened(id, from);
       return owner_service_->on_message(id, *announce);
@@ -239,16 +255,16 @@ bool Node::find_swarm(ConnectionId id, OpenConnection& connection, const peer::M
     return refuse({peer::ByeReason::kViolation, "a message before Join"}, "speaks before it joins");
   if (join->version != peer::kProtocolVersion)
     return refuse(other_version_bye(), "speaks another version");
-  const auto found = swarms_.find(join->swarm);
-  if (found == swarms_.end())
+  const auto found = served_.find(join->swarm);
+  if (found == served_.end())
     return refuse({peer::ByeReason::kNotServed, ""}, "asks for a content that is not here");
   // The cluster's keys open the table, which knows swarms by their ids alone; a content is for
   // those who have its own key.
-  if (found->second.psk() != connection.opened.psk) {
+  if (found->second.psk != connection.opened.psk) {
     close(id, connection, "has no key of the swarm");
     return false;
   }
-  connection.swarm = &found->second;
+  connection.swarm = found->second.swarm;
   return true;
 }
 

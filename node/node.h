@@ -19,8 +19,6 @@
 
 namespace p2p::net {
 
-struct LinkOwners;
-
 // Past their handshake: of a tracker or a member that holds no content, and of a member that does.
 inline constexpr std::size_t kMaxTrackerConnections = 50'000;
 inline constexpr std::size_t kMaxMemberConnections = 10'000;
@@ -47,6 +45,7 @@ TransportConfig transport_config(const PeerConfig& config);
 
 class Node {
  public:
+  // The accepted_psks of the config are its first cluster keys.
   Node(Loop& loop, TransportConfig config);
 
   // At most once, before or after connections come in.
@@ -67,11 +66,9 @@ class Node {
   // Announces the swarm at the owners of its link, and, after join_cluster(), at the members that
   // the hash table names, as they come and go. Once for each swarm.
   void announce(HostedSwarm& swarm, const LinkOwners& owners);
-  // Accepted from now on in place of the transport's config: of members, and of those who announce.
-  // Members and trackers are dialled with the first. Without any, trackers are open ones.
+  // Not empty. Every swarm that was hosted with a cluster key is served and announced under these
+  // from now on, and connections under a removed key are closed.
   void set_cluster_keys(const Keyring& keys);
-  // Trackers are dialled with it from now on, in place of LinkOwners::tracker_psk.
-  void set_tracker_psk(const Secret& psk);
   GossipService* gossip() { return gossip_ ? &*gossip_ : nullptr; }
   const GossipService* gossip() const { return gossip_ ? &*gossip_ : nullptr; }
 
@@ -99,6 +96,14 @@ class Node {
     bool closing = false;
   };
 
+  // A swarm under one of its secrets.
+  struct Served {
+    HostedSwarm* swarm;
+    Secret psk;
+  };
+
+  void add_served(HostedSwarm& swarm);
+  bool may_announce(const Secret& psk, const tracker::Message& message) const;
   void on_event(const Event& event);
   void on_opened(ConnectionId id, const Opened& opened);
   void on_received(ConnectionId id, const WireMessage& message);
@@ -116,14 +121,12 @@ class Node {
   Loop& loop_;
   Random random_;
   Duration first_message_timeout_;
-  std::vector<Secret> cluster_psks_;  // accepted beside the swarms' own
   Transport transport_;
   std::optional<OwnerService> owner_service_;
   std::optional<GossipService> gossip_;
-  Secret table_psk_;
-  std::optional<Secret> tracker_psk_;  // once it was set
   OwnerConnections owners_;
   std::map<SwarmId, HostedSwarm> swarms_;  // which stay where they are
+  std::map<SwarmId, Served> served_;       // by the ids that peers use now
   PayloadBytes payload_of_dropped_;
   absl::flat_hash_map<ConnectionId, OpenConnection> opened_;
   std::deque<std::pair<Time, ConnectionId>> unheard_;  // in the order of their deadlines

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
+#include "crypto/digest.h"
 #include "net/log.h"
 
 namespace p2p::net {
@@ -89,6 +90,10 @@ SwarmSession::SwarmSession(Loop& loop, Transport& transport, SessionConfig confi
       [this](ConnectionId id) { return swarm_ && swarm_->is_busy_with(id, Loop::now()); });
   if (config_.may_read_origin)
     turn_.emplace(transport.self(), *config_.may_read_origin, Loop::now());
+}
+
+SwarmId SwarmSession::id_under(const Secret& psk) const {
+  return psk == config_.psk ? config_.swarm : swarm_id_of(config_.content, psk);
 }
 
 void SwarmSession::add_candidates(const std::vector<Endpoint>& endpoints, bool lasting) {
@@ -258,7 +263,7 @@ void SwarmSession::on_opened(ConnectionId id, const Opened& opened) {
   if (dial == dials_.end()) return;
   neighbours_.emplace(id, Neighbour{opened, dial->second});
   dials_.erase(dial);
-  send(id, our_join());
+  send(id, our_join(opened));
   // In the same breath, which spares a round trip: who does not admit us does not read it.
   if (!swarm_) manifest_fetch_.on_connected(id, Loop::now());
   drain();
@@ -319,8 +324,9 @@ void SwarmSession::on_early(ConnectionId id, Neighbour& neighbour, const peer::M
 void SwarmSession::on_join(ConnectionId id, Neighbour& neighbour, const peer::Join& join) {
   if (neighbour.joined) return say_bye(id, {peer::ByeReason::kViolation, "a second Join"});
   if (join.version != peer::kProtocolVersion) return say_bye(id, other_version_bye());
-  if (join.swarm != config_.swarm) return say_bye(id, {peer::ByeReason::kNotServed, ""});
-  if (!neighbour.dialled) send(id, our_join());
+  if (join.swarm != id_under(neighbour.opened.psk))
+    return say_bye(id, {peer::ByeReason::kNotServed, ""});
+  if (!neighbour.dialled) send(id, our_join(neighbour.opened));
   std::optional<Endpoint> listens = neighbour.dialled;
   if (!listens && join.port != 0) listens = Endpoint{neighbour.opened.remote.address, join.port};
   if (!book_.on_joined(id, neighbour.opened.peer, neighbour.dialled, listens, join.zone,
@@ -353,6 +359,17 @@ void SwarmSession::give_up_dial(ConnectionId id, const Endpoint& where, bool for
   if (!swarm_) manifest_fetch_.on_disconnected(id, now);
 }
 
+// Released versions accept all their cluster keys in the handshake, but serve a content under only
+// one. False: no key is left to try.
+bool SwarmSession::redial_with_next_key(ConnectionId id, const Neighbour& neighbour) {
+  const std::vector<Secret> keys = psks();
+  auto next = std::ranges::find(keys, neighbour.opened.psk);
+  if (next == keys.end() || ++next == keys.end()) return false;
+  if (!swarm_) manifest_fetch_.on_disconnected(id, Loop::now());
+  dials_[transport_.dial_with_any(*neighbour.dialled, {next, keys.end()})] = *neighbour.dialled;
+  return true;
+}
+
 void SwarmSession::on_bye(ConnectionId id, Neighbour& neighbour, const peer::Bye& bye) {
   std::string text = absl::StrCat(who(id), " ", std::string(text_of_bye(bye.reason)));
   if (!bye.text.empty()) absl::StrAppend(&text, " (", bye.text, ")");
@@ -361,7 +378,8 @@ void SwarmSession::on_bye(ConnectionId id, Neighbour& neighbour, const peer::Bye
   const bool never_again = bye.reason == peer::ByeReason::kNotServed ||
                            bye.reason == peer::ByeReason::kSelf ||
                            bye.reason == peer::ByeReason::kVersion;
-  if (neighbour.dialled && !neighbour.joined)
+  if (neighbour.dialled && !neighbour.joined &&
+      !(bye.reason == peer::ByeReason::kNotServed && redial_with_next_key(id, neighbour)))
     give_up_dial(id, *neighbour.dialled, never_again, Loop::now());
   if (neighbour.joined) leave_cores(id, Loop::now());
   neighbour.closing = true;
@@ -554,7 +572,7 @@ bool SwarmSession::drain_book() {
   while (auto action = book_.poll_action()) {
     any = true;
     if (auto* dial = std::get_if<peer::Dial>(&*action)) {
-      dials_[transport_.dial(dial->endpoint, config_.psk)] = dial->endpoint;
+      dials_[transport_.dial_with_any(dial->endpoint, psks())] = dial->endpoint;
     } else if (auto* close = std::get_if<peer::Close>(&*action)) {
       if (!close->known.empty()) send(close->connection, peer::Peers{std::move(close->known)});
       say_bye(close->connection, std::move(close->bye));

@@ -23,8 +23,8 @@ namespace p2p::net {
 
 struct SessionConfig {
   ContentId content;
-  SwarmId swarm;
-  Secret psk;
+  SwarmId swarm;                  // under `psk`
+  Secret psk;                     // a cluster key stands for all cluster keys, as they change
   std::uint16_t listen_port = 0;  // 0: we do not listen
   // How others reach this host, for those who are announced to; empty: as it knows itself.
   std::vector<Endpoint> advertised;
@@ -79,6 +79,10 @@ class SwarmSession {
   // right away.
   SwarmSession(Loop& loop, Transport& transport, SessionConfig config, SessionHandlers handlers,
                Random random);
+
+  // The secrets that admit a peer now. The swarm has another id under each.
+  std::vector<Secret> psks() const { return transport_.cluster_keys().equivalents(config_.psk); }
+  SwarmId id_under(const Secret& psk) const;
 
   void add_candidates(const std::vector<Endpoint>& endpoints, bool lasting);
   // As Swarm::set_reading(); holds from start() on, also where it is called before.
@@ -159,11 +163,12 @@ class SwarmSession {
     peer::Swarm::Progress progress;
   };
 
-  peer::Join our_join() const {
-    return {peer::kProtocolVersion, config_.swarm, config_.listen_port, config_.book.zone};
+  peer::Join our_join(const Opened& to) const {
+    return {peer::kProtocolVersion, id_under(to.psk), config_.listen_port, config_.book.zone};
   }
   void on_join(ConnectionId id, Neighbour& neighbour, const peer::Join& join);
   void on_bye(ConnectionId id, Neighbour& neighbour, const peer::Bye& bye);
+  bool redial_with_next_key(ConnectionId id, const Neighbour& neighbour);
   void give_up_dial(ConnectionId id, const Endpoint& where, bool for_good, Time now);
   void on_early(ConnectionId id, Neighbour& neighbour, const peer::Message& message);
   static Fetcher shown(const Neighbour& neighbour);

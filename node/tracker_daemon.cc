@@ -59,7 +59,7 @@ Result<Endpoint> TrackerDaemon::start() {
 void TrackerDaemon::set_cluster_keys(const Keyring& keys) {
   P2P_CHECK(keys.empty() == config_.cluster_keys.empty());
   config_.cluster_keys = keys;
-  if (node_) node_->transport().set_accepted_psks(psks_of(keys));
+  if (node_ && !keys.empty()) node_->set_cluster_keys(keys);
 }
 
 void TrackerDaemon::run() {

@@ -37,7 +37,7 @@ class TrackerDaemon {
   std::optional<Endpoint> http() const {
     return http_ ? std::optional(http_->local()) : std::nullopt;
   }
-  // From now on holders of these may connect. Who is connected stays. A closed tracker stays
+  // From now on holders of these may connect; others are cut off. A closed tracker stays
   // closed and an open one open: neither ring is empty, or both.
   void set_cluster_keys(const Keyring& keys);
   // Runs the loop until stop().

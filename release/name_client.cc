@@ -34,6 +34,7 @@ NameClient::NameClient(net::Loop& loop, Keyring keys, SessionRequest request, Se
       transport_(loop, net::short_messages(), [this](const net::Event& event) { on_event(event); }),
       connections_(loop, transport_, Random(random_seed()), kMaxConnections),
       discovery_timer_(loop, [this] { discover_owners(); }) {
+  transport_.set_cluster_keys(keys_.secrets());
   if (!request_.link.trackers.empty())
     announce_at(request_.link.trackers, request_.follows ? net::kTrackerSpread : 0);
   if (!request_.link.members.empty()) join_cluster();
@@ -109,6 +110,7 @@ void NameClient::discover_owners() {
 
 void NameClient::set_keys(const Keyring& keys) {
   keys_ = keys;
+  transport_.set_cluster_keys(keys.secrets());
   for (net::AnnounceClient& client : clients_) client.set_psk(psk());
   if (!gossip_ || keys.empty()) return;
   gossip_->set_keys(keys);

@@ -23,7 +23,8 @@ struct Holding {
 
   ContentId content;
   State state = State::kWanted;
-  // Whom the content is closed by: the secret of its link, or the cluster's key of that time.
+  // Whom the content is closed by: the secret of its link, or the first cluster key. A saved
+  // cluster key is only for released versions: follow_keys() replaces it.
   Secret psk;
   bool has_link_secret = true;                       // else psk is the cluster's
   std::vector<HostPort> trackers, seeders, members;  // of its link

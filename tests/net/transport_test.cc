@@ -110,6 +110,41 @@ TEST_CASE("the accepted secrets may change while it listens, who is connected st
   }
 }
 
+TEST_CASE("a dial falls back to another cluster key, and ends when either side removes that key") {
+  init_crypto();
+  for (const bool at_server : {false, true}) {
+    Pair pair;
+    const Secret fresh = Secret::random();
+    Transport server(pair.loop, Pair::config({pair.psk}),
+                     [&](const Event& event) { pair.note(pair.server_events, event); });
+    REQUIRE(server.listen(kAnyPort).has_value());
+    server.set_cluster_keys({pair.psk});
+    pair.client.set_cluster_keys({fresh, pair.psk});
+    const ConnectionId id = pair.client.dial(server.local(), fresh);
+    pair.run_until(
+        [&] { return find<Opened>(pair.client_events) && find<Opened>(pair.server_events); });
+    CHECK(find<Closed>(pair.client_events) == nullptr);
+    CHECK((find<Opened>(pair.client_events)->psk == pair.psk));
+    (at_server ? server : pair.client).set_cluster_keys({fresh});
+    pair.client.send(id, peer::Message(peer::Request{5}));
+    pair.run_until([&] { return find<Closed>(pair.client_events) != nullptr; });
+    CHECK(find<Received>(pair.server_events) == nullptr);
+  }
+}
+
+TEST_CASE("a handshake that completes after its cluster key was removed opens nothing") {
+  init_crypto();
+  Pair pair;
+  Transport server(pair.loop, Pair::config({pair.psk}),
+                   [&](const Event& event) { pair.note(pair.server_events, event); });
+  REQUIRE(server.listen(kAnyPort).has_value());
+  server.set_cluster_keys({pair.psk});
+  pair.client.dial(server.local(), pair.psk);
+  server.set_cluster_keys({Secret::random()});
+  pair.run_until([&] { return find<Closed>(pair.server_events) != nullptr; });
+  CHECK(find<Opened>(pair.server_events) == nullptr);
+}
+
 TEST_CASE("a dial to a port where nobody listens ends as unreachable and names the address") {
   init_crypto();
   Pair pair;

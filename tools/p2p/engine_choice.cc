@@ -25,6 +25,7 @@ class WatchedEngine : public engine::LocalEngine {
                 std::unique_ptr<net::KeyFileWatch> keys)
       : LocalEngine(loop, std::move(config)), keys_(std::move(keys)) {
     keys_->set_on_change([this](const Keyring& ring) { network().set_cluster_keys(ring); });
+    keys_->set_on_problem([this](const std::string& why) { network().set_key_file_problem(why); });
   }
 
  private:

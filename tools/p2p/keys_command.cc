@@ -81,8 +81,8 @@ void add_keys(CommandSpec& app, Run& run) {
       ->add_option(
           "KEY", options->key,
           "The key; `-`: from stdin, as one that starts with '-' must be. Without KEY one is made");
-  add_edit(*keys, run, "use", "Put a key of the file to use: what we send is sealed with it",
-           use_key, options)
+  add_edit(*keys, run, "use", "Put a key of the file to use: connections try it first", use_key,
+           options)
       ->add_option("KEY", options->key, "Its name")
       ->required();
   add_edit(*keys, run, "remove", "Remove a key that is not in use", remove_key, options)

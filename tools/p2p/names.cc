@@ -20,6 +20,7 @@ class KeyFileNameClient : public release::NameClient {
                     release::SessionRequest request, release::SessionEvents events)
       : NameClient(loop, keys, std::move(request), std::move(events)), watch_(loop, key_file) {
     watch_.set_on_change([this](const Keyring& changed) { set_keys(changed); });
+    watch_.catch_up(keys);
   }
 
  private:

@@ -85,9 +85,11 @@ Result<int> serve(const SeedOptions& options, engine::SeedConfig config,
   config.on_fetcher_gone = [&](const net::Fetcher& fetcher, bool complete) {
     shown.on_fetcher_gone(fetcher, complete);
   };
+  const Keyring keys_before_scan = config.network.cluster_keys;
   engine::Seed seeder(loop, std::move(config));
   P2P_ASSIGN(const Link link, seeder.start());
   keys.set_on_change([&](const Keyring& ring) { seeder.set_cluster_keys(ring); });
+  keys.catch_up(keys_before_scan);
   started(seeder.port());
   // Nobody could fetch by a link that nobody has; who gives --link has one.
   if (options.on_link) {

@@ -3,10 +3,12 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
+#include "absl/strings/str_join.h"
 #include "agent/json_line.h"
 #include "base/exit_code.h"
 #include "base/units.h"
 #include "content/pasted_link.h"
+#include "net/log.h"
 #include "net/terminal_text.h"
 #include "tools/p2p/agent_answer.h"
 #include "tools/p2p/commands.h"
@@ -65,12 +67,26 @@ void print_contents(const nlohmann::json& contents) {
                          net::terminal_text(problem), "\n"));
 }
 
+// Empty for an open cluster, and for an agent of an older version.
+std::vector<std::string> key_names(const nlohmann::json& status) {
+  return status.value("cluster_keys", std::vector<std::string>());
+}
+
+void print_open_contents(const nlohmann::json& contents) {
+  for (const nlohmann::json& content : contents)
+    if (content.value("open", false))
+      print(absl::StrCat(content.at("id").get<std::string>().substr(0, 12),
+                         ": open: its link works without the cluster key. To close it, seed it "
+                         "again, or fetch it by the link without '#' and the secret\n"));
+}
+
 Result<int> list_contents(const StoreOptions& options) {
   P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
   P2P_ASSIGN(const nlohmann::json answer, agent.ask({{"op", "list"}}));
   const nlohmann::json& contents = answer.at("contents");
   if (!options.json) {
     print_contents(contents);
+    if (!key_names(agent.status()).empty()) print_open_contents(contents);
     return kOk;
   }
   for (const nlohmann::json& content : contents) print(agent::json_line(content) + "\n");
@@ -101,6 +117,11 @@ Result<int> show_status(const StoreOptions& options) {
   if (answer.contains("sent_bytes")) print(absl::StrCat("sent       ", bytes("sent_bytes"), "\n"));
   for (const auto& address : answer.at("addresses"))
     print(absl::StrCat("peers      at ", address.get<std::string>(), "\n"));
+  if (const auto keys = key_names(answer); !keys.empty())
+    print(absl::StrCat("keys       ", absl::StrJoin(keys, " "), "\n"));
+  if (const std::string problem = answer.value("key_file_problem", ""); !problem.empty())
+    print(absl::StrCat(
+        "key file   unusable, so the keys stay as they were: ", net::terminal_text(problem), "\n"));
   print(absl::StrCat("process    ", agent::json_line(answer.at("pid")),
                      answer.at("stopping").get<bool>() ? ", stopping" : "", "\n"));
   return kOk;
@@ -139,7 +160,10 @@ Result<int> unpin_contents(const StoreOptions& options) {
   return for_each(options, "unpin", [](const auto&) {});
 }
 Result<int> remove_contents(const StoreOptions& options) {
-  return for_each(options, "rm", [](const auto&) {});
+  return for_each(options, "rm", [](const nlohmann::json& answer) {
+    if (const std::string pinned = answer.value("pinned_content", ""); !pinned.empty())
+      net::log_warn("removed " + pinned + ", which was pinned");
+  });
 }
 Result<int> print_links(const StoreOptions& options) {
   return for_each(options, "link", [](const nlohmann::json& answer) {
