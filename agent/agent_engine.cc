@@ -13,6 +13,7 @@
 #include "agent/read_channel.h"
 #include "base/hex_id.h"
 #include "engine/lifetime.h"
+#include "engine/unmatched_patterns.h"
 #include "net/line_server.h"
 #include "os/private_file.h"
 
@@ -175,6 +176,7 @@ class RemoteHandle : public engine::Handle {
     manifest_ = std::make_shared<const Manifest>(*std::move(manifest));
     if (!request_.part.empty()) {
       P2P_ASSIGN(part_, choose_part(*manifest_, request_.part));
+      engine::warn_of_unmatched_patterns(*manifest_, request_.part);
     }
     emit(std::exchange(events_.on_open, nullptr));
     if (is_ready_) finish();

@@ -29,6 +29,7 @@ add_library(p2p_engine STATIC
   stream.cc
   transfer.cc
   trust.cc
+  unmatched_patterns.cc
   url_resolver.cc
 )
 target_link_libraries(p2p_engine PUBLIC p2p_node PRIVATE nlohmann_json::nlohmann_json)

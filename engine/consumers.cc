@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "crypto/digest.h"
+#include "engine/unmatched_patterns.h"
 
 namespace p2p::engine {
 namespace {
@@ -93,6 +94,7 @@ void Consumers::apply_manifest(bool selects_chunks) {
         consumer->fail(part.error());
         continue;
       }
+      warn_of_unmatched_patterns(*entry_.manifest, request.part);
       if (selects_chunks && !part->all())
         consumer->chunks = missing_chunks(*entry_.manifest, *part, request.present);
       consumer->part = *std::move(part);

@@ -8,6 +8,8 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
 #include "base/plain_text.h"
 #include "os/private_file.h"
@@ -22,12 +24,25 @@ constexpr const char* kRootHead = "p2p publisher root 1";
 // Maps the first word of each line to the rest.
 using Fields = std::map<std::string, std::string>;
 
+// Editors and secret stores change line endings and blanks, and people add comments. Returns the
+// other lines, with single spaces between their words.
+std::vector<std::string> significant_lines(const std::string& text) {
+  const std::string spaced = absl::StrReplaceAll(text, {{"\u00a0", " "}});
+  std::vector<std::string> lines;
+  for (const absl::string_view line : absl::StrSplit(spaced, absl::ByAnyChar("\r\n"))) {
+    const std::vector<std::string> words =
+        absl::StrSplit(line.substr(0, line.find('#')), absl::ByAnyChar(" \t"), absl::SkipEmpty());
+    if (!words.empty()) lines.push_back(absl::StrJoin(words, " "));
+  }
+  return lines;
+}
+
 Result<Fields> read_fields(const std::filesystem::path& path, const char* head) {
   P2P_ASSIGN(const std::string text, read_whole_file(path, kMaxBytes));
   P2P_ASSIGN(const std::string plain, plain_text(text));
   Fields fields;
-  std::vector<std::string> lines = absl::StrSplit(plain, '\n');
-  if (lines.front() != head)
+  const std::vector<std::string> lines = significant_lines(plain);
+  if (lines.empty() || lines.front() != head)
     return Error{ErrorCode::kUsage,
                  absl::StrCat(path.string(),
                               " is not what `p2p keygen --publisher` writes: it does "

@@ -15,7 +15,7 @@
 #include "tools/p2p/deploy_options.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/fetch_progress.h"
-#include "tools/p2p/parser/command_line.h"
+#include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {
@@ -82,6 +82,7 @@ class DeployRun {
       return engine_.get();
     };
     may_linger_ = !backend.uses_agent;
+    if (!may_linger_) warn_of_no_effect("--linger", "with an agent, which goes on seeding");
     deployment_.emplace(loop_, folder_, backend, std::move(how), events("released "));
     deployment_->install(link);
     return run();
@@ -163,9 +164,6 @@ Result<int> deploy(const DeployCommandOptions& options) {
   std::error_code failure;
   const release::ReleasesFolder folder(std::filesystem::absolute(options.folder, failure));
   if (failure) return system_error("find", options.folder, failure.value());
-  for (const char* flag : {"--json", "--keep", "--then"})
-    if (origin_of(flag) == flag && (options.action == "status" || options.action == "path"))
-      net::log_warn(absl::StrCat(flag, " has no effect on ", options.action));
   if (options.action == "status") {
     if (!options.link.empty()) return Error{ErrorCode::kUsage, "status takes no link"};
     P2P_TRY(print_history(folder));

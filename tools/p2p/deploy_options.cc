@@ -7,6 +7,7 @@
 #include "net/log.h"
 #include "net/stepped_loop.h"
 #include "os/child_process.h"
+#include "tools/p2p/flag_warnings.h"
 
 namespace p2p::cli {
 namespace {
@@ -33,6 +34,7 @@ Result<release::Backend> try_backend(const InstallOptions& options) {
     backend.agent.reset();
   }
   backend.uses_agent = backend.agent.has_value();
+  if (!backend.uses_agent) warn_of_no_effect("--copy", "without an agent");
   if (backend.uses_agent) {
     P2P_ASSIGN(backend.trackers, parse_trackers(options.trackers));
   } else if (auto bypassed = require_agent(options.agent)) {

@@ -19,6 +19,7 @@
 #include "tools/p2p/commands.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/fetch_progress.h"
+#include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/standard_streams.h"
 
@@ -163,10 +164,12 @@ class FetchRun {
       return end({});
     if (options_.linger_seconds.value_or(0) <= 0)
       return end({}, options_.linger_seconds ? Duration::zero() : kCourtesy);
-    net::log_info(job_.agent ? "--linger is not needed: the agent goes on seeding"
-                             : "seeding for those who are still fetching; stop with Ctrl-C");
-    job_.agent ? end({})
-               : linger_timer_.arm(net::Loop::now() + from_seconds(*options_.linger_seconds));
+    if (job_.agent) {
+      warn_of_no_effect("--linger", "with an agent, which goes on seeding");
+      return end({});
+    }
+    net::log_info("seeding for those who are still fetching; stop with Ctrl-C");
+    linger_timer_.arm(net::Loop::now() + from_seconds(*options_.linger_seconds));
   }
 
   void end(const Status& outcome, Duration drain = Duration::zero()) {
@@ -229,10 +232,7 @@ Result<int> fetch(const FetchOptions& options) {
                                                                          : AgentUse::kIfRunning;
   if (options.store_only || options.detach || options.pin) use = AgentUse::kRequired;
   P2P_ASSIGN(Job job, plan_job(options.source, request, options, use));
-  if (origin_of("--copy") == "--copy" && !(job.agent && request.target))
-    net::log_info("--copy has no effect: nothing is copied out of an agent's store");
-  if (origin_of("--overwrite") == "--overwrite" && !request.target)
-    net::log_info("--overwrite has no effect: nothing is written to a path");
+  if (request.target && !job.agent) warn_of_no_effect("--copy", "without an agent");
   for (;;) {
     FetchRun fetching(options, job);
     const Status fetched = fetching.run();
@@ -298,8 +298,8 @@ void add_fetch(CommandSpec& app, Run& run) {
   command
       ->add_enum("--copy", options->copy,
                  "How it comes out of the agent's store: clone (needs a file system that can), "
-                 "link (hard links: read-only, shared with the store), copy, or auto: the first "
-                 "of these that can be done",
+                 "link (hard links: read-only, shared with the store), copy, or auto: a clone if "
+                 "possible, else a copy",
                  {{"auto", CopyMode::kAuto},
                   {"clone", CopyMode::kClone},
                   {"copy", CopyMode::kCopy},

@@ -14,6 +14,7 @@
 #include "content/pasted_link.h"
 #include "content/peer_secret.h"
 #include "crypto/digest.h"
+#include "engine/unmatched_patterns.h"
 #include "net/log.h"
 #include "node/url_blob.h"
 #include "storage/part_record.h"
@@ -21,6 +22,7 @@
 #include "tools/p2p/commands.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/fetch_progress.h"
+#include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/progress_line.h"
 #include "tools/p2p/standard_streams.h"
 
@@ -108,6 +110,7 @@ Status print_manifest(const Manifest& manifest, const ContentId& content,
                       const InspectOptions& options, const std::optional<SwarmId>& swarm = {}) {
   const Layout layout = manifest.layout();
   P2P_ASSIGN(const Part part, choose_part(manifest, options.part));
+  engine::warn_of_unmatched_patterns(manifest, options.part);
   if (options.json) {
     nlohmann::json json = {
         {"content", content.hex()},          {"name", manifest.name},
@@ -153,6 +156,7 @@ std::optional<SwarmId> swarm_of(const Link& link, const InspectOptions& options)
 }
 
 Result<int> inspect_path(const InspectOptions& options) {
+  for (const char* flag : {"--cluster-key", "--patience"}) warn_of_no_effect(flag, "on a path");
   ProgressLine line;
   P2P_ASSIGN(const ScanOptions how, scan_options(line, options.chunk_size));
   P2P_ASSIGN(const Scan scanned, scan_path(options.subject, how));
@@ -164,6 +168,7 @@ Result<int> inspect_path(const InspectOptions& options) {
 }
 
 Result<int> inspect_link(const InspectOptions& options) {
+  warn_of_no_effect("--chunk-size", "on a link");
   P2P_ASSIGN(const Subject subject, subject_of(options));
   const Link& link = subject.link;
   if (!options.json) {

@@ -11,6 +11,7 @@
 #include "net/log.h"
 #include "node/node.h"
 #include "tools/p2p/commands.h"
+#include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/process.h"
 #include "tools/p2p/standard_streams.h"
@@ -93,13 +94,20 @@ struct Program {
 
 Words typed;
 
+constexpr FlagChecks kFlagChecks{unrelated_variable, flag_warning};
+
 int run_command_line() {
   Program program;
   if (typed.empty()) {
     print(Parser(program.app, {}).help());
     return kUsage;
   }
-  const auto asked = read_command_line(program.app, typed);
+  const auto asked = read_command_line(program.app, typed, kFlagChecks);
+  if (!asked && origins().logs_json) {
+    net::set_log_format(net::LogFormat::kJson);
+    net::log_error(asked.error().message);
+    return kUsage;
+  }
   if (!asked) {
     // Such a message may have lines of its own.
     std::istringstream lines("p2p: " + asked.error().message +
@@ -123,7 +131,7 @@ int run_command_line() {
 
 Status parse_command_line_again() {
   Program program;
-  P2P_TRY(read_command_line(program.app, typed));
+  P2P_TRY(read_command_line(program.app, typed, kFlagChecks));
   return {};
 }
 

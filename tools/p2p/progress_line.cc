@@ -26,7 +26,8 @@ std::size_t terminal_columns() {
 
 }  // namespace
 
-ProgressLine::ProgressLine() : enabled_(isatty(STDERR_FILENO) == 1) {
+ProgressLine::ProgressLine()
+    : enabled_(isatty(STDERR_FILENO) == 1 && net::log_format() == net::LogFormat::kText) {
   current = this;
   net::set_before_log_line([] {
     if (current) current->wipe();

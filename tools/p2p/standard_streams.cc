@@ -76,6 +76,7 @@ void occupy_closed_streams() {
 }
 
 void tell(std::string_view line) {
+  if (net::log_format() == net::LogFormat::kJson) return net::log_info(std::string(line));
   std::fprintf(stderr, "%s\n", net::terminal_text(redact_secrets(line)).c_str());
 }
 

@@ -86,12 +86,32 @@ bool takes_value(const CommandSpec& app, const std::string& flag) {
                      [&](const CommandSpec& each) { return takes_value(each, flag); });
 }
 
-// "--zone=" has an empty value; the parser would take the next word for it.
+bool is_switch(const CommandSpec& app, const std::string& flag) {
+  if (const FlagSpec* option = app.find_flag(flag)) return !option->takes_value();
+  return std::any_of(app.subcommands.begin(), app.subcommands.end(),
+                     [&](const CommandSpec& each) { return is_switch(each, flag); });
+}
+
+// An empty value is what a script or a template leaves of an unset variable.
+void warn_of_empty_switch(const std::string& name) {
+  last_read().origins.warnings.push_back(name +
+                                         " has an empty value and is ignored; write true or false");
+}
+
+// "--zone=" has an empty value; the parser would take the next word for it. It would also take
+// "--overwrite=" for true.
 Words with_empty_values(const CommandSpec& app, const Words& words) {
   Words all;
   for (const std::string& word : words) {
     const std::string flag = word.substr(0, word.size() - (word.empty() ? 0 : 1));
-    const bool empty = absl::StartsWith(word, "--") && word.back() == '=' && takes_value(app, flag);
+    const bool lacks_value =
+        absl::StartsWith(word, "--") && word.back() == '=' && std::ranges::count(all, "--") == 0;
+    const bool empty = lacks_value && takes_value(app, flag);
+    if (lacks_value && !empty && is_switch(app, flag) &&
+        (all.empty() || !all.back().starts_with("--") || !takes_value(app, all.back()))) {
+      warn_of_empty_switch(flag);
+      continue;
+    }
     all.push_back(empty ? flag : word);
     if (empty) all.emplace_back();
   }
@@ -208,6 +228,11 @@ Result<Found> find_settings(const CommandSpec& app, const ConfigFile& file) {
     if (!option)
       return usage_error(absl::StrCat(where, "there is no flag ", absl::StrJoin(setting.path, "."),
                                       on_next_line(did_you_mean(name, names_in(*at)))));
+    if (!option->takes_value() && !setting.values.empty() &&
+        absl::StripAsciiWhitespace(setting.values.back()).empty()) {
+      warn_of_empty_switch(absl::StrCat(file.line(setting.line), ": ", name));
+      continue;
+    }
     const auto [place, is_new] = found.emplace(option, setting);
     Setting& first = place->second;
     if (!is_new && setting.goes_on && option->repeats())
@@ -234,21 +259,18 @@ void warn_of_odd_lines(const ConfigFile& file) {
                    "a flag alone is `name = true`"));
 }
 
-Status give(Parser& parser, const FlagSpec& flag, const Setting& setting,
-            const std::string& where) {
+void give(Parser& parser, const FlagSpec& flag, const Setting& setting) {
   // An empty list sets nothing. For the key it must be an error, or the cluster would be open.
   if (setting.values.empty() && flag.name == "--cluster-key") parser.add_value(flag, "");
-  if (setting.values.empty()) return {};
+  if (setting.values.empty()) return;
   if (!flag.takes_value()) {
-    if (!parser.add_switch(flag, setting.values.back()))
-      return usage_error(absl::StrCat(where, ": ", setting.path.back(), " is true or false"));
+    parser.add_value(flag, setting.values.back());
   } else if (flag.repeats()) {
     for (const std::string& value : setting.values) parser.add_value(flag, value);
   } else {
     // An unquoted value was split into words.
     parser.add_value(flag, absl::StrJoin(setting.values, " "));
   }
-  return {};
 }
 
 // ---- all three ----
@@ -291,15 +313,15 @@ Result<Found> fill_from_file(Parser& parser, const ConfigFile& file, const Chain
             absl::StrCat(setting->second.path.back(), " in ", where));
         continue;
       }
-      P2P_TRY(give(parser, flag, setting->second, where));
+      give(parser, flag, setting->second);
       last_read().places[flag.name] = where;
     }
   return found;
 }
 
 // Whether the flag got a value; see FlagSpec::inherits().
-Result<bool> inherit(Parser& parser, const CommandSpec& app, const std::optional<ConfigFile>& file,
-                     const Found& found, const UnsetFlag& unset) {
+bool inherit(Parser& parser, const CommandSpec& app, const std::optional<ConfigFile>& file,
+             const Found& found, const UnsetFlag& unset) {
   const FlagSpec& flag = *unset.flag;
   if (flag.inherited_from.empty() || !variable(own_name(unset.command, flag.variable)).empty())
     return false;
@@ -308,7 +330,7 @@ Result<bool> inherit(Parser& parser, const CommandSpec& app, const std::optional
     std::string place = own_name(command, flag.variable);
     if (setting != found.end()) {
       place = file->line(setting->second.line);
-      P2P_TRY(give(parser, flag, setting->second, place));
+      give(parser, flag, setting->second);
     } else if (const std::string value = variable(place); !value.empty()) {
       parser.add_value(flag, value);
     } else {
@@ -321,20 +343,36 @@ Result<bool> inherit(Parser& parser, const CommandSpec& app, const std::optional
   return false;
 }
 
-void fill_from_environment(Parser& parser, const Parser& typed, const CommandSpec& innermost,
-                           const std::vector<UnsetFlag>& unset) {
-  const GivenFlags given = [&](const std::string& name) -> std::string {
-    const FlagSpec* flag = innermost.find_flag(name);
-    for (const Parser* source : {&typed, &std::as_const(parser)})
-      if (flag && !source->values(*flag).empty()) return source->values(*flag).back();
-    return "";
-  };
+std::string given_value(const Parser& typed, const Parser& filled, const Chain& chosen,
+                        const std::string& name) {
+  for (const CommandSpec* command : chosen) {
+    const FlagSpec* flag = command->find_flag(name);
+    for (const Parser* source : {&typed, &filled}) {
+      if (!flag || source->values(*flag).empty()) continue;
+      const std::string& value = source->values(*flag).back();
+      return flag->takes_value() || parse_switch(value).value_or(true) ? value : "";
+    }
+  }
+  return "";
+}
+
+void fill_from_environment(Parser& parser, const std::vector<UnsetFlag>& unset,
+                           const GivenFlags& given, const FlagChecks& checks) {
   for (int dependency = 0; dependency < kDependencies; ++dependency)
     for (const auto& [flag, command] : unset) {
       if (flag->variable.empty() || dependency_of(command, flag->name) != dependency) continue;
       const auto value = value_of_variable(command, flag->name, flag->variable, given);
       if (!value) continue;
       remember_secrets(value->text);
+      const std::string unrelated =
+          value->name == flag->variable
+              ? checks.unrelated_variable(command, flag->name, value->text, given)
+              : "";
+      if (!unrelated.empty()) {
+        last_read().origins.warnings.push_back(
+            absl::StrCat(value->name, " is ignored: ", unrelated));
+        continue;
+      }
       parser.add_value(*flag, value->text);
       last_read().places[flag->name] = value->name;
     }
@@ -348,21 +386,46 @@ Status check_key(const Parser& parser, const CommandSpec& command) {
       "--cluster-key: it is empty. Name the key's file, or leave it out where all may join."));
 }
 
-Result<std::string> read(const CommandSpec& app, const Words& words) {
+// Does not rely on the parser, which stops at the first mistake.
+std::string log_format_of(const Words& words, const Result<std::optional<ConfigFile>>& file) {
+  for (std::size_t i = 0; i < words.size() && words[i] != "--"; ++i) {
+    if (words[i].starts_with("--log-format=")) return words[i].substr(words[i].find('=') + 1);
+    if (words[i] == "--log-format" && i + 1 < words.size()) return words[i + 1];
+  }
+  if (file && *file)
+    for (const Setting& setting : (*file)->text.settings)
+      if (plain_name(setting.path.back()) == "log-format" && !setting.values.empty())
+        return setting.values.back();
+  return variable("P2P_LOG_FORMAT");
+}
+
+void collect_warnings(const Chain& chosen, const GivenFlags& given, const FlagChecks& checks) {
+  for (const CommandSpec* command : chosen)
+    for (const FlagSpec& flag : command->flags) {
+      if (flag.is_positional() || given(flag.name).empty()) continue;
+      const std::string warning = checks.warning(chosen.back()->name, flag.name, given);
+      if (!warning.empty()) last_read().origins.warnings.push_back(with_origin(warning));
+    }
+}
+
+Result<std::string> read(const CommandSpec& app, const Words& words, const FlagChecks& checks) {
   // The first pass finds out what was typed. Bad or missing values are reported by the second,
   // which also has the file and the environment.
   Parser typed(app, words);
   const Parser::Outcome first = typed.parse();
   if (first.kind == Parser::Outcome::kVersion) return first.text + "\n";
-  if (first.kind == Parser::Outcome::kValueMissing)
-    return usage_error(absl::StrCat("'", words.back(), "' needs a value behind it."));
   const Chain chosen = typed.chosen();
   const bool help = std::any_of(chosen.begin(), chosen.end(), [&](const CommandSpec* each) {
     return !typed.values(*each->find_flag("--help")).empty();
   });
-  if (help && typed.unmatched().empty()) return typed.help();
+  const bool lacks_value = first.kind == Parser::Outcome::kValueMissing;
+  if (help && !lacks_value && typed.unmatched().empty()) return typed.help();
+  auto config = read_config(typed.values(*app.find_flag("--config")));
+  last_read().origins.logs_json = absl::EqualsIgnoreCase(log_format_of(words, config), "json");
+  if (lacks_value)
+    return usage_error(absl::StrCat("'", words.back(), "' needs a value behind it."));
   P2P_TRY(check_words(typed));
-  P2P_ASSIGN(const auto file, read_config(typed.values(*app.find_flag("--config"))));
+  P2P_ASSIGN(const auto file, std::move(config));
 
   Parser parser(app, words);
   std::vector<UnsetFlag> unset = unset_flags(typed, chosen);
@@ -371,11 +434,12 @@ Result<std::string> read(const CommandSpec& app, const Words& words) {
     last_read().origins.config_file = file->path;
     P2P_ASSIGN(found, fill_from_file(parser, *file, chosen, unset));
   }
-  for (auto flag = unset.begin(); flag != unset.end();) {
-    P2P_ASSIGN(const bool is_set, inherit(parser, app, file, found, *flag));
-    flag = is_set ? unset.erase(flag) : flag + 1;
-  }
-  fill_from_environment(parser, typed, *chosen.back(), unset);
+  std::erase_if(unset,
+                [&](const UnsetFlag& flag) { return inherit(parser, app, file, found, flag); });
+  const GivenFlags given = [&](const std::string& name) {
+    return given_value(typed, parser, chosen, name);
+  };
+  fill_from_environment(parser, unset, given, checks);
   if (const Parser::Outcome second = parser.parse(); second.kind != Parser::Outcome::kParsed)
     return usage_error(with_origin(value_error(parser, chosen, second.text).message));
   P2P_TRY(check_key(parser, *chosen.back()));
@@ -383,17 +447,19 @@ Result<std::string> read(const CommandSpec& app, const Words& words) {
   for (const CommandSpec* command : chosen)
     for (const FlagSpec& flag : command->flags)
       if (!typed.values(flag).empty()) last_read().typed.insert(flag.name);
+  collect_warnings(chosen, given, checks);
   chosen.back()->on_chosen();
   return std::string();
 }
 
 }  // namespace
 
-Result<std::string> read_command_line(const CommandSpec& app, Words words) {
+Result<std::string> read_command_line(const CommandSpec& app, Words words,
+                                      const FlagChecks& checks) {
   last_read() = LastRead();
   words = with_whole_links(with_help_flag(app, with_empty_values(app, words)));
   for (const std::string& word : words) remember_secrets(word);
-  return read(app, words);
+  return read(app, words, checks);
 }
 
 const Origins& origins() { return last_read().origins; }

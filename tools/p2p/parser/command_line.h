@@ -8,18 +8,31 @@
 
 #include "base/result.h"
 #include "tools/p2p/parser/parser.h"
+#include "tools/p2p/parser/variables.h"
 
 namespace p2p::cli {
+
+// Checks that need to know what the flags mean.
+struct FlagChecks {
+  // Why the host-wide variable of `flag` must be ignored; empty if it applies.
+  std::string (*unrelated_variable)(const std::string& command, const std::string& flag,
+                                    const std::string& value, const GivenFlags& given);
+  // A warning about a flag that has a valid value; empty if there is none.
+  std::string (*warning)(const std::string& command, const std::string& flag,
+                         const GivenFlags& given);
+};
 
 // Reads all three into the flags' targets and calls the chosen command's callback. Returns the text
 // of --help or --version, or "" if a command is to run. Errors are kUsage, name the place of the
 // mistake, and contain no secret.
-Result<std::string> read_command_line(const CommandSpec& app, Words words);
+Result<std::string> read_command_line(const CommandSpec& app, Words words,
+                                      const FlagChecks& checks);
 
 // What was read last, for a daemon that reads again.
 struct Origins {
   std::string command;                 // "fetch"
   std::string config_file;             // empty: there is none
+  bool logs_json = false;              // also known after an error
   std::vector<std::string> overruled;  // "max-size, in line 3": a flag of the command line counts
   std::vector<std::string> warnings;   // for the log
   std::map<std::string, std::string> inherited;  // for a flag, the command whose setting it took

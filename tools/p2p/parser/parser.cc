@@ -113,16 +113,7 @@ Parser::Parser(const CommandSpec& program, const Words& words)
 Parser::~Parser() = default;
 
 void Parser::add_value(const FlagSpec& flag, const std::string& value) {
-  impl_->options.at(&flag)->add_result(value);
-}
-
-bool Parser::add_switch(const FlagSpec& flag, const std::string& value) {
-  try {
-    add_value(flag, impl_->options.at(&flag)->get_flag_value(flag.name, value));
-    return true;
-  } catch (const std::exception&) {
-    return false;
-  }
+  impl_->options.at(&flag)->add_result(flag.takes_value() ? value : CLI::detail::trim_copy(value));
 }
 
 Parser::Outcome Parser::parse() {
@@ -164,6 +155,12 @@ std::optional<std::string> Parser::rejection(const FlagSpec& flag) {
 }
 
 std::string Parser::help() const { return impl_->root.help(); }
+
+std::optional<bool> parse_switch(const std::string& text) {
+  bool is_on = false;
+  if (!CLI::detail::lexical_cast(CLI::detail::trim_copy(text), is_on)) return std::nullopt;
+  return is_on;
+}
 
 std::vector<Setting> parse_ini_line(const std::string& text) {
   std::istringstream stream(text);

@@ -29,8 +29,6 @@ class Parser {
 
   // Before parse(): a value from the configuration file or the environment.
   void add_value(const FlagSpec& flag, const std::string& value);
-  // The same for a flag without a value. Returns false if `value` is not accepted.
-  bool add_switch(const FlagSpec& flag, const std::string& value);
 
   // Writes the values to the flags' targets. Call it once.
   Outcome parse();
@@ -47,6 +45,9 @@ class Parser {
   struct Impl;
   std::unique_ptr<Impl> impl_;
 };
+
+// The value of a flag that is on or off: true, yes, on, 1, their opposites, and the like.
+std::optional<bool> parse_switch(const std::string& text);
 
 // Reads a configuration line that is not valid TOML, in the INI dialect of the first release.
 std::vector<Setting> parse_ini_line(const std::string& text);

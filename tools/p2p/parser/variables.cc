@@ -30,9 +30,7 @@ bool is_client(const std::string& command) {
 }
 
 bool needs_agent(const GivenFlags& given) {
-  const auto is_given = [&](const char* flag) {
-    return !is_one_of(given(flag), {"", "0", "false", "no", "off"});
-  };
+  const auto is_given = [&](const char* flag) { return !given(flag).empty(); };
   return !is_given("--no-agent") && (is_given("--agent") || is_given("--store-only") ||
                                      is_given("--detach") || is_given("--pin"));
 }
@@ -76,8 +74,9 @@ std::string variable(const std::string& name) {
 
 int dependency_of(const std::string& command, const std::string& flag) {
   if (is_client(command) && is_for_own_process(flag)) return 2;
-  const bool second = is_for_agent(flag) || flag == "--json" || flag == "--http-host" ||
-                      flag == "--store-password-file";
+  const bool second =
+      is_for_agent(flag) || is_one_of(flag, {"--json", "--http-host", "--store-password-file",
+                                             "--release", "--sha256", "--registry", "--root"});
   return second ? 1 : 0;
 }
 

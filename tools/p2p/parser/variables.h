@@ -18,7 +18,7 @@ struct VariableValue {
   std::string name, text;
 };
 
-// The value of a flag of the command by now, "true" for one without; empty: it has none.
+// The value of a flag of the command by now. Empty if it has none, or is switched off.
 using GivenFlags = std::function<std::string(const std::string& flag)>;
 
 // A flag that depends on others is looked up after them: 0 comes first.
