@@ -60,7 +60,6 @@ import lab  # noqa: E402
 import network  # noqa: E402
 import scenario as scenarios  # noqa: E402
 
-SKIPPED = 77
 DEFAULT_BINARY = pathlib.Path(__file__).resolve().parents[2] / "build/release/bin/p2p"
 
 
@@ -129,7 +128,7 @@ def main(arguments):
             figures = run.run()
     except network.CannotRun as error:
         print(f"cluster: skipped: {error}", file=sys.stderr)
-        return SKIPPED
+        return network.SKIPPED
     except lab.Failed as error:
         print(f"cluster: {error}", file=sys.stderr)
         return 1

@@ -50,7 +50,8 @@ from trees import remove_tree  # noqa: E402
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 DEPLOY = ROOT / "tools/deploy"
 LOG = ROOT / "build/lab/deploy.log"  # of a run that failed
-SKIPPED = 77
+DISK_FULL = 6  # exit code of p2p
+MIN_HOSTS = 3  # `absent` switches two off
 TRACKER_PORT, AGENT_HTTP_PORT, TRACKER_HTTP_PORT, PROMETHEUS_PORT = 7000, 7948, 9090, 9091
 APP = "/srv/app"
 RATE = 100e6 / 8  # of each cable, both ways
@@ -102,6 +103,9 @@ class Lab:
         self.in_switch = self.cleanup.enter_context(concurrent.futures.ThreadPoolExecutor(
             1, initializer=network.enter, initargs=(self.network.namespace(network.SWITCH),)))
         self.cleanup.callback(self._end_control)
+        # Playbooks and scripts find the binary in PATH, whatever its own name is.
+        (self.folder / "bin").mkdir()
+        (self.folder / "bin/p2p").symlink_to(self.binary)
         base = host.base_system(self.debian)
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", self.folder / "key"], check=True)
         self.hosts = {}
@@ -142,9 +146,10 @@ p2p_tracker_flags={{"http": "0.0.0.0:{TRACKER_HTTP_PORT}"}}
 
     def environment(self):
         return {**os.environ, "HOME": str(self.folder), "XDG_STATE_HOME": str(self.folder / "state"),
-                "P2P_AGENT": str(self.folder / "agent.sock"), "PATH": f"{pathlib.Path(self.binary).parent}:{os.environ['PATH']}",
+                "P2P_AGENT": str(self.folder / "agent.sock"), "PATH": f"{self.folder}/bin:{os.environ['PATH']}",
                 "ANSIBLE_CONFIG": str(DEPLOY / "ansible/ansible.cfg"), "ANSIBLE_STDOUT_CALLBACK": "default",
                 "ANSIBLE_SSH_ARGS": f"-F {self.folder}/ssh_config -o ControlMaster=auto -o ControlPersist=60s",
+                "LC_ALL": "C.UTF-8",  # Ansible refuses other encodings
                 "ANSIBLE_NOCOLOR": "1", "ANSIBLE_FORKS": str(len(self.names)),
                 "P2P_SSH": f"ssh -F {self.folder}/ssh_config"}
 
@@ -342,8 +347,9 @@ def full(lab):
     version = lab.make_version(3)
     recap, said = lab.play("release.yml", expect_failed=[name], path=version)
     check(lab.changed(recap) == sorted(set(lab.names) - {name}), f"release.yml changed only {lab.changed(recap)}")
-    told = re.search(r"no room on the store's disk for [^\"\\]*", said)
-    check(told, f"{name}'s disk is full, and nobody says so")
+    failure = re.search(rf"^fatal: \[{name}\]: FAILED! => (.*)", said, re.MULTILINE)
+    result = json.loads(failure[1]) if failure else {}
+    check(result.get("rc") == DISK_FULL and result.get("stderr"), f"{name}'s disk is full, but its task ended with {result}")
     lab.check_current(3, [other for other in lab.names if other != name])
     lab.check_current(1, [name])
     one.run("systemctl", "stop", "p2p-agent")
@@ -353,7 +359,7 @@ def full(lab):
     recap, _ = lab.play("release.yml", path=version)
     check(lab.changed(recap) == [name], f"release.yml, with room for it, changed {lab.changed(recap)}")
     lab.check_current(3)
-    return f'{name} said "{told[0]}", and stayed at its version; the others have theirs; with room it has it too'
+    return f'{name} said "{result["stderr_lines"][-1]}", and stayed at its version; the others have theirs; with room it has it too'
 
 
 def killed(lab):
@@ -455,6 +461,10 @@ def parse_arguments(arguments):
     options = parser.parse_args(arguments)
     if not options.package:
         parser.error("there is no package; make it (./dev deb) or name it by --package")
+    if options.hosts < MIN_HOSTS:
+        parser.error(f"--hosts must be at least {MIN_HOSTS}")
+    # Commands run in the lab's folder.
+    options.package, options.binary = os.path.abspath(options.package), os.path.abspath(options.binary)
     return options
 
 
@@ -489,8 +499,8 @@ def main(arguments):
                     break
     except network.CannotRun as error:
         print(f"deploy: skipped: {error}", file=sys.stderr)
-        return SKIPPED
-    except Failed as error:
+        return network.SKIPPED
+    except (Failed, TimeoutError, subprocess.CalledProcessError) as error:
         keep_log = True
         print(f"deploy: {error}", file=sys.stderr)
         return 1

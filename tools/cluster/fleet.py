@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import pathlib
 import shutil
@@ -79,11 +80,19 @@ class Fleet:
                              f"{self.network.address('publisher')}:{SEED_PORT}", *arguments)
         assert process.stdout
         self.link = process.stdout.readline().decode().strip()
+        if not self.link:
+            raise SystemExit(f"publish ended with exit code {process.wait()}: {self.log('publisher')[-500:]}")
         return self.version
 
-    def follow(self, host: str, environment: Mapping[str, str] = {}) -> None:
+    def follow(self, host: str, environment: Mapping[str, str] = {}, flags: Sequence[str] = ()) -> None:
         into = self.folder / host / "srv"
-        self.start(host, "follow", self.link, "--into", into, "--then", f"{CHECK} {into}/current/number", environment=environment)
+        self.start(host, "follow", self.link, "--into", into, "--then", f"{CHECK} {into}/current/number", *flags, environment=environment)
+
+    def states(self, version: int) -> list[str]:
+        """What the hosts report about this version: "current", "failed", "waiting"..."""
+        listed = subprocess.check_output([self.binary, "releases", self.link, "--json", "--no-agent"],
+                                         preexec_fn=network.within(self.network.namespace("publisher")))
+        return [host["state"] for release in map(json.loads, listed.splitlines()) if release["number"] == version for host in release["hosts"]]
 
     def log(self, host: str) -> str:
         return (self.folder / host / "log").read_text(errors="replace")
@@ -107,12 +116,12 @@ class Fleet:
             raise SystemExit(f"{host}: current is not whole")
         return number
 
-    def wait(self, is_there: Callable[[], bool]) -> float:
+    def wait(self, is_there: Callable[[], bool], poll_s: float = 0.02) -> float:
         began = time.monotonic()
         while not is_there():
             if time.monotonic() - began > DEADLINE_S:
                 raise SystemExit(f"not there in {DEADLINE_S} s; the logs are in {self.folder}")
-            time.sleep(0.02)
+            time.sleep(poll_s)
         return time.monotonic() - began
 
     def all_name(self, version: int) -> bool:

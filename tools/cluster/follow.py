@@ -14,7 +14,7 @@ Each host is a network namespace behind a link of its own (fleet.py). One publis
   kills     followers are killed (-9) at random moments while versions come: what does `current` name then?
 
 Needs root and Linux; where it cannot run it says why and exits with 77. Exit code 1: a host was not where it should be. `clock`
-needs Debian's faketime, `words` its redis-server; without them they are skipped, and say so. `./dev lab follow` installs both.
+needs Debian's faketime, `words` its redis-server; without them they are skipped (exit code 77). `./dev lab follow` installs both.
 """
 
 from __future__ import annotations
@@ -37,7 +37,8 @@ from fleet import RATE, Fleet  # noqa: E402
 from trees import remove_tree  # noqa: E402
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-SKIPPED = 77
+MIN_HOSTS = 4  # `clock` takes the third and the fourth
+QUERY_INTERVAL_S = 0.5
 VERSION_BYTES = 48 * 2**20
 SMALL_BYTES = 100_000
 SIGNATURE_BYTES = 64  # at the end of a word
@@ -63,14 +64,18 @@ def absent(fleet: Fleet) -> str:
 
 
 def steps(fleet: Fleet) -> str:
-    bad = fleet.publish(SMALL_BYTES, "--first", "20%", "--well-for", "0", bad=True)
-    fleet.wait(lambda: any(fleet.current(host) == bad for host in fleet.hosts))
+    # A zone, since a share of few hosts may select none or all of them.
+    canaries = fleet.hosts[:max(1, len(fleet.hosts) // 5)]
+    for host in canaries:
+        fleet.end(host)
+        fleet.follow(host, flags=("--zone", "canaries"))
+    bad = fleet.publish(SMALL_BYTES, "--first", "canaries", "--well-for", "0", bad=True)
+    fleet.wait(lambda: fleet.states(bad).count("failed") >= len(canaries), QUERY_INTERVAL_S)
     time.sleep(15)  # several polls of the canaries
-    switched = sum(fleet.current(host) == bad for host in fleet.hosts)
-    said = re.findall(r"(\d+) of \d+ hosts get it first", fleet.log("publisher"))
-    if not said or int(said[-1]) != switched:
-        raise SystemExit(f"steps: {switched} hosts had the bad version, and {said} were to get it first")
-    return f"{switched} of {len(fleet.hosts)} hosts had a bad version, its canaries"
+    switched = [host for host in fleet.hosts if fleet.current(host) == bad]
+    if switched != canaries:
+        raise SystemExit(f"steps: {switched} have the bad version, but the canaries are {canaries}")
+    return f"{len(switched)} of {len(fleet.hosts)} hosts had a bad version, its canaries"
 
 
 def full(fleet: Fleet) -> str:
@@ -85,7 +90,7 @@ def full(fleet: Fleet) -> str:
         fleet.follow(host)
         fleet.wait(lambda: fleet.all_name(before))
         version = fleet.publish(8 * 2**20)
-        fleet.wait(lambda: f"release {version} of app could not be installed" in fleet.log(host))
+        fleet.wait(lambda: "failed" in fleet.states(version), QUERY_INTERVAL_S)
         if fleet.current(host) != before:
             raise SystemExit("full: the host has lost the version that it had")
         subprocess.run(["mount", "-o", "remount,size=64m", disk], check=True)
@@ -100,7 +105,7 @@ def full(fleet: Fleet) -> str:
 def clock(fleet: Fleet) -> str:
     libraries = sorted(pathlib.Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
     if not libraries:
-        return "skipped: faketime is not installed"
+        raise network.CannotRun("faketime is not installed")
     wrong = {host: {"LD_PRELOAD": str(libraries[0]), "FAKETIME": offset, "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
              for host, offset in zip(fleet.hosts[2:4], ("-365d", "+365d"))}
     for host, environment in wrong.items():
@@ -120,7 +125,7 @@ def clock(fleet: Fleet) -> str:
 
 def words(fleet: Fleet) -> str:
     if "store" not in fleet.running:
-        return "skipped: redis-server is not installed"
+        raise network.CannotRun("redis-server is not installed")
     found = re.search(rb"p2p:name:[0-9a-f]{64}", fleet.ask_store("KEYS", "p2p:name:*"))
     if not found:
         raise SystemExit("words: the store has no name")
@@ -176,6 +181,8 @@ def main() -> int:
     parser.add_argument("--kills", type=int, default=500)
     parser.add_argument("--only", default=",".join([*trials, "kills"]), help="of the list above")
     options = parser.parse_args()
+    if options.hosts < MIN_HOSTS:
+        parser.error(f"--hosts must be at least {MIN_HOSTS}")
     only = options.only.split(",")
     if unknown := set(only) - {*trials, "kills"}:
         parser.error(f"there is no {', '.join(unknown)}")
@@ -184,22 +191,27 @@ def main() -> int:
         network.remove_dead_labs()
     except network.CannotRun as why:
         print(f"follow: skipped: {why}", file=sys.stderr)
-        return SKIPPED
+        return network.SKIPPED
     folder = pathlib.Path(tempfile.mkdtemp(prefix="p2p-follow-", dir="/dev/shm"))
     fleet = Fleet(str(pathlib.Path(options.binary).resolve()), options.hosts, folder)
+    status = 0
     with fleet.network:
         try:
             fleet.begin(SMALL_BYTES)
             for name, trial in trials.items():
-                if name in only:
-                    print(f"{name}: {trial(fleet)}", flush=True)
+                try:
+                    if name in only:
+                        print(f"{name}: {trial(fleet)}", flush=True)
+                except network.CannotRun as why:
+                    print(f"{name}: skipped: {why}", file=sys.stderr)
+                    status = network.SKIPPED
             if "kills" in only:
                 print(f"kills: {kills(fleet, options.kills)}", flush=True)
         finally:
             for host in list(fleet.running):
                 fleet.end(host)
     remove_tree(folder, ignore_errors=True)
-    return 0
+    return status
 
 
 if __name__ == "__main__":

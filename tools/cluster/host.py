@@ -112,7 +112,7 @@ class Host:
             if first and (pathlib.Path("/proc", first, "root/run/sshd.pid")).exists():
                 return
             if time.monotonic() > deadline:
-                raise network.CannotRun(f"{self.name} has no sshd {BOOT_TIMEOUT_S} s after its start")
+                raise TimeoutError(f"{self.name} has no sshd {BOOT_TIMEOUT_S} s after its start")
             time.sleep(0.2)
 
     def switch_off(self):

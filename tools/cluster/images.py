@@ -64,6 +64,7 @@ class Lab:
         self.network = network.Network({name: link for name in ["tracker", "registry", *self.hosts]})
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix=f"{network.PREFIX}-images-", dir=options.folder))
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        self.key = self.folder / "cluster.key"
         self.logs: list[IO[bytes]] = []
 
     def __enter__(self) -> Lab:
@@ -171,7 +172,7 @@ class Lab:
         self.start(f"agent-{host}", host, self.binary, "agent", "--store", self.folder / f"store-{host}", "--socket",
                    self.folder / f"{host}.sock", "--listen", f"{self.network.address(host)}:{AGENT_PORT}", "--tracker",
                    f"{self.network.address('tracker')}:{TRACKER_PORT}", "--images", f"127.0.0.1:{MIRROR_PORT}",
-                   "--registry", f"{self.registry()}=http://{self.registry()}")
+                   "--registry", f"{self.registry()}=http://{self.registry()}", "--cluster-key", self.key)
         self.wait_for(host, f"http://127.0.0.1:{MIRROR_PORT}/v2/")
 
     def pull(self, host: str, mirror: bool) -> subprocess.Popen[bytes]:
@@ -219,12 +220,12 @@ class Lab:
                     if process.returncode != 0:
                         raise Failed(f"the pull of {host} failed: {self.log_of(f'pull-{host}')[-800:]}")
                     done[host] = now
-            if kill_reader and killed is None and now > bound_s / 2:
-                killed = self.reader()
-                if killed is None:
-                    raise Failed("no agent reads from the registry")
-                self.kill(f"agent-{killed}")
+            if kill_reader and killed is None and self.network.counters()["registry"][0] - before["registry"][0] > image_bytes / 2:
+                if killed := self.reader():
+                    self.kill(f"agent-{killed}")
             time.sleep(0.02)
+        if kill_reader and killed is None:
+            raise Failed("no agent reads from the registry")
         after = self.network.counters()
         times = sorted(done.values())
         others = [took for host, took in done.items() if host != killed]
@@ -282,6 +283,7 @@ class Figures(dict[str, dict[str, Any]]):
 def run(options: argparse.Namespace) -> None:
     figures = Figures(options.json)
     with Lab(options) as lab:
+        lab.run_on("tracker", lab.binary, "keygen", "-o", lab.key).check_returncode()
         lab.start_registry()
         image_bytes = lab.make_image()
         everyone, late = lab.hosts[:-1], lab.hosts[-1]
@@ -292,7 +294,7 @@ def run(options: argparse.Namespace) -> None:
         for way in ("p2p", "killed"):
             if way not in options.ways:
                 continue
-            lab.start("tracker", "tracker", lab.binary, "tracker", "--listen", f"0.0.0.0:{TRACKER_PORT}")
+            lab.start("tracker", "tracker", lab.binary, "tracker", "--listen", f"0.0.0.0:{TRACKER_PORT}", "--cluster-key", lab.key)
             for host in everyone:
                 lab.clear_containerd(host)
                 lab.start_agent(host)
@@ -334,7 +336,10 @@ def main() -> int:
         network.check_possible()
         network.remove_dead_labs()
         run(options)
-    except (Failed, network.CannotRun) as problem:
+    except network.CannotRun as why:
+        print(f"images: skipped: {why}", file=sys.stderr)
+        return network.SKIPPED
+    except Failed as problem:
         print(f"images: {problem}", file=sys.stderr)
         return 1
     return 0

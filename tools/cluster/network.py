@@ -10,6 +10,7 @@ import shutil
 import signal
 import subprocess
 
+SKIPPED = 77  # exit code of a lab that cannot run here, in whole or in part
 PREFIX = "p2plab"
 NETWORK_START = "10.77"
 NETWORK = f"{NETWORK_START}.0.0/16"
