@@ -1,5 +1,8 @@
 # Tests mirror the rooms: one binary a room, each test case its own ctest entry.
 find_package(Catch2 2 REQUIRED)
+# Only the system's Python sees the modules that ./dev installs.
+find_program(Python3_EXECUTABLE python3 HINTS /usr/bin)
+find_package(Python3 REQUIRED COMPONENTS Interpreter)
 include(Catch)
 include(unity.cmake)
 # What is tested is compiled as it is shipped; the tests themselves need a third less time so.
@@ -13,17 +16,32 @@ if(P2P_SANITIZE MATCHES thread)
   set(P2P_TEST_TIMEOUT 600)
 endif()
 
+# p2p_discover_tests(NAME): one entry for each test case of the target NAME_tests.
+function(p2p_discover_tests name)
+  # A name that ctest mangles, as one with a semicolon, must fail and not pass without running.
+  catch_discover_tests(${name}_tests TEST_PREFIX "${name}: " EXTRA_ARGS --warn NoTests
+                       PROPERTIES TIMEOUT ${P2P_TEST_TIMEOUT} SKIP_RETURN_CODE 77)
+endfunction()
+
+# p2p_python_test(NAME TESTS [PROPERTY VALUE]...): TESTS is a unittest file or MODULE.CLASS in this folder.
+function(p2p_python_test name tests)
+  add_test(NAME "${name}"
+           COMMAND ${Python3_EXECUTABLE} ${CMAKE_SOURCE_DIR}/tests/support/run_unittest.py ${tests}
+           WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
+  set_tests_properties("${name}" PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 ${ARGN}
+                       ENVIRONMENT "P2P_BINARY=$<TARGET_FILE:p2p>;P2P_BUILD=${CMAKE_BINARY_DIR};PYTHONDONTWRITEBYTECODE=1")
+endfunction()
+
 # p2p_test(ROOM SOURCES...): tests/ROOM/*.cc against the room's library.
 function(p2p_test room)
   add_executable(${room}_tests)
   p2p_add_test_sources(${room}_tests ${ARGN})
   target_link_libraries(${room}_tests PRIVATE p2p_${room} catch_main)
   target_compile_definitions(${room}_tests PRIVATE P2P_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
-  # A name that ctest mangles, as one with a semicolon, must fail and not pass without running.
-  catch_discover_tests(${room}_tests TEST_PREFIX "${room}: " EXTRA_ARGS --warn NoTests
-                       PROPERTIES TIMEOUT ${P2P_TEST_TIMEOUT})
+  p2p_discover_tests(${room})
 endfunction()
 
+add_subdirectory(support)
 add_subdirectory(base)
 add_subdirectory(crypto)
 add_subdirectory(os)

@@ -9,6 +9,7 @@
 #include "base/random.h"
 #include "content/name_pattern.h"
 #include "tests/content/support.h"
+#include "tests/support/skip.h"
 #include "tests/support/temp_folder.h"
 
 using namespace p2p;
@@ -89,10 +90,7 @@ TEST_CASE("a pattern that can match nothing is refused") {
 TEST_CASE("random patterns match what git would ignore") {
   const TempFolder folder;
   const std::string make = "git -C '" + folder.path().string() + "' init -q 2>/dev/null";
-  if (std::system(make.c_str()) != 0) {
-    WARN("skipped: there is no git");
-    return;
-  }
+  if (std::system(make.c_str()) != 0) return skip("there is no git");
   Random random(22);
   const auto text_of_parts = [&](const std::vector<std::string>& from, std::size_t most) {
     std::string text;
@@ -115,10 +113,7 @@ TEST_CASE("random patterns match what git would ignore") {
     std::set<std::string> paths;
     for (int i = 0; i < 60; ++i) paths.insert(text_of_parts({"a", "b", "ab", "ba", "aab"}, 5));
     const auto ignored = ignored_by_git(folder.path(), patterns, paths);
-    if (!ignored) {
-      WARN("skipped: git does not say what it ignores");
-      return;
-    }
+    if (!ignored) return skip("git does not say what it ignores");
     auto ours = NamePatterns::parse(patterns);
     REQUIRE(ours);
     for (const std::string& path : paths) {

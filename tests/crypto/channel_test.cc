@@ -3,6 +3,7 @@
 #include <catch2/catch.hpp>
 
 #include "tests/crypto/support.h"
+#include "tests/support/skip.h"
 
 using namespace p2p;
 using namespace p2p::test;
@@ -75,7 +76,7 @@ TEST_CASE("the body is opened where it lies, without a copy") {
 TEST_CASE("frames are on the wire as the format says") {
   // Made with another implementation of both ciphers: key 00 01 ... 1f.
   const auto check = [](Cipher cipher, const char* first, const char* second) {
-    if (!available(cipher)) return;
+    if (!available(cipher)) return skip("this machine has no AES instructions");
     Sealer sealer(cipher, counting_key());
     CHECK(to_hex(seal(sealer, FrameKind::kMessage, bytes_of("first frame"))) == first);
     CHECK(to_hex(seal(sealer, FrameKind::kData, bytes_of("second frame, data"))) == second);

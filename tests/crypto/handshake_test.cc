@@ -6,6 +6,7 @@
 
 #include "crypto/digest.h"
 #include "tests/crypto/support.h"
+#include "tests/support/skip.h"
 
 using namespace p2p;
 using namespace p2p::test;
@@ -122,10 +123,7 @@ TEST_CASE("what follows the last message is left to the caller") {
 }
 
 TEST_CASE("the best cipher both have is agreed, by the initiator's order") {
-  if (available_ciphers().size() < 2) {
-    WARN("skipped: this machine has no AES instructions");
-    return;
-  }
+  if (available_ciphers().size() < 2) return skip("this machine has no AES instructions");
   const Cipher aes = Cipher::kAes256Gcm, chacha = Cipher::kChaCha20Poly1305;
   struct Case {
     std::vector<Cipher> initiator, responder;
@@ -153,10 +151,7 @@ TEST_CASE("the best cipher both have is agreed, by the initiator's order") {
 }
 
 TEST_CASE("two sides without a cipher in common do not connect, and say why") {
-  if (available_ciphers().size() < 2) {
-    WARN("skipped: this machine has no AES instructions");
-    return;
-  }
+  if (available_ciphers().size() < 2) return skip("this machine has no AES instructions");
   Random random(kSeed);
   const Secret psk = random_secret(random);
   HandshakeConfig a = config_with(random, psk), b = config_with(random, psk);

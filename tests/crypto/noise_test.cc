@@ -8,6 +8,7 @@
 #include <string>
 
 #include "tests/crypto/support.h"
+#include "tests/support/skip.h"
 
 using namespace p2p;
 using namespace p2p::test;
@@ -97,10 +98,7 @@ void check_vector(const noise::Pattern& pattern, const json& vector) {
 
 TEST_CASE("the published Noise vectors are reproduced") {
   std::ifstream file(vectors_path());
-  if (!file) {
-    WARN("skipped: no vectors at " << vectors_path() << "; set P2P_VECTORS to their folder");
-    return;
-  }
+  if (!file) return skip("no vectors at " + vectors_path() + "; set P2P_VECTORS to their folder");
   const json document = json::parse(file);
   std::size_t checked = 0;
   for (const json& vector : document["vectors"]) {

@@ -1,5 +1,4 @@
 # End to end: the real binary, real sockets, real files. Python's unittest; each file is one ctest entry.
-find_package(Python3 REQUIRED COMPONENTS Interpreter)
 # One a line, so that two who add one each do not meet.
 set(topics
   address
@@ -31,6 +30,7 @@ set(topics
   safety
   secrets
   service
+  settings
   store
   store_access
   stream
@@ -49,17 +49,13 @@ endif()
 
 # `tests` is a file or MODULE.CLASS. Further arguments are test properties.
 function(add_e2e_test name tests)
-  add_test(NAME "e2e: ${name}"
-           COMMAND ${Python3_EXECUTABLE} -m unittest -v ${tests}
-           WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
-  set_tests_properties("e2e: ${name}" PROPERTIES LABELS e2e TIMEOUT 300 ${ARGN}
-                       ENVIRONMENT "P2P_BINARY=$<TARGET_FILE:p2p>;P2P_BUILD=${CMAKE_BINARY_DIR};PYTHONDONTWRITEBYTECODE=1")
+  p2p_python_test("e2e: ${name}" ${tests} LABELS e2e ${ARGN})
 endfunction()
 
-# One entry for each test class of a long file. A class that skips a test is reported as skipped, not as passed.
+# One entry for each test class of a long file.
 function(add_e2e_classes topic)
   foreach(class IN LISTS ARGN)
-    add_e2e_test("${topic} ${class}" ${topic}_test.${class} SKIP_REGULAR_EXPRESSION "\nOK .skipped=")
+    add_e2e_test("${topic} ${class}" ${topic}_test.${class})
   endforeach()
 endfunction()
 

@@ -468,8 +468,10 @@ class Http(Agents):
                      "p2p_agent_received_bytes_total 1000",
                      "p2p_agent_older_bytes_total 0"):
             self.assertIn(line, metrics)
-        if promtool := shutil.which("promtool"):
-            checked = subprocess.run([promtool, "check", "metrics"], input=metrics, text=True, capture_output=True)
+        with self.subTest("promtool"):
+            if not shutil.which("promtool"):
+                self.skipTest("promtool is not installed (Debian: prometheus)")
+            checked = subprocess.run(["promtool", "check", "metrics"], input=metrics, text=True, capture_output=True)
             self.assertEqual((checked.returncode, checked.stdout, checked.stderr), (0, "", ""))
         self.assertEqual(self.get(f"{url}/healthz")[0], 200)
         self.assertEqual(self.get(f"{url}/readyz")[0], 200)

@@ -76,10 +76,10 @@ class Keys(EndToEnd):
         others = [group for group in os.getgroups() if group != os.getegid()]
         if os.geteuid() == 0:
             others.append(12345)
-        if others:
+        with self.subTest("another group"):
+            if not others:
+                self.skipTest("this user has no second group")
             os.chown(self.key, -1, others[-1])
-        else:
-            print("this user is in one group: that another one stays is not seen here")
         self.key.chmod(0o640)
         before = self.key.stat()
         self.keys("add")

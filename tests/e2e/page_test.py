@@ -54,7 +54,6 @@ class PageTest(EndToEnd):
     def setUp(self):
         super().setUp()
         if why := browser.missing():
-            print(f"skipped: {why}")
             self.skipTest(why)
         self.browser = browser.Browser()
         self.addCleanup(self.browser.close)

@@ -14,6 +14,7 @@
 #include "net/address.h"
 #include "tests/images/mirror_host.h"
 #include "tests/images/scripted_registry.h"
+#include "tests/support/skip.h"
 #include "tests/support/temp_folder.h"
 
 using namespace p2p;
@@ -29,7 +30,7 @@ constexpr char kUser[] = "Authorization: Basic dXNlcjpwYXNzd29yZA==\r\n";
 
 bool is_installed() {
   if (std::filesystem::exists(kProgram)) return true;
-  WARN("not tested: install the package docker-registry for this");
+  p2p::test::skip("docker-registry is not installed");
   return false;
 }
 

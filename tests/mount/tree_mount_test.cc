@@ -23,6 +23,7 @@
 #include "os/rooted.h"
 #include "tests/content/support.h"
 #include "tests/storage/volume.h"
+#include "tests/support/skip.h"
 #include "tests/support/temp_folder.h"
 
 using namespace p2p;
@@ -38,13 +39,13 @@ constexpr auto kWhile = 300ms;  // for what must not happen
 
 bool can_mount() {
   if (const Status ready = TreeMount::check_host({}); !ready) {
-    WARN("skipped: " << ready.error().message);
+    skip(ready.error().message);
     return false;
   }
   // In some containers root may mount nothing.
   const TempFolder temp;
   if (geteuid() == 0 && !Volume(temp / "volume")) {
-    WARN("skipped: nothing can be mounted here");
+    skip("nothing can be mounted here");
     return false;
   }
   return true;
@@ -359,7 +360,8 @@ TEST_CASE("a host that cannot mount says what it lacks", "[mount]") {
   CHECK(no_library.error().message.find("no libnone.so.1 and no libnone.so.2: install") !=
         std::string::npos);
   const Status no_device = TreeMount::check_host({.device = "/dev/none"});
-  if (no_device.error().message.find("libfuse3") != std::string::npos) return;  // first of all
+  if (no_device.error().message.find("libfuse3") != std::string::npos)
+    return skip("libfuse3 is not installed");
   CHECK(no_device.error().message.find("no /dev/none: load it by `modprobe fuse`") !=
         std::string::npos);
 }

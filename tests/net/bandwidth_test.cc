@@ -143,8 +143,8 @@ struct Line {
       reached = all_reached > all_wanted * (1 - kMargin) &&
                 *least > each_wanted * (1 - each_margin) && *most < each_wanted * (1 + each_margin);
       if (!reached)
-        WARN("measured again: " << all_reached << " of " << all_wanted << ", least " << *least
-                                << " of " << each_wanted);
+        UNSCOPED_INFO("measured again: " << all_reached << " of " << all_wanted << ", least "
+                                         << *least << " of " << each_wanted);
     }
     CHECK(reached);
   }

@@ -5,6 +5,8 @@
 #include <optional>
 #include <vector>
 
+#include "tests/support/skip.h"
+
 using namespace p2p;
 using namespace p2p::net;
 
@@ -67,10 +69,7 @@ TEST_CASE("a socket on [::] takes and sends both kinds of addresses") {
   Deadline deadline(loop);
   Receiver both(loop, 1);
   UdpSocket probe(loop, [](const Endpoint&, MutableBytes) {});
-  if (!probe.bind(*Endpoint::parse("[::1]:0"))) {
-    WARN("this system has no IPv6");
-    return;
-  }
+  if (!probe.bind(*Endpoint::parse("[::1]:0"))) return p2p::test::skip("this system has no IPv6");
   REQUIRE(both.socket.bind(*Endpoint::parse("[::]:0")));
   for (const char* text : {"127.0.0.1:0", "[::1]:0"}) {
     Receiver other(loop, 1);

@@ -12,6 +12,7 @@
 #include "absl/strings/str_cat.h"
 #include "origin/headers.h"
 #include "tests/origin/scripted_server.h"
+#include "tests/support/skip.h"
 
 using namespace p2p;
 using namespace p2p::origin;
@@ -265,10 +266,8 @@ TEST_CASE("the variant of libcurl with GnuTLS does as well") {
   ScriptedServer server(hello);
   Client client({.libraries = {"libcurl-gnutls.so.4"}});
   const auto got = client.get({.url = server.url()}, kEnough);
-  if (!got && got.error().code == ErrorCode::kUsage) {
-    WARN("skipped: this machine has no libcurl-gnutls.so.4 (package libcurl3-gnutls)");
-    return;
-  }
+  if (!got && got.error().code == ErrorCode::kUsage)
+    return p2p::test::skip("this machine has no libcurl-gnutls.so.4 (package libcurl3-gnutls)");
   CHECK(text(got) == "hello");
 }
 

@@ -13,6 +13,7 @@
 #include "origin/read_file.h"
 #include "tests/origin/certificate.h"
 #include "tests/origin/scripted_server.h"
+#include "tests/support/skip.h"
 
 using namespace p2p;
 using namespace p2p::origin;
@@ -66,10 +67,8 @@ class Nginx {
 }  // namespace
 
 TEST_CASE("nginx: a file is read by TLS and ranges, and a change of it is seen") {
-  if (access(kProgram, X_OK) != 0) {
-    WARN("skipped: no " << kProgram << " here (package nginx-light)");
-    return;
-  }
+  if (access(kProgram, X_OK) != 0)
+    return p2p::test::skip("nginx is not installed (Debian: nginx-light)");
   const Nginx nginx;
   std::string file(5'000'000, 'x');
   for (std::size_t i = 0; i < file.size(); i += 7) file[i] = static_cast<char>(i / 7);

@@ -10,6 +10,7 @@
 
 #include "tests/storage/disk_support.h"
 #include "tests/support/child.h"
+#include "tests/support/skip.h"
 
 using namespace p2p;
 using namespace p2p::test;
@@ -199,10 +200,7 @@ TEST_CASE("write-protected folders of one's own are removed, another's are not")
           expect(removed.has_value(), removed ? "" : removed.error().message);
         }) == "");
   CHECK_FALSE(is_there(temp / "mine"));
-  if (geteuid() != 0) {
-    WARN("not root: no other user's folder to try");
-    return;
-  }
+  if (geteuid() != 0) return skip("not root: no other user's folder to try");
   write_file(temp / "theirs/file", "x");
   fs::create_directory(temp / "mine");
   fs::permissions(temp / "mine", fs::perms::all);

@@ -88,6 +88,9 @@ CLOCKLESS = {"base"} | CORES
 # std::filesystem::remove_all descends into mounted volumes.
 REMOVE_ALL = re.compile(r"\b(fs|filesystem)::remove_all\b")
 
+# Catch2 counts a test that ends after one of these as passed.
+SILENT_SKIP = re.compile(r"\b(WARN|SUCCEED)\s*\(")
+
 INCLUDE = re.compile(r'\s*#\s*include\s*([<"])([^>"]+)[>"]')
 
 
@@ -111,6 +114,8 @@ def check_source_line(path, line):
         yield from check_include(path, *include.groups())
     if not path.startswith("tests/") and REMOVE_ALL.search(line):
         yield "remove_all crosses mount points: use remove_tree() of os/remove_tree.h"
+    if path.startswith("tests/") and SILENT_SKIP.search(line):
+        yield "WARN and SUCCEED count as a pass: use skip() of tests/support/skip.h, or INFO"
     if OTHER_NOUN.search(line):
         yield "the noun is chunk, never piece"
     if path.split("/", 1)[0] in CLOCKLESS and CLOCK.search(line):
@@ -192,6 +197,9 @@ SELF_TESTS = [
     ("agent/a.cc", "std::filesystem::remove_all(path);\n", "crosses mount points"),
     ("tools/a.cc", "fs::remove_all(path, ignored);\n", "crosses mount points"),
     ("tests/a.cc", "fs::remove_all(path);\n", None),
+    ("tests/a.cc", 'if (!root) WARN("needs root");\n', "count as a pass"),
+    ("tests/a.cc", 'SUCCEED("needs root");\n', "count as a pass"),
+    ("tests/a.cc", 'if (!root) return skip("needs root");\n', None),
     ("peer/a.h", "int first_piece;\n", "never piece"),
     ("peer/a.h", "// Pieces are here.\n", "never piece"),
     ("peer/a.cc", "auto now = std::chrono::steady_clock::now();\n", "no clock"),

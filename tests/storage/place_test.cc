@@ -5,6 +5,7 @@
 
 #include "tests/storage/disk_support.h"
 #include "tests/storage/volume.h"
+#include "tests/support/skip.h"
 
 using namespace p2p;
 using namespace p2p::test;
@@ -54,10 +55,7 @@ TEST_CASE("an empty volume is filled, and keeps its folder") {
   const TempFolder temp;
   const Sample sample = sample_of(make_tree(temp / "tree"));
   const Volume volume(temp / "volume");
-  if (!volume) {
-    WARN("no volume: mounting takes root");
-    return;
-  }
+  if (!volume) return skip("mounting a volume needs root");
   fs::create_directory(temp / "volume/lost+found");
   struct stat before {
   }, after{};
@@ -85,10 +83,7 @@ TEST_CASE("a volume with anything in it is refused before anything is written") 
   const TempFolder temp;
   const Sample sample = sample_of(make_tree(temp / "tree"));
   const Volume volume(temp / "volume");
-  if (!volume) {
-    WARN("no volume: mounting takes root");
-    return;
-  }
+  if (!volume) return skip("mounting a volume needs root");
   write_file(temp / "volume/kept", "kept");
   for (const bool overwrite : {false, true}) {
     const Error error = error_of(try_open(sample, temp / "volume", overwrite));
@@ -103,10 +98,7 @@ TEST_CASE("what a crash left half in a volume is taken back, and put there again
   const TempFolder temp;
   const Sample sample = sample_of(make_tree(temp / "tree"));
   const Volume volume(temp / "volume");
-  if (!volume) {
-    WARN("no volume: mounting takes root");
-    return;
-  }
+  if (!volume) return skip("mounting a volume needs root");
   const fs::path partial = temp / "volume/.volume.p2p-partial";
   {
     const auto store = open_store(sample, temp / "volume");
@@ -129,10 +121,7 @@ TEST_CASE("a volume that is mounted inside the target during the fetch stops the
     const auto store = try_open(sample, temp / "app", true).value();
     write_missing(*store, sample);
     const Volume volume(temp / "app/data");
-    if (!volume) {
-      WARN("no volume: mounting takes root");
-      return;
-    }
+    if (!volume) return skip("mounting a volume needs root");
     write_file(temp / "app/data/rows", "rows");
     const Error error = error_of(store->commit());
     CHECK(error.code == ErrorCode::kExists);

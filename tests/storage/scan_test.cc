@@ -10,6 +10,7 @@
 
 #include "tests/storage/disk_support.h"
 #include "tests/support/child.h"
+#include "tests/support/skip.h"
 
 using namespace p2p;
 using namespace p2p::test;
@@ -146,7 +147,7 @@ TEST_CASE("FIFOs, sockets and devices are left out of a folder, and refused by t
   if (mknod((temp / "tree/device").c_str(), S_IFCHR | 0600, makedev(1, 3)) == 0)
     refused(temp / "tree/device");
   else
-    WARN("no device: making one takes root");
+    skip("no device: making one takes root");
   CHECK(contains(refusal("/dev/null").message, "/dev/null is a FIFO, socket or device"));
 }
 
@@ -333,10 +334,8 @@ TEST_CASE("sizes that are too large, or overflow together, are refused before an
     return truncate((temp / "tree" / name).c_str(), bytes) == 0;
   };
   constexpr off_t kHuge = std::numeric_limits<off_t>::max() / 4096 * 4096;
-  if (!sparse("a", kHuge) || !sparse("b", kHuge) || !sparse("c", kHuge)) {
-    WARN("skipped: no sparse files of 8 EiB here");
-    return;
-  }
+  if (!sparse("a", kHuge) || !sparse("b", kHuge) || !sparse("c", kHuge))
+    return skip("no sparse files of 8 EiB here");
   CHECK(refusal(temp / "tree").code == ErrorCode::kLimit);
   CHECK(contains(refusal(temp / "tree").message, "bytes"));
   fs::remove_all(temp / "tree");

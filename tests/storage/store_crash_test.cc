@@ -11,6 +11,7 @@
 #include "storage/journal.h"
 #include "tests/storage/disk_support.h"
 #include "tests/storage/volume.h"
+#include "tests/support/skip.h"
 
 using namespace p2p;
 using namespace p2p::test;
@@ -426,7 +427,7 @@ TEST_CASE(
       if (!killed) break;
       check_after_kill(sample, target, old, whole, *shared.told);
     }
-    if (!killed) WARN("skipped: a process may not trace its child here");
+    if (!killed) skip("a process may not trace its child here");
     fs::remove_all(target);
   }
 }
@@ -438,10 +439,7 @@ TEST_CASE("killed at any system call while it fills a volume, it can be gone on 
   const Snapshot whole = snapshot(temp / "tree");
   const fs::path target = temp / "out";
   const Volume volume(target);
-  if (!volume) {
-    WARN("no volume: mounting takes root");
-    return;
-  }
+  if (!volume) return skip("mounting a volume needs root");
   std::optional<bool> killed = true;
   for (int stop = 1; killed == true; stop += 2 * kEvery) {
     INFO("killed at stop " << stop);
@@ -461,7 +459,7 @@ TEST_CASE("killed at any system call while it fills a volume, it can be gone on 
     }
     CHECK(snapshot(target) == whole);
   }
-  if (!killed) WARN("skipped: a process may not trace its child here");
+  if (!killed) skip("a process may not trace its child here");
 }
 
 TEST_CASE(
@@ -553,10 +551,7 @@ TEST_CASE("evicting, killed at any system call, keeps the other chunks and resum
     leave_behind(sample, target, sample.count(), true);
     auto store = open_store(sample, target);
     const auto killed = kill_at(stop, [&] { _exit(store->evict(evicted) ? 0 : 1); });
-    if (!killed) {
-      WARN("tracing is not allowed here");
-      return;
-    }
+    if (!killed) return skip("tracing is not allowed here");
     store.reset();
     store = open_store(sample, target);
     CHECK(is_honest(*store, sample));

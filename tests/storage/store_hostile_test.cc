@@ -6,6 +6,7 @@
 
 #include "tests/storage/disk_support.h"
 #include "tests/support/child.h"
+#include "tests/support/skip.h"
 
 using namespace p2p;
 using namespace p2p::test;
@@ -236,10 +237,7 @@ TEST_CASE("another target in the same folder is no concern of ours") {
 }
 
 TEST_CASE("somebody else's partial folder is refused: they could change what is in it") {
-  if (geteuid() != 0) {
-    WARN("skipped: not root, so no second user");
-    return;
-  }
+  if (geteuid() != 0) return skip("not root, so no second user");
   const TempFolder temp;
   fs::permissions(temp.path(), fs::perms::all);
   const Sample sample = file_sample(temp, 100'000);

@@ -6,6 +6,7 @@
 #include "storage/store.h"
 #include "tests/storage/disk_support.h"
 #include "tests/storage/volume.h"
+#include "tests/support/skip.h"
 
 using namespace p2p;
 using namespace p2p::test;
@@ -233,10 +234,7 @@ TEST_CASE("a part goes into a volume, and more of it later") {
   const fs::path source = make_models(temp);
   const Sample sample = sample_of(source);
   const Volume volume(temp / "volume");
-  if (!volume) {
-    WARN("skipped: no file system can be mounted here");
-    return;
-  }
+  if (!volume) return skip("no file system can be mounted here");
   const PartPatterns json{{"*.json"}, {}}, links{{"latest"}, {}};
   fetch(sample, temp / "volume", json);
   fetch(sample, temp / "volume", links);

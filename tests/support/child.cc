@@ -19,6 +19,8 @@
 #include <fstream>
 #include <span>
 
+#include "tests/support/skip.h"
+
 namespace p2p::test {
 namespace {
 
@@ -40,7 +42,7 @@ std::string outcome_of(const std::function<void()>& body) {
   }
 }
 
-[[noreturn]] void skip(const char* what) {
+[[noreturn]] void skip_child(const char* what) {
   throw ChildSkips{std::string(what) + ": " + std::strerror(errno)};
 }
 
@@ -48,7 +50,7 @@ void add_filter(std::span<sock_filter> filter) {
   const sock_fprog program{static_cast<unsigned short>(filter.size()), filter.data()};
   if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0 ||
       prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &program) != 0)
-    skip("no system call filters");
+    skip_child("no system call filters");
 }
 
 }  // namespace
@@ -78,7 +80,7 @@ std::string in_child(const std::function<void()>& body) {
   int status = 0;
   REQUIRE(waitpid(child, &status, 0) == child);
   if (told.rfind(kSkip, 0) == 0) {
-    WARN(told);
+    skip(told.substr(std::strlen(kSkip)));
     return {};
   }
   if (told == "done" && WIFEXITED(status) && WEXITSTATUS(status) == 0) return {};
@@ -88,22 +90,22 @@ std::string in_child(const std::function<void()>& body) {
 void become_nobody() {
   if (geteuid() != 0) return;
   if (setgroups(0, nullptr) != 0 || setgid(kNobody) != 0 || setuid(kNobody) != 0)
-    skip("cannot become another user");
+    skip_child("cannot become another user");
 }
 
 void mount_memory(const std::string& path, const std::string& options) {
   const uid_t user = geteuid();
   if (unshare(user == 0 ? CLONE_NEWNS : CLONE_NEWNS | CLONE_NEWUSER) != 0)
-    skip("no mounts of one's own");
+    skip_child("no mounts of one's own");
   if (user != 0) std::ofstream("/proc/self/uid_map") << user << " " << user << " 1";
   if (mount("none", "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0 ||
       mount("tmpfs", path.c_str(), "tmpfs", 0, options.c_str()) != 0)
-    skip("cannot mount a tmpfs");
+    skip_child("cannot mount a tmpfs");
 }
 
 void remount_read_only(const std::string& path) {
   if (mount("tmpfs", path.c_str(), "tmpfs", MS_REMOUNT | MS_RDONLY, nullptr) != 0)
-    skip("cannot remount");
+    skip_child("cannot remount");
 }
 
 void fail_syncs() {

@@ -11,7 +11,7 @@ namespace p2p::test {
 struct ChildFailed {
   std::string why;
 };
-// Not to be had on this machine; in_child() warns and counts it as a success.
+// Not to be had on this machine; in_child() reports the test as skipped.
 struct ChildSkips {
   std::string why;
 };
