@@ -82,6 +82,10 @@ class Kubernetes(unittest.TestCase):
         client = kubernetes.client.ApiClient()
         for name, document in documents():
             with self.subTest(file=name, kind=document["kind"]):
+                # Debian 12's client is older than sidecar containers.
+                if "restart_policy" not in kubernetes.client.V1Container.attribute_map:
+                    for container in (pod_of(document) or {}).get("initContainers", []):
+                        self.assertEqual(container.pop("restartPolicy", "Always"), "Always")
                 known = client._ApiClient__deserialize(document, f"V1{document['kind']}")
                 self.assertEqual(client.sanitize_for_serialization(known), document)
 
