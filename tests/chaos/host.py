@@ -85,8 +85,10 @@ class Host:
 
     def start(self, *arguments):
         env = dict(self.env)
-        if self.world.key_flags and self.name in HOSTS and self.released:
+        if self.world.key_flags and self.name in HOSTS and self.released and not self.basic:
             env["P2P_CLUSTER_KEY"] = str(self.world.key_file)  # released commands do part of their work without the agent
+            if {"-", "--only", "--from"}.intersection(arguments):
+                env["P2P_NO_AGENT"] = "true"
         return self.world.processes.start([self.binary["path"], *arguments], env)
 
     def run(self, *arguments, seconds=DEADLINE):

@@ -56,6 +56,7 @@ def parse_options():
     parser.add_argument("--keep-going", action="store_true", help="continue after violations, and count them by guarantee")
     parser.add_argument("--shrink", type=float, metavar="SECONDS",
                         help="time for shortening each failure (default: 180, or 0 with --keep-going and --replay)")
+    parser.add_argument("--without", action="append", default=[], metavar="TEXT", help="draw no step that contains this text; may be repeated")
     parser.add_argument("--trace", action="store_true", help="print every step, command and result")
     parser.add_argument("--stats", action="store_true", help="print the count and the time of each kind of step")
     options = parser.parse_args()
@@ -86,7 +87,7 @@ def run_all(machine, jobs, at_once):
 
 def search(machine, options):
     """Returns the reports of the scenarios that ended."""
-    common = {"keep_going": options.keep_going, "trace": options.trace}
+    common = {"keep_going": options.keep_going, "trace": options.trace, "without": options.without}
     if options.replay:
         jobs = [{"setup": options.replay[0], "replay": options.replay[1:], **common}]
     else:

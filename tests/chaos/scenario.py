@@ -27,7 +27,7 @@ class Scenario:
             yield from self.job["replay"]
             return
         yield from steps.OPENING
-        stream = plan.draw_steps(self.job["seed"])
+        stream = (line for line in plan.draw_steps(self.job["seed"]) if not any(text in line for text in self.job["without"]))
         while len(self.done) < self.job["count"]:
             yield next(stream)
         yield from steps.closing(self.world)
