@@ -20,11 +20,14 @@ namespace p2p::net {
 namespace {
 
 constexpr int kBacklog = 64;
+// Charged for each pending line besides its text.
+constexpr std::size_t kWriteOverheadBytes = 320;
 
 struct Client {
   uv_pipe_t pipe;
   LineClientId id = 0;
-  std::string unread;  // of a line that has no end yet
+  std::string unread;      // of a line that has no end yet
+  std::size_t writes = 0;  // pending
   bool closing = false;
   bool closed = false;
   void* state = nullptr;
@@ -201,13 +204,16 @@ void LineServer::send(LineClientId id, std::string_view line) {
   if (found == state_->clients.end() || found->second->closing) return;
   const std::shared_ptr<Client> client = found->second;
   auto* const stream = reinterpret_cast<uv_stream_t*>(&client->pipe);
-  if (uv_stream_get_write_queue_size(stream) + line.size() > kMaxUnreadLineBytes)
-    return state_->close(*client);
+  const std::size_t pending =
+      uv_stream_get_write_queue_size(stream) + client->writes * kWriteOverheadBytes;
+  if (pending + line.size() > kMaxUnreadLineBytes) return state_->close(*client);
   auto* const write = new Write{{}, std::string(line) + "\n", client};
   write->request.data = write;
+  ++client->writes;
   const uv_buf_t text = uv_buf_init(write->text.data(), static_cast<unsigned>(write->text.size()));
   const int status = uv_write(&write->request, stream, &text, 1, [](uv_write_t* request, int) {
     const std::unique_ptr<Write> done(static_cast<Write*>(request->data));
+    --done->client->writes;
     // The last of one that is to be closed.
     Client& sent_to = *done->client;
     if (sent_to.closing && !sent_to.closed &&

@@ -3,6 +3,7 @@
 #include <zstd.h>
 
 #include <algorithm>
+#include <array>
 #include <memory>
 
 namespace p2p::net {
@@ -16,6 +17,15 @@ struct Free {
   void operator()(ZSTD_CCtx* context) const { ZSTD_freeCCtx(context); }
   void operator()(ZSTD_DCtx* context) const { ZSTD_freeDCtx(context); }
 };
+
+// The library would also decode concatenated frames, and its legacy formats, whose decoders
+// allocate for each frame. The magic number is checked first, so that no legacy code sees the
+// input.
+bool is_one_standard_frame(ByteView packed) {
+  constexpr std::array<std::uint8_t, 4> kMagic = {0x28, 0xb5, 0x2f, 0xfd};
+  return packed.size() > kMagic.size() && std::ranges::equal(packed.first(kMagic.size()), kMagic) &&
+         ZSTD_findFrameCompressedSize(packed.data(), packed.size()) == packed.size();
+}
 
 }  // namespace
 
@@ -37,6 +47,8 @@ std::vector<PackedPart> pack(ByteView plain, BufferPool& pool) {
 }
 
 Result<std::size_t> unpack(ByteView packed, MutableBytes to) {
+  if (!is_one_standard_frame(packed))
+    return Error{ErrorCode::kMalformed, "sent compressed data that is not a single zstd frame"};
   thread_local const std::unique_ptr<ZSTD_DCtx, Free> context(ZSTD_createDCtx());
   const std::size_t bytes = context ? ZSTD_decompressDCtx(context.get(), to.data(), to.size(),
                                                           packed.data(), packed.size())

@@ -17,6 +17,9 @@ namespace {
 // What the side that was dialled answers to a hello that is right.
 constexpr std::uint8_t kWelcome = '+';
 
+// Charged for each fragment besides its payload: its map node, and what the allocator adds.
+constexpr std::size_t kParcelOverheadBytes = 128;
+
 template <typename Handle>
 uv_stream_t* stream(Handle& socket) {
   return reinterpret_cast<uv_stream_t*>(&socket);
@@ -223,9 +226,13 @@ Status Strands::on_bytes(Strand& strand, std::size_t count) {
 bool Strands::has_room(Strand& strand) {
   const auto number = strand.reader.number();
   if (!number || strand.held > 0 || draining_) return true;
-  const std::size_t bytes = strand.reader.length();
-  // What all others wait for is always read.
-  if (*number == order_.next_number())
+  const std::size_t bytes = strand.reader.length() + kParcelOverheadBytes;
+  // The fragment that all others wait for is always read, but only once.
+  const auto is_reading_it = [&](const auto& other) {
+    return other->held > 0 && other->reader.number() == number;
+  };
+  if (*number == order_.next_number() && !order_.has_next() &&
+      std::ranges::none_of(strands_, is_reading_it))
     lane_.strands()->hold_anyway(bytes);
   else if (held_ + bytes > kMostHeldBytes || !lane_.strands()->hold(bytes))
     return false;
@@ -237,8 +244,9 @@ bool Strands::has_room(Strand& strand) {
 std::optional<Bytes> Strands::take() {
   std::optional<Bytes> parcel = order_.take();
   if (!parcel) return std::nullopt;
-  held_ -= parcel->size();
-  lane_.strands()->let_go(parcel->size());
+  const std::size_t bytes = parcel->size() + kParcelOverheadBytes;
+  held_ -= bytes;
+  lane_.strands()->let_go(bytes);
   read_stopped();
   return parcel;
 }

@@ -17,6 +17,7 @@ p2p_test(net
   parcels_test.cc
   path_watch_test.cc
   placed_read_test.cc
+  reassembly_test.cc
   service_health_test.cc
   slow_peer_test.cc
   strand_count_test.cc

@@ -25,6 +25,8 @@ class Echo {
       server_->send(client, "you said: " + std::string(line));
       if (line == "flood")
         for (int i = 0; i < 100; ++i) server_->send(client, std::string(100'000, 'x'));
+      if (line == "drip")
+        for (int i = 0; i < 100'000; ++i) server_->send(client, "x");
       if (line == "bye") server_->close(client);
     };
     handlers.on_closed = [this](net::LineClientId) { ++closed_; };
@@ -163,4 +165,15 @@ TEST_CASE("a socket is for its user and group, replaces a dead one, and nothing 
   std::fclose(file);
   CHECK_FALSE(net::LineServer::listen(loop, path, {}).has_value());
   CHECK_FALSE(net::LineServer::listen(loop, std::string(200, 'x'), {}).has_value());
+}
+
+TEST_CASE("short unread lines count with their bookkeeping") {
+  const test::TempFolder folder;
+  Echo echo(folder.path() / "socket");
+  Client client(folder.path() / "socket");
+  client.say("drip\nbye\n");
+  std::size_t lines = 0;
+  while (!client.line().empty()) ++lines;
+  CHECK(lines > 0);
+  CHECK(lines < net::kMaxUnreadLineBytes / sizeof(uv_write_t));
 }

@@ -125,3 +125,23 @@ TEST_CASE("an outbox sends each packed part as one frame, between others as they
   CHECK(got == chunk);
   CHECK(sent < chunk.size() * 3 / 4);
 }
+
+TEST_CASE("a compressed payload is exactly one standard zstd frame") {
+  const auto pool = std::make_shared<BufferPool>();
+  const PackedPart part = pack(Bytes(1000), *pool).at(0);
+  const Bytes frame(part.buffer->payload(), part.buffer->payload() + part.packed_bytes);
+  const Bytes skippable = {0x50, 0x2a, 0x4d, 0x18, 0, 0, 0, 0};
+  // Format 0.7: the header, a raw block of one byte, and the end block.
+  const Bytes legacy = {0x27, 0xb5, 0x2f, 0xfd, 0, 0, 0x40, 0, 1, 'x', 0xc0, 0, 0};
+  const auto accepts = [](Bytes first, const Bytes& second) {
+    first.insert(first.end(), second.begin(), second.end());
+    Bytes out(kPartBytes);
+    return unpack(first, out).has_value();
+  };
+  CHECK(accepts(frame, {}));
+  CHECK_FALSE(accepts(frame, frame));
+  CHECK_FALSE(accepts(frame, skippable));
+  CHECK_FALSE(accepts(skippable, frame));
+  CHECK_FALSE(accepts(legacy, {}));
+  CHECK_FALSE(accepts(frame, legacy));
+}
