@@ -7,6 +7,7 @@
 #include <poll.h>
 #include <sys/socket.h>
 
+#include <utility>
 #include <vector>
 
 namespace p2p::net {
@@ -21,6 +22,8 @@ struct HttpConnections::Watched {
     kRefused,
   };
   bufferevent* buffers;
+  event* sweep;
+  bool has_overflowed = false;
   evhttp_connection* connection = nullptr;  // once it had a request
   State state = State::kWaiting;
   Time since = Loop::now();     // in this state
@@ -56,13 +59,16 @@ bufferevent* HttpConnections::make() {
   bufferevent* buffers = bufferevent_socket_new(base_, -1, 0);
   if (buffers == nullptr) return nullptr;
   bufferevent_incref(buffers);
-  auto watched = std::make_unique<Watched>(Watched{buffers});
+  auto watched = std::make_unique<Watched>(Watched{buffers, sweep_event_});
   evbuffer_add_cb(
       bufferevent_get_input(buffers),
-      [](evbuffer*, const evbuffer_cb_info* change, void* self) {
+      [](evbuffer* input, const evbuffer_cb_info* change, void* self) {
         auto& of = *static_cast<Watched*>(self);
         if (change->n_added > 0 && of.state == Watched::State::kWaiting)
           of.enter(Watched::State::kReading);
+        if (evbuffer_get_length(input) <= kMaxHttpInputBytes) return;
+        // A connection cannot be freed within its own callback.
+        if (!std::exchange(of.has_overflowed, true)) event_active(of.sweep, EV_TIMEOUT, 0);
       },
       watched.get());
   evbuffer_add_cb(
@@ -119,6 +125,7 @@ bool HttpConnections::is_over(const Watched& watched) {
 }
 
 bool HttpConnections::is_late(const Watched& watched, Time now) const {
+  if (watched.has_overflowed) return true;
   switch (watched.state) {
     case Watched::State::kWaiting:
       return now - watched.since > limits_.idle_time;

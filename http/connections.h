@@ -3,6 +3,7 @@
 // sends to.
 #pragma once
 
+#include <cstddef>
 #include <memory>
 
 #include "absl/container/flat_hash_map.h"
@@ -18,6 +19,10 @@ namespace p2p::net {
 
 // Times are held to within this.
 inline constexpr Duration kHttpSweepInterval = std::chrono::milliseconds(200);
+
+// Input of one connection that evhttp has not parsed: pipelined requests, or the size line of a
+// chunked body. evhttp limits neither. The connection is closed above this.
+inline constexpr std::size_t kMaxHttpInputBytes = std::size_t{256} * 1024;
 
 // On the thread of the base alone. To be destroyed after the evhttp, before the base.
 class HttpConnections {

@@ -15,6 +15,7 @@ set(topics
   images_policy
   images_setup
   keys
+  limits
   man
   mount
   names
