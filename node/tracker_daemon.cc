@@ -28,6 +28,8 @@ void set_address_limits(unsigned handshakes_per_second, TransportConfig& transpo
   tracker::TableLimits& limits = owner.limits;
   limits.entries_per_address = scaled(limits.entries_per_address, limits.entries);
   limits.swarms_per_address = scaled(limits.swarms_per_address, limits.swarms);
+  limits.subscriptions_per_address = scaled(limits.subscriptions_per_address, limits.subscriptions);
+  limits.reports_per_address = scaled(limits.reports_per_address, limits.reports);
   owner.announces.per_second *= times;
   owner.announces.burst = std::max(owner.announces.burst * times, 1.0);
 }

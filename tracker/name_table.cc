@@ -3,7 +3,25 @@
 #include <algorithm>
 #include <tuple>
 
+#include "base/rate_limiter.h"
+
 namespace p2p::tracker {
+namespace {
+
+void keep_most_used_releases(NameView& view) {
+  if (view.releases.size() <= kMaxShownReleases) return;
+  std::vector<std::pair<std::size_t, std::uint64_t>> by_hosts;
+  by_hosts.reserve(view.releases.size());
+  for (const auto& [release, hosts] : view.releases) {
+    by_hosts.emplace_back(hosts.others, release);
+    for (const auto& [state, count] : hosts.states) by_hosts.back().first += count;
+  }
+  std::ranges::sort(by_hosts);
+  by_hosts.resize(by_hosts.size() - kMaxShownReleases);
+  for (const auto& [hosts, release] : by_hosts) view.releases.erase(release);
+}
+
+}  // namespace
 
 NameTable::Heard NameTable::check(const Name* known, const SwarmId& name, ByteView word,
                                   std::optional<SignedRecord>& later) const {
@@ -67,27 +85,45 @@ void NameTable::erase(const SwarmId& name) {
   const auto found = names_.find(name);
   if (const auto& founder = found->second.founder)
     if (--names_of_.at(*founder) == 0) names_of_.erase(*founder);
+  while (!found->second.serials.empty()) erase_report(*found->second.serials.begin());
   names_.erase(found);
 }
 
+void NameTable::erase_report(Serial serial) {
+  const auto [id, follower] = all_reports_.extract(serial).mapped();
+  Name& name = names_.at(id);
+  if (const auto& source = name.reports.at(follower).source) {
+    const auto of_source = reports_of_.find(*source);
+    of_source->second.erase(serial);
+    if (of_source->second.empty()) reports_of_.erase(of_source);
+  }
+  name.serials.erase(serial);
+  name.reports.erase(follower);
+  name.first.erase(follower);
+  name.shown.erase(follower);
+}
+
 void NameTable::report(const SwarmId& name, const PeerId& follower, const FollowerReport& report,
-                       Time now) {
+                       const std::optional<IpAddress>& source, Time now) {
   const auto found = names_.find(name);
   if (found == names_.end()) return;
-  std::map<PeerId, StoredReport>& reports = found->second.reports;
-  std::set<PeerId>& first = found->second.first;
-  if (reports.size() >= kMaxReportsOfName && !reports.contains(follower)) {
-    std::erase_if(reports,
-                  [&](const auto& entry) { return now - entry.second.heard > kReportLife; });
-    std::erase_if(first, [&](const PeerId& peer) { return !reports.contains(peer); });
-    if (reports.size() >= kMaxReportsOfName) return;
+  Name& known = found->second;
+  if (const auto old = known.reports.find(follower); old != known.reports.end())
+    erase_report(old->second.serial);
+  const Serial serial = next_serial_++;
+  all_reports_.emplace(serial, std::pair(name, follower));
+  known.serials.insert(serial);
+  known.reports[follower] = {report.sealed, now, serial, source};
+  if (report.shown) known.shown[follower] = *report.shown;
+  if (report.is_first) known.first.insert(follower);
+  if (source) {
+    std::set<Serial>& own = reports_of_[*source];
+    own.insert(serial);
+    if (own.size() > limits_.reports_per_address * (source->is_v4() ? 1 : kHostsOfNetwork))
+      erase_report(*own.begin());
   }
-  reports[follower] = {report.sealed, now};
-  if (report.shown) found->second.shown[follower] = *report.shown;
-  if (report.is_first)
-    first.insert(follower);
-  else
-    first.erase(follower);
+  if (known.serials.size() > kMaxReportsOfName) erase_report(*known.serials.begin());
+  if (all_reports_.size() > limits_.reports) erase_report(all_reports_.begin()->first);
 }
 
 Reports NameTable::reports(const ReportsRequest& request, Time now) const {
@@ -145,6 +181,7 @@ std::vector<NameView> NameTable::views(std::size_t most) const {
       ++view.releases[shown.release].states[shown.state];
       if (shown.runs > 0 && shown.runs != shown.release) ++view.releases[shown.runs].others;
     }
+    keep_most_used_releases(view);
     views.push_back(std::move(view));
   }
   std::ranges::sort(views, [](const NameView& a, const NameView& b) {

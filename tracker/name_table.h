@@ -29,9 +29,12 @@ inline constexpr std::size_t kMaxNames = 10'000;
 inline constexpr std::size_t kMaxNamesOfAddress = 1000;
 // Of a name that nobody follows, since somebody last spoke of it.
 inline constexpr Duration kNameLife = std::chrono::hours(24 * 30);
-// Reports of a name. Those of followers that have not been heard for kReportLife go first.
+// Reports of a name; TableLimits has the totals. The oldest make room, since a restarted follower
+// leaves its report behind, and a running one repeats it with each announce.
 inline constexpr std::size_t kMaxReportsOfName = 20'000;
 inline constexpr Duration kReportLife = std::chrono::hours(24);
+// Followers may claim any release number. A NameView has those with the most hosts.
+inline constexpr std::size_t kMaxShownReleases = 64;
 
 // How the followers of a name stand, as far as they tell a tracker that holds the cluster's key.
 struct NameView {
@@ -55,6 +58,8 @@ class NameTable {
     kFull,     // there are too many names that somebody follows, or of this address
   };
 
+  explicit NameTable(const TableLimits& limits = {}) : limits_(limits) {}
+
   // The connection follows the name from now on. `word`: the last that it knows; empty: none.
   // `founder`: whose name it is to count as where nobody follows it yet; nothing: nobody's.
   Heard hear(const SwarmId& name, ByteView word, ConnectionId from,
@@ -64,7 +69,9 @@ class NameTable {
   void leave(const SwarmId& name, ConnectionId connection, const PeerId& follower);
 
   // How a follower stands: the last that it said, also when it has gone.
-  void report(const SwarmId& name, const PeerId& follower, const FollowerReport& report, Time now);
+  // `source`: the network whose limit it counts against, if any.
+  void report(const SwarmId& name, const PeerId& follower, const FollowerReport& report,
+              const std::optional<IpAddress>& source, Time now);
   // Of those that were heard within kReportLife.
   Reports reports(const ReportsRequest& request, Time now) const;
 
@@ -79,15 +86,19 @@ class NameTable {
   std::vector<NameView> views(std::size_t most) const;
 
  private:
+  using Serial = std::uint64_t;  // of a report, in order of arrival
   struct StoredReport {
     Bytes sealed;
     Time heard;
+    Serial serial = 0;
+    std::optional<IpAddress> source;
   };
   struct Name {
     Bytes word;
     std::pair<std::uint64_t, std::uint64_t> rank;
     std::set<ConnectionId> followers;
     std::map<PeerId, StoredReport> reports;
+    std::set<Serial> serials;
     std::set<PeerId> first;  // whose reports are of the first step: all who wait ask for these
     std::map<PeerId, ShownFollower> shown;  // of those that are connected
     Time spoken_of;
@@ -101,10 +112,15 @@ class NameTable {
   static Heard take(Name& name, ByteView word, const std::optional<SignedRecord>& later);
   bool make_room(Time now);
   void erase(const SwarmId& name);
+  void erase_report(Serial serial);
 
+  TableLimits limits_;
   absl::flat_hash_map<SwarmId, Name> names_;
   absl::flat_hash_map<IpAddress, std::size_t> names_of_;  // by founder
   std::size_t follower_count_ = 0;
+  std::map<Serial, std::pair<SwarmId, PeerId>> all_reports_;
+  absl::flat_hash_map<IpAddress, std::set<Serial>> reports_of_;  // by source
+  Serial next_serial_ = 0;
 };
 
 }  // namespace p2p::tracker

@@ -33,6 +33,7 @@ Owner::Owner(OwnerConfig config, Random random, Time now)
     : config_(std::move(config)),
       random_(random.fork("owner")),
       now_(now),
+      names_(config_.limits),
       table_(config_.limits, random),
       announces_(config_.announces) {}
 
@@ -75,6 +76,7 @@ void Owner::forget(ConnectionId id) {
     store(swarm, connection.peer);
     if (entry->gateway) dismiss(swarm, connection.peer);
   }
+  end_subscriptions(connection, connection.swarms.size());
   connections_.erase(found);
 }
 
@@ -199,7 +201,9 @@ void Owner::on_follower(ConnectionId id, Connection& connection, const Announce&
   auto word = hear_word(id, connection, announce);
   if (!word) return;
   note_swarm(connection, announce.swarm);
-  if (announce.report) names_.report(announce.swarm, connection.peer, *announce.report, now_);
+  if (announce.report)
+    names_.report(announce.swarm, connection.peer, *announce.report,
+                  founder_at(connection.observed), now_);
   note_use(connection, interval);
   send(id, Handout{announce.swarm, interval, {}, std::move(word)});
 }
@@ -227,14 +231,35 @@ std::optional<Bytes> Owner::hear_word(ConnectionId id, const Connection& connect
 }
 
 bool Owner::has_place(ConnectionId id, const Connection& connection, const SwarmId& swarm) {
-  const auto& swarms = connection.swarms;
-  if (swarms.size() < kMaxSwarmsPerConnection || std::ranges::count(swarms, swarm) > 0) return true;
-  refuse(id, swarm, "too many contents announced on one connection");
+  const auto network = founder_at(connection.observed);
+  const auto own = network ? subscriptions_of_.find(*network) : subscriptions_of_.end();
+  const std::size_t hosts = connection.observed.is_v4() ? 1 : kHostsOfNetwork;
+  const char* excess = nullptr;
+  if (connection.swarms.size() >= kMaxSwarmsPerConnection)
+    excess = "too many contents announced on one connection";
+  else if (own != subscriptions_of_.end() &&
+           own->second >= config_.limits.subscriptions_per_address * hosts)
+    excess = "too many contents and names announced from one address";
+  else if (subscriptions_ >= config_.limits.subscriptions)
+    excess = "too many contents and names announced here";
+  if (excess == nullptr || std::ranges::count(connection.swarms, swarm) > 0) return true;
+  refuse(id, swarm, excess);
   return false;
 }
 
 void Owner::note_swarm(Connection& connection, const SwarmId& swarm) {
-  if (std::ranges::count(connection.swarms, swarm) == 0) connection.swarms.push_back(swarm);
+  if (std::ranges::count(connection.swarms, swarm) > 0) return;
+  connection.swarms.push_back(swarm);
+  ++subscriptions_;
+  ++subscriptions_of_[connection.observed.network()];
+}
+
+void Owner::end_subscriptions(const Connection& connection, std::size_t count) {
+  if (count == 0) return;
+  subscriptions_ -= count;
+  const auto own = subscriptions_of_.find(connection.observed.network());
+  own->second -= count;
+  if (own->second == 0) subscriptions_of_.erase(own);
 }
 
 bool Owner::keep(ConnectionId id, Connection& connection, const Announce& announce,
@@ -258,7 +283,9 @@ bool Owner::keep(ConnectionId id, Connection& connection, const Announce& announ
 }
 
 void Owner::on_stopped(ConnectionId id, Connection& connection, const SwarmId& swarm) {
-  std::erase(connection.swarms, swarm);
+  end_subscriptions(connection, std::erase(connection.swarms, swarm));
+  if (connection.swarms.size() < connection.swarms.capacity() / 4)
+    connection.swarms.shrink_to_fit();
   stop_waiting(id, swarm);
   names_.leave(swarm, id, connection.peer);
   const auto entry = table_.find(swarm, connection.peer);

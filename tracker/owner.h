@@ -312,9 +312,10 @@ class Owner {
                                  const Announce& announce);
   void on_follower(ConnectionId id, Connection& connection, const Announce& announce,
                    Duration interval);
-  // False and a Refusal where the connection has too many others.
+  // False and a Refusal where the connection, its address or the owner has too many others.
   bool has_place(ConnectionId id, const Connection& connection, const SwarmId& swarm);
-  static void note_swarm(Connection& connection, const SwarmId& swarm);
+  void note_swarm(Connection& connection, const SwarmId& swarm);
+  void end_subscriptions(const Connection& connection, std::size_t count);
   void tell_followers(const SwarmId& name, std::optional<ConnectionId> but = {});
   void on_lookup(ConnectionId id, Connection& connection, const Lookup& lookup);
   // False and a Refusal where the announce cannot be kept.
@@ -370,6 +371,8 @@ class Owner {
   PeerTable table_;
   RateLimiter announces_;
   absl::flat_hash_map<ConnectionId, Connection> connections_;
+  std::size_t subscriptions_ = 0;  // the sizes of all Connection::swarms
+  absl::flat_hash_map<IpAddress, std::size_t> subscriptions_of_;  // by network
   // When each connection is looked at: in order of time, not of when they become useless.
   std::deque<std::pair<Time, ConnectionId>> looks_;
   absl::flat_hash_map<SwarmId, Self> selves_;

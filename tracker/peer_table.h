@@ -40,6 +40,13 @@ struct TableLimits {
   // Swarms of which an address put the first entry, until their last is gone. The same for
   // networks.
   std::size_t swarms_per_address = 5'000;
+  // Pairs of a connection and a swarm or name that it has announced. Unlike `entries`, they include
+  // followers, and entries that have expired or moved to another connection.
+  std::size_t subscriptions = 2'000'000;
+  std::size_t subscriptions_per_address = 100'000;
+  // Followers' reports over all names. The oldest make room.
+  std::size_t reports = 400'000;
+  std::size_t reports_per_address = 25'000;
   // Past these a newcomer's zone is as if it had named none: that costs locality, never a fetch.
   std::size_t zones = 20'000;
   std::size_t zones_per_swarm = 4096;

@@ -24,6 +24,15 @@ struct Publisher {
   }
 };
 
+std::set<PeerId> reporters(const NameTable& names, const SwarmId& name, bool only_first = false) {
+  std::set<PeerId> found;
+  for (ReportsRequest request{name, {}, only_first};; request.after = *found.rbegin()) {
+    const Reports page = names.reports(request, Time());
+    if (page.reports.empty()) return found;
+    for (const Reports::Entry& entry : page.reports) found.insert(entry.follower);
+  }
+}
+
 }  // namespace
 
 TEST_CASE("the last word of a name stays, whoever says an older or a false one") {
@@ -89,8 +98,10 @@ TEST_CASE("reports are told in order, those of the first step also alone") {
   NameTable names;
   names.hear(name, {}, 1, {}, Time());
   for (std::uint64_t i = 1; i <= 10; ++i)
-    names.report(name, peer_id(i), {i % 2 == 0, Bytes(1, static_cast<std::uint8_t>(i))}, Time());
-  names.report(name, peer_id(4), {false, Bytes(1, 40)}, Time());  // of the next release it is not
+    names.report(name, peer_id(i), {i % 2 == 0, Bytes(1, static_cast<std::uint8_t>(i))}, {},
+                 Time());
+  names.report(name, peer_id(4), {false, Bytes(1, 40)}, {},
+               Time());  // of the next release it is not
   for (const bool only_first : {false, true}) {
     std::map<PeerId, Bytes> told;
     ReportsRequest request{name, {}, only_first};
@@ -186,4 +197,71 @@ TEST_CASE("owners that share a store read a name with its first follower, and me
   CHECK(done() == Counts{0, 1, 0});
   owner.on_stored_word(name, publisher.say(3), Time());
   CHECK(done() == Counts{0, 0, 2});
+}
+
+TEST_CASE("the reports of one address are capped over all names, and displace only its own") {
+  NameTable names;
+  for (std::uint64_t name = 0; name <= 3; ++name) names.hear(swarm_id(name), {}, 1, {}, Time());
+  names.report(swarm_id(0), peer_id(1), {true, Bytes(1)}, host(2), Time());
+  for (std::uint64_t i = 1; i <= TableLimits().reports_per_address + 100; ++i)
+    names.report(swarm_id(1 + i % 3), peer_id(i), {true, Bytes(1)}, host(1), Time());
+  std::size_t kept = 0;
+  for (std::uint64_t name = 1; name <= 3; ++name) kept += reporters(names, swarm_id(name)).size();
+  CHECK(kept == TableLimits().reports_per_address);
+  CHECK(reporters(names, swarm_id(0)).size() == 1);
+}
+
+TEST_CASE("at the cap of all reports, the one that was heard longest ago makes room") {
+  NameTable names(TableLimits{.reports = 3});
+  for (std::uint64_t name : {1, 2}) names.hear(swarm_id(name), {}, 1, {}, Time());
+  const auto report = [&](std::uint64_t name, std::uint32_t follower) {
+    names.report(swarm_id(name), peer_id(follower), {true, Bytes(1), ShownFollower{"app"}},
+                 host(follower), Time());
+  };
+  for (std::uint32_t follower : {1, 2, 3, 1}) report(1, follower);
+  report(2, 4);
+  CHECK(reporters(names, swarm_id(1), true) == std::set{peer_id(1), peer_id(3)});
+  CHECK(names.views(1).at(0).hosts == 2);
+  names.leave(swarm_id(2), 1, peer_id(4));  // the name goes, and its reports with it
+  report(1, 5);
+  CHECK(reporters(names, swarm_id(1)).size() == 3);
+}
+
+TEST_CASE("a name that is full of reports takes a new one, and shows only the most used releases") {
+  NameTable names;
+  names.hear(kSwarm, {}, 1, {}, Time());
+  for (std::uint64_t i = 1; i <= kMaxReportsOfName + 1; ++i)
+    names.report(kSwarm, peer_id(i), {false, Bytes(1), ShownFollower{"app", i % 2 == 0 ? 2 : i}},
+                 {}, Time());
+  const auto kept = reporters(names, kSwarm);
+  CHECK(kept.size() == kMaxReportsOfName);
+  CHECK(kept.contains(peer_id(kMaxReportsOfName + 1)));
+  const NameView view = names.views(1).at(0);
+  CHECK(view.releases.size() == kMaxShownReleases);
+  CHECK(view.releases.contains(2));
+}
+
+TEST_CASE("followers are capped for an address and in all, over all connections") {
+  OwnerConfig config;
+  config.limits.subscriptions = 3;
+  config.limits.subscriptions_per_address = 2;
+  Owner owner(config, Random(1), Time());
+  for (ConnectionId id : {1, 2, 3, 4, 5})
+    owner.on_connected(id, peer_id(id), host(id <= 3 ? 1 : 2), Time());
+  const auto follows = [&](ConnectionId id) {
+    Announce announce = announce_of(kSwarm, Event::kNone, 0, 0);
+    announce.word.emplace();
+    owner.on_message(id, announce, Time());
+    return std::holds_alternative<Handout>(std::get<SendMessage>(drain(owner).at(0)).message);
+  };
+  CHECK(follows(1));
+  CHECK(follows(2));
+  CHECK_FALSE(follows(3));
+  CHECK(follows(4));
+  CHECK_FALSE(follows(5));
+  CHECK(follows(1));
+  owner.on_disconnected(1, Time());
+  CHECK(follows(3));
+  owner.on_message(2, announce_of(kSwarm, Event::kStopped, 0, 0), Time());
+  CHECK(follows(5));
 }
