@@ -13,6 +13,8 @@ namespace p2p::net {
 namespace {
 
 constexpr std::size_t kReadBytes = 64 * 1024;
+// Charged for each command that waits for its reply.
+constexpr std::size_t kCommandOverheadBytes = 128;
 constexpr std::size_t kMaxShownBytes = 200;
 constexpr std::string_view kTooLarge = "larger than what is read of the store";
 
@@ -54,6 +56,7 @@ struct RedisConnection::Socket {
   uv_tcp_t tcp;
   uv_connect_t connect;
   std::weak_ptr<RedisConnection> owner;
+  std::size_t unsent_bytes = 0;  // with the overhead of each write
   char buffer[kReadBytes];
 
   // Ours while it is the connection's socket.
@@ -79,14 +82,17 @@ bool is_too_large(const redisReply& reply) {
   return reply.type == REDIS_REPLY_ERROR && reply.str == kTooLarge.data();
 }
 
-RedisConnection::RedisConnection(Loop& loop, StoreAddress address, Handlers handlers)
+RedisConnection::RedisConnection(Loop& loop, StoreAddress address, Handlers handlers,
+                                 std::size_t max_backlog_bytes)
     : loop_(loop),
       address_(std::move(address)),
       handlers_(std::move(handlers)),
+      max_backlog_bytes_(max_backlog_bytes),
       reader_(nullptr, redisReaderFree),
       timeout_(loop, [this] {
         const auto self = shared_from_this();
-        lose(error(ErrorCode::kUnreachable, "does not answer"));
+        lose(has_overflowed_ ? error(ErrorCode::kLimit, "does not keep up with the commands")
+                             : error(ErrorCode::kUnreachable, "does not answer"));
       }) {
   new_reader();
 }
@@ -208,6 +214,7 @@ void RedisConnection::on_read(std::ptrdiff_t count) {
     bytes.remove_prefix(take_bytes(bytes));
     if (closed_) return;
   }
+  if (has_overflowed_) return;
   timeout_.arm(waiting_.empty() && !message_due_ ? kNever : Loop::now() + kRedisTimeout);
 }
 
@@ -258,8 +265,17 @@ void RedisConnection::take_reply(const redisReply& reply) {
   on_reply(reply);
 }
 
+std::size_t RedisConnection::backlog_bytes() const {
+  return out_.size() + (socket_ ? socket_->unsent_bytes : 0) +
+         waiting_.size() * kCommandOverheadBytes;
+}
+
 void RedisConnection::call(const std::vector<std::string_view>& arguments, OnReply on_reply) {
-  if (closed_) return;
+  if (closed_ || has_overflowed_) return;
+  if (backlog_bytes() > max_backlog_bytes_) {
+    has_overflowed_ = true;
+    return timeout_.arm(Loop::now());  // callers do not expect on_lost within this call
+  }
   absl::StrAppend(&out_, "*", arguments.size(), "\r\n");
   for (const std::string_view argument : arguments) {
     absl::StrAppend(&out_, "$", argument.size(), "\r\n");
@@ -279,6 +295,7 @@ void RedisConnection::flush() {
   struct Write {
     uv_write_t request;
     std::string bytes;
+    std::size_t cost() const { return sizeof(Write) + bytes.size(); }
   };
   auto* write = new Write{{}, std::exchange(out_, {})};
   write->request.data = write;
@@ -286,9 +303,15 @@ void RedisConnection::flush() {
       uv_buf_init(write->bytes.data(), static_cast<unsigned>(write->bytes.size()));
   const int status =
       uv_write(&write->request, reinterpret_cast<uv_stream_t*>(&socket_->tcp), &buffer, 1,
-               [](uv_write_t* request, int) { delete static_cast<Write*>(request->data); });
+               [](uv_write_t* request, int) {
+                 const std::unique_ptr<Write> done(static_cast<Write*>(request->data));
+                 static_cast<Socket*>(request->handle->data)->unsent_bytes -= done->cost();
+               });
   // Where it cannot be written, reading tells the end of the connection, and why.
-  if (status != 0) delete write;
+  if (status != 0)
+    delete write;
+  else
+    socket_->unsent_bytes += write->cost();
 }
 
 }  // namespace p2p::net

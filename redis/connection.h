@@ -24,6 +24,10 @@ inline constexpr Duration kRedisTimeout = std::chrono::seconds(5);
 // A reply past a limit of redis_framing.h is read and dropped, and the connection goes on; past
 // this it ends. A value has up to 512 MB.
 inline constexpr std::size_t kMaxRedisDroppedBytes = std::size_t{4} * 1024 * 1024 * 1024;
+// Memory of the commands that are not sent or not answered yet. Hosts cause commands at their own
+// pace, so the connection to a server that falls this far behind is dropped. It is twice the
+// largest batch of changes (redis/store.h).
+inline constexpr std::size_t kMaxRedisBacklogBytes = std::size_t{256} * 1024 * 1024;
 
 class RedisConnection : public std::enable_shared_from_this<RedisConnection> {
  public:
@@ -36,7 +40,8 @@ class RedisConnection : public std::enable_shared_from_this<RedisConnection> {
     std::function<void(const Error&)> on_lost;
   };
 
-  RedisConnection(Loop& loop, StoreAddress address, Handlers handlers);
+  RedisConnection(Loop& loop, StoreAddress address, Handlers handlers,
+                  std::size_t max_backlog_bytes = kMaxRedisBacklogBytes);
   ~RedisConnection();
 
   // `attempt`: with which of the name's addresses it begins; each gets its turn.
@@ -62,6 +67,7 @@ class RedisConnection : public std::enable_shared_from_this<RedisConnection> {
   void on_login_reply(const redisReply& reply, Login step);
   // Up to the end of a reply. How many were taken; none: the connection is lost.
   std::size_t take_bytes(std::string_view bytes);
+  std::size_t backlog_bytes() const;
   void new_reader();
   void take_reply(const redisReply& reply);
   void lose(Error why);
@@ -70,6 +76,7 @@ class RedisConnection : public std::enable_shared_from_this<RedisConnection> {
   Loop& loop_;
   StoreAddress address_;
   Handlers handlers_;
+  std::size_t max_backlog_bytes_;
   std::unique_ptr<redisReader, void (*)(redisReader*)> reader_;
   RedisFraming framing_;
   std::vector<Endpoint> endpoints_;  // not yet tried, the next one last
@@ -79,6 +86,7 @@ class RedisConnection : public std::enable_shared_from_this<RedisConnection> {
   bool message_due_ = false;  // a command is to be answered by messages
   bool ready_ = false;
   bool closed_ = false;
+  bool has_overflowed_ = false;  // commands are dropped; timeout_ is about to end the connection
   Timer timeout_;
 };
 

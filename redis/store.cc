@@ -119,7 +119,7 @@ void RedisStore::begin_sharing() {
   log_info(absl::StrCat("sharing peers through ", address_.to_string(),
                         told_ ? " again; what this tracker knows is written to it" : ""));
   told_.reset();
-  for (auto& [swarm, followed] : followed_) to_read_.push_back(swarm);
+  for (auto& [swarm, followed] : followed_) to_read_.push(swarm);
   write_changes();
   read_more();
   words_.begin(commands_, news_);
@@ -280,12 +280,13 @@ Bytes RedisStore::record_of(const tracker::StorePut& put) const {
 void RedisStore::follow(const SwarmId& swarm) {
   followed_.insert_or_assign(swarm, Followed{});
   if (!up()) return;
-  to_read_.push_back(swarm);
+  to_read_.push(swarm);
   read_more();
 }
 
 void RedisStore::unfollow(const SwarmId& swarm) {
-  followed_.erase(swarm);
+  if (const auto gone = followed_.extract(swarm)) resyncs_.erase({gone.mapped().read_again, swarm});
+  to_read_.erase(swarm);
   if (!up()) return;
   news_->call({"UNSUBSCRIBE", channel_of(swarm)}, nullptr);
   news_->flush();
@@ -293,21 +294,16 @@ void RedisStore::unfollow(const SwarmId& swarm) {
 
 void RedisStore::on_tick() {
   const Time now = Loop::now();
-  while (!resyncs_.empty() && resyncs_.front().first <= now) {
-    const auto found = followed_.find(resyncs_.front().second);
-    if (found != followed_.end() && found->second.read_again == resyncs_.front().first)
-      to_read_.push_back(found->first);
-    resyncs_.pop_front();
-  }
-  resync_timer_.arm(resyncs_.empty() ? kNever : resyncs_.front().first);
+  while (!resyncs_.empty() && resyncs_.begin()->first <= now)
+    to_read_.push(resyncs_.extract(resyncs_.begin()).value().second);
+  resync_timer_.arm(resyncs_.empty() ? kNever : resyncs_.begin()->first);
   read_more();
 }
 
 // First the news, then what is kept: so nothing is missed between the two.
 void RedisStore::read_more() {
   while (up() && being_read_ < kMaxSwarmsRead && !to_read_.empty()) {
-    const SwarmId swarm = to_read_.front();
-    to_read_.pop_front();
+    const SwarmId swarm = to_read_.pop();
     const auto found = followed_.find(swarm);
     if (found == followed_.end() || found->second.stage == Stage::kReading) continue;
     // What is shared already stays so while it is read anew.
@@ -458,8 +454,8 @@ void RedisStore::end_reading(const Reading& reading, bool shared) {
     Followed& followed = followed_.at(reading.swarm);
     followed.stage = Stage::kShared;
     followed.read_again = Loop::now() + kStoreResync;
-    resyncs_.emplace_back(followed.read_again, reading.swarm);
-    resync_timer_.arm(resyncs_.front().first);
+    resyncs_.emplace(followed.read_again, reading.swarm);
+    resync_timer_.arm(resyncs_.begin()->first);
   }
   read_more();
 }

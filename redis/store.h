@@ -7,7 +7,6 @@
 // command. docs/protocol.md has the keys and channels.
 #pragma once
 
-#include <deque>
 #include <functional>
 #include <map>
 #include <memory>
@@ -19,6 +18,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "base/random.h"
 #include "redis/connection.h"
+#include "redis/read_queue.h"
 #include "redis/word_store.h"
 #include "tracker/owner.h"
 
@@ -162,10 +162,10 @@ class RedisStore {
   Timer batch_timer_;
 
   absl::flat_hash_map<SwarmId, Followed> followed_;
-  std::deque<SwarmId> to_read_;
+  ReadQueue to_read_;
   std::map<std::string, Reading, std::less<>> subscribing_;  // by channel
-  std::deque<std::pair<Time, SwarmId>> resyncs_;
-  std::uint64_t readings_ = 0;  // ever begun
+  std::set<std::pair<Time, SwarmId>> resyncs_;               // by Followed::read_again
+  std::uint64_t readings_ = 0;                               // ever begun
   std::size_t being_read_ = 0;
   Timer resync_timer_;
 

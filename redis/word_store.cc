@@ -45,8 +45,12 @@ void WordStore::begin(std::shared_ptr<RedisConnection> commands,
   // First the news, then what is kept: so nothing is missed between the two.
   news->call({"SUBSCRIBE", channel_}, nullptr);
   news->flush();
-  const std::vector<SwarmId> names = owner_.names().all();
-  to_read_.assign(names.begin(), names.end());
+  read_all();
+}
+
+void WordStore::read_all() {
+  to_read_.clear();
+  for (const SwarmId& name : owner_.names().all()) to_read_.push(name);
   read_more();
 }
 
@@ -58,14 +62,14 @@ void WordStore::end() {
 
 void WordStore::read(const SwarmId& name) {
   if (!commands_) return;
-  to_read_.push_back(name);
+  if (to_read_.size() >= kMaxWordsToRead) return read_all();
+  to_read_.push(name);
   read_more();
 }
 
 void WordStore::read_more() {
   while (being_read_ < kMaxWordsRead && !to_read_.empty()) {
-    const SwarmId name = to_read_.front();
-    to_read_.pop_front();
+    const SwarmId name = to_read_.pop();
     ++being_read_;
     commands_->call({"HSCAN", key_of(name), "0"},
                     [this, name](const redisReply& reply) { on_read(name, reply); });

@@ -3,19 +3,21 @@
 // RedisStore. docs/protocol.md has the keys and the channel.
 #pragma once
 
-#include <deque>
 #include <functional>
 #include <memory>
 #include <string>
 #include <string_view>
 
 #include "redis/connection.h"
+#include "redis/read_queue.h"
 #include "tracker/owner.h"
 
 namespace p2p::net {
 
 // Asked for at once.
 inline constexpr std::size_t kMaxWordsRead = 256;
+// Names may come and go faster than the server answers. Past this, all present names are read anew.
+inline constexpr std::size_t kMaxWordsToRead = 2 * tracker::kMaxNames;
 
 class WordStore {
  public:
@@ -33,8 +35,10 @@ class WordStore {
   void write(const SwarmId& name, ByteView word);
   // False: of another channel.
   bool on_published(std::string_view channel, std::string_view payload);
+  std::size_t waiting() const { return to_read_.size(); }
 
  private:
+  void read_all();
   void read_more();
   void on_read(const SwarmId& name, const redisReply& reply);
   void tell(const SwarmId& name, std::string_view word);
@@ -43,7 +47,7 @@ class WordStore {
   std::string channel_;
   std::function<void()> drain_;
   std::shared_ptr<RedisConnection> commands_;  // null: the server is away
-  std::deque<SwarmId> to_read_;
+  ReadQueue to_read_;
   std::size_t being_read_ = 0;
   bool told_of_refusal_ = false;
 };
