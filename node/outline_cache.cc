@@ -25,7 +25,8 @@ void OutlineCache::keep(std::uint64_t owner, const GroupRun& run, Kept kept) {
     bytes += kept.outline->groups.size() * (sizeof(Segment) + sizeof(std::uint64_t));
   const std::lock_guard lock(mutex_);
   if (const auto old = all_.find(key); old != all_.end()) erase(old);
-  while (!recent_.empty() && bytes_ + bytes > max_bytes_) erase(all_.find(recent_.back().key));
+  while (!recent_.empty() && (bytes_ + bytes > max_bytes_ || all_.size() >= kMaxKeptOutlines))
+    erase(all_.find(recent_.back().key));
   recent_.push_front({key, std::move(kept), bytes});
   all_.emplace(key, recent_.begin());
   bytes_ += bytes;

@@ -16,6 +16,8 @@ namespace p2p::net {
 
 // In all. A single outline may be larger: then it is the only one.
 inline constexpr std::size_t kMaxKeptOutlineBytes = 64 * 1024 * 1024;
+// Peers choose the details, which may be ten bytes long and cost twenty times that to keep.
+inline constexpr std::size_t kMaxKeptOutlines = 65'536;
 
 class OutlineCache {
  public:

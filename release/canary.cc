@@ -38,6 +38,7 @@ void CanaryStage::fit(const std::vector<SignerId>& hosts, const ContentId& conte
 
 void CanaryJudge::add(const HostReport& report, Time now) {
   if (report.number != number_) return;
+  if (hosts_.size() >= kMaxKnownCanaries && !hosts_.contains(report.host)) return;
   const auto [seen, is_new] = hosts_.try_emplace(report.host, Seen{report, now});
   if (is_new) return;
   // Another tracker may still hold an older report.

@@ -30,6 +30,8 @@ struct CanaryStage {
 
 // Maximum number of canary reports to read from one owner; every waiting host polls them.
 inline constexpr std::size_t kMaxJudgedHosts = 40;
+// Over all owners and polls. Whoever has the name's link can sign reports under any number of keys.
+inline constexpr std::size_t kMaxKnownCanaries = 10'000;
 
 class CanaryJudge {
  public:

@@ -9,9 +9,11 @@
 #include "absl/time/clock.h"
 #include "gossip/ownership.h"
 #include "net/log.h"
+#include "net/service_health.h"
 #include "node/link_owners.h"
 #include "node/node.h"
 #include "release/records.h"
+#include "tracker/name_table.h"
 
 namespace p2p::release {
 namespace {
@@ -146,10 +148,13 @@ void NameClient::on_record(const HostPort& owner, const std::optional<Bytes>& en
     return;
   }
   const auto verified = verify_record(*encoded, request_.link);
-  if (!verified)
+  if (!verified) {
+    if (net::Loop::now() < next_warning_) return;
+    next_warning_ = net::Loop::now() + net::ServiceHealth::kMinWarningGap;
     return net::log_warn(
         absl::StrCat(owner.to_string(), " sent a record for ", request_.link.name,
                      " that its publisher did not sign, or that needs a later version of p2p"));
+  }
   responses_[owner] = Response::kAcknowledged;
   if (request_.known && verified->record.rank() <= request_.known->rank()) return;
   request_.known = verified->record;
@@ -173,9 +178,12 @@ void NameClient::request_reports(bool only_canaries) {
 
 void NameClient::on_reports(const HostPort& owner, const tracker::Reports& reports) {
   if (!events_.on_report) return;
+  const std::size_t most = only_canaries_ ? kMaxJudgedHosts : tracker::kMaxReportsOfName;
+  std::size_t& received = reports_received_[owner];
+  if (received >= most) return;
+  received += reports.reports.size();
+  const bool is_enough = received >= most;
   for (const tracker::Reports::Entry& entry : reports.reports) events_.on_report(entry.sealed);
-  const std::size_t received = reports_received_[owner] += reports.reports.size();
-  const bool is_enough = only_canaries_ && received >= kMaxJudgedHosts;
   if (reports.reports.size() == tracker::kReportsInMessage && !is_enough)
     for (net::AnnounceClient& client : clients_)
       client.ask_reports(owner, reports.reports.back().follower, only_canaries_);

@@ -48,6 +48,7 @@ class NameClient : public NameSession {
   SessionEvents events_;
   SwarmId swarm_;
   std::map<HostPort, Response> responses_;
+  Time next_warning_;  // about a forged record
   bool only_canaries_ = false;
   std::map<HostPort, std::size_t> reports_received_;  // since the last request
   net::Transport transport_;

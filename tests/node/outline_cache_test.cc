@@ -41,3 +41,11 @@ TEST_CASE("an outline counts with what is made of it") {
              {outline, std::make_shared<const Bytes>(encode_outline(*outline))});
   CHECK(cache.bytes() >= 10 * (sizeof(Segment) + kGroupRecordBytes));
 }
+
+TEST_CASE("tiny details are limited by their number") {
+  OutlineCache cache;
+  const std::uint64_t owner = cache.new_owner();
+  for (std::uint32_t i = 0; i <= net::kMaxKeptOutlines; ++i) cache.keep(owner, {i, 1}, detail(1));
+  CHECK(cache.bytes() == net::kMaxKeptOutlines);
+  CHECK_FALSE(cache.find(owner, {0, 1}).encoded);
+}

@@ -83,3 +83,15 @@ TEST_CASE("a host's report is read by holders of the name's link, and is its own
   CHECK(HostReport::open(given.seal(key, secret), secret)->why.size() == kMaxWhyBytes);
   CHECK(given.seal(key, secret).size() <= 400);
 }
+
+TEST_CASE("a judge remembers a limited number of canaries, and keeps updating those") {
+  CanaryJudge judge(7, {50, "", 60});
+  for (const State state : {State::kFetching, State::kFailed})
+    for (std::uint64_t i = 0; i <= kMaxKnownCanaries; ++i) {
+      HostReport invented = report(0, state);
+      put_u64(invented.host.bytes.data(), i);
+      judge.add(invented, Time());
+    }
+  CHECK(judge.text().starts_with("of " + std::to_string(kMaxKnownCanaries) + " canaries"));
+  CHECK(judge.has_failed());
+}

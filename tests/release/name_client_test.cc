@@ -3,6 +3,7 @@
 #include <catch2/catch.hpp>
 
 #include "net/log.h"
+#include "tracker/name_table.h"
 
 using namespace p2p;
 using namespace std::chrono_literals;
@@ -25,7 +26,7 @@ struct Publisher {
   }
 };
 
-// A tracker that passes on whatever it is told to.
+// A tracker that passes on whatever it is told to, and whose reports never end.
 class LyingTracker {
  public:
   LyingTracker(net::Loop& loop, const SwarmId& name)
@@ -51,6 +52,12 @@ class LyingTracker {
   void on(const net::Event& event) {
     if (!std::holds_alternative<net::Received>(event.what)) return;
     follower_ = event.connection;
+    const auto& message = std::get<tracker::Message>(std::get<net::Received>(event.what).message);
+    if (std::holds_alternative<tracker::ReportsRequest>(message)) {
+      tracker::Reports page{name_, {}};
+      page.reports.resize(tracker::kReportsInMessage, {PeerId{{1}}, Bytes(1)});
+      return transport_.send(follower_, tracker::Message(page));
+    }
     transport_.send(follower_,
                     net::WireMessage(tracker::Message(tracker::Handout{name_, 30s, {}, Bytes()})));
   }
@@ -91,4 +98,25 @@ TEST_CASE("a follower believes no tracker, only the publisher, and no older reco
   timer.arm(net::Loop::now());
   loop.run();
   CHECK(heard == std::vector<std::uint64_t>{6});
+}
+
+TEST_CASE("no more reports are read from a tracker than a name can have") {
+  init_crypto();
+  const Publisher publisher;
+  net::Loop loop;
+  LyingTracker liar(loop, NameKey::of(publisher.root.id(), "app", publisher.secret).swarm());
+  std::size_t reports = 0;
+  release::SessionEvents events;
+  events.on_report = [&](ByteView) {
+    if (++reports > tracker::kMaxReportsOfName) loop.stop();
+  };
+  events.on_reports_end = [&] { loop.stop(); };
+  release::NameClient client(loop, Keyring(), {publisher.link(liar.where())}, events);
+  net::Timer timer(loop, [&] {
+    client.status().all_responded ? client.request_reports(false)
+                                  : timer.arm(net::Loop::now() + 10ms);
+  });
+  timer.arm(net::Loop::now());
+  loop.run();
+  CHECK(reports == tracker::kMaxReportsOfName);
 }
