@@ -14,6 +14,7 @@ add_library(p2p_agent STATIC
   queries.cc
   read_channel.cc
   requests.cc
+  service_status.cc
   socket_path.cc
   store_blobs.cc
   store_service.cc

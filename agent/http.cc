@@ -6,6 +6,7 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
+#include "agent/service_status.h"
 #include "content/link.h"
 #include "engine/http_body.h"
 #include "engine/network.h"
@@ -231,6 +232,7 @@ std::string metrics_text(engine::LocalEngine& agent,
       .counter("p2p_agent_origin_bytes_total",
                "Read from registries and web servers, for all who share it.")
       .sample(static_cast<double>(counts.origin_bytes));
+  add_service_metrics(metrics, agent.network().node());
   if (more) more(metrics);
   net::add_process_metrics(metrics);
   return metrics.take();

@@ -39,7 +39,7 @@ Requests own_requests() {
   requests["read"] = requests["supply"] = {"token"};
   requests["find"] = {"id"};
   requests["seed"].insert("name");
-  requests["name"] = {"link", "follows", "known"};
+  requests["name"] = {"link", "follows", "known", "trackers"};
   for (const char* op : {"members", "reachability", "lookup"})
     requests[op] = {"join", "known", "timeout", "page_rows"};
   requests["members"].insert("statuses");

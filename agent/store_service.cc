@@ -6,6 +6,7 @@
 
 #include "agent/fetch_json.h"
 #include "agent/requests.h"
+#include "agent/service_status.h"
 #include "base/redact.h"
 #include "content/pasted_link.h"
 #include "crypto/digest.h"
@@ -91,6 +92,7 @@ nlohmann::json status_json(const LocalEngine& engine) {
   nlohmann::json status = {
       {"trackers", trackers},
       {"join", members},
+      {"services", services_json(engine.network().node())},
       {"zone", engine.network().config().zone},
       {"pid", getpid()},
       {"store", engine.context().cache->catalog()->folder().string()},

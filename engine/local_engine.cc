@@ -77,6 +77,9 @@ Status LocalEngine::start() {
   }
   P2P_TRY(network_->start(config_.is_daemon));
   network_->on_new_keys([this](const Keyring&) { contents_.on_keys_changed(); });
+  // Agents, mounts and seeders. A fetch and a follower report on their trackers themselves.
+  if (config_.cache || config_.network.answers_announces)
+    network_->node().monitor_trackers(config_.network.trackers, config_.network.cluster_keys);
   if (config_.cache) contents_.load();
   tick_timer_.arm(net::Loop::now() + kTickInterval);
   return {};

@@ -26,6 +26,7 @@ add_library(p2p_net STATIC
   parcels.cc
   path_watch.cc
   service_health.cc
+  service_table.cc
   socket_error.cc
   stepped_loop.cc
   strand_pool.cc

@@ -6,6 +6,7 @@ add_library(p2p_node STATIC
   fetch_wait.cc
   gossip_service.cc
   hosted_swarm.cc
+  join_check.cc
   link_owners.cc
   lookup_client.cc
   lookup_query.cc
@@ -31,6 +32,7 @@ add_library(p2p_node STATIC
   tracker_api.cc
   tracker_daemon.cc
   tracker_http.cc
+  tracker_monitor.cc
   url_blob.cc
 )
 target_link_libraries(p2p_node PUBLIC p2p_net p2p_http p2p_redis p2p_tracker p2p_gossip p2p_peer p2p_origin)

@@ -50,7 +50,8 @@ void AnnounceClient::set_owners(const std::vector<OwnerAddress>& ranked) {
 
 void AnnounceClient::set_psk(const Secret& psk) {
   if (stopped_) return;
-  for (auto& [number, owner] : owners_) set_address(number, {owner.address.where, psk});
+  for (auto& [number, owner] : owners_)
+    set_address(number, {owner.address.where, psk, owner.address.is_tracker});
 }
 
 void AnnounceClient::set_address(tracker::OwnerNumber number, const OwnerAddress& address) {
@@ -206,6 +207,12 @@ bool AnnounceClient::all_failed() const {
 bool AnnounceClient::any_refused() const {
   return std::any_of(owners_.begin(), owners_.end(),
                      [](const auto& entry) { return entry.second.refused; });
+}
+
+bool AnnounceClient::is_announced_at(const HostPort& owner) const {
+  return std::ranges::any_of(owners_, [&](const auto& entry) {
+    return entry.second.announced && entry.second.address.where == owner;
+  });
 }
 
 bool AnnounceClient::names_peers() const {

@@ -76,6 +76,8 @@ class AnnounceClient {
   // Are there owners, and have all failed to answer at least once, and none answered yet?
   bool all_failed() const;
   bool any_refused() const;
+  // On a connection that is still open.
+  bool is_announced_at(const HostPort& owner) const;
   // Has an owner named a peer?
   bool names_peers() const;
 

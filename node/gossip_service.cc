@@ -4,10 +4,10 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_join.h"
 #include "base/check.h"
 #include "net/address.h"
 #include "net/log.h"
+#include "node/join_check.h"
 
 namespace p2p::net {
 
@@ -19,6 +19,9 @@ namespace {
 constexpr Duration kMoment = std::chrono::milliseconds(10);
 // The copies of a datagram under its sender's other keys arrive within this time.
 constexpr Duration kCopiesWithin = std::chrono::milliseconds(100);
+// A check reads the whole member table, so it runs less often in a large cluster.
+constexpr Duration kJoinCheckInterval = std::chrono::seconds(1);
+constexpr std::size_t kMembersPerJoinCheck = 1000;
 
 }  // namespace
 
@@ -39,7 +42,7 @@ GossipService::GossipService(Loop& loop, GossipConfig config, const PeerId& self
       resolve_timer_(loop, [this] { resolve(); }),
       change_timer_(loop, [this] { tell_change(); }),
       keep_timer_(loop, [this] { keep_members(); }),
-      alone_timer_(loop, [this] { warn_if_alone(); }),
+      join_timer_(loop, [this] { check_joins(); }),
       renew_timer_(loop, [this] { renew(); }) {}
 
 Result<Endpoint> GossipService::start(std::uint16_t service_port) {
@@ -58,7 +61,7 @@ Result<Endpoint> GossipService::start(std::uint16_t service_port) {
   first_config_ = config;
   be_member(std::move(config));
   resolve();
-  if (!config_.join.empty()) alone_timer_.arm(Loop::now() + kAloneTooLong);
+  if (!config_.join.empty()) check_joins();
   if (config_.keep) keep_timer_.arm(Loop::now() + kKeepFirstMembers);
   drain();
   return local;
@@ -114,7 +117,7 @@ void GossipService::leave() {
   change_timer_.arm(kNever);
   change_is_due_ = true;  // changes are nobody's business from here on
   keep_timer_.arm(kNever);
-  alone_timer_.arm(kNever);
+  join_timer_.arm(kNever);
   membership_->leave(Loop::now());
   drain();
 }
@@ -180,16 +183,23 @@ void GossipService::resolve() {
   resolve_timer_.arm(Loop::now() + (is_alone() ? kResolveAlone : kResolveInCompany));
 }
 
-void GossipService::warn_if_alone() {
-  if (!is_alone()) return;
-  std::vector<std::string> texts;
-  for (const auto& [name, target] : targets_)
-    texts.push_back(target.failure.empty() ? name.to_string() + " does not answer"
-                                           : target.failure);
-  log_warn(absl::StrCat("no other member of the cluster was found so far, and the search goes on: ",
-                        absl::StrJoin(texts, "; "),
-                        ". Is one running there, can UDP reach it, and has it the same "
-                        "--cluster-key?"));
+void GossipService::check_joins() {
+  const Time now = Loop::now();
+  const auto intervals = static_cast<int>(1 + membership_->table().size() / kMembersPerJoinCheck);
+  join_timer_.arm(now + intervals * kJoinCheckInterval);
+  if (!is_alone()) {
+    in_company_at_ = now;
+    if (is_isolated_) log_info("this host has found other members of the cluster");
+  }
+  is_isolated_ = now - in_company_at_ >= kAloneTooLong;
+  ServiceChecks checks;
+  for (const auto& [name, target] : targets_) {
+    std::optional<std::string>& problem = checks[name.to_string()] = target.failure;
+    if (target.failure.empty())
+      problem = check_join(target.endpoints, *membership_, local(), is_isolated_);
+    if (!problem) joins_.remove(name.to_string());  // its last state no longer holds
+  }
+  joins_.update(checks, now);
 }
 
 void GossipService::tell_seeds() {

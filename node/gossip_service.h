@@ -15,6 +15,7 @@
 #include "crypto/keyring.h"
 #include "gossip/membership.h"
 #include "net/loop.h"
+#include "net/service_table.h"
 #include "net/udp_socket.h"
 
 namespace p2p::net {
@@ -75,7 +76,8 @@ class GossipService {
   // gossip::Membership::owners_of() without this one; on_change comes when others take their
   // places.
   std::vector<gossip::ClaimPtr> owners_of(const SwarmId& swarm, std::size_t count);
-  bool is_alone() const;  // knows of no other live member
+  bool is_alone() const;                                // knows of no other live member
+  const ServiceTable& joins() const { return joins_; }  // of GossipConfig::join
   // Tells the others; the loop must run until left().
   void leave();
   bool left() const { return !membership_ || (is_leaving_ && membership_->left()); }
@@ -95,7 +97,7 @@ class GossipService {
   void tell_change();
   std::vector<Endpoint> some_members();
   void keep_members();
-  void warn_if_alone();
+  void check_joins();
   void be_member(gossip::MembershipConfig config);
   void renew();
   void begin_anew(const gossip::MemberKey& identity);
@@ -111,13 +113,16 @@ class GossipService {
   UdpSocket socket_;
   gossip::MembershipConfig first_config_;
   std::optional<gossip::Membership> membership_;
-  Timer timer_, resolve_timer_, change_timer_, keep_timer_, alone_timer_, renew_timer_;
+  Timer timer_, resolve_timer_, change_timer_, keep_timer_, join_timer_, renew_timer_;
   struct Target {
     std::vector<Endpoint> endpoints;
     std::string failure;     // of the last lookup, when there was none since that did not fail
     bool resolving = false;  // one lookup at a time
   };
   std::map<HostPort, Target> targets_;
+  ServiceTable joins_{"member"};
+  Time in_company_at_ = Loop::now();
+  bool is_isolated_ = false;  // alone for kAloneTooLong
   std::uint64_t told_version_ = 0;
   bool change_is_due_ = false, warned_of_key_ = false, kept_members_ = false;
   bool is_leaving_ = false;  // for good

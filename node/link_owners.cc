@@ -27,7 +27,7 @@ std::vector<OwnerAddress> rank_trackers(const SwarmId& swarm, const std::vector<
   for (const std::string& name : names) views.push_back(bytes_of(name));
   std::vector<OwnerAddress> ranked;
   for (const std::size_t place : best_owners(swarm, views, views.size()))
-    ranked.push_back({each[place], psk});
+    ranked.push_back({.where = each[place], .psk = psk, .is_tracker = true});
   return ranked;
 }
 

@@ -142,6 +142,7 @@ void Node::set_cluster_keys(const Keyring& keys) {
   }
   for (const auto& [id, served] : before)
     if (owner_service_ && !served_.contains(id)) owner_service_->forget_self(id);
+  if (tracker_monitor_) tracker_monitor_->set_keys(keys);
   accept_psks();
   refresh_announcers();
 }
@@ -158,6 +159,7 @@ HostedSwarm* Node::dialler_of(ConnectionId id) {
 }
 
 void Node::stop() {
+  tracker_monitor_.reset();
   for (auto& [id, swarm] : swarms_) swarm.stop();
   if (gossip_) gossip_->leave();
   for (const auto& [id, connection] : opened_) transport_.close(id);

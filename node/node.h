@@ -16,6 +16,7 @@
 #include "node/gossip_service.h"
 #include "node/hosted_swarm.h"
 #include "node/owner_service.h"
+#include "node/tracker_monitor.h"
 
 namespace p2p::net {
 
@@ -71,6 +72,12 @@ class Node {
   void set_cluster_keys(const Keyring& keys);
   GossipService* gossip() { return gossip_ ? &*gossip_ : nullptr; }
   const GossipService* gossip() const { return gossip_ ? &*gossip_ : nullptr; }
+
+  // For a process that runs unattended. The monitor is null before this, and after stop().
+  void monitor_trackers(std::vector<HostPort> configured, const Keyring& keys) {
+    tracker_monitor_.emplace(loop_, owners_, std::move(configured), keys);
+  }
+  TrackerMonitor* tracker_monitor() { return tracker_monitor_ ? &*tracker_monitor_ : nullptr; }
 
   // Brings those who are announced to up to date with the swarms.
   void refresh_announcers();
@@ -131,6 +138,7 @@ class Node {
   absl::flat_hash_map<ConnectionId, OpenConnection> opened_;
   std::deque<std::pair<Time, ConnectionId>> unheard_;  // in the order of their deadlines
   Timer silent_timer_;
+  std::optional<TrackerMonitor> tracker_monitor_;
   std::optional<AddressWatch> address_watch_;  // where others are told how to reach this host
 };
 

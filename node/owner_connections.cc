@@ -4,11 +4,22 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "crypto/keys.h"
 #include "crypto/rendezvous.h"
 #include "net/log.h"
 #include "tracker/owner.h"
 
 namespace p2p::net {
+namespace {
+
+std::string outage_reason(const Error& why, const Secret& psk) {
+  if (why.code != ErrorCode::kRefused) return why.message;
+  return psk == open_tracker_key()
+             ? "it requires a cluster key; pass --cluster-key FILE"
+             : "it refuses this host's cluster key; give both the same --cluster-key";
+}
+
+}  // namespace
 
 bool OwnerConnections::may_name(const IpAddress& owner, const IpAddress& peer) {
   if (owner.is_loopback()) return true;
@@ -37,6 +48,7 @@ PlaceId OwnerConnections::join(const OwnerAddress& address, const SwarmId& swarm
   const PlaceId id = next_id_++;
   const OwnerId owner_id = owner_for(address, swarm);
   Owner& owner = owners_.at(owner_id);
+  owner.address.is_tracker |= address.is_tracker;
   owner.places.emplace(swarm, id);
   places_.emplace(id, Place{owner_id, swarm, std::move(handlers)});
   remind(id);
@@ -94,7 +106,7 @@ void OwnerConnections::send(PlaceId id, tracker::Message message) {
     place.again = std::move(message);
     return later([this, owner_id = place.owner] { open_next(owner_id); });
   }
-  if (!is_answered) count(owner);
+  if (!is_answered && place.swarm != kProbeSwarm) count(owner);
   transport_.send(owner.connection, WireMessage(std::move(message)));
 }
 
@@ -276,6 +288,7 @@ void OwnerConnections::fail(OwnerId id, Error why) {
     lost.push_back(place);
   }
   owner.failure = why;
+  if (!std::exchange(owner.has_responded, false)) owner.health = why;
   tell_lost(std::move(lost), std::move(why));
   arm();
 }
@@ -295,6 +308,17 @@ void OwnerConnections::later(std::function<void()> task) {
   loop_.post([alive = std::weak_ptr<bool>(alive_), task = std::move(task)] {
     if (!alive.expired()) task();
   });
+}
+
+ServiceChecks OwnerConnections::tracker_checks() const {
+  ServiceChecks checks;
+  for (const auto& [id, owner] : owners_) {
+    if (!owner.address.is_tracker) continue;
+    std::optional<std::string>& problem = checks[owner.address.where.to_string()];
+    if (!owner.health || problem == "") continue;
+    problem = *owner.health ? "" : outage_reason(owner.health->error(), owner.address.psk);
+  }
+  return checks;
 }
 
 // ---- events ----
@@ -325,9 +349,12 @@ void OwnerConnections::on_message(ConnectionId id, const tracker::Message& messa
     swarm = &handout->swarm;
     if (handout->interval != Duration::zero()) accepts = true;
     owner.retry = tracker::kFirstRetry;
+    owner.has_responded = true;
+    owner.health = Status();
   } else if (const auto* refusal = std::get_if<tracker::Refusal>(&message)) {
     swarm = &refusal->swarm;
     accepts = false;
+    owner.health = Error{ErrorCode::kLimit, "it refuses requests: " + refusal->text};
     if (*swarm == SwarmId()) owner.said = refusal->text;
   } else if (const auto* watch = std::get_if<tracker::Watch>(&message)) {
     swarm = &watch->swarm;
@@ -345,6 +372,7 @@ void OwnerConnections::on_message(ConnectionId id, const tracker::Message& messa
   if (!place.open) return;
   if (accepts) {
     if (!std::exchange(place.answered, true)) --owner.opening;
+    if (*swarm == kProbeSwarm) accepts = false;  // only announced swarms raise the allowed rate
     owner.accepted += *accepts ? 1 : 0;
     owner.accepted -= std::exchange(place.accepted, *accepts) ? 1 : 0;
   }

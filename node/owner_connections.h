@@ -25,6 +25,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "base/random.h"
 #include "net/loop.h"
+#include "net/service_table.h"
 #include "net/transport.h"
 #include "tracker/announcer.h"
 #include "tracker/messages.h"
@@ -35,7 +36,11 @@ namespace p2p::net {
 struct OwnerAddress {
   HostPort where;
   Secret psk;
+  bool is_tracker = false;
 };
+
+// Looked up to see whether a tracker works, and never announced.
+inline constexpr SwarmId kProbeSwarm{{1}};
 
 // Of a process that only speaks with owners.
 TransportConfig short_messages();
@@ -83,6 +88,10 @@ class OwnerConnections {
   // one is gone, so are the connections that began there, though the system does not say so.
   void on_moved(bool any_gone);
 
+  // Of the trackers in use. One is up if it accepted the last request on any of its connections.
+  // The loss of a working connection is no outage until the next attempt has failed too.
+  ServiceChecks tracker_checks() const;
+
   // Is this one of ours? Then its events go here.
   bool owns(ConnectionId id) const { return by_connection_.contains(id); }
   void on_opened(ConnectionId id, const Opened& opened);
@@ -121,6 +130,9 @@ class OwnerConnections {
     Duration retry = tracker::kFirstRetry;  // the wait after the next failure, before jitter
     std::optional<Error> failure;     // the last dial's, or connection's; none while it is well
     std::optional<std::string> said;  // why it sends us away, where it has said so
+
+    bool has_responded = false;  // on this connection
+    std::optional<Status> health;
   };
 
   OwnerId owner_for(const OwnerAddress& address, const SwarmId& swarm);

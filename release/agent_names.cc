@@ -7,14 +7,15 @@
 #include <utility>
 
 #include "absl/strings/escaping.h"
+#include "agent/fetch_json.h"
 #include "content/link.h"
 #include "release/name_client.h"
 #include "release/records.h"
 
 namespace p2p::release {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(OwnerStatus, problem, all_responded, all_refused, lagging,
-                                   members)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(OwnerStatus, problem, trackers, all_responded, all_refused,
+                                   lagging, members)
 
 namespace {
 
@@ -74,6 +75,8 @@ class Proxy : public NameSession {
     json request = {
         {"op", kNameOp}, {"link", request_.link.to_string()}, {"follows", request_.follows}};
     if (request_.known) request["known"] = to_base64(request_.known->encode());
+    for (const HostPort& tracker : request_.trackers)
+      request["trackers"].push_back(tracker.to_string());
     auto started = agent_.start(loop_, request, [this](const Result<json>& event) {
       event ? on_event(*event) : on_lost(event.error());
     });
@@ -186,6 +189,7 @@ Result<SessionRequest> decode_request(const json& encoded) {
   SessionRequest request;
   P2P_ASSIGN(request.link, NameLink::parse(encoded.at("link").get<std::string>()));
   request.follows = encoded.value("follows", false);
+  P2P_ASSIGN(request.trackers, agent::trackers_of(encoded));
   if (!encoded.contains("known")) return request;
   const auto known = verify_record(from_base64(encoded.at("known")), request.link);
   if (!known)

@@ -2,7 +2,7 @@
 // command. The cluster key stays in the agent, and signing keys stay in the command. Bytes are in
 // base64.
 //
-//   request    link, follows, known
+//   request    link, follows, known, trackers
 //   messages   "do": "report" (canary, sealed, release, state, runs), "reports" (only_canaries)
 //   events     "record" (record), "report" (sealed), "reports_end", "status" (see OwnerStatus)
 //

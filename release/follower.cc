@@ -17,7 +17,7 @@ constexpr const char* kRecordFile = ".last-word";
 constexpr const char* kHostKeyFile = ".host-key";
 constexpr const char* kLockFile = ".follow-lock";
 constexpr std::size_t kMaxHostKeyBytes = 100;
-constexpr Duration kOwnersCheck = std::chrono::seconds(3);
+constexpr Duration kHealthCheck = std::chrono::seconds(3);
 constexpr Duration kStalenessCheck = std::chrono::hours(24);
 
 std::string host_name() {
@@ -31,6 +31,12 @@ std::string summary_of(const Error& error) {
   for (const ExitMeaning& meaning : kExitMeanings)
     if (meaning.code == exit_code_of(error.code)) return meaning.text;
   return "failed";
+}
+
+// False on other errors than a missing file, since fetching the release again would not cure those.
+bool is_current_gone(const ReleasesFolder& folder) {
+  std::error_code failure;
+  return !std::filesystem::exists(folder.path() / "current", failure) && !failure;
 }
 
 Result<Signer> load_or_create_host_key(const std::filesystem::path& path) {
@@ -69,27 +75,28 @@ Follower::Follower(net::Loop& loop, FollowedFolder folder, FollowerConfig config
       config_(std::move(config)),
       newest_(load_record(folder_.releases.path() / kRecordFile, folder_.link)),
       rollout_(folder_.host_key.id(), config_.zone, folder_.releases.current()),
+      lookup_health_("the lookup of " + folder_.link.name),
       rollout_timer_(loop,
                      [this] {
                        rollout_.on_timeout(net::Loop::now());
                        drain();
                      }),
-      owners_timer_(loop, [this] { check_owners(); }),
+      health_timer_(loop, [this] { check_health(); }),
       staleness_timer_(loop, [this] { check_staleness(); }),
       seeder_(std::in_place, loop, folder_.releases, config_.backend, folder_.link) {
-  SessionRequest request{.link = folder_.link, .follows = true};
+  SessionRequest request{.link = folder_.link, .follows = true, .trackers = config_.trackers};
   if (newest_) request.known = newest_->record;
   session_ = config_.open_session(loop, std::move(request), session_events());
   // The previous run may have been killed before it had installed the stored record's release.
   if (newest_) apply_record();
   check_staleness();
-  owners_timer_.arm(net::Loop::now() + kOwnersCheck);
+  health_timer_.arm(net::Loop::now() + kHealthCheck);
 }
 
 Duration Follower::stop() {
   deployment_.reset();
   seeder_.reset();
-  for (net::Timer* timer : {&rollout_timer_, &owners_timer_, &staleness_timer_}) timer->arm(kNever);
+  for (net::Timer* timer : {&rollout_timer_, &health_timer_, &staleness_timer_}) timer->arm(kNever);
   return session_->stop();
 }
 
@@ -154,7 +161,9 @@ void Follower::on_deployed(const ContentId& id, const Result<Outcome>& outcome) 
   }
   deployment_.reset();
   seeder_->update(*newest_);
-  rollout_.on_installed(failure, folder_.releases.current() == id, net::Loop::now());
+  rollout_.on_installed(failure,
+                        folder_.releases.current() == id && !is_current_gone(folder_.releases),
+                        net::Loop::now());
   drain();
 }
 
@@ -186,13 +195,23 @@ void Follower::act(const ReportState& action) {
   }
 }
 
+void Follower::check_health() {
+  health_timer_.arm(net::Loop::now() + kHealthCheck);
+  check_owners();
+  if (deployment_ || !is_current_gone(folder_.releases) || !rollout_.on_current_lost()) return;
+  net::log_warn(absl::StrCat("the current release of ", folder_.link.name, " has disappeared from ",
+                             folder_.releases.path().string()));
+  drain();
+}
+
 void Follower::check_owners() {
-  owners_timer_.arm(net::Loop::now() + kOwnersCheck);
-  const std::string problem = session_->status().problem;
-  if (std::exchange(logged_problem_, problem) == problem) return;
-  if (!problem.empty())
-    net::log_warn(problem);
-  else if (!newest_)
+  const Time now = net::Loop::now();
+  const OwnerStatus status = session_->status();
+  tracker_health_.update({status.trackers.begin(), status.trackers.end()}, now);
+  if (!status.problem.empty()) return lookup_health_.on_failure(status.problem, now);
+  if (lookup_health_.state() == net::ServiceHealth::State::kUp) return;
+  lookup_health_.on_success(now);
+  if (!newest_)
     net::log_info("nothing has been published as " + folder_.link.name +
                   " yet; this host waits for it");
 }

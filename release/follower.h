@@ -12,7 +12,9 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
+#include "net/service_table.h"
 #include "release/deployment.h"
 #include "release/name_session.h"
 #include "release/release_seeder.h"
@@ -35,6 +37,7 @@ struct FollowerConfig {
   Backend backend;
   OpenSession open_session;
   std::string zone;
+  std::vector<HostPort> trackers;  // asked for the name, besides those of its link
   DeployOptions deploy;
   std::function<void()> on_current = nullptr;  // a release is current and its command has succeeded
 };
@@ -55,6 +58,7 @@ class Follower {
   void act(const PollCanaries& action);
   void act(const ReportState& action);
   void on_deployed(const ContentId& id, const Result<Outcome>& outcome);
+  void check_health();
   void check_owners();
   void check_staleness();
 
@@ -63,8 +67,9 @@ class Follower {
   FollowerConfig config_;
   std::optional<VerifiedRecord> newest_;
   HostRollout rollout_;
-  std::optional<std::string> logged_problem_;
-  net::Timer rollout_timer_, owners_timer_, staleness_timer_;
+  net::ServiceHealth lookup_health_;
+  net::ServiceTable tracker_health_{"tracker"};
+  net::Timer rollout_timer_, health_timer_, staleness_timer_;
   std::optional<ReleaseSeeder> seeder_;  // until stop()
   std::optional<Deployment> deployment_;
   std::unique_ptr<NameSession> session_;

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <set>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -19,7 +20,7 @@ namespace p2p::release {
 namespace {
 
 // The trackers of one name, and the members that own it.
-constexpr std::size_t kMaxConnections = kMaxLinkAddresses + 2 * gossip::kOwners;
+constexpr std::size_t kMaxConnections = 2 * kMaxLinkAddresses + 2 * gossip::kOwners;
 constexpr Duration kDiscoveryPoll = std::chrono::milliseconds(10);
 // Under churn the member table may never be in sync. It is used once it has not grown for this
 // long.
@@ -37,8 +38,9 @@ NameClient::NameClient(net::Loop& loop, Keyring keys, SessionRequest request, Se
       connections_(loop, transport_, Random(random_seed()), kMaxConnections),
       discovery_timer_(loop, [this] { discover_owners(); }) {
   transport_.set_cluster_keys(keys_.secrets());
-  if (!request_.link.trackers.empty())
-    announce_at(request_.link.trackers, request_.follows ? net::kTrackerSpread : 0);
+  const std::vector<HostPort>& of_link = request_.link.trackers;
+  for (const auto& trackers : {of_link, net::new_trackers(of_link, request_.trackers)})
+    if (!trackers.empty()) announce_at(trackers, request_.follows ? net::kTrackerSpread : 0);
   if (!request_.link.members.empty()) join_cluster();
 }
 
@@ -69,7 +71,7 @@ void NameClient::join_cluster() {
   config.epoch = static_cast<std::uint64_t>(absl::ToUnixMillis(absl::Now()));
   config.observer = !request_.follows;
   net::GossipHandlers handlers;
-  if (request_.follows) handlers.on_change = [this] { table_owners_->rank(psk()); };
+  if (request_.follows) handlers.on_change = [this] { on_members_changed(); };
   gossip_.emplace(loop_, std::move(config), KeyPair::random().public_key, Random(random_seed()),
                   std::move(handlers));
   // Without a service port this member owns nothing.
@@ -83,6 +85,17 @@ void NameClient::join_cluster() {
     is_discovering_ = true;
     discovery_timer_.arm(net::Loop::now());
   }
+}
+
+// Drops the state of former owners, which would pile up as members come and go.
+void NameClient::on_members_changed() {
+  table_owners_->rank(psk());
+  std::set<HostPort> owners;
+  for (const net::AnnounceClient& client : clients_)
+    for (const auto& owner : client.standings()) owners.insert(owner.where);
+  const auto is_gone = [&](const auto& entry) { return !owners.contains(entry.first); };
+  std::erase_if(responses_, is_gone);
+  std::erase_if(reports_received_, is_gone);
 }
 
 // Waits for the whole member table: a partial one would give the wrong owners.
@@ -193,7 +206,11 @@ void NameClient::on_reports(const HostPort& owner, const tracker::Reports& repor
 
 OwnerStatus NameClient::status() const {
   OwnerStatus status{problem()};
-  if (request_.follows) return status;
+  if (request_.follows) {
+    for (const auto& [address, problem] : connections_.tracker_checks())
+      if (problem) status.trackers[address] = *problem;
+    return status;
+  }
   status.members = members_;
   status.all_responded = !is_discovering_;
   status.all_refused = !is_discovering_ && responses_.empty();
@@ -209,15 +226,24 @@ OwnerStatus NameClient::status() const {
   return status;
 }
 
+bool NameClient::is_connected(const HostPort& owner) const {
+  return std::ranges::any_of(clients_,
+                             [&](const auto& client) { return client.is_announced_at(owner); });
+}
+
 std::string NameClient::problem() const {
-  if (std::ranges::any_of(responses_,
-                          [](const auto& one) { return one.second == Response::kAcknowledged; }))
-    return "";
+  bool is_unsupported = false;
+  for (const auto& [owner, response] : responses_) {
+    // A follower also needs the next record, so an owner that has gone since does not count.
+    if (request_.follows && !is_connected(owner)) continue;
+    if (response == Response::kAcknowledged) return "";
+    is_unsupported = true;
+  }
   const NameLink& link = request_.link;
   const char* const kind = link.members.empty()    ? "tracker"
                            : link.trackers.empty() ? "member"
                                                    : "tracker or member";
-  if (!responses_.empty())
+  if (is_unsupported)
     return absl::StrCat("each ", kind, " that answers for ", link.name,
                         " is of a version that keeps no names: upgrade them first");
   std::vector<std::string> failures;

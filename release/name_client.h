@@ -36,10 +36,12 @@ class NameClient : public NameSession {
   Secret psk() const;
   net::AnnounceClient& announce_at(const std::vector<HostPort>& owners, std::size_t spread);
   void join_cluster();
+  void on_members_changed();
   void discover_owners();
   void on_event(const net::Event& event);
   void on_record(const HostPort& owner, const std::optional<Bytes>& encoded);
   void on_reports(const HostPort& owner, const tracker::Reports& reports);
+  bool is_connected(const HostPort& owner) const;
   std::string problem() const;
 
   net::Loop& loop_;

@@ -6,6 +6,7 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -25,6 +26,9 @@ struct SessionRequest {
   // A long-lived session, which uses a few owners and replaces those that fail. Otherwise all
   // present owners are contacted.
   bool follows = false;
+  // Besides those of the link. They are ranked separately, so that they cannot displace the
+  // trackers that the publisher uses.
+  std::vector<HostPort> trackers = {};
 };
 
 // Each may be null. None is called while the session is being opened, or may destroy it.
@@ -38,6 +42,8 @@ struct SessionEvents {
 struct OwnerStatus {
   // Why no owner has acknowledged the newest record; empty if one has.
   std::string problem;
+  // For a session that follows: the trackers in use, each with its problem or an empty string.
+  std::map<std::string, std::string> trackers = {};
   // The rest is for sessions that do not follow.
   bool all_responded = false;
   bool all_refused = false;               // the owners use another cluster key, or none

@@ -80,6 +80,17 @@ void HostRollout::on_installed(const std::string& failure, bool is_current, Time
   if (judge_) report(HostReport::State::kWaiting, wait_reason_, judge_->has_failed());
 }
 
+bool HostRollout::on_current_lost() {
+  if (!newest_ || !std::exchange(current_, std::nullopt)) return false;
+  if (judge_) {
+    install_last_promoted();
+    report(HostReport::State::kWaiting, wait_reason_, judge_->has_failed());
+  } else {
+    install(*newest_);
+  }
+  return true;
+}
+
 Duration HostRollout::poll_interval() const {
   if (judge_->has_failed()) return kFailedCanaryPoll;
   const Duration wait = std::chrono::seconds(newest_->canary->bake_seconds) / kCanaryPolls;

@@ -59,6 +59,8 @@ class HostRollout {
   void on_releases(const ReleaseList& releases, Time now);
   // `failure` is empty on success. `is_current`: the switch happened, even if its command failed.
   void on_installed(const std::string& failure, bool is_current, Time now);
+  // The current release was deleted. False if none was known to be installed.
+  bool on_current_lost();
   void on_report(const HostReport& report, Time now);
   void on_reports_end(Time now);
 

@@ -50,6 +50,7 @@ add_executable(p2p
   p2p/runtime_setup_command.cc
   p2p/seed_command.cc
   p2p/seed_progress.cc
+  p2p/service_text.cc
   p2p/standard_streams.cc
   p2p/store_commands.cc
   p2p/table_text.cc

@@ -11,6 +11,7 @@ set(topics
   exit_code
   follow
   gossip
+  health
   http
   images_policy
   images_setup

@@ -157,3 +157,14 @@ TEST_CASE("a share has as many hosts as it says, and at least one") {
       CHECK(included <= wanted + 2);  // some may have the same bucket
     }
 }
+
+TEST_CASE("a host whose release was deleted reports that, and does not skip the canary stage") {
+  Host waiting("", content(1));
+  waiting.core.on_releases(releases(2, {2}), Time());
+  CHECK(waiting.installs() == 0);
+  CHECK(waiting.stands.runs == 1);
+  CHECK(waiting.core.on_current_lost());
+  CHECK(waiting.installs() == 1);
+  CHECK(waiting.stands.runs == 0);
+  CHECK_FALSE(waiting.core.on_current_lost());
+}

@@ -55,6 +55,7 @@ Result<int> follow(const FollowOptions& options) {
     return Error{ErrorCode::kUsage, "--into is missing: the folder that receives the releases"};
   release::FollowerConfig config;
   P2P_ASSIGN(config.zone, parse_zone(options.zone));
+  P2P_ASSIGN(config.trackers, parse_trackers(options.trackers));
   P2P_ASSIGN(auto folder, release::FollowedFolder::claim(options.into, link));
   auto backend = choose_backend(deciding_options(options), kNever);
   if (!backend)

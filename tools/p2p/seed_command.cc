@@ -27,6 +27,7 @@
 #include "tools/p2p/piped_file.h"
 #include "tools/p2p/progress_line.h"
 #include "tools/p2p/seed_progress.h"
+#include "tools/p2p/service_text.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {
@@ -174,6 +175,7 @@ Result<int> seed_through(const agent::Client& agent, const SeedOptions& options)
     P2P_TRY(options.on_link(link));
   else
     print(link_line(link, options.output()));
+  warn_of_failing_services(agent, link);
   // Agents of older versions do not say it.
   if (answer.value("in_store", false))
     net::log_info("the agent has " + given +

@@ -13,6 +13,7 @@
 #include "tools/p2p/agent_answer.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/network_options.h"
+#include "tools/p2p/service_text.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/table_text.h"
 
@@ -122,6 +123,7 @@ Result<int> show_status(const StoreOptions& options) {
   if (const std::string problem = answer.value("key_file_problem", ""); !problem.empty())
     print(absl::StrCat(
         "key file   unusable, so the keys stay as they were: ", net::terminal_text(problem), "\n"));
+  print(service_lines(answer));
   print(absl::StrCat("process    ", agent::json_line(answer.at("pid")),
                      answer.at("stopping").get<bool>() ? ", stopping" : "", "\n"));
   return kOk;

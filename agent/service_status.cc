@@ -1,0 +1,34 @@
+#include "agent/service_status.h"
+
+#include <nlohmann/json.hpp>
+
+namespace p2p::agent {
+
+nlohmann::json services_json(net::Node& node) {
+  nlohmann::json rows = nlohmann::json::array();
+  const auto add = [&](const char* kind, const net::ServiceTable& table) {
+    for (const auto& [address, health] : table.services())
+      rows.push_back({{"kind", kind},
+                      {"address", address},
+                      {"state", health.state_name()},
+                      {"problem", health.reason()},
+                      {"down_seconds", to_seconds(health.down_for(net::Loop::now()))}});
+  };
+  if (node.tracker_monitor()) add("tracker", node.tracker_monitor()->check());
+  if (node.gossip()) add("member", node.gossip()->joins());
+  return rows;
+}
+
+void add_service_metrics(net::MetricsText& metrics, net::Node& node) {
+  const auto add = [&](const char* label, const net::ServiceTable& table) {
+    for (const auto& [address, health] : table.services())
+      if (health.state() != net::ServiceHealth::State::kUnknown)
+        metrics.sample(health.is_down() ? 0 : 1, {{label, address}});
+  };
+  metrics.gauge("p2p_agent_tracker_up", "1 while the tracker accepts this agent's requests.");
+  if (node.tracker_monitor()) add("tracker", node.tracker_monitor()->check());
+  metrics.gauge("p2p_agent_member_up", "1 while a live member is at this --join address.");
+  if (node.gossip()) add("member", node.gossip()->joins());
+}
+
+}  // namespace p2p::agent

@@ -1,0 +1,73 @@
+#include "tools/p2p/service_text.h"
+
+#include <algorithm>
+#include <nlohmann/json.hpp>
+#include <thread>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
+#include "base/units.h"
+#include "net/log.h"
+#include "net/terminal_text.h"
+
+namespace p2p::cli {
+namespace {
+
+constexpr Duration kFirstResponseTimeout = std::chrono::seconds(2);
+constexpr Duration kFirstResponsePoll = std::chrono::milliseconds(20);
+
+struct ServiceRow {
+  std::string kind, address, state, problem;
+  double down_seconds = 0;
+
+  bool is_pending() const { return kind == "tracker" && state == "unknown"; }
+  bool serves(const Link& link) const {
+    if (kind != "tracker") return kind == "member";
+    return std::ranges::count(link.trackers, address, &HostPort::to_string) > 0;
+  }
+};
+
+std::vector<ServiceRow> services_of(const nlohmann::json& status) {
+  std::vector<ServiceRow> rows;
+  for (const nlohmann::json& row : status.value("services", nlohmann::json::array()))
+    rows.push_back({row.at("kind"), row.at("address"), row.at("state"), row.at("problem"),
+                    row.at("down_seconds")});
+  return rows;
+}
+
+}  // namespace
+
+std::string service_lines(const nlohmann::json& status) {
+  std::string text;
+  for (const ServiceRow& row : services_of(status)) {
+    std::string line = absl::StrFormat("%-10s %s: %s", row.kind, row.address, row.state);
+    if (row.state == "down")
+      absl::StrAppend(&line, " for ", format_duration(from_seconds(row.down_seconds)), ": ",
+                      row.problem);
+    absl::StrAppend(&text, net::terminal_text(line), "\n");
+  }
+  return text;
+}
+
+void warn_of_failing_services(const agent::Client& agent, const Link& link) {
+  const Time deadline = net::Loop::now() + kFirstResponseTimeout;
+  std::vector<ServiceRow> rows;
+  while (const auto current = agent::Client::at(agent.socket())) {
+    rows = services_of(current->status());
+    std::erase_if(rows, [&](const ServiceRow& row) { return !row.serves(link); });
+    if (std::ranges::none_of(rows, &ServiceRow::is_pending) || net::Loop::now() >= deadline) break;
+    std::this_thread::sleep_for(kFirstResponsePoll);
+  }
+  for (const ServiceRow& row : rows) {
+    if (row.is_pending())
+      net::log_warn(absl::StrCat("tracker ", row.address,
+                                 " has not answered the agent yet; see `p2p status`"));
+    else if (row.state == "down")
+      net::log_warn(
+          absl::StrCat(row.kind, " ", row.address,
+                       " is failing, so other hosts may not find this content: ", row.problem));
+  }
+}
+
+}  // namespace p2p::cli

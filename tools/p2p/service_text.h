@@ -1,0 +1,19 @@
+// What commands print about the remote services of the agent (agent/service_status.h).
+#pragma once
+
+#include <nlohmann/json_fwd.hpp>
+#include <string>
+
+#include "agent/client.h"
+#include "content/link.h"
+
+namespace p2p::cli {
+
+// A line for each service. Empty for an agent of an earlier version.
+std::string service_lines(const nlohmann::json& status);
+
+// Warns of the link's trackers, and of the --join addresses, that fail the agent. Waits briefly for
+// trackers that the agent has only just contacted.
+void warn_of_failing_services(const agent::Client& agent, const Link& link);
+
+}  // namespace p2p::cli
