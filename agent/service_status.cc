@@ -4,15 +4,20 @@
 
 namespace p2p::agent {
 
+nlohmann::json service_json(const std::string& kind, const std::string& address,
+                            const net::ServiceHealth& health) {
+  return {{"kind", kind},
+          {"address", address},
+          {"state", health.state_name()},
+          {"problem", health.reason()},
+          {"down_seconds", to_seconds(health.down_for(net::Loop::now()))}};
+}
+
 nlohmann::json services_json(net::Node& node) {
   nlohmann::json rows = nlohmann::json::array();
   const auto add = [&](const char* kind, const net::ServiceTable& table) {
     for (const auto& [address, health] : table.services())
-      rows.push_back({{"kind", kind},
-                      {"address", address},
-                      {"state", health.state_name()},
-                      {"problem", health.reason()},
-                      {"down_seconds", to_seconds(health.down_for(net::Loop::now()))}});
+      rows.push_back(service_json(kind, address, health));
   };
   if (node.tracker_monitor()) add("tracker", node.tracker_monitor()->check());
   if (node.gossip()) add("member", node.gossip()->joins());

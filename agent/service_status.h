@@ -2,13 +2,18 @@
 #pragma once
 
 #include <nlohmann/json_fwd.hpp>
+#include <string>
 
 #include "http/metrics.h"
+#include "net/service_health.h"
 #include "node/node.h"
 
 namespace p2p::agent {
 
-// An array of objects: kind, address, state, problem, down_seconds.
+// An object: kind, address, state, problem, down_seconds.
+nlohmann::json service_json(const std::string& kind, const std::string& address,
+                            const net::ServiceHealth& health);
+// An array of those.
 nlohmann::json services_json(net::Node& node);
 void add_service_metrics(net::MetricsText& metrics, net::Node& node);
 

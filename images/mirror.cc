@@ -178,6 +178,9 @@ Mirror::~Mirror() {
 std::vector<UpstreamReport> Mirror::upstreams() const {
   std::vector<UpstreamReport> reports = source_->health();
   if (hub_) reports.push_back(hub_->health());
+  std::erase_if(reports, [](const UpstreamReport& each) {
+    return each.health.state() == net::ServiceHealth::State::kUnknown;
+  });
   return reports;
 }
 

@@ -47,6 +47,7 @@ class Mirror {
 
   const Endpoint& local() const { return server_->local(); }
   MirrorCounts counts() const { return counter_->snapshot(); }
+  // The registries and the hub, once they have had a request.
   std::vector<UpstreamReport> upstreams() const;
   // For images::fetch().
   const std::shared_ptr<Source>& source() const { return source_; }

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "agent/service_status.h"
 #include "images/fetch.h"
 
 namespace p2p::images {
@@ -30,13 +31,6 @@ Result<std::unique_ptr<MirrorService>> MirrorService::start(net::Loop& loop,
   return service;
 }
 
-std::vector<std::string> MirrorService::warnings() const {
-  std::vector<std::string> all;
-  for (const UpstreamReport& each : mirror_->upstreams())
-    if (each.health.is_down()) all.push_back(each.health.warning());
-  return all;
-}
-
 nlohmann::json MirrorService::status() const {
   const MirrorCounts counts = mirror_->counts();
   nlohmann::json refusals = nlohmann::json::object();
@@ -55,21 +49,12 @@ nlohmann::json MirrorService::status() const {
                       {"why", each.why}});
   nlohmann::json upstreams = nlohmann::json::array();
   for (const UpstreamReport& each : mirror_->upstreams())
-    upstreams.push_back({{"kind", each.kind},
-                         {"name", each.name},
-                         {"state", each.health.state_name()},
-                         {"reason", each.health.reason()}});
-  return {{"event", "done"},
-          {"mirror", mirror_->local().to_string()},
-          {"registries", registries_},
-          {"requests", counts.requests},
-          {"hits", counts.hits},
-          {"bytes", counts.bytes},
-          {"refusals", refusals},
-          {"images", images},
-          {"upstreams", upstreams},
-          {"warnings", warnings()},
-          {"registry_urls", registry_urls_}};
+    upstreams.push_back(agent::service_json(each.kind, each.name, each.health));
+  return {{"event", "done"},           {"mirror", mirror_->local().to_string()},
+          {"registries", registries_}, {"requests", counts.requests},
+          {"hits", counts.hits},       {"bytes", counts.bytes},
+          {"refusals", refusals},      {"images", images},
+          {"services", upstreams}};
 }
 
 std::shared_ptr<void> MirrorService::fetch(const nlohmann::json& request,
@@ -122,8 +107,7 @@ void MirrorService::add_metrics(net::MetricsText& metrics) const {
                 "1 if the last request to a registry or hub got a response, 0 if it failed. Absent "
                 "before the first request.");
   for (const UpstreamReport& each : mirror_->upstreams())
-    if (each.health.state() != net::ServiceHealth::State::kUnknown)
-      metrics.sample(each.health.is_down() ? 0 : 1, {{"kind", each.kind}, {"upstream", each.name}});
+    metrics.sample(each.health.is_down() ? 0 : 1, {{"kind", each.kind}, {"upstream", each.name}});
 }
 
 }  // namespace p2p::images

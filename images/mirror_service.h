@@ -20,8 +20,6 @@ class MirrorService {
 
   const Endpoint& local() const { return mirror_->local(); }
   void add_metrics(net::MetricsText& metrics) const;
-  // One for each registry or hub that is failing.
-  std::vector<std::string> warnings() const;
 
  private:
   MirrorService(net::Loop& loop, engine::LocalEngine& agent) : blobs_(loop, agent) {}

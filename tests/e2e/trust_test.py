@@ -345,7 +345,7 @@ class Upstreams(Scenario):
                 for _ in range(3):
                     http_get(host.mirror, path)
                 self.assertIn(f'p2p_images_upstream_up{{kind="{kind}",upstream="{name}"}} {is_up:d}', http_get(host.http, "/metrics")[1].decode())
-                for command in ("images",):
-                    self.assertEqual(warning in str(host.run(command).out), not is_up)
+                for command in ("images", "status"):
+                    self.assertIn(f"{name}: {'up' if is_up else 'down'}", str(host.run(command).out))
             self.assert_logs(host, f"{kind} {name} has recovered")
             self.assertEqual(host.agent.error_text().count(warning), 1)

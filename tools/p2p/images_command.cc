@@ -14,6 +14,7 @@
 #include "tools/p2p/network_options.h"
 #include "tools/p2p/progress_line.h"
 #include "tools/p2p/runtime_setup_command.h"
+#include "tools/p2p/service_text.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/table_text.h"
 
@@ -78,8 +79,7 @@ Result<int> show_images(const ImagesCommandOptions& options) {
     print(absl::StrCat("requests   ", agent::json_line(answer.at("requests")), ", ",
                        agent::json_line(answer.at("hits")), " for what was here or at peers; ",
                        format_bytes(answer.at("bytes").get<std::uint64_t>()), " were given\n"));
-    for (const std::string& warning : answer.value("warnings", std::vector<std::string>()))
-      print(absl::StrCat("warning    ", net::terminal_text(warning), "\n"));
+    print(service_lines(answer));
     print_images(answer.at("images"));
     return kOk;
   });

@@ -97,6 +97,9 @@ Result<int> list_contents(const StoreOptions& options) {
 Result<int> show_status(const StoreOptions& options) {
   P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
   nlohmann::json answer = agent.status();
+  // An agent without a mirror refuses this request.
+  if (const auto mirror = agent.ask({{"op", "images"}}); mirror && mirror->contains("services"))
+    for (const nlohmann::json& row : mirror->at("services")) answer["services"].push_back(row);
   answer.erase("event");
   if (options.json) {
     print(agent::json_line(answer) + "\n");
