@@ -331,9 +331,11 @@ bool Transfer::begin_repair() {
   }
   net::log_info("repairing " + entry_.title());
   holding.state = State::kWanted;
-  // The peers of the first download may be long gone.
+  // The peers of the first download may be long gone. But no link opens a closed content.
   for (const auto& consumer : consumers_.all())
-    if (std::holds_alternative<Link>(consumer->request.source)) adopt(consumer->request);
+    if (const auto* const link = std::get_if<Link>(&consumer->request.source);
+        link != nullptr && (holding.has_link_secret || !link->secret))
+      adopt(consumer->request);
   if (!consumers_.selection().whole) add_detached({});
   if (holding.blob && context_.cache)
     context_.cache->remove_damaged(entry_);  // nothing of it is reused

@@ -194,6 +194,7 @@ void Download::open_store() {
   options.selected = wanted_;
   options.resumes = !blob_ || blob_->is_resumable();
   if (blob_ && options.resumes) options.proofs = blob_->proofs();
+  options.salvage = config_.salvage;
   options.trusts_journal = config_.trusts_journal;
   options.checks_space = config_.checks_space;
   in_background(

@@ -46,6 +46,7 @@ struct DownloadConfig {
   std::optional<PartPatterns> part = std::nullopt;
   bool checks_space = true;
   bool trusts_journal = false;
+  std::filesystem::path salvage = {};
   bool logs_resume = true;
   // If set, all reads of stored chunks are verified; see VerifiedChunks. Not together with `part`.
   std::function<void(const Error&)> on_damage = nullptr;

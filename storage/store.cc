@@ -113,7 +113,25 @@ Status Store::Impl::prepare() {
   }
   P2P_ASSIGN(const bool found, open_data());
   resumed = Bitfield(manifest->layout().chunk_count());
-  return found ? find_resumed() : check_space(resumed);
+  P2P_TRY(found ? find_resumed() : check_space(resumed));
+  return options.salvage.empty() ? Status() : salvage();
+}
+
+Status Store::Impl::salvage() {
+  const auto damaged = FileSet::open(manifest, options.salvage, FileSet::Mode::kRead);
+  if (!damaged) return {};
+  const Layout layout = manifest->layout();
+  Bytes bytes;
+  for (ChunkIndex i = resumed.next_clear(0); i < resumed.size(); i = resumed.next_clear(i + 1)) {
+    if (options.resume_job.stop.stop_requested())
+      return Error{ErrorCode::kInterrupted, "interrupted"};
+    bytes.resize(layout.length_of(i));
+    if (!(*damaged)->read(i, 0, bytes) || chunk_digest(bytes) != manifest->chunk_hashes[i])
+      continue;
+    P2P_TRY(files->write(i, bytes));
+    resumed.set(i);
+  }
+  return {};
 }
 
 Status Store::Impl::check_names() const {

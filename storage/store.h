@@ -29,6 +29,8 @@ struct StoreOptions {
   bool resumes = true;
   // False: open() also hashes the chunks in the journal, which may have been damaged since.
   bool trusts_journal = true;
+  // A damaged copy of the content, which need not exist. open() copies its intact chunks.
+  std::filesystem::path salvage = {};
   // Only what matches; nothing: all of it. A target that has a part of this content already gets
   // what it lacks (storage/part_record.h).
   std::optional<PartPatterns> part = std::nullopt;

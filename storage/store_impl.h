@@ -62,6 +62,7 @@ struct Store::Impl {
   Result<bool> open_data();
   Status check_space(const Bitfield& present) const;
   Status find_resumed();
+  Status salvage();
   Status resume_blob(const FileSet::OnDisk& found);
   Status sync_data() const;
   Status try_sync_data() const;

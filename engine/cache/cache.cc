@@ -36,10 +36,6 @@ void Cache::change(std::function<Status(const Catalog&)> apply, OnDone done) {
       lifetime_.guard([&loop = loop_, deliver] { loop.post(deliver); }));
 }
 
-std::function<void()> Cache::barrier() const {
-  return [threads = threads_] { threads->finish(kPendingChangesTimeout); };
-}
-
 std::filesystem::path Cache::data_of(const Holding& holding) const {
   return catalog_->data_of(holding);
 }
@@ -59,6 +55,7 @@ void Cache::look(const Holding& holding, std::function<void(Found)> done) {
 void Cache::configure(net::DownloadConfig& config, const Holding& holding, bool is_new,
                       Stage::Turn turn) {
   config.output = data_of(holding);
+  if (!holding.blob) config.salvage = catalog_->damaged_of(holding.content);
   config.prepare = [catalog = catalog_, threads = threads_, id = holding.content, is_new, turn] {
     // An eviction may wait for an abandoned download, which must then not wait for the eviction.
     const Time deadline = net::Loop::now() + kPendingChangesTimeout;

@@ -39,8 +39,6 @@ class Cache : public Storage {
   const std::shared_ptr<const Catalog>& catalog() const { return catalog_; }
   // Errors are logged. Without a change, `done` follows all earlier changes.
   void change(std::function<Status(const Catalog&)> apply, OnDone done = nullptr);
-  // For a worker thread: blocks until no change or removal is pending.
-  std::function<void()> barrier() const;
 
   void set_aside_damaged(CacheEntry& entry);
   void remove_damaged(CacheEntry& entry);

@@ -263,7 +263,10 @@ Result<std::unique_ptr<FileSet>> Catalog::seal(
   if (as_checked && *as_checked != stamps)
     return Error{ErrorCode::kCorrupt,
                  data_of(holding).string() + " was changed while it was checked"};
-  P2P_TRY(save_record(holding.content, {manifest->chunk_bytes, stamps, manifest->chunk_hashes}));
+  // The record only saves hashing, so a full disk does not keep intact data from being served.
+  const Status saved =
+      save_record(holding.content, {manifest->chunk_bytes, stamps, manifest->chunk_hashes});
+  if (!saved && saved.error().code != ErrorCode::kDiskFull) return saved.error();
   files->expect_stamps(std::move(stamps));
   return files;
 }

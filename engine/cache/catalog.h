@@ -9,8 +9,7 @@
 //     proofs          of a blob: who vouches for its chunks (content/chunk_proofs.h)
 //     files           what its files looked like when they were verified (storage/hash_record.h):
 //                     as long as they look so, nothing is hashed again
-//     damaged         what was its data, and is so no more: an older version of it while it is
-//                     fetched again
+//     damaged         the data after a failed check; the repair copies its intact chunks
 //     data            the file or folder; while it is fetched, the partial folder beside it
 //   removed/          what is being removed: out of contents/ by one rename, then tree by tree
 //

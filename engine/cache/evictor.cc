@@ -307,7 +307,6 @@ void Evictor::borrow_older(CacheEntry& entry) {
 std::function<Result<std::unique_ptr<OldContents>>()> Evictor::older_versions_of(
     const CacheEntry& entry) const {
   std::vector<std::filesystem::path> paths;
-  if (entry.has_damaged) paths.push_back(cache_.catalog()->damaged_of(entry.holding.content));
   for (const ContentId& id : entry.borrowed) {
     const CacheEntry& older = contents_.get(id)->entry();
     paths.push_back(cache_.data_of(older.holding));
@@ -316,8 +315,7 @@ std::function<Result<std::unique_ptr<OldContents>>()> Evictor::older_versions_of
   }
   if (paths.empty()) return nullptr;
   // They need not be intact: each chunk that is made of them is verified.
-  return [wait = cache_.barrier(), paths]() -> Result<std::unique_ptr<OldContents>> {
-    wait();  // the damaged copy may not be set aside yet
+  return [paths]() -> Result<std::unique_ptr<OldContents>> {
     std::vector<OldSource> sources;
     Error failure;
     for (const std::filesystem::path& path : paths) {

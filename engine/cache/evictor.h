@@ -65,7 +65,7 @@ class Evictor {
 
   // Guesses older versions of the entry by name. They stay in the cache while room permits.
   void borrow_older(CacheEntry& entry);
-  // Opens these and the entry's damaged copy, on a worker thread. Null if there are none.
+  // Opens these on a worker thread. Null if there are none.
   std::function<Result<std::unique_ptr<OldContents>>()> older_versions_of(
       const CacheEntry& entry) const;
   std::set<ContentId> borrowed() const;

@@ -111,6 +111,18 @@ class Contents(Hosts):
         self.assertRaises(OSError, (self.at / "a.bin").read_bytes)
         self.assert_files(self.source / "b.bin", self.at / "b.bin")
 
+    def test_two_damaged_copies_repair_each_other(self):
+        hosts = {"a.bin": self.host, "c.bin": Host(self, "other")}
+        for host in hosts.values():
+            host.start_agent(*self.network_flags).run("fetch", self.link, "--store-only")
+        self.stop_seeder()
+        for name, host in hosts.items():
+            damage_below(host.store, rot, name)
+        fetches = {host: host.start("fetch", self.link, "-o", host.folder / "got") for host in hosts.values()}
+        for host, fetch in fetches.items():
+            self.assertEqual(fetch.wait(), OK)
+            self.assert_files(self.source, host.folder / "got")
+
     def test_a_resumed_fetch_hashes_what_it_kept(self):
         self.relay.hold_at(2 * MIB)
         got = self.host.folder / "got"
@@ -185,10 +197,14 @@ class Blobs(Hosts):
         port = free_port()
         relay = self._own(Relay(port), hold_at=MIB)
         holder = Host(self, "holder")
-        holder.start("fetch", self.origin.url, "--sha256", self.origin.sha256, "-o", holder.folder / "got", "--linger", "5m",
-                     "--listen", f"127.0.0.1:{port}", "--advertise", relay.address, *self.network_flags)
-        wait_until((holder.folder / "got").exists, "the holder has it")
+        socket = holder.folder / "agent.sock"
+        agent = holder.start("agent", "--store", holder.store, "--socket", socket, "--listen", f"127.0.0.1:{port}",
+                             "--advertise", relay.address, *self.network_flags)
+        agent.wait_line(agent.err, lambda line: "an agent with" in line)
+        del holder.env["P2P_NO_AGENT"]
+        holder.run("fetch", self.origin.url, "--sha256", self.origin.sha256, "--store-only", "--agent", socket)
         self.check_pull(self.start_mirror("host"))
+        self.assertGreater(relay.sent, 0)
 
     def test_no_response_completes_with_a_wrong_byte(self):
         host = self.start_mirror("host")

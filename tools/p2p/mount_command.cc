@@ -15,6 +15,7 @@
 #include "tools/p2p/commands.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/fetch_progress.h"
+#include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/parser/command_line.h"
 
 namespace p2p::cli {
@@ -50,9 +51,7 @@ class MountRun {
   Status run() {
     P2P_ASSIGN(const auto min_free, engine::DiskReserve::parse(options_.min_free));
     if (job_.agent) {
-      if (origin_of("--min-free") == "--min-free")
-        net::log_warn(
-            "--min-free has no effect: the data is in the agent's store, which has its own");
+      warn_of_no_effect("--min-free", "with an agent, whose store has its own reserve");
       P2P_ASSIGN(agent_, make_engine(loop_, options_, job_.agent, {}));
     } else {
       P2P_ASSIGN(const std::filesystem::path folder, cache_folder(options_.cache));
