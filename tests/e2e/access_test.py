@@ -104,6 +104,7 @@ class Rotation(Access):
         tracker, address = self.tracker(*host.key)
         host.start_agent(*host.key, "--tracker", address)
         self.rotate(host, without_seeders(host.run("seed", self.source).first_line()), tracker, host.agent)
+        self.assertNotIn("is failing", host.agent.error_text())
 
     def test_members_need_only_one_key_in_common(self):
         member, join = KeyedHost(self, "a"), f"127.0.0.1:{free_gossip_port()}"

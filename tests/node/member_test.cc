@@ -86,6 +86,16 @@ TEST_CASE("who has the cluster's key alone may announce a content, and is given 
   }
 }
 
+TEST_CASE("a link's secret opens no other swarm's list of peers at a member") {
+  const Content content(1 << 16), other(1 << 16);
+  const Seeder seeder(content, any_port(), {}, member_of(Secret::random()));
+  HostilePeer peer(seeder.where(), content.secret);
+  REQUIRE(peer.say(tracker::Message(tracker::Lookup{content.swarm, 5})));
+  REQUIRE(peer.next_message().has_value());
+  REQUIRE(peer.say(tracker::Message(tracker::Lookup{other.swarm, 5})));
+  CHECK_FALSE(peer.next_message().has_value());
+}
+
 TEST_CASE("who has another cluster's key is not answered") {
   const Content content(1 << 16);
   const Seeder seeder(content, any_port(), {}, member_of(Secret::random()));
