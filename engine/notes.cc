@@ -13,15 +13,26 @@ namespace p2p::engine {
 static_assert(kMaxContents <= net::kMaxHostedSwarms &&
               kMaxBlobs + kMaxNotes <= net::kMaxHostedBlobs);
 
+void Notes::withdraw(const ContentId& id) {
+  if (const auto note = notes_.extract(id)) context_.network.node().drop(note.mapped().swarm);
+}
+
+bool Notes::make_room() {
+  if (notes_.size() + questions_.size() < kMaxNotes) return true;
+  if (notes_.empty()) return false;
+  const ContentId oldest = std::ranges::min_element(notes_, {}, [](const auto& each) {
+                             return each.second.number;
+                           })->first;
+  withdraw(oldest);
+  return true;
+}
+
 void Notes::offer(const ContentId& id, Bytes note) {
-  if (context_.is_stopping()) return;
-  Network& network = context_.network;
-  auto dropped = notes_.find(id);
-  if (dropped == notes_.end() && notes_.size() == kMaxNotes)
-    dropped =
-        std::ranges::min_element(notes_, {}, [](const auto& each) { return each.second.number; });
-  if (dropped != notes_.end()) network.node().drop(notes_.extract(dropped).mapped().swarm);
+  // A link may name any id, also that of a note, and a swarm cannot be hosted twice.
+  if (context_.is_stopping() || contents_.get(id) != nullptr) return;
   end_question(id);
+  if (!make_room()) return;
+  Network& network = context_.network;
   Holding holding;
   holding.content = id;
   holding.psk = network.public_psk();
@@ -41,8 +52,7 @@ void Notes::ask(const ContentId& id, OnAnswer done, const std::vector<HostPort>&
   const Transfer* const transfer = contents_.get(id);
   const bool is_hosted =
       notes_.contains(id) || (transfer != nullptr && transfer->step() != Step::kIdle);
-  if (is_hosted || questions_.size() == kMaxNotes || context_.is_stopping() ||
-      !network.can_find_peers(holding))
+  if (is_hosted || context_.is_stopping() || !network.can_find_peers(holding) || !make_room())
     return context_.loop.post(lifetime_.guard([done] { done(std::nullopt); }));
   const Secret psk = network.public_psk();
   Question& question = questions_[id];
@@ -73,6 +83,7 @@ void Notes::ask_claim(const ContentId& id, const std::string& subject, const OnA
 }
 
 void Notes::end_question(const ContentId& id, const std::optional<Bytes>& answer) {
+  withdraw(id);
   const auto question = questions_.extract(id);
   if (!question) return;
   for (const OnAnswer& done : question.mapped().waiting)

@@ -12,7 +12,7 @@
 
 namespace p2p::engine {
 
-inline constexpr std::size_t kMaxNotes = 1000;
+inline constexpr std::size_t kMaxNotes = 1000;  // with the open questions: each takes a swarm
 inline constexpr std::size_t kMaxClaimBytes =
     4096;  // the note of the longest image name has under 1,000
 inline constexpr Duration kQuestionTimeout = std::chrono::seconds(3);
@@ -32,7 +32,7 @@ class Notes {
   // The length of a public blob that this engine or a peer has.
   void find_blob(const Sha256& digest, std::function<void(std::optional<std::uint64_t>)> done,
                  const std::vector<HostPort>& trackers = {});
-  // Frees the question's swarm, so that a transfer can host it.
+  // Frees the swarm of the question or note with this id, so that a transfer can host it.
   void end_question(const ContentId& id, const std::optional<Bytes>& answer = std::nullopt);
 
  private:
@@ -46,6 +46,9 @@ class Notes {
     Lifetime lifetime;
   };
 
+  void withdraw(const ContentId& id);
+  // Drops the oldest note if needed. False if questions take all the room.
+  bool make_room();
   // Asks the peers at the engine's trackers and at these.
   void ask(const ContentId& id, OnAnswer done, const std::vector<HostPort>& trackers = {});
 

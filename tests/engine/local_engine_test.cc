@@ -3,6 +3,8 @@
 #include <catch2/catch.hpp>
 #include <deque>
 
+#include "engine/network.h"
+#include "engine/notes.h"
 #include "tests/engine/hosts.h"
 
 using namespace p2p;
@@ -351,4 +353,17 @@ TEST_CASE("contents of an older version's store are idle from their first start 
   const auto catalog = Catalog::open(disk.store());
   REQUIRE(catalog.has_value());
   CHECK(catalog->load().at(0).holding.used_at.has_value());
+}
+
+TEST_CASE("a link may name the swarm of a note, before or after that is offered") {
+  const OnDisk disk, seeder_disk;
+  Release release = disk.release("thing", 1000);
+  Host host(disk), seeder(seeder_disk, 0, &host);
+  release.holding.psk = host.agent().network().public_psk();
+  const Link link = seeder.seed(release);
+  host.agent().notes().offer(release.id(), Bytes(1));
+  const Tracked fetch(host.agent(), {.source = link});
+  CHECK(fetch.require_complete(host.loop()).bytes_total == 1000);
+  host.agent().notes().offer(release.id(), Bytes(1));
+  host.run_until_is(release, Activity::kServing);
 }
