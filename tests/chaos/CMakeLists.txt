@@ -1,5 +1,4 @@
 # The fixed seeds of docs/chaos.md. Sanitized binaries need several times the CPU for a step.
-find_package(Python3 REQUIRED COMPONENTS Interpreter)
 set(chaos ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/run.py --binary $<TARGET_FILE:p2p>)
 if(P2P_SANITIZE)
   set(size --steps 600 --jobs 4)
@@ -14,6 +13,4 @@ set_tests_properties("chaos: fixed seeds" PROPERTIES LABELS chaos TIMEOUT 1200 P
 add_test(NAME "chaos: mounts, full disks and released hosts" COMMAND ${chaos} --check-machine)
 set_tests_properties("chaos: mounts, full disks and released hosts" PROPERTIES LABELS chaos SKIP_RETURN_CODE 77)
 
-add_test(NAME "chaos: plans and shrinking" COMMAND ${Python3_EXECUTABLE} -B -m unittest plan_test.py
-         WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
-set_tests_properties("chaos: plans and shrinking" PROPERTIES LABELS chaos)
+p2p_python_test("chaos: plans and shrinking" plan_test.py LABELS chaos)
