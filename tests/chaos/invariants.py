@@ -17,7 +17,7 @@ def daemons_run_within_limits(world):
             continue
         if daemon.process.code is not None:
             daemon.state = "down"
-            daemon.host.check(False, DAEMONS, "a daemon ended by itself", daemon.process)
+            daemon.host.check(daemon.process.code in daemon.may_exit_with, DAEMONS, "a daemon ended by itself", daemon.process)
         elif not daemon.host.binary["sanitized"]:
             usage = daemon.usage()
             if any(value > USAGE_LIMITS[key] for key, value in usage.items()):

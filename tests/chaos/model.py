@@ -5,6 +5,7 @@ import math
 import time
 
 from data import SEEDED_BY
+from e2e import DISK_FULL, LIMIT
 
 # Seconds in which every running process has read a changed key file, even on a loaded machine.
 KEY_DELAY = 15
@@ -47,6 +48,9 @@ class Model:
             self.name_known = False
 
     def note_step(self):
+        for host, mount in self.world.mounts.items():
+            if not self.has_room(host):
+                mount.may_exit_with = {DISK_FULL, LIMIT}  # see docs/mount.md
         for host, follower in self.world.followers.items():
             follower.backing_off |= not self.must_get_release(host, follower.via)
 

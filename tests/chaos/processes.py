@@ -79,6 +79,7 @@ class Daemon:
     def __init__(self, host, arguments, ready=""):
         self.host, self._arguments, self._ready = host, arguments, ready
         self.process, self.state = None, "down"
+        self.may_exit_with = set()
 
     @property
     def up(self):

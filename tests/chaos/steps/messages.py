@@ -16,15 +16,19 @@ def has_warned(daemon, *subjects):
     return any(re.search("warn|error", line) and any(subject in line for subject in subjects) for line in daemon.process.err.splitlines())
 
 
-@step(2, host=HOSTS)
+@step(6, host=HOSTS)
 def diagnose_tracker(world, host):
     tracker = world.owners["t1"]
     require(not world.members and tracker.state == "down" and host.tested and any(world.model.serves(host, item) for item in ITEMS))
-    host.succeed("status")
+    shown = eventually(lambda: f"{tracker.host.listen}: down" in host.succeed("status").out.decode())
+    check(shown, SILENT, "status does not show a dead tracker", host.agent.process)
     check(eventually(lambda: has_warned(host.agent, tracker.host.listen)), SILENT, "an agent does not log its dead tracker", host.agent.process)
+    follower = world.followers.get(host)
+    if follower and follower.up:
+        check(eventually(lambda: has_warned(follower, tracker.host.listen)), SILENT, "a follower does not log its dead tracker", follower.process)
 
 
-@step(2, host=HOSTS)
+@step(6, host=HOSTS)
 def diagnose_registry(world, host):
     require(world.origin.fault == "down" and host.tested and host.agent.up)
 

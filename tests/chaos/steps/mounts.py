@@ -9,7 +9,7 @@ from host import HOSTS
 from plan import YES_NO, step
 from processes import Daemon
 from steps.fetch import VIA
-from verdict import BYTES, check, require
+from verdict import BYTES, check, eventually, require
 
 MOUNT_PATIENCE = 3
 
@@ -38,7 +38,10 @@ class Mount(Daemon):
 
 def check_times(model, mounted):
     for name, data in CONTENTS[mounted.item].items():
-        mtime = int(mounted.path(name).stat().st_mtime)
+        try:
+            mtime = int(mounted.path(name).stat().st_mtime)
+        except OSError as error:
+            return check(eventually(lambda: mounted.process.code is not None), BYTES, "a running mount lacks a file", error)
         check(model.mtimes.setdefault((mounted.item, name), mtime) == mtime, BYTES, "mounts show different times for one file", name)
         for other, tree in CONTENTS.items():
             if name and tree.get(name, data) != data:
@@ -63,7 +66,7 @@ def read_mount(world, host):
     require(host in world.mounts and world.mounts[host].up)
     mounted = world.mounts[host]
     must = world.model.must_get(host, mounted.item, mounted.via) and mounted.item not in world.model.relinked
-    host.retry(mounted.read, must, "a mount cannot be read although it has a source")
+    host.retry(lambda timeout: mounted.read(timeout) or mounted.process.code is not None, must, "a mount cannot be read although it has a source")
 
 
 @step(3, host=HOSTS, by=("SIGTERM", "SIGKILL"))

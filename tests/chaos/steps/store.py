@@ -28,6 +28,8 @@ def seed(world, item):
     model.links[item] = link
     model.seeded.add((host, item))
     model.damaged.discard((host, item))  # the seeded path is intact
+    if "#" not in link and host.tested:
+        model.once_open.discard(item)
     if world.key_flags and "#" in link:
         host.check(re.search("key|open", process.err), ACCESS, "seed prints an open link in a closed cluster without a warning", process)
 

@@ -1,6 +1,7 @@
 """URLs, images and models, and the faults of their origin."""
 
 from data import CHUNK, remove, sha256
+from e2e import OK
 from host import HOSTS, SHORT_WAIT, Host
 from origin import AUTHORIZED, BLOBS, CONFIG, FAULTS, IMAGES, LOGIN, MODELS, URLS, Origin, corrupt, digest, is_private
 from plan import RARELY, YES_NO, step
@@ -55,6 +56,13 @@ def pull(world, host, item):
         return layer == world.origin.current(item)
 
     host.retry(attempt, world.model.must_download(host), "an image cannot be pulled although its registry is up")
+
+
+@step(1, host=HOSTS)
+def prefetch_image(world, host):
+    require(host.agent.up and not host.basic)
+    host.retry(lambda timeout: host.run("images", "fetch", "r.test/image:latest", seconds=timeout).code == OK,
+               world.model.must_download(host), "images fetch fails although the registry is up")
 
 
 @step(5, host=HOSTS, item=MODELS, ranged=RARELY)
