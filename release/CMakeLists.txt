@@ -17,6 +17,7 @@ add_library(p2p_release STATIC
   publisher.cc
   publisher_key.cc
   records.cc
+  release_check.cc
   release_seeder.cc
   releases_folder.cc
 )

@@ -8,6 +8,7 @@
 #include "agent/agent_engine.h"
 #include "net/log.h"
 #include "os/remove_tree.h"
+#include "release/release_check.h"
 #include "storage/part_record.h"
 
 namespace p2p::release {
@@ -68,7 +69,10 @@ void Deployment::roll_back(const ContentId& bad) {
 Status Deployment::begin_install(const Link& link) {
   P2P_ASSIGN(lock_, folder_.lock());
   if (!folder_.has(id_) && !has_part(folder_.path_of(id_), options_.part)) return fetch(link);
-  if (folder_.current() != id_) return switch_current();
+  if (folder_.current() != id_)
+    return verify([this, link](const Status& intact) {
+      return intact ? switch_current() : repair(link, intact.error());
+    });
   if (!options_.command.empty() && folder_.is_command_pending()) return run_command();
   finish(Outcome::kUnchanged);
   return {};
@@ -82,8 +86,36 @@ Status Deployment::begin_roll_back(const ContentId& bad) {
     finish(Outcome::kUnchanged);
     return {};
   }
-  P2P_ASSIGN(id_, folder_.roll_back(!options_.command.empty()));
-  return run_command();
+  P2P_ASSIGN(const std::vector<ContentId> previous, folder_.previous());
+  if (!previous.empty()) id_ = previous.back();
+  return verify([this](const Status& intact) -> Status {
+    if (!intact)
+      return Error{intact.error().code,
+                   absl::StrCat("the previous release is damaged: ", intact.error().message,
+                                ". Release ", id_.hex(), " again to repair it, or remove ",
+                                folder_.manifest_of(id_).string(), " to use it as it is")};
+    P2P_ASSIGN(id_, folder_.roll_back(!options_.command.empty()));
+    return run_command();
+  });
+}
+
+Status Deployment::verify(std::function<Status(const Status&)> then) {
+  if (!folder_.has(id_)) return then({});
+  const auto intact = std::make_shared<Status>();
+  loop_.work(
+      folder_.path(), net::Loop::Job::kLong,
+      [intact, folder = folder_, id = id_] { *intact = check_release(folder, id); },
+      [this, intact, then = std::move(then), alive = std::weak_ptr<bool>(alive_)] {
+        if (!alive.expired()) fail_unless(then(*intact));
+      });
+  return {};
+}
+
+Status Deployment::repair(const Link& link, const Error& damage) {
+  P2P_ASSIGN(damaged_, folder_.set_aside(id_));
+  net::log_warn(absl::StrCat("release ", id_.short_hex(), " is damaged: ", damage.message,
+                             ". Fetching it again; its old files are in ", damaged_.string()));
+  return fetch(link);
 }
 
 Status Deployment::fetch(const Link& link) {
@@ -91,6 +123,7 @@ Status Deployment::fetch(const Link& link) {
   std::vector<std::filesystem::path> latest(std::min(kept.size(), kReusedReleases));
   for (std::size_t i = 0; i < latest.size(); ++i)
     latest[i] = folder_.path_of(kept[kept.size() - 1 - i]);
+  if (!damaged_.empty()) latest = {damaged_};
   engine::Request request{link, backend_.trackers, options_.part};
   request.target = {folder_.path_of(id_), options_.overwrite, options_.copy};
   request.timeout = options_.timeout;
@@ -104,6 +137,8 @@ Status Deployment::fetch(const Link& link) {
   events.on_waiting = events_.on_waiting;
   events.on_complete = [this](const net::FetchProgress& progress) {
     auto handle = std::move(fetch_);
+    if (handle->manifest() && folder_.has(id_))
+      save_release_manifest(folder_, id_, *handle->manifest());
     if (events_.on_fetched) events_.on_fetched(std::move(handle), progress);
     backend_.uses_agent ? pin() : fail_unless(switch_current());
   };
@@ -196,6 +231,8 @@ void Deployment::remove(const ContentId& id) {
 }
 
 void Deployment::finish(const Result<Outcome>& outcome) {
+  if (std::error_code ignored; !damaged_.empty() && !folder_.has(id_))
+    std::filesystem::rename(damaged_, folder_.path_of(id_), ignored);
   lock_ = Fd();
   loop_.post([outcome, on_done = events_.on_done, alive = std::weak_ptr<bool>(alive_)] {
     if (!alive.expired()) on_done(outcome);

@@ -1,7 +1,7 @@
 // Deployment: one change of a ReleasesFolder, made under its lock.
 //
-//   install     fetch, pin, switch, run the command, remove the releases that are no longer kept
-//   roll back   switch, run the command
+//   install     fetch or verify, pin, switch, run the command, remove the releases that are no
+//   longer kept roll back   verify, switch, run the command
 //
 // It may be destroyed or killed at any point; repeating the change completes it.
 #pragma once
@@ -51,7 +51,7 @@ class Deployment {
   Deployment(net::Loop& loop, ReleasesFolder folder, Backend backend, DeployOptions options,
              DeployEvents events);
 
-  // Call one of these, once. A release that the folder has is not fetched.
+  // Call one of these, once. A release that the folder has is fetched only if it is damaged.
   void install(const Link& link);
   // Changes nothing unless `bad` is current.
   void roll_back(const ContentId& bad);
@@ -63,6 +63,8 @@ class Deployment {
   // Each step starts the next one, at once or from a callback.
   Status begin_install(const Link& link);
   Status begin_roll_back(const ContentId& bad);
+  Status verify(std::function<Status(const Status& intact)> then);
+  Status repair(const Link& link, const Error& damage);
   Status fetch(const Link& link);
   void pin();
   Status switch_current();
@@ -85,6 +87,7 @@ class Deployment {
   DeployEvents events_;
   Fd lock_;
   ContentId id_;
+  std::filesystem::path damaged_;  // the release, while it is fetched again
   std::unique_ptr<engine::Handle> fetch_;
   std::unique_ptr<agent::Connection> agent_request_;
   std::optional<ChildProcess> command_;

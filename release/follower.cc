@@ -28,6 +28,7 @@ std::string host_name() {
 
 // Reports are short and go to other hosts, so they carry only the kind of an error.
 std::string summary_of(const Error& error) {
+  if (error.code == ErrorCode::kDiskFull) return "a disk is full";
   for (const ExitMeaning& meaning : kExitMeanings)
     if (meaning.code == exit_code_of(error.code)) return meaning.text;
   return "failed";

@@ -105,6 +105,11 @@ Status Publisher::roll_back(Release release) {
   });
   if (good == all.rend())
     return Error{ErrorCode::kUsage, "there is no release of " + link().name + " to go back to"};
+  if (good->secret && !all.back().secret)
+    net::log_warn(
+        absl::StrCat("release ", good->number,
+                     " is from before the cluster had a key. Hosts that lack it can fetch it only "
+                     "where it is still open; publish its folder again to close it"));
   release.content = good->content;
   release.secret = good->secret;
   release.content_name = good->content_name;

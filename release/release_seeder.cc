@@ -8,14 +8,14 @@
 #include "absl/strings/str_cat.h"
 #include "base/hex_id.h"
 #include "base/units.h"
+#include "crypto/digest.h"
 #include "net/log.h"
 #include "os/private_file.h"
+#include "release/release_check.h"
 
 namespace p2p::release {
 namespace {
 
-constexpr const char* kRecords = ".records";
-constexpr const char* kManifestSuffix = ".manifest";
 // The backoff is long because each attempt may hash the whole release.
 constexpr Duration kFirstRetry = std::chrono::seconds(2);
 constexpr Duration kLastRetry = std::chrono::hours(6);
@@ -34,10 +34,6 @@ ReleaseSeeder::ReleaseSeeder(net::Loop& loop, ReleasesFolder folder, Backend bac
       backend_(std::move(backend)),
       link_(std::move(link)) {}
 
-std::filesystem::path ReleaseSeeder::file_of(const ContentId& id, const char* suffix) const {
-  return folder_.path() / kRecords / (id.hex() + suffix);
-}
-
 void ReleaseSeeder::update(const VerifiedRecord& newest) {
   const auto kept = folder_.kept();
   if (!kept) return net::log_warn(kept.error().message);
@@ -49,23 +45,25 @@ void ReleaseSeeder::update(const VerifiedRecord& newest) {
 void ReleaseSeeder::adopt(std::unique_ptr<engine::Handle> fetch, const VerifiedRecord& newest) {
   const ContentId id = fetch->content();
   if (!folder_.has(id)) return;  // a part, which only an agent serves
-  save_manifest(*fetch);
   entries_[id].fetch = std::move(fetch);
   serve(id, newest);
 }
 
 void ReleaseSeeder::save_manifest(const engine::Handle& handle) {
   if (!handle.manifest()) return;
-  const std::filesystem::path file = file_of(handle.content(), kManifestSuffix);
-  const std::string encoded(text_of(encode_manifest(*handle.manifest())));
-  if (const auto kept = read_whole_file(file, kMaxManifestBytes); kept && *kept == encoded) return;
-  Status saved = make_folder(file.parent_path(), 0700);
-  if (saved) saved = write_private_file(file, encoded, Replace::kYes);
-  if (!saved) net::log_warn(saved.error().message);
+  const ContentId id = handle.content();
+  const auto kept = read_whole_file(folder_.manifest_of(id), kMaxManifestBytes);
+  if (kept && content_id_of(bytes_of(*kept)) == id) return;
+  save_release_manifest(folder_, id, *handle.manifest());
+  // The release was installed at an unknown time, and may have been written to since.
+  std::error_code ignored;
+  std::filesystem::last_write_time(
+      folder_.manifest_of(id),
+      std::chrono::file_clock::from_sys(std::chrono::system_clock::time_point()), ignored);
 }
 
 std::optional<Release> ReleaseSeeder::remember(const ContentId& id, const VerifiedRecord& newest) {
-  const std::filesystem::path file = file_of(id);
+  const std::filesystem::path file = folder_.records() / id.hex();
   const auto record = load_record(file, link_);
   auto stored = record ? find_content(record->releases, id) : std::nullopt;
   auto listed = find_content(newest.releases, id);
@@ -78,7 +76,7 @@ std::optional<Release> ReleaseSeeder::remember(const ContentId& id, const Verifi
 void ReleaseSeeder::forget_removed() {
   std::erase_if(entries_, [&](const auto& entry) { return !folder_.has(entry.first); });
   std::error_code failure, ignored;
-  for (std::filesystem::directory_iterator file(folder_.path() / kRecords, failure), end;
+  for (std::filesystem::directory_iterator file(folder_.records(), failure), end;
        !failure && file != end; file.increment(failure))
     if (const auto id = id_of_hex<ContentId>(file->path().stem().string()); id && !folder_.has(*id))
       std::filesystem::remove(file->path(), ignored);
@@ -100,7 +98,7 @@ void ReleaseSeeder::open(Entry& entry) {
   const Release& release = *entry.release;
   engine::Request request{release.link(link_), backend_.trackers};
   request.local_copy = {folder_.path_of(release.content), release.content_name,
-                        file_of(release.content, kManifestSuffix)};
+                        folder_.manifest_of(release.content)};
   engine::Events events;
   events.on_complete = [this, &entry](const net::FetchProgress&) {
     entry.fetch.reset();
@@ -121,7 +119,7 @@ void ReleaseSeeder::on_failed(Entry& entry, const Error& why) {
   entry.durable.reset();
   // The folder of an earlier version has no manifests. Peers may have the one that the retry needs.
   std::error_code ignored;
-  if (std::filesystem::exists(file_of(entry.release->content, kManifestSuffix), ignored)) return;
+  if (std::filesystem::exists(folder_.manifest_of(entry.release->content), ignored)) return;
   engine::Request request{
       entry.release->link(link_), backend_.trackers, {}, engine::Demand::kManifest};
   entry.durable = engine::open_durable(loop_, backend_.engine, std::move(request),

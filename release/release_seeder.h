@@ -34,7 +34,6 @@ class ReleaseSeeder {
   };
 
   std::optional<Release> remember(const ContentId& id, const VerifiedRecord& newest);
-  std::filesystem::path file_of(const ContentId& id, const char* suffix = "") const;
   void save_manifest(const engine::Handle& handle);
   void forget_removed();
   void serve(const ContentId& id, const VerifiedRecord& newest);

@@ -169,6 +169,14 @@ Result<std::set<ContentId>> ReleasesFolder::obsolete() const {
   return ids;
 }
 
+Result<fs::path> ReleasesFolder::set_aside(const ContentId& id) {
+  P2P_TRY(check_no_mount(path_of(id)));
+  fs::path aside = releases() / absl::StrCat(".", id.hex(), ".damaged-", absl::Hex(random_seed()));
+  if (std::rename(path_of(id).c_str(), aside.c_str()) != 0)
+    return system_error("rename", path_of(id), errno);
+  return aside;
+}
+
 Result<std::vector<fs::path>> ReleasesFolder::retire(const ContentId& id) {
   P2P_ASSIGN(Entries entries, list_entries(releases()));
   std::vector<fs::path> paths = std::move(entries[id]);
@@ -183,6 +191,7 @@ Result<std::vector<fs::path>> ReleasesFolder::retire(const ContentId& id) {
     path = std::move(retired);
   }
   P2P_TRY(sync_parent_folder(path_of(id)));
+  unlink(manifest_of(id).c_str());
   return paths;
 }
 

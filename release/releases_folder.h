@@ -3,6 +3,7 @@
 //   releases/ID     a complete release, named by its content id; releases/.ID.* belongs to it
 //   current         a symlink to one of them, replaced atomically
 //   history         the ids that were current, one per line, newest last
+//   .records/       ID.manifest, which verifies a release, and the files of ReleaseSeeder
 //   .then-pending   exists while the command after a switch has yet to succeed
 //   .lock           flock()ed during a change
 //
@@ -30,6 +31,10 @@ class ReleasesFolder {
 
   const std::filesystem::path& path() const { return path_; }
   std::filesystem::path path_of(const ContentId& id) const { return releases() / id.hex(); }
+  std::filesystem::path records() const { return path_ / ".records"; }
+  std::filesystem::path manifest_of(const ContentId& id) const {
+    return records() / (id.hex() + ".manifest");
+  }
   bool exists() const;
   // False if only some files of the release were fetched.
   bool has(const ContentId& id) const;
@@ -53,6 +58,9 @@ class ReleasesFolder {
 
   // The contents that have files in releases/ but are not kept.
   Result<std::set<ContentId>> obsolete() const;
+  // Renames a damaged release, which may hold files of its application. They are deleted with the
+  // release.
+  Result<std::filesystem::path> set_aside(const ContentId& id);
   // Renames the files of a content, so that a half-deleted release is never taken for a whole one.
   // Returns the new paths, which may be deleted without the lock. A release that contains a mount
   // point is left intact, with an error.

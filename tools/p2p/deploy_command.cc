@@ -73,8 +73,10 @@ class DeployRun {
     release::Backend backend = chosen ? *std::move(chosen) : release::Backend();
     if (must_fetch && options_.pin && !backend.uses_agent)
       return Error{ErrorCode::kUnreachable, "--pin needs an agent"};
-    if (must_fetch && !named.link) {
-      P2P_ASSIGN(named.link, link_or_content(named.id.hex(), options_.agent));
+    if (!named.link && (must_fetch || backend.uses_agent)) {  // a repair needs the link too
+      const auto found = link_or_content(named.id.hex(), options_.agent);
+      if (!found && must_fetch) return found.error();
+      if (found) named.link = *found;
     }
     const Link link = named.link.value_or(Link{named.id});
     backend.engine = [&]() -> Result<engine::Engine*> {
