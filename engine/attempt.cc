@@ -23,6 +23,7 @@ bool waits_for_files(const Consumer& consumer) {
 }
 
 bool is_admitted(const Consumer& consumer) {
+  if (consumer.is_complete()) return true;
   return consumer.is_waiting() && (consumer.has_room || !waits_for_files(consumer));
 }
 

@@ -71,6 +71,13 @@ Selection Consumers::selection(const Filter& filter) const {
   Selection selection;
   for (const auto& consumer : all(filter)) {
     const Request& request = consumer->request;
+    // Damage may take chunks from a complete consumer that still reads.
+    if (consumer->is_complete() && consumer->reader()) {
+      if (consumer->chunks)
+        unite(selection.chunks, *consumer->chunks);
+      else
+        selection.on_read = true;
+    }
     if (!consumer->is_waiting() || request.demand == Demand::kManifest) continue;
     if (request.demand == Demand::kOnRead)
       selection.on_read = true;

@@ -284,8 +284,13 @@ Result<Link> LocalEngine::link_of(const ContentId& id) const {
 void LocalEngine::set_pinned(const ContentId& id, bool pinned, OnDone done) {
   const auto transfer = existing(id);
   if (!transfer) return refuse(std::move(done), transfer.error());
-  (*transfer)->entry().holding.pinned = pinned;
-  (*transfer)->save(std::move(done));
+  const bool was_pinned = std::exchange((*transfer)->entry().holding.pinned, pinned);
+  (*transfer)->save(
+      lifetime_.guard([this, id, was_pinned, done = std::move(done)](const Status& saved) {
+        if (Transfer* const same = contents_.get(id); same != nullptr && !saved)
+          same->entry().holding.pinned = was_pinned;
+        if (done) done(saved);
+      }));
 }
 
 void LocalEngine::remove(const ContentId& id, OnDone done) {

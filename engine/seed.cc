@@ -44,7 +44,7 @@ Result<Link> Seed::start() {
   request.on_notes = [](const std::vector<std::string>& notes) {
     for (const std::string& note : notes) net::log_warn(note);
   };
-  P2P_TRY(engine_.seeder().serve(request, std::move(config_.scan), encoded,
+  P2P_TRY(engine_.seeder().serve(request, std::move(config_.scan), encoded, false,
                                  [&](const Result<Link>& own) {
                                    link.content = own->content;
                                    link.members = own->members;

@@ -44,6 +44,7 @@ Problem check_path(const std::filesystem::path& path, std::shared_ptr<const Mani
 struct Scanned {
   Scan scan;
   Bytes encoded;
+  bool is_cached = false;  // the cache has an intact copy
 };
 
 Result<Scanned> check_against(ByteView encoded, const std::filesystem::path& path,
@@ -123,17 +124,23 @@ void Seeder::seed(SeedRequest request, OnLink done) {
           if (auto known = catalog->load_record(*before))
             options.known = std::make_shared<HashRecord>(*std::move(known));
         *scanned = scan_for(request, options);
+        if (!*scanned || !catalog) return;
+        Holding cached;
+        cached.content = content_id_of((*scanned)->encoded);
+        (*scanned)->is_cached =
+            open_checked_source((*scanned)->scan.manifest, catalog->data_of(cached), options.job)
+                .has_value();
       },
       lifetime_.guard([this, request, scanned, done = std::move(done)] {
         if (context_.is_stopping()) return done(context_.stopping_error());
         if (!*scanned) return done(scanned->error());
-        const Status served =
-            serve(request, std::move((*scanned)->scan), (*scanned)->encoded, done);
+        const Status served = serve(request, std::move((*scanned)->scan), (*scanned)->encoded,
+                                    (*scanned)->is_cached, done);
         if (!served) done(served.error());
       }));
 }
 
-Status Seeder::serve(const SeedRequest& request, Scan scan, const Bytes& encoded,
+Status Seeder::serve(const SeedRequest& request, Scan scan, const Bytes& encoded, bool is_cached,
                      const OnLink& done) {
   const ContentId id = content_id_of(encoded);
   for (const auto& [other, stale] : contents_.all()) {
@@ -169,7 +176,8 @@ Status Seeder::serve(const SeedRequest& request, Scan scan, const Bytes& encoded
   };
   // The cache's own copy is safer than a path that others may change. It then stays, as a path
   // would.
-  if (entry.holding.in_store() && entry.is_complete() && transfer.step() != Step::kIdle) {
+  if (is_cached && entry.holding.in_store() && entry.is_complete() &&
+      transfer.step() != Step::kIdle) {
     entry.holding.pinned |= !request.is_transient;
     transfer.save(link_when_saved());
     return {};

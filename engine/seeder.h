@@ -43,7 +43,8 @@ class Seeder {
   void seed(SeedRequest request, OnLink done);
   // The second half of seed(). Unless it fails, `done` follows; within the call if nothing has to
   // be saved.
-  Status serve(const SeedRequest& request, Scan scan, const Bytes& encoded, const OnLink& done);
+  Status serve(const SeedRequest& request, Scan scan, const Bytes& encoded, bool is_cached,
+               const OnLink& done);
   // Updates the problems of all seeded paths. `done` may be null, and does not wait for a hung
   // disk.
   void check_paths(std::function<void()> done);

@@ -92,6 +92,7 @@ bool Transfer::adopt(const Request& request) {
   if (link != nullptr) {
     const bool is_unused = stage_.is(Step::kServingPart) && !consumers_.any();
     if (stage_.is(Step::kIdle) || is_unused ||
+        (!is_same_swarm(holding, *link, context_.network) && may_change_swarm()) ||
         (stage_.is(Step::kLooking) && !consumers_.any(&Consumer::is_open))) {
       set_access(holding, *link, context_.network);
       holding.trackers = holding.seeders = holding.members = {};
@@ -105,6 +106,28 @@ bool Transfer::adopt(const Request& request) {
   const bool has_more = holding.trackers != before.trackers || holding.seeders != before.seeders;
   return !holding.blob && (!is_same_swarm(holding, before) ||
                            (has_more && attempt_ && !attempt_->download().is_hopeful()));
+}
+
+// A content that was seeded again has a new secret. An idle mount by the old link must not keep a
+// fetch from using it.
+bool Transfer::may_change_swarm() const {
+  return entry_.holding.has_link_secret && stage_.is(Step::kFetching) &&
+         !attempt_->download().is_hopeful() &&
+         !(consumers_.is_readable() && consumers_.have().all()) &&
+         !consumers_.any([](const Consumer& each) {
+           return each.request.demand == Demand::kNow ||
+                  !std::holds_alternative<Link>(each.request.source);
+         });
+}
+
+// That fetch may have had a wrong secret.
+void Transfer::return_to_own_swarm() {
+  const auto is_in_swarm = [this](const Consumer& each) {
+    return is_same_swarm(entry_.holding, std::get<Link>(each.request.source), context_.network);
+  };
+  if (may_change_swarm() && consumers_.any() && !consumers_.any(is_in_swarm) &&
+      adopt(consumers_.all().back()->request))
+    restart();
 }
 
 void Transfer::adopt_blob(const BlobSource& blob) {
@@ -125,6 +148,7 @@ void Transfer::add_detached(PartPatterns part) {
 }
 
 void Transfer::restore() {
+  is_saved_complete_ = entry_.is_complete();
   // The origin of a blob is not saved, so it resumes with its next request.
   if (entry_.holding.state == State::kWanted && !entry_.holding.blob) add_detached({});
   for (const PartPatterns& part : entry_.holding.detached_parts) add_detached(part);
@@ -193,6 +217,7 @@ void Transfer::save(OnDone done) {
 void Transfer::tick() {
   if (consumers_.prune()) update();
   handle_damage();
+  return_to_own_swarm();
 }
 
 void Transfer::stop() {
@@ -241,6 +266,8 @@ void Transfer::on_looked(Found found) {
   // The manifest may be unreadable just this once. Complete data is given up only for a new
   // request.
   const bool is_kept = found.has_data && entry_.is_complete() && !consumers_.any();
+  if (!holding.in_store())
+    absl::StrAppend(&found.problem.message, "; run `p2p seed` on ", holding.source, " again");
   if (!holding.in_store() || is_kept)
     return fail({Problem::Kind::kUnreadable, found.problem.message}, found.problem);
   if (found.has_data) context_.cache->set_aside_damaged(entry_);
@@ -465,9 +492,11 @@ void Transfer::on_download_failed(const Error& why) {
     consumers_.close_unchecked_readers(why);  // a mirror's download goes on for the client's retry
     if (may_retry_blob(why)) return download();
   } else if (context_.cache && !attempt_->was_cancelled() && consumers_.any() &&
-             (is_suspect_ || why.code == ErrorCode::kCorrupt) && ++repairs_ <= kMaxRepairs) {
+             consumers_.is_readable() &&
+             (is_suspect_ || why.code == ErrorCode::kCorrupt || why.code == ErrorCode::kIo) &&
+             ++repairs_ <= kMaxRepairs) {
     net::log_warn(
-        absl::StrCat("the stored part of ", entry_.title(), " is damaged; fetching it again"));
+        absl::StrCat("retrying ", entry_.title(), " after a fault in the store: ", why.message));
     ++context_.damaged_copies;
     is_suspect_ = true;
     return look();
@@ -541,9 +570,11 @@ void Transfer::complete_consumers(std::uint64_t until) {
     const auto is_due = [until](const Consumer& each) {
       return each.is_waiting() && each.number < until;
     };
+    is_saved_complete_ |= saved.has_value();
     if (!saved)
       consumers_.fail(saved.error(), [&](const Consumer& each) {
-        return is_due(each) && each.request.demand == Demand::kNow;
+        return is_due(each) && each.request.demand == Demand::kNow &&
+               (each.request.pin || !is_saved_complete_);
       });
     for (const auto& consumer : consumers_.all(is_due)) {
       consumers_.open(*consumer);

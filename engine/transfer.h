@@ -69,6 +69,8 @@ class Transfer {
 
  private:
   bool adopt(const Request& request);
+  bool may_change_swarm() const;
+  void return_to_own_swarm();
   void adopt_blob(const BlobSource& blob);
   void add_detached(PartPatterns part);
   void update();
@@ -109,6 +111,7 @@ class Transfer {
   std::stop_source stop_check_;
   // A read has failed. Readers wait until the data is hashed and offered to them anew.
   bool is_suspect_ = false;
+  bool is_saved_complete_ = false;     // the record on the disk says so
   std::optional<Inbox> damage_watch_;  // of the chunks that are offered now
   unsigned repairs_ = 0;               // of the running download
   RefusedSigners refused_;             // of a blob

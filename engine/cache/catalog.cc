@@ -195,12 +195,17 @@ Found Catalog::look(const Holding& holding) const {
 }
 
 Status Catalog::make_place(const ContentId& content) const {
+  if (make_folder(folder_of(content), 0755)) return {};
+  // Operators empty a running store to free its disk.
+  P2P_TRY(make_folder(folder_, 0750));
+  P2P_TRY(make_folder(folder_ / kContents, 0755));
+  P2P_TRY(make_folder(folder_ / kRemoved, 0700));
   return make_folder(folder_of(content), 0755);
 }
 
 Status Catalog::save(const Holding& holding) const {
   const fs::path folder = folder_of(holding.content);
-  P2P_TRY(make_folder(folder, 0755));
+  P2P_TRY(make_place(holding.content));
   return write_private_file(folder / kHolding, encode_holding(holding), Replace::kYes);
 }
 
@@ -210,7 +215,7 @@ fs::path Catalog::manifest_path(const ContentId& content) const {
 
 Status Catalog::save_manifest(const ContentId& content, ByteView encoded) const {
   const fs::path path = manifest_path(content);
-  P2P_TRY(make_folder(folder_of(content), 0755));
+  P2P_TRY(make_place(content));
   P2P_TRY(write_private_file(path, std::string(text_of(encoded)), Replace::kYes));
   // Who may read the store may take contents out of it, and needs it for that.
   if (chmod(path.c_str(), 0644) != 0) return system_error("set the mode of", path, errno);
@@ -344,6 +349,7 @@ Status Catalog::remove_damaged(const ContentId& content) const {
 }
 
 Status Catalog::move_away(const fs::path& path, const ContentId& content) const {
+  (void)make_folder(folder_ / kRemoved, 0700);
   // To a name that nothing else there has.
   for (int number = 0;; ++number) {
     const fs::path away = folder_ / kRemoved / absl::StrCat(content.hex(), "-", number);

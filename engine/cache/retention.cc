@@ -90,9 +90,11 @@ std::optional<std::vector<ContentId>> make_room(const std::vector<Kept>& kept,
 std::vector<ContentId> to_restore_reserve(const std::vector<Kept>& kept, std::uint64_t bytes,
                                           std::uint64_t spared_bytes) {
   std::vector<Kept> candidates = candidates_of(kept);
-  while (spared_bytes > 0 && !candidates.empty() &&
-         candidates.back().idle_seconds < kRecentSeconds) {
-    spared_bytes -= std::min(spared_bytes, candidates.back().disk_bytes);
+  for (bool is_newest = true; spared_bytes > 0 && !candidates.empty(); is_newest = false) {
+    const Kept& next = candidates.back();
+    if (next.idle_seconds >= kRecentSeconds || (!is_newest && next.disk_bytes > spared_bytes))
+      break;
+    spared_bytes -= std::min(spared_bytes, next.disk_bytes);
     candidates.pop_back();
   }
   std::vector<ContentId> removed;

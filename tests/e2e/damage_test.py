@@ -3,10 +3,11 @@
 import contextlib
 import http.client
 import os
+import shutil
 import signal
 
 from harness import DEADLINE, OK, free_port
-from hosts import MIB, Host, Hosts, digest, files_in, http_get, needs_fuse, wait_until
+from hosts import CHUNK, MIB, Host, Hosts, digest, files_in, http_get, needs_fuse, wait_until
 from wire import Relay
 
 MODEL = "/hf/team/model/resolve/main/data.bin"
@@ -122,6 +123,43 @@ class Contents(Hosts):
         for host, fetch in fetches.items():
             self.assertEqual(fetch.wait(), OK)
             self.assert_files(self.source, host.folder / "got")
+
+    def test_a_store_that_is_emptied_under_the_agent_works_on(self):
+        self.host.start_agent(*self.network_flags).run("fetch", self.link, "--store-only")
+        shutil.rmtree(self.host.store)
+        self.host.run("fetch", self.link, "-o", self.folder / "got")
+        self.assert_files(self.source, self.folder / "got")
+
+    def test_seeding_a_good_path_replaces_a_damaged_copy(self):
+        self.host.start_agent(*self.network_flags).run("fetch", self.link, "--store-only")
+        self.stop_seeder()
+        damage_below(self.host.store, rot, "a.bin")
+        self.host.run("seed", self.source, "--chunk-size", CHUNK)
+        Host(self, "other").run("fetch", self.link, "-o", self.folder / "got", *self.network_flags)
+        self.assert_files(self.source, self.folder / "got")
+
+    def test_a_damaged_release_does_not_become_current(self):
+        app, second = self.folder / "app", self.serve_link(self.random_folder("second", 1000))[1]
+        self.host.start_agent(*self.network_flags).run("deploy", app, "release", self.link)
+        first = (app / "current").resolve()
+        for how in (rot, os.remove):
+            self.host.run("deploy", app, "release", second)
+            (first / "upload").write_text(how.__name__)
+            damage_below(first, how, "a.bin")
+            self.assert_refused(self.host.start("deploy", app, "rollback", second), (8, "previous release is damaged"))
+            self.host.run("deploy", app, "release", first.name)
+            self.assert_files(self.source, app / "current")
+            self.assertIn(how.__name__, [path.read_text() for path in app.glob("releases/.*damaged*/upload")])
+        self.host.run("deploy", app, "release", second)
+        (first / "a.bin").write_text("rewritten by the application")
+        self.assertIn("the changes are kept", self.host.run("deploy", app, "rollback", second).error_text())
+
+    @needs_fuse
+    def test_a_mounted_part_repairs(self):
+        mount = self.host.start_agent(*self.network_flags).mount(self.link, self.at, "--only", "a.bin")
+        mount.wait_line(mount.err, lambda line: "on this disk now" in line)
+        damage_below(self.host.store, rot, "a.bin")
+        self.assert_files(self.source, self.at, ["a.bin"])
 
     def test_a_resumed_fetch_hashes_what_it_kept(self):
         self.relay.hold_at(2 * MIB)

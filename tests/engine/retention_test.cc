@@ -145,8 +145,8 @@ TEST_CASE(
   CHECK(to_restore_reserve(all, 0, 0).empty());
   CHECK(to_restore_reserve(all, 10, 0) == std::vector{id(1)});
   CHECK(to_restore_reserve(all, 1000, 1000) == std::vector{id(1), id(2)});
-  CHECK(to_restore_reserve(all, 1000, 51) == std::vector{id(1), id(2), id(3)});
-  CHECK(to_restore_reserve(all, 1000, 1) == std::vector{id(1), id(2), id(3), id(5)});
+  CHECK(to_restore_reserve(all, 1000, 60) == std::vector{id(1), id(2), id(3)});
+  CHECK(to_restore_reserve(all, 1000, 59) == std::vector{id(1), id(2), id(3), id(5)});
   all[0].pinned = all[1].in_use = true;
   all[2].disk_bytes = 0;
   CHECK(to_restore_reserve(all, 1000, 0) == std::vector{id(5), id(4)});

@@ -121,16 +121,28 @@ Status reload(engine::LocalEngine& agent, const AgentDaemonOptions& running) {
   agent.network().set_limits(rates);
   agent.set_limits(policy);
   const AgentDaemonOptions& now = *last_parsed;
-  if (now.store != running.store || now.socket != running.socket || now.listen != running.listen ||
-      now.cluster_key != running.cluster_key || now.zone != running.zone ||
-      now.trackers != running.trackers || now.advertised != running.advertised ||
-      now.http != running.http || now.metrics != running.metrics ||
-      now.images.listen != running.images.listen ||
-      now.images.registries != running.images.registries || now.images.hub != running.images.hub ||
-      now.http_hosts != running.http_hosts || now.lanes != running.lanes ||
-      now.gossip.gossip != running.gossip.gossip || now.gossip.join != running.gossip.join ||
-      now.trusts_peers != running.trusts_peers)
-    net::log_warn("some of what changed in the configuration needs a restart of the agent");
+  const auto compare = [](const char* name, const auto& wanted, const auto& in_use) {
+    if (wanted != in_use)
+      net::log_warn(std::string(name) +
+                    " has changed in the configuration, which needs a restart of the agent");
+  };
+  compare("store", now.store, running.store);
+  compare("socket", now.socket, running.socket);
+  compare("listen", now.listen, running.listen);
+  compare("cluster-key", now.cluster_key, running.cluster_key);
+  compare("zone", now.zone, running.zone);
+  compare("tracker", now.trackers, running.trackers);
+  compare("advertise", now.advertised, running.advertised);
+  compare("http", now.http, running.http);
+  compare("metrics", now.metrics, running.metrics);
+  compare("images", now.images.listen, running.images.listen);
+  compare("registry", now.images.registries, running.images.registries);
+  compare("hub", now.images.hub, running.images.hub);
+  compare("http-host", now.http_hosts, running.http_hosts);
+  compare("lanes", now.lanes, running.lanes);
+  compare("gossip", now.gossip.gossip, running.gossip.gossip);
+  compare("join", now.gossip.join, running.gossip.join);
+  compare("trust-peers", now.trusts_peers, running.trusts_peers);
   for (const std::string& warning : from.warnings) net::log_warn(warning);
   for (const std::string& setting : from.overruled)
     net::log_warn(setting + " changes nothing: the flag of the command line counts");
