@@ -31,7 +31,7 @@ TEST_CASE("connections that each stop in the middle of a large chunk hold up no 
   config.accepted_psks = {psk};
   Transport transport(loop, std::move(config), [&](const Event& event) {
     // Each peer is asked for a chunk of its own, in the order in which they came.
-    if (std::holds_alternative<Opened>(event.what)) {
+    if (std::holds_alternative<net::Opened>(event.what)) {
       transport.attach(event.connection, io);
       transport.send(event.connection,
                      peer::Message(peer::Request{static_cast<ChunkIndex>(opened.size())}));

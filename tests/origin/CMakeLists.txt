@@ -1,4 +1,7 @@
 p2p_library(lib_ssl libssl libssl.a)
+if(lib_crypto_archive)
+  target_link_libraries(lib_ssl INTERFACE ${lib_crypto_archive}) # must follow it on the link line
+endif()
 p2p_test(origin
   certificate.cc
   client_test.cc
