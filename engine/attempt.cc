@@ -135,7 +135,7 @@ void Attempt::on_open(const std::shared_ptr<const ChunkReader>& chunks, const Bi
   if (!download_->takes_from_older()) entry_.borrowed.clear();
   entry_.partial_bytes = bytes_of_chunks(entry_.manifest->layout(), have);
   Assurance assurance{context_.cache != nullptr, nullptr,
-                      context_.mismatches.contains(entry_.holding.content)};
+                      context_.mismatches.count(entry_.holding.content)};
   if (const net::BlobFetch* const blob = download_->blob())
     assurance.is_trusted = [proofs = blob->proofs(),
                             trusts_peers =

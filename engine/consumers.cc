@@ -9,6 +9,10 @@
 namespace p2p::engine {
 namespace {
 
+// After this many failed checks, a mirror sends nothing of a blob before its check. Clients retry a
+// cut response for ever, but give up on an error status.
+constexpr unsigned kMaxStreamedMismatches = 2;
+
 void disconnect(Consumer& consumer) {
   consumer.on_close = consumer.on_interrupt = nullptr;
   if (consumer.reader()) consumer.reader()->close({ErrorCode::kInterrupted, "interrupted"});
@@ -111,7 +115,9 @@ void Consumers::apply_manifest(bool selects_chunks) {
 
 void Consumers::open(Consumer& consumer) {
   if (consumer.is_open()) return;
-  if (store_ && assurance_.is_trusted && have_.size() == 0) return;  // no chunk to withhold
+  const bool awaits_check = have_.size() == 0 || (assurance_.mismatches >= kMaxStreamedMismatches &&
+                                                  !consumer.has_handle());
+  if (store_ && assurance_.is_trusted && awaits_check) return;
   consumer.open(swarm_id_of(entry_.holding.content, entry_.holding.psk), entry_.manifest, on_need_);
   if (consumer.reader() && store_) consumer.reader()->resume(store_, have_, assurance_);
 }

@@ -23,15 +23,17 @@ class Cache;
 class Evictor;
 class Network;
 
-// The blobs that most recently failed their SHA-256 check; see Assurance::had_mismatch.
+// The blobs that most recently failed their SHA-256 check; see Assurance::mismatches.
 class Mismatches {
  public:
-  static constexpr std::size_t kMaxBlobs = 1024;
+  static constexpr std::size_t kMaxFailures = 1024;
 
-  bool contains(const ContentId& id) const { return std::ranges::count(ids_, id) > 0; }
+  unsigned count(const ContentId& id) const {
+    return static_cast<unsigned>(std::ranges::count(ids_, id));
+  }
   void add(const ContentId& id) {
-    if (!contains(id)) ids_.push_back(id);
-    if (ids_.size() > kMaxBlobs) ids_.pop_front();
+    ids_.push_back(id);
+    if (ids_.size() > kMaxFailures) ids_.pop_front();
   }
 
  private:

@@ -183,7 +183,7 @@ bool Reader::is_trusted(std::uint64_t offset, std::uint64_t bytes) const {
 
 bool Reader::had_mismatch() const {
   const std::lock_guard lock(mutex_);
-  return assurance_.had_mismatch;
+  return assurance_.mismatches > 0;
 }
 
 void Reader::cancel(Read read) {

@@ -30,8 +30,8 @@ struct Assurance {
   // Set for a blob until its SHA-256 is checked, and its last chunk cannot be read meanwhile.
   // Tells whether a chunk came from the origin or from a trusted peer. Thread-safe.
   std::function<bool(ChunkIndex)> is_trusted = nullptr;
-  // An earlier download of the blob failed that check, so clients may have wrong parts of it.
-  bool had_mismatch = false;
+  // Earlier downloads of the blob that failed the check. Clients may have wrong parts of it.
+  unsigned mismatches = 0;
 };
 
 // Thread-safe. Create it by make_shared, since its worker thread shares the ownership.

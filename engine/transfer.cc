@@ -518,7 +518,8 @@ void Transfer::on_download_failed(const Error& why) {
   const bool keeps_data =
       entry_.partial_bytes > 0 && (!consumers_.is_readable() || attempt_->download().keeps_parts());
   fail(is_fault ? Problem::of(why) : Problem(), why);
-  if (is_blob && !keeps_data && context_.cache) std::function<void()>{remove_}();
+  const bool keeps_pin = entry_.holding.pinned && is_saved_complete_;  // after a failed repair
+  if (is_blob && !keeps_data && !keeps_pin && context_.cache) std::function<void()>{remove_}();
 }
 
 // If there are several signers, the one with the fewest chunks most likely lied.
@@ -599,7 +600,7 @@ void Transfer::serve(std::shared_ptr<const ChunkReader> files) {
       [manifest = entry_.manifest](ChunkIndex chunk) { return manifest->chunk_hashes[chunk]; },
       files, nullptr, watch_damage()});
   consumers_.resume(verified, Bitfield(layout.chunk_count(), true),
-                    {is_cached, nullptr, context_.mismatches.contains(entry_.holding.content)});
+                    {is_cached, nullptr, context_.mismatches.count(entry_.holding.content)});
   net::Offer offer;
   offer.manifest = entry_.manifest;
   offer.encoded_manifest = encode_manifest(*entry_.manifest);

@@ -22,6 +22,7 @@ using nlohmann::ordered_json;
 
 constexpr std::string_view kPrefix = "/hf/";
 constexpr int kOk = 200, kFirstError = 400, kUnauthorized = 401, kForbidden = 403, kNotFound = 404;
+constexpr int kRangeNotSatisfiable = 416;
 constexpr std::size_t kCommitDigits = 40;
 // By it a hub says what a file is in place of leading to where it lies.
 constexpr char kAccept[] = "application/vnd.xet-fileinfo+json, */*";
@@ -179,6 +180,15 @@ Result<Hub::File> Hub::look(const HubPath& path, const std::string& authorizatio
   // The whole file comes where ranges are not understood: what it is, is known before that.
   bool is_known = false;
   std::size_t left = kMaxPointerBytes;
+  // A hub describes a large file in its redirect to the CDN. The first description counts.
+  const auto describe = [&file](const origin::Answer& answer) {
+    if (file.commit.empty()) file.commit = answer.header("x-repo-commit");
+    const auto digest = parse_sha256(unquoted(answer.header("x-linked-etag")));
+    std::uint64_t bytes = 0;
+    if (!file.large && digest &&
+        absl::SimpleAtoi(std::string(answer.header("x-linked-size")), &bytes))
+      file.large = LfsPointer{*digest, bytes};
+  };
   const auto asked = client_->perform(question,
                                       {[&](const origin::Answer& answer) -> Status {
                                          file.answer = answer;
@@ -190,17 +200,16 @@ Result<Hub::File> Hub::look(const HubPath& path, const std::string& authorizatio
                                            return Error{ErrorCode::kLimit, "that is enough"};
                                          left -= bytes.size();
                                          return {};
-                                       }},
+                                       },
+                                       describe},
                                       source_->waiting().stop_at(until));
   if (!is_known) return asked.error();
-  file.commit = file.answer.header("x-repo-commit");
+  if (file.answer.status == kRangeNotSatisfiable) file.answer.status = kOk;  // an empty file
   if (file.answer.status >= kFirstError) return file;
-  const auto digest = parse_sha256(unquoted(file.answer.header("x-linked-etag")));
-  std::uint64_t bytes = 0;
-  if (digest && absl::SimpleAtoi(std::string(file.answer.header("x-linked-size")), &bytes))
-    file.large = LfsPointer{*digest, bytes};
-  // Where the hub led to another host, that has answered and knows nothing of the file.
-  if (file.commit.empty()) P2P_TRY(look_at_pointer(path, file, until));
+  describe(file.answer);
+  const bool is_from_cdn = file.answer.header("x-repo-commit").empty();
+  if (file.commit.empty() || (is_from_cdn && !file.large))
+    P2P_TRY(look_at_pointer(path, file, until));
   return file;
 }
 
@@ -216,7 +225,11 @@ Status Hub::look_at_pointer(const HubPath& path, File& file, Time until) const {
                                             caller),
                                     kMaxPointerBytes, source_->waiting().stop_at(until));
   if (!pointer && pointer.error().code != ErrorCode::kLimit) return pointer.error();
-  if (pointer && pointer->answer.status == kOk)
+  if (pointer && !file.large && origin::is_unavailable(pointer->answer))
+    return Error{ErrorCode::kUnreachable,
+                 absl::StrCat("the hub responds with status ", pointer->answer.status,
+                              " when asked for the file's SHA-256")};
+  if (pointer && !file.large && pointer->answer.status == kOk)
     file.large = parse_lfs_pointer(text_of(pointer->body));
   if (is_commit(path.revision)) {
     file.commit = path.revision;
@@ -275,10 +288,17 @@ void Hub::send_large(const net::HttpRequest& request, const HubPath& path, File 
       const std::string why =
           opened ? "it has another length than its hub says" : opened.error().message;
       counter_->refused(name, request.remote.address, {Refusal::kFailed, why});
+      if (!opened && opened.error().code == ErrorCode::kCorrupt) return reply.text(502, why);
+      if (const std::lock_guard lock(mutex_);
+          request.has("range") && sent_unchecked_.find(large.digest) != nullptr)
+        return reply.text(
+            503, "the download cannot resume, since its first part cannot be verified: " + why);
       // The client can still have it from there.
       return reply.text(302, "it cannot be read here: " + why, {{"Location", there}});
     }
     readable = *std::move(opened);
+    if (const std::lock_guard lock(mutex_); !readable->was_checked())
+      sent_unchecked_.put(large.digest, true);
   }
   counter_->answered(name, request.remote.address, false);
   const std::string etag = absl::StrCat("\"", large.digest.hex(), "\"");

@@ -10,6 +10,7 @@
 #pragma once
 
 #include <memory>
+#include <mutex>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -87,6 +88,9 @@ class Hub {
   const std::shared_ptr<Source> source_;
   const std::shared_ptr<Counter> counter_;
   mutable Upstream upstream_{"hub", url_};
+  mutable std::mutex mutex_;
+  // Files that clients began to read before the check. Guarded by mutex_.
+  mutable Recent<Sha256, bool> sent_unchecked_{kMaxKnownBlobs};
 };
 
 }  // namespace p2p::images

@@ -418,6 +418,7 @@ Result<Answer> follow(const Session& session, const ClientOptions& options, cons
     if (exchange.has_refused()) return status.error();
     if (!status) return failed(status.error());
     if (!is_redirect(exchange.answer())) return exchange.answer();
+    if (receiver.on_redirect) receiver.on_redirect(exchange.answer());
 
     const std::string target(exchange.answer().header("location"));
     std::optional<Url> next = parse_url(session.curl, target, url.text);

@@ -53,6 +53,7 @@ struct Receiver {
   // Once, when the headers of the last answer are here, whatever its status.
   std::function<Status(const Answer&)> on_answer = nullptr;
   std::function<Status(ByteView)> on_body = nullptr;
+  std::function<void(const Answer&)> on_redirect = nullptr;
 };
 
 struct ClientOptions {

@@ -244,6 +244,17 @@ class Blobs(Hosts):
         self.check_pull(self.start_mirror("host"))
         self.assertGreater(relay.sent, 0)
 
+    def test_a_failed_repair_keeps_the_pin(self):
+        host = self.start_mirror("host")
+        fetch = ("fetch", self.origin.url, "--sha256", self.origin.sha256)
+        host.run(*fetch, "--store-only", "--pin")
+        damage_below(host.store, rot, "data")
+        self.origin._server.data = self.data[::-1]
+        self.assert_refused(host.start(*fetch, "-o", self.folder / "got"), (8, "SHA-256"))
+        self.origin.replace(self.source)
+        host.run(*fetch, "-o", self.folder / "got")
+        self.assertTrue(host.listed()[self.origin.url]["pinned"])
+
     def test_no_response_completes_with_a_wrong_byte(self):
         host = self.start_mirror("host")
         self.origin._server.data = bytes([self.data[0] ^ 1]) + self.data[1:]
@@ -253,6 +264,7 @@ class Blobs(Hosts):
             self.assertEqual(len(response.read(1000)), 1000)
             self.origin.release()
             self.assertRaises((http.client.IncompleteRead, ConnectionError), response.read)
+        self.assertEqual(self.get(host).status, 502)
         # A client that resumes has the wrong byte already, so it gets the whole file.
         self.origin.replace(self.source)
         response = self.get(host, Range="bytes=1000-")

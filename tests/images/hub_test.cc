@@ -45,7 +45,14 @@ class ScriptedHub {
     if (path == revision + "config.json")
       return reply.send(200, "application/json", kSmall,
                         {{"ETag", "\"git-oid\""}, {"X-Repo-Commit", kCommit}});
-    if (path == revision + "model.bin") {
+    if (path == revision + "empty")
+      return reply.send(request.has("range") ? 416 : 200, "text/plain", "", commit);
+    if (path.ends_with("/raw/main/limited.bin") || path.ends_with("/raw/main/unknown.bin"))
+      return reply.text(429, "slow down");
+    if (path == revision + "unknown.bin" || path == revision + "plain.bin")
+      return reply.text(302, "there",
+                        {{"Location", "http://" + store_.at().to_string() + "/large"}});
+    if (path == revision + "model.bin" || path == revision + "limited.bin") {
       net::HttpHeaders headers = {
           {"X-Repo-Commit", kCommit},
           {"X-Linked-Size", std::to_string(kLarge.size())},
@@ -57,7 +64,7 @@ class ScriptedHub {
       headers.emplace_back("Location", "http://" + store_.at().to_string() + "/large");
       return reply.text(302, "there", std::move(headers));
     }
-    if (path == "/org/model/raw/main/model.bin")
+    if (path == "/org/model/raw/main/plain.bin")
       return reply.text(200, "version https://git-lfs.github.com/spec/v1\noid " +
                                  test::digest_of(kLarge) + "\nsize " +
                                  std::to_string(kLarge.size()));
@@ -103,6 +110,17 @@ void check_large_file(bool tells) {
 TEST_CASE("large files of a hub are blobs") { check_large_file(true); }
 
 TEST_CASE("so they are where the hub only leads to another store") { check_large_file(false); }
+
+TEST_CASE("a file at a CDN is never served without its SHA-256 because of a rate limit") {
+  ScriptedHub hub(false);
+  test::MirrorHost host({}, hub.url());
+  const std::string folder = "/hf/org/model/resolve/main/",
+                    etag = "\"" + sha256_of(bytes_of(kLarge)).hex() + "\"";
+  CHECK(host.ask(folder + "limited.bin").header("ETag") == etag);
+  CHECK(host.ask(folder + "plain.bin").header("ETag") == etag);
+  CHECK(host.ask(folder + "unknown.bin").status == 502);
+  CHECK(host.ask(folder + "empty").status == 200);
+}
 
 TEST_CASE("small files and lists pass through, without the way to the other store") {
   ScriptedHub hub(true);

@@ -74,7 +74,8 @@ Result<int> show_images(const ImagesCommandOptions& options) {
     }
     print(absl::StrCat("mirror     ", mirror, ", for ", registries.size(),
                        registries.size() == 1 ? " registry\n" : " registries\n"));
-    for (const images::setup::RuntimeStatus& runtime : runtimes) print(runtime.sentence + "\n");
+    for (const images::setup::RuntimeStatus& runtime : runtimes)
+      print(absl::StrCat(std::string(name_of(runtime.runtime)), ": ", runtime.sentence, "\n"));
     if (runtimes.empty()) print("no containerd, Podman, CRI-O or Docker was found on this host\n");
     print(absl::StrCat("requests   ", agent::json_line(answer.at("requests")), ", ",
                        agent::json_line(answer.at("hits")), " for what was here or at peers; ",
