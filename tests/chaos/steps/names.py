@@ -18,6 +18,17 @@ class Follower(Daemon):
         super().__init__(host, lambda: ["follow", host.world.model.name_link, "--into", self.current.parent, *host.via(via)])
 
 
+def await_membership(world):
+    """A record goes to the members that own it at that moment. So an outage ends only when they all see each other again."""
+    addresses = [daemon.host.gossip for daemon in world.services.values()]
+
+    def sees_all(member):
+        alive = world.outsider.run("members", "--join", member, "--status", "alive", *world.key_flags).out.decode()
+        return all(address in alive for address in addresses)
+
+    check(eventually(lambda: all(map(sees_all, addresses))), LIVENESS, "members do not find each other again")
+
+
 def publish_next(world, *flags, strict):
     model, host, key = world.model, world.hosts["a"], world.folder / "publisher.key"
     require(host.agent.up and "name" not in model.once_open)
@@ -29,6 +40,8 @@ def publish_next(world, *flags, strict):
     model.releases.append(program(name))
     world.add_source(name, model.releases[-1])
     healthy = model.discovery_works() and model.can_receive(host)
+    if healthy and world.members:
+        await_membership(world)
     process = host.transfer("publish", "app", world.source(name), "--key", key, *trackers, *flags,
                             must=strict and healthy, also=[] if strict else [USAGE])
     model.name_known = healthy and process.code == OK
@@ -78,6 +91,7 @@ def fetch_name(world, host, via):
     model = world.model
     require(model.name_link and not host.basic and host.agent.up)
     target, must = world.new_path(host.folder), model.must_get_release(host, via)
-    process = host.transfer("fetch", model.name_link, "-o", target, *host.via(via), must=must)
+    process = host.transfer("fetch", model.name_link, "-o", target, *host.via(via), must=must,
+                            also=[] if model.name_known and model.discovery_works() else [USAGE])  # restarted trackers have lost the record
     check_target(host, process, target, model.releases, "a name")
     remove(target)
