@@ -158,6 +158,10 @@ void NameClient::on_event(const net::Event& event) {
 void NameClient::on_record(const HostPort& owner, const std::optional<Bytes>& encoded) {
   if (!encoded || encoded->empty()) {
     responses_[owner] = encoded ? Response::kAcknowledged : Response::kUnsupported;
+    // An owner of the first release accepts the announce but passes on no record, so a follower's
+    // few owners may not include one that the publisher reaches.
+    if (!encoded && request_.follows && !std::exchange(uses_all_owners_, true))
+      for (net::AnnounceClient& client : clients_) client.set_spread(0);
     return;
   }
   const auto verified = verify_record(*encoded, request_.link);
@@ -178,7 +182,8 @@ void NameClient::on_record(const HostPort& owner, const std::optional<Bytes>& en
 
 void NameClient::report(tracker::FollowerReport report) {
   // A canary reports to all owners, because each waiting host polls only a few.
-  if (table_client_) table_client_->set_spread(report.is_first ? 0 : gossip::kOwnersOfOne);
+  if (table_client_)
+    table_client_->set_spread(report.is_first || uses_all_owners_ ? 0 : gossip::kOwnersOfOne);
   if (keys_.empty()) report.shown.reset();
   for (net::AnnounceClient& client : clients_) client.set_report(report);
 }
