@@ -127,6 +127,14 @@ void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
                             attach(consumer);
                           });
   const auto* const link = std::get_if<Link>(&request.source);
+  // The lost manifest of a seeded path can be made again from the path.
+  if (const Transfer* const seeded = link != nullptr ? contents_.get(link->content) : nullptr;
+      seeded != nullptr && !seeded->entry().holding.in_store() && !seeded->entry().is_unknown &&
+      !seeded->entry().manifest && seeded->step() == Step::kIdle) {
+    const Holding& holding = seeded->entry().holding;
+    return seeder_.seed({holding.source, *link, holding.trackers, std::nullopt, holding.name},
+                        [this, consumer](const Result<Link>&) { attach(consumer); });
+  }
   if (link == nullptr || !request.local_copy || !content_of(request)) return attach(consumer);
   const Transfer* const known = contents_.get(link->content);
   if (known != nullptr && known->entry().is_complete() &&

@@ -108,19 +108,21 @@ bool Transfer::adopt(const Request& request) {
                            (has_more && attempt_ && !attempt_->download().is_hopeful()));
 }
 
-// A content that was seeded again has a new secret. An idle mount by the old link must not keep a
-// fetch from using it.
+// A content that was seeded again, or closed, has a new secret. An idle mount or a detached fetch
+// by the old link must not keep a fetch from using it.
 bool Transfer::may_change_swarm() const {
-  return entry_.holding.has_link_secret && stage_.is(Step::kFetching) &&
-         !attempt_->download().is_hopeful() &&
-         !(consumers_.is_readable() && consumers_.have().all()) &&
-         !consumers_.any([](const Consumer& each) {
-           return each.request.demand == Demand::kNow ||
-                  !std::holds_alternative<Link>(each.request.source);
-         });
+  if (entry_.holding.blob || !entry_.holding.has_link_secret || !stage_.is(Step::kFetching))
+    return false;
+  if (attempt_->download().is_hopeful() || (consumers_.is_readable() && consumers_.have().all()))
+    return false;
+  return !consumers_.any([this](const Consumer& each) {
+    const auto* const link = std::get_if<Link>(&each.request.source);
+    return link == nullptr || (each.has_handle() && each.request.demand == Demand::kNow &&
+                               is_same_swarm(entry_.holding, *link, context_.network));
+  });
 }
 
-// That fetch may have had a wrong secret.
+// Follows the remaining requests when the last one with the current secret has left.
 void Transfer::return_to_own_swarm() {
   const auto is_in_swarm = [this](const Consumer& each) {
     return is_same_swarm(entry_.holding, std::get<Link>(each.request.source), context_.network);
@@ -141,6 +143,13 @@ void Transfer::adopt_blob(const BlobSource& blob) {
 
 void Transfer::add_detached(PartPatterns part) {
   Request request{StoredSource()};
+  if (const Holding& holding = entry_.holding; !holding.blob) {
+    Link link = context_.network.link_of(holding);
+    link.trackers = holding.trackers;
+    link.seeders = holding.seeders;
+    link.members = holding.members;
+    request.source = std::move(link);
+  }
   request.part = std::move(part);
   if (!entry_.holding.blob) request.timeout = Duration::zero();
   request.detach = true;
@@ -267,7 +276,9 @@ void Transfer::on_looked(Found found) {
   // request.
   const bool is_kept = found.has_data && entry_.is_complete() && !consumers_.any();
   if (!holding.in_store())
-    absl::StrAppend(&found.problem.message, "; run `p2p seed` on ", holding.source, " again");
+    found.problem = {
+        ErrorCode::kCorrupt,
+        absl::StrCat(found.problem.message, "; run `p2p seed` on ", holding.source, " again")};
   if (!holding.in_store() || is_kept)
     return fail({Problem::Kind::kUnreadable, found.problem.message}, found.problem);
   if (found.has_data) context_.cache->set_aside_damaged(entry_);

@@ -138,6 +138,20 @@ class Contents(Hosts):
         Host(self, "other").run("fetch", self.link, "-o", self.folder / "got", *self.network_flags)
         self.assert_files(self.source, self.folder / "got")
 
+    def test_a_seeded_path_gets_its_manifest_back(self):
+        link = self.host.start_agent(*self.network_flags).run("seed", self.source).first_line()
+        self.host.agent.stop()
+        damage_below(self.host.store, truncate, "manifest")
+        self.host.restart_agent()
+        wait_until(lambda: self.host.listed()["source"]["activity"] == "idle", "the damage is found")
+        self.host.run("fetch", link, "-o", self.folder / "got")
+        self.assert_files(self.source, self.folder / "got")
+
+    def test_a_detached_fetch_by_a_dead_link_blocks_no_other(self):
+        self.host.start_agent(*self.network_flags).run("fetch", f"{self.link[:49]}#{'A' * 43}", "--detach")
+        self.host.run("fetch", self.link, "-o", self.folder / "got")
+        self.assert_files(self.source, self.folder / "got")
+
     def test_a_damaged_release_does_not_become_current(self):
         app, second = self.folder / "app", self.serve_link(self.random_folder("second", 1000))[1]
         self.host.start_agent(*self.network_flags).run("deploy", app, "release", self.link)
