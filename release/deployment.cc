@@ -138,7 +138,7 @@ Status Deployment::fetch(const Link& link) {
   events.on_complete = [this](const net::FetchProgress& progress) {
     auto handle = std::move(fetch_);
     if (handle->manifest() && folder_.has(id_))
-      save_release_manifest(folder_, id_, *handle->manifest());
+      record_installation(folder_, id_, handle->manifest());
     if (events_.on_fetched) events_.on_fetched(std::move(handle), progress);
     backend_.uses_agent ? pin() : fail_unless(switch_current());
   };

@@ -1,5 +1,8 @@
 #include "release/release_check.h"
 
+#include <sys/stat.h>
+
+#include <cerrno>
 #include <memory>
 #include <string>
 #include <utility>
@@ -9,24 +12,43 @@
 #include "net/log.h"
 #include "os/private_file.h"
 #include "storage/file_set.h"
+#include "storage/hash_record.h"
 
 namespace p2p::release {
 namespace {
 
-// The chunks whose files were not written after `installed`.
+Digest record_key(const ContentId& id) { return Digest{id.bytes}; }
+
+void write_record(const std::filesystem::path& file, ByteView bytes) {
+  Status saved = make_folder(file.parent_path(), 0700);
+  if (saved) saved = write_private_file(file, std::string(text_of(bytes)), Replace::kYes);
+  if (!saved) net::log_warn(saved.error().message);
+}
+
+// Empty if they were not saved.
+std::vector<FileStamp> installed_stamps(const ReleasesFolder& folder, const ContentId& id) {
+  const auto text = read_whole_file(folder.stamps_of(id), kMaxManifestBytes);
+  if (!text) return {};
+  auto record = decode_hash_record(bytes_of(*text), record_key(id));
+  return record ? std::move(record->stamps) : std::vector<FileStamp>();
+}
+
+// The chunks whose files still have the size, time and inode of their installation.
 Result<Bitfield> unwritten_chunks(const Manifest& manifest, const std::filesystem::path& root,
-                                  std::filesystem::file_time_type installed) {
+                                  const std::vector<FileStamp>& installed) {
   Bitfield chunks(manifest.layout().chunk_count(), true);
   std::uint64_t end = 0;
+  std::size_t file = 0;
   for (const p2p::Entry& entry : manifest.entries) {
-    const std::uint64_t start = std::exchange(end, end + entry.size_bytes);
     if (!entry.is_file()) continue;
+    const std::uint64_t start = std::exchange(end, end + entry.size_bytes);
     const std::filesystem::path path = entry.path.empty() ? root : root / entry.path;
-    std::error_code failure;
-    const auto time = std::filesystem::last_write_time(path, failure);
-    if (failure)
-      return Error{ErrorCode::kCorrupt, absl::StrCat(path.string(), ": ", failure.message())};
-    if (time <= installed && !std::filesystem::is_symlink(path, failure)) continue;
+    struct stat now {};
+    if (lstat(path.c_str(), &now) != 0)
+      return Error{ErrorCode::kCorrupt, system_error("find", path, errno).message};
+    const FileStamp stamp{static_cast<std::uint64_t>(now.st_size),
+                          now.st_mtim.tv_sec * 1'000'000'000 + now.st_mtim.tv_nsec, now.st_ino};
+    if (file < installed.size() && installed[file++] == stamp) continue;
     for (auto chunk = start / manifest.chunk_bytes; chunk * manifest.chunk_bytes < end; ++chunk)
       chunks.reset(static_cast<ChunkIndex>(chunk));
   }
@@ -37,26 +59,31 @@ Result<Bitfield> unwritten_chunks(const Manifest& manifest, const std::filesyste
 
 void save_release_manifest(const ReleasesFolder& folder, const ContentId& id,
                            const Manifest& manifest) {
-  const std::filesystem::path file = folder.manifest_of(id);
-  Status saved = make_folder(file.parent_path(), 0700);
-  if (saved)
-    saved =
-        write_private_file(file, std::string(text_of(encode_manifest(manifest))), Replace::kYes);
-  if (!saved) net::log_warn(saved.error().message);
+  write_record(folder.manifest_of(id), encode_manifest(manifest));
+}
+
+void record_installation(const ReleasesFolder& folder, const ContentId& id,
+                         const std::shared_ptr<const Manifest>& manifest) {
+  save_release_manifest(folder, id, *manifest);
+  const auto files = FileSet::open(manifest, folder.path_of(id), FileSet::Mode::kRead);
+  const auto stamps = files ? (*files)->take_stamps() : files.error();
+  if (!stamps) return net::log_warn(stamps.error().message);
+  write_record(
+      folder.stamps_of(id),
+      encode_hash_record({manifest->chunk_bytes, *stamps, manifest->chunk_hashes}, record_key(id)));
 }
 
 Status check_release(const ReleasesFolder& folder, const ContentId& id) {
-  std::error_code failure;
-  const auto installed = std::filesystem::last_write_time(folder.manifest_of(id), failure);
   const auto encoded = read_whole_file(folder.manifest_of(id), kMaxManifestBytes);
-  if (failure || !encoded || content_id_of(bytes_of(*encoded)) != id) {
+  if (!encoded || content_id_of(bytes_of(*encoded)) != id) {
     net::log_warn(
         absl::StrCat("release ", id.short_hex(), " is not verified: its manifest was not kept"));
     return {};
   }
   P2P_ASSIGN(Manifest decoded, decode_manifest(bytes_of(*encoded)));
   const auto manifest = std::make_shared<const Manifest>(std::move(decoded));
-  P2P_ASSIGN(const Bitfield expected, unwritten_chunks(*manifest, folder.path_of(id), installed));
+  P2P_ASSIGN(const Bitfield expected,
+             unwritten_chunks(*manifest, folder.path_of(id), installed_stamps(folder, id)));
   P2P_ASSIGN(const auto files, FileSet::open(manifest, folder.path_of(id), FileSet::Mode::kRead));
   P2P_ASSIGN(const Bitfield intact,
              check_chunks(*manifest, *files, Bitfield(expected.size(), true), {}));

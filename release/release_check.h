@@ -1,12 +1,17 @@
 // Verifies a kept release before it becomes current again.
 #pragma once
 
+#include <memory>
+
 #include "content/manifest.h"
 #include "release/releases_folder.h"
 
 namespace p2p::release {
 
-// The time of the saved file counts as the time of the installation. A failure is only logged.
+// Saves the manifest and the files' stamps of a release that was just fetched. Failures of these
+// two are only logged.
+void record_installation(const ReleasesFolder& folder, const ContentId& id,
+                         const std::shared_ptr<const Manifest>& manifest);
 void save_release_manifest(const ReleasesFolder& folder, const ContentId& id,
                            const Manifest& manifest);
 

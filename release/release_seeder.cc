@@ -55,11 +55,6 @@ void ReleaseSeeder::save_manifest(const engine::Handle& handle) {
   const auto kept = read_whole_file(folder_.manifest_of(id), kMaxManifestBytes);
   if (kept && content_id_of(bytes_of(*kept)) == id) return;
   save_release_manifest(folder_, id, *handle.manifest());
-  // The release was installed at an unknown time, and may have been written to since.
-  std::error_code ignored;
-  std::filesystem::last_write_time(
-      folder_.manifest_of(id),
-      std::chrono::file_clock::from_sys(std::chrono::system_clock::time_point()), ignored);
 }
 
 std::optional<Release> ReleaseSeeder::remember(const ContentId& id, const VerifiedRecord& newest) {

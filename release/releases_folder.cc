@@ -191,7 +191,7 @@ Result<std::vector<fs::path>> ReleasesFolder::retire(const ContentId& id) {
     path = std::move(retired);
   }
   P2P_TRY(sync_parent_folder(path_of(id)));
-  unlink(manifest_of(id).c_str());
+  for (const fs::path& record : {manifest_of(id), stamps_of(id)}) unlink(record.c_str());
   return paths;
 }
 

@@ -3,7 +3,7 @@
 //   releases/ID     a complete release, named by its content id; releases/.ID.* belongs to it
 //   current         a symlink to one of them, replaced atomically
 //   history         the ids that were current, one per line, newest last
-//   .records/       ID.manifest, which verifies a release, and the files of ReleaseSeeder
+//   .records/       ID.manifest and ID.stamps verify a release; see also ReleaseSeeder
 //   .then-pending   exists while the command after a switch has yet to succeed
 //   .lock           flock()ed during a change
 //
@@ -34,6 +34,9 @@ class ReleasesFolder {
   std::filesystem::path records() const { return path_ / ".records"; }
   std::filesystem::path manifest_of(const ContentId& id) const {
     return records() / (id.hex() + ".manifest");
+  }
+  std::filesystem::path stamps_of(const ContentId& id) const {
+    return records() / (id.hex() + ".stamps");
   }
   bool exists() const;
   // False if only some files of the release were fetched.
