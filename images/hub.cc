@@ -288,11 +288,14 @@ void Hub::send_large(const net::HttpRequest& request, const HubPath& path, File 
       const std::string why =
           opened ? "it has another length than its hub says" : opened.error().message;
       counter_->refused(name, request.remote.address, {Refusal::kFailed, why});
-      if (!opened && opened.error().code == ErrorCode::kCorrupt) return reply.text(502, why);
+      const ErrorCode code = opened ? ErrorCode::kMalformed : opened.error().code;
+      if (code == ErrorCode::kCorrupt) return reply.text(502, why);
+      // A redirect would bypass the check of a first part that the client keeps, or of a file that
+      // is slow to open because it has failed before.
+      const bool lacks_room = code == ErrorCode::kDiskFull || code == ErrorCode::kLimit;
       if (const std::lock_guard lock(mutex_);
-          request.has("range") && sent_unchecked_.find(large.digest) != nullptr)
-        return reply.text(
-            503, "the download cannot resume, since its first part cannot be verified: " + why);
+          (request.has("range") || !lacks_room) && sent_unchecked_.find(large.digest) != nullptr)
+        return reply.text(503, "the file cannot be verified now: " + why);
       // The client can still have it from there.
       return reply.text(302, "it cannot be read here: " + why, {{"Location", there}});
     }

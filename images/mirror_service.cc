@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "agent/service_status.h"
 #include "images/fetch.h"
+#include "origin/shown_url.h"
 
 namespace p2p::images {
 
@@ -16,7 +17,7 @@ Result<std::unique_ptr<MirrorService>> MirrorService::start(net::Loop& loop,
   std::unique_ptr<MirrorService> service(new MirrorService(loop, agent));
   for (const auto& registry : config.registries) {
     service->registries_.push_back(registry.name);
-    service->registry_urls_.push_back(registry.name + "=" + registry.url);
+    service->registry_urls_.push_back(registry.name + "=" + origin::shown_url(registry.url));
   }
   P2P_ASSIGN(service->mirror_,
              Mirror::start(loop, service->blobs_, agent.context().origins, std::move(config)));
@@ -54,7 +55,7 @@ nlohmann::json MirrorService::status() const {
           {"registries", registries_}, {"requests", counts.requests},
           {"hits", counts.hits},       {"bytes", counts.bytes},
           {"refusals", refusals},      {"images", images},
-          {"services", upstreams}};
+          {"services", upstreams},     {"registry_urls", registry_urls_}};
 }
 
 std::shared_ptr<void> MirrorService::fetch(const nlohmann::json& request,

@@ -279,7 +279,7 @@ class Sizes(Scenario):
             self.assertIsNone(self.pull(host, f"app/blobs/{sha256(blob)}"), size)
             self.server.headers = {"X-Repo-Commit": "c" * 40, "X-Linked-ETag": sha256(model), "X-Linked-Size": size}
             status, body = http_get(host.mirror, "/hf/o/m/resolve/main/f")
-            self.assertEqual((status, b"stated length" in body), (302, True), size)
+            self.assertEqual((status, b"stated length" in body), (302 if size else 502, True), size)
         self.server.put()
         self.server.headers = {"Content-Range": f"bytes 0-0/{2 ** 62}"}
         for each in (host, Host(self, "plain")):
