@@ -1,6 +1,7 @@
 #include "content/verified_chunks.h"
 
 #include <algorithm>
+#include <cstdlib>
 #include <utility>
 #include <vector>
 
@@ -13,12 +14,14 @@ namespace {
 
 constexpr std::size_t kHashStepBytes = 16 * kChecksumBlockBytes;
 
-// Direct-mapped by block number. A page takes memory only once it is written.
-std::array<std::uint64_t, kMaxBlockChecksums> block_checksums;
 std::atomic<std::uint64_t> next_block_number = 0;
 
+// Direct-mapped by block number. With calloc, a page takes memory only once it is written.
 std::atomic_ref<std::uint64_t> slot_of(std::uint64_t block) {
-  return std::atomic_ref(block_checksums[block % kMaxBlockChecksums]);
+  static auto* const slots =
+      static_cast<std::uint64_t*>(std::calloc(kMaxBlockChecksums, sizeof(std::uint64_t)));
+  static std::uint64_t spare = 0;  // without memory, every read hashes its chunk
+  return std::atomic_ref(slots != nullptr ? slots[block % kMaxBlockChecksums] : spare);
 }
 
 // A checksum covers the block's number, so blocks that share a slot cannot pass for each other.

@@ -333,7 +333,7 @@ void Attempt::complete_parts() {
 }
 
 void Attempt::apply_timeout(Consumer& consumer, Time now) {
-  if (consumer.is_guest() && consumers_.any(waits_for_files)) return;
+  if (consumer.is_guest() && !entry_.is_repairing && consumers_.any(waits_for_files)) return;
   const Duration timeout = consumer.request.timeout;
   const bool may_fail =
       consumer.is_waiting() && (consumer.request.demand == Demand::kNow || !consumer.is_open());

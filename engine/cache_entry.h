@@ -22,6 +22,7 @@ struct CacheEntry {
   // The saved record is unusable. It is overwritten only by a new fetch or seed of the content.
   bool is_unknown = false;
   bool is_dirty = false;             // the time of use is not saved yet
+  bool is_repairing = false;         // it was complete, and may have no source now
   bool has_damaged = false;          // see Catalog::damaged_of()
   std::uint64_t partial_bytes = 0;   // stored so far
   std::uint64_t reserved_bytes = 0;  // the size that is reserved for the selected chunks

@@ -49,6 +49,7 @@ struct Context {
   // Both are null in an engine without a cache.
   std::shared_ptr<Cache> cache = nullptr;
   Evictor* evictor = nullptr;
+  std::function<void(const Holding&)> on_sealed = nullptr;
   Counters counters = {};
   Mismatches mismatches = {};
   std::uint64_t damaged_copies = 0;  // found so far

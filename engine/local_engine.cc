@@ -29,24 +29,32 @@ constexpr Duration kShortGoodbye = std::chrono::milliseconds(500);
 constexpr Duration kDiskJobsTimeout = std::chrono::seconds(5);
 
 // Nothing tells whether two downloads of an unversioned URL have the same bytes, so each gets an id
-// of its own: the second half of its digest is random. Removes the unused earlier ones, and returns
-// whether one of them was pinned.
-bool begin_new_version(Contents& contents, Sha256& digest) {
-  constexpr std::size_t kHalf = Sha256::kSize / 2;
-  std::vector<ContentId> earlier;
-  bool was_pinned = false;
+// of its own: the second half of its digest is random.
+constexpr std::size_t kUrlBytesOfDigest = Sha256::kSize / 2;
+
+// Removes the URL's other unused downloads. Returns whether one of them is, or was, pinned.
+bool remove_other_versions(Contents& contents, const Sha256& digest, bool also_pinned) {
+  std::vector<ContentId> others;
+  bool has_pinned = false;
   for (const auto& [id, transfer] : contents.all()) {
     const Holding& holding = transfer->entry().holding;
-    if (!holding.blob ||
-        !std::ranges::equal(holding.blob->digest.view().first(kHalf), digest.view().first(kHalf)) ||
-        transfer->consumers().any())
+    if (!holding.blob || holding.blob->digest == digest || transfer->consumers().any() ||
+        !std::ranges::equal(holding.blob->digest.view().first(kUrlBytesOfDigest),
+                            digest.view().first(kUrlBytesOfDigest)))
       continue;
-    earlier.push_back(id);
-    was_pinned |= holding.pinned;
+    if (also_pinned || !holding.pinned) others.push_back(id);
+    has_pinned |= holding.pinned;
   }
-  for (const ContentId& id : earlier) contents.remove(id);
-  std::copy_n(Secret::random().view().begin(), kHalf, digest.bytes.begin() + kHalf);
-  return was_pinned;
+  for (const ContentId& id : others) contents.remove(id);
+  return has_pinned;
+}
+
+// Returns whether the new download inherits a pin. The pinned one stays until the new one is
+// sealed.
+bool begin_new_version(Contents& contents, Sha256& digest) {
+  std::copy_n(Secret::random().view().begin(), kUrlBytesOfDigest,
+              digest.bytes.begin() + kUrlBytesOfDigest);
+  return remove_other_versions(contents, digest, false);
 }
 
 }  // namespace
@@ -75,6 +83,10 @@ Status LocalEngine::start() {
     context_.evictor =
         &evictor_.emplace(contents_, *context_.cache, config_.limits, config_.reclaim);
   }
+  context_.on_sealed = [this](const Holding& holding) {
+    if (holding.pinned && holding.blob && holding.blob->kind == BlobKind::kUrl)
+      remove_other_versions(contents_, holding.blob->digest, true);
+  };
   P2P_TRY(network_->start(config_.is_daemon));
   network_->on_new_keys([this](const Keyring&) { contents_.on_keys_changed(); });
   // Agents, mounts and seeders. A fetch and a follower report on their trackers themselves.

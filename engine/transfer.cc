@@ -1,6 +1,9 @@
 #include "engine/transfer.h"
 
 #include <algorithm>
+#include <array>
+#include <cerrno>
+#include <cstring>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -21,6 +24,13 @@ using State = Holding::State;
 
 bool awaits_result(const Consumer& consumer) {
   return consumer.is_waiting() && !consumer.is_guest();
+}
+
+// Such a failure says nothing about the stored data. An Error keeps only the text of its errno.
+bool is_out_of_resources(const Error& error) {
+  return std::ranges::any_of(std::array{EMFILE, ENFILE, ENOMEM}, [&](int number) {
+    return error.message.find(std::strerror(number)) != std::string::npos;
+  });
 }
 
 std::string summary_of(const net::FetchProgress& done) {
@@ -117,18 +127,22 @@ bool Transfer::may_change_swarm() const {
     return false;
   return !consumers_.any([this](const Consumer& each) {
     const auto* const link = std::get_if<Link>(&each.request.source);
-    return link == nullptr || (each.has_handle() && each.request.demand == Demand::kNow &&
-                               is_same_swarm(entry_.holding, *link, context_.network));
+    if (link == nullptr) return !each.is_guest();
+    return (each.has_handle() && each.request.demand == Demand::kNow &&
+            is_same_swarm(entry_.holding, *link, context_.network));
   });
 }
 
 // Follows the remaining requests when the last one with the current secret has left.
 void Transfer::return_to_own_swarm() {
-  const auto is_in_swarm = [this](const Consumer& each) {
-    return is_same_swarm(entry_.holding, std::get<Link>(each.request.source), context_.network);
+  if (!may_change_swarm()) return;
+  const auto by_link = consumers_.all(
+      [](const Consumer& each) { return std::holds_alternative<Link>(each.request.source); });
+  const auto is_in_swarm = [this](const auto& each) {
+    return is_same_swarm(entry_.holding, std::get<Link>(each->request.source), context_.network);
   };
-  if (may_change_swarm() && consumers_.any() && !consumers_.any(is_in_swarm) &&
-      adopt(consumers_.all().back()->request))
+  if (!by_link.empty() && std::ranges::none_of(by_link, is_in_swarm) &&
+      adopt(by_link.back()->request))
     restart();
 }
 
@@ -274,7 +288,8 @@ void Transfer::on_looked(Found found) {
   }
   // The manifest may be unreadable just this once. Complete data is given up only for a new
   // request.
-  const bool is_kept = found.has_data && entry_.is_complete() && !consumers_.any();
+  const bool is_kept = found.has_data && entry_.is_complete() &&
+                       (!consumers_.any() || is_out_of_resources(found.problem));
   if (!holding.in_store())
     found.problem = {
         ErrorCode::kCorrupt,
@@ -309,6 +324,12 @@ void Transfer::on_checked(Result<std::vector<FileStamp>> outcome) {
   if (outcome) return seal(*std::move(outcome));
   if (context_.is_stopping()) return fail({}, context_.stopping_error());
   const Error& why = outcome.error();
+  if (is_out_of_resources(why)) {
+    if (!is_hosted_with_data()) return fail(Problem::of(why), why);
+    stage_.begin(Step::kServing);
+    consumers_.fail_reads(why);
+    return consumers_.fail(why, awaits_result);
+  }
   net::log_warn(absl::StrCat(entry_.title(), " has changed on the disk: ", why.message));
   if (!entry_.holding.in_store()) {
     if (!is_hosted_with_data()) return fail(Problem::of(why), why);
@@ -317,12 +338,12 @@ void Transfer::on_checked(Result<std::vector<FileStamp>> outcome) {
     return consumers_.fail(why, awaits_result);
   }
   ++context_.damaged_copies;
-  // It is not repaired in place: its files may be hard links that a user changed on purpose.
-  std::error_code failure;
-  if (std::filesystem::exists(storage_->data_of(entry_.holding), failure))
-    context_.cache->set_aside_damaged(entry_);
-  entry_.partial_bytes = 0;
-  entry_.is_complete() || consumers_.any() ? download() : unhost();
+  unhost();
+  context_.cache->reopen(entry_, guarded(stage_.begin(Step::kChecking), [this](const Found& left) {
+                           entry_.has_damaged = left.has_damaged;
+                           entry_.partial_bytes = left.partial_bytes;
+                           entry_.is_complete() || consumers_.any() ? download() : unhost();
+                         }));
 }
 
 void Transfer::check_stamps() {
@@ -369,6 +390,7 @@ bool Transfer::begin_repair() {
   }
   net::log_info("repairing " + entry_.title());
   holding.state = State::kWanted;
+  entry_.is_repairing = true;
   // The peers of the first download may be long gone. But no link opens a closed content.
   for (const auto& consumer : consumers_.all())
     if (const auto* const link = std::get_if<Link>(&consumer->request.source);
@@ -529,7 +551,7 @@ void Transfer::on_download_failed(const Error& why) {
   const bool keeps_data =
       entry_.partial_bytes > 0 && (!consumers_.is_readable() || attempt_->download().keeps_parts());
   fail(is_fault ? Problem::of(why) : Problem(), why);
-  const bool keeps_pin = entry_.holding.pinned && is_saved_complete_;  // after a failed repair
+  const bool keeps_pin = entry_.holding.pinned && entry_.is_repairing;
   if (is_blob && !keeps_data && !keeps_pin && context_.cache) std::function<void()>{remove_}();
 }
 
@@ -564,6 +586,8 @@ void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> s
   if (!sealed) return fail(Problem::of(sealed.error()), sealed.error());
   entry_.holding.state = State::kComplete;
   entry_.holding.detached_parts.clear();
+  entry_.is_repairing = false;
+  if (context_.on_sealed) context_.on_sealed(entry_.holding);
   entry_.problem = {};
   if (context_.cache) context_.cache->remove_damaged(entry_);
   // A swarm never offers a chunk again that it once found changed.

@@ -106,6 +106,14 @@ void Cache::save_clock() {
   });
 }
 
+void Cache::reopen(const CacheEntry& entry, std::function<void(Found)> done) {
+  change([holding = entry.holding, manifest = entry.manifest](const Catalog& catalog) {
+    if (!holding.blob && catalog.reopen(holding.content, *manifest)) return Status();
+    return catalog.set_aside_damaged(holding.content);
+  });
+  look(entry.holding, std::move(done));
+}
+
 void Cache::set_aside_damaged(CacheEntry& entry) {
   entry.has_damaged = true;
   change([id = entry.holding.content](const Catalog& catalog) {

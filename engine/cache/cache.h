@@ -40,6 +40,8 @@ class Cache : public Storage {
   // Errors are logged. Without a change, `done` follows all earlier changes.
   void change(std::function<Status(const Catalog&)> apply, OnDone done = nullptr);
 
+  // Takes damaged data out of service: by Catalog::reopen() if possible, else by setting it aside.
+  void reopen(const CacheEntry& entry, std::function<void(Found)> done);
   void set_aside_damaged(CacheEntry& entry);
   void remove_damaged(CacheEntry& entry);
   void remove_data(const CacheEntry& entry);

@@ -17,6 +17,7 @@
 #include "crypto/digest.h"
 #include "net/log.h"
 #include "os/private_file.h"
+#include "storage/partial_folder.h"
 
 namespace p2p::engine {
 namespace {
@@ -333,6 +334,27 @@ Status Catalog::remove_data(const ContentId& content) const {
   P2P_TRY(remove_damaged(content));
   P2P_TRY(move_away(folder_of(content) / kPartial, content));
   return move_away(folder_of(content) / kData, content);
+}
+
+Status Catalog::reopen(const ContentId& content, const Manifest& manifest) const {
+  const fs::path path = folder_of(content);
+  const Fd folder(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (!folder) return system_error("open the folder", path, errno);
+  for (const p2p::Entry& entry : manifest.entries) {
+    if (!entry.is_file()) continue;
+    const std::string name = entry.path.empty() ? kData : absl::StrCat(kData, "/", entry.path);
+    const Opened file = try_open_beneath(folder.get(), name, O_RDONLY, 0);
+    if (file.error_number == ENOENT) continue;
+    if (!file.fd) return open_error(path / name, file.error_number);
+    if (file.status.st_nlink > 1) return Error{ErrorCode::kExists, name + " has a hard link"};
+    if (fchmod(file.fd.get(), 0644) != 0)
+      return system_error("set the mode of", path / name, errno);
+  }
+  P2P_ASSIGN(PartialFolder partial, PartialFolder::open(folder, path, kData, path / kData));
+  P2P_TRY(partial.claim(content));
+  P2P_TRY(partial.clear());
+  if (renameat(folder.get(), kData, partial.fd().get(), PartialFolder::kData) == 0) return {};
+  return system_error("rename", path / kData, errno);
 }
 
 Status Catalog::set_aside_damaged(const ContentId& content) const {

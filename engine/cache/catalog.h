@@ -9,7 +9,7 @@
 //     proofs          of a blob: who vouches for its chunks (content/chunk_proofs.h)
 //     files           what its files looked like when they were verified (storage/hash_record.h):
 //                     as long as they look so, nothing is hashed again
-//     damaged         the data after a failed check; the repair copies its intact chunks
+//     damaged         hard-linked data that failed a check; the repair copies its intact chunks
 //     data            the file or folder; while it is fetched, the partial folder beside it
 //   removed/          what is being removed: out of contents/ by one rename, then tree by tree
 //
@@ -114,6 +114,9 @@ class Catalog {
   Status set_aside_damaged(const ContentId& content) const;
   // As remove(), of that alone.
   Status remove_damaged(const ContentId& content) const;
+  // Turns the data back into an unfinished download, so that a repair needs no second copy. Fails
+  // if a file has a hard link, since that is also a user's copy.
+  Status reopen(const ContentId& content, const Manifest& manifest) const;
   // As remove(), of all that is there of its data in the store.
   Status remove_data(const ContentId& content) const;
   Status empty_removed(const OnFreed& on_freed = nullptr) const;

@@ -266,12 +266,12 @@ class Store(Agents):
         stored = next((self.folder / "host.store/contents").glob("*/data"))
         content = (stored / "a").read_bytes()
         (stored / "a").chmod(0o644)
-        (stored / "a").write_bytes(content[:1_000_000] + b"odd" + content[1_000_000:])
+        (stored / "a").write_bytes(content[:1_000_000] + b"odd" + content[1_000_003:] + b"more")
         fetch = self.fetch_by("host", link, "-o", "got", "--json")
         self.assert_fetched(fetch, self.folder / "tree", self.folder / "got")
         done = fetch.json_lines()[-1]
         self.assertLess(done["bytes_fetched"], 200_000)
-        self.assertEqual(done["bytes_older"] + done["bytes_fetched"], done["bytes_total"])
+        self.assertEqual(done["bytes_reused"] + done["bytes_fetched"], done["bytes_total"])
         self.assertEqual([path.name for path in stored.parent.glob("d*")], ["data"])
 
     def wait_for(self, test):

@@ -77,6 +77,15 @@ class Contents(Hosts):
     def test_http_repairs_after_a_restart(self):
         self.check_repairs(self.read_by_http, restart=True)
 
+    def test_a_repair_leaves_a_linked_copy_alone(self):
+        got = self.folder / "got"
+        self.host.start_agent(*self.network_flags).run("fetch", self.link, "-o", got, "--copy", "link")
+        damage_below(got, rot, "a.bin")
+        changed = digest((got / "a.bin").read_bytes())
+        self.read_by_http()
+        self.assertEqual(digest((got / "a.bin").read_bytes()), changed)
+        self.assert_copies(self.relay, self.source, most=1.1)
+
     def test_a_fetch_repairs(self):
         def read():
             self.host.run("fetch", self.link, "-o", self.folder / "got", "--overwrite")
@@ -105,7 +114,7 @@ class Contents(Hosts):
 
     @needs_fuse
     def test_a_mount_without_a_source_fails_only_the_damaged_file(self):
-        self.host.start_agent(*self.network_flags).run("fetch", self.link, "--store-only")
+        self.host.start_agent("--max-size", "4MiB", *self.network_flags).run("fetch", self.link, "--store-only")
         self.stop_seeder()
         damage_below(self.host.store, rot, "a.bin")
         self.host.mount(self.link, self.at, "--patience", "1")
@@ -166,6 +175,7 @@ class Contents(Hosts):
             self.assertIn(how.__name__, [path.read_text() for path in app.glob("releases/.*damaged*/upload")])
         self.host.run("deploy", app, "release", second)
         (first / "a.bin").write_text("rewritten by the application")
+        os.utime(first / "a.bin", (0, 0))  # as cp -p does
         self.assertIn("the changes are kept", self.host.run("deploy", app, "rollback", second).error_text())
 
     @needs_fuse
@@ -268,6 +278,19 @@ class Blobs(Hosts):
         self.origin.replace(self.source)
         host.run(*fetch, "-o", self.folder / "got")
         self.assertTrue(host.listed()[self.origin.url]["pinned"])
+
+    def test_a_pinned_url_stays_until_its_next_version_is_complete(self):
+        self.origin.replace(self.source, etag=False)
+        host = self.start_mirror("host")
+        host.run("fetch", self.origin.url, "--store-only", "--pin")
+        first = host.listed()[self.origin.url]["id"]
+        self.origin.hold_at(self.origin.sent + MIB)
+        fetch = host.start("fetch", self.origin.url, "--store-only")
+        wait_until(self.origin.is_holding, "half is read", fetch)
+        self.assertIn(first, [each["id"] for each in host.run("list", "--json").json_lines()])
+        self.origin.release()
+        self.assertEqual(fetch.wait(), OK)
+        self.assertEqual([(each["id"] == first, each["pinned"]) for each in host.run("list", "--json").json_lines()], [(False, True)])
 
     def test_no_response_completes_with_a_wrong_byte(self):
         host = self.start_mirror("host")

@@ -116,6 +116,7 @@ inline EngineConfig agent_config(const fs::path& store, std::uint64_t max_bytes 
   EngineConfig config;
   config.network.listen = *Endpoint::parse("127.0.0.1:0");
   config.network.trackers = std::move(trackers);
+  config.network.trusts_peers = true;
   config.cache = store;
   config.limits.max_bytes = max_bytes;
   config.is_daemon = true;

@@ -88,6 +88,7 @@ class Seeder {
                                    const net::ConnectionTimeouts& timeouts,
                                    std::optional<net::GossipConfig> gossip) {
     engine::SeedConfig config;
+    if (gossip) config.network.cluster_keys = gossip->keys;
     config.network.gossip = std::move(gossip);
     config.path = content.source;
     config.scan.manifest = content.manifest;

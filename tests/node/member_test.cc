@@ -57,6 +57,7 @@ TEST_CASE("who knows a member alone finds the content by the hash table") {
   const Seeder seeder(content, any_port(), {}, member_of(key));
   FetchConfig config = Fetcher::config(content, content.link({}));
   config.gossip = member_of(key, seeder.members());
+  config.cluster_keys = config.gossip->keys;
   Fetcher fetcher(std::move(config));
   const Status outcome = fetcher.wait();
   INFO((outcome ? "" : outcome.error().message));

@@ -243,7 +243,7 @@ TEST_CASE("setting up twice is setting up once, and --undo gives back what was t
                          "",
                          "server = \"https://docker.io\"",
                          "[host.\"https://a.example\"]",
-                         "  capabilities = [\"pull\"] # all",
+                         "  capabilities = [\"pull\", \"resolve\"] # all",
                          "[host.\"https://a.example\".header]",
                          "\tx = [\n  \"[host]\",\n]",
                          "[host.\"https://b.example\"]",
