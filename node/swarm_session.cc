@@ -375,9 +375,9 @@ void SwarmSession::on_bye(ConnectionId id, Neighbour& neighbour, const peer::Bye
   if (!bye.text.empty()) absl::StrAppend(&text, " (", bye.text, ")");
   log_debug(text);
   if (neighbour.dialled && failures_.size() < kMaxFailures) failures_[*neighbour.dialled] = text;
-  const bool never_again = bye.reason == peer::ByeReason::kNotServed ||
-                           bye.reason == peer::ByeReason::kSelf ||
-                           bye.reason == peer::ByeReason::kVersion;
+  // "Not served" may pass: an agent can fetch or repair the content later.
+  const bool never_again =
+      bye.reason == peer::ByeReason::kSelf || bye.reason == peer::ByeReason::kVersion;
   if (neighbour.dialled && !neighbour.joined &&
       !(bye.reason == peer::ByeReason::kNotServed && redial_with_next_key(id, neighbour)))
     give_up_dial(id, *neighbour.dialled, never_again, Loop::now());

@@ -48,14 +48,19 @@ Result<std::unique_ptr<NameSession>> NameOwners::synchronize(NameState& state,
     state.record = record;
     state.releases = releases;
   };
-  for (;;) {
+  for (bool is_direct = false;; is_direct = true) {
     auto session = open_(loop_->loop(), {link_, state.record}, events);
     P2P_ASSIGN(const OwnerStatus status, wait_for_owners(*session, state));
-    if (status.problem.empty()) return session;
+    if (status.problem.empty()) {
+      if (is_direct) fallback_ = nullptr;
+      return session;
+    }
     if (!status.all_refused || !fallback_) return Error{ErrorCode::kUnreachable, status.problem};
-    net::log_info(absl::StrCat("the trackers of ", link_.name,
-                               " refuse the agent; contacting them directly"));
-    open_ = std::exchange(fallback_, nullptr);
+    if (!is_direct)
+      net::log_info(absl::StrCat("the trackers of ", link_.name,
+                                 " refuse the agent; contacting them directly"));
+    // If that is refused too, the agent gets the whole timeout: it may be about to read a new key.
+    open_ = std::exchange(fallback_, is_direct ? nullptr : open_);
   }
 }
 

@@ -156,6 +156,15 @@ class Contents(Hosts):
         self.host.run("fetch", link, "-o", self.folder / "got")
         self.assert_files(self.source, self.folder / "got")
 
+    def test_a_waiting_fetch_returns_to_an_agent_that_lacked_the_content(self):
+        self.stop_seeder()
+        link = self.host.start_agent(*self.network_flags).run("seed", self.source).first_line()
+        self.host.run("rm", "source")
+        fetch = Host(self, "other").start("--verbose", "fetch", link, "-o", self.folder / "got", *self.network_flags)
+        fetch.wait_line(fetch.err, lambda line: "does not serve" in line)
+        self.host.run("seed", self.source)
+        self.assertEqual(fetch.wait(), OK)
+
     def test_a_detached_fetch_by_a_dead_link_blocks_no_other(self):
         self.host.start_agent(*self.network_flags).run("fetch", f"{self.link[:49]}#{'A' * 43}", "--detach")
         self.host.run("fetch", self.link, "-o", self.folder / "got")
