@@ -246,7 +246,7 @@ void Attempt::steer() {
   if (was_cancelled_ || !consumers_.is_readable()) return;
   if (!is_running_) {
     if (download_->leaves_partial() && !needs_restart() && consumers_.need(false).is_blocked)
-      consumers_.fail_reads({ErrorCode::kUsage, "a read lies outside the selected files"});
+      consumers_.fail_reads({ErrorCode::kUsage, "a read lies outside the selected files"}, true);
     return;
   }
   if (download_->blob() != nullptr && download_->blob()->is_origin_only())

@@ -203,9 +203,12 @@ std::vector<ChunkIndex> Consumers::evictable() const {
   return chunks;
 }
 
-void Consumers::fail_reads(const Error& why) {
+void Consumers::fail_reads(const Error& why, bool spares_damaged) {
+  const auto verdict = [&](ChunkIndex chunk, Time&) {
+    return spares_damaged && have_.test(chunk) ? std::nullopt : std::optional(why);
+  };
   for (const auto& consumer : all_)
-    if (consumer->reader()) consumer->reader()->review([&](ChunkIndex, Time&) { return why; });
+    if (consumer->reader()) consumer->reader()->review(verdict);
 }
 
 }  // namespace p2p::engine

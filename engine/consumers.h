@@ -56,7 +56,8 @@ class Consumers {
   // Stored chunks of a held entry that no consumer selects or waits for, the least recently used
   // first.
   std::vector<ChunkIndex> evictable() const;
-  void fail_reads(const Error& why);
+  // `spares_damaged`: reads that wait for a repair go on waiting.
+  void fail_reads(const Error& why, bool spares_damaged = false);
 
  private:
   const CacheEntry& entry_;
