@@ -21,3 +21,7 @@ long __wrap_syscall(long number, ...) {
   return __real_syscall(number, argument[0], argument[1], argument[2], argument[3], argument[4],
                         argument[5]);
 }
+
+// The sanitizer of g++ 12 can lose a signal that arrives during a thread's first blocking call. For
+// a daemon that would be the moment after it reports that it is ready.
+__attribute__((constructor)) static void block_once(void) { usleep(1); }

@@ -1,5 +1,6 @@
 """Runs the real p2p binary over loopback. Waiting is always for a line, an exit or a byte, never for a while."""
 
+import collections
 import contextlib
 import json
 import os
@@ -140,12 +141,17 @@ def memory_folder():
     return None
 
 
+_given_ports = collections.deque(maxlen=1000)  # perhaps not bound yet
+
+
 def free_port():
     """One that nobody has. Below those that the system gives to connections of tests that run meanwhile."""
     while True:
         port = random.randrange(15_000, 32_000)
         with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
-            return port
+            if port not in _given_ports:
+                _given_ports.append(port)
+                return port
 
 
 class EndToEnd(unittest.TestCase):
