@@ -5,6 +5,7 @@ add_library(p2p_images STATIC
   fetch.cc
   file_answer.cc
   hub.cc
+  hub_path.cc
   image_manifest.cc
   mirror.cc
   mirror_service.cc

@@ -17,6 +17,7 @@
 
 #include "http/server.h"
 #include "images/counts.h"
+#include "images/hub_path.h"
 #include "images/source.h"
 
 namespace p2p::images {
@@ -26,29 +27,6 @@ inline constexpr char kHuggingFace[] = "https://huggingface.co";
 inline constexpr Duration kHubTime = std::chrono::seconds(20);
 // Answers that are read whole: lists of files, and files that a hub keeps in git (up to 10 MB).
 inline constexpr std::size_t kMaxHubAnswerBytes = 32 * 1024 * 1024;
-inline constexpr std::size_t kMaxPointerBytes = 1024;  // of git LFS; its specification's limit
-
-// Whether a decoded path stays within its route at the hub: it has no dot segment, even for a
-// server that decodes it again, takes a backslash for a slash, or drops ";parameters".
-bool is_safe_hub_path(std::string_view path);
-
-// A file of a repository, as its address names it.
-struct HubPath {
-  std::string repository;  // "org/model", "datasets/org/data"
-  std::string revision;    // "main", a commit, "refs/pr/1"; no other name with a slash
-  std::string file;        // "onnx/model.onnx"
-  bool operator==(const HubPath&) const = default;
-};
-// `path`: decoded, without "/hf/" before it.
-std::optional<HubPath> parse_hub_path(std::string_view path);
-
-// What git LFS has in place of a large file (github.com/git-lfs/git-lfs, docs/spec.md).
-struct LfsPointer {
-  Sha256 digest;
-  std::uint64_t bytes = 0;
-  bool operator==(const LfsPointer&) const = default;
-};
-std::optional<LfsPointer> parse_lfs_pointer(std::string_view text);
 
 // Without the fields that lead clients to the other store. What is no JSON stays as it is.
 std::string without_other_store(std::string json);

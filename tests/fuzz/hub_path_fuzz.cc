@@ -1,0 +1,18 @@
+// The paths that clients ask a hub mirror for, and the LFS pointers that a hub sends.
+// Built from: images/hub_path.cc p2p_crypto
+#include <cstddef>
+#include <cstdint>
+#include <string>
+
+#include "base/check.h"
+#include "images/hub_path.h"
+
+extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
+  const std::string text(data, data + size);
+  if (p2p::images::is_safe_hub_path(text))
+    P2P_CHECK(("/" + text + "/").find("/../") == std::string::npos);
+  if (const auto path = p2p::images::parse_hub_path(text))
+    P2P_CHECK(path->repository + "/resolve/" + path->revision + "/" + path->file == text);
+  if (p2p::images::parse_lfs_pointer(text)) P2P_CHECK(size <= p2p::images::kMaxPointerBytes);
+  return 0;
+}
