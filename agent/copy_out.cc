@@ -109,7 +109,7 @@ Result<CopyMode> fill_target(const CopyOut& job, Store& store, const std::stop_t
   const Status copied = copy_bytes(job, store, stop);
   if (copied) return CopyMode::kCopy;
   // A content that fits on the disk only once must still be fetchable. A write to this one copy
-  // reaches nobody else: the store verifies what it hands out, and never repairs in place.
+  // reaches nobody else: the store verifies what it hands out, and never writes to a linked file.
   if (copied.error().code != ErrorCode::kDiskFull || !is_auto || job.is_seeded ||
       !share(CopyMode::kLink) || !is_only_linked_copy(job, store.part()))
     return copied.error();

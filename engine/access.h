@@ -10,7 +10,7 @@ namespace p2p::engine {
 
 class Network;
 
-// Who may fetch a content from this host.
+// The hosts that may fetch a content from this one.
 enum class Access {
   kKey,     // hosts with a current cluster key
   kLink,    // anyone with its link

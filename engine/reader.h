@@ -23,7 +23,7 @@ inline constexpr unsigned kMaxRepairs = 3;
 // this soon continues its wait, so that a program waits for one timeout only.
 inline constexpr Duration kRepeatedReadTime = std::chrono::milliseconds(500);
 
-// What readers may assume about stored chunks.
+// The guarantees that a transfer gives its readers for the stored chunks.
 struct Assurance {
   // A failed read leads to a repair and another resume(), so the read waits.
   bool is_repaired = false;

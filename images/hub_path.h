@@ -26,7 +26,7 @@ struct HubPath {
 // `path`: decoded, without "/hf/" before it.
 std::optional<HubPath> parse_hub_path(std::string_view path);
 
-// What git LFS has in place of a large file (github.com/git-lfs/git-lfs, docs/spec.md).
+// The pointer that git LFS stores for a large file (github.com/git-lfs/git-lfs, docs/spec.md).
 struct LfsPointer {
   Sha256 digest;
   std::uint64_t bytes = 0;

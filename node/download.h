@@ -68,7 +68,7 @@ struct DownloadHandlers {
   // May cancel the download.
   std::function<void(const std::shared_ptr<const Manifest>&)> on_manifest = nullptr;
   // The chunks in `have` can be read from it now; each other one when on_chunk tells.
-  // Of a part, store()->part() tells what is fetched.
+  // store()->part() has the selected files, if only some are fetched.
   std::function<void(const std::shared_ptr<const ChunkReader>&, const Bitfield& have)> on_open =
       nullptr;
   std::function<void(ChunkIndex)> on_chunk = nullptr;

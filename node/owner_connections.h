@@ -88,8 +88,9 @@ class OwnerConnections {
   // one is gone, so are the connections that began there, though the system does not say so.
   void on_moved(bool any_gone);
 
-  // Of the trackers in use. One is up if it accepted the last request on any of its connections.
-  // The loss of a working connection is no outage until the next attempt has failed too.
+  // The state of each tracker in use. A tracker is up if it accepted the last request on any of its
+  // connections. The loss of a working connection is no outage until the next attempt has failed
+  // too.
   ServiceChecks tracker_checks() const;
 
   // Is this one of ours? Then its events go here.

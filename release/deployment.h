@@ -1,7 +1,7 @@
 // Deployment: one change of a ReleasesFolder, made under its lock.
 //
-//   install     fetch or verify, pin, switch, run the command, remove the releases that are no
-//   longer kept roll back   verify, switch, run the command
+//   install     fetch or verify, pin, switch, run the command, remove old releases
+//   roll back   verify, switch, run the command
 //
 // It may be destroyed or killed at any point; repeating the change completes it.
 #pragma once

@@ -61,8 +61,8 @@ class NameClient : public NameSession {
   // For a session that follows.
   net::AnnounceClient* table_client_ = nullptr;
   std::optional<net::TableOwners> table_owners_;
-  // For any other session.
   bool uses_all_owners_ = false;
+  // For any other session.
   bool is_discovering_ = false;
   std::size_t members_ = 0;
   Time table_grew_at_;

@@ -3,8 +3,8 @@
 // target that is a mounted volume keeps its folder: the partial one is in it, and commit() renames
 // what is to be in there, one by one.
 //
-// Resume after a crash loses nothing: chunks in the journal are trusted, and every other chunk with
-// data on disk is hashed. So the journal may lag behind the data, and is never ahead of it.
+// Resume after a crash loses nothing: chunks in the journal may be trusted, and every other chunk
+// with data on disk is hashed. So the journal may lag behind the data, and is never ahead of it.
 #pragma once
 
 #include <filesystem>

@@ -146,7 +146,7 @@ Status take_out_of_folder(RuntimeFiles& files, const fs::path& folder) {
   if (!old || old->find(kSetupMark) == old->npos) return {};
   P2P_ASSIGN(TomlText toml, read_toml(files, path));
   if (const TomlSection* ours = our_host(toml)) {
-    // What belongs to the host goes with it, its headers too.
+    // The host's subtables, such as its headers, are removed with it.
     const KeyPath host = ours->path;
     for (bool found = true; found;) {
       found = false;

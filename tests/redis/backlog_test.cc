@@ -1,4 +1,4 @@
-// What a tracker queues for a redis server that does not keep up.
+// The limits of a tracker's queues for a redis server that does not keep up.
 #include <catch2/catch.hpp>
 #include <optional>
 

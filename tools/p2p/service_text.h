@@ -1,4 +1,4 @@
-// What commands print about the remote services of the agent (agent/service_status.h).
+// Status lines and warnings about the agent's remote services (agent/service_status.h).
 #pragma once
 
 #include <nlohmann/json_fwd.hpp>
