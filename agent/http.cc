@@ -225,7 +225,7 @@ std::string metrics_text(engine::LocalEngine& agent,
                "Of fetches that ended, what was not received because older contents had it.")
       .sample(static_cast<double>(counts.older_bytes));
   metrics.counter("p2p_agent_damaged_copies_total", "Stored copies that failed verification.")
-      .sample(static_cast<double>(agent.context().damaged_copies));
+      .sample(static_cast<double>(counts.damaged_copies));
   metrics.counter("p2p_agent_contents_removed_total", "Contents removed from the store.")
       .sample(static_cast<double>(counts.removed));
   metrics

@@ -55,6 +55,13 @@ bool follow_keys(Holding& holding, const Network& network) {
   return std::exchange(holding.psk, keys[0]) != keys[0] || was_open;
 }
 
+Status check_link(const Link& link, const Network& network) {
+  if (link.secret || !network.config().cluster_keys.empty()) return {};
+  return Error{ErrorCode::kMalformed,
+               "this link has no secret after a '#': copy all of it, or start the agent with the "
+               "--cluster-key of its cluster"};
+}
+
 void set_access(Holding& holding, const Link& link, const Network& network) {
   holding.has_link_secret = link.secret.has_value();
   holding.psk = link.secret.value_or(network.public_psk());

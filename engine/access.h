@@ -26,6 +26,8 @@ std::string_view access_name(Access access);
 // nobody. Returns whether the record should be saved.
 bool follow_keys(Holding& holding, const Network& network);
 
+// kMalformed for a link without a secret on an agent without a cluster key.
+Status check_link(const Link& link, const Network& network);
 void set_access(Holding& holding, const Link& link, const Network& network);
 // A blob that must not be shared gets a secret that only this engine knows.
 void set_access(Holding& holding, const BlobSource& blob, const Network& network);

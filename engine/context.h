@@ -52,7 +52,6 @@ struct Context {
   std::function<void(const Holding&)> on_sealed = nullptr;
   Counters counters = {};
   Mismatches mismatches = {};
-  std::uint64_t damaged_copies = 0;  // found so far
   std::stop_source stop = std::stop_source();
 
   bool is_stopping() const { return stop.stop_requested(); }

@@ -139,16 +139,16 @@ void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
                             attach(consumer);
                           });
   const auto* const link = std::get_if<Link>(&request.source);
+  if (link == nullptr) return attach(consumer);
+  const Transfer* const known = contents_.get(link->content);
   // The lost manifest of a seeded path can be made again from the path.
-  if (const Transfer* const seeded = link != nullptr ? contents_.get(link->content) : nullptr;
-      seeded != nullptr && !seeded->entry().holding.in_store() && !seeded->entry().is_unknown &&
-      !seeded->entry().manifest && seeded->step() == Step::kIdle) {
-    const Holding& holding = seeded->entry().holding;
+  if (known != nullptr && !known->entry().holding.in_store() && !known->entry().is_unknown &&
+      !known->entry().manifest && known->step() == Step::kIdle) {
+    const Holding& holding = known->entry().holding;
     return seeder_.seed({holding.source, *link, holding.trackers, std::nullopt, holding.name},
                         [this, consumer](const Result<Link>&) { attach(consumer); });
   }
-  if (link == nullptr || !request.local_copy || !content_of(request)) return attach(consumer);
-  const Transfer* const known = contents_.get(link->content);
+  if (!request.local_copy || !content_of(request)) return attach(consumer);
   if (known != nullptr && known->entry().is_complete() &&
       (config_.is_daemon || link->secret || !known->entry().holding.has_link_secret) &&
       known->step() != Step::kIdle && known->entry().problem.kind == Problem::Kind::kNone)
@@ -183,11 +183,9 @@ Result<ContentId> LocalEngine::content_of(const Request& request) const {
     return id;
   }
   const Link& link = std::get<Link>(request.source);
-  if (link.secret || !network_->config().cluster_keys.empty()) return link.content;
-  if (!config_.is_daemon) return peer_secret(link, std::nullopt).error();
-  return Error{ErrorCode::kMalformed,
-               "this link has no secret after a '#': copy all of it, or start the agent with the "
-               "--cluster-key of its cluster"};
+  const Status usable = check_link(link, *network_);
+  if (usable) return link.content;
+  return config_.is_daemon ? usable.error() : peer_secret(link, std::nullopt).error();
 }
 
 Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {

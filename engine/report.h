@@ -53,6 +53,7 @@ struct Counters {
   std::uint64_t older_bytes = 0;          // reused by downloads that succeeded
   std::uint64_t removed = 0;              // cache entries
   std::uint64_t origin_bytes = 0;
+  std::uint64_t damaged_copies = 0;
 };
 
 std::int64_t wall_clock_seconds();  // since 1970

@@ -99,12 +99,10 @@ std::optional<std::string> access_note(const SeedRequest& request, bool was_open
 }  // namespace
 
 void Seeder::seed(SeedRequest request, OnLink done) {
-  if (request.link && !request.link->secret && context_.network.config().cluster_keys.empty())
-    return context_.loop.post(lifetime_.guard([done = std::move(done)] {
-      done(Error{ErrorCode::kMalformed,
-                 "this link has no secret after a '#': copy all of it, or start the agent with the "
-                 "--cluster-key of its cluster"});
-    }));
+  if (const Status usable = request.link ? check_link(*request.link, context_.network) : Status();
+      !usable)
+    return context_.loop.post(
+        lifetime_.guard([usable, done = std::move(done)] { done(usable.error()); }));
   std::optional<ContentId> before;
   for (const auto& [id, transfer] : contents_.all())
     if (transfer->entry().holding.source == request.path && !request.rehash) before = id;

@@ -337,7 +337,7 @@ void Transfer::on_checked(Result<std::vector<FileStamp>> outcome) {
     entry_.problem = Problem::of(why);
     return consumers_.fail(why, awaits_result);
   }
-  ++context_.damaged_copies;
+  ++context_.counters.damaged_copies;
   unhost();
   context_.cache->reopen(entry_, guarded(stage_.begin(Step::kChecking), [this](const Found& left) {
                            entry_.has_damaged = left.has_damaged;
@@ -375,7 +375,7 @@ void Transfer::handle_damage() {
   if (!is_suspect_ || context_.is_stopping()) return;
   if (stage_.is(Step::kServing)) return check();
   if (stage_.is(Step::kServingPart) || (stage_.is(Step::kFetching) && !consumers_.have().all())) {
-    ++context_.damaged_copies;
+    ++context_.counters.damaged_copies;
     restart();
   }
 }
@@ -530,7 +530,7 @@ void Transfer::on_download_failed(const Error& why) {
              ++repairs_ <= kMaxRepairs) {
     net::log_warn(
         absl::StrCat("retrying ", entry_.title(), " after a fault in the store: ", why.message));
-    ++context_.damaged_copies;
+    ++context_.counters.damaged_copies;
     is_suspect_ = true;
     return look();
   }

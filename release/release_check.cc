@@ -4,6 +4,7 @@
 
 #include <cerrno>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 
@@ -23,6 +24,13 @@ void write_record(const std::filesystem::path& file, ByteView bytes) {
   Status saved = make_folder(file.parent_path(), 0700);
   if (saved) saved = write_private_file(file, std::string(text_of(bytes)), Replace::kYes);
   if (!saved) net::log_warn(saved.error().message);
+}
+
+// Nothing if the saved manifest is missing or damaged.
+std::optional<std::string> saved_manifest(const ReleasesFolder& folder, const ContentId& id) {
+  auto encoded = read_whole_file(folder.manifest_of(id), kMaxManifestBytes);
+  if (!encoded || content_id_of(bytes_of(*encoded)) != id) return std::nullopt;
+  return *std::move(encoded);
 }
 
 // Empty if they were not saved.
@@ -46,9 +54,7 @@ Result<Bitfield> unwritten_chunks(const Manifest& manifest, const std::filesyste
     struct stat now {};
     if (lstat(path.c_str(), &now) != 0)
       return Error{ErrorCode::kCorrupt, system_error("find", path, errno).message};
-    const FileStamp stamp{static_cast<std::uint64_t>(now.st_size),
-                          now.st_mtim.tv_sec * 1'000'000'000 + now.st_mtim.tv_nsec, now.st_ino};
-    if (file < installed.size() && installed[file++] == stamp) continue;
+    if (file < installed.size() && installed[file++] == stamp_of(now)) continue;
     for (auto chunk = start / manifest.chunk_bytes; chunk * manifest.chunk_bytes < end; ++chunk)
       chunks.reset(static_cast<ChunkIndex>(chunk));
   }
@@ -59,7 +65,7 @@ Result<Bitfield> unwritten_chunks(const Manifest& manifest, const std::filesyste
 
 void save_release_manifest(const ReleasesFolder& folder, const ContentId& id,
                            const Manifest& manifest) {
-  write_record(folder.manifest_of(id), encode_manifest(manifest));
+  if (!saved_manifest(folder, id)) write_record(folder.manifest_of(id), encode_manifest(manifest));
 }
 
 void record_installation(const ReleasesFolder& folder, const ContentId& id,
@@ -74,8 +80,8 @@ void record_installation(const ReleasesFolder& folder, const ContentId& id,
 }
 
 Status check_release(const ReleasesFolder& folder, const ContentId& id) {
-  const auto encoded = read_whole_file(folder.manifest_of(id), kMaxManifestBytes);
-  if (!encoded || content_id_of(bytes_of(*encoded)) != id) {
+  const auto encoded = saved_manifest(folder, id);
+  if (!encoded) {
     net::log_warn(
         absl::StrCat("release ", id.short_hex(), " is not verified: its manifest was not kept"));
     return {};

@@ -8,7 +8,6 @@
 #include "absl/strings/str_cat.h"
 #include "base/hex_id.h"
 #include "base/units.h"
-#include "crypto/digest.h"
 #include "net/log.h"
 #include "os/private_file.h"
 #include "release/release_check.h"
@@ -50,11 +49,7 @@ void ReleaseSeeder::adopt(std::unique_ptr<engine::Handle> fetch, const VerifiedR
 }
 
 void ReleaseSeeder::save_manifest(const engine::Handle& handle) {
-  if (!handle.manifest()) return;
-  const ContentId id = handle.content();
-  const auto kept = read_whole_file(folder_.manifest_of(id), kMaxManifestBytes);
-  if (kept && content_id_of(bytes_of(*kept)) == id) return;
-  save_release_manifest(folder_, id, *handle.manifest());
+  if (handle.manifest()) save_release_manifest(folder_, handle.content(), *handle.manifest());
 }
 
 std::optional<Release> ReleaseSeeder::remember(const ContentId& id, const VerifiedRecord& newest) {

@@ -27,11 +27,6 @@ std::int64_t nanoseconds(const timespec& time) {
   return std::int64_t{time.tv_sec} * 1'000'000'000 + time.tv_nsec;
 }
 
-FileStamp stamp_of(const struct stat& status) {
-  return {static_cast<std::uint64_t>(status.st_size), nanoseconds(status.st_mtim),
-          static_cast<std::uint64_t>(status.st_ino), nanoseconds(status.st_ctim)};
-}
-
 // Among the open files of a set: its folder. Files are numbers from 0.
 constexpr OpenFiles::Key kFolder = SIZE_MAX;
 
@@ -95,6 +90,11 @@ struct Span {
 };
 
 }  // namespace
+
+FileStamp stamp_of(const struct stat& status) {
+  return {static_cast<std::uint64_t>(status.st_size), nanoseconds(status.st_mtim),
+          static_cast<std::uint64_t>(status.st_ino), nanoseconds(status.st_ctim)};
+}
 
 struct FileSet::Impl {
   struct File {

@@ -4,6 +4,8 @@
 // descriptors are of the budget in storage/open_files.h. Thread-safe.
 #pragma once
 
+#include <sys/stat.h>
+
 #include <chrono>
 #include <cstdint>
 #include <filesystem>
@@ -36,6 +38,8 @@ struct FileStamp {
     return size_bytes == other.size_bytes && mtime_ns == other.mtime_ns && inode == other.inode;
   }
 };
+
+FileStamp stamp_of(const struct stat& status);
 
 class FileSet : public ChunkReader {
  public:
