@@ -28,6 +28,7 @@ from collections.abc import Callable, Iterator
 
 import containerd
 from images import digest
+from network import SKIPPED
 from token_server import TokenServer
 from trees import remove_tree
 
@@ -260,6 +261,9 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binary", default="build/release/bin/p2p")
     options = parser.parse_args()
+    if os.geteuid() != 0:
+        print("image_clients: skipped: running containerd needs root", file=sys.stderr)
+        return SKIPPED
     # Certificates are looked at by their paths, and sockets have short ones.
     all_right = False
     with contextlib.ExitStack() as stack:
