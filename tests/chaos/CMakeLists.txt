@@ -3,7 +3,7 @@ set(chaos ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/run.py --binary $
 if(P2P_SANITIZE)
   set(size --steps 600 --jobs 4)
 else()
-  set(size --steps 7200 --jobs 16)
+  set(size --jobs 16)
 endif()
 
 add_test(NAME "chaos: fixed seeds" COMMAND ${chaos} --seed 1 ${size} --shrink 60)

@@ -23,7 +23,7 @@ class World:
         self.model = Model(self)
         self.origin = Origin()
         self.key_file, self.key_flags = self.folder / "cluster.key", []
-        self._ports, self._paths = set(), 0
+        self._paths = 0
 
         older = self.setup["released"].replace("none", "tested")
         names = HOSTS + (OWNERS[:1] if setup["discovery"] == "tracker" else OWNERS)
@@ -71,10 +71,7 @@ class World:
         self.model.user_files[self.source(item)] = tree
 
     def new_address(self):
-        while (port := free_port()) in self._ports:
-            pass
-        self._ports.add(port)
-        return f"127.0.0.1:{port}"
+        return f"127.0.0.1:{free_port()}"
 
     def new_path(self, folder):
         self._paths += 1
