@@ -6,7 +6,7 @@ import os
 import shutil
 import signal
 
-from harness import DEADLINE, OK, free_port
+from harness import DEADLINE, OK, flip_bytes, free_port
 from hosts import CHUNK, MIB, Host, Hosts, digest, files_in, http_get, needs_fuse, wait_until
 from wire import Relay
 
@@ -15,11 +15,8 @@ MODEL = "/hf/team/model/resolve/main/data.bin"
 
 def rot(path):
     """Flips one bit, and keeps the size and the time."""
-    before = path.stat()
-    with open(path, "r+b") as file:
-        offset = os.lseek(file.fileno(), 0, os.SEEK_DATA) + 999
-        os.pwrite(file.fileno(), bytes([os.pread(file.fileno(), 1, offset)[0] ^ 1]), offset)
-    os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+    with open(path, "rb") as file:
+        flip_bytes(path, [os.lseek(file.fileno(), 0, os.SEEK_DATA) + 999])
 
 
 def truncate(path):
@@ -276,6 +273,16 @@ class Blobs(Hosts):
         holder.run("fetch", self.origin.url, "--sha256", self.origin.sha256, "--store-only", "--agent", socket)
         self.check_pull(self.start_mirror("host"))
         self.assertGreater(relay.sent, 0)
+
+    def test_a_lying_peer_does_not_block_the_origin(self):
+        # The liar reads half of a wrong file under the right digest, and so never gets to check it.
+        wrong = self.serve_url(self.random_file("wrong/data.bin", len(self.data)), hold_at=MIB)
+        fetch = self.start_mirror("liar").start("fetch", wrong.url, "--sha256", self.origin.sha256, "--store-only")
+        wait_until(wrong.is_holding, "the liar has chunks", fetch)
+        host = self.start_mirror("host")
+        host.run("fetch", self.origin.url, "--sha256", self.origin.sha256, "-o", self.folder / "got")
+        self.assertEqual(digest((self.folder / "got").read_bytes()), digest(self.data))
+        self.assertIn("signed chunks that are not the origin's", host.agent.error_text())
 
     def test_a_failed_repair_keeps_the_pin(self):
         host = self.start_mirror("host")

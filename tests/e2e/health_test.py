@@ -47,6 +47,12 @@ class Health(Hosts):
         tracker.stop(signal.SIGKILL)
         self.assert_state(host, "tracker", self.other, "down")
 
+    def test_a_tracker_whose_name_does_not_resolve_is_reported(self):
+        misspelt = "x" * 64 + ".invalid:7000"  # too long for a DNS label, so no query is sent
+        host = Host(self, "host").start_agent(*self.network_flags, "--tracker", misspelt)
+        logged(host.agent, f"tracker {misspelt} is failing")
+        self.assert_state(host, "tracker", misspelt, "down")
+
     def test_a_refused_key_is_named_until_the_key_file_is_corrected(self):
         logged(Host(self, "keyless").start_agent(*self.tracker_flags).agent, "it requires a cluster key")
         self.publisher.run("keygen", "-o", "wrong.key")
