@@ -564,8 +564,8 @@ bool Transfer::may_retry_blob(const Error& why) {
   refused_.insert(
       std::ranges::min_element(signers, {}, [](const auto& each) { return each.second; })->first);
   net::log_warn(absl::StrCat(entry_.holding.name, ": ", why.message,
-                             ". A peer has signed chunks that are not the origin's; the file is "
-                             "fetched again without it"));
+                             ". Either the origin or a peer sent wrong bytes; retrying without "
+                             "the chunks that this peer signed"));
   return true;
 }
 

@@ -282,7 +282,7 @@ class Blobs(Hosts):
         host = self.start_mirror("host")
         host.run("fetch", self.origin.url, "--sha256", self.origin.sha256, "-o", self.folder / "got")
         self.assertEqual(digest((self.folder / "got").read_bytes()), digest(self.data))
-        self.assertIn("signed chunks that are not the origin's", host.agent.error_text())
+        self.assertIn("retrying without the chunks that this peer signed", host.agent.error_text())
 
     def test_a_failed_repair_keeps_the_pin(self):
         host = self.start_mirror("host")
