@@ -22,10 +22,12 @@ import measure
 BENCHMARKS = ("pair", "fetchers", "hashing", "folder", "small", "memory", "limits", "announces", "lookups", "members", "swarm_core", "reuse",
               "paths", "mount")
 PAGE = pathlib.Path(__file__).resolve().parents[2] / "docs" / "performance.md"
+# Marks a section of the page that no benchmark writes.
+KEEP_MARK = "<!-- ./dev bench keeps this section -->"
 
 HEAD = """# How fast it is
 
-`./dev bench` writes this page. All figures come from one run of it, except in sections that name their own commit.
+`./dev bench` writes this page. All figures come from one run of it, except in sections that name their own commit or command.
 `./dev bench --beside BINARY` instead compares this build with another `p2p`, and only prints the result.
 
 - Programs that are compared take turns for several rounds. A figure is the median; the brackets hold the smallest and the largest.
@@ -82,6 +84,10 @@ def with_sections(page, sections):
     return "\n## ".join(part.rstrip("\n") + "\n" for part in (head, *parts)).lstrip("\n")
 
 
+def kept_sections(page):
+    return [f"## {part.rstrip()}\n" for part in page.split("\n## ")[1:] if KEEP_MARK in part]
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter, allow_abbrev=False)
     parser.add_argument("names", nargs="*", choices=[[], *BENCHMARKS], metavar="NAME")
@@ -100,7 +106,7 @@ def main():
             PAGE.write_text(with_sections(PAGE.read_text(), sections))
         return
     head = HEAD.format(machine=machine(), commit=commit(), date=datetime.date.today())
-    PAGE.write_text(head + "\n".join(section.markdown() for section in sections))
+    PAGE.write_text(head + "\n".join([*kept_sections(PAGE.read_text()), *(section.markdown() for section in sections)]))
     print(f"wrote {PAGE.relative_to(PAGE.parents[1])}")
 
 

@@ -22,6 +22,7 @@ SWARM = ["cluster.py", str(HERE.parent / "scenarios/lab-16.toml"), "--set=peers=
 LABS = {
     "swarm": SWARM,
     "gossip": [*SWARM, "--gossip"],
+    "busy": ["busy.py", "--hosts=2", "--contents=2", "--mib=1", "--rounds=1", "--random=1", "--libtorrent", "all"],
     "images": ["images.py", "--hosts=2", "--layers=2", "--layer-mib=8"],
     "clients": ["image_clients.py"],
     "follow": ["follow.py", "--hosts=4", "--kills=20"],

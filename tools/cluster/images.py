@@ -5,6 +5,7 @@ Each host is a network namespace with a link of its own and a real containerd, a
 Nothing of it leads out of this machine.
 
     images.py --binary build/release/bin/p2p [--hosts 12] [--ways straight,p2p,killed,late]
+    images.py --hosts 6 --layers 24 --layer-mib 3 --ways p2p --beside OTHER/p2p --rounds 3
 
 Ways: "straight" from the registry; "p2p" through the agents; "killed": the agent that reads from the registry is killed when
 half of the image has come; "late": one more host, after "p2p", with the registry switched off, by the image's tag.
@@ -13,31 +14,32 @@ half of the image has come; "late": one more host, after "p2p", with the registr
 from __future__ import annotations
 
 import argparse
+import functools
 import gzip
 import hashlib
 import json
 import os
 import pathlib
 import re
-import shutil
-import signal
 import subprocess
 import sys
-import tempfile
 import time
 import urllib.request
-from typing import IO, Any
+from typing import Any
 
+import comparison
 import containerd
 import network
 import scenario
+from testbed import START_TIMEOUT_S, Failed, Testbed, executable, positive, run_lab
 from trees import remove_tree
 
 TRACKER_PORT, AGENT_PORT, MIRROR_PORT, REGISTRY_PORT = 7000, 7947, 7949, 5000
 IMAGE, TAG = "team/app", "v1"
-START_TIMEOUT_S = 30
 # A pull may take this many times the bound, and this much longer.
 PATIENCE_FACTOR, PATIENCE_S = 20, 60
+WAYS = ("straight", "p2p", "killed", "late")
+COLUMNS = {"last_s": "last, s", "last_by_bound": "last/bound", "median_s": "median, s", "registry_copies": "copies sent"}
 MANIFEST_TYPE = "application/vnd.oci.image.manifest.v1+json"
 CONFIG_TYPE = "application/vnd.oci.image.config.v1+json"
 LAYER_TYPE = "application/vnd.oci.image.layer.v1.tar+gzip"
@@ -48,56 +50,17 @@ log: {{accesslog: {{disabled: false}}, level: error}}
 """
 
 
-class Failed(Exception):
-    """The run could not be done; the text says why."""
+class Lab(Testbed):
+    """A registry, a tracker and hosts with containerd."""
 
-
-class Lab:
-    """`with Lab(...) as lab`. Leaves nothing: no process, no namespace, no file."""
-
-    def __init__(self, options: argparse.Namespace) -> None:
+    def __init__(self, options: argparse.Namespace, binary: str, logs: pathlib.Path | None) -> None:
         self.options = options
-        self.binary = str(pathlib.Path(options.binary).resolve())
+        self.binary = binary
         self.rate = options.mbit * 1e6 / 8
         link = scenario.Link(self.rate, self.rate)
         self.hosts = [f"host-{number + 1}" for number in range(options.hosts + 1)]  # the last comes late
-        self.network = network.Network({name: link for name in ["tracker", "registry", *self.hosts]})
-        self.folder = pathlib.Path(tempfile.mkdtemp(prefix=f"{network.PREFIX}-images-", dir=options.folder))
-        self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        super().__init__(network.Network({name: link for name in ["tracker", "registry", *self.hosts]}), options.folder, logs)
         self.key = self.folder / "cluster.key"
-        self.logs: list[IO[bytes]] = []
-
-    def __enter__(self) -> Lab:
-        self.network.__enter__()
-        network.enter(self.network.namespace(network.SWITCH))  # so that its counters can be read
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        for number in (signal.SIGINT, signal.SIGTERM):
-            signal.signal(number, signal.SIG_IGN)  # cleaning up is not to be interrupted
-        for process in self.processes.values():
-            process.kill()
-            process.wait()
-        for log in self.logs:
-            log.close()
-        self.network.__exit__()
-        remove_tree(self.folder, ignore_errors=True)
-
-    def start(self, name: str, host: str, *command: object) -> None:
-        """A process on a host, known by its name from now on."""
-        log = open(self.folder / f"{name}.log", "ab")
-        self.logs.append(log)
-        environment = {**os.environ, "XDG_STATE_HOME": str(self.folder / name)}
-        self.processes[name] = subprocess.Popen([str(part) for part in command], stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                                env=environment, preexec_fn=network.within(self.network.namespace(host)))
-
-    def kill(self, name: str) -> None:
-        process = self.processes.pop(name)
-        process.kill()
-        process.wait()
-
-    def log_of(self, name: str) -> str:
-        return (self.folder / f"{name}.log").read_text(errors="replace")
 
     def wait_for(self, host: str, url: str) -> None:
         """Until it answers, whatever that is."""
@@ -108,10 +71,6 @@ class Lab:
                 return
             time.sleep(0.1)
         raise Failed(f"{url} on {host} does not answer")
-
-    def run_on(self, host: str, *command: object) -> subprocess.CompletedProcess[bytes]:
-        return subprocess.run([str(part) for part in command], capture_output=True, check=False,
-                              preexec_fn=network.within(self.network.namespace(host)))
 
     # ---- the registry and its image
 
@@ -280,9 +239,8 @@ class Figures(dict[str, dict[str, Any]]):
             print(f"{'':10}the host whose agent was killed: {each['killed_s']:.1f} s", flush=True)
 
 
-def run(options: argparse.Namespace) -> None:
-    figures = Figures(options.json)
-    with Lab(options) as lab:
+def run(options: argparse.Namespace, binary: str, logs: pathlib.Path | None, figures: dict[str, dict[str, Any]]) -> None:
+    with Lab(options, binary, logs) as lab:
         lab.run_on("tracker", lab.binary, "keygen", "-o", lab.key).check_returncode()
         lab.start_registry()
         image_bytes = lab.make_image()
@@ -305,44 +263,53 @@ def run(options: argparse.Namespace) -> None:
                 lab.network.cut("registry")
                 figures["late"] = lab.pull_all([late], True, image_bytes)
                 lab.network.join("registry")
-            if options.keep_logs:
+            if logs:
                 for host in lab.hosts:
                     said = lab.run_on(host, lab.binary, "images", "--agent", lab.folder / f"{host}.sock")
-                    pathlib.Path(options.keep_logs, f"images-{way}-{host}.txt").write_bytes(said.stdout + said.stderr)
+                    (logs / f"images-{way}-{host}.txt").write_bytes(said.stdout + said.stderr)
             for name in [name for name in lab.processes if name.startswith(("agent-", "tracker"))]:
                 lab.kill(name)
             for folder in lab.folder.glob("store-*"):
                 remove_tree(folder)
-        if options.keep_logs:
-            for log in lab.folder.glob("*.log"):
-                shutil.copy(log, options.keep_logs)
+
+
+def trial(options: argparse.Namespace, way: str, binary: str, logs: pathlib.Path | None) -> comparison.Figures:
+    figures: dict[str, dict[str, Any]] = {}
+    ways = ["p2p", "late"] if way == "late" else [way]
+    run(argparse.Namespace(**{**vars(options), "ways": ways}), binary, logs, figures)
+    return {key: value for key, value in figures[way].items() if isinstance(value, float)}
+
+
+def report(options: argparse.Namespace) -> int:
+    if not options.beside and options.rounds == 1:
+        run(options, options.binary, options.keep_logs, Figures(options.json))
+        return 0
+    table = comparison.Comparison(COLUMNS, options.rounds, options.json, options.keep_logs)
+    binaries = {comparison.THIS: options.binary, comparison.OTHER: options.beside}
+    for way in options.ways:
+        table.run(way, f"{options.hosts} hosts, {options.layers} layers of {options.layer_mib} MiB, {options.mbit:g} Mbit/s",
+                  {name: functools.partial(trial, options, way, binary) for name, binary in binaries.items() if binary})
+    return int(table.failed)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--binary", default="build/release/bin/p2p")
+    parser.add_argument("--binary", type=executable, default="build/release/bin/p2p")
+    parser.add_argument("--beside", type=executable, metavar="BINARY", help="another p2p to compare with")
+    parser.add_argument("--rounds", type=positive(int), default=1, help="runs of each binary; the figures are medians")
     parser.add_argument("--hosts", type=int, default=12)
     parser.add_argument("--mbit", type=float, default=50, help="of every link")
     parser.add_argument("--layers", type=int, default=3)
     parser.add_argument("--layer-mib", type=int, default=32)
-    parser.add_argument("--ways", default="straight,p2p,killed,late", type=lambda text: text.split(","))
+    parser.add_argument("--ways", default=WAYS, type=lambda text: text.split(","))
     parser.add_argument("--folder", help="for all files of the run; the system's for temporary files by default")
-    parser.add_argument("--keep-logs", help="a folder for the logs of all processes")
+    parser.add_argument("--keep-logs", type=pathlib.Path, help="a folder for the logs of all processes")
     parser.add_argument("--timeline", action="store_true", help="how much of its link each host used, second by second")
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))  # so that all is cleaned up
-    try:
-        network.check_possible()
-        network.remove_dead_labs()
-        run(options)
-    except network.CannotRun as why:
-        print(f"images: skipped: {why}", file=sys.stderr)
-        return network.SKIPPED
-    except Failed as problem:
-        print(f"images: {problem}", file=sys.stderr)
-        return 1
-    return 0
+    if unknown := set(options.ways) - set(WAYS):
+        parser.error(f"unknown way {', '.join(sorted(unknown))}; choose from {', '.join(WAYS)}")
+    return run_lab("images", lambda: report(options))
 
 
 if __name__ == "__main__":

@@ -203,7 +203,6 @@ class Lab:
         """The figures, as a dict. Errors: Failed."""
         source = self._make_content()
         self.network.__enter__()
-        network.enter(self.network.namespace(network.SWITCH))  # so that its counters can be read
         self._start_servers(source)
         self._schedule()
         cpu = cpu_times()

@@ -3,7 +3,9 @@
 Nothing leads out: the namespaces have these cables and loopback, no route and no other device.
 """
 
+import contextlib
 import ctypes
+import dataclasses
 import os
 import pathlib
 import shutil
@@ -13,7 +15,6 @@ import subprocess
 SKIPPED = 77  # exit code of a lab that cannot run here, in whole or in part
 PREFIX = "p2plab"
 NETWORK_START = "10.77"
-NETWORK = f"{NETWORK_START}.0.0/16"
 SWITCH = "switch"
 CLONE_NEWNET = 0x40000000
 PR_SET_PDEATHSIG = 1
@@ -37,6 +38,15 @@ class CannotRun(Exception):
     """This machine cannot hold the lab; the text says why."""
 
 
+@dataclasses.dataclass(frozen=True)
+class Shaping:
+    """The token buckets of all links."""
+    queue_s: float = QUEUE_S
+    burst_bytes: int = BURST_BYTES
+    burst_s: float = BURST_S  # applies where it gives a larger bucket
+    trains: bool = True  # False leaves segmentation offload at the kernel's defaults
+
+
 def run(*command, text=None):
     done = subprocess.run(command, input=text, capture_output=True, text=True)
     if done.returncode != 0:
@@ -57,6 +67,18 @@ def enter(namespace):
             raise OSError(ctypes.get_errno(), f"cannot enter the namespace {namespace}")
     finally:
         os.close(handle)
+
+
+@contextlib.contextmanager
+def inside(namespace):
+    """Like enter(), but returns to the previous namespace afterwards."""
+    with open("/proc/thread-self/ns/net", "rb", buffering=0) as previous:
+        try:
+            enter(namespace)
+            yield
+        finally:
+            if libc.setns(previous.fileno(), CLONE_NEWNET) != 0:
+                raise OSError(ctypes.get_errno(), f"cannot leave the namespace {namespace}")
 
 
 def die_with_parent():
@@ -98,11 +120,14 @@ def remove_dead_labs():
 class Network:
     """Made by `with`; gone afterwards, however it ends."""
 
-    def __init__(self, links, latency_s=0.0, congestion=CONGESTION):
+    address_start = NETWORK_START
+
+    def __init__(self, links, latency_s=0.0, congestion=CONGESTION, shaping=Shaping()):
         """links: name of a host -> its Link. The order makes the addresses."""
         self.links = links
         self.latency_s = latency_s
         self.congestion = congestion
+        self.shaping = shaping
         self.names = list(links)
         self._made = []
 
@@ -111,7 +136,7 @@ class Network:
 
     def address(self, host):
         number = self.names.index(host) + 1
-        return f"{NETWORK_START}.{number // 250}.{number % 250 + 1}"
+        return f"{self.address_start}.{number // 250}.{number % 250 + 1}"
 
     def hardware_address(self, host):
         number = self.names.index(host) + 1
@@ -133,16 +158,20 @@ class Network:
             remove(namespace)
         self._made = []
 
+    def _add_namespace(self, host):
+        self._made.append(self.namespace(host))
+        run("ip", "netns", "add", self.namespace(host))
+
     def _make(self):
         switch = self.namespace(SWITCH)
         for host in [SWITCH, *self.names]:
-            self._made.append(self.namespace(host))
-            run("ip", "netns", "add", self.namespace(host))
+            self._add_namespace(host)
+        offload = f"gso_max_size {TRAIN_BYTES}" if self.shaping.trains else ""
         plan = ["link add br0 type bridge stp_state 0 mcast_snooping 0", "link set br0 up"]
         for host in self.names:
             port = self.port(host)
-            plan += [f"link add {port} gso_max_size {TRAIN_BYTES} type veth peer name eth0 "
-                     f"address {self.hardware_address(host)} gso_max_size {TRAIN_BYTES} netns {self.namespace(host)}",
+            plan += [f"link add {port} {offload} type veth peer name eth0 "
+                     f"address {self.hardware_address(host)} {offload} netns {self.namespace(host)}",
                      f"link set {port} master br0 up"]
         run("ip", "-n", switch, "-batch", "-", text="\n".join(plan))
         # A switch has no firewall.
@@ -156,19 +185,20 @@ class Network:
                      for other in self.names if other != host]
             run("ip", "-n", namespace, "-batch", "-",
                 text="\n".join([f"address add {self.address(host)}/16 dev eth0 noprefixroute", "link set lo up",
-                                "link set eth0 up", f"route add {NETWORK} dev eth0 congctl {self.congestion}", *known]))
+                                "link set eth0 up", f"route add {self.address_start}.0.0/16 dev eth0 congctl {self.congestion}", *known]))
             run("tc", "-n", namespace, "-batch", "-", text="\n".join(self._shape("eth0", self.links[host].up)))
-            self._set(namespace, {"ipv4/tcp_min_tso_segs": TRAIN_PACKETS})
+            if self.shaping.trains:
+                self._set(namespace, {"ipv4/tcp_min_tso_segs": TRAIN_PACKETS})
 
     def _shape(self, device, rate):
         """Half of the latency at either end of a cable: a path has two cables, one end of each on its way."""
-        burst = max(BURST_BYTES, int(rate * BURST_S))
+        burst = max(self.shaping.burst_bytes, int(rate * self.shaping.burst_s))
         bits = int(rate * 8)
         parent = "root"
         if self.latency_s > 0:
             yield f"qdisc add dev {device} root handle 1: netem delay {self.latency_s / 2 * 1e6:.0f}us limit 100000"
             parent = "parent 1:"
-        yield f"qdisc add dev {device} {parent} tbf rate {bits}bit burst {burst} latency {QUEUE_S * 1e3:.0f}ms"
+        yield f"qdisc add dev {device} {parent} tbf rate {bits}bit burst {burst} latency {self.shaping.queue_s * 1e3:.0f}ms"
 
     def _set(self, namespace, settings):
         """Settings of the kernel for this namespace; those that it does not have are passed over."""
@@ -193,9 +223,11 @@ class Network:
         run("ip", "-n", self.namespace(SWITCH), "link", "set", self.port(host), "up")
 
     def counters(self):
-        """host -> (bytes it sent, bytes it was sent), as its port of the switch saw them. From within the switch."""
+        """host -> (bytes it sent, bytes it was sent), as its port of the switch saw them."""
+        with inside(self.namespace(SWITCH)):
+            table = pathlib.Path("/proc/thread-self/net/dev").read_text()
         counted = {}
-        for line in pathlib.Path("/proc/thread-self/net/dev").read_text().splitlines()[2:]:
+        for line in table.splitlines()[2:]:
             name, _, rest = line.partition(":")
             fields = rest.split()
             counted[name.strip()] = (int(fields[0]), int(fields[8]))

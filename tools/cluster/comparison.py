@@ -1,0 +1,65 @@
+"""Runs contenders in turn, and prints their medians and ratios as a table or as JSON lines."""
+
+import json
+import pathlib
+import statistics
+import sys
+from collections.abc import Callable, Mapping, Sequence
+
+from lab import Failed
+
+THIS, OTHER = "this", "other"
+NAME_WIDTH = 20
+
+Figures = dict[str, float]  # always has "last_s"
+Trial = Callable[[pathlib.Path | None], Figures]  # takes the folder for its logs
+
+
+def medians(runs: Sequence[Figures]) -> Figures:
+    return {key: statistics.median(run[key] for run in runs) for key in runs[0]}
+
+
+def ratios(runs: Sequence[Figures], base: Sequence[Figures]) -> Figures:
+    """The median of the ratios within each round, which cancels slow changes of the machine's load."""
+    return {key: statistics.median(run[key] / other[key] for run, other in zip(runs, base))
+            for key in runs[0] if all(other.get(key) for other in base)}
+
+
+class Comparison:
+    def __init__(self, columns: Mapping[str, str], rounds: int, as_json: bool, logs: pathlib.Path | None) -> None:
+        """`columns` maps the keys of figures to their headings."""
+        self._columns, self._rounds, self._as_json, self._logs = columns, rounds, as_json, logs
+        self.failed = False
+
+    def run(self, row: str, description: str, trials: Mapping[str, Trial]) -> dict[str, list[Figures]]:
+        """Returns the runs by contender. A contender that fails once is reported and gets no figures."""
+        runs: dict[str, list[Figures]] = {name: [] for name in trials}
+        for number in range(self._rounds):
+            for name in list(runs)[::-1 if number % 2 else 1]:
+                try:
+                    runs[name].append(trials[name](self._logs / f"{row}-{name}-{number + 1}" if self._logs else None))
+                except Failed as problem:
+                    print(f"FAILED: {row}, {name}, round {number + 1}: {problem}", file=sys.stderr)
+                    self.failed = True
+                    del runs[name]
+        if self._as_json:
+            for name, each in runs.items():
+                relative = {"by_other": ratios(each, runs[OTHER])} if OTHER in runs and name != OTHER else {}
+                print(json.dumps({"row": row, "load": description, "contender": name, **medians(each), **relative, "runs": each}), flush=True)
+        elif runs:
+            self._print_table(f"{row}: {description}", runs)
+        return runs
+
+    def _print_table(self, title: str, runs: Mapping[str, Sequence[Figures]]) -> None:
+        columns = {key: heading for key, heading in self._columns.items() if any(key in each[0] for each in runs.values())}
+
+        def cells(figures: Figures) -> list[str]:
+            return [(f"{figures[key]:.2f}" if key in figures else "-").rjust(len(heading)) for key, heading in columns.items()]
+
+        print(title)
+        print("".ljust(NAME_WIDTH), *columns.values(), "last of each round, s", sep="  ")
+        for name, each in runs.items():
+            print(f"  {name}".ljust(NAME_WIDTH), *cells(medians(each)), " ".join(f"{run['last_s']:.2f}" for run in each), sep="  ")
+        if THIS in runs and OTHER in runs:
+            print(f"  {THIS} / {OTHER}".ljust(NAME_WIDTH), *cells(ratios(runs[THIS], runs[OTHER])), sep="  ")
+        print(flush=True)
