@@ -3,6 +3,7 @@
 set(topics
   address
   agent
+  busy_lab
   cluster
   completion
   content

@@ -1,0 +1,85 @@
+"""The busy lab: its loads, its statistics, and small runs with real agents."""
+
+import contextlib
+import io
+import json
+import pathlib
+import shlex
+import subprocess
+import sys
+import tempfile
+import unittest
+
+from harness import BINARY, DEADLINE
+
+TOOLS = pathlib.Path(__file__).resolve().parents[2] / "tools"
+sys.path += [str(TOOLS / "cluster"), str(TOOLS / "bench")]
+
+import busy_loads  # noqa: E402
+import comparison  # noqa: E402
+import run as bench  # noqa: E402
+from network import SKIPPED  # noqa: E402
+
+
+class Figures(unittest.TestCase):
+    def test_random_loads_are_valid_and_repeatable(self):
+        for seed in range(500):
+            load = busy_loads.random_load(seed)
+            load.validate()
+            self.assertEqual(load, busy_loads.load_of(f"random-{seed}"))
+            self.assertTrue(20 <= load.queue_ms <= 200)
+            self.assertAlmostEqual(sum(load.sizes()), load.size, delta=load.count)
+
+    def test_impossible_loads_are_refused(self):
+        for fields in ({"hosts": busy_loads.MAX_HOSTS + 1}, {"workload": "exchange", "hosts": 1}, {"sites": 9}, {"mib": 1, "contents": 1025}):
+            self.assertRaises(ValueError, busy_loads.Load(**fields).validate)
+
+    def test_contenders_swap_places_and_ratios_are_taken_within_rounds(self):
+        seconds = iter([1, 2, 3, 9, 4, 16])
+        with contextlib.redirect_stdout(io.StringIO()) as out:
+            comparison.Comparison({}, 3, True, None).run("row", "", dict.fromkeys(("this", "other"), lambda _: {"last_s": next(seconds)}))
+        this, other = map(json.loads, out.getvalue().splitlines())
+        self.assertEqual((this["last_s"], other["last_s"], this["by_other"]), (4, 3, {"last_s": 0.5}))
+
+    def test_a_benchmark_run_keeps_the_section_of_the_lab(self):
+        kept = bench.kept_sections(bench.PAGE.read_text())
+        self.assertIn("./dev lab busy", "".join(kept))
+        self.assertNotIn("## One pair", "".join(kept))
+        self.assertEqual(bench.kept_sections("\n".join(["# Head\n", *kept, "## Generated\n"])), kept)
+
+
+class Runs(unittest.TestCase):
+    def setUp(self):
+        self.folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+
+    def lab(self, *arguments, binary=BINARY):
+        command = [sys.executable, TOOLS / "cluster/busy.py", *arguments, "--binary", binary, "--folder", self.folder, "--json",
+                   "--rounds=1", "--hosts=2", "--contents=2", "--mib=0.5"]
+        process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        self.addCleanup(process.terminate)
+        out, err = process.communicate(timeout=DEADLINE)
+        if process.returncode == SKIPPED:
+            self.skipTest(err.strip())
+        self.assertEqual([*self.folder.glob("p2plab-*"), *pathlib.Path("/run/netns").glob(f"p2plab-{process.pid}-*")], [])
+        return process.returncode, list(map(json.loads, out.splitlines())), err
+
+    def test_bytes_are_counted_and_logs_are_kept(self):
+        for row, fewest_copies in (("many-20", 1), ("sites", 2)):  # sites cannot reach each other
+            with self.subTest(row):
+                code, lines, err = self.lab(row, "--keep-logs", self.folder)
+                self.assertEqual(code, 0, err)
+                self.assertGreaterEqual(lines[0]["seeder_copies"], fewest_copies)
+                self.assertGreaterEqual(lines[0]["received_copies"], 1)
+                self.assertTrue((self.folder / f"{row}-this-1/host-2.log").read_text())
+
+    def test_a_fetch_that_delivers_nothing_gets_no_figures(self):
+        broken = self.folder / "broken"
+        broken.write_text(f'#!/bin/sh\n[ "$1" = fetch ] || exec {shlex.quote(str(BINARY))} "$@"\n')
+        broken.chmod(0o755)
+        code, lines, err = self.lab("one", "--beside", BINARY, binary=broken)
+        self.assertEqual((code, [line["contender"] for line in lines]), (1, ["other"]), err)
+        self.assertIn("is missing or differs", err)
+
+
+if __name__ == "__main__":
+    unittest.main()
