@@ -1,7 +1,7 @@
 """Importing this package registers all steps. It also has the fixed steps that open and close each scenario."""
 
 from data import ITEMS
-from steps import access, disk, fetch, hostile, messages, mounts, names, outages, store, targets, web  # noqa: F401
+from steps import access, busy, disk, fetch, hostile, messages, mounts, names, outages, store, targets, web  # noqa: F401
 
 OPENING = [f"seed item={item}" for item in ITEMS]
 

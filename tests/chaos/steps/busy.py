@@ -1,0 +1,69 @@
+"""Many transfers at once, which compete for each agent's upload slots and request budget."""
+
+import collections
+import itertools
+import random
+import string
+import time
+
+from data import CHUNK, remove, write_tree
+from e2e import OK
+from host import HOSTS
+from plan import step
+from steps import outages
+from steps.fetch import check_target
+from verdict import DEADLINE, LIVENESS, require
+
+FAULTS = {"pause": outages.pause, "kill": outages.kill}
+
+Content = collections.namedtuple("Content", "seeder link tree")
+Fetch = collections.namedtuple("Fetch", "host content target process")
+
+
+def seed_new_content(seeder, folder, rng):
+    source = folder / "".join(rng.choices(string.ascii_lowercase, k=12))
+    tree = {"": rng.randbytes(rng.randint(100, rng.choice((1, 6, 12)) * CHUNK))}
+    write_tree(source, tree)
+    return Content(seeder, seeder.succeed("seed", source).out.decode().strip(), tree)
+
+
+def await_fetches(fetches, rule, may_fail=False):
+    deadline = time.monotonic() + DEADLINE
+    for host, content, target, process in fetches:
+        host.check_exit(process.finish(max(0, deadline - time.monotonic())))
+        check_target(host, process, target, [content.tree], "one of many links")
+        if may_fail and process.code > OK:
+            process = host.transfer("fetch", content.link, "-o", target, "--overwrite", must=host.tested)
+            check_target(host, process, target, [content.tree], "one of many links")
+        else:
+            host.world.model.required += host.tested
+            host.check(process.code == OK, LIVENESS, rule, process)
+
+
+@step(1.5, host=HOSTS, fault=tuple(FAULTS), count=("9", "24"), after=("0", "0.05", "0.2"))
+def fetch_many(world, host, fault, count, after):
+    """Each host seeds new contents and fetches all the others, while the agent of `host` fails and later recovers."""
+    hosts = world.hosts.values()
+    require(all(map(world.model.can_receive, hosts)) and world.model.keys_settled())
+    folder = world.new_path(world.folder)
+    rng = random.Random(folder.name)
+    contents = [seed_new_content(seeder, folder, rng) for seeder in itertools.islice(itertools.cycle(hosts), int(count))]
+    fetches = []
+    for content, fetcher in itertools.product(contents, hosts):
+        if fetcher is not content.seeder:
+            target = world.new_path(folder)
+            fetches.append(Fetch(fetcher, content, target, fetcher.start("fetch", content.link, "-o", target, "--patience", "0")))
+    try:
+        time.sleep(float(after))
+        FAULTS[fault](world, host.name)
+        world.model.note_step()
+        await_fetches([each for each in fetches if host not in (each.host, each.content.seeder)], "a failed peer blocks fetches from other peers")
+        outages.recover(world, host.name)
+        await_fetches([each for each in fetches if each.content.seeder is host], "a fetch does not finish once its seeder is back")
+        await_fetches([each for each in fetches if each.host is host], "a fetch hangs after its agent is back", may_fail=True)
+    finally:
+        for each in fetches:
+            each.process.finish(0)
+    for content, holder in itertools.product(contents, hosts):  # the model assumes that the disks have room
+        holder.run("rm", content.link)
+    remove(folder)
