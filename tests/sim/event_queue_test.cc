@@ -19,7 +19,7 @@ Time at(std::uint64_t ms) { return Time{} + milliseconds(ms); }
 TEST_CASE("events come in order of time") {
   EventQueue queue;
   CHECK(queue.empty());
-  for (std::uint32_t ms : {50, 10, 40, 20, 30}) queue.push(at(ms), EventKind::kHostTimer, ms);
+  for (std::uint32_t ms : {50, 10, 40, 20, 30}) queue.push(at(ms), EventKind::kSessionTimer, ms);
   CHECK(queue.size() == 5);
   for (std::uint32_t ms : {10, 20, 30, 40, 50}) {
     CHECK(queue.next_at() == at(ms));
@@ -31,8 +31,8 @@ TEST_CASE("events come in order of time") {
 TEST_CASE("events of one moment come in the order in which they were scheduled") {
   EventQueue queue;
   for (std::uint32_t i = 0; i < 1000; ++i) {
-    queue.push(at(7), EventKind::kHostTimer, i);
-    queue.push(at(3), EventKind::kHostTimer, i);
+    queue.push(at(7), EventKind::kSessionTimer, i);
+    queue.push(at(3), EventKind::kSessionTimer, i);
   }
   for (std::uint64_t ms : {3, 7}) {
     for (std::uint32_t i = 0; i < 1000; ++i) {
@@ -75,7 +75,7 @@ TEST_CASE("pushes and pops in any mixture keep the order of a sorted list") {
       auto delay = random.chance(0.5) ? kUsualMs : random.below(50);
       if (random.chance(0.05)) delay = random.below(4) * 7'000;
       const std::pair event(now + milliseconds(delay), number++);
-      queue.push(event.first, EventKind::kHostTimer, event.second);
+      queue.push(event.first, EventKind::kSessionTimer, event.second);
       sorted.insert(std::lower_bound(sorted.begin(), sorted.end(), event, std::greater<>{}), event);
     }
   }
@@ -87,7 +87,7 @@ TEST_CASE("what is far away comes in its order, with nothing usual and after a p
     for (std::uint32_t round = 0; round < 3; ++round) {
       const std::uint64_t start = round * 1'000'000;
       for (std::uint32_t ms : {90'000, 7, 600'000, 513, 90'000})
-        queue.push(at(start + ms), EventKind::kHostTimer, ms);
+        queue.push(at(start + ms), EventKind::kSessionTimer, ms);
       for (std::uint32_t ms : {7, 513, 90'000, 90'000, 600'000}) REQUIRE(queue.pop().a == ms);
       CHECK(queue.empty());
     }

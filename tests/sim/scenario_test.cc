@@ -342,7 +342,7 @@ TEST_CASE("every random scenario makes sense, and the same seed makes the same")
 
 // What a failure prints must lead to the same failure.
 TEST_CASE("the flags of a random scenario make the same run on the command line") {
-  for (std::uint64_t seed = 1; seed <= 12; ++seed) {
+  for (std::uint64_t seed = 1; seed <= 40; ++seed) {
     const Scenario scenario = random_scenario(seed);
     CAPTURE(seed, to_flags(scenario));
     World world(scenario);

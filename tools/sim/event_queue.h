@@ -28,13 +28,13 @@ enum class EventKind : std::uint8_t {
   kSendStopped,   // a: end that sends, b: chunk
   kUnreadable,    // a: end that sends, b: chunk
   kClosed,        // a: end whose other side has closed, or did not answer the dial
-  kHostTimer,     // a: host
+  kSessionTimer,  // a: session
   kDialArrived,   // a: end that was dialled
   kArrive,        // a: host
   kKill,          // a: host
   kRestart,       // a: host
   kLeave,         // a: host, c: its life
-  kOwnerUp,       // a: host, b: owner, c: the host's life: its connection is to come up
+  kOwnerUp,       // a: session, b: owner, c: the host's life: its connection is to come up
   kOwnerGone,     // a: owner connection; its host hears that it is gone
   kOwnerLost,     // a: owner connection; its owner does
   kToOwner,       // a: the slot of the message
@@ -42,7 +42,8 @@ enum class EventKind : std::uint8_t {
   kOwnerTimer,    // a: owner
   kTrackerDown,
   kTrackerUp,
-  kListed,  // a: its number in the scenario's list
+  kListed,      // a: its number in the scenario's list
+  kStartFetch,  // a: session
   kCount,
 };
 

@@ -88,7 +88,12 @@ void add_options(CLI::App& app, Options& options) {
     return [&s, parse](const std::string& text) { return parse(text, s); };
   };
   app.add_option("--peers", s.peers, "peers that fetch");
-  add_parsed(app, "--size", "of the content: 3GB, 64MiB", size(s.size_bytes));
+  add_parsed(app, "--size", "of all contents together: 3GB, 64MiB", size(s.size_bytes));
+  app.add_option("--contents", s.contents, "number of contents that each peer fetches at once");
+  add_parsed(app, "--sizes", "smallest and largest content, in place of --size: 1MB:1GB",
+             with(parse_sizes));
+  add_parsed(app, "--late", "size and start of one more content: 4MiB@3s", with(parse_late));
+  add_parsed(app, "--jitter", "maximum random delay of each fetch: 100ms", time(s.jitter));
   add_parsed(app, "--chunk", "chunk size; the product's rule by default", size(s.chunk_bytes));
   add_parsed(app, "--up", "uplink of a peer: 300MB/s, 25Mbit/s", rate(s.up));
   add_parsed(app, "--down", "downlink of a peer", rate(s.down));
@@ -130,6 +135,8 @@ void add_options(CLI::App& app, Options& options) {
   app.add_flag(
       "--origin", s.origin,
       "the seeder is an HTTP origin that sends at --seed-up: one peer reads it from there");
+  app.add_flag("--gather", s.gather, "no seeders: each peer seeds a content and fetches the others")
+      ->excludes("--origin", "--no-tracker");
   app.add_option("--seed", s.seed, "of all chance");
   app.add_flag("--json", options.json, "one JSON object instead of text");
   app.add_flag("--counts", options.counts, "also how many events of each kind there were");
@@ -156,13 +163,13 @@ void add_options(CLI::App& app, Options& options) {
 Duration limit_of(const Scenario& scenario) {
   double seconds = 50 * scenario.fluid_bound_seconds() + 600;
   if (scenario.slow > 0)
-    seconds += 10 * static_cast<double>(scenario.size_bytes) / scenario.slow_rate;
+    seconds += 10 * static_cast<double>(scenario.total_bytes()) / scenario.slow_rate;
   if (scenario.arrival == Scenario::Arrival::kPoisson)
     seconds += 10 * scenario.peers / scenario.arrive_rate;
   double last_event = 0;
   for (const ListedEvent& event : scenario.events)
     last_event = std::max(last_event, scenario.seconds_of(event.at));
-  return from_seconds(seconds + last_event) + scenario.arrive_over;
+  return from_seconds(seconds + last_event) + scenario.arrive_over + scenario.jitter;
 }
 
 double seconds_since(std::chrono::steady_clock::time_point start) {
@@ -247,6 +254,7 @@ int main_of(int argc, char** argv) {
   CLI11_PARSE(app, argc, argv);
   if (fresh) options.scenario.seed = std::random_device{}();
   if (options.scenario.origin) make_origin(options.scenario);
+  if (options.scenario.gather) make_gather(options.scenario);
   if (const Status status = check(options.scenario); !status) usage_error(status.error().message);
   return options.random_runs > 0 ? run_random(options) : run_one(options);
 }

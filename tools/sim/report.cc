@@ -45,6 +45,48 @@ nlohmann::ordered_json json_of(const Percentiles& times) {
   return {{"p50_s", times.p50}, {"p99_s", times.p99}, {"p999_s", times.p999}, {"max_s", times.max}};
 }
 
+// Fills in the figures that come from individual fetches. `first` is the earliest arrival.
+void report_contents(const World& world, Time first, Report& report) {
+  const Scenario& scenario = world.scenario();
+  const std::vector<HostReport> hosts = world.hosts();
+  std::vector<double> all;
+  double all_seeded = 0;
+  for (ContentIndex index = 0; index < scenario.content_count(); ++index) {
+    ContentReport& content = report.contents.emplace_back();
+    std::vector<double> times;
+    double seeded = 0;
+    for (HostIndex host = 0; host < hosts.size(); ++host) {
+      const SessionReport& session = world.session_report(host, index);
+      if (session.seeds) seeded += session.sent_bytes;
+      if (hosts[host].liar || session.completed == kNever) continue;
+      times.push_back(to_seconds(session.completed - session.started));
+      content.last_s = std::max(content.last_s, to_seconds(session.completed - first));
+    }
+    content.fetches = percentiles(times);
+    content.bound_s = scenario.content_bound_seconds(index);
+    content.seeder_copies = seeded / static_cast<double>(scenario.layout(index).total_bytes);
+    all.insert(all.end(), times.begin(), times.end());
+    all_seeded += seeded;
+  }
+  report.fetches = percentiles(all);
+  report.seeder_copies = all_seeded / static_cast<double>(scenario.total_bytes());
+}
+
+std::string contents_table(const Scenario& scenario, const Report& report) {
+  std::string text =
+      absl::StrFormat("%7s %10s %9s %9s %9s %9s %9s %7s\n", "content", "size", "chunk", "bound s",
+                      "median s", "longest s", "done at s", "copies");
+  for (ContentIndex i = 0; i < report.contents.size(); ++i) {
+    const ContentReport& content = report.contents[i];
+    const Layout layout = scenario.layout(i);
+    absl::StrAppendFormat(&text, "%7d %10s %9s %9.3f %9.3f %9.3f %9.3f %7.3f\n", i,
+                          format_bytes(layout.total_bytes), format_bytes(layout.chunk_bytes),
+                          content.bound_s, content.fetches.p50, content.fetches.max, content.last_s,
+                          content.seeder_copies);
+  }
+  return text;
+}
+
 }  // namespace
 
 Percentiles percentiles(std::vector<double> seconds) {
@@ -63,15 +105,11 @@ Report make_report(const World& world, double wall_seconds) {
   std::vector<double> all;
   std::vector<double> healthy, whole;
   Time first = kNever;
-  double seeders_sent = 0;
   double uplinks = 0;
-  const auto size = static_cast<double>(scenario.size_bytes);
+  const auto size = static_cast<double>(scenario.total_bytes());
   if (scenario.racks > 1) report.rack_last_s.resize(scenario.racks);
   for (const HostReport& host : world.hosts()) {
-    if (host.seeder) {
-      seeders_sent += host.sent_bytes;
-      continue;
-    }
+    if (host.seeder) continue;
     first = std::min(first, host.arrived);
     uplinks += host.slow ? scenario.slow_rate : scenario.up;
     report.completed += host.completed != kNever;
@@ -90,15 +128,19 @@ Report make_report(const World& world, double wall_seconds) {
   report.bound_chunks_s = scenario.chunks_bound_seconds();
   report.share = report.bound_chunks_s / report.all.max;
   report.share_fluid = report.bound_fluid_s / report.all.max;
-  report.seeder_copies = seeders_sent / size;
+  report_contents(world, first, report);
+  report.last_host_ratio = report.all.max / report.bound_fluid_s;
+  report.median_fetch_ratio = report.fetches.p50 / report.bound_fluid_s;
   report.duplicate_bytes = world.duplicate_bytes();
   if (scenario.racks > 1)
     report.cross_rack_copies = world.cross_rack_bytes() / size / scenario.racks;
   report.slice_s = to_seconds(world.sent_over_time().width());
   for (double bytes : world.sent_over_time().of_peers())
     report.uplink_use.push_back(bytes / report.slice_s / uplinks);
-  for (double bytes : world.sent_over_time().of_seeders())
-    report.seeder_use.push_back(bytes / report.slice_s / (scenario.seeders * scenario.seeder_up()));
+  if (scenario.seeders > 0)
+    for (double bytes : world.sent_over_time().of_seeders())
+      report.seeder_use.push_back(bytes / report.slice_s /
+                                  (scenario.seeders * scenario.seeder_up()));
   report.events = world.events();
   report.wall_s = wall_seconds;
   report.trace_hash = world.trace_hash();
@@ -125,6 +167,17 @@ std::string to_json(const Scenario& scenario, const Report& report) {
     json["cross_rack_copies"] = report.cross_rack_copies;
     json["rack_last_s"] = report.rack_last_s;
   }
+  json["last_host_ratio"] = report.last_host_ratio;
+  json["median_fetch_ratio"] = report.median_fetch_ratio;
+  json["fetches"] = json_of(report.fetches);
+  for (ContentIndex i = 0; i < report.contents.size(); ++i) {
+    const ContentReport& content = report.contents[i];
+    auto& entry = json["contents"].emplace_back(json_of(content.fetches));
+    entry["size_bytes"] = scenario.layout(i).total_bytes;
+    entry["bound_s"] = content.bound_s;
+    entry["last_s"] = content.last_s;
+    entry["seeder_copies"] = content.seeder_copies;
+  }
   json["events"] = report.events;
   json["wall_s"] = report.wall_s;
   json["slice_s"] = report.slice_s;
@@ -139,11 +192,17 @@ std::string to_text(const Scenario& scenario, const Report& report) {
     return absl::StrFormat("p50 %.3f s, p99 %.3f s, p99.9 %.3f s, last %.3f s", t.p50, t.p99,
                            t.p999, t.max);
   };
-  const Layout layout = scenario.layout();
-  std::string text = absl::StrFormat(
-      "%d peers, %d seeder%s, %s in %d chunks of %s\n", scenario.peers, scenario.seeders,
-      scenario.seeders == 1 ? "" : "s", format_bytes(layout.total_bytes), layout.chunk_count(),
-      format_bytes(layout.chunk_bytes));
+  std::string text =
+      absl::StrFormat("%d peers, %d seeder%s, %s in ", scenario.peers, scenario.seeders,
+                      scenario.seeders == 1 ? "" : "s", format_bytes(scenario.total_bytes()));
+  if (scenario.content_count() > 1) {
+    absl::StrAppend(&text, scenario.content_count(), " contents\n",
+                    contents_table(scenario, report));
+  } else {
+    const Layout layout = scenario.layout(0);
+    absl::StrAppend(&text, layout.chunk_count(), " chunks of ", format_bytes(layout.chunk_bytes),
+                    "\n");
+  }
   absl::StrAppend(&text, "completed    ", report.completed, " of ", scenario.peers, "\n",
                   "time         ", times(report.all), "\n");
   if (report.healthy.max != report.all.max)
@@ -157,6 +216,8 @@ std::string to_text(const Scenario& scenario, const Report& report) {
       absl::StrFormat("share        %.1f %% of the whole-chunk bound, %.1f %% of the fluid "
                       "bound\n",
                       report.share * 100, report.share_fluid * 100),
+      absl::StrFormat("times bound  last host %.3f, median fetch %.3f\n", report.last_host_ratio,
+                      report.median_fetch_ratio),
       absl::StrFormat("seeders      %.3f copies sent\n", report.seeder_copies), "duplicates   ",
       format_bytes(report.duplicate_bytes), "\n");
   if (scenario.racks > 1) {

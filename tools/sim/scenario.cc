@@ -1,7 +1,6 @@
 #include "tools/sim/scenario.h"
 
 #include <algorithm>
-#include <bit>
 #include <cmath>
 
 #include "absl/strings/numbers.h"
@@ -48,6 +47,28 @@ double six_digits(double value) {
 }
 double short_share(double share) { return std::round(share * 1000) / 1000; }
 Duration whole_us(double seconds) { return std::chrono::microseconds(std::llround(seconds * 1e6)); }
+
+// Turns a random scenario into one with several contents.
+void draw_contents(Scenario& s, Random& random) {
+  const auto size_up_to = [&](std::uint64_t chunks) {
+    return 1 + random.below(chunks * kMinChunkBytes);
+  };
+  s.peers = std::min(s.peers, 30u);
+  s.contents = 2 + static_cast<std::uint32_t>(random.below(11));
+  s.size_bytes = s.contents * size_up_to(20);
+  if (random.chance(0.5)) s.chunk_bytes = 0;
+  if (random.chance(0.5)) {
+    s.smallest_bytes = size_up_to(2);
+    s.largest_bytes = s.smallest_bytes + size_up_to(80);
+  }
+  if (s.peers > 1 && s.parts == 0 && random.chance(0.3)) make_gather(s);
+  const double bound = s.fluid_bound_seconds();
+  if (random.chance(0.5)) s.jitter = whole_us(bound * random.unit());
+  if (random.chance(0.3)) {
+    s.late_bytes = size_up_to(20);
+    s.late_after = whole_us(1.5 * bound * random.unit());
+  }
+}
 
 }  // namespace
 
@@ -140,16 +161,34 @@ Status parse_racks(const std::string& text, Scenario& scenario) {
   return {};
 }
 
+Status parse_sizes(const std::string& text, Scenario& scenario) {
+  const std::size_t colon = text.find(':');
+  if (colon == std::string::npos) return bad("two sizes", text, "1MB:1GB");
+  P2P_ASSIGN(scenario.smallest_bytes, parse_size(text.substr(0, colon)));
+  P2P_ASSIGN(scenario.largest_bytes, parse_size(text.substr(colon + 1)));
+  if (scenario.smallest_bytes == 0 || scenario.smallest_bytes > scenario.largest_bytes)
+    return bad("two ascending sizes above 0", text, "1MB:1GB");
+  return {};
+}
+
+Status parse_late(const std::string& text, Scenario& scenario) {
+  const std::size_t at = text.find('@');
+  if (at == std::string::npos) return bad("a size and a time", text, "4MiB@3s");
+  P2P_ASSIGN(scenario.late_bytes, parse_size(text.substr(0, at)));
+  P2P_ASSIGN(scenario.late_after, parse_duration(text.substr(at + 1)));
+  if (scenario.late_bytes == 0) return bad("a size above 0 and a time", text, "4MiB@3s");
+  return {};
+}
+
 Status check(const Scenario& scenario) {
   const auto fail = [](std::string text) { return Error{ErrorCode::kUsage, std::move(text)}; };
-  if (scenario.peers == 0 || scenario.seeders == 0)
+  if (scenario.peers == 0 || (scenario.seeders == 0 && !scenario.gather))
     return fail("there must be at least one peer and one seeder");
   if (scenario.peers + scenario.seeders > 1'000'000) return fail("at most 1,000,000 hosts");
   if (scenario.size_bytes == 0) return fail("the size must not be 0");
   if (scenario.chunk_bytes != 0 && !is_valid_chunk_size(scenario.chunk_bytes))
     return fail("the chunk size must be a power of two from 64KiB to 4MiB");
-  if (scenario.size_bytes > std::uint64_t{kMaxChunks} * scenario.layout().chunk_bytes)
-    return fail(absl::StrCat("more than ", kMaxChunks, " chunks"));
+  if (Status status = check_contents(scenario); !status) return status;
   if (!scenario.tracker && !scenario.direct)
     return fail("peers need a tracker or the seeders' addresses");
   if (scenario.has_tracker_down && !scenario.tracker) return fail("there is no tracker to be down");
@@ -167,10 +206,6 @@ Status check(const Scenario& scenario) {
   return check_events(scenario);
 }
 
-Layout Scenario::layout() const {
-  return {size_bytes, chunk_bytes != 0 ? chunk_bytes : pick_chunk_bytes(size_bytes)};
-}
-
 std::uint32_t Scenario::slow_peers() const {
   return static_cast<std::uint32_t>(std::lround(slow * peers));
 }
@@ -179,9 +214,9 @@ std::uint32_t Scenario::part_peers() const {
   return static_cast<std::uint32_t>(std::lround(parts * peers));
 }
 
-Bitfield Scenario::wanted_by(std::uint32_t peer) const {
+Bitfield Scenario::wanted_by(std::uint32_t peer, ContentIndex content) const {
   if (peer >= part_peers()) return {};
-  const ChunkIndex chunks = layout().chunk_count();
+  const ChunkIndex chunks = layout(content).chunk_count();
   const auto count = static_cast<ChunkIndex>(std::ceil(part_share * chunks));
   const auto first = static_cast<ChunkIndex>(std::llround(part_share * chunks * peer));
   Bitfield wanted(chunks);
@@ -189,36 +224,26 @@ Bitfield Scenario::wanted_by(std::uint32_t peer) const {
   return wanted;
 }
 
-double Scenario::fluid_bound_seconds() const {
-  const auto size = static_cast<double>(size_bytes);
-  const double seeder_ups = seeders * seeder_up();
-  const double slow_count = slow_peers();
-  const double ups = (peers - slow_count) * up + slow_count * slow_rate;
-  double slowest = down;
-  if (slow_count > 0) slowest = std::min(slowest, slow_rate);
-  const double part_count = part_peers();
-  const double copies = peers - part_count + part_count * part_share;
-  // What somebody wants at all, and the most that one peer does.
-  const double wanted = std::min(1.0, copies) * size;
-  const double largest = part_count < peers ? size : part_share * size;
-  return std::max({wanted / seeder_ups, largest / slowest, copies * size / (seeder_ups + ups)});
-}
-
-double Scenario::chunks_bound_seconds() const {
-  const double hops = std::bit_width(std::max(1u, peers / seeders)) - 1.0;
-  const double rate = std::min(up, down);
-  return fluid_bound_seconds() + hops * layout().chunk_bytes / rate;
-}
-
 double Scenario::seconds_of(const Moment& moment) const {
   return moment.is_share ? moment.value * fluid_bound_seconds() : moment.value;
 }
 
 std::string to_flags(const Scenario& s) {
-  std::string flags = absl::StrCat(
-      "--peers ", s.peers, " --size ", s.size_bytes, " --chunk ", s.layout().chunk_bytes, " --up ",
-      rate_text(s.up), " --down ", rate_text(s.down), " --seeders ", s.seeders, " --seed-up ",
-      rate_text(s.seeder_up()), " --latency ", time_text(s.latency), " --seed ", s.seed);
+  std::string flags = absl::StrCat("--peers ", s.peers);
+  if (s.largest_bytes > 0)
+    absl::StrAppend(&flags, " --sizes ", s.smallest_bytes, ":", s.largest_bytes);
+  else
+    absl::StrAppend(&flags, " --size ", s.size_bytes);
+  if (s.chunk_bytes != 0 || s.content_count() == 1)
+    absl::StrAppend(&flags, " --chunk ", s.layout(0).chunk_bytes);
+  if (s.contents > 1) absl::StrAppend(&flags, " --contents ", s.contents);
+  if (s.gather) absl::StrAppend(&flags, " --gather");
+  if (s.late_bytes > 0)
+    absl::StrAppend(&flags, " --late ", s.late_bytes, "@", time_text(s.late_after));
+  if (s.jitter > Duration::zero()) absl::StrAppend(&flags, " --jitter ", time_text(s.jitter));
+  absl::StrAppend(&flags, " --up ", rate_text(s.up), " --down ", rate_text(s.down), " --seeders ",
+                  s.seeders, " --seed-up ", rate_text(s.seeder_up()), " --latency ",
+                  time_text(s.latency), " --seed ", s.seed);
   if (s.queue > Duration::zero()) absl::StrAppend(&flags, " --queue ", time_text(s.queue));
   if (s.loss > 0) absl::StrAppend(&flags, " --loss ", s.loss);
   if (s.arrival == Scenario::Arrival::kPoisson)
@@ -250,11 +275,20 @@ std::string to_flags(const Scenario& s) {
 
 void make_origin(Scenario& scenario) {
   scenario.origin = true;
+  scenario.gather = false;
   scenario.parts = 0;
   scenario.seeders = 1;
   scenario.tracker = true;
   scenario.direct = false;
   scenario.linger = std::max<Duration>(scenario.linger, std::chrono::hours(1));
+}
+
+void make_gather(Scenario& scenario) {
+  scenario.gather = true;
+  if (scenario.contents == 1) scenario.contents = scenario.peers;
+  scenario.seeders = 0;
+  scenario.tracker = true;
+  scenario.direct = false;
 }
 
 Scenario random_scenario(std::uint64_t seed) {
@@ -305,6 +339,7 @@ Scenario random_scenario(std::uint64_t seed) {
     s.parts = short_share(parts.unit());
     s.part_share = short_share(0.01 + 0.9 * parts.unit());
   }
+  if (Random contents = random.fork("contents"); contents.chance(0.3)) draw_contents(s, contents);
   return s;
 }
 

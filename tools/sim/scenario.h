@@ -17,6 +17,11 @@
 
 namespace p2p::sim {
 
+using ContentIndex = std::uint32_t;
+
+// Limit on hosts times contents.
+inline constexpr std::uint64_t kMaxSessions = 1'000'000;
+
 // A moment of the run: "3s", or "50%" of the fluid bound.
 struct Moment {
   double value = 0;  // seconds, or a share of the bound
@@ -33,10 +38,10 @@ struct ListedEvent {
 };
 
 struct Scenario {
-  std::uint32_t peers = 100;  // without the seeders
-  std::uint64_t size_bytes = 1'000'000'000;
-  std::uint32_t chunk_bytes = 0;  // 0: the product's rule
-  double up = 125e6;              // bytes a second, of each peer
+  std::uint32_t peers = 100;                 // without the seeders
+  std::uint64_t size_bytes = 1'000'000'000;  // split evenly among the contents
+  std::uint32_t chunk_bytes = 0;             // 0: the product's rule
+  double up = 125e6;                         // bytes a second, of each peer
   double down = 125e6;
   std::uint32_t seeders = 1;
   double seed_up = 0;                               // 0: as `up`
@@ -46,6 +51,15 @@ struct Scenario {
   Duration queue{0};
   double loss =
       0;  // share of the messages that must be sent again: late by three latencies or more
+
+  std::uint32_t contents = 1;  // that every peer fetches when it arrives
+  // If set, these replace size_bytes: the sizes form a geometric series between them.
+  std::uint64_t smallest_bytes = 0, largest_bytes = 0;
+  // If set, every peer starts to fetch one more content late_after its arrival.
+  std::uint64_t late_bytes = 0;
+  Duration late_after{};
+  Duration jitter{};    // maximum random delay of each fetch
+  bool gather = false;  // there are no seeders: the peers seed the contents, round robin
 
   enum class Arrival { kSpread, kPoisson };
   Arrival arrival = Arrival::kSpread;
@@ -86,14 +100,25 @@ struct Scenario {
   std::size_t degree = peer::PeerBookConfig{}.degree;
   std::size_t max_neighbours = peer::PeerBookConfig{}.max_neighbours;
 
-  Layout layout() const;
+  // Includes the late content, which has the last index.
+  std::uint32_t content_count() const { return contents + (late_bytes > 0 ? 1 : 0); }
+  Layout layout(ContentIndex content) const;
+  std::uint64_t total_bytes() const;
+  // Counted from a peer's arrival, without jitter.
+  Duration start_of(ContentIndex content) const {
+    return content < contents ? Duration{} : late_after;
+  }
+  // Hosts are numbered from 0: peers first, then seeders.
+  bool seeds(std::uint32_t host, ContentIndex content) const {
+    return gather ? host == content % peers : host >= peers;
+  }
   double seeder_up() const { return seed_up > 0 ? seed_up : up; }
   // Of those that are not slow.
   std::uint32_t slow_peers() const;
   std::uint32_t part_peers() const;
   // What this peer wants, from 0; of size 0 where it wants everything. The first are those of
   // parts.
-  Bitfield wanted_by(std::uint32_t peer) const;
+  Bitfield wanted_by(std::uint32_t peer, ContentIndex content) const;
 
   // The least time in which fluid could be spread: the slowest of the seeders' uplinks for one
   // copy, a downlink for one, and all uplinks for all copies. Of what somebody wants.
@@ -101,6 +126,8 @@ struct Scenario {
   // The same where chunks are relayed whole: floor(log2 N) chunk times more (for equal links and
   // one seeder; several start more trees).
   double chunks_bound_seconds() const;
+  // The fluid bound of one content if it had the links to itself.
+  double content_bound_seconds(ContentIndex content) const;
   double seconds_of(const Moment& moment) const;
   // Which peer, from 0, that is; nothing where it is none.
   std::optional<std::uint32_t> fetcher_of(const ListedEvent& event) const;
@@ -118,6 +145,8 @@ Status parse_slow(const std::string& text, Scenario& scenario);          // "0.1
 Status parse_parts(const std::string& text, Scenario& scenario);         // "0.5:0.1"
 Status parse_tracker_down(const std::string& text, Scenario& scenario);  // "20%:80%"
 Status parse_racks(const std::string& text, Scenario& scenario);         // "4:1GB/s"
+Status parse_sizes(const std::string& text, Scenario& scenario);         // "1MB:1GB"
+Status parse_late(const std::string& text, Scenario& scenario);          // "4MiB@3s"
 // A list in TOML, as the lab's: [{ at = "50%", do = "kill", host = "fetcher-7" }].
 Status parse_events(const std::string& text, Scenario& scenario);
 std::string events_text(const Scenario& scenario);
@@ -126,6 +155,8 @@ std::string events_text(const Scenario& scenario);
 std::optional<std::string> take_events(std::string& toml);
 // Part of check(): are there such hosts?
 Status check_events(const Scenario& scenario);
+// Part of check(): the number and sizes of the contents.
+Status check_contents(const Scenario& scenario);
 
 // What no flag sees alone.
 Status check(const Scenario& scenario);
@@ -135,6 +166,10 @@ std::string to_flags(const Scenario& scenario);
 
 // The same scenario with an origin in place of its seeders.
 void make_origin(Scenario& scenario);
+
+// The same scenario without seeders. The peers find each other through the tracker, and seed one
+// content each unless the scenario already has several.
+void make_gather(Scenario& scenario);
 
 // Small, with faults, all from the seed.
 Scenario random_scenario(std::uint64_t seed);

@@ -28,7 +28,7 @@ class Tape {
   using Make = std::function<std::unique_ptr<peer::Swarm>()>;
   using Input = std::function<void(peer::Swarm&)>;
 
-  // To be given to a World, which records this host; of several lives the last.
+  // To be given to a World, which records this host's first content; of several lives the last.
   explicit Tape(std::uint32_t host) : host_(host) {}
 
   std::uint32_t host() const { return host_; }

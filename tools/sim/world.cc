@@ -12,8 +12,7 @@
 namespace p2p::sim {
 namespace {
 
-constexpr std::uint16_t kFirstPort = 7000;
-// So many hosts are not in the processor's cache together.
+// So many sessions are not in the processor's cache together.
 constexpr std::size_t kTooManyForCache = 200;
 // Slices of time in which it is counted what was sent.
 constexpr double kSlicesInBound = 100;
@@ -44,16 +43,12 @@ Manifest make_manifest(const Layout& layout, Random random) {
 
 World::World(const Scenario& scenario, Tape* tape)
     : scenario_(scenario),
-      layout_(scenario.layout()),
       random_(scenario.seed),
       loss_random_(random_.fork("loss")),
       events_(scenario.latency),
       sent_over_time_(
           from_seconds(std::max(scenario.fluid_bound_seconds() / kSlicesInBound, 1e-6))),
       tape_(tape) {
-  manifest_ = encode_manifest(make_manifest(layout_, random_.fork("manifest")));
-  content_ = content_id_of(manifest_);
-  swarm_id_.bytes[0] = 1;
   for (std::uint32_t rack = 0; scenario_.racks > 1 && rack < scenario_.racks; ++rack) {
     rack_up_.push_back(links_.add(scenario_.rack_rate));
     rack_down_.push_back(links_.add(scenario_.rack_rate));
@@ -75,14 +70,13 @@ World::World(const Scenario& scenario, Tape* tape)
     const double up = host.report.seeder ? scenario_.seeder_up() : scenario_.up;
     host.up = links_.add(slow ? scenario_.slow_rate : up);
     host.down = links_.add(slow ? scenario_.slow_rate : scenario_.down);
-    if (host.report.seeder) {
-      host.verified = Bitfield(layout_.chunk_count(), true);
-    } else if (!host.report.liar) {
-      ++unfinished_;
-    }
+    if (!host.report.seeder && !host.report.liar) ++unfinished_;
   }
+  sessions_.resize(std::size_t{count} * scenario_.content_count());
+  for (ContentIndex i = 0; i < scenario_.content_count(); ++i) add_content(i);
   start_owners();
-  for (HostIndex i = scenario_.peers; i < count && !scenario_.origin; ++i) start_host(i);
+  for (HostIndex i = 0; i < count && !scenario_.origin; ++i)
+    if (hosts_[i].seeds) start_host(i);
   Random arrivals = random_.fork("arrivals");
   double at = 0;
   // The seeders' announces are in place before anybody asks.
@@ -99,9 +93,39 @@ World::World(const Scenario& scenario, Tape* tape)
 
 World::~World() = default;
 
-void World::broken(HostIndex host, const std::string& what) const {
-  throw Broken(
-      absl::StrCat("at ", to_seconds(now_.time_since_epoch()), " s, host ", host, ": ", what));
+void World::add_content(ContentIndex index) {
+  Content content;
+  content.layout = scenario_.layout(index);
+  content.manifest = encode_manifest(
+      make_manifest(content.layout, random_.fork(absl::StrCat("manifest ", index))));
+  content.id = content_id_of(content.manifest);
+  for (std::size_t i = 0; i < sizeof(index); ++i)
+    content.swarm.bytes[i] = static_cast<std::uint8_t>((index + 1) >> (8 * i));
+  if (index > 0)
+    content.first_chunk = contents_.back().first_chunk + contents_.back().layout.chunk_count();
+  for (HostIndex host = 0; host < hosts_.size(); ++host) {
+    Session& session = sessions_[session_of(host, index)];
+    session.host = host;
+    session.content = index;
+    if (scenario_.seeds(host, index)) {
+      session.report.seeds = hosts_[host].seeds = true;
+      session.verified = Bitfield(content.layout.chunk_count(), true);
+    } else {
+      ++hosts_[host].unfinished;
+    }
+  }
+  contents_.push_back(std::move(content));
+}
+
+std::string World::name_of(SessionIndex index) const {
+  std::string name = absl::StrCat("host ", sessions_[index].host);
+  if (contents_.size() > 1) absl::StrAppend(&name, ", content ", sessions_[index].content);
+  return name;
+}
+
+void World::broken(SessionIndex session, const std::string& what) const {
+  throw Broken(absl::StrCat("at ", to_seconds(now_.time_since_epoch()), " s, ", name_of(session),
+                            ": ", what));
 }
 
 void World::run(Duration limit) {
@@ -109,7 +133,7 @@ void World::run(Duration limit) {
   while (unfinished_ > 0) {
     if (events_.empty()) throw Broken("nothing is left to happen, and not all are complete");
     const Event event = events_.pop();
-    if (hosts_.size() >= kTooManyForCache) fetch_ahead();
+    if (sessions_.size() >= kTooManyForCache) fetch_ahead();
     if (event.at > end_of_time_)
       throw Broken(absl::StrCat(unfinished_, " peers are not complete after ",
                                 format_duration(limit), "\n", describe_unfinished(2)));
@@ -120,8 +144,8 @@ void World::run(Duration limit) {
     dispatch(event);
     if (links_.dirty()) settle_flows();
   }
-  for (Host& host : hosts_)
-    if (host.core) collect(*host.core);
+  for (Session& session : sessions_)
+    if (session.core) collect(*session.core);
 }
 
 void World::dispatch(const Event& event) {
@@ -142,28 +166,29 @@ void World::dispatch(const Event& event) {
       return on_progress(event.a);
     case EventKind::kClosed:
       return on_closed(event.a);
-    case EventKind::kHostTimer:
-      return on_host_timer(event.a);
+    case EventKind::kSessionTimer:
+      return on_session_timer(event.a);
     case EventKind::kDialArrived:
       return on_dial_arrived(event.a);
     case EventKind::kSendStopped:
       if (!is_alive(event.a) || !ends_[event.a].open) return;
-      tell_swarm(ends_[event.a].host, &peer::Swarm::on_send_stopped, event.a + 1, event.b);
-      return drain(ends_[event.a].host);
+      tell_swarm(ends_[event.a].session, &peer::Swarm::on_send_stopped, event.a + 1, event.b);
+      return drain(ends_[event.a].session);
     case EventKind::kUnreadable:
       if (!is_alive(event.a)) return;
-      hosts_[ends_[event.a].host].verified.reset(event.b);
-      tell_swarm(ends_[event.a].host, &peer::Swarm::on_chunk_unreadable, event.a + 1, event.b);
-      return drain(ends_[event.a].host);
+      sessions_[ends_[event.a].session].verified.reset(event.b);
+      tell_swarm(ends_[event.a].session, &peer::Swarm::on_chunk_unreadable, event.a + 1, event.b);
+      return drain(ends_[event.a].session);
     case EventKind::kArrive:
-      hosts_[event.a].report.arrived = now_;
-      return start_host(event.a);
+      return on_arrive(event.a);
+    case EventKind::kStartFetch:
+      return start_fetch(event.a);
     case EventKind::kKill:
       return kill(event.a);
     case EventKind::kRestart:
       return restart(event.a);
     case EventKind::kLeave:
-      if (hosts_[event.a].core && hosts_[event.a].core->life == event.c) leave(event.a);
+      if (hosts_[event.a].process && hosts_[event.a].lives == event.c) leave(event.a);
       return;
     case EventKind::kOwnerUp:
       return on_owner_up(event.a, event.b, event.c);
@@ -188,38 +213,37 @@ void World::dispatch(const Event& event) {
   }
 }
 
-// --- hosts
+// --- sessions
 
-void World::start_host(HostIndex index) {
-  Host& host = hosts_[index];
-  P2P_CHECK(!host.core);
-  host.core = std::make_unique<Core>();
-  Core& core = *host.core;
-  core.life = ++host.lives;
+void World::start_session(SessionIndex index) {
+  Session& session = sessions_[index];
+  const Host& host = hosts_[session.host];
+  P2P_CHECK(host.process && !session.core);
+  session.core = std::make_unique<Core>();
+  Core& core = *session.core;
+  core.life = host.lives;
   Random random = random_.fork(absl::StrCat("host ", index, " life ", core.life));
-  for (std::uint8_t& byte : core.id.bytes) byte = static_cast<std::uint8_t>(random.next());
-  // A process that starts again listens on another port.
-  host.endpoint.port = static_cast<std::uint16_t>(kFirstPort + core.life % 10'000);
   peer::PeerBookConfig config;
-  config.self = core.id;
+  config.self = host.process->id;
   config.degree = scenario_.degree;
   config.max_neighbours = scenario_.max_neighbours;
-  config.zone = zone_of(index);
+  config.zone = zone_of(session.host);
   core.book = std::make_unique<peer::PeerBook>(config, random.fork("peer book"), now_);
   core.book->set_busy_test([this, &core](peer::ConnectionId connection) {
     return core.swarm && core.swarm->is_busy_with(connection, now_);
   });
   if (scenario_.origin) {
-    if (host.verified.size() == 0) host.verified = Bitfield(layout_.chunk_count());
+    if (session.verified.size() == 0)
+      session.verified = Bitfield(content_of(index).layout.chunk_count());
     start_turn(index);
   }
-  if (host.verified.size() > 0) {
-    start_swarm(index, host.verified);
+  if (session.verified.size() > 0) {
+    start_swarm(index, session.verified);
   } else {
-    core.manifest = std::make_unique<peer::ManifestFetch>(content_);
+    core.manifest = std::make_unique<peer::ManifestFetch>(content_of(index).id);
   }
   start_announcer(index);
-  if (scenario_.direct && !host.report.seeder) {
+  if (scenario_.direct && !session.report.seeds) {
     std::vector<Endpoint> seeders;
     for (HostIndex i = scenario_.peers; i < hosts_.size(); ++i)
       seeders.push_back(hosts_[i].endpoint);
@@ -229,13 +253,12 @@ void World::start_host(HostIndex index) {
   drain(index);
 }
 
-void World::start_swarm(HostIndex index, Bitfield have) {
-  Host& host = hosts_[index];
-  Core& core = *host.core;
+void World::start_swarm(SessionIndex index, Bitfield have) {
+  Session& session = sessions_[index];
+  Core& core = *session.core;
   Random random = random_.fork(absl::StrCat("swarm ", index, " life ", core.life));
-  const auto make = [config = scenario_.schedule, layout = layout_, have = std::move(have), random,
-                     now = now_,
-                     wanted = host.report.seeder ? Bitfield() : scenario_.wanted_by(index)] {
+  const auto make = [config = scenario_.schedule, layout = content_of(index).layout,
+                     have = std::move(have), random, now = now_, wanted = wanted_by(index)] {
     return std::make_unique<peer::Swarm>(config, layout, have, random, now,
                                          std::vector<PartialChunk>(), wanted);
   };
@@ -249,10 +272,10 @@ void World::start_swarm(HostIndex index, Bitfield have) {
     if (ends_[end].joined) enter_swarm(end);
 }
 
-void World::drain(HostIndex index) {
-  Host& host = hosts_[index];
-  if (!host.core) return;
-  Core& core = *host.core;
+void World::drain(SessionIndex index) {
+  Session& session = sessions_[index];
+  if (!session.core) return;
+  Core& core = *session.core;
   bool again = true;
   while (again) {
     again = false;
@@ -263,7 +286,8 @@ void World::drain(HostIndex index) {
           act(index, *action);
           continue;
         }
-        for (peer::SwarmAction& instead : tamper_(index, std::move(*action))) act(index, instead);
+        for (peer::SwarmAction& instead : tamper_(session.host, std::move(*action)))
+          act(index, instead);
       }
       if (core.turn) again |= drain_turn(index);
     } else if (core.manifest) {
@@ -294,13 +318,13 @@ void World::drain(HostIndex index) {
   if (core.turn) wake = std::min({wake, core.turn->next_timeout(), core.next_look});
   if (wake >= core.wake_at) return;
   core.wake_at = std::max(wake, now_);
-  events_.push(core.wake_at, EventKind::kHostTimer, index);
+  events_.push(core.wake_at, EventKind::kSessionTimer, index);
 }
 
-void World::on_host_timer(HostIndex index) {
-  Host& host = hosts_[index];
-  if (!host.core || host.core->wake_at != now_) return;  // of an earlier life, or moved
-  Core& core = *host.core;
+void World::on_session_timer(SessionIndex index) {
+  Session& session = sessions_[index];
+  if (!session.core || session.core->wake_at != now_) return;  // of an earlier life, or moved
+  Core& core = *session.core;
   core.wake_at = kNever;
   if (core.book->next_timeout() <= now_) {
     core.book->on_timeout(now_);
@@ -316,9 +340,9 @@ void World::on_host_timer(HostIndex index) {
   drain(index);
 }
 
-bool World::drain_book(HostIndex index) {
+bool World::drain_book(SessionIndex index) {
   bool any = false;
-  while (auto action = hosts_[index].core->book->poll_action()) {
+  while (auto action = sessions_[index].core->book->poll_action()) {
     any = true;
     if (auto* call = std::get_if<peer::Dial>(&*action)) {
       dial(index, call->endpoint);
@@ -333,9 +357,9 @@ bool World::drain_book(HostIndex index) {
   return any;
 }
 
-bool World::drain_manifest(HostIndex index) {
+bool World::drain_manifest(SessionIndex index) {
   bool any = false;
-  Core& core = *hosts_[index].core;
+  Core& core = *sessions_[index].core;
   while (core.manifest) {
     auto action = core.manifest->poll_action();
     if (!action) break;
@@ -345,17 +369,17 @@ bool World::drain_manifest(HostIndex index) {
     } else if (auto* disconnect = std::get_if<peer::Disconnect>(&*action)) {
       broken(index, absl::StrCat("a manifest was refused: ", disconnect->bye.text));
     } else {
-      if (std::get<peer::ManifestDone>(*action).encoded != manifest_)
+      if (std::get<peer::ManifestDone>(*action).encoded != content_of(index).manifest)
         broken(index, "another manifest than the seeder's");
-      hosts_[index].verified = Bitfield(layout_.chunk_count());
-      start_swarm(index, hosts_[index].verified);
+      sessions_[index].verified = Bitfield(content_of(index).layout.chunk_count());
+      start_swarm(index, sessions_[index].verified);
     }
   }
   return any;
 }
 
-void World::act(HostIndex index, peer::SwarmAction& action) {
-  Host& host = hosts_[index];
+void World::act(SessionIndex index, peer::SwarmAction& action) {
+  Session& session = sessions_[index];
   note(static_cast<std::uint64_t>(now_.time_since_epoch().count()));
   note((std::uint64_t{index} << 8) + action.index());
   const auto note_chunk = [this](const auto& of) { note(of.connection << 32 | of.chunk); };
@@ -382,13 +406,13 @@ void World::act(HostIndex index, peer::SwarmAction& action) {
   } else if (auto* disconnect = std::get_if<peer::Disconnect>(&action)) {
     const auto end = static_cast<EndIndex>(disconnect->connection - 1);
     note(end);
-    const Host& other = hosts_[ends_[end ^ 1].host];
+    const Session& other = sessions_[ends_[end ^ 1].session];
     if (disconnect->bye.reason == peer::ByeReason::kViolation)
-      broken(index, absl::StrCat("it says that host ", ends_[end ^ 1].host,
+      broken(index, absl::StrCat("it says that host ", other.host,
                                  " broke the protocol: ", disconnect->bye.text));
     if (disconnect->ban) {
-      if (!other.report.liar) broken(index, "it bans an honest peer");
-      if (other.core) host.core->book->ban(other.core->id);
+      if (!lies_at(end ^ 1)) broken(index, "it bans an honest peer");
+      if (other.core) session.core->book->ban(id_at(end ^ 1));
     }
     say_bye(end, std::move(disconnect->bye));
   } else if (std::holds_alternative<peer::Completed>(action)) {
@@ -396,58 +420,45 @@ void World::act(HostIndex index, peer::SwarmAction& action) {
   }
 }
 
-bool World::has_all_it_wants(HostIndex index) const {
-  const Bitfield& verified = hosts_[index].verified;
-  const Bitfield wanted = hosts_[index].report.seeder ? Bitfield() : scenario_.wanted_by(index);
+Bitfield World::wanted_by(SessionIndex index) const {
+  return scenario_.wanted_by(sessions_[index].host, sessions_[index].content);
+}
+
+bool World::has_all_it_wants(SessionIndex index) const {
+  const Bitfield& verified = sessions_[index].verified;
+  const Bitfield wanted = wanted_by(index);
   if (wanted.size() == 0) return verified.size() > 0 && verified.all();
   if (verified.size() == 0) return false;
   return !wanted.has_any_not_in(verified);
 }
 
-void World::completed(HostIndex index) {
-  Host& host = hosts_[index];
+void World::completed(SessionIndex index) {
+  Session& session = sessions_[index];
   if (!has_all_it_wants(index)) broken(index, "it says that it is complete, and is not");
-  if (host.report.completed != kNever) return;
-  host.report.completed = now_;
-  if (trace_file_ != nullptr)
-    std::fprintf(trace_file_, "done %.9f %u\n", to_seconds(now_.time_since_epoch()), index);
-  if (!host.report.liar) --unfinished_;
-  host.core->book->set_complete(now_);
-  if (host.core->turn) host.core->turn->on_complete(now_);
-  host.core->book_dirty = true;
-  announcer_of(*host.core).set_progress(tracker::kFullPermille, true, now_);
-  const Duration stays =
-      host.core->swarm->has_incomplete_neighbour() ? scenario_.linger : Duration{};
-  events_.push(now_ + stays, EventKind::kLeave, index, 0, host.core->life);
-}
-
-// The process ends as it should.
-void World::leave(HostIndex index) {
-  Core& core = *hosts_[index].core;
-  announcer_of(core).stop(now_);
-  drain(index);
-  const std::vector<EndIndex> ends = core.ends;
-  for (EndIndex end : ends) say_bye(end, {peer::ByeReason::kStopping, ""});
-  for (std::uint32_t connection : core.owner_connections)
-    if (connection != 0) drop_owner_connection(connection);
-  collect(core);
-  end_reading(index);
-  hosts_[index].core.reset();
+  if (session.report.completed != kNever) return;
+  session.report.completed = now_;
+  session.core->book->set_complete(now_);
+  if (session.core->turn) session.core->turn->on_complete(now_);
+  session.core->book_dirty = true;
+  announcer_of(*session.core).set_progress(tracker::kFullPermille, true, now_);
+  if (--hosts_[session.host].unfinished == 0) on_host_complete(session.host);
 }
 
 std::string World::describe_unfinished(std::size_t most) const {
   std::string text;
-  for (HostIndex i = 0; i < scenario_.peers && most > 0; ++i) {
-    const Host& host = hosts_[i];
-    if (host.report.completed != kNever || host.report.liar) continue;
+  for (SessionIndex i = 0; i < sessions_.size() && most > 0; ++i) {
+    const Session& session = sessions_[i];
+    const HostReport& host = hosts_[session.host].report;
+    if (session.report.seeds || session.report.completed != kNever || host.liar) continue;
     --most;
-    absl::StrAppend(&text, "host ", i, host.report.slow ? " (slow)" : "", " has ",
-                    host.verified.count(), " of ", layout_.chunk_count(), " chunks");
-    if (!host.core) {
+    absl::StrAppend(&text, name_of(i), host.slow ? " (slow)" : "", " has ",
+                    session.verified.count(), " of ", content_of(i).layout.chunk_count(),
+                    " chunks");
+    if (!session.core) {
       absl::StrAppend(&text, " and does not run\n");
       continue;
     }
-    const Core& core = *host.core;
+    const Core& core = *session.core;
     absl::StrAppend(&text, "; dials ", core.book->dialing(),
                     core.hunger == peer::Hunger::kFed      ? ""
                     : core.hunger == peer::Hunger::kHungry ? "; hungry"
@@ -455,10 +466,10 @@ std::string World::describe_unfinished(std::size_t most) const {
                     core.book->has_candidates() ? "" : "; knows nobody else", "\n");
     for (EndIndex end : core.ends) {
       const End& theirs = ends_[end ^ 1];
-      absl::StrAppend(&text, "  ", ends_[end].joined ? "neighbour " : "dialled ", theirs.host,
-                      hosts_[theirs.host].report.slow ? " (slow)" : "", " has ",
-                      hosts_[theirs.host].verified.count(), ", sends ", theirs.queue.size(),
-                      " chunks at ", format_rate(theirs.rate), ", is sent ",
+      absl::StrAppend(&text, "  ", ends_[end].joined ? "neighbour " : "dialled ",
+                      session_at(end ^ 1).host, host_at(end ^ 1).report.slow ? " (slow)" : "",
+                      " has ", sessions_[theirs.session].verified.count(), ", sends ",
+                      theirs.queue.size(), " chunks at ", format_rate(theirs.rate), ", is sent ",
                       ends_[end].queue.size(), ", asked for ", ends_[end].expected.size(), "\n");
     }
   }

@@ -2,6 +2,9 @@
 // seeders and the tracker an owner each) over simulated links, in virtual time. Everything follows
 // from the scenario and its seed.
 //
+// A host runs one session for each content. Sessions have their own cores and connections, and
+// share the host's process, links and disk. world_hosts.cc starts and stops hosts.
+//
 // What stands for the product's shell is in world_sessions.cc (connections and messages),
 // world_owners.cc (discovery), world_data.cc (chunks on links and disks) and world_origin.cc (what
 // is read from an origin); world_faults.cc kills,
@@ -51,7 +54,8 @@
 namespace p2p::sim {
 
 using HostIndex = std::uint32_t;
-using EndIndex = std::uint32_t;  // one side of a connection; the other side is the index ^ 1
+using SessionIndex = std::uint32_t;  // one content on one host; see World::session_of()
+using EndIndex = std::uint32_t;      // one side of a connection; the other side is the index ^ 1
 using ChunkList = absl::InlinedVector<ChunkIndex, 4>;
 
 // An invariant does not hold. The text says which, where and when.
@@ -66,8 +70,14 @@ struct HostReport {
   bool killed = false;  // or named by an event that the scenario lists
   std::uint32_t rack = 0;
   Time arrived = kNever;
-  Time completed = kNever;
+  Time completed = kNever;  // its last fetch
+};
+
+struct SessionReport {
+  bool seeds = false;     // the host has the content from the start
   double sent_bytes = 0;  // of chunks, whole or not
+  Time started = kNever;  // when the fetch was requested
+  Time completed = kNever;
 };
 
 class World {
@@ -90,6 +100,9 @@ class World {
 
   const Scenario& scenario() const { return scenario_; }
   std::vector<HostReport> hosts() const;
+  const SessionReport& session_report(HostIndex host, ContentIndex content) const {
+    return sessions_[session_of(host, content)].report;
+  }
   Time now() const { return now_; }
   std::uint64_t trace_hash() const { return trace_hash_; }
   std::uint64_t events() const { return events_done_; }
@@ -102,9 +115,11 @@ class World {
   const SentOverTime& sent_over_time() const { return sent_over_time_; }
 
  private:
-  // What nearly every event needs stands first, in Core, Host and End.
+  static constexpr std::uint16_t kFirstPort = 7000;
 
-  // What a host loses when it is killed.
+  // What nearly every event needs stands first, in Core, Session and End.
+
+  // The state of a session that is lost when its host is killed.
   struct alignas(kCacheLineBytes) Core {
     std::unique_ptr<peer::Swarm> swarm;             // from when the manifest is here
     std::unique_ptr<peer::ManifestFetch> manifest;  // until then
@@ -123,25 +138,43 @@ class World {
     Time next_look = kNever;                       // for chunks that are nowhere
     std::vector<EndIndex> ends;                    // open ones
     std::vector<std::uint32_t> owner_connections;  // of the announcer, by owner; 0: none
+  };
+  struct alignas(kCacheLineBytes) Session {
+    std::unique_ptr<Core> core;  // while it runs
+    HostIndex host = 0;
+    ContentIndex content = 0;
+    Bitfield verified;  // what is on its disk; empty until it has the manifest
+    SessionReport report;
+  };
+  // The state that a running host's sessions share. It outlives their cores.
+  struct Process {
     PeerId id;
   };
   struct alignas(kCacheLineBytes) Host {
-    std::unique_ptr<Core> core;  // while it is alive
-    Bitfield verified;           // what is on its disk; empty until it has the manifest
+    std::unique_ptr<Process> process;  // while it is alive
     std::uint32_t rack = 0;
     LinkId up, down;
     std::uint32_t lives = 0;
     HostReport report;
+    std::uint32_t unfinished = 0;  // fetches, including those that start later
+    bool seeds = false;            // at least one content, so it never leaves
     bool loses_chunks = false;
     Time disk_free_at{};
     Endpoint endpoint;  // of this life
+  };
+  struct Content {
+    Layout layout;
+    Bytes manifest;
+    ContentId id;
+    SwarmId swarm;
+    std::uint64_t first_chunk = 0;  // traces number the chunks of all contents consecutively
   };
   struct Send {
     ChunkIndex chunk;
     std::uint32_t length;
   };
   struct alignas(kCacheLineBytes) End {
-    HostIndex host;
+    SessionIndex session;
     std::uint32_t life = 0;
     bool open = false;
     bool joined = false;
@@ -175,7 +208,7 @@ class World {
   };
   // Between a host's announcer and an owner.
   struct OwnerConnection {
-    HostIndex host;
+    SessionIndex session;
     std::uint32_t life;
     std::uint32_t owner;
     bool open = true;
@@ -183,34 +216,56 @@ class World {
 
   // world.cc
   void dispatch(const Event& event);
-  void start_host(HostIndex index);
-  void start_swarm(HostIndex index, Bitfield have);
-  void drain(HostIndex index);
-  bool drain_book(HostIndex index);
-  bool drain_manifest(HostIndex index);
-  void on_host_timer(HostIndex index);
-  void act(HostIndex index, peer::SwarmAction& action);
-  void completed(HostIndex index);
-  bool has_all_it_wants(HostIndex index) const;
-  void leave(HostIndex index);
+  void add_content(ContentIndex index);
+  void start_session(SessionIndex index);
+  void start_swarm(SessionIndex index, Bitfield have);
+  void drain(SessionIndex index);
+  bool drain_book(SessionIndex index);
+  bool drain_manifest(SessionIndex index);
+  void on_session_timer(SessionIndex index);
+  void act(SessionIndex index, peer::SwarmAction& action);
+  void completed(SessionIndex index);
+  bool has_all_it_wants(SessionIndex index) const;
   void note(std::uint64_t value) {
     trace_hash_ = (trace_hash_ ^ value) * 0x100000001b3u;
     trace_hash_ ^= trace_hash_ >> 29;
   }
-  [[noreturn]] void broken(HostIndex host, const std::string& what) const;
+  [[noreturn]] void broken(SessionIndex session, const std::string& what) const;
   bool is_alive(EndIndex end) const {
-    const Host& host = hosts_[ends_[end].host];
-    return host.core && host.core->life == ends_[end].life;
+    const Session& session = sessions_[ends_[end].session];
+    return session.core && session.core->life == ends_[end].life;
   }
 
-  Tape* tape_of(HostIndex index) const {
+  SessionIndex session_of(HostIndex host, ContentIndex content) const {
+    return content * static_cast<SessionIndex>(hosts_.size()) + host;
+  }
+  const Session& session_at(EndIndex end) const { return sessions_[ends_[end].session]; }
+  const Host& host_at(EndIndex end) const { return hosts_[session_at(end).host]; }
+  const Content& content_of(SessionIndex index) const {
+    return contents_[sessions_[index].content];
+  }
+  // Zero while the host is down.
+  PeerId id_at(EndIndex end) const {
+    return host_at(end).process ? host_at(end).process->id : PeerId{};
+  }
+  // Faults spare a seeded content, since it may be the only copy.
+  bool lies_at(EndIndex end) const {
+    return host_at(end).report.liar && !session_at(end).report.seeds;
+  }
+  bool loses_chunks_at(EndIndex end) const {
+    return host_at(end).loses_chunks && !session_at(end).report.seeds;
+  }
+  Bitfield wanted_by(SessionIndex index) const;
+  std::string name_of(SessionIndex index) const;
+
+  Tape* tape_of(SessionIndex index) const {
     return tape_ != nullptr && tape_->host() == index ? tape_ : nullptr;
   }
   // Every input of a host's swarm comes in here.
   template <typename... Parameters, typename... Arguments>
-  void tell_swarm(HostIndex index, void (peer::Swarm::*input)(Parameters...),
+  void tell_swarm(SessionIndex index, void (peer::Swarm::*input)(Parameters...),
                   const Arguments&... arguments) {
-    (*hosts_[index].core->swarm.*input)(arguments..., now_);
+    (*sessions_[index].core->swarm.*input)(arguments..., now_);
     if (Tape* tape = tape_of(index))
       tape->add([=, now = now_](peer::Swarm& swarm) { (swarm.*input)(arguments..., now); });
   }
@@ -221,13 +276,22 @@ class World {
     return *core.announcer;
   }
 
+  // world_hosts.cc
+  void on_arrive(HostIndex index);
+  void start_fetch(SessionIndex index);
+  void start_host(HostIndex index);
+  void on_host_complete(HostIndex index);
+  void leave(HostIndex index);
+  void end_process(HostIndex index);
+  std::vector<SessionIndex> running_sessions(HostIndex index) const;
+
   // world_fetch.cc
   void fetch_ahead() const;
   const peer::Swarm* swarm_of(EndIndex end) const;
   ChunkIndex chunk_of(const Event& event) const;
 
   // world_sessions.cc
-  void dial(HostIndex index, const Endpoint& endpoint);
+  void dial(SessionIndex index, const Endpoint& endpoint);
   void on_dial_arrived(EndIndex end);
   void send(EndIndex from, peer::Message&& message);
   void on_message(EndIndex end, peer::Message& message);
@@ -240,18 +304,18 @@ class World {
   void close_end(EndIndex end);
   void on_closed(EndIndex end);
   void check_sent(EndIndex end, const peer::Message& message);
-  bool has(HostIndex host, ChunkIndex chunk) const {
-    const Bitfield& verified = hosts_[host].verified;
+  bool has(SessionIndex session, ChunkIndex chunk) const {
+    const Bitfield& verified = sessions_[session].verified;
     return chunk < verified.size() && verified.test(chunk);
   }
   Time arrival(EndIndex to);
 
   // world_owners.cc
   void start_owners();
-  void start_announcer(HostIndex index);
-  bool drain_announcer(HostIndex index);
+  void start_announcer(SessionIndex index);
+  bool drain_announcer(SessionIndex index);
   void drain_owner(std::uint32_t owner);
-  void on_owner_up(HostIndex host, std::uint32_t owner, std::uint32_t life);
+  void on_owner_up(SessionIndex session, std::uint32_t owner, std::uint32_t life);
   void on_owner_gone(std::uint32_t connection);
   void on_owner_lost(std::uint32_t connection);
   void on_to_owner(const OwnerInFlight& message);
@@ -288,16 +352,16 @@ class World {
   void note_asked(EndIndex end, const peer::Message& message);
   void note_answer(EndIndex end, const peer::Message& message);
   void forget_asked(EndIndex end);
-  void check_window(HostIndex host) const;
+  void check_window(SessionIndex session) const;
 
   // world_origin.cc
-  void start_turn(HostIndex index);
-  bool drain_turn(HostIndex index);
-  void look_for_missing(HostIndex index);
-  void read_on(HostIndex index);
-  void end_reading(HostIndex index);
+  void start_turn(SessionIndex index);
+  bool drain_turn(SessionIndex index);
+  void look_for_missing(SessionIndex index);
+  void read_on(SessionIndex index);
+  void end_reading(SessionIndex index);
   bool is_of_origin(EndIndex end) const {
-    return scenario_.origin && ends_[end].host >= scenario_.peers;
+    return scenario_.origin && session_at(end).host >= scenario_.peers;
   }
   void on_read(EndIndex to, ChunkIndex chunk);
 
@@ -307,11 +371,11 @@ class World {
   void on_listed(const ListedEvent& event);
   void kill(HostIndex index);
   void restart(HostIndex index);
-  void check_cap(HostIndex host, const char* what, std::size_t size, std::size_t cap) const;
+  void check_cap(SessionIndex session, const char* what, std::size_t size, std::size_t cap) const;
   void collect(Core& core);
 
   Scenario scenario_;
-  Layout layout_;
+  std::vector<Content> contents_;
   Random random_;
   Random loss_random_;
   Time now_{};
@@ -319,14 +383,11 @@ class World {
   EventQueue events_;
   Links links_;
   std::vector<LinkId> rack_up_, rack_down_;
-  std::vector<Host> hosts_;  // peers first, then seeders
+  std::vector<Host> hosts_;        // peers first, then seeders
+  std::vector<Session> sessions_;  // after hosts_: cores are destroyed before their process
   Blocks<End> ends_;
   Slots<peer::Message> in_flight_;
   Slots<OwnerInFlight> owner_in_flight_;
-
-  Bytes manifest_;
-  ContentId content_;
-  SwarmId swarm_id_;
 
   std::vector<OwnerNode> owners_;
   std::uint32_t tracker_lives_ = 0;

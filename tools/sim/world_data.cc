@@ -1,5 +1,6 @@
 // Chunks on the links, and what hosts do with them.
 #include <algorithm>
+#include <cinttypes>
 #include <cmath>
 #include <utility>
 
@@ -35,12 +36,12 @@ bool erase(ChunkList& list, ChunkIndex chunk) {
 void World::begin_send(EndIndex index, ChunkIndex chunk) {
   End& end = ends_[index];
   if (!end.open) return;
-  if (hosts_[end.host].loses_chunks && loss_random_.chance(kLostReads)) {
+  if (loses_chunks_at(index) && loss_random_.chance(kLostReads)) {
     events_.push(now_, EventKind::kUnreadable, index, chunk);
     return;
   }
-  end.queue.push_back({chunk, layout_.length_of(chunk)});
-  check_cap(end.host, "sends on a connection", end.queue.size(), peer::kMaxQueuedRequests);
+  end.queue.push_back({chunk, content_of(end.session).layout.length_of(chunk)});
+  check_cap(end.session, "sends on a connection", end.queue.size(), peer::kMaxQueuedRequests);
   if (end.queue.size() == 1) start_flow(index);
 }
 
@@ -56,8 +57,8 @@ void World::start_flow(EndIndex index) {
     events_.push(arrival(index ^ 1), EventKind::kData, index ^ 1, send.chunk, end.told);
   if (links_.flows(index)) return schedule_end(index);
   end.rate = 0;
-  const Host& from = hosts_[end.host];
-  const Host& to = hosts_[ends_[index ^ 1].host];
+  const Host& from = host_at(index);
+  const Host& to = host_at(index ^ 1);
   if (from.rack == to.rack) {
     links_.start(index, std::array{from.up, to.down});
   } else {
@@ -87,11 +88,11 @@ void World::advance(EndIndex index) {
   End& end = ends_[index];
   const double bytes = std::min(end.rate * to_seconds(now_ - end.updated), end.left);
   end.left -= bytes;
-  HostReport& report = hosts_[end.host].report;
-  report.sent_bytes += bytes;
-  sent_over_time_.add(report.seeder, bytes, end.updated, now_);
+  Session& session = sessions_[end.session];
+  session.report.sent_bytes += bytes;
+  sent_over_time_.add(session.host >= scenario_.peers, bytes, end.updated, now_);
   end.updated = now_;
-  if (scenario_.racks > 1 && hosts_[end.host].rack != hosts_[ends_[index ^ 1].host].rack)
+  if (scenario_.racks > 1 && host_at(index).rack != host_at(index ^ 1).rack)
     cross_rack_bytes_ += bytes;
 }
 
@@ -113,10 +114,10 @@ void World::schedule_end(EndIndex index) {
 // What the flows after the first few need.
 void World::fetch_changed(std::span<const FlowId> flows) const {
   constexpr std::size_t kEnd = 6;
-  constexpr std::size_t kHost = 3;
+  constexpr std::size_t kSession = 3;
   if (flows.size() > kEnd) fetch_into_cache(&ends_[flows[kEnd]], 2 * kCacheLineBytes);
-  if (flows.size() > kHost)
-    fetch_into_cache(&hosts_[ends_[flows[kHost]].host].report, sizeof(HostReport));
+  if (flows.size() > kSession)
+    fetch_into_cache(&sessions_[ends_[flows[kSession]].session], sizeof(Session));
 }
 
 void World::settle_flows() {
@@ -142,9 +143,9 @@ void World::on_flow_end(EndIndex index) {
   events_.push(arrival(index ^ 1), EventKind::kChunkArrived, index ^ 1, send.chunk,
                send.length - end.told);
   next_send(index);
-  if (is_of_origin(index)) return read_on(ends_[index ^ 1].host);
-  tell_swarm(end.host, &peer::Swarm::on_chunk_sent, index + 1, send.chunk);
-  drain(end.host);
+  if (is_of_origin(index)) return read_on(ends_[index ^ 1].session);
+  tell_swarm(end.session, &peer::Swarm::on_chunk_sent, index + 1, send.chunk);
+  drain(end.session);
 }
 
 void World::on_progress(EndIndex index) {
@@ -183,48 +184,50 @@ void World::stop_send(EndIndex index, ChunkIndex chunk) {
 void World::deliver_data(EndIndex to, ChunkIndex chunk, std::uint32_t bytes) {
   const End& end = ends_[to];
   if (!end.open || !is_alive(to) || is_of_origin(to ^ 1)) return;
-  tell_swarm(end.host,
+  tell_swarm(end.session,
              contains(end.dropped, chunk) ? &peer::Swarm::on_dropped_data : &peer::Swarm::on_data,
              to + 1, chunk, bytes);
-  drain(end.host);
+  drain(end.session);
 }
 
 void World::on_chunk_arrived(EndIndex to, ChunkIndex chunk, std::uint32_t bytes) {
   End& end = ends_[to];
   if (!end.open || !is_alive(to)) return;
   if (is_of_origin(to ^ 1)) return on_read(to, chunk);
-  Host& host = hosts_[end.host];
+  Host& host = hosts_[session_at(to).host];
   // Before the swarm hears of it, for it may ask for the chunk anew at once.
   const bool dropped = erase(end.dropped, chunk);
   if (!dropped && !expect_no_more(to, chunk))
-    broken(ends_[to ^ 1].host, absl::StrCat("it sends chunk ", chunk, ", not asked for"));
-  tell_swarm(end.host, dropped ? &peer::Swarm::on_dropped_data : &peer::Swarm::on_data, to + 1,
+    broken(ends_[to ^ 1].session, absl::StrCat("it sends chunk ", chunk, ", not asked for"));
+  tell_swarm(end.session, dropped ? &peer::Swarm::on_dropped_data : &peer::Swarm::on_data, to + 1,
              chunk, bytes);
-  drain(end.host);
+  drain(end.session);
   if (dropped || !end.open || !is_alive(to)) return;
-  const Host& from = hosts_[ends_[to ^ 1].host];
-  if (trace_file_ != nullptr && !from.report.liar)
-    std::fprintf(trace_file_, "chunk %.9f %u %u %u\n", to_seconds(now_.time_since_epoch()),
-                 end.host, chunk, ends_[to ^ 1].host);
-  if (from.report.liar) {
-    tell_swarm(end.host, &peer::Swarm::on_chunk_corrupt, to + 1, chunk);
-    return drain(end.host);
+  const bool corrupt = lies_at(to ^ 1);
+  if (trace_file_ != nullptr && !corrupt)
+    std::fprintf(trace_file_, "chunk %.9f %u %" PRIu64 " %u\n", to_seconds(now_.time_since_epoch()),
+                 session_at(to).host, content_of(end.session).first_chunk + chunk,
+                 session_at(to ^ 1).host);
+  if (corrupt) {
+    tell_swarm(end.session, &peer::Swarm::on_chunk_corrupt, to + 1, chunk);
+    return drain(end.session);
   }
   if (scenario_.disk == 0) return on_verified(to, chunk, end.life);
   host.disk_free_at =
-      std::max(host.disk_free_at, now_) + from_seconds(layout_.length_of(chunk) / scenario_.disk);
+      std::max(host.disk_free_at, now_) +
+      from_seconds(content_of(end.session).layout.length_of(chunk) / scenario_.disk);
   events_.push(host.disk_free_at, EventKind::kVerified, to, chunk, end.life);
-  drain(end.host);
+  drain(end.session);
 }
 
 void World::on_verified(EndIndex to, ChunkIndex chunk, std::uint32_t life) {
   const End& end = ends_[to];
-  Host& host = hosts_[end.host];
-  if (!host.core || host.core->life != life) return;
-  host.verified.set(chunk);
-  if (host.core->turn) host.core->turn->on_progress(now_);
-  tell_swarm(end.host, &peer::Swarm::on_chunk_verified, to + 1, chunk);
-  drain(end.host);
+  Session& session = sessions_[end.session];
+  if (!session.core || session.core->life != life) return;
+  session.verified.set(chunk);
+  if (session.core->turn) session.core->turn->on_progress(now_);
+  tell_swarm(end.session, &peer::Swarm::on_chunk_verified, to + 1, chunk);
+  drain(end.session);
 }
 
 // --- what was asked for, as net/chunk_inbox.cc and the window see it
@@ -233,15 +236,15 @@ void World::expect(EndIndex index, ChunkIndex chunk) {
   End& end = ends_[index];
   if (!end.open || contains(end.expected, chunk)) return;  // named by a Give already
   end.expected.push_back(chunk);
-  ++hosts_[end.host].core->on_way;
-  check_window(end.host);
+  ++sessions_[end.session].core->on_way;
+  check_window(end.session);
 }
 
 // Returns whether it was expected.
 bool World::expect_no_more(EndIndex index, ChunkIndex chunk) {
   End& end = ends_[index];
   if (!erase(end.expected, chunk)) return false;
-  --hosts_[end.host].core->on_way;
+  --sessions_[end.session].core->on_way;
   return true;
 }
 
@@ -252,13 +255,13 @@ void World::drop_expected(EndIndex index, ChunkIndex chunk) {
 void World::note_asked(EndIndex index, const peer::Message& message) {
   End& end = ends_[index];
   if (!end.open) return;
-  Core& core = *hosts_[end.host].core;
+  Core& core = *sessions_[end.session].core;
   const auto* request = std::get_if<peer::Request>(&message);
   const auto* cancel = std::get_if<peer::Cancel>(&message);
   if (request != nullptr && request->chunk == peer::kAnyChunk) {
     ++end.anys;
     ++core.on_way;
-    check_window(end.host);
+    check_window(end.session);
   } else if (cancel != nullptr && cancel->chunk == peer::kAnyChunk &&
              end.cancelled_anys < end.anys) {
     ++end.cancelled_anys;
@@ -268,7 +271,7 @@ void World::note_asked(EndIndex index, const peer::Message& message) {
 
 void World::note_answer(EndIndex index, const peer::Message& message) {
   End& end = ends_[index];
-  Core& core = *hosts_[end.host].core;
+  Core& core = *sessions_[end.session].core;
   const auto any_answered = [&](bool prefers_cancelled) {
     if (end.anys == 0) return;
     const bool cancelled =
@@ -289,18 +292,18 @@ void World::note_answer(EndIndex index, const peer::Message& message) {
 
 void World::forget_asked(EndIndex index) {
   End& end = ends_[index];
-  Core& core = *hosts_[end.host].core;
+  Core& core = *sessions_[end.session].core;
   core.on_way -= static_cast<std::uint32_t>(end.expected.size()) + end.anys - end.cancelled_anys;
   end.expected.clear();
   end.dropped.clear();
   end.anys = end.cancelled_anys = 0;
 }
 
-void World::check_window(HostIndex host) const {
-  const std::size_t most =
-      std::max<std::size_t>(scenario_.schedule.max_window_bytes / layout_.chunk_bytes, 1);
+void World::check_window(SessionIndex session) const {
+  const std::size_t most = std::max<std::size_t>(
+      scenario_.schedule.max_window_bytes / content_of(session).layout.chunk_bytes, 1);
   // One that is overdue counts in the window no longer, and may be asked of one more.
-  check_cap(host, "chunks on their way", hosts_[host].core->on_way, 2 * most);
+  check_cap(session, "chunks on their way", sessions_[session].core->on_way, 2 * most);
 }
 
 }  // namespace p2p::sim

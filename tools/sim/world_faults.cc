@@ -59,7 +59,7 @@ void World::on_listed(const ListedEvent& event) {
   const auto fetcher = scenario_.fetcher_of(event);
   if (!fetcher) return event.kill ? on_tracker_down() : on_tracker_up();
   const Host& host = hosts_[*fetcher];
-  const bool runs = host.core != nullptr;
+  const bool runs = host.process != nullptr;
   if (host.report.arrived == kNever || host.report.completed != kNever || runs != event.kill)
     return;
   runs ? kill(*fetcher) : restart(*fetcher);
@@ -68,25 +68,16 @@ void World::on_listed(const ListedEvent& event) {
 // The process is gone at once; its kernel closes the connections.
 void World::kill(HostIndex index) {
   Host& host = hosts_[index];
-  if (!host.core) {  // not there yet, or done
+  if (!host.process) {  // not there yet, or done
     host.report.killed = false;
     return;
   }
-  const std::vector<EndIndex> ends = host.core->ends;
-  for (EndIndex end : ends) {
-    ends_[end].joined = false;
-    close_end(end);
-  }
-  for (std::uint32_t connection : host.core->owner_connections)
-    if (connection != 0) drop_owner_connection(connection);
-  collect(*host.core);
-  end_reading(index);
-  host.core.reset();
+  end_process(index);
 }
 
 void World::restart(HostIndex index) {
   const Host& host = hosts_[index];
-  if (host.report.killed && host.report.completed == kNever) start_host(index);
+  if (host.report.killed && (host.seeds || host.report.completed == kNever)) start_host(index);
 }
 
 void World::collect(Core& core) {
@@ -96,8 +87,9 @@ void World::collect(Core& core) {
   duplicate_bytes_ += stats.duplicate_bytes;
 }
 
-void World::check_cap(HostIndex host, const char* what, std::size_t size, std::size_t cap) const {
-  if (size > cap) broken(host, absl::StrCat(what, ": ", size, ", more than ", cap));
+void World::check_cap(SessionIndex session, const char* what, std::size_t size,
+                      std::size_t cap) const {
+  if (size > cap) broken(session, absl::StrCat(what, ": ", size, ", more than ", cap));
 }
 
 }  // namespace p2p::sim

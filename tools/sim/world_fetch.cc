@@ -8,7 +8,7 @@ namespace {
 
 // How many events before its turn each step is taken; a step needs what the one before it fetched.
 constexpr std::size_t kEndAhead = 18;
-constexpr std::size_t kHostAhead = 15;
+constexpr std::size_t kSessionAhead = 15;
 constexpr std::size_t kCoreAhead = 12;
 constexpr std::size_t kSwarmAhead = 9;
 constexpr std::size_t kIndexAhead = 6;
@@ -30,8 +30,8 @@ ChunkIndex World::chunk_of(const Event& event) const {
 }
 
 const peer::Swarm* World::swarm_of(EndIndex end) const {
-  const Host& host = hosts_[ends_[end].host];
-  return host.core ? host.core->swarm.get() : nullptr;
+  const Session& session = sessions_[ends_[end].session];
+  return session.core ? session.core->swarm.get() : nullptr;
 }
 
 void World::fetch_ahead() const {
@@ -48,15 +48,19 @@ void World::fetch_ahead() const {
       fetch_into_cache(&ends_[end ^ 1], kCacheLineBytes);
     }
   });
-  with_end(kHostAhead, [&](EndIndex end, const Event& event) {
-    fetch_into_cache(&hosts_[ends_[end].host], kCacheLineBytes);
+  with_end(kSessionAhead, [&](EndIndex end, const Event& event) {
+    fetch_into_cache(&sessions_[ends_[end].session], kCacheLineBytes);
     if (event.kind() != EventKind::kFlowEnd && event.kind() != EventKind::kChunkArrived) return;
     links_.fetch(end);
-    fetch_into_cache(&hosts_[ends_[end].host].report, sizeof(HostReport));
-    fetch_into_cache(&hosts_[ends_[end ^ 1].host], 2 * kCacheLineBytes);
+    fetch_into_cache(&sessions_[ends_[end].session].report, sizeof(SessionReport));
+    fetch_into_cache(&sessions_[ends_[end ^ 1].session], 2 * kCacheLineBytes);
   });
   with_end(kCoreAhead, [&](EndIndex end, const Event& event) {
-    fetch_into_cache(hosts_[ends_[end].host].core.get(), kCacheLineBytes);
+    fetch_into_cache(sessions_[ends_[end].session].core.get(), kCacheLineBytes);
+    if (event.kind() == EventKind::kFlowEnd || event.kind() == EventKind::kChunkArrived) {
+      fetch_into_cache(&host_at(end), kCacheLineBytes);
+      fetch_into_cache(&host_at(end ^ 1), kCacheLineBytes);
+    }
     if (event.kind() != EventKind::kMessage) return;
     if (const auto* have = std::get_if<peer::Have>(&in_flight_[event.b]))
       fetch_into_cache(have->chunks.data(), sizeof(ChunkIndex));
@@ -74,7 +78,7 @@ void World::fetch_ahead() const {
     const peer::Swarm* swarm = swarm_of(end);
     if (swarm == nullptr) return;
     swarm->fetch_bits(end + 1, chunk_of(event));
-    hosts_[ends_[end].host].verified.fetch(chunk_of(event));
+    sessions_[ends_[end].session].verified.fetch(chunk_of(event));
   });
 }
 

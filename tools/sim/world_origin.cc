@@ -9,14 +9,15 @@ constexpr Duration kLookInterval = std::chrono::milliseconds(200);
 
 }  // namespace
 
-void World::start_turn(HostIndex index) {
-  Core& core = *hosts_[index].core;
-  core.turn = std::make_unique<peer::OriginTurn>(core.id, !hosts_[index].report.liar, now_);
+void World::start_turn(SessionIndex index) {
+  Core& core = *sessions_[index].core;
+  const Host& host = hosts_[sessions_[index].host];
+  core.turn = std::make_unique<peer::OriginTurn>(host.process->id, !host.report.liar, now_);
   core.next_look = now_;
 }
 
-void World::look_for_missing(HostIndex index) {
-  Core& core = *hosts_[index].core;
+void World::look_for_missing(SessionIndex index) {
+  Core& core = *sessions_[index].core;
   if (!core.swarm || now_ < core.next_look) return;
   core.next_look = core.swarm->complete() ? kNever : now_ + kLookInterval;
   core.turn->set_missing(core.swarm->next_nowhere(0).has_value(), now_);
@@ -25,8 +26,8 @@ void World::look_for_missing(HostIndex index) {
   read_on(index);
 }
 
-bool World::drain_turn(HostIndex index) {
-  Core& core = *hosts_[index].core;
+bool World::drain_turn(SessionIndex index) {
+  Core& core = *sessions_[index].core;
   look_for_missing(index);
   bool any = false;
   while (auto action = core.turn->poll_action()) {
@@ -44,9 +45,10 @@ bool World::drain_turn(HostIndex index) {
     }
     core.origin = static_cast<EndIndex>(ends_.size());
     core.read_from = 0;
-    for (const HostIndex host : {scenario_.peers, index}) {
+    for (const SessionIndex session :
+         {session_of(scenario_.peers, sessions_[index].content), index}) {
       End& end = ends_.add();
-      end.host = host;
+      end.session = session;
       end.open = true;
       end.life = core.life;
     }
@@ -56,20 +58,20 @@ bool World::drain_turn(HostIndex index) {
 }
 
 // What nobody around has, in order.
-void World::read_on(HostIndex index) {
-  Core& core = *hosts_[index].core;
+void World::read_on(SessionIndex index) {
+  Core& core = *sessions_[index].core;
   if (!core.origin) return;
   End& end = ends_[*core.origin];
   if (!end.queue.empty()) return;
   auto chunk = core.swarm->next_nowhere(core.read_from);
   if (!chunk) return;  // look_for_missing() goes on from the start
   core.read_from = *chunk + 1;
-  end.queue.push_back({*chunk, layout_.length_of(*chunk)});
+  end.queue.push_back({*chunk, content_of(index).layout.length_of(*chunk)});
   start_flow(*core.origin);
 }
 
-void World::end_reading(HostIndex index) {
-  Core& core = *hosts_[index].core;
+void World::end_reading(SessionIndex index) {
+  Core& core = *sessions_[index].core;
   if (!core.origin) return;
   drop_queue(*core.origin);
   ends_[*core.origin].open = ends_[*core.origin ^ 1].open = false;
@@ -77,10 +79,10 @@ void World::end_reading(HostIndex index) {
 }
 
 void World::on_read(EndIndex to, ChunkIndex chunk) {
-  const HostIndex index = ends_[to].host;
-  Host& host = hosts_[index];
-  host.verified.set(chunk);
-  host.core->turn->on_progress(now_);
+  const SessionIndex index = ends_[to].session;
+  Session& session = sessions_[index];
+  session.verified.set(chunk);
+  session.core->turn->on_progress(now_);
   tell_swarm(index, &peer::Swarm::on_chunk_verified, peer::ConnectionId{0}, chunk);
   drain(index);
 }

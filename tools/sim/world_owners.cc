@@ -27,7 +27,8 @@ void World::start_owners() {
         {std::make_unique<tracker::Owner>(config, random_.fork(absl::StrCat("owner ", i)), now_)});
     PeerId self;
     self.bytes[0] = 1;
-    owners_.back().owner->set_self(swarm_id_, self, {hosts_[i].endpoint}, true, zone_of(i));
+    for (const Content& content : contents_)
+      owners_.back().owner->set_self(content.swarm, self, {hosts_[i].endpoint}, true, zone_of(i));
   }
 }
 
@@ -46,17 +47,17 @@ void World::on_tracker_down() {
   }
 }
 
-void World::start_announcer(HostIndex index) {
-  Host& host = hosts_[index];
-  Core& core = *host.core;
+void World::start_announcer(SessionIndex index) {
+  Session& session = sessions_[index];
+  Core& core = *session.core;
   tracker::AnnouncerConfig config;
-  config.swarm = swarm_id_;
+  config.swarm = content_of(index).swarm;
   // A seeder answers for itself; it announces to the tracker only.
-  const std::size_t owner_count = host.report.seeder ? scenario_.tracker : owners_.size();
+  const std::size_t owner_count = session.report.seeds ? scenario_.tracker : owners_.size();
   config.owners.resize(owner_count);
   std::iota(config.owners.begin(), config.owners.end(), tracker::OwnerNumber{0});
-  config.listen_port = host.endpoint.port;
-  config.zone = zone_of(index);
+  config.listen_port = hosts_[session.host].endpoint.port;
+  config.zone = zone_of(session.host);
   core.owner_connections.resize(owner_count, 0);
   core.announcer = std::make_unique<tracker::Announcer>(
       config, random_.fork(absl::StrCat("announcer ", index, " life ", core.life)), now_);
@@ -65,9 +66,9 @@ void World::start_announcer(HostIndex index) {
   core.announcer->set_wanted(core.book->wanted(), now_);
 }
 
-bool World::drain_announcer(HostIndex index) {
+bool World::drain_announcer(SessionIndex index) {
   bool any = false;
-  Core& core = *hosts_[index].core;
+  Core& core = *sessions_[index].core;
   while (auto action = core.announcer->poll_action()) {
     any = true;
     if (const auto* connect = std::get_if<tracker::ConnectOwner>(&*action)) {
@@ -101,31 +102,32 @@ void World::send_owner(EventKind kind, std::uint32_t connection, tracker::Messag
 }
 
 // The connection stands, or could not be made.
-void World::on_owner_up(HostIndex index, std::uint32_t owner, std::uint32_t life) {
-  Host& host = hosts_[index];
-  if (!host.core || host.core->life != life) return;
+void World::on_owner_up(SessionIndex index, std::uint32_t owner, std::uint32_t life) {
+  Session& session = sessions_[index];
+  if (!session.core || session.core->life != life) return;
   if (owners_[owner].owner == nullptr) {
-    announcer_of(*host.core).on_owner_disconnected(owner, now_);
+    announcer_of(*session.core).on_owner_disconnected(owner, now_);
     return drain(index);
   }
   owner_connections_.push_back({index, life, owner});
   const auto connection = static_cast<std::uint32_t>(owner_connections_.size());
-  host.core->owner_connections[owner] = connection;
-  owners_[owner].owner->on_connected(connection, host.core->id, host.endpoint.address, now_);
+  session.core->owner_connections[owner] = connection;
+  const Host& host = hosts_[session.host];
+  owners_[owner].owner->on_connected(connection, host.process->id, host.endpoint.address, now_);
   drain_owner(owner);
-  announcer_of(*host.core).on_owner_connected(owner, now_);
+  announcer_of(*session.core).on_owner_connected(owner, now_);
   drain(index);
 }
 
 // The announcer hears that its connection is gone.
 void World::on_owner_gone(std::uint32_t id) {
   const OwnerConnection connection = owner_connection(id);
-  Host& host = hosts_[connection.host];
-  if (!host.core || host.core->life != connection.life) return;
-  if (host.core->owner_connections[connection.owner] != id) return;
-  host.core->owner_connections[connection.owner] = 0;
-  announcer_of(*host.core).on_owner_disconnected(connection.owner, now_);
-  drain(connection.host);
+  Session& session = sessions_[connection.session];
+  if (!session.core || session.core->life != connection.life) return;
+  if (session.core->owner_connections[connection.owner] != id) return;
+  session.core->owner_connections[connection.owner] = 0;
+  announcer_of(*session.core).on_owner_disconnected(connection.owner, now_);
+  drain(connection.session);
 }
 
 // The owner hears that its connection is gone.
@@ -152,14 +154,14 @@ void World::on_to_owner(const OwnerInFlight& message) {
 
 void World::on_from_owner(const OwnerInFlight& message) {
   const OwnerConnection& connection = owner_connection(message.connection);
-  Host& host = hosts_[connection.host];
-  if (!host.core || host.core->life != connection.life) return;
-  if (host.core->owner_connections[connection.owner] != message.connection) return;
-  announcer_of(*host.core).on_message(connection.owner, message.message, now_);
+  Session& session = sessions_[connection.session];
+  if (!session.core || session.core->life != connection.life) return;
+  if (session.core->owner_connections[connection.owner] != message.connection) return;
+  announcer_of(*session.core).on_message(connection.owner, message.message, now_);
   const auto* handout = std::get_if<tracker::Handout>(&message.message);
-  if (host.core->turn && handout != nullptr && handout->peers.empty())
-    host.core->turn->on_alone(now_);
-  drain(connection.host);
+  if (session.core->turn && handout != nullptr && handout->peers.empty())
+    session.core->turn->on_alone(now_);
+  drain(connection.session);
 }
 
 void World::drain_owner(std::uint32_t index) {
@@ -172,11 +174,11 @@ void World::drain_owner(std::uint32_t index) {
       const auto& close = std::get<tracker::CloseConnection>(*action);
       const auto id = static_cast<std::uint32_t>(close.connection);
       OwnerConnection& connection = owner_connection(id);
-      const Host& host = hosts_[connection.host];
+      const Session& session = sessions_[connection.session];
       // What a host left behind is no loss.
-      if (host.core && host.core->life == connection.life &&
-          host.core->owner_connections[connection.owner] == id)
-        broken(connection.host, absl::StrCat("an owner closes its connection: ", close.reason));
+      if (session.core && session.core->life == connection.life &&
+          session.core->owner_connections[connection.owner] == id)
+        broken(connection.session, absl::StrCat("an owner closes its connection: ", close.reason));
       connection.open = false;
     }
   }

@@ -29,12 +29,12 @@ std::string World::zone_of(HostIndex index) const {
   return scenario_.racks > 1 && scenario_.zones ? absl::StrCat("rack-", hosts_[index].rack) : "";
 }
 
-void World::dial(HostIndex index, const Endpoint& endpoint) {
-  Core& core = *hosts_[index].core;
+void World::dial(SessionIndex index, const Endpoint& endpoint) {
+  Core& core = *sessions_[index].core;
   const auto dialler = static_cast<EndIndex>(ends_.size());
-  for (HostIndex host : {index, host_of(endpoint)}) {
+  for (SessionIndex session : {index, session_of(host_of(endpoint), sessions_[index].content)}) {
     End& end = ends_.add();
-    end.host = host;
+    end.session = session;
     end.endpoint = endpoint;
   }
   ends_[dialler].open = true;
@@ -48,23 +48,22 @@ void World::on_dial_arrived(EndIndex index) {
   const EndIndex dialler = index ^ 1;
   if (!ends_[dialler].open || !is_alive(dialler)) return;
   End& end = ends_[index];
-  Host& host = hosts_[end.host];
-  if (!host.core || host.endpoint != end.endpoint) {
+  Session& session = sessions_[end.session];
+  if (!session.core || host_at(index).endpoint != end.endpoint) {
     events_.push(arrival(dialler), EventKind::kClosed, dialler);
     return;
   }
   end.open = true;
-  end.life = host.core->life;
-  host.core->ends.push_back(index);
+  end.life = session.core->life;
+  session.core->ends.push_back(index);
   on_join(index);
-  drain(end.host);
+  drain(end.session);
 }
 
 Time World::arrival(EndIndex to) {
   Time at = now_ + scenario_.latency;
   if (scenario_.queue > Duration::zero()) {
-    at += scenario_.queue * (links_.is_full(hosts_[ends_[to ^ 1].host].up) +
-                             links_.is_full(hosts_[ends_[to].host].down));
+    at += scenario_.queue * (links_.is_full(host_at(to ^ 1).up) + links_.is_full(host_at(to).down));
   }
   if (scenario_.loss > 0 && loss_random_.chance(scenario_.loss))
     at += std::max(kLateLatencies * scenario_.latency, kLeastLate);
@@ -83,27 +82,27 @@ void World::send(EndIndex from, peer::Message&& message) {
 
 // What is advertised is verified.
 void World::check_sent(EndIndex index, const peer::Message& message) {
-  const HostIndex host = ends_[index].host;
+  const SessionIndex session = ends_[index].session;
   note(message.index());
   if (const auto* have = std::get_if<peer::Have>(&message)) {
     for (ChunkIndex chunk : have->chunks) {
       note(chunk);
-      if (!has(host, chunk)) broken(host, absl::StrCat("it tells of chunk ", chunk));
+      if (!has(session, chunk)) broken(session, absl::StrCat("it tells of chunk ", chunk));
     }
     note(have->load);
   } else if (const auto* chunks = std::get_if<peer::Chunks>(&message)) {
-    const Bitfield& verified = hosts_[host].verified;
+    const Bitfield& verified = sessions_[session].verified;
     note(chunks->have.count());
     if (chunks->have.size() != verified.size() || chunks->have.has_any_not_in(verified))
-      broken(host, "it tells of chunks it has not");
+      broken(session, "it tells of chunks it has not");
   } else if (const auto* give = std::get_if<peer::Give>(&message)) {
     note(give->chunk);
     note(give->load);
-    if (!has(host, give->chunk)) broken(host, absl::StrCat("it gives chunk ", give->chunk));
+    if (!has(session, give->chunk)) broken(session, absl::StrCat("it gives chunk ", give->chunk));
   } else if (const auto* request = std::get_if<peer::Request>(&message)) {
     note(request->chunk);
-    if (has(host, request->chunk))
-      broken(host, absl::StrCat("it requests chunk ", request->chunk, ", which it has"));
+    if (has(session, request->chunk))
+      broken(session, absl::StrCat("it requests chunk ", request->chunk, ", which it has"));
   } else if (const auto* cancel = std::get_if<peer::Cancel>(&message)) {
     note(cancel->chunk);
   } else if (const auto* reject = std::get_if<peer::Reject>(&message)) {
@@ -117,14 +116,14 @@ void World::check_sent(EndIndex index, const peer::Message& message) {
 void World::on_message(EndIndex index, peer::Message& message) {
   End& end = ends_[index];
   if (!end.open || !is_alive(index)) return;
-  Core& core = *hosts_[end.host].core;
+  Core& core = *sessions_[end.session].core;
   if (end.joined && core.swarm && message.index() != 0 &&
       !std::holds_alternative<peer::Bye>(message) &&
       !std::holds_alternative<peer::Peers>(message) &&
       !std::holds_alternative<peer::ManifestRequest>(message) &&
       !std::holds_alternative<peer::ManifestPart>(message)) {
     note_answer(index, message);
-    tell_swarm(end.host, &peer::Swarm::on_message, index + 1, message);
+    tell_swarm(end.session, &peer::Swarm::on_message, index + 1, message);
     const auto* have = std::get_if<peer::Have>(&message);
     if (core.turn && have != nullptr && !have->chunks.empty()) core.turn->on_progress(now_);
     if (const auto* source = std::get_if<peer::Source>(&message))
@@ -138,35 +137,36 @@ void World::on_message(EndIndex index, peer::Message& message) {
     end.next_peers = now_ + kMinPeersInterval;
     core.book_dirty = true;
   } else if (!end.joined) {
-    broken(end.host, "it got a message before Join");
+    broken(end.session, "it got a message before Join");
   } else if (const auto* request = std::get_if<peer::ManifestRequest>(&message)) {
     peer::ManifestPart part;
     if (core.swarm) {
-      part.total_bytes = static_cast<std::uint32_t>(manifest_.size());
+      const Bytes& manifest = content_of(end.session).manifest;
+      part.total_bytes = static_cast<std::uint32_t>(manifest.size());
       part.offset = request->offset;
       const std::size_t bytes =
-          std::min(manifest_.size() - request->offset, peer::kMaxManifestPartBytes);
-      part.data.assign(manifest_.begin() + request->offset,
-                       manifest_.begin() + static_cast<std::ptrdiff_t>(request->offset + bytes));
+          std::min(manifest.size() - request->offset, peer::kMaxManifestPartBytes);
+      part.data.assign(manifest.begin() + request->offset,
+                       manifest.begin() + static_cast<std::ptrdiff_t>(request->offset + bytes));
     }
     send(index, std::move(part));
   } else if (const auto* part = std::get_if<peer::ManifestPart>(&message)) {
     if (core.manifest) core.manifest->on_part(index + 1, *part, now_);
   } else if (auto* chunks = std::get_if<peer::Chunks>(&message)) {
-    if (end.early) broken(end.host, "it got Chunks twice");
+    if (end.early) broken(end.session, "it got Chunks twice");
     end.early = std::move(*chunks);
     core.manifest->on_has_manifest(index + 1, now_);
   } else {
-    broken(end.host, "it got a chunk message and has sent no Chunks");
+    broken(end.session, "it got a chunk message and has sent no Chunks");
   }
-  drain(ends_[index].host);
+  drain(ends_[index].session);
 }
 
 // The other side has said Join.
 void World::on_join(EndIndex index) {
   End& end = ends_[index];
-  Core& core = *hosts_[end.host].core;
-  const End& other = ends_[index ^ 1];
+  Core& core = *sessions_[end.session].core;
+  const HostIndex other = session_at(index ^ 1).host;
   if (!end.dialled) send(index, peer::Join{});
   core.book_dirty = true;
   std::optional<Endpoint> dialled;
@@ -174,13 +174,12 @@ void World::on_join(EndIndex index) {
   if (end.dialled)
     dialled = end.endpoint;
   else
-    listens = hosts_[other.host].endpoint;
+    listens = hosts_[other].endpoint;
   // Whoever dialled is alive, or has been a latency ago.
-  PeerId peer;
-  if (hosts_[other.host].core) peer = hosts_[other.host].core->id;
-  if (!core.book->on_joined(index + 1, peer, dialled, listens, zone_of(other.host), now_)) return;
+  const PeerId peer = id_at(index ^ 1);
+  if (!core.book->on_joined(index + 1, peer, dialled, listens, zone_of(other), now_)) return;
   end.joined = true;
-  check_cap(end.host, "neighbours", core.book->neighbours(), scenario_.max_neighbours);
+  check_cap(end.session, "neighbours", core.book->neighbours(), scenario_.max_neighbours);
   if (core.swarm)
     enter_swarm(index);
   else
@@ -189,13 +188,12 @@ void World::on_join(EndIndex index) {
 
 void World::enter_swarm(EndIndex index) {
   End& end = ends_[index];
-  const Host& other = hosts_[ends_[index ^ 1].host];
-  tell_swarm(end.host, &peer::Swarm::on_connected, index + 1,
-             other.core ? other.core->id : PeerId{}, true);
+  const PeerId other = id_at(index ^ 1);
+  tell_swarm(end.session, &peer::Swarm::on_connected, index + 1, other, true);
   if (const auto early = std::exchange(end.early, std::nullopt))
-    tell_swarm(end.host, &peer::Swarm::on_message, index + 1, peer::Message(*early));
-  Core& core = *hosts_[end.host].core;
-  if (core.turn) core.turn->on_connected(index + 1, other.core ? other.core->id : PeerId{}, now_);
+    tell_swarm(end.session, &peer::Swarm::on_message, index + 1, peer::Message(*early));
+  Core& core = *sessions_[end.session].core;
+  if (core.turn) core.turn->on_connected(index + 1, other, now_);
 }
 
 void World::on_bye(EndIndex index, const peer::Bye& bye) {
@@ -207,7 +205,7 @@ void World::on_bye(EndIndex index, const peer::Bye& bye) {
 // `for_good`: there is no use in another).
 void World::part(EndIndex index, bool for_good) {
   End& end = ends_[index];
-  Core& core = *hosts_[end.host].core;
+  Core& core = *sessions_[end.session].core;
   core.book_dirty = true;
   if (!std::exchange(end.joined, false)) {
     if (end.dialled) core.book->on_dial_failed(end.endpoint, for_good, now_);
@@ -216,7 +214,7 @@ void World::part(EndIndex index, bool for_good) {
   core.book->on_disconnected(index + 1, now_);
   if (core.turn) core.turn->on_disconnected(index + 1, now_);
   if (core.swarm)
-    tell_swarm(end.host, &peer::Swarm::on_disconnected, index + 1);
+    tell_swarm(end.session, &peer::Swarm::on_disconnected, index + 1);
   else
     core.manifest->on_disconnected(index + 1, now_);
 }
@@ -233,7 +231,7 @@ void World::shut(EndIndex index) {
   end.open = false;
   forget_asked(index);
   drop_queue(index);
-  std::erase(hosts_[end.host].core->ends, index);
+  std::erase(sessions_[end.session].core->ends, index);
 }
 
 // The other side hears of it when what was said before has arrived.
@@ -247,7 +245,7 @@ void World::on_closed(EndIndex index) {
   if (!ends_[index].open || !is_alive(index)) return;
   part(index, false);
   shut(index);
-  drain(ends_[index].host);
+  drain(ends_[index].session);
 }
 
 }  // namespace p2p::sim
