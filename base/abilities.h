@@ -20,6 +20,8 @@ enum class Ability : std::uint8_t {
   kUnpacks = 3,
   // Sends nothing of its own choice but what the other side has said that it wants.
   kHeedsWanted = 4,
+  // Understands the local addresses of hosts behind NAT, and keeps them within their site.
+  kSites = 5,
 };
 
 // Also holds those that only a later version has a name for.
@@ -33,7 +35,8 @@ class Abilities {
   }
   // All of this version.
   static Abilities own() {
-    return {Ability::kSkipsUnknown, Ability::kStrands, Ability::kUnpacks, Ability::kHeedsWanted};
+    return {Ability::kSkipsUnknown, Ability::kStrands, Ability::kUnpacks, Ability::kHeedsWanted,
+            Ability::kSites};
   }
 
   // From 1 to kHighest; another is ignored.

@@ -29,6 +29,8 @@ class CanonicalReader {
   std::string_view str(std::size_t max_bytes, std::string_view field);
   // The number of elements that follow; each takes a byte at least.
   std::uint32_t array(std::uint32_t max, std::string_view field);
+  // Whether the next value is an array of at most kMaxMessageElements. Consumes nothing.
+  bool at_short_array() const { return !rest_.empty() && (rest_[0] & 0xf0) == 0x90; }
   // An array of exactly so many.
   void tuple(std::uint32_t count, std::string_view field);
   // So many values of any of these types, which may be nested: what a later version has added.

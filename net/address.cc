@@ -52,24 +52,31 @@ sockaddr_storage sockaddr_of(const Endpoint& endpoint) {
   return storage;
 }
 
+// Connecting a datagram socket looks up the route, and no more.
+std::optional<IpAddress> source_address(const Endpoint& target) {
+  const sockaddr_storage remote = sockaddr_of(target);
+  const int probe = socket(remote.ss_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+  if (probe < 0) return std::nullopt;
+  std::optional<IpAddress> source;
+  sockaddr_storage local{};
+  socklen_t size = sizeof local;
+  if (connect(probe, reinterpret_cast<const sockaddr*>(&remote),
+              remote.ss_family == AF_INET ? sizeof(sockaddr_in) : sizeof(sockaddr_in6)) == 0 &&
+      getsockname(probe, reinterpret_cast<sockaddr*>(&local), &size) == 0)
+    source = endpoint_of(reinterpret_cast<const sockaddr*>(&local)).address;
+  close(probe);
+  return source;
+}
+
 namespace {
 
-// Where the default routes leave, of IPv4 first. Connecting a datagram socket looks up the route,
-// and no more. The addresses are of RFC 5737 and RFC 3849: nobody's.
+// Where the default routes leave, of IPv4 first. The addresses are of RFC 5737 and RFC 3849:
+// nobody's.
 std::vector<IpAddress> routed_addresses() {
   std::vector<IpAddress> found;
-  for (const char* anywhere : {"203.0.113.1", "2001:db8::1"}) {
-    const sockaddr_storage target = sockaddr_of({*IpAddress::parse(anywhere), 9});
-    const int probe = socket(target.ss_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    if (probe < 0) continue;
-    sockaddr_storage local{};
-    socklen_t size = sizeof local;
-    if (connect(probe, reinterpret_cast<const sockaddr*>(&target),
-                target.ss_family == AF_INET ? sizeof(sockaddr_in) : sizeof(sockaddr_in6)) == 0 &&
-        getsockname(probe, reinterpret_cast<sockaddr*>(&local), &size) == 0)
-      found.push_back(endpoint_of(reinterpret_cast<const sockaddr*>(&local)).address);
-    close(probe);
-  }
+  for (const char* anywhere : {"203.0.113.1", "2001:db8::1"})
+    if (const auto source = source_address({*IpAddress::parse(anywhere), 9}))
+      found.push_back(*source);
   return found;
 }
 

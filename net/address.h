@@ -3,6 +3,7 @@
 
 #include <uv.h>
 
+#include <optional>
 #include <vector>
 
 #include "base/endpoint.h"
@@ -11,6 +12,9 @@ namespace p2p::net {
 
 Endpoint endpoint_of(const sockaddr* address);
 sockaddr_storage sockaddr_of(const Endpoint& endpoint);
+
+// The address from which this host would connect to `target`; none without a route. Sends nothing.
+std::optional<IpAddress> source_address(const Endpoint& target);
 
 // An address of this host, and what it is worth to others.
 struct HostAddress {

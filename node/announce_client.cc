@@ -255,7 +255,8 @@ void AnnounceClient::drain() {
     } else if (auto* found = std::get_if<tracker::FoundPeers>(&*action)) {
       for (const tracker::PeerRecord& peer : found->peers)
         log_debug("owner " + owners_.at(found->owner).address.where.to_string() + " names " +
-                  peer.endpoint.to_string() + (peer.far ? ", of another zone" : ""));
+                  peer.endpoint.to_string() + (peer.far ? ", of another zone" : "") +
+                  (peer.local ? ", behind the same NAT" : ""));
       on_found_(found->peers);
     }
   }

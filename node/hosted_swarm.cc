@@ -161,11 +161,16 @@ void HostedSwarm::stop_announcing() {
 }
 
 void HostedSwarm::add_candidates(const std::vector<tracker::PeerRecord>& found) {
-  std::vector<Endpoint> near, far, seekers;
+  std::vector<Endpoint> near, far, local, seekers;
   for (const tracker::PeerRecord& peer : found) {
+    if (peer.local) {
+      local.push_back(peer.endpoint);
+      continue;
+    }
     (peer.far ? far : near).push_back(peer.endpoint);
     if (!peer.complete) seekers.push_back(peer.endpoint);
   }
+  if (!local.empty()) session_.add_local_candidates(local);
   session_.add_candidates(near, false);
   session_.add_far_candidates(far);
   session_.add_seekers(seekers);

@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "crypto/keys.h"
 #include "crypto/rendezvous.h"
+#include "net/address.h"
 #include "net/log.h"
 #include "tracker/owner.h"
 
@@ -17,6 +18,19 @@ std::string outage_reason(const Error& why, const Secret& psk) {
   return psk == open_tracker_key()
              ? "it requires a cluster key; pass --cluster-key FILE"
              : "it refuses this host's cluster key; give both the same --cluster-key";
+}
+
+// Our listener on the network that leads to the owner. None if other hosts cannot dial it there.
+std::optional<Endpoint> listener_towards(const Endpoint& owner, const Endpoint& listener) {
+  if (listener.port == 0 || owner.address.is_loopback()) return std::nullopt;
+  const std::optional<IpAddress> source = source_address(owner);
+  if (!source) return std::nullopt;
+  const bool listens_there = listener.address.is_any()
+                                 ? source->is_v4() || !listener.address.is_v4()
+                                 : listener.address == *source;
+  const Endpoint local{*source, listener.port};
+  if (!listens_there || !local.is_dialable()) return std::nullopt;
+  return local;
 }
 
 }  // namespace
@@ -101,6 +115,7 @@ void OwnerConnections::send(PlaceId id, tracker::Message message) {
   auto* announce = std::get_if<tracker::Announce>(&message);
   if (announce && !owner.skips_unknown) announce->word.reset(), announce->report.reset();
   const bool is_answered = announce && announce->event != tracker::Event::kStopped;
+  if (is_answered && announce->port != 0 && !announce->word) announce->local = owner.local;
   if (is_answered && place.answered && !place.accepted) {
     if (!place.again) owner.waiting.push_back(id);
     place.again = std::move(message);
@@ -328,6 +343,9 @@ void OwnerConnections::on_opened(ConnectionId id, const Opened& opened) {
   Owner& owner = owners_.at(owner_id);
   owner.at = opened.remote.address;
   owner.skips_unknown = opened.abilities.has(Ability::kSkipsUnknown);
+  owner.local = opened.abilities.has(Ability::kSites)
+                    ? listener_towards(opened.remote, transport_.local())
+                    : std::nullopt;
   owner.open = true;
   owner.failure.reset();
   owner.said.reset();

@@ -119,6 +119,7 @@ class OwnerConnections {
     ConnectionId connection = 0;  // 0: none, it is to be dialled at retry_at
     bool open = false;
     bool skips_unknown = false;             // Ability::kSkipsUnknown
+    std::optional<Endpoint> local;          // Announce::local for this owner
     std::size_t attempts = 0;               // turns through the addresses of a name
     std::deque<PlaceId> waiting;            // for their turn, while it is open
     std::size_t opening = 0;                // places that are open and have no answer yet

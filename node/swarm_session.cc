@@ -114,6 +114,11 @@ void SwarmSession::add_far_candidates(const std::vector<Endpoint>& endpoints) {
   drain();
 }
 
+void SwarmSession::add_local_candidates(const std::vector<Endpoint>& endpoints) {
+  book_.on_local_candidates(endpoints, Loop::now());
+  drain();
+}
+
 void SwarmSession::add_seekers(const std::vector<Endpoint>& endpoints) {
   book_.on_seekers(endpoints, Loop::now());
   drain();
@@ -330,7 +335,7 @@ void SwarmSession::on_join(ConnectionId id, Neighbour& neighbour, const peer::Jo
   std::optional<Endpoint> listens = neighbour.dialled;
   if (!listens && join.port != 0) listens = Endpoint{neighbour.opened.remote.address, join.port};
   if (!book_.on_joined(id, neighbour.opened.peer, neighbour.dialled, listens, join.zone,
-                       Loop::now()))
+                       Loop::now(), join.local))
     return;
   neighbour.joined = true;
   if (met_.size() < kMaxMet) met_.insert(neighbour.opened.peer);

@@ -88,6 +88,7 @@ class SwarmSession {
   // As Swarm::set_reading(); holds from start() on, also where it is called before.
   void set_reading(std::vector<ChunkIndex> from, bool only = false);
   void add_far_candidates(const std::vector<Endpoint>& endpoints);
+  void add_local_candidates(const std::vector<Endpoint>& endpoints);
   // Of owners: peers that lack chunks. They count while this side is complete.
   void add_seekers(const std::vector<Endpoint>& endpoints);
   // `wanted`: see Swarm().
@@ -164,7 +165,8 @@ class SwarmSession {
   };
 
   peer::Join our_join(const Opened& to) const {
-    return {peer::kProtocolVersion, id_under(to.psk), config_.listen_port, config_.book.zone};
+    return {peer::kProtocolVersion, id_under(to.psk), config_.listen_port, config_.book.zone,
+            to.outbound && to.abilities.has(Ability::kSites) && book_.is_local(to.remote)};
   }
   void on_join(ConnectionId id, Neighbour& neighbour, const peer::Join& join);
   void on_bye(ConnectionId id, Neighbour& neighbour, const peer::Bye& bye);

@@ -40,11 +40,12 @@ void write_head(MsgpackWriter& writer, std::uint32_t fields, std::uint64_t numbe
 }
 
 void write(MsgpackWriter& writer, std::uint64_t number, const Join& join) {
-  write_head(writer, 4, number);
+  write_head(writer, 4 + join.local, number);
   writer.pack(join.version);
   write_bin(writer, join.swarm.view());
   writer.pack(join.port);
   write_str(writer, join.zone);
+  if (join.local) writer.pack(true);
 }
 
 void write(MsgpackWriter& writer, std::uint64_t number, const ManifestRequest& request) {
@@ -227,6 +228,8 @@ Result<Message> read_fields(Fields fields, const Join*) {
   P2P_ASSIGN(const std::string_view zone, as_str(fields[3], kMaxZoneBytes, "zone"));
   if (!is_zone(zone)) return malformed("zone", "not printable ASCII without spaces");
   join.zone = std::string(zone);
+  join.local =
+      fields.size() > 4 && fields[4].type == msgpack::type::BOOLEAN && fields[4].via.boolean;
   return Message(std::move(join));
 }
 
@@ -440,7 +443,7 @@ Result<Message> read_message(const MsgpackValue& value) {
   P2P_ASSIGN(const std::uint64_t number, as_uint(elements[0], kLastNumber, "message number"));
   switch (number) {
     case 1:
-      return read_as<Join>(elements, 4);
+      return read_as<Join>(elements, elements.size() > 5 ? 5 : 4);
     case 2:
       return read_as<ManifestRequest>(elements, 1);
     case 3:

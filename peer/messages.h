@@ -47,6 +47,8 @@ struct Join {
   SwarmId swarm;
   std::uint16_t port = 0;  // where the sender listens; 0: it does not
   std::string zone;        // base/zone.h; empty: none
+  // The sender dialled a local address: both sides are behind one NAT. Needs Ability::kSites.
+  bool local = false;
   bool operator==(const Join&) const = default;
 };
 

@@ -12,7 +12,9 @@ constexpr std::size_t kMaxEvicted = 100;
 }  // namespace
 
 PeerBook::PeerBook(PeerBookConfig config, Random random, Time)
-    : config_(config), random_(random.fork("peer book")) {}
+    : config_(std::move(config)), random_(random.fork("peer book")) {
+  if (!config_.local_dials) config_.local_dials = std::make_shared<LocalDialBudget>();
+}
 
 // --- candidates
 
@@ -78,6 +80,26 @@ void PeerBook::on_far_candidates(const std::vector<Endpoint>& endpoints, Time no
   dial(now);
 }
 
+void PeerBook::on_local_candidates(const std::vector<Endpoint>& endpoints, Time now) {
+  for (const Endpoint& endpoint : endpoints) {
+    knows_local_ = true;
+    if (Candidate* candidate = add_candidate(endpoint, false)) candidate->local = true;
+    for (Neighbour& neighbour : neighbours_) neighbour.local |= neighbour.listens == endpoint;
+  }
+  dial(now);
+}
+
+bool PeerBook::is_local(const Endpoint& endpoint) const {
+  const auto found = by_endpoint_.find(endpoint);
+  return found != by_endpoint_.end() && candidates_[found->second].local;
+}
+
+bool PeerBook::is_local(ConnectionId neighbour) const {
+  return std::ranges::any_of(neighbours_, [&](const Neighbour& each) {
+    return each.connection == neighbour && each.local;
+  });
+}
+
 void PeerBook::on_seekers(const std::vector<Endpoint>& endpoints, Time now) {
   if (!complete_) return;
   reach_out_.on_seekers(endpoints, now);
@@ -104,12 +126,20 @@ void PeerBook::fail(const Endpoint& endpoint, Time now) {
       now + backoff(is_hungry() && candidate->lasting ? 1 : candidate->failures);
 }
 
+void PeerBook::end_dial(Candidate& candidate) {
+  candidate.dialling = false;
+  if (std::exchange(candidate.on_local_budget, false)) {
+    --dialling_local_;
+    return;
+  }
+  --dialling_;
+  dialling_far_ -= candidate.far;
+}
+
 void PeerBook::on_dial_failed(const Endpoint& endpoint, bool for_good, Time now) {
   Candidate* candidate = find_candidate(endpoint);
   if (candidate != nullptr && candidate->dialling) {
-    candidate->dialling = false;
-    --dialling_;
-    dialling_far_ -= candidate->far;
+    end_dial(*candidate);
     candidate->dead |= for_good;
     if (!for_good) fail(endpoint, now);
   }
@@ -117,12 +147,19 @@ void PeerBook::on_dial_failed(const Endpoint& endpoint, bool for_good, Time now)
 }
 
 bool PeerBook::is_usable(const Candidate& candidate) const {
-  return !candidate.dialling && !candidate.connected && !candidate.dead &&
-         !(candidate.peer && is_banned(*candidate.peer));
+  if (candidate.dialling || candidate.connected || candidate.dead) return false;
+  if (!candidate.peer) return true;
+  // With a forwarded port both addresses of a local peer work, and the two connections would keep
+  // replacing each other.
+  const auto is_other_path = [&](const Neighbour& neighbour) {
+    return neighbour.local != candidate.local && neighbour.peer == *candidate.peer;
+  };
+  return !is_banned(*candidate.peer) &&
+         !(knows_local_ && std::ranges::any_of(neighbours_, is_other_path));
 }
 
 bool PeerBook::is_far(const Neighbour& neighbour) const {
-  return !config_.zone.empty() && neighbour.zone != config_.zone;
+  return !neighbour.local && !config_.zone.empty() && neighbour.zone != config_.zone;
 }
 
 std::size_t PeerBook::far_neighbours() const {
@@ -131,8 +168,13 @@ std::size_t PeerBook::far_neighbours() const {
                     [&](const Neighbour& neighbour) { return is_far(neighbour); }));
 }
 
+std::size_t PeerBook::local_neighbours() const {
+  if (!knows_local_) return 0;
+  return static_cast<std::size_t>(std::ranges::count(neighbours_, true, &Neighbour::local));
+}
+
 std::size_t PeerBook::near_links() const {
-  return neighbours_.size() - far_neighbours() + dialling_ - dialling_far_;
+  return neighbours_.size() - far_neighbours() - local_neighbours() + dialling_ - dialling_far_;
 }
 
 // Up to the degree; and beyond it now and then while we are hungry. Far ones up to their own
@@ -141,9 +183,12 @@ PeerBook::Wish PeerBook::wish(Time now) {
   if (complete_ || dialling_ >= config_.max_dialing) return {};
   const std::size_t links = neighbours_.size() + dialling_;
   const std::size_t near = near_links();
+  const std::size_t local = local_neighbours();
+  // Local neighbours fill the degree only while there are enough links out of the site.
+  const bool has_way_out = neighbours_.size() - local >= config_.far_degree;
   Wish wish;
-  wish.near = near < config_.degree && links < config_.max_neighbours;
-  wish.far_last = links - near >= config_.far_degree;
+  wish.near = near + (has_way_out ? local : 0) < config_.degree && links < config_.max_neighbours;
+  wish.far_last = links - near - local >= config_.far_degree;
   wish.far = !config_.zone.empty() && (!wish.far_last || links < config_.degree);
   if (!is_hungry() || links < config_.degree) return wish;
   if (hunger_ != Hunger::kStarved && links >= config_.max_neighbours) return wish;
@@ -187,6 +232,7 @@ void PeerBook::dial(Time now) {
   for (const Neighbour& neighbour : neighbours_)
     wake_at_ = std::min(wake_at_, neighbour.next_peers);
   if (complete_) return dial_seekers(now);
+  if (knows_local_) dial_local(now);
   for (Wish wants = wish(now); wants.is_any(); wants = wish(now)) {
     const auto is_wished = [&](const Candidate& candidate) {
       return candidate.far ? wants.far : wants.near;
@@ -199,6 +245,7 @@ void PeerBook::dial(Time now) {
     std::uint64_t ties = 0;
     Time next = kNever;
     for (Candidate& candidate : candidates_) {
+      if (candidate.local && !candidate.lasting) continue;
       if (!is_usable(candidate) || !(wants.search || is_wished(candidate))) continue;
       if (candidate.not_before > now) {
         next = std::min(next, candidate.not_before);
@@ -229,8 +276,33 @@ void PeerBook::dial(Time now) {
   }
 }
 
+// Up to the degree, and while we are hungry one at a time beyond it.
+void PeerBook::dial_local(Time now) {
+  while (neighbours_.size() + dialling_local_ < config_.max_neighbours &&
+         (local_neighbours() + dialling_local_ < config_.degree ||
+          (is_hungry() && dialling_local_ == 0))) {
+    Candidate* best = nullptr;
+    for (Candidate& candidate : candidates_) {
+      if (!candidate.local || !is_usable(candidate)) continue;
+      if (candidate.not_before > now)
+        wake_at_ = std::min(wake_at_, candidate.not_before);
+      else if (best == nullptr || candidate.failures < best->failures)
+        best = &candidate;
+    }
+    if (best == nullptr) return;
+    if (!config_.local_dials->take(now)) {
+      wake_at_ = std::min(wake_at_, config_.local_dials->next_at());
+      return;
+    }
+    best->dialling = best->on_local_budget = true;
+    ++dialling_local_;
+    actions_.push_back(Dial{best->endpoint});
+  }
+}
+
 void PeerBook::dial_seekers(Time now) {
-  while (dialling_ < config_.max_dialing && neighbours_.size() + dialling_ < config_.degree) {
+  while (dialling_ < config_.max_dialing &&
+         neighbours_.size() - local_neighbours() + dialling_ < config_.degree) {
     const std::optional<Endpoint> seeker = reach_out_.next(now);
     if (!seeker) {
       wake_at_ = std::min(wake_at_, reach_out_.next_timeout());
@@ -262,7 +334,7 @@ std::vector<Endpoint> PeerBook::known_to(const Neighbour& reader) const {
   for (const Neighbour& neighbour : neighbours_) {
     if (neighbour.connection == reader.connection || !neighbour.listens) continue;
     if (neighbour.listens->address.is_loopback() && !on_loopback) continue;
-    if (neighbour.peer == reader.peer) continue;
+    if (neighbour.peer == reader.peer || neighbour.local) continue;
     if (!reader.zone.empty() && neighbour.zone != reader.zone) continue;
     known.push_back(*neighbour.listens);
     if (known.size() == kMaxPeersInMessage) break;
@@ -344,15 +416,17 @@ bool PeerBook::make_place(const Neighbour& newcomer, Time now) {
 
 bool PeerBook::on_joined(ConnectionId connection, const PeerId& peer,
                          std::optional<Endpoint> dialled, std::optional<Endpoint> listens,
-                         const std::string& zone, Time now) {
+                         const std::string& zone, Time now, bool says_local) {
   if (listens && !listens->is_dialable()) listens.reset();
   Candidate* candidate = dialled ? find_candidate(*dialled) : nullptr;
   if (candidate != nullptr && candidate->dialling) {
-    candidate->dialling = false;
-    --dialling_;
-    dialling_far_ -= candidate->far;
+    if (candidate->on_local_budget) config_.local_dials->refund();
+    end_dial(*candidate);
   }
-  const Neighbour newcomer{connection, peer, dialled, listens, zone, now, now + kPeersInterval};
+  const bool local = dialled ? is_local(*dialled) : says_local || (listens && is_local(*listens));
+  knows_local_ |= local;
+  const Neighbour newcomer{connection,           peer, dialled, listens, zone, now,
+                           now + kPeersInterval, local};
   const auto refuse = [&](ByeReason reason, std::string text, bool for_good) {
     Candidate* place = dialled ? find_candidate(*dialled) : nullptr;
     if (place != nullptr) {
@@ -370,7 +444,8 @@ bool PeerBook::on_joined(ConnectionId connection, const PeerId& peer,
     return refuse(ByeReason::kDuplicate, "there is a connection already", false);
   if (!make_place(newcomer, now)) return refuse(ByeReason::kFull, "no place free", false);
 
-  dialled ? reach_out_.on_answered(now) : reach_out_.on_came(now);
+  // A local peer does not show that hosts outside can reach us.
+  if (!local) dialled ? reach_out_.on_answered(now) : reach_out_.on_came(now);
   neighbours_.push_back(newcomer);
   for (const auto& place : {dialled, listens}) {
     if (!place) continue;
@@ -378,6 +453,7 @@ bool PeerBook::on_joined(ConnectionId connection, const PeerId& peer,
     if (known == nullptr) continue;
     known->connected = true;
     known->peer = peer;
+    known->local |= local;
     if (!known->dialling) known->far = is_far(newcomer) && !known->lasting;
   }
   send_peers(neighbours_.back(), now);
@@ -409,15 +485,16 @@ void PeerBook::set_complete(Time now) {
 std::size_t PeerBook::wanted() const {
   if (complete_) return 0;
   if (is_hungry()) return config_.degree;  // those at hand may be of our own group
-  const auto at_hand = static_cast<std::size_t>(std::count_if(
-      candidates_.begin(), candidates_.end(),
-      [&](const Candidate& candidate) { return is_usable(candidate) && !candidate.far; }));
+  const auto at_hand = static_cast<std::size_t>(
+      std::count_if(candidates_.begin(), candidates_.end(), [&](const Candidate& candidate) {
+        return is_usable(candidate) && !candidate.far && !candidate.local;
+      }));
   const std::size_t have = near_links() + at_hand;
   return have >= config_.degree ? 0 : config_.degree - have;
 }
 
 std::size_t PeerBook::neighbours() const { return neighbours_.size(); }
-std::size_t PeerBook::dialing() const { return dialling_; }
+std::size_t PeerBook::dialing() const { return dialling_ + dialling_local_; }
 
 bool PeerBook::has_candidates() const {
   return std::any_of(candidates_.begin(), candidates_.end(),

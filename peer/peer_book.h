@@ -7,11 +7,16 @@
 //
 // Endpoints on loopback are passed on only to neighbours that are on loopback themselves: to others
 // they name a different host.
+//
+// Peers behind our own NAT are local. Their endpoints are never passed on. Dials to them have their
+// own budget, so a host that cannot reach them dials all others as if it did not know them. Once
+// they are connected the site acts as a zone: they fill the degree, and far_degree others suffice.
 #pragma once
 
 #include <cstddef>
 #include <deque>
 #include <functional>
+#include <memory>
 #include <optional>
 #include <string>
 #include <utility>
@@ -24,6 +29,7 @@
 #include "base/id.h"
 #include "base/random.h"
 #include "base/time.h"
+#include "peer/local_dial_budget.h"
 #include "peer/messages.h"
 #include "peer/reach_out.h"
 #include "peer/swarm.h"
@@ -44,6 +50,8 @@ struct PeerBookConfig {
   std::string zone;  // ours (base/zone.h)
   std::size_t max_dialing = 8;
   std::size_t max_candidates = 2000;
+  // Shared by all books of a host. Null: the book has its own.
+  std::shared_ptr<LocalDialBudget> local_dials = nullptr;
 };
 
 inline constexpr Duration kSettled = std::chrono::seconds(10);
@@ -88,6 +96,10 @@ class PeerBook {
   void on_candidates(const std::vector<Endpoint>& endpoints, bool lasting, Time now);
   // From owners: of another zone.
   void on_far_candidates(const std::vector<Endpoint>& endpoints, Time now);
+  // From owners: behind our NAT.
+  void on_local_candidates(const std::vector<Endpoint>& endpoints, Time now);
+  bool is_local(const Endpoint& endpoint) const;
+  bool is_local(ConnectionId neighbour) const;
 
   // From owners: peers that lack chunks, and may not be able to reach us. Ignored until we are
   // complete.
@@ -97,8 +109,10 @@ class PeerBook {
   // other side can be dialled (the observed address and its port), if it listens; `zone` is its own
   // word. Answers whether it is admitted as a neighbour; otherwise a Close action follows. Of two
   // connections between the same two peers, the one that the smaller PeerId dialled stays.
+  // `says_local` is its Join::local.
   bool on_joined(ConnectionId connection, const PeerId& peer, std::optional<Endpoint> dialled,
-                 std::optional<Endpoint> listens, const std::string& zone, Time now);
+                 std::optional<Endpoint> listens, const std::string& zone, Time now,
+                 bool says_local = false);
   // Also for connections that a Close named: harmless where the connection is not known any more.
   void on_disconnected(ConnectionId connection, Time now);
   // `for_good`: it is ourselves, or it refused our secret.
@@ -137,9 +151,11 @@ class PeerBook {
     unsigned failures = 0;
     bool lasting = false;
     bool far = false;
+    bool local = false;
     bool dialling = false;
-    bool connected = false;  // a neighbour is there
-    bool dead = false;       // ourselves, a refused secret, or banned
+    bool on_local_budget = false;  // the current dial counts in dialling_local_, not dialling_
+    bool connected = false;        // a neighbour is there
+    bool dead = false;             // ourselves, a refused secret, or banned
   };
   struct Neighbour {
     ConnectionId connection;
@@ -149,6 +165,7 @@ class PeerBook {
     std::string zone;
     Time since;
     Time next_peers;
+    bool local = false;
   };
   struct Evicted {
     PeerId peer;
@@ -170,6 +187,8 @@ class PeerBook {
   bool make_place(const Neighbour& newcomer, Time now);
   void send_peers(Neighbour& neighbour, Time now);
   void dial(Time now);
+  void dial_local(Time now);
+  void end_dial(Candidate& candidate);
   void dial_seekers(Time now);
   bool is_hungry() const { return hunger_ != Hunger::kFed; }
   // Whom we may dial now: for want of near ones, of far ones, or, beyond the degree, anybody.
@@ -181,7 +200,8 @@ class PeerBook {
   Wish wish(Time now);
   bool is_far(const Neighbour& neighbour) const;
   std::size_t far_neighbours() const;
-  std::size_t near_links() const;  // neighbours and dials
+  std::size_t local_neighbours() const;
+  std::size_t near_links() const;  // neighbours and dials, without local ones
   void make_place_for_dial(Time now);
 
   PeerBookConfig config_;
@@ -190,7 +210,8 @@ class PeerBook {
   std::vector<Candidate> candidates_;
   absl::flat_hash_map<Endpoint, std::size_t> by_endpoint_;  // index in candidates_
   std::vector<Neighbour> neighbours_;                       // in order of joining
-  std::size_t dialling_ = 0, dialling_far_ = 0;
+  std::size_t dialling_ = 0, dialling_far_ = 0, dialling_local_ = 0;
+  bool knows_local_ = false;  // spares hosts without NAT the search for local candidates
   absl::flat_hash_set<PeerId> banned_;
   std::deque<PeerId> banned_order_;
   std::deque<Evicted> evicted_;

@@ -14,6 +14,7 @@ namespace p2p::net {
 namespace {
 
 constexpr std::string_view kKeyPrefix = "p2p:swarm:";
+constexpr std::string_view kSitesKeyPrefix = "p2p:sites:";
 
 std::string_view view_of(const redisReply* reply) {
   return reply->type == REDIS_REPLY_STRING || reply->type == REDIS_REPLY_STATUS
@@ -47,6 +48,7 @@ RedisStore::RedisStore(Loop& loop, StoreAddress address, tracker::Owner& owner, 
       writer_(random_.next()),
       // Channels, unlike keys, are the same in all databases of a server.
       channel_prefix_(absl::StrCat("p2p:news:", address_.database, ":")),
+      sites_channel_prefix_(absl::StrCat("p2p:sites:", address_.database, ":")),
       words_(owner, address_.database, [this] { drain_(); }),
       retry_timer_(loop, [this] { connect(); }),
       check_timer_(loop, [this] { on_check(); }),
@@ -231,8 +233,13 @@ void RedisStore::write_changes() {
 }
 
 void RedisStore::write_swarm(const SwarmId& swarm, const Changes& changes) {
-  const std::string key = key_of(swarm);
-  const std::string channel = channel_of(swarm);
+  write_hash(swarm, changes, false);
+  write_hash(swarm, changes, true);
+}
+
+void RedisStore::write_hash(const SwarmId& swarm, const Changes& changes, bool of_sites) {
+  const std::string key = key_of(swarm, of_sites);
+  const std::string channel = channel_of(swarm, of_sites);
   const std::string life =
       absl::StrCat(std::chrono::ceil<std::chrono::milliseconds>(kStoreKeyLife).count());
   std::vector<std::string_view> kept = {"HSET", key}, removed = {"HDEL", key};
@@ -241,12 +248,13 @@ void RedisStore::write_swarm(const SwarmId& swarm, const Changes& changes) {
   for (const auto& [peer, put] : changes) {
     // Its grace may have passed while the server was away.
     if (put && put->expires > Loop::now()) {
-      news.push_back(record_of(*put));
+      if (of_sites && !put->peer.site) continue;
+      news.push_back(record_of(*put, of_sites));
       kept.push_back(text_of(peer.view()));
       kept.push_back(text_of(news.back()));
     } else {
       removed.push_back(text_of(peer.view()));
-      news.push_back(encode(tracker::StoreRemoval{writer_, swarm, peer}));
+      if (!of_sites) news.push_back(encode(tracker::StoreRemoval{writer_, swarm, peer}));
     }
   }
   const auto call = [this, &swarm](const std::vector<std::string_view>& command) {
@@ -271,8 +279,10 @@ void RedisStore::on_written(const SwarmId& swarm, const redisReply& reply) {
   if (held_up_ && commands_->unanswered() < kMaxUnansweredCommands / 2) write_changes();
 }
 
-Bytes RedisStore::record_of(const tracker::StorePut& put) const {
-  return encode(tracker::StoreRecord{writer_, put.swarm, put.peer, unix_ms(put.expires)});
+Bytes RedisStore::record_of(const tracker::StorePut& put, bool with_site) const {
+  tracker::StoreRecord record{writer_, put.swarm, put.peer, unix_ms(put.expires)};
+  if (!with_site) record.peer.site.reset();
+  return encode(record);
 }
 
 // ---- reading ----
@@ -288,7 +298,8 @@ void RedisStore::unfollow(const SwarmId& swarm) {
   if (const auto gone = followed_.extract(swarm)) resyncs_.erase({gone.mapped().read_again, swarm});
   to_read_.erase(swarm);
   if (!up()) return;
-  news_->call({"UNSUBSCRIBE", channel_of(swarm)}, nullptr);
+  for (const bool of_sites : {false, true})
+    news_->call({"UNSUBSCRIBE", channel_of(swarm, of_sites)}, nullptr);
   news_->flush();
 }
 
@@ -315,6 +326,7 @@ void RedisStore::read_more() {
     const std::string channel = channel_of(swarm);
     // An earlier one that nobody wants any more gives this one its place.
     if (subscribing_.insert_or_assign(channel, Reading{swarm, readings_}).second) ++being_read_;
+    news_->call({"SUBSCRIBE", channel_of(swarm, true)}, nullptr);
     news_->call({"SUBSCRIBE", channel}, nullptr);
   }
   if (up()) news_->flush();
@@ -363,7 +375,10 @@ void RedisStore::on_published(std::string_view channel, std::string_view payload
   const auto message = tracker::decode_store_message(bytes_of(payload));
   if (!message) return skip("news: " + message.error().message);
   const Time now = Loop::now();
-  if (const auto* record = std::get_if<tracker::StoreRecord>(&*message)) {
+  const auto* record = std::get_if<tracker::StoreRecord>(&*message);
+  if (record != nullptr && record->peer.site && channel == channel_of(record->swarm, true)) {
+    if (record->writer != writer_) owner_.on_stored_site(record->swarm, record->peer, now);
+  } else if (record != nullptr) {
     if (!note_news(channel, record->swarm, record->peer.peer) || record->writer == writer_) return;
     owner_.on_stored_peer(record->swarm, record->peer, time_of(record->expires_ms), now);
   } else {
@@ -376,9 +391,9 @@ void RedisStore::on_published(std::string_view channel, std::string_view payload
 }
 
 void RedisStore::scan(const Reading& reading, std::string_view cursor) {
-  commands_->call(
-      {"HSCAN", key_of(reading.swarm), cursor, "COUNT", absl::StrCat(kStorePageEntries)},
-      [this, reading](const redisReply& reply) { on_page(reading, reply); });
+  commands_->call({"HSCAN", key_of(reading.swarm, reading.of_sites), cursor, "COUNT",
+                   absl::StrCat(kStorePageEntries)},
+                  [this, reading](const redisReply& reply) { on_page(reading, reply); });
   commands_->flush();
 }
 
@@ -386,7 +401,7 @@ void RedisStore::on_page(const Reading& reading, const redisReply& reply) {
   if (still(reading) == nullptr) return end_reading(reading, false);
   if (!is_array(reply, 2) || reply.element[1]->type != REDIS_REPLY_ARRAY) {
     // As of a key that is something else than ours.
-    skip(absl::StrCat(key_of(reading.swarm), ": ",
+    skip(absl::StrCat(key_of(reading.swarm, reading.of_sites), ": ",
                       reply.type == REDIS_REPLY_ERROR ? shown(reply) : "no hash"));
   } else {
     take_page(reading, *reply.element[1]);
@@ -395,7 +410,12 @@ void RedisStore::on_page(const Reading& reading, const redisReply& reply) {
     const std::string_view cursor = view_of(reply.element[0]);
     if (cursor != "0" && followed->entries < kMaxEntriesRead) return scan(reading, cursor);
     if (cursor != "0")
-      skip(absl::StrCat(key_of(reading.swarm), ": what is past ", kMaxEntriesRead, " entries"));
+      skip(absl::StrCat(key_of(reading.swarm, reading.of_sites), ": what is past ", kMaxEntriesRead,
+                        " entries"));
+  }
+  if (!reading.of_sites) {
+    still(reading)->entries = 0;
+    return scan({reading.swarm, reading.number, true}, "0");
   }
   if (Followed* followed = still(reading)) {
     followed->being_read = false;
@@ -408,7 +428,7 @@ void RedisStore::on_page(const Reading& reading, const redisReply& reply) {
 
 void RedisStore::take_page(const Reading& reading, const redisReply& fields) {
   const Time now = Loop::now();
-  const std::string key = key_of(reading.swarm);
+  const std::string key = key_of(reading.swarm, reading.of_sites);
   std::vector<std::string_view> over = {"HDEL", key};
   Followed& followed = *still(reading);
   for (std::size_t i = 0; i + 1 < fields.elements; i += 2) {
@@ -425,7 +445,10 @@ void RedisStore::take_page(const Reading& reading, const redisReply& fields) {
     const Time expires = time_of(record->expires_ms);
     if (followed.heard.contains(record->peer.peer)) continue;
     if (clock_ && expires + kStoreSweepAfter <= now) over.push_back(field);
-    owner_.on_stored_peer(reading.swarm, record->peer, expires, now, tracker::Heard::kInReading);
+    if (reading.of_sites)
+      owner_.on_stored_site(reading.swarm, record->peer, now, tracker::Heard::kInReading);
+    else
+      owner_.on_stored_peer(reading.swarm, record->peer, expires, now, tracker::Heard::kInReading);
   }
   if (over.size() > 2)
     commands_->call(over,
@@ -472,12 +495,12 @@ void RedisStore::skip(const std::string& what) {
 
 // ---- names and times ----
 
-std::string RedisStore::key_of(const SwarmId& swarm) const {
-  return std::string(kKeyPrefix) + swarm.hex();
+std::string RedisStore::key_of(const SwarmId& swarm, bool of_sites) const {
+  return std::string(of_sites ? kSitesKeyPrefix : kKeyPrefix) + swarm.hex();
 }
 
-std::string RedisStore::channel_of(const SwarmId& swarm) const {
-  return channel_prefix_ + swarm.hex();
+std::string RedisStore::channel_of(const SwarmId& swarm, bool of_sites) const {
+  return absl::StrCat(of_sites ? sites_channel_prefix_ : channel_prefix_, swarm.hex());
 }
 
 // By the server's clock: the machines of the trackers may be minutes apart.

@@ -90,6 +90,7 @@ class RedisStore {
   struct Reading {
     SwarmId swarm;
     std::uint64_t number;
+    bool of_sites = false;  // the swarm's second hash, which is read last
   };
 
   void connect();
@@ -106,8 +107,9 @@ class RedisStore {
   void keep_ends();
   void write_changes();
   void write_swarm(const SwarmId& swarm, const Changes& changes);
+  void write_hash(const SwarmId& swarm, const Changes& changes, bool of_sites);
   void on_written(const SwarmId& swarm, const redisReply& reply);
-  Bytes record_of(const tracker::StorePut& put) const;
+  Bytes record_of(const tracker::StorePut& put, bool with_site) const;
 
   void on_tick();
   void read_more();
@@ -124,8 +126,10 @@ class RedisStore {
   void end_reading(const Reading& reading, bool shared);
   void skip(const std::string& what);
 
-  std::string key_of(const SwarmId& swarm) const;
-  std::string channel_of(const SwarmId& swarm) const;
+  // A swarm has a second hash and channel, which older trackers do not read, for the records that
+  // include a site.
+  std::string key_of(const SwarmId& swarm, bool of_sites = false) const;
+  std::string channel_of(const SwarmId& swarm, bool of_sites = false) const;
   Duration unix_now() const;
   std::uint64_t unix_ms(Time at) const;
   Time time_of(std::uint64_t unix_ms) const;
@@ -136,7 +140,7 @@ class RedisStore {
   Random random_;
   std::function<void()> drain_;
   std::uint64_t writer_;
-  std::string channel_prefix_;
+  std::string channel_prefix_, sites_channel_prefix_;
 
   std::shared_ptr<RedisConnection> commands_, news_;
   WordStore words_;

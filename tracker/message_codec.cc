@@ -42,7 +42,9 @@ void write_head(CanonicalWriter& writer, std::uint32_t elements, std::uint64_t n
 }
 
 void write(CanonicalWriter& writer, const Announce& announce) {
-  write_head(writer, kAnnounceElements + announce.word.has_value() + announce.report.has_value(),
+  write_head(writer,
+             kAnnounceElements + announce.local.has_value() + announce.word.has_value() +
+                 announce.report.has_value(),
              kAnnounce, announce.swarm);
   writer.uint(static_cast<std::uint8_t>(announce.event));
   writer.uint(announce.port);
@@ -53,6 +55,10 @@ void write(CanonicalWriter& writer, const Announce& announce) {
   for (const Endpoint& endpoint : announce.advertised) write_endpoint(writer, endpoint);
   writer.str(announce.zone);
   writer.boolean(announce.starving);
+  if (announce.local) {
+    writer.array(1);
+    write_endpoint(writer, *announce.local);
+  }
   if (announce.word) writer.bin(*announce.word);
   if (!announce.report) return;
   const auto& shown = announce.report->shown;
@@ -77,7 +83,7 @@ void write(CanonicalWriter& writer, const Handout& handout) {
       std::chrono::duration_cast<std::chrono::milliseconds>(handout.interval).count()));
   writer.array(static_cast<std::uint32_t>(handout.peers.size()));
   for (const PeerRecord& peer : handout.peers) {
-    writer.array(peer.have_percent ? kPeerElementsWithShare : kPeerElements);
+    writer.array(peer.have_percent ? kPeerElementsWithShare : kPeerElements + peer.local);
     write_endpoint(writer, peer.endpoint);
     if (peer.have_percent) {
       writer.uint(*peer.have_percent);
@@ -85,6 +91,7 @@ void write(CanonicalWriter& writer, const Handout& handout) {
     }
     writer.boolean(peer.complete);
     writer.boolean(peer.far);
+    if (peer.local) writer.boolean(true);
   }
   if (handout.word) writer.bin(*handout.word);
 }
@@ -205,7 +212,9 @@ Handout read_handout(CanonicalReader& reader) {
     if (elements < kPeerElements) reader.fail("peer", "too few elements");
     peer.complete = reader.boolean("complete");
     peer.far = reader.boolean("far");
-    if (elements > kPeerElements) reader.skip(elements - kPeerElements, "peer");
+    if (elements <= kPeerElements) continue;
+    peer.local = reader.boolean("local");
+    reader.skip(elements - kPeerElements - 1, "peer");
   }
   return handout;
 }
@@ -277,6 +286,12 @@ Message read_message(CanonicalReader& reader) {
     if (elements < known) reader.fail("message", "too few elements");
     auto message = read_fields(reader);
     std::uint32_t more = elements - std::min(elements, known);
+    if constexpr (requires { message.local; })
+      if (more > 0 && reader.at_short_array()) {
+        reader.tuple(1, "local");
+        message.local = read_dialable(reader, "local");
+        --more;
+      }
     if constexpr (requires { message.word; })
       if (more > 0) message.word = read_word(reader), --more;
     if constexpr (requires { message.report; })

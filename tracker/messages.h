@@ -44,7 +44,7 @@ inline constexpr std::size_t kMaxShownNameBytes = 64;
 inline constexpr std::size_t kReportsInMessage = 4;
 inline constexpr std::uint64_t kMaxReportedBytes = std::uint64_t{kMaxChunks} * kMaxChunkBytes;
 inline constexpr std::uint64_t kMaxReportedRate = std::uint64_t{1} << 40;
-// The largest message, a Handout of kMaxPeersInMessage IPv6 peers, takes 1194 bytes.
+// The largest message, a Handout of kMaxPeersInMessage IPv6 peers, takes 1244 bytes.
 inline constexpr std::size_t kMaxTrackerMessageBytes = 2048;
 
 enum class Event : std::uint8_t { kNone = 0, kStarted = 1, kCompleted = 2, kStopped = 3 };
@@ -85,6 +85,8 @@ struct Announce {
   std::optional<Bytes> word = {};
   // Beside a word: how the follower stands. Nothing where it has nothing to tell.
   std::optional<FollowerReport> report = {};
+  // The sender's listener as seen from its own network. Only for owners with Ability::kSites.
+  std::optional<Endpoint> local = {};
   bool operator==(const Announce&) const = default;
 };
 
@@ -102,6 +104,8 @@ struct PeerRecord {
   // Of an answer to a Lookup, where the owner knows it: how much the peer had when it announced
   // last. 0..100, 100 exactly where it is complete; such a record is not far.
   std::optional<std::uint8_t> have_percent = {};
+  // The endpoint is the local one of a peer behind the asker's NAT, and must not be passed on.
+  bool local = false;
   bool operator==(const PeerRecord&) const = default;
 };
 
@@ -179,16 +183,17 @@ using Message =
 // Canonical msgpack, an array whose first element is the message's number:
 //
 //   Announce  [1, swarm, event, port, complete, have_permille, want, [endpoint...],
-//             zone, starving, word, [is_first, sealed, name, release, state, runs]]
+//             zone, starving, [local], word, [is_first, sealed, name, release, state, runs]]
 //   Lookup    [2, swarm, want]
-//   Handout   [3, swarm, interval_ms, [[endpoint, complete, far] or [endpoint, have_percent]...],
-//             word]
+//   Handout   [3, swarm, interval_ms,
+//             [[endpoint, complete, far, local] or [endpoint, have_percent]...], word]
 //   Refusal   [4, swarm, text]
 //   Watch     [5, swarm, lease_ms]
 //   Report    [6, swarm, name, bytes, chunks, have_chunks, down_rate, up_rate, columns]
 //   ReportsRequest  [7, swarm, after, only_first]
 //   Reports   [8, swarm, [[follower, sealed]...]]
 //
+// `[local]` is left out if there is none, and a peer's `local` if it is false.
 // `word` is a binary, and left out where there is none. A swarm is a binary of 32 bytes. An
 // endpoint is a binary of 6 or 18 bytes: the address in its shortest form (so never an IPv4 address
 // mapped into IPv6), then the port, big-endian.

@@ -177,12 +177,7 @@ void Owner::on_announce(ConnectionId id, Connection& connection, const Announce&
 
   note_use(connection, interval);
   Handout answer{announce.swarm, interval, {}};
-  if (!complete) {
-    const auto entry = table_.find(announce.swarm, connection.peer);
-    answer.peers = entry && !entry->zone.empty()
-                       ? handout_by_zone(announce, connection)
-                       : handout(announce.swarm, connection, announce.want);
-  }
+  if (!complete) answer.peers = peers_for(announce, connection);
   send(id, std::move(answer));
   if (newcomer) push_news(announce.swarm, connection.peer);
   if (!self && !complete && (newcomer || announce.starving))
@@ -272,6 +267,10 @@ bool Owner::keep(ConnectionId id, Connection& connection, const Announce& announ
   entry.expires = end_of_life(interval);
   entry.connection = id;
   entry.zone = announce.zone;
+  if (announce.local) {
+    const SiteAddress site{connection.observed, *announce.local};
+    if (accepts_site(site, entry.endpoint)) entry.site = site;
+  }
   if (!entry.complete) entry.have_percent = percent_of(announce.have_permille);
   Status kept = table_.put(announce.swarm, entry, connection.observed);
   if (!kept) {
@@ -325,6 +324,7 @@ void Owner::refuse(ConnectionId id, const SwarmId& swarm, std::string text) {
 void Owner::push_news(const SwarmId& swarm, const PeerId& newcomer) {
   const auto entry = table_.find(swarm, newcomer);
   if (!entry || !entry->endpoint.is_dialable()) return;
+  push_site_news(swarm, *entry);
   const PeerRecord near{entry->endpoint, entry->complete};
   const PeerRecord far{entry->endpoint, entry->complete, true};
   if (entry->zone.empty()) {
@@ -403,6 +403,16 @@ std::vector<PeerRecord> Owner::handout(const SwarmId& swarm, const Connection& t
   want = std::min(want, kMaxPeersInMessage);
   std::vector<PeerRecord> peers = table_.sample(swarm, to.peer, to.observed, want, with_shares);
   add_self(peers, swarm, to, want, table_.swarm_size(swarm), false, with_shares);
+  return peers;
+}
+
+std::vector<PeerRecord> Owner::peers_for(const Announce& announce, const Connection& to) {
+  const SwarmId& swarm = announce.swarm;
+  const auto entry = table_.find(swarm, to.peer);
+  auto peers = entry && !entry->zone.empty() ? handout_by_zone(announce, to)
+                                             : handout(swarm, to, announce.want);
+  // Looked up again: it may have just become a gateway.
+  if (entry && entry->site) add_site_peers(peers, swarm, *table_.find(swarm, to.peer));
   return peers;
 }
 

@@ -32,6 +32,13 @@
 // - A connection whose last answer by a Handout is kLifeIntervals old, or that never had one, is
 //   closed within two of the shortest lives more: it has no entry, and places are few.
 //
+// A peer whose announced local address differs from the observed one is behind NAT
+// (owner_sites.cc):
+// - It is handed the local endpoints of up to kSitePeers peers with the same public address, and is
+//   pushed to kNewsPeers of them when it starts. Zones apply within a site as they do outside.
+// - These come on top of its usual handout, because the hosts may be unable to reach each other.
+// - Without trust_advertised, a local address must be in a private range.
+//
 // With `share` several owners know each other's peers through a store beside them (owner_store.cc):
 // - The table alone answers, at once. What is announced here goes out as StorePut and StoreRemove;
 //   what others wrote comes in and is an entry like any other, but for the connection it has not.
@@ -85,6 +92,7 @@ inline constexpr double kLifeIntervals = 2.5;
 inline constexpr std::size_t kNewsPeers = 4;      // incomplete peers told of one newcomer
 inline constexpr std::size_t kReachingPeers = 2;  // complete peers told of one that lacks chunks
 inline constexpr std::size_t kFarPeers = 3;       // of other zones, for a gateway
+inline constexpr std::size_t kSitePeers = 9;      // behind the asker's NAT, in one handout
 inline constexpr std::size_t kMaxSwarmsPerConnection = 4096;
 
 // How often peers may announce and look up.
@@ -253,6 +261,9 @@ class Owner {
   // What another owner wrote to the store. Of a swarm that is not followed: ignored.
   void on_stored_peer(const SwarmId& swarm, const StoredPeer& stored, Time expires, Time now,
                       Heard heard = Heard::kAsNews);
+  // Adds the site to an entry that on_stored_peer() has made, if the peer has not moved since.
+  void on_stored_site(const SwarmId& swarm, const StoredPeer& stored, Time now,
+                      Heard heard = Heard::kAsNews);
   void on_stored_removal(const SwarmId& swarm, const PeerId& peer, Time now);
   // All that the store knows of the swarm has come, or as much as is read of one.
   void on_store_loaded(const SwarmId& swarm, Time now);
@@ -336,12 +347,19 @@ class Owner {
   Endpoint endpoint_of(const Connection& connection, const Announce& announce) const;
   std::vector<PeerRecord> handout(const SwarmId& swarm, const Connection& to, std::size_t want,
                                   bool with_shares = false);
+  std::vector<PeerRecord> peers_for(const Announce& announce, const Connection& to);
   std::vector<PeerRecord> handout_by_zone(const Announce& announce, const Connection& to);
   // One of `others` and itself, all equally likely to be among `want`, is the owner.
   void add_self(std::vector<PeerRecord>& peers, const SwarmId& swarm, const Connection& to,
                 std::size_t want, std::size_t others, bool far, bool with_shares = false);
   bool has_self_in(const SwarmId& swarm, std::string_view zone) const;
   Duration draw_interval();
+
+  // owner_sites.cc
+  bool accepts_site(const SiteAddress& site, const Endpoint& listed_at) const;
+  void add_site_peers(std::vector<PeerRecord>& peers, const SwarmId& swarm,
+                      const TableEntry& asker);
+  void push_site_news(const SwarmId& swarm, const TableEntry& newcomer);
 
   // owner_watch.cc
   void on_report(ConnectionId id, const Connection& connection, const Report& report);

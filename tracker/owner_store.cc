@@ -69,8 +69,9 @@ void Owner::stop_waiting(ConnectionId id, const SwarmId& swarm) {
 
 std::optional<StorePut> Owner::stored_form(const SwarmId& swarm, const TableEntry& entry) const {
   if (entry.endpoint.address.is_loopback() && !config_.share_loopback) return std::nullopt;
-  return StorePut{
-      swarm, {entry.peer, entry.endpoint, entry.complete, std::string(entry.zone)}, entry.expires};
+  return StorePut{swarm,
+                  {entry.peer, entry.endpoint, entry.complete, std::string(entry.zone), entry.site},
+                  entry.expires};
 }
 
 void Owner::store(const SwarmId& swarm, const PeerId& peer) {
@@ -105,6 +106,7 @@ void Owner::on_stored_peer(const SwarmId& swarm, const StoredPeer& stored, Time 
   entry.expires = std::min(expires, now_ + kMaxStoredLife);
   entry.connection = kFromStore;
   entry.zone = stored.zone;
+  if (known && known->endpoint == stored.endpoint) entry.site = known->site;
   // Past a limit it is left out, as an announce would be refused.
   if (!table_.put(swarm, entry, stored.endpoint.address)) return;
   if (!known && !followed->second.loading && heard == Heard::kAsNews) push_news(swarm, stored.peer);
@@ -133,8 +135,7 @@ void Owner::on_store_loaded(const SwarmId& swarm, Time now) {
     Announce asked;
     asked.swarm = swarm;
     asked.want = want;
-    auto peers = entry->zone.empty() ? handout(swarm, connection->second, want)
-                                     : handout_by_zone(asked, connection->second);
+    auto peers = peers_for(asked, connection->second);
     if (!peers.empty()) send(id, Handout{swarm, Duration::zero(), std::move(peers)});
   }
 }

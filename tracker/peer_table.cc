@@ -67,6 +67,7 @@ Status PeerTable::add(const SwarmId& swarm, const TableEntry& entry, const IpAdd
   enter_zone(slot, entry.zone);
   join_group(slot, group_of(entry.endpoint, entry.complete));
   tally(slot, true);
+  sites_.set(slot, added.swarm, entry.site);
   index_.insert(slot);
   expiries_.set(slot, entry.expires);
   return {};
@@ -92,6 +93,7 @@ Status PeerTable::renew(Slot slot, const TableEntry& entry, const IpAddress& sou
     }
     join_group(slot, group);
   }
+  sites_.set(slot, renewed.swarm, entry.site);
   renewed.endpoint = entry.endpoint;
   renewed.have_percent = entry.have_percent.value_or(kUnknownPercent);
   renewed.connection = entry.connection;
@@ -146,7 +148,8 @@ TableEntry PeerTable::entry_at(Slot slot) const {
                     entry.have_percent == kUnknownPercent
                         ? std::nullopt
                         : std::optional<std::uint8_t>(entry.have_percent),
-                    entry.seeds};
+                    entry.seeds,
+                    sites_.find(slot)};
 }
 
 void PeerTable::tally(Slot slot, bool counts) {
@@ -226,6 +229,32 @@ std::vector<PeerId> PeerTable::sample_complete(const SwarmId& swarm, std::size_t
   const Swarm* found = find_swarm(swarm);
   if (found == nullptr) return {};
   return draw_peers(found->groups, kComplete, {}, want);
+}
+
+std::vector<TableEntry> PeerTable::sample_site(const SwarmId& swarm, const PeerId& peer) {
+  const Slot slot = find_slot(swarm, peer);
+  std::vector<Slot> slots = sites_.sample(slot, kMaxPeersInMessage, random_);
+  if (const Zone* zone = zone_of(slot); zone != nullptr && slots.size() == kMaxPeersInMessage) {
+    constexpr std::uint8_t kListening[] = {kPublic, kPublic + 1};
+    const IpAddress address = sites_.find(slot)->public_address;
+    std::array<Slot, kMaxPeersInMessage> near;
+    const std::size_t count =
+        draw(zone->groups, kListening, Skip{at(slot).group, at(slot).zone_position}, near);
+    for (const Slot other : std::span(near).first(count)) {
+      const auto site = sites_.find(other);
+      if (site && site->public_address == address && std::ranges::count(slots, other) == 0)
+        slots.push_back(other);
+    }
+  }
+  std::vector<TableEntry> entries;
+  entries.reserve(slots.size());
+  for (const Slot other : slots) entries.push_back(entry_at(other));
+  return entries;
+}
+
+void PeerTable::set_site(const SwarmId& swarm, const PeerId& peer, const SiteAddress& site) {
+  const Slot slot = find_slot(swarm, peer);
+  if (slot != kNoSlot) sites_.set(slot, at(slot).swarm, site);
 }
 
 std::vector<PeerRecord> PeerTable::draw_records(const Groups& lists, Skip skip, const IpAddress& to,
@@ -403,6 +432,7 @@ void PeerTable::leave_group(Slot slot) {
 
 void PeerTable::erase(Slot slot) {
   index_.erase(slot);
+  sites_.erase(slot);
   dismiss(slot);
   tally(slot, false);
   if (!at(slot).seeds && at(slot).group % 2 == 1) ++swarms_[at(slot).swarm].left_finished;

@@ -26,6 +26,7 @@
 #include "base/time.h"
 #include "tracker/expiry_heap.h"
 #include "tracker/messages.h"
+#include "tracker/site_index.h"
 
 namespace p2p::tracker {
 
@@ -81,6 +82,7 @@ struct TableEntry {
   std::optional<std::uint8_t> have_percent = {};
   bool seeds =
       false;  // it was complete at its first put(); answered by find(), not heeded by put()
+  std::optional<SiteAddress> site = {};  // of a peer behind NAT
 };
 
 // How far a swarm is. Its fetchers are the peers that were not complete when they came.
@@ -137,6 +139,11 @@ class PeerTable {
   // Gateways of other zones than the newcomer's, for news.
   std::vector<PeerId> sample_gateways(const SwarmId& swarm, const PeerId& newcomer,
                                       std::size_t want);
+
+  // A bounded random sample of the other entries of the peer's site. Those of its own zone are
+  // drawn separately, so they are found in a site with many zones too.
+  std::vector<TableEntry> sample_site(const SwarmId& swarm, const PeerId& peer);
+  void set_site(const SwarmId& swarm, const PeerId& peer, const SiteAddress& site);
 
   // Makes an incomplete member a gateway of its zone where one is wanting, or where it starves and
   // the zone's last change of gateways is long enough ago. Answers whether it is one now. An entry
@@ -300,6 +307,7 @@ class PeerTable {
   absl::flat_hash_map<ZoneKey, std::uint32_t> zone_of_name_;
   absl::flat_hash_set<Slot, SlotHash, SlotEqual> index_;
   absl::flat_hash_map<IpAddress, Use> use_of_network_;
+  SiteIndex sites_;
   std::size_t complete_ = 0;
   // Never later than an entry's true expiry: a renewal leaves it, and expire() corrects it.
   ExpiryHeap expiries_;

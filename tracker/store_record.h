@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <variant>
 
@@ -10,10 +11,11 @@
 #include "base/endpoint.h"
 #include "base/id.h"
 #include "base/result.h"
+#include "tracker/site.h"
 
 namespace p2p::tracker {
 
-// The largest, with an IPv6 endpoint and a zone of kMaxZoneBytes, takes 175 bytes.
+// The largest, with an IPv6 endpoint and a zone of kMaxZoneBytes, takes 175 bytes; 214 with a site.
 inline constexpr std::size_t kMaxStoreRecordBytes = 256;
 
 // A peer of a swarm as the tracker that it announced to knows it.
@@ -22,6 +24,8 @@ struct StoredPeer {
   Endpoint endpoint;  // port 0: it listens nowhere, is counted and never handed out
   bool complete = false;
   std::string zone;  // base/zone.h; empty: none
+  // Trackers of 1cb07e5 skip a record that has it, so such records have keys of their own.
+  std::optional<SiteAddress> site = {};
   bool operator==(const StoredPeer&) const = default;
 };
 
@@ -47,7 +51,8 @@ using StoreMessage = std::variant<StoreRecord, StoreRemoval>;
 
 // Canonical msgpack:
 //
-//   StoreRecord   [1, writer, swarm, peer, endpoint, complete, zone, expires_ms]
+//   StoreRecord   [1, writer, swarm, peer, endpoint, complete, zone, expires_ms,
+//                 [public_address, local] if it has a site]
 //   StoreRemoval  [2, writer, swarm, peer]
 //
 // decode_store_message refuses whatever encode would not have written, but for elements that a

@@ -9,6 +9,7 @@ enum : std::uint64_t { kRecord = 1, kRemoval = 2 };
 
 constexpr std::uint32_t kRecordElements = 8;
 constexpr std::uint32_t kRemovalElements = 4;
+constexpr std::uint32_t kSiteElements = 2;
 
 void write_head(CanonicalWriter& writer, std::uint32_t elements, std::uint64_t number,
                 std::uint64_t by, const SwarmId& swarm, const PeerId& peer) {
@@ -20,11 +21,17 @@ void write_head(CanonicalWriter& writer, std::uint32_t elements, std::uint64_t n
 }
 
 void write(CanonicalWriter& writer, const StoreRecord& record) {
-  write_head(writer, kRecordElements, kRecord, record.writer, record.swarm, record.peer.peer);
+  const auto& site = record.peer.site;
+  write_head(writer, kRecordElements + site.has_value(), kRecord, record.writer, record.swarm,
+             record.peer.peer);
   write_endpoint(writer, record.peer.endpoint);
   writer.boolean(record.peer.complete);
   writer.str(record.peer.zone);
   writer.uint(record.expires_ms);
+  if (!site) return;
+  writer.array(kSiteElements);
+  writer.bin(site->public_address.wire_bytes());
+  write_endpoint(writer, site->local);
 }
 
 void write(CanonicalWriter& writer, const StoreRemoval& removal) {
@@ -46,6 +53,17 @@ StoreRecord read_record(CanonicalReader& reader) {
   return record;
 }
 
+SiteAddress read_site(CanonicalReader& reader) {
+  reader.tuple(kSiteElements, "site");
+  const ByteView bytes = reader.bin(kMaxEndpointBytes - kPortBytes, "public_address");
+  const auto address = IpAddress::from_bytes(bytes);
+  if (!address || address->wire_bytes().size() != bytes.size()) {
+    reader.fail("public_address", "not an address in its shortest form");
+    return {};
+  }
+  return {*address, read_dialable(reader, "local")};
+}
+
 StoreRemoval read_removal(CanonicalReader& reader) {
   StoreRemoval removal;
   removal.writer = reader.uint(UINT64_MAX, "writer");
@@ -60,6 +78,10 @@ StoreMessage read_store_message(CanonicalReader& reader) {
   const auto read = [&](std::uint32_t known, auto read_fields) -> StoreMessage {
     if (elements < known) reader.fail("record", "too few elements");
     StoreMessage message = read_fields(reader);
+    if (auto* record = std::get_if<StoreRecord>(&message); record && elements > known) {
+      record->peer.site = read_site(reader);
+      ++known;
+    }
     if (elements > known) reader.skip(elements - known, "record");
     return message;
   };

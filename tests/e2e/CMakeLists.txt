@@ -34,6 +34,7 @@ set(topics
   secrets
   service
   settings
+  sites
   store
   store_access
   stream

@@ -18,6 +18,7 @@ SwarmId swarm_id(std::uint8_t fill) {
 std::vector<Message> one_of_each() {
   return {Join{kProtocolVersion, swarm_id(7), 6881, ""},
           Join{kProtocolVersion, swarm_id(7), 0, "row-3/rack-17"},
+          Join{kProtocolVersion, swarm_id(7), 6881, "", true},
           ManifestRequest{262144},
           ManifestPart{300000, 262144, Bytes(1000, 3)},
           ManifestPart{},

@@ -11,6 +11,7 @@ p2p_test(
   owner_store_test.cc
   owner_test.cc
   peer_table_test.cc
+  sites_test.cc
   store_record_test.cc
   support.cc
   swarm_history_test.cc

@@ -150,10 +150,19 @@ TEST_CASE("the encoding of an announce and a handout is fixed") {
         written(array(report_fields())));
 }
 
+TEST_CASE("a local address in an announce is one dialable endpoint in an array") {
+  auto fields = announce_fields();
+  fields.push_back(array({binary(kSomeEndpoint)}));
+  CHECK(std::get<Announce>(*decode(written(array(fields)))).local == endpoint("10.0.0.1:8080"));
+  for (const Write& wrong : {array({}), array({number(1)}), array({binary({10, 0, 0, 1, 0, 0})}),
+                             array({binary(kSomeEndpoint), binary(kSomeEndpoint)})})
+    CHECK_FALSE(is_read(fields, fields.size() - 1, wrong));
+}
+
 TEST_CASE("the largest messages are read") {
   Handout handout{swarm_id(1), kMaxInterval, {}};
-  handout.peers.assign(kMaxPeersInMessage, {endpoint("[2001:db8::1]:65535"), true, true});
-  CHECK(encode(handout).size() == 1194);
+  handout.peers.assign(kMaxPeersInMessage, {endpoint("[2001:db8::1]:65535"), true, true, {}, true});
+  CHECK(encode(handout).size() == 1244);
   CHECK(decode(encode(handout)).has_value());
   CHECK(decode(encode(Refusal{swarm_id(1), std::string(kMaxRefusalTextBytes, 'x')})).has_value());
 }
@@ -394,6 +403,7 @@ TEST_CASE("elements that a later version puts behind those of a peer are passed 
   };
   const std::vector<Write> known = {binary(kSomeEndpoint), boolean(true), boolean(false)};
   auto longer = known;
+  longer.push_back(boolean(false));
   longer.push_back(text("new"));
   const auto read = of_peer(longer);
   REQUIRE(read.has_value());

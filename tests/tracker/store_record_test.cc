@@ -16,6 +16,7 @@ StoreRecord a_record() {
   record.writer = 0x1122334455667788;
   record.swarm = swarm_id(1);
   record.peer = {peer_id(2), endpoint("192.0.2.1:40001"), true, "rack-7"};
+  record.peer.site = SiteAddress{address("192.0.2.1"), endpoint("192.168.1.21:40001")};
   record.expires_ms = 1'764'000'000'000;
   return record;
 }
@@ -37,6 +38,7 @@ TEST_CASE("a record is what it was after its way through the store") {
   StoreRecord record = a_record();
   check_round_trip(record);
   record.peer.zone.clear();
+  record.peer.site.reset();
   record.peer.complete = false;
   record.peer.endpoint = endpoint("[2001:db8::1]:40000");
   check_round_trip(record);
@@ -53,9 +55,10 @@ TEST_CASE("the largest record is within its limit") {
   record.writer = UINT64_MAX;
   record.peer.endpoint = endpoint("[2001:db8::1]:40000");
   record.peer.zone = std::string(kMaxZoneBytes, 'z');
+  record.peer.site = SiteAddress{address("2001:db8::1"), endpoint("[fd00::1]:40000")};
   record.expires_ms = kMaxStoreTimeMs;
   check_round_trip(record);
-  CHECK(encode(record).size() == 175);
+  CHECK(encode(record).size() == 214);
   CHECK(encode(record).size() <= kMaxStoreRecordBytes);
 }
 

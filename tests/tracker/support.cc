@@ -63,6 +63,8 @@ Message random_message(Random& random) {
       for (auto i = random.below(kMaxZoneBytes + 1); i > 0; --i)
         announce.zone.push_back(static_cast<char>('!' + random.below(94)));
       announce.starving = random.chance(0.5);
+      if (random.chance(0.5)) announce.local = random_endpoint(random);
+      if (random.chance(0.2)) announce.word = Bytes(random.below(4), 7);
       return announce;
     }
     case 1:
@@ -70,7 +72,8 @@ Message random_message(Random& random) {
     case 2: {
       Handout handout{swarm, std::chrono::milliseconds(random.below(3'600'001)), {}};
       for (auto i = random.below(kMaxPeersInMessage + 1); i > 0; --i)
-        handout.peers.push_back({random_endpoint(random), random.chance(0.5), random.chance(0.5)});
+        handout.peers.push_back({random_endpoint(random), random.chance(0.5), random.chance(0.5),
+                                 std::nullopt, random.chance(0.5)});
       return handout;
     }
     case 3:

@@ -1,0 +1,74 @@
+// The part of Owner that introduces the hosts behind one NAT to each other (see owner.h).
+#include <algorithm>
+
+#include "tracker/owner.h"
+
+namespace p2p::tracker {
+namespace {
+
+// RFC 1918, the shared address space of RFC 6598, and the unique local addresses of RFC 4193.
+bool is_private(const IpAddress& address) {
+  const ByteView bytes = address.wire_bytes();
+  if (!address.is_v4()) return (bytes[0] & 0xfe) == 0xfc;
+  return bytes[0] == 10 || (bytes[0] == 172 && (bytes[1] & 0xf0) == 16) ||
+         (bytes[0] == 192 && bytes[1] == 168) || (bytes[0] == 100 && (bytes[1] & 0xc0) == 64);
+}
+
+PeerRecord local_record(const TableEntry& peer, const TableEntry& reader) {
+  PeerRecord record{peer.site->local, peer.complete};
+  record.far = !reader.zone.empty() && reader.zone != peer.zone;
+  record.local = true;
+  return record;
+}
+
+}  // namespace
+
+bool Owner::accepts_site(const SiteAddress& site, const Endpoint& listed_at) const {
+  const IpAddress& local = site.local.address;
+  if (listed_at.port == 0 || site.local == listed_at || local == site.public_address) return false;
+  if (local.is_loopback() || local.is_link_local()) return false;
+  return config_.trust_advertised || is_private(local);
+}
+
+void Owner::add_site_peers(std::vector<PeerRecord>& peers, const SwarmId& swarm,
+                           const TableEntry& asker) {
+  std::vector<PeerRecord> local;
+  std::size_t near_left = kSitePeers, far_left = asker.gateway ? kFarPeers : 0;
+  for (const TableEntry& peer : table_.sample_site(swarm, asker.peer)) {
+    const PeerRecord record = local_record(peer, asker);
+    std::size_t& left = record.far ? far_left : near_left;
+    if (left == 0) continue;
+    --left;
+    local.push_back(record);
+  }
+  // Drops from the front, because a gateway's few far peers are at the end.
+  const std::size_t kept = std::min(peers.size(), kMaxPeersInMessage - local.size());
+  peers.erase(peers.begin(), peers.end() - static_cast<std::ptrdiff_t>(kept));
+  peers.insert(peers.end(), local.begin(), local.end());
+}
+
+void Owner::push_site_news(const SwarmId& swarm, const TableEntry& newcomer) {
+  if (!newcomer.site) return;
+  std::size_t told = 0;
+  for (const TableEntry& reader : table_.sample_site(swarm, newcomer.peer)) {
+    if (reader.complete || !is_connected(reader)) continue;
+    const PeerRecord record = local_record(newcomer, reader);
+    if (record.far && !(reader.gateway && (newcomer.gateway || newcomer.complete))) continue;
+    push(swarm, reader.peer, record);
+    if (++told == kNewsPeers) return;
+  }
+}
+
+void Owner::on_stored_site(const SwarmId& swarm, const StoredPeer& stored, Time now, Heard heard) {
+  advance(now);
+  const auto followed = followed_.find(swarm);
+  auto entry = table_.find(swarm, stored.peer);
+  if (followed == followed_.end() || !entry || entry->connection != kFromStore) return;
+  if (entry->endpoint != stored.endpoint || entry->site == stored.site) return;
+  if (!stored.site || !accepts_site(*stored.site, stored.endpoint)) return;
+  entry->site = stored.site;
+  table_.set_site(swarm, stored.peer, *stored.site);
+  if (!followed->second.loading && heard == Heard::kAsNews) push_site_news(swarm, *entry);
+}
+
+}  // namespace p2p::tracker
