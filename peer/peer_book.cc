@@ -8,6 +8,28 @@ namespace p2p::peer {
 namespace {
 
 constexpr std::size_t kMaxEvicted = 100;
+// A site keeps this many connections when it gives up places for other sites.
+constexpr std::ptrdiff_t kMinLinksOfSite = 2;
+
+// How many neighbours have the public address of `peer`.
+std::ptrdiff_t links_of_site(const auto& neighbours, const auto& peer) {
+  if (peer.local || !peer.listens || peer.listens->address.is_loopback()) return 0;
+  return std::ranges::count_if(neighbours, [&](const auto& other) {
+    return other.listens && other.listens->address == peer.listens->address;
+  });
+}
+
+// The newest inbound neighbour of the site with the most links, if that has more than `least`.
+std::optional<std::size_t> newest_of_largest_site(const auto& neighbours, std::ptrdiff_t least) {
+  std::optional<std::size_t> found;
+  for (std::size_t i = neighbours.size(); i-- > 0;) {
+    const std::ptrdiff_t links = links_of_site(neighbours, neighbours[i]);
+    if (links <= least || neighbours[i].dialled) continue;
+    least = links;
+    found = i;
+  }
+  return found;
+}
 
 }  // namespace
 
@@ -389,6 +411,17 @@ bool PeerBook::make_place(const Neighbour& newcomer, Time now) {
   if (std::any_of(evicted_.begin(), evicted_.end(),
                   [&](const Evicted& evicted) { return evicted.peer == newcomer.peer; }))
     return false;
+  // The hosts of a site share one uplink, so a site must not take all places while another waits.
+  // This may cut off a chunk, but it stops once the places are spread.
+  const std::ptrdiff_t links = links_of_site(neighbours_, newcomer);
+  if (newcomer.listens && links < static_cast<std::ptrdiff_t>(config_.far_degree)) {
+    if (const auto goes =
+            newest_of_largest_site(neighbours_, std::max(links + 1, kMinLinksOfSite))) {
+      close(neighbours_[*goes], ByeReason::kFull, "made room for a peer of another site");
+      leave(*goes, now);
+      return true;
+    }
+  }
   const auto has_settled = [&](const Neighbour& neighbour) {
     return now - neighbour.since >= kSettled;
   };

@@ -118,3 +118,24 @@ TEST_CASE("a local neighbour is not dialled again at its forwarded port") {
   host.book.on_disconnected(1, host.now);
   CHECK(host.dials() == std::vector{place(2)});
 }
+
+TEST_CASE("one site cannot take all places of a seeder") {
+  SiteBook seeder({.max_neighbours = 8});
+  seeder.book.set_complete(seeder.now);
+  seeder.book.set_busy_test([](ConnectionId) { return true; });
+  std::uint16_t next = 1;
+  const auto admitted_of = [&](std::uint32_t site) {
+    int admitted = 0;
+    for (int i = 0; i < 10; ++i, ++next)
+      admitted += seeder.book.on_joined(next, peer_id(next), {},
+                                        Endpoint{place(site).address, next}, "", seeder.now);
+    return admitted;
+  };
+  CHECK(admitted_of(1) == 8);
+  CHECK(admitted_of(2) == 3);
+  CHECK(admitted_of(1) == 0);
+  CHECK(admitted_of(3) == 2);
+  CHECK(admitted_of(4) == 2);
+  CHECK(admitted_of(5) == 0);
+  CHECK(seeder.book.neighbours() == 8);
+}
