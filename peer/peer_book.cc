@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "base/private_address.h"
 
 namespace p2p::peer {
 namespace {
@@ -352,11 +353,14 @@ PeerBook::Neighbour* PeerBook::find_neighbour(ConnectionId connection) {
 std::vector<Endpoint> PeerBook::known_to(const Neighbour& reader) const {
   const auto& place = reader.dialled ? reader.dialled : reader.listens;
   const bool on_loopback = place && place->address.is_loopback();
+  // Covers the peers of our site that no owner has introduced, such as those that came by our link.
+  const bool is_outside = place && !on_loopback && !is_private(place->address);
   std::vector<Endpoint> known;
   for (const Neighbour& neighbour : neighbours_) {
     if (neighbour.connection == reader.connection || !neighbour.listens) continue;
     if (neighbour.listens->address.is_loopback() && !on_loopback) continue;
     if (neighbour.peer == reader.peer || neighbour.local) continue;
+    if (is_outside && is_private(neighbour.listens->address)) continue;
     if (!reader.zone.empty() && neighbour.zone != reader.zone) continue;
     known.push_back(*neighbour.listens);
     if (known.size() == kMaxPeersInMessage) break;

@@ -1,18 +1,11 @@
 // The part of Owner that introduces the hosts behind one NAT to each other (see owner.h).
 #include <algorithm>
 
+#include "base/private_address.h"
 #include "tracker/owner.h"
 
 namespace p2p::tracker {
 namespace {
-
-// RFC 1918, the shared address space of RFC 6598, and the unique local addresses of RFC 4193.
-bool is_private(const IpAddress& address) {
-  const ByteView bytes = address.wire_bytes();
-  if (!address.is_v4()) return (bytes[0] & 0xfe) == 0xfc;
-  return bytes[0] == 10 || (bytes[0] == 172 && (bytes[1] & 0xf0) == 16) ||
-         (bytes[0] == 192 && bytes[1] == 168) || (bytes[0] == 100 && (bytes[1] & 0xc0) == 64);
-}
 
 PeerRecord local_record(const TableEntry& peer, const TableEntry& reader) {
   PeerRecord record{peer.site->local, peer.complete};

@@ -56,6 +56,15 @@ TEST_CASE("the endpoints of local peers are never passed on") {
   CHECK_FALSE(host.book.is_local(3));
 }
 
+TEST_CASE("a private address is not passed on to a peer at a public one") {
+  SiteBook host;
+  host.comes(1, false);
+  const Endpoint outside = *Endpoint::parse("198.51.100.3:7947");
+  host.book.on_joined(2, peer_id(2), outside, outside, "", host.now);
+  host.dials_after(kPeersInterval);
+  CHECK(host.passed_on == std::set{outside});
+}
+
 TEST_CASE("unreachable local peers do not change whom else a host dials") {
   const PeerBookConfig config{.zone = GENERATE("", "office")};
   SiteBook isolated(config), alone(config);
