@@ -22,6 +22,8 @@ enum class Ability : std::uint8_t {
   kHeedsWanted = 4,
   // Understands the local addresses of hosts behind NAT, and keeps them within their site.
   kSites = 5,
+  // Accepts a compressed data frame that spans several missing ranges of a chunk.
+  kUnpacksRanges = 6,
 };
 
 // Also holds those that only a later version has a name for.
@@ -36,7 +38,7 @@ class Abilities {
   // All of this version.
   static Abilities own() {
     return {Ability::kSkipsUnknown, Ability::kStrands, Ability::kUnpacks, Ability::kHeedsWanted,
-            Ability::kSites};
+            Ability::kSites, Ability::kUnpacksRanges};
   }
 
   // From 1 to kHighest; another is ignored.

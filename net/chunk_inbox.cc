@@ -107,4 +107,21 @@ Result<ChunkInbox::Progress> ChunkInbox::on_data(ChunkIndex chunk, std::uint32_t
   return progress;
 }
 
+Result<ChunkInbox::Progress> ChunkInbox::on_unpacked(ChunkIndex chunk, std::uint32_t offset,
+                                                     ByteView bytes, const Layout& layout) {
+  ByteView rest = bytes;
+  const std::vector<ByteRange>* const ranges = told_.of(chunk);
+  for (std::size_t i = 1; ranges && i < ranges->size(); ++i) {
+    const std::uint32_t end = (*ranges)[i - 1].offset + (*ranges)[i - 1].bytes;
+    if (end <= offset) continue;
+    if (rest.size() <= end - offset) break;
+    if (auto taken = on_data(chunk, offset, rest.first(end - offset), layout); !taken) return taken;
+    rest = rest.subspan(end - offset);
+    offset = (*ranges)[i].offset;
+  }
+  P2P_ASSIGN(Progress progress, on_data(chunk, offset, rest, layout));
+  progress.bytes = static_cast<std::uint32_t>(bytes.size());
+  return progress;
+}
+
 }  // namespace p2p::net

@@ -65,6 +65,9 @@ class ChunkInbox {
   // that the other side breaks the protocol.
   Result<Progress> on_data(ChunkIndex chunk, std::uint32_t offset, ByteView bytes,
                            const Layout& layout);
+  // The same for a decompressed payload, which may continue in the following missing ranges.
+  Result<Progress> on_unpacked(ChunkIndex chunk, std::uint32_t offset, ByteView bytes,
+                               const Layout& layout);
 
  private:
   // Nothing more of the chunk comes.

@@ -316,14 +316,16 @@ bool Connection::on_data_frame(ByteView body) {
   const ChunkIndex chunk = get_u32(body.data());
   std::uint32_t offset = get_u32(body.data() + 4);
   ByteView payload = body.subspan(kDataHeaderBytes);
-  if ((offset & kPackedBit) != 0) {
+  const bool packed = (offset & kPackedBit) != 0;
+  if (packed) {
     const auto bytes = unpack(payload, lane_.unpack_buffer());
     if (!bytes) return break_off(bytes.error());
     offset &= ~kPackedBit;
     payload = lane_.unpack_buffer().first(*bytes);
   }
   if (placed_) std::memcpy(placed_->start, placed_->under_head.data(), placed_->under_head.size());
-  auto received = inbox_.on_data(chunk, offset, payload, io_->layout);
+  auto received = packed ? inbox_.on_unpacked(chunk, offset, payload, io_->layout)
+                         : inbox_.on_data(chunk, offset, payload, io_->layout);
   placed_.reset();
   if (!received) return break_off(received.error());
   // Told once for as many frames as came together: a frame may be a single byte.

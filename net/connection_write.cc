@@ -86,10 +86,10 @@ bool Connection::within_budget() {
 struct Connection::Reading {
   std::weak_ptr<Connection> connection;
   std::shared_ptr<const ContentIo> io;
-  std::shared_ptr<BufferPool> buffers;
   Outbox::Block block;
   BufferRef buffer;
-  bool packs;  // is to be tried
+  bool packs;         // is to be tried
+  bool joins_ranges;  // a compressed frame may span ranges
   std::vector<PackedPart> packed = {};
   Status read = {};
 
@@ -100,7 +100,8 @@ struct Connection::Reading {
       if (!read) return;
       to += range.bytes;
     }
-    if (packs) packed = pack(ByteView(buffer->payload(), block.bytes), *buffers);
+    const MutableBytes bytes(buffer->payload(), block.bytes);
+    if (packs) packed = joins_ranges ? pack(bytes) : pack(bytes, block.ranges);
   }
 };
 
@@ -108,10 +109,11 @@ void Connection::read_ahead() {
   while (const auto block = io_ ? outbox_.next_read(io_->layout) : std::nullopt) {
     BufferRef buffer =
         lane_.buffers()->take(std::min<std::size_t>(Outbox::kBlockBytes, io_->layout.chunk_bytes));
-    const bool packs = pace_.is_slow() && session_->abilities.has(Ability::kUnpacks) &&
-                       block->ranges.size() == 1 && pack_choice_.tries_next();
-    const auto reading = std::make_shared<Reading>(
-        Reading{weak_from_this(), io_, lane_.buffers(), *block, std::move(buffer), packs});
+    const bool packs =
+        pace_.is_slow() && session_->abilities.has(Ability::kUnpacks) && pack_choice_.tries_next();
+    const auto reading =
+        std::make_shared<Reading>(Reading{weak_from_this(), io_, *block, std::move(buffer), packs,
+                                          session_->abilities.has(Ability::kUnpacksRanges)});
     lane_.reader_of(*io_).post(
         [reading] {
           if (!reading->connection.expired()) reading->run();
@@ -130,10 +132,8 @@ void Connection::on_block(const Reading& reading) {
   if (!reading.read) {
     if (outbox_.on_unreadable(reading.block))
       tell(ChunkUnreadable{reading.block.chunk, reading.read.error()});
-  } else if (reading.packed.empty()) {
-    outbox_.on_read(reading.block, reading.buffer);
   } else {
-    outbox_.on_packed(reading.block, reading.packed);
+    outbox_.on_read(reading.block, reading.buffer, reading.packed);
   }
   pump();
 }

@@ -90,18 +90,16 @@ Outbox::Outgoing* Outbox::take_block(const Block& block) {
   return &*found;
 }
 
-void Outbox::on_read(const Block& block, BufferRef buffer) {
-  if (Outgoing* const sending = take_block(block))
-    sending->blocks.push_back({block.offset, block.bytes, std::move(buffer)});
-}
-
-void Outbox::on_packed(const Block& block, const std::vector<PackedPart>& parts) {
+void Outbox::on_read(const Block& block, const BufferRef& buffer,
+                     const std::vector<PackedPart>& parts) {
   Outgoing* const sending = take_block(block);
   if (sending == nullptr) return;
-  std::uint32_t offset = block.offset;
+  if (parts.empty()) sending->blocks.push_back({block.offset, block.bytes, buffer});
+  std::uint32_t start = 0;
   for (const PackedPart& part : parts) {
-    sending->blocks.push_back({offset, part.plain_bytes, part.buffer, part.packed_bytes});
-    offset += part.plain_bytes;
+    sending->blocks.push_back(
+        {block.offset + start, part.plain_bytes, buffer, start, part.packed_bytes});
+    start += part.plain_bytes;
   }
 }
 
@@ -131,16 +129,15 @@ Outbox::Filled Outbox::fill_data(Sealer& sealer, const Layout& layout, std::size
   Loaded& block = sending.blocks.front();
   const std::uint32_t from = sending.taken - block.offset;
   const bool packed = block.packed_bytes > 0;
-  const auto most =
-      packed ? block.bytes
-             : static_cast<std::uint32_t>(std::min<std::size_t>(
-                   {block.bytes - from, payload_bytes, std::size_t{kMaxDataPayloadBytes}}));
-  // A frame is of one range.
-  const auto [offset, taken] = range_at(sending, sending.taken, most);
-  std::uint8_t* const payload = block.buffer->payload() + from;
+  const auto most = static_cast<std::uint32_t>(std::min<std::size_t>(
+      {block.bytes - from, payload_bytes, std::size_t{kMaxDataPayloadBytes}}));
+  // An uncompressed frame stays within one range.
+  const auto [offset, in_range] = range_at(sending, sending.taken, most);
+  const std::uint32_t taken = packed ? block.bytes : in_range;
+  std::uint8_t* const payload = block.buffer->payload() + block.start + from;
   const std::uint32_t payload_size = packed ? block.packed_bytes : taken;
-  if (from > 0) std::copy(under_tag_.begin(), under_tag_.end(), payload);
-  std::copy_n(payload + payload_size, kFrameTagBytes, under_tag_.begin());
+  if (block.start + from > 0) std::copy(under_tag_.begin(), under_tag_.end(), payload);
+  std::copy_n(payload + taken, kFrameTagBytes, under_tag_.begin());
   std::uint8_t* const body = payload - kDataHeaderBytes;
   put_u32(body, chunk);
   put_u32(body + 4, packed ? offset | kPackedBit : offset);

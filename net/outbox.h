@@ -58,10 +58,9 @@ class Outbox {
   // What is to be read next, which counts as under way from now on; nothing while enough is.
   std::optional<Block> next_read(const Layout& layout);
   // It was read, to the start of the buffer's payload. Every next_read() is answered by this, or by
-  // on_unreadable().
-  void on_read(const Block& block, BufferRef buffer);
-  // The same, where the block has one range and all of it was packed.
-  void on_packed(const Block& block, const std::vector<PackedPart>& parts);
+  // on_unreadable(). `parts` is the result of pack(), if the block was compressed.
+  void on_read(const Block& block, const BufferRef& buffer,
+               const std::vector<PackedPart>& parts = {});
   // The chunk is given up. False: it had been taken back already.
   bool on_unreadable(const Block& block);
 
@@ -81,6 +80,7 @@ class Outbox {
   struct Loaded {
     std::uint32_t offset, bytes;
     BufferRef buffer;
+    std::uint32_t start = 0;         // within the buffer
     std::uint32_t packed_bytes = 0;  // 0: it is not packed; else it is sent as one frame
   };
   struct Outgoing {

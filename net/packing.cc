@@ -27,23 +27,37 @@ bool is_one_standard_frame(ByteView packed) {
          ZSTD_findFrameCompressedSize(packed.data(), packed.size()) == packed.size();
 }
 
+PackedPart pack_part(MutableBytes part) {
+  thread_local const std::unique_ptr<ZSTD_CCtx, Free> context(ZSTD_createCCtx());
+  thread_local Bytes scratch(kPartBytes);
+  const auto plain = static_cast<std::uint32_t>(part.size());
+  if (!context) return {plain};
+  const std::size_t packed = ZSTD_compressCCtx(context.get(), scratch.data(), plain - plain / 8,
+                                               part.data(), plain, kLevel);
+  if (ZSTD_isError(packed)) return {plain};
+  std::copy_n(scratch.begin(), packed, part.begin());
+  return {plain, static_cast<std::uint32_t>(packed)};
+}
+
 }  // namespace
 
-std::vector<PackedPart> pack(ByteView plain, BufferPool& pool) {
-  thread_local const std::unique_ptr<ZSTD_CCtx, Free> context(ZSTD_createCCtx());
+std::vector<PackedPart> pack(MutableBytes block, std::span<const ByteRange> ranges) {
+  const ByteRange whole{0, static_cast<std::uint32_t>(block.size())};
   std::vector<PackedPart> parts;
-  while (!plain.empty() && context) {
-    const ByteView part = plain.first(std::min<std::size_t>(plain.size(), kPartBytes));
-    const std::size_t most = part.size() - part.size() / 8;
-    BufferRef buffer = pool.take(kPartBytes);
-    const std::size_t packed =
-        ZSTD_compressCCtx(context.get(), buffer->payload(), most, part.data(), part.size(), kLevel);
-    if (ZSTD_isError(packed)) return {};
-    parts.push_back({static_cast<std::uint32_t>(part.size()), std::move(buffer),
-                     static_cast<std::uint32_t>(packed)});
-    plain = plain.subspan(part.size());
+  for (const ByteRange& range : ranges.empty() ? std::span(&whole, 1) : ranges) {
+    for (std::uint32_t at = 0; at < range.bytes; at += kPartBytes)
+      parts.push_back(pack_part(block.subspan(at, std::min(range.bytes - at, kPartBytes))));
+    block = block.subspan(range.bytes);
   }
+  if (std::ranges::none_of(parts, &PackedPart::packed_bytes)) parts.clear();
   return parts;
+}
+
+std::size_t packed_size(Bytes data) {
+  std::size_t size = data.size();
+  for (const PackedPart& part : pack(data))
+    if (part.packed_bytes > 0) size -= part.plain_bytes - part.packed_bytes;
+  return size;
 }
 
 Result<std::size_t> unpack(ByteView packed, MutableBytes to) {

@@ -3,13 +3,13 @@
 #pragma once
 
 #include <cstdint>
-#include <optional>
+#include <span>
 #include <vector>
 
 #include "base/bytes.h"
 #include "base/limits.h"
 #include "base/result.h"
-#include "net/chunk_buffer.h"
+#include "content/partial_chunk.h"
 
 namespace p2p::net {
 
@@ -20,12 +20,16 @@ inline constexpr std::uint32_t kPartBytes = kMaxDataPayloadBytes;
 
 struct PackedPart {
   std::uint32_t plain_bytes = 0;
-  BufferRef buffer;
-  std::uint32_t packed_bytes = 0;
+  std::uint32_t packed_bytes = 0;  // 0: left uncompressed
 };
 
-// All of it in parts, in order; nothing where one of them would not be smaller by an eighth.
-std::vector<PackedPart> pack(ByteView plain, BufferPool& pool);
+// Splits the block into parts, and overwrites the start of each part that shrinks by an eighth with
+// its compressed form. Returns all parts in order, or none if the block is unchanged.
+// If `ranges` is given, the block is their concatenation, and no part spans two of them.
+std::vector<PackedPart> pack(MutableBytes block, std::span<const ByteRange> ranges = {});
+
+// The payload bytes that a slow connection sends for this data.
+std::size_t packed_size(Bytes data);
 
 // Returns how many bytes came out; an error where that is more than `to` has room for, or the bytes
 // are no zstd frame.

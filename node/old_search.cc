@@ -1,8 +1,12 @@
 #include "node/old_search.h"
 
+#include <algorithm>
+#include <iterator>
+
 #include "absl/strings/str_cat.h"
 #include "base/units.h"
 #include "net/log.h"
+#include "net/packing.h"
 
 namespace p2p::net {
 
@@ -111,7 +115,11 @@ void OldSearch::search() {
 void OldSearch::want_details() {
   const bool worth =
       (need_ == Need::kRequired || search_->is_worthwhile()) && search_->may_find_more();
-  const auto wanted = worth ? search_->missing_groups() : std::vector<std::uint32_t>();
+  auto wanted = worth ? search_->missing_groups() : std::vector<std::uint32_t>();
+  if (auto sample = search_->sample_groups(); worth && !sample.empty()) {
+    std::ranges::set_difference(wanted, sample, std::back_inserter(unsampled_));
+    wanted = std::move(sample);
+  }
   session_->want_details(outline_, wanted);
   if (wanted.empty() || details_ready_) {
     segments_ready_ = true;
@@ -137,11 +145,16 @@ void OldSearch::on_details() {
   work_(
       [this] {
         for (const auto& [first, segments] : details_) search_->add_detail(first, segments);
-        plan_ = search_->plan(manifest_->layout());
+        if (unsampled_.empty() || !search_->details_pay_off(packed_size))
+          plan_ = search_->plan(manifest_->layout());
       },
       [this] {
         if (stop_.stop_requested()) return;
         details_ = {};
+        if (!plan_) {
+          details_ready_ = false;
+          return session_->want_details(outline_, std::exchange(unsampled_, {}));
+        }
         planned_ = true;
         log_info(absl::StrCat("of ", format_bytes(manifest_->layout().total_bytes), " ",
                               format_bytes(plan_->known_bytes()),

@@ -82,7 +82,8 @@ class OldSearch {
   std::optional<ReuseSearch> search_;
   std::vector<std::pair<std::uint32_t, std::vector<Segment>>> details_;
   std::shared_ptr<const ReusePlan> plan_;
-  bool planned_ = false;  // plan_ is final
+  std::vector<std::uint32_t> unsampled_;  // groups to request if the sample pays off
+  bool planned_ = false;                  // plan_ is final
   std::stop_source stop_, stop_indexing_;
 };
 

@@ -112,7 +112,7 @@ void OutlineFetch::on_part(ConnectionId connection, const OutlinePart& part, Tim
 
 void OutlineFetch::want_details(std::shared_ptr<const Outline> outline,
                                 const std::vector<std::uint32_t>& groups, Time now) {
-  P2P_CHECK(outline_done_ && !outline_);
+  P2P_CHECK(outline_done_ && runs_.empty());
   outline_ = std::move(outline);
   for (const std::uint32_t group : groups) {
     if (!runs_.empty() && runs_.back().first + runs_.back().count == group &&
@@ -143,6 +143,7 @@ void OutlineFetch::on_detail(ConnectionId connection, const DetailPart& part, Ti
   hope_until_ = now + kOutlinePatience;
   actions_.push_back(DetailDone{part.first, part.count, *std::move(segments)});
   if (!runs_.empty()) return request(now);
+  waiting_.insert(waiting_.begin(), {connection, now});  // first in line for further details
   give_up();
 }
 

@@ -58,7 +58,7 @@ class OutlineFetch {
   void on_detail(ConnectionId connection, const DetailPart& part, Time now);
   void on_disconnected(ConnectionId connection, Time now);
 
-  // After OutlineDone, once; in ascending order. Ends in DetailsDone.
+  // After OutlineDone or DetailsDone; in ascending order. Ends in DetailsDone.
   void want_details(std::shared_ptr<const Outline> outline,
                     const std::vector<std::uint32_t>& groups, Time now);
 

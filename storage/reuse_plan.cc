@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <mutex>
+#include <utility>
 
 #include "crypto/digest.h"
 #include "os/on_threads.h"
@@ -214,16 +215,42 @@ bool ReuseSearch::may_find_more() const {
   return old_->bytes_left() > (total_bytes() - found_bytes()) / kWorthwhileShare;
 }
 
+std::vector<std::uint32_t> ReuseSearch::sample_groups() const {
+  if (found_bytes() >= total_bytes() / kAmpleShare) return {};
+  const std::size_t missing = missing_groups_.size();
+  std::vector<std::uint32_t> sample(std::min(
+      missing / 2, std::clamp(missing / kSampleStride, kMinSampleGroups, kMaxSampleGroups)));
+  for (std::size_t i = 0; i < sample.size(); ++i)
+    sample[i] = missing_groups_[(2 * i + 1) * missing / (2 * sample.size())];
+  return sample;
+}
+
+bool ReuseSearch::details_pay_off(const std::function<std::size_t(Bytes)>& wire_bytes) const {
+  Bytes found;
+  for (const ReusePlan::Known& known : known_segments_) {
+    if (found.size() + known.bytes >= detailed_content_bytes_ / kAmpleShare) return true;
+    found.resize(found.size() + known.bytes);
+    if (!old_->read(known.place, MutableBytes(found).last(known.bytes)))
+      found.resize(found.size() - known.bytes);
+  }
+  // Twice the cost, since the ranges must be sent too, and the rest of a chunk compresses less
+  // well.
+  return wire_bytes(std::move(found)) > 2 * detail_bytes_;
+}
+
 void ReuseSearch::add_detail(std::size_t first_group, const std::vector<Segment>& segments) {
   std::uint64_t offset = outline_->starts[first_group];
   for (const Segment& segment : segments) {
     if (const auto place = old_->find_segment(segment))
-      append(known_, {offset, segment.bytes, *place});
+      append(known_segments_, {offset, segment.bytes, *place});
+    detail_bytes_ += kSegmentRecordBytes;
+    detailed_content_bytes_ += segment.bytes;
     offset += segment.bytes;
   }
 }
 
 std::shared_ptr<const ReusePlan> ReuseSearch::plan(const Layout& layout) {
+  for (const ReusePlan::Known& known : std::exchange(known_segments_, {})) append(known_, known);
   std::sort(known_.begin(), known_.end(), [](const ReusePlan::Known& a, const ReusePlan::Known& b) {
     return a.offset < b.offset;
   });

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <mutex>
 #include <span>
@@ -23,6 +24,13 @@ inline constexpr std::uint32_t kMinKnownBytes = 64;
 // Details are about a hundredth of a content. Where less than this share of it is in groups that
 // were found they are not worth it: hardly anything is likely to be found by them.
 inline constexpr std::uint64_t kWorthwhileShare = 128;  // one byte in so many
+
+// Details do not compress, so for compressible data they can cost more than they save. A sample of
+// the missing groups decides: one in kSampleStride, within these bounds.
+inline constexpr std::size_t kSampleStride = 16;
+inline constexpr std::size_t kMinSampleGroups = 16, kMaxSampleGroups = 64;
+// Finding one byte in this many always pays for the details.
+inline constexpr std::uint64_t kAmpleShare = 4;
 
 class ReusePlan {
  public:
@@ -89,6 +97,12 @@ class ReuseSearch {
   // Could details find more than they cost? Not where the old contents have hardly anything beside
   // the groups that were found.
   bool may_find_more() const;
+  // Evenly spaced missing groups whose details should be fetched first. Empty if no sample is
+  // needed.
+  std::vector<std::uint32_t> sample_groups() const;
+  // Whether the details added so far save clearly more than they cost. `wire_bytes` estimates the
+  // cost of fetching some data. Reads the old contents.
+  bool details_pay_off(const std::function<std::size_t(Bytes)>& wire_bytes) const;
   // Of consecutive groups, of which each is missing.
   void add_detail(std::size_t first_group, const std::vector<Segment>& segments);
   // Once. The old contents forget what was searched in them.
@@ -101,7 +115,9 @@ class ReuseSearch {
   std::shared_ptr<const Outline> outline_;
   std::shared_ptr<OldContents> old_;
   std::vector<std::uint32_t> missing_groups_;
-  std::vector<ReusePlan::Known> known_;
+  std::vector<ReusePlan::Known> known_;  // groups
+  std::vector<ReusePlan::Known> known_segments_;
+  std::uint64_t detail_bytes_ = 0, detailed_content_bytes_ = 0;
 };
 
 }  // namespace p2p

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <catch2/catch.hpp>
+#include <cstring>
 
 #include "base/random.h"
 #include "net/chunk_inbox.h"
@@ -19,44 +20,102 @@ Bytes random_bytes(std::size_t size, std::uint64_t seed, unsigned kinds = 256) {
   return bytes;
 }
 
-Bytes unpacked(const std::vector<PackedPart>& parts) {
-  Bytes plain, part(kPartBytes);
-  for (const PackedPart& packed : parts) {
-    const auto bytes = unpack({packed.buffer->payload(), packed.packed_bytes}, part);
-    REQUIRE(bytes.has_value());
-    CHECK(*bytes == packed.plain_bytes);
-    plain.insert(plain.end(), part.begin(), part.begin() + static_cast<std::ptrdiff_t>(*bytes));
+Bytes unpacked(Bytes block, const std::vector<PackedPart>& parts) {
+  MutableBytes rest = block;
+  for (const PackedPart& part : parts) {
+    const Bytes packed(rest.begin(), rest.begin() + part.packed_bytes);
+    if (!packed.empty()) CHECK(unpack(packed, rest).value() == part.plain_bytes);
+    rest = rest.subspan(part.plain_bytes);
   }
-  return plain;
+  return block;
+}
+
+Bytes frame_of_zeros(std::size_t size) {
+  Bytes block(size);
+  block.resize(pack(block).at(0).packed_bytes);
+  return block;
+}
+
+const Layout kTwoChunks{2 * std::uint64_t{512 * 1024}, 512 * 1024};
+
+ChunkInbox inbox_lacking(const std::vector<ByteRange>& ranges) {
+  ChunkInbox inbox(std::make_shared<BufferPool>());
+  inbox.on_partial(peer::Partial{{{1, ranges}}}, kTwoChunks);
+  inbox.on_requested(1);
+  return inbox;
+}
+
+// Sends the ranges from an outbox to an inbox, checks them, and returns the bytes on the wire.
+// Without `joins`, the inbox applies the rule of released versions: one range for each frame.
+std::size_t send_ranges(const Bytes& chunk, const std::vector<ByteRange>& ranges, bool joins) {
+  init_crypto();
+  const Secret key = Secret::random();
+  Sealer sealer(Cipher::kChaCha20Poly1305, key);
+  Opener opener(Cipher::kChaCha20Poly1305, key);
+  ChunkInbox inbox = inbox_lacking(ranges);
+  Outbox outbox;
+  outbox.push_chunk(1, ranges);
+  while (const auto block = outbox.next_read(kTwoChunks)) {
+    const auto buffer = std::make_shared<ChunkBuffer>(Outbox::kBlockBytes);
+    std::uint8_t* to = buffer->payload();
+    for (const ByteRange& range : block->ranges)
+      to = std::copy_n(&chunk[range.offset], range.bytes, to);
+    const MutableBytes bytes(buffer->payload(), block->bytes);
+    outbox.on_read(*block, buffer, joins ? pack(bytes) : pack(bytes, block->ranges));
+  }
+  Bytes out, plain(kPartBytes);
+  std::size_t sent = 0, received = 0;
+  BufferRef whole;
+  while (!whole) {
+    const Outbox::Filled filled = outbox.fill(out, &sealer, kTwoChunks, 5000);
+    sent += filled.frame.size();
+    const ByteView body = opener.open(filled.frame).value();
+    const std::uint32_t field = get_u32(body.data() + 4), offset = field & ~kPackedBit;
+    ByteView payload = body.subspan(kDataHeaderBytes);
+    if (field != offset) payload = ByteView(plain).first(unpack(payload, plain).value());
+    const auto progress = field != offset && joins
+                              ? inbox.on_unpacked(1, offset, payload, kTwoChunks)
+                              : inbox.on_data(1, offset, payload, kTwoChunks);
+    REQUIRE(progress.has_value());
+    received += progress->bytes;
+    whole = progress->whole;
+    REQUIRE(filled.ends.has_value() == (whole != nullptr));
+  }
+  const std::vector<ByteRange> all =
+      ranges.empty() ? std::vector<ByteRange>{{0, kTwoChunks.chunk_bytes}} : ranges;
+  CHECK(received == bytes_of_ranges(all));
+  for (const ByteRange& range : all)
+    REQUIRE(std::memcmp(&chunk[range.offset], whole->payload() + range.offset, range.bytes) == 0);
+  return sent;
 }
 
 }  // namespace
 
 TEST_CASE("what becomes smaller is packed in parts and comes out as it was") {
-  const auto pool = std::make_shared<BufferPool>();
   for (const std::size_t size :
        {std::size_t{1000}, std::size_t{kPartBytes}, std::size_t{300'000}}) {
     const Bytes plain = random_bytes(size, size, 5);
-    const auto parts = pack(plain, *pool);
+    Bytes block = plain;
+    const auto parts = pack(block);
     CHECK(parts.size() == (size + kPartBytes - 1) / kPartBytes);
-    CHECK(unpacked(parts) == plain);
-    for (const PackedPart& part : parts) CHECK(part.packed_bytes < part.plain_bytes / 2);
+    CHECK(unpacked(block, parts) == plain);
+    CHECK(packed_size(plain) < size / 2);
   }
 }
 
 TEST_CASE("what does not become smaller is sent as it is") {
-  const auto pool = std::make_shared<BufferPool>();
-  CHECK(pack(random_bytes(kPartBytes, 1), *pool).empty());
-  // Not even where half of it would.
-  Bytes half = random_bytes(2 * kPartBytes, 2);
-  std::fill(half.begin(), half.begin() + kPartBytes, 0);
-  CHECK(pack(half, *pool).empty());
+  Bytes block = random_bytes(2 * kPartBytes, 2);
+  CHECK(pack(block).empty());
+  CHECK(block == random_bytes(2 * kPartBytes, 2));
+  std::fill_n(block.begin(), kPartBytes, 0);
+  const auto parts = pack(block);
+  CHECK(parts.at(0).packed_bytes > 0);
+  CHECK(parts.at(1).packed_bytes == 0);
 }
 
 TEST_CASE("packed bytes that lie are refused, and take no more memory than there is") {
-  const auto pool = std::make_shared<BufferPool>();
-  const auto parts = pack(Bytes(kPartBytes), *pool);
-  const ByteView packed(parts.front().buffer->payload(), parts.front().packed_bytes);
+  const Bytes frame = frame_of_zeros(kPartBytes);
+  const ByteView packed = frame;
   Bytes to(kPartBytes - 1);
   CHECK_FALSE(unpack(packed, to).has_value());  // it holds a byte more
   to.resize(kPartBytes);
@@ -85,51 +144,49 @@ TEST_CASE("after some that did not become smaller, few are tried, until one does
   CHECK(choice.tries_next());
 }
 
-TEST_CASE("an outbox sends each packed part as one frame, between others as they are") {
-  init_crypto();
-  const auto pool = std::make_shared<BufferPool>();
-  const Layout layout{2 * std::uint64_t{512 * 1024}, 512 * 1024};
-  const Secret key = Secret::random();
-  Sealer sealer(Cipher::kChaCha20Poly1305, key);
-  Opener opener(Cipher::kChaCha20Poly1305, key);
-  const Bytes chunk = random_bytes(layout.chunk_bytes, 9, 7);
-  Outbox outbox;
-  outbox.push_chunk(1);
-  Bytes out, got;
-  std::size_t sent = 0;
-  bool ended = false;
-  while (!ended) {
-    while (const auto block = outbox.next_read(layout)) {
-      const ByteView plain = ByteView(chunk).subspan(block->offset, block->bytes);
-      if (block->offset == 0) {
-        outbox.on_packed(*block, pack(plain, *pool));
-        continue;
-      }
-      const BufferRef buffer = pool->take(Outbox::kBlockBytes);
-      std::copy(plain.begin(), plain.end(), buffer->payload());
-      outbox.on_read(*block, buffer);
-    }
-    const Outbox::Filled filled = outbox.fill(out, &sealer, layout, 20'000);
-    const auto body = opener.open(filled.frame);
-    REQUIRE(body.has_value());
-    sent += filled.frame.size();
-    CHECK(get_u32(body->data()) == 1);
-    const std::uint32_t offset = get_u32(body->data() + 4);
-    CHECK((offset & ~kPackedBit) == got.size());
-    ByteView payload = body->subspan(kDataHeaderBytes);
-    Bytes plain(kPartBytes);
-    if ((offset & kPackedBit) != 0) payload = ByteView(plain).first(*unpack(payload, plain));
-    got.insert(got.end(), payload.begin(), payload.end());
-    ended = filled.ends.has_value();
+TEST_CASE("whole chunks and random ranges arrive compressed, between incompressible parts") {
+  for (std::uint64_t seed = 0; seed < 20; ++seed) {
+    CAPTURE(seed);
+    Random random(seed);
+    Bytes chunk = random_bytes(kTwoChunks.chunk_bytes, seed, 7);
+    std::ranges::copy(random_bytes(150'000, seed), &chunk[seed % 3 * kPartBytes]);
+    const auto length = [&] {
+      return static_cast<std::uint32_t>(1 + random.below(random.below(3) == 0 ? 40 : 9000));
+    };
+    std::vector<ByteRange> ranges;
+    for (std::uint32_t at = length(); at < 500'000; at += ranges.back().bytes + length() / 8 + 1)
+      ranges.push_back({at, length()});
+    CHECK(send_ranges(chunk, {}, true) < chunk.size() * 3 / 4);
+    for (const bool joins : {false, true})
+      CHECK(send_ranges(chunk, ranges, joins) < bytes_of_ranges(ranges) * 4 / 5);
   }
-  CHECK(got == chunk);
-  CHECK(sent < chunk.size() * 3 / 4);
+}
+
+TEST_CASE("ranges that are compressed together cost less than their whole chunk") {
+  const Bytes phrase = random_bytes(2000, 1);
+  Bytes chunk = random_bytes(kTwoChunks.chunk_bytes, 2, 7);
+  std::vector<ByteRange> ranges;
+  for (std::uint32_t at = 0; at < chunk.size(); at += 4096) {
+    std::ranges::copy(phrase, &chunk[at]);
+    ranges.push_back({at, 3800});
+  }
+  CHECK(send_ranges(chunk, ranges, true) < send_ranges(chunk, {}, true));
+}
+
+TEST_CASE("a compressed frame must start at the next missing byte and end within the ranges") {
+  for (std::uint32_t offset = 0; offset < 30; ++offset) {
+    for (std::size_t size = 1; size < 30; ++size) {
+      CAPTURE(offset, size);
+      const auto progress =
+          inbox_lacking({{2, 3}, {10, 1}, {20, 5}}).on_unpacked(1, offset, Bytes(size), kTwoChunks);
+      REQUIRE(progress.has_value() == (offset == 2 && size <= 9));
+      if (progress) CHECK((progress->whole != nullptr) == (size == 9));
+    }
+  }
 }
 
 TEST_CASE("a compressed payload is exactly one standard zstd frame") {
-  const auto pool = std::make_shared<BufferPool>();
-  const PackedPart part = pack(Bytes(1000), *pool).at(0);
-  const Bytes frame(part.buffer->payload(), part.buffer->payload() + part.packed_bytes);
+  const Bytes frame = frame_of_zeros(1000);
   const Bytes skippable = {0x50, 0x2a, 0x4d, 0x18, 0, 0, 0, 0};
   // Format 0.7: the header, a raw block of one byte, and the end block.
   const Bytes legacy = {0x27, 0xb5, 0x2f, 0xfd, 0, 0, 0x40, 0, 1, 'x', 0xc0, 0, 0};

@@ -280,3 +280,16 @@ TEST_CASE("who was never asked for an outline is not listened to") {
   fetch.give(2);
   CHECK(fetch.all<OutlineDone>().empty());
 }
+
+TEST_CASE("a second round of details goes to the neighbour that answered the first") {
+  Fetch fetch;
+  for (ConnectionId id : {1, 2}) fetch.core.on_connected(id, fetch.now);
+  fetch.give(1);
+  const auto outline = std::make_shared<const Outline>(outline_of(30'000));
+  for (const std::uint32_t group : {7u, 3u}) {
+    fetch.core.want_details(outline, {group}, fetch.now);
+    fetch.core.on_detail(1, {group, 1, detail_of(1)}, fetch.now);
+  }
+  CHECK(fetch.all<DetailDone>().size() == 2);
+  CHECK(fetch.all<DetailsDone>().size() == 2);
+}

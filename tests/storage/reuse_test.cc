@@ -347,3 +347,33 @@ TEST_CASE("a plan that was let go fills in nothing, and holds no old contents") 
   CHECK(error_of(plan->fill(0, bytes)).code == ErrorCode::kInterrupted);
   CHECK(held.expired());
 }
+
+TEST_CASE("a sample of details pays off only if it saves more than it costs on the wire") {
+  const std::string older = random_text(3'000'000, 7);
+  // The new version keeps `kept` of every 30,000 bytes, and compresses by `ratio`.
+  const auto pays = [&](std::size_t kept, std::size_t ratio) {
+    std::string text = random_text(older.size(), 8);
+    for (std::size_t at = 0; at < text.size(); at += 30'000)
+      text.replace(at, kept, older, at, kept);
+    const MemoryContent content(text);
+    const auto outline =
+        std::make_shared<const Outline>(*make_outline(content.layout(), content, {}));
+    const auto old = old_of({in_memory(older)});
+    succeed(old->index_groups({}));
+    ReuseSearch search(outline, old);
+    succeed(old->index_segments({}));
+    CHECK(search.sample_groups().size() == kMinSampleGroups);
+    for (const std::uint32_t group : search.sample_groups()) {
+      const Bytes detail = make_detail(*outline, group, 1, content.layout(), content).value();
+      search.add_detail(group, decode_detail(detail, *outline, group, 1).value());
+    }
+    return search.details_pay_off([&](const Bytes& found) { return found.size() / ratio; });
+  };
+  CHECK_FALSE(pays(0, 1));
+  CHECK(pays(5000, 1));
+  CHECK_FALSE(pays(5000, 20));
+  CHECK(pays(18'000, 100));
+  CHECK(search_by_groups(older + random_text(3'000'000, 8), older).sample_groups().empty());
+  CHECK(search_by_groups(random_text(50'000'000, 8), older).sample_groups().size() ==
+        kMaxSampleGroups);
+}
