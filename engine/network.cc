@@ -39,6 +39,8 @@ Status Network::start(bool is_daemon) {
   if (gossip && !config_.listen) gossip->observer = true;
   net::TransportConfig transport = net::transport_config(
       {gossip, config_.identity, config_.threads, config_.limits, config_.timeouts});
+  // A single worker thread would only take turns with this one, at two wake-ups for each message.
+  if (transport.lanes == 1) transport.lanes = 0;
   if (!config_.cluster_keys.empty()) transport.accepted_psks = config_.cluster_keys.secrets();
   if (is_daemon) transport.max_connections = net::kMaxMemberConnections;
   node_ = std::make_unique<net::Node>(loop_, std::move(transport));

@@ -38,6 +38,7 @@ add_library(p2p_net STATIC
   transport.cc
   udp_silence.cc
   udp_socket.cc
+  waker.cc
   wire_message.cc
 )
 target_link_libraries(p2p_net PUBLIC p2p_base p2p_crypto p2p_content p2p_storage p2p_tracker p2p_peer lib_uv PRIVATE lib_zstd lib_spdlog lib_utf8proc)

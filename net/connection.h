@@ -78,6 +78,9 @@ class Connection : public std::enable_shared_from_this<Connection>, private Stra
   void count_read(std::size_t bytes);
   uv_buf_t place_of_read();
   void on_read(ssize_t count);
+  // Lets the lane sleep until the rest of a data frame is there, instead of waking for each packet.
+  // `drained`: the last read emptied the socket.
+  void adjust_read_threshold(bool drained);
   // The other side has sent its last byte on the first TCP connection, or on a strand.
   void on_ended();
   void on_placed_read(std::size_t count);
@@ -159,6 +162,7 @@ class Connection : public std::enable_shared_from_this<Connection>, private Stra
     std::array<std::uint8_t, kFrameHeaderBytes + kDataHeaderBytes> under_head;
   };
   std::optional<Placed> placed_;
+  std::size_t read_threshold_ = 1;
   std::uint64_t frames_ = 0;  // completed, and times that reading went on after a pause
   bool frame_watched_ = false;
   std::size_t unconsumed_ = 0;

@@ -6,12 +6,15 @@
 #include "net/connection.h"
 #include "net/lane.h"
 #include "net/socket_error.h"
+#include "net/tcp_socket.h"
 
 namespace p2p::net {
 namespace {
 
 // A read to a frame's place may take in so much of what follows.
 constexpr std::size_t kLookAheadBytes = ChunkBuffer::kBehind - kFrameTagBytes;
+// A higher threshold would make the kernel resize the default receive buffer and clamp the window.
+constexpr std::size_t kMaxReadThreshold = std::size_t{64} * 1024;
 // Proofs whose chunks have not come: some never do, since their sending was stopped.
 constexpr std::size_t kMaxProofs = 2 * peer::kMaxQueuedRequests;
 
@@ -43,9 +46,21 @@ void Connection::read_on() {
       [](uv_handle_t* handle, std::size_t, uv_buf_t* buffer) {
         *buffer = static_cast<Connection*>(handle->data)->place_of_read();
       },
-      [](uv_stream_t* stream, ssize_t count, const uv_buf_t*) {
-        static_cast<Connection*>(stream->data)->on_read(count);
+      [](uv_stream_t* stream, ssize_t count, const uv_buf_t* buffer) {
+        auto* const self = static_cast<Connection*>(stream->data);
+        self->on_read(count);
+        self->adjust_read_threshold(count < static_cast<ssize_t>(buffer->len));
       });
+}
+
+void Connection::adjust_read_threshold(bool drained) {
+  if (closed_) return;
+  std::size_t wanted = placed_ ? std::min(placed_->whole - placed_->have, kMaxReadThreshold) : 1;
+  if (down_.limits()) wanted = std::min(wanted, down_.slice());
+  // A threshold that is too low does no harm, so a busy socket is spared the system call.
+  if (wanted == read_threshold_ || (wanted > read_threshold_ && !drained)) return;
+  read_threshold_ = wanted;
+  set_read_threshold(socket_, wanted);
 }
 
 void Connection::pause() {

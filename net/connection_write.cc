@@ -159,7 +159,7 @@ void Connection::pump() {
 }
 
 std::optional<std::size_t> Connection::payload_to_write() {
-  std::size_t payload_bytes = pace_.ahead_bytes();
+  std::size_t payload_bytes = pace_.frame_bytes();
   if (!up_.limits()) return payload_bytes;
   payload_bytes = std::min(payload_bytes, up_.slice() - kDataOverheadBytes);
   const std::size_t message_bytes = outbox_.message_bytes();

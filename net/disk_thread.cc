@@ -56,7 +56,7 @@ struct DiskThread::State {
   // Of each thread that sleeps, the last to fall asleep at the end. Where several threads wait for
   // one condition glibc may lose a wake-up (its bug 25847), and a job would lie there until the
   // next is posted.
-  std::vector<std::condition_variable*> asleep;
+  std::vector<std::shared_ptr<std::condition_variable>> asleep;
   unsigned threads = 0;
   unsigned busy = 0;  // with a job or what follows it
   unsigned held = 0;  // of those, with what uses something of the owner's
@@ -67,12 +67,12 @@ struct DiskThread::State {
 
 // False: the thread is to end.
 bool DiskThread::State::wait_for_job(std::unique_lock<std::mutex>& lock) {
-  std::condition_variable posted;
+  thread_local const auto posted = std::make_shared<std::condition_variable>();
   const auto until = std::chrono::steady_clock::now() + kIdleTime;
   for (bool waits = true; waits && jobs.empty() && !stopping;) {
-    asleep.push_back(&posted);
-    waits = posted.wait_until(lock, until) == std::cv_status::no_timeout;
-    std::erase(asleep, &posted);
+    asleep.push_back(posted);
+    waits = posted->wait_until(lock, until) == std::cv_status::no_timeout;
+    std::erase(asleep, posted);
   }
   return !jobs.empty();
 }
@@ -135,7 +135,7 @@ void DiskThread::stop() {
   const std::lock_guard lock(state_->mutex);
   state_->stopping = true;
   dropped.swap(state_->jobs);
-  for (std::condition_variable* thread : state_->asleep) thread->notify_one();
+  for (const auto& thread : state_->asleep) thread->notify_one();
 }
 
 void DiskThread::end(Until until) {
@@ -171,8 +171,10 @@ void DiskThread::add(std::function<void()> job, std::function<void()> then) {
   if (state_->stopping) return;
   state_->jobs.push_back({std::move(job), std::move(then)});
   if (!state_->asleep.empty()) {
-    state_->asleep.back()->notify_one();
+    const auto thread = std::move(state_->asleep.back());
     state_->asleep.pop_back();  // or the next job would wake it, too, and no other
+    lock.unlock();              // or the thread would wake up only to wait for the mutex
+    thread->notify_one();
   } else if (state_->threads < state_->most_threads) {
     bool started = State::start_thread(state_);
     if (started || state_->threads > 0) return;

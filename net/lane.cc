@@ -52,7 +52,7 @@ void Lane::close_all() {
 template <typename Task>
 void Lane::run(Task task) {
   if (own_loop_)
-    loop_.post(std::move(task));
+    loop_.post_batched(std::move(task));
   else
     task();
 }
@@ -219,12 +219,15 @@ void Lane::close(ConnectionId id) {
   with(id, [](Connection& connection) { connection.finish(); });
 }
 void Lane::add_strand(ConnectionId id, const StrandHello& hello, int socket) {
-  loop_.post([this, id, hello, socket] {
+  run([this, id, hello, socket] {
     const auto found = connections_.find(id);
-    if (found == connections_.end())
+    if (found == connections_.end()) {
       ::close(socket);
-    else
-      found->second->add_strand(hello, socket);
+      return;
+    }
+    // Deferred, since the caller holds the pool's mutex. A shared loop may outlive this lane.
+    loop_.post(
+        [connection = found->second, hello, socket] { connection->add_strand(hello, socket); });
   });
 }
 void Lane::consumed(ConnectionId id, std::size_t weight) {

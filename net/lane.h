@@ -5,7 +5,8 @@
 //
 // A lane may also be given the control thread's loop. Then it has no thread: commands are carried
 // out at once, and what they cause is told later, as ever. That is for those whose connections
-// carry nothing but short messages, where two threads would only wait for each other.
+// carry nothing but short messages, or who need only one lane, where two threads would only wait
+// for each other.
 #pragma once
 
 #include <deque>

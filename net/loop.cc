@@ -1,34 +1,47 @@
 #include "net/loop.h"
 
+#include <algorithm>
 #include <csignal>
 #include <cstring>
 #include <utility>
 
 #include "base/check.h"
+#include "net/waker.h"
 
 namespace p2p::net {
+namespace {
+
+// An event often posts a command, which posts a write. So many rounds of tasks run before the loop
+// polls again.
+constexpr int kTaskRounds = 3;
+
+thread_local Loop* running_loop = nullptr;
+
+}  // namespace
 
 std::string uv_text(int status) { return uv_strerror(status); }
 
-Loop::Loop() {
+Loop::Loop() : waker_(std::make_shared<Waker>()) {
   lookups_.emplace([this](std::function<void()> task) { post(std::move(task)); });
   for (auto& threads : jobs_) threads.emplace(kJobsAtOnce);
   P2P_CHECK(uv_loop_init(&loop_) == 0);
   wake_.data = this;
-  P2P_CHECK(uv_async_init(&loop_, &wake_, [](uv_async_t* handle) {
-              static_cast<Loop*>(handle->data)->run_posted();
-            }) == 0);
+  P2P_CHECK(uv_poll_init(&loop_, &wake_, waker_->fd()) == 0);
+  uv_poll_start(&wake_, UV_READABLE, [](uv_poll_t* handle, int, int) {
+    auto* self = static_cast<Loop*>(handle->data);
+    self->waker_->on_readable();
+    self->run_posted();
+  });
   before_wait_.data = after_wait_.data = this;
   uv_prepare_init(&loop_, &before_wait_);
-  uv_prepare_start(&before_wait_, [](uv_prepare_t* handle) {
-    auto* self = static_cast<Loop*>(handle->data);
-    self->run_posted();
-    std::lock_guard lock(self->mutex_);
-    if (!self->posted_.empty()) self->wake();  // by those tasks: the loop must not wait now
-  });
+  uv_prepare_start(&before_wait_,
+                   [](uv_prepare_t* handle) { static_cast<Loop*>(handle->data)->end_turn(); });
   uv_check_init(&loop_, &after_wait_);
-  uv_check_start(&after_wait_,
-                 [](uv_check_t* handle) { static_cast<Loop*>(handle->data)->run_posted(); });
+  uv_check_start(&after_wait_, [](uv_check_t* handle) {
+    auto* self = static_cast<Loop*>(handle->data);
+    self->waker_->after_wait();
+    self->run_posted();
+  });
 }
 
 Loop::~Loop() {
@@ -39,7 +52,6 @@ Loop::~Loop() {
   threads_for(Job::kShort)->finish(std::chrono::steady_clock::now() + kLastJobsTime);
   for (auto& threads : jobs_) threads.reset();
   // What tasks hold may have handles on the loop, and may post as it is let go of.
-  runs_on_ = std::this_thread::get_id();
   drop_posted();
   for (auto& signal : signals_) uv_close(reinterpret_cast<uv_handle_t*>(&signal->handle), nullptr);
   uv_close(reinterpret_cast<uv_handle_t*>(&wake_), nullptr);
@@ -66,24 +78,45 @@ bool Loop::drop_posted() {
 }
 
 void Loop::run() {
-  runs_on_ = std::this_thread::get_id();
+  Loop* const outer = std::exchange(running_loop, this);
   uv_run(&loop_, UV_RUN_DEFAULT);
-  runs_on_ = std::thread::id();
+  running_loop = outer;
+  wake_others();
 }
 
 void Loop::stop() { uv_stop(&loop_); }
 
-void Loop::post(std::function<void()> task) {
-  bool first;
-  {
-    std::lock_guard lock(mutex_);
-    first = posted_.empty();
-    posted_.push_back(std::move(task));
-  }
-  if (first && runs_on_ != std::this_thread::get_id()) wake();
+void Loop::enqueue(std::function<void()> task) {
+  const std::lock_guard lock(mutex_);
+  posted_.push_back(std::move(task));
 }
 
-void Loop::wake() { uv_async_send(&wake_); }
+void Loop::post(std::function<void()> task) {
+  if (running_loop == this) return enqueue(std::move(task));
+  const std::shared_ptr<Waker> waker = waker_;  // the task may end this loop at once
+  enqueue(std::move(task));
+  waker->wake();
+}
+
+void Loop::post_batched(std::function<void()> task) {
+  if (running_loop == nullptr || running_loop == this) return post(std::move(task));
+  auto& wakers = running_loop->to_wake_;
+  if (std::ranges::find(wakers, waker_) == wakers.end()) wakers.push_back(waker_);
+  enqueue(std::move(task));
+}
+
+void Loop::wake_others() {
+  for (const auto& waker : to_wake_) waker->wake();
+  to_wake_.clear();
+}
+
+void Loop::end_turn() {
+  for (int round = 0; round < kTaskRounds; ++round) run_posted();
+  wake_others();
+  waker_->before_wait();
+  const std::lock_guard lock(mutex_);
+  if (!posted_.empty()) waker_->wake();
+}
 
 void Loop::run_posted() {
   std::vector<std::function<void()>> tasks;

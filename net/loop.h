@@ -30,6 +30,8 @@ inline constexpr std::chrono::seconds kLastJobsTime{5};
 // The text of a libuv error number, as a person reads it.
 std::string uv_text(int status);
 
+class Waker;
+
 class Loop {
  public:
   Loop();
@@ -45,6 +47,9 @@ class Loop {
   // Runs the task on the loop's thread, in the order of posting, never within this call.
   // Thread-safe; from the loop's own thread it takes no system call.
   void post(std::function<void()> task);
+  // The same, but a caller that runs on another loop wakes this one only at the end of its turn,
+  // once for all tasks. So it must not block until the task has run.
+  void post_batched(std::function<void()> task);
 
   // The machine's steady clock. Thread-safe.
   static Time now();
@@ -83,16 +88,19 @@ class Loop {
     return jobs_[static_cast<std::size_t>(kind)];
   }
   void finish(const std::shared_ptr<Work>& work);
-  void wake();
+  void enqueue(std::function<void()> task);
+  void end_turn();
+  void wake_others();
   void run_posted();
   bool drop_posted();
 
   uv_loop_t loop_;
-  uv_async_t wake_;
+  const std::shared_ptr<Waker> waker_;
+  uv_poll_t wake_;
+  std::vector<std::shared_ptr<Waker>> to_wake_;  // other loops, at the end of this turn
   // Run what was posted on the loop's own thread: before it waits, and after.
   uv_prepare_t before_wait_;
   uv_check_t after_wait_;
-  std::atomic<std::thread::id> runs_on_{};  // none while it does not run
   struct Signal {
     uv_signal_t handle;
     std::function<void(int)> handler;

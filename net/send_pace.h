@@ -23,9 +23,17 @@ class SendPace {
   // A rate is taken over at least this long.
   static constexpr Duration kMeasured = std::chrono::milliseconds(10);
 
-  // The kernel is given more while it holds less than this unsent; a data frame is no longer
-  // either. A power of two, so that it moves seldom.
+  // Each frame costs a write, a wake-up and an event, so frames grow to this size even on a slow
+  // connection. The kernel fills a segment of that size whatever its limit of unsent bytes is.
+  static constexpr std::size_t kEfficientFrameBytes = std::size_t{64} * 1024;
+  // But they last only about this long, since the receiver sees progress frame by frame.
+  static constexpr Duration kFrameTime = std::chrono::milliseconds(100);
+
+  // The kernel is given more while it holds less than this unsent. A power of two, so that it moves
+  // seldom.
   std::size_t ahead_bytes() const { return ahead_bytes_; }
+  // Maximum payload of a data frame.
+  std::size_t frame_bytes() const { return std::max(frame_bytes_, ahead_bytes_); }
 
   // Does the network take less than about 16 MB a second? False before anything is measured.
   bool is_slow() const { return measured_ && ahead_bytes_ < kMostBytes; }
@@ -42,19 +50,22 @@ class SendPace {
     bytes_ += bytes;
     const Duration took = now - since_;
     if (took < kMeasured) return false;
-    const double wanted = static_cast<double>(bytes_) / to_seconds(took) * to_seconds(kAhead);
-    const auto capped = static_cast<std::size_t>(std::min<double>(wanted, kMostBytes));
+    const double rate = static_cast<double>(bytes_) / to_seconds(took);
+    const auto bytes_in = [rate](Duration time, double most) {
+      return std::bit_ceil(
+          static_cast<std::size_t>(std::clamp<double>(rate * to_seconds(time), kLeastBytes, most)));
+    };
+    frame_bytes_ = bytes_in(kFrameTime, kEfficientFrameBytes);
     since_ = now;
     bytes_ = 0;
     measured_ = true;
-    return std::exchange(ahead_bytes_, std::bit_ceil(std::max(capped, kLeastBytes))) !=
-           ahead_bytes_;
+    return std::exchange(ahead_bytes_, bytes_in(kAhead, kMostBytes)) != ahead_bytes_;
   }
   // Nothing is left to write: the time until the next is not the network's.
   void on_idle() { busy_ = false; }
 
  private:
-  std::size_t ahead_bytes_ = kFirstBytes;
+  std::size_t ahead_bytes_ = kFirstBytes, frame_bytes_ = kFirstBytes;
   bool busy_ = false, measured_ = false;
   Time since_;
   std::size_t bytes_ = 0;

@@ -22,4 +22,11 @@ void limit_unsent(uv_tcp_t& socket, std::size_t bytes) {
   setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &most, sizeof most);
 }
 
+void set_read_threshold(uv_tcp_t& socket, std::size_t bytes) {
+  uv_os_fd_t fd;
+  if (uv_fileno(reinterpret_cast<uv_handle_t*>(&socket), &fd) != 0) return;
+  const int least = static_cast<int>(bytes);
+  setsockopt(fd, SOL_SOCKET, SO_RCVLOWAT, &least, sizeof least);
+}
+
 }  // namespace p2p::net

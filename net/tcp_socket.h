@@ -14,4 +14,7 @@ void set_up_tcp(uv_tcp_t& socket);
 // nor overtaken by a message.
 void limit_unsent(uv_tcp_t& socket, std::size_t bytes);
 
+// The socket polls as readable only once it holds this many bytes, or has ended (SO_RCVLOWAT).
+void set_read_threshold(uv_tcp_t& socket, std::size_t bytes);
+
 }  // namespace p2p::net

@@ -56,7 +56,7 @@ Transport::Transport(Loop& loop, TransportConfig config, std::function<void(cons
       config_(std::move(config)),
       handler_(std::move(handler)),
       events_([this] {
-        loop_.post([this, alive = std::weak_ptr<bool>(alive_)] {
+        loop_.post_batched([this, alive = std::weak_ptr<bool>(alive_)] {
           if (!alive.expired()) deliver();
         });
       }),

@@ -203,7 +203,7 @@ TEST_CASE("a process sends and receives no faster than its limit, and no slower"
 
 TEST_CASE("connections share the limit of their process, on one lane and on several") {
   const Side side = GENERATE(Side::kSender, Side::kReceiver);
-  const unsigned lanes = GENERATE(1u, 3u);
+  const unsigned lanes = GENERATE(0u, 1u, 3u);
   CAPTURE(side, lanes);
   Line line(4, side, process_limit(side, 4'000'000), lanes);
   line.send_chunks(200);

@@ -65,7 +65,22 @@ void FarEnd::wait_until_received() const {
 }
 
 void FarEnd::wait_until_read() const {
-  wait_for([this] { return received() && unread() == 0; });
+  wait_for([this] {
+    if (!received()) return false;
+    if (unread() == 0) return true;
+    const int any = 1;
+    setsockopt(far_, SOL_SOCKET, SO_RCVLOWAT, &any, sizeof any);
+    return false;
+  });
+}
+
+void FarEnd::wait_for_read_threshold(std::uint64_t bytes) const {
+  wait_for([&] {
+    unsigned threshold = 0;
+    socklen_t length = sizeof threshold;
+    return getsockopt(far_, SOL_SOCKET, SO_RCVLOWAT, &threshold, &length) == 0 &&
+           threshold == bytes;
+  });
 }
 
 }  // namespace p2p::test

@@ -13,8 +13,10 @@ class FarEnd {
 
   // Waits until everything that was sent has come to its system.
   void wait_until_received() const;
-  // Waits until it has also been read.
+  // Waits until it has also been read, and wakes the reader for that if necessary.
   void wait_until_read() const;
+  // Waits until it sleeps for this many bytes (SO_RCVLOWAT).
+  void wait_for_read_threshold(std::uint64_t bytes) const;
   // What has come and was not read.
   std::uint64_t unread() const;
 

@@ -1,9 +1,13 @@
 #include "net/loop.h"
 
+#include <sys/eventfd.h>
+
 #include <atomic>
 #include <catch2/catch.hpp>
 #include <future>
 #include <thread>
+
+#include "net/waker.h"
 
 using namespace p2p;
 using net::Loop;
@@ -129,4 +133,49 @@ TEST_CASE("addresses resolve to themselves, and a name that does not exist is an
   loop.run();
   CHECK(address->front() == *Endpoint::parse("[::1]:5"));
   CHECK_FALSE(nonsense.has_value());
+}
+
+TEST_CASE("no wake-up is lost between two loops, even in the last turn of one") {
+  Loop first, second;
+  int rounds = 0;
+  const std::function<void()> serve = [&] {
+    if (++rounds < 5000) return second.post_batched([&] { first.post_batched(serve); });
+    second.post_batched([&] { second.stop(); });
+    first.stop();
+  };
+  first.post_batched(serve);
+  std::thread other([&] { second.run(); });
+  first.run();
+  other.join();
+  CHECK(rounds == 5000);
+}
+
+TEST_CASE("a plain post wakes a loop at once, and runs after earlier batched tasks") {
+  Loop first, second;
+  std::vector<int> seen;
+  std::thread other([&] { second.run(); });
+  first.post([&] {
+    second.post_batched([&] { seen.push_back(1); });
+    second.post([&] {
+      seen.push_back(2);
+      second.stop();
+    });
+    other.join();
+    first.stop();
+  });
+  first.run();
+  CHECK(seen == std::vector{1, 2});
+}
+
+TEST_CASE("a waker signals once for each wait, and never while its loop is awake") {
+  net::Waker waker;
+  eventfd_t signals = 0;
+  waker.after_wait();
+  waker.wake();
+  CHECK(eventfd_read(waker.fd(), &signals) != 0);
+  waker.before_wait();
+  waker.wake();
+  waker.wake();
+  REQUIRE(eventfd_read(waker.fd(), &signals) == 0);
+  CHECK(signals == 1);
 }

@@ -208,7 +208,12 @@ TEST_CASE("what is committed ahead follows the rate, from a slow link to a fast 
   };
   CHECK(run(1e6) == SendPace::kLeastBytes);
   CHECK(run(1e9) == SendPace::kMostBytes);
+  CHECK(pace.frame_bytes() == SendPace::kMostBytes);
   CHECK(run(7e6) == 64 * 1024);
+  run(1e6);
+  CHECK(pace.frame_bytes() == SendPace::kEfficientFrameBytes);
+  run(5e4);
+  CHECK(pace.frame_bytes() == SendPace::kLeastBytes);
 }
 
 TEST_CASE("a pause between chunks is not taken for a slow link") {

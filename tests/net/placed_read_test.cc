@@ -416,3 +416,27 @@ TEST_CASE("frames that keep coming are within the timeout, though one is always 
   sender.send(bytes);
   sender.check_verified(0);
 }
+
+TEST_CASE("a receiver sleeps until the rest of a data frame has arrived, and no longer") {
+  const RandomChunks content(2, 256 * kKiB);
+  Receiver receiver(content);
+  Sender sender(receiver, content);
+  sender.ask(0);
+  const std::uint32_t size = GENERATE(30'000u, 128 * kKiB);
+  const Bytes frame = sender.data(0, 0, size);
+  sender.send(begin_of(frame));
+  sender.far().wait_for_read_threshold(std::min<std::size_t>(end_of(frame).size(), 65'536));
+  sender.send(end_of(frame).first(kBegun));
+  sender.far().wait_until_received();
+  CHECK(sender.far().unread() == kBegun);
+  SECTION("a short message after the frame is read") {
+    sender.send(end_of(frame).subspan(kBegun));
+    CHECK(receiver.wait_for<ChunkData>(sender.id()).bytes == size);
+    sender.send(sender.message(7));
+    receiver.wait_for<Received>(sender.id());
+  }
+  SECTION("a close within the frame is noticed") {
+    shutdown(sender.peer().socket().fd(), SHUT_WR);
+    CHECK_THAT(receiver.wait_for<Closed>(sender.id()).why.message, Catch::Contains("closed"));
+  }
+}

@@ -40,13 +40,14 @@ struct Swarm {
   std::size_t handed_over = 0;
   std::function<void()> check = [] {};
   ConnectionId to_fetcher = 0, to_seeder = 0;
-  Transport seeder{loop, config(psk), [this](const Event& event) { on_seeder(event); }};
-  Transport fetcher{loop, config(psk), [this](const Event& event) { on_fetcher(event); }};
+  const unsigned lanes = GENERATE(0u, 2u);  // with two, a strand may come in on the other
+  Transport seeder{loop, config(), [this](const Event& event) { on_seeder(event); }};
+  Transport fetcher{loop, config(), [this](const Event& event) { on_fetcher(event); }};
 
-  static TransportConfig config(const Secret& psk) {
+  TransportConfig config() const {
     TransportConfig config;
     config.accepted_psks = {psk};
-    config.lanes = 2;  // a strand may come in on another one
+    config.lanes = lanes;
     config.paths_hold_back = true;
     return config;
   }

@@ -94,7 +94,7 @@ TEST_CASE("a file system that hangs holds up no content on another, nor the end 
   {
     const auto dead = std::make_shared<Disk>("/dead", hangs);
     const auto fine = std::make_shared<Disk>("/fine", answers);
-    Line line(3);
+    Line line(3, GENERATE(0u, 1u));
     line.transfer(0, dead, fine);  // its reading hangs
     line.transfer(1, fine, dead);  // its writing hangs
     line.transfer(2, fine, fine);
