@@ -12,6 +12,7 @@ add_library(p2p_net STATIC
   connection_write.cc
   descriptor_plan.cc
   disk_thread.cc
+  drain_watch.cc
   file_watch.cc
   json_text.cc
   key_file_watch.cc

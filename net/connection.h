@@ -52,6 +52,7 @@ class Connection : public std::enable_shared_from_this<Connection>, private Stra
   // The lane's limits are others from now on; or what had to wait for bandwidth may go on.
   void on_limits();
   void on_bandwidth(Flow flow);
+  void on_drained();
   // Closes it where no frame was completed since it had read this many, and one has begun.
   void check_frame(std::uint64_t frames);
 
@@ -123,6 +124,8 @@ class Connection : public std::enable_shared_from_this<Connection>, private Stra
   Outbox::Filled fill(Bytes& messages, std::size_t payload_bytes);
   void write_next(std::size_t payload_bytes);
   void on_written(int status);
+  // Emits ChunkSent for the chunks that have nearly left the kernel, and watches for the others.
+  void report_sent();
 
   // Strands.
   void expect_strands();
@@ -188,6 +191,13 @@ class Connection : public std::enable_shared_from_this<Connection>, private Stra
   bool writing_ = false;   // one write at a time: what waits can still be overtaken
   Bytes out_;              // the messages being written
   Outbox::Filled filled_;  // and the data frame after them
+  struct Draining {
+    ChunkIndex chunk;
+    std::uint64_t end;  // written_ after its last frame
+  };
+  std::vector<Draining> draining_;  // written, and not reported as sent
+  std::uint64_t written_ = 0;
+  bool watches_drain_ = false;
 
   std::optional<Strands> strands_;  // where both sides know of them
   StrandCount strand_count_;

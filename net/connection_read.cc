@@ -282,6 +282,7 @@ bool Connection::on_message_frame(ByteView body) {
   if (!note_incoming(**message)) return false;
   const auto* const swarm = std::get_if<peer::Message>(&**message);
   if (swarm && std::holds_alternative<peer::Proof>(*swarm)) return true;  // for this side alone
+  report_sent();  // the message may be a reply to a chunk
   tell(Received{std::move(**message)}, body.size());
   return true;
 }

@@ -3,6 +3,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "net/connection.h"
+#include "net/drain_watch.h"
 #include "net/lane.h"
 #include "net/socket_error.h"
 #include "net/tcp_socket.h"
@@ -151,7 +152,7 @@ void Connection::pump() {
   read_ahead();
   // To wait for bandwidth is no pause: the pace is to be that of the limit.
   if (!can_write() || held_up_) return;
-  pace_.on_idle();
+  if (!watches_drain_) pace_.on_idle();
   if (!outbox_.empty()) return;
   out_ = {};  // an idle connection holds no memory
   filled_ = {};
@@ -184,6 +185,7 @@ Outbox::Filled Connection::fill(Bytes& messages, std::size_t payload_bytes) {
 
 void Connection::write_next(std::size_t payload_bytes) {
   filled_ = fill(out_, payload_bytes);
+  written_ += out_.size() + filled_.frame.size();
   pace_.on_write(Loop::now());
   std::array<uv_buf_t, 2> parts;
   unsigned count = 0;
@@ -219,14 +221,38 @@ void Connection::write_next(std::size_t payload_bytes) {
 void Connection::on_written(int status) {
   if (status != 0) return close(socket_error("cannot send to", remote_, status));
   const Time now = Loop::now();
-  if (pace_.on_written(out_.size() + filled_.frame.size(), now))
+  // Messages that queue behind a draining chunk say nothing about the rate.
+  const bool measures = !filled_.frame.empty() || !watches_drain_;
+  if (measures && pace_.on_written(out_.size() + filled_.frame.size(), now))
     limit_unsent(socket_, pace_.ahead_bytes());
   uv_os_fd_t socket;
   const bool held_back = !filled_.frame.empty() &&
                          uv_fileno(reinterpret_cast<uv_handle_t*>(&socket_), &socket) == 0 &&
                          (path_.on_sent(socket, now) || lane_.paths_hold_back());
-  if (filled_.ends) tell(ChunkSent{*filled_.ends});
+  if (filled_.ends) draining_.push_back({*filled_.ends, written_});
+  if (!filled_.frame.empty()) report_sent();
   if (held_back) on_held_back();
+}
+
+void Connection::report_sent() {
+  if (draining_.empty()) return;
+  const std::size_t unsent = unsent_bytes(socket_);
+  while (!draining_.empty()) {
+    const Draining first = draining_.front();
+    if (unsent > written_ - first.end + pace_.ahead_bytes()) {
+      if (!watches_drain_) watches_drain_ = lane_.drain_watch().watch(socket_, id_);
+      if (watches_drain_) return;
+    }
+    draining_.erase(draining_.begin());
+    tell(ChunkSent{first.chunk});
+  }
+}
+
+void Connection::on_drained() {
+  watches_drain_ = false;
+  for (const Draining& sent : std::exchange(draining_, {})) tell(ChunkSent{sent.chunk});
+  if (!writing_ && pace_.on_drained(Loop::now())) limit_unsent(socket_, pace_.ahead_bytes());
+  pump();
 }
 
 }  // namespace p2p::net

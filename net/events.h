@@ -87,6 +87,8 @@ struct ChunkUnstored {
   ChunkIndex chunk;
   Error why;
 };
+// At most SendPace::ahead_bytes() of the chunk are still unsent in the kernel; over parallel
+// connections, all of it was handed to them. Precedes any reply to the complete chunk.
 struct ChunkSent {
   ChunkIndex chunk;
 };

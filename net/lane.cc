@@ -7,6 +7,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "net/connection.h"
+#include "net/drain_watch.h"
 
 namespace p2p::net {
 namespace {
@@ -22,6 +23,10 @@ Lane::Lane(LaneConfig config, EventQueue& events, Loop* shared)
       loop_(shared ? *shared : own_loop_.emplace()) {
   sweep_timer_ = std::make_unique<Timer>(loop_, [this] { sweep(); });
   bandwidth_timer_ = std::make_unique<Timer>(loop_, [this] { wake_waiting(); });
+  drain_watch_ = std::make_unique<DrainWatch>(*loop_.raw(), [this](ConnectionId id) {
+    if (const auto found = connections_.find(id); found != connections_.end())
+      found->second->on_drained();
+  });
   if (own_loop_) thread_ = std::thread([this] { loop_.run(); });
 }
 
@@ -45,6 +50,7 @@ void Lane::stop() {
 void Lane::close_all() {
   for (const auto& [id, connection] : std::exchange(connections_, {}))
     connection->close(Error{ErrorCode::kInterrupted, "stopping"});
+  drain_watch_.reset();
   sweep_timer_.reset();
   bandwidth_timer_.reset();
 }

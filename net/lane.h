@@ -33,6 +33,7 @@ namespace p2p::net {
 inline constexpr Duration kCloseTimeout = std::chrono::seconds(2);
 
 class Connection;
+class DrainWatch;
 
 struct LaneConfig {
   HandshakeConfig listen;
@@ -103,6 +104,8 @@ class Lane {
   Duration frame_time() const { return config_.timeouts.frame; }
   // Calls its check_frame(frames) when this time is over, which is no longer.
   void watch_frame(std::weak_ptr<Connection> connection, std::uint64_t frames, Duration time);
+  // Calls on_drained() of the connection with the watched id.
+  DrainWatch& drain_watch() { return *drain_watch_; }
   Bandwidth& bandwidth() { return *config_.bandwidth; }
   StrandPool* strands() { return config_.strands.get(); }
   bool paths_hold_back() const { return config_.paths_hold_back; }
@@ -150,6 +153,7 @@ class Lane {
   std::unique_ptr<Timer> sweep_timer_, bandwidth_timer_;
   std::thread thread_;
   DiskThreads readers_, writers_;
+  std::unique_ptr<DrainWatch> drain_watch_;
 };
 
 }  // namespace p2p::net

@@ -61,6 +61,8 @@ class SendPace {
     measured_ = true;
     return std::exchange(ahead_bytes_, bytes_in(kAhead, kMostBytes)) != ahead_bytes_;
   }
+  // The kernel has sent what it took. This measures a connection whose writes never block.
+  bool on_drained(Time now) { return busy_ && bytes_ >= kLeastBytes && on_written(0, now); }
   // Nothing is left to write: the time until the next is not the network's.
   void on_idle() { busy_ = false; }
 

@@ -14,6 +14,9 @@ void set_up_tcp(uv_tcp_t& socket);
 // nor overtaken by a message.
 void limit_unsent(uv_tcp_t& socket, std::size_t bytes);
 
+// Written bytes that have not left yet, in libuv and in the kernel.
+std::size_t unsent_bytes(uv_tcp_t& socket);
+
 // The socket polls as readable only once it holds this many bytes, or has ended (SO_RCVLOWAT).
 void set_read_threshold(uv_tcp_t& socket, std::size_t bytes);
 

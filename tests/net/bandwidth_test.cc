@@ -54,7 +54,7 @@ struct Line {
     sender.emplace(loop, sender_config, [this](const Event& event) { note_at_sender(event); });
     receiver.emplace(loop, receiver_config, [this](const Event& event) { note(event); });
     REQUIRE(sender->listen(*Endpoint::parse("127.0.0.1:0")).has_value());
-    const auto disk = std::make_shared<test::NoDisk>();
+    const auto disk = std::make_shared<test::NoiseDisk>();
     for (std::size_t i = 0; i < connections; ++i) {
       at_receiver.push_back(receiver->dial(sender->local(), psk));
       run_until([&] { return opened == 2 * (i + 1); });
@@ -308,7 +308,7 @@ TEST_CASE("a side that does not read holds up nobody who shares the limit with i
   script.join();
   const ConnectionId at_sender = line.at_sender.back();
   line.sender->attach(at_sender, test::chunks_of_zeros(kChunks, kChunkBytes,
-                                                       std::make_shared<test::NoDisk>(), false));
+                                                       std::make_shared<test::NoiseDisk>(), false));
   for (ChunkIndex chunk = 0; chunk < kChunks; ++chunk) line.sender->send_chunk(at_sender, chunk);
   line.at_sender.pop_back();
   line.send_chunks(200);

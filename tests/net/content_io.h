@@ -1,10 +1,12 @@
 // Contents without files, for tests of what moves their chunks.
 #pragma once
 
+#include <algorithm>
 #include <memory>
 #include <utility>
 #include <vector>
 
+#include "base/random.h"
 #include "crypto/digest.h"
 #include "net/events.h"
 
@@ -14,6 +16,17 @@ namespace p2p::test {
 struct NoDisk : ChunkReader, ChunkWriter {
   Status read(ChunkIndex, std::uint32_t, MutableBytes) const override { return {}; }
   Status write_chunk(ChunkIndex, ByteView) override { return {}; }
+};
+
+// Reads incompressible bytes, so that the payload is as large as on the wire.
+struct NoiseDisk : NoDisk {
+  Status read(ChunkIndex, std::uint32_t, MutableBytes out) const override {
+    thread_local Random random(1);
+    thread_local Bytes noise;
+    while (noise.size() < out.size()) noise.push_back(static_cast<std::uint8_t>(random.next()));
+    std::copy_n(noise.begin(), out.size(), out.begin());
+    return {};
+  }
 };
 
 template <typename Disk>

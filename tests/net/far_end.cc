@@ -54,6 +54,8 @@ bool FarEnd::received() const {
          info_of(far_).tcpi_bytes_received == near.tcpi_bytes_sent - near.tcpi_bytes_retrans;
 }
 
+std::uint64_t FarEnd::unsent() const { return info_of(far_).tcpi_notsent_bytes; }
+
 std::uint64_t FarEnd::unread() const {
   int bytes = 0;
   REQUIRE(ioctl(far_, FIONREAD, &bytes) == 0);

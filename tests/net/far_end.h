@@ -17,6 +17,8 @@ class FarEnd {
   void wait_until_read() const;
   // Waits until it sleeps for this many bytes (SO_RCVLOWAT).
   void wait_for_read_threshold(std::uint64_t bytes) const;
+  // Bytes that it wrote and that its kernel has not sent.
+  std::uint64_t unsent() const;
   // What has come and was not read.
   std::uint64_t unread() const;
 

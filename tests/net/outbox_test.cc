@@ -251,3 +251,16 @@ TEST_CASE("of a chunk with ranges only these are read and sent, each in frames o
                       {5, 3}, {100, 16'384}, {16'484, 3'616}, {40'000, 1}});
   CHECK(line.outbox.empty());
 }
+
+TEST_CASE("a connection whose writes never block is measured when the kernel has drained") {
+  SendPace pace;
+  const Time start{};
+  pace.on_write(start);
+  pace.on_written(kChunk, start);
+  CHECK_FALSE(pace.is_slow());
+  CHECK(pace.on_drained(start + std::chrono::milliseconds(80)));
+  CHECK(pace.is_slow());
+  // The tail of a write that was measured already is no sample.
+  pace.on_drained(start + std::chrono::seconds(1));
+  CHECK(pace.frame_bytes() == SendPace::kEfficientFrameBytes);
+}

@@ -24,7 +24,8 @@ Bytes unpacked(Bytes block, const std::vector<PackedPart>& parts) {
   MutableBytes rest = block;
   for (const PackedPart& part : parts) {
     const Bytes packed(rest.begin(), rest.begin() + part.packed_bytes);
-    if (!packed.empty()) CHECK(unpack(packed, rest).value() == part.plain_bytes);
+    if (!packed.empty())
+      CHECK(unpack(packed, rest.first(part.plain_bytes)).value() == part.plain_bytes);
     rest = rest.subspan(part.plain_bytes);
   }
   return block;

@@ -3,7 +3,10 @@
 #include <catch2/catch.hpp>
 #include <thread>
 
+#include "net/chunk_inbox.h"
+#include "net/send_pace.h"
 #include "net/transport.h"
+#include "tests/net/chunk_sender.h"
 #include "tests/net/content_io.h"
 #include "tests/net/hostile_peer.h"
 
@@ -58,4 +61,30 @@ TEST_CASE("connections that each stop in the middle of a large chunk hold up no 
   script.join();
   CHECK(begun > kSlow);
   CHECK(opened.size() == kSlow + 1);
+}
+
+TEST_CASE("a chunk counts as sent only when little of it waits in the kernel") {
+  test::RandomChunks content(1, kMinChunkBytes);
+  content.io = test::chunks_of_zeros(200, kMinChunkBytes, std::make_shared<test::NoiseDisk>());
+  test::Receiver seeder(content);
+  test::Sender peer(seeder, content);
+  const auto sent = [&] {
+    return std::ranges::count_if(seeder.heard(peer.id()), [](const Event& event) {
+      return std::holds_alternative<ChunkSent>(event.what);
+    });
+  };
+  // The peer does not read, so its window closes after a few chunks.
+  ChunkIndex chunks = 0;
+  while (sent() == chunks) {
+    REQUIRE(peer.far().unsent() <= SendPace::kFirstBytes);
+    seeder.command([id = peer.id(), chunk = chunks++](Transport& transport) {
+      transport.send_chunk(id, chunk);
+    });
+    std::this_thread::sleep_for(std::chrono::milliseconds(30));
+  }
+  for (std::size_t bytes = 0; bytes < std::size_t{chunks} * kMinChunkBytes;)
+    bytes += peer.peer().next_frame().value().body.size() - kDataHeaderBytes;
+  seeder.wait_for<ChunkSent>(peer.id(),
+                             [&](const ChunkSent& last) { return last.chunk + 1 == chunks; });
+  CHECK(sent() == chunks);
 }
