@@ -15,6 +15,7 @@
 #include "net/chunk_inbox.h"
 #include "net/connection_limits.h"
 #include "net/events.h"
+#include "net/link_speed.h"
 #include "net/outbox.h"
 #include "net/path_watch.h"
 #include "net/send_pace.h"
@@ -183,6 +184,7 @@ class Connection : public std::enable_shared_from_this<Connection>, private Stra
 
   Outbox outbox_;
   SendPace pace_;
+  LinkSpeed link_;
   PackChoice pack_choice_;
   PathWatch path_;
   Throttle up_;

@@ -18,6 +18,10 @@ constexpr std::size_t kGatheredBytes = 16 * 1024;
 constexpr std::size_t kUrgentBytes = 4 * 1024;
 constexpr std::size_t kDataOverheadBytes = kFrameOverheadBytes + kDataHeaderBytes;
 
+// The latest LinkSpeed sample on this lane's thread, for connections that have none yet. At first
+// links count as slow: needless compression costs milliseconds, and missing it can cost seconds.
+thread_local bool last_link_was_slow = true;
+
 // What stands from `offset` on, up to `most` bytes; an empty part past the end.
 template <typename Part>
 Part part_of(const Bytes& encoded, std::uint32_t offset, std::size_t most) {
@@ -110,8 +114,9 @@ void Connection::read_ahead() {
   while (const auto block = io_ ? outbox_.next_read(io_->layout) : std::nullopt) {
     BufferRef buffer =
         lane_.buffers()->take(std::min<std::size_t>(Outbox::kBlockBytes, io_->layout.chunk_bytes));
+    const bool slow = pace_.is_slow() || link_.is_slow().value_or(last_link_was_slow);
     const bool packs =
-        pace_.is_slow() && session_->abilities.has(Ability::kUnpacks) && pack_choice_.tries_next();
+        slow && session_->abilities.has(Ability::kUnpacks) && pack_choice_.tries_next();
     const auto reading =
         std::make_shared<Reading>(Reading{weak_from_this(), io_, *block, std::move(buffer), packs,
                                           session_->abilities.has(Ability::kUnpacksRanges)});
@@ -186,7 +191,11 @@ Outbox::Filled Connection::fill(Bytes& messages, std::size_t payload_bytes) {
 void Connection::write_next(std::size_t payload_bytes) {
   filled_ = fill(out_, payload_bytes);
   written_ += out_.size() + filled_.frame.size();
-  pace_.on_write(Loop::now());
+  const Time now = Loop::now();
+  pace_.on_write(now);
+  if (!filled_.frame.empty() && link_.on_frame(filled_.frame.size(), unacknowledged_bytes(socket_),
+                                               round_trip_of(socket_), now))
+    last_link_was_slow = link_.is_slow() == true;
   std::array<uv_buf_t, 2> parts;
   unsigned count = 0;
   const auto add = [&](std::uint8_t* bytes, std::size_t size) {

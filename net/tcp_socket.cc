@@ -10,6 +10,13 @@ namespace {
 
 constexpr unsigned kKeepAliveSeconds = 60;
 
+std::size_t queued_bytes(uv_tcp_t& socket, unsigned long request) {
+  uv_os_fd_t fd;
+  int bytes = 0;
+  if (uv_fileno(reinterpret_cast<uv_handle_t*>(&socket), &fd) == 0) ioctl(fd, request, &bytes);
+  return static_cast<std::size_t>(bytes);
+}
+
 }  // namespace
 
 void set_up_tcp(uv_tcp_t& socket) {
@@ -25,11 +32,18 @@ void limit_unsent(uv_tcp_t& socket, std::size_t bytes) {
 }
 
 std::size_t unsent_bytes(uv_tcp_t& socket) {
+  return socket.write_queue_size + queued_bytes(socket, SIOCOUTQNSD);
+}
+
+std::size_t unacknowledged_bytes(uv_tcp_t& socket) { return queued_bytes(socket, SIOCOUTQ); }
+
+Duration round_trip_of(uv_tcp_t& socket) {
   uv_os_fd_t fd;
-  int in_kernel = 0;
+  tcp_info info{};
+  socklen_t length = sizeof info;
   if (uv_fileno(reinterpret_cast<uv_handle_t*>(&socket), &fd) == 0)
-    ioctl(fd, SIOCOUTQNSD, &in_kernel);
-  return socket.write_queue_size + static_cast<std::size_t>(in_kernel);
+    getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &length);
+  return std::chrono::microseconds(info.tcpi_rtt);
 }
 
 void set_read_threshold(uv_tcp_t& socket, std::size_t bytes) {

@@ -5,6 +5,8 @@
 
 #include <cstddef>
 
+#include "base/time.h"
+
 namespace p2p::net {
 
 // What is written goes out at once, and an end that is gone is noticed in time.
@@ -16,6 +18,10 @@ void limit_unsent(uv_tcp_t& socket, std::size_t bytes);
 
 // Written bytes that have not left yet, in libuv and in the kernel.
 std::size_t unsent_bytes(uv_tcp_t& socket);
+// Bytes in the kernel, sent or not, that the other side has not acknowledged.
+std::size_t unacknowledged_bytes(uv_tcp_t& socket);
+// The smoothed round-trip time; zero if unknown.
+Duration round_trip_of(uv_tcp_t& socket);
 
 // The socket polls as readable only once it holds this many bytes, or has ended (SO_RCVLOWAT).
 void set_read_threshold(uv_tcp_t& socket, std::size_t bytes);

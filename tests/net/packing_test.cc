@@ -6,6 +6,7 @@
 
 #include "base/random.h"
 #include "net/chunk_inbox.h"
+#include "net/link_speed.h"
 #include "net/outbox.h"
 
 using namespace p2p;
@@ -202,4 +203,25 @@ TEST_CASE("a compressed payload is exactly one standard zstd frame") {
   CHECK_FALSE(accepts(skippable, frame));
   CHECK_FALSE(accepts(legacy, {}));
   CHECK_FALSE(accepts(frame, legacy));
+}
+
+TEST_CASE("a link is slow only while data waits in it, and a burst does not make it fast") {
+  LinkSpeed link;
+  Time now{};
+  Duration round_trip = std::chrono::microseconds(200);
+  const auto send = [&](int frames, int gap_ms, std::size_t unacknowledged) {
+    for (int i = 0; i < frames; ++i)
+      link.on_frame(kMinChunkBytes, unacknowledged, round_trip,
+                    now += std::chrono::milliseconds(gap_ms));
+    return link.is_slow();
+  };
+  CHECK_FALSE(send(3, 10, 100'000).has_value());
+  CHECK(send(5, 10, 100'000) == true);
+  CHECK(send(8, 0, 100'000) == true);
+  CHECK(send(40, 1, 100'000) == false);
+  CHECK(send(40, 500, LinkSpeed::kMinBacklogBytes - 1) == false);
+  CHECK(send(40, 10, LinkSpeed::kMinBacklogBytes) == true);
+  round_trip = std::chrono::milliseconds(10);
+  CHECK(send(40, 1, 0) == false);
+  CHECK(send(40, 10, 0) == true);
 }
