@@ -85,12 +85,33 @@ void PeerBook::drop_candidate(std::size_t index) {
 }
 
 void PeerBook::on_candidates(const std::vector<Endpoint>& endpoints, bool lasting, Time now) {
+  const bool may_cross = !lasting && first_list_at_ <= now;
+  if (!lasting && !endpoints.empty()) first_list_at_ = std::min(first_list_at_, now);
   for (const Endpoint& endpoint : endpoints) {
+    const bool is_new = find_candidate(endpoint) == nullptr;
     Candidate* candidate = add_candidate(endpoint, lasting);
+    if (candidate != nullptr && is_new && may_cross)
+      candidate->not_before = now + kCrossingDialWait;
     if (candidate != nullptr && !candidate->dialling && !candidate->connected)
       candidate->far = false;
   }
   dial(now);
+}
+
+// While a swarm starts, the dials of later peers take about as long as ours did. In a large swarm
+// they may choose others, and waiting would leave the first hosts connected only among themselves.
+void PeerBook::shorten_crossing_waits(Time now) {
+  if (first_list_at_ > now) return;
+  const Duration age = now - first_list_at_;
+  const bool is_starting = age < kCrossingDialWait;
+  const bool is_large = candidates_.size() > config_.degree;
+  if (is_starting && dialling_ > 0 && !is_large) return;
+  const bool is_needy =
+      is_large || neighbours_.empty() || (!is_starting && hunger_ == Hunger::kStarved);
+  if (!is_starting && !is_needy) return;
+  const Time until = is_needy ? now : now + 2 * age;
+  for (Candidate& candidate : candidates_)
+    if (candidate.failures == 0) candidate.not_before = std::min(candidate.not_before, until);
 }
 
 void PeerBook::on_far_candidates(const std::vector<Endpoint>& endpoints, Time now) {
@@ -255,6 +276,7 @@ void PeerBook::dial(Time now) {
   for (const Neighbour& neighbour : neighbours_)
     wake_at_ = std::min(wake_at_, neighbour.next_peers);
   if (complete_) return dial_seekers(now);
+  shorten_crossing_waits(now);
   if (knows_local_) dial_local(now);
   for (Wish wants = wish(now); wants.is_any(); wants = wish(now)) {
     const auto is_wished = [&](const Candidate& candidate) {

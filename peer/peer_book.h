@@ -66,6 +66,10 @@ inline constexpr Duration kPeersInterval =
 inline constexpr std::size_t kMaxBanned = 10'000;
 inline constexpr Duration kSearchInterval = std::chrono::milliseconds(200);  // while hungry
 
+// A peer that was not in our first list has probably announced after us, and is dialling us. We
+// wait up to this long for it, or the two would connect twice. Not if it may be our only source.
+inline constexpr Duration kCrossingDialWait = std::chrono::seconds(1);
+
 // Make a TCP connection, shake hands, say Join. Ends in on_joined or on_dial_failed.
 struct Dial {
   Endpoint endpoint;
@@ -186,6 +190,7 @@ class PeerBook {
   bool settle_duplicate(const Neighbour& newcomer, Time now);
   bool make_place(const Neighbour& newcomer, Time now);
   void send_peers(Neighbour& neighbour, Time now);
+  void shorten_crossing_waits(Time now);
   void dial(Time now);
   void dial_local(Time now);
   void end_dial(Candidate& candidate);
@@ -215,6 +220,7 @@ class PeerBook {
   absl::flat_hash_set<PeerId> banned_;
   std::deque<PeerId> banned_order_;
   std::deque<Evicted> evicted_;
+  Time first_list_at_ = kNever;
   bool complete_ = false;
   ReachOut reach_out_;
   Hunger hunger_ = Hunger::kFed;

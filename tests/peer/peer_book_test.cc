@@ -580,3 +580,29 @@ TEST_CASE("a complete peer dials nobody where somebody comes by himself") {
   keeper.wait(seconds(5));
   CHECK(keeper.dials.empty());
 }
+
+TEST_CASE("a peer that announced after us has time to dial us") {
+  Keeper keeper;
+  keeper.candidates({place(1)});
+  keeper.candidates({place(2)});
+  keeper.wait(milliseconds(100));
+  CHECK(keeper.dials.size() == 1);
+  SECTION("and is not dialled if it does") {
+    keeper.answers(1, place(1), 1);
+    keeper.comes(2, 2);
+    keeper.wait(kCrossingDialWait);
+    CHECK(keeper.dials.size() == 1);
+  }
+  SECTION("and is dialled if it does not") {
+    keeper.wait(kCrossingDialWait);
+    CHECK(keeper.dials.size() == 2);
+  }
+  SECTION("unless there is no other peer") {
+    keeper.fails(place(1));
+    CHECK(keeper.dials.size() == 2);
+  }
+  SECTION("unless the swarm is large") {
+    for (std::uint32_t number = 3; number < 12; ++number) keeper.candidates({place(number)});
+    CHECK(keeper.dials.size() == PeerBookConfig().max_dialing);
+  }
+}
