@@ -36,6 +36,12 @@ bool RateLimiter::allow(const IpAddress& address, Time now) {
   return take(buckets_.back().full_at, hosts, now);
 }
 
+void RateLimiter::refund(const IpAddress& address) {
+  const auto found = index_.find(address.network());
+  if (found != index_.end())
+    buckets_[found->second].full_at -= gap_ / static_cast<Duration::rep>(hosts_of(address));
+}
+
 double RateLimiter::per_second(const IpAddress& address) const {
   return limit_.per_second * static_cast<double>(hosts_of(address));
 }

@@ -34,6 +34,8 @@ class RateLimiter {
 
   // Takes a token of the address's bucket; false where there is none.
   bool allow(const IpAddress& address, Time now);
+  // Returns a token that allow() took.
+  void refund(const IpAddress& address);
 
   // Of this address: a network's is a multiple.
   double per_second(const IpAddress& address) const;

@@ -80,6 +80,10 @@ class Transport {
   const TurnedAway& turned_away() const { return turned_away_; }
   const PeerId& self() const { return config_.keys.public_key; }
 
+  // An inbound connection has joined a swarm, so it does not count against its address's rate. A
+  // peer needs one for each content, and may fetch thousands.
+  void refund_handshake(const IpAddress& address) { handshakes_.refund(address); }
+
   // Whoever has one of these may connect from now on; who is connected, or in his handshake, stays.
   void set_accepted_psks(const PskList& psks) {
     for (auto& lane : lanes_) lane->accept(psks);

@@ -107,3 +107,13 @@ TEST_CASE("addresses that come and go for ever leave nothing behind") {
   for (std::uint32_t i = 0; i < 300'000; ++i) limiter.allow(host(i), kStart + i * 1ms);
   CHECK(limiter.address_count() <= 100);  // 50 of them are not full
 }
+
+TEST_CASE("refunded tokens do not count, and do not raise the burst") {
+  RateLimiter limiter({1, 5});
+  for (int i = 0; i < 100; ++i) {
+    REQUIRE(limiter.allow(host(1), kStart));
+    limiter.refund(host(1));
+    limiter.refund(host(1));
+  }
+  CHECK(allowed(limiter, host(1), kStart) == 5);
+}
