@@ -36,6 +36,16 @@ bool offers_older(const Consumer& consumer) {
   return consumer.is_waiting() && consumer.request.older;
 }
 
+// Readers that stream a content wait most of the time, so only a mount counts as blocked.
+peer::Priority priority_of(const Consumers& consumers, const Reader::Need& need) {
+  if (need.is_pressing) return peer::Priority::kBlocked;
+  const auto is_foreground = [](const Consumer& each) {
+    return each.is_waiting() && each.request.demand == Demand::kNow && !each.request.detach;
+  };
+  const bool is_awaited = need.is_blocked || !need.chunks.empty() || consumers.any(is_foreground);
+  return is_awaited ? peer::Priority::kNormal : peer::Priority::kBackground;
+}
+
 }  // namespace
 
 Attempt::Attempt(Context& context, CacheEntry& entry, Consumers& consumers,
@@ -262,6 +272,7 @@ void Attempt::steer() {
          chunk = parts.next_set_not_in(consumers_.have(), chunk + 1))
       need.chunks.push_back(chunk);
   }
+  download_->swarm().session().set_priority(priority_of(consumers_, need));
   download_->swarm().session().set_reading(std::move(need.chunks), on_demand || need.is_pressing);
 }
 

@@ -366,6 +366,8 @@ std::optional<FetchWait> Download::waiting(Duration patience, Time since, Time n
     const std::string peers =
         absl::StrCat(session.neighbours(), session.neighbours() == 1 ? " peer" : " peers");
     if (!manifest_) return FetchWait{"getting the list of files from " + peers, "", std::nullopt};
+    if (session.swarm().is_deferred())
+      return FetchWait{"queued behind other downloads on this host", "", std::nullopt};
     return FetchWait{peers + " connected, but nothing comes in", "", std::nullopt};
   }
   FetchWait wait{manifest_ ? "no peer has what is missing" : "looking for peers", search().text(),

@@ -18,7 +18,8 @@ std::uint16_t permille_of(const Bitfield& have) {
 }  // namespace
 
 HostedSwarm::HostedSwarm(Loop& loop, Transport& transport, OwnerConnections& owners,
-                         SessionConfig config, SessionHandlers handlers, Random random)
+                         SessionScheduler& scheduler, SessionConfig config,
+                         SessionHandlers handlers, Random random)
     : loop_(loop),
       transport_(transport),
       owners_(owners),
@@ -27,7 +28,8 @@ HostedSwarm::HostedSwarm(Loop& loop, Transport& transport, OwnerConnections& own
       advertised_(config.advertised),
       zone_(config.book.zone),
       random_(random),
-      session_(loop, transport, std::move(config), std::move(handlers), random.fork("session")) {}
+      session_(loop, transport, scheduler, std::move(config), std::move(handlers),
+               random.fork("session")) {}
 
 void HostedSwarm::announce(const LinkOwners& owners, GossipService* gossip) {
   announced_at_ = owners;
@@ -137,10 +139,10 @@ void HostedSwarm::tell_own_table(OwnerService& table) {
   const std::uint16_t have = session_.running() ? permille_of(session_.swarm().have()) : 0;
   if (own_entry_ == std::pair(complete, have / 10)) return;
   own_entry_ = {complete, have / 10};
-  std::vector<Endpoint> endpoints = advertised_;
-  if (endpoints.empty()) endpoints = reachable_endpoints(transport_.local());
+  if (own_endpoints_.empty())
+    own_endpoints_ = advertised_.empty() ? reachable_endpoints(transport_.local()) : advertised_;
   for (const Secret& psk : session_.psks())
-    table.set_self(session_.id_under(psk), endpoints, complete, zone_, have);
+    table.set_self(session_.id_under(psk), own_endpoints_, complete, zone_, have);
 }
 
 void HostedSwarm::tell_whether_alone() {

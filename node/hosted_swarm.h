@@ -32,9 +32,10 @@ struct PayloadBytes {
 
 class HostedSwarm {
  public:
-  // `owners` must outlive it.
-  HostedSwarm(Loop& loop, Transport& transport, OwnerConnections& owners, SessionConfig config,
-              SessionHandlers handlers, Random random);
+  // `owners` and `scheduler` must outlive it.
+  HostedSwarm(Loop& loop, Transport& transport, OwnerConnections& owners,
+              SessionScheduler& scheduler, SessionConfig config, SessionHandlers handlers,
+              Random random);
 
   // Names it within the node, and stays when the keys change.
   const SwarmId& id() const { return id_; }
@@ -58,7 +59,10 @@ class HostedSwarm {
   // somebody to read it.
   void tell_whether_alone();
   // This host has other addresses: refresh() tells its own table.
-  void on_moved() { own_entry_.reset(); }
+  void on_moved() {
+    own_entry_.reset();
+    own_endpoints_.clear();
+  }
   void stop();
   // Owners are told good-bye; peers are served on.
   void stop_announcing();
@@ -96,6 +100,7 @@ class HostedSwarm {
   SwarmReport report_;
   // Complete, and percent, as our own table knows it.
   std::optional<std::pair<bool, int>> own_entry_;
+  std::vector<Endpoint> own_endpoints_;  // cached, since listing the interfaces is slow
 };
 
 }  // namespace p2p::net

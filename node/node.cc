@@ -32,8 +32,9 @@ void Node::answer_announces(tracker::OwnerConfig config, std::optional<StoreAddr
 HostedSwarm& Node::host(SessionConfig config, SessionHandlers handlers) {
   const SwarmId id = config.swarm;
   config.book.local_dials = local_dials_;
-  const auto [place, added] = swarms_.try_emplace(id, loop_, transport_, owners_, std::move(config),
-                                                  std::move(handlers), random_.fork(id.hex()));
+  const auto [place, added] =
+      swarms_.try_emplace(id, loop_, transport_, owners_, scheduler_, std::move(config),
+                          std::move(handlers), random_.fork(id.hex()));
   P2P_CHECK(added && swarms_.size() <= kMaxHostedSwarms + kMaxHostedBlobs);
   add_served(place->second);
   accept_psks();

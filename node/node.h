@@ -133,6 +133,7 @@ class Node {
   std::optional<GossipService> gossip_;
   OwnerConnections owners_;
   std::shared_ptr<peer::LocalDialBudget> local_dials_ = std::make_shared<peer::LocalDialBudget>();
+  SessionScheduler scheduler_;
   std::map<SwarmId, HostedSwarm> swarms_;  // which stay where they are
   std::map<SwarmId, Served> served_;       // by the ids that peers use now
   PayloadBytes payload_of_dropped_;

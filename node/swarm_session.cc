@@ -66,9 +66,15 @@ peer::Bye other_version_bye() {
           absl::StrCat("this side speaks version ", peer::kProtocolVersion)};
 }
 
-SwarmSession::SwarmSession(Loop& loop, Transport& transport, SessionConfig config,
-                           SessionHandlers handlers, Random random)
+SwarmSession::SwarmSession(Loop& loop, Transport& transport, SessionScheduler& scheduler,
+                           SessionConfig config, SessionHandlers handlers, Random random)
     : transport_(transport),
+      scheduler_(scheduler),
+      tag_(scheduler.add(config.content,
+                         [this] {
+                           swarm_->on_timeout(Loop::now());
+                           drain();
+                         })),
       config_(std::move(config)),
       handlers_(std::move(handlers)),
       random_(random),
@@ -92,6 +98,8 @@ SwarmSession::SwarmSession(Loop& loop, Transport& transport, SessionConfig confi
     turn_.emplace(transport.self(), *config_.may_read_origin, Loop::now());
 }
 
+SwarmSession::~SwarmSession() { scheduler_.remove(tag_); }
+
 SwarmId SwarmSession::id_under(const Secret& psk) const {
   return psk == config_.psk ? config_.swarm : swarm_id_of(config_.content, psk);
 }
@@ -107,6 +115,11 @@ void SwarmSession::set_reading(std::vector<ChunkIndex> from, bool only) {
   if (!swarm_) return;
   swarm_->set_reading(reading_, Loop::now(), only);
   drain();
+}
+
+void SwarmSession::set_priority(peer::Priority priority) {
+  priority_ = priority;
+  if (swarm_) swarm_->set_priority(priority);
 }
 
 void SwarmSession::add_far_candidates(const std::vector<Endpoint>& endpoints) {
@@ -126,9 +139,11 @@ void SwarmSession::add_seekers(const std::vector<Endpoint>& endpoints) {
 
 void SwarmSession::start(std::shared_ptr<const ContentIo> io, Bitfield have, Bitfield wanted) {
   io_ = std::move(io);
-  swarm_.emplace(config_.schedule, io_->layout, std::move(have), random_.fork("swarm"), Loop::now(),
+  swarm_.emplace(scheduler_.core(), tag_, config_.schedule, io_->layout, std::move(have),
+                 random_.fork("swarm"), Loop::now(),
                  io_->reuse ? io_->reuse->partial() : std::vector<PartialChunk>(),
                  std::move(wanted));
+  swarm_->set_priority(priority_);
   swarm_->set_reading(reading_, Loop::now(), only_reading_);
   if (swarm_->is_done()) {
     book_.set_complete(Loop::now());
@@ -226,8 +241,8 @@ bool SwarmSession::on_outline_message(ConnectionId id, const peer::Message& mess
 
 void SwarmSession::enter_swarm(ConnectionId id, Neighbour& neighbour) {
   transport_.attach(id, io_);
-  swarm_->on_connected(id, neighbour.opened.peer,
-                       neighbour.opened.abilities.has(Ability::kHeedsWanted), Loop::now());
+  swarm_->on_connected(id, neighbour.opened.peer, neighbour.opened.abilities, Loop::now());
+  if (book_.is_local(id)) swarm_->set_local(id);
   if (const auto early = std::exchange(neighbour.early, std::nullopt)) {
     swarm_->on_message(id, *early, Loop::now());
     note_share(id, neighbour);
@@ -338,6 +353,7 @@ void SwarmSession::on_join(ConnectionId id, Neighbour& neighbour, const peer::Jo
                        Loop::now(), join.local))
     return;
   neighbour.joined = true;
+  if (!neighbour.dialled) transport_.refund_handshake(neighbour.opened.remote.address);
   if (met_.size() < kMaxMet) met_.insert(neighbour.opened.peer);
   if (neighbour.dialled) failures_.erase(*neighbour.dialled);
   log_debug(absl::StrCat("neighbour ", who(id), " (",
@@ -534,6 +550,7 @@ void SwarmSession::drain() {
   if (outline_fetch_) core = std::min(core, outline_fetch_->next_timeout());
   if (turn_ && swarm_) core = std::min({core, turn_->next_timeout(), next_look_});
   timer_.arm(stopped_ ? kNever : std::min(book_.next_timeout(), core));
+  scheduler_.wake_sessions();
 }
 
 bool SwarmSession::drain_swarm() {

@@ -13,6 +13,7 @@
 #include "net/loop.h"
 #include "net/transport.h"
 #include "node/outline_service.h"
+#include "node/session_scheduler.h"
 #include "peer/manifest_fetch.h"
 #include "peer/origin_turn.h"
 #include "peer/outline_fetch.h"
@@ -77,8 +78,9 @@ class SwarmSession {
  public:
   // Dials with the transport's psk of the config. Fetches the manifest unless start() is called
   // right away.
-  SwarmSession(Loop& loop, Transport& transport, SessionConfig config, SessionHandlers handlers,
-               Random random);
+  SwarmSession(Loop& loop, Transport& transport, SessionScheduler& scheduler, SessionConfig config,
+               SessionHandlers handlers, Random random);
+  ~SwarmSession();
 
   // The secrets that admit a peer now. The swarm has another id under each.
   std::vector<Secret> psks() const { return transport_.cluster_keys().equivalents(config_.psk); }
@@ -87,6 +89,8 @@ class SwarmSession {
   void add_candidates(const std::vector<Endpoint>& endpoints, bool lasting);
   // As Swarm::set_reading(); holds from start() on, also where it is called before.
   void set_reading(std::vector<ChunkIndex> from, bool only = false);
+  // The same for Swarm::set_priority().
+  void set_priority(peer::Priority priority);
   void add_far_candidates(const std::vector<Endpoint>& endpoints);
   void add_local_candidates(const std::vector<Endpoint>& endpoints);
   // Of owners: peers that lack chunks. They count while this side is complete.
@@ -197,6 +201,8 @@ class SwarmSession {
   void act(peer::SwarmAction action);
 
   Transport& transport_;
+  SessionScheduler& scheduler_;
+  const peer::SwarmTag tag_;
   SessionConfig config_;
   SessionHandlers handlers_;
   Random random_;
@@ -212,6 +218,7 @@ class SwarmSession {
   // See set_reading().
   std::vector<ChunkIndex> reading_;
   bool only_reading_ = false;
+  peer::Priority priority_ = peer::Priority::kNormal;
   Timer timer_;
 
   std::map<ConnectionId, Endpoint> dials_;  // not opened yet

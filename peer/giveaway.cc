@@ -6,9 +6,14 @@
 namespace p2p::peer {
 
 Giveaway::Giveaway(const Bitfield& have, Random random) {
+  reset(have);
+  if (have.size() > 0) cursor_ = static_cast<ChunkIndex>(random.below(have.size()));
+}
+
+void Giveaway::reset(const Bitfield& have) {
   for (Bitfield& level : sent_) level = Bitfield(have.size());
   sent_[0] = have;
-  if (have.size() > 0) cursor_ = static_cast<ChunkIndex>(random.below(have.size()));
+  any_sent_ = false;
 }
 
 void Giveaway::add(ChunkIndex chunk) {
@@ -57,9 +62,8 @@ std::optional<ChunkIndex> Giveaway::choose(const Bitfield& settled) {
   return std::nullopt;
 }
 
-std::optional<ChunkIndex> Giveaway::choose_unsent(const Bitfield& settled) {
-  if (any_sent_) return std::nullopt;
-  return next_of(sent_[0], settled);
+bool Giveaway::has_unsent(const Bitfield& settled) const {
+  return !any_sent_ && sent_[0].has_any_not_in(settled);
 }
 
 void Giveaway::on_given(ChunkIndex chunk) {

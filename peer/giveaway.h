@@ -16,8 +16,10 @@ class Giveaway {
   // `have`: the chunks that can be given.
   Giveaway(const Bitfield& have, Random random);
 
+  // Forgets all sends.
+  void reset(const Bitfield& have);
   void add(ChunkIndex chunk);  // verified
-  // The same where only what nobody was sent is to be given: see choose_unsent(). Takes longer:
+  // The same where only what nobody was sent is to be given: see has_unsent(). Takes longer:
   // O(all chunks).
   void add_unsent(ChunkIndex chunk);
   // From now on all that is here counts as sent.
@@ -27,8 +29,8 @@ class Giveaway {
   // `settled`: chunks that the asker has, was promised or turned down. Goes through at most
   // kLevels bitfields, word by word.
   std::optional<ChunkIndex> choose(const Bitfield& settled);
-  // The same of those that were never sent, since the last set_all_sent().
-  std::optional<ChunkIndex> choose_unsent(const Bitfield& settled);
+  // Whether it would choose a chunk that was never sent, since the last set_all_sent().
+  bool has_unsent(const Bitfield& settled) const;
 
   // A send of the chunk began, by choice or by name; it came to nothing.
   void on_given(ChunkIndex chunk);

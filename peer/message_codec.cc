@@ -76,6 +76,11 @@ void write(MsgpackWriter& writer, std::uint64_t number, const Wanted& wanted) {
   write_set(writer, number, wanted.chunks);
 }
 
+void write(MsgpackWriter& writer, std::uint64_t number, const Urgency& urgency) {
+  write_head(writer, 1, number);
+  writer.pack(static_cast<std::uint32_t>(urgency.priority));
+}
+
 void write(MsgpackWriter& writer, std::uint64_t number, const Have& have) {
   write_head(writer, 2, number);
   write_chunk_list(writer, have.chunks);
@@ -282,6 +287,12 @@ Result<Message> read_fields(Fields fields, const Wanted*) {
   return Message(Wanted{std::move(chunks)});
 }
 
+Result<Message> read_fields(Fields fields, const Urgency*) {
+  constexpr auto kLast = static_cast<std::uint64_t>(Priority::kBackground);
+  P2P_ASSIGN(const std::uint64_t priority, as_uint(fields[0], kLast, "priority"));
+  return Message(Urgency{static_cast<Priority>(priority)});
+}
+
 Result<Message> read_fields(Fields fields, const Have*) {
   Have have;
   P2P_ASSIGN(have.chunks, read_chunk_list(fields[0]));
@@ -482,6 +493,8 @@ Result<Message> read_message(const MsgpackValue& value) {
       return read_as<Proof>(elements, 3);
     case 20:
       return read_as<Wanted>(elements, 3);
+    case 21:
+      return read_as<Urgency>(elements, 1);
     default:
       return malformed("message number", "unknown");
   }

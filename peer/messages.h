@@ -200,10 +200,19 @@ struct Wanted {
   bool operator==(const Wanted&) const = default;
 };
 
+// Lower values are served first.
+enum class Priority : std::uint8_t { kBlocked = 0, kNormal = 1, kBackground = 2 };
+// The priority of the sender's requests from now on; kNormal before the first. May be ignored. Sent
+// only to peers with Ability::kSkipsUnknown.
+struct Urgency {
+  Priority priority = Priority::kNormal;
+  bool operator==(const Urgency&) const = default;
+};
+
 // A message's number is its place here, from 1.
 using Message = std::variant<Join, ManifestRequest, ManifestPart, Chunks, Have, Lost, Request, Give,
                              Cancel, Reject, Peers, Bye, OutlineRequest, OutlinePart, DetailRequest,
-                             DetailPart, Partial, Source, Proof, Wanted>;
+                             DetailPart, Partial, Source, Proof, Wanted, Urgency>;
 
 // Canonical msgpack arrays, first element the message's number. decode refuses whatever is not a
 // message within its limits, and passes over elements that a later version has put behind those of

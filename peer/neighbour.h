@@ -1,13 +1,15 @@
 // What a swarm keeps for each neighbour. Only the swarm's own files include this.
 #pragma once
 
+#include <algorithm>
 #include <vector>
 
+#include "base/abilities.h"
 #include "base/cache.h"
 #include "base/id.h"
 #include "base/time.h"
 #include "content/bitfield.h"
-#include "peer/swarm.h"
+#include "peer/swarm_types.h"
 #include "peer/upload_queue.h"
 
 namespace p2p::peer {
@@ -29,9 +31,14 @@ struct Ask {
   float queue = 1;         // requests it had to serve up to this one, when it was asked
   bool cancelled = false;  // we sent Cancel; the answer may still be the whole chunk
   bool overdue = false;    // does not count in the window any more
+
+  // Whether the neighbour still owes data; not while a whole chunk waits for our hash and disk.
+  bool is_waiting() const { return !cancelled && (chunk == kAnyChunk || received_bytes < bytes); }
+  // 0 for kAnyChunk.
+  std::uint32_t bytes_left() const { return bytes - std::min(received_bytes, bytes); }
 };
 
-struct alignas(kCacheLineBytes) Swarm::Neighbour {
+struct alignas(kCacheLineBytes) Neighbour {
   Neighbour(ConnectionId connection_id, const PeerId& peer_id, Time now)
       : last_heard(now),
         last_gain(now),
@@ -70,20 +77,22 @@ struct alignas(kCacheLineBytes) Swarm::Neighbour {
   std::uint32_t told_load = 0;        // our load as it last heard it
   bool ready = false;
   bool counted = false;
+  bool is_local = false;           // see Swarm::set_local()
   bool any_refused = false;        // it had nothing to choose for us
   bool fills = false;              // it reads the content from elsewhere: see Swarm::set_filling()
   bool source_reported = false;    // Problem::kSourceChanged, once
   std::uint32_t idle_rejects = 0;  // since the last whole chunk
   ChunkIndex cursor = 0;           // the picker's
   Time last_heard;
-  Time last_gain;             // a byte of a live ask, or the first ask after none
-  std::vector<Ask> asks;      // what we ask of it, in order of asking
-  Bitfield have;              // what it has
-  Bitfield left_out;          // what it lacks and does not want; of size 0 where it wants all
-  bool heeds_wanted = false;  // it may be told what we want
+  Time last_gain;         // a byte of a live ask, or the first ask after none
+  std::vector<Ask> asks;  // what we ask of it, in order of asking
+  Bitfield have;          // what it has
+  Bitfield left_out;      // what it lacks and does not want; of size 0 where it wants all
+  Abilities abilities;
+  Priority told_priority = Priority::kNormal;  // of our requests
 
-  // Chunks of which it was told that we lack only parts; of size 0 until the first. The swarm's
-  // partial_changes_ when it had been told of all.
+  // Chunks of which it was told that we lack only parts; of size 0 until the first. The count of
+  // changes in PartialChunks when it had been told of all.
   Bitfield told_partial;
   std::uint64_t partial_told_at = 0;
 

@@ -70,7 +70,18 @@ class RequestWindow {
   std::uint32_t chunks(std::uint32_t behind = 0) const {
     return std::min(chunks_ + std::min(chunks_, behind / kCatchUp), most());
   }
+  // The chunks that the path itself needs, without the waits in queues.
+  std::uint32_t path_chunks() const {
+    const bool knows_trip = least_round_trip_ <= kLongestRoundTrip;
+    const double trip =
+        knows_trip ? static_cast<double>(std::max(trip_bytes_, last_trip_bytes_)) : 0;
+    return static_cast<std::uint32_t>(
+        std::max(2 * trip, bytes_per_second() * to_seconds(config_.time)) / chunk_bytes_);
+  }
   double bytes_per_second() const { return meter_.bytes_per_second(); }
+  std::uint64_t round_trip_bytes() const {
+    return static_cast<std::uint64_t>(bytes_per_second() * to_seconds(round_trip_));
+  }
   // Less comes in than kSlowed of the best.
   bool has_slowed() const { return meter_.bytes_per_second() < kSlowed * best_; }
   // Also while nothing comes in.

@@ -7,452 +7,403 @@
 #include "absl/strings/str_cat.h"
 #include "base/cache.h"
 #include "base/check.h"
-#include "peer/neighbour.h"
+#include "peer/requester.h"
 
 namespace p2p::peer {
 namespace {
 
-// A chunk's time moves by this part with each.
-constexpr int kChunkTimeParts = 8;
-// A neighbour that has what we tell of hears of it with what it lacks, or when there are so many.
-constexpr std::size_t kMostUntold = 8;
-// So many chunks may a neighbour have been sent that it does not say it has: its Haves are late,
-// and some it has lost. Who got more is not thought to be in the middle of anything.
-constexpr std::uint32_t kMostUnsaid = 32;
-// And one chunk may be so long in coming, or in going.
-constexpr Duration kMostFlow = std::chrono::minutes(10);
-// So many neighbours that read slowly are left to read on: on a link that many share, nothing would
-// ever come through else. Not all of them, for who does not read at all looks the same to us.
-constexpr int kMostSlow = 8;
+// A neighbour that still waits for the manifest may be silent this many times longer.
+constexpr int kManifestSilenceFactor = 4;
 
-Bitfield all_lacking(const Bitfield& have) {
-  Bitfield lacking(have.size());
-  for (ChunkIndex chunk = have.next_clear(0); chunk < have.size();
-       chunk = have.next_clear(chunk + 1))
-    lacking.set(chunk);
-  return lacking;
+template <typename T, typename... Types>
+constexpr bool kIsOneOf = (std::is_same_v<T, Types> || ...);
+
+// Checks the order of the message and its chunk numbers.
+template <typename T>
+Violation validate(const T& message, const Neighbour& sender, ChunkIndex count) {
+  const auto out_of_range = [](ChunkIndex chunk) {
+    return absl::StrCat("chunk ", chunk, " is out of range");
+  };
+  if constexpr (kIsOneOf<T, Have, Lost, Request, Give, Cancel, Reject, Partial, Source, Wanted,
+                         Urgency>)
+    if (!sender.ready) return "a chunk message before Chunks";
+  if constexpr (kIsOneOf<T, Chunks>) {
+    if (sender.ready) return "a second Chunks";
+    if (message.have.size() != count) return "Chunks of another chunk count";
+  } else if constexpr (kIsOneOf<T, Wanted>) {
+    if (message.chunks.size() != count) return "Wanted of another chunk count";
+  } else if constexpr (kIsOneOf<T, Have, Lost>) {
+    for (const ChunkIndex chunk : message.chunks)
+      if (chunk >= count) return out_of_range(chunk);
+  } else if constexpr (kIsOneOf<T, Partial>) {
+    for (const PartialChunk& each : message.chunks)
+      if (each.chunk >= count) return out_of_range(each.chunk);
+  } else if constexpr (kIsOneOf<T, Request, Cancel, Reject, Give>) {
+    if (message.chunk >= count && (message.chunk != kAnyChunk || kIsOneOf<T, Give>))
+      return out_of_range(message.chunk);
+  }
+  return {};
+}
+
+// A neighbour that passes on another peer's Source does not read from the origin itself.
+void note_source(Neighbour& neighbour, const Source& source) {
+  const bool fills = source.peer == neighbour.peer && source.beat != kNoSource;
+  if (std::exchange(neighbour.fills, fills) == fills) return;
+  neighbour.any_refused = false;
+  neighbour.nothing_at = 0;
 }
 
 }  // namespace
 
-Swarm::Swarm(SwarmConfig config, Layout layout, Bitfield have, Random random, Time now,
-             std::vector<PartialChunk> partial, Bitfield wanted)
-    : have_(std::move(have)),
-      most_unwritten_(static_cast<std::uint32_t>(
-          std::max<std::uint64_t>(config.max_window_bytes / layout.chunk_bytes, 1))),
-      completed_(have_.all()),
-      window_({config.first_window_chunks, config.min_window_chunks, config.window_time,
-               config.max_window_bytes},
-              usual_length(layout, have_, partial), now),
-      availability_(layout.chunk_count()),
-      uploads_({config.first_slots, have_.all() ? config.seeder_slots : config.upload_slots},
-               config.stuck_after, have_, random.fork("uploads")),
-      layout_(layout),
-      partial_(std::move(partial)),
-      taken_(have_),
-      times_asked_(layout_.chunk_count()),
-      random_(random.fork("swarm")),
-      picker_(random.fork("picker")),
-      config_(config) {
-  P2P_CHECK(have_.size() == layout_.chunk_count());
-  if (wanted.size() > 0) leave_out(wanted);
-  completed_ = is_done();
-  const Bitfield lacking = all_lacking(taken_);
-  for (ChunkIndex chunk = lacking.next_set(0); chunk < lacking.size();
-       chunk = lacking.next_set(chunk + 1))
-    availability_.open(chunk);
-  note_partial();
-}
+struct alignas(kCacheLineBytes) Swarm::Parts {
+  Parts(Scheduler& scheduler, SwarmTag tag, SwarmState initial, std::vector<PartialChunk> partial,
+        Random random, Time now)
+      : state(std::move(initial)),
+        ledger(state, std::move(partial)),
+        uploader(state, scheduler.uploads(), tag, random.fork("uploads")),
+        advertiser(state, uploader),
+        requester(state, ledger, advertiser, scheduler.requests(), tag, random, now) {}
+
+  void on_data(ConnectionId connection, ChunkIndex chunk, std::uint32_t bytes, bool kept,
+               Time now) {
+    state.stats.received_bytes += bytes;
+    Neighbour* const neighbour = state.neighbours.find(connection);
+    const Ask* const ask = neighbour == nullptr ? nullptr : neighbour->find_ask(chunk);
+    requester.on_data(ask != nullptr && (kept || ask->cancelled) ? ask : nullptr, bytes, now);
+    if (neighbour == nullptr) return;
+    neighbour->last_heard = now;
+    ledger.on_data(*neighbour, chunk, bytes, kept, now);
+  }
+  void on_send_ended(ConnectionId connection, ChunkIndex chunk, Uploader::Outcome outcome,
+                     Time now) {
+    if (Neighbour* const neighbour = state.neighbours.find(connection))
+      uploader.on_send_ended(*neighbour, chunk, outcome, now);
+  }
+
+  std::size_t next_action = 0;
+  SwarmState state;
+  RequestLedger ledger;
+  Uploader uploader;
+  Advertiser advertiser;
+  Requester requester;
+};
+
+Swarm::Swarm(Scheduler& scheduler, SwarmTag tag, SwarmConfig config, Layout layout, Bitfield have,
+             Random random, Time now, std::vector<PartialChunk> partial, Bitfield wanted)
+    : parts_(std::make_unique<Parts>(scheduler, tag,
+                                     SwarmState(config, layout, std::move(have), wanted),
+                                     std::move(partial), random, now)) {}
 
 Swarm::~Swarm() = default;
 
-Swarm::Neighbour* Swarm::find(ConnectionId connection) {
-  const auto found = by_connection_.find(connection);
-  return found == by_connection_.end() ? nullptr : found->second;
+void Swarm::on_connected(ConnectionId connection, const PeerId& peer, Abilities abilities,
+                         Time now) {
+  SwarmState& state = parts_->state;
+  state.send(state.neighbours.add(connection, peer, abilities, now), Chunks{state.have}, now);
+  state.wake_by(now + std::min(state.config.keep_alive, state.config.silence));
+  finish_input(now);
 }
 
-void Swarm::fetch() const { fetch_into_cache(this, offsetof(Swarm, stats_)); }
+void Swarm::set_local(ConnectionId connection) {
+  parts_->requester.set_local(*parts_->state.neighbours.find(connection));
+}
+
+void Swarm::on_disconnected(ConnectionId connection, Time now) {
+  Neighbour* const neighbour = parts_->state.neighbours.find(connection);
+  if (neighbour == nullptr) return;
+  forget(*neighbour);
+  finish_input(now);
+}
+
+void Swarm::forget(Neighbour& neighbour) {
+  parts_->uploader.forget(neighbour);
+  parts_->ledger.forget(neighbour);
+  parts_->state.neighbours.remove(neighbour);
+}
+
+void Swarm::disconnect(Neighbour& neighbour, Bye bye, bool ban) {
+  parts_->state.actions.emplace_back(Disconnect{neighbour.connection, std::move(bye), ban});
+  forget(neighbour);
+}
+
+bool Swarm::part_if_both_done(Neighbour& neighbour) {
+  if (!neighbour.is_done() || !is_done()) return false;
+  disconnect(neighbour, {ByeReason::kBothComplete, "both have everything they want"});
+  return true;
+}
+
+void Swarm::on_message(ConnectionId connection, const Message& message, Time now) {
+  Neighbour* const neighbour = parts_->state.neighbours.find(connection);
+  if (neighbour == nullptr) return;  // it crossed with our Disconnect
+  neighbour->last_heard = now;
+  handle(*neighbour, message, now);
+  finish_input(now);
+}
+
+void Swarm::handle(Neighbour& neighbour, const Message& message, Time now) {
+  Neighbourhood& neighbours = parts_->state.neighbours;
+  Violation violation = std::visit(
+      [&](const auto& each) { return validate(each, neighbour, have().size()); }, message);
+  if (violation) return disconnect(neighbour, {ByeReason::kViolation, *std::move(violation)});
+  if (const auto* more = std::get_if<Have>(&message)) {
+    neighbour.load = more->load;
+    for (const ChunkIndex chunk : more->chunks) neighbours.add_chunk(neighbour, chunk);
+    if (!more->chunks.empty()) part_if_both_done(neighbour);
+  } else if (const auto* request = std::get_if<Request>(&message)) {
+    violation = parts_->uploader.on_request(neighbour, request->chunk, now);
+  } else if (const auto* give = std::get_if<Give>(&message)) {
+    violation = parts_->ledger.on_give(neighbour, *give, now);
+  } else if (const auto* cancel = std::get_if<Cancel>(&message)) {
+    parts_->uploader.on_cancel(neighbour, cancel->chunk, now);
+  } else if (const auto* reject = std::get_if<Reject>(&message)) {
+    violation = parts_->ledger.on_reject(neighbour, *reject, now);
+  } else if (const auto* chunks = std::get_if<Chunks>(&message)) {
+    neighbours.set_chunks(neighbour, chunks->have);
+    if (!part_if_both_done(neighbour)) parts_->advertiser.on_ready(neighbour, now);
+  } else if (const auto* lost = std::get_if<Lost>(&message)) {
+    for (const ChunkIndex chunk : lost->chunks) {
+      neighbours.remove_chunk(neighbour, chunk);
+      UploadQueue::on_lost(neighbour.uploads, chunk);
+    }
+  } else if (const auto* wanted = std::get_if<Wanted>(&message)) {
+    neighbours.set_wanted(neighbour, wanted->chunks);
+    part_if_both_done(neighbour);
+  } else if (const auto* partial = std::get_if<Partial>(&message)) {
+    violation = parts_->uploader.on_partial(neighbour, *partial);
+  } else if (const auto* source = std::get_if<Source>(&message)) {
+    note_source(neighbour, *source);
+  } else if (const auto* urgency = std::get_if<Urgency>(&message)) {
+    neighbour.uploads.priority = urgency->priority;
+  }
+  if (violation) disconnect(neighbour, {ByeReason::kViolation, *std::move(violation)});
+}
+
+void Swarm::on_data(ConnectionId connection, ChunkIndex chunk, std::uint32_t bytes, Time now) {
+  parts_->on_data(connection, chunk, bytes, true, now);
+  finish_input(now);
+}
+
+void Swarm::on_dropped_data(ConnectionId connection, ChunkIndex chunk, std::uint32_t bytes,
+                            Time now) {
+  parts_->on_data(connection, chunk, bytes, false, now);
+  finish_input(now);
+}
+
+void Swarm::set_unwritten(std::size_t chunks) {
+  parts_->requester.set_unwritten(static_cast<std::uint32_t>(chunks));
+}
+
+void Swarm::on_chunk_verified(ConnectionId connection, ChunkIndex chunk, Time now) {
+  SwarmState& state = parts_->state;
+  parts_->ledger.on_verified(state.neighbours.find(connection), chunk, now);
+  if (!state.have.set(chunk)) return finish_input(now);
+  if (state.lost.size() > 0) state.lost.reset(chunk);
+  if (state.left_out.size() > 0) state.left_out.reset(chunk);
+  parts_->uploader.on_verified(chunk);
+  parts_->advertiser.on_verified(chunk, now);
+  if (is_done() && !std::exchange(state.completed, true)) {
+    state.actions.emplace_back(std::in_place_type<Completed>);
+    parts_->advertiser.flush(now);
+    for (std::size_t i = state.neighbours.all().size(); i-- > 0;)
+      part_if_both_done(*state.neighbours.all()[i]);
+  }
+  finish_input(now);
+}
+
+void Swarm::on_chunk_corrupt(ConnectionId connection, ChunkIndex chunk, Time now) {
+  SwarmState& state = parts_->state;
+  ++state.stats.corrupt_chunks;
+  Neighbour* const neighbour = state.neighbours.find(connection);
+  if (neighbour == nullptr) return;
+  state.actions.emplace_back(Report{connection, neighbour->peer, Problem::kCorruptChunk, chunk});
+  disconnect(*neighbour, {ByeReason::kBanned, absl::StrCat("chunk ", chunk, " was corrupt")}, true);
+  finish_input(now);
+}
+
+void Swarm::on_chunk_misfit(ConnectionId connection, ChunkIndex chunk, Time now) {
+  ++parts_->state.stats.misfit_chunks;
+  parts_->ledger.on_misfit(parts_->state.neighbours.find(connection), chunk, now);
+  finish_input(now);
+}
+
+void Swarm::set_reading(std::vector<ChunkIndex> from, Time now, bool only) {
+  if (parts_->requester.set_reading(std::move(from), only, now)) finish_input(now);
+}
+
+void Swarm::set_priority(Priority priority) { parts_->requester.set_priority(priority); }
+
+void Swarm::set_filling(bool filling, Time now) {
+  parts_->uploader.set_filling(filling);
+  finish_input(now);
+}
+
+void Swarm::on_chunk_sent(ConnectionId connection, ChunkIndex chunk, Time now) {
+  parts_->on_send_ended(connection, chunk, Uploader::Outcome::kSent, now);
+  finish_input(now);
+}
+
+void Swarm::on_send_stopped(ConnectionId connection, ChunkIndex chunk, Time now) {
+  parts_->on_send_ended(connection, chunk, Uploader::Outcome::kStopped, now);
+  finish_input(now);
+}
+
+void Swarm::on_chunk_unreadable(ConnectionId connection, ChunkIndex chunk, Time now) {
+  SwarmState& state = parts_->state;
+  parts_->on_send_ended(connection, chunk, Uploader::Outcome::kUnreadable, now);
+  if (state.have.test(chunk)) {
+    give_up_chunk(chunk, now);
+    // A download in progress can fetch it again; what is complete is not written to any more.
+    if (!state.completed) parts_->ledger.reopen(chunk);
+    if (state.completed && state.left_out.size() > 0) state.left_out.set(chunk);
+  }
+  finish_input(now);
+}
+
+void Swarm::drop_chunks(const Bitfield& chunks, Time now) {
+  SwarmState& state = parts_->state;
+  P2P_CHECK(chunks.size() == state.have.size());
+  if (state.left_out.size() == 0) state.left_out = Bitfield(chunks.size());
+  for (ChunkIndex chunk = chunks.next_set(0); chunk < chunks.size();
+       chunk = chunks.next_set(chunk + 1)) {
+    if (!state.have.test(chunk)) continue;
+    give_up_chunk(chunk, now);
+    state.left_out.set(chunk);
+  }
+  for (const auto& neighbour : state.neighbours.all())
+    if (neighbour->ready) parts_->advertiser.tell_wanted(*neighbour, now);
+  finish_input(now);
+}
+
+void Swarm::give_up_chunk(ChunkIndex chunk, Time now) {
+  SwarmState& state = parts_->state;
+  state.have.reset(chunk);
+  if (state.lost.size() == 0) state.lost = Bitfield(state.have.size());
+  state.lost.set(chunk);
+  parts_->advertiser.on_lost(chunk, now);
+  parts_->uploader.on_lost(chunk, now);
+}
+
+void Swarm::on_timeout(Time now) {
+  SwarmState& state = parts_->state;
+  if (now < state.wake_at) return finish_input(now);
+  state.wake_at = kNever;
+  parts_->requester.on_timeout(now);
+  // Backwards, since a neighbour may be removed.
+  for (std::size_t i = state.neighbours.all().size(); i-- > 0;) {
+    Neighbour& neighbour = *state.neighbours.all()[i];
+    const Time silent_at = neighbour.last_heard +
+                           state.config.silence * (neighbour.ready ? 1 : kManifestSilenceFactor);
+    if (now >= silent_at) {
+      disconnect(neighbour, {ByeReason::kTimeout, "silent"});
+      continue;
+    }
+    state.wake_by(silent_at);
+    if (neighbour.ready) parts_->advertiser.keep_alive(neighbour, now);
+    if (auto bye = parts_->requester.check_deadlines(neighbour, now))
+      disconnect(neighbour, *std::move(bye));
+  }
+  parts_->uploader.on_timeout(now);
+  if (state.wake_at != kNever) state.wake_at = std::max(state.wake_at, now + kWakeStep);
+  finish_input(now);
+}
+
+void Swarm::finish_input(Time now) {
+  parts_->requester.update(now);
+  parts_->uploader.update(now);
+  parts_->advertiser.update(now);
+}
+
+Time Swarm::next_timeout() const {
+  return std::min(parts_->state.wake_at, parts_->advertiser.next_timeout());
+}
+
+std::optional<SwarmAction> Swarm::poll_action() {
+  std::vector<SwarmAction>& actions = parts_->state.actions;
+  if (parts_->next_action < actions.size()) return std::move(actions[parts_->next_action++]);
+  actions.clear();
+  parts_->next_action = 0;
+  return std::nullopt;
+}
+
+const Bitfield& Swarm::have() const { return parts_->state.have; }
+bool Swarm::complete() const { return have().all(); }
+bool Swarm::is_done() const { return parts_->state.is_done(); }
+bool Swarm::is_deferred() const { return parts_->requester.is_deferred(); }
+Hunger Swarm::hunger() const { return parts_->requester.hunger(); }
+
+std::optional<ChunkIndex> Swarm::next_nowhere(ChunkIndex from) const {
+  const Neighbourhood& neighbours = parts_->state.neighbours;
+  for (const auto& neighbour : neighbours.all())
+    if (neighbour->ready && neighbour->have.all()) return std::nullopt;
+  const Bitfield& taken = parts_->ledger.taken();
+  for (ChunkIndex chunk = taken.next_clear(from); chunk < taken.size();
+       chunk = taken.next_clear(chunk + 1))
+    if (neighbours.availability().count(chunk) == 0) return chunk;
+  return std::nullopt;
+}
+
+std::optional<Swarm::Progress> Swarm::progress_of(ConnectionId connection) const {
+  const Neighbour* const neighbour = parts_->state.neighbours.find(connection);
+  if (neighbour == nullptr || !neighbour->ready) return std::nullopt;
+  const std::uint32_t left_out = neighbour->left_out.count();
+  const std::uint32_t wanted = neighbour->have.size() - left_out;
+  return Progress{wanted == 0 ? 1 : static_cast<double>(neighbour->have.count()) / wanted,
+                  left_out > 0};
+}
+
+bool Swarm::has_incomplete_neighbour() const {
+  return std::ranges::any_of(parts_->state.neighbours.all(),
+                             [](const auto& neighbour) { return !neighbour->is_done(); });
+}
+
+bool Swarm::has_useful_neighbour() const {
+  return std::ranges::any_of(parts_->state.neighbours.all(), [&](const auto& neighbour) {
+    return neighbour->ready && (neighbour->fills || parts_->requester.has_wanted_chunk(*neighbour));
+  });
+}
+
+bool Swarm::is_busy_with(ConnectionId connection, Time now) const {
+  const Neighbour* const neighbour = parts_->state.neighbours.find(connection);
+  return neighbour != nullptr && (parts_->uploader.is_sending_to(*neighbour, now) ||
+                                  parts_->requester.is_receiving_from(*neighbour, now));
+}
+
+SwarmStats Swarm::stats() const {
+  SwarmStats stats = parts_->state.stats;
+  for (const auto& neighbour : parts_->state.neighbours.all()) {
+    ++stats.neighbours;
+    stats.complete_neighbours += neighbour->ready && neighbour->have.all();
+  }
+  return stats;
+}
+
+void Swarm::fetch() const { fetch_into_cache(parts_.get(), sizeof(Parts)); }
 
 void Swarm::fetch_index(ConnectionId connection) const {
-  by_connection_.prefetch(connection);
-  fetch_into_cache(actions_.data(), sizeof(SwarmAction));
-  availability_.fetch();
-  uploads_.fetch();
-  if (is_to_ask())
-    fetch_into_cache(neighbours_.data(), neighbours_.size() * sizeof(neighbours_[0]));
+  const Neighbourhood& neighbours = parts_->state.neighbours;
+  neighbours.prefetch(connection);
+  fetch_into_cache(parts_->state.actions.data(), sizeof(SwarmAction));
+  neighbours.availability().fetch();
+  parts_->uploader.prefetch();
+  if (parts_->requester.has_room())
+    fetch_into_cache(neighbours.all().data(), neighbours.all().size() * sizeof(Neighbour*));
 }
 
 void Swarm::fetch_neighbour(ConnectionId connection, ChunkIndex chunk) const {
-  availability_.fetch(chunk);
-  const auto found = by_connection_.find(connection);
-  if (found != by_connection_.end()) fetch_into_cache(found->second, offsetof(Neighbour, untold));
-  if (!is_to_ask()) return;
-  for (const auto& neighbour : neighbours_)
+  const Neighbourhood& neighbours = parts_->state.neighbours;
+  neighbours.availability().fetch(chunk);
+  if (const Neighbour* const found = neighbours.find(connection))
+    fetch_into_cache(found, offsetof(Neighbour, untold));
+  if (!parts_->requester.has_room()) return;
+  for (const auto& neighbour : neighbours.all())
     fetch_into_cache(neighbour.get(), offsetof(Neighbour, uploads));
 }
 
 void Swarm::fetch_bits(ConnectionId connection, ChunkIndex chunk) const {
-  const auto found = by_connection_.find(connection);
-  if (found == by_connection_.end()) return;
-  found->second->have.fetch(chunk);
-  found->second->uploads.settled.fetch(chunk);
-}
-
-void Swarm::send(Neighbour& neighbour, Message&& message, Time now) {
-  neighbour.last_said = now;
-  actions_.emplace_back(SendMessage{neighbour.connection, std::move(message)});
-}
-
-void Swarm::on_connected(ConnectionId connection, const PeerId& peer, bool heeds_wanted, Time now) {
-  auto neighbour = std::make_unique<Neighbour>(connection, peer, now);
-  neighbour->heeds_wanted = heeds_wanted;
-  const bool is_new = by_connection_.emplace(connection, neighbour.get()).second;
-  P2P_CHECK(is_new);
-  send(*neighbour, Chunks{have_}, now);
-  neighbours_.push_back(std::move(neighbour));
-  wake_by(now + std::min(config_.keep_alive, config_.silence));
-  finish_input(now);
-}
-
-void Swarm::on_disconnected(ConnectionId connection, Time now) {
-  Neighbour* neighbour = find(connection);
+  const Neighbour* const neighbour = parts_->state.neighbours.find(connection);
   if (neighbour == nullptr) return;
-  forget(*neighbour, now);
-  finish_input(now);
-}
-
-// The neighbour is gone afterwards; what was asked of it is open again.
-void Swarm::forget(Neighbour& neighbour, Time) {
-  uploads_.remove(neighbour.uploads);
-  givers_ -= neighbour.ready && !neighbour.counted;
-  if (neighbour.counted) {
-    held_sum_ -= neighbour.settled();
-    --held_count_;
-    const Bitfield& had = neighbour.have;
-    for (ChunkIndex chunk = had.next_set(0); chunk < had.size(); chunk = had.next_set(chunk + 1))
-      availability_.remove(chunk);
-  }
-  if (neighbour.speed > 0) {
-    speed_sum_ -= neighbour.speed;
-    --speed_count_;
-  }
-  std::vector<ChunkIndex> asked;
-  while (!neighbour.asks.empty()) {
-    const Ask& last = neighbour.asks.back();
-    if (!last.cancelled && last.chunk != kAnyChunk) asked.push_back(last.chunk);
-    erase_ask(neighbour, neighbour.asks.back());
-  }
-  by_connection_.erase(neighbour.connection);
-  const auto found = std::find_if(neighbours_.begin(), neighbours_.end(),
-                                  [&](const auto& other) { return other.get() == &neighbour; });
-  P2P_CHECK(found != neighbours_.end());
-  neighbours_.erase(found);
-  for (ChunkIndex chunk : asked) return_chunk(chunk);
-}
-
-// The neighbour is gone afterwards.
-void Swarm::disconnect(Neighbour& neighbour, ByeReason reason, std::string text, bool ban,
-                       Time now) {
-  actions_.push_back(Disconnect{neighbour.connection, Bye{reason, std::move(text)}, ban});
-  forget(neighbour, now);
-}
-
-void Swarm::violation(Neighbour& neighbour, std::string text, Time now) {
-  disconnect(neighbour, ByeReason::kViolation, std::move(text), false, now);
-}
-
-void Swarm::on_message(ConnectionId connection, const Message& message, Time now) {
-  Neighbour* neighbour = find(connection);
-  if (neighbour == nullptr) return;  // it crossed with our Disconnect
-  neighbour->last_heard = now;
-  std::visit(
-      [&]<typename T>(const T& value) {
-        if constexpr (std::is_same_v<T, Chunks>) {
-          neighbour->ready ? violation(*neighbour, "a second Chunks", now)
-                           : handle(*neighbour, value, now);
-        } else if constexpr (requires { handle(*neighbour, value, now); }) {
-          neighbour->ready ? handle(*neighbour, value, now)
-                           : violation(*neighbour, "a chunk message before Chunks", now);
-        }
-      },
-      message);
-  finish_input(now);
-}
-
-bool Swarm::in_range(Neighbour& neighbour, ChunkIndex chunk, Time now) {
-  if (chunk < layout_.chunk_count()) return true;
-  violation(neighbour, absl::StrCat("chunk ", chunk, " is out of range"), now);
-  return false;
-}
-
-void Swarm::handle(Neighbour& neighbour, const Chunks& chunks, Time now) {
-  if (chunks.have.size() != layout_.chunk_count()) {
-    violation(neighbour, "Chunks of another chunk count", now);
-    return;
-  }
-  neighbour.ready = true;
-  neighbour.have = chunks.have;
-  neighbour.uploads.held = neighbour.have.count();
-  ++givers_;
-  if (part_if_both_done(neighbour, now)) return;
-  if (!neighbour.have.all()) count_neighbour(neighbour);
-  if (left_out_.size() > 0) tell_wanted(neighbour, now);
-  // What happened since our own Chunks could not be told before.
-  if (!neighbour.untold.empty()) tell(neighbour, now);
-  Lost lost;
-  for (ChunkIndex chunk = lost_.next_set(0); chunk < lost_.size();
-       chunk = lost_.next_set(chunk + 1)) {
-    lost.chunks.push_back(chunk);
-    if (lost.chunks.size() == kMaxChunksInHave) send(neighbour, std::exchange(lost, {}), now);
-  }
-  if (!lost.chunks.empty()) send(neighbour, std::move(lost), now);
-}
-
-void Swarm::handle(Neighbour& neighbour, const Have& have, Time now) {
-  neighbour.load = have.load;
-  for (ChunkIndex chunk : have.chunks) {
-    if (!in_range(neighbour, chunk, now)) return;
-    note_has(neighbour, chunk);
-  }
-  if (!have.chunks.empty()) part_if_both_done(neighbour, now);
-}
-
-void Swarm::handle(Neighbour& neighbour, const Lost& lost, Time now) {
-  for (ChunkIndex chunk : lost.chunks) {
-    if (!in_range(neighbour, chunk, now)) return;
-    note_lacks(neighbour, chunk);
-    uploads_.on_lost(neighbour.uploads, chunk);
-  }
-}
-
-// Who passes on the word of another reads nothing itself, or no more.
-void Swarm::handle(Neighbour& neighbour, const Source& source, Time) {
-  const bool fills = source.peer == neighbour.peer && source.beat != kNoSource;
-  if (neighbour.fills == fills) return;
-  neighbour.fills = fills;
-  neighbour.any_refused = false;
-  neighbour.nothing_at = 0;
-}
-
-void Swarm::set_filling(bool filling, Time now) {
-  if (std::exchange(filling_, filling) == filling) return;
-  uploads_.set_filling(filling);
-  finish_input(now);
-}
-
-std::optional<ChunkIndex> Swarm::next_nowhere(ChunkIndex from) const {
-  for (const auto& neighbour : neighbours_)
-    if (neighbour->ready && neighbour->have.all()) return std::nullopt;
-  for (ChunkIndex chunk = taken_.next_clear(from); chunk < taken_.size();
-       chunk = taken_.next_clear(chunk + 1))
-    if (availability_.count(chunk) == 0) return chunk;
-  return std::nullopt;
-}
-
-void Swarm::note_has(Neighbour& neighbour, ChunkIndex chunk) {
-  if (!neighbour.have.set(chunk)) return;
-  const bool was_settled = neighbour.left_out.size() > 0 && neighbour.left_out.reset(chunk);
-  neighbour.uploads.held = neighbour.settled();
-  if (neighbour.counted) {
-    held_sum_ += !was_settled;
-    availability_.add(chunk);
-  }
-  uploads_.on_has(neighbour.uploads, chunk);
-  neighbour.nothing_at = 0;
-  neighbour.any_refused = false;
-}
-
-void Swarm::note_lacks(Neighbour& neighbour, ChunkIndex chunk) {
-  if (!neighbour.have.reset(chunk)) return;
-  neighbour.uploads.held = neighbour.settled();
-  if (neighbour.counted) {
-    --held_sum_;
-    availability_.remove(chunk);
-    return;
-  }
-  // It came complete, and so was not counted; from now on it is. At most once a neighbour.
-  count_neighbour(neighbour);
-}
-
-void Swarm::count_neighbour(Neighbour& neighbour) {
-  neighbour.counted = true;
-  --givers_;
-  held_sum_ += neighbour.settled();
-  ++held_count_;
-  const Bitfield& theirs = neighbour.have;
-  for (ChunkIndex chunk = theirs.next_set(0); chunk < theirs.size();
-       chunk = theirs.next_set(chunk + 1))
-    availability_.add(chunk);
-}
-
-// How many chunks we have less than our incomplete neighbours in the mean.
-std::uint32_t Swarm::behind() const {
-  if (held_count_ == 0) return 0;
-  const std::uint64_t mean = held_sum_ / held_count_;
-  return mean > settled() ? static_cast<std::uint32_t>(mean - settled()) : 0;
-}
-
-// Returns whether the neighbour is gone.
-bool Swarm::part_if_both_done(Neighbour& neighbour, Time now) {
-  if (!neighbour.is_done() || !is_done()) return false;
-  disconnect(neighbour, ByeReason::kBothComplete, "both have everything they want", false, now);
-  return true;
-}
-
-void Swarm::open_chunk(ChunkIndex chunk) {
-  taken_.reset(chunk);
-  availability_.open(chunk);
-  ++openings_;
-}
-
-void Swarm::close_chunk(ChunkIndex chunk) {
-  taken_.set(chunk);
-  availability_.close(chunk);
-}
-
-void Swarm::on_chunk_verified(ConnectionId connection, ChunkIndex chunk, Time now) {
-  Neighbour* winner = find(connection);
-  if (winner != nullptr) on_whole_chunk(*winner, chunk, now);
-  if (!have_.set(chunk)) return finish_input(now);
-  if (lost_.size() > 0) lost_.reset(chunk);
-  if (left_out_.size() > 0) left_out_.reset(chunk);
-  note_chunk_time(now);
-  close_chunk(chunk);
-  uploads_.on_verified(chunk);
-  untold_.push_back(chunk);
-  cancel_elsewhere(winner, chunk, now);
-  if (is_done() && !completed_) {
-    completed_ = true;
-    actions_.emplace_back(std::in_place_type<Completed>);
-    cancel_spare_anys(now);
-    flush_haves(now);
-    for (std::size_t i = neighbours_.size(); i-- > 0;) part_if_both_done(*neighbours_[i], now);
-  }
-  finish_input(now);
-}
-
-// The window's meter takes a tenth of a second to know a rate: by then a fast swarm is past its
-// start, where every wait for news counts.
-void Swarm::note_chunk_time(Time now) {
-  if (last_verified_ != Time::min()) {
-    const Duration gap = std::min(now - last_verified_, config_.tell_interval);
-    chunk_time_ += (gap - chunk_time_) / kChunkTimeParts;
-  }
-  last_verified_ = now;
-}
-
-void Swarm::on_chunk_corrupt(ConnectionId connection, ChunkIndex chunk, Time now) {
-  ++stats_.corrupt_chunks;
-  Neighbour* neighbour = find(connection);
-  if (neighbour == nullptr) return;
-  actions_.push_back(Report{connection, neighbour->peer, Problem::kCorruptChunk, chunk});
-  disconnect(*neighbour, ByeReason::kBanned, absl::StrCat("chunk ", chunk, " was corrupt"), true,
-             now);
-  finish_input(now);
-}
-
-// What the neighbour has not heard of, and our load; that alone where there is nothing else.
-void Swarm::tell(Neighbour& neighbour, Time now) {
-  std::vector<ChunkIndex> untold = std::exchange(neighbour.untold, {});
-  const std::uint32_t load = load_for(neighbour, now);
-  while (untold.size() > kMaxChunksInHave) {
-    const auto rest = untold.begin() + kMaxChunksInHave;
-    send(neighbour, Have{{untold.begin(), rest}, load}, now);
-    untold.erase(untold.begin(), rest);
-  }
-  send(neighbour, Have{std::move(untold), load}, now);
-}
-
-// Who lacks one of them hears at once. Everybody else hears soon: a giver must know what we lack,
-// and who is complete that we are; but it need not cost a message each.
-void Swarm::flush_haves(Time now) {
-  for (const auto& neighbour : neighbours_) {
-    auto& untold = neighbour->untold;
-    untold.insert(untold.end(), untold_.begin(), untold_.end());
-    if (!neighbour->ready) continue;
-    const bool lacks = std::any_of(untold_.begin(), untold_.end(),
-                                   [&](ChunkIndex chunk) { return !neighbour->have.test(chunk); });
-    if (lacks || completed_ || untold.size() >= kMostUntold) tell(*neighbour, now);
-  }
-  untold_.clear();
-  tell_at_ = now + chunk_time_;
-}
-
-// What every input ends with.
-void Swarm::finish_input(Time now) {
-  if (!completed_) fill_window(now), look_for_use(now);
-  start_uploads(now);
-  if (!untold_.empty() && now >= tell_at_) flush_haves(now);
-  tell_load(now);
-}
-
-Time Swarm::next_timeout() const {
-  return untold_.empty() ? wake_at_ : std::min(wake_at_, tell_at_);
-}
-
-std::optional<SwarmAction> Swarm::poll_action() {
-  if (next_action_ == actions_.size()) {
-    actions_.clear();
-    next_action_ = 0;
-    return std::nullopt;
-  }
-  return std::move(actions_[next_action_++]);
-}
-
-const Bitfield& Swarm::have() const { return have_; }
-
-std::optional<Swarm::Progress> Swarm::progress_of(ConnectionId connection) const {
-  const auto found = by_connection_.find(connection);
-  if (found == by_connection_.end() || !found->second->ready) return std::nullopt;
-  const Neighbour& neighbour = *found->second;
-  const std::uint32_t left_out = neighbour.left_out.count();
-  const std::uint32_t wanted = neighbour.have.size() - left_out;
-  return Progress{wanted == 0 ? 1 : static_cast<double>(neighbour.have.count()) / wanted,
-                  left_out > 0};
-}
-
-bool Swarm::complete() const { return have_.all(); }
-
-bool Swarm::has_incomplete_neighbour() const {
-  return std::any_of(neighbours_.begin(), neighbours_.end(),
-                     [](const auto& neighbour) { return !neighbour->is_done(); });
-}
-
-bool Swarm::is_busy_with(ConnectionId connection, Time now) const {
-  const auto found = by_connection_.find(connection);
-  if (found == by_connection_.end()) return false;
-  const Neighbour& neighbour = *found->second;
-  const UploadClient& client = neighbour.uploads;
-  const bool is_honest = client.got <= neighbour.have.count() + kMostUnsaid;
-  // Its chunk lost its slot: those who began first are the nearest to their end.
-  const auto may_read_on = [&] {
-    const Time since = client.sends.front().since;
-    const auto began_before = [&](const auto& other) {
-      return other->uploads.blocked && other->uploads.sends.front().since < since;
-    };
-    return now - since < kMostFlow &&
-           std::count_if(neighbours_.begin(), neighbours_.end(), began_before) < kMostSlow;
-  };
-  if (!client.sends.empty() && is_honest && (!client.blocked || may_read_on())) return true;
-  const auto flows = [&](const Ask& ask) {
-    return !ask.cancelled && ask.received_bytes > 0 &&
-           now - ask.last_byte_at < config_.overdue_floor && now - ask.first_byte_at < kMostFlow;
-  };
-  return std::any_of(neighbour.asks.begin(), neighbour.asks.end(), flows);
-}
-
-bool Swarm::has_useful_neighbour() const {
-  return std::any_of(neighbours_.begin(), neighbours_.end(), [&](const auto& neighbour) {
-    return neighbour->ready && (neighbour->fills || has_wanted(*neighbour));
-  });
-}
-
-SwarmStats Swarm::stats() const {
-  SwarmStats stats = stats_;
-  stats.neighbours = static_cast<std::uint32_t>(neighbours_.size());
-  for (const auto& neighbour : neighbours_)
-    stats.complete_neighbours += neighbour->ready && neighbour->have.all();
-  return stats;
+  neighbour->have.fetch(chunk);
+  neighbour->uploads.settled.fetch(chunk);
 }
 
 }  // namespace p2p::peer

@@ -25,10 +25,23 @@ constexpr int kMeanParts = 8;
 constexpr std::uint32_t kBehind = 2;
 constexpr std::uint32_t kMostCommon = 0xffffffff;
 constexpr std::uint32_t kRarityStep = 4;
+// One send in this many ignores priorities, so that no neighbour starves.
+constexpr std::uint64_t kTurnsPerFairTurn = 4;
 
 auto find_send(UploadClient& client, ChunkIndex chunk) {
   return std::find_if(client.sends.begin(), client.sends.end(),
                       [&](const UploadClient::Send& send) { return send.chunk == chunk; });
+}
+
+// Who is dry has use for what it names, and for nothing else.
+std::size_t first_place(const UploadClient& client) {
+  std::size_t place = 0;
+  while (client.dry && place < client.queue.size() && client.queue[place] == kAnyChunk) ++place;
+  return place;
+}
+
+bool can_be_served(const UploadClient* client) {
+  return !client->blocked && first_place(*client) < client->queue.size();
 }
 
 }  // namespace
@@ -37,6 +50,8 @@ UploadQueue::UploadQueue(Slots slots, Duration patience, const Bitfield& have, R
     : slots_{std::max(slots.first, 1u), std::max({slots.first, slots.most, 1u})},
       mean_send_((slots.first < slots.most ? std::min(patience, kLeastPatience) : patience) /
                  kPatience),
+      unsent_(have.all() ? have : Bitfield()),
+      chunks_(have.size()),
       giveaway_(have, random) {}
 
 UploadQueue::Pushed UploadQueue::push(UploadClient& client, ChunkIndex chunk,
@@ -91,7 +106,7 @@ void UploadQueue::remove(UploadClient& client) {
   load_ -= static_cast<std::uint32_t>(client.queue.size() + client.sends.size());
   if (!client.queue.empty()) leave_waiting(client);
   client.queue.clear();
-  for (const UploadClient::Send& send : client.sends) giveaway_.on_taken_back(send.chunk);
+  for (const UploadClient::Send& send : client.sends) take_back(send);
   client.sends.clear();
   std::erase_if(slots_used_, [&](const Slot& slot) { return slot.client == &client; });
 }
@@ -108,31 +123,57 @@ void UploadQueue::on_lost(UploadClient& client, ChunkIndex chunk) {
 void UploadQueue::on_verified(ChunkIndex chunk) {
   if (!filling_) return giveaway_.add(chunk);
   giveaway_.add_unsent(chunk);
+  unsent_.set(chunk);
   wake_dry();
 }
 
 void UploadQueue::set_filling(bool filling) {
   if (std::exchange(filling_, filling) == filling) return;
   filling ? giveaway_.set_all_sent() : wake_dry();
+  if (filling) unsent_ = Bitfield(chunks_);
+}
+
+void UploadQueue::on_gone(ChunkIndex chunk) {
+  giveaway_.remove(chunk);
+  if (is_source()) unsent_.reset(chunk);
+}
+
+void UploadQueue::take_back(const UploadClient::Send& send) {
+  giveaway_.on_taken_back(send.chunk);
+  if (send.is_first_copy) unsent_.set(send.chunk);
+}
+
+void UploadQueue::become_source(const Bitfield& have) {
+  unsent_ = have;
+  giveaway_.reset(have);
+}
+
+bool UploadQueue::is_first_copy(const UploadClient& client, ChunkIndex requested) const {
+  if (requested == kAnyChunk && filling_) return true;
+  if (unsent_.none()) return false;
+  return requested == kAnyChunk ? unsent_.has_any_not_in(client.settled) : unsent_.test(requested);
+}
+
+bool UploadQueue::has_first_copies() const {
+  if (unsent_.none()) return false;
+  return std::ranges::any_of(slots_used_, &Slot::is_first_copy) ||
+         std::ranges::any_of(waiting_, [this](const UploadClient* client) {
+           return can_be_served(client) && is_first_copy(*client, client->queue.front());
+         });
 }
 
 void UploadQueue::wake_dry() {
   for (UploadClient* client : waiting_) client->dry = false;
 }
 
-std::size_t UploadQueue::open_slots() const {
-  return std::min<std::uint64_t>(slots_.most, slots_.first + whole_sends_ / kSendsPerSlot);
+std::uint32_t UploadQueue::open_slots() const {
+  return static_cast<std::uint32_t>(
+      std::min<std::uint64_t>(slots_.most, slots_.first + whole_sends_ / kSendsPerSlot));
 }
 
 UploadQueue::Waiting UploadQueue::next_request(const Availability* availability) const {
   std::uint64_t held = 0;
   std::size_t count = 0;
-  // Who is dry has use for what it names, and for nothing else.
-  const auto first_place = [](const UploadClient& client) {
-    std::size_t place = 0;
-    while (client.dry && place < client.queue.size() && client.queue[place] == kAnyChunk) ++place;
-    return place;
-  };
   for (const UploadClient* client : waiting_) {
     if (client->blocked) continue;
     held += client->has();
@@ -145,12 +186,12 @@ UploadQueue::Waiting UploadQueue::next_request(const Availability* availability)
     return chunk == kAnyChunk ? kMostCommon : availability->count(chunk) / kRarityStep;
   };
   // Two chunks to one neighbour share its connection: they fill no more of our uplink than one.
-  using Rank = std::tuple<std::size_t, bool, std::uint32_t, std::uint32_t, std::uint64_t>;
+  using Rank = std::tuple<std::size_t, Priority, bool, std::uint32_t, std::uint32_t, std::uint64_t>;
   Waiting best;
   Rank best_rank;
   for (UploadClient* client : waiting_) {
     const std::size_t first = first_place(*client);
-    if (client->blocked || first == client->queue.size()) continue;
+    if (client->blocked || client->held_back || first == client->queue.size()) continue;
     Waiting own{client, first};
     std::uint32_t rarest = 0;
     if (availability != nullptr) {
@@ -164,8 +205,10 @@ UploadQueue::Waiting UploadQueue::next_request(const Availability* availability)
       }
     }
     const bool is_behind = client->has() + kBehind < mean;
-    const Rank rank{client->sends.size(), !is_behind, is_behind ? 0 : rarest, client->has(),
-                    client->turn};
+    const Priority priority =
+        turns_ % kTurnsPerFairTurn == 0 ? Priority::kNormal : client->priority;
+    const Rank rank{client->sends.size(),   priority,      !is_behind,
+                    is_behind ? 0 : rarest, client->has(), client->turn};
     if (best.client != nullptr && rank >= best_rank) continue;
     best = own;
     best_rank = rank;
@@ -179,19 +222,23 @@ void UploadQueue::leave_waiting(UploadClient& client) {
   waiting_.erase(found);
 }
 
-std::optional<UploadQueue::Start> UploadQueue::start(Time now, const Availability* availability) {
+std::optional<UploadQueue::Start> UploadQueue::start(Time now, const Availability* availability,
+                                                     const Admit& admit) {
   if (waiting_.empty() || slots_used_.size() >= open_slots()) return std::nullopt;
   for (;;) {
     const auto [client, place] = next_request(availability);
     if (client == nullptr) return std::nullopt;
     Start start{client, client->queue[place]};
+    if (start.chunk == kAnyChunk && filling_ && !giveaway_.has_unsent(client->settled)) {
+      client->dry = true;
+      continue;
+    }
+    if (admit && !admit(*client)) {
+      client->held_back = true;
+      continue;
+    }
     if (start.chunk == kAnyChunk) {
-      const auto chunk =
-          filling_ ? giveaway_.choose_unsent(client->settled) : giveaway_.choose(client->settled);
-      if (!chunk && filling_) {
-        client->dry = true;
-        continue;
-      }
+      const auto chunk = giveaway_.choose(client->settled);
       if (chunk) {
         start.chunk = *chunk;
         start.chosen = true;
@@ -211,8 +258,10 @@ std::optional<UploadQueue::Start> UploadQueue::start(Time now, const Availabilit
 
 void UploadQueue::begin_send(UploadClient& client, ChunkIndex chunk, Time now) {
   client.turn = ++turns_;
-  client.sends.push_back({chunk, now});
-  slots_used_.push_back({&client, chunk, now});
+  client.waits_since = now;
+  const bool is_first = is_source() && unsent_.reset(chunk);
+  client.sends.push_back({chunk, now, is_first});
+  slots_used_.push_back({&client, chunk, now, is_first});
   giveaway_.on_given(chunk);
 }
 
@@ -233,7 +282,7 @@ std::optional<UploadClient::Send> UploadQueue::finish(UploadClient& client, Chun
     ++client.got;
     mean_send_ += (now - send.since - mean_send_) / kMeanParts;
   } else {
-    giveaway_.on_taken_back(chunk);
+    take_back(send);
   }
   return send;
 }
@@ -250,7 +299,7 @@ void UploadQueue::on_timeout(Time now) {
 }
 
 Time UploadQueue::next_timeout() const {
-  if (waiting_.empty() || slots_used_.empty()) return kNever;
+  if (slots_used_.empty()) return kNever;
   return slots_used_.front().since + patience();
 }
 

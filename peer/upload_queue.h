@@ -1,11 +1,11 @@
 // UploadQueue: who gets the next upload slot, and with which chunk. It holds the requests that
 // wait and the sends that are under way.
 //
-// First who is not being sent anything. Among these, who is behind the others, so that a newcomer
-// can soon give something itself and all end together; then the chunks that few have; then who has
-// the fewest; then who was served least recently. A send that takes far longer than sends usually
-// do gives its slot up, and its neighbour gets no other until it ends: who does not read holds
-// nobody else up.
+// First who is not being sent anything. Among these, the best Priority; then who is behind the
+// others, so that a newcomer can soon give something itself and all end together; then the chunks
+// that few have; then who has the fewest; then who was served least recently. A send that takes far
+// longer than sends usually do gives its slot up, and its neighbour gets no other until it ends:
+// who does not read holds nobody else up.
 //
 // It begins with few slots, and opens one more for each kSendsPerSlot chunks sent: while few peers
 // have any chunk, those that do pass it on soonest by sending to few at a time.
@@ -13,6 +13,7 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <vector>
 
@@ -32,6 +33,7 @@ struct UploadClient {
   struct Send {
     ChunkIndex chunk;
     Time since;
+    bool is_first_copy = false;
     bool stopping = false;   // StopSending was asked for
     bool cancelled = false;  // and the neighbour did, so that it waits for a Reject
   };
@@ -47,6 +49,13 @@ struct UploadClient {
   bool blocked = false;    // one of its sends gave its slot up
   // There was nothing to choose for it, and its requests for any chunk wait: see set_filling().
   bool dry = false;
+  bool held_back = false;  // see start()
+  Priority priority = Priority::kNormal;
+  Time waits_since{};  // its last send began, or its queue
+  // The number of chunks that it has from other peers, and when that was last seen to grow.
+  std::uint32_t from_others = 0;
+  Time gained_at = kNever;
+  std::uint32_t yields = 0;  // times that it was sent to those peers
 
   // Nobody is believed to have less than it was sent: to be served first it would be enough to say
   // nothing.
@@ -84,9 +93,9 @@ class UploadQueue {
   void remove(UploadClient& client);
 
   // The chunks that it has no use for, as it told us: none of them is chosen for it.
-  void set_settled(UploadClient& client, Bitfield settled);
-  void on_has(UploadClient& client, ChunkIndex chunk);   // it told us so
-  void on_lost(UploadClient& client, ChunkIndex chunk);  // it told us so
+  static void set_settled(UploadClient& client, Bitfield settled);
+  static void on_has(UploadClient& client, ChunkIndex chunk);   // it told us so
+  static void on_lost(UploadClient& client, ChunkIndex chunk);  // it told us so
 
   void on_verified(ChunkIndex chunk);
   // More chunks come from elsewhere than a neighbour. Each is given away once, for a request for
@@ -94,21 +103,37 @@ class UploadQueue {
   // those who have one, since each that goes out twice keeps others back that are still to go out
   // once.
   void set_filling(bool filling);
+  bool is_filling() const { return filling_; }
+
+  // A source has chunks that may be nowhere else: it began complete, or fills. The first send of
+  // such a chunk is its first copy. become_source() counts all chunks as unsent again.
+  bool is_source() const { return unsent_.size() > 0; }
+  void become_source(const Bitfield& have);
+  bool is_first_copy(const UploadClient& client, ChunkIndex requested) const;
+  // Whether a first copy is requested or being sent, and more are to come.
+  bool has_first_copies() const;
+  bool has_unsent() const { return !unsent_.none(); }
+
   // A chunk that cannot be given any more: the requests of a client for it go too. Returns whether
   // there was one.
-  void on_gone(ChunkIndex chunk) { giveaway_.remove(chunk); }
+  void on_gone(ChunkIndex chunk);
   bool drop_request(UploadClient& client, ChunkIndex chunk);
 
+  // Opens slots as if at least this many chunks had been sent.
+  void warm_up(std::uint64_t sends) { whole_sends_ = std::max(whole_sends_, sends); }
   // The next send, while a slot is free and somebody waits. `availability`: how many of the
-  // neighbours have each chunk; without it all chunks are alike.
-  std::optional<Start> start(Time now, const Availability* availability = nullptr);
+  // neighbours have each chunk; without it all chunks are alike. A client that `admit` refuses is
+  // skipped until its `held_back` is cleared.
+  using Admit = std::function<bool(UploadClient&)>;
+  std::optional<Start> start(Time now, const Availability* availability = nullptr,
+                             const Admit& admit = nullptr);
   // Ends a send; `whole`: all of it went out. Nothing when there was no such send.
   std::optional<UploadClient::Send> finish(UploadClient& client, ChunkIndex chunk, bool whole,
                                            Time now);
 
   // Takes the slots of sends that outlast our patience.
   void on_timeout(Time now);
-  // When that is due; kNever while nobody waits for a slot.
+  // When that is due; kNever while no slot is used.
   Time next_timeout() const;
 
   // A hint: it is going to be used.
@@ -117,6 +142,9 @@ class UploadQueue {
     fetch_into_cache(slots_used_.data(), sizeof(slots_used_[0]));
   }
 
+  const std::vector<UploadClient*>& waiting() const { return waiting_; }
+  Duration mean_send() const { return mean_send_; }
+  std::uint32_t used_slots() const { return static_cast<std::uint32_t>(slots_used_.size()); }
   std::uint32_t most_slots() const { return slots_.most; }
   // Requests waiting or being served.
   std::uint32_t load() const { return load_; }
@@ -128,14 +156,16 @@ class UploadQueue {
     UploadClient* client;
     ChunkIndex chunk;
     Time since;  // as in its Send
+    bool is_first_copy;
   };
-  std::size_t open_slots() const;
+  std::uint32_t open_slots() const;
   struct Waiting {
     UploadClient* client = nullptr;
     std::size_t place = 0;  // of the request in its queue
   };
   Waiting next_request(const Availability* availability) const;
   void wake_dry();
+  void take_back(const UploadClient::Send& send);
   void begin_send(UploadClient& client, ChunkIndex chunk, Time now);
   void leave_waiting(UploadClient& client);
   Duration patience() const;
@@ -148,6 +178,8 @@ class UploadQueue {
   std::uint32_t load_ = 0;
   std::uint64_t turns_ = 0;
   bool filling_ = false;
+  Bitfield unsent_;  // size 0 unless this is a source
+  ChunkIndex chunks_;
   Giveaway giveaway_;
 };
 

@@ -35,7 +35,7 @@ class Game {
   Game(ChunkIndex chunks, std::uint8_t have, bool wants_part)
       : chunks_(chunks),
         layout_{std::uint64_t{chunks} * kMinChunkBytes, kMinChunkBytes},
-        swarm_({}, layout_, start(chunks, have), Random(have), now_, partial(chunks),
+        swarm_(scheduler_, 0, {}, layout_, start(chunks, have), Random(have), now_, partial(chunks),
                wants_part ? pattern(chunks, kPart) : Bitfield()) {
     completed_ = swarm_.is_done();
   }
@@ -61,6 +61,7 @@ class Game {
       case 5:
         return say(slot, Request{chunk});
       case 6:
+        if (with % 4 == 3) say(slot, Urgency{static_cast<Priority>(with % 3)});
         return say(slot, Request{kAnyChunk});
       case 7:
         return say(slot, Give{chunk, with});
@@ -120,7 +121,7 @@ class Game {
     neighbours_[slot] = {id, Bitfield(chunks_), {}, {}};
     PeerId peer;
     peer.bytes[0] = slot;
-    swarm_.on_connected(id, peer, slot % 2 == 1, now_);
+    swarm_.on_connected(id, peer, slot % 2 == 1 ? Abilities::own() : Abilities(), now_);
     drain();
   }
 
@@ -230,6 +231,7 @@ class Game {
   ChunkIndex chunks_;
   Layout layout_;
   Time now_{};
+  Scheduler scheduler_;
   Swarm swarm_;
   std::map<std::uint8_t, Neighbour> neighbours_;
   ConnectionId connections_ = 0;

@@ -29,7 +29,7 @@ World::PeerNumber World::add_peer(Bitfield have, Rates rates, Behaviour behaviou
                                   std::vector<PartialChunk> partial, Bitfield wanted) {
   Peer peer;
   peer.swarm =
-      std::make_unique<Swarm>(options_.swarm, options_.layout, std::move(have),
+      std::make_unique<Swarm>(*peer.scheduler, 0, options_.swarm, options_.layout, std::move(have),
                               Random(random_.next()), now_, std::move(partial), std::move(wanted));
   peer.rates = rates;
   peer.behaviour = std::move(behaviour);
@@ -62,8 +62,9 @@ void World::connect(PeerNumber a, PeerNumber b) {
     peers_[end->owner].ends.push_back(end);
     PeerId id;
     put_u64(id.bytes.data(), end->other_owner);
-    peers_[end->owner].swarm->on_connected(end->id, id,
-                                           !peers_[end->other_owner].behaviour.is_released, now_);
+    peers_[end->owner].swarm->on_connected(
+        end->id, id,
+        peers_[end->other_owner].behaviour.is_released ? Abilities() : Abilities::own(), now_);
   }
   drain(a);
   drain(b);

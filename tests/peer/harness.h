@@ -115,6 +115,7 @@ class World {
     Time updated;
   };
   struct Peer {
+    std::unique_ptr<Scheduler> scheduler = std::make_unique<Scheduler>();
     std::unique_ptr<Swarm> swarm;
     Rates rates;
     Behaviour behaviour;

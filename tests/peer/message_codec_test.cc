@@ -47,6 +47,8 @@ std::vector<Message> one_of_each() {
           DetailPart{3, 2, {}},
           Wanted{bits(1001, {0, 7, 8, 1000})},
           Wanted{Bitfield(9, true)},
+          Urgency{Priority::kBlocked},
+          Urgency{Priority::kBackground},
           Partial{},
           Source{PeerId{{1, 2, 3}}, 7, 300},
           Proof{5, {SignerId{{9}}, Signature{{8, 7}}}},
@@ -144,6 +146,8 @@ TEST_CASE("the number of a message is its place, from 1") {
   CHECK(encode(Bye{})[1] == 12);
   CHECK(encode(Partial{})[1] == 17);
   CHECK(encode(Wanted{})[1] == 20);
+  CHECK(encode(Urgency{Priority::kBackground}) == Bytes{0x92, 21, 2});
+  CHECK_FALSE(decode(Bytes{0x92, 21, 3}));
 }
 
 TEST_CASE("ranges that are empty, touch, lead past a chunk or are too many are refused") {

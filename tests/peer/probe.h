@@ -6,7 +6,9 @@
 #include <string>
 #include <vector>
 
+#include "peer/request_window.h"
 #include "peer/swarm.h"
+#include "peer/upload_queue.h"
 
 namespace p2p::peer {
 
@@ -36,14 +38,14 @@ inline SwarmConfig steady_config(std::uint32_t slots = 4) {
 struct Probe {
   Probe(ChunkIndex chunks, Bitfield have, SwarmConfig config = steady_config(),
         std::uint64_t seed = 1, std::vector<PartialChunk> partial = {}, Bitfield wanted = {})
-      : swarm(config, layout_of(chunks), std::move(have), Random(seed), now, std::move(partial),
-              std::move(wanted)) {}
+      : swarm(scheduler, 0, config, layout_of(chunks), std::move(have), Random(seed), now,
+              std::move(partial), std::move(wanted)) {}
 
   // A neighbour that has `theirs`.
   void join(ConnectionId connection, Bitfield theirs) {
     PeerId peer;
     peer.bytes[0] = static_cast<std::uint8_t>(connection);
-    swarm.on_connected(connection, peer, false, now);
+    swarm.on_connected(connection, peer, {}, now);
     say(connection, Chunks{std::move(theirs)});
   }
   void say(ConnectionId connection, Message message) {
@@ -101,6 +103,7 @@ struct Probe {
   }
 
   Time now{};
+  Scheduler scheduler;
   Swarm swarm;
   std::vector<SwarmAction> actions;
 };

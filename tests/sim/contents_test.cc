@@ -48,6 +48,18 @@ TEST_CASE("contents split the size evenly or form a geometric series") {
   CHECK(scenario.content_bound_seconds(1) == Approx(10));
 }
 
+TEST_CASE("many contents leave the seeder about once, and finish one after another") {
+  Scenario scenario = four_contents();
+  scenario.peers = 8;
+  scenario.contents = GENERATE(10, 40);
+  scenario.size_bytes = 40'000'000;
+  scenario.up = scenario.down = 6e6;
+  const Report report = simulate(scenario);
+  CHECK(report.seeder_copies < 1.1);
+  CHECK(report.last_host_ratio < 1.12);
+  CHECK(report.median_fetch_ratio < 0.75);
+}
+
 TEST_CASE("content flags parse valid values and refuse the rest") {
   Scenario scenario;
   Random random(1);

@@ -19,7 +19,8 @@ Tape record(HostIndex host, const Scenario& scenario) {
 
 ActionHash played(const Tape& tape) {
   ActionHash done;
-  tape.play(*tape.make(), done);
+  peer::Scheduler scheduler;
+  tape.play(*tape.make(scheduler), done);
   return done;
 }
 

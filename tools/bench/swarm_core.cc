@@ -40,7 +40,8 @@ sim::Tape record(const sim::Scenario& scenario, sim::HostIndex host) {
   sim::Tape tape(host);
   sim::World(scenario, &tape).run(std::chrono::hours(1));
   sim::ActionHash done;
-  tape.play(*tape.make(), done);
+  peer::Scheduler scheduler;
+  tape.play(*tape.make(scheduler), done);
   if (done == tape.done()) return tape;
   std::fprintf(stderr, "host %u, told the same again, does something else\n", host);
   std::exit(1);
@@ -52,7 +53,7 @@ double events_per_second(const sim::Tape& tape) {
   std::size_t events = 0;
   double seconds = 0;
   for (; events < kEvents; events += tape.inputs()) {
-    const auto swarm = tape.make();
+    const auto swarm = tape.make(scheduler);
     const Stopwatch watch;
     tape.play(*swarm, [](const peer::SwarmAction&) {});
     seconds += watch.seconds();

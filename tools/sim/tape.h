@@ -25,7 +25,7 @@ class ActionHash {
 
 class Tape {
  public:
-  using Make = std::function<std::unique_ptr<peer::Swarm>()>;
+  using Make = std::function<std::unique_ptr<peer::Swarm>(peer::Scheduler&)>;
   using Input = std::function<void(peer::Swarm&)>;
 
   // To be given to a World, which records this host's first content; of several lives the last.
@@ -45,7 +45,8 @@ class Tape {
   // Up to the last that it did something after: of what it is told as it leaves nothing comes.
   std::size_t inputs() const { return played_; }
   const ActionHash& done() const { return done_; }
-  std::unique_ptr<peer::Swarm> make() const { return make_(); }
+  // Only a swarm that was alone on its host does the same again.
+  std::unique_ptr<peer::Swarm> make(peer::Scheduler& scheduler) const { return make_(scheduler); }
   // Tells a swarm fresh from make() all of it; what it does goes to `act`.
   template <typename Act>
   void play(peer::Swarm& swarm, Act&& act) const {

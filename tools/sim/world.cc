@@ -258,11 +258,12 @@ void World::start_swarm(SessionIndex index, Bitfield have) {
   Core& core = *session.core;
   Random random = random_.fork(absl::StrCat("swarm ", index, " life ", core.life));
   const auto make = [config = scenario_.schedule, layout = content_of(index).layout,
-                     have = std::move(have), random, now = now_, wanted = wanted_by(index)] {
-    return std::make_unique<peer::Swarm>(config, layout, have, random, now,
+                     have = std::move(have), random, now = now_, wanted = wanted_by(index),
+                     index](peer::Scheduler& scheduler) {
+    return std::make_unique<peer::Swarm>(scheduler, index, config, layout, have, random, now,
                                          std::vector<PartialChunk>(), wanted);
   };
-  core.swarm = make();
+  core.swarm = make(hosts_[session.host].process->scheduler);
   if (Tape* tape = tape_of(index)) tape->start(make);
   core.manifest.reset();
   if (core.swarm->is_done()) core.book->set_complete(now_);
@@ -273,6 +274,16 @@ void World::start_swarm(SessionIndex index, Bitfield have) {
 }
 
 void World::drain(SessionIndex index) {
+  drain_session(index);
+  if (contents_.size() == 1) return;  // spares a cache miss for each event
+  const auto& process = hosts_[sessions_[index].host].process;
+  while (const auto tag = process ? process->scheduler.poll_woken(now_) : std::nullopt) {
+    tell_swarm(static_cast<SessionIndex>(*tag), &peer::Swarm::on_timeout);
+    drain_session(static_cast<SessionIndex>(*tag));
+  }
+}
+
+void World::drain_session(SessionIndex index) {
   Session& session = sessions_[index];
   if (!session.core) return;
   Core& core = *session.core;

@@ -148,6 +148,7 @@ class World {
   };
   // The state that a running host's sessions share. It outlives their cores.
   struct Process {
+    peer::Scheduler scheduler;
     PeerId id;
   };
   struct alignas(kCacheLineBytes) Host {
@@ -219,7 +220,9 @@ class World {
   void add_content(ContentIndex index);
   void start_session(SessionIndex index);
   void start_swarm(SessionIndex index, Bitfield have);
+  // Also the other sessions of the host that its scheduler wakes.
   void drain(SessionIndex index);
+  void drain_session(SessionIndex index);
   bool drain_book(SessionIndex index);
   bool drain_manifest(SessionIndex index);
   void on_session_timer(SessionIndex index);

@@ -10,7 +10,8 @@ namespace {
 constexpr std::size_t kEndAhead = 18;
 constexpr std::size_t kSessionAhead = 15;
 constexpr std::size_t kCoreAhead = 12;
-constexpr std::size_t kSwarmAhead = 9;
+constexpr std::size_t kHandleAhead = 10;
+constexpr std::size_t kSwarmAhead = 8;
 constexpr std::size_t kIndexAhead = 6;
 constexpr std::size_t kNeighbourAhead = 3;
 constexpr std::size_t kBitsAhead = 1;
@@ -64,6 +65,9 @@ void World::fetch_ahead() const {
     if (event.kind() != EventKind::kMessage) return;
     if (const auto* have = std::get_if<peer::Have>(&in_flight_[event.b]))
       fetch_into_cache(have->chunks.data(), sizeof(ChunkIndex));
+  });
+  with_end(kHandleAhead, [&](EndIndex end, const Event&) {
+    fetch_into_cache(swarm_of(end), sizeof(peer::Swarm));
   });
   with_end(kSwarmAhead, [&](EndIndex end, const Event&) {
     if (const peer::Swarm* swarm = swarm_of(end)) swarm->fetch();

@@ -189,7 +189,7 @@ void World::on_join(EndIndex index) {
 void World::enter_swarm(EndIndex index) {
   End& end = ends_[index];
   const PeerId other = id_at(index ^ 1);
-  tell_swarm(end.session, &peer::Swarm::on_connected, index + 1, other, true);
+  tell_swarm(end.session, &peer::Swarm::on_connected, index + 1, other, Abilities::own());
   if (const auto early = std::exchange(end.early, std::nullopt))
     tell_swarm(end.session, &peer::Swarm::on_message, index + 1, peer::Message(*early));
   Core& core = *sessions_[end.session].core;

@@ -1,0 +1,198 @@
+#include "peer/budget.h"
+
+#include <algorithm>
+#include <tuple>
+#include <utility>
+
+#include "absl/container/inlined_vector.h"
+#include "base/bytes.h"
+
+namespace p2p::peer {
+namespace {
+
+// After a pause of this length, the measurements of the link are forgotten.
+constexpr Duration kIdleLink = std::chrono::seconds(1);
+// Over all claims, turns are at least this far apart, in time and in transfers.
+constexpr Duration kTurnSpacing = 4 * kBudgetTurn;
+constexpr std::uint64_t kTransfersPerTurn = 8;
+// A claim is urgent beside those of a worse priority, and those that have this many times its whole
+// content left. It hardly delays them.
+constexpr std::uint64_t kUrgentSizeRatio = 4;
+// It has the link to itself at first, whatever LinkProbe makes of its slow start. Since its source
+// may be slow, that happens again only after a pause without urgent claims.
+constexpr Duration kExclusiveTime = std::chrono::seconds(2);
+constexpr Duration kExclusivePause = std::chrono::seconds(10);
+// Otherwise each of its flows counts as this many.
+constexpr int kUrgentWeight = 8;
+// Ranks are similar up to this ratio of the bytes left.
+constexpr std::uint64_t kSimilarRank = 4;
+// The link counts as busy with this share of its flows.
+constexpr double kBusyShare = 0.3;
+
+std::uint64_t key_of(const PeerId& peer) { return get_u64(peer.bytes.data()); }
+
+bool has_key(const std::vector<std::uint64_t>& keys, std::uint64_t key) {
+  return std::ranges::find(keys, key) != keys.end();
+}
+
+}  // namespace
+
+Budget::Claim::~Claim() {
+  begin(rank_);
+  end({});
+}
+
+void Budget::Claim::begin(Rank rank) {
+  if (rank != rank_ && is_shared()) budget_.unlist(*this);
+  rank_ = rank;
+  earlier_flows_.swap(flows_);
+  flows_.clear();
+  awaited_.clear();
+}
+
+void Budget::Claim::add_flow(const PeerId& peer) {
+  if (!has_key(flows_, key_of(peer))) flows_.push_back(key_of(peer));
+}
+
+bool Budget::Claim::acquire(const PeerId& peer, Time now) {
+  if (budget_.claims_.empty() && now - budget_.transferred_at_ >= kIdleLink) {
+    budget_.transfers_ = 0;
+    budget_.probe_ = {};
+  }
+  budget_.list(*this);
+  if (is_shared() && !has_room(key_of(peer), now) && !takes_turn(key_of(peer), now)) {
+    awaited_.push_back(key_of(peer));
+    return false;
+  }
+  if (is_shared() && !has_rival()) {
+    if (now >= budget_.next_exclusive_) budget_.exclusive_until_ = now + kExclusiveTime;
+    budget_.next_exclusive_ = now + kExclusivePause;
+  }
+  add_flow(peer);
+  progress_at_ = now;
+  return true;
+}
+
+void Budget::Claim::end(Usage usage) {
+  budget_.load_ += usage.load - usage_.load;
+  budget_.may_wake_ |= usage_.in_flight > 0 && usage.in_flight == 0;
+  usage_ = usage;
+  usage.in_flight > 0 || is_waiting() ? budget_.list(*this) : budget_.unlist(*this);
+  if (!is_waiting()) waits_since_ = kNever;
+  for (const PeerKey peer : earlier_flows_) budget_.may_wake_ |= !has_key(flows_, peer);
+}
+
+bool Budget::Claim::waits_for(const PeerId& peer) const { return has_key(awaited_, key_of(peer)); }
+
+// Beside worse ranks than this, the claim is urgent.
+Budget::Rank Budget::Claim::worst_rival(Priority priority) const {
+  return {priority, kUrgentSizeRatio * content_bytes_};
+}
+
+bool Budget::Claim::has_rival() const {
+  if (!is_shared()) return false;
+  const Claim* const best = budget_.claims_[budget_.claims_.front() == this ? 1 : 0];
+  return best->rank_ <= worst_rival(rank_.priority);
+}
+
+bool Budget::Claim::has_room(PeerKey peer, Time now) const {
+  const Config& config = budget_.config_;
+  const double host_limit = config.host_flows * budget_.probe_.scale();
+  const auto peer_limit = static_cast<int>(config.peer_flows * budget_.probe_.scale());
+  const bool is_new = !has_key(flows_, peer);
+  int of_host = static_cast<int>(flows_.size()) - !is_new, of_peer = 0;
+  // Flows to a slow peer pile up. Those beyond its limit must not hold others back.
+  absl::InlinedVector<PeerKey, 32> counted;
+  auto next = budget_.claims_.begin();
+  for (; *next != this; ++next) {
+    const Claim& better = **next;
+    if (has_key(better.awaited_, peer)) return false;
+    if (better.usage_.in_flight == 0 || better.is_idle(now)) continue;
+    const bool is_urgent = rank_ > better.worst_rival(better.rank_.priority);
+    // Also before its first chunk, so that the queues on the link drain.
+    if (is_urgent && now < budget_.exclusive_until_) return false;
+    const int weight = is_urgent ? kUrgentWeight : 1;
+    for (const PeerKey other : better.flows_) {
+      if (std::ranges::count(counted, other) >= peer_limit) continue;
+      counted.push_back(other);
+      of_host += weight;
+      if (other == peer) of_peer += weight;
+    }
+    if (of_host >= host_limit || of_peer >= peer_limit) return false;
+  }
+  // Similar ranks keep overtaking each other, and each would add its flows.
+  const Rank similar{rank_.priority, rank_.bytes_left * kSimilarRank};
+  while (is_new && ++next != budget_.claims_.end() && (*next)->rank_ <= similar)
+    of_peer += has_key((*next)->flows_, peer) && !(*next)->is_idle(now);
+  return of_peer < peer_limit;
+}
+
+bool Budget::Claim::takes_turn(PeerKey peer, Time now) {
+  if (has_key(flows_, peer)) return false;
+  if (now < turn_until_) return peer == turn_peer_;
+  if (waits_since_ == kNever) {
+    waits_since_ = now;
+    waits_since_transfer_ = budget_.transfers_;
+  }
+  const Duration waited = now - waits_since_;
+  const auto others = static_cast<std::uint32_t>(budget_.claims_.size() - 1);
+  const bool is_due = waited >= others * kTurnSpacing &&
+                      budget_.transfers_ - waits_since_transfer_ >= others * kTransfersPerTurn;
+  if (!is_due && waited < kMaxBudgetWait) return false;
+  waits_since_ = kNever;
+  turn_peer_ = peer;
+  turn_until_ = now + kBudgetTurn;
+  return true;
+}
+
+void Budget::Claim::on_transferred(std::uint32_t bytes, Time now) {
+  std::uint32_t concurrent = 0;
+  bool is_limited = false;
+  for (const Claim* claim : budget_.claims_) {
+    is_limited |= claim->is_waiting();
+    if (!claim->is_idle(now)) concurrent += claim->usage_.in_flight;
+  }
+  budget_.probe_.on_transferred(bytes, concurrent, is_limited, now);
+  ++budget_.transfers_;
+  budget_.transferred_at_ = now;
+}
+
+bool Budget::Claim::would_delay_first_copies(const PeerId& peer, Priority priority) const {
+  bool has_rival = false;
+  std::size_t flows = 0;
+  for (const Claim* other : budget_.claims_) {
+    flows += other->flows_.size();
+    if (other == this || !other->usage_.has_first_copies || other->rank_ > worst_rival(priority))
+      continue;
+    if (has_key(other->flows_, key_of(peer)) || other->waits_for(peer)) return true;
+    has_rival = true;
+  }
+  return has_rival && static_cast<double>(flows) >=
+                          kBusyShare * budget_.config_.host_flows * budget_.probe_.scale();
+}
+
+void Budget::list(Claim& claim) {
+  if (std::exchange(claim.is_listed_, true)) return;
+  const auto precedes = [](const Claim* a, const Claim* b) {
+    return std::tie(a->rank_, a->tag_) < std::tie(b->rank_, b->tag_);
+  };
+  claims_.insert(std::ranges::upper_bound(claims_, &claim, precedes), &claim);
+}
+
+void Budget::unlist(Claim& claim) {
+  if (std::exchange(claim.is_listed_, false)) std::erase(claims_, &claim);
+}
+
+std::optional<SwarmTag> Budget::poll_woken(Time now) {
+  if (!may_wake_) return std::nullopt;
+  for (Claim* claim : claims_) {
+    const auto has_room = [&](Claim::PeerKey peer) { return claim->has_room(peer, now); };
+    if (std::ranges::none_of(claim->awaited_, has_room)) continue;
+    claim->awaited_.clear();
+    return claim->tag_;
+  }
+  may_wake_ = false;
+  return std::nullopt;
+}
+
+}  // namespace p2p::peer

@@ -1,0 +1,82 @@
+#include "peer/neighbourhood.h"
+
+#include <utility>
+
+#include "base/check.h"
+
+namespace p2p::peer {
+
+Neighbour& Neighbourhood::add(ConnectionId connection, const PeerId& peer, Abilities abilities,
+                              Time now) {
+  Neighbour& added = *all_.emplace_back(std::make_unique<Neighbour>(connection, peer, now));
+  added.abilities = abilities;
+  const bool is_new = by_connection_.emplace(connection, &added).second;
+  P2P_CHECK(is_new);
+  return added;
+}
+
+void Neighbourhood::remove(Neighbour& neighbour) {
+  seeders_ -= neighbour.ready && !neighbour.counted;
+  if (neighbour.counted) {
+    settled_sum_ -= neighbour.settled();
+    --fetchers_;
+    const Bitfield& had = neighbour.have;
+    for (ChunkIndex chunk = had.next_set(0); chunk < had.size(); chunk = had.next_set(chunk + 1))
+      availability_.remove(chunk);
+  }
+  by_connection_.erase(neighbour.connection);
+  std::erase_if(all_, [gone = &neighbour](const auto& each) { return each.get() == gone; });
+}
+
+void Neighbourhood::set_chunks(Neighbour& neighbour, const Bitfield& have) {
+  neighbour.ready = true;
+  neighbour.have = have;
+  neighbour.uploads.held = have.count();
+  ++seeders_;
+  if (!have.all()) count_as_fetcher(neighbour);
+}
+
+void Neighbourhood::add_chunk(Neighbour& neighbour, ChunkIndex chunk) {
+  if (!neighbour.have.set(chunk)) return;
+  const bool was_settled = neighbour.left_out.size() > 0 && neighbour.left_out.reset(chunk);
+  neighbour.uploads.held = neighbour.settled();
+  if (neighbour.counted) {
+    settled_sum_ += !was_settled;
+    availability_.add(chunk);
+  }
+  UploadQueue::on_has(neighbour.uploads, chunk);
+  neighbour.nothing_at = 0;
+  neighbour.any_refused = false;
+}
+
+void Neighbourhood::remove_chunk(Neighbour& neighbour, ChunkIndex chunk) {
+  if (!neighbour.have.reset(chunk)) return;
+  neighbour.uploads.held = neighbour.settled();
+  if (!neighbour.counted) return count_as_fetcher(neighbour);
+  --settled_sum_;
+  availability_.remove(chunk);
+}
+
+void Neighbourhood::set_wanted(Neighbour& neighbour, const Bitfield& wanted) {
+  Bitfield left_out(wanted.size()), settled = neighbour.have;
+  for (ChunkIndex chunk = wanted.next_clear(0); chunk < wanted.size();
+       chunk = wanted.next_clear(chunk + 1))
+    if (settled.set(chunk)) left_out.set(chunk);
+  if (neighbour.counted)
+    settled_sum_ += left_out.count() - std::uint64_t{neighbour.left_out.count()};
+  neighbour.left_out = std::move(left_out);
+  neighbour.uploads.held = neighbour.settled();
+  UploadQueue::set_settled(neighbour.uploads, std::move(settled));
+}
+
+void Neighbourhood::count_as_fetcher(Neighbour& neighbour) {
+  neighbour.counted = true;
+  --seeders_;
+  ++fetchers_;
+  settled_sum_ += neighbour.settled();
+  const Bitfield& have = neighbour.have;
+  for (ChunkIndex chunk = have.next_set(0); chunk < have.size(); chunk = have.next_set(chunk + 1))
+    availability_.add(chunk);
+}
+
+}  // namespace p2p::peer

@@ -1,0 +1,451 @@
+#include "peer/requester.h"
+
+#include <algorithm>
+#include <cmath>
+#include <utility>
+
+#include "base/check.h"
+
+namespace p2p::peer {
+namespace {
+
+// A request behind fewer than this many gets a slot at once, so its first byte shows the round
+// trip.
+constexpr float kServedAtOnce = 4;
+// With this many windows of chunks left, requests name their chunks: two seeders would choose the
+// same ones.
+constexpr std::uint32_t kFewWindows = 2;
+constexpr std::uint32_t kReadAheadWindows = 2;
+// One in this many requests of the window may wait at a neighbour that reads from an origin.
+constexpr std::uint32_t kFillingShare = 4;
+constexpr Duration kRateInterval = std::chrono::milliseconds(200);
+// Behind other contents a swarm gets little from any neighbour. It looks for new ones only this
+// long in each kMaxBudgetWait.
+constexpr Duration kSearchTime = 2 * kRateInterval;
+// A host of our site shares its link while it has passed us a chunk this recently.
+constexpr Duration kSiteActivity = std::chrono::seconds(2);
+// A neighbour with a long queue may be silent for up to this multiple of stuck_after.
+constexpr int kMaxStuckFactor = 10;
+// On a shared link, the endgame repeats only requests of this age.
+constexpr Duration kSharedEndgameDelay = std::chrono::seconds(2);
+
+// A sender has committed between these amounts, beside a round trip's worth, when a Cancel arrives.
+constexpr std::uint64_t kMinSentAhead = std::uint64_t{64} * 1024;
+constexpr std::uint64_t kMaxSentAhead = std::uint64_t{512} * 1024;
+// Cancelling for readers may waste one in this many received bytes.
+constexpr std::uint64_t kWasteShare = 50;
+
+// A swarm looks for more neighbours if fewer want the whole content, or fewer are of use. (40
+// simulated hosts, 12 of which want a twentieth: the others end after 25.2 s, else 29.5 s.)
+constexpr std::size_t kFewWhole = 5;
+constexpr std::size_t kFewUseful = 7;
+
+// Among peers that relay, a larger window idles the links less, but each hop takes longer. The sum
+// of both losses is least at about the square root of the number of chunks.
+std::uint32_t relay_window(ChunkIndex chunks) {
+  constexpr std::uint32_t kLeast = 4;
+  return std::max(kLeast, static_cast<std::uint32_t>(std::sqrt(chunks) / 2));
+}
+
+bool may_ask(const Neighbour& neighbour, Time now) {
+  return neighbour.ready && neighbour.not_before <= now &&
+         neighbour.asks.size() < kMaxQueuedRequests;
+}
+
+// For a chunk that another neighbour owes. A request by name must not cross with a Give.
+bool may_ask_too(const Neighbour& neighbour, Time now) {
+  return may_ask(neighbour, now) && neighbour.overdue == 0 && neighbour.unanswered_anys == 0;
+}
+
+}  // namespace
+
+Requester::Requester(SwarmState& state, RequestLedger& ledger, Advertiser& advertiser,
+                     Budget& budget, SwarmTag tag, Random random, Time now)
+    : state_(state),
+      ledger_(ledger),
+      advertiser_(advertiser),
+      claim_(budget, tag, state.layout.total_bytes),
+      max_unwritten_(static_cast<std::uint32_t>(
+          std::max<std::uint64_t>(state.config.max_window_bytes / state.layout.chunk_bytes, 1))),
+      chunk_bytes_(ledger.partial().mean_length()),
+      relay_window_(relay_window(state.have.size())),
+      window_({state.config.first_window_chunks, state.config.min_window_chunks,
+               state.config.window_time, state.config.max_window_bytes},
+              chunk_bytes_, now),
+      random_(random.fork("swarm")),
+      picker_(random.fork("picker")) {}
+
+// An unwritten chunk takes its whole length in memory, however little of it was requested.
+std::uint32_t Requester::outstanding() const {
+  return unwritten_ >= max_unwritten_ ? UINT32_MAX : std::max(ledger_.live(), unwritten_);
+}
+
+std::uint32_t Requester::window() const {
+  const std::uint32_t mean = state_.neighbours.mean_settled();
+  const std::uint32_t behind = mean - std::min(mean, state_.settled());
+  std::uint32_t chunks = window_.chunks(behind);
+  if (claim_.is_shared()) {
+    const std::uint64_t warm = claim_.host_transfers() / RequestWindow::kChunksPerStep;
+    chunks = std::max(chunks, static_cast<std::uint32_t>(std::min<std::uint64_t>(
+                                  {warm, state_.config.min_window_chunks, max_unwritten_})));
+  }
+  if (state_.neighbours.fetchers() == 0) return chunks;
+  return std::min(
+      chunks, std::max(relay_window_, window_.path_chunks()) + behind / RequestWindow::kCatchUp);
+}
+
+// Requests that queue at a source must not keep us from fetching what the other neighbours have.
+bool Requester::has_room_beside_anys() const {
+  const auto only_there =
+      static_cast<std::uint32_t>(state_.neighbours.availability().level(0).size());
+  const std::uint32_t queued = only_there > kFewWindows * window() ? ledger_.anys() : 0;
+  return outstanding() < std::max(window(), std::min(window() + queued, max_unwritten_));
+}
+
+Hunger Requester::hunger() const {
+  if (state_.completed || state_.is_done() || (only_reading_ && reading_.empty()) || is_patient_)
+    return Hunger::kFed;
+  if (ledger_.live() + ledger_.overdue() == 0) return Hunger::kStarved;
+  return window_.has_slowed() || has_few_useful_ ? Hunger::kHungry : Hunger::kFed;
+}
+
+void Requester::on_data(const Ask* ask, std::uint32_t bytes, Time now) {
+  window_.on_data(bytes, now);
+  claim_.on_progress(now);
+  if (ask == nullptr) return;
+  if (ask->received_bytes == 0 && ask->queue <= kServedAtOnce)
+    window_.on_first_byte(now - ask->asked_at);
+  if (bytes >= ask->bytes_left()) claim_.on_transferred(ask->bytes, now);
+}
+
+void Requester::update(Time now) {
+  const std::uint64_t missing = state_.have.size() - state_.settled();
+  claim_.begin({priority_, missing * chunk_bytes_});
+  if (claim_.is_shared())
+    for (const auto& neighbour : state_.neighbours.all())
+      if (neighbour->live > neighbour->unanswered_anys) claim_.add_flow(neighbour->peer);
+  cancel_spare_anys(now);
+  if (!state_.completed) {
+    fill_window(now);
+    if (open_count() == 0) run_endgame(now);
+    count_useful_neighbours(now);
+  }
+  claim_.end({ledger_.live()});
+  is_patient_ = is_deferred() ||
+                (claim_.is_outranked() && now.time_since_epoch() % kMaxBudgetWait >= kSearchTime);
+  if (claim_.is_waiting()) state_.wake_by(now + kBudgetTurn);
+}
+
+void Requester::fill_window(Time now) {
+  while (has_room_beside_anys() && open_count() > 0) {
+    Neighbour* neighbour = least_loaded(false, now);
+    // Late neighbours get more requests only while their overdue ones leave room.
+    if (neighbour == nullptr && ledger_.live() + ledger_.overdue() < window())
+      neighbour = least_loaded(true, now);
+    if (neighbour == nullptr) return;
+    const auto chunk = pick(*neighbour);
+    // A chunk cannot be requested again before its Cancel is answered.
+    if (!chunk || (*chunk != kAnyChunk && neighbour->find_ask(*chunk))) {
+      neighbour->nothing_at = ledger_.epoch();
+      continue;
+    }
+    if (!feeds_swarm(*neighbour) && !claim_.acquire(neighbour->peer, now)) continue;
+    request(*neighbour, *chunk, now);
+    cancel_spare_anys(now);
+  }
+}
+
+// A source that others depend on must never run out of requests. It orders its contents itself.
+bool Requester::feeds_swarm(const Neighbour& neighbour) const {
+  const Neighbourhood& neighbours = state_.neighbours;
+  if (neighbour.fills && !neighbour.have.all()) return true;
+  return (!neighbour.counted || neighbour.fills) && neighbour.asks.empty() &&
+         neighbours.fetchers() > neighbours.seeders();
+}
+
+void Requester::request(Neighbour& neighbour, ChunkIndex chunk, Time now) {
+  if (neighbour.told_priority != priority_ && neighbour.abilities.has(Ability::kSkipsUnknown))
+    state_.send(neighbour, Urgency{neighbour.told_priority = priority_}, now);
+  // A source needs our chunks to choose one for us, and to see whether others serve us.
+  if ((chunk == kAnyChunk || !neighbour.counted || neighbour.fills) && !neighbour.untold.empty())
+    advertiser_.tell(neighbour, now);
+  ledger_.request(neighbour, chunk, now);
+}
+
+// The hosts of a site share one window over its link. A chunk in flight to one of them is unknown
+// to the others, so with a window each they would fetch the last chunks several times.
+bool Requester::fills_site_link(Time now) const {
+  std::uint32_t outside = 0, hosts = 1;
+  for (const auto& neighbour : state_.neighbours.all()) {
+    if (!neighbour->is_local)
+      outside += neighbour->live;
+    else
+      hosts += now - neighbour->last_gain < kSiteActivity;
+  }
+  return outside * hosts >= window();
+}
+
+// Among the neighbours that may have an open chunk; ties at random.
+Neighbour* Requester::least_loaded(bool overdue_too, Time now) {
+  Neighbour* best = nullptr;
+  double best_cost = 0;
+  std::uint32_t ties = 0;
+  const bool is_full = !has_room(), stays_local = has_local_ && fills_site_link(now);
+  for (const auto& neighbour : state_.neighbours.all()) {
+    if (neighbour->nothing_at == ledger_.epoch() || !may_ask(*neighbour, now)) continue;
+    if (neighbour->overdue > 0 && !overdue_too) continue;
+    if (stays_local && !neighbour->is_local) continue;
+    if (is_full && (neighbour->have.all() || neighbour->fills)) continue;
+    if (claim_.is_waiting() && claim_.waits_for(neighbour->peer)) continue;
+    const double cost = ledger_.speeds().cost(*neighbour);
+    if (best != nullptr && cost > best_cost) continue;
+    if (best == nullptr || cost < best_cost) ties = 0;
+    if (++ties > 1 && random_.below(ties) != 0) continue;
+    best = neighbour.get();
+    best_cost = cost;
+  }
+  return best;
+}
+
+Neighbour* Requester::other_source(const Neighbour& first, ChunkIndex chunk, Time now) const {
+  const NeighbourSpeeds& speeds = ledger_.speeds();
+  Neighbour* best = nullptr;
+  for (const auto& neighbour : state_.neighbours.all()) {
+    if (neighbour.get() == &first || !may_ask_too(*neighbour, now)) continue;
+    if (!neighbour->have.test(chunk) || neighbour->find_ask(chunk)) continue;
+    if (best == nullptr || speeds.expected_seconds(*neighbour) < speeds.expected_seconds(*best))
+      best = neighbour.get();
+  }
+  return best;
+}
+
+std::optional<ChunkIndex> Requester::pick(Neighbour& neighbour) {
+  const bool is_complete = neighbour.have.all();
+  if (neighbour.fills && !is_complete && !only_reading_) {
+    // The rest of the window is for the chunks that it has given to others.
+    const bool may_wait = neighbour.unanswered_anys <= window() / kFillingShare;
+    if (ledger_.anys() < open_count() && !neighbour.any_refused && may_wait) return kAnyChunk;
+    return std::nullopt;
+  }
+  const bool has_readers = only_reading_ || !reading_.empty();
+  if (is_complete && !has_readers) return pick_from_seeder(neighbour);
+  if (neighbour.unanswered_anys > 0) return std::nullopt;
+  if (has_readers)
+    if (const auto next = pick_for_readers(neighbour); next || only_reading_) return next;
+  const Availability& availability = state_.neighbours.availability();
+  if (is_complete) return picker_.pick(availability);
+  return picker_.pick(availability, neighbour.have, ledger_.taken(), neighbour.cursor);
+}
+
+std::optional<ChunkIndex> Requester::pick_from_seeder(Neighbour& neighbour) {
+  if (open_count() <= ledger_.anys()) return std::nullopt;
+  const Neighbourhood& neighbours = state_.neighbours;
+  // Many seeders would choose what another sends already, and there is no rare chunk to spread.
+  const bool has_many_seeders =
+      neighbours.seeders() > kFewGivers && neighbours.seeders() > neighbours.fetchers();
+  // Once the fetchers have the rest, a seeder would choose what we have requested from them.
+  const bool is_spread =
+      neighbours.fetchers() > 0 && neighbours.availability().level(0).size() <= ledger_.anys();
+  const bool prefers_names =
+      has_many_seeders || open_count() - ledger_.anys() <= kFewWindows * window();
+  const bool can_choose =
+      !neighbour.any_refused &&
+      (state_.left_out.size() == 0 || neighbour.abilities.has(Ability::kHeedsWanted));
+  if (can_choose && !is_spread && (!prefers_names || neighbour.unanswered_anys > 0))
+    return kAnyChunk;
+  if (neighbour.unanswered_anys > 0) return std::nullopt;
+  return picker_.pick(neighbours.availability());
+}
+
+std::optional<ChunkIndex> Requester::pick_for_readers(Neighbour& neighbour) const {
+  const auto can_ask = [&](ChunkIndex chunk) {
+    return !ledger_.taken().test(chunk) && neighbour.have.test(chunk) && !neighbour.find_ask(chunk);
+  };
+  const ChunkIndex count = state_.have.size();
+  for (const ChunkIndex chunk : reading_)
+    if (chunk < count && can_ask(chunk)) return chunk;
+  if (only_reading_) return std::nullopt;
+  const std::uint32_t ahead = kReadAheadWindows * window();
+  for (const ChunkIndex from : reading_)
+    for (ChunkIndex chunk = from; chunk < count && chunk - from < ahead; ++chunk)
+      if (can_ask(chunk)) return chunk;
+  return std::nullopt;
+}
+
+// Repeats the request that is expected to end last, if another neighbour would end it sooner.
+void Requester::run_endgame(Time now) {
+  const auto end_at = [&](const Neighbour& neighbour) {
+    return now + from_seconds(ledger_.speeds().expected_seconds(neighbour));
+  };
+  while (has_room()) {
+    Neighbour *first = nullptr, *second = nullptr;
+    ChunkIndex chunk = kAnyChunk;
+    Time latest = kNever;  // no neighbour can beat a request that ends before this
+    for (const auto& neighbour : state_.neighbours.all())
+      if (may_ask_too(*neighbour, now)) latest = std::min(latest, end_at(*neighbour));
+    for (const auto& neighbour : state_.neighbours.all()) {
+      for (const Ask& ask : neighbour->asks) {
+        if (ask.chunk == kAnyChunk || !ask.is_waiting()) continue;
+        if (!may_duplicate() && now - ask.asked_at < kSharedEndgameDelay) continue;
+        const Time end = NeighbourSpeeds::expected_end(ask, now);
+        if (end <= latest || ledger_.is_requested_twice(ask.chunk)) continue;
+        Neighbour* const other = other_source(*neighbour, ask.chunk, now);
+        if (other == nullptr || end_at(*other) >= end) continue;
+        first = neighbour.get();
+        second = other;
+        chunk = ask.chunk;
+        latest = end;
+      }
+    }
+    if (second == nullptr) return;
+    repeat(*first, *first->find_ask(chunk), *second, now);
+  }
+}
+
+// Cancels the latest requests for any chunk while they outnumber the open chunks.
+void Requester::cancel_spare_anys(Time now) {
+  const auto has_spare = [this] { return ledger_.anys() > open_count(); };
+  for (std::size_t n = state_.neighbours.all().size(); n-- > 0 && has_spare();) {
+    Neighbour& neighbour = *state_.neighbours.all()[n];
+    for (std::size_t i = neighbour.asks.size(); i-- > 0 && has_spare();) {
+      Ask& ask = neighbour.asks[i];
+      if (ask.chunk == kAnyChunk && !ask.cancelled && !ask.overdue)
+        ledger_.cancel(neighbour, ask, now);
+    }
+  }
+}
+
+bool Requester::set_reading(std::vector<ChunkIndex> from, bool only, Time now) {
+  if (reading_ == from && only_reading_ == only) return false;
+  reading_ = std::move(from);
+  only_reading_ = only;
+  ledger_.next_epoch();
+  if (only) make_way(now);
+  return true;
+}
+
+// A neighbour sends in the order of the requests, so those ahead of a more urgent chunk are
+// cancelled and repeated later. A chunk that may be in flight would then be sent twice. It is
+// cancelled only if no reader needs it soon and little has been wasted so far.
+void Requester::make_way(Time now) {
+  const Bitfield& taken = ledger_.taken();
+  const auto next = std::ranges::find_if(
+      reading_, [&](ChunkIndex chunk) { return chunk < taken.size() && !taken.test(chunk); });
+  const bool may_waste = state_.stats.duplicate_bytes <= state_.stats.received_bytes / kWasteShare;
+  const std::uint64_t in_flight = kMaxSentAhead + 2 * window_.round_trip_bytes();
+  for (const auto& neighbour : state_.neighbours.all()) {
+    if (!neighbour->ready) continue;
+    std::uint64_t ahead = 0;  // bytes that arrive before the request at hand
+    for (const Ask& ask : neighbour->asks)
+      if (!ask.cancelled) ahead += ask.bytes_left();
+    auto most_urgent =
+        next != reading_.end() && neighbour->have.test(*next) ? next : reading_.end();
+    for (std::size_t i = neighbour->asks.size(); i-- > 0;) {
+      Ask& ask = neighbour->asks[i];
+      if (ask.cancelled) continue;
+      const ChunkIndex chunk = ask.chunk;
+      const bool is_too_late = chunk != kAnyChunk && ahead <= kMinSentAhead;
+      ahead -= ask.bytes_left();
+      const auto place = std::ranges::find(reading_, chunk);
+      most_urgent = std::min(most_urgent, place);
+      if (place == most_urgent || is_too_late) continue;
+      if (ahead < in_flight && (!may_waste || place != reading_.end())) continue;
+      ledger_.cancel(*neighbour, ask, now);
+      if (chunk != kAnyChunk) ledger_.reopen(chunk);
+    }
+  }
+}
+
+void Requester::on_timeout(Time now) {
+  if (state_.completed) return;
+  window_.on_time(now);
+  state_.wake_by(now + kRateInterval);
+}
+
+std::optional<Bye> Requester::check_deadlines(Neighbour& neighbour, Time now) {
+  if (auto bye = check_stuck(neighbour, now)) return bye;
+  for (Ask& ask : neighbour.asks) {
+    if (!ask.is_waiting()) continue;
+    if (now >= ask.overdue_at) on_overdue(neighbour, ask, now);
+    state_.wake_by(ask.overdue_at);
+  }
+  return std::nullopt;
+}
+
+std::optional<Bye> Requester::check_stuck(Neighbour& neighbour, Time now) {
+  for (const Ask& ask : neighbour.asks) {
+    if (!ask.cancelled) continue;
+    if (now >= ask.overdue_at) return Bye{ByeReason::kTimeout, "a Cancel was not answered"};
+    state_.wake_by(ask.overdue_at);
+  }
+  const auto first = std::ranges::find_if(neighbour.asks, &Ask::is_waiting);
+  if (first == neighbour.asks.end()) return std::nullopt;
+  // It waits for its origin, and OriginTurn watches that.
+  if (neighbour.fills && !neighbour.have.all() && first->chunk == kAnyChunk) return std::nullopt;
+  Duration limit = state_.config.stuck_after;
+  if (neighbour.load > 0) {
+    const double queued =
+        state_.config.overdue_factor * ledger_.speeds().expected_seconds(neighbour);
+    limit = std::clamp(from_seconds(queued), limit, kMaxStuckFactor * limit);
+  }
+  if (now - neighbour.last_gain < limit) {
+    state_.wake_by(neighbour.last_gain + limit);
+    return std::nullopt;
+  }
+  state_.actions.emplace_back(
+      Report{neighbour.connection, neighbour.peer, Problem::kStuck, first->chunk});
+  return Bye{ByeReason::kTimeout, "no byte of what was requested"};
+}
+
+void Requester::on_overdue(Neighbour& neighbour, Ask& ask, Time now) {
+  const SwarmConfig& config = state_.config;
+  ask.overdue_at = now + std::max(config.overdue_floor, kWakeStep);
+  // A chunk that arrives steadily, and would not end sooner elsewhere, is left alone.
+  const bool flows = ask.received_bytes > 0 && now - ask.last_byte_at < config.overdue_floor;
+  if (flows && !ask.overdue &&
+      to_seconds(NeighbourSpeeds::expected_end(ask, now) - now) <=
+          config.overdue_factor * ledger_.speeds().usual_seconds())
+    return;
+  ledger_.mark_overdue(neighbour, ask, now);
+  if (ask.chunk == kAnyChunk || !has_room() || ledger_.is_requested_twice(ask.chunk)) return;
+  Neighbour* const other = other_source(neighbour, ask.chunk, now);
+  if (other != nullptr) repeat(neighbour, ask, *other, now);
+}
+
+void Requester::repeat(Neighbour& first, Ask& ask, Neighbour& second, Time now) {
+  request(second, ask.chunk, now);
+  // On a busy host it probably waits behind other contents, and both neighbours would send it.
+  if (!may_duplicate() && ask.received_bytes == 0) ledger_.cancel(first, ask, now);
+}
+
+bool Requester::has_wanted_chunk(const Neighbour& neighbour) const {
+  const Bitfield& theirs = neighbour.have;
+  for (ChunkIndex chunk = theirs.next_set_not_in(state_.have, 0); chunk < theirs.size();
+       chunk = theirs.next_set_not_in(state_.have, chunk + 1))
+    if (!state_.is_left_out(chunk)) return true;
+  return false;
+}
+
+bool Requester::is_receiving_from(const Neighbour& neighbour, Time now) const {
+  return std::ranges::any_of(neighbour.asks, [&](const Ask& ask) {
+    return !ask.cancelled && ask.received_bytes > 0 &&
+           now - ask.last_byte_at < state_.config.overdue_floor &&
+           now - ask.first_byte_at < kMaxChunkTime;
+  });
+}
+
+// Neighbours that want a part have only that to give, and take the places of others.
+void Requester::count_useful_neighbours(Time now) {
+  if (now < count_useful_at_) return;
+  count_useful_at_ = now + kRateInterval;
+  std::size_t whole = 0, useful = 0;
+  for (const auto& neighbour : state_.neighbours.all()) {
+    const bool is_whole = neighbour->left_out.none();
+    whole += is_whole;
+    useful += is_whole || has_wanted_chunk(*neighbour);
+  }
+  has_few_useful_ =
+      whole < state_.neighbours.all().size() && (whole < kFewWhole || useful < kFewUseful);
+}
+
+}  // namespace p2p::peer

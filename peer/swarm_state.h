@@ -1,0 +1,61 @@
+// SwarmState: the data that the parts of a Swarm share, and their output.
+#pragma once
+
+#include <algorithm>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "peer/neighbourhood.h"
+#include "peer/swarm_types.h"
+
+namespace p2p::peer {
+
+// How a neighbour's message broke the protocol, if it did.
+using Violation = std::optional<std::string>;
+
+// Deadlines this close together share a wake-up.
+inline constexpr Duration kWakeStep = std::chrono::milliseconds(20);
+// A chunk that takes longer than this no longer protects its neighbour from being replaced.
+inline constexpr Duration kMaxChunkTime = std::chrono::minutes(10);
+
+struct SwarmState {
+  // `wanted` has size 0 if all chunks are.
+  SwarmState(const SwarmConfig& settings, Layout chunks, Bitfield verified, const Bitfield& wanted)
+      : have(std::move(verified)),
+        left_out(wanted.size()),
+        neighbours(chunks.chunk_count()),
+        layout(chunks),
+        config(settings) {
+    P2P_CHECK(have.size() == layout.chunk_count());
+    P2P_CHECK(wanted.size() == 0 || wanted.size() == have.size());
+    for (ChunkIndex chunk = wanted.next_clear(0); chunk < wanted.size();
+         chunk = wanted.next_clear(chunk + 1))
+      if (!have.test(chunk)) left_out.set(chunk);
+    completed = is_done();
+  }
+
+  std::uint32_t settled() const { return have.count() + left_out.count(); }
+  bool is_done() const { return settled() == have.size(); }
+  bool is_left_out(ChunkIndex chunk) const { return left_out.size() > 0 && left_out.test(chunk); }
+
+  void send(Neighbour& neighbour, Message&& message, Time now) {
+    neighbour.last_said = now;
+    actions.emplace_back(SendMessage{neighbour.connection, std::move(message)});
+  }
+  void wake_by(Time at) { wake_at = std::min(wake_at, at); }
+
+  Bitfield have;
+  Bitfield left_out;       // missing and not wanted; size 0 if all chunks are wanted
+  Bitfield lost;           // verified once, then unreadable or dropped; size 0 until the first
+  bool completed = false;  // was done once, and fetches no more
+  Neighbourhood neighbours;
+  std::vector<SwarmAction> actions;
+  Time wake_at = kNever;
+  SwarmStats stats;
+  const Layout layout;
+  const SwarmConfig config;
+};
+
+}  // namespace p2p::peer

@@ -1,0 +1,106 @@
+// The settings, actions and statistics of a Swarm.
+#pragma once
+
+#include <cstdint>
+#include <variant>
+
+#include "base/id.h"
+#include "base/time.h"
+#include "content/layout.h"
+#include "peer/messages.h"
+
+namespace p2p::peer {
+
+using ConnectionId = std::uint64_t;  // the shell's name for a connection; never reused
+
+struct SwarmConfig {
+  // One total window over all neighbours (request_window.h): this many chunks outstanding once it
+  // flows (fewer at first), more where rate x (window_time + two round trips) asks for it, never
+  // more bytes than the cap and never more than kMaxQueuedRequests a peer.
+  std::uint32_t first_window_chunks = 2;
+  std::uint32_t min_window_chunks = 8;
+  Duration window_time = std::chrono::milliseconds(10);
+  std::uint64_t max_window_bytes = 48 * 1024 * 1024;
+  // Chunks being sent at once, over all neighbours; of a peer that is complete from the start more,
+  // since everybody waits for what only its uplink can give: it must never be held up by neighbours
+  // whose downlinks are busy.
+  std::uint32_t first_slots = 1;
+  std::uint32_t upload_slots = 8;
+  std::uint32_t seeder_slots = 12;
+  // A request is overdue after this multiple of the time that the peer's own rate promises, plus
+  // the floor.
+  double overdue_factor = 3;
+  Duration overdue_floor = std::chrono::seconds(1);
+  // No byte for a request in this time: the peer is dropped.
+  Duration stuck_after = std::chrono::seconds(20);
+  // Chunks verified within the time that a chunk takes to come in share one Have, but none waits
+  // longer than this. The first after a pause goes at once.
+  Duration tell_interval = std::chrono::milliseconds(50);
+  Duration keep_alive = std::chrono::seconds(30);
+  Duration silence = std::chrono::seconds(90);
+};
+
+struct SendMessage {
+  ConnectionId connection;
+  Message message;
+};
+// Accept this chunk's data frames from this connection. Ends in on_chunk_verified or
+// on_chunk_corrupt, or by DropChunk.
+struct ReceiveChunk {
+  ConnectionId connection;
+  ChunkIndex chunk;
+};
+// Free what was received; what is still on its way for it is read and thrown away (and told by
+// on_dropped_data: the last byte of it ends the request). Also comes, with no ReceiveChunk before
+// it, for a Give that is turned down. Not for a Reject: with that the shell expects no more of the
+// chunk.
+struct DropChunk {
+  ConnectionId connection;
+  ChunkIndex chunk;
+};
+// Read the chunk and send all of it. Ends in on_chunk_sent, on_chunk_unreadable or on_send_stopped.
+struct SendChunk {
+  ConnectionId connection;
+  ChunkIndex chunk;
+};
+// Stop as soon as possible; answered by on_send_stopped, or by on_chunk_sent where it was too late.
+struct StopSending {
+  ConnectionId connection;
+  ChunkIndex chunk;
+};
+struct Disconnect {
+  ConnectionId connection;
+  Bye bye;           // sent first
+  bool ban = false;  // this peer is not to be met again for this content
+};
+enum class Problem { kCorruptChunk, kSourceChanged, kStuck };
+// For the person: what went wrong with whom.
+struct Report {
+  ConnectionId connection;
+  PeerId peer;
+  Problem problem;
+  ChunkIndex chunk;
+};
+// Every chunk that is wanted is verified. Once; not for a swarm that was made so.
+struct Completed {};
+using SwarmAction = std::variant<SendMessage, ReceiveChunk, DropChunk, SendChunk, StopSending,
+                                 Disconnect, Report, Completed>;
+
+// kHungry: far less comes in than once did, or few neighbours have, or will have, anything for us.
+// kStarved: chunks are missing and nothing is asked of anybody, since nobody has them.
+enum class Hunger { kFed, kHungry, kStarved };
+
+struct SwarmStats {
+  std::uint64_t received_bytes = 0;   // payload, duplicates and corrupt ones too
+  std::uint64_t sent_bytes = 0;       // whole chunks sent
+  std::uint64_t duplicate_bytes = 0;  // received in vain
+  std::uint32_t corrupt_chunks = 0;
+  std::uint32_t misfit_chunks = 0;  // put together with what was known of them, in vain
+  std::uint32_t neighbours = 0;
+  std::uint32_t complete_neighbours = 0;
+};
+
+// Up to this many seeders may choose the chunks that they send.
+inline constexpr std::uint32_t kFewGivers = 3;
+
+}  // namespace p2p::peer

@@ -1,0 +1,224 @@
+#include "peer/uploader.h"
+
+#include <algorithm>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+
+namespace p2p::peer {
+namespace {
+
+// A neighbour may have been sent this many chunks more than it reports, since its Haves are late.
+constexpr std::uint32_t kMaxUnreported = 32;
+// This many slow readers are protected from being replaced, or nothing would get through a link
+// that many share. Not all are, since a peer that never reads looks the same.
+constexpr int kMaxSlowReaders = 8;
+// Of other contents' requests, only about this many are ahead of a new one.
+constexpr std::uint32_t kMaxLoadOfOthers = 20;
+// A neighbour has at least this long to get a chunk from other peers.
+constexpr Duration kMinYieldTime = std::chrono::milliseconds(500);
+
+}  // namespace
+
+Uploader::Uploader(SwarmState& state, Budget& budget, SwarmTag tag, Random random)
+    : state_(state),
+      claim_(budget, tag, state.layout.total_bytes),
+      queue_({state.config.first_slots,
+              state.have.all() ? state.config.seeder_slots : state.config.upload_slots},
+             state.config.stuck_after, state.have, random) {}
+
+Violation Uploader::on_request(Neighbour& neighbour, ChunkIndex chunk, Time now) {
+  if (chunk != kAnyChunk && !state_.have.test(chunk)) {
+    if (state_.lost.size() == 0 || !state_.lost.test(chunk))
+      return absl::StrCat("request for chunk ", chunk, ", not advertised");
+    // The request crossed with our Lost.
+    state_.send(neighbour, Reject{chunk, RejectReason::kSourceChanged}, now);
+    return {};
+  }
+  if (chunk != kAnyChunk && neighbour.have.test(chunk)) {
+    state_.send(neighbour, Reject{chunk, RejectReason::kNotHere}, now);
+    return {};
+  }
+  if (neighbour.uploads.queue.empty()) neighbour.uploads.waits_since = now;
+  switch (queue_.push(neighbour.uploads, chunk, neighbour.have)) {
+    case UploadQueue::Pushed::kDuplicate:
+      return absl::StrCat("chunk ", chunk, " requested twice");
+    case UploadQueue::Pushed::kTooMany:
+      return "too many requests";
+    case UploadQueue::Pushed::kQueued:
+      state_.wake_by(now + kLoadInterval);
+  }
+  return {};
+}
+
+// The connection keeps the ranges.
+Violation Uploader::on_partial(Neighbour& neighbour, const Partial& partial) const {
+  for (const PartialChunk& each : partial.chunks)
+    if (queue_.is_open(neighbour.uploads, each.chunk))
+      return absl::StrCat("chunk ", each.chunk, " is asked for, and partial only now");
+  return {};
+}
+
+void Uploader::on_cancel(Neighbour& neighbour, ChunkIndex chunk, Time now) {
+  switch (queue_.cancel(neighbour.uploads, chunk)) {
+    case UploadQueue::Cancelled::kUnknown:
+      return;  // it crossed with the response
+    case UploadQueue::Cancelled::kRemoved:
+      return state_.send(neighbour, Reject{chunk, RejectReason::kCancelled}, now);
+    case UploadQueue::Cancelled::kStop:
+      state_.actions.emplace_back(StopSending{neighbour.connection, chunk});
+  }
+}
+
+void Uploader::on_send_ended(Neighbour& neighbour, ChunkIndex chunk, Outcome outcome, Time now) {
+  if (!queue_.finish(neighbour.uploads, chunk, outcome == Outcome::kSent, now)) return;
+  switch (outcome) {
+    case Outcome::kStopped:
+      return state_.send(neighbour, Reject{chunk, RejectReason::kCancelled}, now);
+    case Outcome::kUnreadable:
+      return state_.send(neighbour, Reject{chunk, RejectReason::kSourceChanged}, now);
+    case Outcome::kSent:  // the whole chunk also answers a Cancel
+      state_.stats.sent_bytes += state_.layout.length_of(chunk);
+      claim_.on_transferred(state_.layout.length_of(chunk), now);
+  }
+}
+
+void Uploader::forget(Neighbour& neighbour) {
+  queue_.remove(neighbour.uploads);
+  // The next neighbours may have no other source.
+  if (state_.neighbours.all().size() == 1 && state_.have.all()) queue_.become_source(state_.have);
+}
+
+void Uploader::on_lost(ChunkIndex chunk, Time now) {
+  queue_.on_gone(chunk);
+  for (const auto& neighbour : state_.neighbours.all())
+    if (queue_.drop_request(neighbour->uploads, chunk))
+      state_.send(*neighbour, Reject{chunk, RejectReason::kSourceChanged}, now);
+}
+
+void Uploader::on_timeout(Time now) {
+  queue_.on_timeout(now);
+  if (!claim_.is_waiting()) return;
+  for (const auto& neighbour : state_.neighbours.all()) {
+    const UploadClient& client = neighbour->uploads;
+    while (!client.queue.empty() && client.sends.empty() &&
+           now - client.waits_since >= kMaxQueueWait)
+      reject_as_busy(*neighbour, client.queue.back(), now);
+  }
+}
+
+void Uploader::update(Time now) {
+  const bool is_shared = claim_.is_shared();
+  if (is_shared) queue_.warm_up(claim_.host_transfers());
+  update_rank();
+  claim_.begin(rank_);
+  if (is_shared)
+    for (const auto& neighbour : state_.neighbours.all())
+      if (!neighbour->uploads.sends.empty() && !neighbour->uploads.blocked)
+        claim_.add_flow(neighbour->peer);
+  for (UploadClient* client : queue_.waiting()) client->held_back = false;
+  do {
+    if (is_shared && queue_.is_source()) reject_further_copies(now);
+  } while (start_next(now));
+  claim_.end({queue_.used_slots(), queue_.load(), queue_.has_first_copies()});
+  if (claim_.is_waiting()) state_.wake_by(now + kBudgetTurn);
+  state_.wake_by(queue_.next_timeout());
+}
+
+bool Uploader::start_next(Time now) {
+  // A source is asked for any chunk, or for the last ones, so rarity says nothing there.
+  const Availability* const availability =
+      state_.have.all() || queue_.is_filling() ? nullptr : &state_.neighbours.availability();
+  const auto start = queue_.start(now, availability, [&](UploadClient& client) {
+    return claim_.acquire(Neighbour::of(client).peer, now);
+  });
+  if (!start) return false;
+  Neighbour& neighbour = Neighbour::of(*start->client);
+  if (start->chunk == kAnyChunk) {
+    state_.send(neighbour, Reject{kAnyChunk, RejectReason::kNotHere}, now);
+    return true;
+  }
+  if (start->chosen) state_.send(neighbour, Give{start->chunk, report_load(neighbour, now)}, now);
+  state_.actions.emplace_back(SendChunk{neighbour.connection, start->chunk});
+  return true;
+}
+
+// By the waiting neighbours of the best priority. Sends under way keep the rank that they had.
+void Uploader::update_rank() {
+  if (queue_.waiting().empty()) return;
+  Priority best = Priority::kBackground;
+  std::uint64_t missing = 0, count = 0;
+  for (const UploadClient* client : queue_.waiting()) {
+    if (client->priority > best) continue;
+    if (client->priority < best) missing = count = 0;
+    best = client->priority;
+    missing += state_.have.size() - client->held;
+    ++count;
+  }
+  rank_ = {best, missing / count * state_.layout.chunk_bytes};
+}
+
+void Uploader::reject_further_copies(Time now) {
+  for (std::size_t i = queue_.waiting().size(); i-- > 0;) {
+    UploadClient& client = *queue_.waiting()[i];
+    if (client.priority == Priority::kBlocked || client.yields > kMaxYields) continue;
+    for (std::size_t place = client.queue.size(); place-- > 0;) {
+      const ChunkIndex chunk = client.queue[place];
+      if (queue_.is_first_copy(client, chunk)) continue;
+      if (!claim_.would_delay_first_copies(Neighbour::of(client).peer, client.priority) ||
+          !has_other_sources(client, now))
+        break;
+      reject_as_busy(Neighbour::of(client), chunk, now);
+    }
+  }
+}
+
+// Assumed at first, and then for as long as the neighbour keeps gaining chunks from others.
+bool Uploader::has_other_sources(UploadClient& client, Time now) const {
+  const bool is_first = client.gained_at == kNever;
+  if (!is_first && now - client.gained_at < std::max(kMinYieldTime, queue_.mean_send()))
+    return true;
+  const std::uint32_t from_others = client.has() - client.got;
+  if (!is_first && from_others <= client.from_others) {
+    // Later gains may be our own chunks, passed on within its site.
+    if (!queue_.has_unsent()) client.yields = kMaxYields + 1;
+    return false;
+  }
+  client.gained_at = now;
+  client.from_others = from_others;
+  return ++client.yields <= kMaxYields;
+}
+
+void Uploader::reject_as_busy(Neighbour& neighbour, ChunkIndex chunk, Time now) {
+  queue_.drop_request(neighbour.uploads, chunk);
+  if (chunk != kAnyChunk && !neighbour.have.test(chunk))
+    UploadQueue::on_lost(neighbour.uploads, chunk);
+  state_.send(neighbour, Reject{chunk, RejectReason::kBusy}, now);
+}
+
+// Scaled to a fetcher's number of slots, so that a peer with more slots gets more requests.
+std::uint32_t Uploader::load_for(const Neighbour& neighbour) const {
+  const std::uint32_t others = std::min(claim_.load_of_others(), kMaxLoadOfOthers);
+  return (queue_.load_beside(neighbour.uploads) + others) * state_.config.upload_slots /
+         queue_.most_slots();
+}
+
+std::uint32_t Uploader::report_load(Neighbour& neighbour, Time now) const {
+  neighbour.told_at = now;
+  return neighbour.told_load = load_for(neighbour);
+}
+
+bool Uploader::is_sending_to(const Neighbour& neighbour, Time now) const {
+  const UploadClient& client = neighbour.uploads;
+  if (client.sends.empty() || client.got > neighbour.have.count() + kMaxUnreported) return false;
+  if (!client.blocked) return true;
+  // Its send has lost its slot. The sends that began first are nearest to their end.
+  const Time since = client.sends.front().since;
+  const auto began_before = [&](const auto& other) {
+    return other->uploads.blocked && other->uploads.sends.front().since < since;
+  };
+  return now - since < kMaxChunkTime &&
+         std::ranges::count_if(state_.neighbours.all(), began_before) < kMaxSlowReaders;
+}
+
+}  // namespace p2p::peer

@@ -1,0 +1,115 @@
+#include "peer/requester.h"
+
+#include <catch2/catch.hpp>
+#include <deque>
+
+#include "tests/peer/swarm_parts.h"
+
+namespace p2p::peer {
+namespace {
+
+// Its holder is asked by name.
+Bitfield all_but_first() {
+  Bitfield chunks(100, true);
+  chunks.reset(0);
+  return chunks;
+}
+
+struct OneDownload {
+  Scheduler scheduler;
+  SwarmParts content{scheduler, 1, Bitfield(100)};
+  Requester& requester = content.requester;
+};
+
+}  // namespace
+
+TEST_CASE("Requester: of many contents from one peer, only the first few are requested") {
+  Scheduler scheduler;
+  std::deque<SwarmParts> contents;
+  for (SwarmTag tag = 0; tag < 20; ++tag) {
+    contents.emplace_back(scheduler, tag, Bitfield(100)).join(1, all_but_first());
+    contents.back().requester.update({});
+  }
+  CHECK(contents.front().ledger.live() == 4);
+  SwarmParts& last = contents.back();
+  CHECK(last.ledger.live() == 0);
+  CHECK(last.requester.is_deferred());
+  CHECK(last.requester.hunger() == Hunger::kFed);
+  SECTION("a blocked reader goes first") {
+    last.requester.set_priority(Priority::kBlocked);
+    last.requester.update({});
+    CHECK(last.ledger.live() == 4);
+  }
+  SECTION("another peer is still used") {
+    const Neighbour& other = last.join(2, all_but_first());
+    last.requester.update({});
+    CHECK(other.live == 4);
+  }
+}
+
+TEST_CASE_METHOD(OneDownload,
+                 "Requester: the priority is sent once, and not to the first release") {
+  const Neighbour &current = content.join(1, all_but_first()),
+                  &old = content.join(2, all_but_first(), {});
+  requester.set_priority(Priority::kBackground);
+  requester.update({});
+  CHECK(current.live == 2);
+  CHECK(old.live == 2);
+  CHECK(content.sent_to<Urgency>(current) == std::vector{Urgency{Priority::kBackground}});
+  CHECK(content.sent_to<Urgency>(old).empty());
+}
+
+TEST_CASE("Requester: requests that queue at the seeder leave room for other neighbours") {
+  Scheduler scheduler;
+  SwarmParts content(scheduler, 1, Bitfield(100), {.first_window_chunks = 4});
+  const Neighbour& seeder = content.join(1, Bitfield(100, true));
+  content.requester.update({});
+  const Neighbour& other = content.join(2, bits(100, {5}));
+  content.requester.update({});
+  CHECK(seeder.live == 4);
+  CHECK(content.sent_to<Request>(other) == std::vector{Request{5}});
+}
+
+TEST_CASE_METHOD(OneDownload,
+                 "Requester: the active hosts of a site share one window to the outside") {
+  const Neighbour& seeder = content.join(1, Bitfield(100, true));
+  requester.set_local(content.join(2, Bitfield(100)));
+  requester.update({});
+  CHECK(seeder.live == 2);
+  requester.update(Time{} + std::chrono::seconds(3));
+  CHECK(seeder.live == 4);
+}
+
+TEST_CASE_METHOD(OneDownload, "Requester: readers do not make a chunk in flight come twice") {
+  const Neighbour& seeder = content.join(1, Bitfield(100, true));
+  requester.set_reading({1, 2, 3, 4}, true, {});
+  requester.update({});
+  SECTION("that another reader needs") {
+    requester.set_reading({50, 4, 3, 2, 1}, true, {});
+    CHECK(content.sent_to<Cancel>(seeder).empty());
+  }
+  SECTION("after bytes were wasted") {
+    content.state.stats = {.received_bytes = 10'000'000, .duplicate_bytes = 1'000'000};
+    requester.set_reading({50}, true, {});
+    CHECK(content.sent_to<Cancel>(seeder).empty());
+  }
+  SECTION("except at a small cost") {
+    requester.set_reading({50}, true, {});
+    CHECK(content.sent_to<Cancel>(seeder).size() == 3);
+  }
+}
+
+TEST_CASE_METHOD(OneDownload, "Requester: a late request is repeated, and on a busy host moved") {
+  const bool is_busy = GENERATE(false, true);
+  SwarmParts other(scheduler, 2, Bitfield(100));
+  other.join(9, all_but_first());
+  if (is_busy) other.requester.update({});
+  Neighbour& late = content.join(1, bits(100, {5}));
+  requester.update({});
+  const Neighbour& second = content.join(2, bits(100, {5}));
+  CHECK_FALSE(requester.check_deadlines(late, Time{} + std::chrono::seconds(5)));
+  CHECK(content.sent_to<Request>(second) == std::vector{Request{5}});
+  CHECK(content.sent_to<Cancel>(late).size() == (is_busy ? 1 : 0));
+}
+
+}  // namespace p2p::peer
