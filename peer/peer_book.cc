@@ -376,7 +376,7 @@ std::vector<Endpoint> PeerBook::known_to(const Neighbour& reader) const {
   const auto& place = reader.dialled ? reader.dialled : reader.listens;
   const bool on_loopback = place && place->address.is_loopback();
   // Covers the peers of our site that no owner has introduced, such as those that came by our link.
-  const bool is_outside = place && !on_loopback && !is_private(place->address);
+  const bool is_outside = !place || (!on_loopback && !is_private(place->address));
   std::vector<Endpoint> known;
   for (const Neighbour& neighbour : neighbours_) {
     if (neighbour.connection == reader.connection || !neighbour.listens) continue;

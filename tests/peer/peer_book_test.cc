@@ -489,21 +489,30 @@ TEST_CASE("a lost neighbour is dialled again, a flapping one ever later") {
 
 TEST_CASE("neighbours are told of each other at once and every so often") {
   Keeper keeper;
-  CHECK(keeper.comes(1, 1));
+  // Public, since a neighbour without a known address is told no private ones.
+  const Endpoint first = *Endpoint::parse("192.0.2.1:7000");
+  CHECK(keeper.answers(1, first, 1));
   CHECK(keeper.peers.empty());
   CHECK(keeper.comes(2, 2, false));
   REQUIRE(keeper.peers.size() == 1);
   CHECK(keeper.peers[0].connection == 2);
-  CHECK(keeper.peers[0].endpoints == std::vector<Endpoint>{place(1)});
+  CHECK(keeper.peers[0].endpoints == std::vector{first});
   // 2 does not listen, so that there is nobody to tell 1 of.
   keeper.wait(kPeersInterval + seconds(1));
   CHECK(keeper.peers.size() == 2);
-  CHECK(keeper.comes(3, 3));
+  CHECK(keeper.answers(3, *Endpoint::parse("192.0.2.3:7000"), 3));
   CHECK(keeper.peers.size() == 3);
   keeper.wait(kPeersInterval);
   std::set<ConnectionId> told;
   for (std::size_t i = 3; i < keeper.peers.size(); ++i) told.insert(keeper.peers[i].connection);
   CHECK(told == std::set<ConnectionId>{1, 2, 3});
+}
+
+TEST_CASE("a neighbour that does not listen is told no private endpoints") {
+  Keeper keeper;
+  keeper.comes(1, 1);
+  keeper.comes(2, 2, false);
+  CHECK(keeper.peers.empty());
 }
 
 TEST_CASE("loopback endpoints are told to neighbours on loopback only") {
