@@ -19,7 +19,10 @@ Duration outline_time(std::uint64_t total_bytes) {
 }
 
 OutlineFetch::OutlineFetch(std::uint64_t total_bytes, Duration time, Time now)
-    : total_bytes_(total_bytes), deadline_(now + time), hope_until_(now + kOutlinePatience) {}
+    : total_bytes_(total_bytes),
+      time_(time),
+      deadline_(now + time),
+      hope_until_(now + kOutlinePatience) {}
 
 void OutlineFetch::on_connected(ConnectionId connection, Time now) {
   waiting_.push_back({connection, now});
@@ -113,7 +116,8 @@ void OutlineFetch::on_part(ConnectionId connection, const OutlinePart& part, Tim
 void OutlineFetch::want_details(std::shared_ptr<const Outline> outline,
                                 const std::vector<std::uint32_t>& groups, Time now) {
   P2P_CHECK(outline_done_ && runs_.empty());
-  outline_ = std::move(outline);
+  // The caller may have read its disk for long since the first round.
+  if (std::exchange(outline_, std::move(outline))) deadline_ = now + time_;
   for (const std::uint32_t group : groups) {
     if (!runs_.empty() && runs_.back().first + runs_.back().count == group &&
         runs_.back().count < kMaxGroupsInDetail)

@@ -85,7 +85,8 @@ class OutlineFetch {
   void give_up();
 
   std::uint64_t total_bytes_;
-  Time deadline_;  // of all
+  Duration time_;  // allowed at first, and again for each later round of details
+  Time deadline_;
   std::vector<Neighbour> waiting_;
   std::optional<ConnectionId> asked_;
   Time answer_by_ = kNever;  // of the one that is asked
