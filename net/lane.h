@@ -4,9 +4,8 @@
 // commands to the lane and hears events.
 //
 // A lane may also be given the control thread's loop. Then it has no thread: commands are carried
-// out at once, and what they cause is told later, as ever. That is for those whose connections
-// carry nothing but short messages, or who need only one lane, where two threads would only wait
-// for each other.
+// out at once, and what they cause is told later, as ever. This suits a process that needs only one
+// lane, or carries only short messages, since two threads would only wait for each other.
 #pragma once
 
 #include <deque>

@@ -40,7 +40,9 @@ void BlobFetch::on_turn(bool reads) {
 void BlobFetch::tick(Time now) {
   if (!fallback_) return;
   const bool was_bypassing = bypasses_peers();
-  fallback_->update({peer_chunks_, reading(), !session_->swarm().next_nowhere(0)}, now);
+  fallback_->update({peer_chunks_, reading(), !session_->swarm().next_nowhere(0),
+                     session_->swarm().is_deferred()},
+                    now);
   if (bypasses_peers() && !was_bypassing && !failure_)
     log_warn(
         absl::StrCat("peers do not deliver ", config_.shown_name, "; reading it from its origin"));

@@ -287,6 +287,8 @@ void Download::watch_hope(Time now) {
   if (opening || completed_ || heard - progressed_bytes_ >= kMinProgressBytes) {
     progressed_ = now;
     progressed_bytes_ = heard;
+  } else if (session.running() && session.swarm().is_deferred()) {
+    progressed_ += kProgressInterval - kProgressInterval / peer::kDeferredStallFactor;
   }
   const bool useful =
       (blob_ && blob_->reading()) || (session.running() ? session.swarm().has_useful_neighbour()

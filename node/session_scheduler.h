@@ -29,7 +29,7 @@ class SessionScheduler {
   // After each input of a session. A woken session may call it again.
   void wake_sessions() {
     if (std::exchange(is_waking_, true)) return;
-    while (const auto tag = core_.poll_woken(Loop::now())) sessions_.at (*tag)();
+    while (const auto tag = core_.poll_woken(Loop::now())) std::invoke(sessions_.at(*tag));
     is_waking_ = false;
   }
 

@@ -12,9 +12,12 @@ namespace {
 
 // After a pause of this length, the measurements of the link are forgotten.
 constexpr Duration kIdleLink = std::chrono::seconds(1);
-// Over all claims, turns are at least this far apart, in time and in transfers.
+// While few claims wait, their turns are this far apart, in time and in transfers.
 constexpr Duration kTurnSpacing = 4 * kBudgetTurn;
 constexpr std::uint64_t kTransfersPerTurn = 8;
+// While many do, at least one of these.
+constexpr Duration kMinTurnSpacing = std::chrono::seconds(1);
+constexpr std::uint64_t kMinTransfersPerTurn = 4;
 // A claim is urgent beside those of a worse priority, and those that have this many times its whole
 // content left. It hardly delays them.
 constexpr std::uint64_t kUrgentSizeRatio = 4;
@@ -78,7 +81,8 @@ void Budget::Claim::end(Usage usage) {
   budget_.may_wake_ |= usage_.in_flight > 0 && usage.in_flight == 0;
   usage_ = usage;
   usage.in_flight > 0 || is_waiting() ? budget_.list(*this) : budget_.unlist(*this);
-  if (!is_waiting()) waits_since_ = kNever;
+  // A request that was cancelled or rejected may come back, and its wait goes on.
+  if (!is_waiting() && usage.in_flight > 0) waits_since_ = kNever;
   for (const PeerKey peer : earlier_flows_) budget_.may_wake_ |= !has_key(flows_, peer);
 }
 
@@ -87,6 +91,14 @@ bool Budget::Claim::waits_for(const PeerId& peer) const { return has_key(awaited
 // Beside worse ranks than this, the claim is urgent.
 Budget::Rank Budget::Claim::worst_rival(Priority priority) const {
   return {priority, kUrgentSizeRatio * content_bytes_};
+}
+
+bool Budget::Claim::is_outranked(Time now) const {
+  for (const Claim* other : budget_.claims_) {
+    if (other == this || other->rank_ >= rank_) break;
+    if (!other->is_idle(now)) return true;
+  }
+  return false;
 }
 
 bool Budget::Claim::has_rival() const {
@@ -122,7 +134,8 @@ bool Budget::Claim::has_room(PeerKey peer, Time now) const {
   }
   // Similar ranks keep overtaking each other, and each would add its flows.
   const Rank similar{rank_.priority, rank_.bytes_left * kSimilarRank};
-  while (is_new && ++next != budget_.claims_.end() && (*next)->rank_ <= similar)
+  while (is_new && of_peer < peer_limit && ++next != budget_.claims_.end() &&
+         (*next)->rank_ <= similar)
     of_peer += has_key((*next)->flows_, peer) && !(*next)->is_idle(now);
   return of_peer < peer_limit;
 }
@@ -138,7 +151,11 @@ bool Budget::Claim::takes_turn(PeerKey peer, Time now) {
   const auto others = static_cast<std::uint32_t>(budget_.claims_.size() - 1);
   const bool is_due = waited >= others * kTurnSpacing &&
                       budget_.transfers_ - waits_since_transfer_ >= others * kTransfersPerTurn;
-  if (!is_due && waited < kMaxBudgetWait) return false;
+  const bool is_spaced = now - budget_.last_turn_at_ >= kMinTurnSpacing ||
+                         budget_.transfers_ - budget_.last_turn_transfer_ >= kMinTransfersPerTurn;
+  if (!is_due && waited < (is_spaced ? kBudgetWait : kMaxBudgetWait)) return false;
+  budget_.last_turn_at_ = now;
+  budget_.last_turn_transfer_ = budget_.transfers_;
   waits_since_ = kNever;
   turn_peer_ = peer;
   turn_until_ = now + kBudgetTurn;

@@ -24,8 +24,10 @@ namespace p2p::peer {
 
 // The length of a turn at the extra flow. A waiting swarm retries this often.
 inline constexpr Duration kBudgetTurn = std::chrono::milliseconds(100);
-// However many claims wait, each gets a turn this often. Well below all stall timeouts.
-inline constexpr Duration kMaxBudgetWait = std::chrono::seconds(4);
+// A waiting claim gets a turn this often; and if so many wait that turns would fill the link, this
+// often.
+inline constexpr Duration kBudgetWait = std::chrono::seconds(4);
+inline constexpr Duration kMaxBudgetWait = std::chrono::seconds(20);
 
 class Budget {
  public:
@@ -69,8 +71,8 @@ class Budget {
     bool waits_for(const PeerId& peer) const;
     // Whether another swarm uses the budget or waits for it.
     bool is_shared() const { return budget_.claims_.size() > (is_listed_ ? 1 : 0); }
-    // Whether one of those has a better rank.
-    bool is_outranked() const { return is_shared() && budget_.claims_.front()->rank_ < rank_; }
+    // Whether one with a better rank is making progress.
+    bool is_outranked(Time now) const;
     // Whether one of those is about as urgent, or more.
     bool has_rival() const;
     // Chunks that all swarms have moved since the link was idle. They share one slow start.
@@ -116,6 +118,8 @@ class Budget {
   bool may_wake_ = false;  // a flow has ended since poll_woken() was last empty
   std::uint64_t transfers_ = 0;
   Time transferred_at_{};
+  Time last_turn_at_{};
+  std::uint64_t last_turn_transfer_ = 0;
   Time exclusive_until_{}, next_exclusive_{};
   Config config_;
   LinkProbe probe_;

@@ -6,6 +6,7 @@
 #pragma once
 
 #include <cstdint>
+#include <utility>
 
 #include "base/time.h"
 
@@ -20,17 +21,23 @@ inline constexpr Duration kStallJitter = std::chrono::seconds(4);
 // Before this many stalls, a fallback ends as soon as peers deliver again.
 inline constexpr unsigned kMaxStalls = 2;
 
+// Stall timeouts last this many times longer while other contents on this host go first.
+inline constexpr int kDeferredStallFactor = 10;
+
 class OriginFallback {
  public:
   struct Progress {
     std::uint64_t peer_chunks = 0;  // verified so far
     bool is_reading = false;        // this host reads from the origin anyway
     bool neighbours_have_rest = false;
+    bool is_deferred = false;  // see Swarm::is_deferred()
   };
 
-  OriginFallback(Time now, Duration jitter) : jitter_(jitter), since_(now) {}
+  OriginFallback(Time now, Duration jitter) : jitter_(jitter), since_(now), updated_(now) {}
 
   void update(const Progress& progress, Time now) {
+    const Duration elapsed = now - std::exchange(updated_, now);
+    if (progress.is_deferred) since_ += elapsed - elapsed / kDeferredStallFactor;
     const bool has_delivered = progress.peer_chunks != peer_chunks_;
     peer_chunks_ = progress.peer_chunks;
     if (has_delivered && stalls_ < kMaxStalls) is_active_ = false;
@@ -52,7 +59,7 @@ class OriginFallback {
 
  private:
   Duration jitter_;
-  Time since_;
+  Time since_, updated_;
   std::uint64_t peer_chunks_ = 0;
   unsigned stalls_ = 0;
   bool is_active_ = false;

@@ -20,9 +20,9 @@ constexpr std::uint32_t kReadAheadWindows = 2;
 constexpr std::uint32_t kFillingShare = 4;
 constexpr Duration kRateInterval = std::chrono::milliseconds(200);
 // Behind other contents a swarm gets little from any neighbour. It looks for new ones only this
-// long in each kMaxBudgetWait.
+// long in each kBudgetWait.
 constexpr Duration kSearchTime = 2 * kRateInterval;
-// A host of our site shares its link while it has passed us a chunk this recently.
+// A host of our site shares its link if it has connected, or had a chunk for us, this recently.
 constexpr Duration kSiteActivity = std::chrono::seconds(2);
 // A neighbour with a long queue may be silent for up to this multiple of stuck_after.
 constexpr int kMaxStuckFactor = 10;
@@ -103,7 +103,7 @@ bool Requester::has_room_beside_anys() const {
 }
 
 Hunger Requester::hunger() const {
-  if (state_.completed || state_.is_done() || (only_reading_ && reading_.empty()) || is_patient_)
+  if (state_.completed || state_.is_done() || (only_reading_ && reading_.empty()) || pauses_search_)
     return Hunger::kFed;
   if (ledger_.live() + ledger_.overdue() == 0) return Hunger::kStarved;
   return window_.has_slowed() || has_few_useful_ ? Hunger::kHungry : Hunger::kFed;
@@ -119,6 +119,9 @@ void Requester::on_data(const Ask* ask, std::uint32_t bytes, Time now) {
 }
 
 void Requester::update(Time now) {
+  if (std::exchange(was_raised_, false))
+    for (const auto& neighbour : state_.neighbours.all())
+      if (!neighbour->asks.empty()) tell_priority(*neighbour, now);
   const std::uint64_t missing = state_.have.size() - state_.settled();
   claim_.begin({priority_, missing * chunk_bytes_});
   if (claim_.is_shared())
@@ -131,8 +134,10 @@ void Requester::update(Time now) {
     count_useful_neighbours(now);
   }
   claim_.end({ledger_.live()});
-  is_patient_ = is_deferred() ||
-                (claim_.is_outranked() && now.time_since_epoch() % kMaxBudgetWait >= kSearchTime);
+  is_deferred_ =
+      claim_.is_waiting() || (!state_.neighbours.all().empty() && claim_.is_outranked(now));
+  pauses_search_ =
+      claim_.is_waiting() || (is_deferred_ && now.time_since_epoch() % kBudgetWait >= kSearchTime);
   if (claim_.is_waiting()) state_.wake_by(now + kBudgetTurn);
 }
 
@@ -163,9 +168,13 @@ bool Requester::feeds_swarm(const Neighbour& neighbour) const {
          neighbours.fetchers() > neighbours.seeders();
 }
 
-void Requester::request(Neighbour& neighbour, ChunkIndex chunk, Time now) {
+void Requester::tell_priority(Neighbour& neighbour, Time now) {
   if (neighbour.told_priority != priority_ && neighbour.abilities.has(Ability::kSkipsUnknown))
     state_.send(neighbour, Urgency{neighbour.told_priority = priority_}, now);
+}
+
+void Requester::request(Neighbour& neighbour, ChunkIndex chunk, Time now) {
+  tell_priority(neighbour, now);
   // A source needs our chunks to choose one for us, and to see whether others serve us.
   if ((chunk == kAnyChunk || !neighbour.counted || neighbour.fills) && !neighbour.untold.empty())
     advertiser_.tell(neighbour, now);

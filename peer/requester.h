@@ -21,11 +21,14 @@ class Requester {
 
   // See the methods of Swarm with these names. set_reading() returns whether anything changed.
   bool set_reading(std::vector<ChunkIndex> from, bool only, Time now);
-  void set_priority(Priority priority) { priority_ = priority; }
+  void set_priority(Priority priority) {
+    was_raised_ |= priority < priority_;
+    priority_ = priority;
+  }
   void set_unwritten(std::uint32_t chunks) { unwritten_ = chunks; }
   void set_local(Neighbour& neighbour) { neighbour.is_local = has_local_ = true; }
   Hunger hunger() const;
-  bool is_deferred() const { return claim_.is_waiting(); }
+  bool is_deferred() const { return is_deferred_; }
 
   // Before the ledger is told. `ask` is null if no request takes the bytes.
   void on_data(const Ask* ask, std::uint32_t bytes, Time now);
@@ -56,6 +59,7 @@ class Requester {
   bool feeds_swarm(const Neighbour& neighbour) const;
   void repeat(Neighbour& first, Ask& ask, Neighbour& second, Time now);
   bool fills_site_link(Time now) const;
+  void tell_priority(Neighbour& neighbour, Time now);
   void request(Neighbour& neighbour, ChunkIndex chunk, Time now);
 
   void fill_window(Time now);
@@ -77,7 +81,9 @@ class Requester {
   const std::uint32_t relay_window_;
   bool only_reading_ = false;
   bool has_local_ = false;
-  bool is_patient_ = false;  // other contents explain a low rate
+  bool is_deferred_ = false;
+  bool pauses_search_ = false;  // for new neighbours
+  bool was_raised_ = false;     // the priority, since the last update()
   bool has_few_useful_ = false;
   Time count_useful_at_{};
   std::vector<ChunkIndex> reading_;

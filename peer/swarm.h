@@ -63,14 +63,14 @@ class Swarm {
   // Somebody reads the content in order, from these chunks on (several read at several places), the
   // most urgent first: what comes next for them is asked for before what is rare. It costs the
   // swarm some of its variety, so only while somebody reads; with none everything is as before.
-  // `only`: nothing but these chunks themselves is asked for until this is called again, and what
-  // is not half here of others makes way. The neighbours still see one that lacks the others, and
-  // Completed comes when all are here.
+  // `only`: nothing but these chunks themselves is asked for until this is called again, and
+  // requests ahead of them may be cancelled. The neighbours still see one that lacks the others,
+  // and Completed comes when all are here.
   void set_reading(std::vector<ChunkIndex> from, Time now, bool only = false);
   // Ranks this download among the host's others, and its requests at the neighbours, from the next
   // input on.
   void set_priority(Priority priority);
-  // Whether the download waits for other contents on this host.
+  // Whether other contents on this host go first, which explains a lack of progress.
   bool is_deferred() const;
 
   // This side reads the content from elsewhere, chunk after chunk (each told by on_chunk_verified,

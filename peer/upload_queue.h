@@ -1,11 +1,11 @@
 // UploadQueue: who gets the next upload slot, and with which chunk. It holds the requests that
 // wait and the sends that are under way.
 //
-// First who is not being sent anything. Among these, the best Priority; then who is behind the
-// others, so that a newcomer can soon give something itself and all end together; then the chunks
-// that few have; then who has the fewest; then who was served least recently. A send that takes far
-// longer than sends usually do gives its slot up, and its neighbour gets no other until it ends:
-// who does not read holds nobody else up.
+// Neighbours with the fewest sends come first. Ties go to the best Priority, to a neighbour that is
+// behind (so a newcomer can soon give something itself, and all end together), to the rarest chunk,
+// to the neighbour with the fewest chunks, and to the one served least recently. A send that takes
+// far longer than sends usually do gives its slot up, and its neighbour gets no other until it
+// ends: who does not read holds nobody else up.
 //
 // It begins with few slots, and opens one more for each kSendsPerSlot chunks sent: while few peers
 // have any chunk, those that do pass it on soonest by sending to few at a time.
@@ -51,7 +51,7 @@ struct UploadClient {
   bool dry = false;
   bool held_back = false;  // see start()
   Priority priority = Priority::kNormal;
-  Time waits_since{};  // its last send began, or its queue
+  Time waits_since{};  // start of its current wait for a slot
   // The number of chunks that it has from other peers, and when that was last seen to grow.
   std::uint32_t from_others = 0;
   Time gained_at = kNever;

@@ -158,8 +158,17 @@ TEST_CASE("Budget: no claim waits longer than kMaxBudgetWait, and turns take a s
       ++grants;
     }
   }
-  CHECK(longest <= kMaxBudgetWait + kBudgetTurn);
+  CHECK(longest <= (count < 10 ? kBudgetWait : kMaxBudgetWait) + kBudgetTurn);
   CHECK(grants <= tries / 4);
+}
+
+TEST_CASE("Budget: a request that is withdrawn and repeated still gets its turn") {
+  Budget budget(kBudgetConfig);
+  Claimant first(budget, 1, 900), second(budget, 2, 1000);
+  first.use({1});
+  CHECK(second.use({1}).empty());
+  second.use({}, Time{} + kBudgetWait / 2);
+  CHECK(second.use({1}, Time{} + kBudgetWait).size() == 1);
 }
 
 TEST_CASE("LinkProbe: the budget grows until the link is full, and shrinks again") {

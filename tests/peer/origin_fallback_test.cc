@@ -47,3 +47,9 @@ TEST_CASE_METHOD(FallbackFixture, "a fallback retries a failed origin after a pa
   CHECK_FALSE(is_active_after(kPeerStallTimeout));
   CHECK(is_active_after(jitter));
 }
+
+TEST_CASE_METHOD(FallbackFixture, "a blob behind other contents falls back later, but does") {
+  progress.is_deferred = true;
+  CHECK_FALSE(is_active_after(kDeferredStallFactor * kPeerStallTimeout));
+  CHECK(is_active_after(kDeferredStallFactor * jitter));
+}

@@ -48,7 +48,7 @@ TEST_CASE("Requester: of many contents from one peer, only the first few are req
 }
 
 TEST_CASE_METHOD(OneDownload,
-                 "Requester: the priority is sent once, and not to the first release") {
+                 "Requester: the priority is sent when it changes, and not to the first release") {
   const Neighbour &current = content.join(1, all_but_first()),
                   &old = content.join(2, all_but_first(), {});
   requester.set_priority(Priority::kBackground);
@@ -56,6 +56,10 @@ TEST_CASE_METHOD(OneDownload,
   CHECK(current.live == 2);
   CHECK(old.live == 2);
   CHECK(content.sent_to<Urgency>(current) == std::vector{Urgency{Priority::kBackground}});
+  // Requests that wait there already move up too.
+  requester.set_priority(Priority::kBlocked);
+  requester.update({});
+  CHECK(content.sent_to<Urgency>(current).back() == Urgency{Priority::kBlocked});
   CHECK(content.sent_to<Urgency>(old).empty());
 }
 
