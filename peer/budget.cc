@@ -29,6 +29,10 @@ constexpr Duration kExclusivePause = std::chrono::seconds(10);
 constexpr int kUrgentWeight = 8;
 // Ranks are similar up to this ratio of the bytes left.
 constexpr std::uint64_t kSimilarRank = 4;
+// Flows that share a bottleneck differ in speed by less than this ratio.
+constexpr double kSimilarSpeed = 4;
+constexpr double kSpeedDecay = 0.9;            // for each transfer
+constexpr std::uint32_t kPipelinedChunks = 4;  // for each flow
 // The link counts as busy with this share of its flows.
 constexpr double kBusyShare = 0.3;
 
@@ -41,11 +45,13 @@ bool has_key(const std::vector<std::uint64_t>& keys, std::uint64_t key) {
 }  // namespace
 
 Budget::Claim::~Claim() {
-  begin(rank_);
+  begin(rank_, measured_at_);
   end({});
 }
 
-void Budget::Claim::begin(Rank rank) {
+void Budget::Claim::begin(Rank rank, Time now) {
+  if (is_shared()) flow_seconds_ = flow_seconds(now);
+  measured_at_ = now;
   if (rank != rank_ && is_shared()) budget_.unlist(*this);
   rank_ = rank;
   earlier_flows_.swap(flows_);
@@ -107,6 +113,21 @@ bool Budget::Claim::has_rival() const {
   return best->rank_ <= worst_rival(rank_.priority);
 }
 
+bool Budget::Claim::is_pipelined() const {
+  return usage_.load > 0 && usage_.in_flight >= kPipelinedChunks * flows_.size();
+}
+
+double Budget::Claim::flow_seconds(Time now) const {
+  return flow_seconds_ + static_cast<double>(flows_.size()) * to_seconds(now - measured_at_);
+}
+
+// A claim that has not been measured may try one flow.
+bool Budget::Claim::is_much_faster_than(const Claim& other, Time now) const {
+  if (flow_seconds_ == 0) return flows_.empty() && other.flow_seconds(now) > 0;
+  return flow_bytes_ * other.flow_seconds(now) >
+         kSimilarSpeed * other.flow_bytes_ * flow_seconds(now);
+}
+
 bool Budget::Claim::has_room(PeerKey peer, Time now) const {
   const Config& config = budget_.config_;
   const double host_limit = config.host_flows * budget_.probe_.scale();
@@ -115,11 +136,18 @@ bool Budget::Claim::has_room(PeerKey peer, Time now) const {
   int of_host = static_cast<int>(flows_.size()) - !is_new, of_peer = 0;
   // Flows to a slow peer pile up. Those beyond its limit must not hold others back.
   absl::InlinedVector<PeerKey, 32> counted;
+  // All flows to one peer may share a bottleneck, whatever their speeds.
+  bool is_peer_used = false;
+  for (auto each = budget_.claims_.begin(); *each != this && !is_peer_used; ++each)
+    is_peer_used = has_key((*each)->flows_, peer);
   auto next = budget_.claims_.begin();
   for (; *next != this; ++next) {
     const Claim& better = **next;
     if (has_key(better.awaited_, peer)) return false;
     if (better.usage_.in_flight == 0 || better.is_idle(now)) continue;
+    if (!is_peer_used && !better.flows_.empty() && is_much_faster_than(better, now) &&
+        (better.flow_bytes_ > 0 || now >= budget_.exclusive_until_))
+      continue;
     const bool is_urgent = rank_ > better.worst_rival(better.rank_.priority);
     // Also before its first chunk, so that the queues on the link drain.
     if (is_urgent && now < budget_.exclusive_until_) return false;
@@ -128,15 +156,16 @@ bool Budget::Claim::has_room(PeerKey peer, Time now) const {
       if (std::ranges::count(counted, other) >= peer_limit) continue;
       counted.push_back(other);
       of_host += weight;
-      if (other == peer) of_peer += weight;
+      if (other == peer) of_peer += std::max(weight, better.is_pipelined() ? config.peer_flows : 1);
     }
     if (of_host >= host_limit || of_peer >= peer_limit) return false;
   }
-  // Similar ranks keep overtaking each other, and each would add its flows.
+  // Similar ranks keep overtaking each other, and each would add its flows. A pipelined flow would
+  // take too long to hand over.
   const Rank similar{rank_.priority, rank_.bytes_left * kSimilarRank};
   while (is_new && of_peer < peer_limit && ++next != budget_.claims_.end() &&
          (*next)->rank_ <= similar)
-    of_peer += has_key((*next)->flows_, peer) && !(*next)->is_idle(now);
+    of_peer += has_key((*next)->flows_, peer) && !(*next)->is_idle(now) && !(*next)->is_pipelined();
   return of_peer < peer_limit;
 }
 
@@ -163,6 +192,10 @@ bool Budget::Claim::takes_turn(PeerKey peer, Time now) {
 }
 
 void Budget::Claim::on_transferred(std::uint32_t bytes, Time now) {
+  if (is_shared()) {
+    flow_bytes_ = kSpeedDecay * flow_bytes_ + bytes;
+    flow_seconds_ *= kSpeedDecay;
+  }
   std::uint32_t concurrent = 0;
   bool is_limited = false;
   for (const Claim* claim : budget_.claims_) {

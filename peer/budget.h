@@ -3,7 +3,8 @@
 //
 // Each swarm holds a Claim with a rank: its priority, then the bytes that it has left. A claim may
 // use a flow unless better claims have reached the limit for the host, or for that peer. Much
-// worse claims do not count, so an urgent swarm never waits. A swarm that is alone is not limited.
+// worse claims do not count, so an urgent swarm never waits. Nor do much slower claims count
+// for other peers: their bottleneck is not this link. A swarm that is alone is not limited.
 // Claims that are held back take turns at an extra flow, so none starves.
 //
 // Order of calls, in each input of a swarm: begin(), add_flow() for its flows if is_shared(),
@@ -33,8 +34,7 @@ class Budget {
  public:
   struct Config {
     // The limits before LinkProbe scales them.
-    double host_flows;
-    double peer_flows;
+    int host_flows, peer_flows;
     Duration idle_after;  // a claim without progress for this long does not use the link
   };
   struct Rank {
@@ -57,7 +57,7 @@ class Budget {
     Claim(const Claim&) = delete;
     ~Claim();
 
-    void begin(Rank rank);
+    void begin(Rank rank, Time now);
     void add_flow(const PeerId& peer);
     // False: the transfer must wait until poll_woken() names the swarm, or for kBudgetTurn.
     bool acquire(const PeerId& peer, Time now);
@@ -86,6 +86,10 @@ class Budget {
     using PeerKey = std::uint64_t;
     bool is_idle(Time now) const { return now - progress_at_ >= budget_.config_.idle_after; }
     Rank worst_rival(Priority priority) const;
+    // Whether its uploads queue on their connections, which they keep busy alone.
+    bool is_pipelined() const;
+    double flow_seconds(Time now) const;
+    bool is_much_faster_than(const Claim& other, Time now) const;
     bool has_room(PeerKey peer, Time now) const;
     bool takes_turn(PeerKey peer, Time now);
 
@@ -97,6 +101,9 @@ class Budget {
     bool is_listed_ = false;
     std::vector<PeerKey> flows_, earlier_flows_, awaited_;
     Time progress_at_{};
+    // Decaying sums while the budget is shared. Their ratio is the speed of one flow.
+    double flow_bytes_ = 0, flow_seconds_ = 0;
+    Time measured_at_{};
     // The current wait for a turn began then, at this count of the host's transfers.
     Time waits_since_ = kNever;
     std::uint64_t waits_since_transfer_ = 0;

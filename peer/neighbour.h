@@ -31,6 +31,7 @@ struct Ask {
   float queue = 1;         // requests it had to serve up to this one, when it was asked
   bool cancelled = false;  // we sent Cancel; the answer may still be the whole chunk
   bool overdue = false;    // does not count in the window any more
+  bool extra = false;      // never counted in the window
 
   // Whether the neighbour still owes data; not while a whole chunk waits for our hash and disk.
   bool is_waiting() const { return !cancelled && (chunk == kAnyChunk || received_bytes < bytes); }

@@ -74,6 +74,7 @@ void RequestLedger::mark_overdue(Neighbour& neighbour, Ask& ask, Time now) {
   if (std::exchange(ask.overdue, true)) return;
   --neighbour.live;
   --live_;
+  extras_ -= ask.extra;
   ++neighbour.overdue;
   ++overdue_;
   if (ask.chunk != kAnyChunk) return;
@@ -111,6 +112,7 @@ void RequestLedger::uncount(Neighbour& neighbour, const Ask& ask) {
   }
   --neighbour.live;
   --live_;
+  extras_ -= ask.extra;
   if (ask.chunk != kAnyChunk) return;
   --anys_;
   next_epoch();

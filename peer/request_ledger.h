@@ -19,6 +19,11 @@ class RequestLedger {
   // The request stays listed until the neighbour answers, unless all its data is here. The chunk is
   // not reopened.
   void cancel(Neighbour& neighbour, Ask& ask, Time now);
+  // For a request that was just made.
+  void mark_extra(Ask& ask) {
+    ask.extra = true;
+    ++extras_;
+  }
   // Takes the request out of the window.
   void mark_overdue(Neighbour& neighbour, Ask& ask, Time now);
   // Opens a missing chunk that no neighbour owes.
@@ -34,9 +39,11 @@ class RequestLedger {
   void on_verified(Neighbour* sender, ChunkIndex chunk, Time now);
   void on_misfit(Neighbour* sender, ChunkIndex chunk, Time now);
 
-  // Requests that are neither cancelled nor overdue; those of them for any chunk; overdue ones.
+  // Requests that are neither cancelled nor overdue; those of them for any chunk, and extra ones;
+  // overdue ones.
   std::uint32_t live() const { return live_; }
   std::uint32_t anys() const { return anys_; }
+  std::uint32_t extras() const { return extras_; }
   std::uint32_t overdue() const { return overdue_; }
   bool is_requested_twice(ChunkIndex chunk) const { return times_asked_[chunk] > 1; }
   // The chunks that are not open: verified, requested or not wanted.
@@ -55,7 +62,7 @@ class RequestLedger {
   void cancel_elsewhere(const Neighbour* sender, ChunkIndex chunk, Time now);
 
   SwarmState& state_;
-  std::uint32_t live_ = 0, anys_ = 0, overdue_ = 0;
+  std::uint32_t live_ = 0, anys_ = 0, extras_ = 0, overdue_ = 0;
   std::uint64_t epoch_ = 1;
   NeighbourSpeeds speeds_;
   Bitfield taken_;

@@ -77,7 +77,8 @@ Requester::Requester(SwarmState& state, RequestLedger& ledger, Advertiser& adver
 
 // An unwritten chunk takes its whole length in memory, however little of it was requested.
 std::uint32_t Requester::outstanding() const {
-  return unwritten_ >= max_unwritten_ ? UINT32_MAX : std::max(ledger_.live(), unwritten_);
+  if (std::max(ledger_.live(), unwritten_) >= max_unwritten_) return UINT32_MAX;
+  return std::max(ledger_.live() - ledger_.extras(), unwritten_);
 }
 
 std::uint32_t Requester::window() const {
@@ -89,17 +90,19 @@ std::uint32_t Requester::window() const {
     chunks = std::max(chunks, static_cast<std::uint32_t>(std::min<std::uint64_t>(
                                   {warm, state_.config.min_window_chunks, max_unwritten_})));
   }
-  if (state_.neighbours.fetchers() == 0) return chunks;
+  // Far ahead of its neighbours, a host waits for no hop, and their slow responses fill a small
+  // window.
+  if (state_.neighbours.fetchers() == 0 || state_.settled() > mean + 2 * relay_window_)
+    return chunks;
   return std::min(
       chunks, std::max(relay_window_, window_.path_chunks()) + behind / RequestWindow::kCatchUp);
 }
 
-// Requests that queue at a source must not keep us from fetching what the other neighbours have.
-bool Requester::has_room_beside_anys() const {
-  const auto only_there =
-      static_cast<std::uint32_t>(state_.neighbours.availability().level(0).size());
-  const std::uint32_t queued = only_there > kFewWindows * window() ? ledger_.anys() : 0;
-  return outstanding() < std::max(window(), std::min(window() + queued, max_unwritten_));
+// Requests that queue at a source must not keep us from fetching what the other neighbours have. So
+// each allows one request outside the window, until the source might choose the same chunks.
+bool Requester::has_extra_room() const {
+  return ledger_.extras() < ledger_.anys() && outstanding() < max_unwritten_ &&
+         state_.neighbours.availability().level(0).size() > std::size_t{kFewWindows} * window();
 }
 
 Hunger Requester::hunger() const {
@@ -123,7 +126,7 @@ void Requester::update(Time now) {
     for (const auto& neighbour : state_.neighbours.all())
       if (!neighbour->asks.empty()) tell_priority(*neighbour, now);
   const std::uint64_t missing = state_.have.size() - state_.settled();
-  claim_.begin({priority_, missing * chunk_bytes_});
+  claim_.begin({priority_, missing * chunk_bytes_}, now);
   if (claim_.is_shared())
     for (const auto& neighbour : state_.neighbours.all())
       if (neighbour->live > neighbour->unanswered_anys) claim_.add_flow(neighbour->peer);
@@ -142,7 +145,7 @@ void Requester::update(Time now) {
 }
 
 void Requester::fill_window(Time now) {
-  while (has_room_beside_anys() && open_count() > 0) {
+  while ((has_room() || has_extra_room()) && open_count() > 0) {
     Neighbour* neighbour = least_loaded(false, now);
     // Late neighbours get more requests only while their overdue ones leave room.
     if (neighbour == nullptr && ledger_.live() + ledger_.overdue() < window())
@@ -155,7 +158,9 @@ void Requester::fill_window(Time now) {
       continue;
     }
     if (!feeds_swarm(*neighbour) && !claim_.acquire(neighbour->peer, now)) continue;
+    const bool is_extra = !has_room();
     request(*neighbour, *chunk, now);
+    if (is_extra) ledger_.mark_extra(neighbour->asks.back());
     cancel_spare_anys(now);
   }
 }
@@ -255,8 +260,10 @@ std::optional<ChunkIndex> Requester::pick_from_seeder(Neighbour& neighbour) {
   // Once the fetchers have the rest, a seeder would choose what we have requested from them.
   const bool is_spread =
       neighbours.fetchers() > 0 && neighbours.availability().level(0).size() <= ledger_.anys();
-  const bool prefers_names =
-      has_many_seeders || open_count() - ledger_.anys() <= kFewWindows * window();
+  // The hosts of a site would name the same chunks, and each fetch them over its link.
+  const bool is_nearly_done =
+      !has_local_ && open_count() - ledger_.anys() <= kFewWindows * window();
+  const bool prefers_names = has_many_seeders || is_nearly_done;
   const bool can_choose =
       !neighbour.any_refused &&
       (state_.left_out.size() == 0 || neighbour.abilities.has(Ability::kHeedsWanted));

@@ -46,7 +46,7 @@ class Requester {
  private:
   std::uint32_t outstanding() const;
   std::uint32_t window() const;
-  bool has_room_beside_anys() const;
+  bool has_extra_room() const;
   // A duplicate pays only on a link that has nothing as urgent to do.
   bool may_duplicate() const { return !claim_.has_rival(); }
   ChunkIndex open_count() const { return state_.neighbours.availability().open_count(); }

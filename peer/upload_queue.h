@@ -112,7 +112,6 @@ class UploadQueue {
   bool is_first_copy(const UploadClient& client, ChunkIndex requested) const;
   // Whether a first copy is requested or being sent, and more are to come.
   bool has_first_copies() const;
-  bool has_unsent() const { return !unsent_.none(); }
 
   // A chunk that cannot be given any more: the requests of a client for it go too. Returns whether
   // there was one.

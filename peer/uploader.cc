@@ -111,7 +111,7 @@ void Uploader::update(Time now) {
   const bool is_shared = claim_.is_shared();
   if (is_shared) queue_.warm_up(claim_.host_transfers());
   update_rank();
-  claim_.begin(rank_);
+  claim_.begin(rank_, now);
   if (is_shared)
     for (const auto& neighbour : state_.neighbours.all())
       if (!neighbour->uploads.sends.empty() && !neighbour->uploads.blocked)
@@ -179,11 +179,7 @@ bool Uploader::has_other_sources(UploadClient& client, Time now) const {
   if (!is_first && now - client.gained_at < std::max(kMinYieldTime, queue_.mean_send()))
     return true;
   const std::uint32_t from_others = client.has() - client.got;
-  if (!is_first && from_others <= client.from_others) {
-    // Later gains may be our own chunks, passed on within its site.
-    if (!queue_.has_unsent()) client.yields = kMaxYields + 1;
-    return false;
-  }
+  if (!is_first && from_others <= client.from_others) return false;
   client.gained_at = now;
   client.from_others = from_others;
   return ++client.yields <= kMaxYields;

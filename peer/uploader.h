@@ -16,7 +16,8 @@ namespace p2p::peer {
 // would take a longer silence for a stall.
 inline constexpr Duration kMaxQueueWait = std::chrono::seconds(10);
 
-// A neighbour is sent to other peers at most this often, since those may be slow.
+// A neighbour is sent to other peers at most this often, since those may be slow, or only pass on
+// our chunks within a site.
 inline constexpr std::uint32_t kMaxYields = 6;
 
 class Uploader {

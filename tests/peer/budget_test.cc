@@ -26,7 +26,7 @@ struct Claimant {
   // Ends its flows and asks for new ones. Returns those that it gets.
   std::set<int> use(const std::set<int>& peers, Time now = {}) {
     std::set<int> granted;
-    claim.begin(rank);
+    claim.begin(rank, now);
     for (const int peer : peers)
       if (claim.acquire(budget_peer(peer), now)) granted.insert(peer);
     claim.end({static_cast<std::uint32_t>(granted.size())});
@@ -122,11 +122,32 @@ TEST_CASE("Budget: many contents for one slow peer do not hold other peers back"
   std::deque<Claimant> slow;
   for (SwarmTag tag = 0; tag < 20; ++tag) {
     Claimant& each = slow.emplace_back(budget, tag, 900);
-    each.claim.begin(each.rank);
+    each.claim.begin(each.rank, {});
     each.claim.add_flow(budget_peer(1));
     each.claim.end({1});
   }
   CHECK(Claimant(budget, 99, 1000).use({2, 3, 4}).size() == 3);
+}
+
+TEST_CASE("Budget: flows to slow peers do not hold back a fast one") {
+  const std::uint32_t speed = GENERATE(1, 20);
+  Budget budget(kBudgetConfig);
+  Claimant better(budget, 1, 900), worse(budget, 2, 1000);
+  better.use({1, 2, 3, 4});
+  const Time start = Time{} + kBudgetTurn / 4, end = start + kBudgetTurn / 4;
+  REQUIRE(worse.use({5}, start).size() == 1);
+  better.claim.on_transferred(8000, end);
+  worse.claim.on_transferred(speed * 1000, end);
+  CHECK(worse.use({1, 5}, end) == (speed > 1 ? std::set{5} : std::set<int>{}));
+}
+
+TEST_CASE("Budget: an upload that keeps its connection busy has the peer to itself") {
+  const std::uint32_t chunks = GENERATE(1, 8);
+  Budget budget({12, 3, Duration::max()});
+  Claimant better(budget, 1, 900), worse(budget, 2, 1000);
+  better.use({1});
+  better.claim.end({chunks, chunks});
+  CHECK(worse.use({1}).empty() == (chunks > 1));
 }
 
 TEST_CASE("Budget: a stalled claim holds nobody back") {
@@ -134,7 +155,7 @@ TEST_CASE("Budget: a stalled claim holds nobody back") {
   Budget budget({kBudgetFlows, 1, kIdle});
   Claimant stalled(budget, 1, 900), other(budget, 2, 1000);
   stalled.use({1, 2, 3, 4});
-  CHECK(other.use({1, 5}, Time{} + kIdle / 2).empty());
+  CHECK(other.use({1, 2}, Time{} + kIdle / 2).empty());
   CHECK(other.use({1, 5}, Time{} + kIdle).size() == 2);
 }
 

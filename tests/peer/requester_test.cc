@@ -66,12 +66,17 @@ TEST_CASE_METHOD(OneDownload,
 TEST_CASE("Requester: requests that queue at the seeder leave room for other neighbours") {
   Scheduler scheduler;
   SwarmParts content(scheduler, 1, Bitfield(100), {.first_window_chunks = 4});
-  const Neighbour& seeder = content.join(1, Bitfield(100, true));
+  Neighbour& seeder = content.join(1, Bitfield(100, true));
   content.requester.update({});
   const Neighbour& other = content.join(2, bits(100, {5}));
   content.requester.update({});
   CHECK(seeder.live == 4);
   CHECK(content.sent_to<Request>(other) == std::vector{Request{5}});
+  // However slow the other neighbour is, the seeder keeps the window.
+  REQUIRE_FALSE(content.ledger.on_give(seeder, Give{9, 0}, {}));
+  content.ledger.on_verified(&seeder, 9, {});
+  content.requester.update({});
+  CHECK(seeder.live == 4);
 }
 
 TEST_CASE_METHOD(OneDownload,

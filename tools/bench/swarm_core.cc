@@ -53,6 +53,7 @@ double events_per_second(const sim::Tape& tape) {
   std::size_t events = 0;
   double seconds = 0;
   for (; events < kEvents; events += tape.inputs()) {
+    peer::Scheduler scheduler;
     const auto swarm = tape.make(scheduler);
     const Stopwatch watch;
     tape.play(*swarm, [](const peer::SwarmAction&) {});
