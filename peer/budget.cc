@@ -146,11 +146,12 @@ bool Budget::Claim::has_room(PeerKey peer, Time now) const {
     if (has_key(better.awaited_, peer)) return false;
     if (better.usage_.in_flight == 0 || better.is_idle(now)) continue;
     if (!is_peer_used && !better.flows_.empty() && is_much_faster_than(better, now) &&
-        (better.flow_bytes_ > 0 || now >= budget_.exclusive_until_))
+        now >= budget_.exclusive_until_)
       continue;
     const bool is_urgent = rank_ > better.worst_rival(better.rank_.priority);
     // Also before its first chunk, so that the queues on the link drain.
     if (is_urgent && now < budget_.exclusive_until_) return false;
+    if (!is_urgent && better.usage_.is_warming_up) continue;
     const int weight = is_urgent ? kUrgentWeight : 1;
     for (const PeerKey other : better.flows_) {
       if (std::ranges::count(counted, other) >= peer_limit) continue;
@@ -165,7 +166,8 @@ bool Budget::Claim::has_room(PeerKey peer, Time now) const {
   const Rank similar{rank_.priority, rank_.bytes_left * kSimilarRank};
   while (is_new && of_peer < peer_limit && ++next != budget_.claims_.end() &&
          (*next)->rank_ <= similar)
-    of_peer += has_key((*next)->flows_, peer) && !(*next)->is_idle(now) && !(*next)->is_pipelined();
+    of_peer += has_key((*next)->flows_, peer) && !(*next)->is_idle(now) &&
+               !(*next)->is_pipelined() && !(*next)->usage_.is_warming_up;
   return of_peer < peer_limit;
 }
 

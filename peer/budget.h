@@ -48,6 +48,8 @@ class Budget {
     // left this host before.
     std::uint32_t load = 0;
     bool has_first_copies = false;
+    // See SwarmState::is_warming_up(). Only much worse claims wait for such flows.
+    bool is_warming_up = false;
   };
 
   class Claim {

@@ -37,11 +37,13 @@ void LinkProbe::adjust(double rate, bool was_limited) {
   const bool has_changed = rate > kRateNoise * best_rate_ || kRateNoise * rate < best_rate_;
   const double weight = was_limited ? kLimitedRateWeight : kFreeRateWeight;
   best_rate_ = std::max(rate, best_rate_ + weight * (rate - best_rate_));
-  base_rate_ = scale_ < 2 ? rate : std::min(base_rate_, rate);
+  if (base_rate_ == 0) base_rate_ = rate;
+  if (scale_ < 2 || 2 * rate < base_rate_)
+    base_rate_ = std::min((base_rate_ + rate) / 2, best_rate_);
   const bool grows = was_limited && (has_changed || ++steady_periods_ % kPeriodsPerProbe == 0);
   // New flows fill socket buffers, which looks like a higher rate for a while. So the scale may not
   // run ahead of what it has gained.
-  const double most = std::min(2 * best_rate_ / base_rate_, kMaxScale);
+  const double most = std::clamp(2 * best_rate_ / base_rate_, 2.0, kMaxScale);
   const bool has_paid = rate > kRateNoise * base_rate_;
   scale_ = std::clamp(scale_ * (grows ? 2 : has_paid ? kScaleDecay : 0), 1.0, most);
 }

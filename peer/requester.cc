@@ -136,7 +136,7 @@ void Requester::update(Time now) {
     if (open_count() == 0) run_endgame(now);
     count_useful_neighbours(now);
   }
-  claim_.end({ledger_.live()});
+  claim_.end({.in_flight = ledger_.live(), .is_warming_up = state_.is_warming_up()});
   is_deferred_ =
       claim_.is_waiting() || (!state_.neighbours.all().empty() && claim_.is_outranked(now));
   pauses_search_ =

@@ -20,6 +20,8 @@ inline constexpr Duration kWakeStep = std::chrono::milliseconds(20);
 // A chunk that takes longer than this no longer protects its neighbour from being replaced.
 inline constexpr Duration kMaxChunkTime = std::chrono::minutes(10);
 
+inline constexpr std::uint64_t kSlowStartBytes = std::uint64_t{1024} * 1024;
+
 struct SwarmState {
   // `wanted` has size 0 if all chunks are.
   SwarmState(const SwarmConfig& settings, Layout chunks, Bitfield verified, const Bitfield& wanted)
@@ -39,6 +41,15 @@ struct SwarmState {
   std::uint32_t settled() const { return have.count() + left_out.count(); }
   bool is_done() const { return settled() == have.size(); }
   bool is_left_out(ChunkIndex chunk) const { return left_out.size() > 0 && left_out.test(chunk); }
+
+  // A transfer between two hosts that is still in TCP's slow start. On a long path it takes many of
+  // these to fill the link, and without relays their order saves no bytes.
+  bool is_warming_up() const {
+    if (neighbours.all().size() != 1) return false;
+    const std::uint64_t sent =
+        std::uint64_t{neighbours.all().front()->uploads.got} * layout.chunk_bytes;
+    return (completed ? sent : stats.received_bytes) < kSlowStartBytes;
+  }
 
   void send(Neighbour& neighbour, Message&& message, Time now) {
     neighbour.last_said = now;

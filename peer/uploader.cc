@@ -120,7 +120,8 @@ void Uploader::update(Time now) {
   do {
     if (is_shared && queue_.is_source()) reject_further_copies(now);
   } while (start_next(now));
-  claim_.end({queue_.used_slots(), queue_.load(), queue_.has_first_copies()});
+  claim_.end(
+      {queue_.used_slots(), queue_.load(), queue_.has_first_copies(), state_.is_warming_up()});
   if (claim_.is_waiting()) state_.wake_by(now + kBudgetTurn);
   state_.wake_by(queue_.next_timeout());
 }

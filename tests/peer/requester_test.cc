@@ -28,6 +28,7 @@ TEST_CASE("Requester: of many contents from one peer, only the first few are req
   std::deque<SwarmParts> contents;
   for (SwarmTag tag = 0; tag < 20; ++tag) {
     contents.emplace_back(scheduler, tag, Bitfield(100)).join(1, all_but_first());
+    contents.back().state.stats.received_bytes = kSlowStartBytes;
     contents.back().requester.update({});
   }
   CHECK(contents.front().ledger.live() == 4);
@@ -45,6 +46,16 @@ TEST_CASE("Requester: of many contents from one peer, only the first few are req
     last.requester.update({});
     CHECK(other.live == 4);
   }
+}
+
+TEST_CASE("Requester: many contents from one peer go through their slow start together") {
+  Scheduler scheduler;
+  std::deque<SwarmParts> contents;
+  for (SwarmTag tag = 0; tag < 50; ++tag) {
+    contents.emplace_back(scheduler, tag, Bitfield(100)).join(1, all_but_first());
+    contents.back().requester.update({});
+  }
+  CHECK(contents.back().ledger.live() == 4);
 }
 
 TEST_CASE_METHOD(OneDownload,
