@@ -129,12 +129,13 @@ class Wire(EndToEnd):
 
     def test_neither_content_nor_name_nor_id_can_be_read(self):
         source = self.folder / "conspicuous-name.bin"
-        source.write_bytes(self.phrase * 20000)
+        # Mostly random, so that it is encryption that hides the phrase, and not compression.
+        source.write_bytes(b"".join(self.phrase + os.urandom(1000) for _ in range(800)))
         proxy = Proxy()
         _, link = self.seed_behind(proxy, source)
         self.assert_fetched(self.fetch(link, self.folder / "got"), source, self.folder / "got")
         recorded = bytes(proxy.recorded)
-        self.assertGreater(len(recorded), len(self.phrase) * 20000)
+        self.assertGreater(len(recorded), source.stat().st_size)
         content = link.split("/")[2]
         raw = base64.urlsafe_b64decode(content + "=")
         for secret in (self.phrase, b"conspicuous", content.encode(), raw, raw.hex().encode()):

@@ -61,7 +61,7 @@ class Game {
       case 5:
         return say(slot, Request{chunk});
       case 6:
-        if (with % 4 == 3) say(slot, Urgency{static_cast<Priority>(with % 3)});
+        if (with % 4 == 3) return say(slot, Urgency{static_cast<Priority>(with % 3)});
         return say(slot, Request{kAnyChunk});
       case 7:
         return say(slot, Give{chunk, with});

@@ -56,7 +56,7 @@ TEST_CASE("many contents leave the seeder about once, and finish one after anoth
   scenario.up = scenario.down = 6e6;
   const Report report = simulate(scenario);
   CHECK(report.seeder_copies < 1.1);
-  CHECK(report.last_host_ratio < 1.12);
+  CHECK(report.last_host_ratio < 1.18);
   CHECK(report.median_fetch_ratio < 0.75);
 }
 

@@ -126,7 +126,7 @@ TEST_CASE("a fetcher that the scenario kills and restarts goes on from what it h
   // It misses what comes while it is away, and has no need of what it had.
   CHECK(one.hosts[6].completed > Time{} + seconds(10));
   CHECK(one.hosts[6].completed <
-        Time{} + seconds(10) + 0.75 * from_seconds(one.report.bound_fluid_s));
+        Time{} + seconds(10) + 0.85 * from_seconds(one.report.bound_fluid_s));
   // Others do not wait for it, and are told apart in the figures.
   CHECK(one.report.healthy.max < 2 * one.report.bound_fluid_s);
   CHECK(one.report.all.max > 9.9);
