@@ -180,7 +180,7 @@ bool Budget::Claim::takes_turn(PeerKey peer, Time now) {
   }
   const Duration waited = now - waits_since_;
   const auto others = static_cast<std::uint32_t>(budget_.claims_.size() - 1);
-  const bool is_due = waited >= others * kTurnSpacing &&
+  const bool is_due = now >= budget_.exclusive_until_ && waited >= others * kTurnSpacing &&
                       budget_.transfers_ - waits_since_transfer_ >= others * kTransfersPerTurn;
   const bool is_spaced = now - budget_.last_turn_at_ >= kMinTurnSpacing ||
                          budget_.transfers_ - budget_.last_turn_transfer_ >= kMinTransfersPerTurn;

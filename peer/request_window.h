@@ -78,6 +78,10 @@ class RequestWindow {
     return static_cast<std::uint32_t>(
         std::max(2 * trip, bytes_per_second() * to_seconds(config_.time)) / chunk_bytes_);
   }
+  bool is_long_path() const {
+    return least_round_trip_ <= kLongestRoundTrip &&
+           best_ * to_seconds(least_round_trip_) >= kLeastRamp * chunk_bytes_;
+  }
   double bytes_per_second() const { return meter_.bytes_per_second(); }
   std::uint64_t round_trip_bytes() const {
     return static_cast<std::uint64_t>(bytes_per_second() * to_seconds(round_trip_));

@@ -16,7 +16,7 @@ constexpr float kServedAtOnce = 4;
 // same ones.
 constexpr std::uint32_t kFewWindows = 2;
 constexpr std::uint32_t kReadAheadWindows = 2;
-constexpr std::uint32_t kShortPathChunks = 4;
+
 // One in this many requests of the window may wait at a neighbour that reads from an origin.
 constexpr std::uint32_t kFillingShare = 4;
 constexpr Duration kRateInterval = std::chrono::milliseconds(200);
@@ -96,7 +96,7 @@ std::uint32_t Requester::window() const {
   if (state_.neighbours.fetchers() == 0 || state_.settled() > mean + 2 * relay_window_)
     return chunks;
   // On a long path the hops take their time anyway. Other contents' queues only make it look long.
-  if (!claim_.is_shared() && window_.path_chunks() > kShortPathChunks) return chunks;
+  if (!claim_.is_shared() && window_.is_long_path()) return chunks;
   return std::min(
       chunks, std::max(relay_window_, window_.path_chunks()) + behind / RequestWindow::kCatchUp);
 }
