@@ -37,8 +37,8 @@ class Abilities {
   }
   // All of this version.
   static Abilities own() {
-    return {Ability::kSkipsUnknown, Ability::kStrands, Ability::kUnpacks, Ability::kHeedsWanted,
-            Ability::kSites, Ability::kUnpacksRanges};
+    return {Ability::kSkipsUnknown, Ability::kStrands, Ability::kUnpacks,
+            Ability::kHeedsWanted,  Ability::kSites,   Ability::kUnpacksRanges};
   }
 
   // From 1 to kHighest; another is ignored.
