@@ -31,8 +31,8 @@ constexpr int kUrgentWeight = 8;
 constexpr std::uint64_t kSimilarRank = 4;
 // Flows that share a bottleneck differ in speed by less than this ratio.
 constexpr double kSimilarSpeed = 4;
-constexpr double kSpeedDecay = 0.9;  // for each transfer
-
+constexpr double kSpeedDecay = 0.9;            // for each transfer
+constexpr std::uint32_t kPipelinedChunks = 4;  // for each flow
 // The link counts as busy with this share of its flows.
 constexpr double kBusyShare = 0.3;
 
@@ -113,6 +113,10 @@ bool Budget::Claim::has_rival() const {
   return best->rank_ <= worst_rival(rank_.priority);
 }
 
+bool Budget::Claim::is_pipelined() const {
+  return usage_.load > 0 && usage_.in_flight >= kPipelinedChunks * flows_.size();
+}
+
 double Budget::Claim::flow_seconds(Time now) const {
   return flow_seconds_ + static_cast<double>(flows_.size()) * to_seconds(now - measured_at_);
 }
@@ -153,8 +157,7 @@ bool Budget::Claim::has_room(PeerKey peer, Time now) const {
       if (std::ranges::count(counted, other) >= peer_limit) continue;
       counted.push_back(other);
       of_host += weight;
-      if (other == peer)
-        of_peer += std::max(weight, better.usage_.is_pipelined ? config.peer_flows : 1);
+      if (other == peer) of_peer += std::max(weight, better.is_pipelined() ? config.peer_flows : 1);
     }
     if (of_host >= host_limit || of_peer >= peer_limit) return false;
   }
@@ -164,7 +167,7 @@ bool Budget::Claim::has_room(PeerKey peer, Time now) const {
   while (is_new && of_peer < peer_limit && ++next != budget_.claims_.end() &&
          (*next)->rank_ <= similar)
     of_peer += has_key((*next)->flows_, peer) && !(*next)->is_idle(now) &&
-               !(*next)->usage_.is_pipelined && !(*next)->usage_.is_warming_up;
+               !(*next)->is_pipelined() && !(*next)->usage_.is_warming_up;
   return of_peer < peer_limit;
 }
 

@@ -50,8 +50,6 @@ class Budget {
     bool has_first_copies = false;
     // See SwarmState::is_warming_up(). Only much worse claims wait for such flows.
     bool is_warming_up = false;
-    // Uploads to a sole neighbour queue on the connection, which keeps the path busy alone.
-    bool is_pipelined = false;
   };
 
   class Claim {
@@ -90,6 +88,8 @@ class Budget {
     using PeerKey = std::uint64_t;
     bool is_idle(Time now) const { return now - progress_at_ >= budget_.config_.idle_after; }
     Rank worst_rival(Priority priority) const;
+    // Whether its uploads queue on their connections, which they keep busy alone.
+    bool is_pipelined() const;
     double flow_seconds(Time now) const;
     bool is_much_faster_than(const Claim& other, Time now) const;
     bool has_room(PeerKey peer, Time now) const;

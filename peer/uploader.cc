@@ -13,7 +13,6 @@ constexpr std::uint32_t kMaxUnreported = 32;
 // This many slow readers are protected from being replaced, or nothing would get through a link
 // that many share. Not all are, since a peer that never reads looks the same.
 constexpr int kMaxSlowReaders = 8;
-constexpr std::uint32_t kPipelinedChunks = 4;
 // Of other contents' requests, only about this many are ahead of a new one.
 constexpr std::uint32_t kMaxLoadOfOthers = 20;
 // A neighbour has at least this long to get a chunk from other peers.
@@ -121,10 +120,8 @@ void Uploader::update(Time now) {
   do {
     if (is_shared && queue_.is_source()) reject_further_copies(now);
   } while (start_next(now));
-  const bool is_pipelined =
-      state_.neighbours.all().size() == 1 && queue_.used_slots() >= kPipelinedChunks;
-  claim_.end({queue_.used_slots(), queue_.load(), queue_.has_first_copies(), state_.is_warming_up(),
-              is_pipelined});
+  claim_.end(
+      {queue_.used_slots(), queue_.load(), queue_.has_first_copies(), state_.is_warming_up()});
   if (claim_.is_waiting()) state_.wake_by(now + kBudgetTurn);
   state_.wake_by(queue_.next_timeout());
 }

@@ -146,7 +146,7 @@ TEST_CASE("Budget: an upload that keeps its connection busy has the peer to itse
   Budget budget({12, 3, Duration::max()});
   Claimant better(budget, 1, 900), worse(budget, 2, 1000);
   better.use({1});
-  better.claim.end({.in_flight = chunks, .is_pipelined = chunks > 1});
+  better.claim.end({chunks, chunks});
   CHECK(worse.use({1}).empty() == (chunks > 1));
 }
 
