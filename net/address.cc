@@ -70,8 +70,8 @@ std::optional<IpAddress> source_address(const Endpoint& target) {
 
 namespace {
 
-// Where the default routes leave, of IPv4 first. The addresses are reserved for documentation (RFC
-// 5737, RFC 3849).
+// The source addresses of the default routes, IPv4 first. The targets are reserved for
+// documentation (RFC 5737, RFC 3849).
 std::vector<IpAddress> routed_addresses() {
   std::vector<IpAddress> found;
   for (const char* anywhere : {"203.0.113.1", "2001:db8::1"})

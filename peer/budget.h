@@ -44,8 +44,8 @@ class Budget {
   };
   struct Usage {
     std::uint32_t in_flight = 0;  // chunks
-    // Of uploads: requests that wait or are being served, and whether a chunk among them has not
-    // left this host before.
+    // An upload claim also counts its open requests, and notes whether one is for a chunk that has
+    // not left this host before.
     std::uint32_t load = 0;
     bool has_first_copies = false;
     // See SwarmState::is_warming_up(). Only much worse claims wait for such flows.

@@ -33,7 +33,7 @@ auto find_send(UploadClient& client, ChunkIndex chunk) {
                       [&](const UploadClient::Send& send) { return send.chunk == chunk; });
 }
 
-// Who is dry has use for what it names, and for nothing else.
+// A dry client can be served only the chunks that it names.
 std::size_t first_place(const UploadClient& client) {
   std::size_t place = 0;
   while (client.dry && place < client.queue.size() && client.queue[place] == kAnyChunk) ++place;

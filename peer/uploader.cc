@@ -13,7 +13,7 @@ constexpr std::uint32_t kMaxUnreported = 32;
 // This many slow readers are protected from being replaced, or nothing would get through a link
 // that many share. Not all are, since a peer that never reads looks the same.
 constexpr int kMaxSlowReaders = 8;
-// Of other contents' requests, only about this many are ahead of a new one.
+// A new request waits behind at most about this many requests for other contents.
 constexpr std::uint32_t kMaxLoadOfOthers = 20;
 // A neighbour has at least this long to get a chunk from other peers.
 constexpr Duration kMinYieldTime = std::chrono::milliseconds(500);

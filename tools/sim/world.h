@@ -117,7 +117,7 @@ class World {
  private:
   static constexpr std::uint16_t kFirstPort = 7000;
 
-  // What nearly every event needs stands first, in Core, Session and End.
+  // In Core, Session and End, the fields that most events use come first.
 
   // The state of a session that is lost when its host is killed.
   struct alignas(kCacheLineBytes) Core {
