@@ -8,8 +8,10 @@
 #include <algorithm>
 #include <cstddef>
 #include <cstdint>
+#include <filesystem>
 #include <future>
 #include <memory>
+#include <thread>
 #include <vector>
 
 #include "agent/read_channel.h"
@@ -72,11 +74,17 @@ void feed_client(ByteView input) {
   for (auto& end : ends) end.get();
 }
 
+// Grows by one with each thread of the process.
+std::uintmax_t task_links() { return std::filesystem::hard_link_count("/proc/self/task"); }
+
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   const ByteView input(data, std::min(size, kMaxInputBytes));
+  const std::uintmax_t before = task_links();
   feed_server(input);
   feed_client(input);
+  // The leak check that follows would report memory that a detached thread is just freeing.
+  while (task_links() > before) std::this_thread::yield();
   return 0;
 }
