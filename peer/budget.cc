@@ -128,6 +128,19 @@ bool Budget::Claim::is_much_faster_than(const Claim& other, Time now) const {
          kSimilarSpeed * other.flow_bytes_ * flow_seconds(now);
 }
 
+std::optional<int> Budget::Claim::weight_of(const Claim& better, bool is_peer_used,
+                                            Time now) const {
+  if (better.usage_.in_flight == 0 || better.is_idle(now)) return 0;
+  const bool is_exclusive = now < budget_.exclusive_until_;
+  if (!is_exclusive && !is_peer_used && !better.flows_.empty() && is_much_faster_than(better, now))
+    return 0;
+  if (rank_ <= better.worst_rival(better.rank_.priority))
+    return better.usage_.is_warming_up ? 0 : 1;
+  // Also before its first chunk, so that the queues on the link drain.
+  if (is_exclusive) return std::nullopt;
+  return kUrgentWeight;
+}
+
 bool Budget::Claim::has_room(PeerKey peer, Time now) const {
   const Config& config = budget_.config_;
   const double host_limit = config.host_flows * budget_.probe_.scale();
@@ -144,20 +157,15 @@ bool Budget::Claim::has_room(PeerKey peer, Time now) const {
   for (; *next != this; ++next) {
     const Claim& better = **next;
     if (has_key(better.awaited_, peer)) return false;
-    if (better.usage_.in_flight == 0 || better.is_idle(now)) continue;
-    if (!is_peer_used && !better.flows_.empty() && is_much_faster_than(better, now) &&
-        now >= budget_.exclusive_until_)
-      continue;
-    const bool is_urgent = rank_ > better.worst_rival(better.rank_.priority);
-    // Also before its first chunk, so that the queues on the link drain.
-    if (is_urgent && now < budget_.exclusive_until_) return false;
-    if (!is_urgent && better.usage_.is_warming_up) continue;
-    const int weight = is_urgent ? kUrgentWeight : 1;
+    const auto weight = weight_of(better, is_peer_used, now);
+    if (!weight) return false;
+    if (*weight == 0) continue;
     for (const PeerKey other : better.flows_) {
       if (std::ranges::count(counted, other) >= peer_limit) continue;
       counted.push_back(other);
-      of_host += weight;
-      if (other == peer) of_peer += std::max(weight, better.is_pipelined() ? config.peer_flows : 1);
+      of_host += *weight;
+      if (other == peer)
+        of_peer += std::max(*weight, better.is_pipelined() ? config.peer_flows : 1);
     }
     if (of_host >= host_limit || of_peer >= peer_limit) return false;
   }

@@ -92,6 +92,8 @@ class Budget {
     bool is_pipelined() const;
     double flow_seconds(Time now) const;
     bool is_much_faster_than(const Claim& other, Time now) const;
+    // How many flows each of a better claim's counts as; nullopt if it has the link to itself.
+    std::optional<int> weight_of(const Claim& better, bool is_peer_used, Time now) const;
     bool has_room(PeerKey peer, Time now) const;
     bool takes_turn(PeerKey peer, Time now);
 

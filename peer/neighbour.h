@@ -63,6 +63,8 @@ struct alignas(kCacheLineBytes) Neighbour {
   // How many chunks it has no use for: those it has, and those it does not want.
   std::uint32_t settled() const { return have.count() + left_out.count(); }
   bool is_done() const { return ready && settled() == have.size(); }
+  // Whether it joined complete, or reads the origin.
+  bool is_source() const { return !counted || fills; }
   static Neighbour& of(UploadClient& client) { return *static_cast<Neighbour*>(client.owner); }
 
   // What is looked at in all neighbours for nearly every input: together, in two cache lines.

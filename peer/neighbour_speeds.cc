@@ -29,7 +29,7 @@ void NeighbourSpeeds::learn(Neighbour& neighbour, const Ask& ask, Time now, bool
   double& speed = neighbour.speed;
   Duration took = now - ask.asked_at;
   // A chunk that came late but fast has waited for other contents, which says nothing of the next.
-  const bool is_busy_source = (!neighbour.counted || neighbour.fills) && neighbour.load > 0;
+  const bool is_busy_source = neighbour.is_source() && neighbour.load > 0;
   if (is_busy_source && !is_unfinished && ask.first_byte_at != kNever && took > kLongWait &&
       to_seconds(took) > kMaxWaitFactor * ask.queue * to_seconds(now - ask.first_byte_at))
     return forget(neighbour);

@@ -16,7 +16,6 @@ constexpr float kServedAtOnce = 4;
 // same ones.
 constexpr std::uint32_t kFewWindows = 2;
 constexpr std::uint32_t kReadAheadWindows = 2;
-
 // One in this many requests of the window may wait at a neighbour that reads from an origin.
 constexpr std::uint32_t kFillingShare = 4;
 constexpr Duration kRateInterval = std::chrono::milliseconds(200);
@@ -78,7 +77,7 @@ Requester::Requester(SwarmState& state, RequestLedger& ledger, Advertiser& adver
 
 // An unwritten chunk takes its whole length in memory, however little of it was requested.
 std::uint32_t Requester::outstanding() const {
-  if (std::max(ledger_.live(), unwritten_) >= max_unwritten_) return UINT32_MAX;
+  if (unwritten_ >= max_unwritten_) return UINT32_MAX;
   return std::max(ledger_.live() - ledger_.extras(), unwritten_);
 }
 
@@ -104,7 +103,8 @@ std::uint32_t Requester::window() const {
 // Requests that queue at a source must not keep us from fetching what the other neighbours have. So
 // each allows one request outside the window, until the source might choose the same chunks.
 bool Requester::has_extra_room() const {
-  return ledger_.extras() < ledger_.anys() && outstanding() < max_unwritten_ &&
+  return ledger_.extras() < ledger_.anys() &&
+         std::max(ledger_.live(), unwritten_) < max_unwritten_ &&
          state_.neighbours.availability().level(0).size() > std::size_t{kFewWindows} * window();
 }
 
@@ -172,7 +172,7 @@ void Requester::fill_window(Time now) {
 bool Requester::feeds_swarm(const Neighbour& neighbour) const {
   const Neighbourhood& neighbours = state_.neighbours;
   if (neighbour.fills && !neighbour.have.all()) return true;
-  return (!neighbour.counted || neighbour.fills) && neighbour.asks.empty() &&
+  return neighbour.is_source() && neighbour.asks.empty() &&
          neighbours.fetchers() > neighbours.seeders();
 }
 
@@ -184,7 +184,7 @@ void Requester::tell_priority(Neighbour& neighbour, Time now) {
 void Requester::request(Neighbour& neighbour, ChunkIndex chunk, Time now) {
   tell_priority(neighbour, now);
   // A source needs our chunks to choose one for us, and to see whether others serve us.
-  if ((chunk == kAnyChunk || !neighbour.counted || neighbour.fills) && !neighbour.untold.empty())
+  if ((chunk == kAnyChunk || neighbour.is_source()) && !neighbour.untold.empty())
     advertiser_.tell(neighbour, now);
   ledger_.request(neighbour, chunk, now);
 }
@@ -213,7 +213,7 @@ Neighbour* Requester::least_loaded(bool overdue_too, Time now) {
     if (neighbour->overdue > 0 && !overdue_too) continue;
     if (stays_local && !neighbour->is_local) continue;
     if (is_full && (neighbour->have.all() || neighbour->fills)) continue;
-    if (claim_.is_waiting() && claim_.waits_for(neighbour->peer)) continue;
+    if (claim_.waits_for(neighbour->peer)) continue;
     const double cost = ledger_.speeds().cost(*neighbour);
     if (best != nullptr && cost > best_cost) continue;
     if (best == nullptr || cost < best_cost) ties = 0;

@@ -182,3 +182,11 @@ TEST_CASE("a swarm where some know parts, some of them wrong, and somebody lies,
   REQUIRE(world.run_to_completion(seconds(600), {lies}));
   for (std::size_t peer = 2; peer < 14; ++peer) CHECK_FALSE(world.has_banned(peer, seeder));
 }
+
+TEST_CASE("the window's byte limit counts only the missing parts of partial chunks") {
+  SwarmConfig config = steady_config();
+  config.max_window_bytes = layout_of(100).chunk_bytes;
+  Probe probe(100, Bitfield(100), config, 1, thousand_of_all(100));
+  probe.join(1, Bitfield(100, true));
+  CHECK(probe.said<Request>(1).size() == config.min_window_chunks);
+}
