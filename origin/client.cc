@@ -1,12 +1,16 @@
 #include "origin/client.h"
 
 #include <curl/curl.h>
+#include <sys/mman.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <array>
 #include <chrono>
 #include <cstdlib>
 #include <deque>
+#include <fstream>
+#include <iterator>
 #include <mutex>
 
 #include "absl/strings/ascii.h"
@@ -17,6 +21,7 @@
 #include "base/version.h"
 #include "origin/headers.h"
 #include "origin/shown_url.h"
+#include "os/rooted.h"
 
 namespace p2p::origin {
 namespace {
@@ -24,13 +29,15 @@ namespace {
 using Clock = std::chrono::steady_clock;
 
 // Sessions that wait for their next request, each with its open connections.
-constexpr std::size_t kMaxIdleSessions = 16;
+constexpr std::size_t kMaxIdleSessions = 64;
 constexpr Duration kMaxIdleTime = std::chrono::minutes(1);
 // Of one session: a registry's and that of the storage it redirects to, by name and by proxy.
 constexpr long kMaxConnections = 4;
 // The body of a redirect is read, so that its connection can be used again, up to this.
 constexpr std::uint64_t kMaxRedirectBody = 64 * 1024;
 constexpr long kReceiveBuffer = 256 * 1024;
+// CURLMOPT_QUICK_EXIT of libcurl 8.20, which older headers lack and older libraries refuse.
+constexpr auto kMultiQuickExit = static_cast<CURLMoption>(CURLOPTTYPE_LONG + 21);
 
 // The functions of libcurl, as its header declares them.
 struct Curl {
@@ -150,7 +157,9 @@ struct Session {
         easy(curl.easy_init()),
         multi(curl.multi_init()),
         host(std::move(first_host)) {
-    if (multi != nullptr) curl.multi_setopt(multi, CURLMOPT_MAXCONNECTS, kMaxConnections);
+    if (multi == nullptr) return;
+    curl.multi_setopt(multi, CURLMOPT_MAXCONNECTS, kMaxConnections);
+    curl.multi_setopt(multi, kMultiQuickExit, 1L);
   }
   Session(const Session&) = delete;
   Session& operator=(const Session&) = delete;
@@ -164,231 +173,15 @@ struct Session {
   CURLM* const multi;
   const std::string host;  // that its requests begin at
   Clock::time_point used_at;
+  // Of all its requests. Not every TLS backend of libcurl takes certificates from memory.
+  std::shared_ptr<const std::string> certificates;
+  Fd certificate_file;
 };
 
 bool is_redirect(const Answer& answer) {
   constexpr std::array kRedirects = {301, 302, 303, 307, 308};
   return std::find(kRedirects.begin(), kRedirects.end(), answer.status) != kRedirects.end() &&
          !answer.header("location").empty();
-}
-
-// One request to one host, and its answer.
-class Exchange {
- public:
-  Exchange(const Session& session, const ClientOptions& options, const Receiver& receiver,
-           const std::stop_token& stop)
-      : curl_(session.curl),
-        session_(session),
-        options_(options),
-        receiver_(receiver),
-        stop_(stop) {}
-  Exchange(const Exchange&) = delete;
-  Exchange& operator=(const Exchange&) = delete;
-  ~Exchange() { curl_.slist_free_all(headers_); }
-
-  // `is_first_host`: the one that the request names, which gets its credentials.
-  Status run(const Request& request, const Url& url, bool is_first_host);
-
-  const Answer& answer() const { return reader_.answer(); }
-  // Did the receiver end it? Its error is passed on as it is.
-  bool has_refused() const { return has_refused_; }
-
- private:
-  void set_up(const Request& request, const Url& url, bool is_first_host);
-  CURLcode transfer();
-  Error error_of(CURLcode code) const;
-  bool has_stalled();
-
-  // What the functions below do when libcurl has something: false ends the transfer.
-  bool on_header(std::string_view line);
-  bool on_body(ByteView bytes);
-  bool fail(Error error) {
-    error_ = std::move(error);
-    return false;
-  }
-  bool passed_on(Status status) {
-    has_refused_ = !status;
-    if (has_refused_) return fail(std::move(status).error());
-    waits_since_ = Clock::now();
-    return true;
-  }
-
-  // Returning fewer bytes than it got is how a callback ends a transfer.
-  static std::size_t header_callback(char* data, std::size_t size, std::size_t count,
-                                     void* self) noexcept {
-    const std::size_t bytes = size * count;
-    return static_cast<Exchange*>(self)->on_header({data, bytes}) ? bytes : 0;
-  }
-  static std::size_t body_callback(char* data, std::size_t size, std::size_t count,
-                                   void* self) noexcept {
-    const std::size_t bytes = size * count;
-    return static_cast<Exchange*>(self)->on_body(bytes_of({data, bytes})) ? bytes : bytes + 1;
-  }
-
-  const Curl& curl_;
-  const Session& session_;
-  const ClientOptions& options_;
-  const Receiver& receiver_;
-  const std::stop_token& stop_;
-  curl_slist* headers_ = nullptr;
-  std::array<char, CURL_ERROR_SIZE> detail_{};
-  HeaderReader reader_;
-  std::uint64_t redirect_body_ = 0;
-  bool has_enough_ = false;  // of a redirect's body
-  bool has_refused_ = false;
-  std::optional<Error> error_;
-  std::optional<Clock::time_point> waits_since_;  // for the next byte
-};
-
-void Exchange::set_up(const Request& request, const Url& url, bool is_first_host) {
-  CURL* const easy = session_.easy;
-  const auto set = [&](CURLoption option, auto value) { curl_.easy_setopt(easy, option, value); };
-  curl_.easy_reset(easy);  // keeps connections and TLS sessions
-  set(CURLOPT_URL, url.text.c_str());
-  set(CURLOPT_NOSIGNAL, 1L);
-  set(CURLOPT_FOLLOWLOCATION, 0L);
-  // A connection serves one request at a time here, and there HTTP/2 is only slower.
-  set(CURLOPT_HTTP_VERSION, static_cast<long>(CURL_HTTP_VERSION_1_1));
-  set(CURLOPT_USERAGENT, absl::StrCat("p2p/", kProgramVersion).c_str());
-  set(CURLOPT_BUFFERSIZE, kReceiveBuffer);
-  set(CURLOPT_CONNECTTIMEOUT_MS,
-      static_cast<long>(
-          std::chrono::duration_cast<std::chrono::milliseconds>(options_.connect_time).count()));
-  // Who stops while a name is looked up does not wait for that: libcurl lets its thread end alone.
-  // Versions before 7.87 lack this, and wait.
-  set(CURLOPT_QUICK_EXIT, 1L);
-  set(CURLOPT_SUPPRESS_CONNECT_HEADERS, 1L);  // a proxy's are no answer
-  set(CURLOPT_ERRORBUFFER, detail_.data());
-  set(CURLOPT_HEADERFUNCTION, &header_callback);
-  set(CURLOPT_HEADERDATA, static_cast<void*>(this));
-  set(CURLOPT_WRITEFUNCTION, &body_callback);
-  set(CURLOPT_WRITEDATA, static_cast<void*>(this));
-  if (request.head) set(CURLOPT_NOBODY, 1L);
-  if (request.first_byte > 0) set(CURLOPT_RANGE, absl::StrCat(request.first_byte, "-").c_str());
-  if (!options_.ca_file.empty()) {
-    set(CURLOPT_CAINFO, options_.ca_file.c_str());
-    set(CURLOPT_CAPATH, static_cast<char*>(nullptr));  // else the system's roots count too
-  }
-  if (!url.user.empty() || !url.password.empty()) {
-    set(CURLOPT_USERNAME, url.user.c_str());
-    set(CURLOPT_PASSWORD, url.password.c_str());
-  }
-  for (const auto& [name, value] : request.headers) {
-    if (!is_first_host && !goes_anywhere(name)) continue;
-    // By libcurl's rules a header without a value ends in a semicolon.
-    const std::string line =
-        value.empty() ? absl::StrCat(name, ";") : absl::StrCat(name, ": ", value);
-    headers_ = curl_.slist_append(headers_, line.c_str());
-  }
-  set(CURLOPT_HTTPHEADER, headers_);
-}
-
-bool Exchange::on_header(std::string_view line) {
-  if (stop_.stop_requested()) return false;
-  const bool was_whole = reader_.is_whole();
-  if (Status status = reader_.add(line); !status) return fail(std::move(status).error());
-  const bool is_last = !was_whole && reader_.is_whole() && !is_redirect(answer());
-  return passed_on(is_last && receiver_.on_answer ? receiver_.on_answer(answer()) : Status());
-}
-
-bool Exchange::on_body(ByteView bytes) {
-  if (stop_.stop_requested()) return false;
-  if (is_redirect(answer())) {
-    redirect_body_ += bytes.size();
-    has_enough_ = redirect_body_ > kMaxRedirectBody;
-    return !has_enough_;
-  }
-  return passed_on(receiver_.on_body ? receiver_.on_body(bytes) : Status());
-}
-
-bool Exchange::has_stalled() {
-  if (!waits_since_) {
-    // While it connects, connect_time counts.
-    curl_off_t connected = 0;
-    curl_.easy_getinfo(session_.easy, CURLINFO_PRETRANSFER_TIME_T, &connected);
-    if (connected > 0) waits_since_ = Clock::now();
-    return false;
-  }
-  return Clock::now() - *waits_since_ > options_.stall_time;
-}
-
-CURLcode Exchange::transfer() {
-  constexpr int kLongestPoll = 1000;  // milliseconds
-  const int poll = static_cast<int>(std::clamp<std::int64_t>(
-      std::chrono::duration_cast<std::chrono::milliseconds>(options_.stall_time).count() / 4, 1,
-      kLongestPoll));
-  int running = 1;
-  while (true) {
-    if (curl_.multi_perform(session_.multi, &running) != CURLM_OK) return CURLE_FAILED_INIT;
-    if (running == 0) break;
-    if (stop_.stop_requested()) return CURLE_ABORTED_BY_CALLBACK;
-    if (has_stalled()) {
-      fail({ErrorCode::kUnreachable,
-            absl::StrCat("not a byte came for ", to_seconds(options_.stall_time), " seconds")});
-      return CURLE_OPERATION_TIMEDOUT;
-    }
-    curl_.multi_poll(session_.multi, nullptr, 0, poll, nullptr);
-  }
-  int left = 0;
-  const CURLMsg* message = curl_.multi_info_read(session_.multi, &left);
-  return message == nullptr ? CURLE_FAILED_INIT : message->data.result;
-}
-
-Status Exchange::run(const Request& request, const Url& url, bool is_first_host) {
-  set_up(request, url, is_first_host);
-  if (curl_.multi_add_handle(session_.multi, session_.easy) != CURLM_OK)
-    return Error{ErrorCode::kIo, "libcurl does not take the request"};
-  const CURLcode code = transfer();
-  curl_.multi_remove_handle(session_.multi, session_.easy);
-  if (error_) return *std::move(error_);
-  if (stop_.stop_requested() && code != CURLE_OK)
-    return Error{ErrorCode::kInterrupted, "interrupted"};
-  if (code != CURLE_OK && !has_enough_) return error_of(code);
-  if (!reader_.is_whole())
-    return Error{ErrorCode::kUnreachable, "the connection ended within the headers"};
-  return {};
-}
-
-Error Exchange::error_of(CURLcode code) const {
-  std::string detail = detail_.data();
-  if (detail.find_first_of("@?") != detail.npos || absl::StrContains(detail, "://"))
-    // It quotes a URL: of those with secrets, a proxy's.
-    detail = absl::StrContains(detail, "proxy")
-                 ? "the proxy that http_proxy, https_proxy or all_proxy names cannot be used"
-                 : "";
-  if (detail.empty()) detail = curl_.easy_strerror(code);
-  switch (code) {
-    case CURLE_COULDNT_RESOLVE_PROXY:
-    case CURLE_COULDNT_RESOLVE_HOST:
-    case CURLE_COULDNT_CONNECT:
-    case CURLE_OPERATION_TIMEDOUT:
-    case CURLE_SSL_CONNECT_ERROR:
-    case CURLE_GOT_NOTHING:
-    case CURLE_SEND_ERROR:
-    case CURLE_RECV_ERROR:
-    case CURLE_PARTIAL_FILE:
-      return {ErrorCode::kUnreachable, detail};
-    case CURLE_PEER_FAILED_VERIFICATION:
-    case CURLE_SSL_ISSUER_ERROR:
-      return {ErrorCode::kRefused,
-              absl::StrCat("its certificate is not trusted here (", detail,
-                           "): install the package ca-certificates, or the certificate of who "
-                           "issued it")};
-    case CURLE_SSL_CACERT_BADFILE:
-      return {ErrorCode::kUsage,
-              options_.ca_file.empty()
-                  ? "this host has no certificates to trust: install the package ca-certificates"
-                  : absl::StrCat("there are no certificates in ", options_.ca_file,
-                                 ": name a file of them in PEM")};
-    case CURLE_UNSUPPORTED_PROTOCOL:  // HTTP/0.9, which is anything at all
-    case CURLE_WEIRD_SERVER_REPLY:
-    case CURLE_BAD_CONTENT_ENCODING:
-      return {ErrorCode::kMalformed, absl::StrCat("what answers does not speak HTTP: ", detail)};
-    case CURLE_OUT_OF_MEMORY:  // said of both
-      return {ErrorCode::kLimit, "a line of its headers is too long, or memory has run out"};
-    default:
-      return {ErrorCode::kIo, detail};
-  }
 }
 
 Status check_headers(const Headers& headers) {
@@ -401,43 +194,31 @@ Status check_headers(const Headers& headers) {
   return {};
 }
 
-// The request, and those that redirects lead to.
-Result<Answer> follow(const Session& session, const ClientOptions& options, const Request& request,
-                      const Url& first, const Receiver& receiver, const std::stop_token& stop) {
-  const std::stop_callback wake(stop, [&] { session.curl.multi_wakeup(session.multi); });
-  Url url = first;
-  for (int redirects = 0;; ++redirects) {
-    const auto failed = [&](const Error& error) {
-      const std::string way =
-          redirects == 0 ? "" : absl::StrCat(", which redirects to ", shown_url(url.text));
-      return Error{error.code,
-                   absl::StrCat("cannot read ", shown_url(request.url), way, ": ", error.message)};
-    };
-    Exchange exchange(session, options, receiver, stop);
-    const Status status = exchange.run(request, url, url.host == first.host);
-    if (exchange.has_refused()) return status.error();
-    if (!status) return failed(status.error());
-    if (!is_redirect(exchange.answer())) return exchange.answer();
-    if (receiver.on_redirect) receiver.on_redirect(exchange.answer());
-
-    const std::string target(exchange.answer().header("location"));
-    std::optional<Url> next = parse_url(session.curl, target, url.text);
-    if (!next || !is_http(*next))
-      return failed(
-          {ErrorCode::kMalformed, absl::StrCat("it redirects to '", shown_url(target),
-                                               "', and only http:// and https:// can be read")});
-    if (url.is_https() && !next->is_https())
-      return failed({ErrorCode::kRefused, absl::StrCat("it redirects to ", shown_url(next->text),
-                                                       ", where nothing is encrypted")});
-    if (redirects == kMaxRedirects)
-      return failed(
-          {ErrorCode::kLimit, absl::StrCat("it redirects more than ", kMaxRedirects, " times")});
-    if (next->host == first.host && next->user.empty()) {
-      next->user = first.user;
-      next->password = first.password;
-    }
-    url = *std::move(next);
+Result<Url> redirect_target(const Curl& curl, const Url& first, const Url& url,
+                            const Answer& answer) {
+  const std::string target(answer.header("location"));
+  std::optional<Url> next = parse_url(curl, target, url.text);
+  if (!next || !is_http(*next))
+    return Error{ErrorCode::kMalformed,
+                 absl::StrCat("it redirects to '", shown_url(target),
+                              "', and only http:// and https:// can be read")};
+  if (url.is_https() && !next->is_https())
+    return Error{ErrorCode::kRefused, absl::StrCat("it redirects to ", shown_url(next->text),
+                                                   ", where nothing is encrypted")};
+  if (next->host == first.host && next->user.empty()) {
+    next->user = first.user;
+    next->password = first.password;
   }
+  return *std::move(next);
+}
+
+Result<Fd> certificate_file_of(std::string pem, const std::string& more_path) {
+  std::ifstream more(more_path);
+  pem.append("\n").append(std::istreambuf_iterator<char>(more), {});
+  Fd file(memfd_create("certificates", MFD_CLOEXEC));
+  if (!file || write(file.get(), pem.data(), pem.size()) != std::ssize(pem))
+    return Error{ErrorCode::kLimit, "no memory or file descriptor is left for the certificates"};
+  return file;
 }
 
 }  // namespace
@@ -468,18 +249,27 @@ struct Client::Impl {
   }
 
   // One that has a connection to this host, where there is one.
-  std::unique_ptr<Session> take(const Curl& functions, const std::string& host) {
+  Result<std::unique_ptr<Session>> take(const Curl& functions, const std::string& host,
+                                        const std::shared_ptr<const std::string>& certificates) {
     {
       const std::lock_guard lock(mutex);
-      const auto found = std::find_if(idle.rbegin(), idle.rend(),
-                                      [&](const auto& session) { return session->host == host; });
+      const auto found = std::find_if(idle.rbegin(), idle.rend(), [&](const auto& session) {
+        return session->host == host && session->certificates == certificates;
+      });
       if (found != idle.rend()) {
         std::unique_ptr<Session> session = std::move(*found);
         idle.erase(std::next(found).base());
         return session;
       }
     }
-    return std::make_unique<Session>(functions, host);
+    auto session = std::make_unique<Session>(functions, host);
+    if (session->easy == nullptr || session->multi == nullptr)
+      return Error{ErrorCode::kLimit, "libcurl has no memory or files left for one more request"};
+    session->certificates = certificates;
+    if (certificates) {
+      P2P_ASSIGN(session->certificate_file, certificate_file_of(*certificates, options.ca_file));
+    }
+    return session;
   }
 
   void give_back(std::unique_ptr<Session> session) {
@@ -500,29 +290,341 @@ struct Client::Impl {
   std::deque<std::unique_ptr<Session>> idle;  // who was used last is last
 };
 
+// A request and its redirects, on one session.
+class Client::Exchange : public Response {
+ public:
+  Exchange(std::shared_ptr<Impl> client, std::unique_ptr<Session> session)
+      : client_(std::move(client)),
+        session_(std::move(session)),
+        curl_(session_->curl),
+        options_(client_->options) {}
+  ~Exchange() override {
+    end_hop();
+    client_->give_back(std::move(session_));
+  }
+
+  static Result<std::unique_ptr<Exchange>> open(
+      const std::shared_ptr<Impl>& client, const Request& request, const std::stop_token& stop,
+      const std::function<void(const Answer&)>& on_redirect);
+
+  const Answer& answer() const override { return answer_; }
+  Status read(const std::function<Status(ByteView)>& on_body, const std::stop_token& stop) override;
+  // The first `bytes` of the body or more, if it has them. They stay for read(), as does an error.
+  std::string_view peek(std::size_t bytes, const std::stop_token& stop) {
+    run_until([&] { return hop_.body.size() >= bytes; }, stop);
+    return hop_.body;
+  }
+
+ private:
+  // The state of one request to one host.
+  struct Hop {
+    curl_slist* headers = nullptr;
+    HeaderReader reader;
+    std::string body;  // that has arrived before read()
+    bool is_added = false, has_ended = false;
+    std::optional<Error> error;
+    std::optional<Clock::time_point> waits_since;  // for the next byte
+  };
+
+  // `is_first_host`: the one that the request names, which gets its credentials.
+  Status begin_hop(const Request& request, const Url& url, bool is_first_host,
+                   const std::stop_token& stop);
+  void end_hop();
+  void set_up(const Request& request, const Url& url, bool is_first_host);
+  void run_until(const std::function<bool()>& has_enough, const std::stop_token& stop);
+  Error error_of(CURLcode code) const;
+  Error with_url(const Error& error) const {
+    return {error.code, absl::StrCat("cannot read ", shown_, ": ", error.message)};
+  }
+  bool has_stalled();
+
+  // What the functions below do when libcurl has something: false ends the transfer.
+  bool on_header(std::string_view line);
+  bool on_body(ByteView bytes);
+  void fail(const Error& error) {
+    if (!hop_.error) hop_.error = with_url(error);
+  }
+
+  // Returning fewer bytes than it got is how a callback ends a transfer.
+  static std::size_t header_callback(char* data, std::size_t size, std::size_t count,
+                                     void* self) noexcept {
+    const std::size_t bytes = size * count;
+    return static_cast<Exchange*>(self)->on_header({data, bytes}) ? bytes : 0;
+  }
+  static std::size_t body_callback(char* data, std::size_t size, std::size_t count,
+                                   void* self) noexcept {
+    const std::size_t bytes = size * count;
+    return static_cast<Exchange*>(self)->on_body(bytes_of({data, bytes})) ? bytes : bytes + 1;
+  }
+
+  const std::shared_ptr<Impl> client_;
+  std::unique_ptr<Session> session_;
+  const Curl& curl_;
+  const ClientOptions& options_;
+  std::string shown_;
+  std::array<char, CURL_ERROR_SIZE> detail_{};
+  Hop hop_;
+  Answer answer_;
+  std::function<Status(ByteView)> sink_;  // during read()
+};
+
+void Client::Exchange::set_up(const Request& request, const Url& url, bool is_first_host) {
+  CURL* const easy = session_->easy;
+  const auto set = [&](CURLoption option, auto value) { curl_.easy_setopt(easy, option, value); };
+  set(CURLOPT_URL, url.text.c_str());
+  set(CURLOPT_NOSIGNAL, 1L);
+  set(CURLOPT_FOLLOWLOCATION, 0L);
+  // A connection serves one request at a time here, and there HTTP/2 is only slower.
+  set(CURLOPT_HTTP_VERSION, static_cast<long>(CURL_HTTP_VERSION_1_1));
+  set(CURLOPT_USERAGENT, absl::StrCat("p2p/", kProgramVersion).c_str());
+  set(CURLOPT_BUFFERSIZE, kReceiveBuffer);
+  set(CURLOPT_CONNECTTIMEOUT_MS,
+      static_cast<long>(std::chrono::duration_cast<std::chrono::milliseconds>(
+                            request.connect_time.value_or(options_.connect_time))
+                            .count()));
+  // Who stops while a name is looked up does not wait for that: libcurl lets its thread end alone.
+  // Versions before 7.87 lack this, and wait.
+  set(CURLOPT_QUICK_EXIT, 1L);
+  set(CURLOPT_SUPPRESS_CONNECT_HEADERS, 1L);  // a proxy's are no answer
+  set(CURLOPT_ERRORBUFFER, detail_.data());
+  set(CURLOPT_HEADERFUNCTION, &header_callback);
+  set(CURLOPT_HEADERDATA, static_cast<void*>(this));
+  set(CURLOPT_WRITEFUNCTION, &body_callback);
+  set(CURLOPT_WRITEDATA, static_cast<void*>(this));
+  if (request.head) set(CURLOPT_NOBODY, 1L);
+  if (request.end_byte)
+    set(CURLOPT_RANGE, absl::StrCat(request.first_byte, "-", *request.end_byte - 1).c_str());
+  else if (request.first_byte > 0)
+    set(CURLOPT_RANGE, absl::StrCat(request.first_byte, "-").c_str());
+  if (!request.method.empty()) {
+    set(CURLOPT_CUSTOMREQUEST, request.method.c_str());
+    set(CURLOPT_POSTFIELDSIZE_LARGE, static_cast<curl_off_t>(request.body.size()));
+    set(CURLOPT_COPYPOSTFIELDS, request.body.c_str());
+    // These lines remove headers that libcurl would add by itself.
+    for (const char* line : {"Expect:", "Content-Type:"})
+      hop_.headers = curl_.slist_append(hop_.headers, line);
+  }
+  const std::string ca_file = session_->certificate_file
+                                  ? absl::StrCat("/proc/self/fd/", session_->certificate_file.get())
+                                  : options_.ca_file;
+  if (!ca_file.empty()) {
+    set(CURLOPT_CAINFO, ca_file.c_str());
+    set(CURLOPT_CAPATH, static_cast<char*>(nullptr));  // else the system's roots count too
+  }
+  if (!url.user.empty() || !url.password.empty()) {
+    set(CURLOPT_USERNAME, url.user.c_str());
+    set(CURLOPT_PASSWORD, url.password.c_str());
+  }
+  for (const auto& [name, value] : request.headers) {
+    if (!is_first_host && !goes_anywhere(name)) continue;
+    // By libcurl's rules a header without a value ends in a semicolon.
+    const std::string line =
+        value.empty() ? absl::StrCat(name, ";") : absl::StrCat(name, ": ", value);
+    hop_.headers = curl_.slist_append(hop_.headers, line.c_str());
+  }
+  set(CURLOPT_HTTPHEADER, hop_.headers);
+}
+
+bool Client::Exchange::on_header(std::string_view line) {
+  if (const Status added = hop_.reader.add(line); !added) fail(added.error());
+  hop_.waits_since = Clock::now();
+  return !hop_.error;
+}
+
+bool Client::Exchange::on_body(ByteView bytes) {
+  if (!sink_)
+    hop_.body.append(text_of(bytes));
+  else if (Status taken = sink_(bytes); !taken)
+    hop_.error = std::move(taken).error();
+  hop_.waits_since = Clock::now();
+  return !hop_.error;
+}
+
+bool Client::Exchange::has_stalled() {
+  if (!hop_.waits_since) {
+    // While it connects, connect_time counts.
+    curl_off_t connected = 0;
+    curl_.easy_getinfo(session_->easy, CURLINFO_PRETRANSFER_TIME_T, &connected);
+    if (connected > 0) hop_.waits_since = Clock::now();
+    return false;
+  }
+  return Clock::now() - *hop_.waits_since > options_.stall_time;
+}
+
+void Client::Exchange::run_until(const std::function<bool()>& has_enough,
+                                 const std::stop_token& stop) {
+  constexpr int kLongestPoll = 1000;  // milliseconds
+  const int poll = static_cast<int>(std::clamp<std::int64_t>(
+      std::chrono::duration_cast<std::chrono::milliseconds>(options_.stall_time).count() / 4, 1,
+      kLongestPoll));
+  const std::stop_callback wake(stop, [this] { curl_.multi_wakeup(session_->multi); });
+  if (hop_.waits_since) hop_.waits_since = Clock::now();
+  for (bool is_first = true; !hop_.has_ended && !hop_.error && !has_enough(); is_first = false) {
+    if (!is_first) curl_.multi_poll(session_->multi, nullptr, 0, poll, nullptr);
+    if (stop.stop_requested()) return fail({ErrorCode::kInterrupted, "interrupted"});
+    int running = 0;
+    hop_.has_ended = curl_.multi_perform(session_->multi, &running) != CURLM_OK || running == 0;
+    if (hop_.has_ended) {
+      const CURLMsg* message = curl_.multi_info_read(session_->multi, &running);
+      const CURLcode code = message == nullptr ? CURLE_FAILED_INIT : message->data.result;
+      if (code != CURLE_OK) fail(error_of(code));
+    } else if (has_stalled()) {
+      fail({ErrorCode::kUnreachable,
+            absl::StrCat("not a byte came for ", to_seconds(options_.stall_time), " seconds")});
+    }
+  }
+}
+
+Status Client::Exchange::begin_hop(const Request& request, const Url& url, bool is_first_host,
+                                   const std::stop_token& stop) {
+  end_hop();
+  set_up(request, url, is_first_host);
+  hop_.is_added = curl_.multi_add_handle(session_->multi, session_->easy) == CURLM_OK;
+  if (!hop_.is_added) return with_url({ErrorCode::kIo, "libcurl does not take the request"});
+  run_until([this] { return hop_.reader.is_whole(); }, stop);
+  if (!hop_.reader.is_whole())
+    fail({ErrorCode::kUnreachable, "the connection ended within the headers"});
+  // If the connection broke within the body, read() passes on what came before.
+  if (hop_.error && (!hop_.reader.is_whole() || hop_.error->code != ErrorCode::kUnreachable))
+    return *hop_.error;
+  answer_ = hop_.reader.answer();
+  if (!is_first_host) answer_.redirected_to = url.text;
+  return {};
+}
+
+void Client::Exchange::end_hop() {
+  if (hop_.is_added) curl_.multi_remove_handle(session_->multi, session_->easy);
+  curl_.easy_reset(session_->easy);  // keeps connections and TLS sessions
+  curl_.slist_free_all(hop_.headers);
+  hop_ = {};
+}
+
+Status Client::Exchange::read(const std::function<Status(ByteView)>& on_body,
+                              const std::stop_token& stop) {
+  const auto sink = [&](ByteView bytes) -> Status {
+    if (stop.stop_requested()) return with_url({ErrorCode::kInterrupted, "interrupted"});
+    return on_body ? on_body(bytes) : Status();
+  };
+  if (const std::string early = std::move(hop_.body); !early.empty())
+    P2P_TRY(sink(bytes_of(early)));
+  sink_ = sink;
+  run_until([] { return false; }, stop);
+  sink_ = nullptr;
+  return hop_.error ? *hop_.error : Status();
+}
+
+Error Client::Exchange::error_of(CURLcode code) const {
+  std::string detail = detail_.data();
+  if (detail.find_first_of("@?") != detail.npos || absl::StrContains(detail, "://"))
+    // It quotes a URL: of those with secrets, a proxy's.
+    detail = absl::StrContains(detail, "proxy")
+                 ? "the proxy that http_proxy, https_proxy or all_proxy names cannot be used"
+                 : "";
+  if (detail.empty()) detail = curl_.easy_strerror(code);
+  switch (code) {
+    case CURLE_COULDNT_RESOLVE_PROXY:
+    case CURLE_COULDNT_RESOLVE_HOST:
+    case CURLE_COULDNT_CONNECT:
+    case CURLE_OPERATION_TIMEDOUT:
+    case CURLE_SSL_CONNECT_ERROR:
+    case CURLE_GOT_NOTHING:
+    case CURLE_SEND_ERROR:
+    case CURLE_RECV_ERROR:
+    case CURLE_PARTIAL_FILE:
+      return {ErrorCode::kUnreachable, detail};
+    case CURLE_PEER_FAILED_VERIFICATION:
+    case CURLE_SSL_ISSUER_ERROR:
+      return {ErrorCode::kRefused,
+              absl::StrCat("its certificate is not trusted here (", detail,
+                           "): install the package ca-certificates, or the certificate of who "
+                           "issued it")};
+    case CURLE_SSL_CACERT_BADFILE:
+      if (session_->certificates)
+        return {ErrorCode::kUsage,
+                "the file of trusted certificates (SSL_CERT_FILE) is not valid PEM"};
+      return {ErrorCode::kUsage,
+              options_.ca_file.empty()
+                  ? "this host has no certificates to trust: install the package ca-certificates"
+                  : absl::StrCat("there are no certificates in ", options_.ca_file,
+                                 ": name a file of them in PEM")};
+    case CURLE_UNSUPPORTED_PROTOCOL:  // HTTP/0.9, which is anything at all
+    case CURLE_WEIRD_SERVER_REPLY:
+    case CURLE_BAD_CONTENT_ENCODING:
+      return {ErrorCode::kMalformed, absl::StrCat("what answers does not speak HTTP: ", detail)};
+    case CURLE_OUT_OF_MEMORY:  // said of both
+      return {ErrorCode::kLimit, "a line of its headers is too long, or memory has run out"};
+    default:
+      return {ErrorCode::kIo, detail};
+  }
+}
+
+Result<std::unique_ptr<Client::Exchange>> Client::Exchange::open(
+    const std::shared_ptr<Impl>& client, const Request& request, const std::stop_token& stop,
+    const std::function<void(const Answer&)>& on_redirect) {
+  P2P_ASSIGN(const Curl* const curl, client->library());
+  P2P_TRY(check_headers(request.headers));
+  const std::optional<Url> first = parse_url(*curl, request.url, "");
+  if (!first || !is_http(*first))
+    return Error{ErrorCode::kUsage, absl::StrCat("'", shown_url(request.url),
+                                                 "' is no URL that can be read: write "
+                                                 "http://HOST/PATH or https://HOST/PATH")};
+  P2P_ASSIGN(auto session, client->take(*curl, first->host, request.certificates));
+  auto exchange = std::make_unique<Exchange>(client, std::move(session));
+  Url url = *first;
+  for (int redirects = 0;; ++redirects) {
+    exchange->shown_ = shown_url(request.url);
+    if (redirects > 0)
+      absl::StrAppend(&exchange->shown_, ", which redirects to ", shown_url(url.text));
+    P2P_TRY(exchange->begin_hop(request, url, url.host == first->host, stop));
+    const Answer& answer = exchange->answer();
+    if (!request.follows_redirects || !request.method.empty() || !is_redirect(answer))
+      return exchange;
+    exchange->peek(kMaxRedirectBody, stop);
+    if (on_redirect) on_redirect(answer);
+    Result<Url> next = redirect_target(*curl, *first, url, answer);
+    if (!next) return exchange->with_url(next.error());
+    if (redirects == kMaxRedirects)
+      return exchange->with_url(
+          {ErrorCode::kLimit, absl::StrCat("it redirects more than ", kMaxRedirects, " times")});
+    url = *std::move(next);
+  }
+}
+
 Client::Client(ClientOptions options) {
   // OpenSSL's own variable, which libcurl does not look at.
   const char* const of_environment = std::getenv("SSL_CERT_FILE");
   if (options.ca_file.empty() && of_environment != nullptr) options.ca_file = of_environment;
-  impl_ = std::make_unique<Impl>(std::move(options));
+  impl_ = std::make_shared<Impl>(std::move(options));
 }
 Client::~Client() = default;
 
+Result<std::unique_ptr<Response>> Client::open(
+    const Request& request, const std::stop_token& stop,
+    const std::function<void(const Answer&)>& on_redirect) {
+  Authorizer* const authorizer = request.authorizer.get();
+  for (int retries = 0;; ++retries) {
+    Request sent = request;
+    if (authorizer != nullptr) P2P_TRY(authorizer->authorize(sent, stop));
+    auto opened = Exchange::open(impl_, sent, stop, on_redirect);
+    if (!opened && authorizer != nullptr && !stop.stop_requested())
+      authorizer->on_failure(opened.error());
+    P2P_ASSIGN(auto exchange, std::move(opened));
+    if (authorizer != nullptr && exchange->answer().status >= 300) {
+      P2P_ASSIGN(const bool repeats,
+                 authorizer->on_rejected(sent, exchange->answer(),
+                                         exchange->peek(kInspectedBodyBytes, stop)));
+      if (repeats && retries < kMaxAuthorizerRetries) continue;
+    }
+    return {std::move(exchange)};
+  }
+}
+
 Result<Answer> Client::perform(const Request& request, const Receiver& receiver,
                                const std::stop_token& stop) {
-  P2P_ASSIGN(const Curl* const curl, impl_->library());
-  P2P_TRY(check_headers(request.headers));
-  const std::optional<Url> url = parse_url(*curl, request.url, "");
-  if (!url || !is_http(*url))
-    return Error{ErrorCode::kUsage, absl::StrCat("'", shown_url(request.url),
-                                                 "' is no URL that can be read: write "
-                                                 "http://HOST/PATH or https://HOST/PATH")};
-  std::unique_ptr<Session> session = impl_->take(*curl, url->host);
-  if (session->easy == nullptr || session->multi == nullptr)
-    return Error{ErrorCode::kLimit, "libcurl has no memory or files left for one more request"};
-  Result<Answer> answer = follow(*session, impl_->options, request, *url, receiver, stop);
-  impl_->give_back(std::move(session));
-  return answer;
+  P2P_ASSIGN(const auto response, open(request, stop, receiver.on_redirect));
+  if (receiver.on_answer) P2P_TRY(receiver.on_answer(response->answer()));
+  P2P_TRY(response->read(receiver.on_body, stop));
+  return response->answer();
 }
 
 Result<Client::Whole> Client::get(const Request& request, std::size_t most_bytes,

@@ -28,13 +28,23 @@ inline constexpr int kMaxRedirects = 10;
 
 using Headers = std::vector<std::pair<std::string, std::string>>;
 
+class Authorizer;
+
 struct Request {
   std::string url;  // http:// or https://; may hold user:password@
   bool head = false;
   // What may be secret goes to the url's own host (and port, and scheme) alone, not to where it
   // redirects: "Authorization", "Cookie", and all that goes_anywhere() does not name.
   Headers headers;
-  std::uint64_t first_byte = 0;  // above 0: asked for by Range
+  std::uint64_t first_byte = 0;                          // above 0: asked for by Range
+  std::optional<std::uint64_t> end_byte = std::nullopt;  // the Range ends before this byte
+  std::string method = {};  // if not GET or HEAD; its redirects are never followed
+  std::string body = {};
+  bool follows_redirects = true;
+  std::shared_ptr<Authorizer> authorizer = nullptr;
+  // PEM certificates that replace the system's roots. Those of ClientOptions::ca_file still count.
+  std::shared_ptr<const std::string> certificates = nullptr;
+  std::optional<Duration> connect_time = std::nullopt;  // overrides that of ClientOptions
 };
 
 struct Answer {
@@ -43,9 +53,39 @@ struct Answer {
   // Of the body, or, where that is a part or there is no such part (416), of the whole file.
   std::optional<std::uint64_t> file_bytes;
   std::uint64_t first_byte = 0;  // that the body begins with: 0 where the server ignored the Range
+  // Set if redirects have led to another host. It may be presigned, so keep it out of messages.
+  std::string redirected_to = {};
 
   // Of the first header with this name (in lower case); empty where there is none.
   std::string_view header(std::string_view name) const;
+};
+
+// An Authorizer sees at least this much of an error's body.
+inline constexpr std::size_t kInspectedBodyBytes = 16 * 1024;
+inline constexpr int kMaxAuthorizerRetries = 3;
+
+// Supplies credentials that expire, or that depend on the request. Must be thread-safe; may block.
+class Authorizer {
+ public:
+  virtual ~Authorizer() = default;
+  // Called before each attempt, with a copy of the request. It may also change the URL.
+  virtual Status authorize(Request& request, const std::stop_token& stop) = 0;
+  // Called for a final status of 300 or more. True repeats the request, and an error ends it.
+  virtual Result<bool> on_rejected(const Request& sent, const Answer& answer,
+                                   std::string_view body) = 0;
+  // Called if an attempt gets no response, unless it was stopped.
+  virtual void on_failure(const Error&) {}
+};
+
+// A response whose headers have arrived. Destroying it before the end of its body closes the
+// connection. It may outlive its client, and move between threads.
+class Response {
+ public:
+  virtual ~Response() = default;
+  virtual const Answer& answer() const = 0;
+  // Passes the whole body on. Call it once. An error of `on_body` is returned as it is.
+  virtual Status read(const std::function<Status(ByteView)>& on_body,
+                      const std::stop_token& stop) = 0;
 };
 
 // Both may take their time: the server waits. An error ends the request, and is what it returns.
@@ -59,7 +99,8 @@ struct Receiver {
 struct ClientOptions {
   // PEM, in place of the system's roots. Empty: what the variable SSL_CERT_FILE names, or those.
   std::string ca_file;
-  Duration connect_time = std::chrono::seconds(5);
+  // Includes the name lookup, in which each dead name server costs 5 seconds.
+  Duration connect_time = std::chrono::seconds(15);
   // Without a byte from the server. The time that a Receiver takes does not count.
   Duration stall_time = std::chrono::seconds(30);
   // The first of these that is there; both have the same functions, and differ in their TLS.
@@ -83,6 +124,11 @@ class Client {
   Result<Answer> perform(const Request& request, const Receiver& receiver,
                          const std::stop_token& stop = {});
 
+  // The first half of perform().
+  Result<std::unique_ptr<Response>> open(
+      const Request& request, const std::stop_token& stop = {},
+      const std::function<void(const Answer&)>& on_redirect = nullptr);
+
   struct Whole {
     Answer answer;
     Bytes body;
@@ -92,8 +138,9 @@ class Client {
                     const std::stop_token& stop = {});
 
  private:
+  class Exchange;
   struct Impl;
-  std::unique_ptr<Impl> impl_;
+  std::shared_ptr<Impl> impl_;
 };
 
 }  // namespace p2p::origin

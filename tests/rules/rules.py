@@ -30,7 +30,7 @@ ROOMS = {
     "net": DATA | {"tracker", "peer"},
     "http": {"base", "os", "content", "net"},
     "redis": {"base", "crypto", "tracker", "net", "http"},
-    "origin": {"base", "crypto"},
+    "origin": {"base", "crypto", "os"},
     "mount": {"base", "crypto", "os", "content"},
     "node": BELOW_ENGINE,
     "engine": BELOW_ENGINE,

@@ -1,0 +1,48 @@
+// Caller: the credentials and settings with which a command reads an origin. The command collects
+// them, and may pass them to its agent. They are never stored, logged or sent to a peer.
+#pragma once
+
+#include <memory>
+#include <stop_token>
+#include <string>
+#include <vector>
+
+#include "origin/client.h"
+
+namespace p2p::origin {
+
+// A distribution's whole bundle has about 220 KiB.
+inline constexpr std::size_t kMaxCertificateBytes = std::size_t{1536} * 1024;
+
+struct AwsCredentials {
+  std::string key_id, secret, session_token;
+  bool operator==(const AwsCredentials&) const = default;
+};
+
+// Thread-safe.
+class CredentialSource {
+ public:
+  virtual ~CredentialSource() = default;
+  // Cheap, except when it renews the credentials, which it does well before they expire.
+  virtual Result<AwsCredentials> get(const std::stop_token& stop) = 0;
+};
+
+struct Caller {
+  Headers headers;    // of --header, and a hub's token
+  std::string login;  // the Authorization value that netrc has for the URL's host
+  std::shared_ptr<const std::string> certificates;  // see Request
+  std::string endpoint;  // the base URL of the hub or the S3 service; empty: the public one
+  std::string region, addressing_style;   // of S3, as in ~/.aws/config; may be empty
+  std::shared_ptr<CredentialSource> aws;  // null: requests are not signed
+};
+
+struct CallerOptions {
+  std::vector<std::string> headers;  // "Name: value", or "@FILE" with one on each line
+  bool is_anonymous = false;         // --no-sign-request
+};
+
+// Reads the variables and files that the usual clients of such a URL read. It may run a credential
+// process or contact a role provider, and so blocks.
+Result<Caller> caller_for(const std::string& url, const CallerOptions& options);
+
+}  // namespace p2p::origin

@@ -1,0 +1,64 @@
+// Listing: the objects that a URL names, each in one version.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <stop_token>
+#include <string>
+#include <vector>
+
+#include "base/id.h"
+#include "origin/caller.h"
+#include "origin/file_state.h"
+
+namespace p2p::origin {
+
+class StartedRead;
+
+struct Object {
+  // Relative to the folder, as the origin spells it: it may be no valid path. It ends in '/' for a
+  // folder marker, and is empty for a single file.
+  std::string path;
+  FileState state;  // always with the length
+  std::optional<Sha256> sha256 = std::nullopt;
+  std::string git_hash = {};  // see crypto/git_hash.h
+
+  std::uint64_t bytes() const { return *state.bytes; }
+  bool has_digest() const { return sha256 || !git_hash.empty(); }
+};
+
+struct Listing {
+  Request request;  // for the single file; or for the folder, with a URL that ends in '/'
+  // Names the file or folder in the same way for all callers, whatever their credentials.
+  std::string location;
+  std::string name;  // the default name of a copy; it may be no valid one
+  bool is_folder = false;
+  bool needs_credentials = false;  // or may need them
+  bool has_access_by_object =
+      false;  // a caller that may list an object need not be allowed to read it
+  std::vector<Object> objects;
+  std::shared_ptr<StartedRead> started = nullptr;  // of a single file; see origin/started_read.h
+
+  Request request_for(const Object& object) const;
+};
+
+// Percent-encodes all but '/' and the unreserved characters of RFC 3986.
+std::string encode_path(std::string_view path);
+
+struct ListOptions {
+  Duration patience{};  // see open_with_retries()
+  std::stop_token stop = {};
+  // Called for each object of a folder. False leaves it out, and an error ends the listing.
+  std::function<Result<bool>(const Object&)> keeps = nullptr;
+};
+
+// These block. On success the origin has let the caller read the single file, or one of the
+// folder's. Errors: kRefused, kUsage (nothing is there), kUnreachable, kMalformed, kLimit.
+Result<Listing> list_s3(Client& client, const std::string& url, const Caller& caller,
+                        const ListOptions& options);
+Result<Listing> list_hub(Client& client, const std::string& url, const Caller& caller,
+                         const ListOptions& options);
+
+}  // namespace p2p::origin

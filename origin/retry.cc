@@ -1,0 +1,52 @@
+#include "origin/retry.h"
+
+#include <algorithm>
+#include <chrono>
+#include <condition_variable>
+#include <ctime>
+#include <mutex>
+
+#include "base/random.h"
+#include "origin/headers.h"
+#include "origin/read_file.h"
+
+namespace p2p::origin {
+
+bool is_transient(int status) {
+  constexpr int kTimeout = 408, kTooEarly = 425, kTooMany = 429;
+  constexpr int kNotImplemented = 501, kHttpVersion = 505;
+  return status == kTimeout || status == kTooEarly || status == kTooMany ||
+         (status >= 500 && status != kNotImplemented && status != kHttpVersion);
+}
+
+std::optional<Duration> retry_after(const Answer& answer) {
+  return parse_retry_after(answer.header("retry-after"), std::time(nullptr));
+}
+
+bool pause_for(Duration duration, const std::stop_token& stop) {
+  std::mutex mutex;
+  std::condition_variable_any condition;
+  std::unique_lock lock(mutex);
+  condition.wait_for(lock, stop, duration, [] { return false; });
+  return !stop.stop_requested();
+}
+
+Result<std::unique_ptr<Response>> open_with_retries(Client& client, const Request& request,
+                                                    Duration patience,
+                                                    const std::stop_token& stop) {
+  const auto began = std::chrono::steady_clock::now();
+  Random random(static_cast<std::uint64_t>(began.time_since_epoch().count()));
+  const Patience limits;
+  for (Duration backoff = limits.first_pause;;
+       backoff = std::min(2 * backoff, limits.longest_pause)) {
+    P2P_ASSIGN(auto response, client.open(request, stop));
+    if (!is_transient(response->answer().status)) return response;
+    const Duration pause = std::max(retry_after(response->answer()).value_or(Duration::zero()),
+                                    from_seconds(to_seconds(backoff) * (1 + random.unit()) / 2));
+    if (std::chrono::steady_clock::now() - began + pause > patience) return response;
+    response.reset();
+    if (!pause_for(pause, stop)) return Error{ErrorCode::kInterrupted, "interrupted"};
+  }
+}
+
+}  // namespace p2p::origin
