@@ -16,7 +16,6 @@
 #include "content/blob.h"
 #include "engine/http_body.h"
 #include "engine/request.h"
-#include "origin/read_file.h"
 
 namespace p2p::agent {
 

@@ -12,7 +12,8 @@
 
 namespace p2p::net {
 struct Fetcher;
-}
+struct OriginHost;
+}  // namespace p2p::net
 
 namespace p2p::engine {
 
@@ -50,6 +51,7 @@ struct Context {
   std::shared_ptr<Cache> cache = nullptr;
   Evictor* evictor = nullptr;
   std::function<void(const Holding&)> on_sealed = nullptr;
+  std::shared_ptr<net::OriginHost> origin_host = nullptr;
   Counters counters = {};
   Mismatches mismatches = {};
   std::stop_source stop = std::stop_source();

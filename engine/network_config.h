@@ -12,6 +12,9 @@
 
 namespace p2p::engine {
 
+inline constexpr unsigned kDefaultOriginConnections = 64;
+inline constexpr unsigned kMaxOriginConnections = 256;
+
 struct NetworkConfig {
   // Nothing: the engine accepts no connections, and only observes the gossip cluster.
   std::optional<Endpoint> listen;
@@ -29,6 +32,7 @@ struct NetworkConfig {
   // Peers that claim to have chunks and send nothing for this long count as having none.
   Duration stall_timeout = std::chrono::minutes(2);
   bool trusts_peers = false;  // --trust-peers; see engine/trust.h
+  unsigned origin_connections = kDefaultOriginConnections;
 };
 
 }  // namespace p2p::engine

@@ -12,15 +12,23 @@
 #include "content/blob.h"
 #include "content/link.h"
 #include "content/part.h"
-#include "origin/read_file.h"
+#include "origin/client.h"
+#include "origin/file_state.h"
 #include "storage/old_contents.h"
 #include "storage/store.h"
 
+namespace p2p::origin {
+struct Caller;
+struct Listing;
+}  // namespace p2p::origin
+
 namespace p2p::engine {
 
+// An http(s)://, s3:// or hf:// URL.
 struct UrlSource {
   std::string url;
   std::optional<Sha256> sha256 = std::nullopt;
+  std::shared_ptr<const origin::Caller> caller = nullptr;  // null: no credentials or settings
 };
 
 // A name or an id, as `p2p list` shows it.
@@ -44,6 +52,11 @@ struct BlobSource {
   bool resumes = true;           // false if nothing identifies the version of the file
   origin::FileState state = {};  // the version that the origin must serve
   std::string file_name;         // default name of a copy
+  // Set for a resolved URL. If it is a folder, the blob is the bytes of its objects in order.
+  std::shared_ptr<const origin::Listing> listing = nullptr;
+  // The origin has yet to confirm that this caller may read each object. The download sees to it.
+  bool is_unproven = false;
+  bool is_listing = false;  // `digest` is that of the listing
 
   BlobKind kind() const {
     return is_url ? BlobKind::kUrl : is_closed ? BlobKind::kClosed : BlobKind::kOpen;

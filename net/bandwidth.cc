@@ -67,6 +67,12 @@ BlockingThrottle::~BlockingThrottle() {
   if (throttle_.limits()) throttle_.leave(Loop::now());
 }
 
+std::uint64_t BlockingThrottle::limit() const {
+  const std::lock_guard lock(bandwidth_->mutex_);
+  const auto [low, high] = std::minmax(bandwidth_->limits_.down, bandwidth_->limits_.peer_down);
+  return low > 0 ? low : high;
+}
+
 bool BlockingThrottle::receive(std::size_t bytes, const std::stop_token& stop) {
   std::unique_lock lock(bandwidth_->mutex_);
   const auto changed = [this] { return limits_ != bandwidth_->limits_; };

@@ -118,8 +118,8 @@ class Throttle {
   Time due_{};
 };
 
-// Applies the download limits to a connection outside the transport, as if it were one peer's. For
-// use by one thread, which may block.
+// Applies the download limits to a connection outside the transport, as if it were one peer's.
+// Calls block, and are thread-safe.
 class BlockingThrottle {
  public:
   explicit BlockingThrottle(std::shared_ptr<Bandwidth> bandwidth);
@@ -128,6 +128,8 @@ class BlockingThrottle {
 
   // Counts received bytes, and waits until more may be read. False if `stop` ended the wait.
   bool receive(std::size_t bytes, const std::stop_token& stop);
+  // The lower of the two limits in bytes a second; 0 if there is none.
+  std::uint64_t limit() const;
 
  private:
   const std::shared_ptr<Bandwidth> bandwidth_;

@@ -16,7 +16,7 @@
 namespace p2p::net {
 
 // Of one line, without its end; a client that sends a longer one is cut off.
-inline constexpr std::size_t kMaxLineBytes = 64 * 1024;
+inline constexpr std::size_t kMaxLineBytes = 2 * 1024 * 1024;
 // At once, or fewer where the system gives fewer descriptors (net/descriptor_plan.h); one more is
 // closed when it is accepted.
 inline constexpr std::size_t kMaxLineClients = 256;

@@ -165,6 +165,11 @@ void SwarmSession::on_alone() {
   drain();
 }
 
+void SwarmSession::expect_no_source() {
+  turn_->expect_no_source(Loop::now());
+  drain();
+}
+
 void SwarmSession::on_chunk_read(ChunkIndex chunk) {
   if (stopped_) return;
   const Time now = Loop::now();

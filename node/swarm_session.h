@@ -104,6 +104,7 @@ class SwarmSession {
   // Of a blob: see peer::OriginTurn.
   bool is_blob() const { return turn_.has_value(); }
   void on_alone();
+  void expect_no_source();
   // A chunk from the origin is on disk, and vouched for.
   void on_chunk_read(ChunkIndex chunk);
   void on_reading_failed();

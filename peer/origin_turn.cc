@@ -61,7 +61,7 @@ void OriginTurn::on_source(ConnectionId connection, const Source& source, Time n
   // The lowest of those that are there counts; a peer that has gone makes room for any.
   if (!is_known && has_source(now) && heard_->peer < source.peer) return;
   if (is_source() && self_ < source.peer) return;  // it hears of us with our next beat
-  heard_ = Heard{source.peer, source.beat, said, said + kSourceGone};
+  heard_ = Heard{source.peer, source.beat, said, said + kSourceSilent};
   vacant_ = heard_->until;
   if (!is_known) progress_ = now;
   if (reading_) stop();
@@ -70,6 +70,10 @@ void OriginTurn::on_source(ConnectionId connection, const Source& source, Time n
 
 void OriginTurn::on_alone(Time now) {
   if (neighbours_.empty() && !has_source(now)) vacant_ = std::min(vacant_, now);
+}
+
+void OriginTurn::expect_no_source(Time now) {
+  if (!has_source(now)) vacant_ = std::min(vacant_, now + kTurnStep);
 }
 
 void OriginTurn::set_missing(bool missing, Time now) {

@@ -28,6 +28,8 @@ namespace p2p::peer {
 inline constexpr Duration kSourceBeat = std::chrono::seconds(1);
 // A source that was not heard of for so long is gone.
 inline constexpr Duration kSourceGone = std::chrono::seconds(5);
+// A source that is silent for this long loses its turn.
+inline constexpr Duration kSourceSilent = std::chrono::milliseconds(3500);
 // The same where its connection with us has ended: it may have been that alone.
 inline constexpr Duration kSourceLost = std::chrono::milliseconds(1200);
 // Who joins hears of a source in this time, if there is one.
@@ -54,6 +56,8 @@ class OriginTurn {
 
   // Whoever keeps the list of peers knows of nobody else: there is nobody to wait for.
   void on_alone(Time now);
+  // Peers have just failed this host for another blob, so it waits less for a source.
+  void expect_no_source(Time now);
   // Is there a chunk that neither this peer nor a neighbour has?
   void set_missing(bool missing, Time now);
   // This peer, or a neighbour, has a chunk that it had not.

@@ -70,6 +70,7 @@ std::optional<Holding> holding_of(const nlohmann::json& json) {
     holding.blob =
         Holding::Blob{*digest, static_cast<BlobKind>(kind - std::begin(kBlobKinds)), std::nullopt};
     const std::string manifest = absl::HexStringToBytes(blob->at("manifest").get<std::string>());
+    holding.blob->is_listing = blob->value("listing", false);
     holding.blob->manifest = ContentId::from_bytes(bytes_of(manifest));
   }
   return holding;
@@ -111,6 +112,7 @@ std::string encode_holding(const Holding& holding) {
     json["blob"] = {{"sha256", blob->digest.hex()},
                     {"kind", kBlobKinds[static_cast<std::size_t>(blob->kind)]},
                     {"manifest", blob->manifest ? blob->manifest->hex() : ""}};
+  if (holding.blob && holding.blob->is_listing) json["blob"]["listing"] = true;
   return json.dump(2, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
 }
 

@@ -197,7 +197,7 @@ TEST_CASE(
     CHECK(turns.starts == starts);           // nobody takes the reader for gone
     CHECK(turns.messages < 1000 * 20 * 45);  // each passes on each beat once
     turns.kill(turns.readers()[0]);
-    turns.run(kSourceGone + 3s);
+    turns.run(kSourceSilent + 3s);
     CHECK(turns.readers().size() == 1);
   }
 }

@@ -265,7 +265,7 @@ void add_agent(CommandSpec& app, Run& run) {
   add_limit_options(*command, options->limits);
   add_file_option(*command, "--cluster-key", options->cluster_key,
                   "Key file of `p2p keygen`; changes of the file are taken over");
-  add_trust_option(*command, *options);
+  add_origin_options(*command, *options);
   add_flag_option(*command, "--zone", options->zone,
                   "Where this host is, like rack-17: little is fetched from other zones");
   add_flag_option(*command, "--lanes", options->lanes, "Worker threads, 1 to 64")->range(1u, 64u);

@@ -17,8 +17,11 @@ struct SourceOptions {
       text;  // a link, the link of a name, a URL, a name or id of `p2p list`, or "-" for stdin
   std::string sha256;
   std::uint64_t release = 0;  // of a name; 0: the newest
+  std::vector<std::string> headers = {};
+  bool is_anonymous = false;
 };
-// --sha256 and --release. Their variables begin with `variable_prefix`.
+// --sha256, --release, --header and --no-sign-request. The variables of the first two begin with
+// `variable_prefix`.
 void add_source_options(CommandSpec& command, SourceOptions& options,
                         const std::string& variable_prefix);
 

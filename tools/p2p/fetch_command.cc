@@ -282,7 +282,7 @@ void add_fetch(CommandSpec& app, Run& run) {
       ->transform(seconds_from(0))
       ->type_name("SECONDS");
   add_network_options(*command, *options);
-  add_trust_option(*command, *options);
+  add_origin_options(*command, *options);
   command
       ->add_flag("--json", options->json,
                  "One JSON object a line on stdout, the last with the totals")

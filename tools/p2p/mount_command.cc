@@ -240,7 +240,7 @@ void add_mount(CommandSpec& app, Run& run) {
       ->type_name("PATH")
       ->envname("P2P_MOUNT_FROM");
   add_network_options(*command, *options);
-  add_trust_option(*command, *options);
+  add_origin_options(*command, *options);
   command->footer(
       "Example:\n  p2p mount 'p2p://...#...' /srv/model\n\n"
       "It runs until it is unmounted, and gives to other peers what it has.");

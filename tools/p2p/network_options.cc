@@ -154,7 +154,7 @@ void add_network_options(CommandSpec& command, NetworkOptions& options) {
   add_agent_options(command, options.agent, true);
 }
 
-void add_trust_option(CommandSpec& command, NetworkOptions& options) {
+void add_origin_options(CommandSpec& command, NetworkOptions& options) {
   command
       .add_flag("--trust-peers", options.trusts_peers,
                 "Without a cluster key, accept image tags and URLs without --sha256 from any peer; "

@@ -26,14 +26,15 @@ struct NetworkOptions {
   LimitOptions limits;
   AgentOptions agent;
   bool trusts_peers = false;
+  unsigned origin_connections = engine::kDefaultOriginConnections;
 };
 
 // --agent and, for commands that can do without one, --no-agent.
 void add_agent_options(CommandSpec& command, AgentOptions& options, bool can_do_without);
-// A flag for every field but `advertised` and `trusts_peers`.
+// A flag for every field but `advertised` and those of add_origin_options().
 void add_network_options(CommandSpec& command, NetworkOptions& options);
-// --trust-peers, for commands that read URLs or images.
-void add_trust_option(CommandSpec& command, NetworkOptions& options);
+// --trust-peers and --origin-connections, for commands that read URLs or images.
+void add_origin_options(CommandSpec& command, NetworkOptions& options);
 
 // Whether --agent was typed. P2P_AGENT and the configuration file only say where the socket is.
 bool demands_agent(const AgentOptions& options);
