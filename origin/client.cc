@@ -221,6 +221,27 @@ Result<Fd> certificate_file_of(std::string pem, const std::string& more_path) {
   return file;
 }
 
+// See Request::local_file.
+class LocalResponse : public Response {
+ public:
+  explicit LocalResponse(const Request& request) : file_(request.local_file) {
+    const std::uint64_t end = std::min(request.end_byte.value_or(UINT64_MAX), file_->size());
+    answer_.file_bytes = file_->size();
+    answer_.first_byte = std::min(request.first_byte, end);
+    answer_.status = request.first_byte > 0 || request.end_byte ? 206 : 200;
+    if (!request.head) body_ = bytes_of(*file_).first(end).subspan(answer_.first_byte);
+  }
+  const Answer& answer() const override { return answer_; }
+  Status read(const std::function<Status(ByteView)>& on_body, const std::stop_token&) override {
+    return on_body && !body_.empty() ? on_body(body_) : Status();
+  }
+
+ private:
+  const std::shared_ptr<const std::string> file_;
+  Answer answer_;
+  ByteView body_;
+};
+
 }  // namespace
 
 bool goes_anywhere(std::string_view name) {
@@ -601,6 +622,7 @@ Client::~Client() = default;
 Result<std::unique_ptr<Response>> Client::open(
     const Request& request, const std::stop_token& stop,
     const std::function<void(const Answer&)>& on_redirect) {
+  if (request.local_file) return {std::make_unique<LocalResponse>(request)};
   Authorizer* const authorizer = request.authorizer.get();
   for (int retries = 0;; ++retries) {
     Request sent = request;

@@ -45,6 +45,8 @@ struct Request {
   // PEM certificates that replace the system's roots. Those of ClientOptions::ca_file still count.
   std::shared_ptr<const std::string> certificates = nullptr;
   std::optional<Duration> connect_time = std::nullopt;  // overrides that of ClientOptions
+  // The file, if the caller has it already. The response is made of it, and nothing is sent.
+  std::shared_ptr<const std::string> local_file = nullptr;
 };
 
 struct Answer {
