@@ -33,10 +33,16 @@ class SessionScheduler {
     is_waking_ = false;
   }
 
+  // Set when a blob has waited for peers and met none, as when the trackers are down or list only
+  // dead hosts. Later blobs then go to their origins sooner, until one of them meets a peer.
+  bool are_peers_missing() const { return are_peers_missing_; }
+  void set_peers_missing(bool are_missing) { are_peers_missing_ = are_missing; }
+
  private:
   peer::Scheduler core_;
   std::map<peer::SwarmTag, std::function<void()>> sessions_;
   bool is_waking_ = false;
+  bool are_peers_missing_ = false;
 };
 
 }  // namespace p2p::net

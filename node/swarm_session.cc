@@ -96,6 +96,7 @@ SwarmSession::SwarmSession(Loop& loop, Transport& transport, SessionScheduler& s
       [this](ConnectionId id) { return swarm_ && swarm_->is_busy_with(id, Loop::now()); });
   if (config_.may_read_origin)
     turn_.emplace(transport.self(), *config_.may_read_origin, Loop::now());
+  if (turn_ && scheduler_.are_peers_missing()) turn_->expect_no_source(Loop::now());
 }
 
 SwarmSession::~SwarmSession() { scheduler_.remove(tag_); }
@@ -161,12 +162,8 @@ void SwarmSession::drop_chunks(const Bitfield& chunks) {
 }
 
 void SwarmSession::on_alone() {
+  is_alone_ = true;
   turn_->on_alone(Loop::now());
-  drain();
-}
-
-void SwarmSession::expect_no_source() {
-  turn_->expect_no_source(Loop::now());
   drain();
 }
 
@@ -202,6 +199,7 @@ bool SwarmSession::drain_turn() {
       continue;
     }
     const bool reads = std::holds_alternative<peer::StartReading>(*action);
+    if (reads && !is_alone_ && !ever_joined()) scheduler_.set_peers_missing(true);
     swarm_->set_filling(reads, Loop::now());
     handlers_.on_turn(reads);
   }
@@ -252,7 +250,9 @@ void SwarmSession::enter_swarm(ConnectionId id, Neighbour& neighbour) {
     swarm_->on_message(id, *early, Loop::now());
     note_share(id, neighbour);
   }
-  if (turn_) turn_->on_connected(id, neighbour.opened.peer, Loop::now());
+  if (!turn_) return;
+  scheduler_.set_peers_missing(false);
+  turn_->on_connected(id, neighbour.opened.peer, Loop::now());
 }
 
 // For who shows the person how far others are.

@@ -104,7 +104,6 @@ class SwarmSession {
   // Of a blob: see peer::OriginTurn.
   bool is_blob() const { return turn_.has_value(); }
   void on_alone();
-  void expect_no_source();
   // A chunk from the origin is on disk, and vouched for.
   void on_chunk_read(ChunkIndex chunk);
   void on_reading_failed();
@@ -214,6 +213,7 @@ class SwarmSession {
   OutlineHandlers outline_handlers_;
   std::optional<peer::Swarm> swarm_;
   std::optional<peer::OriginTurn> turn_;  // of a blob
+  bool is_alone_ = false;                 // the owners have said that the blob has no other peer
   Time next_look_ = Time::min();          // for chunks that are nowhere
   std::shared_ptr<const ContentIo> io_;
   // See set_reading().
