@@ -4,6 +4,7 @@
 #include <event2/bufferevent.h>
 #include <event2/event.h>
 #include <event2/http.h>
+#include <event2/listener.h>
 #include <poll.h>
 #include <sys/socket.h>
 
@@ -54,7 +55,7 @@ HttpConnections::~HttpConnections() {
 // Called by evhttp for each connection that it accepts.
 bufferevent* HttpConnections::make() {
   forget_those_over();
-  if (watched_.size() >= limits_.connections) make_room();
+  if (watched_.size() >= limits_.connections) make_room(Duration::zero());
   const bool refused = watched_.size() >= limits_.connections;
   bufferevent* buffers = bufferevent_socket_new(base_, -1, 0);
   if (buffers == nullptr) return nullptr;
@@ -80,6 +81,10 @@ bufferevent* HttpConnections::make() {
       watched.get());
   if (refused) watched->enter(Watched::State::kRefused);
   watched_.emplace(buffers, std::move(watched));
+  if (limits_.queues_connections && watched_.size() >= limits_.connections) {
+    is_full_ = true;
+    evconnlistener_disable(listener_);
+  }
   // The refused one has no socket yet: it is cut when evhttp has given it one.
   const timeval soon = {0, refused ? 0 : kHttpSweepInterval / std::chrono::microseconds(1)};
   if (refused || !event_pending(sweep_event_, EV_TIMEOUT, nullptr)) event_add(sweep_event_, &soon);
@@ -87,14 +92,29 @@ bufferevent* HttpConnections::make() {
 }
 
 // Who has waited longest without a request goes.
-void HttpConnections::make_room() {
+void HttpConnections::make_room(Duration least_idle) {
   Watched* oldest = nullptr;
   for (const auto& [buffers, watched] : watched_)
     if (watched->state != Watched::State::kBusy && (!oldest || watched->since < oldest->since))
       oldest = watched.get();
-  if (oldest == nullptr) return;
+  if (oldest == nullptr || Loop::now() - oldest->since < least_idle) return;
   cut(*oldest);
   forget_those_over();
+}
+
+bool HttpConnections::has_queue() const {
+  if (!is_full_) return false;
+  pollfd look = {evconnlistener_get_fd(listener_), POLLIN, 0};
+  return poll(&look, 1, 0) > 0;
+}
+
+void HttpConnections::resume_accepting() {
+  // Several at once, since the length of the queue is unknown and sweeps are rare.
+  constexpr int kEvictionsPerSweep = 32;
+  for (int i = 0; i < kEvictionsPerSweep && has_queue(); ++i) make_room(kHttpCrowdedIdleTime);
+  if (!is_full_ || watched_.size() >= limits_.connections) return;
+  is_full_ = false;
+  evconnlistener_enable(listener_);
 }
 
 HttpConnections::Watched* HttpConnections::find(evhttp_connection* connection) {
@@ -174,6 +194,7 @@ void HttpConnections::sweep() {
     if (is_late(*watched, now)) late.push_back(watched.get());
   for (Watched* watched : late) cut(*watched);
   forget_those_over();
+  resume_accepting();
   const timeval again = {0, kHttpSweepInterval / std::chrono::microseconds(1)};
   if (!watched_.empty()) event_add(sweep_event_, &again);
 }

@@ -12,6 +12,7 @@
 struct bufferevent;
 struct event;
 struct event_base;
+struct evconnlistener;
 struct evhttp;
 struct evhttp_connection;
 
@@ -31,6 +32,10 @@ class HttpConnections {
   ~HttpConnections();
   HttpConnections(const HttpConnections&) = delete;
 
+  void set_listener(evconnlistener* listener) { listener_ = listener; }
+  // Whether the limit is reached and clients wait in the listen backlog.
+  bool has_queue() const;
+
   // From when its request is whole until it is answered.
   void begin_request(evhttp_connection* connection);
   void end_request(evhttp_connection* connection);
@@ -41,7 +46,8 @@ class HttpConnections {
   struct Watched;
 
   bufferevent* make();
-  void make_room();
+  void make_room(Duration least_idle);
+  void resume_accepting();
   Watched* find(evhttp_connection* connection);
   static bool is_over(const Watched& watched);
   bool is_late(const Watched& watched, Time now) const;
@@ -52,6 +58,8 @@ class HttpConnections {
   event_base* base_;
   const HttpLimits& limits_;
   event* sweep_event_;
+  evconnlistener* listener_ = nullptr;
+  bool is_full_ = false;  // the listener is disabled
   absl::flat_hash_map<bufferevent*, std::unique_ptr<Watched>> watched_;
 };
 

@@ -27,7 +27,7 @@
 namespace p2p::net {
 namespace {
 
-constexpr int kBacklog = 512;
+constexpr int kBacklog = 4096;
 // Where there is no descriptor left for a connection.
 constexpr timeval kRetryListening = {0, 100'000};
 // A client whose host or network has gone without a word, while nothing is sent to it, is found out
@@ -82,9 +82,8 @@ struct HttpCore::Exchange {
   evhttp_connection* connection;
   bool head;
   bool answered = false;
-  std::size_t unsent = 0;  // counted in the core's
-  // Ends with this; replies look at it.
-  std::shared_ptr<const bool> client = std::make_shared<bool>();
+  std::size_t unsent = 0;                        // counted in the core's
+  std::stop_source client = std::stop_source();  // see HttpReply::stop_token()
   std::optional<Stream> stream = {};
 };
 
@@ -99,7 +98,7 @@ HttpCore::HttpCore(HttpLimits limits, std::function<void(HttpRequest, HttpReply)
   evhttp_set_timeout(http_, kEvhttpTimeoutSeconds);
   evhttp_set_max_headers_size(
       http_, static_cast<ev_ssize_t>(2 * (limits_.target_bytes + limits_.header_bytes)));
-  evhttp_set_max_body_size(http_, 0);
+  evhttp_set_max_body_size(http_, static_cast<ev_ssize_t>(limits_.body_bytes));
   // All that it knows, so that the answer to the others is ours.
   evhttp_set_allowed_methods(http_, UINT16_MAX);
   evhttp_set_gencb(
@@ -156,6 +155,7 @@ Result<Endpoint> HttpCore::listen(const Endpoint& where) {
       base_, nullptr, nullptr, LEV_OPT_CLOSE_ON_FREE | LEV_OPT_CLOSE_ON_EXEC, 0, fd);
   P2P_CHECK(listener != nullptr && evhttp_bind_listener(http_, listener) != nullptr);
   evconnlistener_set_error_cb(listener, [](evconnlistener* failed, void*) { pause(failed); });
+  connections_->set_listener(listener);
   return endpoint_of(reinterpret_cast<sockaddr*>(&address));
 }
 
@@ -187,6 +187,7 @@ void HttpCore::stop() {
     dropped.swap(posted_);
   }
   evhttp_free(std::exchange(http_, nullptr));
+  for (const auto& [id, exchange] : exchanges_) exchange->client.request_stop();
   exchanges_.clear();
 }
 
@@ -240,7 +241,7 @@ void HttpCore::on_request(evhttp_request* request) {
   HttpRequest asked;
   std::string why;
   const int refused = check(request, asked, why);
-  HttpReply reply(weak_from_this(), id, made.first->second->client);
+  HttpReply reply(weak_from_this(), id, made.first->second->client.get_token());
   if (refused == 0) return handle_(std::move(asked), std::move(reply));
   HttpHeaders extra;
   if (refused == HTTP_BADMETHOD) extra = {{"Allow", "GET, HEAD"}};
@@ -249,7 +250,8 @@ void HttpCore::on_request(evhttp_request* request) {
 
 int HttpCore::check(evhttp_request* request, HttpRequest& out, std::string& why) const {
   const auto method = evhttp_request_get_command(request);
-  if (method != EVHTTP_REQ_GET && method != EVHTTP_REQ_HEAD)
+  out.post = method == EVHTTP_REQ_POST && limits_.body_bytes > 0;
+  if (method != EVHTTP_REQ_GET && method != EVHTTP_REQ_HEAD && !out.post)
     return why = "only GET and HEAD are answered", HTTP_BADMETHOD;
   if (std::strlen(evhttp_request_get_uri(request)) > limits_.target_bytes)
     return why = absl::StrCat("the address is longer than ", limits_.target_bytes, " bytes"), 414;
@@ -279,6 +281,10 @@ int HttpCore::check(evhttp_request* request, HttpRequest& out, std::string& why)
   out.path = *std::move(decoded);
   out.query = query ? query : "";
   out.remote = remote_of(request);
+  out.raw_path = path;
+  evbuffer* const body = evhttp_request_get_input_buffer(request);
+  out.body.resize(evbuffer_get_length(body));
+  evbuffer_remove(body, out.body.data(), out.body.size());
   return 0;
 }
 
@@ -305,10 +311,11 @@ void HttpCore::on_closed(evhttp_connection* connection) {
 void HttpCore::on_answered(evhttp_request* request) {
   evhttp_connection* connection = evhttp_request_get_connection(request);
   connections_->end_request(connection);
-  if (const Exchange* exchange = find(connection)) forget(*exchange);
+  if (Exchange* exchange = find(connection)) forget(*exchange);
 }
 
-void HttpCore::forget(const Exchange& exchange) {
+void HttpCore::forget(Exchange& exchange) {
+  exchange.client.request_stop();
   unsent_ -= exchange.unsent;
   exchange_of_.erase(exchange.connection);
   const std::uint64_t id = exchange.id;  // goes with the exchange
@@ -322,6 +329,7 @@ void HttpCore::begin_answer(Exchange& exchange, const HttpHeaders& headers) {
     if (evhttp_add_header(out, name.c_str(), value.c_str()) != 0)
       log_warn("HTTP: a header with line breaks in it was not sent: " + name);
   evhttp_add_header(out, "X-Content-Type-Options", "nosniff");
+  if (connections_->has_queue()) evhttp_add_header(out, "Connection", "close");
 }
 
 void HttpCore::send(std::uint64_t id, int status, const std::string& content_type, std::string body,
@@ -360,7 +368,7 @@ void HttpCore::stream(std::uint64_t id, int status, const HttpHeaders& headers,
   evkeyvalq* out = evhttp_request_get_output_headers(exchange->request);
   if (length) {
     evhttp_add_header(out, "Content-Length", absl::StrCat(*length).c_str());
-  } else {
+  } else if (evhttp_find_header(out, "Connection") == nullptr) {
     evhttp_add_header(out, "Connection", "close");  // old clients know no other end
   }
   if (exchange->head || length == 0)

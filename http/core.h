@@ -60,7 +60,7 @@ class HttpCore : public std::enable_shared_from_this<HttpCore> {
   Exchange* find(evhttp_connection* connection);
   void on_closed(evhttp_connection* connection);
   void on_answered(evhttp_request* request);
-  void forget(const Exchange& exchange);
+  void forget(Exchange& exchange);
   static void pause(evconnlistener* listener);
   void begin_answer(Exchange& exchange, const HttpHeaders& headers);
   void pull(Exchange& exchange);

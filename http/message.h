@@ -21,6 +21,9 @@ struct HttpRequest {
   std::string query;    // what follows '?', as it came
   HttpHeaders headers;  // names in lower case
   Endpoint remote;
+  std::string raw_path = {};  // as it came
+  bool post = false;          // only where HttpLimits::body_bytes allows it
+  std::string body = {};
 
   // Of the first header with this name (in lower case); empty where there is none.
   std::string_view header(std::string_view name) const;

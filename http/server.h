@@ -9,6 +9,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <stop_token>
 #include <string>
 #include <vector>
 
@@ -32,9 +33,17 @@ inline constexpr unsigned kHttpBodyThreads = 4;
 // comes above it gets a 503.
 inline constexpr std::size_t kMaxHttpReads = 256;
 
+// See HttpLimits::queues_connections.
+inline constexpr Duration kHttpCrowdedIdleTime = std::chrono::seconds(1);
+
 struct HttpLimits {
   // One more pushes out who has waited longest without a request; where all have one, itself.
   std::size_t connections = own_descriptor_plan().http;
+  // Excess connections wait in the listen backlog instead, and push out only those that have been
+  // idle for kHttpCrowdedIdleTime.
+  bool queues_connections = false;
+  // Above 0, POST is accepted, with a body up to this: 413.
+  std::size_t body_bytes = 0;
   // Path and query: 414. All headers: 431. Twice both together: the connection is not read any
   // further (400).
   std::size_t target_bytes = 4096;
@@ -83,7 +92,7 @@ class HttpCore;
 // client or the server has gone: then nothing happens. Destroyed unanswered, it answers 500.
 class HttpReply {
  public:
-  HttpReply(std::weak_ptr<HttpCore> core, std::uint64_t exchange, std::weak_ptr<const bool> client)
+  HttpReply(std::weak_ptr<HttpCore> core, std::uint64_t exchange, std::stop_token client)
       : core_(std::move(core)), exchange_(exchange), client_(std::move(client)) {}
   HttpReply(HttpReply&& other) noexcept
       : core_(std::move(other.core_)),
@@ -93,7 +102,9 @@ class HttpReply {
   ~HttpReply();
 
   // False once the client has gone: who keeps replies for later lets go of these.
-  bool is_awaited() const { return !client_.expired(); }
+  bool is_awaited() const { return !client_.stop_requested(); }
+  // Stops when the client or the server has gone, or the whole response has been sent.
+  const std::stop_token& stop_token() const { return client_; }
 
   void send(int status, const std::string& content_type, std::string body, HttpHeaders extra = {});
   // A text for the person; the line end is added.
@@ -107,7 +118,7 @@ class HttpReply {
  private:
   std::weak_ptr<HttpCore> core_;
   std::uint64_t exchange_;  // 0: answered
-  std::weak_ptr<const bool> client_;
+  std::stop_token client_;
 };
 
 class HttpServer {
