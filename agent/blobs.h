@@ -6,6 +6,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -24,6 +25,9 @@ struct NameRecord {
   Sha256 digest;
   std::uint64_t bytes = 0;
   std::int64_t told = 0;  // by the origin: seconds since 1970
+  // Of a hub's response: the status and the headers that clients need. Empty for an image tag.
+  std::map<std::string, std::string> fields = {};
+  bool is_fixed = false;  // the name can never stand for anything else
 };
 
 class Blobs {
@@ -40,6 +44,9 @@ class Blobs {
   // answers while its origin is away; open() then gets it without one (an empty url).
   using OnFound = std::function<void(std::optional<std::uint64_t> bytes)>;
   virtual void find(const Sha256& digest, OnFound done) = 0;
+
+  // The verified bytes of a blob in the store. They grow while a download makes progress.
+  virtual std::uint64_t stored_bytes(const ContentId& blob) const = 0;
 
   // Names that everybody may ask for, as "docker.io/library/debian:12". The newest record counts.
   virtual void remember(const std::string& name, const NameRecord& record) = 0;

@@ -4,11 +4,17 @@
 
 #include <map>
 #include <string>
+#include <vector>
 
 #include "agent/blobs.h"
 #include "engine/local_engine.h"
 
 namespace p2p::agent {
+
+// How long peers may take to offer a newer record than this host's own.
+inline constexpr Duration kNewerRecordTime = std::chrono::milliseconds(700);
+// The result of asking them is reused for this long.
+inline constexpr Duration kNewerRecordInterval = std::chrono::seconds(10);
 
 class StoreBlobs : public Blobs {
  public:
@@ -17,16 +23,35 @@ class StoreBlobs : public Blobs {
 
   void open(engine::BlobSource order, OnOpen done) override;
   void find(const Sha256& digest, OnFound done) override;
+  std::uint64_t stored_bytes(const ContentId& blob) const override;
   void remember(const std::string& name, const NameRecord& record) override;
   void look_up(const std::string& name, OnName done) override;
 
  private:
+  struct Name {
+    NameRecord own;                                  // from the origin
+    std::optional<NameRecord> newer = std::nullopt;  // from a peer; never saved or offered
+    Time next_question = Time::min();
+  };
+  struct Question {
+    Time until;
+    std::vector<OnName> waiting = {};
+  };
+
+  void ask_for_newer(const std::string& name, OnName done);
+  void end_question(const std::string& name);
+  void end_late_questions();
+  void offer(const std::string& name, const NameRecord& record);
+  void evict();
   bool learn(const std::string& name, const NameRecord& record);
   void save() const;
 
   net::Loop& loop_;
   engine::LocalEngine& agent_;
-  std::map<std::string, NameRecord> names_;  // that this agent has heard of from an origin
+  std::map<std::string, Name> names_;
+  std::map<std::string, Question> questions_;
+  net::Timer timer_;
+  engine::Lifetime lifetime_;
 };
 
 // A record as it goes from host to host.

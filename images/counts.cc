@@ -1,32 +1,14 @@
 #include "images/counts.h"
 
+#include <algorithm>
+
+#include "absl/strings/str_cat.h"
+#include "base/units.h"
 #include "engine/report.h"
+#include "net/log.h"
+#include "net/service_health.h"
 
 namespace p2p::images {
-namespace {
-
-class CountedBody : public net::HttpBody {
- public:
-  CountedBody(std::shared_ptr<net::HttpBody> body, std::shared_ptr<Counter> counter)
-      : body_(std::move(body)), counter_(std::move(counter)) {}
-  net::HttpPull read(MutableBytes out, const std::function<void()>& wake) override {
-    const net::HttpPull pulled = body_->read(out, wake);
-    if (pulled.what == net::HttpPull::What::kBytes) counter_->add_bytes(pulled.bytes);
-    return pulled;
-  }
-  MountPoint mount() const override { return body_->mount(); }
-
- private:
-  const std::shared_ptr<net::HttpBody> body_;
-  const std::shared_ptr<Counter> counter_;
-};
-
-}  // namespace
-
-std::shared_ptr<net::HttpBody> counted_body(std::shared_ptr<net::HttpBody> body,
-                                            std::shared_ptr<Counter> counter) {
-  return std::make_shared<CountedBody>(std::move(body), std::move(counter));
-}
 
 ImageRequest Counter::last(const std::string& image) const {
   const ImageRequest* known = images_.find(image);
@@ -51,6 +33,19 @@ void Counter::add_hit(const std::string& image) {
 void Counter::add_bytes(std::uint64_t bytes) {
   const std::lock_guard lock(mutex_);
   counts_.bytes += bytes;
+}
+
+void Counter::add_forwarded() {
+  const std::lock_guard lock(mutex_);
+  ++counts_.forwarded;
+}
+
+void Counter::add_remembered(const std::string& name, std::int64_t told, const std::string& why) {
+  const std::int64_t now = engine::wall_clock_seconds();
+  const std::chrono::seconds age(now - std::clamp<std::int64_t>(told, 0, now));
+  net::log_warn(absl::StrCat("serving ", name, " as it was ", format_duration(age), " ago: ", why));
+  const std::lock_guard lock(mutex_);
+  ++counts_.remembered;
 }
 
 void Counter::answered(const std::string& image, const IpAddress& from, bool is_remembered) {

@@ -10,9 +10,8 @@
 #include <vector>
 
 #include "base/endpoint.h"
-#include "http/server.h"
 #include "images/recent.h"
-#include "images/source.h"
+#include "images/refusal.h"
 
 namespace p2p::images {
 
@@ -33,9 +32,11 @@ struct ImageRequest {
 };
 
 struct MirrorCounts {
-  std::uint64_t requests = 0;  // for manifests and blobs, of images and of model hubs
-  std::uint64_t hits = 0;      // of what was in the store, or with peers, when it was asked for
-  std::uint64_t bytes = 0;     // that were sent
+  std::uint64_t requests = 0;    // for manifests and blobs, of images and of model hubs
+  std::uint64_t hits = 0;        // of what was in the store, or with peers, when it was asked for
+  std::uint64_t bytes = 0;       // that were sent
+  std::uint64_t forwarded = 0;   // responses whose bytes came straight from the upstream
+  std::uint64_t remembered = 0;  // tags and revisions that were resolved from memory
   std::array<std::uint64_t, std::size(kRefusals)> refusals{};  // by reason, in that order
   std::vector<ImageRequest> images;                            // the latest first
 };
@@ -46,6 +47,9 @@ class Counter {
   void add_request();
   void add_hit(const std::string& image);
   void add_bytes(std::uint64_t bytes);
+  void add_forwarded();
+  // Logs it too. `why`: the upstream's failure.
+  void add_remembered(const std::string& name, std::int64_t told, const std::string& why);
   void answered(const std::string& image, const IpAddress& from, bool is_remembered);
   void refused(const std::string& image, const IpAddress& from, const Refused& why);
   MirrorCounts snapshot() const;
@@ -58,9 +62,5 @@ class Counter {
   MirrorCounts counts_;  // without images
   Recent<std::string, ImageRequest> images_{kMaxShownImages};
 };
-
-// The same body; what is read of it is counted.
-std::shared_ptr<net::HttpBody> counted_body(std::shared_ptr<net::HttpBody> body,
-                                            std::shared_ptr<Counter> counter);
 
 }  // namespace p2p::images

@@ -66,9 +66,10 @@ class Job {
     std::shared_ptr<engine::Reader> readable;
   };
 
+  Caller caller() const { return {.authorization = order_.authorization, .stop = stop_}; }
+
   Result<FoundManifest> manifest(const ImageName& name) {
-    auto outcome =
-        source_->manifest(name, order_.authorization, net::Loop::now() + kManifestPatience);
+    auto outcome = source_->manifest(name, caller(), Wait::kUntilDown);
     if (const auto* refused = std::get_if<Refused>(&outcome)) return error_of(*refused);
     return std::get<FoundManifest>(std::move(outcome));
   }
@@ -76,7 +77,7 @@ class Job {
   Status open(const BlobInfo& blob) {
     ImageName name = order_.image;
     name.digest = blob.digest;
-    auto outcome = source_->blob(name, order_.authorization, net::Loop::now() + kManifestPatience);
+    auto outcome = source_->blob(name, caller(), Wait::kUntilDown);
     if (const auto* refused = std::get_if<Refused>(&outcome)) return error_of(*refused);
     auto readable = source_->waiting().open(std::get<FoundBlob>(std::move(outcome)).order,
                                             net::Loop::now() + kBlobPatience, nullptr, stop_);
@@ -93,7 +94,7 @@ class Job {
         if (stop_.stop_requested()) return Error{ErrorCode::kInterrupted, "interrupted"};
         P2P_TRY(open(blobs_[next++]));
       }
-      const Status whole = read_through(open_[read].readable, open_[read].digest, kNever, stop_,
+      const Status whole = read_through(open_[read].readable, open_[read].digest, stop_,
                                         [this](ByteView bytes) { add(bytes.size()); });
       if (!whole) return failed(open_[read].digest, whole.error());
       ++progress_.blobs;

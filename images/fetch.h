@@ -14,8 +14,7 @@ namespace p2p::images {
 inline constexpr Duration kProgressInterval = std::chrono::milliseconds(200);
 // Of an image's blobs that are asked for at once, so that each is on its way while another comes.
 inline constexpr std::size_t kBlobsAtOnce = 8;
-// Until a manifest is here, and until the first chunk of a blob is.
-inline constexpr Duration kManifestPatience = std::chrono::seconds(30);
+// Until the store has opened a blob.
 inline constexpr Duration kBlobPatience = std::chrono::minutes(5);
 
 struct FetchOrder {

@@ -1,31 +1,32 @@
-// How a file is answered with that never changes under its ETag: whole, a part of it, or nothing
-// where the conditions of the request say so.
+// The response for a file that never changes under its ETag: all of it, a range, or nothing if the
+// request's conditions say so.
 #pragma once
 
 #include <cstdint>
-#include <functional>
-#include <memory>
+#include <optional>
 #include <string>
 
-#include "http/server.h"
+#include "images/output.h"
 
 namespace p2p::images {
 
 struct FileAnswer {
   std::string type;            // Content-Type
   std::string etag;            // with its quotes; empty where there is none
-  std::uint64_t bytes = 0;     // of the whole file
   net::HttpHeaders more = {};  // other headers
-  // So many bytes from `first` on. Not called for HEAD.
-  std::function<std::shared_ptr<net::HttpBody>(std::uint64_t first, std::uint64_t length)> body;
   // Clients may hold a wrong prefix, so a request to resume ("bytes=N-") gets the whole file.
   bool forbids_resume = false;
 };
 
-void send_file(const net::HttpRequest& request, net::HttpReply reply, FileAnswer file);
+struct FilePart {
+  ResponseHead head;  // with a length above 0
+  std::uint64_t first = 0;
+};
 
-// A part of a text, as the body of an answer.
-std::shared_ptr<net::HttpBody> text_body(std::shared_ptr<const std::string> text,
-                                         std::uint64_t first, std::uint64_t length);
+// The part of the file to send. If the response needs no byte of the file, this sends it.
+std::optional<FilePart> begin_file(Call& call, FileAnswer file, std::uint64_t bytes,
+                                   Counter& counter);
+
+void send_file(Call& call, FileAnswer file, std::string_view text, Counter& counter);
 
 }  // namespace p2p::images

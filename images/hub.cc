@@ -1,324 +1,316 @@
 #include "images/hub.h"
 
 #include <algorithm>
-#include <nlohmann/json.hpp>
 #include <utility>
 
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
-#include "base/json_depth.h"
 #include "crypto/sha256.h"
-#include "images/challenge.h"
-#include "images/file_answer.h"
+#include "images/hub_json.h"
 #include "origin/probe.h"
+#include "origin/retry.h"
 
 namespace p2p::images {
 namespace {
 
-using nlohmann::ordered_json;
+constexpr std::string_view kHubPrefix = "/hf/";
+// If a busy hub does not say whether a repository is public, it counts as private for this long.
+constexpr Duration kUnknownVisibilityTime = std::chrono::seconds(30);
+// One failed request is no outage, so another one follows after this pause.
+constexpr Duration kHubRetryPause = std::chrono::milliseconds(100);
 
-constexpr std::string_view kPrefix = "/hf/";
-constexpr int kOk = 200, kFirstError = 400, kUnauthorized = 401, kForbidden = 403, kNotFound = 404;
-constexpr int kRangeNotSatisfiable = 416;
-constexpr std::size_t kCommitDigits = 40;
-// By it a hub says what a file is in place of leading to where it lies.
-constexpr char kAccept[] = "application/vnd.xet-fileinfo+json, */*";
-constexpr char kOtherStoreField[] = "xetHash";
-
-// Clients tell by these what is wrong, and which revision they have.
-constexpr std::string_view kPassedHeaders[] = {"etag",          "x-repo-commit",
-                                               "x-error-code",  "x-error-message",
-                                               "x-total-count", "www-authenticate"};
-
-std::string encoded_path(std::string_view path) {
-  std::string encoded;
-  for (;;) {
-    const std::size_t end = std::min(path.find('/'), path.size());
-    encoded += url_encoded(path.substr(0, end));
-    if (end == path.size()) return encoded;
-    encoded.push_back('/');
-    path.remove_prefix(end + 1);
-  }
+// The path and query at the hub, without the leading slash.
+std::string target_of(const Call& call) {
+  const net::HttpRequest& request = call.request;
+  return absl::StrCat(request.raw_path.substr(kHubPrefix.size()), request.query.empty() ? "" : "?",
+                      request.query);
 }
 
-bool is_commit(std::string_view revision) {
-  return revision.size() == kCommitDigits &&
-         revision.find_first_not_of("0123456789abcdef") == std::string_view::npos;
+// Any header may be a credential, unless it is known to be none.
+bool is_credential(const std::pair<std::string, std::string>& header) {
+  constexpr std::string_view kHarmless[] = {"content-type", "x-amzn-trace-id", "x-request-id"};
+  return !origin::goes_anywhere(header.first) && std::ranges::count(kHarmless, header.first) == 0;
 }
 
-std::string_view unquoted(std::string_view etag) {
-  if (etag.starts_with("W/")) etag.remove_prefix(2);
-  if (etag.size() >= 2 && etag.front() == '"' && etag.back() == '"')
-    etag = etag.substr(1, etag.size() - 2);
-  return etag;
+// Empty for an anonymous caller.
+std::string credentials_hash(const Call& call) {
+  std::string text;
+  for (const auto& header : forwarded_request(call.request, "").headers)
+    if (is_credential(header)) absl::StrAppend(&text, header.first, ": ", header.second, "\n");
+  return text.empty() ? "" : sha256_of(bytes_of(text)).hex();
 }
 
-// A browser must not take it for a page of ours.
-std::string plain_type(std::string_view type) {
-  if (type.starts_with("application/json")) return "application/json";
-  return type.starts_with("text/") ? "text/plain; charset=utf-8" : "application/octet-stream";
-}
-
-net::HttpHeaders passed_headers(const origin::Answer& answer) {
-  net::HttpHeaders headers;
-  for (const auto& header : answer.headers)
-    if (std::find(std::begin(kPassedHeaders), std::end(kPassedHeaders), header.first) !=
-        std::end(kPassedHeaders))
-      headers.push_back(header);
-  return headers;
-}
-
-void remove_field(ordered_json& json) {
-  if (json.is_object()) json.erase(kOtherStoreField);
-  if (json.is_structured())
-    for (ordered_json& item : json) remove_field(item);
+HubResponse whole_response(net::HttpHeaders headers, SharedText body) {
+  return {200, std::move(headers), sha256_of(bytes_of(*body)), body->size(), body};
 }
 
 }  // namespace
 
-std::string without_other_store(std::string text) {
-  if (text.find(kOtherStoreField) == std::string::npos || is_nested_too_deeply(text)) return text;
-  ordered_json json = ordered_json::parse(text, nullptr, false);
-  if (json.is_discarded()) return text;
-  remove_field(json);
-  return json.dump();
+Hub::Hub(std::string url, MirrorParts parts)
+    : url_(std::move(url)),
+      urls_{url_, "/", std::string(kHubPrefix)},
+      parts_(std::move(parts)),
+      upstream_({"hub", url_, url_, url_ + "/", kHubDownTime}, parts_.client),
+      memory_(url_.substr(url_.find("://") + 3), parts_) {}
+
+origin::Request Hub::request_of(const Call& call) const {
+  return forwarded_request(call.request, url_ + "/" + target_of(call));
 }
 
-// What the hub says of a file.
-struct Hub::File {
-  origin::Answer answer;
-  origin::Request request;  // by which it is read
-  std::string commit;       // its revision
-  std::optional<LfsPointer> large;
-  bool is_closed = false;
-};
-
-origin::Request Hub::request(const std::string& path, const std::string& authorization) const {
-  origin::Request request{url_ + "/" + path};
-  if (!authorization.empty()) request.headers.emplace_back("Authorization", authorization);
+// A GET of the whole file, without the client's conditions.
+origin::Request Hub::plain_request(const Call& call) const {
+  origin::Request request = request_of(call);
+  request.head = false;
+  std::erase_if(request.headers, [](const auto& header) {
+    return header.first == "range" || header.first.starts_with("if-");
+  });
   return request;
 }
 
-void Hub::record(int status) const {
-  origin::is_unavailable({.status = status})
-      ? upstream_.on_failure(absl::StrCat("it responds with status ", status))
-      : upstream_.on_success();
+// Nothing if the hub is down and the call has got a remembered response.
+std::optional<UpstreamReply> Hub::open(Call& call, const origin::Request& request,
+                                       const Recall& recall) {
+  if (!recall) return upstream_.open(request, {}, call.stop);
+  UpstreamReply reply = upstream_.open(request, {Wait::kUntilDown}, call.stop);
+  if (!reply.is_down()) return reply;
+  const auto recalled = recall();
+  // The client has no other way to the hub, which may be very slow.
+  if (!recalled) return reply.response ? std::move(reply) : upstream_.open(request, {}, call.stop);
+  origin::pause_for(kHubRetryPause, call.stop);
+  reply = upstream_.open(request, {Wait::kUntilDown}, call.stop);
+  if (reply.is_down() && send_recalled(call, *recalled, reply.why)) return std::nullopt;
+  return reply;
 }
 
-void Hub::record(const Error& failure) const {
-  if (source_->waiting().has_ended()) return;
-  upstream_.on_failure(failure.code == ErrorCode::kInterrupted ? "the request timed out"
-                                                               : failure.message);
+bool Hub::send_recalled(Call& call, const HubMemory::Recalled& recalled, const std::string& why) {
+  const HubResponse& response = recalled.response;
+  HubFile file{forwarded_headers({.headers = response.headers}, urls_, call.request.header("host")),
+               response.bytes};
+  const bool has_body = response.status == 200 && !call.request.head && response.bytes > 0;
+  if (has_body &&
+      !parts_.waiting->find({response.digest}, net::Loop::now() + kOutageSearchTime).front())
+    return false;
+  if (!recalled.movable_name.empty())
+    parts_.counter->add_remembered(recalled.movable_name, recalled.told, why);
+  if (response.status != 200) {
+    send_whole(call, {response.status, std::move(file.headers)}, "", *parts_.counter);
+    return true;
+  }
+  if (const auto large = large_hub_file({.headers = response.headers}, {}))
+    file.digest = large->digest;
+  const std::string target = target_of(call);
+  const auto path = parse_hub_path(target.substr(0, target.find('?')));
+  const std::string name = path ? memory_.name_of(*path) : recalled.movable_name;
+  BlobOrder order{{response.digest, response.bytes, {}, name}, file.answer()};
+  order.guards_resume = true;
+  if (parts_.sender->send(call, std::move(order))) return false;
+  if (file.digest) parts_.counter->answered(name, call.request.remote.address, true);
+  return true;
 }
 
-Result<origin::Client::Whole> Hub::get(const origin::Request& request, Time until) const {
-  auto whole = client_->get(request, kMaxHubAnswerBytes, source_->waiting().stop_at(until));
-  whole ? record(whole->answer.status) : record(whole.error());
-  return whole;
+void Hub::relay(Call& call, UpstreamReply reply, const Relay& how) {
+  if (!reply.response) return refuse(call, std::move(reply).refusal());
+  if (const Status sent = parts_.forwarder.relay(call, *reply.response, how); !sent)
+    call.reply.text(502, sent.error().message);
 }
 
-Result<Hub::File> Hub::look(const HubPath& path, const std::string& authorization,
-                            Time until) const {
-  File file;
-  file.request = request(absl::StrCat(encoded_path(path.repository), "/resolve/",
-                                      url_encoded(path.revision), "/", encoded_path(path.file)),
-                         authorization);
-  origin::Request question = file.request;
-  question.headers.emplace_back("Accept", kAccept);
-  question.headers.emplace_back("Range", "bytes=0-0");
-  // The whole file comes where ranges are not understood: what it is, is known before that.
-  bool is_known = false;
-  std::size_t left = kMaxPointerBytes;
-  // A hub describes a large file in its redirect to the CDN. The first description counts.
-  const auto describe = [&file](const origin::Answer& answer) {
-    if (file.commit.empty()) file.commit = answer.header("x-repo-commit");
-    const auto digest = parse_sha256(unquoted(answer.header("x-linked-etag")));
-    std::uint64_t bytes = 0;
-    if (!file.large && digest &&
-        absl::SimpleAtoi(std::string(answer.header("x-linked-size")), &bytes))
-      file.large = LfsPointer{*digest, bytes};
-  };
-  const auto asked = client_->perform(question,
-                                      {[&](const origin::Answer& answer) -> Status {
-                                         file.answer = answer;
-                                         is_known = true;
-                                         return {};
-                                       },
-                                       [&](ByteView bytes) -> Status {
-                                         if (bytes.size() > left)
-                                           return Error{ErrorCode::kLimit, "that is enough"};
-                                         left -= bytes.size();
-                                         return {};
-                                       },
-                                       describe},
-                                      source_->waiting().stop_at(until));
-  if (!is_known) return asked.error();
-  if (file.answer.status == kRangeNotSatisfiable) file.answer.status = kOk;  // an empty file
-  if (file.answer.status >= kFirstError) return file;
-  describe(file.answer);
-  const bool is_from_cdn = file.answer.header("x-repo-commit").empty();
-  if (file.commit.empty() || (is_from_cdn && !file.large))
-    P2P_TRY(look_at_pointer(path, file, until));
+void Hub::refuse(Call& call, const Refused& refused) {
+  if (!refused.redirect.empty())
+    return call.reply.text(302, refused.why, {{"Location", refused.redirect}});
+  if (!refused.response || !parts_.forwarder.relay(call, *refused.response, {urls_}))
+    call.reply.text(502, refused.why);
+}
+
+// Whether everybody may read all of the repository; nothing if the hub does not say.
+std::optional<bool> Hub::is_open(const Call& call, const std::string& repository) {
+  if (credentials_hash(call).empty()) return true;
+  std::unique_lock lock(mutex_);
+  if (visibility_.find(repository) == nullptr)
+    visibility_.put(repository, std::make_shared<Visibility>());
+  const std::shared_ptr<Visibility> known = *visibility_.find(repository);
+  lock.unlock();
+  const std::lock_guard asking(known->mutex);
+  if (net::Loop::now() < known->until) return known->is_open;
+  const UpstreamReply reply = upstream_.open(
+      {absl::StrCat(url_, "/", api_path_of(repository), "?expand=gated&expand=private")},
+      {Wait::kUntilSilent}, call.stop);
+  if (call.stop.stop_requested()) return false;
+  const bool is_busy = !reply.response || origin::is_unavailable(reply.response->answer());
+  known->until = net::Loop::now() + (is_busy ? kUnknownVisibilityTime : kAccessTime);
+  known->is_open = std::nullopt;
+  if (is_busy || reply.status() == 401 || reply.status() == 403) known->is_open = false;
+  if (reply.status() == 200)
+    if (const SharedText body = read_body(*reply.response, kMaxRelayedWholeBytes, call.stop))
+      known->is_open = parse_repository_info(*body).is_open;
+  return known->is_open;
+}
+
+bool Hub::is_public_file(const Call& call, const HubPath& path, const HubFile& file) {
+  if (const auto is_all_open = is_open(call, path.repository)) return *is_all_open;
+  if (call.request.head) return false;  // it only decides whether the file is remembered
+  origin::Request request = plain_request(call);
+  request.head = true;
+  request.follows_redirects = false;
+  std::erase_if(request.headers, is_credential);
+  const UpstreamReply reply = upstream_.open(request, {Wait::kUntilSilent}, call.stop);
+  const auto same = reply.response ? large_hub_file(reply.response->answer(), {}) : std::nullopt;
+  return same && same->digest == file.digest;
+}
+
+void Hub::remember_small(const Call& call, const HubPath& path, const HubFile& file) {
+  if (is_open(call, path.repository).value_or(false))
+    memory_.remember_file(path, file.header("x-repo-commit"),
+                          whole_response(file.headers, file.body));
+}
+
+// Nothing if the call has got its response.
+std::optional<HubFile> Hub::describe(Call& call, const HubPath& path) {
+  origin::Request request = plain_request(call);
+  request.end_byte = kHubProbeBytes;
+  request.follows_redirects = false;
+  std::string commit;
+  for (int redirects = 0;; ++redirects) {
+    auto reply = open(call, request, [&] { return memory_.recall_file(path); });
+    if (!reply) return std::nullopt;
+    if (!reply->response) return relay(call, *std::move(reply), {urls_}), std::nullopt;
+    const origin::Answer& answer = reply->response->answer();
+    HubFile file{forwarded_headers(answer, urls_, call.request.header("host"))};
+    if (const std::string own = file.header("x-repo-commit"); !own.empty())
+      commit = own;
+    else if (!commit.empty())
+      file.headers.emplace_back("x-repo-commit", commit);
+    const std::string location(answer.status / 100 == 3 ? answer.header("location") : "");
+    const bool is_relative = location.starts_with('/') && !location.starts_with("//");
+    const bool follows =
+        (is_relative || location.starts_with(url_ + "/")) && redirects < origin::kMaxRedirects;
+    auto large = large_hub_file(answer, file.headers);
+    // Reading a short body keeps the connection open.
+    if (follows || (large && answer.status != 200))
+      read_body(*reply->response, kHubProbeBytes, call.stop);
+    if (large) {
+      const bool is_usable = location.starts_with("https://") ||
+                             (location.starts_with("http://") && url_.starts_with("http://"));
+      if (follows || !is_usable) large->location.clear();
+      return large;
+    }
+    if (follows) {
+      request.url = is_relative ? url_ + location : location;
+      continue;
+    }
+    if (origin::is_file(answer) && answer.file_bytes) {
+      file.bytes = *answer.file_bytes;
+      if (answer.status == 206 || file.bytes <= kHubProbeBytes)
+        file.body = read_body(*reply->response, kHubProbeBytes, call.stop);
+      if (file.body && file.body->size() != file.bytes) file.body = nullptr;
+      if (file.body) remember_small(call, path, file);
+      return file;
+    }
+    if (origin::is_file(answer) || answer.status == 416) {
+      reply.reset();
+      return forward_file(call, path, std::nullopt), std::nullopt;
+    }
+    // Libraries probe for optional files, and must get the same result during an outage.
+    if (answer.status == 404 && answer.header("x-error-code") == "EntryNotFound" &&
+        is_open(call, path.repository).value_or(false))
+      memory_.remember_file(path, commit, {404, file.headers});
+    return relay(call, *std::move(reply), {urls_}), std::nullopt;
+  }
+}
+
+std::optional<HubFile> Hub::take_description(const std::string& key) {
+  const std::lock_guard lock(mutex_);
+  const Description* const found = descriptions_.find(key);
+  if (found == nullptr || found->until <= net::Loop::now()) return std::nullopt;
+  HubFile file = found->file;
+  descriptions_.put(key, {{}, Time::min()}, kEntryOverheadBytes + key.size());
   return file;
 }
 
-Status Hub::look_at_pointer(const HubPath& path, File& file, Time until) const {
-  const auto authorization =
-      std::find_if(file.request.headers.begin(), file.request.headers.end(),
-                   [](const auto& header) { return header.first == "Authorization"; });
-  const std::string caller =
-      authorization == file.request.headers.end() ? "" : authorization->second;
-  const std::string revision = url_encoded(path.revision);
-  const auto pointer = client_->get(request(absl::StrCat(encoded_path(path.repository), "/raw/",
-                                                         revision, "/", encoded_path(path.file)),
-                                            caller),
-                                    kMaxPointerBytes, source_->waiting().stop_at(until));
-  if (!pointer && pointer.error().code != ErrorCode::kLimit) return pointer.error();
-  if (pointer && !file.large && origin::is_unavailable(pointer->answer))
-    return Error{ErrorCode::kUnreachable,
-                 absl::StrCat("the hub responds with status ", pointer->answer.status,
-                              " when asked for the file's SHA-256")};
-  if (pointer && !file.large && pointer->answer.status == kOk)
-    file.large = parse_lfs_pointer(text_of(pointer->body));
-  if (is_commit(path.revision)) {
-    file.commit = path.revision;
-    return {};
+void Hub::forward_file(Call& call, const HubPath& path, const std::optional<Sha256>& digest) {
+  auto reply = open(call, request_of(call), [&] { return memory_.recall_file(path); });
+  if (!reply) return;
+  HubFile file{reply->response ? reply->response->answer().headers : net::HttpHeaders()};
+  const auto on_whole = [&](SharedText body) {
+    file.body = body;
+    remember_small(call, path, file);
+    return body;
+  };
+  relay(call, *std::move(reply), {urls_, digest, on_whole});
+}
+
+void Hub::send_large(Call& call, const HubPath& path, const HubFile& file) {
+  const bool is_public = is_public_file(call, path, file);
+  if (is_public) {
+    HubResponse response{200, file.headers, *file.digest, file.bytes};
+    std::erase_if(response.headers, [](const auto& header) { return header.first == "link"; });
+    memory_.remember_file(path, file.header("x-repo-commit"), response);
   }
-  const bool has_kind =
-      path.repository.starts_with("datasets/") || path.repository.starts_with("spaces/");
-  const auto info = get(request(absl::StrCat("api/", has_kind ? "" : "models/",
-                                             encoded_path(path.repository), "/revision/", revision),
-                                caller),
-                        until);
-  if (!info) return info.error();
-  if (is_nested_too_deeply(text_of(info->body)))
-    return Error{ErrorCode::kMalformed, "the hub's response is nested too deeply"};
-  const auto json = ordered_json::parse(text_of(info->body), nullptr, false);
-  if (json.is_object() && json.contains("sha") && json["sha"].is_string() &&
-      is_commit(json["sha"].get<std::string>()))
-    file.commit = json["sha"].get<std::string>();
-  return {};
+  const std::string name = memory_.name_of(path);
+  BlobOrder order{{*file.digest, file.bytes, plain_request(call), name, !is_public},
+                  file.answer(),
+                  &upstream_,
+                  {Wait::kFull, true, file.location},
+                  kHubClientTime,
+                  true};
+  if (!file.location.empty()) order.blob.origin.authorizer = location_authorizer(file.location);
+  const auto refused = parts_.sender->send(call, std::move(order));
+  if (!refused) return parts_.counter->answered(name, call.request.remote.address, false);
+  if (refused->should_forward) return forward_file(call, path, file.digest);
+  parts_.counter->refused(name, call.request.remote.address, *refused);
+  refuse(call, *refused);
 }
 
-void Hub::send_small(const net::HttpRequest& request, const File& file, net::HttpReply reply,
-                     Time until) const {
-  const auto whole = get(file.request, until);
-  if (!whole) return reply.text(502, whole.error().message);
-  if (whole->answer.status != kOk)
-    return reply.send(whole->answer.status, plain_type(whole->answer.header("content-type")),
-                      std::string(text_of(whole->body)), passed_headers(whole->answer));
-  const auto text = std::make_shared<const std::string>(text_of(whole->body));
-  // The branch may have moved since look(), and clients cache a file under its commit.
-  const std::string commit(whole->answer.header("x-repo-commit"));
-  send_file(request, std::move(reply),
-            {plain_type(whole->answer.header("content-type")),
-             std::string(whole->answer.header("etag")),
-             text->size(),
-             {{"X-Repo-Commit", commit.empty() ? file.commit : commit}},
-             [text, counter = counter_](std::uint64_t first, std::uint64_t length) {
-               counter->add_bytes(length);
-               return text_body(text, first, length);
-             }});
-}
-
-void Hub::send_large(const net::HttpRequest& request, const HubPath& path, File file,
-                     net::HttpReply reply, Time until) const {
-  const std::string name =
-      absl::StrCat(url_.substr(url_.find("://") + 3), "/", path.repository, "/", path.file);
-  const std::string there = file.request.url;
-  const LfsPointer large = *file.large;
-  std::shared_ptr<engine::Reader> readable;
-  if (!request.head) {
-    auto opened = source_->waiting().open(
-        {large.digest, large.bytes, std::move(file.request), name, file.is_closed}, until,
-        [counter = counter_, name] { counter->add_hit(name); });
-    const bool fits = opened && (*opened)->size() == large.bytes;
-    if (!fits) {
-      const std::string why =
-          opened ? "it has another length than its hub says" : opened.error().message;
-      counter_->refused(name, request.remote.address, {Refusal::kFailed, why});
-      const ErrorCode code = opened ? ErrorCode::kMalformed : opened.error().code;
-      if (code == ErrorCode::kCorrupt) return reply.text(502, why);
-      // A redirect would bypass the check of a first part that the client keeps, or of a file that
-      // is slow to open because it has failed before.
-      const bool lacks_room = code == ErrorCode::kDiskFull || code == ErrorCode::kLimit;
-      if (const std::lock_guard lock(mutex_);
-          (request.has("range") || !lacks_room) && sent_unchecked_.find(large.digest) != nullptr)
-        return reply.text(503, "the file cannot be verified now: " + why);
-      // The client can still have it from there.
-      return reply.text(302, "it cannot be read here: " + why, {{"Location", there}});
-    }
-    readable = *std::move(opened);
-    if (const std::lock_guard lock(mutex_); !readable->was_checked())
-      sent_unchecked_.put(large.digest, true);
+void Hub::answer_file(Call& call, const HubPath& path) {
+  const std::string key = target_of(call) + " " + credentials_hash(call);
+  auto file = call.request.head ? std::nullopt : take_description(key);
+  if (!file) file = describe(call, path);
+  if (!file) return;
+  if (call.request.head) {
+    std::size_t weight = kEntryOverheadBytes + key.size() + (file->body ? file->bytes : 0);
+    for (const auto& [name, value] : file->headers) weight += name.size() + 2 * value.size();
+    const std::lock_guard lock(mutex_);
+    descriptions_.put(key, {*file, net::Loop::now() + kDescriptionTime}, weight);
   }
-  counter_->answered(name, request.remote.address, false);
-  const std::string etag = absl::StrCat("\"", large.digest.hex(), "\"");
-  send_file(request, std::move(reply),
-            {"application/octet-stream",
-             etag,
-             large.bytes,
-             {{"X-Repo-Commit", file.commit},
-              {"X-Linked-ETag", etag},
-              {"X-Linked-Size", absl::StrCat(large.bytes)}},
-             [readable, counter = counter_](std::uint64_t first, std::uint64_t length) {
-               return counted_body(engine::http_body(readable, first, length), counter);
-             },
-             readable && readable->had_mismatch()});
+  if (file->digest) return send_large(call, path, *file);
+  if (file->body) return send_file(call, file->answer(), *file->body, *parts_.counter);
+  if (!call.request.head) return forward_file(call, path, std::nullopt);
+  begin_file(call, file->answer(), file->bytes, *parts_.counter);
 }
 
-void Hub::answer_file(const net::HttpRequest& request, const HubPath& path,
-                      net::HttpReply reply) const {
-  const Time until = net::Loop::now() + kHubTime;
-  const std::string authorization(request.header("authorization"));
-  // What everybody may have is shared with everybody: so the first question is without credentials.
-  auto file = look(path, "", until);
-  const int status = file ? file->answer.status : 0;
-  if (!authorization.empty() &&
-      (status == kUnauthorized || status == kForbidden || status == kNotFound)) {
-    file = look(path, authorization, until);
-    if (file) file->is_closed = true;
-  }
-  file ? record(file->answer.status) : record(file.error());
-  if (!file) return reply.text(502, file.error().message);
-  if (file->answer.status >= kFirstError)
-    return reply.text(file->answer.status,
-                      absl::StrCat("the hub answers ", file->answer.status, " for this file"),
-                      passed_headers(file->answer));
-  if (file->large) return send_large(request, path, *std::move(file), std::move(reply), until);
-  send_small(request, *file, std::move(reply), until);
+void Hub::answer_api(Call& call, std::string_view path) {
+  const auto api = parse_hub_api_path(path);
+  const bool is_read = !call.request.post || path.find("/paths-info/") != path.npos;
+  std::string key = target_of(call);
+  if (call.request.post) absl::StrAppend(&key, " ", sha256_of(bytes_of(call.request.body)).hex());
+  Recall recall;
+  if (api && is_read) recall = [&] { return memory_.recall_api(key); };
+  auto reply = open(call, request_of(call), recall);
+  if (!reply) return;
+  const net::HttpHeaders headers =
+      reply->response ? reply->response->answer().headers : net::HttpHeaders();
+  const auto on_whole = [&](SharedText body) {
+    body = without_xet(std::move(body));
+    if (!recall || !is_open(call, api->repository).value_or(false)) return body;
+    memory_.remember_api(key, whole_response(headers, body));
+    if (!api->revision.empty())
+      memory_.remember_revision(api->repository, api->revision,
+                                parse_repository_info(*body).commit);
+    return body;
+  };
+  relay(call, *std::move(reply), {urls_, std::nullopt, on_whole});
 }
 
-void Hub::pass(const net::HttpRequest& request, std::string_view path, net::HttpReply reply) const {
-  origin::Request question = this->request(
-      absl::StrCat(encoded_path(path), request.query.empty() ? "" : "?", request.query),
-      std::string(request.header("authorization")));
-  const auto got = get(question, net::Loop::now() + kHubTime);
-  if (!got) return reply.text(502, got.error().message);
-  net::HttpHeaders headers = passed_headers(got->answer);
-  // Long lists go on at another address, which is to be asked here too.
-  const std::string_view link = got->answer.header("link");
-  const std::string start = absl::StrCat("<", url_, "/");
-  if (link.starts_with(start) && link.find("rel=\"next\"") != link.npos)
-    headers.emplace_back(
-        "Link", absl::StrCat("<http://", std::string(request.header("host")), std::string(kPrefix),
-                             std::string(link.substr(start.size()))));
-  const std::string type = plain_type(got->answer.header("content-type"));
-  std::string text(text_of(got->body));
-  if (type == "application/json") text = without_other_store(std::move(text));
-  counter_->add_bytes(request.head ? 0 : text.size());
-  reply.send(got->answer.status, type, std::move(text), std::move(headers));
-}
-
-void Hub::answer(const net::HttpRequest& request, net::HttpReply reply) const {
-  const std::string_view path = std::string_view(request.path).substr(kPrefix.size());
-  if (!is_safe_hub_path(path))
-    return reply.text(400, "a path at the hub has no '.' or '..' segment and no leading slash");
-  if (const auto file = parse_hub_path(path); file && !path.starts_with("api/"))
-    return answer_file(request, *file, std::move(reply));
-  if (path.starts_with("api/") || path.find("/raw/") != path.npos)
-    return pass(request, path, std::move(reply));
-  reply.text(404, "there is /hf/REPO/resolve/REVISION/PATH, /hf/REPO/raw/... and /hf/api/...");
+void Hub::answer(Call& call) {
+  if (!is_safe_path(std::string_view(call.request.path).substr(kHubPrefix.size())))
+    return call.reply.text(400,
+                           "a path at the hub has no '.' or '..' segment and no leading slash");
+  const std::string_view path = std::string_view(call.request.raw_path).substr(kHubPrefix.size());
+  if (path.starts_with("api/")) return answer_api(call, path);
+  if (call.request.post)
+    return call.reply.text(405, "POST is forwarded only to /hf/api/", {{"Allow", "GET, HEAD"}});
+  if (const auto file = parse_hub_path(path)) return answer_file(call, *file);
+  if (path.find("/raw/") != path.npos)
+    return relay(call, upstream_.open(request_of(call), {}, call.stop), {urls_});
+  call.reply.text(404, "there is /hf/REPO/resolve/REVISION/PATH, /hf/REPO/raw/... and /hf/api/...");
 }
 
 }  // namespace p2p::images

@@ -1,12 +1,12 @@
-// Hub: files of a model hub (Hugging Face, and what speaks as it does), for clients that are told
-// HF_ENDPOINT=http://ADDRESS/hf.
+// Hub: the mirror of a model hub (Hugging Face, or a server with its API), for clients that are
+// told HF_ENDPOINT=http://ADDRESS/hf. Calls block; thread-safe.
 //
 //   /hf/REPO/resolve/REVISION/PATH      a file. Large ones are known by their SHA-256, so they come
 //                                       from the store, from peers, or from the hub by one of them
-//   /hf/api/..., /hf/REPO/raw/...       what the hub answers, as it is
+//   /hf/api/..., /hf/REPO/raw/...       forwarded
 //
-// The hub tells clients of another store of its own, past which nobody could bring the files: that
-// is left out of all answers.
+// The hub gets the caller's token with each request. It is asked anonymously only to find out
+// whether a file may be shared with everybody.
 #pragma once
 
 #include <memory>
@@ -15,60 +15,70 @@
 #include <string>
 #include <string_view>
 
-#include "http/server.h"
-#include "images/counts.h"
-#include "images/hub_path.h"
-#include "images/source.h"
+#include "images/hub_file.h"
+#include "images/hub_memory.h"
 
 namespace p2p::images {
 
 inline constexpr char kHuggingFace[] = "https://huggingface.co";
-// A hub, and the blob of a large file, have so long to begin to answer.
-inline constexpr Duration kHubTime = std::chrono::seconds(20);
-// Answers that are read whole: lists of files, and files that a hub keeps in git (up to 10 MB).
-inline constexpr std::size_t kMaxHubAnswerBytes = 32 * 1024 * 1024;
-
-// Without the fields that lead clients to the other store. What is no JSON stays as it is.
-std::string without_other_store(std::string json);
+// The Python client waits 10 s for a response and for each block of it. So a hub that is silent
+// for the first of these times is down, and the swarm gets the second for a client's next bytes.
+inline constexpr Duration kHubDownTime = std::chrono::seconds(7);
+inline constexpr Duration kHubClientTime = std::chrono::seconds(6);
+// A file is described by a GET of this many bytes, which brings most small files whole.
+inline constexpr std::size_t kHubProbeBytes = std::size_t{64} * 1024;
+// The GET that follows a client's HEAD within this time needs no second description.
+inline constexpr Duration kDescriptionTime = std::chrono::seconds(10);
+inline constexpr std::size_t kMaxDescriptionBytes = std::size_t{16} * 1024 * 1024;
 
 class Hub {
  public:
-  Hub(std::string url, std::shared_ptr<origin::Client> client, std::shared_ptr<Source> source,
-      std::shared_ptr<Counter> counter)
-      : url_(std::move(url)),
-        client_(std::move(client)),
-        source_(std::move(source)),
-        counter_(std::move(counter)) {}
+  Hub(std::string url, MirrorParts parts);
 
-  static bool is_asked(std::string_view path) { return path.starts_with("/hf/"); }
+  static bool is_asked(std::string_view raw_path) { return raw_path.starts_with("/hf/"); }
   UpstreamReport health() const { return upstream_.report(); }
-  // On a thread that may wait.
-  void answer(const net::HttpRequest& request, net::HttpReply reply) const;
+  void answer(Call& call);
 
  private:
-  struct File;
-  Result<origin::Client::Whole> get(const origin::Request& request, Time until) const;
-  void record(int status) const;
-  void record(const Error& failure) const;
-  void pass(const net::HttpRequest& request, std::string_view path, net::HttpReply reply) const;
-  void answer_file(const net::HttpRequest& request, const HubPath& path,
-                   net::HttpReply reply) const;
-  void send_small(const net::HttpRequest& request, const File& file, net::HttpReply reply,
-                  Time until) const;
-  void send_large(const net::HttpRequest& request, const HubPath& path, File file,
-                  net::HttpReply reply, Time until) const;
-  Result<File> look(const HubPath& path, const std::string& authorization, Time until) const;
-  Status look_at_pointer(const HubPath& path, File& file, Time until) const;
-  origin::Request request(const std::string& path, const std::string& authorization) const;
+  using Recall = std::function<std::optional<HubMemory::Recalled>()>;
+  struct Description {
+    HubFile file;
+    Time until;
+  };
+  struct Visibility {
+    std::mutex mutex;  // held during the request
+    std::optional<bool> is_open;
+    Time until = Time::min();
+  };
+
+  origin::Request request_of(const Call& call) const;
+  origin::Request plain_request(const Call& call) const;
+  std::optional<UpstreamReply> open(Call& call, const origin::Request& request,
+                                    const Recall& recall);
+  bool send_recalled(Call& call, const HubMemory::Recalled& recalled, const std::string& why);
+  void relay(Call& call, UpstreamReply reply, const Relay& how);
+  void refuse(Call& call, const Refused& refused);
+
+  void answer_api(Call& call, std::string_view path);
+  void answer_file(Call& call, const HubPath& path);
+  std::optional<HubFile> describe(Call& call, const HubPath& path);
+  std::optional<HubFile> take_description(const std::string& key);
+  void forward_file(Call& call, const HubPath& path, const std::optional<Sha256>& digest);
+  void send_large(Call& call, const HubPath& path, const HubFile& file);
+  void remember_small(const Call& call, const HubPath& path, const HubFile& file);
+
+  std::optional<bool> is_open(const Call& call, const std::string& repository);
+  bool is_public_file(const Call& call, const HubPath& path, const HubFile& file);
 
   const std::string url_;
-  const std::shared_ptr<origin::Client> client_;
-  const std::shared_ptr<Source> source_;
-  const std::shared_ptr<Counter> counter_;
-  mutable Upstream upstream_{"hub", url_};
-  mutable std::mutex mutex_;
-  // Files that clients began to read before the check. Guarded by mutex_.
-  mutable Recent<Sha256, bool> sent_unchecked_{kMaxKnownBlobs};
+  const UrlMap urls_;
+  const MirrorParts parts_;
+  Upstream upstream_;
+  HubMemory memory_;
+  std::mutex mutex_;
+  // Guarded by mutex_.
+  Recent<std::string, Description> descriptions_{kMaxDescriptionBytes};  // by URL and token hash
+  Recent<std::string, std::shared_ptr<Visibility>> visibility_{kMaxKnownRepositories};
 };
 
 }  // namespace p2p::images

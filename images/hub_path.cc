@@ -3,14 +3,12 @@
 #include <algorithm>
 
 #include "absl/strings/ascii.h"
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
-#include "crypto/sha256.h"
 
 namespace p2p::images {
 
-bool is_safe_hub_path(std::string_view path) {
+bool is_safe_path(std::string_view path) {
   std::string text = absl::AsciiStrToLower(std::string(path));
   while (absl::StrReplaceAll(
              {{"%25", "%"}, {"%2e", "."}, {"%2f", "/"}, {"%5c", "/"}, {"%3b", ";"}, {"\\", "/"}},
@@ -40,22 +38,32 @@ std::optional<HubPath> parse_hub_path(std::string_view path) {
   return parsed;
 }
 
-std::optional<LfsPointer> parse_lfs_pointer(std::string_view text) {
-  if (text.size() > kMaxPointerBytes || !text.starts_with("version https://")) return std::nullopt;
-  std::optional<Sha256> digest;
-  std::optional<std::uint64_t> bytes;
-  while (!text.empty()) {
-    const std::string_view line = text.substr(0, text.find('\n'));
-    text.remove_prefix(std::min(line.size() + 1, text.size()));
-    constexpr std::string_view kOid = "oid sha256:", kSize = "size ";
-    if (line.starts_with(kOid)) digest = parse_sha256(line.substr(kOid.size()));
-    std::uint64_t number = 0;
-    if (line.starts_with(kSize) &&
-        absl::SimpleAtoi(std::string(line.substr(kSize.size())), &number))
-      bytes = number;
-  }
-  if (!digest || !bytes) return std::nullopt;
-  return LfsPointer{*digest, *bytes};
+std::optional<HubApiPath> parse_hub_api_path(std::string_view path) {
+  const bool is_model = path.starts_with("api/models/");
+  if (!is_model && !path.starts_with("api/datasets/") && !path.starts_with("api/spaces/"))
+    return std::nullopt;
+  path.remove_prefix(std::string_view(is_model ? "api/models/" : "api/").size());
+  constexpr std::string_view kRevision = "/revision/";
+  const std::size_t end =
+      std::min({path.find(kRevision), path.find("/tree/"), path.find("/paths-info/"), path.size()});
+  HubApiPath parsed{std::string(path.substr(0, end)), ""};
+  if (end == path.size()) parsed.revision = "main";
+  if (path.substr(end).starts_with(kRevision))
+    parsed.revision = path.substr(end + kRevision.size());
+  if (end == 0 || std::ranges::count(parsed.repository, '/') > (is_model ? 1 : 2))
+    return std::nullopt;
+  return parsed;
+}
+
+std::string api_path_of(std::string_view repository) {
+  const bool has_kind = repository.starts_with("datasets/") || repository.starts_with("spaces/");
+  return (has_kind ? "api/" : "api/models/") + std::string(repository);
+}
+
+bool is_commit(std::string_view revision) {
+  constexpr std::size_t kCommitDigits = 40;
+  return revision.size() == kCommitDigits &&
+         revision.find_first_not_of("0123456789abcdef") == std::string_view::npos;
 }
 
 }  // namespace p2p::images

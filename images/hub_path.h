@@ -1,20 +1,15 @@
-// Parses the paths of a model hub, and the pointers that stand for its large files.
+// Parses the paths of a model hub.
 #pragma once
 
-#include <cstdint>
 #include <optional>
 #include <string>
 #include <string_view>
 
-#include "base/id.h"
-
 namespace p2p::images {
 
-inline constexpr std::size_t kMaxPointerBytes = 1024;  // of git LFS; its specification's limit
-
-// Whether a decoded path stays within its route at the hub: it has no dot segment, even for a
+// Whether a decoded path stays within its route at the upstream: it has no dot segment, even for a
 // server that decodes it again, takes a backslash for a slash, or drops ";parameters".
-bool is_safe_hub_path(std::string_view path);
+bool is_safe_path(std::string_view path);
 
 // A file of a repository, as its address names it.
 struct HubPath {
@@ -23,15 +18,19 @@ struct HubPath {
   std::string file;        // "onnx/model.onnx"
   bool operator==(const HubPath&) const = default;
 };
-// `path`: decoded, without "/hf/" before it.
+// `path`: as it came, without "/hf/" before it.
 std::optional<HubPath> parse_hub_path(std::string_view path);
 
-// The pointer that git LFS stores for a large file (github.com/git-lfs/git-lfs, docs/spec.md).
-struct LfsPointer {
-  Sha256 digest;
-  std::uint64_t bytes = 0;
-  bool operator==(const LfsPointer&) const = default;
+// A request to the hub's API that describes one repository.
+struct HubApiPath {
+  std::string repository;  // as in HubPath
+  std::string revision;    // set if the response is the repository's info at this revision
+  bool operator==(const HubApiPath&) const = default;
 };
-std::optional<LfsPointer> parse_lfs_pointer(std::string_view text);
+std::optional<HubApiPath> parse_hub_api_path(std::string_view path);
+// "api/models/org/model", "api/datasets/org/data".
+std::string api_path_of(std::string_view repository);
+
+bool is_commit(std::string_view revision);
 
 }  // namespace p2p::images

@@ -1,13 +1,12 @@
-// Mirror: a registry for the container runtime of this host, which brings images from the store,
-// from peers, and from the registries that they are named after. See images/route.h for what it is
-// asked. Where it has no answer within seconds it says 404, and the runtime goes to the registry
-// itself.
+// Mirror: the HTTP server through which this host's container runtime and model clients reach
+// their registries and their hub. It forwards requests, and takes the bytes of layers and large
+// files from the store and from peers when they deliver. See images/route.h and images/hub.h for
+// the paths.
 //
 // What everybody may have is given to whoever reaches the address. For the rest each request needs
-// credentials that the image's own registry takes at that moment.
+// credentials that the upstream accepts at that moment.
 #pragma once
 
-#include <map>
 #include <memory>
 #include <string>
 #include <vector>
@@ -20,21 +19,20 @@
 
 namespace p2p::images {
 
-// From a request to the first bytes of its answer.
-inline constexpr Duration kAnswerTime = std::chrono::seconds(10);
-// Threads that wait for a registry, or for blobs of its images: one that hangs delays only those.
-inline constexpr unsigned kRegistryThreads = 16;
-// Requests for images of a registry that wait for an answer. Half of net::kMostHttp, so that one
-// that hangs leaves room for the others.
-inline constexpr std::size_t kMaxWaitingRequests = 128;
 // Tokens that registries give may have some KiB.
 inline constexpr std::size_t kMaxMirrorHeaderBytes = 64 * 1024;
+// The body of a POST to the hub's API. A paths-info request for 1,000 files has about 100 KiB.
+inline constexpr std::size_t kMaxMirrorBodyBytes = std::size_t{1024} * 1024;
 
 struct MirrorConfig {
   Endpoint listen;
   std::vector<RegistryAddress> registries = public_registries();  // that may be asked
   std::string hub = kHuggingFace;            // as parse_base_url() gives it; empty: none
   std::vector<std::string> host_names = {};  // see net::HttpLimits
+  // While an upstream is down, a tag or branch stands for what it did last.
+  bool serves_remembered_tags = true;
+  // Its download limits apply to layers and large files that are forwarded.
+  std::shared_ptr<net::Bandwidth> bandwidth = std::make_shared<net::Bandwidth>();
 };
 
 class Mirror {
@@ -46,29 +44,21 @@ class Mirror {
   ~Mirror();
 
   const Endpoint& local() const { return server_->local(); }
-  MirrorCounts counts() const { return counter_->snapshot(); }
+  MirrorCounts counts() const { return parts_.counter->snapshot(); }
   // The registries and the hub, once they have had a request.
   std::vector<UpstreamReport> upstreams() const;
   // For images::fetch().
   const std::shared_ptr<Source>& source() const { return source_; }
 
  private:
-  class Exchange;
-  struct Line {
-    net::DiskThread threads{kRegistryThreads};
-    // Each request that waits holds it.
-    std::shared_ptr<const bool> waiting = std::make_shared<bool>();
-    bool is_full() const { return waiting.use_count() > static_cast<long>(kMaxWaitingRequests); }
-  };
-
-  Mirror() = default;
+  Mirror(MirrorParts parts, const MirrorConfig& config);
   void handle(const net::HttpRequest& request, net::HttpReply reply);
-  void ask_hub(const net::HttpRequest& request, net::HttpReply reply);
 
-  std::shared_ptr<Source> source_;
-  const std::shared_ptr<Counter> counter_ = std::make_shared<Counter>();
-  std::shared_ptr<const Hub> hub_;     // null where there is none
-  std::map<std::string, Line> lines_;  // by registry; that of the hub has no name
+  const MirrorParts parts_;
+  const std::shared_ptr<Source> source_;
+  const std::shared_ptr<Hub> hub_;  // null where there is none
+  // One for each connection, and as many for requests whose clients have just gone.
+  net::DiskThread threads_{2 * net::kMostHttp};
   std::unique_ptr<net::HttpServer> server_;
 };
 

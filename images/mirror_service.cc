@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "agent/service_status.h"
+#include "engine/network.h"
 #include "images/fetch.h"
 #include "origin/shown_url.h"
 
@@ -19,6 +20,7 @@ Result<std::unique_ptr<MirrorService>> MirrorService::start(net::Loop& loop,
     service->registries_.push_back(registry.name);
     service->registry_urls_.push_back(registry.name + "=" + origin::shown_url(registry.url));
   }
+  config.bandwidth = agent.network().node().transport().bandwidth();
   P2P_ASSIGN(service->mirror_,
              Mirror::start(loop, service->blobs_, agent.context().origins, std::move(config)));
   MirrorService* const self = service.get();
@@ -51,11 +53,18 @@ nlohmann::json MirrorService::status() const {
   nlohmann::json upstreams = nlohmann::json::array();
   for (const UpstreamReport& each : mirror_->upstreams())
     upstreams.push_back(agent::service_json(each.kind, each.name, each.health));
-  return {{"event", "done"},           {"mirror", mirror_->local().to_string()},
-          {"registries", registries_}, {"requests", counts.requests},
-          {"hits", counts.hits},       {"bytes", counts.bytes},
-          {"refusals", refusals},      {"images", images},
-          {"services", upstreams},     {"registry_urls", registry_urls_}};
+  return {{"event", "done"},
+          {"mirror", mirror_->local().to_string()},
+          {"registries", registries_},
+          {"requests", counts.requests},
+          {"hits", counts.hits},
+          {"bytes", counts.bytes},
+          {"refusals", refusals},
+          {"images", images},
+          {"services", upstreams},
+          {"registry_urls", registry_urls_},
+          {"forwarded", counts.forwarded},
+          {"remembered", counts.remembered}};
 }
 
 std::shared_ptr<void> MirrorService::fetch(const nlohmann::json& request,
@@ -99,6 +108,14 @@ void MirrorService::add_metrics(net::MetricsText& metrics) const {
       .sample(static_cast<double>(counts.hits));
   metrics.counter("p2p_images_sent_bytes_total", "Bytes given to clients of this host.")
       .sample(static_cast<double>(counts.bytes));
+  metrics
+      .counter("p2p_images_forwarded_total",
+               "Responses that came from a registry or hub without passing the store.")
+      .sample(static_cast<double>(counts.forwarded));
+  metrics
+      .counter("p2p_images_remembered_total",
+               "Tags and revisions that were resolved from memory while their upstream was down.")
+      .sample(static_cast<double>(counts.remembered));
   metrics.counter("p2p_images_refusals_total",
                   "Requests that clients were sent on to the registry with, by reason.");
   for (std::size_t i = 0; i < std::size(kRefusals); ++i)

@@ -1,212 +1,191 @@
 #include "images/registry.h"
 
 #include <algorithm>
-#include <nlohmann/json.hpp>
+#include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "crypto/sha256.h"
-#include "images/challenge.h"
 #include "images/image_manifest.h"
 #include "net/loop.h"
+#include "origin/probe.h"
+#include "origin/retry.h"
 
 namespace p2p::images {
 namespace {
-
-constexpr int kOk = 200, kUnauthorized = 401, kForbidden = 403, kTooManyRequests = 429,
-              kServerErrors = 500;
-// By the token specification, where the answer does not say it.
-constexpr std::int64_t kTokenSeconds = 60;
-constexpr std::int64_t kMaxTokenSeconds = 24 * 3600;  // that count
 
 // All formats that hosts run. Without them registries change a manifest into an old one.
 constexpr char kManifestTypes[] =
     "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, "
     "application/vnd.docker.distribution.manifest.list.v2+json, "
     "application/vnd.docker.distribution.manifest.v2+json, */*";
+// One failed request is no outage, so another one follows after this pause.
+constexpr Duration kConfirmationPause = std::chrono::milliseconds(100);
 
-bool is_busy(const origin::Answer& answer) {
-  return answer.status == kTooManyRequests || answer.status >= kServerErrors;
+bool is_denied(const UpstreamReply& reply) {
+  return reply.status() == 401 || reply.status() == 403;
 }
 
-bool is_ok(const Result<origin::Answer>& answer) { return answer && answer->status == kOk; }
-
-bool is_refused(const origin::Answer& answer) {
-  return answer.status == kUnauthorized || answer.status == kForbidden;
+Described described_by(const origin::Answer& answer, const Item& item) {
+  Described described{.digest = item.name.digest, .bytes = item.bytes};
+  // Some servers respond to every HEAD with length 0.
+  if (answer.file_bytes.value_or(0) > 0) described.bytes = answer.file_bytes;
+  if (item.name.digest == sha256_of({})) described.bytes = 0;
+  if (!item.is_manifest) return described;
+  described.type = answer.header("content-type");
+  if (!described.digest) described.digest = parse_sha256(answer.header("docker-content-digest"));
+  return described;
 }
 
 }  // namespace
 
-origin::Request Registry::request(const Item& item, const std::string& authorization) const {
-  const bool is_manifest = item.kind == Item::Kind::kManifest;
+Registry::Registry(RegistryAddress address, const std::shared_ptr<origin::Client>& client)
+    : address_(std::move(address)),
+      upstream_({"registry", address_.name, address_.url, address_.url + "/v2/", kRegistryDownTime},
+                client),
+      tokens_(std::make_shared<Tokens>(
+          Upstream::Config{"token server of", address_.name, address_.url, "", kRegistryDownTime},
+          address_.is_encrypted(), client)) {}
+
+origin::Request Registry::request_for(const Item& item, const Caller& caller) const {
+  const ImageName& name = item.name;
   origin::Request request;
-  request.url = absl::StrCat(address_.url, "/v2/", item.repository,
-                             is_manifest ? "/manifests/" : "/blobs/", item.reference);
-  if (is_manifest) request.headers.emplace_back("Accept", kManifestTypes);
-  if (!authorization.empty()) request.headers.emplace_back("Authorization", authorization);
+  request.url = absl::StrCat(address_.url, "/v2/", name.repository,
+                             item.is_manifest ? "/manifests/" : "/blobs/",
+                             name.digest ? "sha256:" + name.digest->hex() : name.tag);
+  if (item.is_manifest)
+    request.headers.emplace_back("accept", caller.accept.empty() ? kManifestTypes : caller.accept);
   return request;
 }
 
-Registry::Reply Registry::head(const Item& item, const std::string& authorization,
-                               const std::stop_token& stop) const {
-  origin::Request asked = request(item, authorization);
-  asked.head = true;
-  Reply reply{client_->perform(asked, {}, stop)};
-  if (reply.answer)
-    for (const auto& [name, value] : reply.answer->headers)
-      if (name == "www-authenticate") reply.challenges.push_back(value);
-  return reply;
+void Registry::complete(Described& described, Item item, const Caller& caller) const {
+  item.name.digest = described.digest;  // the tag may have moved by the time of the read
+  described.request = request_for(item, caller);
+  if (described.is_closed)
+    described.request.headers.emplace_back("authorization", caller.authorization);
+  else
+    described.request.authorizer = token_authorizer(tokens_, item.name.repository);
 }
 
-Result<Registry::Access> Registry::anonymous(const std::vector<std::string>& challenges,
-                                             const std::stop_token& stop) const {
-  const Error none{ErrorCode::kRefused, "no token is given without credentials"};
-  std::optional<std::string> url;
-  for (const std::string& header : challenges)
-    for (const Challenge& challenge : parse_challenges(header))
-      if (!url) url = token_url(challenge, address_.is_encrypted());
-  if (!url) return none;
-  const auto got = client_->get({*url}, kMaxTokenBytes, stop);
-  if (!got) return Error{ErrorCode::kUnreachable, got.error().message};
-  if (is_busy(got->answer))
-    return Error{ErrorCode::kUnreachable, absl::StrCat("it answers ", got->answer.status)};
-  const auto json = nlohmann::json::parse(text_of(got->body), nullptr, false);
-  if (got->answer.status != kOk || !json.is_object()) return none;
-  for (const char* name : {"token", "access_token"}) {
-    const auto token = json.find(name);
-    if (token == json.end() || !token->is_string()) continue;
-    const auto expires = json.find("expires_in");
-    const bool is_said = expires != json.end() && expires->is_number_integer();
-    const std::chrono::seconds life(std::clamp(
-        is_said ? expires->get<std::int64_t>() : kTokenSeconds, kTokenSeconds, kMaxTokenSeconds));
-    // Who reads with it may begin late: half of its life is left then.
-    return Access{true, "Bearer " + token->get<std::string>(),
-                  net::Loop::now() + std::min<Duration>(life / 2, kAccessTime)};
+UpstreamReply Registry::open_anonymously(origin::Request request, const std::string& repository,
+                                         const Upstream::Options& options, bool& may_renew,
+                                         const std::stop_token& stop) {
+  for (;;) {
+    const std::string token = tokens_->authorization(repository);
+    origin::Request sent = request;
+    if (!token.empty()) sent.headers.emplace_back("authorization", token);
+    UpstreamReply reply = upstream_.open(std::move(sent), options, stop);
+    const auto url = reply.response ? tokens_->url_of(reply.response->answer()) : std::nullopt;
+    if (!url || !may_renew) return reply;
+    const auto failure = tokens_->renew(repository, token, *url, options.wait, stop);
+    if (failure && (failure->is_down() || failure->fault == UpstreamReply::Fault::kSilent)) {
+      const std::string why = "its token server fails: " + failure->why;
+      upstream_.on_failure(why);
+      return {nullptr, failure->is_down() ? UpstreamReply::Fault::kDown : failure->fault, why};
+    }
+    may_renew = false;
+    if (failure) return reply;
   }
-  return none;
 }
 
-std::optional<Registry::Access> Registry::access(const std::string& repository) const {
+// HEAD comes first, since Docker Hub counts only a GET as a pull. GET overrules it: registries and
+// their storage may refuse HEAD, or leave out the digest or the length.
+std::variant<Described, UpstreamReply> Registry::describe_by(const Open& open, const Item& item,
+                                                             const Caller& caller) const {
+  origin::Request request = request_for(item, caller);
+  request.head = true;
+  UpstreamReply reply = open(request);
+  if (reply.status() == 200) {
+    Described described = described_by(reply.response->answer(), item);
+    if (described.digest && described.bytes) return described;
+  }
+  // The registry has accepted the caller, and peers may have what this host cannot reach.
+  if (!reply.redirect.empty() && item.bytes)
+    return Described{.digest = item.name.digest, .bytes = item.bytes};
+  if (reply.fault == UpstreamReply::Fault::kSilent) return reply;
+  if (caller.head && (reply.status() == 404 || reply.status() == 429)) return reply;
+  if (reply.is_down()) origin::pause_for(kConfirmationPause, caller.stop);
+
+  request.head = false;
+  if (!item.is_manifest) request.end_byte = 1;
+  reply = open(request);
+  if (reply.status() == 416) return Described{.digest = item.name.digest};
+  if (!reply.response || !origin::is_file(reply.response->answer())) return reply;
+  Described described = described_by(reply.response->answer(), item);
+  if (!item.is_manifest) return described;
+  described.body = read_body(*reply.response, kMaxImageManifestBytes, caller.stop);
+  if (!described.body) return Described();
+  described.bytes = described.body->size();
+  if (!item.name.digest) described.digest = sha256_of(bytes_of(*described.body));
+  return described;
+}
+
+std::variant<Described, UpstreamReply> Registry::describe(const Item& item, const Caller& caller,
+                                                          Wait wait) {
+  const std::string& repository = item.name.repository;
+  const bool has_login = !caller.authorization.empty();
+  const Upstream::Options options{wait, !item.is_manifest};
+  bool is_private = false;
+  if (!has_login || is_public(repository).value_or(true)) {
+    bool may_renew = true;
+    const auto open = [&](origin::Request request) {
+      return open_anonymously(std::move(request), repository, options, may_renew, caller.stop);
+    };
+    auto outcome = describe_by(open, item, caller);
+    if (auto* described = std::get_if<Described>(&outcome)) {
+      set_public(repository, true);
+      complete(*described, item, caller);
+      return outcome;
+    }
+    const auto& reply = std::get<UpstreamReply>(outcome);
+    // A runtime shows its login only after the challenge that its own request would get.
+    const bool needs_challenge = !tokens_->authorization(repository).empty() &&
+                                 (is_denied(reply) || (item.is_manifest && reply.status() == 429));
+    if (!has_login && !needs_challenge) return outcome;
+    // Some registries hide a private repository behind 404.
+    is_private = is_denied(reply) || reply.status() == 404;
+  }
+  const auto open = [&](origin::Request request) {
+    if (has_login) request.headers.emplace_back("authorization", caller.authorization);
+    return upstream_.open(std::move(request), options, caller.stop);
+  };
+  auto outcome = describe_by(open, item, caller);
+  if (auto* described = std::get_if<Described>(&outcome)) {
+    if (has_login && is_private) set_public(repository, false);
+    described->is_closed = has_login;
+    complete(*described, item, caller);
+  }
+  return outcome;
+}
+
+std::optional<Described> Registry::describe_public(const Item& item, const Caller& caller) const {
+  if (!is_public(item.name.repository).value_or(false) || upstream_.report().health.is_down())
+    return std::nullopt;
+  Described described{.digest = item.name.digest, .bytes = item.bytes};
+  complete(described, item, caller);
+  return described;
+}
+
+UpstreamReply Registry::forward(const origin::Request& request, const std::string& repository,
+                                const Upstream::Options& options, const std::stop_token& stop) {
+  const auto is_login = [](const auto& header) { return header.first == "authorization"; };
+  if (std::ranges::none_of(request.headers, is_login)) {
+    bool may_renew = true;
+    UpstreamReply reply = open_anonymously(request, repository, options, may_renew, stop);
+    if (!is_denied(reply) || tokens_->authorization(repository).empty()) return reply;
+  }
+  return upstream_.open(request, options, stop);
+}
+
+std::optional<bool> Registry::is_public(const std::string& repository) const {
   const std::lock_guard lock(mutex_);
   const Access* const found = access_.find(repository);
   if (found == nullptr || found->until <= net::Loop::now()) return std::nullopt;
-  return *found;
+  return found->is_public;
 }
 
-void Registry::set_access(const std::string& repository, Access access) {
+void Registry::set_public(const std::string& repository, bool is_public) {
   const std::lock_guard lock(mutex_);
-  const std::size_t weight = kEntryOverheadBytes + access.authorization.size();
-  access_.put(repository, std::move(access), weight);
-}
-
-std::optional<origin::Request> Registry::public_request(const Item& item) const {
-  const auto known = access(item.repository);
-  if (!known || !known->is_public) return std::nullopt;
-  return request(item, known->authorization);
-}
-
-Told Registry::no_answer(const Error& why) const {
-  Told told{Told::What::kNoAnswer,
-            absl::StrCat(address_.name, " does not answer: ",
-                         why.code == ErrorCode::kInterrupted ? "it takes too long" : why.message)};
-  told.is_silent = true;
-  return told;
-}
-
-Told Registry::told(const Item& item, const Reply& reply, bool is_closed,
-                    const std::string& authorization, const std::stop_token& stop) const {
-  if (!reply.answer) return no_answer(reply.answer.error());
-  const origin::Answer& answer = *reply.answer;
-  if (is_busy(answer))
-    return {Told::What::kNoAnswer,
-            absl::StrCat(address_.name, " has no time for this: it answers ", answer.status)};
-  if (answer.status == kUnauthorized && !reply.challenges.empty())
-    return {Told::What::kLogin, absl::StrCat(address_.name, " wants a login for ", item.repository),
-            reply.challenges};
-  if (answer.status != kOk)
-    return {Told::What::kAbsent, absl::StrCat(address_.name, " does not give ", item.repository,
-                                              " ", item.reference, ": it answers ", answer.status)};
-  Told here{Told::What::kHere};
-  here.is_closed = is_closed;
-  here.request = request(item, authorization);
-  // Some servers respond to every HEAD with length 0.
-  if (answer.file_bytes != std::uint64_t{0} || parse_sha256(item.reference) == sha256_of({}))
-    here.bytes = answer.file_bytes;
-  if (item.kind == Item::Kind::kBlob) return here;
-  // The tag may name another by the time that it is read.
-  const auto by_digest = [&](Told known) {
-    known.request =
-        request({item.kind, item.repository, "sha256:" + known.digest->hex()}, authorization);
-    return known;
-  };
-  const std::string_view digest = answer.header("docker-content-digest");
-  here.digest = parse_sha256(item.reference.starts_with("sha256:") ? item.reference : digest);
-  if (here.digest && here.bytes) return by_digest(std::move(here));
-  if (!digest.empty() && !here.digest)
-    return {Told::What::kAbsent,
-            absl::StrCat(address_.name, " names this manifest by another hash than SHA-256")};
-  // Some do not say in an answer to HEAD what it is.
-  const auto whole = client_->get(here.request, kMaxImageManifestBytes, stop);
-  if (!whole) return no_answer(whole.error());
-  if (whole->answer.status != kOk)
-    return {Told::What::kNoAnswer, absl::StrCat(address_.name,
-                                                " does not give a manifest that it "
-                                                "has: it answers ",
-                                                whole->answer.status)};
-  here.bytes = whole->body.size();
-  if (!item.reference.starts_with("sha256:")) here.digest = sha256_of(whole->body);
-  return by_digest(std::move(here));
-}
-
-Told Registry::ask_as_anybody(const Item& item, const std::stop_token& stop) {
-  const auto known = access(item.repository);
-  const std::string authorization = known ? known->authorization : "";
-  const Reply plain = head(item, authorization, stop);
-  if (!plain.answer || !is_refused(*plain.answer)) {
-    if (is_ok(plain.answer) && !known)
-      set_access(item.repository, {true, "", net::Loop::now() + kAccessTime});
-    return told(item, plain, false, authorization, stop);
-  }
-  const auto token = anonymous(plain.challenges, stop);
-  if (!token && token.error().code == ErrorCode::kUnreachable)
-    return no_answer(
-        {ErrorCode::kUnreachable, "where it has callers log in, " + token.error().message});
-  if (token) {
-    const Reply with_token = head(item, token->authorization, stop);
-    if (is_ok(with_token.answer)) set_access(item.repository, *token);
-    if (!with_token.answer || !is_refused(*with_token.answer))
-      return told(item, with_token, false, token->authorization, stop);
-  }
-  return told(item, plain, false, "", stop);
-}
-
-Told Registry::ask_server(const Item& item, const std::string& authorization,
-                          const std::stop_token& stop) {
-  const auto known = access(item.repository);
-  if (!known || known->is_public) {
-    Told told = ask_as_anybody(item, stop);
-    // Some registries say that there is nothing, where a caller may not see it.
-    if (told.what == Told::What::kHere || authorization.empty()) return told;
-  }
-  const Reply reply = head(item, authorization, stop);
-  if (is_ok(reply.answer))
-    set_access(item.repository, {authorization.empty(), "", net::Loop::now() + kAccessTime});
-  return told(item, reply, !authorization.empty(), authorization, stop);
-}
-
-Told Registry::ask(const Item& item, const std::string& authorization,
-                   const std::stop_token& stop) {
-  {
-    const std::lock_guard lock(mutex_);
-    if (net::Loop::now() < away_until_)
-      return {Told::What::kNoAnswer, address_.name + " did not answer a moment ago"};
-  }
-  Told told = ask_server(item, authorization, stop);
-  told.what == Told::What::kNoAnswer ? upstream_.on_failure(told.why) : upstream_.on_success();
-  if (told.is_silent) {
-    const std::lock_guard lock(mutex_);
-    away_until_ = net::Loop::now() + kAwayTime;
-  }
-  return told;
+  access_.put(repository, {is_public, net::Loop::now() + kAccessTime});
 }
 
 }  // namespace p2p::images

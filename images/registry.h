@@ -1,8 +1,8 @@
-// Registry: what one registry says of its images, and whether everybody may have them. Calls block.
+// Registry: asks one registry about its images, and finds out whether they are public. Calls block;
+// thread-safe.
 //
-// Registries want a token even for public images. So a repository is public where a token that is
-// given without credentials opens it; that is found out once, and holds for some minutes. The
-// caller's own credentials are used for the others alone, at each request anew, and are never kept.
+// Registries want a token even for public images. So a repository is public if an anonymous token
+// opens it. The caller's own credentials are used whenever that fails, and are never kept.
 #pragma once
 
 #include <memory>
@@ -10,96 +10,85 @@
 #include <optional>
 #include <stop_token>
 #include <string>
-#include <vector>
 
 #include "base/id.h"
 #include "images/address.h"
-#include "images/recent.h"
-#include "images/upstream.h"
-#include "origin/client.h"
+#include "images/buffer.h"
+#include "images/name.h"
+#include "images/tokens.h"
 
 namespace p2p::images {
 
-// What has been found out about a repository holds for so long; less where its token does.
+// Whether a repository is public is remembered for this long.
 inline constexpr Duration kAccessTime = std::chrono::minutes(5);
-// A registry that did not answer is not asked again for so long: an image has many layers, and each
-// would wait in vain.
-inline constexpr Duration kAwayTime = std::chrono::seconds(5);
-// Cached anonymous tokens of one registry: those of some thousand repositories.
-inline constexpr std::size_t kMaxAccessBytes = std::size_t{16} * 1024 * 1024;
-inline constexpr std::size_t kMaxTokenBytes = 64 * 1024;  // an answer with a token
+inline constexpr std::size_t kMaxKnownRepositories = 10'000;
+// A registry that takes connections and responds to nothing for this long is down.
+inline constexpr Duration kRegistryDownTime = std::chrono::seconds(15);
 
-// What is asked for.
-struct Item {
-  enum class Kind { kManifest, kBlob };
-  Kind kind;
-  std::string repository;  // "library/debian"
-  std::string reference;   // "sha256:...", or a tag
+// The client on whose behalf a registry is asked.
+struct Caller {
+  std::string authorization = {};  // goes to the image's own registry alone
+  std::string accept = {};         // the formats of manifests; empty: all that runtimes use
+  bool head = false;               // it needs no body of an error
+  bool retries_upstream = false;   // see Route::has_ns
+  std::stop_token stop = {};
 };
 
-struct Told {
-  enum class What {
-    kHere,
-    kAbsent,    // or it is not for this caller, and no login would help
-    kLogin,     // see `challenges`
-    kNoAnswer,  // the registry cannot be reached, or is too busy
-  };
-  What what;
-  std::string why = {};                      // for people; empty where it is there
-  std::vector<std::string> challenges = {};  // WWW-Authenticate, a header each
-  bool is_silent = false;                    // not a word came: it is not asked again for a while
-  // Of what is there:
-  bool is_closed = false;             // not for everybody
-  std::optional<Sha256> digest = {};  // of a manifest
-  std::optional<std::uint64_t> bytes = {};
-  origin::Request request = {};  // by which it is read, with credentials
+struct Item {
+  bool is_manifest = false;
+  ImageName name;
+  std::optional<std::uint64_t> bytes = std::nullopt;  // as a manifest states it
+};
+
+// What a registry has.
+struct Described {
+  bool is_closed = false;  // only the caller's credentials opened it
+  // A part that is missing could not be found out, so the item can only be forwarded.
+  std::optional<Sha256> digest = std::nullopt;
+  std::optional<std::uint64_t> bytes = std::nullopt;
+  std::string type = {};         // of a manifest
+  SharedText body = nullptr;     // of a manifest, if it had to be read
+  origin::Request request = {};  // reads it by its digest, with credentials
 };
 
 class Registry {
  public:
-  Registry(RegistryAddress address, std::shared_ptr<origin::Client> client)
-      : address_(std::move(address)), client_(std::move(client)) {}
+  Registry(RegistryAddress address, const std::shared_ptr<origin::Client>& client);
 
   const RegistryAddress& address() const { return address_; }
-  UpstreamReport health() const { return upstream_.report(); }
+  Upstream& upstream() { return upstream_; }
 
-  // `authorization`: the caller's, or empty. Thread-safe, as all of this.
-  Told ask(const Item& item, const std::string& authorization, const std::stop_token& stop);
-  // How it is read, where its repository is known to be public; without asking anybody.
-  std::optional<origin::Request> public_request(const Item& item) const;
+  std::variant<Described, UpstreamReply> describe(const Item& item, const Caller& caller,
+                                                  Wait wait);
+  // Without a request: nothing unless the repository is known to be public and the registry to be
+  // up. The item needs a digest.
+  std::optional<Described> describe_public(const Item& item, const Caller& caller) const;
+  // Sends a client's request. If it has no credentials, an anonymous token is tried first.
+  UpstreamReply forward(const origin::Request& request, const std::string& repository,
+                        const Upstream::Options& options, const std::stop_token& stop);
 
  private:
   struct Access {
     bool is_public = false;
-    std::string authorization;  // that opens it to everybody; may be empty
     Time until{};
   };
-  struct Reply {
-    Result<origin::Answer> answer;
-    std::vector<std::string> challenges = {};
-  };
+  using Open = std::function<UpstreamReply(origin::Request)>;
 
-  // Without credentials, or with a token that is given without.
-  Told ask_as_anybody(const Item& item, const std::stop_token& stop);
-  Told ask_server(const Item& item, const std::string& authorization, const std::stop_token& stop);
-  origin::Request request(const Item& item, const std::string& authorization) const;
-  Reply head(const Item& item, const std::string& authorization, const std::stop_token& stop) const;
-  // With a token for everybody. kRefused: there is none; else its server does not answer.
-  Result<Access> anonymous(const std::vector<std::string>& challenges,
-                           const std::stop_token& stop) const;
-  Told no_answer(const Error& why) const;
-  Told told(const Item& item, const Reply& reply, bool is_closed, const std::string& authorization,
-            const std::stop_token& stop) const;
-  std::optional<Access> access(const std::string& repository) const;
-  void set_access(const std::string& repository, Access access);
+  std::variant<Described, UpstreamReply> describe_by(const Open& open, const Item& item,
+                                                     const Caller& caller) const;
+  UpstreamReply open_anonymously(origin::Request request, const std::string& repository,
+                                 const Upstream::Options& options, bool& may_renew,
+                                 const std::stop_token& stop);
+  origin::Request request_for(const Item& item, const Caller& caller) const;
+  void complete(Described& described, Item item, const Caller& caller) const;
+  std::optional<bool> is_public(const std::string& repository) const;
+  void set_public(const std::string& repository, bool is_public);
 
   const RegistryAddress address_;
-  const std::shared_ptr<origin::Client> client_;
-  Upstream upstream_{"registry", address_.name};
+  Upstream upstream_;
+  const std::shared_ptr<Tokens> tokens_;
   mutable std::mutex mutex_;
-  // Guarded by mutex_.
-  Recent<std::string, Access> access_{kMaxAccessBytes};  // by repository
-  Time away_until_{};
+  Recent<std::string, Access> access_{kMaxKnownRepositories};  // guarded by mutex_
 };
 
 }  // namespace p2p::images

@@ -1,5 +1,8 @@
 #include "images/route.h"
 
+#include <algorithm>
+
+#include "absl/strings/ascii.h"
 #include "crypto/sha256.h"
 #include "http/message.h"
 
@@ -9,15 +12,29 @@ namespace {
 constexpr std::string_view kBase = "/v2/";
 constexpr std::string_view kPortMark = "__";
 
-std::optional<std::string> query_value(std::string_view query, std::string_view name) {
+// Returns the value of ns, and appends the other parameters to `others`.
+std::optional<std::string> take_ns(std::string_view query, std::string& others) {
+  std::optional<std::string> ns;
   while (!query.empty()) {
     const std::string_view item = query.substr(0, query.find('&'));
     query.remove_prefix(std::min(item.size() + 1, query.size()));
-    const std::size_t sign = item.find('=');
-    if (sign != std::string_view::npos && item.substr(0, sign) == name)
-      return net::decode_url(item.substr(sign + 1)).value_or("");
+    if (!item.starts_with("ns="))
+      others.append(others.empty() ? "" : "&").append(item);
+    else if (!ns)
+      ns = net::decode_url(item.substr(3)).value_or("");
   }
-  return std::nullopt;
+  return ns;
+}
+
+// A tag, or a digest of any algorithm.
+bool is_reference(std::string_view text) {
+  constexpr std::size_t kMaxBytes = 255;
+  const auto is_allowed = [](char c) {
+    return absl::ascii_isalnum(static_cast<unsigned char>(c)) ||
+           std::string_view("_.:+=-").find(c) != std::string_view::npos;
+  };
+  return !text.empty() && text.size() <= kMaxBytes && text.front() != '.' &&
+         std::ranges::all_of(text, is_allowed);
 }
 
 // Cuts the last part off.
@@ -57,16 +74,20 @@ std::optional<Route> parse_route(std::string_view path, std::string_view query) 
   path.remove_prefix(kBase.size());
   const std::string_view reference = take_last(path);
   const std::string_view kind = take_last(path);
-  if (kind != "manifests" && kind != "blobs") return std::nullopt;
-  Route route{kind == "blobs" ? Item::Kind::kBlob : Item::Kind::kManifest, {}};
-  if (reference.starts_with("sha256:")) {
-    route.name.digest = parse_sha256(reference);
-    if (!route.name.digest) return std::nullopt;
-  } else {
-    if (route.kind == Item::Kind::kBlob || !is_tag(reference)) return std::nullopt;
+  const bool is_known =
+      kind == "manifests" || kind == "blobs" || kind == "tags" || kind == "referrers";
+  if (!is_known || !is_reference(reference)) return std::nullopt;
+  Route route{Route::Kind::kOther, {}, std::string(kind) + "/" + std::string(reference)};
+  const auto digest = reference.starts_with("sha256:") ? parse_sha256(reference) : std::nullopt;
+  if (digest && (kind == "blobs" || kind == "manifests")) {
+    route.kind = kind == "blobs" ? Route::Kind::kBlob : Route::Kind::kManifest;
+    route.name.digest = digest;
+  } else if (kind == "manifests" && is_tag(reference)) {
+    route.kind = Route::Kind::kManifest;
     route.name.tag = reference;
   }
-  if (const auto registry = query_value(query, "ns")) {
+  if (const auto registry = take_ns(query, route.query)) {
+    route.has_ns = true;
     route.name.registry = *registry;
   } else {
     const std::size_t slash = path.find('/');

@@ -3,19 +3,28 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "crypto/sha256.h"
 #include "engine/report.h"
+#include "origin/probe.h"
 
 namespace p2p::images {
 namespace {
 
-std::string reference_of(const ImageName& name) {
-  return name.digest ? "sha256:" + name.digest->hex() : name.tag;
+// A digest means the same bytes whatever the registry would say, so any failure will do.
+bool may_use_cluster(const UpstreamReply& failure) {
+  return !failure.response || origin::is_unavailable(failure.response->answer());
 }
 
-Refused refused(const Told& told) {
-  return {told.what == Told::What::kLogin ? Refusal::kLogin : Refusal::kAbsent, told.why,
-          told.challenges};
+// For a client that takes no index, a registry may resolve a tag to one platform's manifest.
+bool accepts_index(const Caller& caller) {
+  return caller.accept.empty() || absl::StrContains(caller.accept, "image.index") ||
+         absl::StrContains(caller.accept, "manifest.list");
+}
+
+Refused to_be_forwarded(const std::string& why) {
+  return {Refusal::kFailed, why, nullptr, "", true};
 }
 
 }  // namespace
@@ -25,41 +34,21 @@ Refused not_listed(const ImageName& name) {
                                             " is not among those that this agent may ask")};
 }
 
-std::string_view refusal_name(Refusal refusal) {
-  switch (refusal) {
-    case Refusal::kNoImage:
-      return "no-image";
-    case Refusal::kNotListed:
-      return "not-listed";
-    case Refusal::kAbsent:
-      return "absent";
-    case Refusal::kLogin:
-      return "login";
-    case Refusal::kAway:
-      return "away";
-    case Refusal::kIncomplete:
-      return "incomplete";
-    case Refusal::kFailed:
-      return "failed";
-    case Refusal::kLate:
-      return "late";
-    case Refusal::kBusy:
-      return "busy";
-  }
-  return "";
+Source::Source(MirrorParts parts, const std::vector<RegistryAddress>& registries)
+    : parts_(std::move(parts)) {
+  for (const RegistryAddress& address : registries)
+    registries_[address.name] = std::make_unique<Registry>(address, parts_.client);
 }
 
-Source::Source(net::Loop& loop, agent::Blobs& blobs, const std::shared_ptr<origin::Client>& client,
-               const std::vector<RegistryAddress>& registries)
-    : waiting_(Waiting::make(loop, blobs)) {
-  for (const RegistryAddress& address : registries)
-    registries_[address.name] = std::make_unique<Registry>(address, client);
+Registry* Source::registry(const std::string& name) const {
+  const auto found = registries_.find(name);
+  return found == registries_.end() ? nullptr : found->second.get();
 }
 
 std::vector<UpstreamReport> Source::health() const {
   std::vector<UpstreamReport> reports;
   reports.reserve(registries_.size());
-  for (const auto& [name, registry] : registries_) reports.push_back(registry->health());
+  for (const auto& [name, registry] : registries_) reports.push_back(registry->upstream().report());
   return reports;
 }
 
@@ -86,171 +75,182 @@ void Source::learn(const ImageName& name, const FoundManifest& found) {
     known_.put(key_of(name, blob.digest), {blob.bytes, found.image, found.is_closed});
 }
 
-Outcome<FoundManifest> Source::read(engine::BlobSource order, Time until,
-                                    const std::function<void()>& on_found) {
-  FoundManifest found{order.digest, nullptr, nullptr, order.name};
-  found.is_closed = order.is_closed;
-  const ContentId id = blob_id(order.digest, order.kind());
-  {
-    const std::lock_guard lock(mutex_);
-    if (const Kept* kept = manifests_.find(id)) {
-      found.text = kept->text;
-      found.manifest = kept->manifest;
-      found.was_here = true;
-      return found;
-    }
-  }
-  const auto fail = [&](const Error& why) {
-    return Refused{Refusal::kFailed,
-                   absl::StrCat("the manifest of ", found.image, " cannot be read: ", why.message)};
-  };
-  if (order.bytes > kMaxImageManifestBytes)
-    return fail(
-        {ErrorCode::kLimit, absl::StrCat("its stated length is ", order.bytes,
-                                         " bytes, above the limit of ", kMaxImageManifestBytes)});
-  const auto readable = waiting_->open(std::move(order), until, on_found);
-  if (!readable) return fail(readable.error());
-  auto text =
-      read_whole(*readable, found.digest, kMaxImageManifestBytes, until, waiting_->stop_at(until));
-  if (!text) return fail(text.error());
-  auto manifest = parse_image_manifest(*text);
-  if (!manifest) return fail(manifest.error());
-  found.text = std::make_shared<const std::string>(*std::move(text));
-  found.manifest = std::make_shared<const ImageManifest>(*std::move(manifest));
-  const std::lock_guard lock(mutex_);
-  manifests_.put(id, {found.text, found.manifest}, kEntryOverheadBytes + found.text->size());
+std::variant<Described, UpstreamReply> Source::describe(Registry& registry, Item item,
+                                                        const Caller& caller, Wait wait) {
+  const auto before = known(item.name);
+  if (before) item.bytes = before->bytes;
+  if (before && !before->is_closed)
+    if (auto described = registry.describe_public(item, caller)) return *std::move(described);
+  return registry.describe(item, caller, wait);
+}
+
+std::optional<FoundManifest> Source::cached(const engine::BlobSource& blob) {
+  std::unique_lock lock(mutex_);
+  const FoundManifest* const kept = manifests_.find(blob_id(blob.digest, blob.kind()));
+  if (kept == nullptr) return std::nullopt;
+  FoundManifest found = *kept;
+  lock.unlock();
+  found.image = blob.name;
+  parts_.counter->add_hit(found.image);
+  // The store must see the use too, or it would evict what a restart and the peers need.
+  parts_.waiting->keep(blob, found.text);
   return found;
 }
 
-Outcome<FoundManifest> Source::manifest(const ImageName& name, const std::string& authorization,
-                                        Time until, const std::function<void()>& on_found) {
-  const auto registry = registries_.find(name.registry);
-  if (registry == registries_.end()) return not_listed(name);
-  const Item item{Item::Kind::kManifest, name.repository, reference_of(name)};
-  engine::BlobSource order;
-  order.name = image_of(name);
-  const auto before = known(name);
-  const bool is_public = before && !before->is_closed;
-  if (const auto request = is_public ? registry->second->public_request(item) : std::nullopt) {
-    order.digest = *name.digest;
-    order.bytes = before->bytes;
-    order.origin = *request;
-  } else {
-    Told told = registry->second->ask(
-        item, authorization, waiting_->stop_at(std::min(until, net::Loop::now() + kRegistryTime)));
-    if (told.what == Told::What::kNoAnswer) return remembered(name, told.why, until);
-    if (told.what != Told::What::kHere) return refused(told);
-    order.digest = *told.digest;
-    order.bytes = *told.bytes;
-    order.origin = std::move(told.request);
-    order.is_closed = told.is_closed;
-    if (!name.digest && !told.is_closed)
-      waiting_->remember(order.name, {order.digest, order.bytes, engine::wall_clock_seconds()});
+std::optional<FoundManifest> Source::parse(const engine::BlobSource& blob, const SharedText& text,
+                                           const std::string& type) {
+  if (!text || sha256_of(bytes_of(*text)) != blob.digest) return std::nullopt;
+  auto manifest = parse_image_manifest(*text);
+  if (!manifest) return std::nullopt;
+  FoundManifest found{blob.digest, std::make_shared<const std::string>(*text), nullptr,
+                      type.empty() ? manifest->media_type : type, blob.name};
+  found.manifest = std::make_shared<const ImageManifest>(*std::move(manifest));
+  found.is_closed = blob.is_closed;
+  const std::lock_guard lock(mutex_);
+  manifests_.put(blob_id(blob.digest, blob.kind()), found, kEntryOverheadBytes + text->size());
+  return found;
+}
+
+Outcome<FoundManifest> Source::read(Registry& registry, const ImageName& name, Described described,
+                                    const Caller& caller, Wait wait) {
+  if (!described.digest || described.bytes.value_or(UINT64_MAX) > kMaxImageManifestBytes)
+    return to_be_forwarded(absl::StrCat("the manifest of ", name.to_string(),
+                                        " broke off, or is above the limit of ",
+                                        kMaxImageManifestBytes, " bytes"));
+  const engine::BlobSource blob{*described.digest, *described.bytes, described.request,
+                                image_of(name), described.is_closed};
+  if (!name.digest && !blob.is_closed && accepts_index(caller))
+    parts_.waiting->remember(blob.name, {blob.digest, blob.bytes, engine::wall_clock_seconds()});
+  if (auto found = cached(blob)) {
+    if (!described.type.empty()) found->type = described.type;
+    return *std::move(found);
   }
-  auto outcome = read(std::move(order), until, on_found);
+  SharedText text = described.body;
+  if (!text)
+    text = parts_.sender->read(blob, std::min(kSwarmManifestTime, parts_.sender->stall_time()),
+                               caller.stop);
+  if (!text) {
+    const UpstreamReply reply = registry.upstream().open(described.request, {wait}, caller.stop);
+    if (reply.status() == 200) {
+      text = read_body(*reply.response, kMaxImageManifestBytes, caller.stop);
+      described.type = reply.response->answer().header("content-type");
+    }
+  }
+  auto found = parse(blob, text, described.type);
+  if (!found)
+    return to_be_forwarded("the manifest of " + blob.name +
+                           " cannot be read by its digest, or has an unknown format");
+  if (described.body) parts_.waiting->keep(blob, found->text);
+  return *std::move(found);
+}
+
+Outcome<FoundManifest> Source::manifest(const ImageName& name, const Caller& caller, Wait wait) {
+  Registry* const listed = registry(name.registry);
+  if (listed == nullptr) return not_listed(name);
+  auto told = describe(*listed, {true, name}, caller, wait);
+  std::optional<agent::NameRecord> tag;
+  if (const auto* failure = std::get_if<UpstreamReply>(&told);
+      failure != nullptr && !name.digest && parts_.serves_remembered_tags) {
+    const bool is_silent = failure->fault == UpstreamReply::Fault::kSilent;
+    if (is_silent || failure->is_down())
+      tag = parts_.waiting->look_up(name.to_string(), search_deadline(name, *failure));
+    if (tag && is_silent) told = describe(*listed, {true, name}, caller, Wait::kUntilDown);
+  }
+  auto* const failure = std::get_if<UpstreamReply>(&told);
+  auto outcome = failure != nullptr
+                     ? from_cluster(name, tag, std::move(*failure), caller)
+                     : read(*listed, name, std::get<Described>(std::move(told)), caller, wait);
   if (const auto* found = std::get_if<FoundManifest>(&outcome)) learn(name, *found);
   return outcome;
 }
 
-Outcome<FoundManifest> Source::read_here(const Sha256& digest, const std::string& image,
-                                         Time until) {
-  const auto bytes = waiting_->find({digest}, until).front();
-  if (!bytes)
-    return Refused{Refusal::kIncomplete, absl::StrCat("the manifest sha256:", digest.hex(), " of ",
-                                                      image, " is neither here nor with peers")};
-  return read({digest, *bytes, {}, image}, until, nullptr);
+Outcome<FoundManifest> Source::from_cluster(const ImageName& name,
+                                            const std::optional<agent::NameRecord>& tag,
+                                            UpstreamReply failure, const Caller& caller) {
+  if (!may_use_cluster(failure)) return std::move(failure).refusal();
+  if (!name.digest && !(tag && failure.is_down())) return missed(name, std::move(failure));
+  const Time until = search_deadline(name, failure);
+  auto found =
+      read_from_cluster(name.digest ? *name.digest : tag->digest, image_of(name), until, caller);
+  if (!found) return missed(name, std::move(failure));
+  // A runtime that stays with the mirror must not lose its own way to a registry that may be up.
+  // Otherwise layers may be missing here: the runtime often has them already.
+  const bool is_proven_down = failure.response && failure.is_down();
+  if (!caller.retries_upstream && !is_proven_down && !is_complete(*found, until, caller)) {
+    failure.why += ", and the cluster lacks parts of " + found->image;
+    Refused refused = std::move(failure).refusal();
+    refused.reason = Refusal::kIncomplete;
+    return refused;
+  }
+  if (tag) parts_.counter->add_remembered(name.to_string(), tag->told, failure.why);
+  found->is_remembered = true;
+  return *std::move(found);
 }
 
-// The registry does not answer, for the reason given.
-Outcome<FoundManifest> Source::remembered(const ImageName& name, const std::string& why,
-                                          Time until) {
-  Sha256 digest;
-  if (name.digest) {
-    digest = *name.digest;
-  } else {
-    const auto record = waiting_->look_up(name.to_string(), until);
-    if (!record)
-      return Refused{Refusal::kAway, absl::StrCat(why, ", and nobody here knows which image ",
-                                                  name.to_string(), " is")};
-    digest = record->digest;
-  }
-  auto outcome = read_here(digest, image_of(name), until);
-  if (auto* refused = std::get_if<Refused>(&outcome)) {
-    refused->why = absl::StrCat(why, ", and ", refused->why);
-    return outcome;
-  }
-  auto& found = std::get<FoundManifest>(outcome);
-  if (auto missing = check_blobs(found, until)) {
-    missing->why = absl::StrCat(why, ", and ", missing->why);
-    return *std::move(missing);
-  }
-  learn(name, found);
-  found.is_remembered = true;
-  return outcome;
+std::optional<FoundManifest> Source::read_from_cluster(const Sha256& digest,
+                                                       const std::string& image, Time until,
+                                                       const Caller& caller) {
+  engine::BlobSource blob{digest, 0, {}, image};
+  if (auto found = cached(blob)) return found;
+  const auto bytes = parts_.waiting->find({digest}, until).front();
+  if (!bytes || *bytes > kMaxImageManifestBytes) return std::nullopt;
+  blob.bytes = *bytes;
+  return parse(blob, parts_.sender->read(blob, kPeersOnlyTime, caller.stop), "");
 }
 
-// A runtime that has a manifest asks for its blobs, and may go on asking for ever.
-std::optional<Refused> Source::check_blobs(const FoundManifest& found, Time until) {
-  FoundManifest image = found;
+// Whether the cluster has all that this host needs of the image.
+bool Source::is_complete(FoundManifest image, Time until, const Caller& caller) {
   for (int depth = 0; image.manifest->is_index; ++depth) {
-    const Platform host = Platform::of_this_host();
-    const BlobInfo* own = image.manifest->find(host);
-    if (own == nullptr || depth == kMaxIndexDepth)
-      return Refused{Refusal::kIncomplete,
-                     absl::StrCat(found.image, " has nothing for ", host.to_string())};
-    auto outcome = read_here(own->digest, found.image, until);
-    if (auto* refused = std::get_if<Refused>(&outcome)) return std::move(*refused);
-    image = std::get<FoundManifest>(std::move(outcome));
+    const BlobInfo* own = image.manifest->find(Platform::of_this_host());
+    if (own == nullptr || depth == kMaxIndexDepth) return false;
+    auto part = read_from_cluster(own->digest, image.image, until, caller);
+    if (!part) return false;
+    image = *std::move(part);
   }
-  if (image.manifest->names_others)
-    return Refused{Refusal::kIncomplete,
-                   absl::StrCat(found.image, " has layers that are not named by SHA-256")};
   std::vector<Sha256> digests;
   for (const BlobInfo& blob : image.manifest->blobs)
     if (!blob.is_elsewhere) digests.push_back(blob.digest);
-  const auto sizes = waiting_->find(digests, until);
-  for (std::size_t i = 0; i < digests.size(); ++i)
-    if (!sizes[i])
-      return Refused{Refusal::kIncomplete,
-                     absl::StrCat("sha256:", digests[i].hex(), " of ", found.image,
-                                  " is neither here nor with peers")};
-  return std::nullopt;
+  const auto sizes = parts_.waiting->find(digests, until);
+  return !image.manifest->names_others &&
+         std::ranges::all_of(sizes, [](const auto& size) { return size.has_value(); });
 }
 
-Outcome<FoundBlob> Source::blob(const ImageName& name, const std::string& authorization,
-                                Time until) {
-  const auto registry = registries_.find(name.registry);
-  if (registry == registries_.end()) return not_listed(name);
-  const Item item{Item::Kind::kBlob, name.repository, reference_of(name)};
+Time Source::search_deadline(const ImageName& name, const UpstreamReply& failure) const {
+  const Time now = net::Loop::now();
+  if (failure.response && failure.is_down()) return now + kOutageSearchTime;
+  const std::lock_guard lock(mutex_);
+  const Time* const miss = misses_.find(name.registry + "/" + name.repository);
+  const bool is_repeated = name.digest && miss != nullptr && now < *miss + kMissMemory;
+  return now + (is_repeated ? kRepeatedSearchTime : kUnreachableSearchTime);
+}
+
+Refused Source::missed(const ImageName& name, UpstreamReply failure) {
+  const std::lock_guard lock(mutex_);
+  misses_.put(name.registry + "/" + name.repository, net::Loop::now());
+  return std::move(failure).refusal();
+}
+
+Outcome<FoundBlob> Source::blob(const ImageName& name, const Caller& caller, Wait wait) {
+  Registry* const listed = registry(name.registry);
+  if (listed == nullptr) return not_listed(name);
+  auto told = describe(*listed, {false, name}, caller, wait);
+  if (auto* described = std::get_if<Described>(&told)) {
+    if (!described->bytes)
+      return to_be_forwarded(name.registry + " does not state the length of " + name.to_string());
+    return FoundBlob{{*name.digest, *described->bytes, std::move(described->request),
+                      image_of(name), described->is_closed}};
+  }
+  auto& failure = std::get<UpstreamReply>(told);
+  if (!may_use_cluster(failure)) return std::move(failure).refusal();
   const auto before = known(name);
-  FoundBlob found;
-  found.order.digest = *name.digest;
-  found.order.name = image_of(name);
-  if (before) found.order.bytes = before->bytes;
-  const bool is_public = before && !before->is_closed;
-  if (const auto request = is_public ? registry->second->public_request(item) : std::nullopt) {
-    found.order.origin = *request;
-    return found;
-  }
-  Told told = registry->second->ask(
-      item, authorization, waiting_->stop_at(std::min(until, net::Loop::now() + kRegistryTime)));
-  if (told.what == Told::What::kNoAnswer) {
-    const auto bytes = waiting_->find({*name.digest}, until).front();
-    if (!bytes)
-      return Refused{Refusal::kAway, absl::StrCat(told.why, ", and sha256:", name.digest->hex(),
-                                                  " is neither here nor with peers")};
-    if (!before) found.order.bytes = *bytes;  // a manifest's length counts before a peer's
-    found.is_remembered = true;
-    return found;
-  }
-  if (told.what != Told::What::kHere) return refused(told);
-  if (!told.bytes && !before)
-    return Refused{Refusal::kFailed,
-                   absl::StrCat(name.registry, " does not say how long ", item.reference, " is")};
-  if (told.bytes) found.order.bytes = *told.bytes;
-  found.order.origin = std::move(told.request);
-  found.order.is_closed = told.is_closed;
-  return found;
+  // A runtime that got the manifest here may have no other way.
+  const Time until = before && !before->is_closed && !caller.retries_upstream
+                         ? net::Loop::now() + kOutageSearchTime
+                         : search_deadline(name, failure);
+  const auto bytes = parts_.waiting->find({*name.digest}, until).front();
+  if (!bytes) return missed(name, std::move(failure));
+  // A manifest's length counts before a peer's.
+  return FoundBlob{{*name.digest, before ? before->bytes : *bytes, {}, image_of(name)}, true};
 }
 
 }  // namespace p2p::images

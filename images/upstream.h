@@ -1,14 +1,31 @@
-// Upstream: the health of a registry or hub, as seen by the mirror's requests. Thread-safe.
+// Upstream: sends the mirror's requests to one registry or hub, and tells a slow server from one
+// that is down. Calls block; thread-safe.
+//
+// If a request gets no response for kPingDelay, a ping goes out beside it. A response to anything
+// shows that the server is alive, and the request then waits as long as a direct one would. Without
+// any, the server is silent: pings go on until it responds, and meanwhile requests fail quickly.
 #pragma once
 
-#include <mutex>
+#include <memory>
+#include <stop_token>
 #include <string>
-#include <string_view>
 
-#include "net/loop.h"
+#include "images/refusal.h"
+#include "net/disk_thread.h"
 #include "net/service_health.h"
+#include "origin/client.h"
 
 namespace p2p::images {
+
+inline constexpr Duration kPingDelay = std::chrono::milliseconds(1500);
+// A server that accepts no connection in this time is down. TCP has sent its third SYN by then.
+inline constexpr Duration kConnectTime = std::chrono::milliseconds(3200);
+// A server without any response for this long is silent.
+inline constexpr Duration kSilenceTime = std::chrono::milliseconds(3500);
+// For the storage that a server redirects to, if the client can be sent there instead.
+inline constexpr Duration kStorageTime = std::chrono::milliseconds(1500);
+// Replaces the two times above once the fault is known.
+inline constexpr Duration kKnownFaultTime = std::chrono::milliseconds(400);
 
 struct UpstreamReport {
   std::string kind;  // "registry" or "hub"
@@ -16,27 +33,61 @@ struct UpstreamReport {
   net::ServiceHealth health;
 };
 
+// How long a request waits for a server that does not respond at all.
+enum class Wait {
+  kUntilSilent,  // the client has another way to the server
+  kUntilDown,    // the mirror has a remembered response
+  kFull,         // until the request times out
+};
+
+struct UpstreamReply {
+  enum class Fault {
+    kNone,
+    kSilent,  // no response so far, but the server may only be slow
+    kDown,
+    kOther,  // the server is up, or the fault is on this host
+  };
+  std::unique_ptr<origin::Response> response;  // null if there is a fault
+  Fault fault = Fault::kNone;
+  std::string why = {};
+  std::string redirect = {};  // see Refused
+
+  int status() const { return response ? response->answer().status : 0; }
+  // Also if the server reports a failure of its own. A rate limit is none.
+  bool is_down() const;
+  // For a reply that is not the wanted file.
+  Refused refusal() &&;
+};
+
 class Upstream {
  public:
-  Upstream(const std::string& kind, const std::string& name)
-      : state_{kind, name, net::ServiceHealth(kind + " " + name)} {}
+  struct Config {
+    std::string kind, name;  // as in UpstreamReport
+    std::string url;         // of the server; redirects to other places lead to its storage
+    std::string ping_url;    // empty: that of the waiting request
+    Duration down_time;      // a server that is silent for this long is down
+  };
+  struct Options {
+    Wait wait = Wait::kFull;
+    bool may_redirect = false;  // the client can be sent to the storage
+    std::string storage = {};   // set if the request goes straight to this URL of the storage
+  };
 
-  void on_success() {
-    const std::lock_guard lock(mutex_);
-    state_.health.on_success(net::Loop::now());
-  }
-  void on_failure(std::string_view reason) {
-    const std::lock_guard lock(mutex_);
-    state_.health.on_failure(reason, net::Loop::now());
-  }
-  UpstreamReport report() const {
-    const std::lock_guard lock(mutex_);
-    return state_;
-  }
+  Upstream(Config config, std::shared_ptr<origin::Client> client);
+  ~Upstream();
+
+  UpstreamReply open(origin::Request request, const Options& options, const std::stop_token& stop);
+  // For a failure that open() cannot see.
+  void on_failure(std::string_view reason);
+  UpstreamReport report() const;
 
  private:
-  mutable std::mutex mutex_;
-  UpstreamReport state_;
+  struct Pending;
+  struct State;
+  void ping(const std::string& url);
+
+  const std::shared_ptr<State> state_;  // shared with the threads
+  net::DiskThread threads_;
 };
 
 }  // namespace p2p::images

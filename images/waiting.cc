@@ -48,10 +48,7 @@ std::shared_ptr<Waiting> Waiting::make(net::Loop& loop, agent::Blobs& blobs) {
   return std::make_shared<Waiting>(Private(), loop, blobs);
 }
 
-Waiting::Waiting(Private, net::Loop& loop, agent::Blobs& blobs)
-    : loop_(&loop),
-      blobs_(&blobs),
-      timer_(std::make_unique<net::Timer>(loop, [this] { stop_late_ones(); })) {}
+Waiting::Waiting(Private, net::Loop& loop, agent::Blobs& blobs) : loop_(&loop), blobs_(&blobs) {}
 
 void Waiting::end() {
   {
@@ -59,14 +56,7 @@ void Waiting::end() {
     loop_ = nullptr;
   }
   blobs_ = nullptr;
-  timer_.reset();
   ended_.request_stop();
-  std::list<Stop> stops;
-  {
-    const std::lock_guard lock(mutex_);
-    stops.swap(stops_);
-  }
-  for (Stop& stop : stops) stop.source.request_stop();
 }
 
 void Waiting::post(std::function<void()> task) {
@@ -131,41 +121,20 @@ std::optional<agent::NameRecord> Waiting::look_up(const std::string& name, Time 
   return answer->wait(until, ended_.get_token()).value_or(std::nullopt);
 }
 
-std::stop_token Waiting::stop_at(Time time) {
-  Stop stop{time, {}};
-  std::stop_token token = stop.source.get_token();
-  bool first = false;
-  {
-    const std::lock_guard lock(mutex_);
-    if (loop_ != nullptr) {
-      first = stops_.empty();
-      stops_.push_back(std::move(stop));
-    } else {
-      stop.source.request_stop();
-    }
-  }
-  if (first) post([this] { stop_late_ones(); });
-  return token;
+void Waiting::keep(engine::BlobSource blob, std::shared_ptr<const std::string> file) {
+  blob.bytes = file->size();
+  blob.origin = {.url = "memory:", .local_file = std::move(file)};
+  post([this, blob = std::move(blob)] { blobs_->open(blob, [](const auto&) {}); });
 }
 
-void Waiting::stop_late_ones() {
-  const Time now = net::Loop::now();
-  std::list<Stop> late;
-  {
-    const std::lock_guard lock(mutex_);
-    for (auto each = stops_.begin(); each != stops_.end();) {
-      const auto next = std::next(each);
-      if (each->time <= now) late.splice(late.end(), stops_, each);
-      each = next;
-    }
-    if (!stops_.empty()) timer_->arm(now + kStopPrecision);
-  }
-  for (Stop& stop : late) stop.source.request_stop();
+std::optional<std::uint64_t> Waiting::stored_bytes(const ContentId& blob, Time until) {
+  const auto answer = std::make_shared<Answer<std::uint64_t>>();
+  post([this, answer, blob] { answer->give(blobs_->stored_bytes(blob)); });
+  return answer->wait(until, ended_.get_token());
 }
 
 Status read_through(const std::shared_ptr<engine::Reader>& readable, const Sha256& digest,
-                    Time until, const std::stop_token& stop,
-                    const std::function<void(ByteView)>& on_bytes) {
+                    const std::stop_token& stop, const std::function<void(ByteView)>& on_bytes) {
   // Kept by whoever wakes us, which may be long after we have gone.
   struct Wake {
     std::mutex mutex;
@@ -193,10 +162,7 @@ Status read_through(const std::shared_ptr<engine::Reader>& readable, const Sha25
       }
       case net::HttpPull::What::kLater: {
         std::unique_lock lock(wake->mutex);
-        const bool woken =
-            wake->changed.wait_until(lock, stop, clock_time(until), [&] { return wake->woken; });
-        if (!woken && !stop.stop_requested())
-          return Error{ErrorCode::kUnreachable, "the rest of it did not come in time"};
+        wake->changed.wait(lock, stop, [&] { return wake->woken; });
         wake->woken = false;
         break;
       }
@@ -209,20 +175,6 @@ Status read_through(const std::shared_ptr<engine::Reader>& readable, const Sha25
     }
   }
   return Error{ErrorCode::kInterrupted, "interrupted"};
-}
-
-Result<std::string> read_whole(const std::shared_ptr<engine::Reader>& readable,
-                               const Sha256& digest, std::size_t most_bytes, Time until,
-                               const std::stop_token& stop) {
-  const std::uint64_t size = readable->size();
-  if (size > most_bytes)
-    return Error{ErrorCode::kLimit, absl::StrCat("it has ", size, " bytes, and ", most_bytes,
-                                                 " are the most that is read")};
-  std::string text;
-  text.reserve(static_cast<std::size_t>(size));
-  P2P_TRY(read_through(readable, digest, until, stop,
-                       [&](ByteView bytes) { text.append(text_of(bytes)); }));
-  return text;
 }
 
 }  // namespace p2p::images

@@ -4,7 +4,6 @@
 
 #include <cstdint>
 #include <functional>
-#include <list>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -17,16 +16,13 @@
 
 namespace p2p::images {
 
-// When a stop_token of stop_at() is late, by this at most.
-inline constexpr Duration kStopPrecision = std::chrono::milliseconds(100);
-
 class Waiting : public std::enable_shared_from_this<Waiting> {
  public:
   // On the loop's thread, as end() is.
   static std::shared_ptr<Waiting> make(net::Loop& loop, agent::Blobs& blobs);
   // Neither the loop nor the blobs are used any more. Before they go, once.
   void end();
-  bool has_ended() const { return ended_.stop_requested(); }
+  std::stop_token ended() const { return ended_.get_token(); }
 
   // The following may be called on any thread but the loop's.
 
@@ -35,51 +31,39 @@ class Waiting : public std::enable_shared_from_this<Waiting> {
   Result<std::shared_ptr<engine::Reader>> open(engine::BlobSource order, Time until,
                                                std::function<void()> on_found = nullptr,
                                                const std::stop_token& stop = {});
+  // Stores a file that is in memory as this blob, or marks the blob as used. Does not wait.
+  void keep(engine::BlobSource blob, std::shared_ptr<const std::string> file);
+  // See Blobs::stored_bytes(). Nothing if the loop does not respond in time.
+  std::optional<std::uint64_t> stored_bytes(const ContentId& blob, Time until);
   // How long each of them is; nothing where it cannot be had without its origin.
   std::vector<std::optional<std::uint64_t>> find(const std::vector<Sha256>& digests, Time until);
   void remember(std::string name, agent::NameRecord record);
   std::optional<agent::NameRecord> look_up(const std::string& name, Time until);
 
-  // Of what must end at that time, or with end().
-  std::stop_token stop_at(Time time);
   // On the loop's thread; not after end().
   void post(std::function<void()> task);
 
  private:
   template <typename T>
   struct Answer;
-  struct Stop {
-    Time time;
-    std::stop_source source;
-  };
   struct Private {};
 
  public:
   Waiting(Private, net::Loop& loop, agent::Blobs& blobs);
 
  private:
-  void stop_late_ones();
-
   std::stop_source ended_;
   std::mutex mutex_;
   // Guarded by mutex_. Null after end().
   net::Loop* loop_;
-  std::list<Stop> stops_;
   // On the loop's thread alone. Null after end().
   agent::Blobs* blobs_;
-  std::unique_ptr<net::Timer> timer_;
 };
 
-// All of what it has, which is at most `most_bytes`, as it comes in. kUnreachable where it does not
-// come in time, kCorrupt where it is not what its digest says.
-Result<std::string> read_whole(const std::shared_ptr<engine::Reader>& readable,
-                               const Sha256& digest, std::size_t most_bytes, Time until,
-                               const std::stop_token& stop);
-
 // Reads it to its end, and calls `on_bytes` with what came since the last call; false ends it. It
-// waits as long as there is somebody who may bring more. Errors as above, and kInterrupted.
+// waits as long as there is somebody who may bring more. Errors: kUnreachable,
+// kCorrupt if the digest does not match, and kInterrupted.
 Status read_through(const std::shared_ptr<engine::Reader>& readable, const Sha256& digest,
-                    Time until, const std::stop_token& stop,
-                    const std::function<void(ByteView)>& on_bytes);
+                    const std::stop_token& stop, const std::function<void(ByteView)>& on_bytes);
 
 }  // namespace p2p::images

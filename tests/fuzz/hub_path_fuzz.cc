@@ -1,4 +1,4 @@
-// The paths that clients ask a hub mirror for, and the LFS pointers that a hub sends.
+// The paths that clients ask a hub mirror for.
 // Built from: images/hub_path.cc p2p_crypto
 #include <cstddef>
 #include <cstdint>
@@ -9,10 +9,12 @@
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   const std::string text(data, data + size);
-  if (p2p::images::is_safe_hub_path(text))
+  if (p2p::images::is_safe_path(text))
     P2P_CHECK(("/" + text + "/").find("/../") == std::string::npos);
   if (const auto path = p2p::images::parse_hub_path(text))
     P2P_CHECK(path->repository + "/resolve/" + path->revision + "/" + path->file == text);
-  if (p2p::images::parse_lfs_pointer(text)) P2P_CHECK(size <= p2p::images::kMaxPointerBytes);
+  if (const auto path = p2p::images::parse_hub_api_path(text))
+    P2P_CHECK(text.find(path->repository) != std::string::npos &&
+              text.ends_with(path->revision == "main" ? "" : path->revision));
   return 0;
 }

@@ -138,6 +138,7 @@ Status reload(engine::LocalEngine& agent, const AgentDaemonOptions& running) {
   compare("images", now.images.listen, running.images.listen);
   compare("registry", now.images.registries, running.images.registries);
   compare("hub", now.images.hub, running.images.hub);
+  compare("no-remembered-tags", now.images.forgets_tags, running.images.forgets_tags);
   compare("http-host", now.http_hosts, running.http_hosts);
   compare("lanes", now.lanes, running.lanes);
   compare("gossip", now.gossip.gossip, running.gossip.gossip);

@@ -55,7 +55,8 @@ std::string why_ineffective(const std::string& command, const std::string& flag,
     if (action != "release" && !(action == "rollback" && is_among(flag, {"--then", "--keep"})))
       return "on " + action;
   } else if (command == "agent") {
-    if (flag == "--hub" && !has("--images")) return "without --images";
+    if (is_among(flag, {"--hub", "--no-remembered-tags"}) && !has("--images"))
+      return "without --images";
     if (flag == "--http-host" && !has("--http") && !has("--metrics"))
       return "without --http or --metrics";
   } else if (command == "setup") {

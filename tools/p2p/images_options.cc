@@ -16,6 +16,11 @@ void add_images_options(CommandSpec& command, ImagesOptions& options) {
       command, "--hub", options.hub,
       "URL of the model hub that the mirror serves below /hf; https://huggingface.co by "
       "default");
+  command
+      .add_flag("--no-remembered-tags", options.forgets_tags,
+                "While a registry or hub is down, fail requests for a tag or branch instead of "
+                "serving what it last stood for")
+      ->envname("P2P_NO_REMEMBERED_TAGS");
 }
 
 Result<std::optional<images::MirrorConfig>> mirror_config(const ImagesOptions& options) {
@@ -26,6 +31,7 @@ Result<std::optional<images::MirrorConfig>> mirror_config(const ImagesOptions& o
   }
   images::MirrorConfig config;
   P2P_ASSIGN(config.listen, parse_place("--images", options.listen));
+  config.serves_remembered_tags = !options.forgets_tags;
   if (!options.registries.empty()) config.registries.clear();
   for (const std::string& text : options.registries) {
     auto registry = images::parse_registry_address(text);

@@ -14,6 +14,7 @@ struct ImagesOptions {
   std::string listen;                   // --images; empty: there is no mirror
   std::vector<std::string> registries;  // --registry: HOST or HOST=URL
   std::string hub;                      // --hub
+  bool forgets_tags = false;            // --no-remembered-tags
 };
 void add_images_options(CommandSpec& command, ImagesOptions& options);
 

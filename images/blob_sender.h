@@ -1,0 +1,82 @@
+// BlobSender: sends a layer or a model's file from the store, while the swarm fills it. If that
+// fails or stalls, also in the middle of the body, the rest comes straight from the upstream. Calls
+// block; thread-safe.
+#pragma once
+
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+
+#include "images/file_answer.h"
+#include "images/forwarder.h"
+#include "images/recent.h"
+#include "images/swarm_health.h"
+#include "images/swarm_read.h"
+#include "images/upstream.h"
+
+namespace p2p::images {
+
+// A range up to this length, such as a file's footer, waits only kShortRangeTime for the swarm.
+// Longer ranges wait kStallTime.
+inline constexpr std::uint64_t kShortRangeBytes = std::uint64_t{8} * 1024 * 1024;
+inline constexpr Duration kShortRangeTime = std::chrono::milliseconds(300);
+// If the upstream is no way out, a response fails after this long without a new chunk: before its
+// first byte, and after it.
+inline constexpr Duration kPeersOnlyTime = std::chrono::seconds(8);
+inline constexpr Duration kMidBodyTime = std::chrono::minutes(1);
+// After this many wrong copies, a file is not forwarded for kWrongFilePause. That ends the retries
+// of a client that would resume it for ever.
+inline constexpr unsigned kMaxWrongCopies = 2;
+inline constexpr Duration kWrongFilePause = std::chrono::seconds(5);
+inline constexpr std::size_t kMaxDoubtedFiles = 10'000;
+
+struct BlobOrder {
+  engine::BlobSource blob;
+  FileAnswer answer;
+  Upstream* upstream = nullptr;          // of blob.origin
+  Upstream::Options first_request = {};  // for a request to it before the response has begun
+  // The longest wait for the next bytes of a whole file, even while other chunks arrive.
+  Duration client_timeout = std::chrono::seconds(30);
+  // The client does not check the digest, so it must not resume a prefix that may be wrong.
+  bool guards_resume = false;
+};
+
+class BlobSender {
+ public:
+  BlobSender(std::shared_ptr<Waiting> waiting, Forwarder forwarder,
+             std::shared_ptr<Counter> counter)
+      : waiting_(waiting),
+        forwarder_(std::move(forwarder)),
+        counter_(std::move(counter)),
+        health_(std::move(waiting)) {}
+
+  // A result means that nothing was sent.
+  std::optional<Refused> send(Call& call, BlobOrder order);
+  // A small blob from the store or from peers; null if it does not come within `timeout`.
+  SharedText read(const engine::BlobSource& blob, Duration timeout, const std::stop_token& stop);
+  Duration stall_time() const { return health_.stall_time(); }
+
+ private:
+  class Delivery;
+  // Why clients may hold a wrong prefix of a file.
+  struct Doubts {
+    bool has_untrusted_prefix = false;  // a response with unchecked bytes of peers broke off
+    unsigned wrong_copies = 0;
+    Time last_wrong_copy = Time::min();
+  };
+  Result<std::shared_ptr<engine::Reader>> open(const engine::BlobSource& blob, Duration timeout,
+                                               const std::stop_token& stop);
+  Doubts doubts(const Sha256& digest) const;
+  void add_doubt(const Sha256& digest, bool is_wrong);
+
+  const std::shared_ptr<Waiting> waiting_;
+  const Forwarder forwarder_;
+  const std::shared_ptr<Counter> counter_;
+  SwarmHealth health_;
+  SwarmRead::Threads threads_;
+  mutable std::mutex mutex_;
+  Recent<Sha256, Doubts> doubts_{kMaxDoubtedFiles};  // guarded by mutex_
+};
+
+}  // namespace p2p::images

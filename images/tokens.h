@@ -1,0 +1,52 @@
+// Tokens: the anonymous bearer tokens of one registry, by repository. Calls block; thread-safe.
+#pragma once
+
+#include <array>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+
+#include "images/recent.h"
+#include "images/upstream.h"
+
+namespace p2p::images {
+
+// Cached tokens of one registry: those of some thousand repositories.
+inline constexpr std::size_t kMaxCachedTokenBytes = std::size_t{16} * 1024 * 1024;
+inline constexpr std::size_t kMaxTokenBytes = 64 * 1024;  // a response with a token
+
+class Tokens {
+ public:
+  // `server`: for the requests to the registry's token server.
+  Tokens(Upstream::Config server, bool is_encrypted, std::shared_ptr<origin::Client> client)
+      : is_encrypted_(is_encrypted), server_(std::move(server), std::move(client)) {}
+
+  // The value of an Authorization header; empty if there is no valid token.
+  std::string authorization(const std::string& repository) const;
+  // The URL of a new token, if the response is a refusal that asks for one.
+  std::optional<std::string> url_of(const origin::Answer& answer) const;
+  // Replaces the token that was `rejected`, unless another thread just has. Returns the token
+  // server's reply if it gives none.
+  std::optional<UpstreamReply> renew(const std::string& repository, const std::string& rejected,
+                                     const std::string& url, Wait wait,
+                                     const std::stop_token& stop);
+
+ private:
+  struct Token {
+    std::string authorization;
+    Time until;
+  };
+
+  const bool is_encrypted_;
+  Upstream server_;
+  std::array<std::mutex, 16> renewing_;  // by the hash of the repository
+  mutable std::mutex mutex_;
+  Recent<std::string, Token> tokens_{kMaxCachedTokenBytes};  // guarded by mutex_
+};
+
+// Adds the repository's token to each request, and renews it when the registry rejects it.
+std::shared_ptr<origin::Authorizer> token_authorizer(std::shared_ptr<Tokens> tokens,
+                                                     std::string repository);
+
+}  // namespace p2p::images

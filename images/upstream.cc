@@ -1,0 +1,261 @@
+#include "images/upstream.h"
+
+#include <algorithm>
+#include <condition_variable>
+#include <mutex>
+#include <optional>
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "net/descriptor_plan.h"
+#include "net/loop.h"
+#include "origin/probe.h"
+#include "origin/retry.h"
+
+namespace p2p::images {
+namespace {
+
+using Fault = UpstreamReply::Fault;
+
+// One for each client, and as many for requests that are being cancelled.
+constexpr unsigned kUpstreamThreads = 2 * net::kMostHttp;
+constexpr Duration kUpstreamPoll = std::chrono::milliseconds(250);
+// While a server is silent, requests try it once in this time, so that a pull waits only once.
+constexpr Duration kTrialInterval = std::chrono::seconds(2);
+// A slow server or an unreachable storage is remembered for this long.
+constexpr Duration kFaultMemory = std::chrono::minutes(1);
+// A failure that comes sooner, such as a refused connection, costs too little to be remembered.
+constexpr Duration kQuickFailure = std::chrono::seconds(1);
+
+bool is_http_url(std::string_view url) {
+  return url.starts_with("https://") || url.starts_with("http://");
+}
+
+}  // namespace
+
+bool UpstreamReply::is_down() const {
+  return fault == Fault::kDown || (status() >= 500 && origin::is_transient(status()) &&
+                                   response->answer().redirected_to.empty());
+}
+
+Refused UpstreamReply::refusal() && {
+  Refusal reason = fault == Fault::kSilent ? Refusal::kLate
+                   : fault == Fault::kDown ? Refusal::kAway
+                                           : Refusal::kFailed;
+  if (response)
+    reason = status() == 401                              ? Refusal::kLogin
+             : origin::is_unavailable(response->answer()) ? Refusal::kAway
+                                                          : Refusal::kAbsent;
+  return {reason, std::move(why), std::move(response), std::move(redirect)};
+}
+
+// Guarded by the state's mutex.
+struct Upstream::Pending {
+  const Time began = net::Loop::now();
+  std::stop_source stop;
+  std::condition_variable_any changed;
+  std::optional<UpstreamReply> reply;
+  std::string storage;  // the URL, once the request is on its way there
+  Time storage_since;
+};
+
+struct Upstream::State {
+  State(Config its_config, std::shared_ptr<origin::Client> its_client)
+      : config(std::move(its_config)),
+        client(std::move(its_client)),
+        health(config.kind + " " + config.name) {}
+
+  // On the threads.
+  void run(origin::Request request, Pending& pending);
+  void run_pings(const std::string& url);
+
+  // These need the mutex.
+  void on_response(Time began);
+  Fault on_error(const Error& error, Time began);
+  Time deadline(Wait wait, Time now);
+  UpstreamReply silence(Time since);
+
+  const Config config;
+  const std::shared_ptr<origin::Client> client;
+  std::stop_source ended;
+  std::mutex mutex;
+  // Guarded by mutex.
+  net::ServiceHealth health;
+  Time last_response = Time::min();
+  std::optional<Time> silent_since;
+  bool is_unreachable = false;  // while silent: a request has failed for good
+  bool is_pinging = false;
+  Time slow_until = Time::min(), storage_down_until = Time::min();
+  Time trial_began = Time::min();
+};
+
+void Upstream::State::on_response(Time began) {
+  const Time now = net::Loop::now();
+  if (last_response < began && now - began > kSilenceTime) slow_until = now + kFaultMemory;
+  last_response = now;
+  silent_since.reset();
+  is_unreachable = false;
+}
+
+Fault Upstream::State::on_error(const Error& error, Time began) {
+  // A certificate that is not trusted, or a broken proxy, says nothing about the server.
+  if (error.code != ErrorCode::kUnreachable || last_response >= began) return Fault::kOther;
+  const bool is_own = absl::StrContains(error.message, "proxy");
+  slow_until = Time::min();
+  if (net::Loop::now() - began < kQuickFailure)
+    silent_since.reset();
+  else if (!silent_since)
+    silent_since = began;
+  is_unreachable = silent_since && !is_own;
+  return is_own ? Fault::kOther : Fault::kDown;
+}
+
+void Upstream::State::run(origin::Request request, Pending& pending) {
+  const auto on_redirect = [&](const origin::Answer& answer) {
+    const std::string_view location = answer.header("location");
+    const std::lock_guard lock(mutex);
+    if (!pending.storage.empty()) return;
+    on_response(pending.began);
+    if (!is_http_url(location) || location.starts_with(config.url + "/")) return;
+    pending.storage = location;
+    pending.storage_since = net::Loop::now();
+    pending.changed.notify_all();
+  };
+  auto opened = client->open(request, pending.stop.get_token(), on_redirect);
+  std::unique_lock lock(mutex);
+  // The short connect time is no verdict if the server is alive, or the name lookup used it up.
+  if (!opened && request.connect_time && net::Loop::now() - pending.began >= kConnectTime &&
+      opened.error().code == ErrorCode::kUnreachable && request.method.empty() &&
+      (last_response >= pending.began || absl::StrContains(opened.error().message, "Resolving"))) {
+    request.connect_time.reset();
+    lock.unlock();
+    opened = client->open(request, pending.stop.get_token(), on_redirect);
+    lock.lock();
+  }
+  if (pending.stop.stop_requested()) return;
+  UpstreamReply reply;
+  if (opened) {
+    reply.response = *std::move(opened);
+    reply.why = absl::StrCat(config.name, " responds with status ", reply.status());
+    if (pending.storage.empty()) on_response(pending.began);
+  } else {
+    reply.fault = pending.storage.empty() ? on_error(opened.error(), pending.began) : Fault::kOther;
+    reply.why = opened.error().message;
+  }
+  if (!reply.response || origin::is_unavailable(reply.response->answer()))
+    health.on_failure(reply.why, net::Loop::now());
+  else
+    health.on_success(net::Loop::now());
+  pending.reply = std::move(reply);
+  pending.changed.notify_all();
+}
+
+void Upstream::State::run_pings(const std::string& url) {
+  const std::stop_token stop = ended.get_token();
+  do {
+    const Time began = net::Loop::now();
+    const auto opened = client->open({.url = url, .head = true, .follows_redirects = false}, stop);
+    const std::lock_guard lock(mutex);
+    if (opened)
+      on_response(began);
+    else
+      on_error(opened.error(), began);
+    is_pinging = silent_since.has_value();
+    if (!is_pinging) return;
+  } while (origin::pause_for(kTrialInterval, stop));
+}
+
+Time Upstream::State::deadline(Wait wait, Time now) {
+  if (wait == Wait::kFull) return kNever;
+  if (!silent_since) return now + (wait == Wait::kUntilSilent ? kSilenceTime : config.down_time);
+  if (now > trial_began + kTrialInterval) trial_began = now;
+  const Time trial_end = trial_began + kKnownFaultTime;
+  if (wait == Wait::kUntilSilent || is_unreachable) return trial_end;
+  return std::max(trial_end, *silent_since + config.down_time);
+}
+
+UpstreamReply Upstream::State::silence(Time since) {
+  const Time now = net::Loop::now();
+  if (!silent_since) silent_since = since;
+  const bool is_down = is_unreachable || now - *silent_since >= config.down_time;
+  UpstreamReply reply{nullptr, is_down ? Fault::kDown : Fault::kSilent,
+                      config.name + " does not respond"};
+  health.on_failure(reply.why, now);
+  return reply;
+}
+
+Upstream::Upstream(Config config, std::shared_ptr<origin::Client> client)
+    : state_(std::make_shared<State>(std::move(config), std::move(client))),
+      threads_(kUpstreamThreads) {}
+
+Upstream::~Upstream() { state_->ended.request_stop(); }
+
+UpstreamReply Upstream::open(origin::Request request, const Options& options,
+                             const std::stop_token& stop) {
+  State& state = *state_;
+  const auto pending = std::make_shared<Pending>();
+  const Time began = pending->began;
+  const std::string ping_url = state.config.ping_url.empty() ? request.url : state.config.ping_url;
+  pending->storage = options.storage;
+  pending->storage_since = began;
+
+  std::unique_lock lock(state.mutex);
+  const Time deadline = options.storage.empty() ? state.deadline(options.wait, began) : kNever;
+  if (deadline <= began) return state.silence(began);
+  if (deadline != kNever && !state.silent_since && began >= state.slow_until)
+    request.connect_time = kConnectTime;
+  const Duration storage_time = began < state.storage_down_until ? kKnownFaultTime : kStorageTime;
+  lock.unlock();
+  threads_.post([state = state_, pending, request] { state->run(request, *pending); }, [] {});
+  lock.lock();
+
+  for (bool has_pinged = false; !pending->reply;) {
+    const Time now = net::Loop::now();
+    const bool is_at_storage = !pending->storage.empty();
+    const bool is_alive = is_at_storage || state.last_response >= began || now < state.slow_until;
+    Time until = is_alive ? kNever : deadline;
+    if (is_at_storage && options.may_redirect) until = pending->storage_since + storage_time;
+    if (stop.stop_requested()) {
+      pending->reply = {nullptr, Fault::kOther, "interrupted"};
+    } else if (now >= until && is_at_storage) {
+      state.storage_down_until = now + kFaultMemory;
+      pending->reply = {nullptr, Fault::kOther,
+                        "the storage of " + state.config.name + " does not respond"};
+    } else if (now >= until) {
+      pending->reply = state.silence(began);
+    } else if (!is_alive && deadline != kNever && now >= began + kPingDelay &&
+               !std::exchange(has_pinged, true)) {
+      lock.unlock();
+      ping(ping_url);
+      lock.lock();
+    } else {
+      pending->changed.wait_for(lock, stop, std::min(until - now, kUpstreamPoll),
+                                [&] { return pending->reply.has_value(); });
+    }
+  }
+  pending->stop.request_stop();
+  UpstreamReply reply = *std::move(pending->reply);
+  if (!reply.response && options.may_redirect) reply.redirect = pending->storage;
+  const bool is_silent = state.silent_since.has_value();
+  lock.unlock();
+  if (is_silent) ping(ping_url);
+  return reply;
+}
+
+void Upstream::ping(const std::string& url) {
+  if (const std::lock_guard lock(state_->mutex); std::exchange(state_->is_pinging, true)) return;
+  threads_.post([state = state_, url] { state->run_pings(url); }, [] {});
+}
+
+void Upstream::on_failure(std::string_view reason) {
+  const std::lock_guard lock(state_->mutex);
+  state_->health.on_failure(reason, net::Loop::now());
+}
+
+UpstreamReport Upstream::report() const {
+  const std::lock_guard lock(state_->mutex);
+  return {state_->config.kind, state_->config.name, state_->health};
+}
+
+}  // namespace p2p::images
