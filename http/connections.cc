@@ -24,6 +24,7 @@ struct HttpConnections::Watched {
   };
   bufferevent* buffers;
   event* sweep;
+  std::size_t max_input_bytes;
   bool has_overflowed = false;
   evhttp_connection* connection = nullptr;  // once it had a request
   State state = State::kWaiting;
@@ -60,14 +61,15 @@ bufferevent* HttpConnections::make() {
   bufferevent* buffers = bufferevent_socket_new(base_, -1, 0);
   if (buffers == nullptr) return nullptr;
   bufferevent_incref(buffers);
-  auto watched = std::make_unique<Watched>(Watched{buffers, sweep_event_});
+  auto watched = std::make_unique<Watched>(
+      Watched{buffers, sweep_event_, kMaxHttpInputBytes + limits_.body_bytes});
   evbuffer_add_cb(
       bufferevent_get_input(buffers),
       [](evbuffer* input, const evbuffer_cb_info* change, void* self) {
         auto& of = *static_cast<Watched*>(self);
         if (change->n_added > 0 && of.state == Watched::State::kWaiting)
           of.enter(Watched::State::kReading);
-        if (evbuffer_get_length(input) <= kMaxHttpInputBytes) return;
+        if (evbuffer_get_length(input) <= of.max_input_bytes) return;
         // A connection cannot be freed within its own callback.
         if (!std::exchange(of.has_overflowed, true)) event_active(of.sweep, EV_TIMEOUT, 0);
       },

@@ -22,7 +22,7 @@ namespace p2p::net {
 inline constexpr Duration kHttpSweepInterval = std::chrono::milliseconds(200);
 
 // Input of one connection that evhttp has not parsed: pipelined requests, or the size line of a
-// chunked body. evhttp limits neither. The connection is closed above this.
+// chunked body. evhttp limits neither. The connection is closed above this and the longest body.
 inline constexpr std::size_t kMaxHttpInputBytes = std::size_t{256} * 1024;
 
 // On the thread of the base alone. To be destroyed after the evhttp, before the base.

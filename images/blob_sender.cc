@@ -61,7 +61,9 @@ class BlobSender::Delivery {
         blob_id(order_.blob.digest, order_.blob.kind()), net::Loop::now() + kProgressPoll);
     if (!stored) return false;
     const auto before = std::exchange(stored_, stored);
-    return before && *stored > *before;
+    if (!before || *stored <= *before) return false;
+    sender_.last_progress_ = net::Loop::now();
+    return true;
   }
 
   // False if the rest is to come from the upstream.
@@ -80,15 +82,17 @@ class BlobSender::Delivery {
         if (sent_hash_) sent_hash_->update(*bytes);
         if (!write(*bytes)) return true;
         last_bytes = last_progress = net::Loop::now();
+        if (!reader->was_checked()) sender_.last_progress_ = last_bytes;
         continue;
       }
       const Time now = net::Loop::now();
       if (has_progressed()) last_progress = now;
-      const Duration stalled = now - last_progress;
+      // Peers serve one blob after another, so this one has not stalled while others arrive.
+      const Duration stalled = now - std::max(last_progress, sender_.last_progress_.load());
       const Duration longest_stall = output_.has_begun() ? kMidBodyTime
                                      : next_detour > now ? kStallTime
                                                          : kPeersOnlyTime;
-      if (stalled >= longest_stall) return true;
+      if (stalled >= longest_stall || now - last_progress >= kMidBodyTime) return true;
       const bool is_overdue = now - last_bytes >= longest_wait();
       const bool has_stalled = stalled >= sender_.health_.stall_time();
       if (!may_detour || now < next_detour || !(is_overdue || has_stalled)) continue;

@@ -3,6 +3,7 @@
 // block; thread-safe.
 #pragma once
 
+#include <atomic>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -75,6 +76,7 @@ class BlobSender {
   const std::shared_ptr<Counter> counter_;
   SwarmHealth health_;
   SwarmRead::Threads threads_;
+  std::atomic<Time> last_progress_ = Time::min();  // of any download that a client waits for
   mutable std::mutex mutex_;
   Recent<Sha256, Doubts> doubts_{kMaxDoubtedFiles};  // guarded by mutex_
 };

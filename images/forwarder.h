@@ -7,6 +7,7 @@
 #include <optional>
 #include <string>
 
+#include "base/id.h"
 #include "images/buffer.h"
 #include "images/output.h"
 #include "net/bandwidth.h"

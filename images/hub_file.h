@@ -5,6 +5,7 @@
 #include <optional>
 #include <string>
 
+#include "base/id.h"
 #include "http/message.h"
 #include "images/buffer.h"
 #include "images/file_answer.h"

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "crypto/sha256.h"
 #include "images/image_manifest.h"
@@ -87,12 +88,34 @@ UpstreamReply Registry::open_anonymously(origin::Request request, const std::str
   }
 }
 
+// The mirror's /v2/ has no challenge, so some clients send their password with each request. It is
+// exchanged for a token, which replaces `authorization`, but only at the registry's own host.
+UpstreamReply Registry::open_as_caller(const origin::Request& request, std::string& authorization,
+                                       const Upstream::Options& options,
+                                       const std::stop_token& stop) {
+  const auto open = [&] {
+    origin::Request sent = request;
+    if (!authorization.empty()) sent.headers.emplace_back("authorization", authorization);
+    return upstream_.open(std::move(sent), options, stop);
+  };
+  UpstreamReply reply = open();
+  if (!reply.response || !absl::StartsWithIgnoreCase(authorization, "basic ")) return reply;
+  const auto url = tokens_->url_of(reply.response->answer());
+  if (!url || !url->starts_with(address_.url + "/")) return reply;
+  std::string token = tokens_->log_in(authorization, *url, options.wait, stop);
+  if (token.empty()) return reply;
+  authorization = std::move(token);
+  return open();
+}
+
 // HEAD comes first, since Docker Hub counts only a GET as a pull. GET overrules it: registries and
 // their storage may refuse HEAD, or leave out the digest or the length.
 std::variant<Described, UpstreamReply> Registry::describe_by(const Open& open, const Item& item,
                                                              const Caller& caller) const {
   origin::Request request = request_for(item, caller);
   request.head = true;
+  const bool was_failing = upstream_.report().health.is_down();
+  const Time began = net::Loop::now();
   UpstreamReply reply = open(request);
   if (reply.status() == 200) {
     Described described = described_by(reply.response->answer(), item);
@@ -101,9 +124,11 @@ std::variant<Described, UpstreamReply> Registry::describe_by(const Open& open, c
   // The registry has accepted the caller, and peers may have what this host cannot reach.
   if (!reply.redirect.empty() && item.bytes)
     return Described{.digest = item.name.digest, .bytes = item.bytes};
+  const bool is_confirmed = was_failing || net::Loop::now() - began >= kConnectTime;
+  if (!reply.response && reply.redirect.empty() && is_confirmed) return reply;
   if (reply.fault == UpstreamReply::Fault::kSilent) return reply;
   if (caller.head && (reply.status() == 404 || reply.status() == 429)) return reply;
-  if (reply.is_down()) origin::pause_for(kConfirmationPause, caller.stop);
+  if (reply.is_down() && !was_failing) origin::pause_for(kConfirmationPause, caller.stop);
 
   request.head = false;
   if (!item.is_manifest) request.end_byte = 1;
@@ -144,15 +169,15 @@ std::variant<Described, UpstreamReply> Registry::describe(const Item& item, cons
     // Some registries hide a private repository behind 404.
     is_private = is_denied(reply) || reply.status() == 404;
   }
-  const auto open = [&](origin::Request request) {
-    if (has_login) request.headers.emplace_back("authorization", caller.authorization);
-    return upstream_.open(std::move(request), options, caller.stop);
+  Caller accepted = caller;
+  const auto open = [&](const origin::Request& request) {
+    return open_as_caller(request, accepted.authorization, options, caller.stop);
   };
   auto outcome = describe_by(open, item, caller);
   if (auto* described = std::get_if<Described>(&outcome)) {
     if (has_login && is_private) set_public(repository, false);
     described->is_closed = has_login;
-    complete(*described, item, caller);
+    complete(*described, item, accepted);
   }
   return outcome;
 }
@@ -165,15 +190,16 @@ std::optional<Described> Registry::describe_public(const Item& item, const Calle
   return described;
 }
 
-UpstreamReply Registry::forward(const origin::Request& request, const std::string& repository,
-                                const Upstream::Options& options, const std::stop_token& stop) {
-  const auto is_login = [](const auto& header) { return header.first == "authorization"; };
-  if (std::ranges::none_of(request.headers, is_login)) {
+UpstreamReply Registry::forward(origin::Request request, const Caller& caller,
+                                const std::string& repository, const Upstream::Options& options) {
+  std::erase_if(request.headers, [](const auto& each) { return each.first == "authorization"; });
+  std::string authorization = caller.authorization;
+  if (authorization.empty()) {
     bool may_renew = true;
-    UpstreamReply reply = open_anonymously(request, repository, options, may_renew, stop);
+    UpstreamReply reply = open_anonymously(request, repository, options, may_renew, caller.stop);
     if (!is_denied(reply) || tokens_->authorization(repository).empty()) return reply;
   }
-  return upstream_.open(request, options, stop);
+  return open_as_caller(request, authorization, options, caller.stop);
 }
 
 std::optional<bool> Registry::is_public(const std::string& repository) const {

@@ -64,8 +64,8 @@ class Registry {
   // up. The item needs a digest.
   std::optional<Described> describe_public(const Item& item, const Caller& caller) const;
   // Sends a client's request. If it has no credentials, an anonymous token is tried first.
-  UpstreamReply forward(const origin::Request& request, const std::string& repository,
-                        const Upstream::Options& options, const std::stop_token& stop);
+  UpstreamReply forward(origin::Request request, const Caller& caller,
+                        const std::string& repository, const Upstream::Options& options);
 
  private:
   struct Access {
@@ -79,6 +79,8 @@ class Registry {
   UpstreamReply open_anonymously(origin::Request request, const std::string& repository,
                                  const Upstream::Options& options, bool& may_renew,
                                  const std::stop_token& stop);
+  UpstreamReply open_as_caller(const origin::Request& request, std::string& authorization,
+                               const Upstream::Options& options, const std::stop_token& stop);
   origin::Request request_for(const Item& item, const Caller& caller) const;
   void complete(Described& described, Item item, const Caller& caller) const;
   std::optional<bool> is_public(const std::string& repository) const;

@@ -1,7 +1,10 @@
 #include "images/registry_call.h"
 
+#include <algorithm>
+#include <array>
 #include <utility>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "images/challenge.h"
 #include "net/json_text.h"
@@ -17,6 +20,14 @@ std::string accepted_types(const net::HttpRequest& request) {
   for (const auto& [name, value] : request.headers)
     if (name == "accept") absl::StrAppend(&types, types.empty() ? "" : ", ", value);
   return types == "*/*" ? "" : types;
+}
+
+// These tools know no mirrors, so an error does not send them to the registry.
+bool is_pointed_at_mirror(const net::HttpRequest& request) {
+  const std::string agent = absl::AsciiStrToLower(std::string(request.header("user-agent")));
+  return std::ranges::any_of(
+      std::array{"crane", "go-containerregistry", "helm", "oras", "regclient"},
+      [&](const char* tool) { return agent.starts_with(tool); });
 }
 
 FileAnswer answer_by_digest(const Sha256& digest, const std::string& type) {
@@ -37,7 +48,8 @@ class RegistryCall {
         parts_(parts),
         registry_(source.registry(route.name.registry)),
         caller_{std::string(call.request.header("authorization")), accepted_types(call.request),
-                call.request.head, route.has_ns, call.stop} {}
+                call.request.head, route.has_ns, call.stop},
+        wait_(is_pointed_at_mirror(call.request) ? Wait::kUntilDown : Wait::kUntilSilent) {}
 
   void answer() {
     if (registry_ == nullptr) return refuse(not_listed(route_.name));
@@ -45,12 +57,12 @@ class RegistryCall {
     if (route_.kind == Route::Kind::kOther) return forward(Wait::kFull);
     auto refused = route_.kind == Route::Kind::kBlob ? send_blob() : send_manifest();
     if (!refused) return;
-    refused->should_forward ? forward(Wait::kUntilSilent) : refuse(*std::move(refused));
+    refused->should_forward ? forward(wait_) : refuse(*std::move(refused));
   }
 
  private:
   std::optional<Refused> send_manifest() {
-    auto outcome = source_.manifest(route_.name, caller_, Wait::kUntilSilent);
+    auto outcome = source_.manifest(route_.name, caller_, wait_);
     if (auto* refused = std::get_if<Refused>(&outcome)) return std::move(*refused);
     const auto& found = std::get<FoundManifest>(outcome);
     count_answer(found.is_remembered);
@@ -59,7 +71,7 @@ class RegistryCall {
   }
 
   std::optional<Refused> send_blob() {
-    auto outcome = source_.blob(route_.name, caller_, Wait::kUntilSilent);
+    auto outcome = source_.blob(route_.name, caller_, wait_);
     if (auto* refused = std::get_if<Refused>(&outcome)) return std::move(*refused);
     auto& found = std::get<FoundBlob>(outcome);
     const bool is_public = !found.order.is_closed;
@@ -67,7 +79,7 @@ class RegistryCall {
         call_, {std::move(found.order),
                 answer_by_digest(*route_.name.digest, "application/octet-stream"),
                 &registry_->upstream(),
-                {Wait::kUntilSilent, true}});
+                {wait_, true}});
     if (!refused) count_answer(found.is_remembered);
     // The caller's login may get what an anonymous request did not.
     if (refused && refused->response && is_public && !caller_.authorization.empty())
@@ -80,8 +92,8 @@ class RegistryCall {
     const std::string url =
         absl::StrCat(registry_->address().url, "/v2/", repository, "/", route_.rest,
                      route_.query.empty() ? "" : "?", route_.query);
-    UpstreamReply reply = registry_->forward(forwarded_request(call_.request, url), repository,
-                                             {wait, route_.kind == Route::Kind::kBlob}, call_.stop);
+    UpstreamReply reply = registry_->forward(forwarded_request(call_.request, url), caller_,
+                                             repository, {wait, route_.kind == Route::Kind::kBlob});
     if (!reply.response || reply.status() >= 400) return refuse(std::move(reply).refusal());
     Relay how{urls(), route_.name.digest};
     // The digest of a signed schema 1 manifest leaves out its signatures.
@@ -129,6 +141,7 @@ class RegistryCall {
   const MirrorParts& parts_;
   Registry* const registry_;
   const Caller caller_;
+  const Wait wait_;
 };
 
 }  // namespace

@@ -218,9 +218,10 @@ bool Source::is_complete(FoundManifest image, Time until, const Caller& caller) 
 Time Source::search_deadline(const ImageName& name, const UpstreamReply& failure) const {
   const Time now = net::Loop::now();
   if (failure.response && failure.is_down()) return now + kOutageSearchTime;
+  const bool is_new_digest = name.digest && !known(name);
   const std::lock_guard lock(mutex_);
   const Time* const miss = misses_.find(name.registry + "/" + name.repository);
-  const bool is_repeated = name.digest && miss != nullptr && now < *miss + kMissMemory;
+  const bool is_repeated = is_new_digest && miss != nullptr && now < *miss + kMissMemory;
   return now + (is_repeated ? kRepeatedSearchTime : kUnreachableSearchTime);
 }
 

@@ -28,7 +28,7 @@ inline constexpr Duration kSwarmManifestTime = std::chrono::seconds(1);
 // this host's and the runtime may have a way of its own, so the search is shorter. After a miss
 // it is shorter still for the rest of that pull.
 inline constexpr Duration kOutageSearchTime = std::chrono::seconds(4);
-inline constexpr Duration kUnreachableSearchTime = std::chrono::seconds(1);
+inline constexpr Duration kUnreachableSearchTime = std::chrono::milliseconds(800);
 inline constexpr Duration kRepeatedSearchTime = std::chrono::milliseconds(100);
 inline constexpr Duration kMissMemory = std::chrono::seconds(5);
 

@@ -82,9 +82,24 @@ std::optional<UpstreamReply> Tokens::renew(const std::string& repository,
       !current.empty() && current != rejected)
     return std::nullopt;
   UpstreamReply reply = server_.open({url}, {wait}, stop);
-  if (reply.status() != 200) return reply;
+  const std::optional<Token> token = read_token(reply, stop);
+  if (!token) return reply;
+  const std::lock_guard lock(mutex_);
+  tokens_.put(repository, *token, kEntryOverheadBytes + token->authorization.size());
+  return std::nullopt;
+}
+
+std::string Tokens::log_in(const std::string& login, const std::string& url, Wait wait,
+                           const std::stop_token& stop) {
+  const UpstreamReply reply = server_.open({url, false, {{"authorization", login}}}, {wait}, stop);
+  return read_token(reply, stop).value_or(Token()).authorization;
+}
+
+std::optional<Tokens::Token> Tokens::read_token(const UpstreamReply& reply,
+                                                const std::stop_token& stop) {
+  if (reply.status() != 200) return std::nullopt;
   const SharedText body = read_body(*reply.response, kMaxTokenBytes, stop);
-  if (!body || is_nested_too_deeply(*body)) return reply;
+  if (!body || is_nested_too_deeply(*body)) return std::nullopt;
   const auto json = nlohmann::json::parse(*body, nullptr, false);
   for (const char* name : {"token", "access_token"}) {
     const auto token = json.find(name);
@@ -93,13 +108,9 @@ std::optional<UpstreamReply> Tokens::renew(const std::string& repository,
     const bool is_stated = expires != json.end() && expires->is_number_integer();
     const std::chrono::seconds life(std::clamp(
         is_stated ? expires->get<std::int64_t>() : kTokenSeconds, kTokenSeconds, kMaxTokenSeconds));
-    const std::string value = "Bearer " + token->get<std::string>();
-    const std::lock_guard lock(mutex_);
-    tokens_.put(repository, {value, net::Loop::now() + life * 3 / 4},
-                kEntryOverheadBytes + value.size());
-    return std::nullopt;
+    return Token{"Bearer " + token->get<std::string>(), net::Loop::now() + life * 3 / 4};
   }
-  return reply;
+  return std::nullopt;
 }
 
 std::shared_ptr<origin::Authorizer> token_authorizer(std::shared_ptr<Tokens> tokens,

@@ -31,12 +31,18 @@ class Tokens {
   std::optional<UpstreamReply> renew(const std::string& repository, const std::string& rejected,
                                      const std::string& url, Wait wait,
                                      const std::stop_token& stop);
+  // A token for a caller's own login, as an Authorization header; empty if there is none. It is not
+  // kept.
+  std::string log_in(const std::string& login, const std::string& url, Wait wait,
+                     const std::stop_token& stop);
 
  private:
   struct Token {
     std::string authorization;
     Time until;
   };
+
+  static std::optional<Token> read_token(const UpstreamReply& reply, const std::stop_token& stop);
 
   const bool is_encrypted_;
   Upstream server_;

@@ -22,7 +22,7 @@ using Fault = UpstreamReply::Fault;
 constexpr unsigned kUpstreamThreads = 2 * net::kMostHttp;
 constexpr Duration kUpstreamPoll = std::chrono::milliseconds(250);
 // While a server is silent, requests try it once in this time, so that a pull waits only once.
-constexpr Duration kTrialInterval = std::chrono::seconds(2);
+constexpr Duration kTrialInterval = std::chrono::seconds(3);
 // A slow server or an unreachable storage is remembered for this long.
 constexpr Duration kFaultMemory = std::chrono::minutes(1);
 // A failure that comes sooner, such as a refused connection, costs too little to be remembered.

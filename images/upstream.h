@@ -23,7 +23,7 @@ inline constexpr Duration kConnectTime = std::chrono::milliseconds(3200);
 // A server without any response for this long is silent.
 inline constexpr Duration kSilenceTime = std::chrono::milliseconds(3500);
 // For the storage that a server redirects to, if the client can be sent there instead.
-inline constexpr Duration kStorageTime = std::chrono::milliseconds(1500);
+inline constexpr Duration kStorageTime = std::chrono::milliseconds(1200);
 // Replaces the two times above once the fault is known.
 inline constexpr Duration kKnownFaultTime = std::chrono::milliseconds(400);
 
