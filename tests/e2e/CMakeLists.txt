@@ -19,6 +19,7 @@ set(topics
   keys
   limits
   man
+  mirror
   mount
   names
   names_elsewhere

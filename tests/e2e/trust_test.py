@@ -271,15 +271,14 @@ class Logins(Scenario):
 
 
 class Sizes(Scenario):
-    def test_impossible_lengths_fail_only_their_request(self):
+    def test_impossible_lengths_are_overruled_by_the_file(self):
         host, model = self.agent("a"), self.server.put("/o/m/resolve/main/f")
         for size in (0, 2 ** 43 - 2 ** 31, 2 ** 43, 2 ** 62, 2 ** 64 - 1):
             manifest, blob = self.server.push(stated_size=size)
             self.assertEqual(self.pull(host, "app/manifests/v1"), manifest)
-            self.assertIsNone(self.pull(host, f"app/blobs/{sha256(blob)}"), size)
+            self.assertTrue(self.pull(host, f"app/blobs/{sha256(blob)}") == blob, size)
             self.server.headers = {"X-Repo-Commit": "c" * 40, "X-Linked-ETag": sha256(model), "X-Linked-Size": size}
-            status, body = http_get(host.mirror, "/hf/o/m/resolve/main/f")
-            self.assertEqual((status, b"stated length" in body), (302 if size else 502, True), size)
+            self.assertTrue(http_get(host.mirror, "/hf/o/m/resolve/main/f") == (200, model), size)
         self.server.put()
         self.server.headers = {"Content-Range": f"bytes 0-0/{2 ** 62}"}
         for each in (host, Host(self, "plain")):
@@ -288,11 +287,10 @@ class Sizes(Scenario):
             self.assertIn("above the limit", fetch.error_text())
         self.assertEqual(host.agent.stop(), OK)
 
-    def test_a_huge_manifest_is_not_downloaded(self):
-        self.server.push()
-        self.server.head_headers = {"Content-Length": 2 ** 22 + 1}
-        self.assertIn(b"above the limit", http_get(self.agent("a").mirror, "/v2/r.test/app/manifests/v1")[1])
-        self.assertEqual(self.server.downloads, 0)
+    def test_a_huge_manifest_is_forwarded_and_not_stored(self):
+        host, manifest = self.agent("a"), self.server.push_manifest("app", {"manifests": [], "padding": "x" * 2 ** 22})
+        self.assertTrue(self.pull(host, "app/manifests/v1") == manifest)
+        self.assertEqual(host.listed(), {})
 
     def test_a_registry_may_respond_to_head_with_length_0(self):
         host, (manifest, blob) = self.agent("a"), self.server.push("private")

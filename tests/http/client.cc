@@ -7,6 +7,7 @@
 #include <catch2/catch.hpp>
 #include <future>
 
+#include "absl/strings/ascii.h"
 #include "net/address.h"
 
 namespace p2p::test {
@@ -81,7 +82,7 @@ bool HttpClient::is_cut() {
 
 std::string HttpAnswer::header(std::string_view name) const {
   const std::string start = "\r\n" + std::string(name) + ": ";
-  const std::size_t at = head.find(start);
+  const std::size_t at = absl::AsciiStrToLower(head).find(absl::AsciiStrToLower(start));
   if (at == std::string::npos) return "";
   const std::size_t value = at + start.size();
   return head.substr(value, head.find("\r\n", value) - value);

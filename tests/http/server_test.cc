@@ -522,3 +522,28 @@ TEST_CASE("a client that there was no descriptor for is answered when there is o
   CHECK(client.read_head().starts_with("HTTP/1.1 200"));
   CHECK(client.read_body(3) == "/2?");
 }
+
+TEST_CASE("a server that queues connections serves more clients than its limit") {
+  HttpFixture server(echo, {.connections = 4, .queues_connections = true});
+  std::deque<HttpClient> clients;
+  for (int i = 0; i < 16; ++i)
+    clients.emplace_back(server.at()).send("GET /a HTTP/1.1\r\nHost: localhost\r\n\r\n");
+  for (HttpClient& client : clients) CHECK(client.read_head().starts_with("HTTP/1.1 200"));
+}
+
+TEST_CASE("a reply's stop token tells that its client has gone") {
+  std::promise<void> asked, gone;
+  std::optional<HttpReply> kept;
+  std::optional<std::stop_callback<std::function<void()>>> on_gone;
+  HttpFixture server([&](const HttpRequest&, HttpReply reply) {
+    on_gone.emplace(reply.stop_token(), [&] { gone.set_value(); });
+    kept.emplace(std::move(reply));
+    asked.set_value();
+  });
+  HttpClient client(server.at());
+  client.send("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n");
+  asked.get_future().wait();
+  CHECK(kept->is_awaited());
+  client.close();
+  CHECK(gone.get_future().wait_for(30s) == std::future_status::ready);
+}

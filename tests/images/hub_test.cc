@@ -3,7 +3,7 @@
 #include <catch2/catch.hpp>
 #include <nlohmann/json.hpp>
 
-#include "base/random.h"
+#include "images/hub_json.h"
 #include "tests/images/mirror_host.h"
 #include "tests/images/scripted_registry.h"
 
@@ -20,21 +20,27 @@ constexpr char kToken[] = "Authorization: Bearer hf_secret\r\n";
 // Answers as Hugging Face does: large files lie elsewhere, and are told of in headers.
 class ScriptedHub {
  public:
-  // `tells`: of large files, to those who ask for that; else it only leads to where they lie.
+  // `tells`: it sends large files itself, and does not redirect to where they lie.
   explicit ScriptedHub(bool tells)
       : tells_(tells),
         store_([](const net::HttpRequest& request, net::HttpReply reply) {
           if (request.has("authorization")) return reply.text(400, "credentials are not for me");
           reply.send(200, "application/octet-stream", kLarge, {{"ETag", "\"md5\""}});
         }),
-        server_([this](const net::HttpRequest& request, net::HttpReply reply) {
-          answer(request, std::move(reply));
-        }) {}
+        server_([this](const net::HttpRequest& request,
+                       net::HttpReply reply) { answer(request, std::move(reply)); },
+                {.body_bytes = kMaxMirrorBodyBytes}) {}
+  std::atomic<int> failure = 0;  // the status of all responses to anonymous callers
   std::string url() const { return "http://" + server_.at().to_string(); }
 
  private:
   void answer(const net::HttpRequest& request, net::HttpReply reply) {
+    if (failure != 0 && !request.has("authorization"))
+      return reply.text(failure, "not now", {{"Retry-After", "200"}});
+    if (request.post) return reply.send(200, "text/plain", request.raw_path + request.body);
     std::string path = request.path;
+    if (path == "/org/renamed/resolve/main/config.json")
+      return reply.text(307, "moved", {{"Location", "/org/model/resolve/main/config.json"}});
     if (path.starts_with("/org/closed/")) {
       if (request.header("authorization") != "Bearer hf_secret")
         return reply.text(401, "who are you?", {{"X-Error-Code", "RepoNotFound"}});
@@ -47,27 +53,21 @@ class ScriptedHub {
                         {{"ETag", "\"git-oid\""}, {"X-Repo-Commit", kCommit}});
     if (path == revision + "empty")
       return reply.send(request.has("range") ? 416 : 200, "text/plain", "", commit);
-    if (path.ends_with("/raw/main/limited.bin") || path.ends_with("/raw/main/unknown.bin"))
-      return reply.text(429, "slow down");
-    if (path == revision + "unknown.bin" || path == revision + "plain.bin")
+    if (path == revision + "unknown.bin")
       return reply.text(302, "there",
                         {{"Location", "http://" + store_.at().to_string() + "/large"}});
-    if (path == revision + "model.bin" || path == revision + "limited.bin") {
+    if (path == revision + "model.bin" || path == revision + "huge.bin") {
       net::HttpHeaders headers = {
           {"X-Repo-Commit", kCommit},
-          {"X-Linked-Size", std::to_string(kLarge.size())},
+          {"X-Linked-Size",
+           std::to_string(path.ends_with("huge.bin") ? kMaxPlainHubFileBytes + 1 : kLarge.size())},
           {"X-Linked-ETag", "\"" + sha256_of(bytes_of(kLarge)).hex() + "\""},
           {"X-Xet-Hash", "123"},
           {"Link", "<" + url() + "/api/xet>; rel=\"xet-auth\""}};
-      if (tells_ && request.header("accept").find("xet-fileinfo") != std::string_view::npos)
-        return reply.send(200, "application/vnd.xet-fileinfo+json", "{}", std::move(headers));
+      if (tells_) return reply.send(200, "application/octet-stream", kLarge, std::move(headers));
       headers.emplace_back("Location", "http://" + store_.at().to_string() + "/large");
       return reply.text(302, "there", std::move(headers));
     }
-    if (path == "/org/model/raw/main/plain.bin")
-      return reply.text(200, "version https://git-lfs.github.com/spec/v1\noid " +
-                                 test::digest_of(kLarge) + "\nsize " +
-                                 std::to_string(kLarge.size()));
     if (path == "/api/models/org/model/revision/main")
       return reply.send(200, "application/json", R"({"sha":")" + kCommit + "\"}");
     if (path == "/api/models/org/model/tree/main")
@@ -96,8 +96,8 @@ void check_large_file(bool tells) {
   CHECK(head.header("X-Linked-ETag") == "\"" + digest + "\"");
   CHECK(head.header("X-Linked-Size") == std::to_string(kLarge.size()));
   CHECK(head.header("Content-Length") == std::to_string(kLarge.size()));
-  CHECK(head.header("X-Xet-Hash").empty());
-  CHECK(head.header("Link").empty());
+  CHECK(head.header("x-xet-hash").empty());
+  CHECK(head.header("link").empty());
   CHECK(host.ask(path).body == kLarge);
   const auto part = host.ask(path, "Range: bytes=0-0\r\n");
   CHECK(part.status == 206);
@@ -111,15 +111,53 @@ TEST_CASE("large files of a hub are blobs") { check_large_file(true); }
 
 TEST_CASE("so they are where the hub only leads to another store") { check_large_file(false); }
 
-TEST_CASE("a file at a CDN is never served without its SHA-256 because of a rate limit") {
+TEST_CASE("unusual files of a hub come as they would directly") {
   ScriptedHub hub(false);
   test::MirrorHost host({}, hub.url());
-  const std::string folder = "/hf/org/model/resolve/main/",
-                    etag = "\"" + sha256_of(bytes_of(kLarge)).hex() + "\"";
-  CHECK(host.ask(folder + "limited.bin").header("ETag") == etag);
-  CHECK(host.ask(folder + "plain.bin").header("ETag") == etag);
-  CHECK(host.ask(folder + "unknown.bin").status == 502);
+  const std::string folder = "/hf/org/model/resolve/main/";
+  CHECK(host.ask(folder + "unknown.bin").status == 302);
   CHECK(host.ask(folder + "empty").status == 200);
+  CHECK(host.ask("/hf/org/renamed/resolve/main/config.json").body == kSmall);
+  // The Python client takes such a file only by the Xet protocol.
+  const auto huge = host.ask(folder + "huge.bin", "", "HEAD");
+  CHECK(huge.header("x-xet-hash") == "123");
+  CHECK(huge.header("link") == "<http://127.0.0.1/hf/api/xet>; rel=\"xet-auth\"");
+}
+
+TEST_CASE("a POST to the API is forwarded with its encoded path, up to a limit") {
+  ScriptedHub hub(false);
+  test::MirrorHost host({}, hub.url());
+  const std::string path = "/api/datasets/o/d/paths-info/refs%2Fpr%2F1";
+  const auto post = [&](const std::string& target, const std::string& body, std::size_t length) {
+    test::HttpClient client(host.at());
+    client.send("POST " + target + " HTTP/1.1\r\nConnection: close\r\nContent-Length: " +
+                std::to_string(length) + "\r\n\r\n" + body);
+    return client.read_all();
+  };
+  const std::string body(kMaxMirrorBodyBytes, 'p');
+  CHECK(post("/hf" + path, body, body.size()).ends_with(path + body));
+  CHECK(post("/hf" + path, "", body.size() + 1).starts_with("HTTP/1.1 413"));
+  CHECK(post("/hf/org/model/resolve/main/model.bin", "", 0).starts_with("HTTP/1.1 405"));
+}
+
+TEST_CASE("a hub's rate limit reaches the client, and an outage does not") {
+  ScriptedHub hub(false);
+  test::MirrorHost host({}, hub.url());
+  const std::string large = "/hf/org/model/resolve/main/model.bin",
+                    small = "/hf/org/model/resolve/main/config.json";
+  CHECK(host.ask(large).body == kLarge);
+  CHECK(host.ask(small).body == kSmall);
+  hub.failure = 429;
+  const auto limited = host.ask(large);
+  CHECK(limited.status == 429);
+  CHECK(limited.header("retry-after") == "200");
+  CHECK(host.ask(large, kToken).body == kLarge);
+  hub.failure = 503;
+  CHECK(host.ask(large).body == kLarge);
+  CHECK(host.ask(small).body == kSmall);
+  CHECK(host.ask(small, "", "HEAD").header("x-repo-commit") == kCommit);
+  CHECK(host.ask("/hf/org/model/resolve/other/config.json").status == 503);
+  CHECK(host.counts().remembered == 3);
 }
 
 TEST_CASE("small files and lists pass through, without the way to the other store") {
@@ -153,13 +191,11 @@ TEST_CASE("closed files of a hub need its token each time") {
   CHECK(refused.header("x-error-code") == "RepoNotFound");
 }
 
-TEST_CASE("a client is led to the hub where a file cannot be read here") {
-  ScriptedHub hub(true);
+TEST_CASE("a gated file that the store cannot give is forwarded") {
+  ScriptedHub hub(GENERATE(false, true));
   test::MirrorHost host({}, hub.url());
   host.on_loop([&] { host.blobs().put_as(sha256_of(bytes_of(kLarge)), "damaged"); });
-  const auto answer = host.ask("/hf/org/model/resolve/main/model.bin");
-  CHECK(answer.status == 302);
-  CHECK(answer.header("Location") == hub.url() + "/org/model/resolve/main/model.bin");
+  CHECK(host.ask("/hf/org/closed/resolve/main/model.bin", kToken).body == kLarge);
 }
 
 TEST_CASE("a file's address has a repository, a revision and a path") {
@@ -175,24 +211,27 @@ TEST_CASE("a file's address has a repository, a revision and a path") {
   }
 }
 
-TEST_CASE("a pointer of git LFS names a large file") {
-  const std::string digits(64, 'a');
-  const std::string pointer =
-      "version https://git-lfs.github.com/spec/v1\noid sha256:" + digits + "\nsize 12\n";
-  CHECK(parse_lfs_pointer(pointer) == LfsPointer{*parse_sha256(digits), 12});
-  CHECK(!parse_lfs_pointer(pointer.substr(0, 60)));
-  CHECK(!parse_lfs_pointer("oid sha256:" + digits + "\nsize 12\n"));
-  CHECK(parse_lfs_pointer(pointer + std::string(kMaxPointerBytes - pointer.size(), '\n')));
-  CHECK(!parse_lfs_pointer(pointer + std::string(kMaxPointerBytes - pointer.size() + 1, '\n')));
-  Random random(10);
-  for (int i = 0; i < 10'000; ++i) {
-    std::string changed = pointer;
-    changed[random.below(changed.size())] = static_cast<char>(random.below(256));
-    if (const auto read = parse_lfs_pointer(changed)) CHECK(read->bytes <= 999);
-  }
+TEST_CASE("a path of the API names its repository") {
+  CHECK(parse_hub_api_path("api/models/gpt2") == HubApiPath{"gpt2", "main"});
+  CHECK(parse_hub_api_path("api/models/o/m/revision/v1") == HubApiPath{"o/m", "v1"});
+  CHECK(parse_hub_api_path("api/datasets/o/d/tree/main/revision/x") ==
+        HubApiPath{"datasets/o/d", ""});
+  for (const char* path : {"api/models", "api/models/", "api/whoami-v2", "api/models/o/m/refs"})
+    CHECK(!parse_hub_api_path(path));
+  CHECK(api_path_of("datasets/o/d") == "api/datasets/o/d");
+}
+
+TEST_CASE("a repository is open only if the hub says that it is neither private nor gated") {
+  CHECK(parse_repository_info(R"({"private":false,"gated":false})").is_open == true);
+  CHECK(parse_repository_info(R"({"private":false,"gated":"manual"})").is_open == false);
+  for (const char* json : {R"({"private":false})", "[]", "no JSON"})
+    CHECK(!parse_repository_info(json).is_open);
 }
 
 TEST_CASE("the fields of the other store go, and all else stays") {
+  const auto without_other_store = [](const char* json) {
+    return *without_xet(std::make_shared<std::string>(json));
+  };
   CHECK(without_other_store(R"({"b":1,"a":{"xetHash":"x"},"c":[{"xetHash":1,"d":2}]})") ==
         R"({"b":1,"a":{},"c":[{"d":2}]})");
   CHECK(without_other_store("xetHash is no JSON") == "xetHash is no JSON");

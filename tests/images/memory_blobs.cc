@@ -24,11 +24,29 @@ MemoryBlobs::~MemoryBlobs() {
 
 void MemoryBlobs::put(const std::string& text) { stored_[sha256_of(bytes_of(text))] = text; }
 
+std::shared_ptr<engine::Reader> MemoryBlobs::put_first_chunk(const Sha256& digest,
+                                                             const std::string& text) {
+  const auto content = std::make_shared<MemoryContent>(text);
+  auto reader =
+      std::make_shared<engine::Reader>(engine::Reader::Config{content->layout(), net::Loop::now});
+  Bitfield have(content->layout().chunk_count());
+  have.set(0);
+  reader->resume(content, have, {.is_trusted = [](ChunkIndex) { return false; }});
+  return partial_[digest] = reader;
+}
+
 void MemoryBlobs::open(engine::BlobSource order, OnOpen done) {
   orders_.push_back(order);
   if (const auto found = stored_.find(order.digest); found != stored_.end())
     return loop_.post([done, blob = readable(found->second)] { done(blob); });
+  if (const auto found = partial_.find(order.digest); found != partial_.end())
+    return loop_.post([done, reader = found->second] { done(reader); });
   if (hangs_) return;
+  if (const auto file = order.origin.local_file) {
+    stored_[order.digest] = *file;
+    if (order.is_closed) closed_.insert(order.digest);
+    return loop_.post([done, blob = readable(*file)] { done(blob); });
+  }
   if (order.origin.url.empty())
     return loop_.post([done] { done(Error{ErrorCode::kUnreachable, "no peer has it"}); });
   ++reads_;

@@ -22,6 +22,7 @@ class MemoryBlobs : public agent::Blobs {
 
   void open(engine::BlobSource order, OnOpen done) override;
   void find(const Sha256& digest, OnFound done) override;
+  std::uint64_t stored_bytes(const ContentId&) const override { return 0; }
   void remember(const std::string& name, const agent::NameRecord& record) override;
   void look_up(const std::string& name, OnName done) override;
 
@@ -31,6 +32,9 @@ class MemoryBlobs : public agent::Blobs {
   void forget(const Sha256& digest) { stored_.erase(digest); }
   // From now on blobs that are not here never come.
   void hang() { hangs_ = true; }
+  // The blob's first chunk has these bytes, from a peer that is not trusted. The rest never comes,
+  // and the reader is returned so that the test can fail it.
+  std::shared_ptr<engine::Reader> put_first_chunk(const Sha256& digest, const std::string& text);
   const std::vector<engine::BlobSource>& orders() const { return orders_; }
   const std::map<std::string, agent::NameRecord>& names() const { return names_; }
   std::size_t origin_reads() const { return reads_; }
@@ -39,6 +43,7 @@ class MemoryBlobs : public agent::Blobs {
   net::Loop& loop_;
   const std::shared_ptr<origin::Client> client_;
   std::map<Sha256, std::string> stored_;
+  std::map<Sha256, std::shared_ptr<engine::Reader>> partial_;
   std::set<Sha256> closed_;
   std::map<std::string, agent::NameRecord> names_;
   std::vector<engine::BlobSource> orders_;

@@ -25,10 +25,13 @@ test::TestImage image_of(const std::string& text) {
   return {.layers = {"first layer of " + text, std::string(300'000, 'x') + text}};
 }
 
-double seconds_of(const std::function<void()>& task) {
-  const Time start = net::Loop::now();
-  task();
-  return to_seconds(net::Loop::now() - start);
+std::string blob_path(const std::string& blob) { return "/v2/app/blobs/" + digest_of(blob) + kNs; }
+
+// Every byte differs from its neighbours, so that a wrong offset shows.
+std::string long_layer() {
+  std::string layer;
+  while (layer.size() < 500'000) layer += std::to_string(layer.size()) + " ";
+  return layer;
 }
 
 }  // namespace
@@ -108,7 +111,7 @@ TEST_CASE("registries that are not listed are never asked") {
 
 TEST_CASE("other paths are no images, and other methods are not answered") {
   World world;
-  CHECK(world.host.ask("/v2/app/tags/list" + kNs).status == 404);
+  CHECK(world.host.ask("/v2/app/other/list" + kNs).status == 404);
   CHECK(world.host.ask("/").status == 404);
   CHECK(world.host.ask("/hf/api/models").status == 404);  // there is no hub
   CHECK(world.host.ask("/v2/app/blobs/uploads/", "Content-Length: 0\r\n", "POST").status == 405);
@@ -182,8 +185,28 @@ TEST_CASE("closed images need a login at each request") {
   CHECK(world.host.ask(layer, "Authorization: Bearer wrong\r\n").status == 401);
   CHECK(world.host.ask("/v2/app/manifests/" + digest_of(image.manifest()) + kNs).status == 401);
   world.registry.fail_with(503);
-  CHECK(world.host.ask(manifest, user).status == 404);
-  CHECK(world.host.ask(layer, user).status == 404);
+  CHECK(world.host.ask(manifest, user).status == 503);
+  CHECK(world.host.ask(layer, user).status == 503);
+}
+
+TEST_CASE("a password is exchanged for a token, but only at the registry's own host") {
+  test::ScriptedRegistry elsewhere;
+  World world;
+  world.registry.set("app", Access::kLogin);
+  const auto image = image_of("secret");
+  world.registry.push("app", "v1", image);
+  const std::string login =
+      std::string("Authorization: ") + test::ScriptedRegistry::kPassword + "\r\n";
+  CHECK(world.host.ask(blob_path(image.layers[0]), login).body == image.layers[0]);
+  CHECK(world.host.ask("/v2/app/tags/list" + kNs, login).status == 200);
+  CHECK(world.host.ask(blob_path(image.layers[0])).status == 401);
+  world.registry.set_quirk([&](const net::HttpRequest&, net::HttpReply& reply) {
+    reply.text(401, "log in",
+               {{"WWW-Authenticate", "Bearer realm=\"" + elsewhere.url() + "/token\""}});
+    return true;
+  });
+  CHECK(world.host.ask("/v2/app/tags/list" + kNs, login).status == 401);
+  CHECK(elsewhere.count("GET /token [") == 0);
 }
 
 TEST_CASE("credentials are not used for what everybody may have") {
@@ -196,30 +219,48 @@ TEST_CASE("credentials are not used for what everybody may have") {
     CHECK(request.find("c2VjcmV0") == std::string::npos);
 }
 
-TEST_CASE("while a registry is away, images come whose parts can all be had") {
+TEST_CASE("while a registry fails, a tag gives its last image, and missing layers fail") {
   World world;
   const auto image = image_of("one");
   world.registry.push("app", "v1", image);
   const std::string path = "/v2/app/manifests/v1" + kNs;
   CHECK(world.host.ask(path).status == 200);
+  CHECK(world.host.ask(blob_path(image.layers[1])).status == 200);
   world.registry.fail_with(503);
-  // Its layers have never been here.
-  CHECK(world.host.ask(path).status == 404);
-  CHECK(world.host.refusals(Refusal::kIncomplete) == 1);
-  world.host.on_loop([&] {
-    world.host.blobs().put(image.config);
-    for (const std::string& layer : image.layers) world.host.blobs().put(layer);
-  });
   CHECK(world.host.ask(path).body == image.manifest());
-  CHECK(world.host.ask("/v2/app/blobs/" + digest_of(image.layers[1]) + kNs).body ==
-        image.layers[1]);
-  CHECK(world.host.counts().images[0].answers == 3);
-  CHECK(world.host.ask("/v2/app/manifests/other" + kNs).status == 404);
-  CHECK(world.host.refusals(Refusal::kAway) == 1);
+  CHECK(world.host.ask(blob_path(image.layers[1])).body == image.layers[1]);
+  CHECK(world.host.ask(blob_path(image.layers[0])).status == 503);
+  CHECK(world.host.ask("/v2/app/manifests/other" + kNs).status == 503);
+  CHECK(world.host.refusals(Refusal::kAway) == 2);
+  CHECK(world.host.counts().remembered == 1);
 }
 
-TEST_CASE("of an index, what this host runs must be there while the registry is away") {
+TEST_CASE("neither a rate limit nor a single error gives an old image") {
   World world;
+  world.registry.set("app", Access::kToken);
+  world.registry.push("app", "v1", image_of("old"));
+  const std::string path = "/v2/app/manifests/v1" + kNs;
+  CHECK(world.host.ask(path).status == 200);
+  world.registry.push("app", "v1", image_of("new"));
+  world.registry.set_quirk([](const net::HttpRequest& request, net::HttpReply& reply) {
+    if (request.header("authorization") != "Bearer anybodys-token") return false;
+    reply.text(429, "slow down");
+    return true;
+  });
+  CHECK(world.host.ask(path).status == 401);
+  CHECK(world.host.ask(path, "Authorization: Bearer users-token\r\n").body ==
+        image_of("new").manifest());
+  world.registry.set_quirk([count = 0](const net::HttpRequest&, net::HttpReply& reply) mutable {
+    if (count == 0) reply.text(503, "once");
+    return count++ == 0;
+  });
+  CHECK(world.host.ask(path).body == image_of("new").manifest());
+  CHECK(world.host.counts().remembered == 0);
+}
+
+TEST_CASE("without a way to the registry, Podman gets only an image that is complete") {
+  auto registry = std::make_unique<test::ScriptedRegistry>();
+  test::MirrorHost mirror({{kRegistry, registry->url()}});
   const auto own = image_of("own"), other = image_of("other");
   const Platform host = Platform::of_this_host();
   const auto entry = [](const test::TestImage& image, const std::string& architecture) {
@@ -232,76 +273,178 @@ TEST_CASE("of an index, what this host runs must be there while the registry is 
                      {"manifests", {entry(other, "mips64le"), entry(own, host.architecture)}}}
           .dump();
   const std::string type = "application/vnd.oci.image.index.v1+json";
-  world.registry.push("app", "own", own);
-  world.registry.push("app", "other", other);
-  world.registry.push("app", "v1", index, type);
-  const std::string path = "/v2/app/manifests/v1" + kNs;
-  const auto answer = world.host.ask(path);
+  registry->push("app", "own", own);
+  registry->push("app", "other", other);
+  registry->push("app", "v1", index, type);
+  const std::string path = "/v2/registry.test/app/manifests/v1";
+  const auto answer = mirror.ask(path);
   CHECK(answer.body == index);
   CHECK(answer.header("Content-Type") == type);
-  world.registry.fail_with(500);
-  CHECK(world.host.ask(path).status == 404);
-  world.host.on_loop([&] {
+  registry.reset();
+  CHECK(mirror.ask(path).status == 404);
+  CHECK(mirror.refusals(Refusal::kIncomplete) == 1);
+  mirror.on_loop([&] {
     for (const std::string& blob : {own.manifest(), own.config, own.layers[0], own.layers[1]})
-      world.host.blobs().put(blob);
+      mirror.blobs().put(blob);
   });
-  CHECK(world.host.ask(path).body == index);
+  CHECK(mirror.ask(path).body == index);
 }
 
-TEST_CASE("a registry that hangs is given up within seconds, and not asked again at once") {
+TEST_CASE("a silent registry sends the runtime on, and is used again once it responds") {
+  World world;
+  world.registry.push("app", "v1", image_of("one"));
+  const std::string path = "/v2/app/manifests/v1" + kNs;
+  world.registry.hang();
+  for (int i = 0; i < 3; ++i) CHECK(world.host.ask(path).status == 404);
+  CHECK(world.host.refusals(Refusal::kLate) == 3);
+  world.registry.go();
+  for (int i = 0; i < 100 && world.host.ask(path).status != 200; ++i)
+    std::this_thread::sleep_for(std::chrono::milliseconds(100));
+  CHECK(world.host.ask(path).status == 200);
+}
+
+TEST_CASE("a registry that responds to a ping is waited for") {
+  World world;
+  std::future<void> late;
+  world.registry.set_quirk([&](const net::HttpRequest& request, net::HttpReply& reply) {
+    if (request.path == "/v2/" || late.valid()) return false;
+    late = std::async(std::launch::async, [reply = std::move(reply)]() mutable {
+      std::this_thread::sleep_for(kSilenceTime + std::chrono::milliseconds(500));
+      reply.text(429, "slow down", {{"Retry-After", "7"}});
+    });
+    return true;
+  });
+  const auto answer = world.host.ask("/v2/app/manifests/v1" + kNs, "", "HEAD");
+  CHECK(answer.status == 429);
+  CHECK(answer.header("retry-after") == "7");
+  world.registry.set_quirk(nullptr);
+}
+
+TEST_CASE("lists are forwarded with a token, and their links lead back to the mirror") {
+  World world;
+  world.registry.set("app", Access::kToken);
+  const auto by_query = world.host.ask("/v2/app/tags/list" + kNs + "&n=1");
+  CHECK(by_query.body == "n=1");
+  CHECK(by_query.header("link") == "</v2/app/tags/list?last=v1&ns=registry.test>; rel=\"next\"");
+  CHECK(world.host.ask("/v2/registry.test/app/tags/list").header("link") ==
+        "</v2/registry.test/app/tags/list?last=v1>; rel=\"next\"");
+  CHECK(world.host.ask("/v2/app/tags/list" + kNs, "Authorization: Bearer wrong\r\n").status == 401);
+}
+
+TEST_CASE("a manifest of an unknown format is forwarded") {
+  World world;
+  world.registry.push("app", "v1", "not JSON", "application/x-unknown");
+  for (const std::string& reference : {std::string("v1"), digest_of("not JSON")}) {
+    const auto answer = world.host.ask("/v2/app/manifests/" + reference + kNs);
+    CHECK(answer.body == "not JSON");
+    CHECK(answer.header("content-type") == "application/x-unknown");
+  }
+}
+
+TEST_CASE("a registry may refuse HEAD, and its token may expire between requests") {
+  World world;
+  world.registry.set("app", Access::kToken);
+  const auto image = image_of("one");
+  world.registry.push("app", "v1", image);
+  world.registry.set_quirk([](const net::HttpRequest& request, net::HttpReply& reply) {
+    if (request.head) reply.text(401, "GET only");
+    return request.head;
+  });
+  CHECK(world.host.ask(blob_path(image.layers[1])).body == image.layers[1]);
+  CHECK(world.host.ask("/v2/app/manifests/v1" + kNs).body == image.manifest());
+  world.registry.expire_tokens();
+  CHECK(world.host.ask(blob_path(image.layers[0])).body == image.layers[0]);
+  CHECK(world.host.counts().forwarded == 0);
+}
+
+TEST_CASE("an image comes from the registry if the store hangs or has wrong data") {
   World world;
   const auto image = image_of("one");
   world.registry.push("app", "v1", image);
-  const std::string path = "/v2/app/manifests/v1" + kNs;
-  CHECK(world.host.ask(path).status == 200);
   world.host.on_loop([&] {
-    for (const std::string& blob : {image.config, image.layers[0], image.layers[1]})
-      world.host.blobs().put(blob);
+    world.host.blobs().put_as(sha256_of(bytes_of(image.manifest())), "{}");
+    world.host.blobs().hang();
   });
-  world.registry.hang();
-  CHECK(seconds_of([&] { CHECK(world.host.ask(path).status == 200); }) <
-        to_seconds(kRegistryTime) + 2);
-  const std::size_t asked = world.registry.requests().size();
-  CHECK(seconds_of([&] { CHECK(world.host.ask(path).status == 200); }) < 2);
-  CHECK(seconds_of([&] { CHECK(world.host.ask("/v2/b/manifests/v1" + kNs).status == 404); }) < 2);
-  CHECK(world.registry.requests().size() == asked);
+  CHECK(world.host.ask("/v2/app/manifests/v1" + kNs).body == image.manifest());
+  for (const std::string& layer : image.layers)
+    CHECK(world.host.ask(blob_path(layer)).body == layer);
+  CHECK(world.host.ask(blob_path(image.layers[1]), "Range: bytes=299990-\r\n").body ==
+        image.layers[1].substr(299'990));
 }
 
-TEST_CASE("where a blob does not come, the runtime hears it within seconds") {
-  World world;
-  world.registry.push("app", "v1", image_of("one"));
-  world.host.on_loop([&] { world.host.blobs().hang(); });
-  const double seconds =
-      seconds_of([&] { CHECK(world.host.ask("/v2/app/manifests/v1" + kNs).status == 404); });
-  CHECK(seconds < to_seconds(kAnswerTime) + 2);
-}
-
-TEST_CASE("a manifest that is another than its digest says is not passed on") {
+TEST_CASE("a layer gets a status line only when its bytes come") {
   World world;
   const auto image = image_of("one");
-  world.registry.push("app", "v1", image.manifest(), "application/json");
-  const std::string digest = digest_of(image.manifest());
-  // The store has something else by that name.
-  world.host.on_loop([&] { world.host.blobs().put_as(*parse_sha256(digest), "{}"); });
-  CHECK(world.host.ask("/v2/app/manifests/v1" + kNs).status == 404);
-  CHECK(world.host.refusals(Refusal::kFailed) == 1);
+  world.registry.push("app", "v1", image);
+  CHECK(world.host.ask("/v2/app/manifests/v1" + kNs).status == 200);
+  const auto respond = [&](int status, const net::HttpHeaders& headers) {
+    world.registry.set_quirk([=](const net::HttpRequest&, net::HttpReply& reply) {
+      reply.text(status, "no", headers);
+      return true;
+    });
+    return world.host.ask(blob_path(image.layers[1]));
+  };
+  CHECK(respond(403, {}).status == 403);
+  // The runtime may be able to reach a storage that the agent cannot.
+  const std::string storage = "http://127.0.0.1:1/layer?signature=1";
+  const auto redirect = respond(307, {{"Location", storage}});
+  CHECK(redirect.status == 307);
+  CHECK(redirect.header("Location") == storage);
 }
 
-TEST_CASE("more requests than a registry's line takes are refused at once") {
+TEST_CASE("a response that the swarm began completes from the registry only with the right bytes") {
+  const bool peer_lies = GENERATE(false, true), is_range = GENERATE(false, true);
+  CAPTURE(peer_lies, is_range);
   World world;
-  world.registry.hang();
-  std::vector<std::unique_ptr<test::HttpClient>> clients;
-  for (std::size_t i = 0; i <= kMaxWaitingRequests; ++i) {
-    clients.push_back(std::make_unique<test::HttpClient>(world.host.at()));
-    clients.back()->send("GET /v2/app/manifests/v1" + kNs +
-                         " HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
+  const std::string layer = long_layer(), wanted = is_range ? layer.substr(10, 400'000) : layer;
+  world.registry.put_blob("app", layer);
+  std::string of_peer = layer;
+  if (peer_lies) of_peer[20] = 'x';
+  const auto reader = world.host.get(
+      [&](auto& blobs) { return blobs.put_first_chunk(sha256_of(bytes_of(layer)), of_peer); });
+  test::HttpClient client(world.host.at());
+  client.send("GET " + blob_path(layer) + " HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n" +
+              (is_range ? "Range: bytes=10-400009\r\n\r\n" : "\r\n"));
+  CHECK(client.read_head().starts_with(is_range ? "HTTP/1.1 206" : "HTTP/1.1 200"));
+  std::string body = client.read_body(100);
+  reader->close({ErrorCode::kDiskFull, "the disk is full"});
+  body += client.read_all();
+  CHECK((peer_lies ? body.size() < wanted.size() : body == wanted));
+}
+
+TEST_CASE("a forwarded layer of unknown length is checked too") {
+  World world;
+  const std::string layer = long_layer();
+  const bool is_wrong = GENERATE(false, true);
+  struct Body : net::HttpBody {
+    std::string left;
+    net::HttpPull read(MutableBytes out, const std::function<void()>&) override {
+      const std::size_t count = left.copy(reinterpret_cast<char*>(out.data()), out.size());
+      left.erase(0, count);
+      return count > 0 ? net::HttpPull::of(count) : net::HttpPull{net::HttpPull::What::kEnd};
+    }
+  };
+  world.registry.set_quirk([=](const net::HttpRequest&, net::HttpReply& reply) {
+    const auto body = std::make_shared<Body>();
+    body->left = is_wrong ? "x" + layer.substr(1) : layer;
+    reply.stream(200, {}, std::nullopt, body);
+    return true;
+  });
+  const auto answer = world.host.ask(blob_path(layer));
+  CHECK(answer.header("Transfer-Encoding") == "chunked");
+  CHECK(answer.body.ends_with("\r\n0\r\n\r\n") == !is_wrong);
+}
+
+TEST_CASE("buffers share one limit") {
+  const Bytes block(kMaxBufferedBytes / 4);
+  Buffer small(1), other(kMaxBufferedBytes);
+  CHECK(!small.append(block));
+  {
+    Buffer large(kMaxBufferedBytes);
+    for (int i = 0; i < 4; ++i) CHECK(large.append(block));
+    CHECK(!other.append(block));
   }
-  // Whoever came last is told first.
-  const auto refused = [&] { return world.host.refusals(Refusal::kBusy); };
-  const Time deadline = net::Loop::now() + std::chrono::seconds(10);
-  while (refused() == 0 && net::Loop::now() < deadline)
-    std::this_thread::sleep_for(std::chrono::milliseconds(10));
-  CHECK(refused() >= 1);
+  CHECK(other.append(block));
 }
 
 TEST_CASE("an image is brought into the store before a runtime asks") {

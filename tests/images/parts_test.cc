@@ -48,12 +48,19 @@ TEST_CASE("the registry of a request is in its query, in its path, or Docker Hub
   CHECK(name("/v2/library/debian/manifests/" + kDigest, "") ==
         "docker.io/library/debian@" + kDigest);
   CHECK(name("/v2/a/manifests/blobs/manifests/v1", "") == "docker.io/a/manifests/blobs:v1");
-  CHECK(parse_route("/v2/a/blobs/" + kDigest, "")->kind == Item::Kind::kBlob);
+  CHECK(parse_route("/v2/a/blobs/" + kDigest, "")->kind == Route::Kind::kBlob);
+  for (const char* rest : {"tags/list", "referrers/sha256:12", "blobs/sha512:ab", "blobs/v1"}) {
+    const auto route = parse_route(std::string("/v2/a/") + rest, "n=1&ns=quay.io&last=b");
+    REQUIRE(route);
+    CHECK(route->kind == Route::Kind::kOther);
+    CHECK(route->rest == rest);
+    CHECK(route->query == "n=1&last=b");
+  }
   CHECK(is_registry_check("/v2/"));
   for (const std::string path :
-       {"/v2/", "/v2/a", "/v2/a/tags/list", "/v2/a/blobs/v1", "/v2/manifests/v1",
+       {"/v2/", "/v2/a", "/v2/a/other/list", "/v2/a/blobs/..", "/v2/manifests/v1",
         "/v1/a/manifests/v1", "/v2/../a/manifests/v1", "/v2/A/manifests/v1", "/v2/a/manifests/",
-        "/v2//manifests/v1", "/v2/a/manifests/sha256:12", "/v2/quay.io/manifests/a/b",
+        "/v2//manifests/v1", "/v2/a/manifests/a?b", "/v2/quay.io/manifests/a/b",
         "/v2/a/b\r\nX: y/manifests/v1"}) {
     INFO(path);
     CHECK(!parse_route(path, ""));
@@ -78,7 +85,9 @@ TEST_CASE("a route holds only what is a name, whatever is asked") {
     INFO(path << "?" << query);
     CHECK(is_registry(route->name.registry));
     CHECK(is_repository(route->name.repository));
-    CHECK(route->name.tag.empty() == route->name.digest.has_value());
+    CHECK(!route->name.tag.empty() + route->name.digest.has_value() ==
+          (route->kind == Route::Kind::kOther ? 0 : 1));
+    CHECK(std::ranges::count(route->rest, '/') == 1);
   }
   CHECK(routes > 100);
 }

@@ -62,6 +62,16 @@ void ScriptedRegistry::fail_with(int status) {
   failure_ = status;
 }
 
+void ScriptedRegistry::set_quirk(Quirk quirk) {
+  const std::lock_guard lock(mutex_);
+  quirk_ = std::move(quirk);
+}
+
+void ScriptedRegistry::expire_tokens() {
+  const std::lock_guard lock(mutex_);
+  anybodys_token_ += "+";
+}
+
 void ScriptedRegistry::hide_digests() {
   const std::lock_guard lock(mutex_);
   hides_digests_ = true;
@@ -81,8 +91,9 @@ std::size_t ScriptedRegistry::count(std::string_view start) const {
 // Gives a token to everybody; one that opens closed repositories to those who log in.
 void ScriptedRegistry::token(const net::HttpRequest& request, net::HttpReply reply) {
   const bool is_user = request.header("authorization") == kPassword;
-  reply.send(200, "application/json",
-             is_user ? R"({"token":"users-token"})" : R"({"access_token":"anybodys-token"})");
+  reply.send(
+      200, "application/json",
+      is_user ? R"({"token":"users-token"})" : R"({"access_token":")" + anybodys_token_ + "\"}");
 }
 
 void ScriptedRegistry::answer(const net::HttpRequest& request, net::HttpReply reply) {
@@ -90,6 +101,7 @@ void ScriptedRegistry::answer(const net::HttpRequest& request, net::HttpReply re
   const std::string authorization(request.header("authorization"));
   requests_.push_back((request.head ? "HEAD " : "GET ") + request.path +
                       (authorization.empty() ? "" : " [" + authorization + "]"));
+  if (quirk_ && quirk_(request, reply)) return;
   if (hangs_) return waiting_.push_back(std::move(reply));
   if (failure_ != 0) return reply.text(failure_, "as the test wants it");
   if (request.path == "/token") return token(request, std::move(reply));
@@ -97,17 +109,21 @@ void ScriptedRegistry::answer(const net::HttpRequest& request, net::HttpReply re
   if (!route) return reply.text(404, "no such path");
   const std::string& repository = route->name.repository;
   const Access access = access_.count(repository) ? access_.at(repository) : Access::kFree;
-  const bool is_allowed = access == Access::kFree || authorization == kUsersToken ||
-                          (access == Access::kToken && authorization == "Bearer anybodys-token");
+  const bool is_allowed =
+      access == Access::kFree || authorization == kUsersToken ||
+      (access == Access::kToken && authorization == "Bearer " + anybodys_token_);
   if (!is_allowed)
     return reply.text(401, "log in",
                       {{"WWW-Authenticate", "Bearer realm=\"" + url() +
                                                 "/token\",service=\"test\",scope=\"repository:" +
                                                 repository + ":pull\""}});
+  if (route->rest == "tags/list")
+    return reply.send(200, "application/json", request.query,
+                      {{"Link", "</v2/" + repository + "/tags/list?last=v1>; rel=\"next\""}});
   const std::string key =
       repository + "/" +
       (route->name.digest ? "sha256:" + route->name.digest->hex() : route->name.tag);
-  if (route->kind == images::Item::Kind::kBlob) {
+  if (route->kind == images::Route::Kind::kBlob) {
     const auto blob = blobs_.find(key);
     if (blob == blobs_.end()) return reply.text(404, "no such blob");
     return reply.send(200, "application/octet-stream", blob->second);

@@ -1,6 +1,7 @@
 // A registry that does as the test says, also what real ones do at their worst.
 #pragma once
 
+#include <functional>
 #include <map>
 #include <mutex>
 #include <set>
@@ -45,7 +46,11 @@ class ScriptedRegistry {
   void hang();
   void go();
   void fail_with(int status);  // 0: no more
-  void hide_digests();         // in answers to HEAD
+  // It sees each request first, and returns true if it has responded.
+  using Quirk = std::function<bool(const net::HttpRequest&, net::HttpReply&)>;
+  void set_quirk(Quirk quirk);
+  void expire_tokens();  // the anonymous ones
+  void hide_digests();   // in answers to HEAD
   // "HEAD /v2/app/manifests/v1 [Authorization]"
   std::vector<std::string> requests() const;
   std::size_t count(std::string_view start) const;
@@ -65,6 +70,8 @@ class ScriptedRegistry {
   std::vector<net::HttpReply> waiting_;
   bool hangs_ = false, hides_digests_ = false;
   int failure_ = 0;
+  Quirk quirk_;
+  std::string anybodys_token_ = "anybodys-token";
   HttpFixture server_;
 };
 

@@ -23,6 +23,10 @@ def model_path(item):
     return f"/hf/org/{item}/resolve/main/weights"
 
 
+def may_be_remembered(world, item):
+    return world.origin.fault in ("down", "busy") and not is_private(item)
+
+
 @step(9, host=HOSTS, item=URLS, via=VIA, checksum=YES_NO)
 def download(world, host, item, via, checksum):
     require(not host.basic and (via == "alone" or host.agent.up))
@@ -41,13 +45,15 @@ def download(world, host, item, via, checksum):
 
 @step(7, host=HOSTS, item=IMAGES)
 def pull(world, host, item):
-    """A mirror may answer with an earlier image of a tag while it takes the registry to be down."""
+    """A mirror may answer with an earlier image of a tag only while the registry is down."""
     require(host.agent.up and not host.basic)
 
     def attempt(timeout):
         manifest = mirror_get(host, f"/v2/r.test/{item}/manifests/latest", timeout, credentials(item))
         layer = world.origin.manifests[item].get(manifest)
         host.check(manifest is None or layer, BYTES, "a tag gives a manifest that the registry never had", manifest)
+        host.check(layer in (None, world.origin.current(item)) or not host.tested or may_be_remembered(world, item), BYTES,
+                   "a tag gives an earlier image although the registry is up", item)
         for blob in (CONFIG, layer) if layer else ():
             body = mirror_get(host, f"/v2/r.test/{item}/blobs/{digest(blob)}", timeout, credentials(item))
             if body is None:
@@ -67,15 +73,17 @@ def prefetch_image(world, host):
 
 @step(5, host=HOSTS, item=MODELS, ranged=RARELY)
 def get_model(world, host, item, ranged):
-    """A SHA-256 cannot vouch for a range, so a range may have the wrong byte that the origin sent."""
+    """A SHA-256 cannot vouch for a range, so a range may have the wrong byte that the origin sent. While the hub is down, a branch
+    may stand for an earlier commit."""
     require(host.agent.up and not host.basic)
     origin, data = world.origin, world.origin.current(item)
     part, headers = (slice(10, CHUNK + 10), {"Range": f"bytes=10-{CHUNK + 9}"}) if ranged == "yes" else (slice(None), {})
 
     def attempt(timeout):
         body = mirror_get(host, model_path(item), timeout, {**headers, **credentials(item)})
-        excused = ranged == "yes" and data in origin.corrupted and body == corrupt(data)[part]
-        host.check(excused or body in (None, data[part]), BYTES, "the hub mirror completes a response with wrong bytes", item)
+        versions = origin.versions[item] if may_be_remembered(world, item) else [data]
+        excused = [corrupt(each) for each in versions if ranged == "yes" and each in origin.corrupted]
+        host.check(body in (None, *(each[part] for each in versions + excused)), BYTES, "the hub mirror completes a response with wrong bytes", item)
         return body == data[part]
 
     host.retry(attempt, world.model.must_download(host), "a model cannot be read although its hub is up")

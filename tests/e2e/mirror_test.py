@@ -1,0 +1,138 @@
+"""The mirror with real agents: what works directly works through it, and outages leave pulled data available."""
+
+import concurrent.futures
+import os
+import threading
+
+from harness import free_port
+from hosts import MIB, Host, Hosts, http_get, wait_until
+from upstream import Upstream, request, sha256, snapshot
+from wire import Relay
+
+TOKEN = {"Authorization": "Bearer hf_secret"}
+
+
+class Scenario(Hosts):
+    def setUp(self):
+        super().setUp()
+        self.upstream = Upstream()
+        self.addCleanup(self.upstream.close)
+
+    def agent(self, name, *flags, url=None):
+        host = Host(self, name)
+        host.mirror, url = f"127.0.0.1:{free_port()}", url or self.upstream.url
+        host.env["no_proxy"] = "*"
+        return host.start_agent("--images", host.mirror, "--registry", f"r.test={url}", "--hub", url, *self.network_flags, *flags)
+
+    def get(self, host, path, **headers):
+        return request(host.mirror, f"/v2/app/{path}?ns=r.test", **headers)
+
+    def pull(self, host, manifest, blobs):
+        self.assertEqual(self.get(host, "manifests/v1").body, manifest)
+        for blob in blobs:
+            self.assertEqual(sha256(self.get(host, f"blobs/sha256:{sha256(blob)}").body), sha256(blob))
+
+    def metric(self, host, name):
+        return next(float(line.split()[1]) for line in http_get(host.http, "/metrics")[1].decode().splitlines() if line.startswith(name + " "))
+
+    def fail_with(self, status):
+        self.upstream.quirk = lambda handler: handler.respond(status)
+
+    def wait_stored(self, host):
+        wait_until(lambda: all(each["state"] == "complete" for each in host.run("list", "--json").json_lines()), "all is stored")
+
+    def stalling_holder(self, hold_at):
+        """An agent whose peers get `hold_at` bytes from it, and then nothing."""
+        port, host = free_port(), Host(self, "holder")
+        relay = self._own(Relay(port), hold_at)
+        host.mirror, host.env["no_proxy"] = f"127.0.0.1:{free_port()}", "*"
+        host.agent = host.start("agent", "--store", host.store, "--socket", host.folder / "sock", "--listen", f"127.0.0.1:{port}", "--advertise",
+                                relay.address, "--images", host.mirror, "--registry", f"r.test={self.upstream.url}", *self.network_flags)
+        host.agent.wait_line(host.agent.err, lambda line: "an agent with" in line)
+        return host
+
+
+class Registries(Scenario):
+    def test_a_layer_that_does_not_fit_the_store_is_forwarded(self):
+        host = self.agent("a", "--max-size", "1MiB")
+        self.pull(host, *self.upstream.push([3 * MIB]))
+        self.assertGreater(self.metric(host, "p2p_images_forwarded_total"), 0)
+
+    def test_a_layer_continues_from_the_registry_when_its_peer_stalls(self):
+        self.start_cluster()
+        image = self.upstream.push([4 * MIB])
+        self.pull(self.stalling_holder(MIB), *image)
+        host = self.agent("a")
+        self.pull(host, *image)
+        self.assertGreater(self.metric(host, "p2p_images_forwarded_total"), 0)
+
+    def test_300_parallel_requests_succeed(self):
+        host, (_, blobs) = self.agent("a"), self.upstream.push([10_000] * 9)
+        start = threading.Barrier(300)
+
+        def get(number):
+            blob = blobs[number % len(blobs)]
+            start.wait()
+            return self.get(host, f"blobs/sha256:{sha256(blob)}").body == blob
+
+        with concurrent.futures.ThreadPoolExecutor(300) as pool:
+            self.assertEqual(sum(pool.map(get, range(300))), 300)
+
+    def test_a_remembered_tag_is_logged_counted_and_optional(self):
+        host, strict = self.agent("a"), self.agent("strict", "--no-remembered-tags")
+        manifest, blobs = self.upstream.push()
+        for each in (host, strict):
+            self.pull(each, manifest, blobs)
+        self.fail_with(429)
+        self.assertEqual(self.get(host, "manifests/v1").status, 429)
+        self.fail_with(503)
+        self.pull(host, manifest, blobs)
+        self.assertEqual(self.metric(host, "p2p_images_remembered_total"), 1)
+        host.agent.wait_line(host.agent.err, lambda line: "serving r.test/app:v1 as it was" in line)
+        self.assertEqual(self.get(strict, "manifests/v1").status, 503)
+        self.assertEqual(self.get(strict, f"manifests/sha256:{sha256(manifest)}").body, manifest)
+
+
+class Hubs(Scenario):
+    def setUp(self):
+        super().setUp()
+        self.files = {"config.json": b"{}", "empty": b"", "a b/tokenizer.json": os.urandom(100_000), "weights.bin": os.urandom(MIB)}
+
+    def test_three_hosts_send_no_more_requests_than_direct_ones(self):
+        self.start_cluster(key=True)
+        self.files.update({f"{number}.json": os.urandom(100) for number in range(3)})
+        self.upstream.upload(self.files)
+        self.assertTrue(snapshot(self.upstream.address, "", **TOKEN) == self.files)
+        direct = len(self.upstream.requests)
+        self.upstream.requests.clear()
+        for name in "abc":
+            self.assertTrue(snapshot(self.agent(name).mirror, "/hf", **TOKEN) == self.files)
+        self.assertLessEqual(len(self.upstream.requests), 3 * direct)
+        self.assertEqual([path for _, path, login in self.upstream.requests if bool(login) != ("/resolve/" in path) and "/api/" not in path], [])
+
+    def test_a_public_model_survives_an_outage_and_a_restart(self):
+        self.start_cluster(key=True)
+        self.upstream.upload(self.files)
+        host, absent = self.agent("a"), "/hf/org/model/resolve/main/adapter.json"
+        snapshot(host.mirror, "/hf", **TOKEN)
+        request(host.mirror, absent, "HEAD")
+        self.wait_stored(host)
+        self.fail_with(503)
+        host.agent.stop()
+        host.restart_agent()
+        self.assertTrue(snapshot(host.mirror, "/hf") == self.files)
+        self.assertEqual(request(host.mirror, "/hf/org/model/resolve/main/config.json").body, b"{}")
+        self.assertEqual(request(host.mirror, absent, "HEAD").headers["X-Error-Code"], "EntryNotFound")
+        peer = self.agent("b")
+        wait_until(lambda: request(peer.mirror, f"/hf/org/model/resolve/{self.upstream.commit}/weights.bin").body == self.files["weights.bin"],
+                   "a peer has the file")
+
+    def test_a_gated_model_is_forwarded_with_its_token_and_never_remembered(self):
+        self.upstream.upload(self.files, gated=True)
+        self.upstream.quirk = lambda handler: "/resolve/" in handler.path and not handler.headers["Authorization"] and handler.respond(401)
+        host = self.agent("a", "--max-size", "500KiB")
+        self.assertTrue(snapshot(host.mirror, "/hf", **TOKEN) == self.files)
+        for status in (401, 503):
+            for name in ("config.json", "weights.bin"):
+                self.assertEqual(request(host.mirror, f"/hf/org/model/resolve/{self.upstream.commit}/{name}").status, status)
+            self.fail_with(503)

@@ -1,0 +1,138 @@
+"""A registry and a model hub in one server, and the requests that their clients make."""
+
+import collections
+import contextlib
+import hashlib
+import http.client
+import http.server
+import json
+import os
+import re
+import threading
+import urllib.parse
+
+from harness import DEADLINE
+
+MANIFEST = "application/vnd.oci.image.manifest.v1+json"
+LARGE_BYTES = 200_000  # a hub keeps longer files at its CDN
+Response = collections.namedtuple("Response", "status headers body")
+
+
+def sha256(data):
+    return hashlib.sha256(data).hexdigest()
+
+
+def request(address, path, method="GET", body=None, **headers):
+    with contextlib.closing(http.client.HTTPConnection(address, timeout=DEADLINE)) as connection:
+        connection.request(method, path, body, headers)
+        response = connection.getresponse()
+        return Response(response.status, response.headers, response.read())
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def handle(self):
+        with contextlib.suppress(ConnectionError):
+            super().handle()
+
+    def log_message(self, *_):
+        pass
+
+    def do_GET(self):
+        self.body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.server.requests.append((self.command, self.path, self.headers["Authorization"]))
+        if self.server.quirk(self):
+            return
+        path = urllib.parse.unquote(urllib.parse.urlsplit(self.path).path)
+        if path not in self.server.resources:
+            commit = self.server.commit if "/resolve/" in path else None
+            self.respond(404, {"X-Error-Code": "EntryNotFound", "X-Repo-Commit": commit} if commit else {})
+            return
+        headers, data = self.server.resources[path]
+        wanted = re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))
+        if "Location" in headers:
+            self.respond(302, headers)
+        elif not wanted:
+            self.respond(200, headers, data)
+        elif int(wanted[1]) >= len(data):
+            self.respond(416)
+        else:
+            first, last = int(wanted[1]), min(int(wanted[2] or len(data)), len(data) - 1)
+            self.respond(206, {**headers, "Content-Range": f"bytes {first}-{last}/{len(data)}"}, data[first:last + 1])
+
+    do_HEAD = do_POST = do_GET
+
+    def respond(self, status, headers=(), body=b""):
+        self.send_response(status)
+        for name, value in {"Content-Length": len(body), **dict(headers)}.items():
+            self.send_header(name, value)
+        self.end_headers()
+        if self.command != "HEAD":
+            self.wfile.write(body)
+        return True
+
+
+class Upstream(http.server.ThreadingHTTPServer):
+    """`quirk` sees each request first, and returns true if it has responded. The CDN is the same server by the name localhost."""
+
+    request_queue_size = 1024
+
+    def __init__(self):
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.address = f"127.0.0.1:{self.server_port}"
+        self.url, self.cdn = f"http://{self.address}", f"http://localhost:{self.server_port}"
+        self.resources, self.requests, self.commit = {"/v2/": ({}, b"{}")}, [], None
+        self.quirk = lambda _: False
+        threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
+
+    def close(self):
+        self.shutdown()
+        self.server_close()
+
+    def push(self, sizes=(300_000,), repository="app"):
+        """Moves the tag v1 to a new image. Returns its manifest, and its config and layers."""
+        blobs = [json.dumps({"id": os.urandom(8).hex()}).encode(), *map(os.urandom, sizes)]
+        items = [{"digest": "sha256:" + sha256(blob), "size": len(blob)} for blob in blobs]
+        manifest = json.dumps({"schemaVersion": 2, "mediaType": MANIFEST, "config": items[0], "layers": items[1:]}).encode()
+        for blob, item in zip(blobs, items):
+            self.resources[f"/v2/{repository}/blobs/{item['digest']}"] = ({}, blob)
+        for name in ("v1", "sha256:" + sha256(manifest)):
+            headers = {"Content-Type": MANIFEST, "Docker-Content-Digest": "sha256:" + sha256(manifest)}
+            self.resources[f"/v2/{repository}/manifests/{name}"] = (headers, manifest)
+        return manifest, blobs
+
+    def upload(self, files, gated=False):
+        """Moves the branch main of org/model to a commit with these files."""
+        self.commit, tree = os.urandom(20).hex(), []
+        for name, data in files.items():
+            oid = hashlib.sha1(b"blob %d\0" % len(data) + data).hexdigest()
+            headers = {"X-Repo-Commit": self.commit, "ETag": f'"{oid}"'}
+            tree.append({"type": "file", "path": name, "size": len(data), "oid": oid})
+            if len(data) > LARGE_BYTES:
+                self.resources[f"/cdn/{sha256(data)}"] = ({}, data)
+                headers.update({"X-Linked-ETag": f'"{sha256(data)}"', "X-Linked-Size": len(data),
+                                "Location": f"{self.cdn}/cdn/{sha256(data)}?signature=1"})
+            for revision in ("main", self.commit):
+                self.resources[f"/org/model/resolve/{revision}/{name}"] = (headers, data)
+        info = {"id": "org/model", "sha": self.commit, "private": False, "gated": gated and "auto",
+                "siblings": [{"rfilename": name} for name in files]}
+        for path, value in (("", info), ("/revision/main", info), (f"/tree/{self.commit}", tree)):
+            self.resources["/api/models/org/model" + path] = ({"Content-Type": "application/json"}, json.dumps(value).encode())
+
+
+def snapshot(address, prefix, **headers):
+    """The files of org/model, by the requests of huggingface_hub's snapshot_download()."""
+    def get(path, method="GET"):
+        response = request(address, prefix + path, method, **headers)
+        if response.status >= 400:
+            raise AssertionError(f"{method} {path}: {response.status} {response.body[:200]}")
+        return response
+
+    commit, files = json.loads(get("/api/models/org/model/revision/main").body)["sha"], {}
+    for entry in json.loads(get(f"/api/models/org/model/tree/{commit}?recursive=True").body):
+        path = f"/org/model/resolve/{commit}/{urllib.parse.quote(entry['path'])}"
+        location = urllib.parse.urlsplit(get(path, "HEAD").headers.get("Location", ""))
+        files[entry["path"]] = request(location.netloc, location.path).body if location.netloc else get(path).body
+    return files
