@@ -598,7 +598,7 @@ class Commands(Agents):
             client.settimeout(DEADLINE)
             client.connect(str(self.folder / "host.sock"))
             try:
-                client.sendall(b"x" * 100_000)
+                client.sendall(b"x" * 3_000_000)
                 self.assertEqual(client.recv(1), b"")
             except (BrokenPipeError, ConnectionResetError):
                 pass
