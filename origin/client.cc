@@ -120,13 +120,14 @@ struct Url {
 };
 
 // nullopt: no URL. `base`: what a relative one is relative to.
-std::optional<Url> parse_url(const Curl& curl, const std::string& text, const std::string& base) {
+std::optional<Url> parse_url(const Curl& curl, const std::string& text, const std::string& base,
+                             unsigned flags_of_text = 0) {
   const std::unique_ptr<CURLU, decltype(curl.url_cleanup)> url(curl.url(), curl.url_cleanup);
   constexpr unsigned kLenient = CURLU_URLENCODE | CURLU_ALLOW_SPACE | CURLU_NON_SUPPORT_SCHEME;
   if (!url) return std::nullopt;
   if (!base.empty() && curl.url_set(url.get(), CURLUPART_URL, base.c_str(), 0) != CURLUE_OK)
     return std::nullopt;
-  if (curl.url_set(url.get(), CURLUPART_URL, text.c_str(), kLenient) != CURLUE_OK)
+  if (curl.url_set(url.get(), CURLUPART_URL, text.c_str(), kLenient | flags_of_text) != CURLUE_OK)
     return std::nullopt;
   const auto part = [&](CURLUPart what, unsigned flags = 0) {
     char* value = nullptr;
@@ -372,6 +373,8 @@ void Client::Exchange::set_up(const Request& request, const Url& url, bool is_fi
   CURL* const easy = session_->easy;
   const auto set = [&](CURLoption option, auto value) { curl_.easy_setopt(easy, option, value); };
   set(CURLOPT_URL, url.text.c_str());
+  if (request.keeps_dot_segments) set(CURLOPT_PATH_AS_IS, 1L);
+  if (!options_.uses_proxies) set(CURLOPT_PROXY, "");
   set(CURLOPT_NOSIGNAL, 1L);
   set(CURLOPT_FOLLOWLOCATION, 0L);
   // A connection serves one request at a time here, and there HTTP/2 is only slower.
@@ -563,7 +566,8 @@ Result<std::unique_ptr<Client::Exchange>> Client::Exchange::open(
     const std::function<void(const Answer&)>& on_redirect) {
   P2P_ASSIGN(const Curl* const curl, client->library());
   P2P_TRY(check_headers(request.headers));
-  const std::optional<Url> first = parse_url(*curl, request.url, "");
+  const std::optional<Url> first =
+      parse_url(*curl, request.url, "", request.keeps_dot_segments ? CURLU_PATH_AS_IS : 0);
   if (!first || !is_http(*first))
     return Error{ErrorCode::kUsage, absl::StrCat("'", shown_url(request.url),
                                                  "' is no URL that can be read: write "

@@ -41,6 +41,7 @@ struct Request {
   std::string method = {};  // if not GET or HEAD; its redirects are never followed
   std::string body = {};
   bool follows_redirects = true;
+  bool keeps_dot_segments = false;  // "." and ".." in the path are sent as they are
   std::shared_ptr<Authorizer> authorizer = nullptr;
   // PEM certificates that replace the system's roots. Those of ClientOptions::ca_file still count.
   std::shared_ptr<const std::string> certificates = nullptr;
@@ -105,6 +106,7 @@ struct ClientOptions {
   Duration stall_time = std::chrono::seconds(30);
   // The first of these that is there; both have the same functions, and differ in their TLS.
   std::vector<std::string> libraries = {"libcurl.so.4", "libcurl-gnutls.so.4"};
+  bool uses_proxies = true;
 };
 
 // May a request's header go to other hosts, where its own redirects? `name` in any case.
