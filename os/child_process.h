@@ -23,6 +23,7 @@ struct ChildOptions {
   // read from the terminal.
   bool own_group = false;
   bool silent = false;  // discard its output, which otherwise goes to our stderr
+  int output = -1;      // if set, the descriptor that becomes its stdout
 };
 
 class ChildProcess {
