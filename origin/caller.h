@@ -13,6 +13,8 @@ namespace p2p::origin {
 
 // A distribution's whole bundle has about 220 KiB.
 inline constexpr std::size_t kMaxCertificateBytes = std::size_t{1536} * 1024;
+// All --header values together. Servers accept 8 to 64 KiB.
+inline constexpr std::size_t kMaxCallerHeaderBytes = std::size_t{64} * 1024;
 
 struct AwsCredentials {
   std::string key_id, secret, session_token;
@@ -25,6 +27,8 @@ class CredentialSource {
   virtual ~CredentialSource() = default;
   // Cheap, except when it renews the credentials, which it does well before they expire.
   virtual Result<AwsCredentials> get(const std::stop_token& stop) = 0;
+  // A server has rejected these as expired: the next get() renews them, if it can.
+  virtual void on_expired(const AwsCredentials&) {}
 };
 
 struct Caller {

@@ -38,7 +38,7 @@ compress(doc/p2p/changelog)
 # the system is not Debian, or leaves such files out, the package is not to be passed on.
 file(READ "${P2P_DEPLOY}/debian/copyright" copyright)
 foreach(package libuv1-dev libsodium-dev libssl-dev libabsl-dev libutf8proc-dev libhiredis-dev libevent-dev libtomlplusplus-dev
-                "lib*blake3-dev" libmsgpack-cxx-dev libcli11-dev libspdlog-dev libfmt-dev nlohmann-json3-dev
+                "lib*blake3-dev" libmsgpack-cxx-dev libcli11-dev libspdlog-dev libfmt-dev nlohmann-json3-dev libexpat1-dev
                 "libstdc++-*-dev")
   file(GLOB files "/usr/share/doc/${package}/copyright")
   if(NOT files)

@@ -1,0 +1,22 @@
+// AWS Signature Version 4. libcurl has its own, but before version 8 it neither sorts nor encodes
+// the query, and omits the x-amz-content-sha256 header that S3 requires.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "origin/caller.h"
+
+namespace p2p::origin {
+
+struct SigningScope {
+  std::string region, service;
+  std::int64_t time = 0;  // seconds since 1970
+};
+
+// Adds Host, Authorization and the x-amz-* headers of the signature. The URL's path and query must
+// be encoded as by encode_path() and encode_component(). The signature covers the host, the body,
+// and the Content-Type, Range and x-amz-* lines of request.headers.
+Status sign_request(Request& request, const AwsCredentials& credentials, const SigningScope& scope);
+
+}  // namespace p2p::origin

@@ -1,0 +1,182 @@
+#include "origin/caller.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/escaping.h"
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+#include "origin/aws_credentials.h"
+#include "origin/environment.h"
+#include "origin/hub_format.h"
+#include "origin/netrc.h"
+#include "origin/s3_format.h"
+#include "origin/url_parts.h"
+
+namespace p2p::origin {
+namespace {
+
+bool has_header_named(const Headers& headers, const char* name) {
+  return std::any_of(headers.begin(), headers.end(),
+                     [&](const auto& each) { return absl::EqualsIgnoreCase(each.first, name); });
+}
+
+// As in curl, "Name:" sends nothing and "Name;" sends an empty value. Errors quote nothing of the
+// line: without its name, it is a bare secret.
+Status add_header_line(absl::string_view line, const std::string& place, Headers& headers) {
+  line = absl::StripAsciiWhitespace(line);
+  const auto is_of_name = [](unsigned char each) {
+    return absl::ascii_isalnum(each) ||
+           absl::StrContains("!#$%&'*+-.^_`|~", static_cast<char>(each));
+  };
+  const std::string name(line.begin(), std::find_if_not(line.begin(), line.end(), is_of_name));
+  const absl::string_view rest = line.substr(name.size());
+  if (name.empty() || (rest != ";" && !absl::StartsWith(rest, ":")))
+    return Error{ErrorCode::kUsage, place + " is not a header; write 'Name: value'"};
+  const std::string value(absl::StripAsciiWhitespace(rest.substr(1)));
+  if (std::any_of(value.begin(), value.end(),
+                  [](unsigned char each) { return each != '\t' && absl::ascii_iscntrl(each); }))
+    return Error{ErrorCode::kUsage,
+                 place + " has a line break or a control character in its value"};
+  for (const char* own : {"Range", "If-Range", "Content-Length", "Transfer-Encoding"})
+    if (absl::EqualsIgnoreCase(name, own))
+      return Error{ErrorCode::kUsage,
+                   absl::StrCat(place, " sets ", own, ", which p2p controls itself; remove it")};
+  if (!value.empty() || rest == ";") headers.emplace_back(name, value);
+  return {};
+}
+
+Status add_header_file(const std::string& path, Headers& headers) {
+  if (path.empty())
+    return Error{ErrorCode::kUsage, "--header @FILE needs a file name after the '@'"};
+  P2P_ASSIGN(const std::string text,
+             read_settings(path == "-" ? "/dev/stdin" : path, kMaxCallerHeaderBytes));
+  int number = 0;
+  for (absl::string_view line : absl::StrSplit(text, '\n')) {
+    ++number;
+    line = absl::StripAsciiWhitespace(line);
+    if (!line.empty() && line.front() != '#')
+      P2P_TRY(add_header_line(line, absl::StrCat("line ", number, " of ", path), headers));
+  }
+  return {};
+}
+
+Result<Headers> headers_of_options(const std::vector<std::string>& values) {
+  Headers headers;
+  int number = 0;
+  for (const std::string& value : values) {
+    const std::string place =
+        values.size() == 1 ? "--header" : absl::StrCat("--header number ", ++number);
+    P2P_TRY(value.starts_with('@') ? add_header_file(value.substr(1), headers)
+                                   : add_header_line(value, place, headers));
+  }
+  std::size_t bytes = 0;
+  for (const auto& [name, value] : headers) bytes += name.size() + value.size();
+  if (bytes > kMaxCallerHeaderBytes)
+    return Error{ErrorCode::kUsage, absl::StrCat("the --header values have more than ",
+                                                 kMaxCallerHeaderBytes, " bytes")};
+  return headers;
+}
+
+// Without TLS the file matters only after a redirect, so a stale setting is then no error.
+Status load_certificates(const std::string& path, const char* setting, const std::string& url,
+                         Caller& caller) {
+  if (path.empty()) return {};
+  auto pem = read_settings(path, kMaxCertificateBytes);
+  if (pem && absl::StrContains(*pem, "CERTIFICATE-----")) {
+    caller.certificates = std::make_shared<const std::string>(*std::move(pem));
+    return {};
+  }
+  if (has_url_scheme(url, "http")) return {};
+  return Error{ErrorCode::kUsage,
+               absl::StrCat(pem ? "there are no certificates in " + path : pem.error().message,
+                            "; ", setting, " must name a PEM file")};
+}
+
+Status load_default_certificates(const std::string& url, Caller& caller) {
+  return load_certificates(first_variable({"SSL_CERT_FILE"}), "SSL_CERT_FILE", url, caller);
+}
+
+// Like curl --netrc-optional, it ignores a file that it cannot read.
+std::string netrc_authorization(const std::string& url) {
+  const auto parts = split_url(url);
+  if (!parts || absl::StrContains(parts->login, ':')) return {};
+  const auto text = read_optional_settings(expand_home(first_variable({"NETRC"}, "~/.netrc")));
+  if (!text) return {};
+  const auto login = find_netrc_login(*text, parts->host, percent_decode(parts->login));
+  return login ? "Basic " + absl::Base64Escape(login->user + ":" + login->password) : "";
+}
+
+Status add_web_settings(const std::string& url, bool is_anonymous, Caller& caller) {
+  if (!is_anonymous && !has_header_named(caller.headers, "Authorization"))
+    caller.login = netrc_authorization(url);
+  return load_default_certificates(url, caller);
+}
+
+Status add_hub_settings(bool is_anonymous, Caller& caller) {
+  if (const std::string url = first_variable({"HF_ENDPOINT"}); !url.empty()) {
+    P2P_ASSIGN(caller.endpoint, normalize_endpoint(url, "HF_ENDPOINT"));
+  }
+  P2P_TRY(load_default_certificates(caller.endpoint, caller));
+  const std::string disabled =
+      absl::AsciiStrToLower(first_variable({"HF_HUB_DISABLE_IMPLICIT_TOKEN"}));
+  if (is_anonymous || has_header_named(caller.headers, "Authorization") || disabled == "1" ||
+      disabled == "on" || disabled == "yes" || disabled == "true")
+    return {};
+  std::string token = first_variable({"HF_TOKEN", "HUGGING_FACE_HUB_TOKEN"}), place = "HF_TOKEN";
+  if (absl::StripAsciiWhitespace(token).empty()) {
+    const std::string home = first_variable(
+        {"HF_HOME"}, first_variable({"XDG_CACHE_HOME"}, "~/.cache") + "/huggingface");
+    place = expand_home(first_variable({"HF_TOKEN_PATH"}, home + "/token"));
+    P2P_ASSIGN(token, read_optional_settings(place));
+  }
+  absl::StripAsciiWhitespace(&token);
+  if (token.empty()) return {};
+  return add_header_line("Authorization: Bearer " + token, place, caller.headers);
+}
+
+Status add_s3_settings(bool is_anonymous, Caller& caller) {
+  P2P_ASSIGN(const AwsConfig config, AwsConfig::load());
+  P2P_ASSIGN(caller.endpoint, config.endpoint("s3"));
+  caller.region = config.region();
+  caller.addressing_style = config.setting({}, "s3.addressing_style");
+  P2P_TRY(check_s3_settings(caller));
+  const bool is_fips = config.is_enabled("AWS_USE_FIPS_ENDPOINT", "use_fips_endpoint");
+  const bool is_dual_stack =
+      config.is_enabled("AWS_USE_DUALSTACK_ENDPOINT", "use_dualstack_endpoint");
+  if (caller.endpoint.empty() && (is_fips || is_dual_stack)) {
+    caller.endpoint = absl::StrCat(
+        "https://s3", is_fips ? "-fips" : "", is_dual_stack ? ".dualstack." : ".",
+        caller.region.empty() ? "us-east-1" : caller.region, ".", aws_domain(caller.region));
+    if (caller.addressing_style != "path") caller.addressing_style = "virtual";
+  }
+  const std::string bundle = expand_home(config.setting({"AWS_CA_BUNDLE"}, "ca_bundle"));
+  P2P_TRY(bundle.empty()
+              ? load_default_certificates(caller.endpoint, caller)
+              : load_certificates(bundle, "AWS_CA_BUNDLE or ca_bundle", caller.endpoint, caller));
+  if (is_anonymous || has_header_named(caller.headers, "Authorization")) return {};
+  P2P_ASSIGN(caller.aws, find_aws_credentials(config, caller.certificates));
+  return {};
+}
+
+}  // namespace
+
+Result<Caller> caller_for(const std::string& url, const CallerOptions& options) {
+  Caller caller;
+  P2P_ASSIGN(caller.headers, headers_of_options(options.headers));
+  // The URL is checked first, so that a typing error does not run a credential process.
+  if (has_url_scheme(url, "s3")) {
+    P2P_TRY(parse_s3_url(url));
+    P2P_TRY(add_s3_settings(options.is_anonymous, caller));
+  } else if (has_url_scheme(url, "hf")) {
+    P2P_TRY(parse_hub_url(url));
+    P2P_TRY(add_hub_settings(options.is_anonymous, caller));
+  } else {
+    P2P_TRY(add_web_settings(url, options.is_anonymous, caller));
+  }
+  return caller;
+}
+
+}  // namespace p2p::origin

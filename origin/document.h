@@ -1,0 +1,39 @@
+// The small requests that listings and role providers make. Calls block.
+#pragma once
+
+#include <cstddef>
+#include <stop_token>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "origin/client.h"
+
+namespace p2p::origin {
+
+// A page of 1,000 keys of the greatest length has 3.3 MiB. A hub's description of a repository
+// names up to 100,000 files.
+inline constexpr std::size_t kMaxDocumentBytes = std::size_t{32} * 1024 * 1024;
+inline constexpr std::size_t kMaxQuotedBytes = 300;
+
+struct Document {
+  Answer answer;
+  std::string body;
+};
+
+// Any status is a result. Within `patience`, it retries transient statuses and broken connections.
+Result<Document> get_document(Client& client, const Request& request, Duration patience,
+                              const std::stop_token& stop);
+
+// Requests the first byte of a file. Unlike HEAD, this proves that the caller may read it, and an
+// error has a body. For a file the body is left out, and Answer::file_bytes is the whole length.
+Result<Document> get_first_byte(Client& client, Request request, Duration patience,
+                                const std::stop_token& stop);
+
+// The kind of error for an unwanted status.
+ErrorCode error_code_for_status(int status);
+
+// A server's text for one of our messages: shortened, and without any `secrets` that it echoes.
+std::string quote_server(std::string_view text, const std::vector<std::string>& secrets);
+
+}  // namespace p2p::origin

@@ -1,0 +1,27 @@
+// The variables and text files from which a command takes its credentials.
+#pragma once
+
+#include <cstddef>
+#include <initializer_list>
+#include <string>
+
+#include "base/result.h"
+
+namespace p2p::origin {
+
+// For netrc, the AWS files and tokens. A generated AWS file with 10,000 profiles has 3 MiB.
+inline constexpr std::size_t kMaxSettingsBytes = std::size_t{16} * 1024 * 1024;
+
+// The value of the first variable that is set and not empty, or else `fallback`.
+std::string first_variable(std::initializer_list<const char*> names, std::string fallback = {});
+
+// Replaces the "~" of a leading "~/" with the user's home folder.
+std::string expand_home(const std::string& path);
+
+// The file as UTF-8 without a byte-order mark. It may be a pipe. All errors are kUsage.
+Result<std::string> read_settings(const std::string& path,
+                                  std::size_t max_bytes = kMaxSettingsBytes);
+// The same, but a file that is missing, or in a folder that the user cannot enter, is empty.
+Result<std::string> read_optional_settings(const std::string& path);
+
+}  // namespace p2p::origin
