@@ -3,11 +3,15 @@ if(lib_crypto_archive)
   target_link_libraries(lib_ssl INTERFACE ${lib_crypto_archive}) # must follow it on the link line
 endif()
 p2p_test(origin
+  aws_credentials_test.cc
+  caller_test.cc
   certificate.cc
   client_test.cc
   headers_test.cc
+  hub_listing_test.cc
   nginx_test.cc
   read_file_test.cc
+  s3_listing_test.cc
   scripted_server.cc
   tls_test.cc
 )

@@ -148,8 +148,13 @@ void ScriptedServer::serve(int socket, int number) {
     std::size_t end;
     while ((end = read.find("\r\n\r\n")) == std::string::npos)
       if (!stream.read_to(read)) return;
-    const Asked asked{number, read.substr(0, end + 2)};
+    Asked asked{number, read.substr(0, end + 2)};
     read.erase(0, end + 4);
+    const std::size_t length = std::stoull("0" + asked.header("content-length"));
+    while (read.size() < length)
+      if (!stream.read_to(read)) return;
+    asked.body = read.substr(0, length);
+    read.erase(0, length);
     {
       const std::lock_guard lock(mutex_);
       asked_.push_back(asked);

@@ -18,6 +18,7 @@ namespace p2p::test {
 struct Asked {
   int connection = 0;  // counted from 0
   std::string head;    // the request's line and headers
+  std::string body = {};
 
   std::string target() const;
   std::string method() const { return head.substr(0, head.find(' ')); }
