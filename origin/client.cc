@@ -482,6 +482,7 @@ Status Client::Exchange::begin_hop(const Request& request, const Url& url, bool 
                                    const std::stop_token& stop) {
   end_hop();
   set_up(request, url, is_first_host);
+  if (request.end_byte || request.first_byte > 0) hop_.reader.expect_part();
   hop_.is_added = curl_.multi_add_handle(session_->multi, session_->easy) == CURLM_OK;
   if (!hop_.is_added) return with_url({ErrorCode::kIo, "libcurl does not take the request"});
   run_until([this] { return hop_.reader.is_whole(); }, stop);

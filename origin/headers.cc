@@ -160,6 +160,9 @@ Status HeaderReader::finish() {
     }
   }
   const auto range = parse_content_range(answer_.header("content-range"));
+  if (expects_part_ && answer_.status == 200 && range && range->first && range->end &&
+      (!body || *body == *range->end - *range->first))
+    answer_.status = 206;
   if (answer_.status == 206) {
     if (!range || !range->first)
       return Error{ErrorCode::kMalformed,

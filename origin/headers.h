@@ -41,6 +41,9 @@ class HeaderReader {
   // A line with its end. kLimit: more than kMaxHeaderBytes; kMalformed: headers that contradict
   // each other.
   Status add(std::string_view line);
+  // The request had a Range. Status 200 then counts as 206 if the headers describe a part, which is
+  // how `rclone serve s3` responds.
+  void expect_part() { expects_part_ = true; }
 
   // The headers of an answer are there; not of one that only says to wait on (1xx).
   bool is_whole() const { return is_whole_; }
@@ -52,7 +55,7 @@ class HeaderReader {
 
   Answer answer_;
   std::size_t bytes_ = 0;
-  bool is_whole_ = false;
+  bool is_whole_ = false, expects_part_ = false;
 };
 
 }  // namespace p2p::origin
