@@ -1,5 +1,5 @@
-// AWS Signature Version 4. libcurl has its own, but before version 8 it neither sorts nor encodes
-// the query, and omits the x-amz-content-sha256 header that S3 requires.
+// AWS Signature Version 4. libcurl has its own, but version 7.88 does not sort the query, so
+// servers reject its listings.
 #pragma once
 
 #include <cstdint>

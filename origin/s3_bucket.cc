@@ -6,6 +6,8 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+#include "absl/strings/strip.h"
 #include "absl/time/time.h"
 #include "origin/aws_config.h"
 #include "origin/aws_signature.h"
@@ -154,7 +156,7 @@ std::string S3Bucket::advice_for(const std::string& code, int status) const {
   if (status / 100 == 3 || code == "AuthorizationHeaderMalformed" ||
       code == "IllegalLocationConstraintException")
     return "set AWS_REGION to the bucket's region, and check AWS_ENDPOINT_URL";
-  if (status != 401 && status != 403) return {};
+  if (status != 401 && status != 403 && (status != 400 || caller_.aws)) return {};
   return caller_.aws ? "the credentials need s3:GetObject, and s3:ListBucket for a prefix"
                      : "the request was not signed: set AWS_PROFILE, or AWS_ACCESS_KEY_ID and "
                        "AWS_SECRET_ACCESS_KEY";
@@ -170,7 +172,10 @@ Error S3Bucket::error_for(const Request& request, const Answer& answer,
 
   const UrlParts url = split_url(request.url).value_or(UrlParts());
   const std::size_t root = split_url(first_url_).value_or(UrlParts()).path.size();
-  const std::string key = percent_decode(url.path.substr(std::min(root, url.path.size())));
+  std::string key = url.path.substr(std::min(root, url.path.size()));
+  for (absl::string_view parameter : absl::StrSplit(url.query, '&'))
+    if (absl::ConsumePrefix(&parameter, "prefix=")) key = std::string(parameter);
+  key = percent_decode(key);
   std::string message =
       absl::StrCat(url.query.empty() ? "cannot read " : "cannot list ", S3Url{name_, key}.text(),
                    " at ", url.authority(), ": status ", answer.status);

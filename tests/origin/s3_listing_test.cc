@@ -254,6 +254,7 @@ TEST_CASE("S3 errors say what to do") {
   check_error(list("s3://none/a", server), ErrorCode::kUsage, "check the bucket's name");
   check_error(list("s3://bucket/a b", server), ErrorCode::kUsage,
               "cannot read s3://bucket/a b at 127.0.0.1");
+  check_error(list("s3://none/a b/", server), ErrorCode::kUsage, "cannot list s3://none/a b/ at");
   check_error(list("s3://bucket/dir", server), ErrorCode::kUsage, "write s3://bucket/dir/");
   check_error(list("s3://bucket/a/", server), ErrorCode::kUsage, "no objects under s3://bucket/a/");
   check_error(list("s3://bucket/dir/", server), ErrorCode::kRefused, "s3:GetObject");
@@ -299,4 +300,10 @@ TEST_CASE("a redirect to another host carries no credentials") {
       [&](const Asked&) { return test::redirect(storage.url("/presigned")); });
   CHECK(value_of(list("s3://bucket/a", server)).objects.size() == 1);
   CHECK_THAT(storage.asked().at(0).head, !Contains("SECRET") && !Contains("Signature"));
+}
+
+TEST_CASE("a part with status 200 is not taken for the whole object") {
+  const ScriptedServer server(
+      [](const Asked&) { return Reply{answer("x", "Content-Range: bytes 0-0/10\r\n")}; });
+  CHECK(value_of(list("s3://bucket/a", server)).objects.at(0).bytes() == 10);
 }
