@@ -25,6 +25,7 @@ LABS = {
     "busy": ["busy.py", "--hosts=2", "--contents=2", "--mib=1", "--rounds=1", "--random=1", "--libtorrent", "all"],
     "images": ["images.py", "--hosts=2", "--layers=2", "--layer-mib=8"],
     "clients": ["image_clients.py"],
+    "s3": ["s3.py", "--hosts=2", "--mib=4", "--objects=3", "--rounds=1"],
     "follow": ["follow.py", "--hosts=4", "--kills=20"],
     "deploy": ["deploy.py", "--hosts=3"],
 }

@@ -1,0 +1,161 @@
+"""The hosts of one row of the S3 lab, and a MinIO server with their objects."""
+
+import contextlib
+import dataclasses
+import filecmp
+import http.client
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+import threading
+from collections.abc import Iterator, Sequence
+
+import network
+from comparison import Figures
+from lab import cpu_times, write_random
+from scenario import Link
+from testbed import Command, Failed, Testbed
+from trees import remove_tree
+
+SERVER, TRACKER = "server", "tracker"
+MINIO_PORT, RELAY_PORT = 9000, 9100
+BUCKET = "lab"
+KEY_ID, SECRET = "lab-key", "lab-secret"
+FAST_MBIT = 20_000.0
+TIMEOUT_S = 600
+ESTABLISHED = "01"
+
+
+@dataclasses.dataclass(frozen=True)
+class Load:
+    objects: int
+    mib: float  # of all objects together
+    hosts: int = 1
+    mbit: float = FAST_MBIT  # of each host, and of the server
+    connection_mbit: float = 0  # 0: no cap
+    uses_agents: bool = False
+    flags: tuple[str, ...] = ()  # of the process that reads the origin
+
+    @property
+    def object_bytes(self) -> int:
+        return max(1, int(self.mib * 2**20 / self.objects))
+
+    @property
+    def size(self) -> int:
+        return self.objects * self.object_bytes
+
+    def __str__(self) -> str:
+        cap = f", {self.connection_mbit:g} Mbit/s for each connection" if self.connection_mbit else ""
+        return f"{self.hosts} host(s), {self.objects} object(s), {self.mib:g} MiB, links of {self.mbit:g} Mbit/s{cap}"
+
+
+def find_tools(folder: pathlib.Path) -> dict[str, str]:
+    """Paths of minio and s5cmd. Installs them into `folder` if they are neither there nor in PATH."""
+    def found() -> dict[str, str]:
+        search = os.pathsep.join([str(folder.resolve() / "bin"), os.environ.get("PATH", os.defpath)])
+        return {name: path for name in ("minio", "s5cmd") if (path := shutil.which(name, path=search))}
+
+    if len(found()) < 2 and shutil.which("micromamba"):
+        print(f"installing minio-server and s5cmd from conda-forge into {folder}", file=sys.stderr)
+        action = "install" if (folder / "conda-meta").is_dir() else "create"
+        network.run("micromamba", action, "-y", "-q", "-p", str(folder.resolve()), "-c", "conda-forge", "minio-server", "s5cmd")
+    if len(found()) < 2:
+        raise network.CannotRun("it needs minio and s5cmd in PATH, or micromamba to install them")
+    return found()
+
+
+class S3Testbed(Testbed):
+    def __init__(self, load: Load, tools: dict[str, str], parent: str, logs: pathlib.Path | None) -> None:
+        self.load, self.tools = load, tools
+        self.hosts = [f"host-{number + 1}" for number in range(load.hosts)]
+        rates = {TRACKER: FAST_MBIT, **dict.fromkeys([SERVER, *self.hosts], load.mbit)}
+        links = {name: Link(mbit * 1e6 / 8, mbit * 1e6 / 8) for name, mbit in rates.items()}
+        super().__init__(network.Network(links, shaping=network.Shaping(trains=load.mbit < FAST_MBIT)), parent, logs)
+        self.sources, self.work = self.folder / "sources", self.folder / "work"
+        self.port = RELAY_PORT if load.connection_mbit else MINIO_PORT
+        self.endpoint = f"http://{self.network.address(SERVER)}:{self.port}"
+        # Neither the user's AWS settings nor a proxy apply in the lab.
+        self._environment = {"PATH": os.environ.get("PATH", os.defpath), "HOME": str(self.folder), "AWS_EC2_METADATA_DISABLED": "true",
+                             "AWS_ACCESS_KEY_ID": KEY_ID, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_REGION": "us-east-1",
+                             "AWS_ENDPOINT_URL": self.endpoint, "S3_ENDPOINT_URL": self.endpoint}
+        # Keys that a wrong encoding or signature would fail on.
+        self.names = [f"part {number:05}+%41.bin" for number in range(load.objects)]
+
+    def start_server(self) -> None:
+        if self.load.size * (2 * self.load.hosts + 2) > shutil.disk_usage(self.folder).free:
+            raise Failed(f"{self.folder.parent} has no room for the objects and their copies; pass --folder")
+        self.start("minio", SERVER, self.tools["minio"], "server", "--quiet", "--address", f":{MINIO_PORT}", self.folder / "minio",
+                   variables={"MINIO_ROOT_USER": KEY_ID, "MINIO_ROOT_PASSWORD": SECRET, "MINIO_BROWSER": "off", "MINIO_UPDATE": "off"})
+        self.sources.mkdir()
+        for name in self.names:
+            write_random(self.sources / name, self.load.object_bytes)
+        self.wait_until("minio", self._is_ready)
+        local = {"S3_ENDPOINT_URL": f"http://127.0.0.1:{MINIO_PORT}"}
+        for words in (["mb", f"s3://{BUCKET}"], ["cp", f"{self.sources}/", f"s3://{BUCKET}/data/"]):
+            self.output_of(Command(SERVER, [self.tools["s5cmd"], "--log", "error", "--numworkers", 16, *words], local))
+        if self.load.connection_mbit:
+            self.start("relay", SERVER, sys.executable, "-B", pathlib.Path(__file__).with_name("pacing_relay.py"), RELAY_PORT, MINIO_PORT,
+                       int(self.load.connection_mbit * 1e6 / 8))
+            self.wait_until("relay", lambda: "listening" in self.log_of("relay"))
+
+    @contextlib.contextmanager
+    def trial(self) -> Iterator[None]:
+        """Removes the processes and files of one contender, but keeps the server."""
+        servers = set(self.processes)
+        self.work.mkdir()
+        try:
+            yield
+        finally:
+            for name in set(self.processes) - servers:
+                self.kill(name)
+            remove_tree(self.work)
+
+    def copy_on(self, host: str) -> pathlib.Path:
+        return self.work / f"copy-{host}"
+
+    def measure(self, commands: Sequence[Command]) -> Figures:
+        """Runs a command on each host, and verifies the copies."""
+        done, connections = threading.Event(), [0]
+
+        def sample() -> None:
+            while not done.wait(0.25):
+                connections.append(self._connections())
+
+        sampler = threading.Thread(target=sample)
+        sent, (idle, ticks) = self.network.counters()[SERVER][0], cpu_times()
+        sampler.start()
+        try:
+            last_s = max(self.run_together(commands, TIMEOUT_S))
+        finally:
+            done.set()
+            sampler.join()
+        idle_after, ticks_after = cpu_times()
+        figures = {"last_s": last_s, "copies": (self.network.counters()[SERVER][0] - sent) / self.load.size,
+                   "connections": max(connections), "cpu_idle": (idle_after - idle) / max(1, ticks_after - ticks)}
+        if self.load.mbit < FAST_MBIT:
+            figures["last_by_bound"] = last_s / (self.load.size * 8 / (self.load.mbit * 1e6))
+        for host in self.hosts:
+            self._verify(self.copy_on(host))
+        return figures
+
+    def _verify(self, copy: pathlib.Path) -> None:
+        if len(self.names) == 1:
+            is_same = copy.is_file() and filecmp.cmp(copy, self.sources / self.names[0], shallow=False)
+        else:
+            is_same = subprocess.run(["diff", "-rq", copy, self.sources], capture_output=True).returncode == 0
+        if not is_same:
+            raise Failed(f"{copy} is missing or differs from the objects")
+
+    def _connections(self) -> int:
+        tables = pathlib.Path(f"/proc/{self.processes['minio'].pid}/net").glob("tcp*")
+        lines = [line for table in tables for line in table.read_text().splitlines()[1:]]
+        return sum(fields[1].endswith(f":{self.port:04X}") and fields[3] == ESTABLISHED for fields in map(str.split, lines))
+
+    def _is_ready(self) -> bool:
+        with network.inside(self.network.namespace(SERVER)), contextlib.suppress(OSError):
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", MINIO_PORT, timeout=5)) as connection:
+                connection.request("GET", "/minio/health/cluster")
+                return connection.getresponse().status == 200
+        return False
