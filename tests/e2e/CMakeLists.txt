@@ -22,6 +22,7 @@ set(topics
   mount
   names
   names_elsewhere
+  object_store
   output
   page
   part

@@ -1,0 +1,224 @@
+"""Fetches of s3:// and hf:// URLs, against mocks."""
+
+import json
+import os
+import signal
+import sys
+import unittest
+
+from harness import CORRUPT, MALFORMED, OK, REFUSED, USAGE
+from hosts import MIB, Host, Hosts, digest, files_in, needs_fuse, samples, wait_until
+from object_stores import S3, Hub
+
+ODD_NAMES = ("a b.txt", "a+b.txt", "100%41.txt", "what?#&=.txt", "deep/er/grüße.txt")
+HUB_TOKEN = "hf_tokenofann"
+
+
+class ObjectStore(Hosts):
+    def setUp(self):
+        super().setUp()
+        self.env = {name: value for name, value in self.env.items() if not name.startswith(("AWS_", "HF_", "HUGGING_", "SSL_CERT_"))}
+        self.env |= {"HOME": str(self.folder), "AWS_EC2_METADATA_DISABLED": "true"}
+        self.files = {"big.bin": os.urandom(3 * MIB + 1), "empty": b"", **{name: os.urandom(1000) for name in ODD_NAMES}}
+        self.size = sum(map(len, self.files.values()))
+        self.count = 0
+
+    def own(self, mock):
+        self.addCleanup(mock.close)
+        return mock
+
+    def host(self, agent=False):
+        """The agent starts before the host has any credentials, so it can only get them from a command."""
+        self.count += 1
+        host = Host(self, f"host{self.count}")
+        host.got = host.folder / "got"
+        return host.start_agent(*self.network_flags) if agent else host
+
+    def assert_has(self, folder, files):
+        self.assertEqual({str(path.relative_to(folder)): digest(path.read_bytes()) for path in files_in(folder)},
+                         {name: digest(data) for name, data in files.items()})
+
+    def assert_nowhere(self, *secrets):
+        texts = {str(path): path.read_bytes() for path in files_in(self.folder) if path.is_file()}
+        texts |= {str(process.process.args): f"{process.out}{process.err}".encode() for process in self.processes}
+        self.assertEqual([(place, secret) for place, text in texts.items() for secret in secrets if secret.encode() in text], [])
+
+
+class Bucket(ObjectStore):
+    def setUp(self):
+        super().setUp()
+        self.s3 = self.own(S3({"data/": b"", "data/void/": b"", "database": b"outside",
+                               **{f"data/{name}": data for name, data in self.files.items()}}))
+
+    def caller(self, key_id="ann", agent=False):
+        host = self.host(agent)
+        host.env["AWS_ENDPOINT_URL"] = self.s3.url
+        return self.log_in(host, key_id) if key_id else host
+
+    @staticmethod
+    def log_in(host, key_id):
+        host.env |= {"AWS_ACCESS_KEY_ID": key_id, "AWS_SECRET_ACCESS_KEY": S3.secret_of(key_id), "AWS_SESSION_TOKEN": S3.token_of(key_id)}
+        return host
+
+    def callers(self, key_id="ann"):
+        return self.caller(key_id), self.caller(key_id, agent=True)
+
+    def test_objects_and_prefixes(self):
+        for host in self.callers():
+            for name in ("big.bin", "empty", "100%41.txt", "what?#&=.txt"):
+                host.run("fetch", f"s3://bucket/data/{name}", "-o", host.folder / name)
+                self.assertEqual(digest((host.folder / name).read_bytes()), digest(self.files[name]))
+            self.assertTrue(host.run("fetch", "s3://bucket/data/", "-o", host.got, "--json").json_lines())
+            self.assert_has(host.got, self.files)
+            self.assertTrue((host.got / "void").is_dir())
+        self.assert_nowhere(S3.secret_of("ann"), S3.token_of("ann"))
+
+    def test_only_reads_nothing_else(self):
+        for host in self.callers():
+            host.run("fetch", "s3://bucket/data/", "-o", host.got, "--only", "*.txt")
+            self.assert_has(host.got, {name: self.files[name] for name in ODD_NAMES})
+        self.assertLess(self.s3.sent, MIB / 10)
+
+    def test_stdout(self):
+        for host in self.callers():
+            with open(host.got, "wb") as output:
+                host.run("fetch", "s3://bucket/data/big.bin", "-o", "-", stdout=output)
+            self.assertEqual(digest(host.got.read_bytes()), digest(self.files["big.bin"]))
+
+    @needs_fuse
+    def test_mount(self):
+        for host in self.callers():
+            at = self.folder / f"at-{host.folder.name}"
+            mount = host.mount("s3://bucket/data/", at)
+            self.assert_has(at, self.files)
+            mount.stop()
+
+    def test_a_killed_fetch_resumes(self):
+        data = self.s3.files["large"] = os.urandom(16 * MIB)
+        (self.folder / "large").write_bytes(data)
+        host, wanted = self.caller(), samples(self.folder / "large")
+        self.s3.hold_at(12 * MIB)
+        fetch = host.start("fetch", "s3://bucket/large", "-o", host.got, "--origin-connections", 1)
+        wait_until(lambda: host.bytes_on_disk(wanted) >= 8 * MIB, "half is on the disk", fetch)
+        fetch.stop(signal.SIGKILL)
+        self.s3.release()
+        host.run("fetch", "s3://bucket/large", "-o", host.got)
+        self.assertEqual(digest(host.got.read_bytes()), digest(data))
+        self.assertLess(self.s3.sent, 22 * MIB)
+
+    def test_two_versions_of_an_object_are_never_mixed(self):
+        host = self.caller()
+        self.s3.hold_at(MIB)
+        fetch = host.start("fetch", "s3://bucket/data/big.bin", "-o", host.got)
+        wait_until(self.s3.holding.is_set, "the response stalls", fetch)
+        data = self.s3.files["data/big.bin"] = os.urandom(len(self.files["big.bin"]))
+        self.s3.release()
+        if fetch.wait() != OK:
+            self.assert_refused(fetch, (CORRUPT, "changed"))
+            host.run("fetch", "s3://bucket/data/big.bin", "-o", host.got)
+        self.assertEqual(digest(host.got.read_bytes()), digest(data))
+
+    def test_a_key_never_leaves_the_target(self):
+        host = self.caller()
+        for key in ("../escaped", "a/../../escaped", f"{self.folder}/escaped"):
+            self.s3.files = {"data/fine": b"1", f"data/{key}": b"2"}
+            self.assert_refused(host.start("fetch", "s3://bucket/data/", "-o", host.got), (MALFORMED, "escaped"), (USAGE, "escaped"))
+            self.assertEqual(list(self.folder.rglob("escaped")), [])
+
+    def test_anonymous_callers_and_errors(self):
+        for host in self.callers(None):
+            self.s3.is_public = False
+            self.assert_refused(host.start("fetch", "s3://bucket/data/", "-o", host.got), (REFUSED, "AWS_PROFILE"))
+            self.s3.is_public = True
+            self.assert_refused(host.start("fetch", "s3://bucket/data", "-o", host.got), (USAGE, "write s3://bucket/data/"))
+            host.env |= {"AWS_ACCESS_KEY_ID": "ann", "AWS_SECRET_ACCESS_KEY": "wrong"}
+            self.assert_refused(host.start("fetch", "s3://bucket/data/", "-o", host.got), (REFUSED, "SignatureDoesNotMatch"))
+            host.run("fetch", "s3://bucket/data/", "-o", host.got, "--no-sign-request")
+            self.assert_has(host.got, self.files)
+
+    def test_credentials_are_renewed_during_a_fetch(self):
+        issued, script = self.folder / "issued.json", self.folder / "issue.py"
+        script.write_text(f"import datetime, json\nsoon = datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=2)\n"
+                          f"print(json.dumps({{**json.load(open({str(issued)!r})), 'Expiration': soon.isoformat()}}))\n")
+        (self.folder / "config").write_text(f"[default]\ncredential_process = {sys.executable} {script}\n")
+
+        def issue(key_id):
+            (self.folder / "staged").write_text(json.dumps({"Version": 1, "AccessKeyId": key_id, "SecretAccessKey": S3.secret_of(key_id),
+                                                            "SessionToken": S3.token_of(key_id)}))
+            (self.folder / "staged").replace(issued)
+
+        for agent in (False, True):
+            self.s3 = self.own(S3(self.files))
+            self.s3.hold_at(MIB)
+            host = self.caller(None, agent)
+            host.env["AWS_CONFIG_FILE"] = str(self.folder / "config")
+            issue("first")
+            fetch = host.start("fetch", "s3://bucket/big.bin", "-o", host.got)
+            wait_until(self.s3.holding.is_set, "the response stalls", fetch)
+            issue("second")
+            self.s3.expired.add("first")
+            self.s3.release()
+            self.assertEqual(fetch.wait(), OK, fetch.error_text())
+            self.assertEqual(digest(host.got.read_bytes()), digest(self.files["big.bin"]))
+
+    def test_hosts_share_under_a_cluster_key_but_each_caller_needs_access(self):
+        self.start_cluster(key=True)
+        self.s3.denied["eve"] = {"data/big.bin"}  # she may list it, and read the others
+        first, second, third = (self.caller(name, agent=True) for name in ("ann", "bob", "eve"))
+        for host in (first, second):
+            host.run("fetch", "s3://bucket/data/", "-o", host.got)
+            self.assert_has(host.got, self.files)
+        self.assertLess(self.s3.sent, 1.05 * self.size)
+        first.run("fetch", "s3://bucket/data/big.bin", "--store-only")
+        for host in (self.log_in(first, "eve"), third):
+            for url in ("s3://bucket/data/", "s3://bucket/data/big.bin"):
+                self.assert_refused(host.start("fetch", url, "-o", host.folder / "denied"), (REFUSED, "big.bin"))
+                self.assertFalse((host.folder / "denied").exists())
+        self.assert_nowhere(*(secret(name) for name in ("ann", "bob", "eve") for secret in (S3.secret_of, S3.token_of)))
+
+    def test_private_objects_are_not_shared_without_a_cluster_key(self):
+        self.start_cluster()
+        for _ in range(2):
+            self.caller(agent=True).run("fetch", "s3://bucket/data/", "--store-only")
+        self.assertGreaterEqual(self.s3.sent, 2 * self.size)
+
+
+class Model(ObjectStore):
+    def caller(self, hub, agent=False, token=""):
+        host = self.host(agent)
+        host.env |= {"HF_ENDPOINT": hub.url, "HF_TOKEN": token}
+        return host
+
+    def test_a_repository_a_part_and_a_file(self):
+        hub = self.own(Hub(self.files))
+        for host in (self.caller(hub), self.caller(hub, agent=True)):
+            host.run("fetch", "hf://org/model", "-o", host.got)
+            self.assert_has(host.got, self.files)
+            host.run("fetch", f"hf://org/model@{Hub.COMMIT}", "-o", host.folder / "part", "--only", "*.txt")
+            self.assert_has(host.folder / "part", {name: self.files[name] for name in ODD_NAMES})
+            for name in ("big.bin", "a+b.txt"):
+                host.run("fetch", f"hf://org/model/{name}", "-o", host.folder / name)
+                self.assertEqual(digest((host.folder / name).read_bytes()), digest(self.files[name]))
+
+    def test_each_file_is_checked_against_its_digest(self):
+        for name in ("big.bin", "a b.txt"):
+            hub = self.own(Hub(dict(self.files)))
+            hub.files[name] = os.urandom(len(self.files[name]))
+            host = self.caller(hub)
+            self.assertEqual(host.start("fetch", "hf://org/model", "-o", host.got).wait(), CORRUPT)
+            self.assertFalse(host.got.exists())
+
+    def test_a_gated_model_is_shared_only_with_callers_who_have_access(self):
+        self.start_cluster(key=True)
+        hub = self.own(Hub(self.files, HUB_TOKEN))
+        for host in [self.caller(hub, True, HUB_TOKEN) for _ in range(2)]:
+            host.run("fetch", "hf://org/model", "-o", host.got)
+            self.assert_has(host.got, self.files)
+            host.env["HF_TOKEN"] = ""
+            self.assert_refused(host.start("fetch", "hf://org/model", "-o", host.folder / "denied"), (REFUSED, "gated"))
+        self.assertLess(hub.sent + hub.storage.sent, 1.05 * self.size)
+        self.assert_nowhere(HUB_TOKEN)
+
+
+if __name__ == "__main__":
+    unittest.main()
