@@ -12,6 +12,7 @@
 #include <fstream>
 #include <iterator>
 #include <mutex>
+#include <utility>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
@@ -47,6 +48,7 @@ struct Curl {
   decltype(&curl_easy_cleanup) easy_cleanup;
   decltype(&curl_easy_setopt) easy_setopt;
   decltype(&curl_easy_getinfo) easy_getinfo;
+  decltype(&curl_easy_pause) easy_pause;
   decltype(&curl_easy_strerror) easy_strerror;
   decltype(&curl_multi_init) multi_init;
   decltype(&curl_multi_cleanup) multi_cleanup;
@@ -81,6 +83,7 @@ Result<Curl> open_curl(const std::vector<std::string>& names) {
   library.find(curl.easy_cleanup, "curl_easy_cleanup");
   library.find(curl.easy_setopt, "curl_easy_setopt");
   library.find(curl.easy_getinfo, "curl_easy_getinfo");
+  library.find(curl.easy_pause, "curl_easy_pause");
   library.find(curl.easy_strerror, "curl_easy_strerror");
   library.find(curl.multi_init, "curl_multi_init");
   library.find(curl.multi_cleanup, "curl_multi_cleanup");
@@ -343,7 +346,7 @@ class Client::Exchange : public Response {
     curl_slist* headers = nullptr;
     HeaderReader reader;
     std::string body;  // that has arrived before read()
-    bool is_added = false, has_ended = false;
+    bool is_added = false, is_paused = false, has_ended = false;
     std::optional<Error> error;
     std::optional<Clock::time_point> waits_since;  // for the next byte
   };
@@ -376,7 +379,11 @@ class Client::Exchange : public Response {
   static std::size_t body_callback(char* data, std::size_t size, std::size_t count,
                                    void* self) noexcept {
     const std::size_t bytes = size * count;
-    return static_cast<Exchange*>(self)->on_body(bytes_of({data, bytes})) ? bytes : bytes + 1;
+    Exchange& exchange = *static_cast<Exchange*>(self);
+    // From a fast server, one call of libcurl would bring megabytes before read().
+    exchange.hop_.is_paused = !exchange.sink_ && exchange.hop_.body.size() >= kMaxRedirectBody;
+    if (exchange.hop_.is_paused) return CURL_WRITEFUNC_PAUSE;
+    return exchange.on_body(bytes_of({data, bytes})) ? bytes : bytes + 1;
   }
 
   const std::shared_ptr<Impl> client_;
@@ -533,6 +540,9 @@ Status Client::Exchange::read(const std::function<Status(ByteView)>& on_body,
   if (const std::string early = std::move(hop_.body); !early.empty())
     P2P_TRY(sink(bytes_of(early)));
   sink_ = sink;
+  if (std::exchange(hop_.is_paused, false))
+    if (const CURLcode code = curl_.easy_pause(session_->easy, CURLPAUSE_CONT); code != CURLE_OK)
+      fail(error_of(code));
   run_until([] { return false; }, stop);
   sink_ = nullptr;
   return hop_.error ? *hop_.error : Status();
@@ -649,9 +659,13 @@ Result<std::unique_ptr<Response>> Client::open(
 Result<Answer> Client::perform(const Request& request, const Receiver& receiver,
                                const std::stop_token& stop) {
   P2P_ASSIGN(const auto response, open(request, stop, receiver.on_redirect));
-  if (receiver.on_answer) P2P_TRY(receiver.on_answer(response->answer()));
-  P2P_TRY(response->read(receiver.on_body, stop));
-  return response->answer();
+  return receive(*response, receiver, stop);
+}
+
+Result<Answer> receive(Response& response, const Receiver& receiver, const std::stop_token& stop) {
+  if (receiver.on_answer) P2P_TRY(receiver.on_answer(response.answer()));
+  P2P_TRY(response.read(receiver.on_body, stop));
+  return response.answer();
 }
 
 Result<Client::Whole> Client::get(const Request& request, std::size_t most_bytes,

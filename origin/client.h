@@ -99,6 +99,9 @@ struct Receiver {
   std::function<void(const Answer&)> on_redirect = nullptr;
 };
 
+// Passes an open response to the receiver.
+Result<Answer> receive(Response& response, const Receiver& receiver, const std::stop_token& stop);
+
 struct ClientOptions {
   // PEM, in place of the system's roots. Empty: what the variable SSL_CERT_FILE names, or those.
   std::string ca_file;
