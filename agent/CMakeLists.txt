@@ -1,6 +1,7 @@
 find_package(nlohmann_json REQUIRED)
 add_library(p2p_agent STATIC
   agent_engine.cc
+  caller_json.cc
   client.cc
   control.cc
   copy_chunks.cc

@@ -5,6 +5,7 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
+#include "agent/caller_json.h"
 #include "agent/copy_out.h"
 #include "agent/copy_room.h"
 #include "agent/fetch_json.h"
@@ -15,12 +16,14 @@
 #include "engine/lifetime.h"
 #include "engine/unmatched_patterns.h"
 #include "net/line_server.h"
+#include "net/log.h"
 #include "os/private_file.h"
 
 namespace p2p::agent {
 namespace {
 
 constexpr Duration kChannelCheck = std::chrono::seconds(1);
+constexpr Duration kCredentialCheck = std::chrono::seconds(1);
 
 Error agent_gone() {
   return {ErrorCode::kUnreachable,
@@ -88,6 +91,11 @@ class RemoteHandle : public engine::Handle {
   }
 
   Status prepare() {
+    if (const auto* const url = std::get_if<engine::UrlSource>(&request_.source);
+        url != nullptr && url->caller && url->caller->aws) {
+      relay_credentials();
+      return {};
+    }
     if (!request_.older) return send();
     in_background<std::vector<OldSource>>(request_.older, [this](auto sources) -> Status {
       P2P_ASSIGN(older_, std::move(sources));
@@ -96,11 +104,27 @@ class RemoteHandle : public engine::Handle {
     return {};
   }
 
+  // Sends the request with the first credentials, and later ones as they are renewed.
+  void relay_credentials() {
+    const auto source = std::get<engine::UrlSource>(request_.source).caller->aws;
+    in_background<origin::AwsCredentials>(
+        [source, stop = stop_.get_token()] { return source->get(stop); },
+        [this](const Result<origin::AwsCredentials>& now) -> Status {
+          credential_timer_.arm(net::Loop::now() + kCredentialCheck);
+          if (!now) return credentials_ ? Status() : now.error();  // the last ones may still work
+          const auto before = std::exchange(credentials_, *now);
+          if (!before) return send();
+          if (connection_ && before != *now) connection_->send({{"aws", credentials_json(*now)}});
+          return {};
+        });
+  }
+
   Status send() {
     std::vector<Layout> layouts(older_.size());
     std::ranges::transform(older_, layouts.begin(), &OldSource::layout);
     nlohmann::json json = request_json(request_, layouts);
     json["tell_waiting"] = json["tell_open"] = true;
+    if (credentials_) json["aws"] = credentials_json(*credentials_);
     if (json_line(json).size() > net::kMaxLineBytes) json.erase("present");
     if (json_line(json).size() > net::kMaxLineBytes)
       return Error{ErrorCode::kLimit,
@@ -121,6 +145,7 @@ class RemoteHandle : public engine::Handle {
     if (name == "progress") return on_progress(event);
     if (name == "ready") return on_ready(event);
     if (name == "waiting") emit(events_.on_waiting, wait_of(event));
+    if (name == "warning") net::log_warn(event.at("message").get<std::string>());
     if (name == "done" && !request_.detach)
       return Error{ErrorCode::kMalformed,
                    "the agent's answer makes no sense: is it of another version of p2p?"};
@@ -174,7 +199,9 @@ class RemoteHandle : public engine::Handle {
       return Error{ErrorCode::kCorrupt,
                    "the agent's manifest is damaged: " + manifest.error().message};
     manifest_ = std::make_shared<const Manifest>(*std::move(manifest));
-    if (!request_.part.empty()) {
+    if (!request_.part.empty() && request_.is_content_selected()) {
+      part_ = whole_part(*manifest_);
+    } else if (!request_.part.empty()) {
       P2P_ASSIGN(part_, choose_part(*manifest_, request_.part));
       engine::warn_of_unmatched_patterns(*manifest_, request_.part);
     }
@@ -223,6 +250,7 @@ class RemoteHandle : public engine::Handle {
     if (!request_.target) return complete(progress_);
     CopyOut job{content_,       manifest_,  *request_.target, request_.part,
                 progress_.path, is_seeded_, stored_manifest_};
+    if (request_.is_content_selected()) job.part = {};
     if (swarm_) job.request_room = std::bind_front(request_room, client_);
     if (swarm_)
       job.open_bytes = [open = bytes_, path = client_.socket(),
@@ -287,6 +315,7 @@ class RemoteHandle : public engine::Handle {
   void disconnect() {
     stop_.request_stop();
     jobs_.end();
+    credential_timer_.arm(kNever);
     connection_.reset();
     supply_.reset();
     if (bytes_) bytes_->close();
@@ -312,6 +341,8 @@ class RemoteHandle : public engine::Handle {
   std::optional<Error> lost_;
   Duration silence_{0};
   net::Timer channel_timer_{loop_, [this] { check_channel(); }};
+  std::optional<origin::AwsCredentials> credentials_;  // as the agent has them
+  net::Timer credential_timer_{loop_, [this] { relay_credentials(); }};
   std::stop_source stop_;
   engine::Lifetime jobs_, lifetime_;
 };

@@ -4,7 +4,9 @@
 #include <array>
 #include <nlohmann/json.hpp>
 
+#include "agent/caller_json.h"
 #include "content/pasted_link.h"
+#include "origin/url.h"
 
 namespace p2p::agent {
 namespace {
@@ -29,7 +31,14 @@ Result<engine::Source> source_of(const nlohmann::json& json) {
   const auto sha256 = parse_sha256(text);
   if (!text.empty() && !sha256)
     return Error{ErrorCode::kUsage, "a SHA-256 has 64 hexadecimal digits"};
-  return engine::Source(engine::UrlSource{json.at("url"), sha256});
+  auto caller = caller_of(json.value("caller", nlohmann::json::object()));
+  if (json.contains("aws")) {
+    const auto credentials = std::make_shared<RelayedCredentials>();
+    credentials->set(json.at("aws"));
+    caller.aws = credentials;
+  }
+  return engine::Source(engine::UrlSource{
+      json.at("url"), sha256, std::make_shared<const origin::Caller>(std::move(caller))});
 }
 
 }  // namespace
@@ -46,6 +55,10 @@ nlohmann::json request_json(const engine::Request& request, const std::vector<La
   } else if (const auto* const url = std::get_if<engine::UrlSource>(&request.source)) {
     json["url"] = url->url;
     if (url->sha256) json["sha256"] = url->sha256->hex();
+    // An agent that knows this key also knows the schemes other than HTTP.
+    const nlohmann::json caller = caller_json(url->caller ? *url->caller : origin::Caller());
+    if (!caller.empty() || origin::scheme_of(url->url) != origin::Scheme::kWeb)
+      json["caller"] = caller;
   } else {
     json["id"] = std::get<engine::StoredSource>(request.source).text;
   }

@@ -3,6 +3,7 @@
 #include <map>
 #include <nlohmann/json.hpp>
 
+#include "agent/caller_json.h"
 #include "agent/fetch_json.h"
 #include "agent/older_channel.h"
 #include "agent/read_channel.h"
@@ -45,6 +46,11 @@ class FetchSession : public Session {
   }
 
   Status on_message(const nlohmann::json& message) override {
+    const auto* const url = std::get_if<engine::UrlSource>(&request_.source);
+    if (message.contains("aws") && url != nullptr && url->caller->aws) {
+      static_cast<RelayedCredentials&>(*url->caller->aws).set(message.at("aws"));
+      return {};
+    }
     if (!message.contains("ping")) return Session::on_message(message);
     send("pong", {});
     return {};
@@ -93,6 +99,8 @@ class FetchSession : public Session {
                      {"manifest", engine_.context().cache->catalog()->manifest_path(id).string()}});
     };
     events.on_failed = tell_;
+    if (tells_open_)
+      events.on_warning = [this](const std::string& text) { send("warning", {{"message", text}}); };
     handle_ = engine_.open(request_, std::move(events));
   }
 

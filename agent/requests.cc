@@ -35,7 +35,8 @@ const Requests& first_requests() {
 Requests own_requests() {
   Requests requests = first_requests();
   requests["fetch"].insert({"tell_waiting", "url", "sha256", "tell_open", "id", "trackers", "only",
-                            "except", "demand", "reads", "older", "local_copy", "present"});
+                            "except", "demand", "reads", "older", "local_copy", "present", "caller",
+                            "aws"});
   requests["read"] = requests["supply"] = {"token"};
   requests["find"] = {"id"};
   requests["seed"].insert("name");

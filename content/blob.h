@@ -22,6 +22,8 @@ enum class BlobKind : std::uint8_t {
   // Nobody has told what the file is to be: the digest is url_digest() of where it lies. What the
   // origin gives is right.
   kUrl = 2,
+  // The digest is that of a list of objects, each with a digest of its own.
+  kListing = 3,
 };
 
 // Stands for the content id wherever one is wanted. It is no hash of a manifest.

@@ -30,6 +30,8 @@ add_library(p2p_engine STATIC
   transfer.cc
   trust.cc
   unmatched_patterns.cc
+  url_blob.cc
+  url_listing.cc
   url_resolver.cc
 )
 target_link_libraries(p2p_engine PUBLIC p2p_node PRIVATE nlohmann_json::nlohmann_json)

@@ -146,7 +146,7 @@ void Attempt::on_open(const std::shared_ptr<const ChunkReader>& chunks, const Bi
   entry_.partial_bytes = bytes_of_chunks(entry_.manifest->layout(), have);
   Assurance assurance{context_.cache != nullptr, nullptr,
                       context_.mismatches.count(entry_.holding.content)};
-  if (const net::BlobFetch* const blob = download_->blob())
+  if (const net::BlobFetch* const blob = download_->blob(); blob != nullptr && blob->awaits_check())
     assurance.is_trusted = [proofs = blob->proofs(),
                             trusts_peers =
                                 accepts_claims(context_.network.config())](ChunkIndex chunk) {
@@ -245,11 +245,20 @@ bool Attempt::needs_restart() const {
   if (download_->blob() != nullptr && !download_->blob()->has_origin() && context_.origins &&
       consumers_.any(offers_origin))
     return true;
+  if (has_other_origin()) return true;
   if (selected_.size() == 0) return false;
   if (selection_.whole || selection_.on_read) return true;
   Bitfield covered = selected_;
   unite(covered, consumers_.have());
   return selection_.chunks.size() > 0 && selection_.chunks.has_any_not_in(covered);
+}
+
+// The origin has failed, but a later request may have a fresh token or another URL.
+bool Attempt::has_other_origin() const {
+  return download_->blob() != nullptr && download_->blob()->failure() &&
+         consumers_.any([this](const Consumer& each) {
+           return offers_origin(each) && each.number >= first_late_consumer_;
+         });
 }
 
 void Attempt::steer() {
@@ -259,8 +268,6 @@ void Attempt::steer() {
       consumers_.fail_reads({ErrorCode::kUsage, "a read lies outside the selected files"}, true);
     return;
   }
-  if (download_->blob() != nullptr && download_->blob()->is_origin_only())
-    return download_->swarm().session().set_reading({}, true);
   const Bitfield& parts = selection_.chunks;
   const bool on_demand = !selection_.whole && (selected_.size() == 0 || parts.size() == 0);
   Reader::Need need = consumers_.need(on_demand);
@@ -273,7 +280,7 @@ void Attempt::steer() {
       need.chunks.push_back(chunk);
   }
   download_->swarm().session().set_priority(priority_of(consumers_, need));
-  download_->swarm().session().set_reading(std::move(need.chunks), on_demand || need.is_pressing);
+  download_->set_reading(std::move(need.chunks), on_demand || need.is_pressing);
 }
 
 // Returns how many of the needed chunks the cache has room for.
@@ -308,6 +315,7 @@ void Attempt::evict_chunks(const Error& no_room) {
 
 void Attempt::on_tick() {
   const Time now = net::Loop::now();
+  if (has_other_origin()) post(handlers_.on_change);
   for (const auto& consumer : consumers_.all()) apply_timeout(*consumer, now);
   if (was_cancelled_ || !download_->manifest()) return;
   report_progress();

@@ -49,6 +49,7 @@ class Attempt {
   void on_open(const std::shared_ptr<const ChunkReader>& chunks, const Bitfield& have);
   void on_chunk(ChunkIndex chunk);
   void on_checked();
+  bool has_other_origin() const;
   void on_tick();
   void admit();
   std::uint64_t bytes_for(const Selection& selection) const;

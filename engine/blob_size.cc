@@ -15,7 +15,7 @@ Status check_blob_size(const BlobSource& blob, const Context& context, const Con
   if (blob.bytes > kMaxBlobBytes)
     return refuse(ErrorCode::kLimit, "above the limit of " + format_bytes(kMaxBlobBytes));
   // An empty response is complete with its headers, so no later check could stop it.
-  if (blob.bytes == 0 && !blob.is_url && blob.digest != sha256_of({}))
+  if (blob.bytes == 0 && !blob.is_url && !blob.is_listing && blob.digest != sha256_of({}))
     return refuse(ErrorCode::kCorrupt, "but its SHA-256 is not that of an empty file");
   // A download allocates its chunk tables before it reserves room. They grow with the length once
   // chunks have their largest size.

@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "net/log.h"
+
 namespace p2p::engine {
 
 class Consumer::LocalHandle : public Handle {
@@ -85,6 +87,12 @@ void Consumer::report(const net::FetchWait& wait) {
   if (events_.on_waiting) post([wait](const Events& events) { events.on_waiting(wait); });
 }
 
+void Consumer::warn(const std::string& text) {
+  post([text](const Events& events) {
+    events.on_warning ? events.on_warning(text) : net::log_warn(text);
+  });
+}
+
 void Consumer::complete(const std::filesystem::path& path) {
   if (state_ != State::kWaiting) return;
   state_ = State::kComplete;
@@ -94,7 +102,8 @@ void Consumer::complete(const std::filesystem::path& path) {
     progress_.is_folder = manifest_->root == Manifest::Root::kFolder;
     progress_.bytes_total = chunks ? bytes_of_chunks(layout, *chunks) : layout.total_bytes;
     progress_.bytes_reused = progress_.bytes_total;
-    if (part) progress_.part = {part->entries, part->chosen.size(), part->bytes};
+    if (part && !request.is_content_selected())
+      progress_.part = {part->entries, part->chosen.size(), part->bytes};
   }
   progress_.bytes_verified = progress_.bytes_total;
   progress_.path = path;

@@ -38,13 +38,14 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
             std::function<void()> on_need);
   void report(net::FetchProgress progress);
   void report(const net::FetchWait& wait);
+  void warn(const std::string& text);
   // `path` is empty while only a part of the content is stored.
   void complete(const std::filesystem::path& path);
   void fail(const Error& why);
 
   Request request;
   ContentId content;
-  // Set while it belongs to a transfer.
+  // Set while it belongs to a transfer, or its URL is resolved.
   std::function<void()> on_close, on_interrupt;
   std::uint64_t number = 0;  // in order of arrival
   Time since;                // of the arrival

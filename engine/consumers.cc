@@ -99,6 +99,8 @@ void Consumers::apply_manifest(bool selects_chunks) {
     if (request.demand == Demand::kManifest) {
       open(*consumer);
       consumer->complete({});
+    } else if (!request.part.empty() && request.is_content_selected()) {
+      if (!consumer->part) consumer->part = whole_part(*entry_.manifest);
     } else if (!request.part.empty() && !consumer->part) {
       auto part = choose_part(*entry_.manifest, request.part);
       if (!part) {

@@ -51,6 +51,8 @@ struct Events {
   // The selected files are verified, synced and at their target. `path` says where.
   std::function<void(const net::FetchProgress&)> on_complete = nullptr;
   std::function<void(const Error&)> on_failed = nullptr;
+  // For the user. Without a handler the engine logs it.
+  std::function<void(const std::string&)> on_warning = nullptr;
 };
 
 class Engine {

@@ -11,7 +11,7 @@ class InPlace : public Storage {
   InPlace(net::Loop& loop, const Request& request, std::unique_ptr<TemporaryFolder> temporary)
       : loop_(loop),
         target_(request.target.value_or(Target())),
-        part_(request.part),
+        part_(request.is_content_selected() ? PartPatterns() : request.part),
         temporary_(std::move(temporary)) {
     if (temporary_) target_.output = temporary_->path() / "content";
   }

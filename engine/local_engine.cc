@@ -13,6 +13,7 @@
 #include "engine/notes.h"
 #include "engine/url_resolver.h"
 #include "net/log.h"
+#include "node/origin_reader.h"
 
 namespace p2p::engine {
 namespace {
@@ -68,7 +69,10 @@ LocalEngine::LocalEngine(net::Loop& loop, EngineConfig config)
       notes_(std::make_unique<Notes>(context_, contents_)),
       urls_(std::make_unique<UrlResolver>(context_, contents_, *notes_)),
       tick_timer_(loop, [this] { tick(); }),
-      drain_timer_(loop, [this] { drain(); }) {}
+      drain_timer_(loop, [this] { drain(); }) {
+  context_.origin_host = std::make_shared<net::OriginHost>(
+      net::OriginHost{config_.origins, config_.network.origin_connections});
+}
 
 LocalEngine::~LocalEngine() {
   context_.stop.request_stop();
@@ -131,13 +135,8 @@ void LocalEngine::read(Request request, OnReader done) {
 void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
   const Request& request = consumer->request;
   if (const Status valid = check_request(request); !valid) return consumer->fail(valid.error());
-  if (const auto* const url = std::get_if<UrlSource>(&request.source))
-    return urls_->resolve(UrlSource(*url), request.trackers,
-                          [this, consumer](Result<BlobSource> blob) {
-                            if (!blob) return consumer->fail(blob.error());
-                            consumer->request.source = *std::move(blob);
-                            attach(consumer);
-                          });
+  if (std::holds_alternative<UrlSource>(request.source))
+    return urls_->resolve(consumer, [this, consumer] { attach(consumer); });
   const auto* const link = std::get_if<Link>(&request.source);
   if (link == nullptr) return attach(consumer);
   const Transfer* const known = contents_.get(link->content);

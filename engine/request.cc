@@ -1,5 +1,7 @@
 #include "engine/request.h"
 
+#include "origin/url.h"
+
 namespace p2p::engine {
 
 OlderVersions older_at(std::vector<std::filesystem::path> paths) {
@@ -25,8 +27,11 @@ Status check_request(const Request& request, bool is_blob) {
     return refuse(
         "--from and --on-demand do not combine: --from copies all shared data first, and "
         "--on-demand stores only what is read");
-  if (!is_blob && !std::holds_alternative<UrlSource>(request.source)) return {};
-  if (!request.part.empty())
+  const auto* const url = std::get_if<UrlSource>(&request.source);
+  if (!is_blob && url == nullptr) return {};
+  if (!request.part.empty() && url == nullptr)
+    return refuse("--only and --except need the URL that this content was fetched from");
+  if (!request.part.empty() && origin::scheme_of(url->url) == origin::Scheme::kWeb)
     return refuse("--only and --except choose files of a folder; a URL names one file");
   if (request.older)
     return refuse(

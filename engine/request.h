@@ -13,7 +13,6 @@
 #include "content/link.h"
 #include "content/part.h"
 #include "origin/client.h"
-#include "origin/file_state.h"
 #include "storage/old_contents.h"
 #include "storage/store.h"
 
@@ -47,18 +46,19 @@ struct BlobSource {
   // The origin demands credentials, so the file is shared only under a cluster key. The caller must
   // have been authorised by the origin.
   bool is_closed = false;
-  bool is_url = false;           // `digest` is a url_digest(), since the SHA-256 is unknown
-  bool is_alone = false;         // not shared with any peer
-  bool resumes = true;           // false if nothing identifies the version of the file
-  origin::FileState state = {};  // the version that the origin must serve
-  std::string file_name;         // default name of a copy
+  bool is_url = false;    // `digest` is a url_digest(), since the SHA-256 is unknown
+  bool is_alone = false;  // not shared with any peer
+  bool resumes = true;    // false if nothing identifies the version of the file
+  std::string file_name;  // default name of a copy
   // Set for a resolved URL. If it is a folder, the blob is the bytes of its objects in order.
   std::shared_ptr<const origin::Listing> listing = nullptr;
-  // The origin has yet to confirm that this caller may read each object. The download sees to it.
-  bool is_unproven = false;
-  bool is_listing = false;  // `digest` is that of the listing
+  std::shared_ptr<const Manifest> folder = nullptr;  // their names and sizes
+  bool is_listing = false;                           // see BlobKind::kListing
+  // False if the origin's word for each range is final, so that readers wait for no check.
+  bool awaits_check = true;
 
   BlobKind kind() const {
+    if (is_listing) return BlobKind::kListing;
     return is_url ? BlobKind::kUrl : is_closed ? BlobKind::kClosed : BlobKind::kOpen;
   }
 };
@@ -115,6 +115,11 @@ struct Request {
   bool detach = false;
   // With `part` and a cache: files that the target has already, and that need not be fetched.
   std::vector<PartPatterns> present = {};
+
+  // The patterns of a URL select objects at its origin, and the content has only those.
+  bool is_content_selected() const {
+    return std::holds_alternative<UrlSource>(source) || std::holds_alternative<BlobSource>(source);
+  }
 };
 
 // kUsage, with the reason, if the options do not combine. `is_blob`: the source has turned out to

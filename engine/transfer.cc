@@ -14,6 +14,7 @@
 #include "engine/attempt.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
+#include "engine/url_blob.h"
 #include "net/log.h"
 #include "storage/scan.h"
 
@@ -420,8 +421,13 @@ void Transfer::download(bool is_new) {
   consumers_.close_unchecked_readers(
       {ErrorCode::kCorrupt, "the download had to start over; run the command again"});
   net::DownloadConfig config = context_.network.download_config(holding);
-  storage_->configure(config, holding, is_new, stage_.begin(Step::kFetching));
   if (holding.blob) config.blob = blob_config();
+  if (holding.blob && !config.blob) {
+    const Error why{ErrorCode::kCorrupt,
+                    holding.name + " is incomplete; fetch it by its URL again"};
+    return fail(Problem::of(why), why);
+  }
+  storage_->configure(config, holding, is_new, stage_.begin(Step::kFetching));
   if (context_.cache) {
     // Reads are verified anyway, so a mount or a later attempt need not hash what it resumes.
     const auto is_mount = [](const Consumer& each) { return each.request.demand != Demand::kNow; };
@@ -439,25 +445,34 @@ void Transfer::download(bool is_new) {
   swarm_ = &attempt_->download().swarm();
 }
 
-// The newest request has the freshest credentials.
-net::BlobConfig Transfer::blob_config() const {
+// The newest request has the freshest credentials. Nothing if the blob could not be checked.
+std::optional<net::BlobConfig> Transfer::blob_config() const {
   const Holding& holding = entry_.holding;
-  net::BlobConfig config;
-  if (holding.blob->kind != BlobKind::kUrl) config.digest = holding.blob->digest;
-  config.bytes = holding.bytes;
-  config.shown_name = holding.name;
-  config.refused = refused_;
+  BlobSource source{holding.blob->digest, holding.bytes};
+  source.is_url = holding.blob->kind == BlobKind::kUrl;
+  std::string name = "blob";
   for (const auto& consumer : consumers_.all()) {
     const auto* const blob = std::get_if<BlobSource>(&consumer->request.source);
     if (blob == nullptr) continue;
-    if (!blob->file_name.empty()) config.name = blob->file_name;
-    if (blob->origin.url.empty()) continue;
-    config.client = context_.origins;
-    config.origin = blob->origin;
-    config.state = blob->state;
-    config.resumes = blob->resumes;
-    config.origin_only = refused_.size() + 1 >= kMaxBlobAttempts;
+    if (!blob->file_name.empty()) name = blob->file_name;
+    if (!blob->origin.url.empty()) source = *blob;
   }
+  if (holding.blob->kind == BlobKind::kListing && !source.listing) return std::nullopt;
+  Manifest manifest = blob_manifest(holding.bytes, name);
+  const auto& folder = source.listing ? source.folder : entry_.manifest;
+  if (folder && folder->root == Manifest::Root::kFolder) {
+    manifest.root = folder->root;
+    manifest.entries = folder->entries;
+  }
+  source.bytes = holding.bytes;
+  net::BlobConfig config{listing_of(source), std::make_shared<const Manifest>(std::move(manifest)),
+                         holding.name};
+  config.refused = refused_;
+  config.resumes = source.resumes;
+  config.awaits_check = source.awaits_check;
+  if (source.origin.url.empty()) return config;
+  config.origin = context_.origin_host;
+  config.origin_only = refused_.size() + 1 >= kMaxBlobAttempts;
   return config;
 }
 

@@ -85,7 +85,7 @@ class Transfer {
   void handle_damage();
   bool begin_repair();
   void download(bool is_new = false);
-  net::BlobConfig blob_config() const;
+  std::optional<net::BlobConfig> blob_config() const;
   void restart();
   void on_downloaded();
   void on_download_failed(const Error& why);

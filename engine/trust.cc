@@ -16,7 +16,7 @@ bool is_tainted(const Holding& holding, const NetworkConfig& network) {
 
 std::string why_not_shared(const BlobSource& blob, const NetworkConfig& network) {
   if (blob.is_closed && network.cluster_keys.empty())
-    return "the server requires the URL's login or query. Such files are shared only under a "
+    return "the server requires credentials. Such files are shared only under a "
            "cluster key";
   if (!blob.resumes)
     return "the server sends no strong ETag, so other hosts may have another version. Pass "

@@ -1,12 +1,32 @@
 // A pattern that matches nothing is usually a typo, and leaves files out or in unnoticed.
 #pragma once
 
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
 #include "content/manifest.h"
+#include "content/name_pattern.h"
 #include "content/part.h"
 
 namespace p2p::engine {
 
-// Logs at most one warning for --only and one for --except. Each pattern is matched on its own.
+// Each pattern is matched on its own.
+class UnmatchedPatterns {
+ public:
+  explicit UnmatchedPatterns(const PartPatterns& patterns);
+  // Quick for paths in their order.
+  void add(std::string_view path, bool is_folder);
+  // At most one for --only and one for --except. `name` is that of the content.
+  std::vector<std::string> warnings(const std::string& name) const;
+
+ private:
+  using Patterns = std::vector<std::pair<std::string, NamePattern>>;
+  Patterns only_, except_;
+  std::string previous_;
+};
+
 void warn_of_unmatched_patterns(const Manifest& manifest, const PartPatterns& patterns);
 
 }  // namespace p2p::engine

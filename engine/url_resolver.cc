@@ -1,92 +1,256 @@
 #include "engine/url_resolver.h"
 
+#include <atomic>
+#include <utility>
+
 #include "absl/strings/str_cat.h"
+#include "base/units.h"
+#include "engine/blob_size.h"
+#include "engine/cache/cache.h"
+#include "engine/cache/evictor.h"
 #include "engine/network.h"
 #include "engine/notes.h"
 #include "engine/trust.h"
+#include "engine/url_blob.h"
+#include "engine/url_listing.h"
 #include "net/log.h"
-#include "node/url_blob.h"
-#include "origin/probe.h"
+#include "node/origin_reader.h"
+#include "origin/object_access.h"
 #include "origin/shown_url.h"
+#include "origin/started_read.h"
+#include "origin/url.h"
+#include "origin/web.h"
+#include "os/disk_space.h"
+#include "os/temp_folder.h"
 
 namespace p2p::engine {
 namespace {
 
-BlobSource blob_at(const std::string& url, const Sha256& digest, std::uint64_t bytes) {
-  BlobSource blob{digest, bytes};
-  blob.origin.url = url;
-  blob.name = origin::shown_url(url);
-  blob.file_name = net::file_name_of_url(url);
-  return blob;
-}
+constexpr Duration kWaitReportInterval = std::chrono::seconds(1);
+constexpr unsigned kMaxAccessChecks = 32;  // at once
 
-BlobSource blob_of(const UrlSource& source, const net::UrlBlob& found) {
-  BlobSource blob = blob_at(source.url, found.digest, found.config.bytes);
-  blob.origin = found.config.origin;
-  blob.state = found.config.state;
-  blob.resumes = found.config.resumes;
-  blob.is_url = found.kind == BlobKind::kUrl;
-  blob.is_closed = found.needs_credentials;
-  return blob;
+// On the disk that gets the file, since /var/tmp may be small.
+std::filesystem::path spool_folder(const Context& context, const Request& request) {
+  if (context.cache) return context.cache->catalog()->folder();
+  if (!request.target) return TemporaryFolder::place();
+  const std::filesystem::path output = request.target->output.value_or(".");
+  std::error_code ignored;
+  return std::filesystem::is_directory(output, ignored) ? output : output.parent_path() / ".";
 }
 
 }  // namespace
 
-void UrlResolver::apply_trust(BlobSource& blob, const std::vector<HostPort>& trackers) {
-  const NetworkConfig& network = context_.network.config();
-  std::string why = why_not_shared(blob, network);
-  const ContentId id = blob_id(blob.digest, blob.kind());
-  if (Transfer* const stored = contents_.get(id);
-      why.empty() && stored != nullptr && is_tainted(stored->entry().holding, network)) {
-    if (stored->entry().holding.pinned || stored->consumers().any())
-      why = absl::StrCat(
-          "a copy from before the cluster had a key is pinned or in use. Remove it with `p2p rm ",
-          id.short_hex(), "`");
-    else
-      contents_.remove(id);
+// The steps for one request: list, perhaps ask peers or spool, apply the trust rule, check access.
+class UrlResolver::Resolution {
+ public:
+  Resolution(UrlResolver& resolver, std::shared_ptr<Consumer> consumer, std::function<void()> done)
+      : resolver_(resolver),
+        context_(resolver.context_),
+        consumer_(std::move(consumer)),
+        request_(consumer_->request),
+        source_(std::get<UrlSource>(request_.source)),
+        done_(std::move(done)) {}
+  ~Resolution() {
+    stop_.request_stop();
+    if (done_) consumer_->on_close = nullptr;
   }
-  if (why.empty()) return;
-  isolate(blob);
-  Holding wanted;
-  wanted.trackers = trackers;
-  if (context_.network.can_find_peers(wanted))
-    net::log_info(absl::StrCat(blob.name, " is not shared with peers: ", why));
-}
 
-void UrlResolver::resolve(const UrlSource& source, const std::vector<HostPort>& trackers,
-                          std::function<void(Result<BlobSource>)> done) {
-  // Only the server can say that a file is public. Until it has, credentials must not fill a public
-  // entry.
-  const bool may_skip_server = source.sha256 && !origin::may_have_credentials(source.url);
-  if (const auto bytes = may_skip_server ? contents_.bytes_of_blob(*source.sha256) : std::nullopt)
-    return done(blob_at(source.url, *source.sha256, *bytes));
-  if (pending_ == kMaxPendingUrls)
-    return done(Error{
-        ErrorCode::kLimit,
-        absl::StrCat(kMaxPendingUrls, " URLs are waiting for their servers; try again later")});
-  ++pending_;
-  auto found = std::make_shared<Result<net::UrlBlob>>(Error{});
-  const std::function<void()> on_response = lifetime_.guard([this, found, source, trackers, done] {
-    --pending_;
-    if (*found) {
-      BlobSource blob = blob_of(source, **found);
-      apply_trust(blob, trackers);
-      return done(std::move(blob));
+  void start() {
+    consumer_->on_close = [this] { stop_.request_stop(); };
+    report_timer_.arm(net::Loop::now() + kWaitReportInterval);
+    // Only the server can say that a file is public. Until it has, credentials must not fill a
+    // public entry.
+    const bool is_public = has_digest_on_web() && !has_credentials();
+    if (const auto bytes =
+            is_public ? resolver_.contents_.bytes_of_blob(*source_.sha256) : std::nullopt)
+      return end(public_blob(source_, source_.url, *bytes));
+    // Peers are asked before a busy server is waited for.
+    list(!has_digest_on_web() || !can_find_peers());
+  }
+
+ private:
+  bool has_digest_on_web() const {
+    return source_.sha256 && origin::scheme_of(source_.url) == origin::Scheme::kWeb;
+  }
+  bool has_credentials() const {
+    return origin::may_have_credentials(source_.url,
+                                        source_.caller ? *source_.caller : origin::Caller());
+  }
+  bool can_find_peers() const {
+    Holding wanted;
+    wanted.trackers = request_.trackers;
+    return context_.network.can_find_peers(wanted);
+  }
+  origin::ListOptions patient_options() const {
+    constexpr Duration kForEver = std::chrono::hours(24 * 365);
+    return {request_.timeout == Duration::zero() ? kForEver : request_.timeout, stop_.get_token()};
+  }
+
+  template <typename T>
+  void in_background(std::function<Result<T>()> job, std::function<void(Result<T>)> then) {
+    const auto result = std::make_shared<Result<T>>(Error{});
+    const std::function<void()> deliver =
+        lifetime_.guard([result, then = std::move(then)] { then(std::move(*result)); });
+    resolver_.threads_.post([result, job = std::move(job)] { *result = job(); },
+                            [&loop = context_.loop, deliver] { loop.post(deliver); });
+  }
+
+  void ask_peers(std::function<void(std::optional<std::uint64_t>)> then) {
+    resolver_.notes_.find_blob(*source_.sha256, lifetime_.guard(std::move(then)),
+                               request_.trackers);
+  }
+
+  void list(bool is_patient) {
+    origin::ListOptions options = patient_options();
+    if (!is_patient) options.patience = {};
+    in_background<UrlListing>([client = context_.origins, source = source_, part = request_.part,
+                               options] { return list_url(*client, source, part, options); },
+                              [this, is_patient](Result<UrlListing> found) {
+                                found ? on_listed(*std::move(found))
+                                      : on_server_failed(found.error(), is_patient);
+                              });
+  }
+
+  void on_server_failed(const Error& why, bool was_patient) {
+    if (!has_digest_on_web() || why.code != ErrorCode::kUnreachable) return end(why);
+    ask_peers([this, why, was_patient](std::optional<std::uint64_t> bytes) {
+      if (!bytes) return was_patient ? end(why) : list(true);
+      net::log_warn(why.message + "; fetching the file from peers");
+      end(public_blob(source_, origin::shown_url(source_.url), *bytes));
+    });
+  }
+
+  void on_listed(UrlListing found) {
+    for (const std::string& warning : found.warnings) consumer_->warn(warning);
+    listing_ = std::make_shared<origin::Listing>(std::move(found.listing));
+    if (listing_->is_folder || listing_->objects.front().state.bytes) return make_blob();
+    if (!source_.sha256 || listing_->needs_credentials) return spool();
+    ask_peers([this](std::optional<std::uint64_t> bytes) {
+      listing_->objects.front().state.bytes = bytes;
+      bytes ? make_blob() : spool();
+    });
+  }
+
+  // Chunks need the length, and only the end of the body tells it.
+  void spool() {
+    const std::filesystem::path folder = spool_folder(context_, request_);
+    const std::uint64_t limit =
+        context_.evictor != nullptr ? context_.evictor->limits().max_bytes : 0;
+    in_background<bool>(
+        [client = context_.origins, listing = listing_, folder, limit, spooled = spooled_,
+         name = display_name(source_.url), stop = stop_.get_token(),
+         bandwidth = context_.network.node().transport().bandwidth()]() -> Result<bool> {
+          const auto disk = disk_space_at(folder);
+          // The copy into chunks needs the same room again.
+          const std::uint64_t room = std::min(limit > 0 ? limit : kMaxBlobBytes,
+                                              disk ? disk->free_bytes / 2 : kMaxBlobBytes);
+          net::BlockingThrottle throttle(bandwidth);
+          const auto on_received = [&](std::size_t bytes) -> Status {
+            if ((*spooled += bytes) > room)
+              return Error{ErrorCode::kDiskFull,
+                           absl::StrCat("no room for ", name, ": its server states no length, and ",
+                                        "it is larger than ", format_bytes(room))};
+            return throttle.receive(bytes, stop) ? Status()
+                                                 : Error{ErrorCode::kInterrupted, "interrupted"};
+          };
+          P2P_TRY(origin::spool_file(*client, *listing, folder, on_received, stop));
+          return true;
+        },
+        [this](const Result<bool>& spooled) { spooled ? make_blob() : end(spooled.error()); });
+  }
+
+  void make_blob() {
+    in_background<BlobSource>(
+        [source = source_, listing = listing_] { return blob_of(source, std::move(*listing)); },
+        [this](Result<BlobSource> blob) { blob ? on_blob(*std::move(blob)) : end(blob); });
+  }
+
+  void on_blob(BlobSource blob) {
+    apply_trust(blob);
+    const bool is_from_origin =
+        (blob.is_alone || !can_find_peers()) &&
+        resolver_.contents_.get(blob_id(blob.digest, blob.kind())) == nullptr;
+    if (is_from_origin) return end(blob);
+    // The server would send the file to each host that keeps its response open.
+    if (blob.listing->started) blob.listing->started->take();
+    if (!blob.listing->is_folder || !blob.listing->has_access_by_object) return end(blob);
+    activity_ = "checking access to the objects of ";
+    in_background<BlobSource>(
+        [client = context_.origins, blob = std::move(blob), options = patient_options(),
+         connections = std::min(kMaxAccessChecks,
+                                context_.origin_host->connections)]() -> Result<BlobSource> {
+          P2P_TRY(origin::check_object_access(*client, *blob.listing, connections, options));
+          return blob;
+        },
+        [this](const Result<BlobSource>& allowed) { end(allowed); });
+  }
+
+  void apply_trust(BlobSource& blob) {
+    const NetworkConfig& network = context_.network.config();
+    std::string why = why_not_shared(blob, network);
+    const ContentId id = blob_id(blob.digest, blob.kind());
+    if (Transfer* const stored = resolver_.contents_.get(id);
+        why.empty() && stored != nullptr && is_tainted(stored->entry().holding, network)) {
+      if (stored->entry().holding.pinned || stored->consumers().any())
+        why = absl::StrCat(
+            "a copy from before the cluster had a key is pinned or in use. Remove it with `p2p rm ",
+            id.short_hex(), "`");
+      else
+        resolver_.contents_.remove(id);
     }
-    if (!source.sha256 || found->error().code != ErrorCode::kUnreachable)
-      return done(found->error());
-    const auto on_length = [found, source, done](std::optional<std::uint64_t> bytes) {
-      if (!bytes) return done(found->error());
-      net::log_warn(found->error().message + "; fetching the file from peers");
-      done(blob_at(origin::shown_url(source.url), *source.sha256, *bytes));
-    };
-    notes_.find_blob(*source.sha256, on_length, trackers);
-  });
-  threads_.post(
-      [found, client = context_.origins, source, stop = context_.stop.get_token()] {
-        *found = net::look_at_url(client, source.url, source.sha256, stop);
-      },
-      [&loop = context_.loop, on_response] { loop.post(on_response); });
+    if (why.empty()) return;
+    isolate(blob);
+    if (can_find_peers())
+      net::log_info(absl::StrCat(blob.name, " is not shared with peers: ", why));
+  }
+
+  void report_wait() {
+    const std::uint64_t bytes = *spooled_;
+    consumer_->report(net::FetchWait{
+        (bytes > 0 ? "downloading " : activity_) + display_name(source_.url),
+        bytes > 0 ? format_bytes(bytes) + " so far; its server states no length" : ""});
+    report_timer_.arm(net::Loop::now() + kWaitReportInterval);
+  }
+
+  // Destroys this.
+  void end(const Result<BlobSource>& blob) {
+    const auto consumer = consumer_;
+    const auto done = std::exchange(done_, nullptr);
+    consumer->on_close = nullptr;
+    resolver_.pending_.remove_if([this](const Resolution& each) { return &each == this; });
+    if (!blob) return consumer->fail(blob.error());
+    consumer->request.source = *blob;
+    done();
+  }
+
+  UrlResolver& resolver_;
+  Context& context_;
+  const std::shared_ptr<Consumer> consumer_;
+  const Request& request_;
+  const UrlSource source_;
+  std::function<void()> done_;
+  std::shared_ptr<origin::Listing> listing_;
+  const std::shared_ptr<std::atomic<std::uint64_t>> spooled_ =
+      std::make_shared<std::atomic<std::uint64_t>>(0);
+  const char* activity_ = "looking up ";
+  std::stop_source stop_;
+  const std::stop_callback<std::function<void()>> on_engine_stop_{context_.stop.get_token(),
+                                                                  [this] { stop_.request_stop(); }};
+  net::Timer report_timer_{context_.loop, [this] { report_wait(); }};
+  Lifetime lifetime_;
+};
+
+UrlResolver::UrlResolver(Context& context, Contents& contents, Notes& notes)
+    : context_(context), contents_(contents), notes_(notes) {}
+
+UrlResolver::~UrlResolver() = default;
+
+void UrlResolver::resolve(const std::shared_ptr<Consumer>& consumer, std::function<void()> done) {
+  if (pending_.size() == kMaxPendingUrls)
+    return consumer->fail(
+        {ErrorCode::kLimit,
+         absl::StrCat(kMaxPendingUrls, " URLs are waiting for their servers; try again later")});
+  pending_.emplace_back(*this, consumer, std::move(done)).start();
 }
 
 }  // namespace p2p::engine

@@ -1,5 +1,9 @@
-// UrlResolver: finds out which blob a URL names.
+// UrlResolver: finds out which blob a URL names, and whether the caller may have it.
 #pragma once
+
+#include <functional>
+#include <list>
+#include <memory>
 
 #include "engine/contents.h"
 #include "net/disk_thread.h"
@@ -8,30 +12,29 @@ namespace p2p::engine {
 
 class Notes;
 
-// URLs that wait for their servers, including those whose clients have left.
+// URLs that wait for their servers.
 inline constexpr std::size_t kMaxPendingUrls = 1024;
 
 class UrlResolver {
  public:
-  UrlResolver(Context& context, Contents& contents, Notes& notes)
-      : context_(context), contents_(contents), notes_(notes) {}
+  UrlResolver(Context& context, Contents& contents, Notes& notes);
+  ~UrlResolver();
 
-  // With a digest, the server is not needed for a file that the cache or a peer has. `done` runs on
-  // the loop, perhaps within the call.
-  void resolve(const UrlSource& source, const std::vector<HostPort>& trackers,
-               std::function<void(Result<BlobSource>)> done);
+  // Replaces the consumer's UrlSource by a BlobSource and calls `done`, perhaps within the call, or
+  // fails the consumer. With a digest, the server is not needed for a file that the cache or a peer
+  // has.
+  void resolve(const std::shared_ptr<Consumer>& consumer, std::function<void()> done);
 
  private:
-  static constexpr unsigned kThreads = 4;  // they wait for web servers
-
-  void apply_trust(BlobSource& blob, const std::vector<HostPort>& trackers);
+  class Resolution;
+  // They wait for servers, and a busy one must not delay the URLs of others.
+  static constexpr unsigned kThreads = 64;
 
   Context& context_;
   Contents& contents_;
   Notes& notes_;
-  std::size_t pending_ = 0;
-  Lifetime lifetime_;
   net::DiskThread threads_{kThreads};
+  std::list<Resolution> pending_;
 };
 
 }  // namespace p2p::engine

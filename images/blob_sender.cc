@@ -6,7 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "crypto/sha256.h"
 #include "net/log.h"
-#include "origin/probe.h"
+#include "origin/headers.h"
 #include "origin/retry.h"
 
 namespace p2p::images {

@@ -7,7 +7,7 @@
 #include "crypto/sha256.h"
 #include "images/image_manifest.h"
 #include "net/loop.h"
-#include "origin/probe.h"
+#include "origin/headers.h"
 #include "origin/retry.h"
 
 namespace p2p::images {

@@ -7,7 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "crypto/sha256.h"
 #include "engine/report.h"
-#include "origin/probe.h"
+#include "origin/headers.h"
 
 namespace p2p::images {
 namespace {

@@ -10,7 +10,7 @@
 #include "absl/strings/str_cat.h"
 #include "net/descriptor_plan.h"
 #include "net/loop.h"
-#include "origin/probe.h"
+#include "origin/headers.h"
 #include "origin/retry.h"
 
 namespace p2p::images {

@@ -1,6 +1,7 @@
 # One source a line, so that two who add one each do not meet.
 add_library(p2p_node STATIC
   announce_client.cc
+  blob_check.cc
   blob_fetch.cc
   download.cc
   fetch_wait.cc
@@ -33,7 +34,6 @@ add_library(p2p_node STATIC
   tracker_daemon.cc
   tracker_http.cc
   tracker_monitor.cc
-  url_blob.cc
 )
 target_link_libraries(p2p_node PUBLIC p2p_net p2p_http p2p_redis p2p_tracker p2p_gossip p2p_peer p2p_origin)
 

@@ -1,9 +1,9 @@
 #include "node/blob_fetch.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "content/blob.h"
 #include "net/log.h"
 
 namespace p2p::net {
@@ -18,15 +18,16 @@ BlobFetch::BlobFetch(Loop& loop, BlobConfig config, const ContentId& content,
                      std::shared_ptr<Bandwidth> bandwidth)
     : loop_(loop),
       config_(std::move(config)),
-      layout_{config_.bytes, blob_chunk_bytes(config_.bytes)},
+      layout_(config_.manifest->layout()),
       proofs_(std::make_shared<ChunkProofs>(content, layout_.chunk_count(), config_.refused)),
-      bandwidth_(std::move(bandwidth)) {}
+      bandwidth_(std::move(bandwidth)),
+      check_(std::make_shared<BlobCheck>(config_.listing)) {}
 
 void BlobFetch::start(SwarmSession& session, const std::filesystem::path& target,
                       const ContentIo& io) {
   session_ = &session;
   writer_ = io.writer;
-  hash_.emplace(loop_, target, layout_, io.reader);
+  hash_.emplace(loop_, target, layout_, io.reader, check_);
   if (has_origin())
     fallback_.emplace(Loop::now(), peer::kStallJitter * Secret::random().view()[0] / 256);
   update_reader();
@@ -47,6 +48,13 @@ void BlobFetch::tick(Time now) {
     log_warn(
         absl::StrCat("peers do not deliver ", config_.shown_name, "; reading it from its origin"));
   update_reader();
+  if (reader_) reader_->tick(now);
+}
+
+void BlobFetch::set_urgent(const std::vector<ChunkIndex>& chunks) {
+  if (urgent_ == chunks) return;
+  urgent_ = chunks;
+  if (reader_) reader_->set_urgent(urgent_);
 }
 
 bool BlobFetch::bypasses_peers() const {
@@ -80,9 +88,10 @@ void BlobFetch::update_reader() {
   handlers.on_end = [this](const Status& read) { on_end(read); };
   reader_ = std::make_unique<OriginReader>(
       loop_,
-      OriginReader::Config{config_.client, config_.origin, config_.state, layout_, writer_, proofs_,
-                           bandwidth_, received_bytes_},
+      OriginReader::Config{config_.origin, config_.listing, layout_, writer_, proofs_, bandwidth_,
+                           received_bytes_},
       std::move(chunks), std::move(handlers));
+  reader_->set_urgent(urgent_);
 }
 
 void BlobFetch::on_read(ChunkIndex chunk) {
@@ -112,7 +121,9 @@ void BlobFetch::on_end(const Status& read) {
 
 bool BlobFetch::is_resumable() const {
   // Without a digest, the chunks belong to an ETag that the origin has replaced.
-  const bool is_outdated = !config_.digest && failure_ && failure_->code == ErrorCode::kCorrupt;
+  const bool is_outdated =
+      failure_ && failure_->code == ErrorCode::kCorrupt &&
+      std::ranges::none_of(config_.listing->objects, &origin::Object::has_digest);
   return config_.resumes && !is_mismatch() && !is_outdated;
 }
 
@@ -123,13 +134,11 @@ void BlobFetch::stop() {
 
 void BlobFetch::check(std::function<void(const Status&)> done) {
   stop();
-  hash_->finish([this, done = std::move(done)](const Result<Sha256>& found) {
-    if (!found) return done(found.error());
-    digest_ = *found;
-    if (!is_mismatch()) return done({});
-    done(Error{ErrorCode::kCorrupt,
-               absl::StrCat("this is another file than was wanted: its SHA-256 is ", found->hex(),
-                            ", not ", config_.digest->hex())});
+  hash_->finish([this, done = std::move(done)](const Status& read) {
+    if (!read) return done(read);
+    digest_ = check_->sha256();
+    is_mismatch_ = !check_->outcome();
+    done(check_->outcome());
   });
 }
 

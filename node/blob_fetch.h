@@ -1,5 +1,5 @@
 // BlobFetch: what a download of a blob does beside its swarm: reads from the origin when it is this
-// host's turn, and holds the whole against its SHA-256.
+// host's turn, and checks the whole against its digests.
 #pragma once
 
 #include <atomic>
@@ -16,22 +16,19 @@
 namespace p2p::net {
 
 struct BlobConfig {
-  std::optional<Sha256> digest;  // of the file, where somebody has told it
-  std::uint64_t bytes = 0;
-  std::string name = "blob";    // of the file, where it is to have one
-  std::string shown_name = {};  // to those who may know names
-  // Null where only peers are to be asked.
-  std::shared_ptr<origin::Client> client = nullptr;
-  origin::Request origin = {};
-  // What the origin said of the file: where no digest tells whether it is right, nothing is taken
-  // of a file that is another by then.
-  origin::FileState state = {};
+  // Its objects, with their digests or else the versions that the origin must serve.
+  std::shared_ptr<const origin::Listing> listing;
+  std::shared_ptr<const Manifest> manifest;      // without hashes
+  std::string shown_name = {};                   // to those who may know names
+  std::shared_ptr<OriginHost> origin = nullptr;  // null: only peers are asked
   RefusedSigners refused = {};
   // The content id identifies the bytes, by a SHA-256 or a strong ETag, so a partial download is
   // kept and resumed.
   bool resumes = true;
   // Reads all chunks from the origin at once. The caller must request none from peers.
   bool origin_only = false;
+  // False if check() cannot fail, so that readers need not wait for it.
+  bool awaits_check = true;
 };
 
 class BlobFetch {
@@ -45,6 +42,8 @@ class BlobFetch {
   // As in SessionHandlers.
   void on_turn(bool reads);
   void on_chunk(ChunkIndex chunk);
+  // Chunks that reads wait for, the most urgent first.
+  void set_urgent(const std::vector<ChunkIndex>& chunks);
   // Call it several times a second.
   void tick(Time now);
   // Nothing more is read from the origin.
@@ -54,12 +53,13 @@ class BlobFetch {
   // What it turned out to be, after check().
   const std::optional<Sha256>& digest() const { return digest_; }
 
-  // check() found another SHA-256 than the expected one.
-  bool is_mismatch() const { return digest_ && config_.digest && *digest_ != *config_.digest; }
+  // check() found another digest than the expected one.
+  bool is_mismatch() const { return is_mismatch_; }
+  bool awaits_check() const { return config_.awaits_check; }
   // Whether a later download can use the chunks stored so far.
   bool is_resumable() const;
 
-  bool has_origin() const { return config_.client != nullptr; }
+  bool has_origin() const { return config_.origin != nullptr; }
   bool is_origin_only() const { return config_.origin_only; }
   bool reading() const { return reader_ != nullptr; }
   // Of what was read so far.
@@ -87,9 +87,11 @@ class BlobFetch {
   std::shared_ptr<ChunkWriter> writer_;
   std::optional<peer::OriginFallback> fallback_;  // from start() to stop(), if there is an origin
   std::uint64_t peer_chunks_ = 0;
+  const std::shared_ptr<BlobCheck> check_;
   std::optional<PrefixHash> hash_;
+  std::vector<ChunkIndex> urgent_;
   std::unique_ptr<OriginReader> reader_;
-  bool turn_ = false;
+  bool turn_ = false, is_mismatch_ = false;
   std::uint64_t origin_bytes_ = 0;
   std::optional<Error> failure_;
   std::optional<Sha256> digest_;

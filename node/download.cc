@@ -6,7 +6,6 @@
 #include "absl/strings/str_join.h"
 #include "base/check.h"
 #include "base/units.h"
-#include "content/blob.h"
 #include "content/verified_chunks.h"
 #include "crypto/digest.h"
 #include "net/log.h"
@@ -83,9 +82,9 @@ void Download::start(Bytes known_manifest) {
       config_.advertised.empty() ? node_.transport().local().port : config_.advertised.front().port;
   session.book.zone = config_.zone;
   if (config_.blob) {
-    session.may_read_origin = config_.blob->client != nullptr;
+    session.may_read_origin = config_.blob->origin != nullptr;
     session.shown_name = config_.blob->shown_name;
-    known_manifest = encode_manifest(blob_manifest(config_.blob->bytes, config_.blob->name));
+    known_manifest = encode_manifest(*config_.blob->manifest);
   }
   swarm_ = &node_.host(std::move(session), session_handlers());
   announce();
@@ -348,6 +347,13 @@ std::optional<Error> Download::read_verdict(ChunkIndex chunk, Duration patience,
   if (patience == Duration::zero() || now - since < patience) return std::nullopt;
   return Error{ErrorCode::kUnreachable, absl::StrCat("for ", format_duration(patience),
                                                      " no connected peer had what is read")};
+}
+
+void Download::set_reading(std::vector<ChunkIndex> chunks, bool only) {
+  if (blob_) blob_->set_urgent(chunks);
+  // Peers are not asked for anything that is to come from the origin alone.
+  if (blob_ && blob_->is_origin_only()) return swarm_->session().set_reading({}, true);
+  swarm_->session().set_reading(std::move(chunks), only);
 }
 
 bool Download::sync(const Bitfield& chunks) {

@@ -110,6 +110,8 @@ class Download {
   // The same for a read that has waited for this chunk `since` then, which is moved while it may
   // come.
   std::optional<Error> read_verdict(ChunkIndex chunk, Duration patience, Time& since) const;
+  // The chunks that go first; see peer::Swarm::set_reading().
+  void set_reading(std::vector<ChunkIndex> chunks, bool only);
   // Whether the journal has these chunks. If they are only verified so far, a checkpoint begins.
   bool sync(const Bitfield& chunks);
 

@@ -1,12 +1,15 @@
-// OriginReader: reads a blob from its origin in order, and writes each chunk that is wanted to its
-// place, with this host's word for it.
+// OriginReader: reads the wanted chunks of a blob from its origin, signs them and stores them.
+//
+// It begins with one plain GET, as any client would. Further connections read ranges of the same
+// version while they raise the rate. If the origin rejects them, the first connection does the
+// rest.
 #pragma once
 
 #include <atomic>
 #include <cstdint>
 #include <functional>
 #include <memory>
-#include <stop_token>
+#include <vector>
 
 #include "content/bitfield.h"
 #include "content/chunk_proofs.h"
@@ -14,16 +17,25 @@
 #include "net/bandwidth.h"
 #include "net/disk_thread.h"
 #include "net/loop.h"
-#include "origin/read_file.h"
+#include "origin/listing.h"
 
 namespace p2p::net {
+
+// Each connection fills one chunk in memory. This bounds those of a host together.
+inline constexpr std::uint64_t kMaxOriginBufferBytes = 64 * 1024 * 1024;
+
+// What the readers of one process share. Used on the loop only.
+struct OriginHost {
+  std::shared_ptr<origin::Client> client;
+  unsigned connections = 1;  // divided among the readers, but each gets at least one
+  unsigned readers = 0;
+};
 
 class OriginReader {
  public:
   struct Config {
-    std::shared_ptr<origin::Client> client;
-    origin::Request request;
-    origin::FileState state;  // that it must have
+    std::shared_ptr<OriginHost> host;
+    std::shared_ptr<const origin::Listing> listing;
     Layout layout;
     std::shared_ptr<ChunkWriter> writer;
     std::shared_ptr<ChunkProofs> proofs;
@@ -32,20 +44,30 @@ class OriginReader {
   };
   struct Handlers {
     std::function<void(ChunkIndex)> on_chunk;  // it is on disk
-    // All that was wanted was read; or why the origin, or the disk, ended it. Not after stop().
+    // All wanted chunks were read, or the origin or the disk has failed.
     std::function<void(const Status&)> on_end;
   };
-  // Handlers are called on the loop, never within a call. Reads at once.
+  // Starts at once. Handlers are called on the loop, never within a call, and may destroy this.
   OriginReader(Loop& loop, Config config, Bitfield wanted, Handlers handlers);
   ~OriginReader();
 
-  // Other chunks than so far: those that are neither here nor at a neighbour.
+  // The chunks that are neither here nor at a neighbour.
   void set_wanted(Bitfield wanted);
+  // Chunks that reads wait for, the most urgent first.
+  void set_urgent(std::vector<ChunkIndex> chunks);
+  // Call it several times a second.
+  void tick(Time now);
 
  private:
   struct Job;
-  std::shared_ptr<Job> job_;
-  DiskThread thread_;
+  class Connection;
+  unsigned limit() const;
+  void open_connections();
+  void on_connection_end(const Status& outcome);
+
+  const Handlers handlers_;
+  const std::shared_ptr<Job> job_;  // shared with the connections' threads
+  DiskThread threads_;
 };
 
 }  // namespace p2p::net

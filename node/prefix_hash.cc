@@ -14,7 +14,7 @@ constexpr std::uint64_t kStepBytes = 64 * 1024 * 1024;
 struct PrefixHash::State {
   Layout layout;
   std::shared_ptr<const ChunkReader> reader;
-  Sha256Hasher hasher;
+  std::shared_ptr<BlobCheck> check;
   ChunkIndex next = 0;  // to be hashed
   Status failed;
 
@@ -24,25 +24,27 @@ struct PrefixHash::State {
       bytes.resize(layout.length_of(next));
       failed = reader->read(next, 0, bytes);
       if (!failed) return;
-      hasher.update(bytes);
+      check->update(bytes);
     }
   }
 };
 
 PrefixHash::PrefixHash(Loop& loop, std::filesystem::path where, Layout layout,
-                       std::shared_ptr<const ChunkReader> reader)
+                       std::shared_ptr<const ChunkReader> reader, std::shared_ptr<BlobCheck> check)
     : loop_(loop),
       where_(std::move(where)),
-      state_(std::make_shared<State>(State{layout, std::move(reader), {}, 0, {}})) {}
+      state_(std::make_shared<State>(State{layout, std::move(reader), std::move(check), 0, {}})) {
+  if (!state_->check->needs_bytes()) state_->next = ready_ = layout.chunk_count();
+}
 
 PrefixHash::~PrefixHash() = default;
 
 void PrefixHash::advance(const Bitfield& have) {
-  ready_ = have.next_clear(ready_);
+  if (ready_ < have.size()) ready_ = have.next_clear(ready_);
   step();
 }
 
-void PrefixHash::finish(std::function<void(Result<Sha256>)> done) {
+void PrefixHash::finish(std::function<void(const Status&)> done) {
   ready_ = state_->layout.chunk_count();
   done_ = std::move(done);
   step();
@@ -69,7 +71,7 @@ void PrefixHash::on_step() {
   if (!done_) return step();
   if (!state_->failed) return std::exchange(done_, nullptr)(state_->failed.error());
   if (state_->next < state_->layout.chunk_count()) return step();
-  std::exchange(done_, nullptr)(state_->hasher.finish());
+  std::exchange(done_, nullptr)({});
 }
 
 }  // namespace p2p::net

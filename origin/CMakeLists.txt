@@ -13,7 +13,7 @@ add_library(p2p_origin STATIC
   hub_listing.cc
   listing.cc
   netrc.cc
-  probe.cc
+  object_access.cc
   read_file.cc
   renewing_credentials.cc
   retry.cc
@@ -21,7 +21,10 @@ add_library(p2p_origin STATIC
   s3_format.cc
   s3_listing.cc
   shown_url.cc
+  started_read.cc
+  url.cc
   url_parts.cc
+  web.cc
   xml.cc
 )
 # libcurl is opened at run time: its headers are needed to compile, and nothing of it to link.

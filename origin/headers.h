@@ -27,6 +27,15 @@ std::optional<ContentRange> parse_content_range(std::string_view value);
 // The value of Retry-After: seconds, or a date. `now`: seconds since 1970.
 std::optional<Duration> parse_retry_after(std::string_view value, std::int64_t now);
 
+// Whether the body of such a response to a GET is the whole file. A proxy may turn 200 into 203.
+inline bool is_whole_file(int status) { return status == 200 || status == 203; }
+inline bool is_file(const Answer& answer) {
+  return is_whole_file(answer.status) || answer.status == 206;
+}
+inline bool is_unavailable(const Answer& answer) {
+  return answer.status / 100 == 5 || answer.status == 408 || answer.status == 429;
+}
+
 // The ETag, or an empty string if it is weak or missing.
 std::string_view strong_etag(const Answer& answer);
 

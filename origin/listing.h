@@ -16,6 +16,10 @@
 namespace p2p::origin {
 
 class StartedRead;
+struct Spool;
+
+// Object stores limit each connection, and small objects take their time in round trips.
+inline constexpr unsigned kObjectStoreConnections = 8;
 
 struct Object {
   // Relative to the folder, as the origin spells it: it may be no valid path. It ends in '/' for a
@@ -40,6 +44,9 @@ struct Listing {
       false;  // a caller that may list an object need not be allowed to read it
   std::vector<Object> objects;
   std::shared_ptr<StartedRead> started = nullptr;  // of a single file; see origin/started_read.h
+  std::shared_ptr<const Spool> spool = nullptr;    // the same
+  bool has_ranges = false;                         // false if that is not known yet
+  unsigned first_connections = 1;
 
   Request request_for(const Object& object) const;
 };

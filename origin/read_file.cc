@@ -2,8 +2,6 @@
 
 #include <algorithm>
 #include <chrono>
-#include <condition_variable>
-#include <mutex>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -11,6 +9,7 @@
 #include "base/units.h"
 #include "crypto/digest.h"
 #include "origin/headers.h"
+#include "origin/retry.h"
 #include "origin/shown_url.h"
 
 namespace p2p::origin {
@@ -21,41 +20,23 @@ constexpr std::uint64_t kMaxErrorBody = 64 * 1024;
 // After a connection that brought so much, the next one is opened at once.
 constexpr std::uint64_t kWorthwhile = kMiB;
 
-constexpr int kWhole = 200, kPart = 206, kNoSuchRange = 416;
-
-// Statuses of servers that are busy or half down: the same request may succeed later.
-bool is_passing(int status) {
-  constexpr int kTimeout = 408, kTooEarly = 425, kTooMany = 429;
-  constexpr int kNotImplemented = 501, kHttpVersion = 505;
-  return status == kTimeout || status == kTooEarly || status == kTooMany ||
-         (status >= 500 && status != kNotImplemented && status != kHttpVersion);
-}
-
-// false: stopped meanwhile.
-bool wait(Duration duration, const std::stop_token& stop) {
-  std::mutex mutex;
-  std::condition_variable_any condition;
-  std::unique_lock lock(mutex);
-  condition.wait_for(lock, stop, duration, [] { return false; });
-  return !stop.stop_requested();
-}
+constexpr int kPart = 206, kNoSuchRange = 416;
 
 class Reading {
  public:
   Reading(const Request& request, FileState& state, std::uint64_t first,
-          const std::function<Status(ByteView)>& on_bytes,
-          const std::function<Status(ByteView)>& on_skipped)
+          const std::function<Status(ByteView)>& on_bytes, ReadHooks& hooks)
       : request_(request),
         shown_(shown_url(request.url)),
         state_(state),
         position_(first),
         on_bytes_(on_bytes),
-        on_skipped_(on_skipped) {}
+        hooks_(hooks) {}
 
   // One request. An error ends the reading; what may be over next time is trouble().
   Status try_once(Client& client, const std::stop_token& stop);
 
-  bool is_done() const { return state_.bytes == position_; }
+  bool is_done() const { return state_.bytes == position_ || request_.end_byte == position_; }
   std::uint64_t position() const { return position_; }
   const std::string& trouble() const { return trouble_; }
   std::optional<Duration> retry_after() const { return retry_after_; }
@@ -81,7 +62,7 @@ class Reading {
   FileState& state_;
   std::uint64_t position_;  // of the next byte to pass on
   const std::function<Status(ByteView)>& on_bytes_;
-  const std::function<Status(ByteView)>& on_skipped_;
+  ReadHooks& hooks_;
   bool knows_ranges_ = true;
   bool has_strong_date_ = false;
   Hasher passed_;  // all bytes before position_, if compares_bytes()
@@ -90,6 +71,7 @@ class Reading {
   bool has_file_ = false;         // its body is the file, or a part of it
   std::uint64_t at_ = 0;          // of the body's next byte in the file; never past position_
   std::uint64_t error_body_ = 0;  // so many bytes came of a body that is not the file's
+  bool is_beyond_end_ = false;    // it was cut at the end of the requested range
   bool has_length_ = false;       // its headers state the file's length
   // Without a length, the last byte waits for the end of the body, which may be longer than
   // expected.
@@ -110,7 +92,8 @@ Status Reading::try_once(Client& client, const std::stop_token& stop) {
   Request request = request_;
   request.head = false;
   request.first_byte = knows_ranges_ && !compares_bytes() ? position_ : 0;
-  if (request.first_byte > 0 && !state_.etag.empty())
+  if (!knows_ranges_) request.end_byte.reset();
+  if ((request.first_byte > 0 || request.end_byte) && !state_.etag.empty())
     request.headers.emplace_back("If-Range", state_.etag);
 
   bool is_over = false;
@@ -126,8 +109,11 @@ Status Reading::try_once(Client& client, const std::stop_token& stop) {
         if (error_body_ <= kMaxErrorBody) return {};
         return Error{ErrorCode::kUnreachable, "enough of it"};  // trouble_ says what it is
       }};
-  const Result<Answer> answer = client.perform(request, receiver, stop);
+  const auto started = std::move(hooks_.started);
+  const Result<Answer> answer =
+      started ? receive(*started, receiver, stop) : client.perform(request, receiver, stop);
   if (!answer) {
+    if (is_beyond_end_) return {};
     if (is_over || answer.error().code != ErrorCode::kUnreachable) return answer.error();
     if (trouble_.empty()) trouble_ = answer.error().message;
     if (has_file_ && compares_bytes())
@@ -138,7 +124,7 @@ Status Reading::try_once(Client& client, const std::stop_token& stop) {
   if (!has_file_) return {};
   if (last_byte_) P2P_TRY(pass(ByteView(&*last_byte_, 1)));
   // Where no header said how long the file is, the end of its body does.
-  if (!state_.bytes && answer->status == kWhole) P2P_TRY(check_length(at_));
+  if (!state_.bytes && is_whole_file(answer->status)) P2P_TRY(check_length(at_));
   if (!is_done())
     trouble_ = absl::StrCat("cannot read ", shown_, ": its answer ended at byte ", at_);
   return {};
@@ -147,7 +133,7 @@ Status Reading::try_once(Client& client, const std::stop_token& stop) {
 Status Reading::on_answer(const Answer& answer) {
   const std::string says =
       absl::StrCat("cannot read ", shown_, ": its server answers ", answer.status);
-  if (answer.status == kWhole || answer.status == kPart) {
+  if (is_whole_file(answer.status) || answer.status == kPart) {
     if (answer.first_byte > position_)
       return Error{ErrorCode::kMalformed, absl::StrCat(says, " from byte ", answer.first_byte,
                                                        ", and was asked for ", position_)};
@@ -156,19 +142,18 @@ Status Reading::on_answer(const Answer& answer) {
     has_file_ = true;
     has_length_ = answer.file_bytes.has_value();
     at_ = answer.first_byte;
-    return check(answer);
+    P2P_TRY(check(answer));
+    return hooks_.on_answer ? hooks_.on_answer(answer) : Status();
   }
-  if (answer.status == kNoSuchRange && knows_ranges_ && position_ > 0) {
+  if (answer.status == kNoSuchRange && knows_ranges_ && (position_ > 0 || request_.end_byte)) {
     if (answer.file_bytes) P2P_TRY(check_length(*answer.file_bytes));
     // A server that has these bytes, or does not say, is asked for the whole file.
     knows_ranges_ = false;
     trouble_ = says;
     return {};
   }
-  if (is_passing(answer.status)) {
-    const auto now = std::chrono::system_clock::now().time_since_epoch();
-    retry_after_ = parse_retry_after(answer.header("retry-after"),
-                                     std::chrono::duration_cast<std::chrono::seconds>(now).count());
+  if (is_transient(answer.status)) {
+    retry_after_ = origin::retry_after(answer);
     trouble_ = says;
     return {};
   }
@@ -192,6 +177,11 @@ Status Reading::on_body(ByteView bytes) {
   at_ += bytes.size();
   if (had > 0) P2P_TRY(skip(bytes.first(had)));
   ByteView fresh = bytes.subspan(had);
+  if (request_.end_byte && at_ > *request_.end_byte) {
+    P2P_TRY(pass(fresh.first(*request_.end_byte - position_)));
+    is_beyond_end_ = true;
+    return Error{ErrorCode::kInterrupted, "the server sends more than the range"};
+  }
   if (!fresh.empty() && !has_length_ && state_.bytes == at_) {
     last_byte_ = fresh.back();
     fresh = fresh.first(fresh.size() - 1);
@@ -205,7 +195,7 @@ Status Reading::skip(ByteView bytes) {
     if (at_ >= position_ && skipped_.finish() != passed_.finish())
       return changed(absl::StrCat("its first ", position_, " bytes are different now"));
   }
-  return on_skipped_ ? on_skipped_(bytes) : Status();
+  return hooks_.on_skipped ? hooks_.on_skipped(bytes) : Status();
 }
 
 Status Reading::pass(ByteView bytes) {
@@ -220,7 +210,7 @@ Status Reading::check(const Answer& answer) {
   const std::string_view etag = strong_etag(answer), time = answer.header("last-modified");
   // A 206 needs no ETag, since it confirms the If-Range of the request.
   const bool needs_etag =
-      state_.lacks_digest && (answer.status == kWhole || !answer.header("etag").empty());
+      state_.lacks_digest && (answer.status != kPart || !answer.header("etag").empty());
   if ((needs_etag || !etag.empty()) && !state_.etag.empty() && etag != state_.etag)
     return changed("its ETag is another one");
   if (state_.etag.empty() && (has_strong_date_ || !time.empty()) && !state_.last_modified.empty() &&
@@ -247,14 +237,14 @@ Status Reading::check_length(std::uint64_t bytes) {
 
 Status read_file(Client& client, const Request& request, FileState& state, std::uint64_t first,
                  const std::function<Status(ByteView)>& on_bytes, const std::stop_token& stop,
-                 const Patience& patience, const std::function<Status(ByteView)>& on_skipped) {
+                 const Patience& patience, ReadHooks hooks) {
   if (state.lacks_digest && state.etag.empty() && first > 0)
     return Error{
         ErrorCode::kCorrupt,
         absl::StrCat(
             "cannot resume ", shown_url(request.url),
             ": it has no strong ETag, and may have changed. Fetch it again, or pass --sha256")};
-  Reading reading(request, state, first, on_bytes, on_skipped);
+  Reading reading(request, state, first, on_bytes, hooks);
   Random random(
       static_cast<std::uint64_t>(std::chrono::steady_clock::now().time_since_epoch().count()));
   Duration pause = patience.first_pause;
@@ -277,8 +267,10 @@ Status read_file(Client& client, const Request& request, FileState& state, std::
       return Error{ErrorCode::kUnreachable,
                    absl::StrCat(reading.trouble(), ", and wants to be left alone for ",
                                 format_duration(asked), ": try again then")};
+    if (fruitless > 0 && hooks.on_retry) P2P_TRY(hooks.on_retry(reading.retry_after()));
     const Duration own = from_seconds(to_seconds(pause) * (0.5 + random.unit() / 2));
-    if (!wait(std::max(own, asked), stop)) return Error{ErrorCode::kInterrupted, "interrupted"};
+    if (!pause_for(std::max(own, asked), stop))
+      return Error{ErrorCode::kInterrupted, "interrupted"};
     pause = std::min(pause * 2, patience.longest_pause);
   }
   return {};

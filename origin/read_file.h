@@ -34,13 +34,23 @@ struct Patience {
   Duration longest_retry_after = std::chrono::minutes(2);
 };
 
-// From byte `first` on; `request` says url and headers. Returns what on_bytes returns where that is
-// an error. kCorrupt: the file changed while it was read; kRefused: 401 or 403; kUsage: 404, and
-// what else no further try would change; kUnreachable: no byte came in all tries; kInterrupted:
-// `stop`. `on_skipped` gets the unwanted bytes that a server sends because it ignores Range.
+// Each may be null. An error of a function ends the reading.
+struct ReadHooks {
+  std::unique_ptr<Response> started = nullptr;  // stands in for the first request
+  // A response with bytes of the file begins.
+  std::function<Status(const Answer&)> on_answer = nullptr;
+  // Gets the unwanted bytes that a server sends because it ignores Range.
+  std::function<Status(ByteView)> on_skipped = nullptr;
+  // A request has brought nothing, and is about to be retried. The argument is its Retry-After.
+  std::function<Status(std::optional<Duration>)> on_retry = nullptr;
+};
+
+// From byte `first` to the request's end_byte, or to the file's end. Returns what on_bytes returns
+// where that is an error. kCorrupt: the file changed while it was read; kRefused: 401 or 403;
+// kUsage: 404, and what else no further try would change; kUnreachable: no byte came in all tries;
+// kInterrupted: `stop`.
 Status read_file(Client& client, const Request& request, FileState& state, std::uint64_t first,
                  const std::function<Status(ByteView)>& on_bytes, const std::stop_token& stop = {},
-                 const Patience& patience = {},
-                 const std::function<Status(ByteView)>& on_skipped = nullptr);
+                 const Patience& patience = {}, ReadHooks hooks = {});
 
 }  // namespace p2p::origin

@@ -10,9 +10,13 @@
 
 namespace p2p {
 
-Result<std::unique_ptr<TemporaryFolder>> TemporaryFolder::make(const std::string& purpose) {
+std::filesystem::path TemporaryFolder::place() {
   const char* named = std::getenv("TMPDIR");
-  const std::string place = named && *named ? named : "/var/tmp";
+  return named && *named ? named : "/var/tmp";
+}
+
+Result<std::unique_ptr<TemporaryFolder>> TemporaryFolder::make(const std::string& purpose) {
+  const std::string place = TemporaryFolder::place();
   std::string name = absl::StrCat(place, "/p2p-", purpose, "-XXXXXX");
   if (!mkdtemp(name.data())) return system_error("make a folder in", place, errno);
   return std::make_unique<TemporaryFolder>(place, name);

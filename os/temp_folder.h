@@ -13,6 +13,7 @@ namespace p2p {
 // Created with mode 0700 in TMPDIR (default /var/tmp). The destructor removes it recursively.
 class TemporaryFolder {
  public:
+  static std::filesystem::path place();
   // `purpose` becomes part of the folder's name.
   static Result<std::unique_ptr<TemporaryFolder>> make(const std::string& purpose);
   TemporaryFolder(std::filesystem::path place, std::filesystem::path path)

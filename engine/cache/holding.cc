@@ -11,7 +11,7 @@ namespace p2p::engine {
 namespace {
 
 constexpr int kVersion = 1;
-constexpr std::string_view kBlobKinds[] = {"open", "closed", "url"};  // by BlobKind
+constexpr std::string_view kBlobKinds[] = {"open", "closed", "url", "listing"};  // by BlobKind
 
 std::vector<std::string> texts_of(const std::vector<HostPort>& addresses) {
   std::vector<std::string> texts;
@@ -70,7 +70,6 @@ std::optional<Holding> holding_of(const nlohmann::json& json) {
     holding.blob =
         Holding::Blob{*digest, static_cast<BlobKind>(kind - std::begin(kBlobKinds)), std::nullopt};
     const std::string manifest = absl::HexStringToBytes(blob->at("manifest").get<std::string>());
-    holding.blob->is_listing = blob->value("listing", false);
     holding.blob->manifest = ContentId::from_bytes(bytes_of(manifest));
   }
   return holding;
@@ -112,7 +111,6 @@ std::string encode_holding(const Holding& holding) {
     json["blob"] = {{"sha256", blob->digest.hex()},
                     {"kind", kBlobKinds[static_cast<std::size_t>(blob->kind)]},
                     {"manifest", blob->manifest ? blob->manifest->hex() : ""}};
-  if (holding.blob && holding.blob->is_listing) json["blob"]["listing"] = true;
   return json.dump(2, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
 }
 

@@ -43,7 +43,6 @@ struct Holding {
     Sha256 digest;
     BlobKind kind = BlobKind::kOpen;
     std::optional<ContentId> manifest;  // the id of its manifest, once it is complete
-    bool is_listing = false;            // `digest` is that of a listing, whatever the kind
   };
   std::optional<Blob> blob;
 

@@ -6,6 +6,7 @@
 #include "agent/requests.h"
 #include "base/random.h"
 #include "crypto/sha256.h"
+#include "origin/caller.h"
 
 using namespace p2p;
 using namespace p2p::agent;
@@ -29,6 +30,13 @@ std::string random_name(Random& random) {
 Request random_request(Random& random) {
   engine::UrlSource url{"https://files.example/" + random_name(random)};
   if (random.chance(0.5)) url.sha256 = sha256_of(bytes_of(url.url));
+  origin::Caller caller;
+  while (random.chance(0.5)) caller.headers.emplace_back(random_name(random), random_name(random));
+  if (random.chance(0.5)) caller.certificates = std::make_shared<std::string>(random_name(random));
+  for (std::string* text :
+       {&caller.login, &caller.endpoint, &caller.region, &caller.addressing_style})
+    if (random.chance(0.3)) *text = random_name(random);
+  url.caller = std::make_shared<origin::Caller>(caller);
   const engine::Source sources[] = {some_link(), url, engine::StoredSource{random_name(random)}};
   Request request{sources[random.below(std::size(sources))]};
   if (random.chance(0.5)) request.trackers = {{"tracker.example", 1}, {"::1", 65535}};
@@ -54,6 +62,11 @@ void check_source(const Request& got, const Request& sent) {
     const auto& other = std::get<engine::UrlSource>(got.source);
     CHECK(other.url == url->url);
     CHECK(other.sha256 == url->sha256);
+    const auto fields = [](const origin::Caller& caller) {
+      return std::tuple(caller.headers, caller.login, caller.endpoint, caller.region,
+                        caller.addressing_style, caller.certificates ? *caller.certificates : "");
+    };
+    CHECK(fields(*other.caller) == fields(*url->caller));
   } else {
     CHECK(std::get<engine::StoredSource>(got.source).text ==
           std::get<engine::StoredSource>(sent.source).text);

@@ -218,7 +218,7 @@ class UrlTest(EndToEnd):
         server, _ = self.serve(1000)
         for status, code in {403: REFUSED, 404: USAGE, 408: UNREACHABLE, 429: UNREACHABLE, 503: UNREACHABLE}.items():
             server.error_status = status
-            fetched = self.fetch_url(server.url)
+            fetched = self.fetch_url(server.url, "--patience", "1s")
             self.assertEqual(fetched.wait(), code, fetched.error_text())
             self.assertIn(f"answers {status}", fetched.error_text())
 

@@ -144,6 +144,7 @@ Status reload(engine::LocalEngine& agent, const AgentDaemonOptions& running) {
   compare("gossip", now.gossip.gossip, running.gossip.gossip);
   compare("join", now.gossip.join, running.gossip.join);
   compare("trust-peers", now.trusts_peers, running.trusts_peers);
+  compare("origin-connections", now.origin_connections, running.origin_connections);
   for (const std::string& warning : from.warnings) net::log_warn(warning);
   for (const std::string& setting : from.overruled)
     net::log_warn(setting + " changes nothing: the flag of the command line counts");

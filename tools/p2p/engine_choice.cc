@@ -1,6 +1,7 @@
 #include "tools/p2p/engine_choice.h"
 
 #include <algorithm>
+#include <array>
 #include <cstdlib>
 #include <nlohmann/json.hpp>
 #include <utility>
@@ -10,9 +11,11 @@
 #include "engine/network.h"
 #include "net/key_file_watch.h"
 #include "net/log.h"
-#include "node/url_blob.h"
+#include "origin/caller.h"
+#include "origin/url.h"
 #include "os/key_file.h"
 #include "tools/p2p/agent_answer.h"
+#include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/names.h"
 #include "tools/p2p/parser/command_line.h"
 
@@ -35,20 +38,26 @@ class WatchedEngine : public engine::LocalEngine {
 Status resolve_source(const SourceOptions& source, const NetworkOptions& options, Job& job) {
   engine::Request& request = job.request;
   P2P_ASSIGN(const std::string text, read_link_text(source.text));
-  const bool is_name = !net::is_url(text) && is_meant_as_name_link(text);
+  const bool is_name = !origin::is_url(text) && is_meant_as_name_link(text);
   // P2P_RELEASE is a common name, and may be meant for another program.
   if (source.release != 0 && !is_name && origin_of("--release") != "P2P_RELEASE")
     return Error{ErrorCode::kUsage,
                  "--release is for the link of a name; this one names a single content"};
-  if (net::is_url(text)) {
-    request.source = engine::UrlSource{text, parse_sha256(source.sha256)};
+  if (source.is_anonymous && origin::scheme_of(text) != origin::Scheme::kS3)
+    warn_of_no_effect("--no-sign-request", "without an s3:// URL");
+  if (origin::is_url(text)) {
+    P2P_ASSIGN(origin::Caller caller,
+               origin::caller_for(text, {source.headers, source.is_anonymous}));
+    request.source = engine::UrlSource{text, parse_sha256(source.sha256),
+                                       std::make_shared<const origin::Caller>(std::move(caller))};
     return {};
   }
+  if (!source.headers.empty()) warn_of_no_effect("--header", "without a URL");
   if (origin_of("--sha256") == "P2P_SHA256")
     net::log_warn("P2P_SHA256 is ignored: the source is not a URL");
   else if (!source.sha256.empty())
     return Error{ErrorCode::kUsage,
-                 "--sha256 is for a file at an http:// or https:// URL: a link says itself what "
+                 "--sha256 is for a file at a URL: a link says itself what "
                  "the content is to be"};
   if (is_name) {
     P2P_ASSIGN(const NameLink name, NameLink::parse(text));
@@ -67,8 +76,13 @@ Status resolve_source(const SourceOptions& source, const NetworkOptions& options
   return {};
 }
 
-Status check_agent(Job& job, AgentUse use) {
-  if (use == AgentUse::kIfCompatible && !agent::AgentEngine::supports(*job.agent, job.request)) {
+Status check_agent(Job& job, const SourceOptions& source, AgentUse use) {
+  auto* const url = std::get_if<engine::UrlSource>(&job.request.source);
+  const bool is_supported = agent::AgentEngine::supports(*job.agent, job.request);
+  // A netrc file or SSL_CERT_FILE must not break a command that a released agent has served.
+  if (!is_supported && url != nullptr && !job.may_bypass_agent && source.headers.empty())
+    url->caller = nullptr;
+  if (!is_supported && (use == AgentUse::kIfCompatible || job.may_bypass_agent)) {
     job.bypass_agent("the agent is of an earlier version, which cannot do this");
     return {};
   }
@@ -78,6 +92,12 @@ Status check_agent(Job& job, AgentUse use) {
       !link->members.empty() && std::ranges::count(settings, "gossip") == 0)
     job.bypass_agent("the link names a gossip cluster, of which the agent is no member");
   return {};
+}
+
+bool has_proxy_variable() {
+  return std::ranges::any_of(
+      std::array{"http_proxy", "https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"},
+      [](const char* name) { return std::getenv(name) != nullptr; });
 }
 
 // A process that only wants a manifest neither listens nor becomes a member.
@@ -112,6 +132,13 @@ void add_source_options(CommandSpec& command, SourceOptions& options,
       ->envname(variable_prefix + "RELEASE")
       ->type_name("N")
       ->range(1, std::uint64_t{1} << 53);
+  command
+      .add_option("--header", options.headers,
+                  "Send 'NAME: VALUE' to the URL's host, or with @FILE each line of that file; may "
+                  "be repeated")
+      ->type_name("HEADER");
+  command.add_flag("--no-sign-request", options.is_anonymous,
+                   "Read an s3:// URL anonymously, without looking for credentials");
 }
 
 std::vector<HostPort> Job::members() const {
@@ -131,11 +158,17 @@ bool Job::retry_without_agent(const Error& failure) {
   if (!agent || !may_bypass_agent || !(is_url || (link != nullptr && link->secret))) return false;
   const bool has_no_room =
       failure.code == ErrorCode::kLimit || failure.code == ErrorCode::kDiskFull;
-  // The agent's key may not fit the link's tracker, and it lacks this process's proxy and
-  // certificates.
-  const bool has_no_access =
-      failure.code == ErrorCode::kRefused || (is_url && failure.code == ErrorCode::kUnreachable);
+  // The agent's key may not fit the link's tracker, and it lacks this process's proxy.
+  const bool has_no_access = is_url
+                                 ? failure.code == ErrorCode::kUnreachable ||
+                                       (failure.code == ErrorCode::kRefused && has_proxy_variable())
+                                 : failure.code == ErrorCode::kRefused;
   if (!has_no_room && !has_no_access) return false;
+  // The agent may have waited for a busy server already.
+  if (is_url && has_no_access && request.timeout > Duration::zero())
+    request.timeout =
+        std::max<Duration>(request.timeout - (net::Loop::now() - planned),
+                           std::min<Duration>(request.timeout, std::chrono::seconds(1)));
   net::log_warn(failure.message);
   bypass_agent(has_no_room ? "the agent has no room for it" : "the agent cannot reach it");
   return true;
@@ -143,16 +176,20 @@ bool Job::retry_without_agent(const Error& failure) {
 
 Result<Job> plan_job(const SourceOptions& source, engine::Request request,
                      const NetworkOptions& options, AgentUse use) {
-  P2P_TRY(check_request(request, net::is_url(source.text)));
+  if (origin::is_url(source.text)) request.source = engine::UrlSource{source.text};
+  P2P_TRY(check_request(request));
   Job job{std::move(request), std::nullopt,
           use == AgentUse::kIfCompatible && !demands_agent(options.agent)};
   P2P_ASSIGN(job.agent, choose_agent(options, use));
   P2P_TRY(read_answers([&] { return resolve_source(source, options, job); }));
-  job.is_blob |= std::holds_alternative<engine::UrlSource>(job.request.source);
+  if (std::holds_alternative<engine::UrlSource>(job.request.source)) {
+    job.is_blob = true;
+    job.may_bypass_agent = use != AgentUse::kRequired && !demands_agent(options.agent);
+  }
   P2P_TRY(check_request(job.request, job.is_blob));
   if (!job.agent) return job;
   P2P_ASSIGN(job.request.trackers, parse_trackers(options.trackers));
-  P2P_TRY(read_answers([&] { return check_agent(job, use); }));
+  P2P_TRY(read_answers([&] { return check_agent(job, source, use); }));
   return job;
 }
 

@@ -29,9 +29,11 @@ void add_source_options(CommandSpec& command, SourceOptions& options,
 struct Job {
   engine::Request request;
   std::optional<agent::Client> agent;  // nothing: this process
-  // Earlier releases ran this command without the agent, so it must not fail because of the agent.
+  // The command must not fail because of the agent: earlier releases ran it without one, or it
+  // reads a URL.
   bool may_bypass_agent = false;
   bool is_blob = false;  // its bytes are checked only when all are there
+  Time planned = net::Loop::now();
 
   std::vector<HostPort> members() const;
   // Leaves the work to this process, and logs the reason.

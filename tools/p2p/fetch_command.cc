@@ -15,7 +15,7 @@
 #include "engine/durable_handle.h"
 #include "engine/stream.h"
 #include "net/log.h"
-#include "node/url_blob.h"
+#include "origin/url.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/fetch_progress.h"
@@ -218,7 +218,7 @@ Result<engine::Request> fetch_request(const FetchOptions& options) {
   if (request.target && !options.output.empty()) request.target->output = options.output;
   request.part = options.part;
   // A variable or a configuration file may set --from for all fetches.
-  if (origin_of("--from") == "--from" || !(net::is_url(options.source.text) || options.detach))
+  if (origin_of("--from") == "--from" || !(origin::is_url(options.source.text) || options.detach))
     request.older = engine::older_at({options.older.begin(), options.older.end()});
   request.timeout = from_seconds(options.patience_seconds);
   request.pin = options.pin;
@@ -247,12 +247,10 @@ void add_fetch(CommandSpec& app, Run& run) {
   auto options = std::make_shared<FetchOptions>();
   CommandSpec* command = app.add_subcommand("fetch", "Fetch what a link names");
   command
-      ->add_option("LINK", options->source.text,
-                   "The link, or - to read it from stdin. For a content that the agent has, its "
-                   "name or id is "
-                   "enough. Or the https:// address of a file: one host reads it there, the others "
-                   "get it from "
-                   "each other")
+      ->add_option(
+          "LINK", options->source.text,
+          "A link; an https://, s3:// or hf:// URL, which one host reads for all; the name "
+          "or id of a content that the agent has; or - to read a link or URL from stdin")
       ->required()
       ->envname("P2P_LINK");
   add_file_option(

@@ -12,7 +12,7 @@
 #include "base/units.h"
 #include "crypto/sha256.h"
 #include "net/log.h"
-#include "node/url_blob.h"
+#include "origin/url.h"
 #include "release/name_link.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/parser/command_line.h"
@@ -79,12 +79,12 @@ std::string unrelated_to_source(const std::string& flag, const std::string& valu
                                 const std::string& source) {
   if (flag == "--sha256") {
     if (source == "-") return parse_sha256(value) ? "" : "it is not a SHA-256";
-    return net::is_url(source) ? "" : "the source is not a URL";
+    return origin::is_url(source) ? "" : "the source is not a URL";
   }
   unsigned number = 0;
   if (source == "-")
     return absl::SimpleAtoi(value, &number) && number > 0 ? "" : "it is not a release number";
-  return !net::is_url(source) && is_meant_as_name_link(source)
+  return !origin::is_url(source) && is_meant_as_name_link(source)
              ? ""
              : "the source is not the link of a name";
 }

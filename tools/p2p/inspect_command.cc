@@ -16,7 +16,7 @@
 #include "crypto/digest.h"
 #include "engine/unmatched_patterns.h"
 #include "net/log.h"
-#include "node/url_blob.h"
+#include "origin/url.h"
 #include "storage/part_record.h"
 #include "storage/scan.h"
 #include "tools/p2p/commands.h"
@@ -45,7 +45,7 @@ struct Subject {
 };
 
 Result<Subject> subject_of(const InspectOptions& options) {
-  if (net::is_url(options.subject))
+  if (origin::is_url(options.subject))
     return Error{ErrorCode::kMalformed,
                  "not a p2p link: a file at a URL has no manifest; `p2p fetch --sha256` checks it"};
   engine::Request request;
@@ -198,7 +198,7 @@ Result<int> inspect(const InspectOptions& options) {
   const std::string& text = options.subject;
   std::error_code ignored;
   const bool is_link =
-      is_meant_as_link(text) || text == "-" || net::is_url(text) ||
+      is_meant_as_link(text) || text == "-" || origin::is_url(text) ||
       (!std::filesystem::exists(text, ignored) && link_or_content(text, options.agent));
   return is_link ? inspect_link(options) : inspect_path(options);
 }

@@ -11,6 +11,7 @@
 #include "mount/tree.h"
 #include "mount/tree_mount.h"
 #include "net/log.h"
+#include "origin/url.h"
 #include "os/service_notify.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/engine_choice.h"
@@ -166,6 +167,9 @@ Result<int> mount_link(const MountCommandOptions& options) {
   P2P_ASSIGN(Job job,
              plan_job(options.source, std::move(request), options, AgentUse::kIfCompatible));
   if (job.agent) P2P_TRY(prefer_own_cache(options, job));
+  // No later check can reject what S3 has sent, so its objects are shown at once.
+  if (const auto* const url = std::get_if<engine::UrlSource>(&job.request.source))
+    job.is_blob = url->sha256 || origin::scheme_of(url->url) != origin::Scheme::kS3;
   if (job.is_blob) job.request.demand = engine::Demand::kNow;
 
   mount::MountOptions how;

@@ -48,7 +48,8 @@ Flags overridden_flags(const NetworkOptions& options, const agent::Client& agent
   Flags flags;
   if (!options.zone.empty() && options.zone != agent.status().value("zone", ""))
     flags.emplace_back("--zone");
-  if (!origin_of("--lanes").empty() && !is_host_wide("--lanes")) flags.emplace_back("--lanes");
+  for (const char* flag : {"--lanes", "--origin-connections"})
+    if (!origin_of(flag).empty() && !is_host_wide(flag)) flags.emplace_back(flag);
   const Flags settings = agent.status().value("settings", Flags());
   if (options.trusts_peers && !is_host_wide("--trust-peers") &&
       std::ranges::count(settings, "trust-peers") + std::ranges::count(settings, "cluster-key") ==
@@ -160,6 +161,11 @@ void add_origin_options(CommandSpec& command, NetworkOptions& options) {
                 "Without a cluster key, accept image tags and URLs without --sha256 from any peer; "
                 "for trusted networks only")
       ->envname("P2P_TRUST_PEERS");
+  add_flag_option(command, "--origin-connections", options.origin_connections,
+                  "Limit on parallel connections to web servers, object stores and registries; "
+                  "each download gets at least one")
+      ->range(1u, engine::kMaxOriginConnections)
+      ->show_default();
 }
 
 Result<std::optional<agent::Client>> choose_agent(const NetworkOptions& options, AgentUse use) {
@@ -181,6 +187,7 @@ Result<engine::NetworkConfig> network_config(const NetworkOptions& options,
   P2P_ASSIGN(config.zone, parse_zone(options.zone));
   P2P_ASSIGN(config.limits, parse_limits(options.limits));
   config.trusts_peers = options.trusts_peers;
+  config.origin_connections = options.origin_connections;
   config.threads = options.lanes;
   config.listen = net::default_listen_endpoint();
   if (!options.listen.empty()) {

@@ -19,6 +19,7 @@
 #include "content/pasted_link.h"
 #include "net/log.h"
 #include "node/node.h"
+#include "origin/url.h"
 #include "os/key_file.h"
 #include "release/name_link.h"
 #include "storage/scan.h"
@@ -50,11 +51,15 @@ bool stdin_has_more() {
 }
 
 // Who prints a link may go on running, so the end of stdin is not waited for.
+// Presigned URLs with a session token have about 2 KiB.
+constexpr std::size_t kMaxStdinSourceBytes = 4 * kMaxLinkBytes;
+
 Result<std::string> read_link_from_stdin() {
   std::string text;
   std::string closed;  // by a cluster key; what follows may be its secret
   for (;;) {
-    P2P_ASSIGN(const bool more, append_stdin_line(text, kMaxLinkBytes));
+    P2P_ASSIGN(const bool more, append_stdin_line(text, kMaxStdinSourceBytes));
+    if (origin::is_url(trimmed(text))) return trimmed(text);
     const auto link = parse_pasted_link(text);
     if ((link && link->secret) || NameLink::parse(text)) return text;
     if (link) closed = text;

@@ -1,0 +1,157 @@
+#include "engine/url_blob.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "content/path_rules.h"
+#include "crypto/digest.h"
+#include "engine/blob_size.h"
+#include "http/message.h"
+#include "origin/shown_url.h"
+#include "origin/url.h"
+
+namespace p2p::engine {
+namespace {
+
+constexpr char kFallbackName[] = "download";
+// Further invalid names are only counted.
+constexpr std::size_t kMaxListedNames = 10;
+
+std::string file_name_of_url(std::string_view url) {
+  url = url.substr(0, url.find_first_of("?#"));
+  const std::size_t host = url.find("://") + 3;
+  const std::size_t slash = url.rfind('/');
+  const auto name = slash == url.npos || slash < host ? std::nullopt
+                                                      : net::percent_decoded(url.substr(slash + 1));
+  return name && check_name(*name) ? *name : kFallbackName;
+}
+
+std::string_view path_of(const origin::Object& object) {
+  return std::string_view(object.path).substr(0, object.path.size() - object.path.ends_with('/'));
+}
+
+// Leaves the files and the markers of empty folders, in the order of a manifest.
+Status arrange_objects(origin::Listing& listing, const std::string& shown) {
+  auto& objects = listing.objects;
+  std::ranges::sort(objects, {}, &origin::Object::path);
+  const auto has_children = [&](const std::string& folder) {
+    const auto next = std::ranges::upper_bound(objects, folder, {}, &origin::Object::path);
+    return next != objects.end() && next->path.starts_with(folder);
+  };
+  std::vector<origin::Object> kept;
+  std::string problems;
+  std::size_t count = 0;
+  for (const origin::Object& object : objects) {
+    const bool is_marker = object.path.empty() || object.path.ends_with('/');
+    if (is_marker && (object.path.empty() || has_children(object.path))) continue;
+    Status valid = p2p::check_path(path_of(object));
+    if (valid && !is_marker && has_children(object.path + "/"))
+      valid = Error{ErrorCode::kUsage, "'" + object.path + "' is both a file and a folder"};
+    if (!valid && ++count <= kMaxListedNames)
+      absl::StrAppend(&problems, count > 1 ? "; " : "", valid.error().message);
+    kept.push_back(is_marker ? origin::Object{object.path, {0}} : object);
+  }
+  if (count > kMaxListedNames)
+    absl::StrAppend(&problems, "; and ", count - kMaxListedNames, " more");
+  if (count > 0)
+    return Error{ErrorCode::kUsage,
+                 absl::StrCat(shown, " has objects whose names cannot be paths: ", problems,
+                              ". Leave them out with --except")};
+  // A marker beside a file of the same name adds nothing.
+  std::ranges::stable_sort(kept, {}, path_of);
+  kept.erase(std::ranges::unique(kept, {}, path_of).begin(), kept.end());
+  objects = std::move(kept);
+  return {};
+}
+
+Result<Manifest> folder_manifest(const origin::Listing& listing, const BlobSource& blob) {
+  Manifest manifest = blob_manifest(blob.bytes, blob.file_name);
+  manifest.root = Manifest::Root::kFolder;
+  manifest.entries.clear();
+  for (const origin::Object& object : listing.objects)
+    manifest.entries.push_back(
+        {object.path.ends_with('/') ? Entry::Kind::kEmptyFolder : Entry::Kind::kFile,
+         std::string(path_of(object)), object.bytes()});
+  P2P_TRY(validate_manifest(manifest));
+  return manifest;
+}
+
+// Digests identify the objects wherever they lie. ETags do so only at their location.
+Sha256 digest_of_listing(const origin::Listing& listing, bool has_digests) {
+  Hasher hasher = Hasher::derive("p2p 1 listing");
+  const auto add = [&](const std::string& field) {
+    hasher.update(bytes_of(absl::StrCat(field.size(), ":", field)));
+  };
+  add(!has_digests ? listing.location : listing.needs_credentials ? "closed" : "open");
+  for (const origin::Object& object : listing.objects) {
+    add(object.path);
+    add(std::to_string(object.bytes()));
+    add(object.sha256         ? object.sha256->hex()
+        : object.has_digest() ? object.git_hash
+                              : object.state.etag);
+  }
+  return Sha256{hasher.finish().bytes};
+}
+
+}  // namespace
+
+std::string display_name(const std::string& url) {
+  return origin::scheme_of(url) == origin::Scheme::kWeb ? origin::shown_url(url) : url;
+}
+
+BlobSource public_blob(const UrlSource& source, const std::string& url, std::uint64_t bytes) {
+  BlobSource blob{*source.sha256, bytes, {.url = url}, origin::shown_url(url)};
+  if (source.caller) blob.origin.certificates = source.caller->certificates;
+  blob.file_name = file_name_of_url(url);
+  return blob;
+}
+
+Result<BlobSource> blob_of(const UrlSource& source, origin::Listing listing) {
+  const auto scheme = origin::scheme_of(source.url);
+  BlobSource blob{{}, 0, listing.request, display_name(source.url), listing.needs_credentials};
+  blob.file_name = scheme == origin::Scheme::kWeb ? file_name_of_url(source.url)
+                   : check_name(listing.name)     ? listing.name
+                                                  : kFallbackName;
+  if (listing.is_folder) P2P_TRY(arrange_objects(listing, blob.name));
+  bool has_digests = true;
+  for (origin::Object& object : listing.objects) {
+    if (object.bytes() > kMaxBlobBytes - blob.bytes)
+      return Error{ErrorCode::kLimit,
+                   absl::StrCat("the stated length of ", blob.name, " is above the limit of ",
+                                kMaxBlobBytes, " bytes")};
+    blob.bytes += object.bytes();
+    object.state.lacks_digest = !object.has_digest();
+    if (object.has_digest()) object.state = {object.bytes()};
+    if (listing.is_folder && object.bytes() == 0) continue;
+    has_digests &= object.has_digest();
+    blob.resumes &= object.has_digest() || (!object.state.etag.empty() && !listing.spool);
+  }
+  if (listing.is_folder) {
+    P2P_ASSIGN(Manifest manifest, folder_manifest(listing, blob));
+    blob.folder = std::make_shared<const Manifest>(std::move(manifest));
+  }
+  const origin::Object* const file = listing.is_folder ? nullptr : &listing.objects.front();
+  blob.is_url = !has_digests;
+  blob.is_listing = has_digests && (file == nullptr || !file->sha256);
+  if (file == nullptr || blob.is_listing)
+    blob.digest = digest_of_listing(listing, has_digests);
+  else
+    blob.digest = file->sha256.value_or(url_digest(listing.location, file->state.etag, blob.bytes));
+  blob.awaits_check = scheme != origin::Scheme::kS3 || has_digests || !blob.resumes;
+  if (scheme != origin::Scheme::kWeb) listing.has_ranges = true;
+  if (scheme == origin::Scheme::kS3 || listing.is_folder)
+    listing.first_connections = origin::kObjectStoreConnections;
+  blob.listing = std::make_shared<const origin::Listing>(std::move(listing));
+  return blob;
+}
+
+std::shared_ptr<const origin::Listing> listing_of(const BlobSource& blob) {
+  if (blob.listing) return blob.listing;
+  origin::Listing listing{blob.origin};
+  listing.objects.push_back(
+      {"", {blob.bytes}, blob.is_url ? std::nullopt : std::optional(blob.digest)});
+  return std::make_shared<const origin::Listing>(std::move(listing));
+}
+
+}  // namespace p2p::engine

@@ -1,0 +1,20 @@
+// Lists the objects of a URL that a request selects. Calls block.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "engine/request.h"
+#include "origin/listing.h"
+
+namespace p2p::engine {
+
+struct UrlListing {
+  origin::Listing listing;
+  std::vector<std::string> warnings;
+};
+
+Result<UrlListing> list_url(origin::Client& client, const UrlSource& source,
+                            const PartPatterns& part, origin::ListOptions options);
+
+}  // namespace p2p::engine

@@ -1,0 +1,150 @@
+#include "origin/web.h"
+
+#include <algorithm>
+#include <array>
+#include <utility>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "origin/headers.h"
+#include "origin/retry.h"
+#include "origin/shown_url.h"
+#include "origin/started_read.h"
+#include "origin/url.h"
+
+namespace p2p::origin {
+namespace {
+
+struct Probe {
+  Answer answer;
+  std::unique_ptr<Response> whole;  // if the answer begins the whole file
+  bool has_ranges() const { return answer.status == 206; }
+};
+
+Result<Probe> probe_by_get(Client& client, const Request& request, const ListOptions& options) {
+  P2P_ASSIGN(auto response, open_with_retries(client, request, options.patience, options.stop));
+  Probe probe{response->answer()};
+  if (is_whole_file(probe.answer.status)) probe.whole = std::move(response);
+  // The connection can be used again once the body is read.
+  if (probe.has_ranges() && probe.answer.header("content-length") == "1")
+    (void)response->read(nullptr, options.stop);
+  return probe;
+}
+
+Result<Probe> probe_by_range(Client& client, const Request& request, const ListOptions& options) {
+  Request first_byte = request;
+  first_byte.end_byte = 1;
+  P2P_ASSIGN(Probe probe, probe_by_get(client, first_byte, options));
+  if (probe.whole || (probe.has_ranges() && probe.answer.file_bytes) ||
+      is_transient(probe.answer.status))
+    return probe;
+  // An empty file has no such range, and some servers reject all ranges.
+  return probe_by_get(client, request, options);
+}
+
+// Where HEAD and GET disagree, GET counts.
+Result<Probe> probe_file(Client& client, const Request& request, bool has_digest,
+                         const ListOptions& options) {
+  const auto has_version = [&](const Probe& probe) {
+    return has_digest || !strong_etag(probe.answer).empty();
+  };
+  Request head_request = request;
+  head_request.head = true;
+  Probe head;
+  if (auto answer = client.perform(head_request, {}, options.stop)) head.answer = *answer;
+  // Presigned URLs allow only GET, and some frameworks respond to every HEAD with length 0.
+  if (!is_file(head.answer) || head.answer.file_bytes.value_or(0) == 0) {
+    P2P_ASSIGN(Probe get, probe_by_range(client, request, options));
+    if (!get.has_ranges() || has_version(get)) return get;
+    return probe_by_get(client, request, options);
+  }
+  // Such a file may differ in each response, so the one that states its length must deliver it.
+  if (!has_version(head)) return probe_by_get(client, request, options);
+  // Without ranges, a GET starts the whole download. It can be left out unless the ETag selects
+  // stored data: the download itself fails if it disagrees with HEAD.
+  if (has_digest && head.answer.header("accept-ranges") != "bytes") return head;
+  auto get = probe_by_range(client, request, {.stop = options.stop});
+  if (!get || is_transient(get->answer.status)) return head;  // the download retries
+  if (!get->answer.file_bytes && has_version(*get)) get->answer.file_bytes = head.answer.file_bytes;
+  return get;
+}
+
+Error status_error(const std::string& url, int status) {
+  const std::string shown = shown_url(url);
+  if (status == 401 || status == 403)
+    return {ErrorCode::kRefused,
+            absl::StrCat(shown, " is not for everybody: the server answers ", status,
+                         ". Pass valid credentials by --header or netrc")};
+  if (is_transient(status))
+    return {ErrorCode::kUnreachable, absl::StrCat("cannot read ", shown, ": the server answers ",
+                                                  status, "; try again later")};
+  return {ErrorCode::kUsage,
+          absl::StrCat(status == 404 || status == 410 ? "there is no file at " : "cannot read ",
+                       shown, ": the server answers ", status)};
+}
+
+// True if in doubt. HEAD cannot tell, since some servers allow it without a login.
+bool needs_credentials(Client& client, const Request& request, const Answer& file,
+                       const std::stop_token& stop) {
+  const auto bare =
+      probe_by_range(client, {.url = shown_url(request.url), .certificates = request.certificates},
+                     {.stop = stop});
+  return !bare || !is_file(bare->answer) || bare->answer.file_bytes != file.file_bytes ||
+         strong_etag(bare->answer) != strong_etag(file);
+}
+
+// Any header may select the content. Credentials count only if the response says that they do.
+std::string selecting_headers(const Headers& headers, const Answer& file) {
+  constexpr std::array kCredentials = {"auth", "cookie", "key", "secret", "token"};
+  const std::string vary = absl::AsciiStrToLower(std::string(file.header("vary")));
+  std::string text;
+  for (const auto& [given, value] : headers) {
+    const std::string name = absl::AsciiStrToLower(given);
+    const auto is_in_name = [&name](const char* word) { return absl::StrContains(name, word); };
+    if (std::ranges::none_of(kCredentials, is_in_name) || vary == "*" ||
+        absl::StrContains(vary, name))
+      absl::StrAppend(&text, "\r", name, ":", value);
+  }
+  return text;
+}
+
+Request web_request(const std::string& url, const Caller& caller) {
+  Request request{.url = url, .headers = caller.headers, .certificates = caller.certificates};
+  const auto is_login = [](const auto& header) {
+    return absl::EqualsIgnoreCase(header.first, "authorization");
+  };
+  if (!caller.login.empty() && std::ranges::none_of(request.headers, is_login))
+    request.headers.emplace_back("Authorization", caller.login);
+  return request;
+}
+
+}  // namespace
+
+bool may_have_credentials(std::string_view url, const Caller& caller) {
+  return shown_url(url) != url.substr(0, url.find('#')) || !caller.headers.empty() ||
+         !caller.login.empty();
+}
+
+Result<Listing> list_web(Client& client, const std::string& url, const Caller& caller,
+                         const std::optional<Sha256>& sha256, const ListOptions& options) {
+  Listing listing{web_request(url, caller)};
+  P2P_ASSIGN(Probe probe, probe_file(client, listing.request, sha256.has_value(), options));
+  const Answer& answer = probe.answer;
+  if (!is_file(answer)) return status_error(url, answer.status);
+  Object object{"", {answer.file_bytes}, sha256};
+  if (!sha256)
+    object.state = {answer.file_bytes, std::string(strong_etag(answer)),
+                    std::string(answer.header("last-modified")), true};
+  listing.location = without_credentials(url) + selecting_headers(listing.request.headers, answer);
+  listing.has_ranges = probe.has_ranges();
+  // A file without a version is never shared, so nothing depends on the answer.
+  listing.needs_credentials = may_have_credentials(url, caller) &&
+                              ((!sha256 && object.state.etag.empty()) ||
+                               needs_credentials(client, listing.request, answer, options.stop));
+  if (probe.whole) listing.started = std::make_shared<StartedRead>(std::move(probe.whole));
+  listing.objects.push_back(std::move(object));
+  return listing;
+}
+
+}  // namespace p2p::origin

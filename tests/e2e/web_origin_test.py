@@ -1,0 +1,230 @@
+"""How `fetch` reads a web server: parallel ranges, busy servers, credentials, and responses without a length."""
+
+import contextlib
+import hashlib
+import http.server
+import os
+import re
+import subprocess
+import threading
+import time
+import unittest
+
+from agent_test import Agents
+from harness import CORRUPT, DEADLINE, OK, REFUSED
+
+MIB = 1 << 20
+LARGE = 24 * MIB  # files from 16 MiB on are split
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def do_GET(self):
+        origin = self.server
+        with origin.lock:
+            origin.requests.append(self.headers)
+            origin.paths.append(self.path)
+            origin.active += 1
+        try:
+            with contextlib.suppress(ConnectionError):
+                if not origin.quirk(self):
+                    self.send_file(origin.data)
+        finally:
+            with origin.lock:
+                origin.active -= 1
+
+    do_HEAD = do_GET
+
+    def span(self):
+        found = re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))
+        return found and (int(found[1]), int(found[2] or len(self.server.data) - 1) + 1)
+
+    def is_later_range(self):
+        return bool(self.span()) and self.span()[0] > 0
+
+    def respond(self, status, headers=(), body=b""):
+        self.send_response(status)
+        for name, value in {"Content-Length": len(body), **dict(headers)}.items():
+            if value is not None:
+                self.send_header(name, str(value))
+        self.end_headers()
+        origin = self.server
+        for at in range(0, 0 if self.command == "HEAD" else len(body), 65536):
+            block = body[at:at + 65536]
+            self.wfile.write(block)
+            with origin.lock:
+                origin.sent += len(block)
+                origin.peak = max(origin.peak, origin.active)
+            time.sleep(len(block) / origin.rate)  # the cap of each connection
+        return True
+
+    def send_file(self, data, etag='"one"', ranges=True):
+        headers = {"ETag": etag, "Accept-Ranges": "bytes"}
+        if not (ranges and self.span()):
+            return self.respond(200, headers, data)
+        first, end = self.span()
+        return self.respond(206, {**headers, "Content-Range": f"bytes {first}-{end - 1}/{len(data)}"}, data[first:end])
+
+    def send_unsized(self, data):
+        self.close_connection = True
+        return self.respond(200, {"Content-Length": None}, data)
+
+    def log_message(self, *_):
+        pass
+
+
+class Origin(http.server.ThreadingHTTPServer):
+    """`quirk` gets each request's handler, and returns true if it has responded."""
+
+    request_queue_size = 128
+
+    def __init__(self, size, quirk, rate):
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.data, self.quirk, self.rate = os.urandom(size), quirk, rate
+        self.lock, self.requests, self.paths = threading.Lock(), [], []
+        self.sent = self.active = self.peak = 0
+        self.url = f"http://127.0.0.1:{self.server_port}/file"
+        threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
+
+    def sha256(self):
+        return hashlib.sha256(self.data).hexdigest()
+
+
+class WebOrigin(Agents):
+    def origin(self, size, quirk=lambda request: False, rate=1e9):
+        origin = Origin(size, quirk, rate)
+        self.addCleanup(origin.server_close)
+        self.addCleanup(origin.shutdown)
+        return origin
+
+    def fetched(self, url, *arguments, code=OK, env=None):
+        """Returns the copy's bytes, or the error text if `code` is not OK."""
+        done = self.run_p2p("fetch", url, "-o", "copy", "--overwrite", *arguments, env=env)
+        self.assertEqual(done.wait(), code, done.error_text())
+        return (self.folder / "copy").read_bytes() if code == OK else done.error_text()
+
+    def assert_file(self, origin, *arguments, url=None, env=None):
+        self.assertTrue(self.fetched(url or origin.url, *arguments, env=env) == origin.data)
+
+    def engines(self):
+        self.agent("host")
+        return ["--no-agent"], ["--agent", "host.sock"]
+
+
+class Ranges(WebOrigin):
+    def test_capped_connections_are_multiplied_up_to_the_limit(self):
+        origin = self.origin(LARGE, rate=6e6)
+        self.assert_file(origin, "--origin-connections", "3")
+        self.assertIn(origin.peak, (3, 4))  # the server may not have noticed a closed connection yet
+        self.assertLess(origin.sent, 1.1 * LARGE)
+        later = [each for each in origin.requests if each.get("Range", "bytes=0-0") != "bytes=0-0"]
+        self.assertEqual({each["If-Range"] for each in later}, {'"one"'})
+
+    def test_a_file_without_a_version_takes_one_request(self):
+        origin = self.origin(LARGE, lambda request: request.send_file(origin.data, etag=None), rate=40e6)
+        self.assert_file(origin)
+        self.assertEqual(origin.sent, LARGE)
+        self.assertEqual([each["Range"] for each in origin.requests], [None, None])
+
+    def test_the_first_connection_finishes_alone_if_further_ones_fail(self):
+        other = os.urandom(LARGE)
+        faults = {"refused": lambda request: request.respond(403),
+                  "limited": lambda request: request.respond(503),
+                  "ignored": lambda request: request.send_file(request.server.data, ranges=False),
+                  "replaced": lambda request: request.send_file(other, etag='"two"')}
+        for name, fault in faults.items():
+            with self.subTest(name):
+                origin = self.origin(LARGE, lambda request, fault=fault: request.is_later_range() and fault(request), 20e6)
+                self.assert_file(origin)
+
+    def test_ranges_of_two_versions_are_never_joined(self):
+        other = os.urandom(LARGE)
+        origin = self.origin(LARGE, lambda request: len(origin.requests) > 5 and request.send_file(other, '"two"'), 6e6)
+        self.assertIn("changed while it was read", self.fetched(origin.url, code=CORRUPT))
+        self.assertEqual(list(self.folder.glob("*copy*")), [])
+
+    def test_further_ranges_go_to_the_target_of_a_redirect_until_it_expires(self):
+        def storage(request):
+            self.assertIsNone(request.headers["Authorization"])
+            return cdn.paths.count(request.path) > 3 and request.respond(403)
+
+        cdn = self.origin(LARGE, storage, rate=8e6)
+        front = self.origin(0, lambda request: request.respond(302, {"Location": f"{cdn.url}?{len(front.paths)}"}))
+        self.assert_file(cdn, "--sha256", cdn.sha256(), "--header", "Authorization: Bearer x", url=front.url)
+        self.assertGreater(len(cdn.requests), len(front.requests))
+
+
+class Requests(WebOrigin):
+    def test_a_busy_server_is_retried_after_its_retry_after(self):
+        times = []
+
+        def busy(request):
+            if request.command == "GET":
+                times.append(time.monotonic())
+            return len(times) < 2 and request.respond(429, {"Retry-After": 1})
+
+        self.assert_file(self.origin(1000, busy))
+        self.assertGreaterEqual(times[1] - times[0], 1)
+
+    def test_a_file_that_differs_in_each_response_arrives_as_one_of_them(self):
+        origin = self.origin(0, lambda request: request.respond(200, body=b"x" * 1000 * len(origin.requests)))
+        for engine in self.engines():
+            self.assertEqual(self.fetched(origin.url, *engine), b"x" * 1000 * len(origin.requests))
+
+    def test_a_response_without_a_length(self):
+        origin = self.origin(3 * MIB + 1, lambda request: request.send_unsized(origin.data))
+        for engine in self.engines():
+            self.assert_file(origin, *engine)
+            self.assertIn("another file than was wanted", self.fetched(origin.url, *engine, "--sha256", "ab" * 32, code=CORRUPT))
+            self.assert_file(origin, *engine, "--sha256", origin.sha256())
+        self.assertEqual(list(self.folder.glob("**/*spool*")), [])
+
+    def test_a_file_that_does_not_fit_the_store_is_fetched_without_the_agent(self):
+        agent = self.agent("host", "--max-size", "1MiB")
+        for origin in self.origin(3 * MIB), self.origin(3 * MIB, lambda request: request.send_unsized(request.server.data)):
+            self.assert_file(origin, env={"P2P_AGENT": "host.sock"})
+        self.assertEqual(self.contents("host"), {}, agent.error_text())
+
+    def test_a_url_from_stdin(self):
+        origin = self.origin(1000)
+        fetch = subprocess.run([self.binary, "fetch", "-", "-o", "copy"], input=f"{origin.url}?token={'t' * 5000}\r\n", text=True,
+                               capture_output=True, cwd=self.folder, env=self.env, timeout=DEADLINE)
+        self.assertEqual(fetch.returncode, OK, fetch.stderr)
+        self.assertEqual((self.folder / "copy").read_bytes(), origin.data)
+
+    def test_headers_and_netrc_reach_the_server_and_nothing_else(self):
+        accepted = ("Bearer s3cr3t-t0ken", "Basic bWU6czNjcjN0LXQwa2Vu")
+        origin = self.origin(1000, lambda request: request.headers["Authorization"] not in accepted and request.respond(401))
+        (self.folder / "headers").write_text("Authorization: Bearer s3cr3t-t0ken\r\n")
+        (self.folder / "netrc").write_text("machine 127.0.0.1 login me password s3cr3t-t0ken\n")
+        for engine in self.engines():
+            self.assert_file(origin, *engine, "--header", "Authorization: Bearer s3cr3t-t0ken")
+            self.assert_file(origin, *engine, "--header", "@headers")
+            self.assert_file(origin, *engine, env={"NETRC": "netrc"})
+            self.assertIn("--header", self.fetched(origin.url, *engine, code=REFUSED))
+        stored = b"".join(each.read_bytes() for each in (self.folder / "host.store").rglob("*") if each.is_file())
+        for secret in ("s3cr3t", "bWU6czNjcjN0"):
+            self.assertNotIn(secret, self.agents["host"].error_text() + stored.decode("latin-1"))
+
+    def test_a_header_that_selects_the_content_is_part_of_its_identity(self):
+        origin = self.origin(4, lambda request: request.send_file(request.headers.get("X-Version", "none").encode()))
+        self.agent("host")
+        for version in ("1.00", "2.00"):
+            self.assertEqual(self.fetched(origin.url, "--agent", "host.sock", "--header", f"X-Version: {version}"), version.encode())
+
+    def test_hosts_with_a_cluster_key_share_a_file_under_presigned_urls_of_their_own(self):
+        origin = self.origin(MIB, lambda request: "X-Amz-Signature=good" not in request.path and request.respond(403))
+        self.assertEqual(self.run_p2p("keygen", "-o", "key").wait(), OK)
+        _, tracker = self.tracker("--cluster-key", "key")
+        for host in "ab":
+            self.agent(host, "--tracker", tracker, "--cluster-key", "key")
+            self.assert_file(origin, "--agent", f"{host}.sock", url=f"{origin.url}?X-Amz-Date={host}&X-Amz-Signature=good{host}")
+        self.assertLess(origin.sent, 1.1 * MIB)
+        self.fetched(f"{origin.url}?X-Amz-Signature=bad", "--agent", "b.sock", code=REFUSED)
+        self.assert_file(origin, "--agent", "b.sock", url=f"{origin.url}?versionId=2&X-Amz-Signature=good")
+        self.assertGreater(origin.sent, 2 * MIB)
+
+
+if __name__ == "__main__":
+    unittest.main()
