@@ -12,6 +12,7 @@
 #include <fstream>
 #include <iterator>
 #include <mutex>
+#include <utility>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
@@ -47,6 +48,7 @@ struct Curl {
   decltype(&curl_easy_cleanup) easy_cleanup;
   decltype(&curl_easy_setopt) easy_setopt;
   decltype(&curl_easy_getinfo) easy_getinfo;
+  decltype(&curl_easy_pause) easy_pause;
   decltype(&curl_easy_strerror) easy_strerror;
   decltype(&curl_multi_init) multi_init;
   decltype(&curl_multi_cleanup) multi_cleanup;
@@ -81,6 +83,7 @@ Result<Curl> open_curl(const std::vector<std::string>& names) {
   library.find(curl.easy_cleanup, "curl_easy_cleanup");
   library.find(curl.easy_setopt, "curl_easy_setopt");
   library.find(curl.easy_getinfo, "curl_easy_getinfo");
+  library.find(curl.easy_pause, "curl_easy_pause");
   library.find(curl.easy_strerror, "curl_easy_strerror");
   library.find(curl.multi_init, "curl_multi_init");
   library.find(curl.multi_cleanup, "curl_multi_cleanup");
@@ -120,13 +123,14 @@ struct Url {
 };
 
 // nullopt: no URL. `base`: what a relative one is relative to.
-std::optional<Url> parse_url(const Curl& curl, const std::string& text, const std::string& base) {
+std::optional<Url> parse_url(const Curl& curl, const std::string& text, const std::string& base,
+                             unsigned flags_of_text = 0) {
   const std::unique_ptr<CURLU, decltype(curl.url_cleanup)> url(curl.url(), curl.url_cleanup);
   constexpr unsigned kLenient = CURLU_URLENCODE | CURLU_ALLOW_SPACE | CURLU_NON_SUPPORT_SCHEME;
   if (!url) return std::nullopt;
   if (!base.empty() && curl.url_set(url.get(), CURLUPART_URL, base.c_str(), 0) != CURLUE_OK)
     return std::nullopt;
-  if (curl.url_set(url.get(), CURLUPART_URL, text.c_str(), kLenient) != CURLUE_OK)
+  if (curl.url_set(url.get(), CURLUPART_URL, text.c_str(), kLenient | flags_of_text) != CURLUE_OK)
     return std::nullopt;
   const auto part = [&](CURLUPart what, unsigned flags = 0) {
     char* value = nullptr;
@@ -342,7 +346,7 @@ class Client::Exchange : public Response {
     curl_slist* headers = nullptr;
     HeaderReader reader;
     std::string body;  // that has arrived before read()
-    bool is_added = false, has_ended = false;
+    bool is_added = false, is_paused = false, has_ended = false;
     std::optional<Error> error;
     std::optional<Clock::time_point> waits_since;  // for the next byte
   };
@@ -375,7 +379,11 @@ class Client::Exchange : public Response {
   static std::size_t body_callback(char* data, std::size_t size, std::size_t count,
                                    void* self) noexcept {
     const std::size_t bytes = size * count;
-    return static_cast<Exchange*>(self)->on_body(bytes_of({data, bytes})) ? bytes : bytes + 1;
+    Exchange& exchange = *static_cast<Exchange*>(self);
+    // From a fast server, one call of libcurl would bring megabytes before read().
+    exchange.hop_.is_paused = !exchange.sink_ && exchange.hop_.body.size() >= kMaxRedirectBody;
+    if (exchange.hop_.is_paused) return CURL_WRITEFUNC_PAUSE;
+    return exchange.on_body(bytes_of({data, bytes})) ? bytes : bytes + 1;
   }
 
   const std::shared_ptr<Impl> client_;
@@ -393,6 +401,8 @@ void Client::Exchange::set_up(const Request& request, const Url& url, bool is_fi
   CURL* const easy = session_->easy;
   const auto set = [&](CURLoption option, auto value) { curl_.easy_setopt(easy, option, value); };
   set(CURLOPT_URL, url.text.c_str());
+  if (request.keeps_dot_segments) set(CURLOPT_PATH_AS_IS, 1L);
+  if (!options_.uses_proxies) set(CURLOPT_PROXY, "");
   set(CURLOPT_NOSIGNAL, 1L);
   set(CURLOPT_FOLLOWLOCATION, 0L);
   // A connection serves one request at a time here, and there HTTP/2 is only slower.
@@ -500,6 +510,7 @@ Status Client::Exchange::begin_hop(const Request& request, const Url& url, bool 
                                    const std::stop_token& stop) {
   end_hop();
   set_up(request, url, is_first_host);
+  if (request.end_byte || request.first_byte > 0) hop_.reader.expect_part();
   hop_.is_added = curl_.multi_add_handle(session_->multi, session_->easy) == CURLM_OK;
   if (!hop_.is_added) return with_url({ErrorCode::kIo, "libcurl does not take the request"});
   run_until([this] { return hop_.reader.is_whole(); }, stop);
@@ -529,6 +540,9 @@ Status Client::Exchange::read(const std::function<Status(ByteView)>& on_body,
   if (const std::string early = std::move(hop_.body); !early.empty())
     P2P_TRY(sink(bytes_of(early)));
   sink_ = sink;
+  if (std::exchange(hop_.is_paused, false))
+    if (const CURLcode code = curl_.easy_pause(session_->easy, CURLPAUSE_CONT); code != CURLE_OK)
+      fail(error_of(code));
   run_until([] { return false; }, stop);
   sink_ = nullptr;
   return hop_.error ? *hop_.error : Status();
@@ -584,7 +598,8 @@ Result<std::unique_ptr<Client::Exchange>> Client::Exchange::open(
     const std::function<void(const Answer&)>& on_redirect) {
   P2P_ASSIGN(const Curl* const curl, client->library());
   P2P_TRY(check_headers(request.headers));
-  const std::optional<Url> first = parse_url(*curl, request.url, "");
+  const std::optional<Url> first =
+      parse_url(*curl, request.url, "", request.keeps_dot_segments ? CURLU_PATH_AS_IS : 0);
   if (!first || !is_http(*first))
     return Error{ErrorCode::kUsage, absl::StrCat("'", shown_url(request.url),
                                                  "' is no URL that can be read: write "
@@ -644,9 +659,13 @@ Result<std::unique_ptr<Response>> Client::open(
 Result<Answer> Client::perform(const Request& request, const Receiver& receiver,
                                const std::stop_token& stop) {
   P2P_ASSIGN(const auto response, open(request, stop, receiver.on_redirect));
-  if (receiver.on_answer) P2P_TRY(receiver.on_answer(response->answer()));
-  P2P_TRY(response->read(receiver.on_body, stop));
-  return response->answer();
+  return receive(*response, receiver, stop);
+}
+
+Result<Answer> receive(Response& response, const Receiver& receiver, const std::stop_token& stop) {
+  if (receiver.on_answer) P2P_TRY(receiver.on_answer(response.answer()));
+  P2P_TRY(response.read(receiver.on_body, stop));
+  return response.answer();
 }
 
 Result<Client::Whole> Client::get(const Request& request, std::size_t most_bytes,

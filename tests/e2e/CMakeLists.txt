@@ -23,6 +23,7 @@ set(topics
   mount
   names
   names_elsewhere
+  object_store
   output
   page
   part
@@ -68,6 +69,7 @@ foreach(topic IN LISTS topics)
   add_e2e_test(${topic} ${topic}_test.py)
 endforeach()
 add_e2e_classes(damage Contents Blobs)
+add_e2e_classes(web_origin Ranges Requests)
 add_e2e_classes(access Rotation KeyFile Closing Beside1cb07e5 Beside95243c0)
 add_e2e_classes(matrix Path Stdout Store Detached Mount Http Follow)
 add_e2e_classes(engine Commands Parts Resume OriginDown Mounts AsRoot)
