@@ -125,7 +125,7 @@ Result<BlobSource> blob_of(const UrlSource& source, origin::Listing listing) {
     if (object.has_digest()) object.state = {object.bytes()};
     if (listing.is_folder && object.bytes() == 0) continue;
     has_digests &= object.has_digest();
-    blob.resumes &= object.has_digest() || (!object.state.etag.empty() && !listing.spool);
+    blob.resumes &= object.has_digest() || !object.state.etag.empty();
   }
   if (listing.is_folder) {
     P2P_ASSIGN(Manifest manifest, folder_manifest(listing, blob));

@@ -38,6 +38,14 @@ std::filesystem::path spool_folder(const Context& context, const Request& reques
   return std::filesystem::is_directory(output, ignored) ? output : output.parent_path() / ".";
 }
 
+// The copy into chunks needs the same room again. `limit`: that of the cache, or 0.
+bool has_spool_room(const std::filesystem::path& folder, std::uint64_t before, std::uint64_t bytes,
+                    std::uint64_t limit) {
+  if (bytes > (limit > 0 ? limit : kMaxBlobBytes)) return false;
+  const auto disk = bytes / kMiB > before / kMiB ? disk_space_at(folder) : std::nullopt;
+  return !disk || bytes <= disk->free_bytes;
+}
+
 }  // namespace
 
 // The steps for one request: list, perhaps ask peers or spool, apply the trust rule, check access.
@@ -140,16 +148,13 @@ class UrlResolver::Resolution {
         [client = context_.origins, listing = listing_, folder, limit, spooled = spooled_,
          name = display_name(source_.url), stop = stop_.get_token(),
          bandwidth = context_.network.node().transport().bandwidth()]() -> Result<bool> {
-          const auto disk = disk_space_at(folder);
-          // The copy into chunks needs the same room again.
-          const std::uint64_t room = std::min(limit > 0 ? limit : kMaxBlobBytes,
-                                              disk ? disk->free_bytes / 2 : kMaxBlobBytes);
           net::BlockingThrottle throttle(bandwidth);
           const auto on_received = [&](std::size_t bytes) -> Status {
-            if ((*spooled += bytes) > room)
+            const std::uint64_t total = *spooled += bytes;
+            if (!has_spool_room(folder, total - bytes, total, limit))
               return Error{ErrorCode::kDiskFull,
                            absl::StrCat("no room for ", name, ": its server states no length, and ",
-                                        "it is larger than ", format_bytes(room))};
+                                        "it has at least ", format_bytes(total))};
             return throttle.receive(bytes, stop) ? Status()
                                                  : Error{ErrorCode::kInterrupted, "interrupted"};
           };

@@ -123,7 +123,13 @@ std::optional<agent::NameRecord> Waiting::look_up(const std::string& name, Time 
 
 void Waiting::keep(engine::BlobSource blob, std::shared_ptr<const std::string> file) {
   blob.bytes = file->size();
-  blob.origin = {.url = "memory:", .local_file = std::move(file)};
+  const auto read = [file](std::uint64_t offset, MutableBytes out) {
+    std::ranges::copy(bytes_of(*file).subspan(offset, out.size()), out.begin());
+    return Status();
+  };
+  blob.origin.url = "memory:";
+  blob.origin.local_file =
+      std::make_shared<origin::LocalFile>(origin::LocalFile{file->size(), read});
   post([this, blob = std::move(blob)] { blobs_->open(blob, [](const auto&) {}); });
 }
 

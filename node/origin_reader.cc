@@ -56,7 +56,7 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
         has_ranges(config.listing->has_ranges) {
     // Without a version to hold them to, two responses might be of different files.
     const origin::FileState& state = config.listing->objects.front().state;
-    if (config.listing->spool || (state.lacks_digest && state.etag.empty())) ranges.read_in_order();
+    if (state.lacks_digest && state.etag.empty()) ranges.read_in_order();
   }
 
   // These need the mutex.
@@ -214,9 +214,7 @@ Status OriginReader::Connection::read_range() {
                           [this](auto retry_after) { return on_retry(retry_after); }};
   if (position_ > 0) hooks.started.reset();
   origin::FileState state = object().state;
-  const Status read =
-      listing.spool ? origin::read_spool(*listing.spool, position_, take)
-                    : origin::read_file(*config_.host->client, request, state, position_ - start_,
+  const Status read = origin::read_file(*config_.host->client, request, state, position_ - start_,
                                         take, stop_, {}, std::move(hooks));
   const Status stored = end_piece();
   const std::lock_guard lock(job_->mutex);
@@ -256,9 +254,8 @@ Status OriginReader::Connection::on_retry(std::optional<Duration> retry_after) {
 
 Status OriginReader::Connection::count(ByteView bytes) {
   *config_.received_bytes += bytes.size();
-  // A spooled file was throttled when it was downloaded.
-  if (config_.listing->spool ? stop_.stop_requested()
-                             : !job_->throttle.receive(bytes.size(), stop_))
+  // A local file was throttled when it was downloaded.
+  if (!config_.listing->request.local_file && !job_->throttle.receive(bytes.size(), stop_))
     return Error{ErrorCode::kInterrupted, "interrupted"};
   const std::lock_guard lock(job_->mutex);
   job_->window.on_bytes(bytes.size());

@@ -229,21 +229,29 @@ Result<Fd> certificate_file_of(std::string pem, const std::string& more_path) {
 class LocalResponse : public Response {
  public:
   explicit LocalResponse(const Request& request) : file_(request.local_file) {
-    const std::uint64_t end = std::min(request.end_byte.value_or(UINT64_MAX), file_->size());
-    answer_.file_bytes = file_->size();
-    answer_.first_byte = std::min(request.first_byte, end);
+    end_ = std::min(request.end_byte.value_or(UINT64_MAX), file_->bytes);
+    answer_.file_bytes = file_->bytes;
+    answer_.first_byte = std::min(request.first_byte, end_);
     answer_.status = request.first_byte > 0 || request.end_byte ? 206 : 200;
-    if (!request.head) body_ = bytes_of(*file_).first(end).subspan(answer_.first_byte);
+    if (request.head) end_ = 0;
   }
   const Answer& answer() const override { return answer_; }
-  Status read(const std::function<Status(ByteView)>& on_body, const std::stop_token&) override {
-    return on_body && !body_.empty() ? on_body(body_) : Status();
+  Status read(const std::function<Status(ByteView)>& on_body,
+              const std::stop_token& stop) override {
+    Bytes block;
+    for (std::uint64_t at = answer_.first_byte; at < end_ && on_body; at += block.size()) {
+      if (stop.stop_requested()) return Error{ErrorCode::kInterrupted, "interrupted"};
+      block.resize(std::min<std::uint64_t>(kReceiveBuffer, end_ - at));
+      P2P_TRY(file_->read(at, block));
+      P2P_TRY(on_body(block));
+    }
+    return {};
   }
 
  private:
-  const std::shared_ptr<const std::string> file_;
+  const std::shared_ptr<const LocalFile> file_;
   Answer answer_;
-  ByteView body_;
+  std::uint64_t end_;
 };
 
 }  // namespace

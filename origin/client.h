@@ -30,6 +30,12 @@ using Headers = std::vector<std::pair<std::string, std::string>>;
 
 class Authorizer;
 
+// A file that the caller has already, in memory or on disk.
+struct LocalFile {
+  std::uint64_t bytes = 0;
+  std::function<Status(std::uint64_t offset, MutableBytes out)> read;  // thread-safe
+};
+
 struct Request {
   std::string url;  // http:// or https://; may hold user:password@
   bool head = false;
@@ -46,8 +52,8 @@ struct Request {
   // PEM certificates that replace the system's roots. Those of ClientOptions::ca_file still count.
   std::shared_ptr<const std::string> certificates = nullptr;
   std::optional<Duration> connect_time = std::nullopt;  // overrides that of ClientOptions
-  // The file, if the caller has it already. The response is made of it, and nothing is sent.
-  std::shared_ptr<const std::string> local_file = nullptr;
+  // If set, the response is made of it, and nothing is sent.
+  std::shared_ptr<const LocalFile> local_file = nullptr;
 };
 
 struct Answer {

@@ -16,7 +16,6 @@
 namespace p2p::origin {
 
 class StartedRead;
-struct Spool;
 
 // Object stores limit each connection, and small objects take their time in round trips.
 inline constexpr unsigned kObjectStoreConnections = 8;
@@ -44,7 +43,6 @@ struct Listing {
       false;  // a caller that may list an object need not be allowed to read it
   std::vector<Object> objects;
   std::shared_ptr<StartedRead> started = nullptr;  // of a single file; see origin/started_read.h
-  std::shared_ptr<const Spool> spool = nullptr;    // the same
   bool has_ranges = false;                         // false if that is not known yet
   unsigned first_connections = 1;
 

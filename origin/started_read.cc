@@ -3,11 +3,11 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-#include <algorithm>
 #include <cerrno>
 #include <cstdlib>
 
 #include "origin/read_file.h"
+#include "os/rooted.h"
 
 namespace p2p::origin {
 
@@ -16,29 +16,24 @@ Status spool_file(Client& client, Listing& listing, const std::filesystem::path&
                   const std::stop_token& stop) {
   // Not every file system has O_TMPFILE.
   std::string name = folder / ".p2p-spool-XXXXXX";
-  Spool spool{Fd(mkostemp(name.data(), O_CLOEXEC)), folder};
-  if (!spool.file) return system_error("make a temporary file in", folder, errno);
+  const auto file = std::make_shared<const Fd>(mkostemp(name.data(), O_CLOEXEC));
+  if (!*file) return system_error("make a temporary file in", folder, errno);
   unlink(name.c_str());
+  std::uint64_t size = 0;
   const auto append = [&](ByteView bytes) -> Status {
     P2P_TRY(on_received(bytes.size()));
-    const auto offset = static_cast<off_t>(std::exchange(spool.bytes, spool.bytes + bytes.size()));
-    return write_all(spool.file.get(), bytes.data(), bytes.size(), offset, folder);
+    const auto offset = static_cast<off_t>(std::exchange(size, size + bytes.size()));
+    return write_all(file->get(), bytes.data(), bytes.size(), offset, folder);
   };
-  P2P_TRY(read_file(client, listing.request, listing.objects.front().state, 0, append, stop, {},
+  FileState& state = listing.objects.front().state;
+  P2P_TRY(read_file(client, listing.request, state, 0, append, stop, {},
                     {listing.started ? listing.started->take() : nullptr}));
-  listing.spool = std::make_shared<const Spool>(std::move(spool));
-  return {};
-}
-
-Status read_spool(const Spool& spool, std::uint64_t first,
-                  const std::function<Status(ByteView)>& on_bytes) {
-  constexpr std::uint64_t kBlockBytes = std::uint64_t{256} * 1024;
-  for (Bytes block; first < spool.bytes; first += block.size()) {
-    block.resize(std::min(kBlockBytes, spool.bytes - first));
-    P2P_TRY(read_all(spool.file.get(), block.data(), block.size(), static_cast<off_t>(first),
-                     spool.folder));
-    P2P_TRY(on_bytes(block));
-  }
+  // Hosts cannot agree on a version before they know its length.
+  state = {size};
+  const auto read = [file, folder](std::uint64_t offset, MutableBytes out) {
+    return read_all(file->get(), out.data(), out.size(), static_cast<off_t>(offset), folder);
+  };
+  listing.request.local_file = std::make_shared<LocalFile>(LocalFile{size, read});
   return {};
 }
 

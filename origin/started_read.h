@@ -1,7 +1,7 @@
 // Data of a file that arrived while its length was looked up.
 #pragma once
 
-#include <cstdint>
+#include <cstddef>
 #include <filesystem>
 #include <functional>
 #include <memory>
@@ -10,7 +10,6 @@
 #include <utility>
 
 #include "origin/listing.h"
-#include "os/rooted.h"
 
 namespace p2p::origin {
 
@@ -30,20 +29,11 @@ class StartedRead {
   std::unique_ptr<Response> response_;
 };
 
-// A nameless temporary copy of a file whose server states no length.
-struct Spool {
-  Fd file;
-  std::filesystem::path folder;
-  std::uint64_t bytes = 0;
-};
-
-// Downloads the listing's single file into `folder`, and sets its spool and its length. An error of
-// `on_received`, which gets the size of each block, ends the download. Blocks.
+// For a file whose server states no length: downloads the listing's single file to a nameless one
+// in `folder`, and sets its length and the request's local_file. An error of `on_received`, which
+// gets the size of each block, ends the download. Blocks.
 Status spool_file(Client& client, Listing& listing, const std::filesystem::path& folder,
                   const std::function<Status(std::size_t)>& on_received,
                   const std::stop_token& stop);
-
-Status read_spool(const Spool& spool, std::uint64_t first,
-                  const std::function<Status(ByteView)>& on_bytes);
 
 }  // namespace p2p::origin
