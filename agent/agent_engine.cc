@@ -17,6 +17,7 @@
 #include "engine/unmatched_patterns.h"
 #include "net/line_server.h"
 #include "net/log.h"
+#include "origin/url.h"
 #include "os/private_file.h"
 
 namespace p2p::agent {
@@ -46,10 +47,22 @@ Result<OpenChannel> open_channel(const std::filesystem::path& path, const char* 
   return OpenChannel{std::move(socket), *std::move(greeting)};
 }
 
+// A netrc file or SSL_CERT_FILE must not break a command that an older agent has served.
+nlohmann::json request_for(const Client& client, const engine::Request& request,
+                           const std::vector<Layout>& older = {}) {
+  nlohmann::json json = request_json(request, older);
+  const auto* const url = std::get_if<engine::UrlSource>(&request.source);
+  if (json.contains("caller") && !json.at("caller").contains("headers") &&
+      origin::scheme_of(url->url) == origin::Scheme::kWeb &&
+      !client.understands({{"op", "fetch"}, {"caller", nullptr}}))
+    json.erase("caller");
+  return json;
+}
+
 // The keys that an older agent must know. It ignores trackers for a URL, as it always has; and the
 // command can copy a part out of a whole content.
 Status check_version(const Client& client, const engine::Request& request) {
-  nlohmann::json json = request_json(request);
+  nlohmann::json json = request_for(client, request);
   json.erase("trackers");
   json.erase("local_copy");  // it serves from its store instead
   if (request.target) json.erase("only"), json.erase("except");
@@ -122,7 +135,7 @@ class RemoteHandle : public engine::Handle {
   Status send() {
     std::vector<Layout> layouts(older_.size());
     std::ranges::transform(older_, layouts.begin(), &OldSource::layout);
-    nlohmann::json json = request_json(request_, layouts);
+    nlohmann::json json = request_for(client_, request_, layouts);
     json["tell_waiting"] = json["tell_open"] = true;
     if (credentials_) json["aws"] = credentials_json(*credentials_);
     if (json_line(json).size() > net::kMaxLineBytes) json.erase("present");

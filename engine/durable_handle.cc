@@ -135,8 +135,10 @@ class DurableHandle : public Handle {
       resume_reads();
       // By the time of a retry, the server may have another file.
       if (const auto* const url = std::get_if<UrlSource>(&request_.source);
-          url != nullptr && !url->sha256)
+          url != nullptr && !url->sha256) {
         request_.source = StoredSource{inner_->content().hex()};
+        request_.part = {};  // the content has only the selected objects
+      }
       if (!std::exchange(is_complete_, true) && then) then(done);
     };
     inner_ = (*engine)->open(request_, std::move(events));

@@ -311,8 +311,10 @@ class Sizes(Scenario):
 
     def test_abandoned_urls_do_not_pile_up(self):
         host = self.agent("a")
-        with socket.create_server(("127.0.0.1", 0)) as silent:
+        with socket.create_server(("127.0.0.1", 0)) as silent, contextlib.ExitStack() as waiting:
             request = json.dumps({"op": "fetch", "url": f"http://127.0.0.1:{silent.getsockname()[1]}/f"})
+            for _ in range(64):  # they take all threads, so that the abandoned ones stay queued
+                waiting.enter_context(self.send(host, request + '\n{"ping": true}')).recv(1000)
             for _ in range(1100):
                 with self.send(host, request + '\n{"ping": true}') as client:
                     client.recv(1000)

@@ -43,8 +43,6 @@ Status resolve_source(const SourceOptions& source, const NetworkOptions& options
   if (source.release != 0 && !is_name && origin_of("--release") != "P2P_RELEASE")
     return Error{ErrorCode::kUsage,
                  "--release is for the link of a name; this one names a single content"};
-  if (source.is_anonymous && origin::scheme_of(text) != origin::Scheme::kS3)
-    warn_of_no_effect("--no-sign-request", "without an s3:// URL");
   if (origin::is_url(text)) {
     P2P_ASSIGN(origin::Caller caller,
                origin::caller_for(text, {source.headers, source.is_anonymous}));
@@ -52,7 +50,8 @@ Status resolve_source(const SourceOptions& source, const NetworkOptions& options
                                        std::make_shared<const origin::Caller>(std::move(caller))};
     return {};
   }
-  if (!source.headers.empty()) warn_of_no_effect("--header", "without a URL");
+  for (const char* flag : {"--header", "--no-sign-request"})
+    warn_of_no_effect(flag, "without a URL");
   if (origin_of("--sha256") == "P2P_SHA256")
     net::log_warn("P2P_SHA256 is ignored: the source is not a URL");
   else if (!source.sha256.empty())
@@ -76,13 +75,9 @@ Status resolve_source(const SourceOptions& source, const NetworkOptions& options
   return {};
 }
 
-Status check_agent(Job& job, const SourceOptions& source, AgentUse use) {
-  auto* const url = std::get_if<engine::UrlSource>(&job.request.source);
-  const bool is_supported = agent::AgentEngine::supports(*job.agent, job.request);
-  // A netrc file or SSL_CERT_FILE must not break a command that a released agent has served.
-  if (!is_supported && url != nullptr && !job.may_bypass_agent && source.headers.empty())
-    url->caller = nullptr;
-  if (!is_supported && (use == AgentUse::kIfCompatible || job.may_bypass_agent)) {
+Status check_agent(Job& job, AgentUse use) {
+  if ((use == AgentUse::kIfCompatible || job.may_bypass_agent) &&
+      !agent::AgentEngine::supports(*job.agent, job.request)) {
     job.bypass_agent("the agent is of an earlier version, which cannot do this");
     return {};
   }
@@ -138,7 +133,7 @@ void add_source_options(CommandSpec& command, SourceOptions& options,
                   "be repeated")
       ->type_name("HEADER");
   command.add_flag("--no-sign-request", options.is_anonymous,
-                   "Read an s3:// URL anonymously, without looking for credentials");
+                   "Read the URL anonymously: without AWS credentials, a hub's token or netrc");
 }
 
 std::vector<HostPort> Job::members() const {
@@ -158,11 +153,12 @@ bool Job::retry_without_agent(const Error& failure) {
   if (!agent || !may_bypass_agent || !(is_url || (link != nullptr && link->secret))) return false;
   const bool has_no_room =
       failure.code == ErrorCode::kLimit || failure.code == ErrorCode::kDiskFull;
-  // The agent's key may not fit the link's tracker, and it lacks this process's proxy.
-  const bool has_no_access = is_url
-                                 ? failure.code == ErrorCode::kUnreachable ||
-                                       (failure.code == ErrorCode::kRefused && has_proxy_variable())
-                                 : failure.code == ErrorCode::kRefused;
+  // The agent's key may not fit the link's tracker. It lacks this process's proxy, and an older one
+  // also its netrc login and certificates.
+  const bool has_other_access = !is_url || has_proxy_variable() ||
+                                !agent->understands({{"op", "fetch"}, {"caller", nullptr}});
+  const bool has_no_access = (failure.code == ErrorCode::kRefused && has_other_access) ||
+                             (failure.code == ErrorCode::kUnreachable && is_url);
   if (!has_no_room && !has_no_access) return false;
   // The agent may have waited for a busy server already.
   if (is_url && has_no_access && request.timeout > Duration::zero())
@@ -189,7 +185,7 @@ Result<Job> plan_job(const SourceOptions& source, engine::Request request,
   P2P_TRY(check_request(job.request, job.is_blob));
   if (!job.agent) return job;
   P2P_ASSIGN(job.request.trackers, parse_trackers(options.trackers));
-  P2P_TRY(read_answers([&] { return check_agent(job, source, use); }));
+  P2P_TRY(read_answers([&] { return check_agent(job, use); }));
   return job;
 }
 
