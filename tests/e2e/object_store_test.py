@@ -12,6 +12,12 @@ from object_stores import S3, Hub
 
 ODD_NAMES = ("a b.txt", "a+b.txt", "100%41.txt", "what?#&=.txt", "deep/er/grüße.txt")
 HUB_TOKEN = "hf_tokenofann"
+CREDENTIAL_PROCESS = """
+import datetime, json, sys
+issued = json.load(open(sys.argv[1]))
+print(issued["AccessKeyId"], file=open(sys.argv[2], "a"))
+print(json.dumps({**issued, "Expiration": (datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=3)).isoformat()}))
+"""
 
 
 class ObjectStore(Hosts):
@@ -137,10 +143,9 @@ class Bucket(ObjectStore):
             self.assert_has(host.got, self.files)
 
     def test_credentials_are_renewed_during_a_fetch(self):
-        issued, script = self.folder / "issued.json", self.folder / "issue.py"
-        script.write_text(f"import datetime, json\nsoon = datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=2)\n"
-                          f"print(json.dumps({{**json.load(open({str(issued)!r})), 'Expiration': soon.isoformat()}}))\n")
-        (self.folder / "config").write_text(f"[default]\ncredential_process = {sys.executable} {script}\n")
+        issued, script, runs = self.folder / "issued.json", self.folder / "issue.py", self.folder / "runs"
+        script.write_text(CREDENTIAL_PROCESS)
+        (self.folder / "config").write_text(f"[default]\ncredential_process = {sys.executable} {script} {issued} {runs}\n")
 
         def issue(key_id):
             (self.folder / "staged").write_text(json.dumps({"Version": 1, "AccessKeyId": key_id, "SecretAccessKey": S3.secret_of(key_id),
@@ -153,9 +158,12 @@ class Bucket(ObjectStore):
             host = self.caller(None, agent)
             host.env["AWS_CONFIG_FILE"] = str(self.folder / "config")
             issue("first")
+            runs.write_text("")
             fetch = host.start("fetch", "s3://bucket/big.bin", "-o", host.got)
             wait_until(self.s3.holding.is_set, "the response stalls", fetch)
             issue("second")
+            if agent:  # the command has passed one result on when it asks for the next
+                wait_until(lambda: runs.read_text().count("second") >= 2, "the agent has the new credentials", fetch)
             self.s3.expired.add("first")
             self.s3.release()
             self.assertEqual(fetch.wait(), OK, fetch.error_text())
