@@ -45,6 +45,8 @@ Status arrange_objects(origin::Listing& listing, const std::string& shown) {
   for (const origin::Object& object : objects) {
     const bool is_marker = object.path.empty() || object.path.ends_with('/');
     if (is_marker && (object.path.empty() || has_children(object.path))) continue;
+    // The marker of s3fs and Hadoop.
+    if (object.bytes() == 0 && has_children(object.path + "/")) continue;
     Status valid = p2p::check_path(path_of(object));
     if (valid && !is_marker && has_children(object.path + "/"))
       valid = Error{ErrorCode::kUsage, "'" + object.path + "' is both a file and a folder"};

@@ -378,6 +378,8 @@ std::optional<FetchWait> Download::waiting(Duration patience, Time since, Time n
       return FetchWait{"queued behind other downloads on this host", "", std::nullopt};
     return FetchWait{peers + " connected, but nothing comes in", "", std::nullopt};
   }
+  if (blob_ && blob_->failure())
+    return FetchWait{"the origin has failed; looking for peers", search().text(), std::nullopt};
   FetchWait wait{manifest_ ? "no peer has what is missing" : "looking for peers", search().text(),
                  std::nullopt};
   if (patience > Duration::zero())

@@ -31,6 +31,9 @@ constexpr unsigned kUrgentConnections = 2;
 constexpr double kLimitedShare = 0.7;
 constexpr Duration kReconnectPause = std::chrono::milliseconds(100);
 constexpr std::size_t kMaxKeptRedirects = 64;
+// Servers behind one name may each have an ETag of their own. A file counts as replaced only after
+// this many responses in a row have had another one.
+constexpr unsigned kMaxOtherEtags = 16;
 
 std::vector<std::uint64_t> sizes_of(const origin::Listing& listing) {
   std::vector<std::uint64_t> sizes(listing.objects.size());
@@ -89,7 +92,7 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
   peer::OriginRanges ranges;
   peer::OriginWindow window;
   bool has_ranges;
-  unsigned connections = 0;
+  unsigned connections = 0, other_etags = 0;
   std::map<ChunkIndex, std::unique_ptr<std::uint8_t[]>> buffers;
   // By object. Further ranges go there directly, since hubs and registries limit their requests.
   std::map<std::size_t, std::string> redirects;
@@ -169,9 +172,15 @@ bool OriginReader::Connection::can_recover(const Error& failure) {
     job_->keeps_redirects &= has_advanced;
     return true;
   }
-  // Servers behind one name may differ in their ETags, and the digest decides in the end.
-  if (failure.code == ErrorCode::kCorrupt && !object().state.lacks_digest && has_advanced)
-    return true;
+  if (failure.code == ErrorCode::kCorrupt) {
+    const origin::FileState& state = object().state;
+    if (!state.lacks_digest && has_advanced) return true;  // the digest decides in the end
+    if (!state.etag.empty() && !config_.listing->is_folder && job_->connections == 1) {
+      job_->ranges.read_in_order();
+      job_->other_etags = has_advanced ? 0 : job_->other_etags + 1;
+      return job_->other_etags < kMaxOtherEtags;
+    }
+  }
   if (config_.listing->is_folder || job_->connections == 1) return false;
   log_debug(failure.message + "; reading the file over one connection");
   job_->ranges.read_in_order();

@@ -66,6 +66,14 @@ Result<Probe> probe_file(Client& client, const Request& request, bool has_digest
   if (has_digest && head.answer.header("accept-ranges") != "bytes") return head;
   auto get = probe_by_range(client, request, {.stop = options.stop});
   if (!get || is_transient(get->answer.status)) return head;  // the download retries
+  // Servers behind a load balancer may each have an ETag of their own, which is then no version.
+  const std::string_view etag = strong_etag(get->answer);
+  if (!has_digest && is_file(get->answer) && etag != strong_etag(head.answer)) {
+    if (get->has_ranges()) get = probe_by_get(client, request, options);
+    if (get)
+      std::erase_if(get->answer.headers, [](const auto& each) { return each.first == "etag"; });
+    return get;
+  }
   if (!get->answer.file_bytes && has_version(*get)) get->answer.file_bytes = head.answer.file_bytes;
   return get;
 }

@@ -144,6 +144,13 @@ class Ranges(WebOrigin):
         self.assertIn("changed while it was read", self.fetched(origin.url, code=CORRUPT))
         self.assertEqual(list(self.folder.glob("*copy*")), [])
 
+    def test_servers_behind_one_name_have_etags_of_their_own(self):
+        for etag_of in (lambda count: count, lambda count: count > 3 and count % 3):
+            def backend(request, etag_of=etag_of):
+                return request.send_file(request.server.data, f'"{etag_of(len(request.server.requests)):d}"')
+
+            self.assert_file(self.origin(LARGE, backend, 20e6))
+
     def test_further_ranges_go_to_the_target_of_a_redirect_until_it_expires(self):
         def storage(request):
             self.assertIsNone(request.headers["Authorization"])
