@@ -120,14 +120,20 @@ class RemoteHandle : public engine::Handle {
   // Sends the request with the first credentials, and later ones as they are renewed.
   void relay_credentials() {
     const auto source = std::get<engine::UrlSource>(request_.source).caller->aws;
+    const auto expired = std::exchange(is_expired_, false) ? credentials_ : std::nullopt;
     in_background<origin::AwsCredentials>(
-        [source, stop = stop_.get_token()] { return source->get(stop); },
-        [this](const Result<origin::AwsCredentials>& now) -> Status {
+        [source, expired, stop = stop_.get_token()] {
+          if (expired) source->on_expired(*expired);
+          return source->get(stop);
+        },
+        [this, expired](const Result<origin::AwsCredentials>& now) -> Status {
           credential_timer_.arm(net::Loop::now() + kCredentialCheck);
           if (!now) return credentials_ ? Status() : now.error();  // the last ones may still work
           const auto before = std::exchange(credentials_, *now);
           if (!before) return send();
-          if (connection_ && before != *now) connection_->send({{"aws", credentials_json(*now)}});
+          // After "expired", the agent waits for a response, even an unchanged one.
+          if (connection_ && (expired || before != *now))
+            connection_->send({{"aws", credentials_json(*now)}});
           return {};
         });
   }
@@ -158,6 +164,7 @@ class RemoteHandle : public engine::Handle {
     if (name == "progress") return on_progress(event);
     if (name == "ready") return on_ready(event);
     if (name == "waiting") emit(events_.on_waiting, wait_of(event));
+    is_expired_ |= name == "expired";
     if (name == "warning") net::log_warn(event.at("message").get<std::string>());
     if (name == "done" && !request_.detach)
       return Error{ErrorCode::kMalformed,
@@ -355,6 +362,7 @@ class RemoteHandle : public engine::Handle {
   Duration silence_{0};
   net::Timer channel_timer_{loop_, [this] { check_channel(); }};
   std::optional<origin::AwsCredentials> credentials_;  // as the agent has them
+  bool is_expired_ = false;                            // the origin has rejected them
   net::Timer credential_timer_{loop_, [this] { relay_credentials(); }};
   std::stop_source stop_;
   engine::Lifetime jobs_, lifetime_;

@@ -17,9 +17,22 @@ constexpr std::array<std::pair<const char*, std::string origin::Caller::*>, 4> k
 
 }  // namespace
 
-Result<origin::AwsCredentials> RelayedCredentials::get(const std::stop_token& /*stop*/) {
-  const std::lock_guard lock(mutex_);
+Result<origin::AwsCredentials> RelayedCredentials::get(const std::stop_token& stop) {
+  std::unique_lock lock(mutex_);
+  changed_.wait_for(lock, stop, kRenewalTimeout, [this] { return !is_renewing_; });
+  is_renewing_ = false;
   return credentials_;
+}
+
+void RelayedCredentials::on_expired(const origin::AwsCredentials& rejected) {
+  const std::lock_guard lock(mutex_);
+  if (rejected == credentials_ && request_renewal_ && !std::exchange(is_renewing_, true))
+    request_renewal_();
+}
+
+void RelayedCredentials::set_renewal(std::function<void()> request) {
+  const std::lock_guard lock(mutex_);
+  request_renewal_ = std::move(request);
 }
 
 void RelayedCredentials::set(const nlohmann::json& credentials) {
@@ -27,6 +40,8 @@ void RelayedCredentials::set(const nlohmann::json& credentials) {
                                 credentials.at("session_token")};
   const std::lock_guard lock(mutex_);
   credentials_ = std::move(parsed);
+  is_renewing_ = false;
+  changed_.notify_all();
 }
 
 nlohmann::json credentials_json(const origin::AwsCredentials& credentials) {

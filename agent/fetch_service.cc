@@ -8,6 +8,7 @@
 #include "agent/older_channel.h"
 #include "agent/read_channel.h"
 #include "engine/cache/cache.h"
+#include "engine/inbox.h"
 
 namespace p2p::agent {
 namespace {
@@ -36,6 +37,12 @@ class FetchSession : public Session {
     tells_waiting_ = json.value("tell_waiting", false);
     tells_open_ = json.value("tell_open", false);
     request_.reads |= tells_open_;
+    if (const auto* const url = std::get_if<engine::UrlSource>(&request_.source))
+      credentials_ = std::static_pointer_cast<RelayedCredentials>(url->caller->aws);
+    if (credentials_)
+      credentials_->set_renewal(std::bind_front(
+          inbox_.sender<std::string>([this](const std::string& event) { send(event.c_str(), {}); }),
+          "expired"));
     if (json.contains("older")) {
       P2P_ASSIGN(older_layouts_, older_layouts_of(json));
       tell_(nlohmann::json{{"event", "supply"}, {"token", token_}});
@@ -46,9 +53,8 @@ class FetchSession : public Session {
   }
 
   Status on_message(const nlohmann::json& message) override {
-    const auto* const url = std::get_if<engine::UrlSource>(&request_.source);
-    if (message.contains("aws") && url != nullptr && url->caller->aws) {
-      static_cast<RelayedCredentials&>(*url->caller->aws).set(message.at("aws"));
+    if (message.contains("aws") && credentials_) {
+      credentials_->set(message.at("aws"));
       return {};
     }
     if (!message.contains("ping")) return Session::on_message(message);
@@ -120,6 +126,8 @@ class FetchSession : public Session {
   const Tell tell_;
   const std::string token_ = Secret::random().reveal();
   engine::Request request_;
+  std::shared_ptr<RelayedCredentials> credentials_;
+  engine::Inbox inbox_{engine_.context().loop};
   bool tells_waiting_ = false, tells_open_ = false;
   Time next_progress_, next_waiting_;
   std::vector<Layout> older_layouts_;

@@ -162,8 +162,6 @@ class Bucket(ObjectStore):
             fetch = host.start("fetch", "s3://bucket/big.bin", "-o", host.got)
             wait_until(self.s3.holding.is_set, "the response stalls", fetch)
             issue("second")
-            if agent:  # the command has passed one result on when it asks for the next
-                wait_until(lambda: runs.read_text().count("second") >= 2, "the agent has the new credentials", fetch)
             self.s3.expired.add("first")
             self.s3.release()
             self.assertEqual(fetch.wait(), OK, fetch.error_text())

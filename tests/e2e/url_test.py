@@ -93,7 +93,7 @@ class UrlTest(EndToEnd):
         self.assertEqual(fetched.wait(), OK, fetched.error_text())
         self.assertEqual((self.folder / "big.bin").read_bytes(), data)
         self.assertIn(hashlib.sha256(data).hexdigest(), fetched.error_text())
-        self.assertIn("from its web server", fetched.error_text())
+        self.assertIn("from its origin", fetched.error_text())
 
     def test_several_hosts_ask_the_server_once(self):
         for known in (False, True):

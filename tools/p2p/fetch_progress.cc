@@ -109,10 +109,9 @@ std::string done_text(const net::FetchProgress& progress) {
       absl::StrCat(progress.peers_met, progress.peers_met == 1 ? " peer" : " peers");
   std::string from = peers;
   if (progress.bytes_origin > 0 && progress.bytes_fetched == 0)
-    from = "its web server";
+    from = "its origin";
   else if (progress.bytes_origin > 0)
-    from = absl::StrCat(peers, ", ", format_bytes(progress.bytes_origin),
-                        " of it from its web server");
+    from = absl::StrCat(peers, ", ", format_bytes(progress.bytes_origin), " of it from its origin");
   std::string text = absl::StrCat(
       "fetched ", progress.path.string(), ": ", what, " in ", format_duration(progress.elapsed),
       " (", format_rate(static_cast<double>(came) / seconds), ") from ", from);
