@@ -280,7 +280,7 @@ class Sizes(Scenario):
             self.server.headers = {"X-Repo-Commit": "c" * 40, "X-Linked-ETag": sha256(model), "X-Linked-Size": size}
             self.assertTrue(http_get(host.mirror, "/hf/o/m/resolve/main/f") == (200, model), size)
         self.server.put()
-        self.server.headers = {"Content-Range": f"bytes 0-0/{2 ** 62}"}
+        self.server.headers = {"ETag": '"one"', "Content-Range": f"bytes 0-0/{2 ** 62}"}
         for each in (host, Host(self, "plain")):
             fetch = each.start("fetch", self.url)
             self.assertNotEqual(fetch.wait(), OK)
