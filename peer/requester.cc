@@ -52,9 +52,14 @@ bool may_ask(const Neighbour& neighbour, Time now) {
          neighbour.asks.size() < kMaxQueuedRequests;
 }
 
+// Also while the Cancel of a late request that was moved is unanswered.
+bool is_late(const Neighbour& neighbour) {
+  return std::ranges::any_of(neighbour.asks, &Ask::overdue);
+}
+
 // For a chunk that another neighbour owes. A request by name must not cross with a Give.
 bool may_ask_too(const Neighbour& neighbour, Time now) {
-  return may_ask(neighbour, now) && neighbour.overdue == 0 && neighbour.unanswered_anys == 0;
+  return may_ask(neighbour, now) && neighbour.unanswered_anys == 0 && !is_late(neighbour);
 }
 
 }  // namespace
@@ -190,12 +195,15 @@ void Requester::request(Neighbour& neighbour, ChunkIndex chunk, Time now) {
 }
 
 // The hosts of a site share one window over its link. A chunk in flight to one of them is unknown
-// to the others, so with a window each they would fetch the last chunks several times.
-bool Requester::fills_site_link(Time now) const {
+// to the others, so with a window each they would fetch the last chunks several times. Nothing
+// need cross the link while one of them has the whole content and delivers.
+bool Requester::keeps_to_site(Time now) const {
   std::uint32_t outside = 0, hosts = 1;
   for (const auto& neighbour : state_.neighbours.all()) {
     if (!neighbour->is_local)
       outside += neighbour->live;
+    else if (may_ask(*neighbour, now) && neighbour->have.all() && !is_late(*neighbour))
+      return true;
     else
       hosts += now - neighbour->last_gain < kSiteActivity;
   }
@@ -207,13 +215,15 @@ Neighbour* Requester::least_loaded(bool overdue_too, Time now) {
   Neighbour* best = nullptr;
   double best_cost = 0;
   std::uint32_t ties = 0;
-  const bool is_full = !has_room(), stays_local = has_local_ && fills_site_link(now);
+  const bool is_full = !has_room(), stays_local = has_local_ && keeps_to_site(now);
   for (const auto& neighbour : state_.neighbours.all()) {
     if (neighbour->nothing_at == ledger_.epoch() || !may_ask(*neighbour, now)) continue;
-    if (neighbour->overdue > 0 && !overdue_too) continue;
+    if (!overdue_too && is_late(*neighbour)) continue;
     if (stays_local && !neighbour->is_local) continue;
     if (is_full && (neighbour->have.all() || neighbour->fills)) continue;
     if (claim_.waits_for(neighbour->peer)) continue;
+    // The budget has room for a late neighbour only because nothing comes from it.
+    if (claim_.is_waiting() && is_late(*neighbour)) continue;
     const double cost = ledger_.speeds().cost(*neighbour);
     if (best != nullptr && cost > best_cost) continue;
     if (best == nullptr || cost < best_cost) ties = 0;

@@ -58,7 +58,7 @@ class Requester {
   std::optional<ChunkIndex> pick_for_readers(Neighbour& neighbour) const;
   bool feeds_swarm(const Neighbour& neighbour) const;
   void repeat(Neighbour& first, Ask& ask, Neighbour& second, Time now);
-  bool fills_site_link(Time now) const;
+  bool keeps_to_site(Time now) const;
   void tell_priority(Neighbour& neighbour, Time now);
   void request(Neighbour& neighbour, ChunkIndex chunk, Time now);
 

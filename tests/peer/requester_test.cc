@@ -100,6 +100,19 @@ TEST_CASE_METHOD(OneDownload,
   CHECK(seeder.live == 4);
 }
 
+TEST_CASE_METHOD(OneDownload,
+                 "Requester: a complete host of the site is the only source until it is late") {
+  const Neighbour& outside = content.join(1, Bitfield(100, true));
+  Neighbour& local = content.join(2, Bitfield(100, true));
+  requester.set_local(local);
+  requester.update({});
+  CHECK(outside.live == 0);
+  const Time later = Time{} + std::chrono::seconds(10);
+  CHECK_FALSE(requester.check_deadlines(local, later));
+  requester.update(later);
+  CHECK(outside.live > 0);
+}
+
 TEST_CASE_METHOD(OneDownload, "Requester: readers do not make a chunk in flight come twice") {
   const Neighbour& seeder = content.join(1, Bitfield(100, true));
   requester.set_reading({1, 2, 3, 4}, true, {});
