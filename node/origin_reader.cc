@@ -118,14 +118,14 @@ class OriginReader::Connection {
   Status on_retry(std::optional<Duration> retry_after);
   Status count(ByteView bytes);
   Status on_bytes(ByteView bytes);
-  Status end_piece();
+  Status end_slice();
   Status store(ChunkIndex chunk, ByteView bytes);
   Status cut(Cut why) {
     cut_ = why;
     return Error{ErrorCode::kInterrupted, "interrupted"};
   }
   // These need the job's mutex.
-  bool begin_piece();
+  bool begin_slice();
   bool can_recover(const Error& failure);
   const origin::Object& object() const { return config_.listing->objects[lease_.range.object]; }
 
@@ -138,9 +138,9 @@ class OriginReader::Connection {
   Time requested_;
   bool is_redirected_ = false;
   Cut cut_ = Cut::kNone;
-  // A piece is the part of the range within one chunk.
-  std::uint64_t piece_first_ = 0, piece_end_ = 0;
-  std::uint8_t* buffer_ = nullptr;  // of its chunk; null if the piece is skipped
+  // A slice is the part of the range within one chunk.
+  std::uint64_t slice_first_ = 0, slice_end_ = 0;
+  std::uint8_t* buffer_ = nullptr;  // of its chunk; null if the slice is skipped
 };
 
 void OriginReader::Connection::run() {
@@ -209,7 +209,7 @@ origin::Request OriginReader::Connection::make_request() {
 
 Status OriginReader::Connection::read_range() {
   cut_ = Cut::kNone;
-  position_ = piece_first_ = piece_end_ = lease_.range.first;
+  position_ = slice_first_ = slice_end_ = lease_.range.first;
   const origin::Request request = make_request();
   origin::pause_for(requested_ - Loop::now(), stop_);
   const origin::Listing& listing = *config_.listing;
@@ -225,7 +225,7 @@ Status OriginReader::Connection::read_range() {
   origin::FileState state = object().state;
   const Status read = origin::read_file(*config_.host->client, request, state, position_ - start_,
                                         take, stop_, {}, std::move(hooks));
-  const Status stored = end_piece();
+  const Status stored = end_slice();
   const std::lock_guard lock(job_->mutex);
   job_->ranges.give_back(position_, lease_.range.end);
   return stored ? read : stored;
@@ -272,16 +272,16 @@ Status OriginReader::Connection::count(ByteView bytes) {
 }
 
 // False if the rest of the response is of no use.
-bool OriginReader::Connection::begin_piece() {
+bool OriginReader::Connection::begin_slice() {
   peer::OriginRanges& ranges = job_->ranges;
   if (lease_.is_open_ended)
     ranges.extend(lease_.range, position_ + std::max(job_->range_bytes(), peer::kMaxOriginGap));
   if (position_ == lease_.range.end || !ranges.is_worth_reading(position_, request_end_))
     return false;
   const auto chunk = static_cast<ChunkIndex>(position_ / config_.layout.chunk_bytes);
-  piece_end_ = std::min(lease_.range.end, config_.layout.offset_of(chunk + 1));
+  slice_end_ = std::min(lease_.range.end, config_.layout.offset_of(chunk + 1));
   buffer_ = nullptr;
-  if (!ranges.begin_piece(chunk)) return true;
+  if (!ranges.begin_slice(chunk)) return true;
   auto& buffer = job_->buffers[chunk];
   if (!buffer)
     buffer = std::make_unique_for_overwrite<std::uint8_t[]>(config_.layout.length_of(chunk));
@@ -291,23 +291,23 @@ bool OriginReader::Connection::begin_piece() {
 
 Status OriginReader::Connection::on_bytes(ByteView bytes) {
   while (position_ < request_end_) {
-    if (position_ == piece_end_) {
+    if (position_ == slice_end_) {
       const std::lock_guard lock(job_->mutex);
-      if (!begin_piece()) return cut(Cut::kRangeEnded);
+      if (!begin_slice()) return cut(Cut::kRangeEnded);
     }
     if (bytes.empty()) break;
-    const auto taken = std::min<std::size_t>(bytes.size(), piece_end_ - position_);
+    const auto taken = std::min<std::size_t>(bytes.size(), slice_end_ - position_);
     if (buffer_ != nullptr)
       std::memcpy(buffer_ + position_ % config_.layout.chunk_bytes, bytes.data(), taken);
     bytes = bytes.subspan(taken);
     position_ += taken;
-    if (position_ == piece_end_) P2P_TRY(end_piece());
+    if (position_ == slice_end_) P2P_TRY(end_slice());
   }
   return {};
 }
 
-Status OriginReader::Connection::end_piece() {
-  const std::uint64_t first = std::exchange(piece_first_, position_);
+Status OriginReader::Connection::end_slice() {
+  const std::uint64_t first = std::exchange(slice_first_, position_);
   if (first == position_) return {};
   const auto chunk = static_cast<ChunkIndex>(first / config_.layout.chunk_bytes);
   std::unique_lock lock(job_->mutex);

@@ -98,7 +98,7 @@ bool OriginRanges::is_worth_reading(std::uint64_t position, std::uint64_t end) c
   return next < end && (is_in_order_ || next - position <= kMaxOriginGap);
 }
 
-bool OriginRanges::begin_piece(ChunkIndex chunk) {
+bool OriginRanges::begin_slice(ChunkIndex chunk) {
   if (wanted_.test(chunk)) begun_.try_emplace(chunk, 0);
   return begun_.contains(chunk);
 }

@@ -4,7 +4,7 @@
 // may fill one chunk.
 //
 // Order of calls: take() leases a range, and extend() may lengthen it. For each chunk that the
-// range touches: begin_piece(), then deliver() for the bytes that were kept. All other bytes of the
+// range touches: begin_slice(), then deliver() for the bytes that were kept. All other bytes of the
 // range go to give_back().
 #pragma once
 
@@ -49,7 +49,7 @@ class OriginRanges {
   bool is_worth_reading(std::uint64_t position, std::uint64_t end) const;
 
   // Whether to keep the chunk's bytes. If so, the chunk stays wanted until it is complete.
-  bool begin_piece(ChunkIndex chunk);
+  bool begin_slice(ChunkIndex chunk);
   // True if these bytes complete the chunk.
   bool deliver(ChunkIndex chunk, std::uint64_t bytes);
 

@@ -103,7 +103,7 @@ TEST_CASE("origin ranges deliver each byte once, whatever fails or changes") {
       std::uint64_t end = std::min(range.end, layout.offset_of(chunk + 1));
       const bool breaks = random.chance(0.1);
       if (breaks) end -= random.below(end - range.first);
-      if (ranges.begin_piece(chunk)) {
+      if (ranges.begin_slice(chunk)) {
         delivered.emplace_back(range.first, end);
         if (ranges.deliver(chunk, end - range.first)) REQUIRE(complete.set(chunk));
       } else {
