@@ -7,15 +7,14 @@
 
 namespace p2p::net {
 
-BlobCheck::BlobCheck(std::shared_ptr<const origin::Listing> listing)
-    : listing_(std::move(listing)) {
+BlobCheck::BlobCheck(std::shared_ptr<const origin::Listing> listing, bool finds_sha256)
+    : listing_(std::move(listing)), finds_sha256_(finds_sha256 && !listing_->is_folder) {
   if (!listing_->objects.empty()) begin_object();
   update({});
 }
 
 bool BlobCheck::needs_bytes() const {
-  return !listing_->is_folder ||
-         std::ranges::any_of(listing_->objects, &origin::Object::has_digest);
+  return finds_sha256_ || std::ranges::any_of(listing_->objects, &origin::Object::has_digest);
 }
 
 void BlobCheck::update(ByteView bytes) {
@@ -36,7 +35,7 @@ void BlobCheck::begin_object() {
   left_ = object.bytes();
   sha256_.reset();
   git_hash_.reset();
-  if (object.sha256 || !listing_->is_folder) sha256_.emplace();
+  if (object.sha256 || finds_sha256_) sha256_.emplace();
   if (!object.sha256 && !object.git_hash.empty()) git_hash_.emplace(left_);
 }
 

@@ -14,15 +14,16 @@ namespace p2p::net {
 
 class BlobCheck {
  public:
-  explicit BlobCheck(std::shared_ptr<const origin::Listing> listing);
+  // `finds_sha256`: also hashes a single file that has no digest.
+  BlobCheck(std::shared_ptr<const origin::Listing> listing, bool finds_sha256);
 
-  // False for a folder without digests.
+  // False if there is nothing to hash.
   bool needs_bytes() const;
   void update(ByteView bytes);
 
   // These are valid after the last byte. kCorrupt names the first object that differs.
   const Status& outcome() const { return outcome_; }
-  // Of a single file, whether or not it was known.
+  // Of a single file, if it was hashed.
   const std::optional<Sha256>& sha256() const { return file_sha256_; }
 
  private:
@@ -30,6 +31,7 @@ class BlobCheck {
   void end_object();
 
   const std::shared_ptr<const origin::Listing> listing_;
+  const bool finds_sha256_;
   std::size_t object_ = 0;
   std::uint64_t left_ = 0;  // bytes of that object
   std::optional<Sha256Hasher> sha256_;

@@ -21,7 +21,7 @@ BlobFetch::BlobFetch(Loop& loop, BlobConfig config, const ContentId& content,
       layout_(config_.manifest->layout()),
       proofs_(std::make_shared<ChunkProofs>(content, layout_.chunk_count(), config_.refused)),
       bandwidth_(std::move(bandwidth)),
-      check_(std::make_shared<BlobCheck>(config_.listing)) {}
+      check_(std::make_shared<BlobCheck>(config_.listing, config_.awaits_check)) {}
 
 void BlobFetch::start(SwarmSession& session, const std::filesystem::path& target,
                       const ContentIo& io) {
