@@ -80,6 +80,14 @@ std::vector<Challenge> parse_challenges(std::string_view header) {
   return challenges;
 }
 
+std::string with_pull_scope(std::string header, const std::string& repository) {
+  const std::vector<Challenge> challenges = parse_challenges(header);
+  if (challenges.size() == 1 && challenges[0].scheme == "bearer" &&
+      !challenges[0].parameter("realm").empty() && challenges[0].parameter("scope").empty())
+    absl::StrAppend(&header, ",scope=\"repository:", repository, ":pull\"");
+  return header;
+}
+
 std::string url_encoded(std::string_view text) {
   constexpr char kDigits[] = "0123456789ABCDEF";
   std::string encoded;

@@ -20,6 +20,10 @@ struct Challenge {
 // What cannot be read is passed over.
 std::vector<Challenge> parse_challenges(std::string_view header);
 
+// Adds the scope for pulling the repository to a header that is one bearer challenge without any.
+// Clients would derive it from the name that they use, which at a mirror is another one.
+std::string with_pull_scope(std::string header, const std::string& repository);
+
 // Where a token is to be had without credentials, by the registries' token specification. Nothing
 // where the challenge asks for something else, or leads from an encrypted registry to a server that
 // is not.

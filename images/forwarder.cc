@@ -140,9 +140,9 @@ Status Forwarder::stream_checked(Call& call, origin::Response& response, const S
 Status Forwarder::relay(Call& call, origin::Response& response, const Relay& how) const {
   counter_->add_forwarded();
   const origin::Answer& answer = response.answer();
-  const ResponseHead head{answer.status,
-                          forwarded_headers(answer, how.urls, call.request.header("host")),
-                          body_length(answer)};
+  ResponseHead head{answer.status, forwarded_headers(answer, how.urls, call.request.header("host")),
+                    body_length(answer)};
+  if (how.edit_headers) how.edit_headers(head.headers);
   Output output(call, head, *counter_);
   Status read;
   if (call.request.head) {

@@ -43,6 +43,7 @@ struct Relay {
   // If set, the body of a 200 is read first, and this returns the one to send. It is not called if
   // the body does not fit a Buffer.
   std::function<SharedText(SharedText body)> on_whole = nullptr;
+  std::function<void(net::HttpHeaders&)> edit_headers = nullptr;
 };
 
 class Forwarder {

@@ -70,13 +70,14 @@ origin::Request Hub::plain_request(const Call& call) const {
 std::optional<UpstreamReply> Hub::open(Call& call, const origin::Request& request,
                                        const Recall& recall) {
   if (!recall) return upstream_.open(request, {}, call.stop);
+  const bool was_failing = upstream_.report().health.is_down();
   UpstreamReply reply = upstream_.open(request, {Wait::kUntilDown}, call.stop);
   if (!reply.is_down()) return reply;
   const auto recalled = recall();
   // The client has no other way to the hub, which may be very slow.
   if (!recalled) return reply.response ? std::move(reply) : upstream_.open(request, {}, call.stop);
-  origin::pause_for(kHubRetryPause, call.stop);
-  reply = upstream_.open(request, {Wait::kUntilDown}, call.stop);
+  if (!was_failing && origin::pause_for(kHubRetryPause, call.stop))
+    reply = upstream_.open(request, {Wait::kUntilDown}, call.stop);
   if (reply.is_down() && send_recalled(call, *recalled, reply.why)) return std::nullopt;
   return reply;
 }
@@ -198,6 +199,7 @@ std::optional<HubFile> Hub::describe(Call& call, const HubPath& path) {
     }
     if (origin::is_file(answer) && answer.file_bytes) {
       file.bytes = *answer.file_bytes;
+      file.location = request.url;
       if (answer.status == 206 || file.bytes <= kHubProbeBytes)
         file.body = read_body(*reply->response, kHubProbeBytes, call.stop);
       if (file.body && file.body->size() != file.bytes) file.body = nullptr;
@@ -206,7 +208,7 @@ std::optional<HubFile> Hub::describe(Call& call, const HubPath& path) {
     }
     if (origin::is_file(answer) || answer.status == 416) {
       reply.reset();
-      return forward_file(call, path, std::nullopt), std::nullopt;
+      return forward_file(call, path, {}), std::nullopt;
     }
     // Libraries probe for optional files, and must get the same result during an outage.
     if (answer.status == 404 && answer.header("x-error-code") == "EntryNotFound" &&
@@ -225,8 +227,10 @@ std::optional<HubFile> Hub::take_description(const std::string& key) {
   return file;
 }
 
-void Hub::forward_file(Call& call, const HubPath& path, const std::optional<Sha256>& digest) {
-  auto reply = open(call, request_of(call), [&] { return memory_.recall_file(path); });
+void Hub::forward_file(Call& call, const HubPath& path, const HubFile& described) {
+  origin::Request request = request_of(call);
+  if (!described.digest && !described.location.empty()) request.url = described.location;
+  auto reply = open(call, request, [&] { return memory_.recall_file(path); });
   if (!reply) return;
   HubFile file{reply->response ? reply->response->answer().headers : net::HttpHeaders()};
   const auto on_whole = [&](SharedText body) {
@@ -234,7 +238,7 @@ void Hub::forward_file(Call& call, const HubPath& path, const std::optional<Sha2
     remember_small(call, path, file);
     return body;
   };
-  relay(call, *std::move(reply), {urls_, digest, on_whole});
+  relay(call, *std::move(reply), {urls_, described.digest, on_whole});
 }
 
 void Hub::send_large(Call& call, const HubPath& path, const HubFile& file) {
@@ -254,7 +258,7 @@ void Hub::send_large(Call& call, const HubPath& path, const HubFile& file) {
   if (!file.location.empty()) order.blob.origin.authorizer = location_authorizer(file.location);
   const auto refused = parts_.sender->send(call, std::move(order));
   if (!refused) return parts_.counter->answered(name, call.request.remote.address, false);
-  if (refused->should_forward) return forward_file(call, path, file.digest);
+  if (refused->should_forward) return forward_file(call, path, file);
   parts_.counter->refused(name, call.request.remote.address, *refused);
   refuse(call, *refused);
 }
@@ -272,7 +276,7 @@ void Hub::answer_file(Call& call, const HubPath& path) {
   }
   if (file->digest) return send_large(call, path, *file);
   if (file->body) return send_file(call, file->answer(), *file->body, *parts_.counter);
-  if (!call.request.head) return forward_file(call, path, std::nullopt);
+  if (!call.request.head) return forward_file(call, path, *file);
   begin_file(call, file->answer(), file->bytes, *parts_.counter);
 }
 

@@ -63,7 +63,7 @@ class Hub {
   void answer_file(Call& call, const HubPath& path);
   std::optional<HubFile> describe(Call& call, const HubPath& path);
   std::optional<HubFile> take_description(const std::string& key);
-  void forward_file(Call& call, const HubPath& path, const std::optional<Sha256>& digest);
+  void forward_file(Call& call, const HubPath& path, const HubFile& described);
   void send_large(Call& call, const HubPath& path, const HubFile& file);
   void remember_small(const Call& call, const HubPath& path, const HubFile& file);
 

@@ -19,8 +19,9 @@ struct HubFile {
   net::HttpHeaders headers;  // the hub's, with names in lower case
   std::uint64_t bytes = 0;
   std::optional<Sha256> digest = std::nullopt;  // of a large file
-  std::string location = {};                    // of a large file, if the hub redirects
-  SharedText body = nullptr;                    // of a small file, if it was read whole
+  std::string location =
+      {};  // where redirects lead: a large file's CDN, a small file's URL at the hub
+  SharedText body = nullptr;  // of a small file, if it was read whole
 
   std::string header(std::string_view name) const;
   // The headers for a client that gets the file from the mirror.

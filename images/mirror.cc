@@ -24,6 +24,8 @@ Result<std::unique_ptr<Mirror>> Mirror::start(net::Loop& loop, agent::Blobs& blo
   net::HttpLimits limits;
   limits.queues_connections = true;
   limits.header_bytes = kMaxMirrorHeaderBytes;
+  limits.target_bytes = kMaxMirrorTargetBytes;
+  limits.stall_time = kMirrorStallTime;
   limits.body_bytes = kMaxMirrorBodyBytes;
   limits.host_names = std::move(config.host_names);
   P2P_ASSIGN(made->server_,
@@ -65,7 +67,7 @@ void Mirror::handle(const net::HttpRequest& request, net::HttpReply reply) {
   const auto route = parse_route(request.path, request.query);
   if (!route) {
     parts_.counter->refused("", request.remote.address, {Refusal::kNoImage, ""});
-    return send_registry_error(call->reply, "NAME_UNKNOWN",
+    return send_registry_error(call->reply, 404, "NAME_UNKNOWN",
                                "there is /v2/NAME/ with manifests, blobs, tags and referrers");
   }
   parts_.counter->add_request();

@@ -21,6 +21,9 @@ namespace p2p::images {
 
 // Tokens that registries give may have some KiB.
 inline constexpr std::size_t kMaxMirrorHeaderBytes = 64 * 1024;
+inline constexpr std::size_t kMaxMirrorTargetBytes = 8192;  // as nginx and CloudFront take
+// Clients pause while they unpack a layer or run a training step, and Podman does not resume.
+inline constexpr Duration kMirrorStallTime = std::chrono::minutes(10);
 // The body of a POST to the hub's API. A paths-info request for 1,000 files has about 100 KiB.
 inline constexpr std::size_t kMaxMirrorBodyBytes = std::size_t{1024} * 1024;
 

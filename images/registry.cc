@@ -26,6 +26,10 @@ bool is_denied(const UpstreamReply& reply) {
   return reply.status() == 401 || reply.status() == 403;
 }
 
+bool is_password(const std::string& authorization) {
+  return absl::StartsWithIgnoreCase(authorization, "basic ");
+}
+
 Described described_by(const origin::Answer& answer, const Item& item) {
   Described described{.digest = item.name.digest, .bytes = item.bytes};
   // Some servers respond to every HEAD with length 0.
@@ -75,7 +79,8 @@ UpstreamReply Registry::open_anonymously(origin::Request request, const std::str
     origin::Request sent = request;
     if (!token.empty()) sent.headers.emplace_back("authorization", token);
     UpstreamReply reply = upstream_.open(std::move(sent), options, stop);
-    const auto url = reply.response ? tokens_->url_of(reply.response->answer()) : std::nullopt;
+    const auto url =
+        reply.response ? tokens_->url_of(reply.response->answer(), repository) : std::nullopt;
     if (!url || !may_renew) return reply;
     const auto failure = tokens_->renew(repository, token, *url, options.wait, stop);
     if (failure && (failure->is_down() || failure->fault == UpstreamReply::Fault::kSilent)) {
@@ -90,7 +95,8 @@ UpstreamReply Registry::open_anonymously(origin::Request request, const std::str
 
 // The mirror's /v2/ has no challenge, so some clients send their password with each request. It is
 // exchanged for a token, which replaces `authorization`, but only at the registry's own host.
-UpstreamReply Registry::open_as_caller(const origin::Request& request, std::string& authorization,
+UpstreamReply Registry::open_as_caller(const origin::Request& request,
+                                       const std::string& repository, std::string& authorization,
                                        const Upstream::Options& options,
                                        const std::stop_token& stop) {
   const auto open = [&] {
@@ -99,8 +105,8 @@ UpstreamReply Registry::open_as_caller(const origin::Request& request, std::stri
     return upstream_.open(std::move(sent), options, stop);
   };
   UpstreamReply reply = open();
-  if (!reply.response || !absl::StartsWithIgnoreCase(authorization, "basic ")) return reply;
-  const auto url = tokens_->url_of(reply.response->answer());
+  if (!reply.response || !is_password(authorization)) return reply;
+  const auto url = tokens_->url_of(reply.response->answer(), repository);
   if (!url || !url->starts_with(address_.url + "/")) return reply;
   std::string token = tokens_->log_in(authorization, *url, options.wait, stop);
   if (token.empty()) return reply;
@@ -171,7 +177,7 @@ std::variant<Described, UpstreamReply> Registry::describe(const Item& item, cons
   }
   Caller accepted = caller;
   const auto open = [&](const origin::Request& request) {
-    return open_as_caller(request, accepted.authorization, options, caller.stop);
+    return open_as_caller(request, repository, accepted.authorization, options, caller.stop);
   };
   auto outcome = describe_by(open, item, caller);
   if (auto* described = std::get_if<Described>(&outcome)) {
@@ -194,12 +200,16 @@ UpstreamReply Registry::forward(origin::Request request, const Caller& caller,
                                 const std::string& repository, const Upstream::Options& options) {
   std::erase_if(request.headers, [](const auto& each) { return each.first == "authorization"; });
   std::string authorization = caller.authorization;
+  bool may_renew = true;
   if (authorization.empty()) {
-    bool may_renew = true;
     UpstreamReply reply = open_anonymously(request, repository, options, may_renew, caller.stop);
     if (!is_denied(reply) || tokens_->authorization(repository).empty()) return reply;
   }
-  return open_as_caller(request, authorization, options, caller.stop);
+  UpstreamReply reply = open_as_caller(request, repository, authorization, options, caller.stop);
+  if (!is_denied(reply) || !is_password(authorization)) return reply;
+  // A password that could not be exchanged must not keep its owner from a public repository.
+  UpstreamReply anonymous = open_anonymously(request, repository, options, may_renew, caller.stop);
+  return is_denied(anonymous) ? std::move(reply) : std::move(anonymous);
 }
 
 std::optional<bool> Registry::is_public(const std::string& repository) const {

@@ -79,8 +79,9 @@ class Registry {
   UpstreamReply open_anonymously(origin::Request request, const std::string& repository,
                                  const Upstream::Options& options, bool& may_renew,
                                  const std::stop_token& stop);
-  UpstreamReply open_as_caller(const origin::Request& request, std::string& authorization,
-                               const Upstream::Options& options, const std::stop_token& stop);
+  UpstreamReply open_as_caller(const origin::Request& request, const std::string& repository,
+                               std::string& authorization, const Upstream::Options& options,
+                               const std::stop_token& stop);
   origin::Request request_for(const Item& item, const Caller& caller) const;
   void complete(Described& described, Item item, const Caller& caller) const;
   std::optional<bool> is_public(const std::string& repository) const;

@@ -112,15 +112,24 @@ class RegistryCall {
     net::log_debug(absl::StrCat("images: cannot serve ", image, ": ", refused.why));
     if (!refused.redirect.empty())
       return call_.reply.text(307, refused.why, {{"Location", refused.redirect}});
-    if (refused.response &&
-        parts_.forwarder.relay(call_, *refused.response, {urls(), route_.name.digest}))
-      return;
-    send_registry_error(call_.reply,
-                        refused.reason == Refusal::kNotListed   ? "NAME_UNKNOWN"
-                        : route_.kind == Route::Kind::kBlob     ? "BLOB_UNKNOWN"
-                        : route_.kind == Route::Kind::kManifest ? "MANIFEST_UNKNOWN"
-                                                                : "NAME_UNKNOWN",
+    if (refused.response && relay_refusal(*refused.response)) return;
+    if (refused.reason == Refusal::kNotListed)
+      return send_registry_error(call_.reply, 404, "NAME_UNKNOWN", refused.why);
+    // 404 sends every runtime on to the registry. Other clients would believe it, and retry a 502.
+    if (route_.kind == Route::Kind::kOther || is_pointed_at_mirror(call_.request))
+      return send_registry_error(call_.reply, 502, "UNAVAILABLE", refused.why);
+    send_registry_error(call_.reply, 404,
+                        route_.kind == Route::Kind::kBlob ? "BLOB_UNKNOWN" : "MANIFEST_UNKNOWN",
                         refused.why);
+  }
+
+  Status relay_refusal(origin::Response& response) {
+    Relay how{urls(), route_.name.digest};
+    how.edit_headers = [this](net::HttpHeaders& headers) {
+      for (auto& [name, value] : headers)
+        if (name == "www-authenticate") value = with_pull_scope(value, route_.name.repository);
+    };
+    return parts_.forwarder.relay(call_, response, how);
   }
 
   // The next page of a list is requested in the same form as this one.
@@ -151,11 +160,12 @@ void answer_registry_call(Call& call, const Route& route, Source& source,
   RegistryCall(call, route, source, parts).answer();
 }
 
-void send_registry_error(net::HttpReply& reply, std::string_view code, std::string_view message) {
+void send_registry_error(net::HttpReply& reply, int status, std::string_view code,
+                         std::string_view message) {
   net::JsonWriter json;
   json.begin_object().key("errors").begin_array().begin_object();
   json.field("code", code).field("message", message);
-  reply.send(404, "application/json", json.end_object().end_array().end_object().take() + "\n",
+  reply.send(status, "application/json", json.end_object().end_array().end_object().take() + "\n",
              {{kRegistryVersionHeader, kRegistryVersion}});
 }
 

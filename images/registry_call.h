@@ -12,7 +12,8 @@ inline constexpr char kRegistryVersion[] = "registry/2.0";
 // Blocks until the response is sent.
 void answer_registry_call(Call& call, const Route& route, Source& source, const MirrorParts& parts);
 
-// Status 404, with an error of the distribution specification. It sends a runtime to the registry.
-void send_registry_error(net::HttpReply& reply, std::string_view code, std::string_view message);
+// `code`: an error code of the distribution specification.
+void send_registry_error(net::HttpReply& reply, int status, std::string_view code,
+                         std::string_view message);
 
 }  // namespace p2p::images

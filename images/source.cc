@@ -154,7 +154,7 @@ Outcome<FoundManifest> Source::manifest(const ImageName& name, const Caller& cal
     const bool is_silent = failure->fault == UpstreamReply::Fault::kSilent;
     if (is_silent || failure->is_down())
       tag = parts_.waiting->look_up(name.to_string(), search_deadline(name, *failure));
-    if (tag && is_silent) told = describe(*listed, {true, name}, caller, Wait::kUntilDown);
+    if (tag && !failure->response) told = describe(*listed, {true, name}, caller, Wait::kUntilDown);
   }
   auto* const failure = std::get_if<UpstreamReply>(&told);
   auto outcome = failure != nullptr

@@ -35,7 +35,7 @@ class TokenAuthorizer : public origin::Authorizer {
 
   Result<bool> on_rejected(const origin::Request& sent, const origin::Answer& answer,
                            std::string_view) override {
-    auto url = tokens_->url_of(answer);
+    auto url = tokens_->url_of(answer, repository_);
     if (!url) return false;
     Rejection rejection{"", *std::move(url)};
     for (const auto& [name, value] : sent.headers)
@@ -63,12 +63,13 @@ std::string Tokens::authorization(const std::string& repository) const {
   return token != nullptr && net::Loop::now() < token->until ? token->authorization : "";
 }
 
-std::optional<std::string> Tokens::url_of(const origin::Answer& answer) const {
+std::optional<std::string> Tokens::url_of(const origin::Answer& answer,
+                                          const std::string& repository) const {
   if ((answer.status != 401 && answer.status != 403) || !answer.redirected_to.empty())
     return std::nullopt;
   for (const auto& [name, value] : answer.headers)
     if (name == "www-authenticate")
-      for (const Challenge& challenge : parse_challenges(value))
+      for (const Challenge& challenge : parse_challenges(with_pull_scope(value, repository)))
         if (auto url = token_url(challenge, is_encrypted_)) return url;
   return std::nullopt;
 }

@@ -25,7 +25,8 @@ class Tokens {
   // The value of an Authorization header; empty if there is no valid token.
   std::string authorization(const std::string& repository) const;
   // The URL of a new token, if the response is a refusal that asks for one.
-  std::optional<std::string> url_of(const origin::Answer& answer) const;
+  std::optional<std::string> url_of(const origin::Answer& answer,
+                                    const std::string& repository) const;
   // Replaces the token that was `rejected`, unless another thread just has. Returns the token
   // server's reply if it gives none.
   std::optional<UpstreamReply> renew(const std::string& repository, const std::string& rejected,

@@ -169,10 +169,10 @@ void Upstream::State::run_pings(const std::string& url) {
 Time Upstream::State::deadline(Wait wait, Time now) {
   if (wait == Wait::kFull) return kNever;
   if (!silent_since) return now + (wait == Wait::kUntilSilent ? kSilenceTime : config.down_time);
-  if (now > trial_began + kTrialInterval) trial_began = now;
+  if (now > trial_began + kTrialInterval || wait == Wait::kUntilDown) trial_began = now;
   const Time trial_end = trial_began + kKnownFaultTime;
-  if (wait == Wait::kUntilSilent || is_unreachable) return trial_end;
-  return std::max(trial_end, *silent_since + config.down_time);
+  if (wait == Wait::kUntilSilent) return trial_end;
+  return std::max(now + kLastChanceTime, is_unreachable ? now : *silent_since + config.down_time);
 }
 
 UpstreamReply Upstream::State::silence(Time since) {

@@ -26,6 +26,8 @@ inline constexpr Duration kSilenceTime = std::chrono::milliseconds(3500);
 inline constexpr Duration kStorageTime = std::chrono::milliseconds(1200);
 // Replaces the two times above once the fault is known.
 inline constexpr Duration kKnownFaultTime = std::chrono::milliseconds(400);
+// A server that was down may be back, so it gets this long before each remembered response.
+inline constexpr Duration kLastChanceTime = std::chrono::milliseconds(600);
 
 struct UpstreamReport {
   std::string kind;  // "registry" or "hub"

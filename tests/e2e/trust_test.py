@@ -264,7 +264,7 @@ class Logins(Scenario):
             dots = "".join(draw.choices((".", "%2e", "%2E", "%252e"), k=2)) + draw.choice(("", ";x"))
             path = draw.choice(routes).format(before + dots + after)
             self.assertIn(http_get(host.mirror, path)[0], (400, 404), path)
-        self.assertEqual(http_get(host.mirror, "/hf/api/" + "x" * 4096)[0], 414)
+        self.assertEqual(http_get(host.mirror, "/hf/api/" + "x" * 8192)[0], 414)
         self.assertEqual(self.server.requests, [])
         data = self.server.put("/o/m/raw/main/..a/.b..c")
         self.assertEqual(http_get(host.mirror, "/hf/o/m/raw/main/..a/.b..c"), (200, data))

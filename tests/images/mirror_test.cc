@@ -283,6 +283,7 @@ TEST_CASE("without a way to the registry, Podman gets only an image that is comp
   registry.reset();
   CHECK(mirror.ask(path).status == 404);
   CHECK(mirror.refusals(Refusal::kIncomplete) == 1);
+  CHECK(mirror.ask(path, "User-Agent: crane/0.21\r\n").status == 502);
   mirror.on_loop([&] {
     for (const std::string& blob : {own.manifest(), own.config, own.layers[0], own.layers[1]})
       mirror.blobs().put(blob);
@@ -290,17 +291,17 @@ TEST_CASE("without a way to the registry, Podman gets only an image that is comp
   CHECK(mirror.ask(path).body == index);
 }
 
-TEST_CASE("a silent registry sends the runtime on, and is used again once it responds") {
+TEST_CASE("a silent registry sends the runtime on, and its moved tag counts once it responds") {
   World world;
   world.registry.push("app", "v1", image_of("one"));
   const std::string path = "/v2/app/manifests/v1" + kNs;
-  world.registry.hang();
-  for (int i = 0; i < 3; ++i) CHECK(world.host.ask(path).status == 404);
-  CHECK(world.host.refusals(Refusal::kLate) == 3);
-  world.registry.go();
-  for (int i = 0; i < 100 && world.host.ask(path).status != 200; ++i)
-    std::this_thread::sleep_for(std::chrono::milliseconds(100));
   CHECK(world.host.ask(path).status == 200);
+  world.registry.hang();
+  for (int i = 0; i < 3; ++i) CHECK(world.host.ask("/v2/app/manifests/v2" + kNs).status == 404);
+  CHECK(world.host.refusals(Refusal::kLate) == 3);
+  world.registry.push("app", "v1", image_of("two"));
+  world.registry.go();
+  CHECK(world.host.ask(path).body == image_of("two").manifest());
 }
 
 TEST_CASE("a registry that responds to a ping is waited for") {

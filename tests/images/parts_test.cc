@@ -111,6 +111,13 @@ TEST_CASE("a challenge says where a token is to be had") {
   CHECK(!token_url({"bearer", {}}, false));
 }
 
+TEST_CASE("a bearer challenge without a scope gets that of the repository") {
+  CHECK(with_pull_scope(R"(Bearer realm="r")", "a/b") ==
+        R"(Bearer realm="r",scope="repository:a/b:pull")");
+  for (const char* header : {R"(Bearer realm="r",scope="s")", R"(Basic realm="r")", "Bearer", ""})
+    CHECK(with_pull_scope(header, "a/b") == header);
+}
+
 TEST_CASE("any header is read to its end") {
   Random random(8);
   const std::vector<std::string> parts = {"Bearer", " ", "realm", "=", "\"", "\\", ",", "x"};
