@@ -177,7 +177,10 @@ Time Upstream::State::deadline(Wait wait, Time now) {
 
 UpstreamReply Upstream::State::silence(Time since) {
   const Time now = net::Loop::now();
-  if (!silent_since) silent_since = since;
+  if (!silent_since) {
+    silent_since = since;
+    trial_began = now - kKnownFaultTime;  // this request was the trial
+  }
   const bool is_down = is_unreachable || now - *silent_since >= config.down_time;
   UpstreamReply reply{nullptr, is_down ? Fault::kDown : Fault::kSilent,
                       config.name + " does not respond"};
