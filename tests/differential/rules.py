@@ -1,0 +1,36 @@
+"""Judges one pull. The outcomes must be equal; each exception is listed here with its reason."""
+
+from processes import sha256
+from upstream import main_file
+
+
+def must_survive_outage(plan, client):
+    """A public image, or a URL with a SHA-256, that this host has stored needs no origin."""
+    stored = not any(plan[name] for name in ("private", "login", "then", "store", "hosts", "no-agent", "no-way-out", "anonymous-429"))
+    return stored and (plan["sha256"] == "right" or client.has("image") and plan["layers"] not in ("foreign", "sha512"))
+
+
+def judge(plan, client, second, direct, through, right, first_was_ok):
+    """Returns (is it acceptable, why). `right()` is the direct outcome against a server without quirks."""
+    if second and plan["outage"]:
+        if through.status == "ok" and plan["private"]:
+            return False, "private data was served while the origin could not check the caller"
+        if through.status != "ok" and first_was_ok and must_survive_outage(plan, client):
+            return False, "stored public data was not served during the outage"
+        # p2p cannot know what has changed at an origin that is down.
+        if through.status == "ok" and through in (right(), right(first=True)):
+            return True, "served during an outage"
+    if through == direct:
+        return True, "equal"
+    if through.status == "hung" or through.data == "crashed":
+        return False, "p2p hangs or crashes"
+    # curl gets the old file in one request. p2p may need several, and then gives the new file or fails, but never gives a mixture.
+    if plan["replaced"] and (through.status == "failed" or through.data == sha256(main_file(plan, 1 + (second and plan["then"] == "moved"))[::-1])):
+        return True, "the file was replaced meanwhile"
+    if direct != right():
+        # The server's quirks made the direct client give up, or accept wrong bytes. p2p retries, and checks digests.
+        if through == right():
+            return True, "right only through p2p"
+        if through.status == "failed":
+            return True, "wrong bytes refused" if direct.status == "ok" else "equal"
+    return False, "the outcomes differ"

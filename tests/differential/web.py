@@ -1,0 +1,33 @@
+"""A web server with one file."""
+
+import urllib.parse
+
+from server import Response
+from upstream import FILE_NAMES, PASSWORD, Upstream, basic, main_file
+
+# Endings of the URL as the user types them, where they differ from an encoded file name.
+TYPED = {"plus": "a+b=c&d.bin", "query": "get?name=a%2Fb&v=1+2", "fragment": "data.bin#sha256=0", "dots": "a/../data.bin", "slash": "latest/"}
+
+
+class Web(Upstream):
+    def publish(self):
+        self.data = main_file(self.plan, self.version)
+        self.ending = TYPED.get(self.plan["file-name"]) or urllib.parse.quote(FILE_NAMES[self.plan["file-name"]])
+        self._requests = 0
+
+    def _admits(self, request):
+        return not self.private or request.authorization in (basic(PASSWORD), f"Bearer {PASSWORD}") or PASSWORD in (
+            request.headers.get("X-Api-Key"), request.headers.get("Cookie", "").removeprefix("session="), request.query.get("token"))
+
+    def respond(self, request):
+        if not self._admits(request):
+            return Response(401, b"Log in", {"WWW-Authenticate": 'Basic realm="files"'})
+        if not self.exists or request.route != "/files/" + urllib.parse.urlsplit(self.ending).path.removeprefix("a/../"):
+            return Response(404, b"<html>Not found</html>")
+        if self.plan["missing"]:
+            return Response(410, b"<html>Gone</html>")
+        self._requests += 1
+        return self.deliver(request, self.replacement() if self.plan["replaced"] and self._requests > 1 else self.data)
+
+    def replacement(self):
+        return self.data[::-1]
