@@ -45,6 +45,9 @@ class Story:
         with contextlib.closing(Server(self.upstream, PEM, self._folder)) as server:
             self.log = server.log
             self.first = self._first_pulls(plan, hosts)
+            if plan["past-outage"]:
+                self.upstream.down = True
+                self._pull("ignored", hosts[-1])
             self.log.append("second pull")
             self.upstream.between_pulls()
             if plan["outage"] == "refused":
@@ -82,18 +85,20 @@ def compare(binary, plan):
     through = Story(plan, "through", cluster)
     plain = functools.cache(lambda: Story(plan.with_plain_server(), "plain"))
     problems, verdicts, pulls = [*cluster.problems(), *([] if direct.upstream.leaks else through.upstream.leaks)], [], []
+    delay = 0
     for second, expected, outcome in [*((False, direct.first[0], each) for each in through.first), (True, direct.second, through.second)]:
         def right(first=not second):
             return plain().first[0] if first else plain().second
         acceptable, verdict = judge(plan, client, second, expected, outcome, right, through.first[0].status == "ok")
         verdicts.append(f"both {outcome.status}" if verdict == "equal" else verdict)
         pulls.append(f"{'second' if second else 'first'} pull: {verdict}\n  direct:  {expected}\n  through: {outcome}")
+        if outcome == expected:
+            delay = max(delay, outcome.seconds - expected.seconds)
         problems += [] if acceptable else pulls[-1:]
     # A runtime falls back to the registry, so equal outcomes alone would not show that the mirror works at all.
     if not plan.quirks.keys() - {"trust"} and not (direct.second.status == "ok" and (client.has("web listing") or cluster.hosts[0].bytes_mirrored())):
         problems.append(f"a pull without quirks fails, or bypasses the mirror: {direct.second}")
-    return {"problems": problems, "verdicts": verdicts,
-            "delay": max(through.first[0].seconds - direct.first[0].seconds, 0 if plan["outage"] else through.second.seconds - direct.second.seconds),
+    return {"problems": problems, "verdicts": verdicts, "delay": delay,
             "details": [*pulls, "direct requests:", *direct.log, "requests with p2p:", *through.log, *cluster.logs()]}
 
 

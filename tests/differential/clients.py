@@ -88,6 +88,7 @@ def skopeo(pull):
 
 
 def skopeo_tags(pull):
+    pull.password = None  # Skopeo logs in only if /v2/ challenges it. That path names no registry, so the mirror has no challenge to pass on.
     return pull.run("skopeo", "list-tags", *pull.if_mirrored("--tls-verify=false"), f"docker://{pull.addressed()}",
                     result=lambda text: json.loads(text)["Tags"])
 

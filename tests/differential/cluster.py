@@ -76,12 +76,12 @@ class Cluster:
             subprocess.run([binary, "keygen", "-o", folder / "key"], check=True, capture_output=True)
         self.flags = ["--tracker", f"127.0.0.1:{TRACKER_PORT}", *key, *(["--trust-peers"] if plan["trust"] == "peers" else [])]
         if plan["tracker"] != "dead":
-            tracker = start([binary, "tracker", "--listen", f"127.0.0.1:{TRACKER_PORT}", *key], folder / "log", TRACKER_PORT, None)
+            self.tracker = start([binary, "tracker", "--listen", f"127.0.0.1:{TRACKER_PORT}", *key], folder / "log", TRACKER_PORT, None)
         if plan["no-way-out"] == "silent":
             self._proxy = socket.create_server(("127.0.0.1", PROXY_PORT))
         self.hosts = [Host(self, number) for number in range(2 if plan["hosts"] else 1)]
         if plan["tracker"] == "frozen":
-            tracker.send_signal(signal.SIGSTOP)
+            self.tracker.send_signal(signal.SIGSTOP)
 
     def between_pulls(self):
         first, last = self.hosts[0], self.hosts[-1]

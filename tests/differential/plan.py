@@ -40,6 +40,11 @@ def draw(seed, clients):
     return Plan(client.name, quirks)
 
 
+def each_alone(client):
+    return [Plan(client.name, {name: variant}) for name, tags, _, variants in QUIRKS if client.has(tags)
+            for variant in dict.fromkeys(variants.split() or ["yes"])]
+
+
 def parse(client, words):
     """The inverse of Plan.text()."""
     quirks = {}

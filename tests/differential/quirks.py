@@ -64,6 +64,7 @@ SERVER = [
     ("corrupt", "all", 3, ""),
     ("replaced", "web", 4, ""),  # the file changes after the first request
     ("outage", "all", 12, "refused 503"),  # during the second pull
+    ("past-outage", "registry hub", 8, ""),  # a further pull meets status 503, just before the second one
 ]
 
 # How p2p is set up, and what breaks there.

@@ -18,7 +18,7 @@ import textwrap
 
 sys.dont_write_bytecode = True
 from clients import CLIENTS, HERE  # noqa: E402
-from plan import draw, parse  # noqa: E402
+from plan import draw, each_alone, parse  # noqa: E402
 
 NAMESPACES = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 SKIPPED = 77
@@ -35,6 +35,7 @@ def arguments():
     parser.add_argument("--seeds", type=seeds, nargs="+", metavar="N[-M]", help="100 new ones by default")
     parser.add_argument("--clients", nargs="+", choices=CLIENTS, default=list(CLIENTS), metavar="NAME", help=", ".join(CLIENTS))
     parser.add_argument("--quirks", nargs="*", metavar="NAME[=VARIANT]", help="run each client once with exactly these, in place of seeds")
+    parser.add_argument("--sweep", action="store_true", help="add each quirk in turn to those of --quirks, in place of seeds")
     parser.add_argument("--shrink", action="store_true", help="after a difference, drop each quirk that it does not need")
     parser.add_argument("--max-delay", type=float, metavar="SECONDS", help="also fail if p2p adds more to a pull; needs an idle machine")
     parser.add_argument("--verbose", action="store_true", help="print the outcomes, the upstream's requests and the agents' logs")
@@ -72,6 +73,8 @@ def shrink(plan, report, options):
 
 def plans(options):
     clients = [CLIENTS[name] for name in options.clients]
+    if options.sweep:
+        return [("sweep", parse(client, [*(options.quirks or []), plan.text()])) for client in clients for plan in each_alone(client)]
     if options.quirks is not None:
         return [("given", parse(client, options.quirks)) for client in clients]
     start = random.randrange(10**9)
