@@ -30,7 +30,7 @@ class Host:
         if self._plan["no-agent"]:
             self.fetch_flags = ["--no-agent", "--listen", "127.0.0.1:0", "--linger", "0", *cluster.flags]
             return
-        self.fetch_flags = ["--agent", self.folder / "socket"]
+        self.fetch_flags = []
         if self._plan["store"] == "small-disk":
             subprocess.run(["mount", "-t", "tmpfs", "-o", "size=2m,mode=700", "none", store], check=True)
         mirror = ["--registry", "registry.test", "--registry", "registry.test:5000"]

@@ -22,7 +22,7 @@ class Plan:
         return Plan(self.client, {name: variant for name, variant in self.quirks.items() if name not in names})
 
     def with_plain_server(self):
-        return self.without(*(row[0] for row in SERVER))
+        return self.without(*(row[0] for row in SERVER), *([] if self["private"] else ["wrong-password"]))
 
     def text(self):
         return " ".join(name if variant == "yes" else f"{name}={variant}" for name, variant in self.quirks.items())

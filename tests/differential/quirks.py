@@ -3,6 +3,7 @@
 # What is asked for, by whom, and what happens between the two pulls. These decide what the right result is.
 REQUEST = [
     ("size", "all", 35, "0 1 2097152 2097153 40000000"),  # of the main layer or file; 3 MB by default
+    ("size", "web", 30, "24000000"),  # large files are throttled for each connection, which makes p2p read parallel ranges
     ("then", "all", 45, "moved moved deleted stranger made-private"),  # "stranger": the second caller has no credentials
     ("missing", "all", 4, "name file"),
     ("wrong-password", "all", 3, ""),
@@ -44,12 +45,13 @@ SERVER = [
     ("encoding", "all", 12, "negotiated negotiated labelled"),  # "labelled": Content-Encoding: gzip, whatever was accepted
     ("cdn", "all", 45, "plain signed get-only single-use"),
     ("redirect", "all", 25, "301 302 303 307 308 chain"),  # relative, before each layer or file
-    ("pace", "all", 10, "late throttled"),
+    ("slow", "all", 6, ""),  # each response comes late
     ("one-connection", "web", 6, "429 503"),
     ("anonymous-429", "registry hub", 8, ""),
     ("open", "registry", 25, ""),  # no tokens for public images
     ("token", "registry", 35, "access_token long no-post expiring login-only"),
     ("challenge", "registry", 25, "no-scope lower-case reordered query two"),
+    ("own-realm", "registry", 50, ""),  # the token service is on the registry's host
     ("denial", "registry", 15, "403 404"),
     ("manifest", "registry", 30, "no-digest no-head charset chunked strict-accept redirected"),
     ("forwarded", "registry", 8, ""),  # every request is redirected to another registry
@@ -60,9 +62,10 @@ SERVER = [
     ("xet", "hub", 25, ""),
     # One fault for each pull, at the first layer or file.
     ("fault", "all", 30, "429 429-date 503 500 502 408 hang-up cut cut-late stall corrupt"),
+    ("range-fault", "all", 20, "403 429 500 hang-up cut whole"),  # at the first range that does not start at 0
     ("first-request", "all", 8, "429 503 hang-up"),
     ("corrupt", "all", 3, ""),
-    ("replaced", "web", 4, ""),  # the file changes after the first request
+    ("replaced", "web", 8, "1 2 4"),  # the file changes after so many requests
     ("outage", "all", 12, "refused 503"),  # during the second pull
     ("past-outage", "registry hub", 8, ""),  # a further pull meets status 503, just before the second one
 ]

@@ -36,7 +36,7 @@ class Registry(Upstream):
             self._tags[top["digest"].replace(":", "-")] = self._store.manifest("index", manifests=signatures)["digest"]
 
     def respond(self, request):
-        if request.host == "auth.test":
+        if request.route == "/token":
             return self._token(request)
         if request.route.startswith("/foreign/"):
             return Response(200, self._store.blobs[request.route.removeprefix("/foreign/")])
@@ -81,7 +81,8 @@ class Registry(Upstream):
 
     def _challenge(self, name, reason=None):
         kind = self.plan["challenge"]
-        fields = {"realm": "https://auth.test/token" + ("?tenant=a" if kind == "query" else ""), "service": "the registry", "error": reason,
+        realm = f"https://{self.host if self.plan['own-realm'] else 'auth.test'}/token{'?tenant=a' if kind == 'query' else ''}"
+        fields = {"realm": realm, "service": "the registry", "error": reason,
                   "scope": name and kind != "no-scope" and f"repository:{name}:pull" + (",push" if kind == "reordered" else "")}
         parts = [f'{key}="{value}"' for key, value in fields.items() if value]
         text = ("bearer " if kind == "lower-case" else "Bearer ") + (", ".join(reversed(parts)) if kind == "reordered" else ",".join(parts))

@@ -24,11 +24,18 @@ def judge(plan, client, second, direct, through, right, first_was_ok):
         return True, "equal"
     if through.status == "hung" or through.data == "crashed":
         return False, "p2p hangs or crashes"
+    # crane sends its password to a mirror that did not challenge /v2/. The mirror passes credentials to the registry's own host only,
+    # so it cannot get a token from another host, nor use one there.
+    needs_login = plan["private"] or plan["anonymous-429"] or plan["token"] == "login-only"
+    other_host = plan["forwarded"] or (plan["private"] != "basic" and not plan["own-realm"])
+    if client.name.startswith("crane") and needs_login and other_host and through.status == "failed":
+        return True, "crane's password was not sent to another host"
     # curl gets the old file in one request. p2p may need several, and then gives the new file or fails, but never gives a mixture.
     if plan["replaced"] and (through.status == "failed" or through.data == sha256(main_file(plan, 1 + (second and plan["then"] == "moved"))[::-1])):
         return True, "the file was replaced meanwhile"
     if direct != right():
         # The server's quirks made the direct client give up, or accept wrong bytes. p2p retries, and checks digests.
+        # A wrong password for public data counts as such a quirk, since the mirror needs none.
         if through == right():
             return True, "right only through p2p"
         if through.status == "failed":

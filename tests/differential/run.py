@@ -36,6 +36,7 @@ def arguments():
     parser.add_argument("--clients", nargs="+", choices=CLIENTS, default=list(CLIENTS), metavar="NAME", help=", ".join(CLIENTS))
     parser.add_argument("--quirks", nargs="*", metavar="NAME[=VARIANT]", help="run each client once with exactly these, in place of seeds")
     parser.add_argument("--sweep", action="store_true", help="add each quirk in turn to those of --quirks, in place of seeds")
+    parser.add_argument("--without", nargs="+", default=[], metavar="NAME", help="drop these quirks, to look past a known difference")
     parser.add_argument("--shrink", action="store_true", help="after a difference, drop each quirk that it does not need")
     parser.add_argument("--max-delay", type=float, metavar="SECONDS", help="also fail if p2p adds more to a pull; needs an idle machine")
     parser.add_argument("--verbose", action="store_true", help="print the outcomes, the upstream's requests and the agents' logs")
@@ -85,7 +86,7 @@ def main():
     parser, options = arguments()
     os.environ["PATH"] += ":/usr/sbin:/sbin"
     try:
-        cases = plans(options)
+        cases = [(label, plan.without(*options.without)) for label, plan in plans(options)]
     except ValueError as error:
         parser.error(str(error))
     if reason := obstacle():

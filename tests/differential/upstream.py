@@ -12,6 +12,7 @@ import time
 from processes import sha256
 from server import BLOCK, Response
 
+THROTTLED_ABOVE = 10_000_000
 USER, PASSWORD = "user", "hf_SecretOfTheCaller"
 FILE_NAMES = {"": "data.bin", "blank": "my data.bin", "plus": "a+b=c&d.bin", "percent": "100%25 %2F.bin", "unicode": "模型-é.bin",
               "resolve": "a/resolve/main/b.bin", "dots": "a..b/...bin", "hash": "a#b?c.bin"}
@@ -53,7 +54,7 @@ class Upstream:
         self.arm_faults()
 
     def arm_faults(self):
-        self._faults = {name: self.plan[name] for name in ("fault", "first-request")}
+        self._faults = {name: self.plan[name] for name in ("fault", "range-fault", "first-request")}
 
     def between_pulls(self):
         event = self.plan["then"]
@@ -69,7 +70,7 @@ class Upstream:
     def handle(self, request):
         if self.down:
             return Response(503, b"<html>Down</html>")
-        if self.plan["pace"] == "late":
+        if self.plan["slow"]:
             time.sleep(1.5 if "/manifests/" in request.route else 0.2)
         if kind := self._faults.pop("first-request", ""):
             return failure(kind)
@@ -111,6 +112,8 @@ class Upstream:
         if head.isdigit() or head == "hang-up":
             return failure(head)
         fault = self._faults.pop("fault", "") if request.command == "GET" and len(data) > 4 * BLOCK else ""
+        if not fault and re.match(r"bytes=[1-9]", request.headers.get("Range", "")):
+            fault = self._faults.pop("range-fault", "")
         if fault[:3].isdigit() or fault == "hang-up":
             return failure(fault)
         if plan["one-connection"] and time.monotonic() < self._busy_until:
@@ -120,19 +123,22 @@ class Upstream:
             headers["Content-Encoding"] = "gzip"
         if len(data) > 4 * BLOCK and (plan["corrupt"] or fault == "corrupt"):
             data = data[:-BLOCK] + bytes([data[-BLOCK] ^ 1]) + data[1 - BLOCK:]
-        response = self._ranged(request, data, headers)
+        response = Response(200, data, headers) if fault == "whole" else self._ranged(request, data, headers)
         response.framing = "close" if head == "no-length" else plan["framing"]
         if head == "length-0":
             response.body, response.framing = b"", ""
-        response.before_block = lambda offset: self._before_block(offset, len(response.body), fault)
+        response.before_block = lambda offset: self._before_block(offset, len(response.body), fault, len(data) > THROTTLED_ABOVE)
         return response
+
+    def modified(self, data):
+        return 1_600_000_000 + self.version
 
     def _validators(self, data):
         tag = sha256(data)[:32]
         etag = {"": f'"{tag}"', "weak": f'W/"{tag}"', "unquoted": tag, "none": None,
                 "changing": f'"{tag}-{next(self._serial) % 3}"',  # servers behind a load balancer, each with its own inode number
                 "constant": 'W/"1"'}[self.plan["etag"]]
-        return {"ETag": etag, "Last-Modified": email.utils.formatdate(1_600_000_000 + self.version, usegmt=True)} if etag else {}
+        return {"ETag": etag, "Last-Modified": email.utils.formatdate(self.modified(data), usegmt=True)} if etag else {}
 
     def _ranged(self, request, data, headers):
         """RFC 9110, sections 13 and 14."""
@@ -159,10 +165,10 @@ class Upstream:
         headers["Content-Range"] = f"bytes {first}-{end - 1}/{'*' if kind == 'unknown-total' else len(data)}"
         return Response(206, data[first:end], headers)
 
-    def _before_block(self, offset, size, fault):
+    def _before_block(self, offset, size, fault, throttled):
         last = (size - 1) // BLOCK * BLOCK
         self._busy_until = 0 if offset == last else time.monotonic() + 0.05
-        if self.plan["pace"] == "throttled":
+        if throttled:
             time.sleep(0.004)
         if offset and offset == size // 2 // BLOCK * BLOCK:
             self.halfway()

@@ -13,7 +13,13 @@ class Web(Upstream):
     def publish(self):
         self.data = main_file(self.plan, self.version)
         self.ending = TYPED.get(self.plan["file-name"]) or urllib.parse.quote(FILE_NAMES[self.plan["file-name"]])
+
+    def arm_faults(self):
+        super().arm_faults()
         self._requests = 0
+
+    def modified(self, data):
+        return super().modified(data) + (0 if data is self.data else 100)
 
     def _admits(self, request):
         return not self.private or request.authorization in (basic(PASSWORD), f"Bearer {PASSWORD}") or PASSWORD in (
@@ -27,7 +33,5 @@ class Web(Upstream):
         if self.plan["missing"]:
             return Response(410, b"<html>Gone</html>")
         self._requests += 1
-        return self.deliver(request, self.replacement() if self.plan["replaced"] and self._requests > 1 else self.data)
-
-    def replacement(self):
-        return self.data[::-1]
+        replaced = self.plan["replaced"] and self._requests > int(self.plan["replaced"])
+        return self.deliver(request, self.data[::-1] if replaced else self.data)
