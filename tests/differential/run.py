@@ -15,6 +15,7 @@ import shutil
 import subprocess
 import sys
 import textwrap
+import time
 
 sys.dont_write_bytecode = True
 from clients import CLIENTS, HERE  # noqa: E402
@@ -97,9 +98,10 @@ def main():
         if absent := CLIENTS[plan.client].absent() + (["nginx"] if plan["http2"] and not shutil.which("nginx") else []):
             skips[absent[0]] += 1
             continue
+        started = time.monotonic()
         report = run_case(plan, options)
         verdicts.update(report["verdicts"])
-        print(f"{'FAILED' if report['problems'] else 'passed'} {label}: {plan.client} {plan.text()}", flush=True)
+        print(f"{'FAILED' if report['problems'] else 'passed'} {label} in {time.monotonic() - started:.1f} s: {plan.client} {plan.text()}", flush=True)
         if report["problems"]:
             failed += 1
             if options.shrink:
