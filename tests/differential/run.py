@@ -101,7 +101,8 @@ def main():
         started = time.monotonic()
         report = run_case(plan, options)
         verdicts.update(report["verdicts"])
-        print(f"{'FAILED' if report['problems'] else 'passed'} {label} in {time.monotonic() - started:.1f} s: {plan.client} {plan.text()}", flush=True)
+        result = "FAILED" if report["problems"] else "passed"
+        print(f"{result} {label} in {time.monotonic() - started:.1f} s: {plan.client} {plan.text()}", flush=True)
         if report["problems"]:
             failed += 1
             if options.shrink:
