@@ -1,6 +1,8 @@
 """p2p's side of a case: a tracker and one or two hosts, set up and broken as the plan says."""
 
+import contextlib
 import os
+import pathlib
 import re
 import signal
 import socket
@@ -98,12 +100,11 @@ class Cluster:
             if host.agent and host.agent.poll() is not None:
                 yield f"an agent ended with code {host.agent.returncode}"
         secrets = PASSWORD.encode(), basic(PASSWORD).split()[1].encode()
-        for path in self.folder.rglob("*"):
-            try:
-                if path.is_file() and any(map(path.read_bytes().__contains__, secrets)):
-                    yield f"the caller's credentials are in {path}"
-            except FileNotFoundError:
-                pass  # evicted meanwhile
+        for folder, _, names in os.walk(self.folder):
+            for path in (pathlib.Path(folder, name) for name in names):
+                with contextlib.suppress(FileNotFoundError):  # the agents still move and evict files
+                    if path.is_file() and any(map(path.read_bytes().__contains__, secrets)):
+                        yield f"the caller's credentials are in {path}"
 
     def logs(self):
         return [f"{host.folder.name}: {line}" for host in self.hosts if (host.folder / "log").exists()
