@@ -43,9 +43,11 @@ void MemoryBlobs::open(engine::BlobSource order, OnOpen done) {
     return loop_.post([done, reader = found->second] { done(reader); });
   if (hangs_) return;
   if (const auto file = order.origin.local_file) {
-    stored_[order.digest] = *file;
+    Bytes bytes(file->bytes);
+    (void)file->read(0, bytes);
+    stored_[order.digest] = text_of(bytes);
     if (order.is_closed) closed_.insert(order.digest);
-    return loop_.post([done, blob = readable(*file)] { done(blob); });
+    return loop_.post([done, blob = readable(stored_[order.digest])] { done(blob); });
   }
   if (order.origin.url.empty())
     return loop_.post([done] { done(Error{ErrorCode::kUnreachable, "no peer has it"}); });

@@ -174,7 +174,9 @@ TEST_CASE("a resumed blob is checked against its SHA-256, and discarded on a mis
   hasher.update(content.bytes);
   net::Loop loop;
   Host host(loop, content, {});
-  host.config.blob = {.digest = hasher.finish(), .bytes = kChunk};
+  const origin::Listing listing{.objects = {{"", {kChunk}, hasher.finish()}}};
+  host.config.blob = {std::make_shared<const origin::Listing>(listing),
+                      std::make_shared<const Manifest>(blob_manifest(kChunk))};
   CHECK(host.run().has_value() == !is_stale);
   CHECK(host.download->may_have_resumed_bad_data() == is_stale);
   CHECK(std::filesystem::exists(content.folder / "got") == !is_stale);
