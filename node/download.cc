@@ -289,9 +289,10 @@ void Download::watch_hope(Time now) {
   } else if (session.running() && session.swarm().is_deferred()) {
     progressed_ += kProgressInterval - kProgressInterval / peer::kDeferredStallFactor;
   }
-  const bool useful =
-      (blob_ && blob_->reading()) || (session.running() ? session.swarm().has_useful_neighbour()
-                                                        : session.has_informed_neighbour());
+  // After a failure, reading counts only once it delivers. Hosts would else take turns for ever.
+  const bool reads_origin = blob_ && blob_->reading() && !blob_->failure();
+  const bool useful = reads_origin || (session.running() ? session.swarm().has_useful_neighbour()
+                                                         : session.has_informed_neighbour());
   const bool stalled = now - progressed_ >= config_.stall_patience;
   is_hopeful_ = opening || completed_ || (useful && !stalled);
   if (is_hopeful_) hopeful_ = now;

@@ -144,6 +144,15 @@ class Ranges(WebOrigin):
         self.assertIn("changed while it was read", self.fetched(origin.url, code=CORRUPT))
         self.assertEqual(list(self.folder.glob("*copy*")), [])
 
+    def test_hosts_that_share_a_file_all_end_when_it_is_replaced(self):
+        other = os.urandom(LARGE)
+        origin = self.origin(LARGE, lambda request: origin.sent > LARGE / 4 and request.send_file(other, '"two"'), 6e6)
+        _, tracker = self.tracker()
+        for host in "ab":
+            self.agent(host, "--tracker", tracker, "--trust-peers")
+        for fetch in [self.start("fetch", origin.url, "-o", host, "--agent", f"{host}.sock") for host in "ab"]:
+            self.assertEqual(fetch.wait(), CORRUPT, fetch.error_text())
+
     def test_servers_behind_one_name_have_etags_of_their_own(self):
         for etag_of in (lambda count: count, lambda count: count > 3 and count % 3):
             def backend(request, etag_of=etag_of):
