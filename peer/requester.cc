@@ -393,12 +393,26 @@ void Requester::on_timeout(Time now) {
 
 std::optional<Bye> Requester::check_deadlines(Neighbour& neighbour, Time now) {
   if (auto bye = check_stuck(neighbour, now)) return bye;
+  // A deadline allows for the neighbour's whole queue, which is too long beside an idle seeder.
+  const auto is_worth_moving = [&](const Ask& ask) {
+    const Time silent_since = ask.received_bytes > 0 ? ask.last_byte_at : ask.asked_at;
+    if (ask.overdue || now - silent_since < kSharedEndgameDelay) return false;
+    const bool reserves_last_chunks = ask.chunk == kAnyChunk && open_count() <= ledger_.anys();
+    return (reserves_last_chunks || (window_.has_slowed() && !is_deferred_)) &&
+           has_idle_seeder(now);
+  };
   for (Ask& ask : neighbour.asks) {
     if (!ask.is_waiting()) continue;
-    if (now >= ask.overdue_at) on_overdue(neighbour, ask, now);
+    if (now >= ask.overdue_at || is_worth_moving(ask)) on_overdue(neighbour, ask, now);
     state_.wake_by(ask.overdue_at);
   }
   return std::nullopt;
+}
+
+bool Requester::has_idle_seeder(Time now) const {
+  return std::ranges::any_of(state_.neighbours.all(), [now](const auto& each) {
+    return may_ask(*each, now) && each->asks.empty() && each->have.all();
+  });
 }
 
 std::optional<Bye> Requester::check_stuck(Neighbour& neighbour, Time now) {

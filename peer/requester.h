@@ -66,6 +66,7 @@ class Requester {
   void run_endgame(Time now);
   void cancel_spare_anys(Time now);
   void make_way(Time now);
+  bool has_idle_seeder(Time now) const;
   std::optional<Bye> check_stuck(Neighbour& neighbour, Time now);
   void on_overdue(Neighbour& neighbour, Ask& ask, Time now);
   void count_useful_neighbours(Time now);

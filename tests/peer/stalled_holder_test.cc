@@ -89,6 +89,12 @@ class ThreeHolders {
     }
   }
 
+  std::uint32_t load_of(ConnectionId holder) const {
+    std::size_t load = 0;
+    for (const auto& [key, flow] : flows_) load += key.second == holder ? flow.queue.size() : 0;
+    return static_cast<std::uint32_t>(load);
+  }
+
   void give_any(Swarm& swarm, ConnectionId holder, Flow& flow) {
     const ChunkIndex count = swarm.have().size();
     const auto start = static_cast<ChunkIndex>(random_.below(count));
@@ -96,7 +102,7 @@ class ThreeHolders {
       const ChunkIndex chunk = (start + i) % count;
       if (swarm.have().test(chunk) || std::ranges::count(flow.queue, chunk) > 0) continue;
       flow.queue.push_back(chunk);
-      return swarm.on_message(holder, Give{chunk, 0}, now_);
+      return swarm.on_message(holder, Give{chunk, load_of(holder)}, now_);
     }
     swarm.on_message(holder, Reject{kAnyChunk, RejectReason::kBusy}, now_);
   }
