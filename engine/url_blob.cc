@@ -62,7 +62,8 @@ Status arrange_objects(origin::Listing& listing, const std::string& shown) {
                               ". Leave them out with --except")};
   // A marker beside a file of the same name adds nothing.
   std::ranges::stable_sort(kept, {}, path_of);
-  kept.erase(std::ranges::unique(kept, {}, path_of).begin(), kept.end());
+  const auto is_same = [](const auto& a, const auto& b) { return path_of(a) == path_of(b); };
+  kept.erase(std::unique(kept.begin(), kept.end(), is_same), kept.end());
   objects = std::move(kept);
   return {};
 }

@@ -25,10 +25,10 @@ struct Probe {
 Result<Probe> probe_by_get(Client& client, const Request& request, const ListOptions& options) {
   P2P_ASSIGN(auto response, open_with_retries(client, request, options.patience, options.stop));
   Probe probe{response->answer()};
-  if (is_whole_file(probe.answer.status)) probe.whole = std::move(response);
   // The connection can be used again once the body is read.
   if (probe.has_ranges() && probe.answer.header("content-length") == "1")
     (void)response->read(nullptr, options.stop);
+  if (is_whole_file(probe.answer.status)) probe.whole = std::move(response);
   return probe;
 }
 

@@ -1,7 +1,7 @@
 // A fetch request that the agent accepts can be encoded again, and means the same then.
 //
 // Input: the request's line.
-// Built from: agent/fetch_json.cc p2p_content
+// Built from: agent/caller_json.cc agent/fetch_json.cc p2p_content p2p_origin
 #include <cstddef>
 #include <cstdint>
 #include <nlohmann/json.hpp>

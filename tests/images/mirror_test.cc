@@ -336,7 +336,7 @@ TEST_CASE("a manifest of an unknown format is forwarded") {
   World world;
   world.registry.push("app", "v1", "not JSON", "application/x-unknown");
   for (const std::string& reference : {std::string("v1"), digest_of("not JSON")}) {
-    const auto answer = world.host.ask("/v2/app/manifests/" + reference + kNs);
+    const auto answer = world.host.ask(("/v2/app/manifests/" + reference).append(kNs));
     CHECK(answer.body == "not JSON");
     CHECK(answer.header("content-type") == "application/x-unknown");
   }
