@@ -450,9 +450,20 @@ void Requester::on_overdue(Neighbour& neighbour, Ask& ask, Time now) {
           config.overdue_factor * ledger_.speeds().usual_seconds())
     return;
   ledger_.mark_overdue(neighbour, ask, now);
-  if (ask.chunk == kAnyChunk || !has_room() || ledger_.is_requested_twice(ask.chunk)) return;
-  Neighbour* const other = other_source(neighbour, ask.chunk, now);
-  if (other != nullptr) repeat(neighbour, ask, *other, now);
+  const ChunkIndex chunk = ask.chunk;
+  if (chunk == kAnyChunk || !has_room()) return;
+  Neighbour* const other = other_source(neighbour, chunk, now);
+  if (other == nullptr) return;
+  if (!ledger_.is_requested_twice(chunk)) return repeat(neighbour, ask, *other, now);
+  // Two neighbours that trickle must not keep the chunk from a third. The slower one gives way.
+  const Time end = NeighbourSpeeds::expected_end(ask, now);
+  for (const auto& each : state_.neighbours.all())
+    if (const Ask* const twin = each->find_ask(chunk); twin != nullptr && !twin->cancelled)
+      if (!twin->overdue || NeighbourSpeeds::expected_end(*twin, now) > end) return;
+  if (to_seconds(end - now) <= config.overdue_factor * ledger_.speeds().expected_seconds(*other))
+    return;
+  ledger_.cancel(neighbour, ask, now);
+  request(*other, chunk, now);
 }
 
 void Requester::repeat(Neighbour& first, Ask& ask, Neighbour& second, Time now) {
