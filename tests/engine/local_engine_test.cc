@@ -128,6 +128,8 @@ TEST_CASE("for want of room the older version goes first, then what is damaged")
     disk.put(old, State::kComplete);
     disk.put(next, State::kWanted, false);
     disk.put_damaged(next);
+    // An intact copy would complete the fetch, and then be removed.
+    std::filesystem::resize_file(disk.place_of(next) / "damaged", kMiB);
     {
       Host host(disk, most * kMiB);
       host.run_until_is(next, Activity::kFetching);
