@@ -20,6 +20,9 @@ constexpr std::uint64_t kMinProgressBytes = 64 * 1024;
 // Of the addresses that failed, as many as a person wants to read.
 constexpr std::size_t kShownFailures = 8;
 
+// The stall timeout once the origin has failed. Hosts take turns at it, and each looks useful.
+constexpr Duration kFailedOriginStall = std::chrono::seconds(8);
+
 // What takes no longer needs no word.
 constexpr Duration kSilentWait = std::chrono::seconds(1);
 
@@ -289,11 +292,13 @@ void Download::watch_hope(Time now) {
   } else if (session.running() && session.swarm().is_deferred()) {
     progressed_ += kProgressInterval - kProgressInterval / peer::kDeferredStallFactor;
   }
-  // After a failure, reading counts only once it delivers. Hosts would else take turns for ever.
-  const bool reads_origin = blob_ && blob_->reading() && !blob_->failure();
-  const bool useful = reads_origin || (session.running() ? session.swarm().has_useful_neighbour()
-                                                         : session.has_informed_neighbour());
-  const bool stalled = now - progressed_ >= config_.stall_patience;
+  const bool useful =
+      (blob_ && blob_->reading()) || (session.running() ? session.swarm().has_useful_neighbour()
+                                                        : session.has_informed_neighbour());
+  const bool has_failed = blob_ && blob_->failure();
+  if (!std::exchange(has_origin_failed_, has_failed) && has_failed) progressed_ = now;
+  const bool stalled = now - progressed_ >= config_.stall_patience ||
+                       (has_failed && now - progressed_ >= kFailedOriginStall);
   is_hopeful_ = opening || completed_ || (useful && !stalled);
   if (is_hopeful_) hopeful_ = now;
   if (useful && !lie_.empty() && verified_chunks() > verified_at_lie_) lie_.clear();

@@ -208,7 +208,8 @@ class Download {
   Time next_checkpoint_;
 
   std::optional<BlobFetch> blob_;
-  bool checking_blob_ = false;  // the commit waits for the SHA-256
+  bool has_origin_failed_ = false;  // as of the last tick
+  bool checking_blob_ = false;      // the commit waits for the SHA-256
 
   int jobs_ = 0;  // in the background
   bool checkpointing_ = false;
