@@ -7,6 +7,7 @@
 #include <fstream>
 #include <optional>
 #include <string>
+#include <thread>
 
 #include "base/random.h"
 #include "crypto/digest.h"
@@ -182,7 +183,13 @@ class Host {
                 std::vector<HostPort> trackers = {})
       : loop_(beside ? beside->loop_ : own_loop_.emplace()),
         agent_(loop_, agent_config(disk.store(), max_bytes, std::move(trackers))) {
-    REQUIRE(agent_.start().has_value());
+    // A disk thread of the host before this one may hold the store's lock for a moment longer.
+    Status started = agent_.start();
+    for (int i = 0; i < 500 && !started && started.error().code == ErrorCode::kExists; ++i) {
+      std::this_thread::sleep_for(std::chrono::milliseconds(10));
+      started = agent_.start();
+    }
+    REQUIRE(started.has_value());
   }
   ~Host() {
     if (agent_.stopping()) return;  // a test has stopped it
