@@ -38,7 +38,12 @@ def download(world, host, item, via, checksum):
     if checksum == "yes":
         arguments += ["--sha256", sha256(data)]
     remove(target)
-    process = host.transfer(*arguments, must=world.model.must_download(host, via))
+    must = world.model.must_download(host, via)
+    # If the stored copy came wrong from the origin, its repair brings other bytes. That fails the command once.
+    process = host.transfer(*arguments, must=must and not (checksum == "no" and data in origin.corrupted))
+    if must and process.code != OK:
+        remove(target)
+        process = host.transfer(*arguments, must=True)
     undetectable = [{"": corrupt(data)}] if checksum == "no" and data in origin.corrupted else []
     check_target(host, process, target, [*undetectable, {"": data}], f"a URL ({item})")
 
