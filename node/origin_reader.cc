@@ -30,6 +30,9 @@ constexpr unsigned kUrgentConnections = 2;
 // From this share of --down-limit on, the limit is the bottleneck.
 constexpr double kLimitedShare = 0.7;
 constexpr Duration kReconnectPause = std::chrono::milliseconds(100);
+// The first connection waits this long for another one's response, before it leaves the rest to it.
+constexpr Duration kFirstRangeTimeout = std::chrono::seconds(3);
+constexpr Duration kFirstRangePoll = std::chrono::milliseconds(10);
 constexpr std::size_t kMaxKeptRedirects = 64;
 // Servers behind one name may each have an ETag of their own. A file counts as replaced only after
 // this many responses in a row have had another one.
@@ -91,7 +94,8 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
   OriginReader* reader;  // null once it is gone
   peer::OriginRanges ranges;
   peer::OriginWindow window;
-  bool has_ranges;
+  bool has_ranges;                // by what the origin says
+  bool has_served_range = false;  // that begins within an object
   unsigned connections = 0, other_etags = 0;
   std::map<ChunkIndex, std::unique_ptr<std::uint8_t[]>> buffers;
   // By object. Further ranges go there directly, since hubs and registries limit their requests.
@@ -118,6 +122,7 @@ class OriginReader::Connection {
   Status on_retry(std::optional<Duration> retry_after);
   Status count(ByteView bytes);
   Status on_bytes(ByteView bytes);
+  bool await_slice();
   Status end_slice();
   Status store(ChunkIndex chunk, ByteView bytes);
   Status cut(Cut why) {
@@ -241,6 +246,7 @@ Status OriginReader::Connection::on_answer(const origin::Answer& answer) {
   }
   const std::uint64_t repeated = position_ - start_ - answer.first_byte;
   if (repeated == 0) {
+    job_->has_served_range |= answer.first_byte > 0;
     job_->has_ranges |= answer.status == 206 || answer.header("accept-ranges") == "bytes";
     return {};
   }
@@ -289,12 +295,21 @@ bool OriginReader::Connection::begin_slice() {
   return true;
 }
 
+// A response that works is not given up for a range that the origin may yet refuse.
+bool OriginReader::Connection::await_slice() {
+  for (Duration waited{}; waited < kFirstRangeTimeout; waited += kFirstRangePoll) {
+    std::unique_lock lock(job_->mutex);
+    if (begin_slice()) return true;
+    if (job_->has_served_range || job_->connections == 1 || position_ < lease_.range.end) break;
+    lock.unlock();
+    if (!origin::pause_for(kFirstRangePoll, stop_)) break;
+  }
+  return false;
+}
+
 Status OriginReader::Connection::on_bytes(ByteView bytes) {
   while (position_ < request_end_) {
-    if (position_ == slice_end_) {
-      const std::lock_guard lock(job_->mutex);
-      if (!begin_slice()) return cut(Cut::kRangeEnded);
-    }
+    if (position_ == slice_end_ && !await_slice()) return cut(Cut::kRangeEnded);
     if (bytes.empty()) break;
     const auto taken = std::min<std::size_t>(bytes.size(), slice_end_ - position_);
     if (buffer_ != nullptr)

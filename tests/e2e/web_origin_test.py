@@ -129,7 +129,7 @@ class Ranges(WebOrigin):
 
     def test_the_first_connection_finishes_alone_if_further_ones_fail(self):
         other = os.urandom(LARGE)
-        faults = {"refused": lambda request: request.respond(403),
+        faults = {"refused": lambda request: time.sleep(0.5) or request.respond(403),  # after the first has caught up
                   "limited": lambda request: request.respond(503),
                   "ignored": lambda request: request.send_file(request.server.data, ranges=False),
                   "replaced": lambda request: request.send_file(other, etag='"two"')}
