@@ -46,6 +46,8 @@ def store(world, host, item, pin):
 @step(1, host=HOSTS, item=ITEMS)
 def detach(world, host, item):
     require(host.agent.up and item in world.model.links)
+    # An agent of 1cb07e5 does not serve a path that is seeded while it still fetches the same content.
+    require(not (host.basic and host is world.model.seeder(item)))
     host.transfer("fetch", world.model.links[item], "--store-only", "--detach", must=world.model.must_get(host, item))
 
 
