@@ -25,7 +25,7 @@ struct NameRecord {
   Sha256 digest;
   std::uint64_t bytes = 0;
   std::int64_t told = 0;  // by the origin: seconds since 1970
-  // Of a hub's response: the status and the headers that clients need. Empty for an image tag.
+  // The status and headers that clients need from a hub's response. Empty for an image tag.
   std::map<std::string, std::string> fields = {};
   bool is_fixed = false;  // the name can never stand for anything else
 };

@@ -116,7 +116,7 @@ class BlobSender::Delivery {
     return true;
   }
 
-  // Where the upstream's response must begin, so that all that the client gets can be checked.
+  // The offset at which the upstream's response must begin, so that all sent bytes are checked.
   std::uint64_t resume_at() const {
     if (is_whole()) return sent_hash_ ? at_ : 0;
     return has_untrusted_ ? first_ : at_;

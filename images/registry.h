@@ -40,7 +40,7 @@ struct Item {
   std::optional<std::uint64_t> bytes = std::nullopt;  // as a manifest states it
 };
 
-// What a registry has.
+// A registry's description of a manifest or blob.
 struct Described {
   bool is_closed = false;  // only the caller's credentials opened it
   // A part that is missing could not be found out, so the item can only be forwarded.

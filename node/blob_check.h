@@ -23,7 +23,7 @@ class BlobCheck {
 
   // These are valid after the last byte. kCorrupt names the first object that differs.
   const Status& outcome() const { return outcome_; }
-  // Of a single file, if it was hashed.
+  // The SHA-256 of a single file, if it was hashed.
   const std::optional<Sha256>& sha256() const { return file_sha256_; }
 
  private:

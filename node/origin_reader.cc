@@ -138,7 +138,7 @@ class OriginReader::Connection {
   const Config& config_;
   const std::stop_token stop_;
   Job::Lease lease_;
-  // Of the current request. Offsets are those of the blob.
+  // The state of the current request. Offsets are those of the blob.
   std::uint64_t start_ = 0, position_ = 0, request_end_ = 0;
   Time requested_;
   bool is_redirected_ = false;

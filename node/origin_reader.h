@@ -24,7 +24,7 @@ namespace p2p::net {
 // Each connection fills one chunk in memory. This bounds those of a host together.
 inline constexpr std::uint64_t kMaxOriginBufferBytes = 64 * 1024 * 1024;
 
-// What the readers of one process share. Used on the loop only.
+// The state that the readers of one process share. Used on the loop only.
 struct OriginHost {
   std::shared_ptr<origin::Client> client;
   unsigned connections = 1;  // divided among the readers, but each gets at least one

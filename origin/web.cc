@@ -43,7 +43,7 @@ Result<Probe> probe_by_range(Client& client, const Request& request, const ListO
   return probe_by_get(client, request, options);
 }
 
-// Where HEAD and GET disagree, GET counts.
+// GET overrules HEAD if they disagree.
 Result<Probe> probe_file(Client& client, const Request& request, bool has_digest,
                          const ListOptions& options) {
   const auto has_version = [&](const Probe& probe) {
