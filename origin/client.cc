@@ -39,6 +39,8 @@ constexpr std::uint64_t kMaxRedirectBody = 64 * 1024;
 constexpr long kReceiveBuffer = 256 * 1024;
 // CURLMOPT_QUICK_EXIT of libcurl 8.20, which older headers lack and older libraries refuse.
 constexpr auto kMultiQuickExit = static_cast<CURLMoption>(CURLOPTTYPE_LONG + 21);
+// OPENSSL_INIT_NO_ATEXIT.
+constexpr std::uint64_t kOpenSslNoAtExit = 0x80000;
 
 // The functions of libcurl, as its header declares them.
 struct Curl {
@@ -109,6 +111,11 @@ Result<Curl> open_curl(const std::vector<std::string>& names) {
   // Older versions may not be started by two threads at once.
   static std::mutex starting;
   const std::lock_guard lock(starting);
+  // By default libcurl's OpenSSL frees its state in exit(), while detached threads may still use it
+  // or be about to free their own part. Only its first initialization can turn that off.
+  int (*init_openssl)(std::uint64_t, const void*) = nullptr;
+  library.find(init_openssl, "OPENSSL_init_crypto");
+  if (init_openssl != nullptr) init_openssl(kOpenSslNoAtExit, nullptr);
   if (curl.global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK)
     return Error{ErrorCode::kIo, "libcurl cannot be started on this host"};
   return curl;
