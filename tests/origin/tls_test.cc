@@ -1,5 +1,10 @@
-#include <catch2/catch.hpp>
+#include <sys/wait.h>
+#include <unistd.h>
 
+#include <catch2/catch.hpp>
+#include <cstdlib>
+
+#include "base/optional_library.h"
 #include "origin/client.h"
 #include "tests/origin/certificate.h"
 #include "tests/origin/scripted_server.h"
@@ -87,4 +92,22 @@ TEST_CASE("TLS: a server without it breaks the connection, and is no danger") {
   std::string url = open.url();
   url.insert(4, "s");
   CHECK(code_of(client.get({.url = url}, kEnough)) == ErrorCode::kUnreachable);
+}
+
+TEST_CASE("TLS: libcurl's OpenSSL stays usable for threads that outlive main()") {
+  const pid_t child = fork();
+  REQUIRE(child >= 0);
+  if (child == 0) {
+    // Handlers run in reverse order, so this one follows any that OpenSSL registers.
+    std::atexit([] {
+      int (*init)(std::uint64_t, const void*) = nullptr;
+      OptionalLibrary({"libcurl.so.4"}).find(init, "OPENSSL_init_crypto");
+      _exit(init != nullptr && init(0, nullptr) == 1 ? 0 : 1);
+    });
+    (void)Client().get({.url = "no URL"}, kEnough);  // loads libcurl
+    std::exit(2);
+  }
+  int status = -1;
+  REQUIRE(waitpid(child, &status, 0) == child);
+  CHECK(status == 0);
 }
