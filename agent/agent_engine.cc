@@ -13,6 +13,7 @@
 #include "agent/older_channel.h"
 #include "agent/read_channel.h"
 #include "base/hex_id.h"
+#include "engine/background_jobs.h"
 #include "engine/lifetime.h"
 #include "engine/unmatched_patterns.h"
 #include "net/line_server.h"
@@ -93,6 +94,12 @@ class RemoteHandle : public engine::Handle {
   }
 
  private:
+  // Makes an error of `step` fail the request.
+  template <typename Step>
+  auto checked(Step step) {
+    return [this, step = std::move(step)](auto result) { check(step(std::move(result))); };
+  }
+
   Status start() {
     P2P_TRY(check_request(request_));
     P2P_TRY(check_version(client_, request_));
@@ -110,10 +117,10 @@ class RemoteHandle : public engine::Handle {
       return {};
     }
     if (!request_.older) return send();
-    in_background<std::vector<OldSource>>(request_.older, [this](auto sources) -> Status {
-      P2P_ASSIGN(older_, std::move(sources));
-      return send();
-    });
+    jobs_.run<std::vector<OldSource>>(request_.older, checked([this](auto sources) -> Status {
+                                        P2P_ASSIGN(older_, std::move(sources));
+                                        return send();
+                                      }));
     return {};
   }
 
@@ -121,12 +128,12 @@ class RemoteHandle : public engine::Handle {
   void relay_credentials() {
     const auto source = std::get<engine::UrlSource>(request_.source).caller->aws;
     const auto expired = std::exchange(is_expired_, false) ? credentials_ : std::nullopt;
-    in_background<origin::AwsCredentials>(
+    jobs_.run<origin::AwsCredentials>(
         [source, expired, stop = stop_.get_token()] {
           if (expired) source->on_expired(*expired);
           return source->get(stop);
         },
-        [this, expired](const Result<origin::AwsCredentials>& now) -> Status {
+        checked([this, expired](const Result<origin::AwsCredentials>& now) -> Status {
           credential_timer_.arm(net::Loop::now() + kCredentialCheck);
           if (!now) return credentials_ ? Status() : now.error();  // the last ones may still work
           const auto before = std::exchange(credentials_, *now);
@@ -135,7 +142,7 @@ class RemoteHandle : public engine::Handle {
           if (connection_ && (expired || before != *now))
             connection_->send({{"aws", credentials_json(*now)}});
           return {};
-        });
+        }));
   }
 
   Status send() {
@@ -180,13 +187,13 @@ class RemoteHandle : public engine::Handle {
 
   // If a channel is refused, the request has failed, and its own connection says why.
   void connect(const char* op, Status (RemoteHandle::*then)(OpenChannel)) {
-    in_background<OpenChannel>(
+    jobs_.run<OpenChannel>(
         [path = client_.socket(), op, token = token_] { return open_channel(path, op, token); },
-        [this, then](Result<OpenChannel> channel) {
+        checked([this, then](Result<OpenChannel> channel) {
           if (channel) return (this->*then)(*std::move(channel));
           channel_timer_.arm(net::Loop::now() + kChannelCheck);
           return Status();
-        });
+        }));
   }
 
   Status on_supply_channel(OpenChannel channel) {
@@ -280,12 +287,12 @@ class RemoteHandle : public engine::Handle {
         return {std::make_shared<ReadClient>(std::move(channel.socket))};
       };
     is_copying_ = true;
-    in_background<net::FetchProgress>(
+    jobs_.run<net::FetchProgress>(
         [job, done = progress_, stop = stop_.get_token()]() mutable -> Result<net::FetchProgress> {
           P2P_TRY(copy_out(job, stop, done));
           return done;
         },
-        [this](const Result<net::FetchProgress>& done) -> Status {
+        checked([this](const Result<net::FetchProgress>& done) -> Status {
           is_copying_ = false;
           if (done) complete(*done);
           if (lost_) return *lost_;
@@ -295,7 +302,7 @@ class RemoteHandle : public engine::Handle {
           return done.error().code == ErrorCode::kInterrupted && !stop_.stop_requested()
                      ? agent_gone()
                      : done.error();
-        });
+        }));
   }
 
   // The copy has read outside the selection, so the target lacks files that its record lists.
@@ -310,14 +317,6 @@ class RemoteHandle : public engine::Handle {
   void complete(net::FetchProgress done) {
     done.elapsed = net::Loop::now() - began_;
     emit(events_.on_complete, std::move(done));
-  }
-
-  template <typename T>
-  void in_background(std::function<Result<T>()> job, std::function<Status(Result<T>)> then) {
-    auto result = std::make_shared<Result<T>>(Error{});
-    loop_.work(
-        ".", net::Loop::Job::kLong, [result, job = std::move(job)] { *result = job(); },
-        jobs_.guard([this, result, then = std::move(then)] { check(then(std::move(*result))); }));
   }
 
   // Events are posted, since their handlers may destroy this.
@@ -365,7 +364,10 @@ class RemoteHandle : public engine::Handle {
   bool is_expired_ = false;                            // the origin has rejected them
   net::Timer credential_timer_{loop_, [this] { relay_credentials(); }};
   std::stop_source stop_;
-  engine::Lifetime jobs_, lifetime_;
+  engine::BackgroundJobs jobs_{[this](std::function<void()> job, std::function<void()> done) {
+    loop_.work(".", net::Loop::Job::kLong, std::move(job), std::move(done));
+  }};
+  engine::Lifetime lifetime_;
 };
 
 }  // namespace

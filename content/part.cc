@@ -4,12 +4,11 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "content/name_pattern.h"
+#include "content/part_filter.h"
 
 namespace p2p {
 Status check_patterns(const PartPatterns& patterns) {
-  for (const auto* texts : {&patterns.only, &patterns.except})
-    if (const auto parsed = NamePatterns::parse(*texts); !parsed) return parsed.error();
+  P2P_TRY(PartFilter::parse(patterns));
   return {};
 }
 
@@ -53,15 +52,12 @@ Part whole_part(const Manifest& manifest) {
 }
 
 Result<Part> choose_part(const Manifest& manifest, const PartPatterns& patterns) {
-  P2P_ASSIGN(NamePatterns only, NamePatterns::parse(patterns.only));
-  P2P_ASSIGN(NamePatterns except, NamePatterns::parse(patterns.except));
+  P2P_ASSIGN(PartFilter filter, PartFilter::parse(patterns));
   Part part = empty_part(manifest);
   for (std::size_t i = 0; i < part.chosen.size(); ++i) {
     const Entry& entry = manifest.entries[i];
     const std::string& path = manifest.root == Manifest::Root::kFile ? manifest.name : entry.path;
-    const bool is_folder = entry.kind == Entry::Kind::kEmptyFolder;
-    if ((only.empty() || only.match(path, is_folder)) && !except.match(path, is_folder))
-      part.choose(manifest, i);
+    if (filter.selects(path, entry.kind == Entry::Kind::kEmptyFolder)) part.choose(manifest, i);
   }
   if (part.entries > 0 || manifest.entries.empty()) return part;
   return Error{

@@ -7,9 +7,9 @@
 #include "content/path_rules.h"
 #include "crypto/digest.h"
 #include "engine/blob_size.h"
-#include "http/message.h"
 #include "origin/shown_url.h"
 #include "origin/url.h"
+#include "origin/web.h"
 
 namespace p2p::engine {
 namespace {
@@ -18,14 +18,7 @@ constexpr char kFallbackName[] = "download";
 // Further invalid names are only counted.
 constexpr std::size_t kMaxListedNames = 10;
 
-std::string file_name_of_url(std::string_view url) {
-  url = url.substr(0, url.find_first_of("?#"));
-  const std::size_t host = url.find("://") + 3;
-  const std::size_t slash = url.rfind('/');
-  const auto name = slash == url.npos || slash < host ? std::nullopt
-                                                      : net::percent_decoded(url.substr(slash + 1));
-  return name && check_name(*name) ? *name : kFallbackName;
-}
+std::string valid_name(const std::string& name) { return check_name(name) ? name : kFallbackName; }
 
 std::string_view path_of(const origin::Object& object) {
   return std::string_view(object.path).substr(0, object.path.size() - object.path.ends_with('/'));
@@ -106,16 +99,14 @@ std::string display_name(const std::string& url) {
 BlobSource public_blob(const UrlSource& source, const std::string& url, std::uint64_t bytes) {
   BlobSource blob{*source.sha256, bytes, {.url = url}, origin::shown_url(url)};
   if (source.caller) blob.origin.certificates = source.caller->certificates;
-  blob.file_name = file_name_of_url(url);
+  blob.file_name = valid_name(origin::web_file_name(url));
   return blob;
 }
 
 Result<BlobSource> blob_of(const UrlSource& source, origin::Listing listing) {
   const auto scheme = origin::scheme_of(source.url);
   BlobSource blob{{}, 0, listing.request, display_name(source.url), listing.needs_credentials};
-  blob.file_name = scheme == origin::Scheme::kWeb ? file_name_of_url(source.url)
-                   : check_name(listing.name)     ? listing.name
-                                                  : kFallbackName;
+  blob.file_name = valid_name(listing.name);
   if (listing.is_folder) P2P_TRY(arrange_objects(listing, blob.name));
   bool has_digests = true;
   for (origin::Object& object : listing.objects) {

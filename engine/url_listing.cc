@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "content/part_filter.h"
 #include "engine/unmatched_patterns.h"
 #include "origin/url.h"
 #include "origin/web.h"
@@ -33,8 +34,7 @@ Result<UrlListing> list_url(origin::Client& client, const UrlSource& source,
     P2P_ASSIGN(found.listing, origin::list_web(client, source.url, caller, source.sha256, options));
     return found;
   }
-  P2P_ASSIGN(NamePatterns only, NamePatterns::parse(part.only));
-  P2P_ASSIGN(NamePatterns except, NamePatterns::parse(part.except));
+  P2P_ASSIGN(PartFilter filter, PartFilter::parse(part));
   UnmatchedPatterns unmatched(part);
   std::size_t kept = 0;
   options.keeps = [&](const origin::Object& object) -> Result<bool> {
@@ -42,8 +42,7 @@ Result<UrlListing> list_url(origin::Client& client, const UrlSource& source,
     const auto path = std::string_view(object.path).substr(0, object.path.size() - is_folder);
     if (path.empty()) return part.empty();
     unmatched.add(path, is_folder);
-    if ((!only.empty() && !only.match(path, is_folder)) || except.match(path, is_folder))
-      return false;
+    if (!filter.selects(path, is_folder)) return false;
     if (++kept <= kMaxEntries) return true;
     return Error{ErrorCode::kLimit, absl::StrCat(source.url, " has more than ", kMaxEntries,
                                                  " objects; choose fewer with --only or --except")};

@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/units.h"
+#include "engine/background_jobs.h"
 #include "engine/blob_size.h"
 #include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
@@ -94,15 +95,6 @@ class UrlResolver::Resolution {
     return {request_.timeout == Duration::zero() ? kForEver : request_.timeout, stop_.get_token()};
   }
 
-  template <typename T>
-  void in_background(std::function<Result<T>()> job, std::function<void(Result<T>)> then) {
-    const auto result = std::make_shared<Result<T>>(Error{});
-    const std::function<void()> deliver =
-        lifetime_.guard([result, then = std::move(then)] { then(std::move(*result)); });
-    resolver_.threads_.post([result, job = std::move(job)] { *result = job(); },
-                            [&loop = context_.loop, deliver] { loop.post(deliver); });
-  }
-
   void ask_peers(std::function<void(std::optional<std::uint64_t>)> then) {
     resolver_.notes_.find_blob(*source_.sha256, lifetime_.guard(std::move(then)),
                                request_.trackers);
@@ -111,12 +103,12 @@ class UrlResolver::Resolution {
   void list(bool is_patient) {
     origin::ListOptions options = patient_options();
     if (!is_patient) options.patience = {};
-    in_background<UrlListing>([client = context_.origins, source = source_, part = request_.part,
-                               options] { return list_url(*client, source, part, options); },
-                              [this, is_patient](Result<UrlListing> found) {
-                                found ? on_listed(*std::move(found))
-                                      : on_server_failed(found.error(), is_patient);
-                              });
+    jobs_.run<UrlListing>([client = context_.origins, source = source_, part = request_.part,
+                           options] { return list_url(*client, source, part, options); },
+                          [this, is_patient](Result<UrlListing> found) {
+                            found ? on_listed(*std::move(found))
+                                  : on_server_failed(found.error(), is_patient);
+                          });
   }
 
   void on_server_failed(const Error& why, bool was_patient) {
@@ -144,7 +136,7 @@ class UrlResolver::Resolution {
     const std::filesystem::path folder = spool_folder(context_, request_);
     const std::uint64_t limit =
         context_.evictor != nullptr ? context_.evictor->limits().max_bytes : 0;
-    in_background<bool>(
+    jobs_.run<bool>(
         [client = context_.origins, listing = listing_, folder, limit, spooled = spooled_,
          name = display_name(source_.url), stop = stop_.get_token(),
          bandwidth = context_.network.node().transport().bandwidth()]() -> Result<bool> {
@@ -165,7 +157,7 @@ class UrlResolver::Resolution {
   }
 
   void make_blob() {
-    in_background<BlobSource>(
+    jobs_.run<BlobSource>(
         [source = source_, listing = listing_] { return blob_of(source, std::move(*listing)); },
         [this](Result<BlobSource> blob) { blob ? on_blob(*std::move(blob)) : end(blob); });
   }
@@ -180,7 +172,7 @@ class UrlResolver::Resolution {
     if (blob.listing->started) blob.listing->started->take();
     if (!blob.listing->is_folder || !blob.listing->has_access_by_object) return end(blob);
     activity_ = "checking access to the objects of ";
-    in_background<BlobSource>(
+    jobs_.run<BlobSource>(
         [client = context_.origins, blob = std::move(blob), options = patient_options(),
          connections = std::min(kMaxAccessChecks,
                                 context_.origin_host->connections)]() -> Result<BlobSource> {
@@ -242,6 +234,9 @@ class UrlResolver::Resolution {
   const std::stop_callback<std::function<void()>> on_engine_stop_{context_.stop.get_token(),
                                                                   [this] { stop_.request_stop(); }};
   net::Timer report_timer_{context_.loop, [this] { report_wait(); }};
+  BackgroundJobs jobs_{[this](std::function<void()> job, const std::function<void()>& done) {
+    resolver_.threads_.post(std::move(job), [&loop = context_.loop, done] { loop.post(done); });
+  }};
   Lifetime lifetime_;
 };
 

@@ -10,6 +10,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "base/percent_decoding.h"
 
 namespace p2p::net {
 namespace {
@@ -88,23 +89,6 @@ std::string_view HttpRequest::header(std::string_view name) const {
 bool HttpRequest::has(std::string_view name) const {
   return std::any_of(headers.begin(), headers.end(),
                      [&](const auto& header) { return header.first == name; });
-}
-
-std::optional<std::string> percent_decoded(std::string_view text) {
-  std::string decoded;
-  for (std::size_t i = 0; i < text.size(); ++i) {
-    char c = text[i];
-    if (c == '%') {
-      unsigned value = 0;
-      const char* digits = text.data() + i + 1;
-      if (text.size() - i < 3 || std::from_chars(digits, digits + 2, value, 16).ptr != digits + 2)
-        return std::nullopt;
-      c = static_cast<char>(value);
-      i += 2;
-    }
-    decoded.push_back(c);
-  }
-  return decoded;
 }
 
 std::optional<std::string> decode_url(std::string_view text) {

@@ -30,10 +30,7 @@ struct HttpRequest {
   bool has(std::string_view name) const;
 };
 
-// %41 is A. Nothing where a '%' is not followed by two hexadecimal digits.
-std::optional<std::string> percent_decoded(std::string_view text);
-// The same of an address. Nothing where a '%' is not followed by two hexadecimal digits, or a NUL
-// comes out.
+// Percent-decodes a URL. Nothing if an escape is invalid, or a NUL comes out.
 std::optional<std::string> decode_url(std::string_view text);
 
 // Is the name that a browser asked for one of ours? A page of another site can be made to mean this

@@ -135,7 +135,7 @@ std::optional<bool> Hub::is_open(const Call& call, const std::string& repository
       {absl::StrCat(url_, "/", api_path_of(repository), "?expand=gated&expand=private")},
       {Wait::kUntilSilent}, call.stop);
   if (call.stop.stop_requested()) return false;
-  const bool is_busy = !reply.response || origin::is_unavailable(reply.response->answer());
+  const bool is_busy = reply.is_unavailable();
   known->until = net::Loop::now() + (is_busy ? kUnknownVisibilityTime : kAccessTime);
   known->is_open = std::nullopt;
   if (is_busy || reply.status() == 401 || reply.status() == 403) known->is_open = false;

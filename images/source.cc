@@ -7,15 +7,9 @@
 #include "absl/strings/str_cat.h"
 #include "crypto/sha256.h"
 #include "engine/report.h"
-#include "origin/headers.h"
 
 namespace p2p::images {
 namespace {
-
-// A digest means the same bytes whatever the registry would say, so any failure will do.
-bool may_use_cluster(const UpstreamReply& failure) {
-  return !failure.response || origin::is_unavailable(failure.response->answer());
-}
 
 // For a client that takes no index, a registry may resolve a tag to one platform's manifest.
 bool accepts_index(const Caller& caller) {
@@ -167,7 +161,8 @@ Outcome<FoundManifest> Source::manifest(const ImageName& name, const Caller& cal
 Outcome<FoundManifest> Source::from_cluster(const ImageName& name,
                                             const std::optional<agent::NameRecord>& tag,
                                             UpstreamReply failure, const Caller& caller) {
-  if (!may_use_cluster(failure)) return std::move(failure).refusal();
+  // A digest means the same bytes whatever the registry would say, so a rate limit will do too.
+  if (!failure.is_unavailable()) return std::move(failure).refusal();
   if (!name.digest && !(tag && failure.is_down())) return missed(name, std::move(failure));
   const Time until = search_deadline(name, failure);
   auto found =
@@ -242,7 +237,7 @@ Outcome<FoundBlob> Source::blob(const ImageName& name, const Caller& caller, Wai
                       image_of(name), described->is_closed}};
   }
   auto& failure = std::get<UpstreamReply>(told);
-  if (!may_use_cluster(failure)) return std::move(failure).refusal();
+  if (!failure.is_unavailable()) return std::move(failure).refusal();
   const auto before = known(name);
   // A runtime that got the manifest here may have no other way.
   const Time until = before && !before->is_closed && !caller.retries_upstream

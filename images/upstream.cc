@@ -10,7 +10,6 @@
 #include "absl/strings/str_cat.h"
 #include "net/descriptor_plan.h"
 #include "net/loop.h"
-#include "origin/headers.h"
 #include "origin/retry.h"
 
 namespace p2p::images {
@@ -39,14 +38,16 @@ bool UpstreamReply::is_down() const {
                                    response->answer().redirected_to.empty());
 }
 
+bool UpstreamReply::is_unavailable() const { return !response || origin::is_transient(status()); }
+
 Refused UpstreamReply::refusal() && {
   Refusal reason = fault == Fault::kSilent ? Refusal::kLate
                    : fault == Fault::kDown ? Refusal::kAway
                                            : Refusal::kFailed;
   if (response)
-    reason = status() == 401                              ? Refusal::kLogin
-             : origin::is_unavailable(response->answer()) ? Refusal::kAway
-                                                          : Refusal::kAbsent;
+    reason = status() == 401    ? Refusal::kLogin
+             : is_unavailable() ? Refusal::kAway
+                                : Refusal::kAbsent;
   return {reason, std::move(why), std::move(response), std::move(redirect)};
 }
 
@@ -143,7 +144,7 @@ void Upstream::State::run(origin::Request request, Pending& pending) {
     reply.fault = pending.storage.empty() ? on_error(opened.error(), pending.began) : Fault::kOther;
     reply.why = opened.error().message;
   }
-  if (!reply.response || origin::is_unavailable(reply.response->answer()))
+  if (reply.is_unavailable())
     health.on_failure(reply.why, net::Loop::now());
   else
     health.on_success(net::Loop::now());

@@ -57,6 +57,8 @@ struct UpstreamReply {
   int status() const { return response ? response->answer().status : 0; }
   // Also if the server reports a failure of its own. A rate limit is none.
   bool is_down() const;
+  // There is no response, or one that a later request may not get.
+  bool is_unavailable() const;
   // For a reply that is not the wanted file.
   Refused refusal() &&;
 };

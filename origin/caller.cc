@@ -8,11 +8,13 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
+#include "base/percent_decoding.h"
 #include "origin/aws_credentials.h"
 #include "origin/environment.h"
 #include "origin/hub_format.h"
 #include "origin/netrc.h"
 #include "origin/s3_format.h"
+#include "origin/url.h"
 #include "origin/url_parts.h"
 
 namespace p2p::origin {
@@ -89,7 +91,7 @@ Status load_certificates(const std::string& path, const char* setting, const std
     caller.certificates = std::make_shared<const std::string>(*std::move(pem));
     return {};
   }
-  if (has_url_scheme(url, "http")) return {};
+  if (absl::StartsWithIgnoreCase(url, "http://")) return {};
   return Error{ErrorCode::kUsage,
                absl::StrCat(pem ? "there are no certificates in " + path : pem.error().message,
                             "; ", setting, " must name a PEM file")};
@@ -105,7 +107,8 @@ std::string netrc_authorization(const std::string& url) {
   if (!parts || absl::StrContains(parts->login, ':')) return {};
   const auto text = read_optional_settings(expand_home(first_variable({"NETRC"}, "~/.netrc")));
   if (!text) return {};
-  const auto login = find_netrc_login(*text, parts->host, percent_decode(parts->login));
+  const auto login =
+      find_netrc_login(*text, parts->host, percent_decoded(parts->login).value_or(parts->login));
   return login ? "Basic " + absl::Base64Escape(login->user + ":" + login->password) : "";
 }
 
@@ -167,10 +170,10 @@ Result<Caller> caller_for(const std::string& url, const CallerOptions& options) 
   Caller caller;
   P2P_ASSIGN(caller.headers, headers_of_options(options.headers));
   // The URL is checked first, so that a typing error does not run a credential process.
-  if (has_url_scheme(url, "s3")) {
+  if (scheme_of(url) == Scheme::kS3) {
     P2P_TRY(parse_s3_url(url));
     P2P_TRY(add_s3_settings(options.is_anonymous, caller));
-  } else if (has_url_scheme(url, "hf")) {
+  } else if (scheme_of(url) == Scheme::kHub) {
     P2P_TRY(parse_hub_url(url));
     P2P_TRY(add_hub_settings(options.is_anonymous, caller));
   } else {

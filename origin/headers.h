@@ -32,9 +32,6 @@ inline bool is_whole_file(int status) { return status == 200 || status == 203; }
 inline bool is_file(const Answer& answer) {
   return is_whole_file(answer.status) || answer.status == 206;
 }
-inline bool is_unavailable(const Answer& answer) {
-  return answer.status / 100 == 5 || answer.status == 408 || answer.status == 429;
-}
 
 // The ETag, or an empty string if it is weak or missing.
 std::string_view strong_etag(const Answer& answer);

@@ -8,10 +8,11 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
+#include "base/percent_decoding.h"
 #include "crypto/git_hash.h"
 #include "crypto/sha256.h"
 #include "origin/json_fields.h"
-#include "origin/url_parts.h"
+#include "origin/url.h"
 
 namespace p2p::origin {
 namespace {
@@ -39,7 +40,7 @@ Result<HubUrl> parse_hub_url(const std::string& url) {
   const Error invalid{ErrorCode::kUsage,
                       "invalid hub URL; write hf://OWNER/MODEL[@REVISION][/PATH] or "
                       "hf://datasets/OWNER/NAME[@REVISION][/PATH]"};
-  if (!has_url_scheme(url, "hf")) return invalid;
+  if (scheme_of(url) != Scheme::kHub) return invalid;
   std::vector<std::string> segments =
       absl::StrSplit(url.substr(std::string_view("hf://").size()), '/', absl::SkipEmpty());
   if (segments.empty() || std::any_of(segments.begin(), segments.end(), is_dot_or_empty))
@@ -53,7 +54,8 @@ Result<HubUrl> parse_hub_url(const std::string& url) {
   if (segments.end() - next < 2) return invalid;
   const std::size_t at = next[1].find('@');
   parsed.repository = absl::StrCat(next[0], "/", next[1].substr(0, at));
-  if (at != std::string::npos) parsed.revision = percent_decode(next[1].substr(at + 1));
+  if (at != std::string::npos)
+    parsed.revision = percent_decoded(next[1].substr(at + 1)).value_or(next[1].substr(at + 1));
   next += 2;
   // Only these revisions may have a bare '/'. Others spell it %2F.
   if (parsed.revision == "refs" && segments.end() - next >= 2 &&

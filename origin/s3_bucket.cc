@@ -9,6 +9,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "absl/time/time.h"
+#include "base/percent_decoding.h"
 #include "origin/aws_config.h"
 #include "origin/aws_signature.h"
 #include "origin/document.h"
@@ -175,7 +176,7 @@ Error S3Bucket::error_for(const Request& request, const Answer& answer,
   std::string key = url.path.substr(std::min(root, url.path.size()));
   for (absl::string_view parameter : absl::StrSplit(url.query, '&'))
     if (absl::ConsumePrefix(&parameter, "prefix=")) key = std::string(parameter);
-  key = percent_decode(key);
+  key = percent_decoded(key).value_or(key);
   std::string message =
       absl::StrCat(url.query.empty() ? "cannot read " : "cannot list ", S3Url{name_, key}.text(),
                    " at ", url.authority(), ": status ", answer.status);

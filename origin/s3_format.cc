@@ -8,7 +8,9 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
+#include "base/percent_decoding.h"
 #include "origin/aws_config.h"
+#include "origin/url.h"
 #include "origin/url_parts.h"
 #include "origin/xml.h"
 
@@ -38,7 +40,7 @@ Result<S3Url> parse_s3_url(const std::string& url) {
   const Error invalid{ErrorCode::kUsage,
                       "invalid S3 URL; write s3://BUCKET/KEY or s3://BUCKET/PREFIX/, with only "
                       "letters, digits, '.', '-' and '_' in BUCKET"};
-  if (!has_url_scheme(url, "s3")) return invalid;
+  if (scheme_of(url) != Scheme::kS3) return invalid;
   const std::string rest = url.substr(std::string_view("s3://").size());
   const std::size_t slash = rest.find('/');
   S3Url parsed{rest.substr(0, slash), slash == std::string::npos ? "" : rest.substr(slash + 1)};
@@ -128,7 +130,7 @@ Result<S3Page> parse_s3_page(std::string_view xml) {
   if (is_encoded)
     for (Object& each : page.objects) {
       std::replace(each.path.begin(), each.path.end(), '+', ' ');
-      each.path = percent_decode(each.path);
+      each.path = percent_decoded(each.path).value_or(each.path);
     }
   return page;
 }

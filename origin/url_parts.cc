@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
 #include "origin/listing.h"
+#include "origin/url.h"
 
 namespace p2p::origin {
 namespace {
@@ -45,14 +46,10 @@ std::string UrlParts::authority() const {
   return port.empty() ? name : name + ":" + port;
 }
 
-bool has_url_scheme(std::string_view url, std::string_view scheme) {
-  return absl::AsciiStrToLower(take_front(url, scheme.size())) == scheme && url.starts_with("://");
-}
-
 std::optional<UrlParts> split_url(std::string_view url) {
   UrlParts parts;
-  parts.scheme = has_url_scheme(url, "https") ? "https" : "http";
-  if (!has_url_scheme(url, parts.scheme)) return std::nullopt;
+  if (scheme_of(url) != Scheme::kWeb) return std::nullopt;
+  parts.scheme = absl::AsciiStrToLower(std::string(url.substr(0, url.find(':'))));
   url = url.substr(0, url.find('#')).substr(parts.scheme.size() + 3);
   const std::string authority = take_front(url, url.find_first_of("/?"));
   const std::size_t at = authority.find('@');
@@ -79,19 +76,6 @@ Result<std::string> normalize_endpoint(std::string_view url, const std::string& 
 
 std::string encode_component(std::string_view text) {
   return absl::StrReplaceAll(encode_path(text), {{"/", "%2F"}});
-}
-
-std::string percent_decode(std::string_view text) {
-  std::string decoded;
-  for (std::size_t at = 0; at < text.size(); ++at) {
-    const char* const digits = text.data() + at + 1;
-    std::uint8_t byte = 0;
-    const bool is_escape = text[at] == '%' && at + 2 < text.size() &&
-                           std::from_chars(digits, digits + 2, byte, 16).ptr == digits + 2;
-    decoded += is_escape ? static_cast<char>(byte) : text[at];
-    if (is_escape) at += 2;
-  }
-  return decoded;
 }
 
 std::string last_segment(std::string_view path) {

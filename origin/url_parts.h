@@ -27,13 +27,8 @@ std::optional<UrlParts> split_url(std::string_view url);
 // The base URL of a service in one spelling, without a final '/'. `setting` names it in the error.
 Result<std::string> normalize_endpoint(std::string_view url, const std::string& setting);
 
-// Whether the URL begins with SCHEME://, in any case.
-bool has_url_scheme(std::string_view url, std::string_view scheme);
-
 // Percent-encodes all but the unreserved characters of RFC 3986.
 std::string encode_component(std::string_view text);
-// A '%' without two hexadecimal digits stays.
-std::string percent_decode(std::string_view text);
 
 // The part after the last '/' that does not end the path.
 std::string last_segment(std::string_view path);

@@ -7,11 +7,13 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "base/percent_decoding.h"
 #include "origin/headers.h"
 #include "origin/retry.h"
 #include "origin/shown_url.h"
 #include "origin/started_read.h"
 #include "origin/url.h"
+#include "origin/url_parts.h"
 
 namespace p2p::origin {
 namespace {
@@ -129,6 +131,12 @@ Request web_request(const std::string& url, const Caller& caller) {
 
 }  // namespace
 
+std::string web_file_name(std::string_view url) {
+  const std::string bare = shown_url(url);
+  if (bare.ends_with('/') || bare.find('/', bare.find("://") + 3) == bare.npos) return {};
+  return percent_decoded(last_segment(bare)).value_or("");
+}
+
 bool may_have_credentials(std::string_view url, const Caller& caller) {
   return shown_url(url) != url.substr(0, url.find('#')) || !caller.headers.empty() ||
          !caller.login.empty();
@@ -136,7 +144,7 @@ bool may_have_credentials(std::string_view url, const Caller& caller) {
 
 Result<Listing> list_web(Client& client, const std::string& url, const Caller& caller,
                          const std::optional<Sha256>& sha256, const ListOptions& options) {
-  Listing listing{web_request(url, caller)};
+  Listing listing{.request = web_request(url, caller), .name = web_file_name(url)};
   P2P_ASSIGN(Probe probe, probe_file(client, listing.request, sha256.has_value(), options));
   const Answer& answer = probe.answer;
   if (!is_file(answer)) return status_error(url, answer.status);

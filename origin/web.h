@@ -17,6 +17,9 @@ namespace p2p::origin {
 Result<Listing> list_web(Client& client, const std::string& url, const Caller& caller,
                          const std::optional<Sha256>& sha256, const ListOptions& options);
 
+// The decoded last segment of the URL's path; empty if the path ends in '/'.
+std::string web_file_name(std::string_view url);
+
 // The URL has a login or a query, which may be a token, or the caller adds headers.
 bool may_have_credentials(std::string_view url, const Caller& caller);
 

@@ -4,7 +4,7 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
-#include "http/message.h"
+#include "base/percent_decoding.h"
 
 namespace p2p::net {
 namespace {

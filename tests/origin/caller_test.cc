@@ -5,6 +5,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
+#include "base/percent_decoding.h"
 #include "base/random.h"
 #include "origin/environment.h"
 #include "origin/netrc.h"
@@ -111,9 +112,9 @@ TEST_CASE("any password survives netrc quoting, and any text survives URL encodi
     const std::string text = absl::StrCat("machine g password \"", quoted,
                                           "\" machine h login u password \"", quoted, "\"");
     REQUIRE(find_netrc_login(text, "h", "") == NetrcLogin{"u", password});
-    REQUIRE(percent_decode(encode_component(password)) == password);
+    REQUIRE(percent_decoded(encode_component(password)) == password);
   }
-  CHECK(percent_decode("%zz%4%41%") == "%zz%4A%");
+  for (const char* invalid : {"%zz", "%4", "%41%"}) CHECK_FALSE(percent_decoded(invalid));
 }
 
 TEST_CASE("an endpoint has one spelling") {
