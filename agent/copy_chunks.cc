@@ -1,5 +1,6 @@
 #include "agent/copy_chunks.h"
 
+#include <algorithm>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -15,6 +16,9 @@ namespace {
 
 // Enough to hide the hashing behind the writes, which a file system serialises for each file.
 constexpr unsigned kCopyThreads = 3;
+// A thread copies up to this much in a row. In a folder, threads then seldom spin on one file's
+// lock.
+constexpr std::uint64_t kMaxCopyRunBytes = std::uint64_t{16} * 1024 * 1024;
 
 // Thread-safe.
 class StoredChunks {
@@ -62,20 +66,32 @@ Status copy_chunks(const CopyOut& job, const Bitfield& chunks, ChunkWriter& targ
                    const std::stop_token& stop) {
   const Layout layout = job.manifest->layout();
   StoredChunks source(job);
+  const std::uint64_t run_chunks =
+      std::clamp<std::uint64_t>(chunks.count() / kCopyThreads, 1,
+                                std::max<std::uint64_t>(kMaxCopyRunBytes / layout.chunk_bytes, 1));
+  struct Run {
+    ChunkIndex next = 0, end = 0;
+  };
   std::mutex mutex;  // guards the next two
-  ChunkIndex next = chunks.next_set(0);
+  ChunkIndex next_run = chunks.next_set(0);
   Status outcome;
-  const auto take_next = [&](const Status& previous) -> std::optional<ChunkIndex> {
+  const auto take_next = [&](Run& run, const Status& previous) -> std::optional<ChunkIndex> {
     const std::lock_guard lock(mutex);
     if (outcome) outcome = previous;
     if (stop.stop_requested()) outcome = Error{ErrorCode::kInterrupted, "interrupted"};
-    if (!outcome || next >= chunks.size()) return std::nullopt;
-    return std::exchange(next, chunks.next_set(next + 1));
+    if (run.next >= run.end) {
+      run = {next_run, static_cast<ChunkIndex>(
+                           std::min<std::uint64_t>(next_run + run_chunks, chunks.size()))};
+      next_run = chunks.next_set(run.end);
+    }
+    if (!outcome || run.next >= run.end) return std::nullopt;
+    return std::exchange(run.next, chunks.next_set(run.next + 1));
   };
   on_threads(kCopyThreads, chunks.count(), [&] {
     Bytes block;
     Status copied;
-    while (const auto chunk = take_next(copied)) {
+    Run run;
+    while (const auto chunk = take_next(run, copied)) {
       block.resize(layout.length_of(*chunk));
       copied = source.read(*chunk, block);
       if (copied) copied = target.write_chunk(*chunk, block);
