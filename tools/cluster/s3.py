@@ -90,9 +90,9 @@ def run(options: argparse.Namespace) -> int:
         with S3Testbed(load, tools, options.folder, options.keep_logs / row if options.keep_logs else None) as bed:
             bed.start_server()
             trials: dict[str, Trial] = {THIS: functools.partial(run_p2p, bed, options.binary)}
-            if row != "memory":
+            if row != "memory" and not options.no_s5cmd:
                 trials[OTHER] = functools.partial(run_s5cmd, bed, [])
-            if row.startswith("capped"):
+            if row.startswith("capped") and not options.no_s5cmd:
                 trials["s5cmd -c 32 -p 16"] = functools.partial(run_s5cmd, bed, ["-c", "32", "-p", "16"])
             table.run(row, str(load), trials)
     return int(table.failed)
@@ -104,6 +104,7 @@ def main() -> int:
     parser.add_argument("--binary", type=executable, default=str(BUILD / "release/bin/p2p"))
     parser.add_argument("--tools", type=pathlib.Path, default=BUILD / "s3-tools", metavar="FOLDER", help="conda environment with minio and s5cmd")
     parser.add_argument("--rounds", type=positive(int), default=3, help="runs of each contender; the figures are medians (default: 3)")
+    parser.add_argument("--no-s5cmd", action="store_true", help="measure only p2p; s5cmd takes five minutes in the cluster row")
     parser.add_argument("--mib", type=positive(float), help="total that each host fetches")
     parser.add_argument("--objects", type=positive(int), help="in the rows with a prefix")
     parser.add_argument("--hosts", type=positive(int), help="in the cluster row")
