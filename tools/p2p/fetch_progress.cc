@@ -100,6 +100,8 @@ std::string done_text(const net::FetchProgress& progress) {
       part ? part_text(part->entries, part->of, part->bytes) : format_bytes(progress.bytes_total);
   if (part && part->entries == 0)
     return absl::StrCat(progress.path.string(), " has all of that already");
+  if (progress.bytes_total == 0 && progress.peers_met == 0)
+    return absl::StrCat("fetched ", progress.path.string(), ": ", what);
   if (came == 0 &&
       (progress.peers_met == 0 || (progress.bytes_older == 0 && progress.bytes_total > 0)))
     return absl::StrCat("fetched ", progress.path.string(), part ? ": " : ": all ", what,
