@@ -2,6 +2,7 @@
 // number of parallel requests does not multiply it. A body that does not fit is streamed.
 #pragma once
 
+#include <algorithm>
 #include <atomic>
 #include <memory>
 #include <stop_token>
@@ -42,6 +43,14 @@ class Buffer {
   const std::size_t max_bytes_;
   const std::shared_ptr<Held> held_ = std::make_shared<Held>();
 };
+
+inline std::shared_ptr<const origin::LocalFile> local_file_of(const SharedText& text) {
+  const auto read = [text](std::uint64_t offset, MutableBytes out) {
+    std::ranges::copy(bytes_of(*text).subspan(offset, out.size()), out.begin());
+    return Status();
+  };
+  return std::make_shared<origin::LocalFile>(origin::LocalFile{text->size(), read});
+}
 
 // Null if the body breaks off or passes a limit.
 inline SharedText read_body(origin::Response& response, std::size_t max_bytes,

@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "crypto/sha256.h"
 #include "engine/report.h"
+#include "images/shared_read.h"
 
 namespace p2p::images {
 namespace {
@@ -105,6 +106,29 @@ std::optional<FoundManifest> Source::parse(const engine::BlobSource& blob, const
   return found;
 }
 
+// From the store, from peers, or else by one request, since registries count those as pulls.
+std::optional<FoundManifest> Source::read_once(Registry& registry, const engine::BlobSource& blob,
+                                               std::string type, const Caller& caller, Wait wait) {
+  const auto shared = std::make_shared<SharedRead>(blob.origin.authorizer);
+  const std::stop_callback on_gone(caller.stop, [&] { shared->on_turn().request_stop(); });
+  engine::BlobSource download = blob;
+  download.origin.authorizer = shared;
+  SharedText text =
+      parts_.sender->read(download, std::min(kSwarmManifestTime, parts_.sender->stall_time()),
+                          shared->on_turn().get_token());
+  if (!text) {
+    const UpstreamReply reply = registry.upstream().open(blob.origin, {wait}, caller.stop);
+    if (reply.status() == 200) {
+      text = read_body(*reply.response, kMaxImageManifestBytes, caller.stop);
+      if (const auto stated = reply.response->answer().header("content-type"); !stated.empty())
+        type = stated;
+    }
+  }
+  auto found = parse(blob, text, type);
+  shared->provide(found ? found->text : nullptr);
+  return found;
+}
+
 Outcome<FoundManifest> Source::read(Registry& registry, const ImageName& name, Described described,
                                     const Caller& caller, Wait wait) {
   if (!described.digest || described.bytes.value_or(UINT64_MAX) > kMaxImageManifestBytes)
@@ -119,18 +143,8 @@ Outcome<FoundManifest> Source::read(Registry& registry, const ImageName& name, D
     if (!described.type.empty()) found->type = described.type;
     return *std::move(found);
   }
-  SharedText text = described.body;
-  if (!text)
-    text = parts_.sender->read(blob, std::min(kSwarmManifestTime, parts_.sender->stall_time()),
-                               caller.stop);
-  if (!text) {
-    const UpstreamReply reply = registry.upstream().open(described.request, {wait}, caller.stop);
-    if (reply.status() == 200) {
-      text = read_body(*reply.response, kMaxImageManifestBytes, caller.stop);
-      described.type = reply.response->answer().header("content-type");
-    }
-  }
-  auto found = parse(blob, text, described.type);
+  auto found = described.body ? parse(blob, described.body, described.type)
+                              : read_once(registry, blob, described.type, caller, wait);
   if (!found)
     return to_be_forwarded("the manifest of " + blob.name +
                            " cannot be read by its digest, or has an unknown format");

@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "base/check.h"
 #include "crypto/sha256.h"
+#include "images/buffer.h"
 
 namespace p2p::images {
 namespace {
@@ -123,13 +124,7 @@ std::optional<agent::NameRecord> Waiting::look_up(const std::string& name, Time 
 
 void Waiting::keep(engine::BlobSource blob, std::shared_ptr<const std::string> file) {
   blob.bytes = file->size();
-  const auto read = [file](std::uint64_t offset, MutableBytes out) {
-    std::ranges::copy(bytes_of(*file).subspan(offset, out.size()), out.begin());
-    return Status();
-  };
-  blob.origin.url = "memory:";
-  blob.origin.local_file =
-      std::make_shared<origin::LocalFile>(origin::LocalFile{file->size(), read});
+  blob.origin = {.url = "memory:", .local_file = local_file_of(file)};
   post([this, blob = std::move(blob)] { blobs_->open(blob, [](const auto&) {}); });
 }
 

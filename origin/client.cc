@@ -652,11 +652,11 @@ Client::~Client() = default;
 Result<std::unique_ptr<Response>> Client::open(
     const Request& request, const std::stop_token& stop,
     const std::function<void(const Answer&)>& on_redirect) {
-  if (request.local_file) return {std::make_unique<LocalResponse>(request)};
   Authorizer* const authorizer = request.authorizer.get();
   for (int retries = 0;; ++retries) {
     Request sent = request;
     if (authorizer != nullptr) P2P_TRY(authorizer->authorize(sent, stop));
+    if (sent.local_file) return {std::make_unique<LocalResponse>(sent)};
     auto opened = Exchange::open(impl_, sent, stop, on_redirect);
     if (!opened && authorizer != nullptr && !stop.stop_requested())
       authorizer->on_failure(opened.error());

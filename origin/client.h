@@ -77,7 +77,7 @@ inline constexpr int kMaxAuthorizerRetries = 3;
 class Authorizer {
  public:
   virtual ~Authorizer() = default;
-  // Called before each attempt, with a copy of the request. It may also change the URL.
+  // Called before each attempt, with a copy of the request. It may also change its source.
   virtual Status authorize(Request& request, const std::stop_token& stop) = 0;
   // Called for a final status of 300 or more. True repeats the request, and an error ends it.
   virtual Result<bool> on_rejected(const Request& sent, const Answer& answer,

@@ -160,6 +160,27 @@ TEST_CASE("a token for everybody is enough for public images") {
     CHECK(!order.is_closed);
 }
 
+TEST_CASE("a slow manifest is requested once, and stored") {
+  World world;
+  const auto image = image_of("slow");
+  world.registry.push("app", "v1", image);
+  world.registry.set_quirk([](const net::HttpRequest& request, net::HttpReply&) {
+    if (!request.head) std::this_thread::sleep_for(kSwarmManifestTime * 5 / 4);
+    return false;
+  });
+  CHECK(world.host.ask("/v2/app/manifests/v1" + kNs).body == image.manifest());
+  const auto is_stored = [&] {
+    std::promise<bool> found;
+    world.host.on_loop([&] {
+      world.host.blobs().find(sha256_of(bytes_of(image.manifest())),
+                              [&](const auto& bytes) { found.set_value(bytes.has_value()); });
+    });
+    return found.get_future().get();
+  };
+  while (!is_stored()) std::this_thread::sleep_for(std::chrono::milliseconds(10));
+  CHECK(world.registry.count("GET /v2/app/manifests/") == 1);
+}
+
 TEST_CASE("closed images need a login at each request") {
   World world;
   world.registry.set("app", Access::kLogin);
