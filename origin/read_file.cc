@@ -207,7 +207,10 @@ Status Reading::pass(ByteView bytes) {
 
 Status Reading::check(const Answer& answer) {
   if (answer.file_bytes) P2P_TRY(check_length(*answer.file_bytes));
-  const std::string_view etag = strong_etag(answer), time = answer.header("last-modified");
+  const std::string_view time = answer.header("last-modified");
+  // Some S3 servers leave out the quotes, which a listing always adds.
+  const bool is_unquoted = state_.etag == '"' + std::string(answer.header("etag")) + '"';
+  const std::string etag = is_unquoted ? state_.etag : std::string(strong_etag(answer));
   // A 206 needs no ETag, since it confirms the If-Range of the request.
   const bool needs_etag =
       state_.lacks_digest && (answer.status != kPart || !answer.header("etag").empty());

@@ -399,6 +399,14 @@ TEST_CASE("without a digest, a later read resumes only by a strong ETag") {
   CHECK(read(server, 5, {.etag = file.etag(), .lacks_digest = true}).bytes == file.bytes.substr(5));
 }
 
+TEST_CASE("an ETag without its quotes is the same version") {
+  File file;
+  file.headers = "ETag: one\r\n";
+  ScriptedServer server([&](const Asked& asked) { return Reply{file.reply(asked)}; });
+  CHECK(read(server, 0, {.etag = "\"one\"", .lacks_digest = true}).bytes == file.bytes);
+  CHECK(code_of(read(server, 0, {.etag = "\"two\"", .lacks_digest = true})) == ErrorCode::kCorrupt);
+}
+
 TEST_CASE("a body that is longer than expected never delivers the expected last byte") {
   ScriptedServer server([](const Asked&) {
     return Reply{
