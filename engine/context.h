@@ -2,6 +2,7 @@
 #pragma once
 
 #include <algorithm>
+#include <atomic>
 #include <deque>
 #include <memory>
 #include <stop_token>
@@ -52,6 +53,7 @@ struct Context {
   Evictor* evictor = nullptr;
   std::function<void(const Holding&)> on_sealed = nullptr;
   std::shared_ptr<net::OriginHost> origin_host = nullptr;
+  std::shared_ptr<std::atomic<unsigned>> forwarded_files = nullptr;  // see net::OriginHost
   Counters counters = {};
   Mismatches mismatches = {};
   std::stop_source stop = std::stop_source();

@@ -72,6 +72,7 @@ LocalEngine::LocalEngine(net::Loop& loop, EngineConfig config)
       drain_timer_(loop, [this] { drain(); }) {
   context_.origin_host = std::make_shared<net::OriginHost>(
       net::OriginHost{config_.origins, config_.network.origin_connections});
+  context_.forwarded_files = context_.origin_host->forwarded;
 }
 
 LocalEngine::~LocalEngine() {

@@ -167,9 +167,10 @@ class UrlResolver::Resolution {
     const bool is_from_origin =
         (blob.is_alone || !can_find_peers()) &&
         resolver_.contents_.get(blob_id(blob.digest, blob.kind())) == nullptr;
-    if (is_from_origin) return end(blob);
     // The server would send the file to each host that keeps its response open.
-    if (blob.listing->started) blob.listing->started->take();
+    if (!is_from_origin && blob.listing->started) blob.listing->started->take();
+    // An agent may go on with the credentials of a later caller.
+    if (is_from_origin && !context_.is_daemon) return end(blob);
     if (!blob.listing->is_folder || !blob.listing->has_access_by_object) return end(blob);
     activity_ = "checking access to the objects of ";
     jobs_.run<BlobSource>(

@@ -108,14 +108,17 @@ net::HttpHeaders forwarded_headers(const origin::Answer& answer, const UrlMap& u
 Status Forwarder::read_limited(origin::Response& response,
                                const std::function<Status(ByteView)>& on_bytes,
                                const std::stop_token& stop) const {
-  net::BlockingThrottle throttle(bandwidth_);
-  return response.read(
+  net::BlockingThrottle throttle(limits_.bandwidth);
+  ++*limits_.connections;
+  Status read = response.read(
       [&](ByteView bytes) -> Status {
         if (!throttle.receive(bytes.size(), stop))
           return Error{ErrorCode::kInterrupted, "interrupted"};
         return on_bytes(bytes);
       },
       stop);
+  --*limits_.connections;
+  return read;
 }
 
 // The last byte waits for the check, since a client may take a file of full length for complete.

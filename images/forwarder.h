@@ -2,6 +2,7 @@
 // thread-safe.
 #pragma once
 
+#include <atomic>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -46,10 +47,17 @@ struct Relay {
   std::function<void(net::HttpHeaders&)> edit_headers = nullptr;
 };
 
+// The agent's limits, which layers and large files count towards while they are forwarded.
+struct ForwardLimits {
+  std::shared_ptr<net::Bandwidth> bandwidth = std::make_shared<net::Bandwidth>();
+  // See net::OriginHost::forwarded.
+  std::shared_ptr<std::atomic<unsigned>> connections = std::make_shared<std::atomic<unsigned>>();
+};
+
 class Forwarder {
  public:
-  Forwarder(std::shared_ptr<Counter> counter, std::shared_ptr<net::Bandwidth> bandwidth)
-      : counter_(std::move(counter)), bandwidth_(std::move(bandwidth)) {}
+  Forwarder(std::shared_ptr<Counter> counter, ForwardLimits limits)
+      : counter_(std::move(counter)), limits_(std::move(limits)) {}
 
   // An error means that nothing was sent. A body that fails later cuts the connection.
   Status relay(Call& call, origin::Response& response, const Relay& how) const;
@@ -62,7 +70,7 @@ class Forwarder {
                         Output& output) const;
 
   const std::shared_ptr<Counter> counter_;
-  const std::shared_ptr<net::Bandwidth> bandwidth_;
+  const ForwardLimits limits_;
 };
 
 }  // namespace p2p::images

@@ -16,7 +16,7 @@ Result<std::unique_ptr<Mirror>> Mirror::start(net::Loop& loop, agent::Blobs& blo
                                               MirrorConfig config) {
   const auto waiting = Waiting::make(loop, blobs);
   const auto counter = std::make_shared<Counter>();
-  const Forwarder forwarder(counter, config.bandwidth);
+  const Forwarder forwarder(counter, config.limits);
   std::unique_ptr<Mirror> made(new Mirror(
       {client, waiting, counter, forwarder,
        std::make_shared<BlobSender>(waiting, forwarder, counter), config.serves_remembered_tags},

@@ -34,8 +34,7 @@ struct MirrorConfig {
   std::vector<std::string> host_names = {};  // see net::HttpLimits
   // While an upstream is down, a tag or branch stands for what it did last.
   bool serves_remembered_tags = true;
-  // Its download limits apply to layers and large files that are forwarded.
-  std::shared_ptr<net::Bandwidth> bandwidth = std::make_shared<net::Bandwidth>();
+  ForwardLimits limits = {};
 };
 
 class Mirror {

@@ -20,7 +20,7 @@ Result<std::unique_ptr<MirrorService>> MirrorService::start(net::Loop& loop,
     service->registries_.push_back(registry.name);
     service->registry_urls_.push_back(registry.name + "=" + origin::shown_url(registry.url));
   }
-  config.bandwidth = agent.network().node().transport().bandwidth();
+  config.limits = {agent.network().node().transport().bandwidth(), agent.context().forwarded_files};
   P2P_ASSIGN(service->mirror_,
              Mirror::start(loop, service->blobs_, agent.context().origins, std::move(config)));
   MirrorService* const self = service.get();

@@ -12,6 +12,8 @@ namespace {
 // What neighbours have is left out of what is read, as of so long ago at most.
 constexpr Duration kRescanInterval = std::chrono::milliseconds(100);
 
+Duration random_part(Duration whole) { return whole * Secret::random().view()[0] / 256; }
+
 }  // namespace
 
 BlobFetch::BlobFetch(Loop& loop, BlobConfig config, const ContentId& content,
@@ -21,15 +23,15 @@ BlobFetch::BlobFetch(Loop& loop, BlobConfig config, const ContentId& content,
       layout_(config_.manifest->layout()),
       proofs_(std::make_shared<ChunkProofs>(content, layout_.chunk_count(), config_.refused)),
       bandwidth_(std::move(bandwidth)),
-      check_(std::make_shared<BlobCheck>(config_.listing, config_.awaits_check)) {}
+      check_(std::make_shared<BlobCheck>(config_.listing, config_.awaits_check)),
+      shortcut_(random_part(peer::kShortcutJitter)) {}
 
 void BlobFetch::start(SwarmSession& session, const std::filesystem::path& target,
                       const ContentIo& io) {
   session_ = &session;
   writer_ = io.writer;
   hash_.emplace(loop_, target, layout_, io.reader, check_);
-  if (has_origin())
-    fallback_.emplace(Loop::now(), peer::kStallJitter * Secret::random().view()[0] / 256);
+  if (has_origin()) fallback_.emplace(Loop::now(), random_part(peer::kStallJitter));
   update_reader();
 }
 
@@ -47,14 +49,33 @@ void BlobFetch::tick(Time now) {
   if (bypasses_peers() && !was_bypassing && !failure_)
     log_warn(
         absl::StrCat("peers do not deliver ", config_.shown_name, "; reading it from its origin"));
+  update_shortcut(now);
   update_reader();
   if (reader_) reader_->tick(now);
 }
 
-void BlobFetch::set_urgent(const std::vector<ChunkIndex>& chunks) {
-  if (urgent_ == chunks) return;
+void BlobFetch::set_urgent(const std::vector<ChunkIndex>& chunks, bool is_waiting) {
+  if (urgent_ == chunks && is_waiting_ == is_waiting) return;
   urgent_ = chunks;
+  is_waiting_ = is_waiting;
+  update_shortcut(Loop::now());
+  if (reading_ == Reading::kUrgent) {
+    update_reader();
+    if (reader_) reader_->set_wanted(wanted());
+  }
   if (reader_) reader_->set_urgent(urgent_);
+}
+
+// Programs can read at random places only if they need not wait for the check of the whole.
+void BlobFetch::update_shortcut(Time now) {
+  if (!fallback_ || config_.awaits_check) return;
+  if (!is_waiting_ || urgent_.empty()) return shortcut_.update(std::nullopt, now);
+  const peer::Swarm& swarm = session_->swarm();
+  const ChunkIndex chunk = urgent_.front();
+  shortcut_.update(
+      peer::OriginShortcut::Wait{layout_.offset_of(chunk), swarm.next_nowhere(chunk) == chunk,
+                                 layout_.offset_of(swarm.next_nowhere(0).value_or(0))},
+      now);
 }
 
 bool BlobFetch::bypasses_peers() const {
@@ -71,6 +92,17 @@ Bitfield BlobFetch::wanted() const {
       chunks.set(i);
     return chunks;
   }
+  if (reading_ == Reading::kUrgent) {
+    if (!is_waiting_ || urgent_.empty()) return chunks;
+    const auto add = [&](ChunkIndex chunk) {
+      if (swarm.next_nowhere(chunk) == chunk) chunks.set(chunk);
+    };
+    std::ranges::for_each(urgent_, add);
+    const std::uint64_t end = std::min(
+        layout_.offset_of(urgent_.front()) + peer::kShortcutReadAhead, layout_.total_bytes);
+    for (ChunkIndex chunk = urgent_.front(); layout_.offset_of(chunk) < end; ++chunk) add(chunk);
+    return chunks;
+  }
   for (auto chunk = swarm.next_nowhere(0); chunk; chunk = swarm.next_nowhere(*chunk + 1)) {
     chunks.set(*chunk);
     if (*chunk + 1 == chunks.size()) break;
@@ -79,8 +111,12 @@ Bitfield BlobFetch::wanted() const {
 }
 
 void BlobFetch::update_reader() {
-  if (!fallback_ || !(turn_ || bypasses_peers())) return reader_.reset();
-  if (reader_) return;
+  const Reading reading = !fallback_                           ? Reading::kNothing
+                          : turn_ || bypasses_peers()          ? Reading::kRest
+                          : shortcut_.is_active() && !failure_ ? Reading::kUrgent
+                                                               : Reading::kNothing;
+  if (std::exchange(reading_, reading) != reading) reader_.reset();
+  if (reader_ || reading == Reading::kNothing) return;
   Bitfield chunks = wanted();
   if (chunks.none()) return;
   OriginReader::Handlers handlers;

@@ -11,6 +11,7 @@
 #include "node/prefix_hash.h"
 #include "node/swarm_session.h"
 #include "peer/origin_fallback.h"
+#include "peer/origin_shortcut.h"
 #include "storage/store.h"
 
 namespace p2p::net {
@@ -42,8 +43,8 @@ class BlobFetch {
   // As in SessionHandlers.
   void on_turn(bool reads);
   void on_chunk(ChunkIndex chunk);
-  // Chunks that reads wait for, the most urgent first.
-  void set_urgent(const std::vector<ChunkIndex>& chunks);
+  // Chunks that reads wait for or come to next, the most urgent first.
+  void set_urgent(const std::vector<ChunkIndex>& chunks, bool is_waiting);
   // Call it several times a second.
   void tick(Time now);
   // Nothing more is read from the origin.
@@ -70,6 +71,8 @@ class BlobFetch {
   const std::optional<Error>& failure() const { return failure_; }
 
  private:
+  enum class Reading { kNothing, kUrgent, kRest };
+  void update_shortcut(Time now);
   void update_reader();
   void on_read(ChunkIndex chunk);
   void on_end(const Status& read);
@@ -90,8 +93,10 @@ class BlobFetch {
   const std::shared_ptr<BlobCheck> check_;
   std::optional<PrefixHash> hash_;
   std::vector<ChunkIndex> urgent_;
+  peer::OriginShortcut shortcut_;
+  Reading reading_ = Reading::kNothing;
   std::unique_ptr<OriginReader> reader_;
-  bool turn_ = false, is_mismatch_ = false;
+  bool turn_ = false, is_waiting_ = false, is_mismatch_ = false;
   std::uint64_t origin_bytes_ = 0;
   std::optional<Error> failure_;
   std::optional<Sha256> digest_;

@@ -356,7 +356,7 @@ std::optional<Error> Download::read_verdict(ChunkIndex chunk, Duration patience,
 }
 
 void Download::set_reading(std::vector<ChunkIndex> chunks, bool only) {
-  if (blob_) blob_->set_urgent(chunks);
+  if (blob_) blob_->set_urgent(chunks, only);
   // Peers are not asked for anything that is to come from the origin alone.
   if (blob_ && blob_->is_origin_only()) return swarm_->session().set_reading({}, true);
   swarm_->session().set_reading(std::move(chunks), only);

@@ -61,8 +61,10 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
         window(throttle.limit() > 0 ? 1 : config.listing->first_connections, Loop::now()),
         has_ranges(config.listing->has_ranges) {
     // Without a version to hold them to, two responses might be of different files.
-    const origin::FileState& state = config.listing->objects.front().state;
-    if (state.lacks_digest && state.etag.empty()) ranges.read_in_order();
+    const auto lacks_version = [](const origin::Object& each) {
+      return each.bytes() > 0 && each.state.lacks_digest && each.state.etag.empty();
+    };
+    if (std::ranges::any_of(config.listing->objects, lacks_version)) ranges.read_in_order();
   }
 
   // These need the mutex.
@@ -364,7 +366,8 @@ unsigned OriginReader::limit() const {
   const OriginHost& host = *job_->config.host;
   const auto by_memory =
       static_cast<unsigned>(kMaxOriginBufferBytes / job_->config.layout.chunk_bytes);
-  return std::max(std::min(host.connections, by_memory) / host.readers, 1U);
+  const unsigned free = host.connections - std::min(host.connections, host.forwarded->load());
+  return std::max(std::min(free, by_memory) / host.readers, 1U);
 }
 
 void OriginReader::tick(Time now) {

@@ -24,11 +24,13 @@ namespace p2p::net {
 // Each connection fills one chunk in memory. This bounds those of a host together.
 inline constexpr std::uint64_t kMaxOriginBufferBytes = 64 * 1024 * 1024;
 
-// The state that the readers of one process share. Used on the loop only.
+// The state that the readers of one process share. Used on the loop only, but for `forwarded`.
 struct OriginHost {
   std::shared_ptr<origin::Client> client;
   unsigned connections = 1;  // divided among the readers, but each gets at least one
   unsigned readers = 0;
+  // Files that a mirror streams past the store. Each takes one of the connections.
+  std::shared_ptr<std::atomic<unsigned>> forwarded = std::make_shared<std::atomic<unsigned>>();
 };
 
 class OriginReader {

@@ -16,6 +16,8 @@ namespace p2p::peer {
 
 // The origin is read in order, so a chunk that is nearer than this comes soon anyway.
 inline constexpr std::uint64_t kMinShortcutBytes = std::uint64_t{8} * 1024 * 1024;
+// A shortcut reads this much from the awaited chunk on, so that few reads wait for a round trip.
+inline constexpr std::uint64_t kShortcutReadAhead = std::uint64_t{2} * 1024 * 1024;
 // Each host waits for the delay and a random part of the jitter.
 inline constexpr Duration kShortcutDelay = std::chrono::milliseconds(200);
 inline constexpr Duration kShortcutJitter = std::chrono::milliseconds(600);

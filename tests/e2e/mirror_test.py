@@ -1,11 +1,14 @@
 """The mirror with real agents: what works directly works through it, and outages leave pulled data available."""
 
 import concurrent.futures
+import contextlib
+import http.client
 import os
 import threading
 
-from harness import free_port
+from harness import DEADLINE, free_port
 from hosts import MIB, Host, Hosts, http_get, wait_until
+from object_stores import S3
 from upstream import Upstream, request, sha256, snapshot
 from wire import Relay
 
@@ -65,6 +68,19 @@ class Registries(Scenario):
         host = self.agent("a")
         self.pull(host, *image)
         self.assertGreater(self.metric(host, "p2p_images_forwarded_total"), 0)
+
+    def test_forwarded_layers_count_towards_origin_connections(self):
+        host, (_, (_, large)) = self.agent("a", "--max-size", "8MiB", "--origin-connections", 2), self.upstream.push([40 * MIB])
+        s3 = S3({"object": os.urandom(4 * MIB)})
+        self.addCleanup(s3.close)
+        s3.is_public = True
+        host.env["AWS_ENDPOINT_URL"] = s3.url
+        with contextlib.closing(http.client.HTTPConnection(host.mirror, timeout=DEADLINE)) as slow:
+            slow.request("GET", f"/v2/app/blobs/sha256:{sha256(large)}?ns=r.test")
+            response = slow.getresponse()
+            host.run("fetch", "s3://bucket/object", "--store-only", "--no-sign-request")
+            self.assertEqual({start for _, start in s3.ranges}, {0})
+            self.assertEqual(sha256(response.read()), sha256(large))
 
     def test_300_parallel_requests_succeed(self):
         host, (_, blobs) = self.agent("a"), self.upstream.push([10_000] * 9)

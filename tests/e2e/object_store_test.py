@@ -99,6 +99,39 @@ class Bucket(ObjectStore):
             self.assert_has(at, self.files)
             mount.stop()
 
+    @needs_fuse
+    def test_a_far_read_does_not_wait_for_the_host_that_reads_the_origin(self):
+        self.start_cluster(key=True)
+        data = self.s3.files["large/file"] = os.urandom(32 * MIB)
+        first, second = self.caller(None), self.caller(agent=True)
+        first.start_agent(*self.network_flags, "--down-limit", "100kB/s")  # reaches the end after five minutes
+        fetch = self.log_in(first, "ann").start("fetch", "s3://bucket/large/", "--store-only")
+        wait_until(lambda: self.s3.sent > 1000, "the first host reads", fetch)
+        mount = second.mount("s3://bucket/large/", self.folder / "at")
+        with open(self.folder / "at/file", "rb") as file:
+            self.assertEqual(os.pread(file.fileno(), 100, len(data) - 100), data[-100:])
+        self.assertEqual([start for _, start in self.s3.ranges if 4 * MIB < start < 28 * MIB], [])
+        mount.stop()
+
+    def test_an_empty_folder_does_not_keep_objects_from_being_split(self):
+        self.s3.files = {"data/a/": b"", "data/big.bin": self.files["big.bin"]}
+        self.caller().run("fetch", "s3://bucket/data/", "-o", self.folder / "got")
+        self.assertGreater(max(start for _, start in self.s3.ranges), 0)
+
+    def test_a_prefix_of_empty_objects(self):
+        self.s3.files = {"data/a": b"", "data/b": b""}
+        for host in self.callers():
+            fetch = host.run("fetch", "s3://bucket/data/", "-o", host.got)
+            self.assert_has(host.got, {"a": b"", "b": b""})
+            self.assertIn(f"fetched {host.got}: 0 B", f"{fetch.out}{fetch.err}")
+
+    def test_an_agent_checks_access_before_it_reads_for_a_caller(self):
+        """Otherwise the credentials of a later caller could complete the fetch."""
+        self.s3.denied["eve"] = {"data/big.bin"}
+        host = self.caller("eve", agent=True)
+        self.assert_refused(host.start("fetch", "s3://bucket/data/", "-o", host.got), (REFUSED, "big.bin"))
+        self.assertLess(self.s3.sent, 1000)
+
     def test_a_killed_fetch_resumes(self):
         data = self.s3.files["large"] = os.urandom(16 * MIB)
         (self.folder / "large").write_bytes(data)
@@ -200,7 +233,7 @@ class Model(ObjectStore):
         for host in (self.caller(hub), self.caller(hub, agent=True)):
             host.run("fetch", "hf://org/model", "-o", host.got)
             self.assert_has(host.got, self.files)
-            host.run("fetch", f"hf://org/model@{Hub.COMMIT}", "-o", host.folder / "part", "--only", "*.txt")
+            host.run("fetch", f"hf://org/model@{hub.commit}", "-o", host.folder / "part", "--only", "*.txt")
             self.assert_has(host.folder / "part", {name: self.files[name] for name in ODD_NAMES})
             for name in ("big.bin", "a+b.txt"):
                 host.run("fetch", f"hf://org/model/{name}", "-o", host.folder / name)

@@ -53,6 +53,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
             if first >= end:
                 return self.reply(416)
             headers["Content-Range"] = f"bytes {first}-{end - 1}/{len(data)}"
+        if self.command == "GET":
+            self.server.ranges.append((self.decoded, first))
         self.begin(206 if wanted else 200, end - first, headers)
         for at in range(first, end, BLOCK) if self.command != "HEAD" else ():
             block = data[at:min(end, at + BLOCK)]
@@ -72,13 +74,15 @@ def etag_of(data):
 class Mock(http.server.ThreadingHTTPServer):
     request_queue_size = 128
 
-    def __init__(self, files):
-        super().__init__(("127.0.0.1", 0), Handler)
+    def __init__(self, files, handler=Handler, poll=0.02):
+        """close() takes up to `poll` seconds."""
+        super().__init__(("127.0.0.1", 0), handler)
         self.files, self.url = files, f"http://127.0.0.1:{self.server_port}"
         self.sent = 0  # bytes of files
+        self.ranges = []  # the path and first byte of each GET of a file
         self.holding = threading.Event()
         self._limit, self._lock, self._released = None, threading.Lock(), threading.Event()
-        threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
+        threading.Thread(target=self.serve_forever, args=(poll,), daemon=True).start()
 
     def hold_at(self, count):
         """Responses stall once `count` bytes have been sent. release() cuts those, and serves new ones."""
@@ -108,8 +112,8 @@ class S3(Mock):
 
     REGION = "eu-west-1"
 
-    def __init__(self, files):
-        super().__init__(files)
+    def __init__(self, files, **options):
+        super().__init__(files, **options)
         self.denied = {}  # by key id, or None for anonymous callers: the objects that it may not read
         self.expired = set()
         self.is_public = False
@@ -172,14 +176,18 @@ class S3(Mock):
 class Hub(Mock):
     """The model org/model. Its *.bin files are in LFS, and lie on another host."""
 
-    COMMIT = "c0" * 20
-
-    def __init__(self, files, token=None):
+    def __init__(self, files, token=None, **options):
         """With a `token`, the model is gated."""
-        super().__init__(files)
+        super().__init__(files, **options)
         self.token = token
+        self.storage = Storage(files, **options)
+        self.push(files)
+
+    def push(self, files):
+        """Moves the branch main to a commit with these files."""
+        self.files = self.storage.files = files
         self.entries = [self._entry(path, data) for path, data in sorted(files.items())]
-        self.storage = Storage(files)
+        self.commit = hashlib.sha1(json.dumps(self.entries).encode()).hexdigest()
 
     @staticmethod
     def _entry(path, data):
@@ -188,14 +196,14 @@ class Hub(Mock):
         return {**entry, "oid": "0" * 40, "lfs": lfs} if path.endswith(".bin") else entry
 
     def respond(self, request):
-        api, files = "/api/models/org/model/", f"/org/model/resolve/{self.COMMIT}/"
-        if request.decoded in (f"{api}revision/main", f"{api}revision/{self.COMMIT}"):
-            return request.reply(200, json.dumps({"id": "org/model", "sha": self.COMMIT, "private": False, "gated": bool(self.token) and "auto"}))
-        if request.decoded == f"{api}tree/{self.COMMIT}":
+        api, files = "/api/models/org/model/", f"/org/model/resolve/{self.commit}/"
+        if request.decoded in (f"{api}revision/main", f"{api}revision/{self.commit}"):
+            return request.reply(200, json.dumps({"id": "org/model", "sha": self.commit, "private": False, "gated": bool(self.token) and "auto"}))
+        if request.decoded == f"{api}tree/{self.commit}":
             end = int(request.query.get("cursor", 0)) + PAGE
             link = {"Link": f'<{self.url}{request.decoded}?cursor={end}>; rel="next"'} if self.entries[end:] else {}
             return request.reply(200, json.dumps(self.entries[end - PAGE:end]), link)
-        if request.decoded == f"{api}paths-info/{self.COMMIT}":
+        if request.decoded == f"{api}paths-info/{self.commit}":
             wanted = dict(parse_qsl(request.body.decode()))["paths"]
             return request.reply(200, json.dumps([entry for entry in self.entries if entry["path"] == wanted]))
         path = request.decoded.removeprefix(files)
