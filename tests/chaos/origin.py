@@ -1,4 +1,4 @@
-"""One HTTP server in the roles of web server, registry and model hub, with switchable faults."""
+"""One HTTP server in the roles of web server, registry and model hub, and the mocks of S3 and hf://, all with switchable faults."""
 
 import base64
 import collections
@@ -10,12 +10,16 @@ import threading
 import time
 import urllib.parse
 
-from data import CHUNK, noise, sha256
+from data import CHUNK, noise, program, sha256
+from e2e import object_stores
 
 URLS = ("etag", "dated", "bare", "head-zero", "private-file")  # named after how the server treats them
 IMAGES = ("image", "private-image")
 MODELS = ("model", "private-model")
 BLOBS = URLS + IMAGES + MODELS
+REPOSITORIES = ("repository", "private-repository")
+TREES = ("bucket", *REPOSITORIES)
+HUB_TOKEN = "hf_chaos_token"
 FAULTS = ("wrong", "wrong", "slow", "cut", "stall", "busy", "down")
 LOGIN = "user:password"
 AUTHORIZED = {"Authorization": "Basic " + base64.b64encode(LOGIN.encode()).decode()}
@@ -49,13 +53,16 @@ class Origin:
         self._forged = forged
         self.fault = None
         self.resources = {"/v2/": Resource(b"{}", {}), "/internal": Resource(INTERNAL_PAGE, {})}
-        self.versions = collections.defaultdict(list)  # item -> its bytes, oldest first
+        self.versions = collections.defaultdict(list)  # item -> its bytes or its tree, oldest first
         self.manifests = collections.defaultdict(dict)  # image -> manifest -> layer
         self.corrupted = set()  # bodies that have been sent with a wrong byte
-        for item in BLOBS:
+        options = {"handler": type("OwnMockHandler", (MockHandler,), {"origin": self}), "poll": 60}
+        self.s3 = object_stores.S3({}, **options)
+        self.s3.is_public, self.s3.denied = True, {"eve": {"data/main.bin"}}
+        self.hubs = {item: object_stores.Hub({}, HUB_TOKEN if is_private(item) else None, **options) for item in REPOSITORIES}
+        for item in BLOBS + TREES:
             self.replace(item)
-        server = Server(("127.0.0.1", 0), Handler)
-        server.origin = self
+        server = Server(("127.0.0.1", 0), type("OwnHandler", (Handler,), {"origin": self}))
         self.url = f"http://127.0.0.1:{server.server_port}"
         threading.Thread(target=server.serve_forever, args=(60,), daemon=True).start()
 
@@ -69,9 +76,13 @@ class Origin:
     def replace(self, item):
         """Publishes a new version of the same length."""
         number = len(self.versions[item])
-        data = noise(f"{item} {number} {self._forged}")
+        data = program(f"{item[:12]} {number}") if item in TREES else noise(f"{item} {number} {self._forged}")
         self.versions[item].append(data)
-        if item in IMAGES:
+        if item == "bucket":
+            self.s3.files = {f"data/{name}": each for name, each in data.items()}
+        elif item in REPOSITORIES:
+            self.hubs[item].push(data)
+        elif item in IMAGES:
             self.put_image(item, data)
         elif item in MODELS:
             self.put_model(item, data)
@@ -104,6 +115,8 @@ class Server(http.server.ThreadingHTTPServer):
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
+    origin: Origin
+
     def log_message(self, *_):
         pass
 
@@ -114,32 +127,38 @@ class Handler(http.server.BaseHTTPRequestHandler):
             pass  # clients get killed
 
     def do_GET(self):
-        origin = self.server.origin
-        fault = origin.fault
-        path = urllib.parse.urlsplit(self.path).path  # a proxy request has the whole URL
+        fault = self.origin.fault
         if fault == "down":
-            return
-        if fault == "busy":
-            return self.respond(503)
+            self.close_connection = True
+        elif fault == "busy":
+            self.respond(503)
+        else:
+            self.serve()
+
+    do_HEAD = do_GET
+
+    def serve(self):
+        path = urllib.parse.urlsplit(self.path).path  # a proxy request has the whole URL
         if is_private(path) and self.headers["Authorization"] != AUTHORIZED["Authorization"]:
             return self.respond(401, {"WWW-Authenticate": 'Basic realm="chaos"'})
-        if path not in origin.resources:
+        if path not in self.origin.resources:
             return self.respond(404)
         if path.endswith("head-zero") and self.command == "HEAD":
             return self.respond(200)
-        body, headers = origin.resources[path]
+        self.send_resource(*self.origin.resources[path], has_ranges=not path.endswith("bare"))
+
+    def send_resource(self, body, headers, has_ranges=True):
+        fault = self.origin.fault
         if fault == "wrong" and len(body) > CHUNK:
-            origin.corrupted.add(body)
+            self.origin.corrupted.add(body)
             body = corrupt(body)
         wanted = re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))
-        if not wanted or path.endswith("bare") or self.headers["If-Range"] not in (None, *headers.values()):
+        if not wanted or not has_ranges or self.headers["If-Range"] not in (None, *headers.values()):
             return self.respond(200, headers, body, fault)
         first, last = int(wanted[1]), min(int(wanted[2] or len(body)), len(body) - 1)
         if first > last:
             return self.respond(416, {"Content-Range": f"bytes */{len(body)}"})
         self.respond(206, {**headers, "Content-Range": f"bytes {first}-{last}/{len(body)}"}, body[first:last + 1], fault)
-
-    do_HEAD = do_GET
 
     def respond(self, status, headers=None, body=b"", fault=None):
         self.send_response(status)
@@ -148,9 +167,24 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         for offset in range(0, len(body) if self.command == "GET" else 0, CHUNK):
             if offset and fault == "cut":
+                self.close_connection = True
                 return
-            while offset and self.server.origin.fault == "stall":
+            while offset and self.origin.fault == "stall":
                 time.sleep(0.05)
             if fault == "slow":
                 time.sleep(0.05)
             self.wfile.write(body[offset:offset + CHUNK])
+
+
+class MockHandler(Handler, object_stores.Handler):
+    """Adds the origin's faults to a mock of the end-to-end tests."""
+
+    do_POST = Handler.do_GET
+    serve = object_stores.Handler.do_GET
+
+    def respond(self, status, *rest):
+        self.close_connection |= status == 503  # the request's body is unread
+        super().respond(status, *rest)
+
+    def reply_file(self, data):
+        self.send_resource(data, {"ETag": object_stores.etag_of(data)})

@@ -3,7 +3,7 @@
 from data import CHUNK, remove, sha256
 from e2e import OK
 from host import HOSTS, SHORT_WAIT, Host
-from origin import AUTHORIZED, BLOBS, CONFIG, FAULTS, IMAGES, LOGIN, MODELS, URLS, Origin, corrupt, digest, is_private
+from origin import AUTHORIZED, BLOBS, CONFIG, FAULTS, IMAGES, LOGIN, MODELS, TREES, URLS, Origin, corrupt, digest, is_private
 from plan import RARELY, YES_NO, step
 from steps.fetch import VIA, check_target
 from verdict import BYTES, require
@@ -94,7 +94,7 @@ def get_model(world, host, item, ranged):
     host.retry(attempt, world.model.must_download(host), "a model cannot be read although its hub is up")
 
 
-@step(5, item=BLOBS)
+@step(6, item=BLOBS + TREES)
 def replace_at_origin(world, item):
     world.origin.replace(item)
 
