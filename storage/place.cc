@@ -83,6 +83,8 @@ Result<Standing> look_at_target(int parent, const std::string& name, const fs::p
       return taken(target, " is a folder, which no file replaces; name another with -o, or " +
                                inside(target));
     if (is_mount_point(parent, name)) return Standing::kVolume;
+    if (std::error_code ignored; !overwrite && fs::is_empty(target, ignored))
+      return taken(target, " is there already, and empty; give --overwrite, or " + inside(target));
     if (!overwrite)
       return taken(target, " is there already; name another with -o, or " + inside(target));
     // The swap would carry the mount away with the old tree.
