@@ -255,18 +255,19 @@ void add_fetch(CommandSpec& app, Run& run) {
       ->envname("P2P_LINK");
   add_file_option(
       *command, "-o,--output", options->output,
-      "Where to put it: a new name, or a folder to put it in; - is stdout. The content's "
+      "Where to put it: a new name, or FOLDER/ to put it in; - is stdout. The content's "
       "name by default");
   add_source_options(*command, options->source, "P2P_");
   add_flag_option(*command, "--from", options->older,
                   "An older version on this disk, file or folder: what the content shares with it "
                   "is not fetched. May be repeated; may be what --overwrite replaces")
       ->type_name("PATH");
-  add_part_options(*command, options->part,
-                   "Fetch only what matches: '*.json', 'model-0000[1-4]*', docs/, as in a "
-                   ".gitignore. May be repeated. Into a target that has a part already: what it "
-                   "lacks",
-                   "Fetch all but what matches; may be repeated");
+  add_part_options(
+      *command, options->part,
+      "Fetch only what matches: '*.json', 'model-0000[1-4]*', docs/, as in a "
+      ".gitignore. May be repeated. Into a target that has a part of a link already: what it "
+      "lacks",
+      "Fetch all but what matches; may be repeated");
   add_flag_option(
       *command, "--linger", options->linger_seconds,
       "Seconds, or a time like 5m, to go on seeding afterwards; by default 2 where others "
