@@ -7,13 +7,16 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
 #include "base/percent_decoding.h"
+#include "origin/document.h"
 #include "origin/headers.h"
 #include "origin/retry.h"
 #include "origin/shown_url.h"
 #include "origin/started_read.h"
 #include "origin/url.h"
 #include "origin/url_parts.h"
+#include "origin/xml.h"
 
 namespace p2p::origin {
 namespace {
@@ -21,6 +24,7 @@ namespace {
 struct Probe {
   Answer answer;
   std::unique_ptr<Response> whole;  // if the answer begins the whole file
+  std::string refusal;  // the start of the XML by which an object store explains an error
   bool has_ranges() const { return answer.status == 206; }
 };
 
@@ -30,6 +34,15 @@ Result<Probe> probe_by_get(Client& client, const Request& request, const ListOpt
   // The connection can be used again once the body is read.
   if (probe.has_ranges() && probe.answer.header("content-length") == "1")
     (void)response->read(nullptr, options.stop);
+  if (probe.answer.status / 100 == 4 &&
+      absl::StrContains(std::string(probe.answer.header("content-type")), "/xml"))
+    (void)response->read(
+        [&](ByteView bytes) {
+          probe.refusal.append(text_of(bytes));
+          return probe.refusal.size() < kInspectedBodyBytes ? Status()
+                                                            : Error{ErrorCode::kLimit, "enough"};
+        },
+        options.stop);
   if (is_whole_file(probe.answer.status)) probe.whole = std::move(response);
   return probe;
 }
@@ -80,18 +93,45 @@ Result<Probe> probe_file(Client& client, const Request& request, bool has_digest
   return get;
 }
 
-Error status_error(const std::string& url, int status) {
-  const std::string shown = shown_url(url);
+std::string query_of(const std::string& url) {
+  return url.substr(std::min(url.find('?'), url.size()));
+}
+
+// As " AccessDenied (Request has expired)"; empty if the server gives no reason.
+std::string reason_of(const Request& request, const Probe& probe) {
+  std::vector<std::string> secrets = absl::StrSplit(query_of(request.url), absl::ByAnyChar("?&="));
+  for (std::size_t i = secrets.size(); i-- > 0;)
+    secrets.push_back(percent_decoded(secrets[i]).value_or(""));
+  for (const auto& [name, value] : request.headers)
+    secrets.push_back(value.substr(value.rfind(' ') + 1));
+  auto fields = xml_fields(probe.refusal);
+  if (fields["Code"].empty()) return {};
+  return absl::StrCat(
+      " ", quote_server(fields["Code"], secrets),
+      fields["Message"].empty() ? "" : " (" + quote_server(fields["Message"], secrets) + ")");
+}
+
+const char* advice_on_refusal(const Request& request) {
+  const std::string& url = request.url;
+  if (!without_credentials(url).ends_with(query_of(url)))
+    return "The presigned URL has expired or gives no access; ask for a new one";
+  const std::string bare = url.substr(0, url.find_first_of("?#"));
+  if (!request.headers.empty() || shown_url(url) != bare)
+    return "Check the credentials in the URL, --header or netrc";
+  return "Pass valid credentials by --header or netrc";
+}
+
+Error status_error(const Request& request, const Probe& probe) {
+  const int status = probe.answer.status;
+  const std::string what = absl::StrCat(shown_url(request.url), ": the server answers ", status,
+                                        reason_of(request, probe));
   if (status == 401 || status == 403)
     return {ErrorCode::kRefused,
-            absl::StrCat(shown, " is not for everybody: the server answers ", status,
-                         ". Pass valid credentials by --header or netrc")};
+            absl::StrCat("access denied to ", what, ". ", advice_on_refusal(request))};
   if (is_transient(status))
-    return {ErrorCode::kUnreachable, absl::StrCat("cannot read ", shown, ": the server answers ",
-                                                  status, "; try again later")};
+    return {ErrorCode::kUnreachable, absl::StrCat("cannot read ", what, "; try again later")};
   return {ErrorCode::kUsage,
-          absl::StrCat(status == 404 || status == 410 ? "there is no file at " : "cannot read ",
-                       shown, ": the server answers ", status)};
+          (status == 404 || status == 410 ? "there is no file at " : "cannot read ") + what};
 }
 
 // True if in doubt. HEAD cannot tell, since some servers allow it without a login.
@@ -147,7 +187,7 @@ Result<Listing> list_web(Client& client, const std::string& url, const Caller& c
   Listing listing{.request = web_request(url, caller), .name = web_file_name(url)};
   P2P_ASSIGN(Probe probe, probe_file(client, listing.request, sha256.has_value(), options));
   const Answer& answer = probe.answer;
-  if (!is_file(answer)) return status_error(url, answer.status);
+  if (!is_file(answer)) return status_error(listing.request, probe);
   Object object{"", {answer.file_bytes}, sha256};
   if (!sha256)
     object.state = {answer.file_bytes, std::string(strong_etag(answer)),

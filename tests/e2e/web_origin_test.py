@@ -223,6 +223,15 @@ class Requests(WebOrigin):
         for secret in ("s3cr3t", "bWU6czNjcjN0"):
             self.assertNotIn(secret, self.agents["host"].error_text() + stored.decode("latin-1"))
 
+    def test_a_refusal_gives_the_reason_and_fitting_advice(self):
+        body = b"<Error><Code>AccessDenied</Code><Message>Request has expired: s3cr3t/t0ken</Message></Error>"
+        origin = self.origin(0, lambda request: request.respond(403, {"Content-Type": "application/xml"}, body))
+        presigned = self.fetched(origin.url + "?X-Amz-Signature=s3cr3t%2Ft0ken", code=REFUSED)
+        with_token = self.fetched(origin.url, "--header", "Authorization: Bearer s3cr3t/t0ken", code=REFUSED)
+        self.assertRegex(presigned, r"403 AccessDenied \(Request has expired.*ask for a new one")
+        self.assertIn("Check the credentials", with_token)
+        self.assertNotIn("s3cr3t", presigned + with_token)
+
     def test_a_header_that_selects_the_content_is_part_of_its_identity(self):
         origin = self.origin(4, lambda request: request.send_file(request.headers.get("X-Version", "none").encode()))
         self.agent("host")
