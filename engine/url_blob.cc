@@ -3,7 +3,9 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
 #include "content/path_rules.h"
 #include "crypto/digest.h"
 #include "engine/blob_size.h"
@@ -20,44 +22,76 @@ constexpr std::size_t kMaxListedNames = 10;
 
 std::string valid_name(const std::string& name) { return check_name(name) ? name : kFallbackName; }
 
-std::string_view path_of(const origin::Object& object) {
-  return std::string_view(object.path).substr(0, object.path.size() - object.path.ends_with('/'));
+// A pattern that matches the path, and can stand between single quotes.
+std::string pattern_for(std::string_view path) {
+  std::string pattern;
+  for (const absl::string_view name : absl::StrSplit(std::string(path), '/')) {
+    pattern += '/';
+    for (const char each : name)
+      if (!absl::ascii_isprint(static_cast<unsigned char>(each)) || each == '\'' || each == '\\')
+        pattern += '*';
+      else if (each == '*' || each == '?' || each == '[' || name == "." || name == "..")
+        pattern += {'[', each, ']'};
+      else
+        pattern += each;
+  }
+  return pattern;
 }
+
+struct PlacedObject {
+  std::string path;  // see local_path()
+  origin::Object object;
+
+  bool is_marker() const { return path.empty() || path.ends_with('/'); }
+  std::string_view entry_path() const {
+    return std::string_view(path).substr(0, path.size() - path.ends_with('/'));
+  }
+};
 
 // Leaves the files and the markers of empty folders, in the order of a manifest.
 Status arrange_objects(origin::Listing& listing, const std::string& shown) {
-  auto& objects = listing.objects;
-  std::ranges::sort(objects, {}, &origin::Object::path);
+  std::vector<PlacedObject> all;
+  for (origin::Object& object : listing.objects)
+    all.push_back({local_path(object.path), std::move(object)});
+  std::ranges::stable_sort(all, {}, &PlacedObject::path);
   const auto has_children = [&](const std::string& folder) {
-    const auto next = std::ranges::upper_bound(objects, folder, {}, &origin::Object::path);
-    return next != objects.end() && next->path.starts_with(folder);
+    const auto next = std::ranges::upper_bound(all, folder, {}, &PlacedObject::path);
+    return next != all.end() && next->path.starts_with(folder);
   };
-  std::vector<origin::Object> kept;
-  std::string problems;
+  std::vector<PlacedObject> kept;
+  std::string problems, patterns;
   std::size_t count = 0;
-  for (const origin::Object& object : objects) {
-    const bool is_marker = object.path.empty() || object.path.ends_with('/');
-    if (is_marker && (object.path.empty() || has_children(object.path))) continue;
+  for (const PlacedObject& each : all) {
+    const auto& [path, object] = each;
+    if (each.is_marker() && (path.empty() || has_children(path))) continue;
     // The marker of s3fs and Hadoop.
-    if (object.bytes() == 0 && has_children(object.path + "/")) continue;
-    Status valid = p2p::check_path(path_of(object));
-    if (valid && !is_marker && has_children(object.path + "/"))
-      valid = Error{ErrorCode::kUsage, "'" + object.path + "' is both a file and a folder"};
-    if (!valid && ++count <= kMaxListedNames)
+    if (object.bytes() == 0 && has_children(path + "/")) continue;
+    Status valid = p2p::check_path(each.entry_path());
+    if (valid && !each.is_marker() && has_children(path + "/"))
+      valid = Error{ErrorCode::kUsage, "'" + path + "' is both a file and a folder"};
+    if (valid && !each.is_marker() && !kept.empty() && kept.back().path == path)
+      valid = Error{ErrorCode::kUsage, absl::StrCat("'", kept.back().object.path, "' and '",
+                                                    object.path, "' are the same path")};
+    if (!valid && ++count <= kMaxListedNames) {
       absl::StrAppend(&problems, count > 1 ? "; " : "", valid.error().message);
-    kept.push_back(is_marker ? origin::Object{object.path, {0}} : object);
+      absl::StrAppend(&patterns, " --except '", pattern_for(each.entry_path()), "'");
+    }
+    kept.push_back({path, each.is_marker() ? origin::Object{path, {0}} : object});
   }
   if (count > kMaxListedNames)
     absl::StrAppend(&problems, "; and ", count - kMaxListedNames, " more");
   if (count > 0)
     return Error{ErrorCode::kUsage,
                  absl::StrCat(shown, " has objects whose names cannot be paths: ", problems,
-                              ". Leave them out with --except")};
+                              ". Leave them out with", patterns)};
   // A marker beside a file of the same name adds nothing.
-  std::ranges::stable_sort(kept, {}, path_of);
-  const auto is_same = [](const auto& a, const auto& b) { return path_of(a) == path_of(b); };
+  std::ranges::stable_sort(kept, {}, &PlacedObject::entry_path);
+  const auto is_same = [](const auto& a, const auto& b) {
+    return a.entry_path() == b.entry_path();
+  };
   kept.erase(std::unique(kept.begin(), kept.end(), is_same), kept.end());
-  objects = std::move(kept);
+  listing.objects.clear();
+  for (PlacedObject& each : kept) listing.objects.push_back(std::move(each.object));
   return {};
 }
 
@@ -65,10 +99,13 @@ Result<Manifest> folder_manifest(const origin::Listing& listing, const BlobSourc
   Manifest manifest = blob_manifest(blob.bytes, blob.file_name);
   manifest.root = Manifest::Root::kFolder;
   manifest.entries.clear();
-  for (const origin::Object& object : listing.objects)
-    manifest.entries.push_back(
-        {object.path.ends_with('/') ? Entry::Kind::kEmptyFolder : Entry::Kind::kFile,
-         std::string(path_of(object)), object.bytes()});
+  for (const origin::Object& object : listing.objects) {
+    std::string path = local_path(object.path);
+    const bool is_folder = path.ends_with('/');
+    if (is_folder) path.pop_back();
+    manifest.entries.push_back({is_folder ? Entry::Kind::kEmptyFolder : Entry::Kind::kFile,
+                                std::move(path), object.bytes()});
+  }
   P2P_TRY(validate_manifest(manifest));
   return manifest;
 }
@@ -91,6 +128,15 @@ Sha256 digest_of_listing(const origin::Listing& listing, bool has_digests) {
 }
 
 }  // namespace
+
+std::string local_path(std::string_view key) {
+  std::string path;
+  for (std::size_t slash = key.find('/'); slash != key.npos; slash = key.find('/')) {
+    if (slash > 0 && !key.starts_with("./")) path += key.substr(0, slash + 1);
+    key.remove_prefix(slash + 1);
+  }
+  return path.append(key);
+}
 
 std::string display_name(const std::string& url) {
   return origin::scheme_of(url) == origin::Scheme::kWeb ? origin::shown_url(url) : url;

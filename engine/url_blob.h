@@ -2,11 +2,15 @@
 #pragma once
 
 #include <string>
+#include <string_view>
 
 #include "engine/request.h"
 #include "origin/listing.h"
 
 namespace p2p::engine {
+
+// Where an object goes within its folder. As in the AWS tools, "a//b" and "./a/b" become "a/b".
+std::string local_path(std::string_view key);
 
 // The URL for logs and lists, without credentials.
 std::string display_name(const std::string& url);

@@ -5,6 +5,7 @@
 #include "absl/strings/str_cat.h"
 #include "content/part_filter.h"
 #include "engine/unmatched_patterns.h"
+#include "engine/url_blob.h"
 #include "origin/url.h"
 #include "origin/web.h"
 
@@ -38,8 +39,9 @@ Result<UrlListing> list_url(origin::Client& client, const UrlSource& source,
   UnmatchedPatterns unmatched(part);
   std::size_t kept = 0;
   options.keeps = [&](const origin::Object& object) -> Result<bool> {
-    const bool is_folder = object.path.ends_with('/');
-    const auto path = std::string_view(object.path).substr(0, object.path.size() - is_folder);
+    std::string path = local_path(object.path);
+    const bool is_folder = path.ends_with('/');
+    if (is_folder) path.pop_back();
     if (path.empty()) return part.empty();
     unmatched.add(path, is_folder);
     if (!filter.selects(path, is_folder)) return false;

@@ -2,11 +2,12 @@
 
 import json
 import os
+import shlex
 import signal
 import sys
 import unittest
 
-from harness import CORRUPT, MALFORMED, OK, REFUSED, USAGE
+from harness import CORRUPT, OK, REFUSED, USAGE
 from hosts import MIB, Host, Hosts, digest, files_in, needs_fuse, samples, wait_until
 from object_stores import S3, Hub
 
@@ -159,10 +160,21 @@ class Bucket(ObjectStore):
 
     def test_a_key_never_leaves_the_target(self):
         host = self.caller()
-        for key in ("../escaped", "a/../../escaped", f"{self.folder}/escaped"):
+        for key in ("../escaped", "a/../../escaped", "[it's]*\\/../../escaped", "escaped/."):
             self.s3.files = {"data/fine": b"1", f"data/{key}": b"2"}
-            self.assert_refused(host.start("fetch", "s3://bucket/data/", "-o", host.got), (MALFORMED, "escaped"), (USAGE, "escaped"))
+            refused = host.start("fetch", "s3://bucket/data/", "-o", host.got, "--overwrite")
+            self.assert_refused(refused, (USAGE, "escaped"))
+            host.run("fetch", "s3://bucket/data/", "-o", host.got, "--overwrite", *shlex.split(refused.error_text().partition("out with")[2]))
+            self.assert_has(host.got, {"fine": b"1"})
             self.assertEqual(list(self.folder.rglob("escaped")), [])
+
+    def test_empty_and_dot_segments_of_keys_are_dropped(self):
+        self.s3.files = {"data/a//b": b"1", "data//c": b"2", "data/./d": b"3", "data/a/a": b"4", "data//": b""}
+        for host in self.callers():
+            host.run("fetch", "s3://bucket/data/", "-o", host.got, "--except", "/d")
+            self.assert_has(host.got, {"a/a": b"4", "a/b": b"1", "c": b"2"})
+        self.s3.files["data/a/b"] = b"5"
+        self.assert_refused(host.start("fetch", "s3://bucket/data/", "-o", host.folder / "both"), (USAGE, "'a//b' and 'a/b' are the same path"))
 
     def test_anonymous_callers_and_errors(self):
         for host in self.callers(None):
