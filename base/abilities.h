@@ -24,6 +24,8 @@ enum class Ability : std::uint8_t {
   kSites = 5,
   // Accepts a compressed data frame that spans several missing ranges of a chunk.
   kUnpacksRanges = 6,
+  // Responds to replica frames, if only by closing their stream.
+  kReplicas = 7,
 };
 
 // Also holds those that only a later version has a name for.
@@ -38,7 +40,8 @@ class Abilities {
   // All of this version.
   static Abilities own() {
     return {Ability::kSkipsUnknown, Ability::kStrands, Ability::kUnpacks,
-            Ability::kHeedsWanted,  Ability::kSites,   Ability::kUnpacksRanges};
+            Ability::kHeedsWanted,  Ability::kSites,   Ability::kUnpacksRanges,
+            Ability::kReplicas};
   }
 
   // From 1 to kHighest; another is ignored.

@@ -103,8 +103,14 @@ void GossipService::ask_absent() {
 }
 
 std::vector<gossip::ClaimPtr> GossipService::owners_of(const SwarmId& swarm, std::size_t count) {
-  std::vector<gossip::ClaimPtr> owners = membership_->owners_of(swarm, count, Loop::now());
+  std::vector<gossip::ClaimPtr> owners = all_owners_of(swarm, count);
   std::erase_if(owners, [&](const gossip::ClaimPtr& owner) { return owner->id == self_; });
+  return owners;
+}
+
+std::vector<gossip::ClaimPtr> GossipService::all_owners_of(const SwarmId& swarm,
+                                                           std::size_t count) {
+  std::vector<gossip::ClaimPtr> owners = membership_->owners_of(swarm, count, Loop::now());
   drain();
   return owners;
 }

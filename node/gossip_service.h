@@ -76,6 +76,8 @@ class GossipService {
   // gossip::Membership::owners_of() without this one; on_change comes when others take their
   // places.
   std::vector<gossip::ClaimPtr> owners_of(const SwarmId& swarm, std::size_t count);
+  // The same with this member, if it is among them.
+  std::vector<gossip::ClaimPtr> all_owners_of(const SwarmId& swarm, std::size_t count);
   bool is_alone() const;                                // knows of no other live member
   const ServiceTable& joins() const { return joins_; }  // of GossipConfig::join
   // Tells the others; the loop must run until left().

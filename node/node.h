@@ -89,6 +89,7 @@ class Node {
 
   Loop& loop() { return loop_; }
   Transport& transport() { return transport_; }
+  OwnerConnections& owner_connections() { return owners_; }
   OwnerService* owner_service() { return owner_service_ ? &*owner_service_ : nullptr; }
 
  private:

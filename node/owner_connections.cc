@@ -95,6 +95,10 @@ bool OwnerConnections::is_open(PlaceId place) const {
   return found != places_.end() && found->second.open;
 }
 
+bool OwnerConnections::owner_has(PlaceId place, Ability ability) const {
+  return owners_.at(places_.at(place).owner).abilities.has(ability);
+}
+
 void OwnerConnections::remind(PlaceId id) {
   const Place& place = places_.at(id);
   Owner& owner = owners_.at(place.owner);
@@ -113,7 +117,8 @@ void OwnerConnections::send(PlaceId id, tracker::Message message) {
   Place& place = places_.at(id);
   Owner& owner = owners_.at(place.owner);
   auto* announce = std::get_if<tracker::Announce>(&message);
-  if (announce && !owner.skips_unknown) announce->word.reset(), announce->report.reset();
+  if (announce && !owner.abilities.has(Ability::kSkipsUnknown))
+    announce->word.reset(), announce->report.reset();
   const bool is_answered = announce && announce->event != tracker::Event::kStopped;
   if (is_answered && announce->port != 0 && !announce->word) announce->local = owner.local;
   if (is_answered && place.answered && !place.accepted) {
@@ -121,7 +126,8 @@ void OwnerConnections::send(PlaceId id, tracker::Message message) {
     place.again = std::move(message);
     return later([this, owner_id = place.owner] { open_next(owner_id); });
   }
-  if (!is_answered && place.swarm != kProbeSwarm) count(owner);
+  const bool is_frame = std::holds_alternative<tracker::ReplicaFrame>(message);
+  if (!is_answered && !is_frame && place.swarm != kProbeSwarm) count(owner);
   transport_.send(owner.connection, WireMessage(std::move(message)));
 }
 
@@ -342,7 +348,7 @@ void OwnerConnections::on_opened(ConnectionId id, const Opened& opened) {
   const OwnerId owner_id = by_connection_.at(id);
   Owner& owner = owners_.at(owner_id);
   owner.at = opened.remote.address;
-  owner.skips_unknown = opened.abilities.has(Ability::kSkipsUnknown);
+  owner.abilities = opened.abilities;
   owner.local = opened.abilities.has(Ability::kSites)
                     ? listener_towards(opened.remote, transport_.local())
                     : std::nullopt;
@@ -378,6 +384,10 @@ void OwnerConnections::on_message(ConnectionId id, const tracker::Message& messa
     swarm = &watch->swarm;
   } else if (const auto* reports = std::get_if<tracker::Reports>(&message)) {
     swarm = &reports->swarm;
+  } else if (const auto* frame = std::get_if<tracker::ReplicaFrame>(&message)) {
+    swarm = &frame->swarm;
+    owner.retry = tracker::kFirstRetry;
+    owner.has_responded = true;
   } else {
     return fail(owner_id, Error{ErrorCode::kMalformed,
                                 absl::StrCat(owner.address.where.to_string(),
@@ -388,6 +398,8 @@ void OwnerConnections::on_message(ConnectionId id, const tracker::Message& messa
   if (found == owner.places.end()) return;  // it has left
   Place& place = places_.at(found->second);
   if (!place.open) return;
+  // A replica stream needs a turn to open, but is outside the owner's rate limit.
+  if (std::holds_alternative<tracker::ReplicaFrame>(message)) accepts = false;
   if (accepts) {
     if (!std::exchange(place.answered, true)) --owner.opening;
     if (*swarm == kProbeSwarm) accepts = false;  // only announced swarms raise the allowed rate

@@ -73,6 +73,8 @@ class OwnerConnections {
 
   PlaceId join(const OwnerAddress& owner, const SwarmId& swarm, PlaceHandlers handlers);
   bool is_open(PlaceId place) const;
+  // For a place that is open.
+  bool owner_has(PlaceId place, Ability ability) const;
   // The place wants its owner now. One that has given up hears on_open in its turn; where the owner
   // has failed and is waited for, the place hears on_lost.
   void remind(PlaceId place);
@@ -118,7 +120,7 @@ class OwnerConnections {
     absl::flat_hash_map<SwarmId, PlaceId> places;
     ConnectionId connection = 0;  // 0: none, it is to be dialled at retry_at
     bool open = false;
-    bool skips_unknown = false;             // Ability::kSkipsUnknown
+    Abilities abilities;
     std::optional<Endpoint> local;          // Announce::local for this owner
     std::size_t attempts = 0;               // turns through the addresses of a name
     std::deque<PlaceId> waiting;            // for their turn, while it is open

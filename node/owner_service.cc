@@ -22,10 +22,13 @@ void OwnerService::on_opened(ConnectionId id, const Opened& from) {
 void OwnerService::on_message(ConnectionId id, const tracker::Message& message) {
   owner_.on_message(id, message, Loop::now());
   drain();
+  if (const auto* frame = std::get_if<tracker::ReplicaFrame>(&message); frame && replicas_)
+    replicas_->on_frame(id, *frame);
 }
 
 void OwnerService::on_closed(ConnectionId id) {
   owner_.on_disconnected(id, Loop::now());
+  if (replicas_) replicas_->on_closed(id);
   drain();
 }
 

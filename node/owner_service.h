@@ -6,6 +6,7 @@
 
 #include "net/loop.h"
 #include "net/transport.h"
+#include "node/replica_owner.h"
 #include "redis/store.h"
 #include "tracker/owner.h"
 
@@ -34,6 +35,13 @@ class OwnerService {
     drain();
   }
 
+  // Null: replica streams are refused. Set it only if all peers need a cluster key.
+  void set_replica_owner(ReplicaOwner* replicas) {
+    replicas_ = replicas;
+    owner_.set_keeps_replicas(replicas != nullptr);
+  }
+  const ReplicaOwner* replica_owner() const { return replicas_; }
+
   const tracker::Owner& owner() const { return owner_; }
   const RedisStore* store() const { return store_ ? &*store_ : nullptr; }
 
@@ -43,6 +51,7 @@ class OwnerService {
   Transport& transport_;
   tracker::Owner owner_;
   std::optional<RedisStore> store_;
+  ReplicaOwner* replicas_ = nullptr;
   Timer timer_;
 };
 

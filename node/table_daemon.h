@@ -19,6 +19,8 @@ class TableDaemon {
   // Where its datagrams come in, as others reach it.
   Result<Endpoint> start();
   void set_cluster_keys(const Keyring& keys);
+  // From start() until run() returns.
+  Node& node() { return *node_; }
   // Runs the loop until stop().
   void run();
   // Says good-bye to the other members first.

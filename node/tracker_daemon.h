@@ -40,6 +40,8 @@ class TrackerDaemon {
   // From now on holders of these may connect; others are cut off. A closed tracker stays
   // closed and an open one open: neither ring is empty, or both.
   void set_cluster_keys(const Keyring& keys);
+  // From start() until run() returns.
+  Node& node() { return *node_; }
   // Runs the loop until stop().
   void run();
   void stop();

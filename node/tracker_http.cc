@@ -110,7 +110,11 @@ void TrackerHttp::answer_api(std::string_view path, HttpReply reply) {
     return reply.text(404, "nobody is in such a swarm", kNeverKept);
   }
   if (path == "names") return reply.send(200, kJson, api_->names(), kNeverKept);
-  reply.text(404, "there is /api/swarms, /api/swarms/ID and /api/names");
+  if (path == "replicas") {
+    const ReplicaOwner* const replicas = node_.owner_service()->replica_owner();
+    return reply.send(200, kJson, replicas ? replicas->page_json() : "{}", kNeverKept);
+  }
+  reply.text(404, "there is /api/swarms, /api/swarms/ID, /api/names and /api/replicas");
 }
 
 std::string TrackerHttp::not_ready() const {
@@ -166,6 +170,7 @@ std::string TrackerHttp::metrics() const {
     text.gauge("p2p_store_waiting_changes", "Peers whose changes wait to be written to the store.")
         .sample(number(store->waiting_changes()));
   }
+  if (const ReplicaOwner* replicas = service.replica_owner()) replicas->add_metrics(text);
   add_process_metrics(text);
   return text.take();
 }

@@ -15,7 +15,8 @@ enum : std::uint64_t {
   kWatch = 5,
   kReport = 6,
   kReportsRequest = 7,
-  kReports = 8
+  kReports = 8,
+  kReplicaFrame = 9
 };
 
 constexpr std::uint32_t kAnnounceElements = 10;
@@ -26,6 +27,7 @@ constexpr std::uint32_t kWatchElements = 3;
 constexpr std::uint32_t kReportElements = 9;
 constexpr std::uint32_t kReportsRequestElements = 4;
 constexpr std::uint32_t kReportsElements = 3;
+constexpr std::uint32_t kReplicaFrameElements = 5;
 constexpr std::uint32_t kPairElements = 2;
 constexpr std::uint32_t kShownReportElements = 6;
 constexpr std::uint32_t kPeerElements = 3;
@@ -132,6 +134,23 @@ void write(CanonicalWriter& writer, const Reports& reports) {
     writer.bin(entry.follower.view());
     writer.bin(entry.sealed);
   }
+}
+
+void write(CanonicalWriter& writer, const ReplicaFrame& frame) {
+  write_head(writer, kReplicaFrameElements, kReplicaFrame, frame.swarm);
+  writer.uint(frame.acked);
+  writer.boolean(frame.closes);
+  writer.bin(frame.data);
+}
+
+ReplicaFrame read_replica_frame(CanonicalReader& reader) {
+  ReplicaFrame frame;
+  frame.swarm = read_swarm(reader);
+  frame.acked = static_cast<std::uint8_t>(reader.uint(UINT8_MAX, "acked"));
+  frame.closes = reader.boolean("closes");
+  const ByteView data = reader.bin(kMaxReplicaFrameBytes, "data");
+  frame.data.assign(data.begin(), data.end());
+  return frame;
 }
 
 Bytes read_follower_report(CanonicalReader& reader) {
@@ -281,7 +300,7 @@ FollowerReport read_report_of_follower(CanonicalReader& reader) {
 
 Message read_message(CanonicalReader& reader) {
   const std::uint32_t elements = reader.array(kMaxMessageElements, "message");
-  const std::uint64_t number = reader.uint(kReports, "message number");
+  const std::uint64_t number = reader.uint(kReplicaFrame, "message number");
   const auto read = [&](std::uint32_t known, auto read_fields) -> Message {
     if (elements < known) reader.fail("message", "too few elements");
     auto message = read_fields(reader);
@@ -319,6 +338,8 @@ Message read_message(CanonicalReader& reader) {
       return read(kReportsRequestElements, read_reports_request);
     case kReports:
       return read(kReportsElements, read_reports);
+    case kReplicaFrame:
+      return read(kReplicaFrameElements, read_replica_frame);
     default:
       reader.fail("message number", "unknown");
       return {};

@@ -42,6 +42,7 @@ inline constexpr std::size_t kMaxReportNameBytes = 255;
 inline constexpr std::size_t kMaxFollowerReportBytes = 400;
 inline constexpr std::size_t kMaxShownNameBytes = 64;
 inline constexpr std::size_t kReportsInMessage = 4;
+inline constexpr std::size_t kMaxReplicaFrameBytes = 1920;
 inline constexpr std::uint64_t kMaxReportedBytes = std::uint64_t{kMaxChunks} * kMaxChunkBytes;
 inline constexpr std::uint64_t kMaxReportedRate = std::uint64_t{1} << 40;
 // The largest message, a Handout of kMaxPeersInMessage IPv6 peers, takes 1244 bytes.
@@ -171,14 +172,23 @@ struct Reports {
   bool operator==(const Reports&) const = default;
 };
 
+// A fragment of a replica stream (replica/stream.h), in either direction. Needs Ability::kReplicas.
+struct ReplicaFrame {
+  SwarmId swarm;           // identifies the stream; the client draws it at random
+  std::uint8_t acked = 0;  // frames with data that the sender has read since its last frame
+  bool closes = false;
+  Bytes data = {};
+  bool operator==(const ReplicaFrame&) const = default;
+};
+
 // Column i has the chunks from i * chunks / columns on, up to those of the next.
 inline constexpr std::size_t column_count(std::uint32_t chunks) {
   return chunks < kReportColumns ? chunks : kReportColumns;
 }
 
 // A message's number is its place here, from 1.
-using Message =
-    std::variant<Announce, Lookup, Handout, Refusal, Watch, Report, ReportsRequest, Reports>;
+using Message = std::variant<Announce, Lookup, Handout, Refusal, Watch, Report, ReportsRequest,
+                             Reports, ReplicaFrame>;
 
 // Canonical msgpack, an array whose first element is the message's number:
 //
@@ -192,6 +202,7 @@ using Message =
 //   Report    [6, swarm, name, bytes, chunks, have_chunks, down_rate, up_rate, columns]
 //   ReportsRequest  [7, swarm, after, only_first]
 //   Reports   [8, swarm, [[follower, sealed]...]]
+//   ReplicaFrame  [9, stream, acked, closes, data]
 //
 // `[local]` is left out if there is none, and a peer's `local` if it is false.
 // `word` is a binary, and left out where there is none. A swarm is a binary of 32 bytes. An

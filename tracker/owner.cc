@@ -124,6 +124,11 @@ void Owner::on_message(ConnectionId connection, const Message& message, Time now
     on_report(connection, found->second, *report);
   } else if (const auto* request = std::get_if<ReportsRequest>(&message)) {
     send(connection, names_.reports(*request, now_));
+  } else if (const auto* frame = std::get_if<ReplicaFrame>(&message)) {
+    if (keeps_replicas_)
+      note_use(found->second, config_.min_interval);
+    else if (!frame->closes)
+      send(connection, ReplicaFrame{frame->swarm, 0, true});
   } else {
     forget(connection);
     actions_.push_back(CloseConnection{connection, "a peer sent a message that only owners send"});

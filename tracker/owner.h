@@ -248,6 +248,8 @@ class Owner {
                 bool complete, std::string zone = {}, std::uint16_t have_permille = 0);
 
   void forget_self(const SwarmId& swarm) { selves_.erase(swarm); }
+  // Whether the shell handles replica streams. Otherwise the owner closes them.
+  void set_keeps_replicas(bool keeps) { keeps_replicas_ = keeps; }
 
   // Somebody looks at the swarm. One too many: the one that was looked at longest ago is watched no
   // more.
@@ -400,6 +402,7 @@ class Owner {
   // In order of time, which may be earlier than the swarm's true one.
   std::deque<std::pair<Time, SwarmId>> unfollows_;
   OwnerStats stats_;
+  bool keeps_replicas_ = false;
   std::map<SwarmId, WatchedSwarm> watched_;
   std::size_t watched_peers_ = 0;  // of all
   std::deque<OwnerAction> actions_;
