@@ -42,6 +42,7 @@ nlohmann::json contents_json(const LocalEngine& engine) {
                         {"open", access == Access::kLink || access == Access::kPublic},
                         {"pinned", holding.pinned},
                         {"in_use", report.in_use},
+                        {"replica", report.is_replica},
                         {"added", holding.added},
                         {"last_used", holding.last_used},
                         {"idle_seconds", report.idle_seconds},

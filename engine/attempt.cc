@@ -40,7 +40,8 @@ bool offers_older(const Consumer& consumer) {
 peer::Priority priority_of(const Consumers& consumers, const Reader::Need& need) {
   if (need.is_pressing) return peer::Priority::kBlocked;
   const auto is_foreground = [](const Consumer& each) {
-    return each.is_waiting() && each.request.demand == Demand::kNow && !each.request.detach;
+    return each.is_waiting() && each.request.demand == Demand::kNow && !each.request.detach &&
+           !each.request.is_background;
   };
   const bool is_awaited = need.is_blocked || !need.chunks.empty() || consumers.any(is_foreground);
   return is_awaited ? peer::Priority::kNormal : peer::Priority::kBackground;

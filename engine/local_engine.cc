@@ -318,6 +318,13 @@ void LocalEngine::remove(const ContentId& id, OnDone done) {
     return each.is_complete() ||
            (each.reader() && (each.request.demand != Demand::kNow || each.reader()->was_read()));
   };
+  if (transfer->report().is_replica)
+    return refuse(
+        std::move(done),
+        {ErrorCode::kUsage,
+         absl::StrCat("this host keeps ", transfer->entry().title(),
+                      " as a replica. Find its request in `p2p replicas`, and withdraw it "
+                      "with `p2p replicate ID --copies 0 --purge`")});
   if (!transfer->consumers().any(uses_data)) return contents_.remove(id, std::move(done));
   refuse(std::move(done),
          {ErrorCode::kUsage, transfer->entry().holding.name +

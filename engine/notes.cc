@@ -90,6 +90,16 @@ void Notes::end_question(const ContentId& id, const std::optional<Bytes>& answer
     context_.loop.post(lifetime_.guard([done, answer] { done(answer); }));
 }
 
+void Notes::find_manifest(const ContentId& id,
+                          std::function<void(std::shared_ptr<const Manifest>)> done) {
+  ask(id, [this, id, done = std::move(done)](const std::optional<Bytes>& answer) {
+    if (auto manifest = answer ? decode_manifest(*answer) : Error{})
+      return done(std::make_shared<const Manifest>(*std::move(manifest)));
+    const Transfer* const transfer = contents_.get(id);
+    done(transfer != nullptr ? transfer->entry().manifest : nullptr);
+  });
+}
+
 void Notes::find_blob(const Sha256& digest, std::function<void(std::optional<std::uint64_t>)> done,
                       const std::vector<HostPort>& trackers) {
   if (const auto bytes = contents_.bytes_of_blob(digest))

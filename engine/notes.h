@@ -32,6 +32,9 @@ class Notes {
   // The length of a public blob that this engine or a peer has.
   void find_blob(const Sha256& digest, std::function<void(std::optional<std::uint64_t>)> done,
                  const std::vector<HostPort>& trackers = {});
+  // A peer's manifest of a blob, which nothing proves. Null if no peer has offered one in time.
+  void find_manifest(const ContentId& id,
+                     std::function<void(std::shared_ptr<const Manifest>)> done);
   // Frees the swarm of the question or note with this id, so that a transfer can host it.
   void end_question(const ContentId& id, const std::optional<Bytes>& answer = std::nullopt);
 

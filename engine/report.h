@@ -41,6 +41,7 @@ struct ContentReport {
   Problem::Kind problem_kind = Problem::Kind::kNone;
   std::int64_t idle_seconds = 0;  // by the cache's clock
   bool in_use = false;
+  bool is_replica = false;
   std::uint64_t bytes_verified = 0;
   std::uint64_t bytes_older = 0;  // the share of those that was reused from older versions
   std::size_t peers = 0;

@@ -109,7 +109,9 @@ struct Request {
   std::optional<LocalCopy> local_copy = std::nullopt;
   // How long to wait while no peer has what is missing; 0: for ever.
   Duration timeout = std::chrono::seconds(30);
-  bool pin = false;  // never evict it
+  bool pin = false;            // never evict it
+  bool is_replica = false;     // the handle keeps a copy for the cluster
+  bool is_background = false;  // with Demand::kNow: other fetches get the bandwidth first
   // The handle is complete once the request is on disk. The engine goes on without the handle, also
   // after a restart.
   bool detach = false;

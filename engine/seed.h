@@ -32,6 +32,7 @@ class Seed {
   void stop_when_done();
   void set_cluster_keys(const Keyring& keys);
 
+  LocalEngine& engine() { return engine_; }
   std::uint16_t port() const;
   std::vector<net::Fetcher> fetchers() const;
   std::uint64_t sent_bytes() const;

@@ -73,6 +73,24 @@ Result<Scanned> scan_for(const SeedRequest& request, const ScanOptions& options)
   return Scanned{std::move(scan), std::move(encoded)};
 }
 
+Status copy_into(const Catalog& catalog, Holding holding,
+                 const std::shared_ptr<const Manifest>& manifest, const std::stop_token& stop) {
+  StoreOptions options;
+  options.overwrite = true;
+  options.resume_job.stop = stop;
+  options.salvage = std::exchange(holding.source, {});
+  P2P_ASSIGN(const auto store,
+             Store::open(manifest, holding.content, catalog.data_of(holding), options));
+  if (!store->resumed().all()) {
+    P2P_TRY(store->discard());
+    return Error{ErrorCode::kCorrupt,
+                 options.salvage.string() + " has changed since it was seeded"};
+  }
+  P2P_TRY(store->commit());
+  P2P_TRY(catalog.seal(holding, manifest));
+  return {};
+}
+
 // A known content keeps its secret, and so its link, unless the agent has got a cluster key since,
 // or has lost it.
 bool needs_new_secret(const SeedRequest& request, const Holding& holding, const Network& network) {
@@ -223,6 +241,37 @@ Holding Seeder::holding_for(const SeedRequest& request, const Manifest& manifest
   holding.source = request.path.string();
   holding.is_transient = request.is_transient;
   return holding;
+}
+
+void Seeder::copy_to_cache(const ContentId& id, OnDone on_done) {
+  std::vector<OnDone>& callers = copies_[id];
+  callers.push_back(std::move(on_done));
+  if (callers.size() > 1) return;
+  const OnDone done = lifetime_.guard([this, id](const Status& outcome) {
+    const auto ended = copies_.extract(id);
+    for (const OnDone& caller : ended.mapped()) caller(outcome);
+  });
+  CacheEntry& entry = contents_.get(id)->entry();
+  const Status room = entry.manifest ? context_.evictor->reserve(entry, entry.holding.bytes)
+                                     : Error{ErrorCode::kIo, entry.title() + " cannot be read yet"};
+  entry.reserved_bytes = 0;
+  if (!room) return context_.loop.post([room, done] { done(room); });
+  auto copied = std::make_shared<Status>();
+  context_.loop.work(
+      entry.holding.source, net::Loop::Job::kLong,
+      [copied, catalog = context_.cache->catalog(), holding = entry.holding,
+       manifest = entry.manifest, stop = context_.stop.get_token()] {
+        *copied = copy_into(*catalog, holding, manifest, stop);
+      },
+      lifetime_.guard([this, id, copied, done] {
+        Transfer* const transfer = contents_.get(id);
+        if (!*copied || transfer == nullptr || context_.is_stopping()) return done(*copied);
+        Holding& holding = transfer->entry().holding;
+        holding.source.clear();
+        holding.is_transient = false;
+        transfer->save(done);
+        transfer->restore();
+      }));
 }
 
 // One check at a time for each path, since its disk may hang.

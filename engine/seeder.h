@@ -45,6 +45,9 @@ class Seeder {
   // be saved.
   Status serve(const SeedRequest& request, Scan scan, const Bytes& encoded, bool is_cached,
                const OnLink& done);
+  // Copies a seeded path into the cache, and serves that copy from then on. After a failure the
+  // path is served as before.
+  void copy_to_cache(const ContentId& id, OnDone done);
   // Updates the problems of all seeded paths. `done` may be null, and does not wait for a hung
   // disk.
   void check_paths(std::function<void()> done);
@@ -59,6 +62,7 @@ class Seeder {
   Contents& contents_;
   std::map<ContentId, Time> checks_;  // that are running, with their start
   std::vector<std::function<void()>> waiting_for_checks_;
+  std::map<ContentId, std::vector<OnDone>> copies_;  // to the cache, with their callers
   Lifetime lifetime_;
 };
 

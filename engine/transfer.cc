@@ -354,6 +354,13 @@ void Transfer::check_stamps() {
       }));
 }
 
+void Transfer::check_files() {
+  if (!stage_.is(Step::kServing)) return;
+  storage_->check_stamps(entry_, guarded(stage_.turn(), [this](bool unchanged) {
+                           if (!unchanged) check();
+                         }));
+}
+
 // ---- damage ----
 
 // The result may be called on any thread.
@@ -455,7 +462,8 @@ std::optional<net::BlobConfig> Transfer::blob_config() const {
     const auto* const blob = std::get_if<BlobSource>(&consumer->request.source);
     if (blob == nullptr) continue;
     if (!blob->file_name.empty()) name = blob->file_name;
-    if (!blob->origin.url.empty()) source = *blob;
+    // A replica has a listing without an origin.
+    if (!blob->origin.url.empty() || (blob->listing && source.origin.url.empty())) source = *blob;
   }
   if (holding.blob->kind == BlobKind::kListing && !source.listing) return std::nullopt;
   Manifest manifest = blob_manifest(holding.bytes, name);
@@ -726,6 +734,7 @@ ContentReport Transfer::report() const {
     report.idle_seconds =
         context_.cache->clock().idle_seconds(entry_.holding.used_at, net::Loop::now());
   report.in_use = is_in_use() || stage_.is(Step::kLooking);
+  report.is_replica = consumers_.any([](const Consumer& each) { return each.request.is_replica; });
   if (swarm_ != nullptr) report.peers = swarm_->session().neighbours();
   if (entry_.is_complete())
     report.bytes_verified = entry_.holding.bytes;

@@ -61,6 +61,8 @@ class Transfer {
   bool evict_chunks();
   // Gives back room that is reserved for on-demand reads, down to this size of the entry.
   void limit_reads(std::uint64_t bytes);
+  // Notices files that were changed or deleted since they were verified, as a new request does.
+  void check_files();
   void touch();
   void save(OnDone done = nullptr);
   void tick();
