@@ -57,13 +57,14 @@ add_subdirectory(node)
 add_subdirectory(engine)
 add_subdirectory(agent)
 add_subdirectory(release)
+add_subdirectory(replica)
 add_subdirectory(images)
 add_subdirectory(tools)
-p2p_common_headers(p2p_base p2p_crypto p2p_os p2p_content p2p_storage p2p_release_core p2p_release
+p2p_common_headers(p2p_base p2p_crypto p2p_os p2p_content p2p_storage p2p_release_core p2p_release p2p_replica_core p2p_replica
                    p2p_tracker p2p_gossip p2p_peer p2p_net p2p_http p2p_redis
                    p2p_origin p2p_mount p2p_node p2p_engine p2p_agent p2p_images p2p_images_setup p2p_tools p2p)
 p2p_unity(p2p_base p2p_crypto p2p_os p2p_content p2p_storage p2p_tracker p2p_gossip p2p_peer p2p_net p2p_http
-          p2p_release_core p2p_release
+          p2p_release_core p2p_release p2p_replica_core p2p_replica
           p2p_redis p2p_origin p2p_mount p2p_node p2p_engine p2p_agent p2p_images p2p_images_setup p2p_tools p2p)
 include(CTest)
 if(BUILD_TESTING)

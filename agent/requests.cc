@@ -45,6 +45,11 @@ Requests own_requests() {
     requests[op] = {"join", "known", "timeout", "page_rows"};
   requests["members"].insert("statuses");
   requests["lookup"].insert({"link", "trackers", "host_trackers", "members"});
+  requests["replicate"] = {"copies", "all",     "zone",     "seconds", "purge",
+                           "wait",   "timeout", "trackers", "link",    "bytes",
+                           "name",   "stored",  "key",      "image",   "text"};
+  requests["replicas"] = {"trackers"};
+  requests["replica_status"] = {};
   requests["images"] = {};
   requests["images_fetch"] = {"image", "platform"};
   return requests;

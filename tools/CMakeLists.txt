@@ -47,6 +47,9 @@ add_executable(p2p
   p2p/releases_command.cc
   p2p/query_options.cc
   p2p/reachability_command.cc
+  p2p/replica_call.cc
+  p2p/replicas_command.cc
+  p2p/replicate_command.cc
   p2p/runtime_setup_command.cc
   p2p/seed_command.cc
   p2p/seed_progress.cc
@@ -58,7 +61,7 @@ add_executable(p2p
 )
 # What strangers' bytes reach has no table of functions that can be written to.
 target_link_options(p2p PRIVATE -Wl,-z,relro,-z,now)
-target_link_libraries(p2p PRIVATE p2p_agent p2p_commit p2p_release p2p_images p2p_images_setup p2p_mount p2p_tools nlohmann_json::nlohmann_json)
+target_link_libraries(p2p PRIVATE p2p_agent p2p_commit p2p_release p2p_replica p2p_images p2p_images_setup p2p_mount p2p_tools nlohmann_json::nlohmann_json)
 add_subdirectory(sim)
 add_subdirectory(bench)
 add_subdirectory(deploy)

@@ -36,9 +36,10 @@ ROOMS = {
     "engine": BELOW_ENGINE,
     "agent": BELOW_ENGINE | {"engine"},
     "release": BELOW_ENGINE | {"engine", "agent"},
+    "replica": BELOW_ENGINE | {"engine", "agent"},
     "images": {"base", "crypto", "os", "content", "net", "http", "origin", "engine", "agent"},
-    "tools": BELOW_ENGINE | {"engine", "mount", "agent", "release", "images"},
-    "tests": BELOW_ENGINE | {"engine", "mount", "agent", "release", "images", "tools"},
+    "tools": BELOW_ENGINE | {"engine", "mount", "agent", "release", "replica", "images"},
+    "tests": BELOW_ENGINE | {"engine", "mount", "agent", "release", "replica", "images", "tools"},
 }
 
 # Libraries that one room hides from the others: header, then where it may be included. Tests may

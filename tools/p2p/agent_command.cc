@@ -25,6 +25,7 @@
 #include "os/service_notify.h"
 #include "os/state_folder.h"
 #include "release/agent_names.h"
+#include "replica/agent_replicas.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/gossip_options.h"
@@ -50,6 +51,8 @@ struct AgentDaemonOptions : NetworkOptions {
   std::string min_free = engine::kDefaultMinFree;
   std::vector<std::string> http_hosts;
   double max_idle_seconds = 0;
+  std::string replica_space;
+  double replica_grace_seconds = to_seconds(replica::kDefaultGrace);
   ImagesOptions images;
 };
 
@@ -66,6 +69,26 @@ Result<engine::CacheLimits> policy_of(const AgentDaemonOptions& options) {
                                            " bytes, which hold next to nothing; was ",
                                            options.max_size, "GiB meant?")));
   return policy;
+}
+
+Result<std::uint64_t> replica_space_of(const AgentDaemonOptions& options,
+                                       const engine::LocalEngine& agent,
+                                       const engine::CacheLimits& limits) {
+  if (options.replica_space.empty()) return 0;
+  const auto bytes = parse_size(options.replica_space);
+  if (!bytes) return Error{ErrorCode::kUsage, "--replica-space: " + bytes.error().message};
+  if (is_bare_number(options.replica_space) && *bytes != 0 && *bytes < kLeastLikelyStore)
+    net::log_warn(with_origin(absl::StrCat("--replica-space is only ", *bytes, " bytes; was ",
+                                           options.replica_space, "GiB meant?")));
+  P2P_TRY(replica::check_replica_space(agent, *bytes, limits.max_bytes));
+  return *bytes;
+}
+
+std::string read_grace_time(std::string& text) {
+  if (const auto seconds = parse_seconds(text);
+      seconds && *seconds > to_seconds(replica::kMaxGrace))
+    return "is at most 30d";
+  return seconds_from(to_seconds(replica::kMinGrace))(text);
 }
 
 // Of how long a content may stay unused. Without a unit somebody may mean days.
@@ -109,7 +132,8 @@ Status make_parent_folders(const std::filesystem::path& path) {
 std::shared_ptr<AgentDaemonOptions> last_parsed;
 
 // What SIGHUP changes; the rest needs a restart.
-Status reload(engine::LocalEngine& agent, const AgentDaemonOptions& running) {
+Status reload(engine::LocalEngine& agent, replica::AgentReplicas& replicas,
+              const AgentDaemonOptions& running) {
   P2P_TRY(parse_command_line_again());
   const Origins& from = origins();
   if (from.config_file.empty()) {
@@ -118,6 +142,8 @@ Status reload(engine::LocalEngine& agent, const AgentDaemonOptions& running) {
   }
   P2P_ASSIGN(const engine::CacheLimits policy, policy_of(*last_parsed));
   P2P_ASSIGN(const net::BandwidthLimits rates, parse_limits(last_parsed->limits));
+  P2P_ASSIGN(const std::uint64_t replica_space, replica_space_of(*last_parsed, agent, policy));
+  replicas.set_space(replica_space);
   agent.network().set_limits(rates);
   agent.set_limits(policy);
   const AgentDaemonOptions& now = *last_parsed;
@@ -143,6 +169,7 @@ Status reload(engine::LocalEngine& agent, const AgentDaemonOptions& running) {
   compare("lanes", now.lanes, running.lanes);
   compare("gossip", now.gossip.gossip, running.gossip.gossip);
   compare("join", now.gossip.join, running.gossip.join);
+  compare("replica-grace", now.replica_grace_seconds, running.replica_grace_seconds);
   compare("trust-peers", now.trusts_peers, running.trusts_peers);
   compare("origin-connections", now.origin_connections, running.origin_connections);
   for (const std::string& warning : from.warnings) net::log_warn(warning);
@@ -169,6 +196,10 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
                              [&] { return agent.network().link_of({}).members; });
   agent.network().on_new_keys([&](const Keyring& keys) { names.set_keys(keys); });
   agent::Control control(loop);
+  replica::HolderConfig holder;
+  P2P_ASSIGN(holder.space, replica_space_of(options, agent, config.limits));
+  holder.grace = from_seconds(options.replica_grace_seconds);
+  replica::AgentReplicas replicas(agent, control, std::move(holder));
   agent::serve_fetches(control, agent);
   agent::serve_copy_room(control, agent);
   agent::serve_store(control, agent);
@@ -187,7 +218,8 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
     net::log_info("a mirror of registries at http://" + images->local().to_string() +
                   "; `p2p images setup` makes this host's container runtime ask it");
   }
-  const auto more_metrics = [&images](net::MetricsText& text) {
+  const auto more_metrics = [&](net::MetricsText& text) {
+    replicas.add_metrics(text);
     if (images) images->add_metrics(text);
   };
   std::unique_ptr<agent::Http> http, metrics;
@@ -204,13 +236,14 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
   }
   loop.on_signal(SIGHUP, [&](int) {
     notify_service(ServiceState::kReloading);
-    if (const Status done = reload(agent, options); !done)
+    if (const Status done = reload(agent, replicas, options); !done)
       net::log_error("nothing is changed: " + with_origin(done.error().message));
     notify_service(ServiceState::kReady);
   });
   on_interrupt(loop, [&] {
     notify_service(ServiceState::kStopping);
     net::log_info("stopping, once those who fetch from here have what they need");
+    replicas.stop();
     agent.stop(kDrainTime, [&] { loop.stop(); });
   });
   net::log_info(absl::StrCat("an agent with ", agent.report().size(), " contents in ",
@@ -259,6 +292,15 @@ void add_agent(CommandSpec& app, Run& run) {
   add_flag_option(*command, "--max-idle", options->max_idle_seconds,
                   "A content that nobody used for so long goes, like 30d; never by default")
       ->transform(read_idle_time)
+      ->type_name("TIME");
+  add_flag_option(*command, "--replica-space", options->replica_space,
+                  "Room in the store for copies that `p2p replicate` asks for, like 200GiB; none "
+                  "by default")
+      ->type_name("SIZE");
+  add_flag_option(*command, "--replica-grace", options->replica_grace_seconds,
+                  "How long this host may be down before other agents replace its copies; 5m by "
+                  "default")
+      ->transform(read_grace_time)
       ->type_name("TIME");
   add_list_option(*command, "--tracker", options->trackers,
                   "A tracker (HOST:PORT) to announce at and to ask; may be repeated");

@@ -95,21 +95,6 @@ bool has_proxy_variable() {
       [](const char* name) { return std::getenv(name) != nullptr; });
 }
 
-// A process that only wants a manifest neither listens nor becomes a member.
-Result<std::unique_ptr<engine::Engine>> start_observer(net::Loop& loop,
-                                                       const NetworkOptions& options,
-                                                       const std::vector<HostPort>& members) {
-  engine::EngineConfig config;
-  P2P_ASSIGN(config.network.cluster_keys, read_cluster_keys(options.cluster_key));
-  P2P_ASSIGN(config.network.trackers, parse_trackers(options.trackers));
-  if (!members.empty()) {
-    P2P_ASSIGN(config.network.gossip, observer_of({}, members, config.network.cluster_keys));
-  }
-  auto local = std::make_unique<engine::LocalEngine>(loop, std::move(config));
-  P2P_TRY(local->start());
-  return {std::move(local)};
-}
-
 }  // namespace
 
 void add_source_options(CommandSpec& command, SourceOptions& options,
@@ -208,13 +193,32 @@ Result<std::unique_ptr<engine::Engine>> make_engine(net::Loop& loop, const Netwo
   return {std::move(local)};
 }
 
+Result<std::unique_ptr<engine::LocalEngine>> start_observer(net::Loop& loop,
+                                                            const NetworkOptions& options,
+                                                            const std::vector<HostPort>& members) {
+  engine::EngineConfig config;
+  P2P_ASSIGN(config.network.cluster_keys, read_cluster_keys(options.cluster_key));
+  P2P_ASSIGN(config.network.trackers, parse_trackers(options.trackers));
+  if (!members.empty() || !options.gossip.join.empty()) {
+    P2P_ASSIGN(config.network.gossip,
+               observer_of(options.gossip.join, members, config.network.cluster_keys));
+  }
+  auto local = std::make_unique<engine::LocalEngine>(loop, std::move(config));
+  P2P_TRY(local->start());
+  return local;
+}
+
 Result<FoundManifest> fetch_manifest(Job job, const NetworkOptions& options) {
   job.request.demand = engine::Demand::kManifest;
   Result<FoundManifest> found = Error{};
   do {
     net::Loop loop;
-    P2P_ASSIGN(const auto engine, job.agent ? make_engine(loop, options, job.agent, {})
-                                            : start_observer(loop, options, job.members()));
+    std::unique_ptr<engine::Engine> engine;
+    if (job.agent) {
+      P2P_ASSIGN(engine, make_engine(loop, options, job.agent, {}));
+    } else {
+      P2P_ASSIGN(engine, start_observer(loop, options, job.members()));
+    }
     std::unique_ptr<engine::Handle> handle;
     const auto end = [&](Result<FoundManifest> result) {
       found = std::move(result);

@@ -55,6 +55,11 @@ Result<std::unique_ptr<engine::LocalEngine>> start_local_engine(
     net::Loop& loop, const NetworkOptions& options, const std::vector<HostPort>& members_of_link,
     engine::EngineConfig config = {});
 
+// An engine that moves no data: it neither listens nor becomes a member.
+Result<std::unique_ptr<engine::LocalEngine>> start_observer(net::Loop& loop,
+                                                            const NetworkOptions& options,
+                                                            const std::vector<HostPort>& members);
+
 struct FoundManifest {
   std::shared_ptr<const Manifest> manifest;
   std::optional<SwarmId> swarm;

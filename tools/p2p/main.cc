@@ -64,6 +64,8 @@ void build(CommandSpec& app, Globals& globals, Run& run) {
   add_publish(app, run);
   add_follow(app, run);
   add_releases(app, run);
+  add_replicate(app, run);
+  add_replicas(app, run);
   add_deploy(app, run);
   add_mount(app, run);
   add_umount(app, run);

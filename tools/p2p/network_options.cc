@@ -141,15 +141,16 @@ bool demands_agent(const AgentOptions& options) {
   return !options.never && !options.socket.empty() && origin_of("--agent") == "--agent";
 }
 
-void add_network_options(CommandSpec& command, NetworkOptions& options) {
+void add_network_options(CommandSpec& command, NetworkOptions& options, WithZone with_zone) {
   add_list_option(command, "--tracker", options.trackers,
                   "A tracker (HOST:PORT) to ask beside those of the link; may be repeated");
   add_gossip_options(command, options.gossip);
   add_flag_option(command, "--listen", options.listen,
                   "ADDR:PORT to listen on; any free port by default");
   add_file_option(command, "--cluster-key", options.cluster_key, "Key file of `p2p keygen`");
-  add_flag_option(command, "--zone", options.zone,
-                  "Where this host is, like rack-17: little is fetched from other zones");
+  if (with_zone == WithZone::kYes)
+    add_flag_option(command, "--zone", options.zone,
+                    "Where this host is, like rack-17: little is fetched from other zones");
   add_limit_options(command, options.limits);
   add_flag_option(command, "--lanes", options.lanes, "Worker threads, 1 to 64")->range(1u, 64u);
   add_agent_options(command, options.agent, true);

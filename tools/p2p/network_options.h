@@ -32,7 +32,9 @@ struct NetworkOptions {
 // --agent and, for commands that can do without one, --no-agent.
 void add_agent_options(CommandSpec& command, AgentOptions& options, bool can_do_without);
 // A flag for every field but `advertised` and those of add_origin_options().
-void add_network_options(CommandSpec& command, NetworkOptions& options);
+enum class WithZone { kNo, kYes };
+void add_network_options(CommandSpec& command, NetworkOptions& options,
+                         WithZone with_zone = WithZone::kYes);
 // --trust-peers and --origin-connections, for commands that read URLs or images.
 void add_origin_options(CommandSpec& command, NetworkOptions& options);
 

@@ -7,6 +7,7 @@
 #include "net/log.h"
 #include "node/table_daemon.h"
 #include "os/startup_pages.h"
+#include "replica/planner_service.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/standard_streams.h"
@@ -46,6 +47,8 @@ Result<int> run_node(const NodeOptions& options) {
   net::TableDaemon daemon(loop, std::move(config));
   keys.set_on_change([&](const Keyring& ring) { daemon.set_cluster_keys(ring); });
   P2P_ASSIGN(const Endpoint local, daemon.start());
+  std::optional<replica::PlannerService> planner;
+  if (!open) planner.emplace(daemon.node());
   print_or_warn(local.to_string() + "\n");
   net::log_info("a member of the cluster at " + local.to_string() +
                 (open ? ", open to all" : ", closed by the cluster key") + "; stop with Ctrl-C");

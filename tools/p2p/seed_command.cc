@@ -20,6 +20,7 @@
 #include "tools/p2p/agent_answer.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/engine_choice.h"
+#include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/limit_options.h"
 #include "tools/p2p/network_options.h"
@@ -75,7 +76,42 @@ Result<Scan> source_of_link(const SeedOptions& options, const Link& link) {
   return source;
 }
 
-// Prints the link and serves until a signal. `started` gets the port once it is known.
+bool wants_copies(const SeedOptions& options) { return !options.copies.copies.empty(); }
+
+nlohmann::json request_for_copies(const SeedOptions& options, const Link& link) {
+  nlohmann::json request = copies_request(options.copies);
+  request["stored"] = {link.content.hex()};
+  for (const HostPort& tracker : options.trackers.empty() ? link.trackers : std::vector<HostPort>())
+    request["trackers"].push_back(tracker.to_string());
+  request["wait"] = true;
+  return request;
+}
+
+// Serves until the copies are complete.
+Result<int> serve_for_copies(const SeedOptions& options, net::Loop& loop, engine::Seed& seeder,
+                             const Link& link) {
+  CopiesProgress progress(options.json);
+  Result<nlohmann::json> result = Error{};
+  std::unique_ptr<ReplicaCall> call;
+  call = std::make_unique<ReplicaCall>(
+      seeder.engine(), request_for_copies(options, link),
+      [&](const nlohmann::json& event) { progress.on_progress(event); },
+      [&](const Result<nlohmann::json>& last) {
+        result = last;
+        call.reset();
+        seeder.stop();
+      });
+  on_interrupt(loop, [&] {
+    if (call) call->interrupt();
+  });
+  loop.run();
+  if (!result) return result.error();
+  progress.on_done(*result);
+  return kOk;
+}
+
+// Prints the link and serves until a signal, or until the copies are complete. `started` gets the
+// port once it is known.
 Result<int> serve(const SeedOptions& options, engine::SeedConfig config,
                   const std::function<void(std::uint16_t)>& started) {
   const std::shared_ptr<const Manifest> manifest = config.scan.manifest;
@@ -84,7 +120,7 @@ Result<int> serve(const SeedOptions& options, engine::SeedConfig config,
   net::KeyFileWatch keys(loop, options.cluster_key);
   SeedProgress shown(loop, options.output());
   config.on_fetcher_gone = [&](const net::Fetcher& fetcher, bool complete) {
-    shown.on_fetcher_gone(fetcher, complete);
+    if (!wants_copies(options)) shown.on_fetcher_gone(fetcher, complete);
   };
   const Keyring keys_before_scan = config.network.cluster_keys;
   engine::Seed seeder(loop, std::move(config));
@@ -94,12 +130,17 @@ Result<int> serve(const SeedOptions& options, engine::SeedConfig config,
   started(seeder.port());
   // Nobody could fetch by a link that nobody has; who gives --link has one.
   if (options.on_link) {
-    P2P_TRY(options.on_link(link));
+    if (!wants_copies(options)) P2P_TRY(options.on_link(link));
   } else if (options.link.empty()) {
     print(link_line(link, options.output()));
     P2P_TRY(flush_answer());
   } else {
     print_or_warn(link_line(link, options.output()));
+  }
+  if (wants_copies(options)) {
+    P2P_TRY(serve_for_copies(options, loop, seeder, link));
+    if (options.on_link) P2P_TRY(options.on_link(link));
+    return kOk;
   }
   const std::shared_ptr<void> beside = options.beside ? options.beside(loop) : nullptr;
   shown.start(seeder);
@@ -171,11 +212,18 @@ Result<int> seed_through(const agent::Client& agent, const SeedOptions& options)
   line.wipe();
   for (const auto& note : answer.value("notes", std::vector<std::string>())) net::log_warn(note);
   P2P_ASSIGN(const Link link, Link::parse(answer.at("link").get<std::string>()));
-  if (options.on_link)
-    P2P_TRY(options.on_link(link));
-  else
-    print(link_line(link, options.output()));
+  if (!options.on_link) print(link_line(link, options.output()));
+  if (wants_copies(options)) {
+    P2P_TRY(flush_answer());
+    CopiesProgress progress(options.json);
+    P2P_ASSIGN(const nlohmann::json done,
+               call_replicas(request_for_copies(options, link), options, agent, {},
+                             [&](const nlohmann::json& event) { progress.on_progress(event); }));
+    progress.on_done(done);
+  }
+  if (options.on_link) P2P_TRY(options.on_link(link));
   warn_of_failing_services(agent, link);
+  if (wants_copies(options)) return kOk;
   // Agents of older versions do not say it.
   if (answer.value("in_store", false))
     net::log_info("the agent has " + given +
@@ -217,14 +265,20 @@ Result<int> seed_what_is_there(const SeedOptions& given) {
                     "and trackers");
   } else {
     P2P_ASSIGN(const auto agent, choose_agent(options));
+    if (agent && wants_copies(options)) P2P_TRY(check_can_replicate(options, agent));
     if (agent) return read_answers([&] { return seed_through(*agent, options); });
   }
+  if (wants_copies(options))
+    P2P_TRY(check_can_replicate(options, std::nullopt, !options.link.empty()));
   return options.link.empty() ? seed_path(options) : seed_link(options);
 }
 
 }  // namespace
 
 Result<int> seed(const SeedOptions& options) {
+  if (options.copies.copies == "0")
+    return Error{ErrorCode::kUsage,
+                 "--copies needs at least 1; `p2p replicate LINK --copies 0` withdraws a request"};
   if (std::find(options.paths.begin(), options.paths.end(), "-") == options.paths.end())
     return seed_what_is_there(options);
   if (options.paths.size() > 1)
@@ -278,6 +332,9 @@ void add_seed(CommandSpec& app, Run& run) {
       "several paths have in common");
   add_flag_option(*command, "--link", options->link,
                   "Be one more seeder of this link's content, after checking that it is here");
+  add_copies_option(*command, options->copies,
+                    "Have this many agents keep a copy, and exit once they have it on disk");
+  add_copies_time_options(*command, options->copies);
   add_seeding_options(*command, *options);
   command
       ->add_flag("--json", options->json,
@@ -290,6 +347,8 @@ void add_seed(CommandSpec& app, Run& run) {
       "--advertise 10.0.0.5");
   command->callback([options, &run] {
     run = [options] {
+      if (!wants_copies(*options))
+        for (const char* flag : {"--for", "--timeout"}) warn_of_no_effect(flag, "without --copies");
       const Result<int> result = seed(*options);
       if (result) return *result;
       if (options->json) print_seed_error(result.error());

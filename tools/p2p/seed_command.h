@@ -9,6 +9,7 @@
 #include "content/link.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/network_options.h"
+#include "tools/p2p/replica_call.h"
 #include "tools/p2p/seed_progress.h"
 
 namespace p2p::cli {
@@ -19,13 +20,14 @@ struct SeedOptions : NetworkOptions {
   bool rehash = false, json = false;
   SeedOutput output() const { return json ? SeedOutput::kJson : SeedOutput::kText; }
   bool is_piped = false;  // the path is a file that goes with this command
-  // In place of printing the link: it is called once others can fetch by it.
+  CopiesOptions copies;   // if given, seeding ends once agents have them on disk
+  // In place of printing the link: it is called once others can fetch by it, and the copies exist.
   std::function<Status(const Link&)> on_link = nullptr;
   // After that, where this process goes on seeding: what it returns lives as long.
   std::function<std::shared_ptr<void>(net::Loop&)> beside = nullptr;
 };
 
-// Returns when the seeding has ended, or when an agent has taken it over.
+// Returns when the seeding has ended, or when an agent or the replicas have taken it over.
 Result<int> seed(const SeedOptions& options);
 // The flags that say how this host seeds.
 void add_seeding_options(CommandSpec& command, SeedOptions& options);

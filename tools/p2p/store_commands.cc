@@ -54,6 +54,7 @@ void print_contents(const nlohmann::json& contents) {
     const std::string source = content.at("source");
     const std::string name = content.at("name");
     std::string kept = content.at("pinned").get<bool>() ? "pinned" : "";
+    if (content.value("replica", false)) kept += kept.empty() ? "replica" : ", replica";
     if (!source.empty()) kept = "at " + source;
     if (kept.empty()) kept = content.at("in_use").get<bool>() ? "in use" : "-";
     rows.push_back({content.at("id").get<std::string>().substr(0, 12), name.empty() ? "-" : name,
@@ -94,12 +95,28 @@ Result<int> list_contents(const StoreOptions& options) {
   return kOk;
 }
 
+// Empty on a host that takes no part in replication.
+std::string replicas_line(const nlohmann::json& replicas) {
+  const auto number = [&](const char* name) { return replicas.at(name).get<std::uint64_t>(); };
+  if (number("space_bytes") + number("complete") + number("fetching") == 0) return "";
+  const std::string problem = replicas.at("problem");
+  return absl::StrCat("replicas   ", number("complete"), " complete, ", number("fetching"),
+                      " being fetched, ", number("failed"),
+                      " failed: ", format_bytes(number("used_bytes")), " of ",
+                      format_bytes(number("space_bytes")),
+                      problem.empty() ? "" : "; " + net::terminal_text(problem), "\n");
+}
+
 Result<int> show_status(const StoreOptions& options) {
   P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
   nlohmann::json answer = agent.status();
   // An agent without a mirror refuses this request.
   if (const auto mirror = agent.ask({{"op", "images"}}); mirror && mirror->contains("services"))
     for (const nlohmann::json& row : mirror->at("services")) answer["services"].push_back(row);
+  if (auto replicas = agent.ask({{"op", "replica_status"}})) {
+    replicas->erase("event");
+    answer["replicas"] = *replicas;
+  }
   answer.erase("event");
   if (options.json) {
     print(agent::json_line(answer) + "\n");
@@ -114,6 +131,7 @@ Result<int> show_status(const StoreOptions& options) {
   print(absl::StrCat("contents   ", agent::json_line(answer.at("contents")), ", ",
                      agent::json_line(answer.at("complete")), " complete, ",
                      agent::json_line(answer.at("fetching")), " being fetched\n"));
+  if (answer.contains("replicas")) print(replicas_line(answer.at("replicas")));
   // Not said by agents of older versions.
   if (answer.contains("received_bytes") && answer.contains("older_bytes"))
     print(absl::StrCat("received   ", bytes("received_bytes"), " since its start, ",

@@ -14,6 +14,7 @@
 #include "os/service_notify.h"
 #include "redis/address.h"
 #include "release/publisher_key.h"
+#include "replica/planner_service.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/http_options.h"
@@ -82,6 +83,8 @@ Result<int> track(const TrackerOptions& options) {
   net::TrackerDaemon daemon(loop, config);
   keys.set_on_change([&](const Keyring& ring) { daemon.set_cluster_keys(ring); });
   P2P_ASSIGN(const Endpoint local, daemon.start());
+  std::optional<replica::PlannerService> planner;
+  if (!open) planner.emplace(daemon.node());
   // Nothing else is changed without a restart; and it must not end the tracker.
   loop.on_signal(SIGHUP, [&](int) {
     notify_service(ServiceState::kReloading);

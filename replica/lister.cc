@@ -1,0 +1,74 @@
+#include "replica/lister.h"
+
+#include <algorithm>
+#include <tuple>
+#include <utility>
+
+namespace p2p::replica {
+namespace {
+
+constexpr Duration kRelistInterval = std::chrono::milliseconds(250);
+constexpr Duration kOtherPlannersTime = std::chrono::seconds(2);
+constexpr Duration kSettleTime = std::chrono::seconds(4);
+
+}  // namespace
+
+void Lister::on_connected(SessionId id, Time) { sessions_[id]; }
+
+void Lister::on_closed(SessionId id, Time now) {
+  sessions_.erase(id);
+  decide(now);
+}
+
+std::optional<Message> Lister::poll(SessionId id) {
+  Session& session = sessions_.at(id);
+  if (!std::exchange(session.owes_query, false)) return std::nullopt;
+  const auto& rows = session.listing.rows;
+  return Query{Query::Kind::kPage, rows.empty() ? RequestId() : rows.back().tally.request->id};
+}
+
+void Lister::on_message(SessionId id, const Message& message, Time now) {
+  Session& session = sessions_.at(id);
+  auto& rows = session.listing.rows;
+  if (const auto* tally = std::get_if<Tally>(&message)) {
+    rows.push_back({*tally});
+  } else if (const auto* location = std::get_if<Location>(&message)) {
+    if (!rows.empty()) rows.back().locations.push_back(*location);
+  } else if (const auto* overview = std::get_if<Overview>(&message)) {
+    session.listing.overview = *overview;
+    session.owes_query = overview->has_more;
+    if (overview->has_more) return;
+    finished_[id] = std::exchange(session.listing, {});
+    first_finished_ = std::min(first_finished_, now);
+    next_check_ = std::min(next_check_, now + kRelistInterval);
+    decide(now);
+  }
+}
+
+void Lister::on_timeout(Time now) {
+  if (now < next_check_) return;
+  next_check_ = now + kRelistInterval;
+  decide(now);
+  if (outcome_) return;
+  std::erase_if(finished_, [&](const auto& each) {
+    const auto session = sessions_.find(each.first);
+    if (each.second.overview.is_settled || session == sessions_.end()) return false;
+    return session->second.owes_query = true;
+  });
+}
+
+void Lister::decide(Time now) {
+  if (outcome_ || finished_.empty()) return;
+  const auto best = std::ranges::max_element(finished_, {}, [](const auto& each) {
+    const Listing& listing = each.second;
+    return std::tuple(listing.overview.hosts, listing.overview.is_settled, listing.rows.size());
+  });
+  const bool has_all = std::ranges::all_of(
+      sessions_, [&](const auto& each) { return finished_.contains(each.first); });
+  const Duration waited = now - first_finished_;
+  if (best->second.overview.is_settled ? has_all || waited >= kOtherPlannersTime
+                                       : waited >= kSettleTime)
+    outcome_ = std::move(best->second);
+}
+
+}  // namespace p2p::replica

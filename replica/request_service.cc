@@ -1,0 +1,280 @@
+#include "replica/request_service.h"
+
+#include <nlohmann/json.hpp>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "agent/fetch_json.h"
+#include "base/hex_id.h"
+#include "engine/network.h"
+#include "replica/items.h"
+#include "replica/lister.h"
+#include "replica/planner_links.h"
+#include "replica/requester.h"
+#include "replica/status_json.h"
+
+namespace p2p::replica {
+namespace {
+
+constexpr Duration kFirstContactTimeout = std::chrono::seconds(10);
+// Long enough for a restart of the tracker.
+constexpr Duration kLostContactTimeout = std::chrono::seconds(90);
+// A listing is sent in parts, since the socket's buffer is limited.
+constexpr std::size_t kLocationsAtOnce = 2000;
+constexpr Duration kListingPause = std::chrono::milliseconds(20);
+
+// Tells when a command has been without a planner for too long.
+class ContactWatch {
+ public:
+  std::optional<Error> check(const PlannerLinks& links) {
+    const Time now = net::Loop::now();
+    if (links.connected() > 0) {
+      deadline_ = now + kLostContactTimeout;
+      had_contact_ = true;
+      return std::nullopt;
+    }
+    Error problem = links.problem();
+    const bool is_final =
+        now >= deadline_ || (problem.code == ErrorCode::kRefused && !had_contact_);
+    return is_final ? std::optional(std::move(problem)) : std::nullopt;
+  }
+
+ private:
+  Time deadline_ = net::Loop::now() + kFirstContactTimeout;
+  bool had_contact_ = false;
+};
+
+Result<std::vector<HostPort>> planning_trackers(const engine::LocalEngine& engine,
+                                                const nlohmann::json& json,
+                                                const std::vector<HostPort>& of_link = {}) {
+  const engine::NetworkConfig& network = engine.network().config();
+  if (network.cluster_keys.empty()) return Error{ErrorCode::kUsage, "replicas need a cluster key"};
+  P2P_ASSIGN(std::vector<HostPort> trackers, agent::trackers_of(json));
+  add_addresses(trackers, network.trackers);
+  if (trackers.empty() && !network.gossip) trackers = of_link;
+  if (trackers.empty() && !network.gossip)
+    return Error{ErrorCode::kUsage,
+                 "trackers and members keep the replica requests; pass --tracker or --join"};
+  return trackers;
+}
+
+// The seeder may be a throw-away machine, which the holders would dial for ever.
+std::string link_for_holders(Link link, const engine::LocalEngine& engine) {
+  const bool is_announced = !link.trackers.empty() ||
+                            (!link.members.empty() && engine.network().config().gossip.has_value());
+  if (is_announced) link.seeders.clear();
+  link.members.clear();
+  return link.to_string();
+}
+
+Status read_data(const engine::LocalEngine& engine, const nlohmann::json& json, Request& request) {
+  request.name = json.value("name", "");
+  request.id = request_id(json.value("key", ""));
+  request.is_image = json.value("image", false);
+  if (json.contains("link")) {
+    P2P_ASSIGN(const Link link, Link::parse(json.at("link").get<std::string>()));
+    request.id = request_id(link.content);
+    request.items = {{link.content, json.value("bytes", std::uint64_t{0})}};
+    if (!request.is_withdrawn()) request.link = link_for_holders(link, engine);
+  }
+  for (const std::string& text : json.value("stored", std::vector<std::string>())) {
+    const auto content = id_of_hex<ContentId>(text);
+    if (!content) return Error{ErrorCode::kUsage, "a content id has 64 hexadecimal digits"};
+    P2P_ASSIGN(Item item, item_of(engine, *content));
+    if (!item.blob) {
+      P2P_ASSIGN(const Link link, engine.link_of(*content));
+      request.link = link_for_holders(link, engine);
+    }
+    if (!json.contains("key")) {
+      request.id = request_id(*content);
+      request.name = engine.contents().get(*content)->entry().holding.name;
+    }
+    request.items.push_back(std::move(item));
+  }
+  if (request.items.size() > kMaxItems)
+    return Error{ErrorCode::kLimit, absl::StrCat(request.name, " has ", request.items.size(),
+                                                 " parts, and a replica at most ", kMaxItems)};
+  request.name.resize(std::min(request.name.size(), kMaxRequestNameBytes));
+  return {};
+}
+
+Result<Change> change_of(const engine::LocalEngine& engine, const nlohmann::json& json) try {
+  Change change;
+  Request& request = change.request;
+  request.copies = json.value("all", false) ? kAllHosts : json.value("copies", std::uint32_t{0});
+  request.purges = json.value("purge", false);
+  request.zone = json.value("zone", "");
+  change.text = json.value("text", "");
+  const auto duration = [&](const char* key) {
+    return from_seconds(std::clamp(json.value(key, 0.0), 0.0, 1e9));
+  };
+  change.lifetime = duration("seconds");
+  change.timeout = duration("timeout");
+  change.waits = json.value("wait", false);
+  change.is_only_source = !engine.context().is_daemon && json.contains("stored");
+  P2P_TRY(read_data(engine, json, request));
+  // A planner would close the session on a request that it cannot decode.
+  Request checked = request;
+  if (!change.text.empty() && !request.is_withdrawn()) checked.items = {{{}, 0, Item::Blob()}};
+  P2P_TRY(Request::decode(checked.encode()));
+  return change;
+} catch (const nlohmann::json::exception& problem) {
+  return Error{ErrorCode::kUsage, absl::StrCat("malformed request: ", problem.what())};
+}
+
+class ReplicateSession : public agent::Session {
+ public:
+  ReplicateSession(engine::LocalEngine& engine, std::vector<HostPort> trackers, nlohmann::json json,
+                   agent::Tell tell)
+      : engine_(engine),
+        trackers_(std::move(trackers)),
+        json_(std::move(json)),
+        tell_(std::move(tell)) {}
+
+  // Blobs have no source but this host. They are held against eviction, and must be sealed first.
+  void start() {
+    engine::Events events;
+    events.on_complete = [this](const net::FetchProgress&) {
+      if (++sealed_ == sources_.size()) submit();
+    };
+    events.on_failed = [this](const Error& why) {
+      if (!requester_) end(why);
+    };
+    for (const std::string& id : json_.value("stored", std::vector<std::string>()))
+      if (const auto content = engine_.contents().find(id);
+          content && engine_.contents().get(*content)->entry().holding.blob)
+        sources_.push_back(engine_.open({engine::StoredSource{id}}, events));
+    if (sources_.empty()) submit();
+  }
+
+  Status on_message(const nlohmann::json& message) override {
+    if (!message.contains("interrupt") || !requester_) return Session::on_message(message);
+    requester_->give_up({ErrorCode::kInterrupted, "interrupted"}, net::Loop::now());
+    links_->wake();
+    return {};
+  }
+
+ private:
+  void submit() {
+    auto change = change_of(engine_, json_);
+    if (!change) return end(change.error());
+    requester_.emplace(*std::move(change), net::Loop::now());
+    watch_ = ContactWatch();
+    links_.emplace(engine_.network().node(), trackers_, *requester_, [this] { on_change(); });
+  }
+
+  void on_change() {
+    if (has_ended_) return;
+    if (auto lost = watch_.check(*links_)) requester_->give_up(*std::move(lost), net::Loop::now());
+    if (const auto& outcome = requester_->outcome()) return end(*outcome);
+    if (!requester_->progress()) return;
+    nlohmann::json event = tally_json(*requester_->progress());
+    event["event"] = "progress";
+    if (std::exchange(last_progress_, event) != event) tell_(event);
+  }
+
+  void end(const Result<Tally>& outcome) {
+    has_ended_ = true;
+    sources_.clear();
+    if (!outcome) return tell_(outcome.error());
+    // This agent gets no orders unless it offers replica space.
+    if (outcome->request->purges) purge_items(engine_, *outcome->request);
+    nlohmann::json event = tally_json(*outcome);
+    event["event"] = "done";
+    event["was_requested"] = requester_->previous() && !requester_->previous()->is_withdrawn();
+    tell_(event);
+  }
+
+  engine::LocalEngine& engine_;
+  const std::vector<HostPort> trackers_;
+  const nlohmann::json json_;
+  const agent::Tell tell_;
+  std::vector<std::unique_ptr<engine::Handle>> sources_;
+  std::size_t sealed_ = 0;
+  std::optional<Requester> requester_;
+  std::optional<PlannerLinks> links_;
+  ContactWatch watch_;
+  nlohmann::json last_progress_;
+  bool has_ended_ = false;
+};
+
+class ListSession : public agent::Session {
+ public:
+  ListSession(net::Node& node, std::vector<HostPort> trackers, agent::Tell tell)
+      : tell_(std::move(tell)),
+        links_(node, std::move(trackers), lister_, [this] { on_change(); }),
+        timer_(node.loop(), [this] { send_rows(); }) {}
+
+ private:
+  void on_change() {
+    if (has_ended_) return;
+    const std::optional<Error> lost = watch_.check(links_);
+    has_ended_ = lister_.outcome() || lost;
+    if (has_ended_) lister_.outcome() ? send_rows() : tell_(*lost);
+  }
+
+  void send_rows() {
+    const Listing& listing = *lister_.outcome();
+    for (std::size_t locations = 0; next_row_ < listing.rows.size(); ++next_row_) {
+      if (locations >= kLocationsAtOnce) return timer_.arm(net::Loop::now() + kListingPause);
+      const Listing::Row& row = listing.rows[next_row_];
+      nlohmann::json event = tally_json(row.tally);
+      event["event"] = "request";
+      event["hosts"] = nlohmann::json::array();
+      for (const Location& each : row.locations) event["hosts"].push_back(location_json(each));
+      locations += 1 + row.locations.size();
+      tell_(event);
+    }
+    nlohmann::json end = overview_json(listing.overview);
+    end["event"] = "done";
+    tell_(end);
+  }
+
+  const agent::Tell tell_;
+  Lister lister_;
+  PlannerLinks links_;
+  ContactWatch watch_;
+  std::size_t next_row_ = 0;
+  bool has_ended_ = false;
+  net::Timer timer_;
+};
+
+using NewSession = Result<std::unique_ptr<agent::Session>>;
+
+NewSession start_change(engine::LocalEngine& engine, const nlohmann::json& json,
+                        const agent::Tell& tell) {
+  const auto link = Link::parse(json.value("link", ""));
+  P2P_ASSIGN(auto trackers,
+             planning_trackers(engine, json, link ? link->trackers : std::vector<HostPort>()));
+  auto session = std::make_unique<ReplicateSession>(engine, std::move(trackers), json, tell);
+  session->start();
+  return {std::move(session)};
+}
+
+NewSession start_listing(engine::LocalEngine& engine, const nlohmann::json& json,
+                         const agent::Tell& tell) {
+  P2P_ASSIGN(auto trackers, planning_trackers(engine, json));
+  return {std::make_unique<ListSession>(engine.network().node(), std::move(trackers), tell)};
+}
+
+agent::Service service_of(engine::LocalEngine& engine, decltype(start_change) start) {
+  return [&engine, start](const nlohmann::json& json,
+                          const agent::Tell& tell) -> std::unique_ptr<agent::Session> {
+    NewSession session = start(engine, json, tell);
+    if (session) return *std::move(session);
+    tell(session.error());
+    return nullptr;
+  };
+}
+
+}  // namespace
+
+agent::Service replicate_service(engine::LocalEngine& engine) {
+  return service_of(engine, start_change);
+}
+
+agent::Service replicas_service(engine::LocalEngine& engine) {
+  return service_of(engine, start_listing);
+}
+
+}  // namespace p2p::replica

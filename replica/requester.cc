@@ -1,0 +1,248 @@
+#include "replica/requester.h"
+
+#include <algorithm>
+#include <tuple>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "base/units.h"
+
+namespace p2p::replica {
+namespace {
+
+constexpr Duration kQueryInterval = std::chrono::milliseconds(100);
+// The wait for the other planners, which may hang, and the age at which an answer is ignored.
+constexpr Duration kAnswerTime = std::chrono::seconds(2);
+constexpr Duration kTakeBackTime = std::chrono::seconds(5);
+// A request counts as made when this many agents have it on disk, or all if there are fewer.
+constexpr std::uint32_t kConfirmations = 2;
+constexpr std::size_t kShownIdDigits = 12;
+
+std::string copies_text(const Tally& tally) {
+  return absl::StrCat(tally.request->name, " has ", tally.complete, " of ", tally.wanted,
+                      tally.wanted == 1 ? " copy" : " copies", tally.reason.empty() ? "" : ": ",
+                      tally.reason);
+}
+
+// An active request is preferred to withdrawn ones of the same name.
+Result<RequestPtr> only_match(const std::map<RequestId, RequestPtr>& found,
+                              const std::string& text) {
+  std::vector<RequestPtr> matches;
+  for (const bool withdrawn : {false, true}) {
+    for (const auto& [id, request] : found)
+      if (request->is_withdrawn() == withdrawn) matches.push_back(request);
+    if (!matches.empty()) break;
+  }
+  if (matches.size() == 1) return matches.front();
+  if (matches.empty())
+    return Error{ErrorCode::kUsage,
+                 absl::StrCat("'", text,
+                              "' is no link, URL or image with a tag, and no name or id that `p2p "
+                              "list` or `p2p replicas` shows")};
+  const auto add_id = [](std::string* out, const RequestPtr& request) {
+    out->append(request->id.hex().substr(0, kShownIdDigits));
+  };
+  return Error{ErrorCode::kUsage, absl::StrCat("'", text, "' matches ", matches.size(),
+                                               " requests; give the id of one: ",
+                                               absl::StrJoin(matches, ", ", add_id))};
+}
+
+bool includes(const Request& newer, const Request& own) {
+  if (own.is_withdrawn()) return newer.is_withdrawn() && (newer.purges || !own.purges);
+  return newer.items == own.items && newer.zone == own.zone && newer.copies >= own.copies;
+}
+
+}  // namespace
+
+Requester::Requester(Change change, Time now)
+    : change_(std::move(change)),
+      started_(now),
+      next_query_(now + kQueryInterval),
+      deadline_(change_.timeout > Duration::zero() ? now + change_.timeout : kNever) {}
+
+void Requester::on_connected(SessionId id, Time) { sessions_[id].owes_submit = has_submitted(); }
+
+void Requester::on_closed(SessionId id, Time) { sessions_.erase(id); }
+
+std::optional<Message> Requester::poll(SessionId id) {
+  Session& session = sessions_.at(id);
+  if (outcome_) return std::nullopt;
+  if (std::exchange(session.owes_submit, false))
+    return Submit{submitted_, change_.waits && !failure_};
+  if (session.is_queried || !std::exchange(session.owes_query, false)) return std::nullopt;
+  session.is_queried = true;
+  if (submitted_) return Query{Query::Kind::kById, submitted_->id};
+  return Query{change_.text.empty() ? Query::Kind::kById : Query::Kind::kByText, change_.request.id,
+               change_.text};
+}
+
+void Requester::on_message(SessionId id, const Message& message, Time now) {
+  Session& session = sessions_.at(id);
+  if (const auto* tally = std::get_if<Tally>(&message)) session.incoming.push_back(*tally);
+  const auto* overview = std::get_if<Overview>(&message);
+  if (overview == nullptr) return;
+  Answer answer{std::exchange(session.incoming, {}), *overview, now};
+  session.is_queried = false;
+  if (std::exchange(session.is_outdated, false)) return;
+  session.answer = std::move(answer);
+  decide(now);
+}
+
+Time Requester::next_timeout() const {
+  return outcome_ ? kNever : std::min(next_query_, deadline_);
+}
+
+void Requester::on_timeout(Time now) {
+  if (outcome_) return;
+  if (now >= deadline_ && failure_) {
+    outcome_ = *failure_;
+  } else if (now >= deadline_) {
+    give_up({ErrorCode::kUnreachable,
+             absl::StrCat("timed out after ", format_duration(now - started_), ": ",
+                          progress_ ? copies_text(*progress_)
+                                    : "the agents have not reported to the tracker or member yet")},
+            now);
+  }
+  if (now < next_query_) return;
+  next_query_ = now + kQueryInterval;
+  for (auto& [id, session] : sessions_) session.owes_query = true;
+}
+
+void Requester::give_up(Error why, Time now) {
+  if (outcome_ || failure_) return;
+  if (!submitted_ || submitted_->is_withdrawn()) {
+    outcome_ = std::move(why);
+  } else if (change_.is_only_source && !sessions_.empty() &&
+             (!progress_ || progress_->complete + progress_->down == 0)) {
+    take_back(std::move(why), now);
+  } else {
+    why.message += ". The request stays; `p2p replicas` shows its state";
+    outcome_ = std::move(why);
+  }
+}
+
+const Requester::Answer* Requester::best_answer(Time now) const {
+  const auto rank = [](const Answer& answer) {
+    return std::tuple(answer.overview.hosts, !answer.tallies.empty(), answer.received);
+  };
+  const Answer* best = nullptr;
+  for (const auto& [id, session] : sessions_) {
+    const auto& answer = session.answer;
+    if (answer && answer->overview.is_settled && now - answer->received <= kAnswerTime &&
+        (best == nullptr || rank(*answer) > rank(*best)))
+      best = &*answer;
+  }
+  return best;
+}
+
+void Requester::decide(Time now) {
+  const Answer* const best = outcome_ ? nullptr : best_answer(now);
+  if (best == nullptr) return;
+  settled_since_ = std::min(settled_since_, now);
+  const bool has_all = std::ranges::all_of(
+      sessions_, [](const auto& each) { return each.second.answer.has_value(); });
+  if (!has_all && now - settled_since_ < kAnswerTime) return;
+  if (submitted_) return follow(*best, now);
+  auto next = next_version(best->overview);
+  if (next)
+    submit(*std::move(next));
+  else
+    outcome_ = next.error();
+}
+
+Result<Request> Requester::next_version(const Overview& overview) {
+  std::map<RequestId, RequestPtr> found;
+  for (const auto& [id, session] : sessions_) {
+    if (!session.answer) continue;
+    for (const Tally& tally : session.answer->tallies)
+      if (RequestPtr& newest = found[tally.request->id];
+          !newest || tally.request->supersedes(*newest))
+        newest = tally.request;
+  }
+  Request request = change_.request;
+  if (!change_.text.empty()) {
+    P2P_ASSIGN(previous_, only_match(found, change_.text));
+    if (previous_->is_withdrawn() && !request.is_withdrawn())
+      return Error{ErrorCode::kUsage, "the request for " + previous_->name +
+                                          " was withdrawn; name its link, URL or image again"};
+  } else if (const auto same = found.find(request.id); same != found.end()) {
+    previous_ = same->second;
+  }
+  if (previous_ && (request.is_withdrawn() || !change_.text.empty())) {
+    request.id = previous_->id;
+    request.name = previous_->name;
+    request.is_image = previous_->is_image;
+    if (!previous_->items.empty()) request.items = previous_->items;
+    if (!request.is_withdrawn()) request.link = previous_->link;
+  }
+  request.version = std::max(overview.unix_ms, previous_ ? previous_->version + 1 : 0);
+  if (change_.lifetime > Duration::zero() && !request.is_withdrawn())
+    request.expires = static_cast<std::int64_t>((overview.unix_ms + 999) / 1000) +
+                      std::chrono::ceil<std::chrono::seconds>(change_.lifetime).count();
+  return request;
+}
+
+void Requester::submit(Request request) {
+  submitted_ = std::make_shared<const Request>(std::move(request));
+  for (auto& [id, session] : sessions_) {
+    session.owes_submit = session.owes_query = true;
+    session.is_outdated = session.is_queried;
+    session.answer.reset();
+  }
+}
+
+void Requester::follow(const Answer& answer, Time now) {
+  if (answer.tallies.empty() || submitted_->supersedes(*answer.tallies.front().request)) {
+    outcome_ = failure_.value_or(
+        Error{ErrorCode::kLimit, absl::StrCat("the cluster has the maximum of ", kMaxRequests,
+                                              " replica requests; withdraw some")});
+    return;
+  }
+  const Tally& tally = answer.tallies.front();
+  const bool is_stored = tally.witnesses >= std::min(kConfirmations, answer.overview.hosts);
+  if (failure_) {
+    if (is_stored) outcome_ = *failure_;
+    return;
+  }
+  if (!includes(*tally.request, *submitted_)) {
+    const bool has_expired = submitted_->expires != 0 && *tally.request == submitted_->withdrawn();
+    outcome_ = Error{ErrorCode::kExists,
+                     "the request for " + submitted_->name +
+                         (has_expired ? " expired before its copies were complete; raise --for"
+                                      : " was changed by another command meanwhile")};
+    return;
+  }
+  progress_ = tally;
+  if (submitted_->is_withdrawn()) {
+    if (is_stored && tally.complete + tally.fetching == 0) outcome_ = tally;
+    return;
+  }
+  const bool has_own = !submitted_->is_for_all() && tally.complete >= submitted_->copies;
+  if (has_own || tally.shortage == Shortage::kNone || tally.shortage == Shortage::kPending) {
+    short_since_ = kNever;
+    if (is_stored && (has_own || tally.shortage == Shortage::kNone || !change_.waits))
+      outcome_ = tally;
+    return;
+  }
+  short_since_ = std::min(short_since_, now);
+  if (now - short_since_ < kShortageTime) return;
+  Error why{tally.shortage == Shortage::kNoRoom ? ErrorCode::kLimit : ErrorCode::kUnreachable,
+            copies_text(tally)};
+  // One full host is no reason to take the data from all the others.
+  if (submitted_->is_for_all() && tally.complete > 0) return give_up(std::move(why), now);
+  if (*tally.request == *submitted_) return take_back(std::move(why), now);
+  outcome_ = std::move(why);
+}
+
+void Requester::take_back(Error why, Time now) {
+  const bool restores = previous_ && !previous_->is_withdrawn();
+  why.message += restores ? ". The earlier request stays" : ". Nothing stays requested";
+  failure_ = std::move(why);
+  deadline_ = now + kTakeBackTime;
+  Request before = restores ? *previous_ : submitted_->withdrawn();
+  before.version = submitted_->version + 1;
+  submit(std::move(before));
+}
+
+}  // namespace p2p::replica

@@ -1,0 +1,86 @@
+// Requester: makes, changes or withdraws one request, and follows its copies. It does no I/O.
+//
+//   1. It looks up the present version at the planners, and waits until one of them is settled.
+//   2. It submits the next version to all of them, and polls.
+//   3. If the cluster cannot hold the copies, it restores what was there before.
+//
+// Of several planners it believes the one that knows the most hosts. outcome() is set once.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "replica/client.h"
+
+namespace p2p::replica {
+
+// A shortage of hosts must last this long, since agents may be just starting.
+inline constexpr Duration kShortageTime = std::chrono::seconds(3);
+
+struct Change {
+  // All but `version` and `expires`. A withdrawal needs no items.
+  Request request;
+  // If set, the name or id prefix of an existing request, which gives the id, name and data.
+  std::string text = {};
+  Duration lifetime = Duration::zero();  // 0: for ever
+  bool waits = false;                    // for complete copies, not only for a stored request
+  Duration timeout = Duration::zero();   // 0: none
+  // The data is gone when this process ends, so a request without any copy must not stay.
+  bool is_only_source = false;
+};
+
+class Requester : public Client {
+ public:
+  Requester(Change change, Time now);
+
+  void on_connected(SessionId session, Time now) override;
+  void on_message(SessionId session, const Message& message, Time now) override;
+  void on_closed(SessionId session, Time now) override;
+  std::optional<Message> poll(SessionId session) override;
+  Time next_timeout() const override;
+  void on_timeout(Time now) override;
+
+  // Ends with this error. `outcome()` may follow later, if a request has to be taken back.
+  void give_up(Error why, Time now);
+
+  // The latest state of the submitted request.
+  const std::optional<Tally>& progress() const { return progress_; }
+  // Null if the planners knew no request of this id.
+  const RequestPtr& previous() const { return previous_; }
+  bool has_submitted() const { return submitted_ != nullptr; }
+  const std::optional<Result<Tally>>& outcome() const { return outcome_; }
+
+ private:
+  struct Answer {
+    std::vector<Tally> tallies;
+    Overview overview;
+    Time received;
+  };
+  struct Session {
+    bool owes_submit = false, owes_query = true, is_queried = false;
+    bool is_outdated = false;  // the open query was sent before the last Submit
+    std::vector<Tally> incoming = {};
+    std::optional<Answer> answer = std::nullopt;
+  };
+
+  const Answer* best_answer(Time now) const;
+  void decide(Time now);
+  Result<Request> next_version(const Overview& overview);
+  void submit(Request request);
+  void follow(const Answer& answer, Time now);
+  void take_back(Error why, Time now);
+
+  const Change change_;
+  const Time started_;
+  std::map<SessionId, Session> sessions_;
+  RequestPtr previous_, submitted_;
+  std::optional<Tally> progress_;
+  std::optional<Error> failure_;  // set while the request is taken back
+  Time next_query_, deadline_;
+  Time settled_since_ = kNever, short_since_ = kNever;
+  std::optional<Result<Tally>> outcome_;
+};
+
+}  // namespace p2p::replica

@@ -1,0 +1,46 @@
+// StoredCopy: brings the items of one request into the agent's store, and holds them there.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <vector>
+
+#include "engine/lifetime.h"
+#include "engine/local_engine.h"
+#include "replica/holder.h"
+
+namespace p2p::replica {
+
+class StoredCopy {
+ public:
+  // `on_outcome` gets success once, and an error at most once, also after success. It is never
+  // called from here, and must not destroy the copy. `replaced` may be null; its items stay in the
+  // store until these are complete.
+  StoredCopy(engine::LocalEngine& engine, const StartCopy& start,
+             std::unique_ptr<StoredCopy> replaced, std::function<void(const Status&)> on_outcome);
+
+  // As far as the engine knows.
+  bool is_intact() const;
+  // Makes the engine notice files that were changed or deleted.
+  void check_files();
+  const Request& request() const { return *request_; }
+
+ private:
+  void prepare(std::size_t index);
+  void open(std::size_t index, std::shared_ptr<const Manifest> folder);
+  void on_complete(std::size_t index);
+  void on_stored(const Status& stored);
+  void fail(const Error& why);
+
+  engine::LocalEngine& engine_;
+  const RequestPtr request_;
+  const bool is_urgent_;
+  std::unique_ptr<StoredCopy> replaced_;
+  const std::function<void(const Status&)> on_outcome_;
+  std::vector<std::unique_ptr<engine::Handle>> handles_;
+  std::size_t stored_ = 0;
+  bool has_failed_ = false;
+  engine::Lifetime lifetime_;
+};
+
+}  // namespace p2p::replica

@@ -1,0 +1,242 @@
+// p2p replicate: asks the cluster to keep copies of a content, or withdraws that request.
+#include <memory>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "base/exit_code.h"
+#include "origin/shown_url.h"
+#include "origin/url.h"
+#include "os/temp_folder.h"
+#include "release/name_link.h"
+#include "tools/p2p/agent_answer.h"
+#include "tools/p2p/engine_choice.h"
+#include "tools/p2p/fetch_progress.h"
+#include "tools/p2p/replica_call.h"
+#include "tools/p2p/seed_progress.h"
+
+namespace p2p::cli {
+namespace {
+
+struct ReplicateOptions : NetworkOptions {
+  SourceOptions source;
+  PartPatterns part;
+  CopiesOptions copies;
+  std::string only_zone;
+  bool wait = false, purge = false, json = false;
+
+  bool withdraws() const { return copies.copies == "0"; }
+};
+
+Result<nlohmann::json> replicate_request(const ReplicateOptions& options) {
+  if (options.copies.copies.empty())
+    return Error{ErrorCode::kUsage,
+                 "--copies is missing: a number, all, or 0 to withdraw the request"};
+  if (options.purge && !options.withdraws())
+    return Error{ErrorCode::kUsage, "--purge is for --copies 0"};
+  if (options.withdraws() && (!options.only_zone.empty() || options.copies.lifetime_seconds > 0))
+    return Error{ErrorCode::kUsage,
+                 "--copies 0 withdraws the whole request, and takes no --zone or --for"};
+  nlohmann::json request = copies_request(options.copies);
+  P2P_ASSIGN(request["zone"], parse_zone(options.only_zone));
+  request["purge"] = options.purge;
+  request["wait"] = options.wait;
+  return request;
+}
+
+std::string with_patterns(std::string name, const PartPatterns& part) {
+  for (const std::string& pattern : part.only) absl::StrAppend(&name, " --only ", pattern);
+  for (const std::string& pattern : part.except) absl::StrAppend(&name, " --except ", pattern);
+  return name;
+}
+
+// Reads a URL into the agent's store or a temporary one, and requests copies of the result.
+class UrlReplication {
+ public:
+  UrlReplication(const ReplicateOptions& options, const Job& job, nlohmann::json request,
+                 OnReplicaEvent on_event)
+      : options_(options),
+        job_(job),
+        request_(std::move(request)),
+        on_event_(std::move(on_event)) {}
+
+  Result<nlohmann::json> run() {
+    if (job_.agent) {
+      P2P_ASSIGN(engine_, make_engine(loop_, options_, job_.agent, {}));
+      request_["trackers"] = options_.trackers;
+    } else {
+      P2P_ASSIGN(folder_, TemporaryFolder::make("replicate"));
+      engine::EngineConfig config;
+      config.cache = folder_->path() / "store";
+      P2P_ASSIGN(auto local, start_local_engine(loop_, options_, {}, std::move(config)));
+      local_ = local.get();
+      engine_ = std::move(local);
+      request_["wait"] = true;  // the data goes with this process
+    }
+    engine::Events events;
+    events.on_progress = [this](const auto& progress) { line_.on_progress(progress); };
+    events.on_waiting = [this](const auto& wait) { line_.on_waiting(wait); };
+    events.on_complete = [this](const auto&) { request_copies(); };
+    events.on_failed = [this](const Error& why) { end(why); };
+    handle_ = engine_->open(job_.request, std::move(events));
+    on_interrupt(loop_, [this] {
+      if (call_) return call_->interrupt();
+      if (handle_) handle_->interrupt();
+    });
+    loop_.run();
+    return result_;
+  }
+
+ private:
+  void request_copies() {
+    line_.wipe();
+    request_["stored"] = {handle_->content().hex()};
+    const auto on_end = [this](const Result<nlohmann::json>& last) { end(last); };
+    call_ = local_ != nullptr
+                ? std::make_unique<ReplicaCall>(*local_, request_, on_event_, on_end)
+                : std::make_unique<ReplicaCall>(loop_, *job_.agent, request_, on_event_, on_end);
+  }
+
+  void end(const Result<nlohmann::json>& result) {
+    result_ = result;
+    call_.reset();
+    handle_.reset();
+    engine_->stop({}, [this] { loop_.stop(); });
+  }
+
+  const ReplicateOptions& options_;
+  const Job& job_;
+  nlohmann::json request_;
+  const OnReplicaEvent on_event_;
+  FetchLine line_;
+  std::unique_ptr<TemporaryFolder> folder_;
+  net::Loop loop_;
+  std::unique_ptr<engine::Engine> engine_;
+  engine::LocalEngine* local_ = nullptr;
+  std::unique_ptr<engine::Handle> handle_;
+  std::unique_ptr<ReplicaCall> call_;
+  Result<nlohmann::json> result_ = Error{};
+};
+
+Result<nlohmann::json> replicate_url(const ReplicateOptions& options, nlohmann::json request,
+                                     const OnReplicaEvent& on_event) {
+  const std::string& url = options.source.text;
+  const bool is_web = origin::scheme_of(url) == origin::Scheme::kWeb;
+  // Presigned URLs of one object have the same key. Other parameters count, but may be secret too.
+  request["key"] = with_patterns(is_web ? origin::without_credentials(url) : url, options.part);
+  request["name"] = with_patterns(is_web ? origin::shown_url(url) : url, options.part);
+  if (options.withdraws()) {
+    P2P_ASSIGN(const auto agent, choose_agent(options));
+    P2P_TRY(check_can_replicate(options, agent));
+    return call_replicas(request, options, agent);
+  }
+  engine::Request wanted;
+  wanted.part = options.part;
+  P2P_ASSIGN(const Job job, plan_job(options.source, wanted, options, AgentUse::kIfRunning));
+  P2P_TRY(check_can_replicate(options, job.agent));
+  return UrlReplication(options, job, std::move(request), on_event).run();
+}
+
+// This host needs only the manifest, for the name and the size.
+Result<nlohmann::json> replicate_link(const ReplicateOptions& options, nlohmann::json request,
+                                      const OnReplicaEvent& on_event) {
+  P2P_ASSIGN(const Job job, plan_job(options.source, {}, options, AgentUse::kIfRunning));
+  const Link& link = std::get<Link>(job.request.source);
+  P2P_TRY(check_can_replicate(options, job.agent, !link.trackers.empty() || !link.members.empty()));
+  request["link"] = link.to_string();
+  if (!options.withdraws()) {
+    P2P_ASSIGN(const FoundManifest found, fetch_manifest(job, options));
+    request["name"] = found.manifest->name;
+    request["bytes"] = found.manifest->layout().total_bytes;
+  }
+  return call_replicas(request, options, job.agent, link.members, on_event);
+}
+
+// A name or id, of a content of this host's agent or of an existing request.
+Result<nlohmann::json> replicate_named(const ReplicateOptions& options, nlohmann::json request,
+                                       const OnReplicaEvent& on_event) {
+  P2P_ASSIGN(const auto agent, choose_agent(options));
+  P2P_TRY(check_can_replicate(options, agent));
+  request["text"] = options.source.text;
+  if (agent && !options.withdraws())
+    if (const auto found = agent->ask({{"op", "find"}, {"id", options.source.text}})) {
+      request["stored"] = {found->at("id")};
+      request.erase("text");
+    }
+  return call_replicas(request, options, agent, {}, on_event);
+}
+
+Result<int> replicate(const ReplicateOptions& given) {
+  ReplicateOptions options = given;
+  P2P_ASSIGN(const nlohmann::json request, replicate_request(options));
+  P2P_ASSIGN(options.source.text, read_link_text(given.source.text));
+  const std::string& text = options.source.text;
+  const bool is_url = origin::is_url(text);
+  if (!is_url && !options.part.empty())
+    return Error{ErrorCode::kUsage,
+                 "--only and --except are for a folder in S3 or a hub; any other content is kept "
+                 "whole"};
+  const bool is_link = text.find("p2p:") != std::string::npos || is_meant_as_name_link(text);
+  const auto run = is_url ? replicate_url : is_link ? replicate_link : replicate_named;
+  CopiesProgress progress(options.json);
+  P2P_ASSIGN(const nlohmann::json done, run(options, request, [&](const nlohmann::json& event) {
+               progress.on_progress(event);
+             }));
+  progress.on_done(done);
+  return kOk;
+}
+
+}  // namespace
+
+void add_replicate(CommandSpec& app, Run& run) {
+  auto options = std::make_shared<ReplicateOptions>();
+  CommandSpec* command = app.add_subcommand(
+      "replicate", "Have agents keep copies of a content, and replace those that are lost");
+  command
+      ->add_option("SOURCE", options->source.text,
+                   "A link; an https://, s3:// or hf:// URL; an image with its tag; a name or id "
+                   "that `p2p list` or `p2p replicas` shows; or - to read it from stdin")
+      ->required();
+  add_copies_option(*command, options->copies,
+                    "How many agents keep it; all: every agent with --replica-space, also later "
+                    "ones; 0: withdraw the request");
+  command->add_option("--zone", options->only_zone, "Keep the copies in this zone only")
+      ->envname("P2P_REPLICATE_ZONE");
+  command->add_flag("--wait", options->wait, "Exit only when all copies are on disk")
+      ->envname("P2P_REPLICATE_WAIT");
+  add_copies_time_options(*command, options->copies);
+  command
+      ->add_flag("--purge", options->purge,
+                 "With --copies 0: also evict the copies that are neither pinned nor in use")
+      ->envname("P2P_REPLICATE_PURGE");
+  add_source_options(*command, options->source, "P2P_REPLICATE_");
+  command
+      ->add_option("--only", options->part.only,
+                   "For a folder in S3 or a hub: only what matches; may be repeated")
+      ->envname("P2P_REPLICATE_ONLY")
+      ->type_name("PATTERN");
+  command
+      ->add_option("--except", options->part.except,
+                   "For a folder in S3 or a hub: all but what matches; may be repeated")
+      ->envname("P2P_REPLICATE_EXCEPT")
+      ->type_name("PATTERN");
+  add_network_options(*command, *options, WithZone::kNo);
+  add_origin_options(*command, *options);
+  command
+      ->add_flag("--json", options->json,
+                 "One JSON object a line on stdout, the last with the result")
+      ->envname("P2P_JSON");
+  command->footer(
+      "Example:\n  p2p replicate 'p2p://...' --copies 3 --for 30d\n"
+      "  p2p replicate s3://models/llama/ --copies all --zone gpu --wait\n"
+      "  p2p replicate debian:12 --copies 0 --purge");
+  command->callback([options, &run] {
+    run = [options] {
+      const Result<int> result = read_answers([&] { return replicate(*options); });
+      if (result) return *result;
+      if (options->json) print_seed_error(result.error());
+      return fail(result.error());
+    };
+  });
+}
+
+}  // namespace p2p::cli
