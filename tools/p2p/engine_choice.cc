@@ -50,6 +50,11 @@ Status resolve_source(const SourceOptions& source, const NetworkOptions& options
                                        std::make_shared<const origin::Caller>(std::move(caller))};
     return {};
   }
+  for (const char* scheme : {"s3a://", "s3n://", "gs://", "az://", "abfs://", "oss://", "r2://"})
+    if (text.starts_with(scheme))
+      return Error{ErrorCode::kMalformed, std::string(scheme) +
+                                              " is not supported; write s3://, and set "
+                                              "AWS_ENDPOINT_URL for a store other than Amazon's"};
   for (const char* flag : {"--header", "--no-sign-request"})
     warn_of_no_effect(flag, "without a URL");
   if (origin_of("--sha256") == "P2P_SHA256")

@@ -62,7 +62,13 @@ Error unknown_flag(const Chain& chain, const std::string& word) {
     return usage_error(absl::StrCat("'", flag, "' is a flag of `", name_of(chain),
                                     "`: write it behind the command"));
   for (const std::string& each : flags_of(program)) known.push_back(each);
-  const std::string meant = did_you_mean(flag, known);
+  std::string meant = did_you_mean(flag, known);
+  // Flags of curl and the AWS CLI.
+  for (const auto& [foreign, advice] : {std::pair("-H", " Write --header."),
+                                        {"--profile", " Set AWS_PROFILE."},
+                                        {"--region", " Set AWS_REGION."},
+                                        {"--endpoint-url", " Set AWS_ENDPOINT_URL."}})
+    if (flag == foreign && has(known, "--header")) meant = advice;
   std::string others;
   for (const Command* other : all_commands(program))
     if (others.empty() && has(flags_of(*other), flag))
