@@ -16,6 +16,7 @@
 #include "engine/url_listing.h"
 #include "net/log.h"
 #include "node/origin_reader.h"
+#include "origin/document.h"
 #include "origin/object_access.h"
 #include "origin/shown_url.h"
 #include "origin/started_read.h"
@@ -28,6 +29,7 @@ namespace p2p::engine {
 namespace {
 
 constexpr Duration kWaitReportInterval = std::chrono::seconds(1);
+constexpr Duration kListingRetryPause = std::chrono::seconds(1);
 constexpr unsigned kMaxAccessChecks = 32;  // at once
 
 // On the disk that gets the file, since /var/tmp may be small.
@@ -111,7 +113,18 @@ class UrlResolver::Resolution {
                           });
   }
 
+  // An agent fails at once, since the command may have another way to the server.
+  bool may_reconnect(const Error& why) const {
+    return !context_.is_daemon && origin::scheme_of(source_.url) != origin::Scheme::kWeb &&
+           origin::is_connection_failure(why) &&
+           net::Loop::now() + kListingRetryPause - began_ < patient_options().patience;
+  }
+
   void on_server_failed(const Error& why, bool was_patient) {
+    if (may_reconnect(why)) {
+      failure_ = why.message;
+      return retry_timer_.arm(net::Loop::now() + kListingRetryPause);
+    }
     if (!has_digest_on_web() || why.code != ErrorCode::kUnreachable) return end(why);
     ask_peers([this, why, was_patient](std::optional<std::uint64_t> bytes) {
       if (!bytes) return was_patient ? end(why) : list(true);
@@ -121,6 +134,7 @@ class UrlResolver::Resolution {
   }
 
   void on_listed(UrlListing found) {
+    failure_.clear();
     for (const std::string& warning : found.warnings) consumer_->warn(warning);
     listing_ = std::make_shared<origin::Listing>(std::move(found.listing));
     if (listing_->is_folder || listing_->objects.front().state.bytes) return make_blob();
@@ -206,7 +220,7 @@ class UrlResolver::Resolution {
     const std::uint64_t bytes = *spooled_;
     consumer_->report(net::FetchWait{
         (bytes > 0 ? "downloading " : activity_) + display_name(source_.url),
-        bytes > 0 ? format_bytes(bytes) + " so far; its server states no length" : ""});
+        bytes > 0 ? format_bytes(bytes) + " so far; its server states no length" : failure_});
     report_timer_.arm(net::Loop::now() + kWaitReportInterval);
   }
 
@@ -231,6 +245,9 @@ class UrlResolver::Resolution {
   const std::shared_ptr<std::atomic<std::uint64_t>> spooled_ =
       std::make_shared<std::atomic<std::uint64_t>>(0);
   const char* activity_ = "looking up ";
+  const Time began_ = net::Loop::now();
+  std::string failure_;  // of the last listing
+  net::Timer retry_timer_{context_.loop, [this] { list(true); }};
   std::stop_source stop_;
   const std::stop_callback<std::function<void()>> on_engine_stop_{context_.stop.get_token(),
                                                                   [this] { stop_.request_stop(); }};

@@ -571,6 +571,8 @@ Error Client::Exchange::error_of(CURLcode code) const {
                  ? "the proxy that http_proxy, https_proxy or all_proxy names cannot be used"
                  : "";
   if (detail.empty()) detail = curl_.easy_strerror(code);
+  if (code == CURLE_SSL_CONNECT_ERROR && absl::StrContains(detail, "wrong version number"))
+    return {ErrorCode::kUnreachable, "the server does not speak TLS on this port; try http://"};
   switch (code) {
     case CURLE_COULDNT_RESOLVE_PROXY:
     case CURLE_COULDNT_RESOLVE_HOST:
@@ -586,8 +588,8 @@ Error Client::Exchange::error_of(CURLcode code) const {
     case CURLE_SSL_ISSUER_ERROR:
       return {ErrorCode::kRefused,
               absl::StrCat("its certificate is not trusted here (", detail,
-                           "): install the package ca-certificates, or the certificate of who "
-                           "issued it")};
+                           "): install the package ca-certificates, or name the issuer's "
+                           "certificate in SSL_CERT_FILE (for S3, also AWS_CA_BUNDLE)")};
     case CURLE_SSL_CACERT_BADFILE:
       if (session_->certificates)
         return {ErrorCode::kUsage,

@@ -3,15 +3,18 @@
 #include <chrono>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
 #include "base/redact.h"
+#include "base/units.h"
 #include "origin/retry.h"
 #include "origin/shown_url.h"
 
 namespace p2p::origin {
 namespace {
 
+constexpr char kBusyAdvice[] = "try again later, or raise --patience";
 constexpr int kDocumentAttempts = 3;
 constexpr Duration kDocumentPause = std::chrono::milliseconds(100);
 
@@ -68,6 +71,16 @@ ErrorCode error_code_for_status(int status) {
   if (status == 401 || status == 403) return ErrorCode::kRefused;
   if (is_transient(status)) return ErrorCode::kUnreachable;
   return status >= 300 ? ErrorCode::kUsage : ErrorCode::kMalformed;
+}
+
+std::string advice_on_busy(const Answer& answer) {
+  const auto pause = retry_after(answer);
+  return absl::StrCat(pause ? "it asks for a pause of " + format_duration(*pause) + "; " : "",
+                      kBusyAdvice);
+}
+
+bool is_connection_failure(const Error& error) {
+  return error.code == ErrorCode::kUnreachable && !absl::StrContains(error.message, kBusyAdvice);
 }
 
 std::string quote_server(std::string_view text, const std::vector<std::string>& secrets) {

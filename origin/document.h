@@ -33,6 +33,11 @@ Result<Document> get_first_byte(Client& client, Request request, Duration patien
 // The kind of error for an unwanted status.
 ErrorCode error_code_for_status(int status);
 
+// What to do about a transient status.
+std::string advice_on_busy(const Answer& answer);
+// Whether a listing has failed for want of any response, and not because the server is busy.
+bool is_connection_failure(const Error& error);
+
 // A server's text for one of our messages: shortened, and without any `secrets` that it echoes.
 std::string quote_server(std::string_view text, const std::vector<std::string>& secrets);
 

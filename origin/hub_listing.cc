@@ -138,7 +138,9 @@ class HubLister {
     const std::string advice =
         caller_.headers.empty() ? "set HF_TOKEN" : "check that the token is valid and has access";
     if (code == "RevisionNotFound")
-      return failure(ErrorCode::kUsage, "the repository has no revision '" + url_.revision + "'");
+      return failure(ErrorCode::kUsage,
+                     "the repository has no revision '" + url_.revision + "'" +
+                         (url_.path.empty() ? "" : "; write a '/' in a revision as %2F"));
     if (code == "EntryNotFound")
       return failure(ErrorCode::kUsage, "the repository has no such file or folder");
     if (code == "GatedRepo")
@@ -157,6 +159,7 @@ class HubLister {
     // The hub does not tell an anonymous caller whether a repository exists.
     if (kind == ErrorCode::kRefused)
       absl::StrAppend(&problem, "; check the repository's name, and ", advice);
+    if (kind == ErrorCode::kUnreachable) absl::StrAppend(&problem, "; ", advice_on_busy(answer));
     return failure(kind, problem);
   }
 

@@ -8,23 +8,28 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "origin/document.h"
+#include "origin/headers.h"
 #include "origin/retry.h"
 #include "origin/shown_url.h"
 
 namespace p2p::origin {
 namespace {
 
-Status check_one_object(Client& client, Request request, const ListOptions& options) {
-  request.head = true;
-  P2P_ASSIGN(const auto response,
-             open_with_retries(client, request, options.patience, options.stop));
-  const int status = response->answer().status;
-  if (status == 200) return response->read(nullptr, options.stop);
-  const ErrorCode code = is_transient(status)             ? ErrorCode::kUnreachable
-                         : status == 401 || status == 403 ? ErrorCode::kRefused
-                                                          : ErrorCode::kUsage;
-  return Error{code, absl::StrCat("cannot read ", shown_url(request.url), ": the server answers ",
-                                  status, ". --except leaves an object out")};
+// HEAD would not do: S3 allows it to a caller who lacks the object's KMS key.
+Status check_one_object(Client& client, const Request& request, const ListOptions& options) {
+  constexpr char kAdvice[] = ". --except leaves an object out";
+  const auto probed = get_first_byte(client, request, options.patience, options.stop);
+  if (!probed) {
+    const Error& why = probed.error();
+    return why.code == ErrorCode::kRefused ? Error{why.code, why.message + kAdvice} : why;
+  }
+  const Answer& answer = probed->answer;
+  if (is_file(answer)) return {};
+  return Error{
+      error_code_for_status(answer.status),
+      absl::StrCat("cannot read ", shown_url(request.url), ": the server answers ", answer.status,
+                   is_transient(answer.status) ? "; " + advice_on_busy(answer) : kAdvice)};
 }
 
 }  // namespace

@@ -53,8 +53,8 @@ class Reading {
   Status check(const Answer& answer);
   Status check_length(std::uint64_t bytes);
   Error changed(const std::string& how) const {
-    return {ErrorCode::kCorrupt, absl::StrCat(shown_, " changed while it was read: ", how,
-                                              ". Read it again from its start")};
+    return {ErrorCode::kCorrupt,
+            absl::StrCat(shown_, " changed while it was read: ", how, ". Fetch or mount it again")};
   }
 
   const Request& request_;

@@ -13,6 +13,7 @@
 #include "origin/aws_config.h"
 #include "origin/aws_signature.h"
 #include "origin/document.h"
+#include "origin/retry.h"
 #include "origin/s3_format.h"
 #include "origin/url_parts.h"
 #include "origin/xml.h"
@@ -148,8 +149,8 @@ Result<bool> S3Bucket::on_rejected(const Request& sent, const Answer& answer,
 
 std::string S3Bucket::advice_for(const std::string& code, int status) const {
   if (is_expiry_code(code)) return "renew the AWS credentials";
-  if (code == "InvalidAccessKeyId" || code == "InvalidToken")
-    return "check the AWS credentials, and AWS_ENDPOINT_URL";
+  if (code == "InvalidAccessKeyId" || code == "InvalidToken" || code == "InvalidTokenId")
+    return "check the AWS credentials, AWS_SESSION_TOKEN for a temporary key, and AWS_ENDPOINT_URL";
   if (code == "SignatureDoesNotMatch") return "check the secret access key";
   if (code == "RequestTimeTooSkewed") return "set this host's clock";
   if (code == "InvalidObjectState") return "restore the object from its archive first";
@@ -183,8 +184,11 @@ Error S3Bucket::error_for(const Request& request, const Answer& answer,
   if (!code.empty()) absl::StrAppend(&message, " ", quote_server(code, secrets));
   if (!fields["Message"].empty())
     absl::StrAppend(&message, " (", quote_server(fields["Message"], secrets), ")");
-  if (const std::string advice = advice_for(code, answer.status); !advice.empty())
-    absl::StrAppend(&message, "; ", advice);
+  std::string advice =
+      is_transient(answer.status) ? advice_on_busy(answer) : advice_for(code, answer.status);
+  if (code == "NoSuchKey" && absl::StrContains(key, '*'))
+    advice = "for a wildcard, fetch the prefix with --only PATTERN";
+  if (!advice.empty()) absl::StrAppend(&message, "; ", advice);
   const bool is_refusal = is_expiry_code(code) || code == "InvalidToken";  // these come with 400
   return {is_refusal ? ErrorCode::kRefused : error_code_for_status(answer.status), message};
 }

@@ -129,7 +129,8 @@ Error status_error(const Request& request, const Probe& probe) {
     return {ErrorCode::kRefused,
             absl::StrCat("access denied to ", what, ". ", advice_on_refusal(request))};
   if (is_transient(status))
-    return {ErrorCode::kUnreachable, absl::StrCat("cannot read ", what, "; try again later")};
+    return {ErrorCode::kUnreachable,
+            absl::StrCat("cannot read ", what, "; ", advice_on_busy(probe.answer))};
   return {ErrorCode::kUsage,
           (status == 404 || status == 410 ? "there is no file at " : "cannot read ") + what};
 }

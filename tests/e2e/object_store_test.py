@@ -7,7 +7,7 @@ import signal
 import sys
 import unittest
 
-from harness import CORRUPT, OK, REFUSED, USAGE
+from harness import CORRUPT, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE
 from hosts import MIB, Host, Hosts, digest, files_in, needs_fuse, samples, wait_until
 from object_stores import S3, Hub
 
@@ -186,6 +186,32 @@ class Bucket(ObjectStore):
             self.assert_refused(host.start("fetch", "s3://bucket/data/", "-o", host.got), (REFUSED, "SignatureDoesNotMatch"))
             host.run("fetch", "s3://bucket/data/", "-o", host.got, "--no-sign-request")
             self.assert_has(host.got, self.files)
+
+    def test_a_server_that_is_down_at_first_is_retried(self):
+        attempts, respond = [], self.s3.respond
+
+        def hang_up(request):
+            attempts.append(request.path)
+            request.close_connection = True
+
+        self.s3.respond = hang_up
+        host = self.caller()
+        self.assert_refused(host.start("fetch", "s3://bucket/data/", "-o", host.got, "--patience", 0.1), (UNREACHABLE, "cannot read"))
+        fetch = host.start("fetch", "s3://bucket/data/", "-o", host.got, "--patience", 0)
+        wait_until(lambda: len(attempts) > 5, "it has tried again", fetch)
+        self.s3.respond = respond
+        self.assertEqual(fetch.wait(), OK, fetch.error_text())
+        self.assert_has(host.got, self.files)
+
+    def test_errors_say_what_to_do(self):
+        host = self.caller()
+        self.assert_refused(host.start("fetch", "s3://bucket/data/*.txt"), (USAGE, "--only"))
+        self.assert_refused(host.start("fetch", "s3://bucket/data/", "--profile", "x"), (USAGE, "AWS_PROFILE"))
+        self.assert_refused(host.start("fetch", "gs://bucket/data/"), (MALFORMED, "AWS_ENDPOINT_URL"))
+        self.s3.respond = lambda request: request.reply(429, headers={"Retry-After": 3600})
+        self.assert_refused(host.start("fetch", "s3://bucket/data/", "--patience", 1000), (UNREACHABLE, "asks for a pause of 1"))
+        host.env["AWS_ENDPOINT_URL"] = self.s3.url.replace("http", "https")
+        self.assert_refused(host.start("fetch", "s3://bucket/data/", "--patience", 0.1), (UNREACHABLE, "try http://"))
 
     def test_credentials_are_renewed_during_a_fetch(self):
         issued, script, runs = self.folder / "issued.json", self.folder / "issue.py", self.folder / "runs"

@@ -53,7 +53,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             if first >= end:
                 return self.reply(416)
             headers["Content-Range"] = f"bytes {first}-{end - 1}/{len(data)}"
-        if self.command == "GET":
+        if self.command == "GET" and end > 1:
             self.server.ranges.append((self.decoded, first))
         self.begin(206 if wanted else 200, end - first, headers)
         for at in range(first, end, BLOCK) if self.command != "HEAD" else ():
@@ -79,7 +79,7 @@ class Mock(http.server.ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), handler)
         self.files, self.url = files, f"http://127.0.0.1:{self.server_port}"
         self.sent = 0  # bytes of files
-        self.ranges = []  # the path and first byte of each GET of a file
+        self.ranges = []  # the path and first byte of each GET of a file, but for probes
         self.holding = threading.Event()
         self._limit, self._lock, self._released = None, threading.Lock(), threading.Event()
         threading.Thread(target=self.serve_forever, args=(poll,), daemon=True).start()
@@ -114,7 +114,7 @@ class S3(Mock):
 
     def __init__(self, files, **options):
         super().__init__(files, **options)
-        self.denied = {}  # by key id, or None for anonymous callers: the objects that it may not read
+        self.denied = {}  # by key id, or None for anonymous callers: the objects that it may HEAD, but not GET
         self.expired = set()
         self.is_public = False
 
@@ -152,7 +152,7 @@ class S3(Mock):
             return 400, "InvalidToken"
         if key_id in self.expired:
             return 400, "ExpiredToken"
-        return (403, "AccessDenied") if key in self.denied.get(key_id, ()) else None
+        return (403, "AccessDenied") if request.command == "GET" and key in self.denied.get(key_id, ()) else None
 
     def _signature(self, request, key_id, scope, names):
         query = "&".join(f"{quote(name, safe='')}={quote(value, safe='')}" for name, value in sorted(request.query.items()))
