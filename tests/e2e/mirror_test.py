@@ -143,6 +143,19 @@ class Hubs(Scenario):
         wait_until(lambda: request(peer.mirror, f"/hf/org/model/resolve/{self.upstream.commit}/weights.bin").body == self.files["weights.bin"],
                    "a peer has the file")
 
+    def test_a_fetch_through_the_mirror_reuses_files_and_survives_an_outage(self):
+        host = self.agent("a")
+        host.env["HF_ENDPOINT"] = f"http://{host.mirror}/hf"
+        for commit in ("first", "second"):
+            self.upstream.upload({"config.json": commit.encode(), "weights.bin": self.files["weights.bin"]})
+            self.upstream.requests.clear()
+            host.run("fetch", "hf://org/model", "-o", host.folder / commit)
+            self.wait_stored(host)
+        self.assertEqual([path for _, path, _ in self.upstream.requests if "/cdn/" in path], [])
+        self.fail_with(503)
+        host.run("fetch", "hf://org/model", "-o", host.folder / "later")
+        self.assertEqual((host.folder / "later/config.json").read_bytes(), b"second")
+
     def test_a_gated_model_is_forwarded_with_its_token_and_never_remembered(self):
         self.upstream.upload(self.files, gated=True)
         self.upstream.quirk = lambda handler: "/resolve/" in handler.path and not handler.headers["Authorization"] and handler.respond(401)
