@@ -38,7 +38,7 @@ Requests own_requests() {
                             "except", "demand", "reads", "older", "local_copy", "present", "caller",
                             "aws"});
   requests["read"] = requests["supply"] = {"token"};
-  requests["find"] = {"id"};
+  requests["find"] = requests["copy_in"] = {"id"};
   requests["seed"].insert("name");
   requests["name"] = {"link", "follows", "known", "trackers"};
   for (const char* op : {"members", "reachability", "lookup"})

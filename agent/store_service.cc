@@ -173,6 +173,16 @@ Status on_change(LocalEngine& engine, const nlohmann::json& request, const Tell&
   return {};
 }
 
+Status on_copy_in(LocalEngine& engine, const nlohmann::json& request, const Tell& tell) {
+  P2P_ASSIGN(const ContentId id, engine.contents().find(request.value("id", "")));
+  const auto done = [tell](const Status& copied) {
+    copied ? tell(nlohmann::json::object()) : tell(copied.error());
+  };
+  engine.contents().get(id)->entry().holding.in_store() ? done({})
+                                                        : engine.seeder().copy_to_cache(id, done);
+  return {};
+}
+
 Status on_seed(LocalEngine& engine, const nlohmann::json& json, const Tell& tell) {
   engine::SeedRequest request;
   request.path = json.at("path").get<std::string>();
@@ -221,6 +231,7 @@ void serve_store(Control& control, LocalEngine& engine) {
                                                 {"pin", on_change},
                                                 {"unpin", on_change},
                                                 {"rm", on_change},
+                                                {"copy_in", on_copy_in},
                                                 {"seed", on_seed}})
     control.serve(op.first, [&engine, op](const nlohmann::json& request, const Tell& tell) {
       if (const Status begun = op.second(engine, request, tell); !begun) tell(begun.error());

@@ -223,7 +223,7 @@ Result<int> seed_through(const agent::Client& agent, const SeedOptions& options)
   }
   if (options.on_link) P2P_TRY(options.on_link(link));
   warn_of_failing_services(agent, link);
-  if (wants_copies(options)) return kOk;
+  if (wants_copies(options) || options.on_link) return kOk;
   // Agents of older versions do not say it.
   if (answer.value("in_store", false))
     net::log_info("the agent has " + given +
