@@ -8,6 +8,8 @@
 namespace p2p::tracker {
 namespace {
 
+constexpr std::uint64_t kMaxUptimeMs = std::uint64_t{1} << 40;
+
 void keep_most_used_releases(NameView& view) {
   if (view.releases.size() <= kMaxShownReleases) return;
   std::vector<std::pair<std::size_t, std::uint64_t>> by_hosts;
@@ -22,6 +24,20 @@ void keep_most_used_releases(NameView& view) {
 }
 
 }  // namespace
+
+PeerId uptime_cursor() {
+  PeerId cursor;
+  cursor.bytes.fill(UINT8_MAX);
+  return cursor;
+}
+
+std::optional<Duration> uptime_in(const Reports& response) {
+  if (response.reports.size() != 1 || response.reports[0].follower != uptime_cursor() ||
+      response.reports[0].sealed.size() != sizeof(std::uint64_t))
+    return std::nullopt;
+  return std::chrono::milliseconds(
+      std::min(get_u64(response.reports[0].sealed.data()), kMaxUptimeMs));
+}
 
 NameTable::Heard NameTable::check(const Name* known, const SwarmId& name, ByteView word,
                                   std::optional<SignedRecord>& later) const {
@@ -42,6 +58,8 @@ NameTable::Heard NameTable::take(Name& name, ByteView word,
   if (!later) return Heard::kNothing;
   name.word.assign(word.begin(), word.end());
   name.rank = later->rank();
+  // Running followers announce again at once. Those that are gone must not crowd out the canaries.
+  name.first.clear();
   return Heard::kNews;
 }
 
@@ -128,6 +146,14 @@ void NameTable::report(const SwarmId& name, const PeerId& follower, const Follow
 
 Reports NameTable::reports(const ReportsRequest& request, Time now) const {
   Reports answer{request.swarm, {}};
+  if (request.after == uptime_cursor()) {
+    Bytes uptime(sizeof(std::uint64_t));
+    put_u64(uptime.data(),
+            static_cast<std::uint64_t>(
+                std::chrono::floor<std::chrono::milliseconds>(now - started_).count()));
+    answer.reports.push_back({request.after, std::move(uptime)});
+    return answer;
+  }
   const auto found = names_.find(request.swarm);
   if (found == names_.end()) return answer;
   const Name& name = found->second;

@@ -49,6 +49,11 @@ struct NameView {
   std::map<std::uint64_t, Hosts> releases;
 };
 
+// A ReportsRequest after this id asks how long the owner has been running. An owner of version
+// 95243c0 responds without an entry, as no id is higher.
+PeerId uptime_cursor();
+std::optional<Duration> uptime_in(const Reports& response);
+
 class NameTable {
  public:
   enum class Heard {
@@ -58,7 +63,8 @@ class NameTable {
     kFull,     // there are too many names that somebody follows, or of this address
   };
 
-  explicit NameTable(const TableLimits& limits = {}) : limits_(limits) {}
+  explicit NameTable(const TableLimits& limits = {}, Time now = {})
+      : limits_(limits), started_(now) {}
 
   // The connection follows the name from now on. `word`: the last that it knows; empty: none.
   // `founder`: whose name it is to count as where nobody follows it yet; nothing: nobody's.
@@ -115,6 +121,7 @@ class NameTable {
   void erase_report(Serial serial);
 
   TableLimits limits_;
+  Time started_;
   absl::flat_hash_map<SwarmId, Name> names_;
   absl::flat_hash_map<IpAddress, std::size_t> names_of_;  // by founder
   std::size_t follower_count_ = 0;

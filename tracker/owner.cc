@@ -33,7 +33,7 @@ Owner::Owner(OwnerConfig config, Random random, Time now)
     : config_(std::move(config)),
       random_(random.fork("owner")),
       now_(now),
-      names_(config_.limits),
+      names_(config_.limits, now),
       table_(config_.limits, random),
       announces_(config_.announces) {}
 
