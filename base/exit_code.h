@@ -16,6 +16,10 @@ enum ExitCode : int {
   kExists = 7,
   kCorrupt = 8,  // content corrupt, or source changed
   kLimit = 9,
+  // Outcomes of --wait.
+  kRolloutFailed = 10,
+  kTimedOut = 11,
+  kSuperseded = 12,
   kInterrupted = 130,
 };
 
@@ -36,6 +40,9 @@ inline constexpr ExitMeaning kExitMeanings[] = {
     {kExists, "the target exists, or another fetch or release is writing it"},
     {kCorrupt, "the content is corrupt, or its source has changed"},
     {kLimit, "a limit was passed, of p2p or of the system"},
+    {kRolloutFailed, "`--wait`: the release failed on its canaries or on other hosts"},
+    {kTimedOut, "`--wait`: the rollout had not ended by `--timeout`"},
+    {kSuperseded, "`--wait`: a later release was published first"},
     {kInterrupted, "interrupted"},
 };
 

@@ -1,10 +1,14 @@
 # Formats and decisions, without I/O: all that the simulator and the fuzz targets link.
 add_library(p2p_release_core STATIC
   canary.cc
+  fleet_view.cc
+  host_memory.cc
   host_report.cc
   name_link.cc
+  publication.cc
   release_list.cc
   rollout.cc
+  rollout_observer.cc
 )
 target_link_libraries(p2p_release_core PUBLIC p2p_content)
 
@@ -14,11 +18,14 @@ add_library(p2p_release STATIC
   follower.cc
   name_client.cc
   name_owners.cc
+  name_poller.cc
   publisher.cc
   publisher_key.cc
   records.cc
   release_check.cc
   release_seeder.cc
   releases_folder.cc
+  rollout_watch.cc
+  shell_command.cc
 )
 target_link_libraries(p2p_release PUBLIC p2p_release_core p2p_agent)

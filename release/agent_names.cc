@@ -7,8 +7,11 @@
 #include <utility>
 
 #include "absl/strings/escaping.h"
+#include "absl/strings/str_split.h"
 #include "agent/fetch_json.h"
 #include "content/link.h"
+#include "net/log.h"
+#include "os/private_file.h"
 #include "release/name_client.h"
 #include "release/records.h"
 
@@ -26,6 +29,8 @@ constexpr Duration kReconnectDelay = std::chrono::milliseconds(500);
 constexpr Duration kQueryStatusPoll = std::chrono::milliseconds(10);
 constexpr Duration kFollowStatusPoll = std::chrono::seconds(1);
 
+constexpr std::uint64_t kMaxPublishedBytes = 1 << 20;
+
 std::string to_base64(ByteView bytes) { return absl::Base64Escape(std::string(text_of(bytes))); }
 
 // Empty if malformed.
@@ -33,6 +38,15 @@ Bytes from_base64(const json& text) {
   std::string bytes;
   if (!absl::Base64Unescape(text.get<std::string>(), &bytes)) return {};
   return {bytes.begin(), bytes.end()};
+}
+
+json encode_request(const SessionRequest& request) {
+  json encoded = {
+      {"op", kNameOp}, {"link", request.link.to_string()}, {"follows", request.follows}};
+  if (request.known) encoded["known"] = to_base64(request.known->encode());
+  for (const HostPort& tracker : request.trackers)
+    encoded["trackers"].push_back(tracker.to_string());
+  return encoded;
 }
 
 // The command's end.
@@ -47,10 +61,11 @@ class Proxy : public NameSession {
     connect();
   }
 
-  void report(tracker::FollowerReport report) override {
+  void report(tracker::FollowerReport report, bool to_all_owners) override {
     const auto shown = report.shown.value_or(tracker::ShownFollower());
     report_ = {{"do", "report"},
                {"canary", report.is_first},
+               {"all_owners", to_all_owners},
                {"sealed", to_base64(report.sealed)},
                {"release", shown.release},
                {"state", shown.state},
@@ -58,8 +73,14 @@ class Proxy : public NameSession {
     if (connection_) connection_->send(report_);
   }
 
+  void publish(const SignedRecord& record) override {
+    request_.known = record;
+    if (connection_) connection_->send({{"do", "publish"}, {"record", to_base64(record.encode())}});
+  }
+
   void request_reports(bool only_canaries) override {
-    if (connection_) connection_->send({{"do", "reports"}, {"only_canaries", only_canaries}});
+    poll_ = {{"do", "reports"}, {"only_canaries", only_canaries}};
+    if (connection_) connection_->send(poll_);
   }
 
   OwnerStatus status() const override { return status_; }
@@ -72,17 +93,13 @@ class Proxy : public NameSession {
 
  private:
   void connect() {
-    json request = {
-        {"op", kNameOp}, {"link", request_.link.to_string()}, {"follows", request_.follows}};
-    if (request_.known) request["known"] = to_base64(request_.known->encode());
-    for (const HostPort& tracker : request_.trackers)
-      request["trackers"].push_back(tracker.to_string());
-    auto started = agent_.start(loop_, request, [this](const Result<json>& event) {
+    auto started = agent_.start(loop_, encode_request(request_), [this](const Result<json>& event) {
       event ? on_event(*event) : on_lost(event.error());
     });
     if (!started) return on_lost(started.error());
     connection_ = *std::move(started);
-    if (!report_.is_null()) connection_->send(report_);
+    for (const json* message : {&report_, &poll_})
+      if (!message->is_null()) connection_->send(*message);
   }
 
   void on_lost(const Error& why) {
@@ -96,28 +113,43 @@ class Proxy : public NameSession {
     if (kind == "status") status_ = event.get<OwnerStatus>();
     if (kind == "record") on_record(from_base64(event.at("record")));
     if (kind == "report" && events_.on_report) events_.on_report(from_base64(event.at("sealed")));
-    if (kind == "reports_end" && events_.on_reports_end) events_.on_reports_end();
+    if (kind != "reports_end") return;
+    poll_ = nullptr;
+    OwnersPoll poll{event.at("complete").get<bool>()};
+    if (event.contains("uptime_ms"))
+      poll.uptime = std::chrono::milliseconds(event.at("uptime_ms").get<std::uint32_t>());
+    if (events_.on_reports_end) events_.on_reports_end(poll);
   }
 
   // A follower often has more privileges than the agent, so it verifies records itself.
   void on_record(ByteView encoded) {
     const auto verified = verify_record(encoded, request_.link);
-    if (!verified || (request_.known && verified->record.rank() <= request_.known->rank())) return;
-    request_.known = verified->record;
-    if (events_.on_record) events_.on_record(verified->record, verified->releases);
+    if (!verified || verified->record == request_.known) return;
+    const bool is_news = !request_.known || verified->record.rank() > request_.known->rank();
+    if (is_news) request_.known = verified->record;
+    if (const auto& handler = is_news ? events_.on_record : events_.on_rival)
+      handler(verified->record, verified->releases);
   }
 
   net::Loop& loop_;
   agent::Client agent_;
   SessionRequest request_;
   SessionEvents events_;
-  json report_;
+  json report_, poll_;  // to send again after a reconnect
   OwnerStatus status_{"the agent does not respond"};
   std::unique_ptr<agent::Connection> connection_;
   net::Timer reconnect_timer_;
 };
 
-// The agent's end.
+Result<SignedRecord> decode_record(const json& encoded, const NameLink& link) {
+  const auto verified = verify_record(from_base64(encoded), link);
+  if (!verified)
+    return Error{ErrorCode::kMalformed,
+                 "the record is not signed by the publisher of " + link.name};
+  return verified->record;
+}
+
+// The agent's end. Without `tell` it only keeps the record at the owners.
 class Relay {
  public:
   Relay(net::Loop& loop, const Keyring& keys, const SessionRequest& request, agent::Tell tell)
@@ -126,7 +158,7 @@ class Relay {
         poll_interval_(request.follows ? kFollowStatusPoll : kQueryStatusPoll),
         client_(loop, keys, request, events()),
         status_timer_(loop, [this] { send_status(); }) {
-    status_timer_.arm(net::Loop::now());
+    if (tell_) status_timer_.arm(net::Loop::now());
   }
 
   void set_keys(const Keyring& keys) { client_.set_keys(keys); }
@@ -137,14 +169,22 @@ class Relay {
       client_.request_reports(message.at("only_canaries").get<bool>());
       return {};
     }
+    if (action == "publish") {
+      P2P_ASSIGN(const SignedRecord record,
+                 decode_record(message.at("record"), client_.request().link));
+      client_.publish(record);
+      has_published_ = true;
+      return {};
+    }
     if (action != "report") return Error{ErrorCode::kUsage, "unknown message in a name session"};
     Bytes sealed = from_base64(message.at("sealed"));
     if (sealed.empty() || sealed.size() > tracker::kMaxFollowerReportBytes)
       return Error{ErrorCode::kMalformed, "the follower's report is malformed or too long"};
-    client_.report({message.at("canary").get<bool>(), std::move(sealed),
-                    tracker::ShownFollower{name_, message.at("release").get<std::uint64_t>(),
-                                           message.at("state").get<std::uint8_t>(),
-                                           message.at("runs").get<std::uint64_t>()}});
+    tracker::FollowerReport report{message.at("canary").get<bool>(), std::move(sealed)};
+    if (const auto release = message.at("release").get<std::uint64_t>(); release != 0)
+      report.shown = {name_, release, message.at("state").get<std::uint8_t>(),
+                      message.at("runs").get<std::uint64_t>()};
+    client_.report(std::move(report), message.value("all_owners", false));
     return {};
   }
 
@@ -153,18 +193,30 @@ class Relay {
     expires_at_ = net::Loop::now() + client_.stop();
   }
   Time expires_at() const { return expires_at_; }
+  const SessionRequest& request() const { return client_.request(); }
+  // A record that no owner has acknowledged must not take effect later.
+  bool has_published() const { return has_published_ && client_.status().problem.empty(); }
 
  private:
   SessionEvents events() {
-    return {[this](const SignedRecord& record, const ReleaseList&) {
-              tell_(json{{"event", "record"}, {"record", to_base64(record.encode())}});
-            },
+    if (!tell_) return {};
+    const auto on_record = [this](const SignedRecord& record, const ReleaseList&) {
+      tell_(json{{"event", "record"}, {"record", to_base64(record.encode())}});
+    };
+    return {on_record,
             [this](ByteView sealed) {
               tell_(json{{"event", "report"}, {"sealed", to_base64(sealed)}});
             },
-            [this] {
-              tell_(json{{"event", "reports_end"}});
-            }};
+            [this](const OwnersPoll& poll) { end_reports(poll); }, on_record};
+  }
+
+  void end_reports(const OwnersPoll& poll) {
+    send_status();
+    json event = {{"event", "reports_end"}, {"complete", poll.is_complete}};
+    if (poll.uptime)
+      event["uptime_ms"] = std::min<std::int64_t>(
+          std::chrono::floor<std::chrono::milliseconds>(*poll.uptime).count(), UINT32_MAX);
+    tell_(event);
   }
 
   void send_status() {
@@ -181,6 +233,7 @@ class Relay {
   Duration poll_interval_;
   std::optional<OwnerStatus> sent_;
   Time expires_at_ = kNever;
+  bool has_published_ = false;
   NameClient client_;
   net::Timer status_timer_;
 };
@@ -191,11 +244,7 @@ Result<SessionRequest> decode_request(const json& encoded) {
   request.follows = encoded.value("follows", false);
   P2P_ASSIGN(request.trackers, agent::trackers_of(encoded));
   if (!encoded.contains("known")) return request;
-  const auto known = verify_record(from_base64(encoded.at("known")), request.link);
-  if (!known)
-    return Error{ErrorCode::kMalformed,
-                 "the record is not signed by the publisher of " + request.link.name};
-  request.known = known->record;
+  P2P_ASSIGN(request.known, decode_record(encoded.at("known"), request.link));
   return request;
 }
 
@@ -223,9 +272,43 @@ struct NameService::State {
     expiry_timer.arm(next);
   }
 
+  void keep_published(SessionRequest request) {
+    auto replaced = std::ranges::find_if(published, [&](const Relay* relay) {
+      return relay->request().link.key() == request.link.key();
+    });
+    if (replaced == published.end() && published.size() >= kMaxPublishedNames)
+      replaced = published.begin();
+    if (replaced != published.end()) {
+      (*replaced)->stop();
+      published.erase(replaced);
+    }
+    request.follows = true;
+    published.push_back(&relays.emplace_back(loop, keys, request, nullptr));
+  }
+
+  void save_published() const {
+    std::string text;
+    for (const Relay* relay : published) text += encode_request(relay->request()).dump() + "\n";
+    if (const Status saved = write_private_file(file, text, Replace::kYes); !saved)
+      net::log_warn(saved.error().message);
+  }
+
+  // Skips damaged lines.
+  void load_published() {
+    const auto text = read_whole_file(file, kMaxPublishedBytes);
+    if (!text) return;
+    for (const absl::string_view line : absl::StrSplit(*text, '\n', absl::SkipEmpty())) try {
+        if (auto request = decode_request(json::parse(line))) keep_published(*std::move(request));
+      } catch (const json::exception&) {
+        net::log_warn(file.string() + " has a damaged line");
+      }
+  }
+
   net::Loop& loop;
   Keyring keys;
+  std::filesystem::path file;
   std::list<Relay> relays;
+  std::list<Relay*> published;  // oldest first
   net::Timer expiry_timer;
 };
 
@@ -236,6 +319,10 @@ class NameService::Session : public agent::Session {
   ~Session() override {
     const auto state = state_.lock();
     if (!state) return;
+    if (relay_.has_published()) {
+      state->keep_published(relay_.request());
+      state->save_published();
+    }
     relay_.stop();
     state->expiry_timer.arm(net::Loop::now());
   }
@@ -250,8 +337,11 @@ class NameService::Session : public agent::Session {
 };
 
 NameService::NameService(net::Loop& loop, Keyring keys,
-                         std::function<std::vector<HostPort>()> members)
-    : state_(std::make_shared<State>(loop, std::move(keys))), members_(std::move(members)) {}
+                         std::function<std::vector<HostPort>()> members, std::filesystem::path file)
+    : state_(std::make_shared<State>(loop, std::move(keys))), members_(std::move(members)) {
+  state_->file = std::move(file);
+  state_->load_published();
+}
 
 void NameService::set_keys(const Keyring& keys) {
   state_->keys = keys;

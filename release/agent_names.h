@@ -3,12 +3,18 @@
 // base64.
 //
 //   request    link, follows, known, trackers
-//   messages   "do": "report" (canary, sealed, release, state, runs), "reports" (only_canaries)
-//   events     "record" (record), "report" (sealed), "reports_end", "status" (see OwnerStatus)
+//   messages   "do": "report" (canary, all_owners, sealed, release, state, runs), "publish"
+//              (record), "reports" (only_canaries)
+//   events     "record" (record, also a rival), "report" (sealed), "reports_end" (complete,
+//              uptime_ms), "status" (see OwnerStatus)
+//
+// The agent goes on following a name that was published through it, so that a restarted tracker
+// hears the record again.
 //
 // The session lasts until the connection closes. Unknown events are ignored.
 #pragma once
 
+#include <filesystem>
 #include <memory>
 
 #include "agent/client.h"
@@ -19,6 +25,10 @@
 namespace p2p::release {
 
 inline constexpr const char* kNameOp = "name";
+// Names that an agent follows because they were published through it. The oldest makes room.
+inline constexpr std::size_t kMaxPublishedNames = 32;
+// In the store. Each line is a request of the op.
+inline constexpr const char* kPublishedNamesFile = "published";
 
 // False for an agent of an earlier version.
 bool serves_names(const agent::Client& agent);
@@ -28,8 +38,9 @@ OpenSession sessions_through(agent::Client agent);
 // Must be destroyed before the loop. Its sessions may outlive it.
 class NameService {
  public:
-  // `members` gives those of the agent's own cluster.
-  NameService(net::Loop& loop, Keyring keys, std::function<std::vector<HostPort>()> members);
+  // `members` gives those of the agent's own cluster. `file` keeps the published names.
+  NameService(net::Loop& loop, Keyring keys, std::function<std::vector<HostPort>()> members,
+              std::filesystem::path file);
 
   void set_keys(const Keyring& keys);
   // For Control::serve(kNameOp, ...).

@@ -1,15 +1,12 @@
 #include "release/canary.h"
 
 #include <algorithm>
+#include <utility>
 
-#include "absl/strings/str_cat.h"
 #include "crypto/digest.h"
 
 namespace p2p {
 namespace {
-
-// One host in ten may fail or be slow for reasons unrelated to the release.
-constexpr std::size_t kTenths = 10;
 
 // From 0 to 999, independent for each content.
 std::uint16_t bucket_of(const SignerId& host, const ContentId& content) {
@@ -19,62 +16,57 @@ std::uint16_t bucket_of(const SignerId& host, const ContentId& content) {
   return static_cast<std::uint16_t>(get_u64(hasher.finish().bytes.data()) % 1000);
 }
 
-}  // namespace
-
-bool CanaryStage::includes(const SignerId& host, const ContentId& content,
-                           const std::string& host_zone) const {
-  return zone.empty() ? bucket_of(host, content) < permille : zone == host_zone;
+std::size_t share_of(std::size_t hosts, std::uint16_t permille) {
+  return std::max<std::size_t>((hosts * permille + 500) / 1000, 1);
 }
 
-void CanaryStage::fit(const std::vector<SignerId>& hosts, const ContentId& content) {
-  if (!zone.empty() || hosts.empty()) return;
+// The lowest `permille` at which the draw by buckets selects the requested share.
+std::uint16_t fitted_permille(const std::vector<HostReport>& hosts, const ContentId& content,
+                              std::uint16_t permille) {
   std::vector<std::uint16_t> buckets;
   buckets.reserve(hosts.size());
-  for (const SignerId& host : hosts) buckets.push_back(bucket_of(host, content));
+  for (const HostReport& host : hosts) buckets.push_back(bucket_of(host.host.key, content));
   std::ranges::sort(buckets);
-  const std::size_t wanted = (hosts.size() * permille + 500) / 1000;
-  permille = buckets[std::max<std::size_t>(wanted, 1) - 1] + 1;
+  return buckets[share_of(hosts.size(), permille) - 1] + 1;
 }
 
-void CanaryJudge::add(const HostReport& report, Time now) {
-  if (report.number != number_) return;
-  if (hosts_.size() >= kMaxKnownCanaries && !hosts_.contains(report.host)) return;
-  const auto [seen, is_new] = hosts_.try_emplace(report.host, Seen{report, now});
-  if (is_new) return;
-  // Another tracker may still hold an older report.
-  if (report.since < seen->second.report.since) return;
-  if (report.state != seen->second.report.state || report.since != seen->second.report.since)
-    seen->second.since = now;
-  seen->second.report = report;
+}  // namespace
+
+bool CanaryStage::includes(const HostId& host, const ContentId& content,
+                           const std::string& host_zone) const {
+  if (!zone.empty()) return zone == host_zone;
+  if (permille > 0) return bucket_of(host.key, content) < permille;
+  return host.machine != 0 &&
+         (host.rank() < rank_limit || std::ranges::count(listed, host.rank()) > 0);
 }
 
-std::size_t CanaryJudge::count(HostReport::State state) const {
-  return static_cast<std::size_t>(std::ranges::count_if(
-      hosts_, [&](const auto& entry) { return entry.second.report.state == state; }));
-}
-
-bool CanaryJudge::has_failed() const {
-  return count(HostReport::State::kFailed) * kTenths > hosts_.size();
-}
-
-bool CanaryJudge::has_passed(Time now) const {
-  const auto healthy = std::ranges::count_if(hosts_, [&](const auto& entry) {
-    return entry.second.report.state == HostReport::State::kCurrent &&
-           now - entry.second.since >= std::chrono::seconds(stage_.bake_seconds);
-  });
-  return !hosts_.empty() && !has_failed() &&
-         static_cast<std::size_t>(healthy) * kTenths >= hosts_.size() * (kTenths - 1);
-}
-
-std::string CanaryJudge::text() const {
-  if (hosts_.empty()) return "no canary has reported yet";
-  std::string text =
-      absl::StrCat("of ", hosts_.size(), " canaries ", count(HostReport::State::kCurrent),
-                   " run it and ", count(HostReport::State::kFailed), " have failed");
-  for (const auto& [host, seen] : hosts_)
-    if (seen.report.state == HostReport::State::kFailed)
-      return absl::StrCat(text, ", like ", seen.report.name, ": ", seen.report.why);
-  return text;
+void CanaryStage::draw(const std::vector<HostReport>& live, const ContentId& content,
+                       const std::vector<std::uint32_t>& previous) {
+  hosts = static_cast<std::uint32_t>(live.size());
+  if (!zone.empty()) {
+    canaries =
+        static_cast<std::uint32_t>(std::ranges::count(live, zone_hash(zone), &HostReport::zone));
+    return;
+  }
+  std::vector<std::pair<int, std::uint32_t>> order;  // precedence and rank
+  for (const HostReport& host : live) {
+    const bool is_previous = std::ranges::count(previous, host.host.rank()) > 0;
+    if (!host.is_legacy())
+      order.emplace_back(is_previous ? 0 : host.was_canary ? 1 : 2, host.host.rank());
+  }
+  if (order.empty()) {
+    if (!live.empty()) permille = fitted_permille(live, content, permille);
+    return;
+  }
+  canaries = static_cast<std::uint32_t>(share_of(order.size(), std::exchange(permille, 0)));
+  std::ranges::sort(order);
+  if (canaries <= kMaxListedCanaries) {
+    for (std::size_t i = 0; i < canaries; ++i) listed.push_back(order[i].second);
+    return;
+  }
+  // Ranks never change, so this selection is sticky too.
+  std::ranges::sort(order, {}, &std::pair<int, std::uint32_t>::second);
+  rank_limit = canaries < order.size() ? order[canaries].second : UINT32_MAX;
 }
 
 }  // namespace p2p

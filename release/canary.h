@@ -1,61 +1,37 @@
 // CanaryStage: which hosts get a release first, and how long they must be healthy before the others
 // follow. It is part of the signed record, so a rollout needs no coordinator.
-//
-// CanaryJudge evaluates the canaries' reports on one waiting host. It measures the bake time on the
-// local clock, and trusts no other.
 #pragma once
 
 #include <cstdint>
-#include <map>
 #include <string>
 #include <vector>
 
 #include "base/id.h"
-#include "base/time.h"
 #include "release/host_report.h"
 
 namespace p2p {
 
+// Up to this many canaries are named in the record. More are selected by a limit on their rank.
+inline constexpr std::size_t kMaxListedCanaries = 32;
+
 struct CanaryStage {
+  // Followers of 95243c0 read only these three fields.
   std::uint16_t permille = 0;  // share of the hosts, drawn anew for each content
   std::string zone;            // if set, the canaries are the hosts of this zone
   std::uint32_t bake_seconds = 300;
 
-  bool includes(const SignerId& host, const ContentId& content, const std::string& host_zone) const;
-  // Adjusts `permille` so that the draw selects the requested share of `hosts`, and at least one: a
-  // stage without canaries would never pass.
-  void fit(const std::vector<SignerId>& hosts, const ContentId& content);
+  std::vector<std::uint32_t> listed = {};  // HostId::rank() of each canary
+  std::uint32_t rank_limit = 0;            // hosts with a lower rank are canaries too
+  std::uint32_t canaries = 0, hosts = 0;   // how many were alive at the draw
+
+  bool includes(const HostId& host, const ContentId& content, const std::string& host_zone) const;
+  // Turns the requested zone, or the share in `permille`, into a selection among the `live` hosts.
+  // A share has at least one host, and prefers those that earlier attempts may have broken:
+  // those that `previous` lists, then those that say so. Followers of 95243c0 cannot be named,
+  // so they are drawn only if there are no others.
+  void draw(const std::vector<HostReport>& live, const ContentId& content,
+            const std::vector<std::uint32_t>& previous);
   bool operator==(const CanaryStage&) const = default;
-};
-
-// Maximum number of canary reports to read from one owner; every waiting host polls them.
-inline constexpr std::size_t kMaxJudgedHosts = 40;
-// Over all owners and polls. Whoever has the name's link can sign reports under any number of keys.
-inline constexpr std::size_t kMaxKnownCanaries = 10'000;
-
-class CanaryJudge {
- public:
-  // Reports on other releases than `number` are ignored.
-  CanaryJudge(std::uint64_t number, const CanaryStage& stage) : number_(number), stage_(stage) {}
-
-  void add(const HostReport& report, Time now);
-  // More than a tenth of the reporting canaries have failed.
-  bool has_failed() const;
-  // Nine tenths of them have been healthy for the bake time.
-  bool has_passed(Time now) const;
-  // A summary for the log.
-  std::string text() const;
-
- private:
-  struct Seen {
-    HostReport report;
-    Time since;  // when this state was first seen
-  };
-  std::size_t count(HostReport::State state) const;
-
-  std::uint64_t number_;
-  CanaryStage stage_;
-  std::map<SignerId, Seen> hosts_;
 };
 
 }  // namespace p2p

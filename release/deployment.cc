@@ -6,6 +6,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "agent/agent_engine.h"
+#include "base/units.h"
 #include "net/log.h"
 #include "os/remove_tree.h"
 #include "release/release_check.h"
@@ -14,7 +15,6 @@
 namespace p2p::release {
 namespace {
 
-constexpr Duration kCommandPoll = std::chrono::milliseconds(10);
 // Each reused release is read in full. Two cover the fix for a bad release.
 constexpr std::size_t kReusedReleases = 2;
 
@@ -53,8 +53,7 @@ Deployment::Deployment(net::Loop& loop, ReleasesFolder folder, Backend backend,
       folder_(std::move(folder)),
       backend_(std::move(backend)),
       options_(std::move(options)),
-      events_(std::move(events)),
-      command_timer_(loop, [this] { fail_unless(poll_command()); }) {}
+      events_(std::move(events)) {}
 
 void Deployment::install(const Link& link) {
   id_ = link.content;
@@ -101,12 +100,21 @@ Status Deployment::begin_roll_back(const ContentId& bad) {
 
 Status Deployment::verify(std::function<Status(const Status&)> then) {
   if (!folder_.has(id_)) return then({});
-  const auto intact = std::make_shared<Status>();
+  const auto checked = std::make_shared<Result<std::optional<std::filesystem::path>>>(Error{});
   loop_.work(
       folder_.path(), net::Loop::Job::kLong,
-      [intact, folder = folder_, id = id_] { *intact = check_release(folder, id); },
-      [this, intact, then = std::move(then), alive = std::weak_ptr<bool>(alive_)] {
-        if (!alive.expired()) fail_unless(then(*intact));
+      [checked, folder = folder_, id = id_] { *checked = check_release(folder, id); },
+      [this, checked, then = std::move(then), alive = std::weak_ptr<bool>(alive_)] {
+        if (alive.expired()) return;
+        if (!*checked || !**checked)
+          return fail_unless(then(*checked ? Status() : checked->error()));
+        const std::string change =
+            "was modified after its installation, at or after " + (**checked)->string();
+        is_only_rewritten_ = options_.restores;
+        if (options_.restores) return fail_unless(then(Error{ErrorCode::kCorrupt, "it " + change}));
+        net::log_warn(
+            absl::StrCat("release ", id_.short_hex(), " ", change, "; the changes are kept"));
+        fail_unless(then({}));
       });
   return {};
 }
@@ -143,13 +151,43 @@ Status Deployment::fetch(const Link& link) {
     backend_.uses_agent ? pin() : fail_unless(switch_current());
   };
   // A handle that was passed on may fail later, which is not a failure of the deployment.
-  events.on_failed = [this, alive = std::weak_ptr<bool>(alive_)](const Error& why) {
-    if (alive.expired() || !fetch_) return;
-    finish(Error{why.code, absl::StrCat(id_.short_hex(), " could not be fetched: ", why.message)});
+  events.on_failed = [this, link, alive = std::weak_ptr<bool>(alive_)](const Error& why) {
+    if (!alive.expired() && fetch_) fail_unless(on_fetch_failed(link, why));
   };
   if (events_.on_invalidate) events_.on_invalidate(id_);
   P2P_ASSIGN(engine::Engine* const engine, backend_.engine());
   fetch_ = engine->open(std::move(request), std::move(events));
+  return {};
+}
+
+Status Deployment::on_fetch_failed(const Link& link, const Error& why) {
+  const Error failure{why.code,
+                      absl::StrCat(id_.short_hex(), " could not be fetched: ", why.message)};
+  if (is_only_rewritten_) {
+    net::log_warn(failure.message + "; using the modified copy");
+    std::error_code not_renamed;
+    std::filesystem::rename(damaged_, folder_.path_of(id_), not_renamed);
+    return not_renamed ? failure : switch_current();
+  }
+  if (why.code == ErrorCode::kLimit && backend_.uses_agent && options_.unpins_for_room)
+    return make_room(link, failure);
+  return failure;
+}
+
+// The release stays in the folder, from where a follower serves it.
+Status Deployment::make_room(const Link& link, const Error& why) {
+  P2P_ASSIGN(const std::set<ContentId> obsolete, folder_.obsolete());
+  P2P_ASSIGN(std::vector<ContentId> ids, folder_.kept());
+  ids.insert(ids.begin(), obsolete.begin(), obsolete.end());
+  const auto spare = std::ranges::find_if(ids, [&](const ContentId& id) {
+    return id != id_ && !unpinned_.contains(id) && std::ranges::count(options_.retain, id) == 0;
+  });
+  if (spare == ids.end()) return why;
+  unpinned_.insert(*spare);
+  net::log_info(absl::StrCat("unpinning release ", spare->short_hex(),
+                             ", since the agent's store has no room for ", id_.short_hex()));
+  if (events_.on_invalidate) events_.on_invalidate(*spare);
+  ask_agent("unpin", *spare, [this, link](const Status&) { fail_unless(fetch(link)); });
   return {};
 }
 
@@ -164,7 +202,7 @@ void Deployment::pin() {
 }
 
 Status Deployment::switch_current() {
-  P2P_TRY(folder_.switch_to(id_, options_.keep, !options_.command.empty()));
+  P2P_TRY(folder_.switch_to(id_, options_.keep, !options_.command.empty(), options_.retain));
   return run_command();
 }
 
@@ -173,22 +211,23 @@ Status Deployment::run_command() {
     prune();
     return {};
   }
-  P2P_ASSIGN(ChildProcess child,
-             ChildProcess::start({"sh", "-c", options_.command}, options_.child));
-  command_.emplace(std::move(child));
-  return poll_command();
+  if (events_.on_command) events_.on_command();
+  command_.emplace(loop_, options_.command_options,
+                   [this](const CommandResult& result) { fail_unless(on_command_end(result)); });
+  return command_->start(options_.command);
 }
 
-Status Deployment::poll_command() {
-  const std::optional<int> exit_code = command_->poll();
-  if (!exit_code) {
-    command_timer_.arm(net::Loop::now() + kCommandPoll);
-    return {};
+Status Deployment::on_command_end(const CommandResult& result) {
+  if (!result.has_succeeded()) {
+    failed_command_ = result;
+    return Error{
+        ErrorCode::kIo,
+        absl::StrCat(id_.hex(), " is current now, but this failed: ", options_.command, " (",
+                     result.exit_code
+                         ? absl::StrCat("exit code ", *result.exit_code)
+                         : "timed out after " + format_duration(options_.command_options.timeout),
+                     ")")};
   }
-  command_failed_ = *exit_code != 0;
-  if (command_failed_)
-    return Error{ErrorCode::kIo, absl::StrCat(id_.hex(), " is current now, but this failed: ",
-                                              options_.command, " (exit code ", *exit_code, ")")};
   P2P_TRY(folder_.mark_command_done());
   prune();
   return {};

@@ -11,11 +11,12 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
-#include "os/child_process.h"
 #include "release/backend.h"
 #include "release/releases_folder.h"
+#include "release/shell_command.h"
 
 namespace p2p::release {
 
@@ -23,7 +24,13 @@ struct DeployOptions {
   std::size_t keep = 3;  // including the current release
   bool prune = true;     // false leaves the removal of old releases to a later deployment
   std::string command;   // run by sh after a switch
-  ChildOptions child;
+  CommandOptions command_options;
+  std::vector<ContentId> retain;  // kept and pinned, whatever `keep` says
+  // A kept release whose files were rewritten is fetched again, and used as it is only if that
+  // fails.
+  bool restores = false;
+  // If the agent's store is too small, other releases than `retain` are unpinned, oldest first.
+  bool unpins_for_room = false;
   // For the fetch; see engine::Request.
   Duration timeout = std::chrono::seconds(30);
   PartPatterns part;
@@ -42,6 +49,8 @@ struct DeployEvents {
   // Passes on the handle of the completed fetch, which serves the release while it is held.
   std::function<void(std::unique_ptr<engine::Handle>, const net::FetchProgress&)> on_fetched =
       nullptr;
+  // The release is current, and its command is about to run.
+  std::function<void()> on_command = nullptr;
   std::function<void(const net::FetchProgress&)> on_progress = nullptr;
   std::function<void(const net::FetchWait&)> on_waiting = nullptr;
 };
@@ -56,8 +65,10 @@ class Deployment {
   // Changes nothing unless `bad` is current.
   void roll_back(const ContentId& bad);
 
+  void set_retained(std::vector<ContentId> contents) { options_.retain = std::move(contents); }
+
   // After on_done with an error: the switch happened, but the command did not succeed.
-  bool command_failed() const { return command_failed_; }
+  const std::optional<CommandResult>& failed_command() const { return failed_command_; }
 
  private:
   // Each step starts the next one, at once or from a callback.
@@ -66,10 +77,12 @@ class Deployment {
   Status verify(std::function<Status(const Status& intact)> then);
   Status repair(const Link& link, const Error& damage);
   Status fetch(const Link& link);
+  Status on_fetch_failed(const Link& link, const Error& why);
+  Status make_room(const Link& link, const Error& why);
   void pin();
   Status switch_current();
   Status run_command();
-  Status poll_command();
+  Status on_command_end(const CommandResult& result);
   void prune();
   void prune_next();
   void remove(const ContentId& id);
@@ -90,9 +103,10 @@ class Deployment {
   std::filesystem::path damaged_;  // the release, while it is fetched again
   std::unique_ptr<engine::Handle> fetch_;
   std::unique_ptr<agent::Connection> agent_request_;
-  std::optional<ChildProcess> command_;
-  bool command_failed_ = false;
-  net::Timer command_timer_;
+  bool is_only_rewritten_ = false;  // `damaged_` is usable
+  std::set<ContentId> unpinned_;    // to make room
+  std::optional<ShellCommand> command_;
+  std::optional<CommandResult> failed_command_;
   std::set<ContentId> obsolete_;
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
 };

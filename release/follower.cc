@@ -1,13 +1,15 @@
 #include "release/follower.h"
 
-#include <unistd.h>
-
+#include <algorithm>
+#include <fstream>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "base/exit_code.h"
 #include "base/units.h"
+#include "crypto/digest.h"
 #include "net/log.h"
+#include "os/host_name.h"
 #include "os/private_file.h"
 
 namespace p2p::release {
@@ -15,15 +17,41 @@ namespace {
 
 constexpr const char* kRecordFile = ".last-word";
 constexpr const char* kHostKeyFile = ".host-key";
+constexpr const char* kMemoryFile = ".rollout";
 constexpr const char* kLockFile = ".follow-lock";
 constexpr std::size_t kMaxHostKeyBytes = 100;
 constexpr Duration kHealthCheck = std::chrono::seconds(3);
 constexpr Duration kStalenessCheck = std::chrono::hours(24);
 
-std::string host_name() {
-  char name[kMaxHostNameBytes + 1] = "";
-  gethostname(name, kMaxHostNameBytes);
-  return name;
+// Clones of an image differ in at least one of these. The last file is readable only by root.
+std::uint32_t machine_of(const ReleasesFolder& folder) {
+  std::error_code ignored;
+  std::string facts =
+      absl::StrCat(host_name(), "\n", std::filesystem::canonical(folder.path(), ignored).string());
+  for (const char* file : {"/etc/machine-id", "/sys/class/dmi/id/product_uuid"}) {
+    std::string line;
+    std::getline(std::ifstream(file), line);
+    absl::StrAppend(&facts, "\n", line);
+  }
+  Hasher hasher = Hasher::derive("p2p 1 machine");
+  hasher.update(bytes_of(facts));
+  return std::max(static_cast<std::uint32_t>(get_u64(hasher.finish().bytes.data())), 1u);
+}
+
+HostRollout make_rollout(const FollowedFolder& folder, const FollowerConfig& config) {
+  const auto stored = read_whole_file(folder.releases.path() / kMemoryFile, kMaxHostMemoryBytes);
+  HostMemory memory =
+      HostMemory::decode(stored ? bytes_of(*stored) : ByteView()).value_or(HostMemory());
+  // The clock keeps the number rising even if the file was lost.
+  memory.run = std::max(memory.run + 1, static_cast<std::uint64_t>(unix_time()));
+  RolloutConfig rollout{{folder.host_key.id(), machine_of(folder.releases)}, config.zone};
+  if (!config.check.empty()) rollout.check_interval = config.check_interval;
+  rollout.rolls_back = config.rolls_back;
+  return {std::move(rollout), std::move(memory), folder.releases.current()};
+}
+
+Failure failure_of(const char* what, const CommandResult& result) {
+  return {absl::StrCat("its ", what, result.exit_code ? " failed" : " timed out"), result.output};
 }
 
 // Reports are short and go to other hosts, so they carry only the kind of an error.
@@ -75,7 +103,7 @@ Follower::Follower(net::Loop& loop, FollowedFolder folder, FollowerConfig config
       folder_(std::move(folder)),
       config_(std::move(config)),
       newest_(load_record(folder_.releases.path() / kRecordFile, folder_.link)),
-      rollout_(folder_.host_key.id(), config_.zone, folder_.releases.current()),
+      rollout_(make_rollout(folder_, config_)),
       lookup_health_("the lookup of " + folder_.link.name),
       rollout_timer_(loop,
                      [this] {
@@ -89,13 +117,16 @@ Follower::Follower(net::Loop& loop, FollowedFolder folder, FollowerConfig config
   if (newest_) request.known = newest_->record;
   session_ = config_.open_session(loop, std::move(request), session_events());
   // The previous run may have been killed before it had installed the stored record's release.
-  if (newest_) apply_record();
+  newest_ ? apply_record() : drain();
   check_staleness();
   health_timer_.arm(net::Loop::now() + kHealthCheck);
 }
 
 Duration Follower::stop() {
+  rollout_.stop(net::Loop::now());
+  drain();
   deployment_.reset();
+  check_.reset();
   seeder_.reset();
   for (net::Timer* timer : {&rollout_timer_, &health_timer_, &staleness_timer_}) timer->arm(kNever);
   return session_->stop();
@@ -104,19 +135,29 @@ Duration Follower::stop() {
 SessionEvents Follower::session_events() {
   SessionEvents events;
   events.on_record = [this](const SignedRecord& record, const ReleaseList& releases) {
-    save_record(folder_.releases.path() / kRecordFile, record);
-    newest_ = {record, releases};
-    apply_record();
+    take_record(record, releases);
+  };
+  // If two publishers were interrupted, owners may hold different records of the same rank. All
+  // hosts then choose the same one.
+  events.on_rival = [this](const SignedRecord& record, const ReleaseList& releases) {
+    if (record.rank() == newest_->record.rank() && record.sealed > newest_->record.sealed)
+      take_record(record, releases);
   };
   events.on_report = [this](ByteView sealed) {
     if (const auto report = HostReport::open(sealed, folder_.link.secret))
       rollout_.on_report(*report, net::Loop::now());
   };
-  events.on_reports_end = [this] {
+  events.on_reports_end = [this](const OwnersPoll&) {
     rollout_.on_reports_end(net::Loop::now());
     drain();
   };
   return events;
+}
+
+void Follower::take_record(const SignedRecord& record, const ReleaseList& releases) {
+  save_record(folder_.releases.path() / kRecordFile, record);
+  newest_ = {record, releases};
+  apply_record();
 }
 
 void Follower::apply_record() {
@@ -131,15 +172,27 @@ void Follower::drain() {
   rollout_timer_.arm(rollout_.next_timeout());
 }
 
-void Follower::act(const NewRelease& action) {
+void Follower::act(const CancelInstall&) {
   deployment_.reset();
-  const Release& release = action.release;
-  net::log_info(absl::StrCat(folder_.link.name, " is release ", release.number, " now",
-                             release.note.empty() ? "" : ": ", release.note));
+  check_.reset();
+}
+
+// With --keep 1 the last good release is replaced, unless the new one is still on trial.
+std::vector<ContentId> Follower::retained() const {
+  return config_.deploy.keep > 1 || is_on_trial_ ? retained_ : std::vector<ContentId>();
+}
+
+void Follower::act(const RetainReleases& action) {
+  retained_ = action.contents;
+  if (deployment_) deployment_->set_retained(retained());
 }
 
 void Follower::act(const InstallRelease& action) {
+  act(CancelInstall{});
   const ContentId id = action.release.content;
+  DeployOptions options = config_.deploy;
+  is_on_trial_ = action.release.canary || config_.rolls_back || !config_.check.empty();
+  options.retain = retained();
   DeployEvents events;
   events.on_done = [this, id](const Result<Outcome>& outcome) { on_deployed(id, outcome); };
   events.on_invalidate = [this](const ContentId& content) { seeder_->close(content); };
@@ -150,15 +203,22 @@ void Follower::act(const InstallRelease& action) {
         format_bytes(progress.bytes_total), " in ", format_duration(progress.elapsed)));
     seeder_->adopt(std::move(handle), *newest_);
   };
-  deployment_.emplace(loop_, folder_.releases, config_.backend, config_.deploy, std::move(events));
+  // It may come from within install(), so the actions are left to the timer.
+  events.on_command = [this] {
+    rollout_.on_switched(net::Loop::now());
+    rollout_timer_.arm(net::Loop::now());
+  };
+  deployment_.emplace(loop_, folder_.releases, config_.backend, std::move(options),
+                      std::move(events));
   deployment_->install(action.release.link(folder_.link));
 }
 
 void Follower::on_deployed(const ContentId& id, const Result<Outcome>& outcome) {
-  std::string failure;
+  std::optional<Failure> failure;
   if (!outcome) {
     net::log_warn(outcome.error().message);
-    failure = deployment_->command_failed() ? "its command failed" : summary_of(outcome.error());
+    const std::optional<CommandResult>& command = deployment_->failed_command();
+    failure = command ? failure_of("command", *command) : Failure{summary_of(outcome.error())};
   }
   deployment_.reset();
   seeder_->update(*newest_);
@@ -170,36 +230,76 @@ void Follower::on_deployed(const ContentId& id, const Result<Outcome>& outcome) 
 
 void Follower::act(const PollCanaries&) { session_->request_reports(true); }
 
-void Follower::act(const ReportState& action) {
-  const NameLink& link = folder_.link;
-  const HostReport report{folder_.host_key.id(), host_name(), action.number, action.state,
-                          unix_time(),           action.why,  action.runs};
-  session_->report({action.is_canary, report.seal(folder_.host_key, link.secret),
-                    tracker::ShownFollower{link.name, action.number,
-                                           static_cast<std::uint8_t>(action.state), action.runs}});
-  const std::string release = absl::StrCat("release ", action.number, " of ", link.name);
-  switch (action.state) {
-    case FollowerState::kFetching:
-      return;
-    case FollowerState::kCurrent:
+void Follower::act(const RunCheck&) {
+  CommandOptions options = config_.deploy.command_options;
+  options.output = CommandOptions::Output::kCapture;
+  if (options.timeout == Duration::zero() || options.timeout > kCheckTimeout)
+    options.timeout = kCheckTimeout;
+  check_.emplace(loop_, options, [this](const CommandResult& result) { on_checked(result); });
+  if (const Status started = check_->start(config_.check); !started)
+    rollout_.on_checked(Failure{"its check could not be started", started.error().message},
+                        net::Loop::now());
+}
+
+void Follower::on_checked(const CommandResult& result) {
+  std::optional<Failure> failure;
+  if (!result.has_succeeded()) failure = failure_of("check", result);
+  rollout_.on_checked(failure, net::Loop::now());
+  drain();
+}
+
+void Follower::act(const SaveMemory& action) {
+  const Status saved =
+      write_private_file(folder_.releases.path() / kMemoryFile,
+                         std::string(text_of(action.memory.encode())), Replace::kYes);
+  if (!saved) net::log_warn(saved.error().message);
+}
+
+void Follower::act(const SendReport& action) {
+  HostReport report = action.report;
+  report.name = host_name();
+  const bool is_same_state = reported_.since != 0 && report.release == reported_.release &&
+                             report.state == reported_.state;
+  report.since = is_same_state ? reported_.since : unix_time();
+  reported_ = report;
+  tracker::FollowerReport sent{action.is_polled,
+                               report.seal(folder_.host_key, folder_.link.secret)};
+  if (report.number != 0)
+    sent.shown = {folder_.link.name, report.number, static_cast<std::uint8_t>(report.state),
+                  report.runs};
+  session_->report(std::move(sent), action.to_all_owners);
+}
+
+void Follower::act(const RolloutNews& news) {
+  const std::string& name = folder_.link.name;
+  const std::string release = absl::StrCat("release ", news.release.number, " of ", name);
+  switch (news.kind) {
+    case RolloutNews::Kind::kNewRelease:
+      return net::log_info(absl::StrCat(name, " is release ", news.release.number, " now",
+                                        news.release.note.empty() ? "" : ": ", news.release.note));
+    case RolloutNews::Kind::kHealthy:
       net::log_info(release + " is current in " + folder_.releases.path().string());
       if (config_.on_current) config_.on_current();
       return;
-    case FollowerState::kFailed:
+    case RolloutNews::Kind::kFailed:
       return net::log_warn(absl::StrCat(
-          release, action.runs == action.number ? " is current, but " : " could not be installed: ",
-          action.why, ". Next try in ", format_duration(action.retry)));
-    case FollowerState::kWaiting:
-      if (action.why.empty()) return;
-      return action.has_failed ? net::log_warn("this host stays as it is: " + action.why)
-                               : net::log_info("this host waits for the canaries: " + action.why);
+          release, news.is_current ? " is current, but " : " could not be installed: ", news.why,
+          news.retry ? ". Next try in " + format_duration(*news.retry) : ""));
+    case RolloutNews::Kind::kRollingBack:
+      return net::log_warn("rolling back to " + release);
+    case RolloutNews::Kind::kWaiting:
+      return net::log_info("this host waits for the canaries: " + news.why);
+    case RolloutNews::Kind::kStaying:
+      return net::log_warn("this host stays as it is: " + news.why);
   }
 }
 
 void Follower::check_health() {
   health_timer_.arm(net::Loop::now() + kHealthCheck);
   check_owners();
-  if (deployment_ || !is_current_gone(folder_.releases) || !rollout_.on_current_lost()) return;
+  if (deployment_ || !is_current_gone(folder_.releases) ||
+      !rollout_.on_current_lost(net::Loop::now()))
+    return;
   net::log_warn(absl::StrCat("the current release of ", folder_.link.name, " has disappeared from ",
                              folder_.releases.path().string()));
   drain();

@@ -4,7 +4,8 @@
 // It adds these files to the folder:
 //
 //   .last-word     the newest signed record
-//   .host-key      signs this host's reports, and decides whether it is a canary
+//   .host-key      signs this host's reports
+//   .rollout       the HostMemory
 //   .follow-lock   flock()ed while a follower runs
 #pragma once
 
@@ -39,8 +40,14 @@ struct FollowerConfig {
   std::string zone;
   std::vector<HostPort> trackers;  // asked for the name, besides those of its link
   DeployOptions deploy;
-  std::function<void()> on_current = nullptr;  // a release is current and its command has succeeded
+  std::string check;  // a health check, run by sh; empty: none
+  Duration check_interval{};
+  bool rolls_back = false;
+  std::function<void()> on_current = nullptr;  // a release is current and healthy
 };
+
+// A check that takes longer has failed.
+inline constexpr Duration kCheckTimeout = std::chrono::seconds(30);
 
 class Follower {
  public:
@@ -51,12 +58,19 @@ class Follower {
 
  private:
   SessionEvents session_events();
+  void take_record(const SignedRecord& record, const ReleaseList& releases);
   void apply_record();
   void drain();
-  void act(const NewRelease& action);
   void act(const InstallRelease& action);
   void act(const PollCanaries& action);
-  void act(const ReportState& action);
+  void act(const CancelInstall& action);
+  void act(const RetainReleases& action);
+  void act(const RunCheck& action);
+  void act(const SaveMemory& action);
+  void act(const SendReport& action);
+  void act(const RolloutNews& action);
+  std::vector<ContentId> retained() const;
+  void on_checked(const CommandResult& result);
   void on_deployed(const ContentId& id, const Result<Outcome>& outcome);
   void check_health();
   void check_owners();
@@ -72,6 +86,10 @@ class Follower {
   net::Timer rollout_timer_, health_timer_, staleness_timer_;
   std::optional<ReleaseSeeder> seeder_;  // until stop()
   std::optional<Deployment> deployment_;
+  std::optional<ShellCommand> check_;
+  std::vector<ContentId> retained_;
+  bool is_on_trial_ = false;  // the release that is being installed
+  HostReport reported_;
   std::unique_ptr<NameSession> session_;
 };
 

@@ -1,15 +1,24 @@
 #include "release/host_report.h"
 
+#include <algorithm>
+
 #include "base/field_codec.h"
+#include "base/random.h"
 #include "crypto/digest.h"
 #include "crypto/sealed_text.h"
+#include "tracker/messages.h"
 
 namespace p2p {
 namespace {
 
 constexpr std::uint32_t kElements = 7;
+constexpr std::uint32_t kDetailElements = 9;
 constexpr std::size_t kUsualBytes = 200;
 constexpr std::uint64_t kMaxReportTime = std::uint64_t{1} << 40;
+constexpr std::size_t kMaxTextBytes =
+    tracker::kMaxFollowerReportBytes - kSealBytes - Signature::kSize;
+
+enum ReportFlag : std::uint8_t { kIsCanary = 1, kWasCanary = 2, kIsStarting = 4, kHasStopped = 8 };
 
 Digest signed_text(ByteView text) {
   Hasher hasher = Hasher::derive("p2p 1 host report");
@@ -17,22 +26,99 @@ Digest signed_text(ByteView text) {
   return hasher.finish();
 }
 
+std::uint32_t read_u32(CanonicalReader& reader, std::string_view field) {
+  return static_cast<std::uint32_t>(reader.uint(UINT32_MAX, field));
+}
+
+void read_details(CanonicalReader& reader, HostReport& report) {
+  const std::uint32_t elements = reader.array(kMaxMessageElements, "details");
+  if (elements < kDetailElements) return reader.fail("details", "too few elements");
+  report.host.machine = read_u32(reader, "machine");
+  if (report.host.machine == 0) reader.fail("machine", "zero");
+  report.sequence.first = reader.uint(kMaxReportTime, "run");
+  report.sequence.second = read_u32(reader, "counter");
+  report.release = read_u32(reader, "release");
+  report.passed = read_u32(reader, "passed");
+  report.healthy_seconds = read_u32(reader, "healthy");
+  report.zone = read_u32(reader, "zone");
+  const std::uint32_t flags = read_u32(reader, "flags");
+  report.is_canary = (flags & kIsCanary) != 0;
+  report.was_canary = (flags & kWasCanary) != 0;
+  report.is_starting = (flags & kIsStarting) != 0;
+  report.has_stopped = (flags & kHasStopped) != 0;
+  report.output = std::string(reader.str(kMaxOutputBytes, "output"));
+  reader.skip(elements - kDetailElements, "details");
+}
+
 }  // namespace
 
-// The signature, then canonical msgpack: [host, name, number, state, since, why, runs].
-// A later version may put more behind it.
-Bytes HostReport::seal(const Signer& key, const Secret& name_secret) const {
+std::uint32_t HostId::rank() const {
+  return static_cast<std::uint32_t>(mixed(get_u64(key.bytes.data()) ^ mixed(machine)));
+}
+
+std::uint32_t zone_hash(const std::string& zone) {
+  std::uint64_t hash = 0;
+  for (const unsigned char c : zone) hash = mixed(hash + c);
+  return static_cast<std::uint32_t>(hash);
+}
+
+// Canonical msgpack: [host, name, number, state, since, why, runs, [machine, run, counter, release,
+// passed, healthy seconds, zone, flags, output]]. A later version may append to both arrays.
+Bytes HostReport::encode() const {
   Bytes text;
   CanonicalWriter writer(text, kUsualBytes);
-  writer.array(kElements);
-  writer.bin(key.id().view());
+  writer.array(kElements + !is_legacy());
+  writer.bin(host.key.view());
   writer.str(std::string_view(name).substr(0, kMaxHostNameBytes));
   writer.uint(number);
   writer.uint(static_cast<std::uint8_t>(state));
   writer.uint(static_cast<std::uint64_t>(since));
   writer.str(std::string_view(why).substr(0, kMaxWhyBytes));
   writer.uint(runs);
+  if (!is_legacy()) {
+    writer.array(kDetailElements);
+    writer.uint(host.machine);
+    writer.uint(sequence.first);
+    for (const std::uint32_t value : {sequence.second, release, passed, healthy_seconds, zone})
+      writer.uint(value);
+    writer.uint(is_canary * kIsCanary + was_canary * kWasCanary + is_starting * kIsStarting +
+                has_stopped * kHasStopped);
+    writer.finish();
+    constexpr std::size_t kStringHeadBytes = 2;
+    const std::size_t room = kMaxTextBytes - kStringHeadBytes - text.size();
+    const std::size_t shown = std::min({output.size(), kMaxOutputBytes, room});
+    writer.str(std::string_view(output).substr(output.size() - shown));
+  }
   writer.finish();
+  return text;
+}
+
+std::optional<HostReport> HostReport::decode(ByteView text) {
+  if (text.size() > kMaxTextBytes) return std::nullopt;
+  CanonicalReader reader(text);
+  HostReport report;
+  const std::uint32_t elements = reader.array(kMaxMessageElements, "report");
+  if (elements < kElements) reader.fail("report", "too few elements");
+  report.host.key = read_id<SignerId>(reader, "host");
+  report.name = std::string(reader.str(kMaxHostNameBytes, "name"));
+  report.number = reader.uint(UINT64_MAX, "number");
+  report.state =
+      static_cast<State>(reader.uint(static_cast<std::uint8_t>(State::kWaiting), "state"));
+  report.since = static_cast<std::int64_t>(reader.uint(kMaxReportTime, "since"));
+  report.why = std::string(reader.str(kMaxWhyBytes, "why"));
+  report.runs = reader.uint(UINT64_MAX, "runs");
+  if (elements > kElements) {
+    read_details(reader, report);
+    reader.skip(elements - kElements - 1, "report");
+  }
+  return reader.finish("report") ? std::optional(std::move(report)) : std::nullopt;
+}
+
+// The signature, then the text.
+Bytes HostReport::seal(const Signer& key, const Secret& name_secret) const {
+  HostReport own = *this;
+  own.host.key = key.id();
+  Bytes text = own.encode();
   const Signature signature = key.sign(signed_text(text).view());
   text.insert(text.begin(), signature.bytes.begin(), signature.bytes.end());
   return seal_text(name_secret, text);
@@ -43,22 +129,15 @@ std::optional<HostReport> HostReport::open(ByteView sealed, const Secret& name_s
   if (!opened || opened->size() < Signature::kSize) return std::nullopt;
   const Signature signature = *Signature::from_bytes(ByteView(*opened).first(Signature::kSize));
   const ByteView text = ByteView(*opened).subspan(Signature::kSize);
-  CanonicalReader reader(text);
-  HostReport report;
-  const std::uint32_t elements = reader.array(kMaxMessageElements, "report");
-  if (elements < kElements) reader.fail("report", "too few elements");
-  report.host = read_id<SignerId>(reader, "host");
-  report.name = std::string(reader.str(kMaxHostNameBytes, "name"));
-  report.number = reader.uint(UINT64_MAX, "number");
-  report.state =
-      static_cast<State>(reader.uint(static_cast<std::uint8_t>(State::kWaiting), "state"));
-  report.since = static_cast<std::int64_t>(reader.uint(kMaxReportTime, "since"));
-  report.why = std::string(reader.str(kMaxWhyBytes, "why"));
-  report.runs = reader.uint(UINT64_MAX, "runs");
-  if (elements > kElements) reader.skip(elements - kElements, "report");
-  if (!reader.finish("report") || !is_signed_by(report.host, signed_text(text).view(), signature))
+  auto report = decode(text);
+  if (!report || !is_signed_by(report->host.key, signed_text(text).view(), signature))
     return std::nullopt;
   return report;
+}
+
+const char* state_text(const HostReport& report) {
+  if (report.has_stopped && report.state != FollowerState::kFailed) return "stopped";
+  return report.is_starting ? "starting" : text_of(report.state);
 }
 
 }  // namespace p2p

@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <utility>
 
 #include "base/bytes.h"
 #include "crypto/keys.h"
@@ -15,23 +16,61 @@ namespace p2p {
 
 inline constexpr std::size_t kMaxHostNameBytes = 64;
 inline constexpr std::size_t kMaxWhyBytes = 100;
+// A report carries as much of this as its other fields leave room for.
+inline constexpr std::size_t kMaxOutputBytes = 200;
+
+// Tells releases with the same number apart, which concurrent publishers can produce. 0: none.
+using ReleaseTag = std::uint32_t;
+
+struct HostId {
+  SignerId key;
+  // Tells clones of one image apart, which share the key. 0 for a follower of 95243c0.
+  std::uint32_t machine = 0;
+
+  // Names the host in a list of canaries, and orders hosts for the draw.
+  std::uint32_t rank() const;
+  auto operator<=>(const HostId&) const = default;
+};
+
+std::uint32_t zone_hash(const std::string& zone);
 
 struct HostReport {
   using State = FollowerState;
 
-  SignerId host;
+  HostId host;
   std::string name;          // host name
-  std::uint64_t number = 0;  // of the release
+  std::uint64_t number = 0;  // of the newest release that the host knows; 0: none
   State state = State::kFetching;
   std::int64_t since = 0;  // when the state began; Unix time
-  std::string why;         // reason for kFailed or kWaiting
+  std::string why = {};    // reason for kFailed or kWaiting
   std::uint64_t runs = 0;  // the host's current release; 0: none, or no longer listed
 
-  // `host` is taken from `key`. Texts over their limits are truncated.
+  // Followers of 95243c0 send none of the following fields.
+  // The follower's run, and a counter within it. A higher value proves that the host is alive.
+  std::pair<std::uint64_t, std::uint32_t> sequence = {};
+  ReleaseTag release = 0;
+  ReleaseTag passed = 0;  // the last release whose canary stage this host knows to have passed
+  std::uint32_t healthy_seconds = 0;  // without interruption, on the host's own steady clock
+  std::uint32_t zone = 0;             // zone_hash()
+  bool is_canary = false;
+  bool was_canary = false;   // of any release after the last good one
+  bool is_starting = false;  // kFetching: the release is current, and its command or check runs
+  bool has_stopped = false;  // the follower's last report
+  std::string output = {};   // kFailed: the end of the command's or check's output
+
+  bool is_legacy() const { return host.machine == 0; }
+
+  // The key in `host` is taken from `key`. Texts over their limits are truncated.
   Bytes seal(const Signer& key, const Secret& name_secret) const;
   // Nothing if the report is for another name, was altered, or is not signed by its host.
   static std::optional<HostReport> open(ByteView sealed, const Secret& name_secret);
+  // The text that seal() signs.
+  Bytes encode() const;
+  static std::optional<HostReport> decode(ByteView text);
   bool operator==(const HostReport&) const = default;
 };
+
+// As text_of(report.state), or "starting" or "stopped".
+const char* state_text(const HostReport& report);
 
 }  // namespace p2p

@@ -25,6 +25,8 @@ constexpr Duration kDiscoveryPoll = std::chrono::milliseconds(10);
 // Under churn the member table may never be in sync. It is used once it has not grown for this
 // long.
 constexpr Duration kTableStable = std::chrono::seconds(5);
+constexpr Duration kConnectionPoll = std::chrono::milliseconds(20);
+constexpr Duration kPollRetry = std::chrono::milliseconds(200);
 
 }  // namespace
 
@@ -36,7 +38,8 @@ NameClient::NameClient(net::Loop& loop, Keyring keys, SessionRequest request, Se
       swarm_(request_.link.key().swarm()),
       transport_(loop, net::short_messages(), [this](const net::Event& event) { on_event(event); }),
       connections_(loop, transport_, Random(random_seed()), kMaxConnections),
-      discovery_timer_(loop, [this] { discover_owners(); }) {
+      discovery_timer_(loop, [this] { discover_owners(); }),
+      poll_timer_(loop, [this] { continue_poll(); }) {
   transport_.set_cluster_keys(keys_.secrets());
   const std::vector<HostPort>& of_link = request_.link.trackers;
   for (const auto& trackers : {of_link, net::new_trackers(of_link, request_.trackers)})
@@ -95,7 +98,6 @@ void NameClient::on_members_changed() {
     for (const auto& owner : client.standings()) owners.insert(owner.where);
   const auto is_gone = [&](const auto& entry) { return !owners.contains(entry.first); };
   std::erase_if(responses_, is_gone);
-  std::erase_if(reports_received_, is_gone);
 }
 
 // Waits for the whole member table: a partial one would give the wrong owners.
@@ -134,6 +136,8 @@ void NameClient::set_keys(const Keyring& keys) {
 
 Duration NameClient::stop() {
   events_ = {};
+  readings_.clear();
+  poll_timer_.arm(kNever);
   discovery_timer_.arm(kNever);
   for (net::AnnounceClient& client : clients_) client.stop();
   if (!table_owners_) return {};
@@ -156,6 +160,7 @@ void NameClient::on_event(const net::Event& event) {
 
 // Owners are not trusted: every record is verified here.
 void NameClient::on_record(const HostPort& owner, const std::optional<Bytes>& encoded) {
+  if (encoded) first_response_ = std::min(first_response_, net::Loop::now());
   if (!encoded || encoded->empty()) {
     responses_[owner] = encoded ? Response::kAcknowledged : Response::kUnsupported;
     // An owner of the first release accepts the announce but passes on no record, so a follower's
@@ -172,41 +177,115 @@ void NameClient::on_record(const HostPort& owner, const std::optional<Bytes>& en
         absl::StrCat(owner.to_string(), " sent a record for ", request_.link.name,
                      " that its publisher did not sign, or that needs a later version of p2p"));
   }
+  const bool is_news = !request_.known || verified->record.rank() > request_.known->rank();
+  if (is_news) set_known(verified->record);
   responses_[owner] = Response::kAcknowledged;
-  if (request_.known && verified->record.rank() <= request_.known->rank()) return;
-  request_.known = verified->record;
-  responses_ = {{owner, Response::kAcknowledged}};
-  for (net::AnnounceClient& client : clients_) client.set_word(verified->record.encode());
-  if (events_.on_record) events_.on_record(verified->record, verified->releases);
+  if (!is_news && verified->record == request_.known) return;
+  if (const auto& handler = is_news ? events_.on_record : events_.on_rival)
+    handler(verified->record, verified->releases);
 }
 
-void NameClient::report(tracker::FollowerReport report) {
-  // A canary reports to all owners, because each waiting host polls only a few.
+void NameClient::set_known(const SignedRecord& record) {
+  request_.known = record;
+  responses_.clear();
+  for (net::AnnounceClient& client : clients_) client.set_word(record.encode());
+}
+
+void NameClient::publish(const SignedRecord& record) {
+  if (!request_.known || record.rank() > request_.known->rank()) set_known(record);
+}
+
+void NameClient::report(tracker::FollowerReport report, bool to_all_owners) {
   if (table_client_)
-    table_client_->set_spread(report.is_first || uses_all_owners_ ? 0 : gossip::kOwnersOfOne);
+    table_client_->set_spread(to_all_owners || uses_all_owners_ ? 0 : gossip::kOwnersOfOne);
   if (keys_.empty()) report.shown.reset();
   for (net::AnnounceClient& client : clients_) client.set_report(report);
 }
 
 void NameClient::request_reports(bool only_canaries) {
   only_canaries_ = only_canaries;
-  reports_received_.clear();
-  for (net::AnnounceClient& client : clients_) client.ask_reports(std::nullopt, {}, only_canaries);
+  readings_.clear();
+  begin_poll();
+}
+
+void NameClient::begin_poll() {
+  const Time now = net::Loop::now();
+  const bool is_patient =
+      !request_.follows && (first_response_ == kNever || now - first_response_ < kOwnerTimeout);
+  std::vector<HostPort> connected;
+  bool waits = is_discovering_;
+  for (const net::AnnounceClient& client : clients_)
+    for (const auto& owner : client.standings()) {
+      const auto response = responses_.find(owner.where);
+      if (response != responses_.end() && response->second == Response::kUnsupported) continue;
+      if (client.is_announced_at(owner.where))
+        connected.push_back(owner.where);
+      else
+        waits |= !owner.failed;
+    }
+  if (connected.empty() || (waits && is_patient))
+    return poll_timer_.arm(now + (request_.follows ? kOwnerTimeout : kConnectionPoll));
+  poll_timer_.arm(now + kOwnerTimeout);
+  for (const HostPort& owner : connected)
+    ask(owner,
+        readings_[owner] = {request_.follows ? Reading::Step::kReports : Reading::Step::kUptime});
+}
+
+void NameClient::ask(const HostPort& owner, const Reading& reading) {
+  const PeerId after =
+      reading.step == Reading::Step::kUptime ? tracker::uptime_cursor() : reading.after;
+  for (net::AnnounceClient& client : clients_) client.ask_reports(owner, after, only_canaries_);
+}
+
+// No owner has responded for a while. One that is over its rate limit drops requests.
+void NameClient::continue_poll() {
+  const auto is_done = [](const auto& entry) { return entry.second.step == Reading::Step::kDone; };
+  if (std::ranges::any_of(readings_, is_done)) return end_poll();
+  std::erase_if(readings_, [&](const auto& entry) { return !is_connected(entry.first); });
+  if (readings_.empty()) return begin_poll();
+  poll_timer_.arm(net::Loop::now() + kOwnerTimeout);
+  for (const auto& [owner, reading] : readings_) ask(owner, reading);
 }
 
 void NameClient::on_reports(const HostPort& owner, const tracker::Reports& reports) {
-  if (!events_.on_report) return;
+  const auto found = readings_.find(owner);
+  if (found == readings_.end() || found->second.step == Reading::Step::kDone) return;
+  poll_timer_.arm(net::Loop::now() + kOwnerTimeout);
+  Reading& reading = found->second;
+  if (std::exchange(reading.step, Reading::Step::kReports) == Reading::Step::kUptime) {
+    reading.uptime = tracker::uptime_in(reports);
+    return ask(owner, reading);
+  }
+  reading.received += reports.reports.size();
   const std::size_t most = only_canaries_ ? kMaxJudgedHosts : tracker::kMaxReportsOfName;
-  std::size_t& received = reports_received_[owner];
-  if (received >= most) return;
-  received += reports.reports.size();
-  const bool is_enough = received >= most;
-  for (const tracker::Reports::Entry& entry : reports.reports) events_.on_report(entry.sealed);
-  if (reports.reports.size() == tracker::kReportsInMessage && !is_enough)
-    for (net::AnnounceClient& client : clients_)
-      client.ask_reports(owner, reports.reports.back().follower, only_canaries_);
-  else if (events_.on_reports_end)
-    events_.on_reports_end();
+  if (reports.reports.size() == tracker::kReportsInMessage && reading.received < most) {
+    reading.after = reports.reports.back().follower;
+    ask(owner, reading);
+  } else {
+    reading.step = Reading::Step::kDone;
+  }
+  for (const tracker::Reports::Entry& entry : reports.reports)
+    if (events_.on_report) events_.on_report(entry.sealed);
+  const auto is_done = [](const auto& entry) { return entry.second.step == Reading::Step::kDone; };
+  if (!readings_.empty() && std::ranges::all_of(readings_, is_done)) end_poll();
+}
+
+void NameClient::end_poll() {
+  OwnersPoll poll{true, Duration::max()};
+  bool is_acknowledged = false;
+  const auto readings = std::exchange(readings_, {});
+  for (const net::AnnounceClient& client : clients_)
+    for (const auto& owner : client.standings()) {
+      const auto reading = readings.find(owner.where);
+      if (reading == readings.end() || reading->second.step != Reading::Step::kDone) {
+        poll.is_complete = false;
+        continue;
+      }
+      is_acknowledged |= responses_.contains(owner.where);
+      poll.uptime = std::min(poll.uptime, reading->second.uptime);  // unknown is the least
+    }
+  poll_timer_.arm(is_acknowledged ? kNever : net::Loop::now() + kPollRetry);
+  if (is_acknowledged && events_.on_reports_end) events_.on_reports_end(poll);
 }
 
 OwnerStatus NameClient::status() const {

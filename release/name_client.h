@@ -21,8 +21,10 @@ class NameClient : public NameSession {
   NameClient(net::Loop& loop, Keyring keys, SessionRequest request, SessionEvents events);
 
   void set_keys(const Keyring& keys);
+  const SessionRequest& request() const { return request_; }
 
-  void report(tracker::FollowerReport report) override;
+  void report(tracker::FollowerReport report, bool to_all_owners) override;
+  void publish(const SignedRecord& record) override;
   void request_reports(bool only_canaries) override;
   OwnerStatus status() const override;
   Duration stop() override;
@@ -33,6 +35,15 @@ class NameClient : public NameSession {
     kUnsupported,   // its version keeps no names
   };
 
+  // The progress of a request for reports at one owner.
+  struct Reading {
+    enum class Step { kUptime, kReports, kDone };
+    Step step = Step::kUptime;
+    PeerId after = {};
+    std::size_t received = 0;
+    std::optional<Duration> uptime = std::nullopt;
+  };
+
   Secret psk() const;
   net::AnnounceClient& announce_at(const std::vector<HostPort>& owners, std::size_t spread);
   void join_cluster();
@@ -40,6 +51,11 @@ class NameClient : public NameSession {
   void discover_owners();
   void on_event(const net::Event& event);
   void on_record(const HostPort& owner, const std::optional<Bytes>& encoded);
+  void set_known(const SignedRecord& record);
+  void continue_poll();
+  void begin_poll();
+  void ask(const HostPort& owner, const Reading& reading);
+  void end_poll();
   void on_reports(const HostPort& owner, const tracker::Reports& reports);
   bool is_connected(const HostPort& owner) const;
   std::string problem() const;
@@ -52,7 +68,8 @@ class NameClient : public NameSession {
   std::map<HostPort, Response> responses_;
   Time next_warning_;  // about a forged record
   bool only_canaries_ = false;
-  std::map<HostPort, std::size_t> reports_received_;  // since the last request
+  std::map<HostPort, Reading> readings_;  // empty unless a request for reports is under way
+  Time first_response_ = kNever;
   net::Transport transport_;
   net::OwnerConnections connections_;
   std::deque<net::AnnounceClient> clients_;  // stable addresses
@@ -66,7 +83,7 @@ class NameClient : public NameSession {
   bool is_discovering_ = false;
   std::size_t members_ = 0;
   Time table_grew_at_;
-  net::Timer discovery_timer_;
+  net::Timer discovery_timer_, poll_timer_;
 };
 
 }  // namespace p2p::release

@@ -1,21 +1,13 @@
 #include "release/name_owners.h"
 
 #include <algorithm>
-#include <map>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "net/log.h"
+#include "release/publication.h"
 
 namespace p2p::release {
-namespace {
-
-// How long to wait for the other owners, which may be down, after the first has responded.
-constexpr Duration kOtherOwnersTimeout = std::chrono::seconds(2);
-// A tracker may load the record from its shared store just after its first response.
-constexpr Duration kSharedStoreDelay = std::chrono::milliseconds(300);
-
-}  // namespace
 
 NameOwners::NameOwners(NameLink link, OpenSession open, OpenSession fallback, Duration timeout)
     : link_(std::move(link)),
@@ -36,7 +28,7 @@ Result<OwnerStatus> NameOwners::wait_for_owners(const NameSession& session,
     if (!status.problem.empty()) return status.all_responded || (status.all_refused && fallback_);
     first_response = std::min(first_response, now);
     const Duration waited = now - first_response;
-    return waited > kOtherOwnersTimeout ||
+    return waited > kOwnerTimeout ||
            (status.all_responded && (state.record || waited > kSharedStoreDelay));
   }));
   return status;
@@ -45,11 +37,11 @@ Result<OwnerStatus> NameOwners::wait_for_owners(const NameSession& session,
 Result<std::unique_ptr<NameSession>> NameOwners::synchronize(NameState& state,
                                                              SessionEvents events) {
   events.on_record = [&state](const SignedRecord& record, const ReleaseList& releases) {
-    state.record = record;
+    state.record = {record, releases};
     state.releases = releases;
   };
   for (bool is_direct = false;; is_direct = true) {
-    auto session = open_(loop_->loop(), {link_, state.record}, events);
+    auto session = open_(loop_->loop(), {link_}, events);
     P2P_ASSIGN(const OwnerStatus status, wait_for_owners(*session, state));
     if (status.problem.empty()) {
       if (is_direct) fallback_ = nullptr;
@@ -64,60 +56,77 @@ Result<std::unique_ptr<NameSession>> NameOwners::synchronize(NameState& state,
   }
 }
 
-Result<NameState> NameOwners::query(const std::optional<VerifiedRecord>& known) {
+Result<OpenSession> NameOwners::sessions() {
+  if (fallback_) {
+    NameState state;
+    P2P_ASSIGN(const auto session, synchronize(state));
+    session->stop();
+  }
+  return open_;
+}
+
+// The reports of a large fleet take a while, so they are read only where they matter.
+Result<NameState> NameOwners::read(bool wants_reports) {
   NameState state;
-  if (known) state = {known->record, known->releases, {}};
-  std::map<SignerId, HostReport> latest;
+  FleetView fleet;
   bool has_all = false;
   SessionEvents events;
   events.on_report = [&](ByteView sealed) {
-    const auto report = HostReport::open(sealed, link_.secret);
-    if (!report) return;
-    HostReport& kept = latest.try_emplace(report->host, *report).first->second;
-    if (report->since > kept.since) kept = *report;
+    if (const auto report = HostReport::open(sealed, link_.secret))
+      fleet.add(*report, net::Loop::now());
   };
-  events.on_reports_end = [&] { has_all = true; };
+  events.on_reports_end = [&](const OwnersPoll&) { has_all = true; };
   P2P_ASSIGN(const auto session, synchronize(state, std::move(events)));
-  session->request_reports(false);
-  P2P_TRY(loop_->run_until(net::Loop::now() + timeout_, [&] { return has_all; }));
+  const auto is_undecided = [&] {
+    return state.releases.newest() != nullptr && state.releases.newest()->canary;
+  };
+  for (const bool only_canaries : {true, false}) {
+    if (wants_reports ? only_canaries : !is_undecided()) continue;
+    has_all = false;
+    session->request_reports(only_canaries);
+    P2P_TRY(loop_->run_until(net::Loop::now() + timeout_, [&] { return has_all; }));
+    if (only_canaries) fleet.apply_passes(state.releases, net::Loop::now());
+  }
   session->stop();
-  state.hosts.reserve(latest.size());
-  for (auto& [host, report] : latest) state.hosts.push_back(std::move(report));
+  if (wants_reports || is_undecided())
+    state.releases = fleet.assess(state.releases, net::Loop::now(), unix_time());
+  state.hosts.reserve(fleet.hosts().size());
+  for (const auto& [id, host] : fleet.hosts()) state.hosts.push_back(host.report);
   std::ranges::sort(state.hosts, {}, &HostReport::name);
   return state;
 }
 
+Result<NameState> NameOwners::query() { return read(true); }
+
 Result<Link> NameOwners::resolve(std::uint64_t number) {
-  NameState state;
-  P2P_ASSIGN(const auto session, synchronize(state));
-  session->stop();
-  if (state.releases.current() == nullptr)
+  P2P_ASSIGN(const NameState state, read(false));
+  const Release* const newest = state.releases.newest();
+  if (newest == nullptr)
     return Error{ErrorCode::kUsage, "nothing has been published as " + link_.name + " yet"};
-  const Release* release = number == 0 ? state.releases.current() : state.releases.find(number);
+  const Release* release = number == 0 ? state.releases.last_good() : state.releases.find(number);
+  const auto state_of = [&](const Release& one) {
+    return absl::StrCat("release ", one.number, " of ", link_.name, " ",
+                        one.canary                           ? "is in its canary stage"
+                        : one.state == ReleaseState::kFailed ? "has failed"
+                                                             : "was replaced in its canary stage");
+  };
+  if (release == nullptr && number == 0)
+    return Error{
+        ErrorCode::kUsage,
+        absl::StrCat(state_of(*newest), ", and no release is promoted; `p2p fetch --release ",
+                     newest->number, "` gets it all the same")};
   if (release == nullptr)
     return Error{ErrorCode::kUsage,
                  absl::StrCat("there is no release ", number, " of ", link_.name,
                               " any more, or not yet; `p2p releases` lists them")};
+  if (release->state != ReleaseState::kPromoted)
+    net::log_warn(state_of(*release));
+  else if (number == 0 && release != newest)
+    net::log_warn(state_of(*newest) + "; using the last good release");
   warn_if_stale(link_, state.releases);
   net::log_info(absl::StrCat(link_.name, " release ", release->number,
                              release->note.empty() ? "" : ": ", release->note));
   return release->link(link_);
-}
-
-Status NameOwners::publish(const SignedRecord& record) {
-  NameState state;
-  state.record = record;
-  P2P_ASSIGN(const auto session, synchronize(state));
-  if (state.record != record)
-    return Error{
-        ErrorCode::kExists,
-        absl::StrCat(
-            "somebody has published ", link_.name,
-            " at the same time, or with a later key; check `p2p releases`, and run this again")};
-  for (const std::string& owner : session->status().lagging)
-    net::log_warn(owner + " has not received the release yet; followers will pass it on");
-  session->stop();
-  return {};
 }
 
 }  // namespace p2p::release

@@ -7,16 +7,15 @@
 #include <vector>
 
 #include "net/stepped_loop.h"
-#include "release/host_report.h"
 #include "release/name_session.h"
 #include "release/records.h"
 
 namespace p2p::release {
 
 struct NameState {
-  std::optional<SignedRecord> record;  // none if nothing was published
-  ReleaseList releases;
-  std::vector<HostReport> hosts;  // sorted by host name
+  std::optional<VerifiedRecord> record;  // none if nothing was published
+  ReleaseList releases;                  // in the states that the reports imply
+  std::vector<HostReport> hosts;         // sorted by host name
 };
 
 class NameOwners {
@@ -27,17 +26,20 @@ class NameOwners {
 
   const NameLink& link() const { return link_; }
 
-  // The newest record, which may be `known`, and the followers' reports.
-  Result<NameState> query(const std::optional<VerifiedRecord>& known = std::nullopt);
-  // The link of a release; 0 is the newest. kUsage if it is not listed.
+  Duration timeout() const { return timeout_; }
+  net::SteppedLoop& loop() { return *loop_; }
+
+  // Finds out whether the fallback is needed.
+  Result<OpenSession> sessions();
+  Result<NameState> query();
+  // The link of a release; 0 is the last good one. kUsage if there is no such release.
   Result<Link> resolve(std::uint64_t number);
-  // Succeeds once an owner has the record. kExists if an owner has a newer one.
-  Status publish(const SignedRecord& record);
 
  private:
   // Exchanges records with the owners, and keeps the newest in `state`, which must outlive the
   // session.
   Result<std::unique_ptr<NameSession>> synchronize(NameState& state, SessionEvents events = {});
+  Result<NameState> read(bool wants_reports);
   Result<OwnerStatus> wait_for_owners(const NameSession& session, const NameState& state);
 
   NameLink link_;

@@ -13,11 +13,16 @@
 #include <vector>
 
 #include "net/loop.h"
+#include "release/fleet_view.h"
 #include "release/name_link.h"
+#include "release/owners_poll.h"
 #include "release/release_list.h"
 #include "tracker/messages.h"
 
 namespace p2p::release {
+
+// How long to wait for an owner, which may be down, after another has responded.
+inline constexpr Duration kOwnerTimeout = std::chrono::seconds(2);
 
 struct SessionRequest {
   NameLink link;
@@ -36,7 +41,9 @@ struct SessionEvents {
   // A verified record that is newer than all before it.
   std::function<void(const SignedRecord&, const ReleaseList&)> on_record = nullptr;
   std::function<void(ByteView sealed)> on_report = nullptr;  // for HostReport::open()
-  std::function<void()> on_reports_end = nullptr;  // one owner has sent all of its reports
+  std::function<void(const OwnersPoll&)> on_reports_end = nullptr;
+  // A verified record that is not newer, and not the known one. Concurrent publishers cause these.
+  std::function<void(const SignedRecord&, const ReleaseList&)> on_rival = nullptr;
 };
 
 struct OwnerStatus {
@@ -57,10 +64,15 @@ class NameSession {
  public:
   virtual ~NameSession() = default;
 
-  // Replaces this host's report at the owners. `shown` is sent only under a cluster key.
-  virtual void report(tracker::FollowerReport report) = 0;
+  // Replaces this host's report at the owners. `shown` is sent only under a cluster key. Among
+  // members, a follower uses only a few owners unless `to_all_owners` is set.
+  virtual void report(tracker::FollowerReport report, bool to_all_owners) = 0;
+  // Sends a record, which becomes the known one, to all owners.
+  virtual void publish(const SignedRecord& record) = 0;
   // Requests the followers' reports from every owner, so a host may be reported more than once.
-  // With `only_canaries`, each owner sends at most kMaxJudgedHosts.
+  // With `only_canaries`, each owner sends at most kMaxJudgedHosts. It replaces an earlier request,
+  // and waits until an owner is connected. By on_reports_end an owner has the known record, and
+  // those that have responded have sent any other record that they hold.
   virtual void request_reports(bool only_canaries) = 0;
   virtual OwnerStatus status() const = 0;
   // Returns how long the session and its loop should live on, to leave the gossip cluster.

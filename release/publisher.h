@@ -1,45 +1,49 @@
-// Publisher: changes the release list of a name, signs it and sends it to the name's owners.
+// Publisher: carries out Publications. It signs their records, and exchanges them with the owners.
 #pragma once
 
 #include <filesystem>
+#include <functional>
 #include <memory>
 #include <optional>
 
 #include "release/name_owners.h"
+#include "release/publication.h"
 #include "release/publisher_key.h"
 
 namespace p2p::release {
 
 class Publisher {
  public:
-  // Reads the name's state from its owners and from `records`, the folder in which this machine
-  // keeps what it has signed. kRefused if the root has appointed a newer key.
+  using OnDone = std::function<void(const Result<Published>&)>;
+
+  // Reads the name's list from its owners and from `records`, the folder in which this machine
+  // keeps what it has signed. Blocks. kRefused if the root has appointed a newer key.
   static Result<Publisher> open(PublisherKey key, NameOwners owners,
                                 const std::optional<std::filesystem::path>& records);
 
-  const NameLink& link() const { return owners_.link(); }
-  const NameState& state() const { return state_; }
+  const NameLink& link() const { return link_; }
+  const OpenSession& sessions() const { return sessions_; }
+  // As of open(), or of the last change.
+  const ReleaseList& releases() const { return releases_; }
+  const std::optional<VerifiedRecord>& record() const { return record_; }
 
-  // These block until an owner has the new record. They set the release's number and time.
-  Status publish(Release release);
-  // Publishes the last promoted release before the current one again. `release` gives the note and
-  // the canary stage.
-  Status roll_back(Release release);
-  // Signs the unchanged list with the present time.
-  Status confirm();
-
-  // Call it after publishing. While the result lives, owners that restart or join get the record,
-  // and the progress of the canary stage is logged.
-  std::shared_ptr<void> watch(net::Loop& loop, const OpenSession& open_session) const;
+  // The change runs while the result lives, which must not outlive this object. `on_done` never
+  // runs within the call, and may destroy the result.
+  std::shared_ptr<void> start(net::Loop& loop, ListChange change, OnDone on_done);
 
  private:
-  Publisher(PublisherKey key, NameOwners owners);
-  void promote_if_healthy();
+  class Job;
+  Publisher(PublisherKey key, NameLink link, OpenSession sessions, Duration timeout);
 
   PublisherKey key_;
-  NameOwners owners_;
+  NameLink link_;
+  OpenSession sessions_;
+  Duration timeout_;
   std::optional<std::filesystem::path> record_file_;
-  NameState state_;
+  ReleaseList own_releases_;  // that this machine signed last
+  std::optional<VerifiedRecord> record_;
+  ReleaseList releases_;
+  std::optional<Time> watching_since_;
 };
 
 }  // namespace p2p::release

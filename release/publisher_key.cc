@@ -37,8 +37,8 @@ std::vector<std::string> significant_lines(const std::string& text) {
   return lines;
 }
 
-Result<Fields> read_fields(const std::filesystem::path& path, const char* head) {
-  P2P_ASSIGN(const std::string text, read_whole_file(path, kMaxBytes));
+Result<Fields> parse_fields(const std::string& text, const std::filesystem::path& path,
+                            const char* head) {
   P2P_ASSIGN(const std::string plain, plain_text(text));
   Fields fields;
   const std::vector<std::string> lines = significant_lines(plain);
@@ -92,7 +92,8 @@ std::uint64_t next_serial() {
 Status PublisherKey::make(const std::filesystem::path& path, const std::string& root_path) {
   Secret root = Secret::random(), names = Secret::random();
   if (!root_path.empty()) {
-    P2P_ASSIGN(const Fields fields, read_fields(root_path, kRootHead));
+    P2P_ASSIGN(const std::string text, read_whole_file(root_path, kMaxBytes));
+    P2P_ASSIGN(const Fields fields, parse_fields(text, root_path, kRootHead));
     P2P_ASSIGN(root, secret_of(root_path, fields, "key"));
     P2P_ASSIGN(names, secret_of(root_path, fields, "names"));
   } else {
@@ -113,7 +114,13 @@ Status PublisherKey::make(const std::filesystem::path& path, const std::string& 
 }
 
 Result<PublisherKey> PublisherKey::read(const std::filesystem::path& path) {
-  P2P_ASSIGN(const Fields fields, read_fields(path, kKeyHead));
+  P2P_ASSIGN(const std::string text, read_whole_file(path, kMaxBytes));
+  return parse(text, path);
+}
+
+Result<PublisherKey> PublisherKey::parse(const std::string& text,
+                                         const std::filesystem::path& path) {
+  P2P_ASSIGN(const Fields fields, parse_fields(text, path, kKeyHead));
   Appointment appointment;
   P2P_ASSIGN(appointment.root, of_hex<SignerId>(path, fields, "root"));
   P2P_ASSIGN(appointment.signature, of_hex<Signature>(path, fields, "appointed"));

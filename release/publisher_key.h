@@ -23,6 +23,8 @@ class PublisherKey {
   // written beside the key. kExists if `path` exists.
   static Status make(const std::filesystem::path& path, const std::string& root);
   static Result<PublisherKey> read(const std::filesystem::path& path);
+  // `path` names the text in errors.
+  static Result<PublisherKey> parse(const std::string& text, const std::filesystem::path& path);
 
   // The same arguments always give the same link.
   NameLink link_of(const std::string& name, std::vector<HostPort> trackers,

@@ -45,13 +45,15 @@ void save_record(const std::filesystem::path& file, const SignedRecord& record) 
 }
 
 void warn_if_stale(const NameLink& link, const ReleaseList& releases) {
-  const std::chrono::seconds age(unix_time() - releases.confirmed);
-  if (releases.confirmed == 0 || age <= kStaleAfter) return;
+  const std::chrono::seconds age(unix_time() - releases.confirmed_ms / 1000);
+  if (releases.confirmed_ms == 0 || age <= kStaleAfter) return;
   net::log_warn(absl::StrCat(
       "the publisher of ", link.name, " has not confirmed it for ", format_duration(age),
       ": there may be a later release that no tracker here knows of, or a clock is wrong"));
 }
 
 std::int64_t unix_time() { return absl::ToUnixSeconds(absl::Now()); }
+
+std::int64_t unix_time_ms() { return absl::ToUnixMillis(absl::Now()); }
 
 }  // namespace p2p::release

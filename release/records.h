@@ -27,5 +27,6 @@ void save_record(const std::filesystem::path& file, const SignedRecord& record);
 // Logs a warning if the publisher has not confirmed the list for 30 days.
 void warn_if_stale(const NameLink& link, const ReleaseList& releases);
 std::int64_t unix_time();
+std::int64_t unix_time_ms();
 
 }  // namespace p2p::release

@@ -79,12 +79,14 @@ void record_installation(const ReleasesFolder& folder, const ContentId& id,
       encode_hash_record({manifest->chunk_bytes, *stamps, manifest->chunk_hashes}, record_key(id)));
 }
 
-Status check_release(const ReleasesFolder& folder, const ContentId& id) {
+Result<std::optional<std::filesystem::path>> check_release(const ReleasesFolder& folder,
+                                                           const ContentId& id) {
+  std::optional<std::filesystem::path> rewritten;
   const auto encoded = saved_manifest(folder, id);
   if (!encoded) {
     net::log_warn(
         absl::StrCat("release ", id.short_hex(), " is not verified: its manifest was not kept"));
-    return {};
+    return rewritten;
   }
   P2P_ASSIGN(Manifest decoded, decode_manifest(bytes_of(*encoded)));
   const auto manifest = std::make_shared<const Manifest>(std::move(decoded));
@@ -96,11 +98,8 @@ Status check_release(const ReleasesFolder& folder, const ContentId& id) {
   if (const ChunkIndex bad = expected.next_set_not_in(intact, 0); bad < expected.size())
     return Error{ErrorCode::kCorrupt,
                  "the data differs at or after " + files->path_of(bad).string()};
-  if (!intact.all())
-    net::log_warn(absl::StrCat(
-        "release ", id.short_hex(), " was modified after its installation, at or after ",
-        files->path_of(intact.next_clear(0)).string(), "; the changes are kept"));
-  return {};
+  if (!intact.all()) rewritten = files->path_of(intact.next_clear(0));
+  return rewritten;
 }
 
 }  // namespace p2p::release

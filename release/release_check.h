@@ -1,7 +1,9 @@
 // Verifies a kept release before it becomes current again.
 #pragma once
 
+#include <filesystem>
 #include <memory>
+#include <optional>
 
 #include "content/manifest.h"
 #include "release/releases_folder.h"
@@ -16,8 +18,9 @@ void save_release_manifest(const ReleasesFolder& folder, const ContentId& id,
                            const Manifest& manifest);
 
 // kCorrupt if a file is missing, or has changed without a write. Applications do write into their
-// releases, which must not block a rollback: added files are ignored, and rewritten ones are
-// logged. So is a release without a saved manifest. Blocking.
-Status check_release(const ReleasesFolder& folder, const ContentId& id);
+// releases, which must not block a rollback: added files are ignored, and the result is the first
+// rewritten one, if any. A release without a saved manifest is only logged. Blocking.
+Result<std::optional<std::filesystem::path>> check_release(const ReleasesFolder& folder,
+                                                           const ContentId& id);
 
 }  // namespace p2p::release

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/field_codec.h"
+#include "base/random.h"
 #include "base/zone.h"
 
 namespace p2p {
@@ -12,45 +13,218 @@ constexpr std::uint32_t kListElements = 2;
 constexpr std::uint32_t kReleaseElements = 6;
 constexpr std::size_t kUsualListBytes = 400;
 constexpr std::uint32_t kStageElements = 3;
+constexpr std::uint32_t kRolloutElements = 3;
+constexpr std::uint32_t kStateElements = 3;
+constexpr std::uint32_t kSelectionElements = 4;
 constexpr std::uint64_t kMaxTime = std::uint64_t{1} << 40;
+constexpr std::int64_t kMsPerSecond = 1000;
+constexpr std::uint32_t kEndlessBake = UINT32_MAX;
+
+template <typename Predicate>
+const Release* find_last(const std::vector<Release>& releases, Predicate predicate) {
+  const auto found = std::find_if(releases.rbegin(), releases.rend(), predicate);
+  return found == releases.rend() ? nullptr : &*found;
+}
+
+// Followers of 95243c0 take a release without a stage as promoted. So failed and superseded
+// releases get a stage that has no hosts, and that never passes if the release is the newest.
+CanaryStage stage_on_wire(const Release& release, bool is_newest) {
+  if (release.canary) return *release.canary;
+  return {0, "", release.state == ReleaseState::kFailed && !is_newest ? 0 : kEndlessBake};
+}
+
+// For a list that 95243c0 has signed.
+ReleaseState state_of_stage(const std::optional<CanaryStage>& stage, bool is_newest) {
+  if (!stage) return ReleaseState::kPromoted;
+  if (*stage == CanaryStage{0, "", is_newest ? kEndlessBake : 0}) return ReleaseState::kFailed;
+  return is_newest ? ReleaseState::kCanary : ReleaseState::kSuperseded;
+}
+
+// Followers of 95243c0 ignore a change of the stage that they are waiting for, unless the release's
+// time changes too.
+std::int64_t time_offset(const Release& release, bool is_newest) {
+  return is_newest && release.state == ReleaseState::kFailed ? 1 : 0;
+}
+
+void write_rollout(CanonicalWriter& writer, const ReleaseList& list) {
+  writer.array(kRolloutElements);
+  writer.uint(static_cast<std::uint64_t>(list.confirmed_ms % kMsPerSecond));
+  writer.array(static_cast<std::uint32_t>(list.releases.size()));
+  for (const Release& release : list.releases) {
+    writer.array(kStateElements);
+    writer.uint(static_cast<std::uint8_t>(release.state));
+    writer.uint(release.nonce);
+    writer.boolean(release.has_copies);
+  }
+  const Release* newest = list.newest();
+  const CanaryStage stage = newest && newest->canary ? *newest->canary : CanaryStage();
+  writer.array(kSelectionElements);
+  writer.array(static_cast<std::uint32_t>(stage.listed.size()));
+  for (const std::uint32_t rank : stage.listed) writer.uint(rank);
+  for (const std::uint32_t value : {stage.rank_limit, stage.canaries, stage.hosts})
+    writer.uint(value);
+}
+
+// Returns the number of elements beyond the known ones.
+std::uint32_t open_array(CanonicalReader& reader, std::uint32_t known, std::string_view field) {
+  const std::uint32_t elements = reader.array(kMaxMessageElements, field);
+  if (elements >= known) return elements - known;
+  reader.fail(field, "too few elements");
+  return 0;
+}
+
+void read_selection(CanonicalReader& reader, CanaryStage& stage) {
+  const std::uint32_t unknown = open_array(reader, kSelectionElements, "canaries");
+  stage.listed.resize(reader.array(kMaxListedCanaries, "canaries"));
+  for (std::uint32_t& rank : stage.listed)
+    rank = static_cast<std::uint32_t>(reader.uint(UINT32_MAX, "canary"));
+  for (std::uint32_t* value : {&stage.rank_limit, &stage.canaries, &stage.hosts})
+    *value = static_cast<std::uint32_t>(reader.uint(UINT32_MAX, "canaries"));
+  reader.skip(unknown, "canaries");
+}
+
+void read_rollout(CanonicalReader& reader, ReleaseList& list) {
+  const std::uint32_t unknown = open_array(reader, kRolloutElements, "rollout");
+  list.confirmed_ms += static_cast<std::int64_t>(reader.uint(kMsPerSecond - 1, "milliseconds"));
+  reader.tuple(static_cast<std::uint32_t>(list.releases.size()), "states");
+  for (Release& release : list.releases) {
+    const std::uint32_t more = open_array(reader, kStateElements, "state");
+    release.state = static_cast<ReleaseState>(
+        reader.uint(static_cast<std::uint8_t>(ReleaseState::kSuperseded), "state"));
+    release.nonce = static_cast<std::uint32_t>(reader.uint(UINT32_MAX, "nonce"));
+    release.has_copies = reader.boolean("copies");
+    reader.skip(more, "state");
+    if (release.canary.has_value() == (release.state == ReleaseState::kPromoted) ||
+        (release.state == ReleaseState::kCanary && &release != list.newest()))
+      reader.fail("state", "contradicts the canary stage");
+  }
+  CanaryStage unused;
+  const bool has_stage = !list.releases.empty() && list.releases.back().canary;
+  read_selection(reader, has_stage ? *list.releases.back().canary : unused);
+  reader.skip(unknown, "rollout");
+}
+
+void read_release(CanonicalReader& reader, Release& release) {
+  const std::uint32_t more = open_array(reader, kReleaseElements, "release");
+  release.number = reader.uint(UINT64_MAX, "number");
+  release.time = static_cast<std::int64_t>(reader.uint(kMaxTime, "time"));
+  release.content = read_id<ContentId>(reader, "content");
+  const ByteView secret = reader.bin(Secret::kSize, "secret");
+  if (!secret.empty()) release.secret = Secret::from_bytes(secret);
+  if (!secret.empty() && !release.secret) reader.fail("secret", "not 32 bytes");
+  release.note = std::string(reader.str(kMaxNoteBytes, "note"));
+  release.content_name = std::string(reader.str(kMaxContentNameBytes, "name"));
+  if (more == 0) return;
+  reader.tuple(kStageElements, "canary stage");
+  CanaryStage& stage = release.canary.emplace();
+  stage.permille = static_cast<std::uint16_t>(reader.uint(1000, "permille"));
+  stage.zone = std::string(reader.str(kMaxZoneBytes, "zone"));
+  if (!is_zone(stage.zone)) reader.fail("zone", "not printable ASCII without spaces");
+  stage.bake_seconds = static_cast<std::uint32_t>(reader.uint(UINT32_MAX, "seconds"));
+  reader.skip(more - 1, "release");
+}
 
 }  // namespace
 
+void Release::apply(ReleaseEvent event) {
+  state = next_state(state, event);
+  if (state != ReleaseState::kCanary) canary.reset();
+}
+
+ReleaseTag Release::tag() const {
+  return std::max<ReleaseTag>(
+      static_cast<ReleaseTag>(mixed(get_u64(content.bytes.data()) ^ mixed(number))), 1);
+}
+
+bool Release::is_same_as(const Release& other) const {
+  if (content != other.content) return false;
+  return nonce != 0 && other.nonce != 0 ? nonce == other.nonce : number == other.number;
+}
+
 const Release* ReleaseList::find(std::uint64_t number) const {
-  const auto found = std::ranges::find(releases, number, &Release::number);
-  return found == releases.end() ? nullptr : &*found;
+  return find_last(releases, [&](const Release& one) { return one.number == number; });
+}
+
+const Release* ReleaseList::find_same(const Release& release) const {
+  return find_last(releases, [&](const Release& one) { return one.is_same_as(release); });
+}
+
+const Release* ReleaseList::find_content(const ContentId& content) const {
+  return find_last(releases, [&](const Release& one) { return one.content == content; });
+}
+
+const Release* ReleaseList::last_good(const std::optional<ContentId>& except) const {
+  return find_last(releases, [&](const Release& one) {
+    return one.state == ReleaseState::kPromoted && except != one.content;
+  });
+}
+
+void ReleaseList::apply(ReleaseTag tag, ReleaseEvent event) {
+  const auto found = std::ranges::find(releases, tag, &Release::tag);
+  if (found == releases.end()) return;
+  if (event == ReleaseEvent::kFailed && found->state == ReleaseState::kPromoted)
+    for (auto earlier = releases.begin(); earlier != found; ++earlier)
+      if (earlier->content == found->content) earlier->apply(event);
+  found->apply(event);
 }
 
 void ReleaseList::add(Release release) {
+  if (!releases.empty()) releases.back().apply(ReleaseEvent::kReplaced);
   release.number = releases.empty() ? 1 : releases.back().number + 1;
+  if (const Release* same = find_content(release.content)) release.has_copies |= same->has_copies;
+  if (release.canary) release.state = ReleaseState::kCanary;
   releases.push_back(std::move(release));
-  while (releases.size() > kMaxReleases || encode().size() > kMaxSaidBytes)
-    releases.erase(releases.begin());
+  shrink_to_fit();
 }
 
-// Canonical msgpack: [confirmed, [[number, time, content, secret or empty, note, content
-// name]...]]. A release with a canary stage also has [permille, zone, seconds]. Later versions may
-// append elements to the list and to a release.
+void ReleaseList::shrink_to_fit() {
+  while (releases.size() > kMaxReleases || encode().size() > kMaxSaidBytes) {
+    const Release* good = last_good();
+    const Release* earlier_good = good ? last_good(good->content) : nullptr;
+    const auto spare = std::ranges::find_if(releases, [&](const Release& one) {
+      return &one != good && &one != earlier_good && &one != newest();
+    });
+    if (spare != releases.end()) {
+      releases.erase(spare);
+      continue;
+    }
+    // Three releases fit once one of them has no note.
+    const auto noted =
+        std::ranges::find_if(releases, [](const Release& one) { return !one.note.empty(); });
+    P2P_CHECK(noted != releases.end());
+    noted->note.clear();
+  }
+}
+
+// Canonical msgpack: [confirmed, [[number, time, content, secret or empty, note, content name]...],
+// rollout]. A release that is not promoted also has [permille, zone, seconds]. `rollout` is
+// [milliseconds of confirmed, [[state, nonce, copies]...], [[canary...], rank limit, canaries,
+// hosts]], and is missing from lists of 95243c0. Later versions may append elements to all but the
+// stage.
 Bytes ReleaseList::encode() const {
   Bytes bytes;
   CanonicalWriter writer(bytes, kUsualListBytes);
-  writer.array(kListElements);
-  writer.uint(static_cast<std::uint64_t>(confirmed));
+  writer.array(kListElements + 1);
+  writer.uint(static_cast<std::uint64_t>(confirmed_ms / kMsPerSecond));
   writer.array(static_cast<std::uint32_t>(releases.size()));
   for (const Release& release : releases) {
-    writer.array(kReleaseElements + release.canary.has_value());
+    const bool has_stage = release.state != ReleaseState::kPromoted;
+    const bool is_newest = &release == newest();
+    writer.array(kReleaseElements + has_stage);
     writer.uint(release.number);
-    writer.uint(static_cast<std::uint64_t>(release.time));
+    writer.uint(static_cast<std::uint64_t>(release.time + time_offset(release, is_newest)));
     writer.bin(release.content.view());
     writer.bin(release.secret ? release.secret->view() : ByteView());
     writer.str(release.note);
     writer.str(release.content_name);
-    if (!release.canary) continue;
+    if (!has_stage) continue;
+    const CanaryStage stage = stage_on_wire(release, is_newest);
     writer.array(kStageElements);
-    writer.uint(release.canary->permille);
-    writer.str(release.canary->zone);
-    writer.uint(release.canary->bake_seconds);
+    writer.uint(stage.permille);
+    writer.str(stage.zone);
+    writer.uint(stage.bake_seconds);
   }
+  write_rollout(writer, *this);
   writer.finish();
   return bytes;
 }
@@ -58,33 +232,23 @@ Bytes ReleaseList::encode() const {
 Result<ReleaseList> ReleaseList::decode(ByteView bytes) {
   CanonicalReader reader(bytes);
   ReleaseList list;
-  const std::uint32_t elements = reader.array(kMaxMessageElements, "releases");
-  if (elements < kListElements) reader.fail("releases", "too few elements");
-  list.confirmed = static_cast<std::int64_t>(reader.uint(kMaxTime, "confirmed"));
-  const std::uint32_t count = reader.array(kMaxReleases, "releases");
-  for (std::uint32_t i = 0; i < count && !reader.failed(); ++i) {
-    Release& release = list.releases.emplace_back();
-    const std::uint32_t fields = reader.array(kMaxMessageElements, "release");
-    if (fields < kReleaseElements) reader.fail("release", "too few elements");
-    release.number = reader.uint(UINT64_MAX, "number");
-    release.time = static_cast<std::int64_t>(reader.uint(kMaxTime, "time"));
-    release.content = read_id<ContentId>(reader, "content");
-    const ByteView secret = reader.bin(Secret::kSize, "secret");
-    if (!secret.empty()) release.secret = Secret::from_bytes(secret);
-    if (!secret.empty() && !release.secret) reader.fail("secret", "not 32 bytes");
-    release.note = std::string(reader.str(kMaxNoteBytes, "note"));
-    release.content_name = std::string(reader.str(kMaxContentNameBytes, "name"));
-    if (fields <= kReleaseElements) continue;
-    reader.tuple(kStageElements, "canary stage");
-    CanaryStage& stage = release.canary.emplace();
-    stage.permille = static_cast<std::uint16_t>(reader.uint(1000, "permille"));
-    stage.zone = std::string(reader.str(kMaxZoneBytes, "zone"));
-    if (!is_zone(stage.zone)) reader.fail("zone", "not printable ASCII without spaces");
-    stage.bake_seconds = static_cast<std::uint32_t>(reader.uint(UINT32_MAX, "seconds"));
-    reader.skip(fields - kReleaseElements - 1, "release");
+  const std::uint32_t more = open_array(reader, kListElements, "releases");
+  list.confirmed_ms = static_cast<std::int64_t>(reader.uint(kMaxTime, "confirmed")) * kMsPerSecond;
+  list.releases.resize(reader.array(kMaxReleases, "releases"));
+  for (Release& release : list.releases) {
+    read_release(reader, release);
+    release.state = state_of_stage(release.canary, &release == list.newest());
   }
-  if (elements > kListElements) reader.skip(elements - kListElements, "releases");
+  if (more > 0) {
+    read_rollout(reader, list);
+    reader.skip(more - 1, "releases");
+  }
   P2P_TRY(reader.finish("releases of a name"));
+  for (Release& release : list.releases) {
+    if (release.state != ReleaseState::kCanary) release.canary.reset();
+    release.time =
+        std::max<std::int64_t>(release.time - time_offset(release, &release == list.newest()), 0);
+  }
   return list;
 }
 

@@ -15,6 +15,7 @@
 #include "crypto/signed_record.h"
 #include "release/canary.h"
 #include "release/name_link.h"
+#include "release/release_state.h"
 
 namespace p2p {
 
@@ -30,11 +31,15 @@ struct Release {
   std::string note;              // the publisher's description
   // Lets a host rebuild the manifest from its own copy. Empty if the name is too long.
   std::string content_name = {};
-  std::optional<CanaryStage> canary = {};  // none: released to all hosts
+  std::optional<CanaryStage> canary = {};  // set exactly in the state kCanary
+  ReleaseState state = ReleaseState::kPromoted;
+  // Identifies the command that published it, whatever number it gets. 0 from 95243c0.
+  std::uint32_t nonce = 0;
+  bool has_copies = false;  // a publisher has requested replicas of the content
 
-  // A rolled-back release is stored as a canary stage without hosts, so no follower installs it.
-  void mark_rolled_back() { canary = CanaryStage{0, "", 0}; }
-  bool is_rolled_back() const { return canary == CanaryStage{0, "", 0}; }
+  void apply(ReleaseEvent event);
+  ReleaseTag tag() const;
+  bool is_same_as(const Release& other) const;
   Link link(const NameLink& name) const {
     return {content, name.trackers, {}, secret, name.members};
   }
@@ -42,19 +47,30 @@ struct Release {
 };
 
 struct ReleaseList {
-  std::int64_t confirmed = 0;  // when the publisher last signed the list; Unix time
+  std::int64_t confirmed_ms = 0;  // when the publisher last signed the list; Unix time
   std::vector<Release> releases;
 
-  // Null if the list is empty.
-  const Release* current() const { return releases.empty() ? nullptr : &releases.back(); }
+  // These return null if there is no such release.
+  const Release* newest() const { return releases.empty() ? nullptr : &releases.back(); }
   const Release* find(std::uint64_t number) const;
-  // Appends the release with the next number, and drops the oldest ones that no longer fit.
+  const Release* find_same(const Release& release) const;
+  const Release* find_content(const ContentId& content) const;  // the newest with it
+  // The newest promoted release, optionally among those with another content.
+  const Release* last_good(const std::optional<ContentId>& except = std::nullopt) const;
+
+  // Applies the event to the release with this tag, if it is listed. If a promoted release fails,
+  // so do the earlier ones with the same content.
+  void apply(ReleaseTag tag, ReleaseEvent event);
+  // Appends the release with the next number. Drops the oldest ones that no longer fit, but not the
+  // last two good ones: the later of them may still turn out to be bad.
   void add(Release release);
 
   Bytes encode() const;
   static Result<ReleaseList> decode(ByteView bytes);  // errors: kMalformed
   // Nothing if the secret is wrong, or the payload needs a later version.
   static std::optional<ReleaseList> of(const SignedRecord& record, const Secret& secret);
+  // Drops releases, and then notes, until the encoding fits into a record.
+  void shrink_to_fit();
   bool operator==(const ReleaseList&) const = default;
 };
 

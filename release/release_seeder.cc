@@ -20,9 +20,8 @@ constexpr Duration kFirstRetry = std::chrono::seconds(2);
 constexpr Duration kLastRetry = std::chrono::hours(6);
 
 std::optional<Release> find_content(const ReleaseList& list, const ContentId& id) {
-  const auto found =
-      std::ranges::find(list.releases.rbegin(), list.releases.rend(), id, &Release::content);
-  return found == list.releases.rend() ? std::nullopt : std::optional(*found);
+  const Release* const found = list.find_content(id);
+  return found != nullptr ? std::optional(*found) : std::nullopt;
 }
 
 }  // namespace

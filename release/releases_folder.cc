@@ -121,13 +121,14 @@ Result<Fd> ReleasesFolder::lock() {
   return held;
 }
 
-Status ReleasesFolder::switch_to(const ContentId& id, std::size_t keep, bool has_command) {
+Status ReleasesFolder::switch_to(const ContentId& id, std::size_t keep, bool has_command,
+                                 const std::vector<ContentId>& retain) {
   P2P_CHECK(keep > 0);
   P2P_ASSIGN(std::vector<ContentId> history, kept());
   std::erase(history, id);
+  for (auto old = history.begin(); old != history.end() && history.size() >= keep;)
+    old = std::ranges::count(retain, *old) > 0 ? old + 1 : history.erase(old);
   history.push_back(id);
-  if (history.size() > keep)
-    history.erase(history.begin(), history.end() - static_cast<std::ptrdiff_t>(keep));
   return commit(history, has_command);
 }
 

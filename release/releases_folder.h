@@ -53,8 +53,10 @@ class ReleasesFolder {
   // The methods below need the lock.
   Result<Fd> lock();
 
-  // Makes `id` current, and cuts the history to `keep` releases. Survives a power cut.
-  Status switch_to(const ContentId& id, std::size_t keep, bool has_command);
+  // Makes `id` current, and cuts the history to `keep` releases, sparing those in `retain`.
+  // Survives a power cut.
+  Status switch_to(const ContentId& id, std::size_t keep, bool has_command,
+                   const std::vector<ContentId>& retain = {});
   // Makes the last of previous() current, and drops the current release from the history.
   Result<ContentId> roll_back(bool has_command);
   Status mark_command_done();

@@ -5,123 +5,362 @@
 
 namespace p2p {
 
-HostRollout::HostRollout(const SignerId& host, std::string zone, std::optional<ContentId> current)
-    : host_(host), zone_(std::move(zone)), current_(current) {}
-
-bool HostRollout::is_canary() const {
-  return newest_->canary && newest_->canary->includes(host_, newest_->content, zone_);
-}
-
-void HostRollout::on_releases(const ReleaseList& releases, Time now) {
-  const Release* newest = releases.current();
-  if (newest == nullptr) return;
-  const bool is_same = newest_ && newest_->number == newest->number &&
-                       newest_->time == newest->time && newest_->content == newest->content;
-  // The same release matters again only if it was promoted while this host waited.
-  if (is_same && (newest->canary || !judge_)) return;
-  const bool is_new = !newest_;
-  releases_ = releases;
-  newest_ = *newest;
-  judge_.reset();
-  wait_reason_.clear();
-  poll_at_ = kNever;
-  actions_.push_back(NewRelease{*newest_});
-  // A host that already has the content passed the stage before a restart.
-  if (!newest_->canary || is_canary() || current_ == newest_->content) return install(*newest_);
-  judge_.emplace(newest_->number, *newest_->canary);
-  // All hosts learn of a release at once, so their polls are staggered.
-  poll_at_ =
-      now + (is_new ? kFirstCanaryPoll : poll_interval() * host_.bytes[0] / 256 + kFirstCanaryPoll);
-  install_last_promoted();
-  report(HostReport::State::kWaiting);
-}
-
-// Never downgrades the host.
-void HostRollout::install_last_promoted() {
-  const auto& all = releases_.releases;
-  const auto last =
-      std::find_if(all.rbegin(), all.rend(), [](const Release& one) { return !one.canary; });
-  const auto own = std::find_if(all.rbegin(), all.rend(),
-                                [&](const Release& one) { return current_ == one.content; });
-  if (last != all.rend() && last < own) return install(*last);
-  // The previous target may not be promoted.
-  target_.reset();
-  retry_at_ = kNever;
-}
-
-void HostRollout::install(const Release& release) {
-  target_ = release;
-  retry_ = kFirstReleaseRetry;
-  retry_at_ = kNever;
-  actions_.push_back(InstallRelease{release});
-  if (release.number == newest_->number) report(HostReport::State::kFetching);
-}
-
-void HostRollout::report(HostReport::State state, std::string why, bool has_failed) {
-  const std::uint64_t number =
-      state == HostReport::State::kWaiting ? newest_->number : target_->number;
-  std::uint64_t runs = 0;
-  for (const Release& release : releases_.releases)
-    if (current_ == release.content) runs = release.number;
-  actions_.push_back(ReportState{number, state, std::move(why), has_failed, retry_,
-                                 number == newest_->number && is_canary(), runs});
-}
-
-void HostRollout::on_installed(const std::string& failure, bool is_current, Time now) {
-  if (!target_) return;
-  if (is_current) current_ = target_->content;
-  if (failure.empty()) {
-    report(HostReport::State::kCurrent);
-  } else {
-    report(HostReport::State::kFailed, failure);
-    retry_at_ = now + retry_;
-    retry_ = std::min(2 * retry_, kLastReleaseRetry);
-  }
-  if (judge_) report(HostReport::State::kWaiting, wait_reason_, judge_->has_failed());
-}
-
-bool HostRollout::on_current_lost() {
-  if (!newest_ || !std::exchange(current_, std::nullopt)) return false;
-  if (judge_) {
-    install_last_promoted();
-    report(HostReport::State::kWaiting, wait_reason_, judge_->has_failed());
-  } else {
-    install(*newest_);
-  }
-  return true;
-}
-
-Duration HostRollout::poll_interval() const {
-  if (judge_->has_failed()) return kFailedCanaryPoll;
-  const Duration wait = std::chrono::seconds(newest_->canary->bake_seconds) / kCanaryPolls;
+Duration canary_poll_interval(const CanaryStage& stage) {
+  const Duration wait = Duration(std::chrono::seconds(stage.bake_seconds)) / kCanaryPolls;
   return std::clamp(wait, kMinCanaryPoll, kMaxCanaryPoll);
 }
 
+HostRollout::HostRollout(RolloutConfig config, HostMemory memory, std::optional<ContentId> current)
+    : config_(std::move(config)), memory_(std::move(memory)), current_(current) {
+  if (std::exchange(memory_.machine, config_.host.machine) != config_.host.machine)
+    memory_.canary_number = memory_.canary_tag = 0;
+  // A host that has no release yet reports too, so that it can be drawn for the first one.
+  report();
+}
+
+void HostRollout::advance(Time now) {
+  now_ = now;
+  if (healthy_from_ && heartbeat_at_ < now - kMaxHeartbeatDelay)
+    healthy_from_ = healthy_until_ = now;
+}
+
+// ---- which release ----
+
+bool HostRollout::is_canary() const {
+  return releases_.newest() != nullptr && releases_.newest()->tag() == memory_.canary_tag;
+}
+
+bool HostRollout::is_baking() const { return is_canary() && releases_.newest()->canary; }
+
+bool HostRollout::has_rejected(const Release& release) const {
+  return std::ranges::count(memory_.rejected, release.tag()) > 0;
+}
+
+bool HostRollout::is_target(const Release& release) const {
+  return target_ && target_->tag() == release.tag();
+}
+
+const Release* HostRollout::rollback_target(const Release& from) const {
+  const auto& all = releases_.releases;
+  const auto found = std::find_if(all.rbegin(), all.rend(), [&](const Release& one) {
+    return one.state == ReleaseState::kPromoted && one.content != from.content &&
+           !has_rejected(one);
+  });
+  return found == all.rend() ? nullptr : &*found;
+}
+
+const Release* HostRollout::choose_target() const {
+  const Release* const newest = releases_.newest();
+  const Release* const good = releases_.last_good();
+  const Release* const own = current_ ? releases_.find_content(*current_) : nullptr;
+  const Release* chosen = good;
+  if (is_baking()) {
+    chosen = newest;
+  } else if (own != nullptr && (good == nullptr || own->number > good->number)) {
+    // The host is ahead of the last good release. It is not downgraded unless it was asked to, or
+    // unless other hosts have taken its place as a canary.
+    const bool was_replaced = own->number <= memory_.canary_number && !is_canary();
+    const bool leaves = was_replaced || (config_.rolls_back && own->state == ReleaseState::kFailed);
+    if (!leaves || good == nullptr) chosen = own;
+  }
+  if (chosen == nullptr || !config_.rolls_back || !has_rejected(*chosen)) return chosen;
+  const Release* const earlier = rollback_target(*chosen);
+  return earlier != nullptr ? earlier : chosen;
+}
+
+void HostRollout::note_role() {
+  const Release& newest = *releases_.newest();
+  if (newest.canary && newest.canary->includes(config_.host, newest.content, config_.zone)) {
+    memory_.canary_number = newest.number;
+    memory_.canary_tag = newest.tag();
+  } else if (memory_.canary_number > newest.number) {
+    memory_.canary_number = 0;  // the name's history has begun anew
+  }
+}
+
+void HostRollout::on_releases(const ReleaseList& releases, Time now) {
+  advance(now);
+  const Release* const newest = releases.newest();
+  // Every record gets a new report, which tells a publisher that this host is alive.
+  if (newest == nullptr) return report();
+  const bool is_first = releases_.newest() == nullptr;
+  if (is_first || releases_.newest()->tag() != newest->tag()) {
+    actions_.push_back(RolloutNews{RolloutNews::Kind::kNewRelease, *newest});
+    canaries_ = FleetView(FleetView::Scope::kCanaries);
+    wait_reason_.clear();
+    poll_at_ = kNever;
+  }
+  releases_ = releases;
+  note_role();
+  releases_.apply(memory_.passed, ReleaseEvent::kPassed);
+  is_unsigned_ = newest->canary && !releases_.newest()->canary;
+  fleet_size_ = newest->canary ? newest->canary->hosts : 0;
+  if (!releases_.newest()->canary) {
+    poll_at_ = kNever;
+    wait_reason_.clear();
+  } else if (poll_at_ == kNever) {
+    // All hosts learn of a release at once, so their polls are staggered.
+    const Duration offset =
+        canary_poll_interval(*newest->canary) * (config_.host.rank() % 256) / 256;
+    poll_at_ = now + kFirstCanaryPoll + (is_first ? Duration::zero() : offset);
+  }
+  follow_target();
+  if (newest->state == ReleaseState::kFailed && !is_target(*newest)) {
+    wait_reason_ = "the release has failed";
+    if (current_ != newest->content)
+      actions_.push_back(RolloutNews{RolloutNews::Kind::kStaying, *newest, wait_reason_});
+  }
+  report();
+}
+
+void HostRollout::follow_target() {
+  if (const Release* good = releases_.last_good(); good && good->number >= memory_.canary_number)
+    memory_.canary_number = 0;
+  const Release* const chosen = choose_target();
+  if (chosen != nullptr ? is_target(*chosen) : !target_) return retain();
+  save_memory();
+  retry_ = kFirstReleaseRetry;
+  retry_at_ = check_at_ = kNever;
+  phase_ = Phase::kFetching;
+  healthy_from_.reset();
+  if (chosen == nullptr) {
+    target_.reset();
+    actions_.emplace_back(CancelInstall{});
+    return;
+  }
+  if (target_ && chosen->number < target_->number && current_ == target_->content)
+    actions_.push_back(RolloutNews{RolloutNews::Kind::kRollingBack, *chosen});
+  target_ = *chosen;
+  retain();
+  actions_.push_back(InstallRelease{*target_});
+}
+
+void HostRollout::retain() {
+  if (!target_) return;
+  std::vector<ContentId> contents;
+  for (const Release* good : {releases_.last_good(target_->content), rollback_target(*target_)})
+    if (good != nullptr) contents.push_back(good->content);
+  if (std::exchange(retained_, contents) != contents)
+    actions_.push_back(RetainReleases{std::move(contents)});
+}
+
+bool HostRollout::on_current_lost(Time now) {
+  advance(now);
+  if (releases_.newest() == nullptr || !std::exchange(current_, std::nullopt)) return false;
+  target_.reset();
+  retry_at_ = check_at_ = kNever;
+  follow_target();
+  report();
+  return true;
+}
+
+// ---- its health ----
+
+void HostRollout::on_switched(Time now) {
+  advance(now);
+  if (!target_) return;
+  current_ = target_->content;
+  if (phase_ != Phase::kFetching) return;
+  phase_ = Phase::kStarting;
+  report();
+}
+
+void HostRollout::on_installed(const std::optional<Failure>& failure, bool is_current, Time now) {
+  advance(now);
+  if (!target_) return;
+  if (is_current) current_ = target_->content;
+  failed_checks_ = 0;
+  if (failure) {
+    retry_at_ = now + retry_;
+    fail(*failure, is_current, std::exchange(retry_, std::min(2 * retry_, kLastReleaseRetry)));
+  } else if (config_.check_interval) {
+    if (phase_ == Phase::kFetching) phase_ = Phase::kStarting;
+    actions_.emplace_back(RunCheck{});
+  } else {
+    become_healthy();
+  }
+  report();
+}
+
+void HostRollout::on_checked(const std::optional<Failure>& failure, Time now) {
+  advance(now);
+  if (!target_ || !config_.check_interval) return;
+  const Phase before = phase_;
+  const bool was_baked = is_baking() && healthy_from_ && healthy_until_ >= bake_end();
+  check_at_ = now + *config_.check_interval;
+  if (failure) {
+    healthy_from_.reset();
+    if (++failed_checks_ == kFailedChecks) fail(*failure, true, std::nullopt);
+  } else {
+    failed_checks_ = 0;
+    become_healthy();
+    if (bake_end() > now) check_at_ = std::min(check_at_, bake_end());
+  }
+  const bool is_baked = is_baking() && healthy_from_ && healthy_until_ >= bake_end();
+  if (phase_ != before || is_baked != was_baked) report();
+  save_memory();
+}
+
+void HostRollout::become_healthy() {
+  if (!healthy_from_) healthy_from_ = now_;
+  healthy_until_ = now_;
+  std::erase(memory_.rejected, target_->tag());
+  const Release* const listed = releases_.find(target_->number);
+  if (now_ - *healthy_from_ >= kProbation && listed && listed->state == ReleaseState::kPromoted)
+    memory_.proven = target_->tag();
+  if (std::exchange(phase_, Phase::kHealthy) != Phase::kHealthy)
+    actions_.push_back(RolloutNews{RolloutNews::Kind::kHealthy, *target_});
+}
+
+void HostRollout::fail(const Failure& failure, bool blames_release, std::optional<Duration> retry) {
+  phase_ = Phase::kFailed;
+  failure_ = failure;
+  healthy_from_.reset();
+  if (blames_release && memory_.proven != target_->tag()) {
+    if (!has_rejected(*target_)) memory_.rejected.push_back(target_->tag());
+    if (memory_.rejected.size() > kMaxReleases) memory_.rejected.erase(memory_.rejected.begin());
+    if (is_target(*releases_.newest())) {
+      memory_.why = failure.why;
+      memory_.output = failure.output;
+    }
+  }
+  const Release* const next = choose_target();
+  if (next == nullptr || !is_target(*next)) retry.reset();
+  // The output of a command is in the log already, but that of a check is not.
+  const bool quotes = failed_checks_ > 0 && !failure.output.empty();
+  actions_.push_back(RolloutNews{RolloutNews::Kind::kFailed, *target_,
+                                 quotes ? failure.why + ": " + failure.output : failure.why, retry,
+                                 current_ == target_->content});
+  follow_target();
+}
+
+std::uint32_t HostRollout::healthy_seconds() const {
+  if (!healthy_from_) return 0;
+  const Time until = config_.check_interval ? healthy_until_ : now_;
+  return static_cast<std::uint32_t>(
+      std::chrono::floor<std::chrono::seconds>(until - *healthy_from_).count());
+}
+
+Time HostRollout::bake_end() const {
+  if (!is_baking() || !healthy_from_) return kNever;
+  return *healthy_from_ + std::chrono::seconds(releases_.newest()->canary->bake_seconds);
+}
+
+// ---- the canary stage ----
+
 void HostRollout::on_report(const HostReport& report, Time now) {
-  if (judge_) judge_->add(report, now);
+  if (poll_at_ != kNever) canaries_.add(report, now);
 }
 
 void HostRollout::on_reports_end(Time now) {
-  if (!judge_) return;
-  if (judge_->has_passed(now)) {
-    judge_.reset();
+  advance(now);
+  if (poll_at_ == kNever) return;
+  canaries_.apply_passes(releases_, now);
+  const Release& newest = *releases_.newest();
+  if (!newest.canary) {
+    memory_.passed = newest.tag();
+    is_unsigned_ = true;
     poll_at_ = kNever;
-    return install(*newest_);
+    wait_reason_.clear();
+    follow_target();
+    return report();
   }
-  const std::string text = judge_->text();
-  if (std::exchange(wait_reason_, text) != text)
-    report(HostReport::State::kWaiting, text, judge_->has_failed());
+  if (is_canary()) return;
+  const CanaryTally tally = canaries_.tally(newest, now);
+  if (std::exchange(wait_reason_, tally.text()) == tally.text()) return;
+  actions_.push_back(
+      RolloutNews{tally.has_failed() ? RolloutNews::Kind::kStaying : RolloutNews::Kind::kWaiting,
+                  newest, wait_reason_});
+  report();
 }
 
-Time HostRollout::next_timeout() const { return std::min(retry_at_, poll_at_); }
+// ---- reports ----
+
+HostReport HostRollout::own_report() const {
+  HostReport own{config_.host, "", 0, FollowerState::kWaiting};
+  own.zone = zone_hash(config_.zone);
+  own.passed = memory_.passed;
+  const Release* const newest = releases_.newest();
+  if (newest == nullptr) return own;
+  own.number = newest->number;
+  own.release = newest->tag();
+  own.is_canary = is_canary();
+  own.was_canary = memory_.canary_number != 0;
+  if (const Release* runs = current_ ? releases_.find_content(*current_) : nullptr)
+    own.runs = runs->number;
+
+  const bool is_running_it = is_target(*newest);
+  if (is_running_it ? phase_ == Phase::kFailed : has_rejected(*newest)) {
+    own.state = FollowerState::kFailed;
+    own.why = is_running_it ? failure_.why : memory_.why;
+    own.output = is_running_it ? failure_.output : memory_.output;
+  } else if (!is_running_it) {
+    own.why = wait_reason_;
+  } else if (phase_ == Phase::kHealthy && (healthy_from_ || !is_baking())) {
+    own.state = FollowerState::kCurrent;
+    own.healthy_seconds = healthy_seconds();
+  } else {
+    own.state = FollowerState::kFetching;
+    own.is_starting = phase_ != Phase::kFetching;
+  }
+  return own;
+}
+
+void HostRollout::report(bool has_stopped) {
+  save_memory();
+  SendReport action{own_report()};
+  HostReport& own = action.report;
+  own.sequence = {memory_.run, ++reports_sent_};
+  own.has_stopped = has_stopped;
+  // Followers of 95243c0 would go on counting a stopped canary as healthy.
+  if (has_stopped && is_baking() && own.state == FollowerState::kCurrent && now_ < bake_end())
+    own.state = FollowerState::kFetching;
+  const bool is_witness = is_unsigned_ && own.state == FollowerState::kCurrent;
+  action.is_polled = is_witness || (own.is_canary && (is_baking() || is_unsigned_));
+  action.to_all_owners =
+      action.is_polled &&
+      (own.is_canary || config_.host.rank() % std::max(fleet_size_, 1u) < kWitnessesAtAllOwners);
+
+  heartbeat_at_ = kNever;
+  if (is_baking()) {
+    canaries_.add(own, now_);
+    heartbeat_at_ = now_ + kCanaryHeartbeat;
+    if (bake_end() > now_) heartbeat_at_ = std::min(heartbeat_at_, bake_end());
+  } else if (own.state == FollowerState::kFetching) {
+    heartbeat_at_ = now_ + kInstallHeartbeat;
+  }
+  actions_.push_back(std::move(action));
+}
+
+void HostRollout::save_memory() {
+  if (memory_ == saved_memory_) return;
+  saved_memory_ = memory_;
+  actions_.push_back(SaveMemory{memory_});
+}
+
+void HostRollout::stop(Time now) {
+  advance(now);
+  report(true);
+  retry_at_ = poll_at_ = check_at_ = heartbeat_at_ = kNever;
+}
+
+Time HostRollout::next_timeout() const {
+  return std::min({retry_at_, poll_at_, check_at_, heartbeat_at_});
+}
 
 void HostRollout::on_timeout(Time now) {
+  advance(now);
+  if (now >= heartbeat_at_) report();
   if (now >= retry_at_) {
     retry_at_ = kNever;
     actions_.push_back(InstallRelease{*target_});
   }
+  if (now >= check_at_) {
+    check_at_ = kNever;
+    actions_.emplace_back(RunCheck{});
+  }
   if (now >= poll_at_) {
-    poll_at_ = now + poll_interval();
+    poll_at_ = now + canary_poll_interval(*releases_.newest()->canary);
     actions_.emplace_back(PollCanaries{});
   }
 }

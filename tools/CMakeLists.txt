@@ -44,7 +44,9 @@ add_executable(p2p
   p2p/process.cc
   p2p/progress_line.cc
   p2p/publish_command.cc
+  p2p/publish_run.cc
   p2p/releases_command.cc
+  p2p/rollout_wait.cc
   p2p/query_options.cc
   p2p/reachability_command.cc
   p2p/replica_call.cc

@@ -136,6 +136,8 @@ class WithAgents(Fleet):
         self.agent("ci")
         build = self.build(1)
         link = self.publish(build)
+        self.finish("rm", build.name, env=self.on("ci"))
+        self.finish("seed", build, env=self.on("ci"))
         self.logged(self.start("follow", link, "--into", "srv", env=self.on("ci")), "serving release 1")
         moved = build.rename(self.folder / "moved")
         self.until(lambda: "srv" in self.finish("list", "--json", env=self.on("ci")).json_lines()[0]["source"])
@@ -217,9 +219,9 @@ class WithoutAnAgent(Fleet):
         follower = self.follow(link, PATH="/nonexistent")  # it needs neither a shell nor another p2p
         self.logged(follower, "release 1 of app is current")
         follower.stop()
-        for _ in range(8):
+        for build in [self.build(3)] + [last] * 7:
             publisher.stop(signal.SIGKILL)
-            publisher, _ = self.publish(last)
+            publisher, _ = self.publish(build)
         self.assertEqual(self.finish("releases", link, "--json").json_lines()[0]["number"], 2)
         follower = self.follow(link)
         self.logged(follower, "release 9 of app is current")

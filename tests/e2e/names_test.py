@@ -60,8 +60,8 @@ class Names(EndToEnd):
             into = self.folder / f"host-{number}"
             zone = ("--zone", "canary") if number < 2 else ()
             hosts.append((self.follow(link, *zone, *arguments, into=into), into))
-        for _, into in hosts:
-            self.wait_current("one", into)
+        for process, _ in hosts:
+            process.wait_line(process.err, lambda line: "release 1 of app is current in" in line)
         return hosts
 
     def test_a_host_follows_a_name_wherever_it_moves(self):

@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "crypto/signed_record.h"
+#include "release/host_memory.h"
 #include "release/name_link.h"
 #include "release/release_list.h"
 
@@ -16,6 +17,10 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
     const auto again = p2p::ReleaseList::decode(releases->encode());
     P2P_CHECK(again.has_value() && *again == *releases);
   }
+  if (const auto report = p2p::HostReport::decode(given))
+    P2P_CHECK(p2p::HostReport::decode(report->encode()) == report);
+  if (const auto memory = p2p::HostMemory::decode(given))
+    P2P_CHECK(p2p::HostMemory::decode(memory->encode()) == memory);
   if (const auto link = p2p::NameLink::parse(p2p::text_of(given))) {
     const auto again = p2p::NameLink::parse(link->to_string());
     P2P_CHECK(again.has_value() && again->to_string() == link->to_string());

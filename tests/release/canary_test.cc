@@ -3,95 +3,164 @@
 #include <catch2/catch.hpp>
 
 #include "base/random.h"
+#include "release/fleet_view.h"
+#include "release/host_memory.h"
+#include "tests/release/rollout_fixtures.h"
+#include "tracker/messages.h"
 
 using namespace p2p;
+using namespace p2p::fixtures;
 using namespace std::chrono_literals;
 using State = HostReport::State;
 
 namespace {
 
-SignerId host(std::uint8_t number) { return SignerId{{number}}; }
+// Clones, which share one key.
+std::vector<HostReport> fleet_of(std::uint32_t hosts) {
+  std::vector<HostReport> fleet(hosts);
+  for (std::uint32_t i = 0; i < hosts; ++i) fleet[i].host = host_id(i);
+  return fleet;
+}
 
-HostReport report(std::uint8_t number, State state, std::int64_t since = 10) {
-  return {host(number), "web-" + std::to_string(number), 7, state, since, "exit code 1"};
+std::set<HostId> drawn(const std::vector<HostReport>& fleet, std::uint16_t permille,
+                       std::uint8_t release) {
+  CanaryStage stage{permille, "", kBakeSeconds};
+  stage.draw(fleet, content(release), {});
+  std::set<HostId> canaries;
+  for (const HostReport& host : fleet)
+    if (stage.includes(host.host, content(release), "")) canaries.insert(host.host);
+  return canaries;
+}
+
+ReleaseState newest_state(const FleetView& fleet, const ReleaseList& list, Time now = {},
+                          std::int64_t unix_time = 0) {
+  return fleet.assess(list, now, unix_time).newest()->state;
 }
 
 }  // namespace
 
-TEST_CASE("about as many hosts are canaries as were asked for, others each time") {
-  const CanaryStage stage{50, "", 60};
-  std::size_t first = 0, again = 0;
-  for (std::uint64_t i = 0; i < 20'000; ++i) {
-    SignerId id;
-    put_u64(id.bytes.data(), i);
-    const bool now = stage.includes(id, ContentId{{1}}, "");
-    first += now;
-    again += now && stage.includes(id, ContentId{{2}}, "");
+TEST_CASE("a share has exactly its hosts, at least one, and the same for each release") {
+  for (const auto& [permille, wanted] :
+       {std::pair(1, 1u), {50, 10}, {160, 32}, {165, 33}, {1000, 200}}) {
+    const auto canaries = drawn(fleet_of(200), static_cast<std::uint16_t>(permille), 1);
+    CHECK(canaries.size() == wanted);
+    CHECK(canaries == drawn(fleet_of(200), static_cast<std::uint16_t>(permille), 2));
   }
-  CHECK(first > 850);
-  CHECK(first < 1150);
-  CHECK(again < 100);
-  const CanaryStage zone{0, "rack-7", 60};
-  CHECK(zone.includes(host(1), {}, "rack-7"));
-  CHECK_FALSE(zone.includes(host(1), {}, "rack-8"));
 }
 
-TEST_CASE("others follow when the canaries have been healthy for the bake time") {
-  CanaryJudge judge(7, CanaryStage{50, "", 60});
-  Time now{};
-  CHECK_FALSE(judge.has_passed(now));
-  for (std::uint8_t i = 0; i < 10; ++i) judge.add(report(i, State::kFetching), now);
-  now += 100s;
-  CHECK_FALSE(judge.has_passed(now));
-  for (std::uint8_t i = 0; i < 10; ++i) judge.add(report(i, State::kCurrent, 20), now);
-  CHECK_FALSE(judge.has_passed(now + 59s));
-  CHECK(judge.has_passed(now + 60s));
-  // One of ten may fail.
-  judge.add(report(3, State::kFailed, 30), now + 60s);
-  CHECK(judge.has_passed(now + 60s));
-  judge.add(report(4, State::kFailed, 30), now + 60s);
-  CHECK(judge.has_failed());
-  CHECK_FALSE(judge.has_passed(now + 600s));
-  CHECK(judge.text() == "of 10 canaries 8 run it and 2 have failed, like web-3: exit code 1");
+TEST_CASE(
+    "earlier canaries are drawn first, and followers of 95243c0 only if there are no others") {
+  std::vector<HostReport> fleet = fleet_of(10);
+  for (HostReport& host : fleet) {
+    host.was_canary = true;
+    CHECK(drawn(fleet, 100, 1) == std::set{host.host});
+    host.was_canary = false;
+  }
+  for (HostReport& host : fleet)
+    host.host = {SignerId{{static_cast<std::uint8_t>(host.host.machine)}}};
+  CHECK(drawn(fleet, 300, 1).size() == 3);
+  fleet[4].host.machine = 7;
+  CHECK(drawn(fleet, 300, 1) == std::set{fleet[4].host});
 }
 
-TEST_CASE("an older report, and one on another release, change nothing") {
-  CanaryJudge judge(7, CanaryStage{50, "", 0});
-  judge.add(report(1, State::kFailed, 20), Time{});
-  judge.add(report(1, State::kCurrent, 10), Time{});
-  HostReport other = report(2, State::kCurrent, 30);
-  other.number = 6;
-  judge.add(other, Time{});
-  CHECK(judge.has_failed());
+TEST_CASE("a stage passes when nine tenths of the drawn canaries report the whole bake time") {
+  const ReleaseList list = list_of("pc", 10);
+  const Release& release = *list.newest();
+  FleetView fleet;
+  for (std::uint32_t i = 0; i < 8; ++i) fleet.add(report_on(release, i, State::kCurrent, 60), {});
+  fleet.add(report_on(release, 8, State::kCurrent, 59), {});
+  CHECK(newest_state(fleet, list, Time() + 24h) == ReleaseState::kCanary);
+  const HostReport stale = report_on(release, 8, State::kFailed);
+  fleet.add(report_on(release, 8, State::kCurrent, 60), {});
+  fleet.add(stale, {});
+  fleet.add(report_on(release, 9, State::kFailed), {});
+  CHECK(newest_state(fleet, list) == ReleaseState::kPromoted);
+  fleet.add(report_on(release, 3, State::kFailed), {});
+  CHECK(newest_state(fleet, list) == ReleaseState::kFailed);
+  CHECK_THAT(fleet.tally(release, {}).text(),
+             Catch::StartsWith("of 10 canaries 8 run it and 2 have failed, like web-"));
+}
+
+TEST_CASE("reports on another release with the same number do not count") {
+  const ReleaseList list = list_of("pc");
+  Release rival = *list.newest();
+  rival.content = content(9);
+  FleetView fleet;
+  fleet.add(report_on(rival, 1, State::kCurrent, 60), {});
+  CHECK(newest_state(fleet, list) == ReleaseState::kCanary);
+}
+
+TEST_CASE(
+    "a canary of 95243c0 is watched for the bake time, and its finished rollout is recognised") {
+  const ReleaseList list = list_of("pc");
+  FleetView fleet;
+  fleet.add({{SignerId{{2}}}, "old", 2, State::kCurrent}, {});
+  CHECK(newest_state(fleet, list, Time() + 59s, 59) == ReleaseState::kCanary);
+  CHECK(newest_state(fleet, list, Time() + 60s) == ReleaseState::kPromoted);
+  CHECK(newest_state(fleet, list, {}, 60) == ReleaseState::kPromoted);
+  fleet.add({{SignerId{{3}}}, "old", 2, State::kWaiting}, {});
+  CHECK(newest_state(fleet, list, {}, 60) == ReleaseState::kCanary);
+  // An upgraded follower is the same host.
+  fleet.add({{SignerId{{3}}, 5}, "new", 2, State::kWaiting}, {});
+  fleet.add({{SignerId{{3}}}, "old", 2, State::kWaiting}, {});
+  CHECK(fleet.hosts().size() == 2);
+}
+
+TEST_CASE("a promoted release has failed when it fails on most hosts") {
+  const ReleaseList list = list_of("pp");
+  FleetView fleet;
+  fleet.add(report_on(*list.newest(), 1, State::kFailed), {});
+  fleet.add(report_on(*list.newest(), 2, State::kCurrent), {});
+  CHECK(newest_state(fleet, list) == ReleaseState::kPromoted);
+  fleet.add(report_on(*list.newest(), 3, State::kFailed), {});
+  CHECK(fleet.assess(list, {}, 0).last_good()->number == 1);
+}
+
+TEST_CASE("a view has a limited number of hosts, and keeps updating those") {
+  const ReleaseList list = list_of("c");
+  FleetView fleet;
+  for (const State state : {State::kFetching, State::kFailed})
+    for (std::uint32_t i = 0; i <= kMaxKnownHosts; ++i)
+      fleet.add(report_on(*list.newest(), i, state), {});
+  CHECK(fleet.tally(*list.newest(), {}).failed == kMaxKnownHosts);
 }
 
 TEST_CASE("a host's report is read by holders of the name's link, and is its own") {
   const Secret secret = Secret::random();
   const Signer key = Signer::random();
-  HostReport given = report(1, State::kFailed);
-  given.host = key.id();
-  Bytes sealed = given.seal(key, secret);
-  const auto read = HostReport::open(sealed, secret);
-  REQUIRE(read);
-  CHECK(*read == given);
-  CHECK_FALSE(HostReport::open(sealed, Secret::random()));
+  HostReport given = report_on(*list_of("c").newest(), 1, State::kFailed);
+  given.host.key = key.id();
+  given.output = "no such file";
+  CHECK(HostReport::open(given.seal(key, secret), secret) == given);
+  CHECK_FALSE(HostReport::open(given.seal(key, secret), Secret::random()));
   // Whoever has the link can seal, but not sign for another host.
-  HostReport forged = given;
-  CHECK(HostReport::open(forged.seal(Signer::random(), secret), secret)->host != key.id());
-  given.name = std::string(500, 'n');
-  given.why = std::string(500, 'w');
-  CHECK(HostReport::open(given.seal(key, secret), secret)->why.size() == kMaxWhyBytes);
-  CHECK(given.seal(key, secret).size() <= 400);
+  CHECK(HostReport::open(given.seal(Signer::random(), secret), secret)->host.key != key.id());
+
+  given.name = given.why = std::string(500, 'n');
+  given.output = given.name + "end";
+  given.number = given.runs = UINT64_MAX;
+  given.since = std::int64_t{1} << 40;
+  given.sequence = {given.since, UINT32_MAX};
+  given.host.machine = given.passed = given.healthy_seconds = given.zone = UINT32_MAX;
+  const Bytes largest = given.seal(key, secret);
+  CHECK(largest.size() <= tracker::kMaxFollowerReportBytes);
+  CHECK(HostReport::open(largest, secret)->why.size() == kMaxWhyBytes);
+  CHECK(HostReport::open(largest, secret)->output.ends_with("end"));
 }
 
-TEST_CASE("a judge remembers a limited number of canaries, and keeps updating those") {
-  CanaryJudge judge(7, {50, "", 60});
-  for (const State state : {State::kFetching, State::kFailed})
-    for (std::uint64_t i = 0; i <= kMaxKnownCanaries; ++i) {
-      HostReport invented = report(0, state);
-      put_u64(invented.host.bytes.data(), i);
-      judge.add(invented, Time());
-    }
-  CHECK(judge.text().starts_with("of " + std::to_string(kMaxKnownCanaries) + " canaries"));
-  CHECK(judge.has_failed());
+TEST_CASE("damaged reports and memories are refused, or are read again as they were written") {
+  const HostMemory memory{1, 2, 3, 4, 5, 6, {7, 8}, "why", "output"};
+  CHECK(HostMemory::decode(memory.encode()) == memory);
+  const Bytes samples[] = {memory.encode(),
+                           report_on(*list_of("c").newest(), 1, State::kFailed).encode()};
+  Random random(3);
+  for (int i = 0; i < 4000; ++i) {
+    Bytes bytes = samples[i % 2];
+    bytes[random.below(bytes.size())] = static_cast<std::uint8_t>(random.next());
+    bytes.resize(bytes.size() - random.below(2) * random.below(bytes.size()));
+    if (const auto read = HostMemory::decode(bytes))
+      CHECK(HostMemory::decode(read->encode()) == read);
+    if (const auto read = HostReport::decode(bytes))
+      CHECK(HostReport::decode(read->encode()) == read);
+  }
 }

@@ -110,7 +110,7 @@ TEST_CASE("no more reports are read from a tracker than a name can have") {
   events.on_report = [&](ByteView) {
     if (++reports > tracker::kMaxReportsOfName) loop.stop();
   };
-  events.on_reports_end = [&] { loop.stop(); };
+  events.on_reports_end = [&](const OwnersPoll&) { loop.stop(); };
   release::NameClient client(loop, Keyring(), {publisher.link(liar.where())}, events);
   net::Timer timer(loop, [&] {
     client.status().all_responded ? client.request_reports(false)

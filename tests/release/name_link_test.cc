@@ -58,14 +58,35 @@ TEST_CASE("a list of releases keeps the last that there is room for") {
     if (i % 4 == 0) release.canary = CanaryStage{50, "rack-7", 300};
     release.note = std::string(i % 3 == 0 ? kMaxNoteBytes : 10, 'n');
     list.add(release);
-    REQUIRE(list.current()->number == i);
+    REQUIRE(list.newest()->number == i);
     REQUIRE(list.releases.size() >= std::min<std::size_t>(i, 3));
     const auto read = ReleaseList::decode(list.encode());
     REQUIRE(read);
     CHECK(*read == list);
   }
-  CHECK(list.find(20) == list.current());
+  CHECK(list.find(20) == list.newest());
   CHECK(list.find(1) == nullptr);
+}
+
+TEST_CASE("the last good release stays listed, however many large ones fail after it") {
+  ReleaseList list;
+  for (std::uint8_t i = 1; i <= 20; ++i) {
+    Release release{0,
+                    1'700'000'000,
+                    ContentId{{i}},
+                    Secret::random(),
+                    std::string(kMaxNoteBytes, 'n'),
+                    std::string(kMaxContentNameBytes, 'c')};
+    if (i > 2)
+      release.canary =
+          CanaryStage{0, "", 300, std::vector<std::uint32_t>(kMaxListedCanaries, UINT32_MAX)};
+    list.add(release);
+    if (i % 2 == 1 && i > 2) list.apply(list.newest()->tag(), ReleaseEvent::kFailed);
+    CHECK(list.encode().size() <= kMaxSaidBytes);
+    CHECK(ReleaseList::decode(list.encode()).value() == list);
+  }
+  CHECK(list.last_good()->number == 2);
+  CHECK(list.find(1) != nullptr);
 }
 
 TEST_CASE("bytes that are no list of releases are refused, or are its one encoding") {

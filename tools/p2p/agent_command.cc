@@ -192,8 +192,10 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
   if (network.listen.empty()) network.listen = absl::StrCat(":", kUsualAgentPort);
   P2P_ASSIGN(const auto started, start_local_engine(loop, network, {}, config));
   engine::LocalEngine& agent = *started;
-  release::NameService names(loop, agent.network().config().cluster_keys,
-                             [&] { return agent.network().link_of({}).members; });
+  release::NameService names(
+      loop, agent.network().config().cluster_keys,
+      [&] { return agent.network().link_of({}).members; },
+      *config.cache / release::kPublishedNamesFile);
   agent.network().on_new_keys([&](const Keyring& keys) { names.set_keys(keys); });
   agent::Control control(loop);
   replica::HolderConfig holder;

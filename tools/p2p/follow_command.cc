@@ -13,6 +13,7 @@
 #include "tools/p2p/agent_answer.h"
 #include "tools/p2p/deploy_options.h"
 #include "tools/p2p/engine_choice.h"
+#include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/names.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/parser/variables.h"
@@ -21,7 +22,9 @@ namespace p2p::cli {
 namespace {
 
 struct FollowOptions : InstallOptions {
-  std::string link, into;
+  std::string link, into, check;
+  double then_timeout_seconds = 0, check_interval_seconds = 3;
+  bool rolls_back = false;
 };
 
 // The command of --then finds this very program as `p2p`, and its process id in FOLLOWER.
@@ -53,6 +56,10 @@ Result<int> follow(const FollowOptions& options) {
   P2P_ASSIGN(const NameLink link, read_name_link(options.link));
   if (options.into.empty())
     return Error{ErrorCode::kUsage, "--into is missing: the folder that receives the releases"};
+  if (options.check.empty()) warn_of_no_effect("--check-interval", "without --check");
+  if (options.check.empty() && options.then.empty())
+    for (const char* flag : {"--then-timeout", "--rollback-on-failure"})
+      warn_of_no_effect(flag, "without --then or --check");
   release::FollowerConfig config;
   P2P_ASSIGN(config.zone, parse_zone(options.zone));
   P2P_ASSIGN(config.trackers, parse_trackers(options.trackers));
@@ -68,7 +75,12 @@ Result<int> follow(const FollowOptions& options) {
   }
   P2P_ASSIGN(config.open_session, name_sessions(options, agent));
   config.deploy = options.for_deployment();
-  config.deploy.child = follower_child();
+  config.deploy.command_options = {follower_child(), from_seconds(options.then_timeout_seconds),
+                                   release::CommandOptions::Output::kCopy};
+  config.deploy.restores = config.deploy.unpins_for_room = true;
+  config.check = options.check;
+  config.check_interval = from_seconds(options.check_interval_seconds);
+  config.rolls_back = options.rolls_back;
   config.on_current = [] { notify_service(ServiceState::kReady); };
 
   net::Loop loop;
@@ -97,6 +109,27 @@ void add_follow(CommandSpec& app, Run& run) {
       ->type_name("FOLDER");
   add_flag_option(*command, "--then", options->then,
                   "Run by sh after each switch, and retried until it succeeds");
+  // These have no host-wide variables, since such names are common in scripts.
+  command
+      ->add_option("--then-timeout", options->then_timeout_seconds,
+                   "End the command of --then after this time, as failed; 0, the default: never")
+      ->envname("P2P_FOLLOW_THEN_TIMEOUT")
+      ->transform(seconds_from(0))
+      ->type_name("SECONDS");
+  command
+      ->add_option("--check", options->check,
+                   "A health check, run by sh again and again. The host has failed after three "
+                   "failures in a row, and each failure restarts a canary's bake time")
+      ->envname("P2P_FOLLOW_CHECK");
+  command->add_option("--check-interval", options->check_interval_seconds, "Time between checks")
+      ->envname("P2P_FOLLOW_CHECK_INTERVAL")
+      ->transform(seconds_from(0.1))
+      ->type_name("SECONDS")
+      ->show_default();
+  command
+      ->add_flag("--rollback-on-failure", options->rolls_back,
+                 "Return to the last good release if the command or check of a new one fails")
+      ->envname("P2P_FOLLOW_ROLLBACK_ON_FAILURE");
   add_flag_option(*command, "--keep", options->keep, "Releases to keep, including the current one")
       ->show_default()
       ->range(1, 1000);

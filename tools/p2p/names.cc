@@ -1,13 +1,20 @@
 #include "tools/p2p/names.h"
 
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include <cerrno>
 #include <memory>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
+#include "base/redact.h"
 #include "net/key_file_watch.h"
 #include "net/log.h"
 #include "os/key_file.h"
 #include "release/agent_names.h"
 #include "release/name_client.h"
+#include "tools/p2p/parser/command_line.h"
 
 namespace p2p::cli {
 namespace {
@@ -44,6 +51,25 @@ Result<release::OpenSession> direct_sessions(const NetworkOptions& options) {
 Result<NameLink> read_name_link(const std::string& argument) {
   P2P_ASSIGN(const std::string text, read_link_text(argument));
   return NameLink::parse(text);
+}
+
+bool is_key_in_variable(const std::string& flag, const std::string& value) {
+  std::error_code ignored;
+  return origin_of(flag).starts_with("P2P_") && is_key_text(value) &&
+         !std::filesystem::exists(value, ignored);
+}
+
+Result<Fd> expose_cluster_key(std::string& cluster_key) {
+  if (!is_key_in_variable("--cluster-key", cluster_key)) return Fd();
+  if (const auto keys = Keyring::parse(cluster_key); !keys)
+    return Error{ErrorCode::kUsage,
+                 absl::StrCat(origin_of("--cluster-key"),
+                              " is no key of `p2p keygen`: ", keys.error().message)};
+  Fd file(memfd_create("cluster-key", MFD_CLOEXEC));
+  if (!file || write(file.get(), cluster_key.data(), cluster_key.size()) != std::ssize(cluster_key))
+    return system_error("store", origin_of("--cluster-key"), errno);
+  cluster_key = absl::StrCat("/proc/self/fd/", file.get());
+  return file;
 }
 
 Result<release::OpenSession> name_sessions(const NetworkOptions& options,

@@ -4,6 +4,7 @@
 #include <memory>
 #include <nlohmann/json.hpp>
 #include <optional>
+#include <set>
 #include <utility>
 
 #include "absl/strings/numbers.h"
@@ -12,9 +13,11 @@
 #include "os/state_folder.h"
 #include "release/publisher.h"
 #include "tools/p2p/agent_answer.h"
+#include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/names.h"
+#include "tools/p2p/parser/command_line.h"
+#include "tools/p2p/publish_run.h"
 #include "tools/p2p/seed_command.h"
-#include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {
 namespace {
@@ -25,19 +28,31 @@ struct PublishOptions {
   double bake_seconds = 300;
   SeedOptions seed;
   double timeout_seconds = 10;
-  bool back = false, confirm = false;
+  bool back = false, confirm = false, promote = false;
+  WaitOptions wait;
 };
+
+bool wants_replicas(const PublishOptions& options) {
+  return !options.seed.paths.empty() && !options.seed.copies.copies.empty();
+}
 
 Status check(const PublishOptions& options) {
   P2P_TRY(NameLink::check_name(options.name));
   if (options.key.empty())
     return Error{ErrorCode::kUsage,
                  "--key is missing: the file that `p2p keygen --publisher -o FILE` has written"};
-  const int ways = !options.seed.paths.empty() + options.back + options.confirm;
+  const int ways = !options.seed.paths.empty() + options.back + options.confirm + options.promote;
   if (ways != 1)
-    return Error{ErrorCode::kUsage,
-                 "say what to publish: a PATH, or --back for the release before, or --confirm for "
-                 "what it is"};
+    return Error{
+        ErrorCode::kUsage,
+        "say what to publish: a PATH, --back for the last good release, --promote to end the "
+        "canary stage, or --confirm for what it is"};
+  if (options.seed.paths.empty()) warn_of_no_effect("--copies", "without a PATH to seed");
+  if (!options.wait.wait && !wants_replicas(options))
+    warn_of_no_effect("--timeout", "without --wait or --copies");
+  if (options.promote)
+    for (const char* flag : {"--first", "--note"})
+      warn_of_no_effect(flag, "with --promote, which adds no release");
   if (options.note.size() > kMaxNoteBytes)
     return Error{ErrorCode::kUsage, absl::StrCat("the note has ", options.note.size(),
                                                  " bytes, more than ", kMaxNoteBytes)};
@@ -115,7 +130,9 @@ Result<NameLink> link_to_publish(const PublishOptions& options, const release::P
 
 Result<release::Publisher> open_publisher(const PublishOptions& options,
                                           const std::optional<agent::Client>& agent) {
-  P2P_ASSIGN(const auto key, release::PublisherKey::read(options.key));
+  P2P_ASSIGN(const auto key, is_key_in_variable("--key", options.key)
+                                 ? release::PublisherKey::parse(options.key, origin_of("--key"))
+                                 : release::PublisherKey::read(options.key));
   P2P_ASSIGN(const NameLink link,
              read_answers([&] { return link_to_publish(options, key, agent); }));
   P2P_ASSIGN(auto owners,
@@ -125,50 +142,155 @@ Result<release::Publisher> open_publisher(const PublishOptions& options,
                                   records ? std::optional(*records) : std::nullopt);
 }
 
-Status print_published(const release::Publisher& publisher) {
-  const Release& newest = *publisher.state().releases.current();
-  const std::vector<HostReport>& hosts = publisher.state().hosts;
-  if (newest.canary && newest.canary->zone.empty() && !hosts.empty()) {
-    const auto canaries = std::ranges::count_if(hosts, [&](const HostReport& host) {
-      return newest.canary->includes(host.host, newest.content, "");
-    });
-    tell(absl::StrCat(canaries, " of ", hosts.size(), " hosts get it first"));
-  }
-  print(publisher.link().to_string() + "\n");
-  P2P_TRY(flush_answer());
-  tell(absl::StrCat(publisher.link().name, " is release ", newest.number, " now",
-                    newest.note.empty() ? "" : ": ", newest.note));
+Error not_published() {
+  return {ErrorCode::kInterrupted, "interrupted; `p2p releases` shows whether it was published"};
+}
+
+Result<int> run_without_seeding(release::Publisher& publisher, PublishPlan plan) {
+  net::Loop loop;
+  Result<int> result = not_published();
+  const PublishRun run(loop, publisher, std::move(plan), result);
+  loop.on_termination([&](int) { loop.stop(); });
+  loop.run();
+  return result;
+}
+
+// The contents whose link would change if the agent forgot them.
+Result<std::set<std::string>> contents_of_agent(const agent::Client& agent) {
+  std::set<std::string> ids;
+  P2P_ASSIGN(const nlohmann::json answer, agent.ask({{"op", "list"}}));
+  for (const nlohmann::json& entry : answer.at("contents"))
+    ids.insert(entry.at("id").get<std::string>());
+  return ids;
+}
+
+// The next build usually overwrites the path, and this release must then still be fetchable.
+Status keep_in_store(const agent::Client& agent, const ContentId& content,
+                     const std::string& path) {
+  Result<nlohmann::json> kept = agent.ask({{"op", "copy_in"}, {"id", content.hex()}});
+  if (kept) kept = agent.ask({{"op", "pin"}, {"id", content.hex()}});
+  if (kept)
+    net::log_info("the agent seeds a copy of " + path + " from its store");
+  else if (kept.error().code == ErrorCode::kInterrupted)
+    return kept.error();
+  else
+    net::log_warn(absl::StrCat(
+        "the agent seeds ", path,
+        " from where it lies, and loses the release if it changes: ", kept.error().message));
   return {};
 }
 
-Result<int> publish(const PublishOptions& options) {
-  P2P_TRY(check(options));
-  Release next;
-  next.note = options.note;
-  P2P_ASSIGN(next.canary, canary_stage(options));
-  P2P_ASSIGN(const auto agent, agent_for_publish(options));
-  P2P_ASSIGN(release::Publisher publisher, open_publisher(options, agent));
-  if (options.seed.paths.empty()) {
-    P2P_TRY(options.back ? publisher.roll_back(next) : publisher.confirm());
-    P2P_TRY(print_published(publisher));
-    return kOk;
-  }
-  P2P_TRY(check_path(options.seed.paths.front()));
+// The newest release, and those that a rollback may need.
+std::set<ContentId> needed_contents(const ReleaseList& list) {
+  const Release* const good = list.last_good();
+  std::set<ContentId> contents;
+  for (const Release* one :
+       {list.newest(), good, good != nullptr ? list.last_good(good->content) : nullptr})
+    if (one != nullptr) contents.insert(one->content);
+  return contents;
+}
+
+// An error means that the agent does not have the content.
+void unpin_unneeded(const agent::Client& agent, const ReleaseList& before,
+                    const ReleaseList& after) {
+  const std::set<ContentId> needed = needed_contents(after);
+  for (const ContentId& content : needed_contents(before))
+    if (!needed.contains(content))
+      static_cast<void>(agent.ask({{"op", "unpin"}, {"id", content.hex()}}));
+}
+
+Result<int> seed_and_publish(const PublishOptions& options,
+                             const std::optional<agent::Client>& agent,
+                             release::Publisher& publisher, PublishPlan plan) {
   SeedOptions seeding = options.seed;
+  const bool is_piped = seeding.paths.front() == "-";
   // Keeps seed() from choosing, and logging the reason, a second time.
-  seeding.agent.never |= !agent && seeding.paths.front() != "-";
+  seeding.agent.never |= !agent && !is_piped;
+  std::set<std::string> held;
+  if (agent && std::ranges::any_of(publisher.releases().releases,
+                                   [](const Release& one) { return one.secret.has_value(); })) {
+    P2P_ASSIGN(held, read_answers([&] { return contents_of_agent(*agent); }));
+  }
+  Release& next = plan.change.release;
+  next.has_copies = wants_replicas(options);
+  const Time deadline = plan.wait.deadline(plan.started, next);
+  if (deadline != kNever)
+    seeding.copies.timeout_seconds =
+        to_seconds(std::max<Duration>(deadline - net::Loop::now(), std::chrono::seconds(1)));
+  std::optional<Link> listed_link;
   seeding.on_link = [&](const Link& content) -> Status {
+    const Release* const listed = publisher.releases().find_content(content.content);
+    if (listed != nullptr && listed->secret && content.secret && listed->secret != content.secret &&
+        !listed_link && !is_piped && !held.contains(content.content.hex())) {
+      listed_link = listed->link(publisher.link());
+      return Error{};
+    }
     next.content = content.content;
     next.secret = content.secret;
     next.content_name = name_of(options.seed);
-    P2P_TRY(publisher.publish(next));
-    return print_published(publisher);
+    return agent && !next.has_copies ? keep_in_store(*agent, content.content, seeding.paths.front())
+                                     : Status();
   };
+  std::optional<Result<int>> result;
   seeding.beside = [&](net::Loop& loop) {
-    const auto sessions = name_sessions(options.seed, std::nullopt);
-    return sessions ? publisher.watch(loop, *sessions) : nullptr;
+    plan.keeps_seeding = !plan.wait.wait;
+    return std::make_shared<PublishRun>(loop, publisher, plan, result.emplace(not_published()));
   };
-  return seed(seeding);
+  Result<int> seeded = seed(seeding);
+  // Hosts serve these bytes under the secret of their earlier release, so this one must share it.
+  if (listed_link) {
+    if (agent) P2P_TRY(agent->ask({{"op", "rm"}, {"id", listed_link->content.hex()}}));
+    seeding.link = listed_link->to_string();
+    seeded = seed(seeding);
+  }
+  if (!seeded && next.has_copies && net::Loop::now() >= deadline)
+    return time_out("nothing is published: " + seeded.error().message, plan.wait.json);
+  if (!seeded) return seeded;
+  return result ? *result : run_without_seeding(publisher, std::move(plan));
+}
+
+void withdraw_dropped(const PublishOptions& options, const std::optional<agent::Client>& agent,
+                      const release::Publisher& publisher, const ReleaseList& before) {
+  for (const Release& release : before.releases) {
+    if (!release.has_copies || &release != before.find_content(release.content) ||
+        publisher.releases().find_content(release.content) != nullptr)
+      continue;
+    const Link link = release.link(publisher.link());
+    nlohmann::json request = copies_request({"0"});
+    request["link"] = link.to_string();
+    if (const auto done = call_replicas(request, options.seed, agent, link.members); done)
+      net::log_info(absl::StrCat("withdrew the copies of release ", release.number,
+                                 ", which is no longer listed"));
+    else
+      net::log_warn(absl::StrCat(
+          "the copies of release ", release.number, " stay: ", done.error().message,
+          "; withdraw them by `p2p replicate ", release.content.short_hex(), " --copies 0`"));
+  }
+}
+
+Result<int> publish(PublishOptions options) {
+  P2P_TRY(check(options));
+  using enum ListChange::Kind;
+  PublishPlan plan;
+  plan.wait = options.wait;
+  plan.started = net::Loop::now();
+  plan.change.kind = options.back      ? kRollBack
+                     : options.promote ? kPromote
+                     : options.confirm ? kConfirm
+                                       : kPublish;
+  plan.change.release.note = options.note;
+  P2P_ASSIGN(plan.change.release.canary, canary_stage(options));
+  P2P_ASSIGN(const Fd cluster_key, expose_cluster_key(options.seed.cluster_key));
+  P2P_ASSIGN(const auto agent, agent_for_publish(options));
+  P2P_ASSIGN(release::Publisher publisher, open_publisher(options, agent));
+  const bool has_path = !options.seed.paths.empty();
+  if (has_path) P2P_TRY(check_path(options.seed.paths.front()));
+  const ReleaseList before = publisher.releases();
+  Result<int> result = has_path ? seed_and_publish(options, agent, publisher, std::move(plan))
+                                : run_without_seeding(publisher, std::move(plan));
+  if (agent) unpin_unneeded(*agent, before, publisher.releases());
+  withdraw_dropped(options, agent, publisher, before);
+  return result;
 }
 
 }  // namespace
@@ -180,7 +302,9 @@ void add_publish(CommandSpec& app, Run& run) {
       "Offer a file or folder under a name that hosts follow, and print the name's link");
   command->add_option("NAME", options->name, "What it is called, like app")->required();
   command->add_option("PATH", options->seed.paths, "The file or folder")->at_most_one();
-  add_file_option(*command, "--key", options->key, "Key file of `p2p keygen --publisher`");
+  add_file_option(*command, "--key", options->key,
+                  "Key file of `p2p keygen --publisher`. Its variable, like that of --cluster-key, "
+                  "may hold the key's text instead");
   add_flag_option(*command, "--note", options->note, "A line for those who run it");
   add_flag_option(*command, "--first", options->first,
                   "The canaries, which get it first: a share of the hosts like 5%, or a zone. The "
@@ -195,6 +319,14 @@ void add_publish(CommandSpec& app, Run& run) {
   command->add_flag("--back", options->back, "Roll back to the last good release");
   command->add_flag("--confirm", options->confirm,
                     "Sign the current release again, so that hosts do not warn that it is stale");
+  command->add_flag("--promote", options->promote,
+                    "Send the newest release to all hosts now, whatever its canaries say");
+  add_copies_option(*command, options->seed.copies,
+                    "Have this many agents keep a copy before the release is published, and do not "
+                    "go on seeding");
+  add_wait_options(*command, options->wait, "P2P_PUBLISH_");
+  command->add_flag("--json", options->wait.json, "One JSON object a line on stdout")
+      ->envname("P2P_PUBLISH_JSON");
   add_seeding_options(*command, options->seed);
   add_flag_option(*command, "--patience", options->timeout_seconds,
                   "Seconds to wait for the trackers")
@@ -202,8 +334,14 @@ void add_publish(CommandSpec& app, Run& run) {
       ->type_name("SECONDS");
   command->footer(
       "Example:\n  p2p publish app ./build --key publisher.key --tracker tracker.example:7000 "
-      "--note 'fixes login'");
-  command->callback([options, &run] { run = body_of(options, publish); });
+      "--note 'fixes login'\n  p2p publish app ./build --key publisher.key --copies 3 --first 5% "
+      "--wait");
+  command->callback([options, &run] {
+    run = [options] {
+      const Result<int> result = publish(*options);
+      return result ? *result : fail_with_event(result.error(), options->wait.json);
+    };
+  });
 }
 
 }  // namespace p2p::cli

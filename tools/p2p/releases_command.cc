@@ -9,8 +9,12 @@
 #include "absl/time/time.h"
 #include "agent/json_line.h"
 #include "base/exit_code.h"
+#include "net/log.h"
+#include "release/rollout_watch.h"
 #include "tools/p2p/commands.h"
+#include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/names.h"
+#include "tools/p2p/rollout_wait.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/table_text.h"
 
@@ -20,7 +24,7 @@ namespace {
 struct ReleasesOptions : NetworkOptions {
   std::string link;
   double timeout_seconds = 10;
-  bool json = false;
+  WaitOptions wait;
 };
 
 constexpr std::size_t kShownFailures = 20;
@@ -32,17 +36,22 @@ std::string date_of(std::int64_t time) {
 nlohmann::json json_of(const Release& release, const release::NameState& state) {
   nlohmann::json hosts = nlohmann::json::array();
   for (const HostReport& host : state.hosts)
-    if (host.number == release.number)
+    if (is_about(host, release))
       hosts.push_back({{"host", host.name},
-                       {"state", text_of(host.state)},
+                       {"state", host.is_starting ? state_text(host) : text_of(host.state)},
                        {"since", host.since},
                        {"runs", host.runs},
-                       {"why", host.why}});
+                       {"why", host.why},
+                       {"output", host.output},
+                       {"canary", host.is_canary},
+                       {"stopped", host.has_stopped}});
   return {{"number", release.number},
           {"time", release.time},
           {"content", release.content.hex()},
           {"note", release.note},
-          {"current", &release == state.releases.current()},
+          {"current", &release == state.releases.newest()},
+          {"state", text_of(release.state)},
+          {"last_good", &release == state.releases.last_good()},
           {"hosts", std::move(hosts)}};
 }
 
@@ -50,9 +59,9 @@ nlohmann::json json_of(const Release& release, const release::NameState& state) 
 std::string hosts_text(const Release& release, const release::NameState& state) {
   std::map<std::string, std::size_t> counts;
   for (const HostReport& host : state.hosts) {
-    if (host.number == release.number)
-      ++counts[text_of(host.state)];
-    else if (host.runs == release.number)
+    if (is_about(host, release))
+      ++counts[state_text(host)];
+    else if (host.runs == release.number && !host.has_stopped)
       ++counts[text_of(HostReport::State::kCurrent)];
   }
   return absl::StrJoin(counts, ", ", [](std::string* text, const auto& one) {
@@ -60,20 +69,44 @@ std::string hosts_text(const Release& release, const release::NameState& state) 
   });
 }
 
-std::string stage_text(const Release& release, const ReleaseList& releases) {
-  const bool is_present = &release == releases.current();
-  if (!release.canary) return is_present ? " current" : "";
-  if (is_present) return " in its canary stage";
-  return release.is_rolled_back() ? " rolled back" : " stopped";
+// Reads the name until it has a release, which a publisher may be about to add.
+Result<int> wait_for_rollout(const ReleasesOptions& options, release::NameOwners& owners) {
+  const Time started = net::Loop::now();
+  net::SteppedLoop& loop = owners.loop();
+  P2P_ASSIGN(release::NameState state, owners.query());
+  if (state.releases.newest() == nullptr)
+    net::log_info("nothing has been published as " + owners.link().name + " yet; waiting for it");
+  while (state.releases.newest() == nullptr) {
+    if (net::Loop::now() >= options.wait.deadline(started, {}))
+      return time_out("nothing was published as " + owners.link().name + " within --timeout",
+                      options.wait.json);
+    P2P_TRY(loop.run_until(net::Loop::now() + kWaitPollInterval, [] { return false; }));
+    P2P_ASSIGN(state, owners.query());
+  }
+  const Release& release = *state.record->releases.newest();
+  P2P_ASSIGN(release::OpenSession sessions, owners.sessions());
+  RolloutDisplay display(owners.link().name, release, options.wait.json);
+  bool has_ended = false;
+  const release::RolloutWatch watch(
+      loop.loop(), std::move(sessions), owners.link(), *state.record, release, kWaitPollInterval,
+      [&](const RolloutProgress& progress) {
+        display.show(progress);
+        has_ended = progress.outcome != RolloutProgress::Outcome::kRunning;
+      });
+  P2P_TRY(loop.run_until(options.wait.deadline(started, release), [&] { return has_ended; }));
+  return display.finish();
 }
 
-Result<int> list_releases(const ReleasesOptions& options) {
+Result<int> list_releases(ReleasesOptions options) {
   P2P_ASSIGN(const NameLink link, read_name_link(options.link));
+  P2P_ASSIGN(const Fd cluster_key, expose_cluster_key(options.cluster_key));
   P2P_ASSIGN(const auto agent, choose_agent(options, AgentUse::kIfCompatible));
   P2P_ASSIGN(auto owners, name_owners(link, options, agent, from_seconds(options.timeout_seconds)));
+  if (options.wait.wait) return wait_for_rollout(options, owners);
+  warn_of_no_effect("--timeout", "without --wait");
   P2P_ASSIGN(const release::NameState state, owners.query());
   const std::vector<Release>& releases = state.releases.releases;
-  if (options.json) {
+  if (options.wait.json) {
     for (const Release& release : releases) print(agent::json_line(json_of(release, state)) + "\n");
     return kOk;
   }
@@ -83,18 +116,21 @@ Result<int> list_releases(const ReleasesOptions& options) {
     return kOk;
   }
   std::vector<std::vector<std::string>> rows = {
-      {"RELEASE", "PUBLISHED", "CONTENT", "HOSTS", "NOTE"}};
+      {"RELEASE", "STATE", "PUBLISHED", "CONTENT", "HOSTS", "NOTE"}};
   for (const Release& release : releases)
-    rows.push_back({absl::StrCat(release.number, stage_text(release, state.releases)),
-                    date_of(release.time), release.content.hex().substr(0, 12),
-                    hosts_text(release, state), release.note});
+    rows.push_back(
+        {absl::StrCat(release.number, &release == state.releases.last_good() ? " current" : ""),
+         text_of(release.state), date_of(release.time), release.content.hex().substr(0, 12),
+         hosts_text(release, state), release.note});
   print(table_text(rows));
   std::size_t shown = 0;
   for (const HostReport& host : state.hosts)
     if (host.state == HostReport::State::kFailed && ++shown <= kShownFailures)
-      print(absl::StrCat(host.name, ": release ", host.number, " failed, ", host.why, "\n"));
+      print(absl::StrCat(host.name, ": release ", host.number, " failed, ", host.why,
+                         host.output.empty() ? "" : ": ",
+                         host.output.substr(host.output.rfind('\n') + 1), "\n"));
   const auto waiting = std::ranges::find_if(state.hosts, [](const HostReport& host) {
-    return host.state == HostReport::State::kWaiting && !host.why.empty();
+    return host.state == HostReport::State::kWaiting && !host.why.empty() && !host.has_stopped;
   });
   if (waiting != state.hosts.end())
     print(absl::StrCat("release ", waiting->number, ": ", waiting->why, "\n"));
@@ -114,10 +150,18 @@ void add_releases(CommandSpec& app, Run& run) {
                   "Seconds to wait for the trackers")
       ->transform(seconds_from(0))
       ->type_name("SECONDS");
-  command->add_flag("--json", options->json, "As JSON, one object a line")->envname("P2P_JSON");
+  add_wait_options(*command, options->wait, "P2P_RELEASES_");
+  command->add_flag("--json", options->wait.json, "As JSON, one object a line")
+      ->envname("P2P_JSON");
   add_agent_options(*command, options->agent, true);
   command->footer("Example:\n  p2p releases 'p2p://app@...#...'");
-  command->callback([options, &run] { run = body_of(options, list_releases); });
+  command->callback([options, &run] {
+    run = [options] {
+      const Result<int> result = list_releases(*options);
+      const WaitOptions& wait = options->wait;
+      return result ? *result : fail_with_event(result.error(), wait.wait && wait.json);
+    };
+  });
 }
 
 }  // namespace p2p::cli

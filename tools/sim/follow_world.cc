@@ -62,7 +62,7 @@ void FollowWorld::add_host(std::size_t spread, bool follows) {
   host.announcer = std::make_unique<tracker::Announcer>(
       config, random_.fork(absl::StrCat("host ", number)), now_);
   host.announcer->set_word({}, now_);
-  if (follows) host.core.emplace(host.signer.id(), "", std::nullopt);
+  if (follows) host.core.emplace(RolloutConfig{{host.signer.id(), 1}}, HostMemory(), std::nullopt);
   drain_host(number);
 }
 
@@ -97,14 +97,20 @@ std::uint64_t FollowWorld::publish(std::optional<CanaryStage> canary) {
   for (std::uint8_t& byte : release.content.bytes)
     byte = static_cast<std::uint8_t>(random_.below(256));
   release.canary = std::move(canary);
-  releases_.confirmed = release.time;
+  if (release.canary) {
+    std::vector<HostReport> live;
+    for (const Host& host : hosts_)
+      if (host.core) live.push_back({{host.signer.id(), 1}});
+    release.canary->draw(live, release.content, {});
+  }
+  releases_.confirmed_ms = release.time * 1000;
   releases_.add(release);
   said_ = now_;
   say(hosts_.back(),
       SignedRecord::sign(Appointment::make(publisher_, publisher_.id(), 1), publisher_, name_,
-                         releases_.current()->number, secret_, releases_.encode()));
+                         releases_.newest()->number, secret_, releases_.encode()));
   drain_host(hosts_.size() - 1);
-  return releases_.current()->number;
+  return releases_.newest()->number;
 }
 
 void FollowWorld::say(Host& host, SignedRecord word) {
@@ -116,7 +122,7 @@ void FollowWorld::say(Host& host, SignedRecord word) {
 std::vector<Duration> FollowWorld::heard_after() const {
   std::vector<Duration> after;
   for (const Host& host : hosts_)
-    if (host.core && host.word && host.word->number == releases_.current()->number)
+    if (host.core && host.word && host.word->number == releases_.newest()->number)
       after.push_back(host.heard - said_);
   std::ranges::sort(after);
   return after;
@@ -129,9 +135,10 @@ std::size_t FollowWorld::switched_to(std::uint64_t release) const {
 }
 
 std::size_t FollowWorld::canaries() const {
-  const Release& last = *releases_.current();
+  const Release& last = *releases_.newest();
   return static_cast<std::size_t>(std::ranges::count_if(hosts_, [&](const Host& host) {
-    return host.core && last.canary && last.canary->includes(host.signer.id(), last.content, "");
+    return host.core && last.canary &&
+           last.canary->includes({host.signer.id(), 1}, last.content, "");
   }));
 }
 
@@ -273,22 +280,20 @@ void FollowWorld::act(std::size_t number, const RolloutAction& action) {
       Host& there = hosts_[number];
       if (there.brings != turn) return;
       there.switched.push_back(release.number);
-      there.core->on_installed(runs_(number, release) ? "" : "it does not run", true, now_);
+      there.core->on_installed(
+          runs_(number, release) ? std::nullopt : std::optional(Failure{"it does not run"}), true,
+          now_);
       drain_host(number);
     });
   } else if (std::holds_alternative<PollCanaries>(action)) {
     host.told.assign(owners_.size(), 0);
     for (std::size_t owner = 0; owner < owners_.size(); ++owner)
       to_owner(number, owner, tracker::ReportsRequest{name_.swarm(), {}, true});
-  } else if (const auto* stands = std::get_if<ReportState>(&action)) {
-    const HostReport report{host.signer.id(),
-                            absl::StrCat("host-", number),
-                            stands->number,
-                            stands->state,
-                            static_cast<std::int64_t>(seconds_since_1970(now_)),
-                            stands->why};
-    if (config_.by_lot) host.announcer->set_spread(stands->is_canary ? 0 : config_.spread, now_);
-    host.announcer->set_report({stands->is_canary, report.seal(host.signer, secret_), {}}, now_);
+  } else if (const auto* sent = std::get_if<SendReport>(&action)) {
+    HostReport report = sent->report;
+    report.name = absl::StrCat("host-", number);
+    if (config_.by_lot) host.announcer->set_spread(sent->to_all_owners ? 0 : config_.spread, now_);
+    host.announcer->set_report({sent->is_polled, report.seal(host.signer, secret_), {}}, now_);
     // What that makes the announcer do.
     at(now_, [this, number] { drain_host(number); });
   }

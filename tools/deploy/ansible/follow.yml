@@ -9,6 +9,7 @@
   vars:
     p2p_then: ""
     p2p_keep: 3
+    p2p_follow_flags: [] # such as ["--check", "curl -fsS localhost:8080/health", "--rollback-on-failure"]
   tasks:
     - name: Bring the script
       ansible.builtin.copy:
@@ -18,7 +19,7 @@
     - name: Follow
       ansible.builtin.command:
         argv: "{{ ['/usr/local/lib/p2p-follow.sh', p2p_folder, 'follow', '-', '--keep', p2p_keep | string]
-          + (['--then', p2p_then] if p2p_then else []) }}"
+          + (['--then', p2p_then] if p2p_then else []) + p2p_follow_flags }}"
         stdin: "{{ p2p_name_link }}"
       register: p2p_follow
       changed_when: "'unchanged' not in p2p_follow.stdout_lines[-1]"

@@ -1,0 +1,51 @@
+// NamePoller: reads the hosts' reports from all owners of a name, and sends them records. It opens
+// a new session when owners are missing, since other members may own the name by then.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <optional>
+
+#include "release/name_session.h"
+#include "release/records.h"
+
+namespace p2p::release {
+
+struct PollerEvents {
+  // Every verified record that differs from the known one, whatever its rank.
+  std::function<void(const VerifiedRecord&)> on_record;
+  std::function<void(const HostReport&)> on_report;
+  // kUnreachable if no owner has responded for the timeout. It may destroy the poller.
+  std::function<void(const Result<OwnersPoll>&)> on_poll_end;
+};
+
+class NamePoller {
+ public:
+  NamePoller(net::Loop& loop, OpenSession open, SessionRequest request, Duration timeout,
+             PollerEvents events);
+  ~NamePoller();
+
+  void poll(FleetView::Scope scope);
+  void publish(const SignedRecord& record);
+  // The record with the highest rank.
+  const std::optional<SignedRecord>& known() const { return request_.known; }
+  OwnerStatus status() const { return session_->status(); }
+
+ private:
+  void open();
+  void check();
+
+  net::Loop& loop_;
+  OpenSession open_;
+  SessionRequest request_;
+  Duration timeout_;
+  PollerEvents events_;
+  std::unique_ptr<NameSession> session_;
+  Time opened_at_, deadline_;
+  std::size_t members_ = 0;
+  bool misses_owners_ = false;
+  std::optional<OwnersPoll> ended_;
+  net::Timer timer_;
+};
+
+}  // namespace p2p::release

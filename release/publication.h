@@ -1,0 +1,141 @@
+// Publication: makes one change to the release list of a name. It does no I/O.
+//
+//   read        poll the owners. After their restart, wait until the hosts can have come back
+//   roll call   for a canary stage: sign the list again, and see which hosts respond
+//   commit      sign the changed list, and read it back until all owners agree
+//
+// Owners keep the record with the highest rank, so concurrent publishers can overwrite each other.
+// Each therefore merges the releases of every record that it sees, and signs again.
+#pragma once
+
+#include <cstdint>
+#include <deque>
+#include <optional>
+#include <string>
+#include <utility>
+#include <variant>
+#include <vector>
+
+#include "base/random.h"
+#include "release/fleet_view.h"
+#include "release/owners_poll.h"
+
+namespace p2p {
+
+// A tracker may load the record from its shared store just after its first response.
+inline constexpr Duration kSharedStoreDelay = std::chrono::milliseconds(300);
+// A record is read back after this long, so that a concurrent one has arrived by then.
+inline constexpr Duration kReadBackDelay = std::chrono::milliseconds(250);
+inline constexpr int kMaxCommitAttempts = 10;
+// Hosts get the first timeout to respond to a roll call. The second applies while none has
+// responded, or while a canary of an earlier attempt is missing.
+inline constexpr Duration kRollCallTimeout = std::chrono::seconds(3);
+inline constexpr Duration kLongRollCallTimeout = std::chrono::seconds(8);
+
+struct ListChange {
+  enum class Kind {
+    kNone,      // only reads
+    kPublish,   // adds `release`
+    kRollBack,  // adds the last good release again, with the note and stage of `release`
+    kPromote,   // forces the newest release
+    kConfirm,   // signs the list again
+    kOutcome,   // applies `outcome` to `release`
+  };
+  Kind kind = Kind::kNone;
+  Release release = {};
+  ReleaseEvent outcome = ReleaseEvent::kPassed;
+};
+
+struct PublicationConfig {
+  std::string name;
+  // Of the signing key's appointment: its creation time, in microseconds of Unix time.
+  std::uint64_t serial = 0;
+  // A point in time, and the wall clock at it.
+  Time epoch{};
+  std::int64_t epoch_unix_ms = 0;
+  // When this command first reached the owners, if that was in an earlier Publication.
+  std::optional<Time> watching_since = std::nullopt;
+};
+
+struct Published {
+  ReleaseList releases;
+  std::optional<Release> release;  // that the change was about, as it is listed now
+};
+
+// Respond with on_report() for each report, then on_poll_end().
+struct PollOwners {
+  FleetView::Scope scope;
+};
+// Sign the list with this number, and send it to all owners.
+struct WriteRecord {
+  std::uint64_t number = 0;
+  ReleaseList releases;
+};
+struct PublicationNotice {
+  std::string text;
+};
+// The last action.
+struct PublicationEnd {
+  Result<Published> result;
+};
+using PublicationAction = std::variant<PollOwners, WriteRecord, PublicationNotice, PublicationEnd>;
+
+class Publication {
+ public:
+  using Rank = std::pair<std::uint64_t, std::uint64_t>;  // as SignedRecord::rank()
+
+  Publication(PublicationConfig config, ListChange change, Random random, Time now);
+
+  // Every record that an owner has sent, whatever its rank. The same one may come again.
+  void on_record(Rank rank, const ReleaseList& releases);
+  void on_report(const HostReport& report, Time now) { fleet_.add(report, now); }
+  void on_poll_end(const OwnersPoll& poll, Time now);
+
+  Time next_timeout() const { return poll_at_; }
+  void on_timeout(Time now);
+  std::optional<PublicationAction> poll_action();
+
+ private:
+  enum class Step { kRead, kRollCall, kCommit, kDone };
+
+  std::int64_t unix_ms() const;
+  Duration time_to_settle(const OwnersPoll& poll) const;
+  void after_read(const OwnersPoll& poll);
+  Status prepare();
+  Status prepare_roll_back(const ReleaseList& list);
+  bool has_responded(const FleetView::Host& host) const;
+  void continue_roll_call();
+  void begin_commit();
+  void after_read_back();
+  ReleaseList merged() const;
+  Result<ReleaseList> changed(ReleaseList list) const;
+  bool adds_release() const;
+  void write(ReleaseList list);
+  void finish(Result<Published> result);
+
+  PublicationConfig config_;
+  ListChange change_;
+  Random random_;
+  Time now_;
+  Step step_ = Step::kRead;
+  FleetView fleet_;
+  Time poll_at_ = kNever, roll_call_at_ = kNever;
+  bool has_announced_wait_ = false;
+
+  std::optional<Rank> rank_;  // the highest, with its list
+  ReleaseList top_;
+  bool is_split_ = false;  // another record has the same rank
+  ReleaseList base_;       // the list at the end of the step kRead
+  std::optional<Rank> base_rank_;
+  std::vector<ReleaseList> others_;  // seen since then
+  std::optional<Release> failed_;    // the release that this change marks as failed
+  bool owners_are_steady_ = false;   // all have been up since before the base was signed
+  int attempts_ = 0;
+  bool has_backed_off_ = false;
+  std::deque<PublicationAction> actions_;
+};
+
+// How often all reports can be read without exceeding an owner's rate limit.
+Duration full_poll_interval(const FleetView& fleet, Duration least);
+
+}  // namespace p2p

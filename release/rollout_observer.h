@@ -1,0 +1,59 @@
+// RolloutObserver: follows the rollout of one release to its outcome, for `--wait`. It does no I/O.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "release/fleet_view.h"
+#include "release/owners_poll.h"
+
+namespace p2p {
+
+// A canary or an installing host that has not renewed its report for this long is down.
+inline constexpr Duration kHostSilence = std::chrono::seconds(45);
+// Time for a live host to react to a signed record.
+inline constexpr Duration kReactionTime = std::chrono::seconds(10);
+
+struct RolloutProgress {
+  enum class Outcome { kRunning, kRolledOut, kFailed, kSuperseded };
+
+  Outcome outcome = Outcome::kRunning;
+  Release release;  // in the state that the reports imply
+  // What the record should say, and does not yet.
+  std::optional<ReleaseEvent> unsigned_event;
+  std::size_t current = 0;
+  std::vector<HostReport> failed, pending, down;  // the other hosts
+  // In the canary stage: its length, and how much of it the running canaries have completed.
+  std::optional<std::uint32_t> bake_seconds;
+  std::uint32_t healthy_seconds = 0;
+  std::string text;  // a summary for the log
+};
+
+class RolloutObserver {
+ public:
+  // `releases` lists `release`.
+  RolloutObserver(ReleaseList releases, Release release, Time now);
+
+  void on_releases(const ReleaseList& releases, Time now);
+  void on_report(const HostReport& report, Time now) { fleet_.add(report, now); }
+  RolloutProgress on_poll_end(const OwnersPoll& poll, Time now, std::int64_t unix_time);
+  const FleetView& fleet() const { return fleet_; }
+
+ private:
+  bool is_down(const FleetView::Host& host, const Release& release, Time now) const;
+  void sort_hosts(RolloutProgress& progress, Time now) const;
+  void judge_canaries(RolloutProgress& progress, Time now) const;
+  void judge_fleet(RolloutProgress& progress, Time now) const;
+
+  ReleaseList releases_;
+  Release release_;
+  FleetView fleet_;
+  Time started_;
+  // A host's silence counts from here: it could not be heard while an owner was unreachable.
+  Time listening_since_, last_poll_;
+  Time settled_at_;                  // when the hosts of a restarted owner are back
+  std::optional<Time> promoted_at_;  // when waiting hosts can have learnt of the promotion
+};
+
+}  // namespace p2p

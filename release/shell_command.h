@@ -1,0 +1,55 @@
+// ShellCommand: one run of a user's command by sh, with a timeout. Destroying it ends the command.
+#pragma once
+
+#include <functional>
+#include <optional>
+#include <string>
+
+#include "net/loop.h"
+#include "os/child_process.h"
+#include "os/rooted.h"
+
+namespace p2p::release {
+
+struct CommandOptions {
+  enum class Output {
+    kPassOn,   // it goes straight to our stderr
+    kCopy,     // the same through this process, which keeps the end of it
+    kCapture,  // only the end of it is kept
+  };
+  ChildOptions child = {};
+  Duration timeout{};  // 0: none
+  Output output = Output::kPassOn;
+};
+
+struct CommandResult {
+  std::optional<int> exit_code;  // none: it timed out
+  std::string output;            // its end, without secrets
+
+  bool has_succeeded() const { return exit_code == 0; }
+};
+
+class ShellCommand {
+ public:
+  // `on_end` never runs within a call, and may destroy this object.
+  ShellCommand(net::Loop& loop, CommandOptions options,
+               std::function<void(const CommandResult&)> on_end);
+  ~ShellCommand();
+
+  Status start(const std::string& command);
+
+ private:
+  void poll();
+  void read_output();
+  void release_pipe();
+
+  CommandOptions options_;
+  std::function<void(const CommandResult&)> on_end_;
+  std::optional<ChildProcess> child_;
+  Fd pipe_;
+  std::string tail_;
+  Time deadline_ = kNever;
+  net::Timer timer_;
+};
+
+}  // namespace p2p::release

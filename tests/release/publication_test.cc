@@ -1,0 +1,114 @@
+#include "release/publication.h"
+
+#include <catch2/catch.hpp>
+
+#include "release/rollout_observer.h"
+#include "tests/release/rollout_fixtures.h"
+
+using namespace p2p;
+using namespace p2p::fixtures;
+using namespace std::chrono_literals;
+
+namespace {
+
+constexpr std::int64_t kUnixMs = 1'700'000'000'000;
+
+ListChange publishing(std::uint8_t number) {
+  ListChange change;
+  change.kind = ListChange::Kind::kPublish;
+  change.release.content = content(number);
+  return change;
+}
+
+struct Job {
+  explicit Job(const ListChange& change, std::int64_t key_age_ms = kUnixMs)
+      : core({"app", static_cast<std::uint64_t>(kUnixMs - key_age_ms) * 1000, {}, kUnixMs}, change,
+             Random(1), {}) {}
+
+  // Runs until the next write or the end. The owner started `uptime` before this job.
+  std::optional<WriteRecord> next_write(std::optional<Duration> uptime = 1h) {
+    while (!result) {
+      while (auto action = core.poll_action()) {
+        if (auto* write = std::get_if<WriteRecord>(&*action)) return *write;
+        if (auto* end = std::get_if<PublicationEnd>(&*action)) result = end->result;
+        if (std::holds_alternative<PollOwners>(*action))
+          core.on_poll_end({true, uptime ? std::optional(*uptime + (now - Time())) : uptime}, now);
+      }
+      if (!result) core.on_timeout(now = core.next_timeout());
+    }
+    return std::nullopt;
+  }
+
+  Publication core;
+  Time now{};
+  std::optional<Result<Published>> result;
+};
+
+}  // namespace
+
+TEST_CASE("a publisher waits for the hosts of a restarted owner, unless its key is new") {
+  const auto wait_of = [](std::int64_t key_age_ms, std::optional<Duration> uptime) {
+    Job job(publishing(1), key_age_ms);
+    REQUIRE(job.next_write(uptime));
+    return job.now - Time();
+  };
+  CHECK(wait_of(kUnixMs, 1s) == kReconnectTime - 1s);
+  CHECK(wait_of(kUnixMs, std::nullopt) == kReconnectTime);
+  CHECK(wait_of(kUnixMs, 1h) == kSharedStoreDelay);
+  CHECK(wait_of(100, 0s) < 1s);
+}
+
+TEST_CASE("a publisher that loses a race adds its release again, a limited number of times") {
+  ReleaseList list = list_of("p");
+  list.confirmed_ms = kUnixMs - 1000;
+  Job job(publishing(200));
+  job.core.on_record({0, 7}, list);
+  const int losses = GENERATE(1, kMaxCommitAttempts);
+  for (int loss = 0; loss < losses; ++loss) {
+    const auto write = job.next_write();
+    REQUIRE(write);
+    CHECK(write->number == 8u + loss);
+    list = list_of(std::string(2 + loss, 'p'));
+    job.core.on_record({0, write->number}, list);
+  }
+  if (losses == kMaxCommitAttempts) {
+    CHECK_FALSE(job.next_write());
+    CHECK(job.result->error().code == ErrorCode::kExists);
+    return;
+  }
+  CHECK(job.next_write());
+  CHECK_FALSE(job.next_write());
+  const ReleaseList& merged = job.result->value().releases;
+  CHECK(merged.releases.size() == 3);
+  CHECK(merged.find_content(content(2)) != nullptr);
+  CHECK(merged.find_content(content(200)) != nullptr);
+}
+
+TEST_CASE("a wait fails on a silent canary, but not on the silence of its owners") {
+  const ReleaseList list = list_of("pc", 1);
+  RolloutObserver observer(list, *list.newest(), {});
+  observer.on_report(report_on(*list.newest(), 1, FollowerState::kCurrent, 2), {});
+  const Time back = Time() + 10min;
+  Time now = back;
+  RolloutProgress progress;
+  for (; progress.outcome == RolloutProgress::Outcome::kRunning; now += 1s)
+    progress = observer.on_poll_end({true, 1h}, now, 0);
+  CHECK(now - back == kHostSilence + 2s);
+  CHECK(progress.unsigned_event == ReleaseEvent::kFailed);
+  CHECK(progress.failed.at(0).why == "it has stopped responding");
+}
+
+TEST_CASE("a wait ends without the hosts that are down, but not without any host") {
+  const ReleaseList list = list_of("pp");
+  RolloutObserver observer(list, *list.newest(), {});
+  observer.on_report(report_on(list.releases[0], 1, FollowerState::kCurrent), {});
+  Time now{};
+  for (; now < Time() + kReactionTime + 2s; now += 1s)
+    CHECK(observer.on_poll_end({true, 1h}, now, 0).outcome == RolloutProgress::Outcome::kRunning);
+  observer.on_report(report_on(*list.newest(), 2, FollowerState::kCurrent), now);
+  const RolloutProgress progress = observer.on_poll_end({true, 1h}, now, 0);
+  CHECK(progress.outcome == RolloutProgress::Outcome::kRolledOut);
+  CHECK(progress.down.size() == 1);
+  observer.on_releases(list_of("ppp"), now);
+  CHECK(observer.on_poll_end({true, 1h}, now, 0).outcome == RolloutProgress::Outcome::kSuperseded);
+}

@@ -1,0 +1,137 @@
+#include "tools/p2p/publish_run.h"
+
+#include <nlohmann/json.hpp>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "agent/json_line.h"
+#include "base/exit_code.h"
+#include "net/log.h"
+#include "tools/p2p/standard_streams.h"
+
+namespace p2p::cli {
+namespace {
+
+constexpr Duration kSeedingPollInterval = std::chrono::seconds(3);
+
+void tell_canaries(const CanaryStage& stage) {
+  if (stage.canaries > 0)
+    tell(absl::StrCat(stage.canaries, " of ", stage.hosts, " hosts get it first"));
+  else if (stage.hosts > 0 && stage.zone.empty())
+    tell(absl::StrCat("some of ", stage.hosts,
+                      " hosts get it first, drawn anew for each release "
+                      "since they run an earlier version of p2p"));
+  else
+    net::log_warn(absl::StrCat("no host", stage.zone.empty() ? "" : " of the zone " + stage.zone,
+                               " is known to follow the name; the release waits for a canary, or "
+                               "for `publish --promote`"));
+}
+
+}  // namespace
+
+PublishRun::PublishRun(net::Loop& loop, release::Publisher& publisher, PublishPlan plan,
+                       Result<int>& result)
+    : loop_(loop),
+      publisher_(publisher),
+      plan_(std::move(plan)),
+      result_(result),
+      deadline_timer_(loop, [this] { end(display_->finish()); }) {
+  job_ = publisher_.start(loop_, plan_.change,
+                          [this](const Result<Published>& published) { on_published(published); });
+}
+
+void PublishRun::on_published(const Result<Published>& published) {
+  job_.reset();
+  if (!published) return end(published.error());
+  const Release release = published->release.value_or(*published->releases.newest());
+  if (const Status printed = print_published(release); !printed) return end(printed.error());
+  if (plan_.wait.wait) {
+    result_ = Error{ErrorCode::kInterrupted,
+                    "interrupted; the release is published, and its rollout goes on"};
+    deadline_timer_.arm(plan_.wait.deadline(plan_.started, release));
+    return watch(release);
+  }
+  if (!plan_.keeps_seeding) return end(kOk);
+  result_ = kOk;
+  keeper_ =
+      publisher_.sessions()(loop_, {publisher_.link(), publisher_.record()->record, true}, {});
+  if (release.canary) watch(release);
+}
+
+Status PublishRun::print_published(const Release& release) const {
+  const NameLink& link = publisher_.link();
+  const ListChange::Kind kind = plan_.change.kind;
+  if (release.canary && kind != ListChange::Kind::kConfirm) tell_canaries(*release.canary);
+  if (plan_.wait.json) {
+    print(agent::json_line({{"event", "published"},
+                            {"link", link.to_string()},
+                            {"release", release.number},
+                            {"content", release.content.hex()},
+                            {"state", text_of(release.state)}}) +
+          "\n");
+  } else {
+    print(link.to_string() + "\n");
+  }
+  P2P_TRY(flush_answer());
+  const std::uint64_t newest = publisher_.releases().newest()->number;
+  if (kind == ListChange::Kind::kPromote)
+    tell(absl::StrCat("release ", release.number, " of ", link.name, " is promoted"));
+  else if (release.number == newest)
+    tell(absl::StrCat(link.name, " is release ", release.number, " now",
+                      release.note.empty() ? "" : ": ", release.note));
+  else
+    net::log_warn(absl::StrCat("this is release ", release.number, " of ", link.name,
+                               ", but somebody has just published release ", newest));
+  return {};
+}
+
+void PublishRun::watch(const Release& release) {
+  display_.emplace(publisher_.link().name, release, plan_.wait.json);
+  watch_.emplace(loop_, publisher_.sessions(), publisher_.link(), *publisher_.record(), release,
+                 plan_.wait.wait ? kWaitPollInterval : kSeedingPollInterval,
+                 [this](const RolloutProgress& progress) { on_progress(progress); });
+}
+
+void PublishRun::on_progress(const RolloutProgress& progress) {
+  progress_ = progress;
+  display_->show(progress_);
+  const bool has_ended = progress_.outcome != RolloutProgress::Outcome::kRunning;
+  if (!plan_.wait.wait) {
+    if (progress_.outcome == RolloutProgress::Outcome::kFailed) display_->finish();
+    if (has_ended || !progress_.release.canary) watch_.reset();
+    return;
+  }
+  if (has_ended) {
+    watch_.reset();
+    deadline_timer_.arm(kNever);
+  }
+  sign_outcome();
+}
+
+// A signed failure is final, so a release that a pipeline has reported as failed cannot go on to
+// the other hosts. A signed pass reaches waiting hosts at once.
+void PublishRun::sign_outcome() {
+  if (job_) return;
+  if (!progress_.unsigned_event || progress_.unsigned_event == signed_event_) {
+    if (!watch_) end(display_->finish());
+    return;
+  }
+  signed_event_ = progress_.unsigned_event;
+  job_ = publisher_.start(
+      loop_, {ListChange::Kind::kOutcome, progress_.release, *signed_event_},
+      [this](const Result<Published>& published) {
+        if (!published) net::log_warn("the outcome is not recorded: " + published.error().message);
+        job_.reset();
+        sign_outcome();
+      });
+}
+
+void PublishRun::end(Result<int> result) {
+  result_ = std::move(result);
+  job_.reset();
+  watch_.reset();
+  deadline_timer_.arm(kNever);
+  loop_.stop();
+}
+
+}  // namespace p2p::cli

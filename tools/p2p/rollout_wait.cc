@@ -1,0 +1,181 @@
+#include "tools/p2p/rollout_wait.h"
+
+#include <algorithm>
+#include <nlohmann/json.hpp>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+#include "agent/json_line.h"
+#include "base/exit_code.h"
+#include "base/redact.h"
+#include "net/log.h"
+#include "net/loop.h"
+#include "tools/p2p/seed_progress.h"
+#include "tools/p2p/standard_streams.h"
+
+namespace p2p::cli {
+namespace {
+
+using RolloutOutcome = RolloutProgress::Outcome;
+
+// CI systems end a job that prints nothing for long.
+constexpr Duration kProgressRepeat = std::chrono::seconds(30);
+constexpr std::size_t kMaxNamedHosts = 20;
+
+struct Ending {
+  ExitCode code;
+  const char* key;
+  const char* text;
+};
+
+Ending ending_of(RolloutOutcome outcome) {
+  switch (outcome) {
+    case RolloutOutcome::kRolledOut:
+      return {kOk, "rolled_out", "is rolled out"};
+    case RolloutOutcome::kFailed:
+      return {kRolloutFailed, "failed", "has failed"};
+    case RolloutOutcome::kSuperseded:
+      return {kSuperseded, "superseded", "is not the newest any more"};
+    case RolloutOutcome::kRunning:
+      break;
+  }
+  return {kTimedOut, "timed_out", "is not rolled out after --timeout, and its rollout goes on"};
+}
+
+nlohmann::json hosts_json(const std::vector<HostReport>& hosts) {
+  nlohmann::json list = nlohmann::json::array();
+  for (const HostReport& host : hosts)
+    list.push_back({{"host", host.name},
+                    {"state", state_text(host)},
+                    {"why", host.why},
+                    {"output", host.output}});
+  return list;
+}
+
+nlohmann::json progress_event(const char* event, const RolloutProgress& progress) {
+  nlohmann::json json = {{"event", event},
+                         {"release", progress.release.number},
+                         {"state", text_of(progress.release.state)},
+                         {"current", progress.current},
+                         {"failed", progress.failed.size()},
+                         {"pending", progress.pending.size()},
+                         {"down", progress.down.size()}};
+  if (progress.bake_seconds)
+    json.update(
+        {{"bake_seconds", *progress.bake_seconds}, {"healthy_seconds", progress.healthy_seconds}});
+  return json;
+}
+
+void print_event(const nlohmann::json& event) { print_or_warn(agent::json_line(event) + "\n"); }
+
+void name_hosts(const std::vector<HostReport>& hosts) {
+  for (std::size_t i = 0; i < std::min(hosts.size(), kMaxNamedHosts); ++i) {
+    const HostReport& host = hosts[i];
+    if (host.state != FollowerState::kFailed) {
+      net::log_warn(absl::StrCat(host.name, " is still ", state_text(host)));
+      continue;
+    }
+    net::log_warn(absl::StrCat(host.name, " failed: ", host.why));
+    for (const absl::string_view line : absl::StrSplit(host.output, '\n', absl::SkipWhitespace()))
+      net::log_warn(absl::StrCat(host.name, "> ", line));
+  }
+  if (hosts.size() > kMaxNamedHosts)
+    net::log_warn(absl::StrCat("and ", hosts.size() - kMaxNamedHosts, " more; --json lists all"));
+}
+
+}  // namespace
+
+Time WaitOptions::deadline(Time start, const Release& release) const {
+  if (timeout_seconds)
+    return *timeout_seconds == 0 ? kNever : start + from_seconds(*timeout_seconds);
+  return start + kDefaultRolloutTimeout +
+         std::chrono::seconds(release.canary ? release.canary->bake_seconds : 0);
+}
+
+void add_wait_options(CommandSpec& command, WaitOptions& options, const std::string& prefix) {
+  command
+      .add_flag("--wait", options.wait,
+                "Follow the rollout to its end. Exit code 0: rolled out, 10: failed, 11: timed "
+                "out, 12: replaced by a later release")
+      ->envname(prefix + "WAIT");
+  command
+      .add_option("--timeout", options.timeout_seconds,
+                  "How long --wait waits; 20m plus the bake time by default, 0: for ever")
+      ->envname(prefix + "TIMEOUT")
+      ->transform(seconds_from(0))
+      ->type_name("SECONDS");
+}
+
+int fail_with_event(const Error& error, bool json) {
+  if (json) print_seed_error(error);
+  return fail(error);
+}
+
+int time_out(const std::string& message, bool json) {
+  if (json)
+    print_event({{"event", "error"},
+                 {"exit_code", static_cast<int>(kTimedOut)},
+                 {"message", redact_secrets(message)}});
+  net::log_error(message);
+  return kTimedOut;
+}
+
+RolloutDisplay::RolloutDisplay(std::string name, const Release& release, bool json)
+    : name_(std::move(name)), json_(json) {
+  last_.release = release;
+}
+
+std::string RolloutDisplay::title() const {
+  return absl::StrCat("release ", last_.release.number, " of ", name_);
+}
+
+void RolloutDisplay::show(const RolloutProgress& progress) {
+  const Time now = net::Loop::now();
+  const bool is_news = progress.text != last_.text || now >= repeat_at_;
+  const bool has_passed = last_.release.canary && progress.release.state == ReleaseState::kPromoted;
+  last_ = progress;
+  for (std::vector<HostReport>* hosts : {&last_.failed, &last_.pending, &last_.down})
+    std::ranges::sort(*hosts, {}, &HostReport::name);
+  if (has_passed) net::log_info(title() + " has passed its canary stage");
+  if (!is_news || progress.outcome != RolloutOutcome::kRunning) return;
+  repeat_at_ = now + kProgressRepeat;
+  if (json_) return print_event(progress_event("progress", progress));
+  std::string text = progress.text;
+  if (progress.bake_seconds && progress.current > 0)
+    absl::StrAppend(&text, "; healthy for ", progress.healthy_seconds, " of ",
+                    *progress.bake_seconds, " s");
+  net::log_info(text);
+}
+
+int RolloutDisplay::finish() {
+  const Ending ending = ending_of(last_.outcome);
+  if (json_) {
+    nlohmann::json event = progress_event("done", last_);
+    event.update({{"outcome", ending.key},
+                  {"exit_code", static_cast<int>(ending.code)},
+                  {"failed_hosts", hosts_json(last_.failed)},
+                  {"pending_hosts", hosts_json(last_.pending)},
+                  {"down_hosts", hosts_json(last_.down)}});
+    print_event(event);
+  }
+  name_hosts(last_.failed);
+  if (ending.code == kTimedOut) {
+    // In the canary stage the other hosts are meant to wait.
+    std::vector<HostReport> late = last_.pending;
+    if (last_.bake_seconds)
+      std::erase_if(late,
+                    [](const HostReport& host) { return host.state == FollowerState::kWaiting; });
+    name_hosts(late);
+  }
+  std::string text = absl::StrCat(title(), " ", ending.text, ": ",
+                                  last_.text.empty() ? "no reports could be read" : last_.text);
+  if (!last_.down.empty())
+    absl::StrAppend(&text, "; ", last_.down.size(), " more are stopped or down, like ",
+                    last_.down.front().name);
+  ending.code == kOk ? net::log_info(text) : net::log_error(text);
+  return ending.code;
+}
+
+}  // namespace p2p::cli

@@ -1,0 +1,49 @@
+// The flag --wait of `publish` and `releases`: shows a rollout's progress, and its outcome.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "release/rollout_observer.h"
+#include "tools/p2p/commands.h"
+
+namespace p2p::cli {
+
+inline constexpr Duration kWaitPollInterval = std::chrono::milliseconds(500);
+// Without --timeout, a rollout gets this long plus its bake time.
+inline constexpr Duration kDefaultRolloutTimeout = std::chrono::minutes(20);
+
+struct WaitOptions {
+  bool wait = false, json = false;
+  std::optional<double> timeout_seconds;
+
+  Time deadline(Time start, const Release& release) const;
+};
+
+// Adds --wait and --timeout. Their variables begin with `prefix`, since the bare names are common.
+void add_wait_options(CommandSpec& command, WaitOptions& options, const std::string& prefix);
+
+// Prints the error as a JSON event too, if `json` is set.
+int fail_with_event(const Error& error, bool json);
+
+// The same for a timeout before there is a rollout to wait for. Returns kTimedOut.
+int time_out(const std::string& message, bool json);
+
+class RolloutDisplay {
+ public:
+  RolloutDisplay(std::string name, const Release& release, bool json);
+
+  void show(const RolloutProgress& progress);
+  // Prints the outcome, and returns its exit code. A rollout that is still running has timed out.
+  int finish();
+
+ private:
+  std::string title() const;
+
+  std::string name_;
+  bool json_;
+  RolloutProgress last_;
+  Time repeat_at_{};
+};
+
+}  // namespace p2p::cli
