@@ -1,0 +1,34 @@
+#include "tools/sim/rollout_world.h"
+
+#include <catch2/catch.hpp>
+
+#include "tests/release/rollout_fixtures.h"
+
+using namespace p2p;
+using namespace p2p::sim;
+
+TEST_CASE("random rollout histories keep the five invariants") {
+  RolloutCounts counts;
+  for (std::uint64_t seed = 1; seed <= 500; ++seed) {
+    CAPTURE(seed);
+    CHECK_NOTHROW(run_rollout_history(seed, counts));
+  }
+  for (const std::uint64_t count :
+       {counts.rewrites, counts.passed_stages, counts.rolled_out, counts.failed_rollouts})
+    CHECK(count > 20);
+}
+
+TEST_CASE("the rollout checker notices an early switch, a lost release and a host left behind") {
+  const std::vector<HostFacts> hosts = {{fixtures::host_id(1), "rack-2"}};
+  RolloutChecker checker(hosts);
+  const CommandFacts publish{ListChange::Kind::kPublish};
+  const ReleaseList first = fixtures::list_of("p"), second = fixtures::list_of("pc");
+  checker.on_write(publish, {}, first, {});
+  checker.on_write(publish, first, second, {});
+  checker.on_success(publish, {second, *second.newest()});
+  CHECK_THROWS_WITH(checker.on_switch(0, *second.newest(), {}), Catch::StartsWith("invariant 1"));
+  CHECK_THROWS_WITH(checker.on_prune(0, fixtures::content(1), second),
+                    Catch::StartsWith("invariant 3"));
+  CHECK_THROWS_WITH(checker.check_history(first), Catch::StartsWith("invariant 4"));
+  CHECK(checker.why_unsettled(first) == "host 0 does not run release 1");
+}

@@ -1,0 +1,256 @@
+#include "tools/sim/rollout_checker.h"
+
+#include <algorithm>
+
+#include "absl/strings/str_cat.h"
+
+namespace p2p::sim {
+namespace {
+
+// A host's report reaches the owners within this time.
+constexpr Duration kReportDelay = std::chrono::seconds(1);
+
+}  // namespace
+
+RolloutViolation::RolloutViolation(int number, const std::string& what)
+    : std::runtime_error(absl::StrCat("invariant ", number, ": ", what)), invariant(number) {}
+
+// ---- 1: no host outside the canary set runs a release before its time ----
+
+bool RolloutChecker::is_canary(const Facts& facts, std::size_t host) const {
+  const Release& release = facts.release;
+  return release.canary &&
+         release.canary->includes(hosts_[host].id, release.content, hosts_[host].zone);
+}
+
+bool RolloutChecker::is_for_all(const Facts& facts) const {
+  return !facts.release.canary || facts.is_forced ||
+         (!facts.baked.empty() && facts.baked.size() * 10 >= facts.steady_canaries * 9);
+}
+
+void RolloutChecker::credit_health(std::size_t host, Time now) {
+  const HostFacts& one = hosts_[host];
+  if (one.healthy_since == kNever) return;
+  // Concurrent publishers may give the same bytes the same number, and hosts take those for one.
+  for (auto& [nonce, facts] : releases_)
+    if (one.current == facts.release.content && is_canary(facts, host) &&
+        now - std::max(one.healthy_since, facts.written) >=
+            std::chrono::seconds(facts.release.canary->bake_seconds))
+      facts.baked.insert(host);
+}
+
+void RolloutChecker::on_switch(std::size_t host, const Release& release, Time now) {
+  for (std::size_t other = 0; other < hosts_.size(); ++other) credit_health(other, now);
+  for (const auto& [nonce, facts] : releases_)
+    if ((nonce == release.nonce || facts.release.tag() == release.tag()) &&
+        (is_for_all(facts) || is_canary(facts, host)))
+      return;
+  throw RolloutViolation(1, absl::StrCat("host ", host, " runs release ", release.number,
+                                         ", whose canaries have not been healthy for long enough"));
+}
+
+// ---- 2: bad releases in a row affect no more than the share ----
+
+void RolloutChecker::check_share(const CommandFacts& command, const ReleaseList& list, Time now) {
+  const Release& added = *list.newest();
+  // Commands that draw at the same time may see different hosts.
+  if (std::exchange(last_draw_, now) > command.started - kReportDelay) series_canaries_.clear();
+  const auto alive =
+      static_cast<std::size_t>(std::ranges::count_if(hosts_, [&](const HostFacts& host) {
+        return host.down_since >= command.started - kReportDelay;
+      }));
+  const std::size_t share = std::max<std::size_t>((alive * command.permille + 500) / 1000, 1);
+  // A zone, or a draw among unknown hosts, has no fixed size.
+  series_share_ = std::max(series_share_, added.canary->listed.empty() ? SIZE_MAX : share);
+  for (std::size_t host = 0; host < hosts_.size(); ++host) {
+    if (!is_canary(releases_.at(added.nonce), host)) continue;
+    series_canaries_.try_emplace(host, now);
+    if (!added.canary->listed.empty() && hosts_[host].down_since < command.started - kReportDelay)
+      throw RolloutViolation(5, absl::StrCat("host ", host, " is drawn, though it is down"));
+  }
+  // A canary that has been unreachable is replaced.
+  const auto affected = std::ranges::count_if(series_canaries_, [&](const auto& entry) {
+    return hosts_[entry.first].steady_since <= entry.second;
+  });
+  if (static_cast<std::size_t>(affected) > series_share_)
+    throw RolloutViolation(2, absl::StrCat(affected,
+                                           " hosts have been canaries since the last good "
+                                           "release, and the share is ",
+                                           series_share_));
+}
+
+// ---- 3: the last good release stays, and a rollback goes there ----
+
+bool RolloutChecker::is_known_promoted(const Release& release, Time steady_by) const {
+  if (release.state == ReleaseState::kPromoted) return true;
+  return release.state != ReleaseState::kFailed &&
+         std::ranges::any_of(hosts_, [&](const HostFacts& host) {
+           return host.steady_since < steady_by && host.memory.passed == release.tag() &&
+                  host.running == release.nonce && host.healthy_since < steady_by;
+         });
+}
+
+void RolloutChecker::check_roll_back(const CommandFacts& command, const ReleaseList& before,
+                                     const Release& added) const {
+  for (auto one = before.releases.rbegin(); one != before.releases.rend(); ++one) {
+    const Facts& facts = releases_.at(one->nonce);
+    if (one->content == added.content && one->state != ReleaseState::kFailed && is_for_all(facts) &&
+        !facts.failed_everywhere)
+      return;
+    if (one->content != before.newest()->content &&
+        is_known_promoted(*one, command.started - kReportDelay) && !facts.failed_everywhere)
+      break;
+  }
+  throw RolloutViolation(3,
+                         absl::StrCat("release ", added.number, " is not the last good one again"));
+}
+
+void RolloutChecker::on_prune(std::size_t host, const ContentId& content,
+                              const ReleaseList& known) {
+  ReleaseList list = known;
+  list.apply(hosts_[host].memory.passed, ReleaseEvent::kPassed);
+  if (list.last_good() != nullptr && list.last_good()->content == content &&
+      quality_of(content) == Quality::kGood)
+    throw RolloutViolation(3, absl::StrCat("host ", host, " prunes the last good release"));
+}
+
+void RolloutChecker::on_write(const CommandFacts& command, const ReleaseList& before,
+                              const ReleaseList& list, Time now) {
+  for (std::size_t host = 0; host < hosts_.size(); ++host) credit_health(host, now);
+  for (const Release& one : list.releases)
+    if (one.state == ReleaseState::kPromoted &&
+        (ever_promoted_.insert(one.nonce).second || &one == list.newest())) {
+      series_canaries_.clear();
+      series_share_ = 0;
+    }
+  const Release* const added = list.newest();
+  const Release* const replaced = before.newest();
+  if (command.kind == ListChange::Kind::kPromote && added != nullptr)
+    for (const Release& one : list.releases)
+      if (one.state == ReleaseState::kPromoted && (&one == added || &one == list.last_good()))
+        releases_.at(one.nonce).is_forced = true;
+  if (added != nullptr && !releases_.contains(added->nonce)) {
+    // Commands that overlap may act on the list as it was before the other.
+    const bool is_alone = replaced != nullptr &&
+                          releases_.at(replaced->nonce).order + 1 == releases_.size() &&
+                          releases_.at(replaced->nonce).written < command.started - kReportDelay;
+    if (command.kind == ListChange::Kind::kRollBack) {
+      for (auto& [nonce, facts] : releases_)
+        facts.may_be_failed |= !is_alone || facts.release.content == replaced->content;
+      if (is_alone) check_roll_back(command, before, *added);
+    }
+    if (is_alone && quality_of(replaced->content) == Quality::kFails) {
+      const auto has_failed = [&](const HostFacts& host) {
+        return std::max(host.steady_since, host.failed_since) < command.started - kReportDelay &&
+               host.running == replaced->nonce;
+      };
+      releases_.at(replaced->nonce).failed_everywhere = std::ranges::any_of(hosts_, has_failed);
+    }
+    on_new_release(command, list, now);
+  }
+  for (const Release& one : list.releases) {
+    const Facts& facts = releases_.at(one.nonce);
+    if (one.state == ReleaseState::kFailed && !facts.release.canary && !facts.may_be_failed &&
+        quality_of(one.content) == Quality::kGood && !had_data_outage_ &&
+        std::ranges::none_of(releases_, [&](const auto& other) {
+          return other.second.may_be_failed && other.second.release.content == one.content;
+        }))
+      throw RolloutViolation(3,
+                             absl::StrCat("the good release ", one.number, " is marked as failed"));
+  }
+  const Release* const good = before.last_good();
+  // A release that a concurrent command has just added may be missing until the two have merged.
+  if (good != nullptr && releases_.at(good->nonce).written < command.started - kReportDelay &&
+      list.find_same(*good) == nullptr &&
+      (list.last_good() == nullptr || list.last_good()->number < good->number) &&
+      quality_of(good->content) == Quality::kGood && !releases_.at(good->nonce).may_be_failed &&
+      !had_data_outage_)
+    throw RolloutViolation(3, absl::StrCat("the last good release ", good->number, " is dropped"));
+}
+
+void RolloutChecker::on_new_release(const CommandFacts& command, const ReleaseList& list,
+                                    Time now) {
+  const Release& added = *list.newest();
+  Facts& facts = releases_[added.nonce] = {added, now, releases_.size()};
+  for (std::size_t host = 0; host < hosts_.size(); ++host)
+    facts.steady_canaries +=
+        is_canary(facts, host) && hosts_[host].steady_since < command.started - kReportDelay;
+  if (added.canary) check_share(command, list, now);
+}
+
+// ---- 4: a publish that reports success is in the history ----
+
+void RolloutChecker::on_success(const CommandFacts& command, const Published& published) {
+  if (command.kind != ListChange::Kind::kPublish && command.kind != ListChange::Kind::kRollBack)
+    return;
+  if (!published.release) throw RolloutViolation(4, "a publish has succeeded without a release");
+  releases_.at(published.release->nonce).has_succeeded = true;
+}
+
+void RolloutChecker::on_fault(const std::vector<const ReleaseList*>& reachable) {
+  for (auto& entry : releases_)
+    entry.second.may_be_lost |= std::ranges::none_of(reachable, [&](const ReleaseList* list) {
+      return list->find_same(entry.second.release) != nullptr;
+    });
+}
+
+void RolloutChecker::check_history(const ReleaseList& list) const {
+  for (const auto& [nonce, facts] : releases_) {
+    const bool has_aged_out =
+        list.releases.size() == kMaxReleases && releases_.size() - facts.order > kMaxReleases / 2;
+    if (facts.has_succeeded && !facts.may_be_lost && !has_aged_out &&
+        list.find_same(facts.release) == nullptr)
+      throw RolloutViolation(4, absl::StrCat("the release first written as ", facts.release.number,
+                                             " was published, and is not listed"));
+  }
+}
+
+// ---- 5: hosts reach the release that they should run ----
+
+void RolloutChecker::on_rolled_out(const Release& release, Time since) {
+  std::size_t steady = 0, behind = 0;
+  for (const HostFacts& host : hosts_) {
+    if (host.steady_since >= since - kReportDelay) continue;
+    ++steady;
+    behind += !host.ever_run.contains(release.content);
+  }
+  if (quality_of(release.content) == Quality::kFails || behind * 10 > hosts_.size())
+    throw RolloutViolation(
+        5, absl::StrCat("--wait calls release ", release.number, " rolled out, but ", behind,
+                        " of ", steady, " hosts lack it, or it is bad"));
+}
+
+std::string RolloutChecker::why_unsettled(const ReleaseList& list) const {
+  const Release* const newest = list.newest();
+  if (newest == nullptr) return "";
+  const Facts& facts = releases_.at(newest->nonce);
+  std::size_t canaries = 0, live_canaries = 0;
+  bool is_promoted = newest->state == ReleaseState::kPromoted;
+  for (std::size_t host = 0; host < hosts_.size(); ++host) {
+    canaries += is_canary(facts, host);
+    live_canaries += is_canary(facts, host) && hosts_[host].is_up();
+    is_promoted |=
+        newest->canary && hosts_[host].is_up() && hosts_[host].memory.passed == newest->tag();
+  }
+  const bool is_good = quality_of(newest->content) == Quality::kGood;
+  const bool is_due = is_promoted || (newest->canary && canaries > 0 && live_canaries == canaries);
+  const Release* const good = list.last_good();
+  for (std::size_t number = 0; number < hosts_.size(); ++number) {
+    const HostFacts& host = hosts_[number];
+    if (!host.is_up()) continue;
+    const Release* const runs = host.current ? list.find_content(*host.current) : nullptr;
+    const bool may_leave = host.rolls_back && !is_good;
+    const bool must_run = (is_good && is_due) || newest->state == ReleaseState::kPromoted ||
+                          (newest->canary && is_canary(facts, number));
+    if (must_run && !may_leave && runs != newest)
+      return absl::StrCat("host ", number, " does not run release ", newest->number);
+    if (good == nullptr || quality_of(good->content) != Quality::kGood) continue;
+    if (runs == nullptr || runs->number < good->number)
+      return absl::StrCat("host ", number, " is behind the last good release ", good->number);
+    if (host.rolls_back && quality_of(runs->content) == Quality::kFails)
+      return absl::StrCat("host ", number, " has not rolled back from release ", runs->number);
+  }
+  return "";
+}
+
+}  // namespace p2p::sim

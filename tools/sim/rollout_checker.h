@@ -1,0 +1,106 @@
+// RolloutChecker: the five invariants of rollouts (docs/names.md), checked against what really
+// happened in a RolloutWorld. It sees no reports, and shares no decision with the product.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <set>
+#include <stdexcept>
+#include <string>
+#include <vector>
+
+#include "release/publication.h"
+#include "release/rollout.h"
+
+namespace p2p::sim {
+
+struct RolloutViolation : std::runtime_error {
+  RolloutViolation(int number, const std::string& what);
+  int invariant;
+};
+
+// How a content behaves on every host. It is the last byte of the content's id.
+enum class Quality : std::uint8_t {
+  kGood,
+  kFails,     // its command fails
+  kDegrades,  // its health check fails after a while
+  kKills,     // it takes the host down after a while
+};
+inline Quality quality_of(const ContentId& id) { return static_cast<Quality>(id.bytes.back()); }
+
+struct HostFacts {
+  HostId id;
+  std::string zone;
+  bool rolls_back = false;
+  Time down_since = kNever;
+  // Since when it has been up and connected to all running owners.
+  Time steady_since = kNever;
+  std::optional<ContentId> current = {};
+  std::vector<ContentId> kept = {};
+  std::set<ContentId> ever_run = {};
+  std::uint32_t running = 0;  // the nonce of the release that it was last told to install
+  Time healthy_since = kNever, failed_since = kNever;
+  HostMemory memory = {};
+
+  bool is_up() const { return down_since == kNever; }
+};
+
+struct CommandFacts {
+  ListChange::Kind kind = ListChange::Kind::kNone;
+  std::uint16_t permille = 0;  // as requested
+  Time started;
+};
+
+class RolloutChecker {
+ public:
+  // `hosts` must outlive it, and may grow.
+  explicit RolloutChecker(const std::vector<HostFacts>& hosts) : hosts_(hosts) {}
+
+  // `before`: the highest record that the command has seen.
+  void on_write(const CommandFacts& command, const ReleaseList& before, const ReleaseList& list,
+                Time now);
+  void on_success(const CommandFacts& command, const Published& published);
+  void on_rolled_out(const Release& release, Time since);
+  // Call it before a host's time of health ends.
+  void credit_health(std::size_t host, Time now);
+  void on_switch(std::size_t host, const Release& release, Time now);
+  void on_prune(std::size_t host, const ContentId& content, const ReleaseList& known);
+  // Every release that is in none of `reachable` is lost through no fault of a publisher.
+  void on_fault(const std::vector<const ReleaseList*>& reachable);
+  void on_data_outage() { had_data_outage_ = true; }
+
+  // Why the hosts are not yet as they should be under the final record; empty if they are.
+  std::string why_unsettled(const ReleaseList& list) const;
+  void check_history(const ReleaseList& list) const;
+
+ private:
+  struct Facts {
+    Release release;  // as first written
+    Time written;
+    std::size_t order = 0;
+    std::size_t steady_canaries = 0;
+    std::set<std::size_t> baked = {};
+    bool is_forced = false, has_succeeded = false, may_be_lost = false;
+    bool failed_everywhere = false, may_be_failed = false;
+  };
+
+  bool is_canary(const Facts& facts, std::size_t host) const;
+  bool is_for_all(const Facts& facts) const;
+  bool is_known_promoted(const Release& release, Time steady_by) const;
+  void on_new_release(const CommandFacts& command, const ReleaseList& list, Time now);
+  void check_share(const CommandFacts& command, const ReleaseList& list, Time now);
+  void check_roll_back(const CommandFacts& command, const ReleaseList& before,
+                       const Release& added) const;
+
+  const std::vector<HostFacts>& hosts_;
+  std::map<std::uint32_t, Facts> releases_;  // by nonce
+  bool had_data_outage_ = false;
+  // The attempts since the last good release.
+  std::set<std::uint32_t> ever_promoted_;
+  std::map<std::size_t, Time> series_canaries_;  // with the time of their first draw
+  Time last_draw_ = Time::min();
+  std::size_t series_share_ = 0;
+};
+
+}  // namespace p2p::sim

@@ -1,0 +1,712 @@
+#include "tools/sim/rollout_world.h"
+
+#include <algorithm>
+#include <array>
+#include <deque>
+#include <functional>
+#include <memory>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "release/rollout_observer.h"
+
+namespace p2p::sim {
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr std::size_t kMaxOwners = 2;
+constexpr std::int64_t kStartUnixMs = 1'700'000'000'000;
+constexpr Duration kSettleLimit = 20min;
+
+class RolloutWorld {
+ public:
+  RolloutWorld(std::uint64_t seed, RolloutCounts& counts, std::ostream* trace)
+      : random_(seed), counts_(counts), trace_(trace), owners_(1 + random_.below(kMaxOwners)) {}
+
+  void run();
+
+ private:
+  struct Record {
+    std::uint64_t number = 0;
+    std::uint64_t bytes = 0;  // stands for the sealed text, which breaks ties
+    ReleaseList list;
+  };
+  using RecordPtr = std::shared_ptr<const Record>;
+  using ReportPtr = std::shared_ptr<const SendReport>;
+
+  // One run of a follower or of a command.
+  struct Client {
+    bool is_alive = true, is_cut_off = false;
+    std::optional<std::size_t> host;
+    Duration latency{};
+    std::array<std::uint64_t, kMaxOwners> connections{};  // 0: none
+    std::array<Duration, kMaxOwners> retry{tracker::kFirstRetry, tracker::kFirstRetry};
+    RecordPtr known;
+    ReportPtr report;
+    std::function<void(const RecordPtr&)> on_record;
+    Time wake = kNever;
+  };
+  struct Owner {
+    Time up_since = Time() - 1h;  // kNever: down
+    RecordPtr record;
+    std::map<std::size_t, std::pair<ReportPtr, bool>> reports;  // by client; whether it is polled
+  };
+  struct Host {
+    std::size_t client = 0;
+    std::optional<HostRollout> core;
+    RecordPtr record;  // on disk
+    std::optional<Duration> check_interval;
+    std::size_t keep = 3;
+    std::vector<ContentId> retained;
+    bool is_command_pending = false;
+    std::uint64_t turn = 0;  // of the installation or check that counts
+    Time switched_at{};
+  };
+  struct Command {
+    std::size_t client = 0;
+    CommandFacts facts;
+    bool waits = false, is_blind = false;  // it cannot reach the last of two owners
+    std::optional<Publication> core;
+    std::optional<RolloutObserver> observer;
+    int writes = 0;
+  };
+  struct Event {
+    Time at;
+    std::uint64_t order;
+    std::function<void()> what;
+    bool operator<(const Event& other) const {
+      return at != other.at ? at > other.at : order > other.order;
+    }
+  };
+
+  // ---- time ----
+
+  template <typename... Parts>
+  void note(const Parts&... parts) {
+    if (trace_ != nullptr) *trace_ << absl::StrCat(to_seconds(now_ - Time()), " ", parts..., "\n");
+  }
+  Duration up_to(Duration most) { return from_seconds(to_seconds(most) * random_.unit()); }
+  // Short times are as likely as long ones, so that races occur.
+  Duration any_time(Duration most) { return up_to(most / (1 << (2 * random_.below(5)))); }
+  std::int64_t unix_ms() const {
+    return kStartUnixMs + std::chrono::floor<std::chrono::milliseconds>(now_ - Time()).count();
+  }
+  void after(Duration delay, std::function<void()> what) {
+    events_.push_back({now_ + delay, ++serial_, std::move(what)});
+    std::push_heap(events_.begin(), events_.end());
+  }
+  void run_for(Duration duration) {
+    const Time end = now_ + duration;
+    while (!events_.empty() && events_.front().at <= end) {
+      std::pop_heap(events_.begin(), events_.end());
+      const Event next = std::move(events_.back());
+      events_.pop_back();
+      now_ = next.at;
+      next.what();
+    }
+    now_ = end;
+  }
+  // Calls `on_due` at `when`, unless an earlier call is pending.
+  void wake(std::size_t client, Time when, const std::function<void()>& on_due) {
+    if (when >= clients_[client].wake) return;
+    clients_[client].wake = when;
+    after(std::max(when - now_, Duration::zero()), [this, client, when, on_due] {
+      if (!clients_[client].is_alive || clients_[client].wake != when) return;
+      clients_[client].wake = kNever;
+      on_due();
+    });
+  }
+
+  // ---- owners and connections ----
+
+  std::size_t add_client();
+  void send(std::size_t client, std::size_t owner, std::function<void()> on_arrival);
+  void connect(std::size_t client, std::size_t owner);
+  void reconnect_later(std::size_t client, std::size_t owner);
+  void disconnect(std::size_t client, std::size_t owner);
+  void announce(std::size_t client);
+  void announce(std::size_t client, std::size_t owner);
+  void tell(std::size_t client, std::size_t owner);
+  void poll(std::size_t client, FleetView::Scope scope,
+            const std::function<void(const HostReport&)>& on_report,
+            const std::function<void(const std::optional<OwnersPoll>&)>& on_end);
+  void update_facts();
+
+  // ---- hosts ----
+
+  void add_host();
+  void start_host(std::size_t host);
+  void stop_host(std::size_t host, bool is_orderly, std::optional<Duration> restart_after);
+  void drain(std::size_t host);
+  void install(std::size_t host, const InstallRelease& action);
+  void switch_to(std::size_t host, const InstallRelease& action);
+  void check(std::size_t host);
+  void end_health(std::size_t host);
+  // Runs `what` unless the host has stopped or turned to something else by then.
+  void host_after(std::size_t host, Duration delay, const std::function<void()>& what);
+
+  // ---- operators and faults ----
+
+  ListChange draw_change();
+  void start_command(ListChange change);
+  void begin(Command& command, ListChange change);
+  void drain(Command& command);
+  void write(Command& command, const WriteRecord& action);
+  void end(Command& command, const Result<Published>& result);
+  void observe(Command& command);
+  void connect_command(const Command& command);
+  void kill(std::size_t client);
+  void inject_fault();
+
+  Random random_;
+  RolloutCounts& counts_;
+  std::ostream* trace_;
+  Time now_{};
+  std::uint64_t serial_ = 0;
+  std::vector<Event> events_;
+  std::vector<Owner> owners_;
+  std::deque<Client> clients_;
+  std::deque<Host> hosts_;
+  std::vector<HostFacts> facts_;
+  std::deque<Command> commands_;
+  RolloutChecker checker_{facts_};
+  std::vector<ContentId> contents_;
+  std::uint16_t usual_permille_ = static_cast<std::uint16_t>(100 * (1 + random_.below(5)));
+  double bad_share_ = random_.unit(), staged_share_ = 0.4 + 0.6 * random_.unit();
+  Time data_outage_until_{};
+  bool has_faults_ = true;
+};
+
+// ---- owners and connections ----
+
+std::size_t RolloutWorld::add_client() {
+  clients_.emplace_back().latency = 1ms + any_time(100ms);
+  return clients_.size() - 1;
+}
+
+// In either direction. A connection keeps the order of its messages, and loses them if it breaks.
+void RolloutWorld::send(std::size_t client, std::size_t owner, std::function<void()> on_arrival) {
+  const std::uint64_t connection = clients_[client].connections[owner];
+  if (connection == 0) return;
+  after(clients_[client].latency, [this, client, owner, connection, what = std::move(on_arrival)] {
+    if (clients_[client].connections[owner] == connection) what();
+  });
+}
+
+void RolloutWorld::connect(std::size_t client, std::size_t owner) {
+  Client& one = clients_[client];
+  if (!one.is_alive || one.connections[owner] != 0) return;
+  if (one.is_cut_off || owners_[owner].up_since == kNever) return reconnect_later(client, owner);
+  one.connections[owner] = ++serial_;
+  one.retry[owner] = tracker::kFirstRetry;
+  announce(client, owner);
+  if (one.host) update_facts();
+}
+
+// As tracker::Announcer does. A command connects again when it polls.
+void RolloutWorld::reconnect_later(std::size_t client, std::size_t owner) {
+  if (!clients_[client].host) return;
+  Duration& retry = clients_[client].retry[owner];
+  after(retry / 2 + up_to(retry / 2), [this, client, owner] { connect(client, owner); });
+  retry = std::min(2 * retry, tracker::kLastRetry);
+}
+
+void RolloutWorld::disconnect(std::size_t client, std::size_t owner) {
+  if (std::exchange(clients_[client].connections[owner], 0) != 0 && clients_[client].is_alive)
+    reconnect_later(client, owner);
+}
+
+void RolloutWorld::announce(std::size_t client) {
+  for (std::size_t owner = 0; owner < owners_.size(); ++owner) announce(client, owner);
+}
+
+// As tracker::NameTable does.
+void RolloutWorld::announce(std::size_t client, std::size_t owner) {
+  send(client, owner,
+       [this, client, owner, record = clients_[client].known, report = clients_[client].report] {
+         Owner& one = owners_[owner];
+         if (record && (!one.record || record->number > one.record->number)) {
+           one.record = record;
+           for (auto& entry : one.reports) entry.second.second = false;
+           for (std::size_t other = 0; other < clients_.size(); ++other)
+             if (other != client) tell(other, owner);
+         } else if (one.record != record) {
+           tell(client, owner);
+         }
+         if (report) one.reports[client] = {report, report->is_polled};
+       });
+}
+
+// As release::NameClient does.
+void RolloutWorld::tell(std::size_t client, std::size_t owner) {
+  send(client, owner, [this, client, record = owners_[owner].record] {
+    Client& one = clients_[client];
+    if (record == one.known) return;
+    if (!one.known || record->number > one.known->number) {
+      one.known = record;
+      announce(client);
+    }
+    one.on_record(record);
+  });
+}
+
+// `on_end` gets nothing if no owner has responded.
+void RolloutWorld::poll(std::size_t client, FleetView::Scope scope,
+                        const std::function<void(const HostReport&)>& on_report,
+                        const std::function<void(const std::optional<OwnersPoll>&)>& on_end) {
+  struct Round {
+    std::vector<ReportPtr> reports;
+    std::size_t responses = 0;
+    Duration uptime = Duration::max();
+  };
+  const auto round = std::make_shared<Round>();
+  for (std::size_t owner = 0; owner < owners_.size(); ++owner)
+    send(client, owner, [this, client, owner, scope, round] {
+      std::vector<ReportPtr> reports;
+      for (const auto& [from, entry] : owners_[owner].reports)
+        if (entry.second || scope == FleetView::Scope::kAll) reports.push_back(entry.first);
+      send(client, owner,
+           [round, reports = std::move(reports), uptime = now_ - owners_[owner].up_since] {
+             round->reports.insert(round->reports.end(), reports.begin(), reports.end());
+             round->uptime = std::min(round->uptime, uptime);
+             ++round->responses;
+           });
+    });
+  after(2 * clients_[client].latency + 1us, [this, client, round, on_report, on_end] {
+    if (!clients_[client].is_alive) return;
+    for (const ReportPtr& report : round->reports) on_report(report->report);
+    if (round->responses == 0) return on_end(std::nullopt);
+    on_end(OwnersPoll{round->responses == owners_.size(), round->uptime});
+  });
+}
+
+void RolloutWorld::update_facts() {
+  std::vector<const ReleaseList*> reachable;
+  // A blind command sees only the first owner.
+  if (owners_[0].record) reachable.push_back(&owners_[0].record->list);
+  for (std::size_t host = 0; host < hosts_.size(); ++host) {
+    const Client& client = clients_[hosts_[host].client];
+    bool is_steady = client.is_alive && owners_[0].up_since != kNever;
+    for (std::size_t owner = 0; owner < owners_.size(); ++owner)
+      is_steady &= client.connections[owner] != 0 || owners_[owner].up_since == kNever;
+    Time& since = facts_[host].steady_since;
+    since = is_steady ? std::min(since, now_) : kNever;
+    if (client.is_alive && !client.is_cut_off && client.known)
+      reachable.push_back(&client.known->list);
+  }
+  checker_.on_fault(reachable);
+}
+
+// ---- hosts ----
+
+void RolloutWorld::add_host() {
+  Host& host = hosts_.emplace_back();
+  HostFacts facts{{{}, static_cast<std::uint32_t>(hosts_.size())},
+                  random_.chance(0.3) ? "first" : ""};
+  put_u64(facts.id.key.bytes.data(), random_.next());
+  facts.rolls_back = random_.chance(0.3);
+  host.keep = 1 + random_.below(3);
+  if (random_.chance(0.3)) host.check_interval = 5s;
+  if (!facts_.empty() && random_.chance(0.3)) {  // a clone of another host's disk
+    const std::size_t original = random_.below(facts_.size());
+    facts.id.key = facts_[original].id.key;
+    facts.memory = facts_[original].memory;
+    facts.current = facts_[original].current;
+    facts.kept = facts_[original].kept;
+    facts.ever_run = facts_[original].ever_run;
+    host.record = hosts_[original].record;
+    host.is_command_pending = hosts_[original].is_command_pending;
+  }
+  facts_.push_back(std::move(facts));
+  start_host(hosts_.size() - 1);
+}
+
+void RolloutWorld::start_host(std::size_t number) {
+  Host& host = hosts_[number];
+  HostFacts& facts = facts_[number];
+  note("host ", number, " starts, zone '", facts.zone, "', rollback ", facts.rolls_back);
+  facts.down_since = kNever;
+  host.client = add_client();
+  host.switched_at = now_;
+  host.retained.clear();
+  Client& client = clients_[host.client];
+  client.host = number;
+  client.known = host.record;
+  client.on_record = [this, number](const RecordPtr& record) {
+    Host& one = hosts_[number];
+    if (one.record && std::pair(record->number, record->bytes) <=
+                          std::pair(one.record->number, one.record->bytes))
+      return;
+    one.record = record;
+    one.core->on_releases(record->list, now_);
+    drain(number);
+  };
+  HostMemory memory = *HostMemory::decode(facts.memory.encode());
+  ++memory.run;
+  host.core.emplace(RolloutConfig{facts.id, facts.zone, host.check_interval, facts.rolls_back},
+                    std::move(memory), facts.current);
+  if (host.record) host.core->on_releases(host.record->list, now_);
+  drain(number);
+  for (std::size_t owner = 0; owner < owners_.size(); ++owner) connect(host.client, owner);
+}
+
+void RolloutWorld::stop_host(std::size_t number, bool is_orderly,
+                             std::optional<Duration> restart_after) {
+  Host& host = hosts_[number];
+  if (!facts_[number].is_up()) return;
+  note("host ", number, is_orderly ? " stops" : " crashes", restart_after ? "" : " for good");
+  if (is_orderly) {
+    host.core->stop(now_);
+    drain(number);
+    for (std::size_t owner = 0; owner < owners_.size(); ++owner)
+      if (const Client& client = clients_[host.client]; client.connections[owner] != 0)
+        owners_[owner].reports[host.client] = {client.report, client.report->is_polled};
+  }
+  end_health(number);
+  ++host.turn;
+  facts_[number].down_since = now_;
+  kill(host.client);
+  if (restart_after) after(*restart_after, [this, number] { start_host(number); });
+}
+
+void RolloutWorld::host_after(std::size_t host, Duration delay, const std::function<void()>& what) {
+  after(delay, [this, host, turn = hosts_[host].turn, what] {
+    if (hosts_[host].turn != turn) return;
+    what();
+    if (facts_[host].is_up()) drain(host);
+  });
+}
+
+void RolloutWorld::end_health(std::size_t host) {
+  checker_.credit_health(host, now_);
+  facts_[host].healthy_since = facts_[host].failed_since = kNever;
+}
+
+void RolloutWorld::drain(std::size_t number) {
+  Host& host = hosts_[number];
+  while (auto action = host.core->poll_action()) {
+    if (const auto* installation = std::get_if<InstallRelease>(&*action)) {
+      install(number, *installation);
+    } else if (const auto* retain = std::get_if<RetainReleases>(&*action)) {
+      host.retained = retain->contents;
+    } else if (std::holds_alternative<CancelInstall>(*action)) {
+      ++host.turn;
+    } else if (std::holds_alternative<RunCheck>(*action)) {
+      check(number);
+    } else if (const auto* save = std::get_if<SaveMemory>(&*action)) {
+      if (save->memory.passed != facts_[number].memory.passed) {
+        ++counts_.passed_stages;
+        note("host ", number, " knows that the stage has passed");
+      }
+      facts_[number].memory = save->memory;
+    } else if (auto* report = std::get_if<SendReport>(&*action)) {
+      clients_[host.client].report = std::make_shared<const SendReport>(std::move(*report));
+      announce(host.client);
+    } else if (std::holds_alternative<PollCanaries>(*action)) {
+      poll(
+          host.client, FleetView::Scope::kCanaries,
+          [this, &host](const HostReport& one) { host.core->on_report(one, now_); },
+          [this, number](const std::optional<OwnersPoll>& end) {
+            if (!end) return;
+            hosts_[number].core->on_reports_end(now_);
+            drain(number);
+          });
+    }
+  }
+  wake(host.client, host.core->next_timeout(), [this, number] {
+    hosts_[number].core->on_timeout(now_);
+    drain(number);
+  });
+}
+
+// As release::Deployment does.
+void RolloutWorld::install(std::size_t number, const InstallRelease& action) {
+  ++hosts_[number].turn;
+  if (std::exchange(facts_[number].running, action.release.nonce) != action.release.nonce)
+    facts_[number].failed_since = kNever;
+  host_after(number, any_time(5s), [this, number, action] {
+    Host& host = hosts_[number];
+    const ContentId& content = action.release.content;
+    if (now_ < data_outage_until_ && std::ranges::count(facts_[number].kept, content) == 0)
+      return host.core->on_installed(Failure{"no peer"}, false, now_);
+    if (facts_[number].current != content) switch_to(number, action);
+    if (host.is_command_pending) host.core->on_switched(now_);
+    host_after(number, host.is_command_pending ? any_time(3s) : 0s, [this, number, content] {
+      HostFacts& facts = facts_[number];
+      if (quality_of(content) == Quality::kFails) {
+        facts.failed_since = std::min(facts.failed_since, now_);
+        return hosts_[number].core->on_installed(Failure{"failed"}, true, now_);
+      }
+      hosts_[number].is_command_pending = false;
+      facts.healthy_since = std::min(facts.healthy_since, now_);
+      hosts_[number].core->on_installed(std::nullopt, true, now_);
+      if (quality_of(content) != Quality::kKills) return;
+      host_after(number, up_to(20s), [this, number] {
+        if (has_faults_) stop_host(number, false, any_time(100s));
+      });
+    });
+  });
+}
+
+void RolloutWorld::switch_to(std::size_t number, const InstallRelease& action) {
+  Host& host = hosts_[number];
+  HostFacts& facts = facts_[number];
+  note("host ", number, " switches to release ", action.release.number);
+  ++counts_.switches;
+  checker_.on_switch(number, action.release, now_);
+  end_health(number);
+  std::erase(facts.kept, action.release.content);
+  for (auto old = facts.kept.begin(); old != facts.kept.end() && facts.kept.size() >= host.keep;) {
+    if (std::ranges::count(host.retained, *old) > 0) {
+      ++old;
+      continue;
+    }
+    checker_.on_prune(number, *old, host.record->list);
+    old = facts.kept.erase(old);
+  }
+  facts.kept.push_back(action.release.content);
+  facts.current = action.release.content;
+  facts.ever_run.insert(action.release.content);
+  host.is_command_pending = true;
+  host.switched_at = now_;
+}
+
+void RolloutWorld::check(std::size_t number) {
+  host_after(number, 0s, [this, number] {
+    HostFacts& facts = facts_[number];
+    const bool fails =
+        quality_of(*facts.current) == Quality::kDegrades && now_ - hosts_[number].switched_at > 7s;
+    if (fails) end_health(number);
+    hosts_[number].core->on_checked(fails ? std::optional(Failure{"unwell"}) : std::nullopt, now_);
+  });
+}
+
+// ---- operators ----
+
+ListChange RolloutWorld::draw_change() {
+  using enum ListChange::Kind;
+  const std::array kinds = {kPublish, kPublish, kPublish, kPublish,  kPublish, kPublish,
+                            kPublish, kConfirm, kPromote, kRollBack, kRollBack};
+  ListChange change{commands_.empty() ? kPublish : kinds[random_.below(kinds.size())]};
+  if (change.kind == kPublish) {
+    if (contents_.empty() || random_.chance(0.85)) {
+      ContentId& content = contents_.emplace_back();
+      put_u64(content.bytes.data(), random_.next());
+      if (contents_.size() > 1 && random_.chance(bad_share_))
+        content.bytes.back() =
+            static_cast<std::uint8_t>(std::max<std::uint64_t>(random_.below(4), 1));
+      change.release.content = content;
+    } else {
+      change.release.content = contents_[random_.below(contents_.size())];
+    }
+  }
+  if (random_.chance(change.kind == kPublish && !commands_.empty() ? staged_share_ : 0.1)) {
+    const auto bake = static_cast<std::uint32_t>(random_.below(4) * 8);
+    change.release.canary = random_.chance(0.15) ? CanaryStage{0, "first", bake}
+                                                 : CanaryStage{usual_permille_, "", bake};
+  }
+  return change;
+}
+
+// Every command runs on a fresh machine.
+void RolloutWorld::start_command(ListChange change) {
+  ++counts_.commands;
+  Command& command = commands_.emplace_back();
+  command.client = add_client();
+  command.facts = {change.kind,
+                   change.release.canary ? change.release.canary->permille : std::uint16_t{0},
+                   now_};
+  command.waits = random_.chance(0.3);
+  command.is_blind = owners_.size() > 1 && random_.chance(0.1);
+  note("command ", command.client, " of kind ", static_cast<int>(change.kind), " begins, quality ",
+       change.release.content.bytes.back(), command.is_blind ? ", blind" : "");
+  clients_[command.client].on_record = [this, &command](const RecordPtr& record) {
+    if (command.observer && record == clients_[command.client].known)
+      command.observer->on_releases(record->list, now_);
+    if (command.core) command.core->on_record({1, record->number}, record->list);
+  };
+  begin(command, std::move(change));
+  // Either the machine is lost, or its --timeout ends the command.
+  after(random_.chance(0.1) ? any_time(10s) : 90s, [this, &command] { kill(command.client); });
+}
+
+void RolloutWorld::begin(Command& command, ListChange change) {
+  command.writes = 0;
+  command.core.emplace(PublicationConfig{"app", 1, now_, unix_ms()}, std::move(change),
+                       Random(random_.next()), now_);
+  if (const RecordPtr& known = clients_[command.client].known)
+    command.core->on_record({1, known->number}, known->list);
+  drain(command);
+}
+
+void RolloutWorld::connect_command(const Command& command) {
+  for (std::size_t owner = 0; owner < owners_.size() - command.is_blind; ++owner)
+    connect(command.client, owner);
+}
+
+void RolloutWorld::drain(Command& command) {
+  while (const auto action = command.core->poll_action()) {
+    if (const auto* request = std::get_if<PollOwners>(&*action)) {
+      connect_command(command);
+      poll(
+          command.client, request->scope,
+          [this, &command](const HostReport& one) { command.core->on_report(one, now_); },
+          [this, &command](const std::optional<OwnersPoll>& poll_end) {
+            if (!poll_end) return end(command, Error{ErrorCode::kUnreachable, "no owner"});
+            command.core->on_poll_end(*poll_end, now_);
+            drain(command);
+          });
+    } else if (const auto* record = std::get_if<WriteRecord>(&*action)) {
+      write(command, *record);
+    } else if (const auto* last = std::get_if<PublicationEnd>(&*action)) {
+      return end(command, last->result);
+    }
+  }
+  wake(command.client, command.core->next_timeout(), [this, &command] {
+    command.core->on_timeout(now_);
+    drain(command);
+  });
+}
+
+void RolloutWorld::write(Command& command, const WriteRecord& action) {
+  Client& client = clients_[command.client];
+  const auto record = std::make_shared<const Record>(
+      Record{action.number, random_.next(), ReleaseList::decode(action.releases.encode()).value()});
+  if (trace_ != nullptr) {
+    std::string text;
+    for (const Release& one : record->list.releases)
+      absl::StrAppend(&text, " ", one.number, ":", one.content.hex().substr(0, 3), "/",
+                      one.content.bytes.back(), ":", text_of(one.state));
+    const Release* const newest = record->list.newest();
+    for (std::size_t host = 0; newest != nullptr && newest->canary && host < facts_.size(); ++host)
+      if (newest->canary->includes(facts_[host].id, newest->content, facts_[host].zone))
+        absl::StrAppend(&text, " host", host, "/", newest->canary->bake_seconds, "s");
+    note("command ", command.client, " writes ", action.number, text);
+  }
+  counts_.rewrites += ++command.writes > 2;
+  checker_.on_write(command.facts, client.known ? client.known->list : ReleaseList(), record->list,
+                    now_);
+  client.known = record;
+  announce(command.client);
+}
+
+void RolloutWorld::end(Command& command, const Result<Published>& result) {
+  note("command ", command.client, " ends: ", result ? "success" : result.error().message);
+  counts_.failed_commands += !result;
+  command.core.reset();
+  if (result) checker_.on_success(command.facts, *result);
+  if (!result || !result->release || !command.waits) return kill(command.client);
+  command.facts.kind = ListChange::Kind::kOutcome;
+  if (!command.observer) command.observer.emplace(result->releases, *result->release, now_);
+  command.observer->on_releases(result->releases, now_);
+  observe(command);
+}
+
+// As `publish --wait` does.
+void RolloutWorld::observe(Command& command) {
+  connect_command(command);
+  poll(
+      command.client, FleetView::Scope::kAll,
+      [this, &command](const HostReport& one) { command.observer->on_report(one, now_); },
+      [this, &command](const std::optional<OwnersPoll>& poll_end) {
+        using enum RolloutProgress::Outcome;
+        RolloutProgress progress;
+        if (poll_end) progress = command.observer->on_poll_end(*poll_end, now_, unix_ms() / 1000);
+        command.waits = progress.outcome == kRunning;
+        counts_.rolled_out += progress.outcome == kRolledOut;
+        counts_.failed_rollouts += progress.outcome == kFailed;
+        if (!command.waits) note("command ", command.client, " has waited: ", progress.text);
+        if (progress.outcome == kRolledOut)
+          checker_.on_rolled_out(progress.release, command.facts.started);
+        if (progress.unsigned_event)
+          return begin(command,
+                       {ListChange::Kind::kOutcome, progress.release, *progress.unsigned_event});
+        if (!command.waits) return kill(command.client);
+        wake(command.client, now_ + 3s, [this, &command] { observe(command); });
+      });
+}
+
+// ---- faults ----
+
+void RolloutWorld::kill(std::size_t client) {
+  clients_[client].is_alive = false;
+  for (std::size_t owner = 0; owner < owners_.size(); ++owner) disconnect(client, owner);
+  if (clients_[client].host) update_facts();
+}
+
+void RolloutWorld::inject_fault() {
+  ++counts_.faults;
+  const std::size_t host = random_.below(hosts_.size());
+  const std::uint64_t kind = random_.below(10);
+  if (kind < 4) {
+    stop_host(host, random_.chance(0.5), kind == 0 ? std::nullopt : std::optional(any_time(100s)));
+  } else if (kind == 4) {
+    add_host();
+  } else if (kind == 5) {
+    const std::size_t client = hosts_[host].client;
+    note("host ", host, " is cut off");
+    clients_[client].is_cut_off = true;
+    for (std::size_t owner = 0; owner < owners_.size(); ++owner) disconnect(client, owner);
+    update_facts();
+    after(any_time(60s), [this, client] { clients_[client].is_cut_off = false; });
+  } else if (kind == 6) {
+    note("no release can be fetched");
+    checker_.on_data_outage();
+    data_outage_until_ = now_ + any_time(40s);
+  } else {
+    const std::size_t first = random_.below(owners_.size());
+    for (std::size_t owner = kind == 7 ? 0 : first;
+         owner < (kind == 7 ? owners_.size() : first + 1); ++owner) {
+      if (owners_[owner].up_since == kNever) continue;
+      note("owner ", owner, " crashes");
+      owners_[owner] = {kNever};
+      for (std::size_t client = 0; client < clients_.size(); ++client) disconnect(client, owner);
+      after(any_time(60s), [this, owner] {
+        note("owner ", owner, " starts");
+        owners_[owner].up_since = now_;
+        update_facts();
+      });
+    }
+    update_facts();
+  }
+}
+
+void RolloutWorld::run() {
+  for (std::uint64_t hosts = 1 + random_.below(8); hosts > 0; --hosts) add_host();
+  const double fault_share = random_.unit() * 0.6;
+  for (std::uint64_t steps = 4 + random_.below(14); steps > 0; --steps) {
+    run_for(random_.chance(0.3) ? up_to(40s) : any_time(20s));
+    random_.chance(fault_share) ? inject_fault() : start_command(draw_change());
+  }
+  has_faults_ = false;
+  const Time limit = now_ + kSettleLimit;
+  for (std::string why;;) {
+    run_for(10s);
+    const bool is_quiet =
+        std::ranges::none_of(commands_,
+                             [&](const Command& one) { return clients_[one.client].is_alive; }) &&
+        std::ranges::none_of(owners_, [](const Owner& one) { return one.up_since == kNever; });
+    if (!is_quiet) continue;
+    RecordPtr last = owners_[0].record;
+    for (std::size_t host = 0; host < hosts_.size(); ++host)
+      if (const RecordPtr& own = hosts_[host].record;
+          facts_[host].is_up() && own && (!last || own->number >= last->number))
+        last = own;
+    if (!last) return;
+    why = checker_.why_unsettled(last->list);
+    for (std::size_t host = 0; host < hosts_.size(); ++host)
+      if (facts_[host].is_up() && hosts_[host].record != last)
+        why = absl::StrCat("host ", host, " has another record");
+    if (why.empty()) return checker_.check_history(last->list);
+    if (now_ > limit) throw RolloutViolation(5, why);
+  }
+}
+
+}  // namespace
+
+void run_rollout_history(std::uint64_t seed, RolloutCounts& counts, std::ostream* trace) {
+  RolloutWorld(seed, counts, trace).run();
+}
+
+}  // namespace p2p::sim
