@@ -39,7 +39,7 @@ Requests own_requests() {
                             "aws"});
   requests["read"] = requests["supply"] = {"token"};
   requests["find"] = requests["copy_in"] = {"id"};
-  requests["seed"].insert("name");
+  requests["seed"].insert({"name", "transient"});
   requests["name"] = {"link", "follows", "known", "trackers"};
   for (const char* op : {"members", "reachability", "lookup"})
     requests[op] = {"join", "known", "timeout", "page_rows"};

@@ -183,7 +183,14 @@ Status on_copy_in(LocalEngine& engine, const nlohmann::json& request, const Tell
   return {};
 }
 
-Status on_seed(LocalEngine& engine, const nlohmann::json& json, const Tell& tell) {
+// With the key "transient" the response ends with the event "seeding", and the path is served only
+// while the client stays connected.
+struct SeedHold {
+  std::unique_ptr<engine::Handle> handle;
+};
+
+Status on_seed(LocalEngine& engine, const nlohmann::json& json, const Tell& tell,
+               const std::weak_ptr<SeedHold>& hold) {
   engine::SeedRequest request;
   request.path = json.at("path").get<std::string>();
   if (!request.path.is_absolute())
@@ -199,6 +206,7 @@ Status on_seed(LocalEngine& engine, const nlohmann::json& json, const Tell& tell
   }
   request.rehash = json.value("rehash", false);
   request.name = json.value("name", "");
+  const bool is_transient = request.is_transient = json.value("transient", false);
   const auto notes = std::make_shared<std::vector<std::string>>();
   request.on_notes = [notes](const std::vector<std::string>& all) { *notes = all; };
   request.on_progress = [tell, &loop = engine.context().loop, next = Time()](
@@ -209,10 +217,15 @@ Status on_seed(LocalEngine& engine, const nlohmann::json& json, const Tell& tell
       tell(nlohmann::json{{"event", "progress"}, {"bytes_hashed", done}, {"bytes_total", total}});
     });
   };
-  engine.seeder().seed(std::move(request), [&engine, tell, notes](const Result<Link>& link) {
+  engine.seeder().seed(std::move(request), [=, &engine](const Result<Link>& link) {
     if (!link) return tell(link.error());
     const engine::Transfer* const seeded = engine.contents().get(link->content);
-    tell(nlohmann::json{{"link", link->to_string()},
+    // Without a client the handle ends here, and the content with it.
+    auto handle =
+        is_transient ? engine.open({engine::StoredSource{link->content.hex()}}, {}) : nullptr;
+    if (const auto client = hold.lock()) client->handle = std::move(handle);
+    tell(nlohmann::json{{"event", is_transient ? "seeding" : "done"},
+                        {"link", link->to_string()},
                         {"notes", *notes},
                         {"in_store", seeded != nullptr && seeded->entry().holding.in_store()}});
   });
@@ -231,12 +244,16 @@ void serve_store(Control& control, LocalEngine& engine) {
                                                 {"pin", on_change},
                                                 {"unpin", on_change},
                                                 {"rm", on_change},
-                                                {"copy_in", on_copy_in},
-                                                {"seed", on_seed}})
+                                                {"copy_in", on_copy_in}})
     control.serve(op.first, [&engine, op](const nlohmann::json& request, const Tell& tell) {
       if (const Status begun = op.second(engine, request, tell); !begun) tell(begun.error());
       return nullptr;
     });
+  control.serve("seed", [&engine](const nlohmann::json& request, const Tell& tell) {
+    const auto hold = std::make_shared<SeedHold>();
+    if (const Status begun = on_seed(engine, request, tell, hold); !begun) tell(begun.error());
+    return session_of(hold);
+  });
 }
 
 }  // namespace p2p::agent

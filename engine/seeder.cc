@@ -239,7 +239,9 @@ Holding Seeder::holding_for(const SeedRequest& request, const Manifest& manifest
   holding.pinned = before.holding.pinned;
   holding.added = before.holding.added;
   holding.source = request.path.string();
-  holding.is_transient = request.is_transient;
+  const bool was_seeded = !before.holding.in_store() && !before.holding.is_transient &&
+                          before.problem.kind == Problem::Kind::kNone;
+  holding.is_transient = request.is_transient && !was_seeded;
   return holding;
 }
 
@@ -268,7 +270,7 @@ void Seeder::copy_to_cache(const ContentId& id, OnDone on_done) {
         if (!*copied || transfer == nullptr || context_.is_stopping()) return done(*copied);
         Holding& holding = transfer->entry().holding;
         holding.source.clear();
-        holding.is_transient = false;
+        holding.pinned |= !std::exchange(holding.is_transient, false);  // as the path would stay
         transfer->save(done);
         transfer->restore();
       }));

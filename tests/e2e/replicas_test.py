@@ -75,7 +75,7 @@ class Commands(Cluster):
         self.start_tracker()
 
     def test_seed_ends_when_the_copies_are_spread_over_zones(self):
-        hosts = [self.holder("--zone", zone) for zone in "aaabc"]
+        hosts = [self.holder("--zone", zone, *SHORT_GRACE) for zone in "aaabc"]
         link = self.ci_run("seed", self.source, "--copies", 3).first_line()
         holders = self.holders(hosts)
         row = self.rows()["app"]
@@ -111,8 +111,20 @@ class Commands(Cluster):
         shutil.copytree(self.source, host.folder / "app")
         link = host.run("seed", host.folder / "app", "--copies", 1).first_line()
         shutil.rmtree(host.folder / "app")
-        self.assertEqual(self.holders([host]), [host])
+        self.assertEqual((self.holders([host]), host.listed()["app"]["pinned"]), ([host], False))
         self.assert_fetchable(link)
+
+    def test_only_a_seed_without_copies_stays_on_its_agent(self):
+        holder, runner = self.holder(), self.host(agent=True)
+        runner.run("seed", self.source, "--copies", 1)
+        wait_until(lambda: not runner.listed(), "the agent has forgotten the path")
+        runner.run("seed", self.source)
+        runner.run("seed", self.source, "--copies", 1)
+        self.assertEqual(runner.listed()["app"]["source"], str(self.source))
+        holder.run("seed", self.random_file("own", 1000))
+        holder.run("replicate", "own", "--copies", 1, "--wait")
+        holder.run("replicate", "own", "--copies", 0, "--purge")
+        self.assertTrue(holder.listed()["own"]["pinned"])
 
     def test_a_request_that_does_not_fit_says_why_and_leaves_nothing(self):
         hosts = [self.holder(), self.holder(space="100KiB")]
@@ -274,7 +286,7 @@ class Faults(Cluster):
     def test_a_host_is_drained_only_when_its_copies_are_elsewhere(self):
         config = self.folder / "agent.toml"
         config.write_text('[agent]\nreplica-space = "20MiB"\n')
-        drained = self.host().start_agent(*self.network_flags, "--config", config)
+        drained = self.host().start_agent(*self.network_flags, "--config", config, *SHORT_GRACE)
         self.wait_reporting(drained)
         link = self.ci_run("seed", self.source, "--copies", 1).first_line()
         config.write_text('[agent]\nreplica-space = "0"\n')

@@ -184,7 +184,31 @@ Result<int> seed_path(const SeedOptions& options) {
   });
 }
 
-// The agent goes on when the command has ended.
+// The agent seeds a path for as long as this lives, so the path may be deleted after the command.
+class TransientSeed {
+ public:
+  // As Client::ask().
+  Result<nlohmann::json> start(const agent::Client& agent, nlohmann::json request,
+                               const std::function<void(const nlohmann::json&)>& on_progress) {
+    request["transient"] = true;
+    const auto on_event = [this, on_progress](const Result<nlohmann::json>& event) {
+      if (event && event->at("event") == "progress") return on_progress(*event);
+      answer_ = event;
+      loop_.stop();
+    };
+    P2P_ASSIGN(connection_, agent.start(loop_, request, on_event));
+    loop_.on_termination([this](int) { loop_.stop(); });
+    loop_.run();
+    return answer_;
+  }
+
+ private:
+  net::Loop loop_;
+  std::unique_ptr<agent::Connection> connection_;
+  Result<nlohmann::json> answer_ = Error{ErrorCode::kInterrupted, "interrupted"};
+};
+
+// Without --copies, the agent goes on when the command has ended.
 Result<int> seed_through(const agent::Client& agent, const SeedOptions& options) {
   std::error_code failure;
   const std::string& given = options.paths.front();
@@ -208,7 +232,10 @@ Result<int> seed_through(const agent::Client& agent, const SeedOptions& options)
       how.job.progress(event.value("bytes_hashed", std::uint64_t{0}),
                        event.value("bytes_total", std::uint64_t{0}));
   };
-  P2P_ASSIGN(const nlohmann::json answer, agent.ask(request, show_progress));
+  std::optional<TransientSeed> transient;
+  P2P_ASSIGN(const nlohmann::json answer,
+             wants_copies(options) ? transient.emplace().start(agent, request, show_progress)
+                                   : agent.ask(request, show_progress));
   line.wipe();
   for (const auto& note : answer.value("notes", std::vector<std::string>())) net::log_warn(note);
   P2P_ASSIGN(const Link link, Link::parse(answer.at("link").get<std::string>()));
@@ -333,7 +360,7 @@ void add_seed(CommandSpec& app, Run& run) {
   add_flag_option(*command, "--link", options->link,
                   "Be one more seeder of this link's content, after checking that it is here");
   add_copies_option(*command, options->copies,
-                    "Have this many agents keep a copy, and exit once they have it on disk");
+                    "Have this many agents, or all, keep a copy, and exit once it is on disk");
   add_copies_time_options(*command, options->copies);
   add_seeding_options(*command, *options);
   command
