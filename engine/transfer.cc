@@ -467,7 +467,7 @@ std::optional<net::BlobConfig> Transfer::blob_config() const {
   }
   if (holding.blob->kind == BlobKind::kListing && !source.listing) return std::nullopt;
   Manifest manifest = blob_manifest(holding.bytes, name);
-  const auto& folder = source.listing ? source.folder : entry_.manifest;
+  const auto& folder = source.folder ? source.folder : entry_.manifest;
   if (folder && folder->root == Manifest::Root::kFolder) {
     manifest.root = folder->root;
     manifest.entries = folder->entries;
