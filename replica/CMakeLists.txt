@@ -12,7 +12,7 @@ add_library(p2p_replica_core STATIC
   stream.cc
   tally.cc
 )
-target_link_libraries(p2p_replica_core PUBLIC p2p_content)
+target_link_libraries(p2p_replica_core PUBLIC p2p_content p2p_tracker)
 
 add_library(p2p_replica STATIC
   agent_replicas.cc

@@ -48,8 +48,6 @@ void Holder::on_message(SessionId id, const Message& message, Time now) {
 void Holder::on_closed(SessionId id, Time now) {
   now_ = now;
   sessions_.erase(id);
-  if (sessions_.empty()) return;
-  for (const RequestId& key : sessions_.begin()->second.released) drop_if_released(key);
 }
 
 std::optional<Message> Holder::poll(SessionId id) {
@@ -78,6 +76,8 @@ void Holder::on_timeout(Time now) {
     set_state(slots_.at(retries_.begin()->second), CopyState::kNone);
   if (now < next_ping_) return;
   next_ping_ = now + ping_interval(hello_.grace);
+  if (!sessions_.empty())
+    for (const auto& [id, since] : sessions_.begin()->second.released) drop_if_released(id);
   if (saving_since_ && now - *saving_since_ > kSaveTimeout) return;
   for (auto& [id, session] : sessions_) session.owes_ping = true;
 }
@@ -94,7 +94,7 @@ void Holder::on_order(Session& session, const Order& order, Time now) {
   Slot& slot = merge(order.request, now);
   session.unreported.insert(id);
   if (order.verdict == Verdict::kRelease) {
-    session.released.insert(id);
+    session.released.emplace(id, now);
     drop_if_released(id);
   } else if (order.verdict == Verdict::kKeep && !slot.request->is_withdrawn()) {
     session.released.erase(id);
@@ -149,7 +149,13 @@ void Holder::hold(Slot& slot, Time now) {
 
 void Holder::drop_if_released(const RequestId& id) {
   Slot& slot = slots_.at(id);
-  const auto has_released = [&](const auto& each) { return each.second.released.contains(id); };
+  const Duration delay = slot.state == CopyState::kComplete
+                             ? (kMissedPings + 1) * ping_interval(hello_.grace)
+                             : Duration::zero();
+  const auto has_released = [&](const auto& each) {
+    const auto release = each.second.released.find(id);
+    return release != each.second.released.end() && now_ - release->second >= delay;
+  };
   if (slot.is_held() && std::ranges::all_of(sessions_, has_released))
     set_state(slot, CopyState::kNone);
 }

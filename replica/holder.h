@@ -8,6 +8,9 @@
 //
 // Nothing is reported before it is on disk. A copy is dropped when its request is withdrawn, or
 // when all connected planners have released it. Without a planner nothing changes.
+//
+// A planner may count on a host that has just died. So a complete copy is dropped only after the
+// releases have stood for longer than planners need to notice that.
 #pragma once
 
 #include <deque>
@@ -88,7 +91,8 @@ class Holder : public Client {
   };
   struct Session {
     bool owes_hello = true, owes_synced = true, owes_ping = false;
-    std::set<RequestId> unreported = {}, released = {};
+    std::set<RequestId> unreported = {};
+    std::map<RequestId, Time> released = {};
   };
 
   void on_order(Session& session, const Order& order, Time now);

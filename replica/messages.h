@@ -27,6 +27,8 @@ inline constexpr Duration kMaxGrace = std::chrono::hours(24 * 30);
 // A store has room for 1,000 contents, and the host's own fetches need some of it.
 inline constexpr std::size_t kMaxReplicasOfHost = 800;
 
+// A host that has missed this many pings is down.
+inline constexpr int kMissedPings = 3;
 constexpr Duration ping_interval(Duration grace) {
   return std::min<Duration>(grace / 4, std::chrono::seconds(10));
 }

@@ -15,7 +15,6 @@ constexpr Duration kCheckInterval = std::chrono::milliseconds(500);
 constexpr Duration kPauseGap = std::chrono::seconds(2);
 // Choosing a host hashes all hosts, and announces must not wait for thousands of those.
 constexpr std::size_t kPlansAtOnce = 64;
-constexpr int kMissedPings = 3;
 constexpr std::size_t kMinIdDigits = 4;
 
 Error violation(const std::string& what) {

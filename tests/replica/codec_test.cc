@@ -1,0 +1,136 @@
+#include <catch2/catch.hpp>
+
+#include "replica/holder_file.h"
+#include "replica/stream.h"
+#include "tests/replica/samples.h"
+
+using namespace p2p;
+using namespace p2p::replica;
+using namespace p2p::replica::test;
+
+namespace {
+
+Request image_request(std::size_t layers) {
+  Request request{
+      .id = request_id("debian:12"), .version = 7, .copies = kAllHosts, .is_image = true};
+  for (std::size_t i = 0; i < layers; ++i)
+    request.items.push_back(layer(i, std::uint64_t{1} << 33));
+  return request;
+}
+
+Message random_replica_message(Random& random) {
+  const auto count = [&] { return static_cast<std::uint32_t>(random.next() >> random.below(64)); };
+  const std::string text(random.below(kMaxProblemBytes), static_cast<char>(random.next()));
+  const RequestPtr request = shared(
+      random.chance(0.5) ? image_request(1 + random.below(kMaxItems))
+                         : content_request(random.next(), count() % kMaxCopies, count(), count()));
+  const std::vector<Message> all = {
+      hello(random.next(), "rack-7", random.next()),
+      Report{request, CopyState::kNoSource, text},
+      Synced(),
+      Ping(),
+      Pong{count()},
+      Order{request, Verdict::kRelease, true, count()},
+      Submit{request, true},
+      Query{Query::Kind::kByText, request->id, text},
+      Tally{request, count(), count(), count(), count(), count(), Shortage::kNoRoom, text},
+      Location{{text, text, "zone"}, CopyState::kComplete, true, text},
+      Overview{count(), random.next(), random.next(), count(), true, true}};
+  return all[random.below(all.size())];
+}
+
+}  // namespace
+
+TEST_CASE("any messages cross a stream whole and in order, within its window") {
+  Random random(2026);
+  std::vector<Message> sent, received;
+  for (int i = 0; i < 300; ++i) sent.push_back(random_replica_message(random));
+  Stream sender({}), receiver({});
+  std::size_t next = 0;
+  const auto pull = [&] { return next < sent.size() ? std::optional(sent[next++]) : std::nullopt; };
+  do {
+    unsigned frames = 0;
+    while (const auto frame = sender.poll_frame(pull)) {
+      REQUIRE(++frames <= kFramesInFlight);
+      const auto carried = tracker::decode(tracker::encode(*frame));
+      REQUIRE(carried);
+      const auto messages = receiver.read(std::get<tracker::ReplicaFrame>(*carried));
+      REQUIRE(messages);
+      received.insert(received.end(), messages->begin(), messages->end());
+    }
+    if (const auto ack = receiver.poll_frame([] { return std::optional<Message>(); }))
+      REQUIRE(sender.read(*ack));
+  } while (received.size() < sent.size());
+  CHECK_FALSE(sender.awaits_ack());
+  for (std::size_t i = 0; i < sent.size(); ++i) REQUIRE(encode(received[i]) == encode(sent[i]));
+}
+
+TEST_CASE("a stream refuses frames beyond its window") {
+  CHECK_FALSE(Stream({}).read({{}, 1}));
+  Stream stream({});
+  for (unsigned i = 0; i < kFramesInFlight; ++i) REQUIRE(stream.read({{}, 0, false, {0xff}}));
+  CHECK_FALSE(stream.read({{}, 0, false, {0xff}}));
+}
+
+TEST_CASE("a truncated replica message is refused, and a changed one has one encoding") {
+  Random random(5);
+  for (int round = 0; round < 300; ++round) {
+    Bytes bytes = encode(random_replica_message(random));
+    REQUIRE_FALSE(decode(ByteView(bytes).first(random.below(bytes.size()))));
+    bytes[random.below(bytes.size())] = static_cast<std::uint8_t>(random.next());
+    if (const auto changed = decode(bytes); changed && *changed)
+      REQUIRE(encode(**decode(encode(**changed))) == encode(**changed));
+  }
+}
+
+TEST_CASE("messages and fields of a later version are skipped") {
+  CHECK_FALSE(decode(Bytes{0x92, 99, 7}).value().has_value());
+  CHECK(std::get<Pong>(**decode(Bytes{0x93, 5, 12, 0xc3})).hosts == 12);
+  CHECK(encode(Pong{12}) == Bytes{0x92, 5, 12});
+}
+
+TEST_CASE("a request outside its limits, or without a way to its data, is refused") {
+  const auto is_read = [](const Request& request) {
+    const auto decoded = Request::decode(request.encode());
+    return decoded && *decoded == request;
+  };
+  CHECK(is_read(image_request(kMaxItems)));
+  CHECK_FALSE(is_read(image_request(kMaxItems + 1)));
+  CHECK_FALSE(is_read(image_request(0)));
+  CHECK(is_read(content_request(1, kMaxCopies)));
+  CHECK_FALSE(is_read(content_request(1, kMaxCopies + 1)));
+  Request request = content_request(1, 3);
+  CHECK(is_read(request.withdrawn()));
+  request.name.assign(kMaxRequestNameBytes + 1, 'x');
+  CHECK_FALSE(is_read(request));
+  for (const std::string& link :
+       {content_request(2, 3).link, std::string("https://example.org/a"), std::string()}) {
+    request = content_request(1, 3);
+    request.link = link;
+    CHECK_FALSE(is_read(request));
+  }
+  request = image_request(kMaxItems);
+  for (Item& item : request.items) item.blob->file_name.assign(kMaxFileNameBytes, 'x');
+  CHECK(Request::decode(request.encode()).error().code == ErrorCode::kLimit);
+}
+
+TEST_CASE("of two requests with one version, everybody prefers the same") {
+  const Request two = content_request(1, 2), three = content_request(1, 3);
+  CHECK(two.supersedes(three) != three.supersedes(two));
+  CHECK_FALSE(two.supersedes(two));
+  CHECK(two.withdrawn().supersedes(three));
+}
+
+TEST_CASE("the replica file comes back, and any damage is noticed") {
+  const Bytes file = encode_holder_file(
+      {{shared(content_request(1, 3)), true}, {shared(image_request(2)), false}});
+  const auto stored = decode_holder_file(file);
+  REQUIRE(stored);
+  CHECK((stored->at(0).is_held && *stored->at(1).request == image_request(2)));
+  for (std::size_t i = 0; i < file.size(); ++i) {
+    Bytes damaged = file;
+    damaged[i] ^= 1;
+    REQUIRE_FALSE(decode_holder_file(damaged));
+    REQUIRE_FALSE(decode_holder_file(ByteView(file).first(i)));
+  }
+}

@@ -1,0 +1,135 @@
+#include "replica/holder.h"
+
+#include <catch2/catch.hpp>
+
+#include "tests/replica/samples.h"
+
+using namespace p2p;
+using namespace p2p::replica;
+using namespace p2p::replica::test;
+using namespace std::chrono_literals;
+
+namespace {
+
+struct TestHolder {
+  explicit TestHolder(std::uint64_t space = 1000) : holder(hello(1, "", space), {}, {}) {
+    holder.on_connected(1, {});
+    reports();
+  }
+
+  void order(const Request& request, Verdict verdict, SessionId session = 1,
+             std::uint32_t complete = 1) {
+    holder.on_message(session, Order{shared(request), verdict, false, complete}, {});
+  }
+  // Carries out the actions. Returns the names of the copies that start.
+  std::vector<std::string> act() {
+    std::vector<std::string> started;
+    while (const auto action = holder.poll_action()) {
+      if (const auto* start = std::get_if<StartCopy>(&*action))
+        started.push_back(start->request->name);
+      if (std::holds_alternative<Save>(*action)) holder.on_saved(disk, {});
+    }
+    return started;
+  }
+  std::vector<CopyState> reports() {
+    std::vector<CopyState> states;
+    while (const auto message = holder.poll(1))
+      if (const auto* report = std::get_if<Report>(&*message)) states.push_back(report->state);
+    return states;
+  }
+
+  Holder holder;
+  Status disk;
+};
+
+}  // namespace
+
+TEST_CASE("a holder reports nothing before it is on disk") {
+  TestHolder test;
+  test.order(content_request(1, 1), Verdict::kKeep);
+  CHECK(test.reports().empty());
+  SECTION("the disk works") {
+    test.act();
+    CHECK(test.reports() == std::vector{CopyState::kFetching});
+  }
+  SECTION("the disk fails") {
+    test.disk = Error{ErrorCode::kDiskFull, "full"};
+    test.act();
+    CHECK(test.reports() == std::vector{CopyState::kFailed});
+    test.holder.on_timeout(Time() + kFirstCopyRetry);
+    CHECK(test.reports() == std::vector{CopyState::kNone});
+  }
+  SECTION("the disk hangs") {
+    while (test.holder.poll_action()) {
+    }
+    test.holder.on_timeout(Time() + 1min);
+    CHECK_FALSE(test.holder.poll(1));
+  }
+}
+
+TEST_CASE("a holder keeps a copy until every planner has released it") {
+  TestHolder test;
+  const Request request = content_request(1, 1);
+  test.holder.on_connected(2, {});
+  test.order(request, Verdict::kKeep);
+  test.holder.on_complete(request.id);
+  test.order(request, Verdict::kRelease);
+  SECTION("the other planner does not") {
+    test.holder.on_timeout(Time() + 1h);
+    CHECK(test.holder.footprint().requests() == 1);
+    return;
+  }
+  SECTION("the other planner agrees") { test.order(request, Verdict::kRelease, 2); }
+  SECTION("the other planner is gone") { test.holder.on_closed(2, {}); }
+  test.holder.on_timeout(Time() + kMissedPings * ping_interval(kDefaultGrace));
+  CHECK(test.holder.footprint().requests() == 1);
+  test.holder.on_timeout(Time() + 1min);
+  CHECK(test.holder.footprint().requests() == 0);
+}
+
+TEST_CASE("a late order does not revive a withdrawn request") {
+  TestHolder test;
+  const Request request = content_request(1, 1);
+  test.order(request.withdrawn(), Verdict::kNone);
+  test.order(request, Verdict::kKeep);
+  CHECK(test.act().empty());
+}
+
+TEST_CASE("repairs start a few at a time, those with the fewest copies first") {
+  TestHolder test;
+  for (std::uint32_t complete = 0; complete < kRepairsAtOnce + 2; ++complete)
+    test.order(content_request(complete, 9), Verdict::kKeep, 1, complete);
+  CHECK(test.act() == std::vector<std::string>{"content1", "content2", "content3", "content4"});
+  test.holder.on_complete(content_request(2, 9).id);
+  CHECK(test.act() == std::vector<std::string>{"content5"});
+  for (std::size_t i = 0; i <= kUrgentCopiesAtOnce; ++i)
+    test.holder.on_message(1, Order{shared(content_request(100 + i, 1, 1)), Verdict::kKeep, true},
+                           {});
+  CHECK(test.act().size() == kUrgentCopiesAtOnce);
+}
+
+TEST_CASE("a holder enforces its own limits, and counts a shared layer once") {
+  TestHolder test;
+  for (const std::uint64_t own : {1, 2, 3})
+    test.order({.id = request_id(std::to_string(own)),
+                .copies = 1,
+                .items = {layer(0, 800), layer(own, 100)}},
+               Verdict::kKeep);
+  CHECK(test.holder.footprint().bytes() == 1000);
+  CHECK(test.holder.count(CopyState::kFailed) == 1);
+  for (std::size_t i = 0; i < kMaxReplicasOfHost; ++i)
+    test.order(content_request(i, 1, 0), Verdict::kKeep);
+  CHECK(test.holder.footprint().requests() == kMaxReplicasOfHost);
+}
+
+TEST_CASE("a holder remembers only the latest withdrawals") {
+  TestHolder test;
+  for (std::uint64_t i = 0; i <= kMaxWithdrawals; ++i)
+    test.order(content_request(i, 1, 0, i).withdrawn(), Verdict::kNone);
+  test.act();
+  const auto stored = test.holder.stored();
+  CHECK(stored.size() == kMaxWithdrawals);
+  CHECK(std::ranges::none_of(stored,
+                             [](const auto& each) { return each.request->name == "content0"; }));
+  CHECK(test.reports().size() == kMaxWithdrawals);
+}

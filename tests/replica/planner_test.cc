@@ -1,0 +1,176 @@
+#include "replica/planner.h"
+
+#include <catch2/catch.hpp>
+
+#include "tests/replica/samples.h"
+
+using namespace p2p;
+using namespace p2p::replica;
+using namespace p2p::replica::test;
+using namespace std::chrono_literals;
+
+namespace {
+
+using Sessions = std::set<SessionId>;
+
+// Host n has session n.
+struct TestPlanner {
+  static constexpr SessionId kCommand = 1'000'000;
+
+  void send(SessionId session, const Message& message) {
+    REQUIRE(planner.on_message(session, message, clock));
+  }
+  void join(SessionId session, const Hello& host, const std::vector<Report>& reports = {}) {
+    send(session, host);
+    for (const Report& report : reports) send(session, report);
+    send(session, Synced());
+    up.insert(session);
+  }
+  void leave(SessionId session) {
+    planner.on_closed(session, clock);
+    up.erase(session);
+  }
+  // Returns the sessions that got this verdict meanwhile.
+  Sessions run(Duration time, Verdict verdict = Verdict::kKeep) {
+    Sessions ordered;
+    const Time until = clock.now + time;
+    do {
+      clock.now += 500ms;
+      clock.unix_ms += 500;
+      for (const SessionId session : up) REQUIRE(planner.on_message(session, Ping(), clock));
+      while (planner.next_timeout() <= clock.now) planner.on_timeout(clock);
+      for (const SessionId session : planner.take_ready())
+        while (const auto message = planner.poll(session))
+          if (const auto* order = std::get_if<Order>(&*message); order && order->verdict == verdict)
+            ordered.insert(session);
+    } while (clock.now < until);
+    return ordered;
+  }
+  Sessions place(const RequestPtr& request) {
+    send(kCommand, Submit{request});
+    const Sessions holders = run({});
+    for (const SessionId holder : holders) send(holder, Report{request, CopyState::kComplete});
+    return holders;
+  }
+  std::optional<Tally> tally(const RequestId& id) {
+    send(kCommand, Query{Query::Kind::kById, id});
+    std::optional<Tally> found;
+    while (const auto message = planner.poll(kCommand))
+      if (const auto* each = std::get_if<Tally>(&*message)) found = *each;
+    return found;
+  }
+
+  Clock clock{{}, 1'000'000};
+  Planner planner{clock};
+  Sessions up;
+};
+
+}  // namespace
+
+TEST_CASE(
+    "a copy is replaced after the grace time, and released only when the new one is complete") {
+  TestPlanner test;
+  for (SessionId host = 1; host <= 3; ++host) test.join(host, hello(host));
+  const RequestPtr request = shared(content_request(1, 2));
+  const SessionId victim = *test.place(request).begin();
+  test.leave(victim);
+  CHECK(test.run(kDefaultGrace - 1s).empty());
+  CHECK(test.tally(request->id)->shortage == Shortage::kPending);
+  const Sessions heir = test.run(2s);
+  REQUIRE(heir.size() == 1);
+  test.join(victim, hello(victim), {{request, CopyState::kComplete}});
+  CHECK(test.run(1s, Verdict::kRelease) == heir);
+}
+
+TEST_CASE("a copy moves to a new zone, and the old one stays meanwhile") {
+  TestPlanner test;
+  for (SessionId host = 1; host <= 2; ++host) test.join(host, hello(host, "a"));
+  const RequestPtr request = shared(content_request(1, 2));
+  test.place(request);
+  test.join(3, hello(3, "a"));
+  CHECK(test.run(1s).empty());
+  test.join(4, hello(4, "b"));
+  CHECK(test.run(1s) == Sessions{4});
+  CHECK(test.run(1min, Verdict::kRelease).empty());
+  test.send(4, Report{request, CopyState::kComplete});
+  CHECK(test.run(1s, Verdict::kRelease).size() == 1);
+}
+
+TEST_CASE("clones are different hosts, and a restarted host is the same") {
+  TestPlanner test;
+  Hello clone = hello(1);
+  test.join(1, clone);
+  ++clone.instance;
+  test.join(2, clone);
+  const RequestPtr request = shared(content_request(1, 2));
+  CHECK(test.place(request) == Sessions{1, 2});
+  test.leave(2);
+  ++clone.instance;
+  test.join(3, clone);  // with an empty store
+  CHECK(test.run(1s) == Sessions{3});
+}
+
+TEST_CASE("a planner that was paused does not take its hosts for dead") {
+  TestPlanner test;
+  for (SessionId host = 1; host <= 4; ++host) test.join(host, hello(host));
+  test.place(shared(content_request(1, 2)));
+  test.clock.now += 1h;
+  test.planner.on_timeout(test.clock);
+  CHECK(test.run(1s).empty());
+}
+
+TEST_CASE("a new planner is settled once the hosts that its agents remember are back") {
+  TestPlanner test;
+  CHECK_FALSE(test.planner.overview().is_settled);
+  Hello first = hello(1);
+  first.known_hosts = 2;
+  test.join(1, first);
+  CHECK_FALSE(test.planner.overview().is_settled);
+  SECTION("the other returns") { test.join(2, hello(2)); }
+  SECTION("it does not") { test.run(kReconnectTime); }
+  CHECK(test.planner.overview().is_settled);
+}
+
+TEST_CASE("only one host at a time searches for lost data") {
+  TestPlanner test;
+  for (SessionId host = 1; host <= 9; ++host) test.join(host, hello(host));
+  const RequestPtr request = shared(content_request(1, 3));
+  test.send(TestPlanner::kCommand, Submit{request});
+  for (const SessionId host : test.run({}))
+    test.send(host, Report{request, CopyState::kNoSource, "no peer"});
+  const Sessions searching = test.run(5s);
+  REQUIRE(searching.size() == 1);
+  CHECK(test.tally(request->id)->shortage == Shortage::kNoSource);
+  test.send(*searching.begin(), Report{request, CopyState::kComplete});
+  CHECK(test.run(1s).size() == 2);
+}
+
+TEST_CASE("a planner limits its requests, withdrawals and hosts") {
+  TestPlanner test;
+  const auto submit = [&](const Request& request) {
+    (void)test.planner.on_message(TestPlanner::kCommand, Submit{shared(request)}, test.clock);
+  };
+  for (std::uint64_t i = 0; i <= kMaxRequests; ++i) submit(content_request(i, 1));
+  CHECK(test.planner.request_count() == kMaxRequests);
+  CHECK_FALSE(test.tally(content_request(kMaxRequests, 1).id));
+  for (std::uint64_t i = 0; i <= kMaxWithdrawals; ++i)
+    submit(content_request(i, 1, 0, 1 + i).withdrawn());
+  CHECK_FALSE(test.tally(content_request(0, 1).id));
+  CHECK(test.tally(content_request(1, 1).id));
+
+  Planner empty(test.clock);
+  std::size_t accepted = 0;
+  for (SessionId host = 0; host <= kMaxHosts; ++host)
+    accepted += empty.on_message(host, hello(host), test.clock).has_value();
+  CHECK(accepted == kMaxHosts);
+}
+
+TEST_CASE("a session that breaks the order of messages is closed") {
+  TestPlanner test;
+  CHECK_FALSE(test.planner.on_message(1, Ping(), test.clock));
+  test.join(2, hello(2));
+  CHECK_FALSE(test.planner.on_message(2, Pong(), test.clock));
+  CHECK(test.planner.overview().hosts == 0);
+  test.send(3, Query());
+  CHECK_FALSE(test.planner.on_message(3, Query(), test.clock));
+}
