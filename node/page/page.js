@@ -251,7 +251,9 @@ function fillSwarmRow(row, swarm) {
 }
 
 function drawList(data) {
+  drawReplicas(data.replicas);
   drawNames(data.names);
+  element('contents-title').hidden = element('replicas').hidden && element('following').hidden;
   element('nobody').hidden = data.swarms.length > 0;
   element('swarms').hidden = data.swarms.length === 0;
   setText(element('totals'), `${count(data.swarm_count, 'swarm', 'swarms')}, ${count(data.peers, 'peer', 'peers')}, ${data.complete.toLocaleString('en')} complete`);
@@ -261,6 +263,40 @@ function drawList(data) {
   const unseen = data.swarm_count - data.swarms.length;
   element('more').hidden = unseen <= 0;
   setText(element('more'), `${count(unseen, 'more swarm is', 'more swarms are')} not shown: these have most fetchers.`);
+}
+
+// ---- replicas ----
+
+function makeShortRow() {
+  const row = make('tr');
+  const head = make('th');
+  head.scope = 'row';
+  head.append(make('span'), make('small'));
+  row.append(head);
+  cell(row, 'Copies', 'number');
+  cell(row, '', 'wide');
+  return row;
+}
+
+function fillShortRow(row, request) {
+  const [head, copies, reason] = row.children;
+  setText(head.firstChild, request.name);
+  setText(head.lastChild, `${request.id.slice(0, 12)}, ${bytesText(request.bytes)}`);
+  setText(copies, `${request.complete.toLocaleString('en')} of ${request.wanted.toLocaleString('en')}`);
+  copies.classList.toggle('slow', request.state !== 'pending');
+  setText(reason, request.reason);
+}
+
+function drawReplicas(replicas) {
+  element('replicas').hidden = !replicas.requests;
+  if (!replicas.requests) return;
+  const short = replicas.short_count ? `${replicas.short_count.toLocaleString('en')} with too few copies` : 'none with too few copies';
+  setText(element('replica-totals'), `${count(replicas.requests, 'content', 'contents')}, ${short}. ` +
+    `${bytesText(replicas.used_bytes)} of ${bytesText(replicas.space_bytes)} in use on ${count(replicas.hosts, 'agent', 'agents')}.`);
+  element('short').hidden = replicas.short.length === 0;
+  const body = element('short').tBodies[0];
+  syncRows(body, replicas.short.map((request) => request.id), makeShortRow);
+  replicas.short.forEach((request, i) => fillShortRow(body.children[i], request));
 }
 
 // ---- names that hosts follow ----
@@ -479,6 +515,7 @@ async function ask() {
     const answer = await fetch(shown ? `api/swarms/${shown}` : 'api/swarms', { cache: 'no-store' });
     const data = answer.ok ? await answer.json() : null;
     if (data && !shown) data.names = (await (await fetch('api/names', { cache: 'no-store' })).json()).names || [];
+    if (data && !shown) data.replicas = await (await fetch('api/replicas', { cache: 'no-store' })).json();
     if (question !== asking) return;
     if (data) {
       if (shown) takeMembers(data);

@@ -138,6 +138,23 @@ class PageTest(EndToEnd):
         self.shot("empty-phone")
         self.assert_no_trouble()
 
+    def test_a_content_with_too_few_copies_is_listed(self):
+        flags = ("--tracker", self.tracker_with_page("--cluster-key", self.key), "--cluster-key", self.key)
+        agents = [self.start("agent", "--store", f"store{i}", "--socket", f"agent{i}.sock", "--listen", "127.0.0.1:0", *flags,
+                             "--replica-space", "1MiB") for i in range(2)]
+        for agent in agents:
+            agent.wait_line(agent.err, lambda line: "an agent with" in line)
+        seeder = self.run_p2p("seed", self.random_file("<b>app", 1000), "--copies", 2, "--no-agent", *flags)
+        self.assertEqual(seeder.wait(), OK, seeder.error_text())
+        self.open()
+        self.browser.wait_until("return document.body.innerText.includes('1 content, none with too few copies')")
+        agents[0].stop()
+        self.browser.wait_until("return /<b>app[^]*1 of 2[^]*is down/.test(document.getElementById('short').innerText)")
+        self.shot("replicas")
+        self.browser.set_size(360, 740, phone=True)
+        self.assert_fits(360)
+        self.assert_no_trouble()
+
     def test_many_swarms_fit_and_one_that_is_gone_is_said_to_be(self):
         address = self.tracker_with_page()
         for i in range(5):
