@@ -59,6 +59,8 @@ class Host:
     def _agent_arguments(self):
         options = {"--store": self.store, "--socket": self.socket, "--listen": self.listen, "--http": self.http, "--images": self.mirror,
                    "--registry": f"r.test={self.origin.url}", "--hub": self.origin.url, **self.agent_options}
+        if self.world.key_flags:
+            options |= {"--replica-space": "1MiB" if "--max-size" in options else "8MiB", "--replica-grace": "3s"}
         if self.world.members:
             options["--gossip"] = self.gossip
         return ["--log-format", "json", "agent", *self.world.discovery_flags, *self.world.key_flags,

@@ -31,6 +31,8 @@ class Model:
         self.keys_changed = -math.inf
         self.once_open = set()  # items, and "name", from before the cluster got its key
 
+        self.kept = {}  # link -> tree, of contents that only replicas hold
+
         self.name_link = None
         self.releases = []  # the tree of every attempt to publish
         self.name_known = False  # the last attempt succeeded, and no fault can have lost its record or its data

@@ -1,7 +1,7 @@
 """Importing this package registers all steps. It also has the fixed steps that open and close each scenario."""
 
 from data import ITEMS
-from steps import access, busy, disk, fetch, hostile, messages, mounts, names, objects, outages, store, targets, web  # noqa: F401
+from steps import access, busy, disk, fetch, hostile, messages, mounts, names, objects, outages, replicas, store, targets, web  # noqa: F401
 
 OPENING = [f"seed item={item}" for item in ITEMS]
 
@@ -13,6 +13,7 @@ def closing(world):
     yield from (f"recover service={service}" for service in world.services)
     yield "enlarge_store"
     yield from OPENING
+    yield "await_replicas"
     yield "publish"
     for host in world.hosts:
         yield from (f"{name} host={host}" for name in ("await_fetch", "await_release", "read_mount", "list_store", "download", "pull", "get_model"))
