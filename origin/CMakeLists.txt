@@ -14,6 +14,7 @@ add_library(p2p_origin STATIC
   listing.cc
   netrc.cc
   object_access.cc
+  program_output.cc
   read_file.cc
   renewing_credentials.cc
   retry.cc

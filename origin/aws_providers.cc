@@ -1,13 +1,9 @@
 #include "origin/aws_providers.h"
 
 #include <arpa/inet.h>
-#include <fcntl.h>
-#include <poll.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <array>
-#include <cerrno>
 #include <ctime>
 #include <utility>
 
@@ -19,11 +15,10 @@
 #include "origin/document.h"
 #include "origin/environment.h"
 #include "origin/json_fields.h"
+#include "origin/program_output.h"
 #include "origin/retry.h"
 #include "origin/url_parts.h"
 #include "origin/xml.h"
-#include "os/child_process.h"
-#include "os/rooted.h"
 
 namespace p2p::origin {
 namespace {
@@ -54,29 +49,6 @@ Result<std::string> read_token_file(const std::string& path) {
   return token;
 }
 
-// Ends when the child does, even if a daemon that it started keeps the pipe open.
-Result<std::string> read_child_output(ChildProcess& child, const Fd& pipe,
-                                      const std::stop_token& stop) {
-  constexpr int kPollMilliseconds = 50;
-  std::string output;
-  std::array<char, 4096> buffer{};
-  for (pollfd readable{pipe.get(), POLLIN, 0}; !stop.stop_requested();) {
-    const bool has_exited = child.poll().has_value();
-    if (poll(&readable, 1, has_exited ? 0 : kPollMilliseconds) <= 0) {
-      if (has_exited) return output;
-      continue;
-    }
-    const ssize_t count = read(pipe.get(), buffer.data(), buffer.size());
-    if (count > 0) output.append(buffer.data(), static_cast<std::size_t>(count));
-    if (count == 0 && has_exited) return output;
-    if (count == 0) pause_for(std::chrono::milliseconds(1), stop);
-    if (output.size() > kMaxCredentialBytes)
-      return Error{ErrorCode::kLimit,
-                   absl::StrCat("it printed more than ", kMaxCredentialBytes, " bytes")};
-  }
-  return Error{ErrorCode::kInterrupted, "interrupted"};
-}
-
 // A proxy cannot reach a link-local service, and must not see its credentials.
 ClientOptions local_role_options(Duration timeout) {
   return {.connect_time = timeout, .stall_time = timeout, .uses_proxies = false};
@@ -104,16 +76,11 @@ Result<IssuedCredentials> run_credential_process(const std::string& command,
   const auto words = split_shell_words(command);
   if (!words || words->empty())
     return Error{ErrorCode::kUsage, "the command has an unclosed quote"};
-  std::array<int, 2> ends{};
-  if (pipe2(ends.data(), O_CLOEXEC) != 0) return system_error("run", words->front(), errno);
-  const Fd reading(ends[0]);
-  Fd writing(ends[1]);
-  P2P_ASSIGN(ChildProcess child, ChildProcess::start(*words, {.output = writing.get()}));
-  writing = Fd();
-  P2P_ASSIGN(const std::string output, read_child_output(child, reading, stop));
-  if (const int code = child.wait(); code != 0)
-    return Error{ErrorCode::kRefused, absl::StrCat(words->front(), " exited with code ", code)};
-  return parse_credentials_json(output, true);
+  P2P_ASSIGN(const ProgramOutput output, run_program(*words, "", kMaxCredentialBytes, stop));
+  if (output.exit_code != 0)
+    return Error{ErrorCode::kRefused,
+                 absl::StrCat(words->front(), " exited with code ", output.exit_code)};
+  return parse_credentials_json(output.text, true);
 }
 
 bool is_container_role_url(const std::string& url) {

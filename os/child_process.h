@@ -1,4 +1,4 @@
-// ChildProcess: a program that runs beside this one, with /dev/null as its stdin.
+// ChildProcess: a program that runs beside this one.
 #pragma once
 
 #include <sys/types.h>
@@ -24,6 +24,7 @@ struct ChildOptions {
   bool own_group = false;
   bool silent = false;  // discard its output, which otherwise goes to our stderr
   int output = -1;      // if set, the descriptor that becomes its stdout
+  int input = -1;       // if set, the descriptor that replaces /dev/null as its stdin
 };
 
 class ChildProcess {
