@@ -10,7 +10,7 @@
 namespace p2p::replica {
 namespace {
 
-constexpr std::uint32_t kRequestElements = 10;
+constexpr std::uint32_t kRequestElements = 11;
 constexpr std::uint32_t kContentItemElements = 2;
 constexpr std::uint32_t kBlobItemElements = 6;
 constexpr std::size_t kUsualRequestBytes = 256;
@@ -80,8 +80,9 @@ Request Request::withdrawn() const {
   return {.id = id, .version = version + 1, .name = name, .items = items, .is_image = is_image};
 }
 
-// Canonical msgpack: [id, version, copies, zone, expires, purges, name, link, [item...], is_image].
-// An item is [content, bytes] or [digest, bytes, kind, is_folder, file_name, fingerprint or empty].
+// Canonical msgpack: [id, version, copies, zone, expires, purges, name, link, [item...], is_image,
+// resolved]. An item is [content, bytes] or [digest, bytes, kind, is_folder, file_name, fingerprint
+// or empty].
 Bytes Request::encode() const {
   Bytes encoded;
   CanonicalWriter writer(encoded, kUsualRequestBytes);
@@ -97,6 +98,7 @@ Bytes Request::encode() const {
   writer.array(static_cast<std::uint32_t>(items.size()));
   for (const Item& item : items) write_item(writer, item);
   writer.boolean(is_image);
+  writer.uint(static_cast<std::uint64_t>(resolved));
   writer.finish();
   return encoded;
 }
@@ -123,6 +125,7 @@ Result<Request> Request::decode(ByteView bytes) {
   for (std::uint32_t i = 0; i < count && !reader.failed(); ++i)
     request.items.push_back(read_item(reader));
   request.is_image = reader.boolean("is_image");
+  request.resolved = static_cast<std::int64_t>(reader.uint(kMaxExpiry, "resolved"));
   if (elements > kRequestElements) reader.skip(elements - kRequestElements, "request");
   if (!request.is_withdrawn() && (request.purges || !can_be_fetched(request)))
     reader.fail("items", "do not fit the request");

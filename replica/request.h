@@ -62,6 +62,7 @@ struct Request {
   // stands for.
   std::vector<Item> items = {};
   bool is_image = false;
+  std::int64_t resolved = 0;  // of an image: the Unix time at which its name stood for these items
 
   bool is_withdrawn() const { return copies == 0; }
   bool is_for_all() const { return copies == kAllHosts; }

@@ -71,6 +71,7 @@ Status read_data(const engine::LocalEngine& engine, const nlohmann::json& json, 
   request.name = json.value("name", "");
   request.id = request_id(json.value("key", ""));
   request.is_image = json.value("image", false);
+  request.resolved = json.value("resolved", std::int64_t{0});
   if (json.contains("link")) {
     P2P_ASSIGN(const Link link, Link::parse(json.at("link").get<std::string>()));
     request.id = request_id(link.content);

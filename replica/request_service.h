@@ -5,7 +5,7 @@
 //   of
 //                 link, name, bytes     a content, of which this host needs only the manifest
 //                 stored, key, name,    entries of this engine; the key gives the request's id
-//                   image
+//                   image, resolved
 //                 stored                one entry, whose id is that of the request
 //                 link or key           for a withdrawal
 //                 text                  the name or id prefix of an existing request

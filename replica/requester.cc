@@ -173,6 +173,7 @@ Result<Request> Requester::next_version(const Overview& overview) {
     request.id = previous_->id;
     request.name = previous_->name;
     request.is_image = previous_->is_image;
+    request.resolved = previous_->resolved;
     if (!previous_->items.empty()) request.items = previous_->items;
     if (!request.is_withdrawn()) request.link = previous_->link;
   }
