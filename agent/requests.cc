@@ -45,13 +45,14 @@ Requests own_requests() {
     requests[op] = {"join", "known", "timeout", "page_rows"};
   requests["members"].insert("statuses");
   requests["lookup"].insert({"link", "trackers", "host_trackers", "members"});
-  requests["replicate"] = {"copies", "all",     "zone",     "seconds", "purge",
-                           "wait",   "timeout", "trackers", "link",    "bytes",
-                           "name",   "stored",  "key",      "image",   "text"};
+  requests["replicate"] = {"copies",  "all",      "zone", "seconds", "purge", "wait",
+                           "timeout", "trackers", "link", "bytes",   "name",  "stored",
+                           "key",     "image",    "text", "resolved"};
   requests["replicas"] = {"trackers"};
   requests["replica_status"] = {};
   requests["images"] = {};
-  requests["images_fetch"] = {"image", "platform"};
+  requests["images_fetch"] = {"image", "platform", "platforms", "login"};
+  requests["images_hold"] = {"image", "platforms", "login", "registry"};
   return requests;
 }
 

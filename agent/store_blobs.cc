@@ -105,6 +105,11 @@ void StoreBlobs::remember(const std::string& name, const NameRecord& record) {
   if (learn(name, record)) save();
 }
 
+void StoreBlobs::remember_unless_older(const std::string& name, const NameRecord& record) {
+  const auto found = names_.find(name);
+  if (found == names_.end() || found->second.own.told <= record.told) remember(name, record);
+}
+
 void StoreBlobs::offer(const std::string& name, const NameRecord& record) {
   agent_.notes().offer(name_id(name), encode_name_record(name, record));
 }

@@ -26,6 +26,8 @@ class StoreBlobs : public Blobs {
   std::uint64_t stored_bytes(const ContentId& blob) const override;
   void remember(const std::string& name, const NameRecord& record) override;
   void look_up(const std::string& name, OnName done) override;
+  // For a record that was not just read from the origin.
+  void remember_unless_older(const std::string& name, const NameRecord& record);
 
  private:
   struct Name {

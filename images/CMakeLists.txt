@@ -12,6 +12,10 @@ add_library(p2p_images STATIC
   hub_memory.cc
   hub_path.cc
   image_manifest.cc
+  image_service.cc
+  login_file.cc
+  login_tokens.cc
+  logins.cc
   mirror.cc
   mirror_service.cc
   name.cc

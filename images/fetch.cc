@@ -1,23 +1,23 @@
 #include "images/fetch.h"
 
-#include <deque>
+#include <optional>
 #include <set>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "engine/report.h"
 
 namespace p2p::images {
 namespace {
 
-Error error_of(const Refused& refused) {
-  switch (refused.reason) {
-    case Refusal::kNotListed:
-      return {ErrorCode::kUsage, refused.why};
-    case Refusal::kLogin:
-      return {ErrorCode::kRefused, refused.why};
-    default:
-      return {ErrorCode::kUnreachable, refused.why};
-  }
+int status_of(const Refused& refused) {
+  return refused.response ? refused.response->answer().status : 0;
+}
+
+// Some registries hide a private repository behind 404, or limit the rate of anonymous requests.
+bool may_need_login(const Refused& refused) {
+  const int status = status_of(refused);
+  return status == 401 || status == 403 || status == 404 || status == 429;
 }
 
 // What a fetch does on its own thread. Owns all that it uses.
@@ -31,72 +31,146 @@ class Job {
         on_progress_(std::move(on_progress)) {}
 
   Result<FetchedImage> run() {
-    FetchedImage image{order_.image.to_string()};
-    P2P_ASSIGN(FoundManifest found, manifest(order_.image));
-    image.digest = found.digest;
-    image.is_remembered = found.is_remembered;
-    for (int depth = 0; found.manifest->is_index; ++depth) {
-      const BlobInfo* own = found.manifest->find(order_.platform);
-      if (own == nullptr || depth == kMaxIndexDepth)
-        return Error{ErrorCode::kUsage,
-                     absl::StrCat(image.name, " has nothing for ", order_.platform.to_string())};
-      ImageName part = order_.image;
-      part.digest = own->digest;
-      P2P_ASSIGN(found, manifest(part));
-    }
-    if (found.manifest->names_others)
-      return Error{ErrorCode::kUsage,
-                   absl::StrCat(image.name, " has layers that are not named by SHA-256")};
-    std::set<Sha256> digests;
-    for (const BlobInfo& blob : found.manifest->blobs)
-      if (!blob.is_elsewhere && digests.insert(blob.digest).second) {
-        blobs_.push_back(blob);
-        progress_.total_bytes += blob.bytes;
-      }
-    progress_.total_blobs = blobs_.size();
-    P2P_TRY(read_blobs());
-    image.bytes = progress_.bytes;
-    image.blobs = progress_.blobs;
-    return image;
+    image_.name = order_.image.to_string();
+    image_.resolved = engine::wall_clock_seconds();
+    P2P_ASSIGN(const FoundManifest found, manifest(order_.image));
+    image_.digest = found.digest;
+    image_.is_remembered = found.is_remembered;
+    P2P_TRY(add_parts(found, order_.platforms, 0));
+    P2P_TRY(read_parts());
+    image_.bytes = progress_.bytes;
+    image_.blobs = progress_.blobs;
+    return std::move(image_);
   }
 
  private:
-  struct Open {
+  struct Part {
     Sha256 digest;
-    std::shared_ptr<engine::Reader> readable;
+    std::optional<engine::BlobSource> manifest = std::nullopt;  // reads it from memory
   };
 
-  Caller caller() const { return {.authorization = order_.authorization, .stop = stop_}; }
-
-  Result<FoundManifest> manifest(const ImageName& name) {
-    auto outcome = source_->manifest(name, caller(), Wait::kUntilDown);
-    if (const auto* refused = std::get_if<Refused>(&outcome)) return error_of(*refused);
-    return std::get<FoundManifest>(std::move(outcome));
+  ImageName name_of(const Sha256& digest) const {
+    ImageName name = order_.image;
+    name.digest = digest;
+    return name;
   }
 
-  Status open(const BlobInfo& blob) {
-    ImageName name = order_.image;
-    name.digest = blob.digest;
-    auto outcome = source_->blob(name, caller(), Wait::kUntilDown);
-    if (const auto* refused = std::get_if<Refused>(&outcome)) return error_of(*refused);
-    auto readable = source_->waiting().open(std::get<FoundBlob>(std::move(outcome)).order,
-                                            net::Loop::now() + kBlobPatience, nullptr, stop_);
-    if (!readable) return failed(blob.digest, readable.error());
-    open_.push_back({blob.digest, *std::move(readable)});
+  Error error_of(const Refused& refused) const {
+    if (refused.reason == Refusal::kNotListed)
+      return {ErrorCode::kUsage, refused.why + "; add it to the agent's --registry"};
+    std::string message = absl::StrCat("cannot read ", image_.name, ": ", refused.why);
+    if (may_need_login(refused))
+      message += order_.login
+                     ? ", also with the login from " + order_.login->place()
+                     : absl::StrCat("; check the name, or run `docker login ",
+                                    order_.image.registry, "` or `podman login` as this user");
+    return {refused.reason == Refusal::kLogin ? ErrorCode::kRefused : ErrorCode::kUnreachable,
+            std::move(message)};
+  }
+
+  // The login is left out while it is not needed, so that a stale one does not block a public
+  // image.
+  template <typename Found>
+  Result<Found> ask(Outcome<Found> (Source::*find)(const ImageName&, const Caller&, Wait),
+                    const ImageName& name) {
+    for (bool is_last_try = !order_.login;; is_last_try = true) {
+      Caller caller{.stop = stop_};
+      if (uses_login_) {
+        P2P_ASSIGN(caller.authorization, order_.login->authorization(stop_));
+      }
+      auto outcome = (*source_.*find)(name, caller, Wait::kUntilDown);
+      const auto* const refused = std::get_if<Refused>(&outcome);
+      if (refused == nullptr) return std::get<Found>(std::move(outcome));
+      if (is_last_try || !may_need_login(*refused)) return error_of(*refused);
+      order_.login->on_refused(caller.authorization, refused->response->answer());
+      uses_login_ = true;
+    }
+  }
+
+  Result<FoundManifest> manifest(const ImageName& name) { return ask(&Source::manifest, name); }
+
+  Status add_parts(const FoundManifest& found, const std::vector<Platform>& platforms, int depth) {
+    manifest_bytes_ += kEntryOverheadBytes + found.text->size();
+    if (manifest_bytes_ > kMaxKeptManifestBytes)
+      return Error{ErrorCode::kLimit,
+                   absl::StrCat("the manifests of ", image_.name, " have more than ",
+                                kMaxKeptManifestBytes, " bytes; select fewer by --platform")};
+    if (digests_.insert(found.digest).second)
+      parts_.push_back({found.digest, engine::BlobSource{found.digest,
+                                                         found.text->size(),
+                                                         {.url = "memory:",
+                                                          .local_file = local_file_of(found.text)},
+                                                         found.image,
+                                                         found.is_closed}});
+    const ImageManifest& listed = *found.manifest;
+    if (listed.names_others && (!listed.is_index || platforms.empty()))
+      return Error{ErrorCode::kUsage,
+                   absl::StrCat(image_.name, " has layers that are not named by SHA-256")};
+    if (listed.is_index) return add_platforms(listed, platforms, depth);
+    for (const BlobInfo& blob : listed.blobs)
+      if (!blob.is_elsewhere && digests_.insert(blob.digest).second) {
+        parts_.push_back({blob.digest});
+        progress_.total_bytes += blob.bytes;
+        ++progress_.total_blobs;
+      }
+    return {};
+  }
+
+  Status add_platforms(const ImageManifest& index, const std::vector<Platform>& platforms,
+                       int depth) {
+    if (depth == kMaxIndexDepth)
+      return Error{ErrorCode::kUsage, absl::StrCat("the indexes of ", image_.name,
+                                                   " are more than ", kMaxIndexDepth, " deep")};
+    const auto add = [&](const BlobInfo& entry, const std::vector<Platform>& wanted) -> Status {
+      P2P_ASSIGN(const FoundManifest found, manifest(name_of(entry.digest)));
+      return add_parts(found, wanted, depth + 1);
+    };
+    if (platforms.empty())
+      for (const BlobInfo& entry : index.blobs) P2P_TRY(add(entry, {}));
+    for (const Platform& platform : platforms) {
+      const BlobInfo* const entry = index.find(platform);
+      if (entry == nullptr)
+        return Error{ErrorCode::kUsage,
+                     absl::StrCat(image_.name, " has nothing for ", platform.to_string(),
+                                  "; choose another --platform")};
+      P2P_TRY(add(*entry, {platform}));
+    }
+    return {};
+  }
+
+  Result<engine::BlobSource> source_of(const Part& part) {
+    if (part.manifest) return *part.manifest;
+    P2P_ASSIGN(FoundBlob found, ask(&Source::blob, name_of(part.digest)));
+    // A token may expire before a large layer is complete.
+    if (found.order.is_closed) found.order.origin.authorizer = order_.login;
+    return std::move(found.order);
+  }
+
+  Status open(const Part& part) {
+    P2P_ASSIGN(engine::BlobSource blob, source_of(part));
+    image_.contents.push_back(blob_id(blob.digest, blob.kind()));
+    auto reader =
+        source_->waiting().open(std::move(blob), net::Loop::now() + kBlobPatience, nullptr, stop_);
+    if (!reader) return failed(part.digest, reader.error());
+    image_.readers.push_back(*std::move(reader));
     return {};
   }
 
   // Kept to the end, so that none leaves the store before all are there.
-  Status read_blobs() {
+  Status read_parts() {
     std::size_t next = 0;
-    for (std::size_t read = 0; read < blobs_.size(); ++read) {
-      while (next < blobs_.size() && next < read + kBlobsAtOnce) {
+    for (std::size_t read = 0; read < parts_.size(); ++read) {
+      while (next < parts_.size() && next < read + kBlobsAtOnce) {
         if (stop_.stop_requested()) return Error{ErrorCode::kInterrupted, "interrupted"};
-        P2P_TRY(open(blobs_[next++]));
+        P2P_TRY(open(parts_[next++]));
       }
-      const Status whole = read_through(open_[read].readable, open_[read].digest, stop_,
-                                        [this](ByteView bytes) { add(bytes.size()); });
-      if (!whole) return failed(open_[read].digest, whole.error());
+      const Part& part = parts_[read];
+      const Status whole =
+          read_through(image_.readers[read], part.digest, stop_, [&](ByteView bytes) {
+            if (!part.manifest) add(bytes.size());
+          });
+      if (!whole) return failed(part.digest, whole.error());
+      if (part.manifest) continue;
       ++progress_.blobs;
       tell(true);
     }
@@ -123,8 +197,11 @@ class Job {
   const FetchOrder order_;
   const std::stop_token stop_;
   const std::function<void(const FetchProgress&)> on_progress_;
-  std::vector<BlobInfo> blobs_;
-  std::vector<Open> open_;
+  bool uses_login_ = false;
+  std::vector<Part> parts_;
+  std::set<Sha256> digests_;  // of parts_
+  std::size_t manifest_bytes_ = 0;
+  FetchedImage image_;
   FetchProgress progress_;
   Time told_{};
 };

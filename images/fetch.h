@@ -5,7 +5,9 @@
 #include <functional>
 #include <memory>
 #include <string>
+#include <vector>
 
+#include "images/login_tokens.h"
 #include "images/source.h"
 #include "net/disk_thread.h"
 
@@ -19,8 +21,9 @@ inline constexpr Duration kBlobPatience = std::chrono::minutes(5);
 
 struct FetchOrder {
   ImageName image;
-  Platform platform = Platform::of_this_host();
-  std::string authorization = "";  // a header's value, for the image's registry alone
+  // Selects from an index; empty: all of it. An image without an index is taken as it is.
+  std::vector<Platform> platforms = {Platform::of_this_host()};
+  std::shared_ptr<LoginTokens> login = nullptr;  // used once an anonymous request is refused
 };
 
 struct FetchProgress {
@@ -34,6 +37,10 @@ struct FetchedImage {
   std::uint64_t bytes = 0;
   std::size_t blobs = 0;
   bool is_remembered = false;  // the registry did not answer
+  std::int64_t resolved = 0;   // the Unix time of the request for the name
+  // The manifests, configs and layers. The first is the manifest that the name stands for.
+  std::vector<ContentId> contents = {};
+  std::vector<std::shared_ptr<engine::Reader>> readers = {};  // keep them in the store
 };
 
 // Called on the loop's thread, never within fetch(); on_done once, and last.

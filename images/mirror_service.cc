@@ -6,30 +6,28 @@
 #include "absl/strings/str_cat.h"
 #include "agent/service_status.h"
 #include "engine/network.h"
-#include "images/fetch.h"
 #include "origin/shown_url.h"
 
 namespace p2p::images {
 
 Result<std::unique_ptr<MirrorService>> MirrorService::start(net::Loop& loop,
                                                             engine::LocalEngine& agent,
+                                                            ImageService& images,
                                                             agent::Control& control,
                                                             MirrorConfig config) {
-  std::unique_ptr<MirrorService> service(new MirrorService(loop, agent));
+  std::unique_ptr<MirrorService> service(new MirrorService());
   for (const auto& registry : config.registries) {
     service->registries_.push_back(registry.name);
     service->registry_urls_.push_back(registry.name + "=" + origin::shown_url(registry.url));
   }
   config.limits = {agent.network().node().transport().bandwidth(), agent.context().forwarded_files};
   P2P_ASSIGN(service->mirror_,
-             Mirror::start(loop, service->blobs_, agent.context().origins, std::move(config)));
+             Mirror::start(loop, images.blobs(), agent.context().origins, std::move(config)));
+  images.set_mirror(service->mirror_->source());
   MirrorService* const self = service.get();
   control.serve("images", [self](const nlohmann::json&, const agent::Tell& tell) {
     tell(self->status());
     return nullptr;
-  });
-  control.serve("images_fetch", [self](const nlohmann::json& request, const agent::Tell& tell) {
-    return agent::session_of(self->fetch(request, tell));
   });
   return service;
 }
@@ -65,35 +63,6 @@ nlohmann::json MirrorService::status() const {
           {"registry_urls", registry_urls_},
           {"forwarded", counts.forwarded},
           {"remembered", counts.remembered}};
-}
-
-std::shared_ptr<void> MirrorService::fetch(const nlohmann::json& request,
-                                           const agent::Tell& tell) const {
-  FetchOrder order;
-  auto name = parse_image_name(request.at("image").get<std::string>());
-  if (!name) {
-    tell(name.error());
-    return nullptr;
-  }
-  order.image = *std::move(name);
-  FetchHandlers handlers;
-  handlers.on_progress = [tell](const FetchProgress& progress) {
-    tell(nlohmann::json{{"event", "progress"},
-                        {"bytes", progress.bytes},
-                        {"bytes_total", progress.total_bytes},
-                        {"blobs", progress.blobs},
-                        {"blobs_total", progress.total_blobs}});
-  };
-  handlers.on_done = [tell](const Result<FetchedImage>& fetched) {
-    if (!fetched) return tell(fetched.error());
-    tell(nlohmann::json{{"event", "done"},
-                        {"image", fetched->name},
-                        {"digest", "sha256:" + fetched->digest.hex()},
-                        {"bytes", fetched->bytes},
-                        {"blobs", fetched->blobs},
-                        {"remembered", fetched->is_remembered}});
-  };
-  return images::fetch(mirror_->source(), std::move(order), std::move(handlers));
 }
 
 void MirrorService::add_metrics(net::MetricsText& metrics) const {

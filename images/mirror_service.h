@@ -7,26 +7,25 @@
 
 #include "agent/control.h"
 #include "agent/http.h"
-#include "agent/store_blobs.h"
+#include "images/image_service.h"
 #include "images/mirror.h"
 
 namespace p2p::images {
 
 class MirrorService {
  public:
-  // `agent` and `control` must outlive it.
+  // `agent`, `images` and `control` must outlive it.
   static Result<std::unique_ptr<MirrorService>> start(net::Loop& loop, engine::LocalEngine& agent,
-                                                      agent::Control& control, MirrorConfig config);
+                                                      ImageService& images, agent::Control& control,
+                                                      MirrorConfig config);
 
   const Endpoint& local() const { return mirror_->local(); }
   void add_metrics(net::MetricsText& metrics) const;
 
  private:
-  MirrorService(net::Loop& loop, engine::LocalEngine& agent) : blobs_(loop, agent) {}
+  MirrorService() = default;
   nlohmann::json status() const;
-  std::shared_ptr<void> fetch(const nlohmann::json& request, const agent::Tell& tell) const;
 
-  agent::StoreBlobs blobs_;
   std::vector<std::string> registries_;
   std::vector<std::string> registry_urls_;  // the same as HOST=URL
   std::unique_ptr<Mirror> mirror_;

@@ -37,14 +37,14 @@ class Tokens {
   std::string log_in(const std::string& login, const std::string& url, Wait wait,
                      const std::stop_token& stop);
 
- private:
   struct Token {
     std::string authorization;
     Time until;
   };
-
+  // Nothing unless the token server's reply has one.
   static std::optional<Token> read_token(const UpstreamReply& reply, const std::stop_token& stop);
 
+ private:
   const bool is_encrypted_;
   Upstream server_;
   std::array<std::mutex, 16> renewing_;  // by the hash of the repository

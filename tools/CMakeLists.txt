@@ -26,6 +26,8 @@ add_executable(p2p
   p2p/deploy_options.cc
   p2p/gossip_options.cc
   p2p/http_options.cc
+  p2p/image_replication.cc
+  p2p/image_request.cc
   p2p/images_command.cc
   p2p/images_options.cc
   p2p/inspect_command.cc
@@ -40,6 +42,7 @@ add_executable(p2p
   p2p/network_options.cc
   p2p/node_command.cc
   p2p/options.cc
+  p2p/origin_replication.cc
   p2p/piped_file.cc
   p2p/process.cc
   p2p/progress_line.cc

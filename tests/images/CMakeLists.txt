@@ -1,5 +1,6 @@
 p2p_test(images
   hub_test.cc
+  login_test.cc
   memory_blobs.cc
   mirror_test.cc
   name_test.cc

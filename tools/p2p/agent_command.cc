@@ -197,8 +197,15 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
       [&] { return agent.network().link_of({}).members; },
       *config.cache / release::kPublishedNamesFile);
   agent.network().on_new_keys([&](const Keyring& keys) { names.set_keys(keys); });
+  images::ImageService image_service(agent);
   agent::Control control(loop);
+  image_service.serve(control);
   replica::HolderConfig holder;
+  holder.on_image = [&](const replica::Request& request) {
+    if (const replica::Item& first = request.items.front(); first.blob)
+      image_service.remember_tag(request.name, first.blob->kind,
+                                 {first.blob->digest, first.bytes, request.resolved});
+  };
   P2P_ASSIGN(holder.space, replica_space_of(options, agent, config.limits));
   holder.grace = from_seconds(options.replica_grace_seconds);
   replica::AgentReplicas replicas(agent, control, std::move(holder));
@@ -216,7 +223,8 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
   P2P_ASSIGN(auto mirror, mirror_config(options.images));
   std::unique_ptr<images::MirrorService> images;
   if (mirror) {
-    P2P_ASSIGN(images, images::MirrorService::start(loop, agent, control, *std::move(mirror)));
+    P2P_ASSIGN(images, images::MirrorService::start(loop, agent, image_service, control,
+                                                    *std::move(mirror)));
     net::log_info("a mirror of registries at http://" + images->local().to_string() +
                   "; `p2p images setup` makes this host's container runtime ask it");
   }

@@ -7,10 +7,12 @@
 #include "base/exit_code.h"
 #include "base/units.h"
 #include "engine/report.h"
+#include "images/image_service.h"
 #include "images/setup/runtime_setup.h"
 #include "net/terminal_text.h"
 #include "tools/p2p/agent_answer.h"
 #include "tools/p2p/commands.h"
+#include "tools/p2p/image_request.h"
 #include "tools/p2p/network_options.h"
 #include "tools/p2p/progress_line.h"
 #include "tools/p2p/runtime_setup_command.h"
@@ -24,6 +26,7 @@ namespace {
 struct ImagesCommandOptions {
   AgentOptions agent;
   std::string image;
+  std::vector<std::string> platforms;
   bool json = false;
 };
 
@@ -91,13 +94,16 @@ Result<int> fetch_image(const ImagesCommandOptions& options) {
   ProgressLine line;
   const auto show_progress = [&](const nlohmann::json& answer) {
     if (options.json) return print(agent::json_line(answer) + "\n");
-    line.draw(absl::StrCat(options.image, "  ", agent::json_line(answer.at("blobs")), " of ",
-                           agent::json_line(answer.at("blobs_total")), " files  ",
-                           format_bytes(answer.at("bytes").get<std::uint64_t>()), " of ",
-                           format_bytes(answer.at("bytes_total").get<std::uint64_t>())));
+    line.draw(image_progress_text(options.image, answer));
   };
-  P2P_ASSIGN(const nlohmann::json answer,
-             agent.ask({{"op", "images_fetch"}, {"image", options.image}}, show_progress));
+  P2P_ASSIGN(const images::ImageName image, images::parse_image_name(options.image));
+  P2P_ASSIGN(const std::vector<std::string> platforms, platform_names(options.platforms));
+  nlohmann::json request = {{"op", images::kImagesFetchOp}, {"image", options.image}};
+  if (!platforms.empty()) request["platforms"] = platforms;
+  // An older agent still gets a public image.
+  if (agent.understands({{"op", images::kImagesFetchOp}, {"login", nullptr}}))
+    add_login(request, image);
+  P2P_ASSIGN(const nlohmann::json answer, agent.ask(request, show_progress));
   line.wipe();
   return read_answers([&]() -> Result<int> {
     if (options.json)
@@ -124,6 +130,7 @@ void add_images(CommandSpec& app, Run& run) {
   CommandSpec* fetch = command->add_subcommand("fetch", "Bring an image into this host's store");
   fetch->add_option("IMAGE", options->image, "As for `docker pull`: debian:12, HOST:5000/app:v1")
       ->required();
+  add_platform_option(*fetch, options->platforms, "P2P_IMAGES_PLATFORM");
   fetch->callback([options, &run] { run = body_of(options, fetch_image); });
   command->footer(
       "Example:\n  p2p agent --images 127.0.0.1:7949 ...   offers the mirror\n"

@@ -6,12 +6,12 @@
 #include "base/exit_code.h"
 #include "origin/shown_url.h"
 #include "origin/url.h"
-#include "os/temp_folder.h"
-#include "release/name_link.h"
 #include "tools/p2p/agent_answer.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/fetch_progress.h"
-#include "tools/p2p/replica_call.h"
+#include "tools/p2p/image_replication.h"
+#include "tools/p2p/image_request.h"
+#include "tools/p2p/origin_replication.h"
 #include "tools/p2p/seed_progress.h"
 
 namespace p2p::cli {
@@ -20,6 +20,7 @@ namespace {
 struct ReplicateOptions : NetworkOptions {
   SourceOptions source;
   PartPatterns part;
+  ImageChoice image;
   CopiesOptions copies;
   std::string only_zone;
   bool wait = false, purge = false, json = false;
@@ -49,72 +50,24 @@ std::string with_patterns(std::string name, const PartPatterns& part) {
   return name;
 }
 
-// Reads a URL into the agent's store or a temporary one, and requests copies of the result.
-class UrlReplication {
+class UrlRead : public OriginRead {
  public:
-  UrlReplication(const ReplicateOptions& options, const Job& job, nlohmann::json request,
-                 OnReplicaEvent on_event)
-      : options_(options),
-        job_(job),
-        request_(std::move(request)),
-        on_event_(std::move(on_event)) {}
-
-  Result<nlohmann::json> run() {
-    if (job_.agent) {
-      P2P_ASSIGN(engine_, make_engine(loop_, options_, job_.agent, {}));
-      request_["trackers"] = options_.trackers;
-    } else {
-      P2P_ASSIGN(folder_, TemporaryFolder::make("replicate"));
-      engine::EngineConfig config;
-      config.cache = folder_->path() / "store";
-      P2P_ASSIGN(auto local, start_local_engine(loop_, options_, {}, std::move(config)));
-      local_ = local.get();
-      engine_ = std::move(local);
-      request_["wait"] = true;  // the data goes with this process
-    }
+  UrlRead(const engine::Request& request, const ReadContext& context) {
     engine::Events events;
     events.on_progress = [this](const auto& progress) { line_.on_progress(progress); };
     events.on_waiting = [this](const auto& wait) { line_.on_waiting(wait); };
-    events.on_complete = [this](const auto&) { request_copies(); };
-    events.on_failed = [this](const Error& why) { end(why); };
-    handle_ = engine_->open(job_.request, std::move(events));
-    on_interrupt(loop_, [this] {
-      if (call_) return call_->interrupt();
-      if (handle_) handle_->interrupt();
-    });
-    loop_.run();
-    return result_;
+    events.on_complete = [this, on_read = context.on_read](const auto&) {
+      line_.wipe();
+      on_read(nlohmann::json{{"stored", nlohmann::json::array({handle_->content().hex()})}});
+    };
+    events.on_failed = context.on_read;
+    handle_ = context.engine.open(request, std::move(events));
   }
+  void interrupt() override { handle_->interrupt(); }
 
  private:
-  void request_copies() {
-    line_.wipe();
-    request_["stored"] = {handle_->content().hex()};
-    const auto on_end = [this](const Result<nlohmann::json>& last) { end(last); };
-    call_ = local_ != nullptr
-                ? std::make_unique<ReplicaCall>(*local_, request_, on_event_, on_end)
-                : std::make_unique<ReplicaCall>(loop_, *job_.agent, request_, on_event_, on_end);
-  }
-
-  void end(const Result<nlohmann::json>& result) {
-    result_ = result;
-    call_.reset();
-    handle_.reset();
-    engine_->stop({}, [this] { loop_.stop(); });
-  }
-
-  const ReplicateOptions& options_;
-  const Job& job_;
-  nlohmann::json request_;
-  const OnReplicaEvent on_event_;
   FetchLine line_;
-  std::unique_ptr<TemporaryFolder> folder_;
-  net::Loop loop_;
-  std::unique_ptr<engine::Engine> engine_;
-  engine::LocalEngine* local_ = nullptr;
   std::unique_ptr<engine::Handle> handle_;
-  std::unique_ptr<ReplicaCall> call_;
-  Result<nlohmann::json> result_ = Error{};
 };
 
 Result<nlohmann::json> replicate_url(const ReplicateOptions& options, nlohmann::json request,
@@ -133,7 +86,9 @@ Result<nlohmann::json> replicate_url(const ReplicateOptions& options, nlohmann::
   wanted.part = options.part;
   P2P_ASSIGN(const Job job, plan_job(options.source, wanted, options, AgentUse::kIfRunning));
   P2P_TRY(check_can_replicate(options, job.agent));
-  return UrlReplication(options, job, std::move(request), on_event).run();
+  return replicate_origin(
+      options, job.agent, std::move(request), on_event,
+      [&](const ReadContext& context) { return std::make_unique<UrlRead>(job.request, context); });
 }
 
 // This host needs only the manifest, for the name and the size.
@@ -151,11 +106,15 @@ Result<nlohmann::json> replicate_link(const ReplicateOptions& options, nlohmann:
   return call_replicas(request, options, job.agent, link.members, on_event);
 }
 
-// A name or id, of a content of this host's agent or of an existing request.
+// An image, or a name or id of a content of this host's agent or of an existing request.
 Result<nlohmann::json> replicate_named(const ReplicateOptions& options, nlohmann::json request,
                                        const OnReplicaEvent& on_event) {
   P2P_ASSIGN(const auto agent, choose_agent(options));
   P2P_TRY(check_can_replicate(options, agent));
+  P2P_ASSIGN(const auto image, image_named(options.source.text, options.image, agent));
+  if (image && options.withdraws())
+    return withdraw_image(options.source.text, *image, options.image, options, agent, request);
+  if (image) return replicate_image(*image, options.image, options, agent, request, on_event);
   request["text"] = options.source.text;
   if (agent && !options.withdraws())
     if (const auto found = agent->ask({{"op", "find"}, {"id", options.source.text}})) {
@@ -175,7 +134,11 @@ Result<int> replicate(const ReplicateOptions& given) {
     return Error{ErrorCode::kUsage,
                  "--only and --except are for a folder in S3 or a hub; any other content is kept "
                  "whole"};
-  const bool is_link = text.find("p2p:") != std::string::npos || is_meant_as_name_link(text);
+  // "ghcr.io/org/p2p:v1" is an image.
+  const bool is_link = text.starts_with("p2p:") ||
+                       (text.find("p2p:") != std::string::npos && !images::parse_image_name(text));
+  if ((is_url || is_link) && !options.image.platforms.empty())
+    return Error{ErrorCode::kUsage, "--platform is for an image"};
   const auto run = is_url ? replicate_url : is_link ? replicate_link : replicate_named;
   CopiesProgress progress(options.json);
   P2P_ASSIGN(const nlohmann::json done, run(options, request, [&](const nlohmann::json& event) {
@@ -219,6 +182,10 @@ void add_replicate(CommandSpec& app, Run& run) {
                    "For a folder in S3 or a hub: all but what matches; may be repeated")
       ->envname("P2P_REPLICATE_EXCEPT")
       ->type_name("PATTERN");
+  add_platform_option(*command, options->image.platforms, "P2P_REPLICATE_PLATFORM");
+  add_list_option(*command, "--registry", options->image.registries,
+                  "For an image: HOST=URL of a registry that has plain HTTP, or is reached "
+                  "elsewhere; may be repeated. By default as the agent's --registry says");
   add_network_options(*command, *options, WithZone::kNo);
   add_origin_options(*command, *options);
   command
@@ -228,6 +195,7 @@ void add_replicate(CommandSpec& app, Run& run) {
   command->footer(
       "Example:\n  p2p replicate 'p2p://...' --copies 3 --for 30d\n"
       "  p2p replicate s3://models/llama/ --copies all --zone gpu --wait\n"
+      "  p2p replicate ghcr.io/org/app:v1 --copies all --platform linux/arm64\n"
       "  p2p replicate debian:12 --copies 0 --purge");
   command->callback([options, &run] {
     run = [options] {

@@ -1,0 +1,259 @@
+"""`p2p replicate IMAGE` on real agents: logins, platforms, shared layers, and pulls from the holders' mirrors."""
+
+import base64
+import json
+import os
+import subprocess
+import time
+import urllib.parse
+
+from harness import DEADLINE, REFUSED, UNREACHABLE, USAGE, free_port
+from hosts import files_in, wait_until
+from images_setup_test import needs
+from replicas_test import Cluster
+from upstream import MANIFEST, Upstream, request, sha256
+
+INDEX = "application/vnd.oci.image.index.v1+json"
+PASSWORD, REFRESH_TOKEN = "correct-horse-battery", "refresh+token/1"
+AUTH = base64.b64encode(f"ann:{PASSWORD}".encode()).decode()
+APP = "r.test/app:v1"
+OWN = {"x86_64": "amd64", "aarch64": "arm64"}[os.uname().machine]
+
+
+class Registry(Upstream):
+    """Once `is_private` is set, it demands a token from a second server, as Docker Hub does."""
+
+    def __init__(self):
+        super().__init__()
+        self.token_server, self.tokens, self.is_private = Upstream(), set(), False
+        self.token_server.quirk, self.quirk = self.give_token, self.check_token
+
+    def close(self):
+        super().close()
+        self.token_server.close()
+
+    def give_token(self, handler):
+        login, form = handler.headers["Authorization"], urllib.parse.parse_qs(handler.body.decode())
+        token = os.urandom(16).hex()
+        if login == "Basic " + AUTH or form.get("refresh_token") == [REFRESH_TOKEN]:
+            self.tokens.add("Bearer " + token)
+        elif login or form:
+            return handler.respond(401)
+        return handler.respond(200, body=json.dumps({"access_token" if form else "token": token}).encode())
+
+    def check_token(self, handler):
+        if not self.is_private or handler.headers["Authorization"] in self.tokens:
+            return False
+        return handler.respond(401, {"WWW-Authenticate": f'Bearer realm="{self.token_server.url}/token",service="r.test"'})
+
+    def put(self, repository, media_type, data, tag=None):
+        digest = "sha256:" + sha256(data)
+        is_manifest = media_type in (MANIFEST, INDEX)
+        for name in filter(None, (digest, tag)):
+            self.resources[f"/v2/{repository}/{'manifests' if is_manifest else 'blobs'}/{name}"] = (
+                {"Content-Type": media_type, "Docker-Content-Digest": digest}, data)
+        return {"mediaType": media_type, "digest": digest, "size": len(data)}
+
+    def push_image(self, repository="app", shared=(), architectures=("amd64", "arm64", "s390x")):
+        """Moves the tag v1 to a new index. Returns it, and the layers by architecture."""
+        layers, entries = {}, []
+        for architecture in architectures:
+            platform, layers[architecture] = {"os": "linux", "architecture": architecture}, [*shared, os.urandom(100_000)]
+            config = json.dumps({**platform, "id": os.urandom(8).hex()}).encode()
+            manifest = {"schemaVersion": 2, "mediaType": MANIFEST, "config": self.put(repository, "application/vnd.oci.image.config.v1+json", config),
+                        "layers": [self.put(repository, "application/vnd.oci.image.layer.v1.tar", layer) for layer in layers[architecture]]}
+            entries.append({**self.put(repository, MANIFEST, json.dumps(manifest).encode()), "platform": platform})
+        index = json.dumps({"schemaVersion": 2, "mediaType": INDEX, "manifests": entries}).encode()
+        self.put(repository, INDEX, index, "v1")
+        return index, layers
+
+    def blob_reads(self):
+        return [path.rpartition(":")[2] for method, path, _ in self.requests if method == "GET" and "/blobs/" in path]
+
+    def go_down(self):
+        self.quirk = lambda handler: handler.respond(503)
+
+
+class Images(Cluster):
+    def setUp(self):
+        super().setUp()
+        self.start_tracker()
+        self.registry = Registry()
+        self.addCleanup(self.registry.close)
+        self.registry_flags = ("--registry", f"r.test={self.registry.url}")
+        self.home = self.folder / "home"
+        self.home.mkdir()
+        self.env = {key: value for key, value in self.env.items() if key not in ("REGISTRY_AUTH_FILE", "DOCKER_CONFIG", "DOCKER_AUTH_CONFIG")}
+        self.env |= {"HOME": str(self.home), "XDG_RUNTIME_DIR": str(self.home / "run"), "XDG_CONFIG_HOME": str(self.home / ".config"),
+                     "PATH": f"{self.home}:{os.environ['PATH']}"}
+
+    def mirror(self, space="20MiB"):
+        address = f"127.0.0.1:{free_port()}"
+        flags = ("--images", address, *self.registry_flags)
+        host = self.holder(*flags, space=space) if space else self.host().start_agent(*self.network_flags, *flags)
+        host.mirror = address
+        return host
+
+    def warm(self, image=APP, *flags, copies="all"):
+        return self.ci_run("replicate", image, "--copies", copies, *self.registry_flags, *flags)
+
+    def write_logins(self, path=".docker/config.json", **sections):
+        (self.home / path).parent.mkdir(parents=True, exist_ok=True)
+        (self.home / path).write_text(json.dumps(sections))
+
+    def get(self, host, path, repository="app", **headers):
+        return request(host.mirror, f"/v2/{repository}/{path}?ns=r.test", **headers)
+
+    @staticmethod
+    def replica_sizes(host):
+        return sorted(each["bytes"] for each in host.run("list", "--json").json_lines() if each["replica"] and each["state"] == "complete")
+
+    def skopeo(self, host, *flags):
+        """Returns the digests of what it has pulled from the host's mirror, or its error."""
+        target = self.folder / f"pulled-{os.urandom(4).hex()}"
+        done = subprocess.run(["skopeo", "--insecure-policy", "copy", "--src-tls-verify=false", *flags, f"docker://{host.mirror}/{APP}", f"dir:{target}"],
+                              env={**self.env, "no_proxy": "*"}, capture_output=True, text=True, timeout=DEADLINE)
+        return done.stderr if done.returncode else {sha256(path.read_bytes()) for path in files_in(target)}
+
+
+class Public(Images):
+    @needs("skopeo")
+    def test_a_warmed_image_is_pulled_without_the_registry(self):
+        hosts = [self.mirror(), self.mirror()]
+        layer, = self.registry.push_image()[1][OWN]
+        self.warm()
+        self.assertEqual(files_in(self.publisher.folder / "tmp"), [])
+        self.assertEqual(([APP], 2), (list(hosts[0].listed()), self.rows()[APP]["complete"]))
+        self.assertIn(sha256(layer), self.skopeo(hosts[0]))
+        self.assertEqual(len(self.registry.blob_reads()), 2)  # the requester's: the config and the layer
+        self.registry.go_down()
+        self.assertIn(sha256(layer), self.skopeo(hosts[1]))
+
+    def test_agents_without_a_mirror_request_and_hold_it_for_those_with_one(self):
+        holder, requester = self.holder(), self.host(agent=True)
+        index, layers = self.registry.push_image()
+        requester.run("replicate", APP, "--copies", 1, "--wait", "--platform", "s390x,linux/arm64", *self.registry_flags)
+        self.assertEqual(list(self.rows()), [APP + " --platform linux/arm64 --platform linux/s390x"])
+        self.assertEqual(len(self.replica_sizes(holder)), 7)
+        self.assert_refused(requester.start("images", "fetch", APP), (USAGE, "--images"))
+        requester.agent.stop()
+        self.registry.go_down()
+        worker = self.mirror(space=None)
+        wait_until(lambda: self.get(worker, "manifests/v1").body == index, "the holder tells the tag")
+        self.assertEqual(self.get(worker, f"blobs/sha256:{sha256(layers['s390x'][0])}").body, layers["s390x"][0])
+        self.assert_refused(worker.start("replicate", APP, "--copies", 1), (UNREACHABLE, "503"))
+        self.ci_run("replicate", APP, "--copies", 0, "--platform", "arm64", "--platform", "s390x")
+        self.assertEqual(self.rows(), {})
+
+    def test_a_moved_tag_replaces_the_request_but_not_a_newer_record(self):
+        host = self.mirror()
+        self.registry.push_image()
+        host.run("replicate", APP, "--copies", 1, "--wait")
+        second = self.registry.push_image(shared=[os.urandom(50_000)])[0]
+        self.warm()
+        warmed = int(time.time())
+        self.assertEqual((list(self.rows()), self.replica_sizes(host)[-2:], len(self.replica_sizes(host))), ([APP], [50_000, 100_000], 5))
+        self.registry.go_down()
+        self.assertEqual(self.get(host, "manifests/v1").body, second)
+
+        self.registry.quirk = self.registry.check_token
+        third = self.registry.push_image()[0]
+        wait_until(lambda: time.time() >= warmed + 1, "a record can be newer")
+        self.assertEqual(self.get(host, "manifests/v1").body, third)
+        self.registry.go_down()
+        self.ci_run("replicate", self.rows()[APP]["id"], "--copies", 1, "--wait")
+        host.agent.stop()
+        self.wait_reporting(host.restart_agent())
+        self.assertEqual(self.get(host, "manifests/v1").body, third)
+
+    def test_a_purge_spares_the_layers_of_another_image(self):
+        host, base = self.mirror(), os.urandom(200_000)
+        self.registry.push_image(shared=[base])
+        layers = self.registry.push_image("other", [base])[1]
+        self.warm()
+        self.warm("r.test/other:v1", "--platform", "all")
+        self.registry.go_down()
+        self.ci_run("replicate", APP, "--copies", 0, "--purge")
+        wait_until(lambda: len(host.run("list", "--json").json_lines()) == 11, "only the other image is left")
+        self.assertEqual((len(self.replica_sizes(host)), [row["state"] for row in self.rows().values()]), (11, ["ok"]))
+        for layer in layers["s390x"]:
+            self.assertEqual(self.get(host, f"blobs/sha256:{sha256(layer)}", "other").body, layer)
+
+    def test_names_and_errors(self):
+        host, hub = self.mirror(), ("--registry", f"docker.io={self.registry.url}")
+        host.run("seed", self.source, "--name", "build:42")
+        host.run("replicate", "build:42", "--copies", 1, "--wait", *hub)
+        self.assertEqual(list(self.rows()), ["build:42"])
+        self.ci_run("replicate", "build:42", "--copies", 0, *hub)
+        self.assertEqual((self.rows(), self.registry.requests), ({}, []))
+        self.registry.push_image("org/p2p")
+        self.assertEqual(host.run("images", "fetch", "r.test/org/p2p:v1", "--platform", "all", "--json").json_lines()[-1]["blobs"], 6)
+        for arguments, *refusal in [(("r.test/org/p2p:v1", "--platform", "riscv64"), USAGE, "nothing for linux/riscv64"),
+                                    (("r.test/org/p2p:v2",), UNREACHABLE, "r.test/org/p2p:v2.*404"),
+                                    ((APP, "--platform", "a/b/c/d"), USAGE, "--platform"),
+                                    ((APP, "--registry", "r.test=ftp://x"), USAGE, "--registry"),
+                                    ((self.registry.url, "--platform", "all"), USAGE, "for an image")]:
+            with self.subTest(arguments=arguments):
+                self.assert_refused(host.start("replicate", *arguments, "--copies", 1), tuple(refusal))
+
+
+class Private(Images):
+    def setUp(self):
+        super().setUp()
+        self.registry.is_private = True
+        self.layer, = self.registry.push_image()[1][OWN]
+
+    def assert_no_secret(self, *hosts):
+        written = [path.read_bytes() for host in hosts for path in files_in(host.folder) if path.is_file()]
+        written += [process.error_text().encode() for process in self.processes]
+        secrets = [PASSWORD, AUTH, REFRESH_TOKEN, *(token.split()[1] for token in self.registry.tokens)]
+        self.assertEqual([secret for secret in secrets if any(secret.encode() in each for each in written)], [])
+
+    @needs("skopeo")
+    def test_a_warmed_image_still_needs_a_login(self):
+        host = self.mirror()
+        self.assert_refused(self.ci("replicate", APP, "--copies", 1, *self.registry_flags), (REFUSED, "docker login r.test"))
+        self.write_logins(auths={"r.test": {"auth": AUTH}})
+        self.warm()
+        self.assertRegex(self.skopeo(host, "--src-no-creds"), "(?i)unauthorized|401")
+        self.assertEqual(self.get(host, f"blobs/sha256:{sha256(self.layer)}").status, 401)
+        self.assertIn(sha256(self.layer), self.skopeo(host, "--src-creds", f"ann:{PASSWORD}"))
+        self.assertEqual(self.registry.blob_reads().count(sha256(self.layer)), 2)  # the requester's, and the refused one
+        self.registry.go_down()
+        for path in ("manifests/v1", f"blobs/sha256:{sha256(self.layer)}"):
+            self.assertEqual(self.get(host, path).status, 503)
+        self.assert_no_secret(host, self.publisher)
+
+    def test_logins_of_docker_and_podman(self):
+        host, helper = self.mirror(), self.home / "docker-credential-test"
+        helper.write_text(f'''#!/bin/sh
+case "$1 $(cat)" in
+"get r.test") echo '{{"Username": "<token>", "Secret": "{REFRESH_TOKEN}"}}';;
+"get https://index.docker.io/v1/") echo '{{"Username": "ann", "Secret": "{PASSWORD}"}}';;
+*) echo credentials not found in native keychain; exit 1;;
+esac''')
+        helper.chmod(0o755)
+        self.write_logins(auths={"r.test": {"username": "ann", "password": "stale-password"}})
+        self.assert_refused(host.start("images", "fetch", APP), (REFUSED, r"login from \S+config.json.*log in again"))
+        self.write_logins("run/containers/auth.json", auths={"r.test/app": {"auth": AUTH}})
+        host.run("images", "fetch", APP)
+        self.write_logins("run/containers/auth.json", credsStore="missing")
+        self.write_logins(credHelpers={"r.test": "test"})
+        self.assertIn("docker-credential-missing", host.run("replicate", APP, "--copies", 1).error_text())
+        self.registry.push_image("library/debian")
+        self.write_logins(credsStore="test", auths={"https://index.docker.io/v1/": {}})
+        host.run("replicate", "debian:v1", "--copies", 1, "--registry", f"docker.io={self.registry.url}")
+        self.assertEqual(sorted(self.rows()), ["docker.io/library/debian:v1", APP])
+        self.assert_no_secret(host)
+
+    def test_a_token_that_expires_is_renewed(self):
+        def expire_at_the_layer(handler):
+            if handler.command == "GET" and handler.path.endswith(sha256(self.layer)) and not expired:
+                expired.append(self.registry.tokens.clear())
+            return self.registry.check_token(handler)
+
+        host, expired = self.holder(), []
+        self.registry.quirk = expire_at_the_layer
+        self.publisher.env["DOCKER_AUTH_CONFIG"] = json.dumps({"auths": {"r.test": {"auth": AUTH}}})
+        self.warm()
+        self.assertEqual((len(expired), self.replica_sizes(host)[-1]), (1, len(self.layer)))
