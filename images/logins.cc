@@ -2,6 +2,7 @@
 
 #include <unistd.h>
 
+#include <thread>
 #include <utility>
 #include <vector>
 
@@ -9,8 +10,10 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "net/log.h"
+#include "net/loop.h"
 #include "origin/environment.h"
 #include "origin/program_output.h"
+#include "origin/retry.h"
 
 namespace p2p::images {
 namespace {
@@ -30,9 +33,10 @@ std::vector<std::string> login_files() {
           origin::expand_home(first_variable({"DOCKER_CONFIG"}, "~/.docker") + "/config.json")};
 }
 
-Result<MaybeLogin> ask_helper(const std::string& program, const std::string& server) {
+Result<MaybeLogin> ask_helper(const std::string& program, const std::string& server,
+                              const std::stop_token& stop) {
   P2P_ASSIGN(const origin::ProgramOutput output,
-             origin::run_program({program, "get"}, server, kMaxHelperOutputBytes, {}));
+             origin::run_program({program, "get"}, server, kMaxHelperOutputBytes, stop));
   if (output.exit_code == 0) return parse_helper_output(output.text);
   if (absl::StrContains(output.text, "credentials not found")) return MaybeLogin();
   return Error{ErrorCode::kRefused, absl::StrCat("it exited with code ", output.exit_code)};
@@ -48,7 +52,8 @@ MaybeLogin usable_login(Result<MaybeLogin> found, const std::string& place) {
   return login;
 }
 
-Result<MaybeLogin> login_in(const Result<std::string>& text, const ImageName& image) {
+Result<MaybeLogin> login_in(const Result<std::string>& text, const ImageName& image,
+                            const std::stop_token& stop) {
   if (!text) return text.error();
   if (absl::StripAsciiWhitespace(*text).empty()) return MaybeLogin();
   P2P_ASSIGN(LoginEntry entry, parse_login_file(*text, image));
@@ -56,20 +61,27 @@ Result<MaybeLogin> login_in(const Result<std::string>& text, const ImageName& im
   const std::string program = "docker-credential-" + entry.helper;
   // Docker and Podman store the login of Docker Hub under different names.
   Result<MaybeLogin> found = MaybeLogin();
-  if (image.registry == kDockerHub) found = ask_helper(program, kDockerHubLoginKey);
-  if (found && !*found) found = ask_helper(program, image.registry);
+  if (image.registry == kDockerHub) found = ask_helper(program, kDockerHubLoginKey, stop);
+  if (found && !*found) found = ask_helper(program, image.registry, stop);
   MaybeLogin login = usable_login(std::move(found), program);
   return login ? std::move(login) : std::move(entry.login);
 }
 
 }  // namespace
 
-std::optional<Login> find_login(const ImageName& image) {
+std::optional<Login> find_login(const ImageName& image, Time deadline) {
+  std::stop_source late;
+  const std::jthread watch([&](const std::stop_token& done) {
+    if (deadline != kNever && origin::pause_for(deadline - net::Loop::now(), done))
+      late.request_stop();
+  });
+  const auto look_in = [&](const Result<std::string>& text, const std::string& place) {
+    return usable_login(login_in(text, image, late.get_token()), place);
+  };
   for (const std::string& path : login_files())
-    if (auto login = usable_login(login_in(origin::read_optional_settings(path), image), path))
-      return login;
+    if (auto login = look_in(origin::read_optional_settings(path), path)) return login;
   constexpr char kVariable[] = "DOCKER_AUTH_CONFIG";  // GitLab CI's, with the text of such a file
-  return usable_login(login_in(origin::first_variable({kVariable}), image), kVariable);
+  return look_in(origin::first_variable({kVariable}), kVariable);
 }
 
 }  // namespace p2p::images

@@ -4,6 +4,7 @@ import base64
 import json
 import os
 import subprocess
+import threading
 import time
 import urllib.parse
 
@@ -111,7 +112,8 @@ class Images(Cluster):
     def skopeo(self, host, *flags):
         """Returns the digests of what it has pulled from the host's mirror, or its error."""
         target = self.folder / f"pulled-{os.urandom(4).hex()}"
-        done = subprocess.run(["skopeo", "--insecure-policy", "copy", "--src-tls-verify=false", *flags, f"docker://{host.mirror}/{APP}", f"dir:{target}"],
+        done = subprocess.run(["skopeo", "--insecure-policy", "copy", "--src-tls-verify=false", *flags,
+                               f"docker://{host.mirror}/{APP}", f"dir:{target}"],
                               env={**self.env, "no_proxy": "*"}, capture_output=True, text=True, timeout=DEADLINE)
         return done.stderr if done.returncode else {sha256(path.read_bytes()) for path in files_in(target)}
 
@@ -196,6 +198,23 @@ class Public(Images):
             with self.subTest(arguments=arguments):
                 self.assert_refused(host.start("replicate", *arguments, "--copies", 1), tuple(refusal))
 
+    def test_the_timeout_covers_each_step(self):
+        host, released = self.holder(), threading.Event()
+        self.addCleanup(released.set)
+        self.registry.quirk = lambda _: released.wait()
+        seeder = self.ci("seed", self.source)
+        link = seeder.first_line()
+        seeder.stop()
+        (self.home / "docker-credential-slow").write_text("#!/bin/sh\nexec sleep 600\n")
+        (self.home / "docker-credential-slow").chmod(0o755)
+        self.write_logins(credHelpers={"r.test": "slow"})
+        flags = ("--copies", 1, "--timeout", 1, *self.registry_flags, "--registry", f"open.test={self.registry.url}")
+        reasons = {"open.test/app:v1": "being read", self.registry.url + "/file": "being read", APP: "helper", link: ""}
+        commands = [(start("replicate", source, *flags), reason) for start in (self.ci, host.start) for source, reason in reasons.items()]
+        for command, reason in commands:
+            self.assert_refused(command, (UNREACHABLE, "timed out after 1.*" + reason))
+        self.assertEqual(files_in(self.publisher.folder / "tmp"), [])
+
 
 class Private(Images):
     def setUp(self):
@@ -209,16 +228,35 @@ class Private(Images):
         secrets = [PASSWORD, AUTH, REFRESH_TOKEN, *(token.split()[1] for token in self.registry.tokens)]
         self.assertEqual([secret for secret in secrets if any(secret.encode() in each for each in written)], [])
 
-    @needs("skopeo")
+    def start_containerd(self, host):
+        """Returns a function that pulls from the host's mirror alone. Unlike skopeo, containerd shows a mirror its login."""
+        folder = self.folder / "containerd"
+        folder.mkdir()
+        (folder / "config.toml").write_text('version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"]\n')
+        daemon = subprocess.Popen(["containerd", "--config", folder / "config.toml", "--root", folder / "root", "--state", folder / "state",
+                                   "--address", folder / "sock"], stderr=subprocess.DEVNULL)
+        self.addCleanup(daemon.wait)
+        self.addCleanup(daemon.terminate)
+        wait_until((folder / "sock").exists, "containerd listens")
+        fetch = ["ctr", "--address", folder / "sock", "content", "fetch", "--plain-http"]
+        return lambda *flags: subprocess.run([*fetch, *flags, f"{host.mirror}/{APP}"],
+                                             env={**self.env, "no_proxy": "*"}, capture_output=True, text=True, timeout=DEADLINE)
+
+    @needs("skopeo", "containerd", "ctr")
     def test_a_warmed_image_still_needs_a_login(self):
         host = self.mirror()
+        pull = self.start_containerd(host)
         self.assert_refused(self.ci("replicate", APP, "--copies", 1, *self.registry_flags), (REFUSED, "docker login r.test"))
         self.write_logins(auths={"r.test": {"auth": AUTH}})
         self.warm()
-        self.assertRegex(self.skopeo(host, "--src-no-creds"), "(?i)unauthorized|401")
+        self.assertIn("unauthorized", self.skopeo(host, "--src-no-creds"))
+        self.assertRegex(pull().stderr, "401|denied")
         self.assertEqual(self.get(host, f"blobs/sha256:{sha256(self.layer)}").status, 401)
-        self.assertIn(sha256(self.layer), self.skopeo(host, "--src-creds", f"ann:{PASSWORD}"))
-        self.assertEqual(self.registry.blob_reads().count(sha256(self.layer)), 2)  # the requester's, and the refused one
+        self.registry.requests.clear()
+        pulled = pull("--user", f"ann:{PASSWORD}", "--platform", f"linux/{OWN}")
+        self.assertEqual(pulled.returncode, 0, pulled.stderr)
+        self.assertIn(self.layer, [path.read_bytes() for path in (self.folder / "containerd").rglob(sha256(self.layer))])
+        self.assertNotIn(sha256(self.layer), self.registry.blob_reads())
         self.registry.go_down()
         for path in ("manifests/v1", f"blobs/sha256:{sha256(self.layer)}"):
             self.assertEqual(self.get(host, path).status, 503)

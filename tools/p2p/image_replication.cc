@@ -91,7 +91,8 @@ Result<std::optional<images::ImageName>> image_named(const std::string& text,
 Result<nlohmann::json> replicate_image(const images::ImageName& image, const ImageChoice& choice,
                                        const NetworkOptions& options,
                                        const std::optional<agent::Client>& agent,
-                                       nlohmann::json request, const OnReplicaEvent& on_event) {
+                                       nlohmann::json request, const TimeLimit& limit,
+                                       const OnReplicaEvent& on_event) {
   P2P_ASSIGN(const std::vector<std::string> platforms, platform_names(choice.platforms));
   nlohmann::json hold = {
       {"op", images::kImagesHoldOp}, {"image", image.to_string()}, {"platforms", platforms}};
@@ -101,9 +102,10 @@ Result<nlohmann::json> replicate_image(const images::ImageName& image, const Ima
     if (registry->name == image.registry) hold["registry"] = text;
   }
   if (agent) P2P_TRY(agent->understands(hold));
-  add_login(hold, image);
+  add_login(hold, image, limit.deadline());
+  if (limit.has_passed()) return limit.timed_out("the credential helper has not ended");
   return replicate_origin(options, agent, named_for_image(std::move(request), image, platforms),
-                          on_event, [&](const ReadContext& context) {
+                          limit, on_event, [&](const ReadContext& context) {
                             return std::make_unique<ImageRead>(hold, agent, context);
                           });
 }

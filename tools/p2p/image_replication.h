@@ -7,6 +7,7 @@
 
 #include "images/name.h"
 #include "tools/p2p/replica_call.h"
+#include "tools/p2p/time_limit.h"
 
 namespace p2p::cli {
 
@@ -24,7 +25,8 @@ Result<std::optional<images::ImageName>> image_named(const std::string& text,
 Result<nlohmann::json> replicate_image(const images::ImageName& image, const ImageChoice& choice,
                                        const NetworkOptions& options,
                                        const std::optional<agent::Client>& agent,
-                                       nlohmann::json request, const OnReplicaEvent& on_event);
+                                       nlohmann::json request, const TimeLimit& limit,
+                                       const OnReplicaEvent& on_event);
 // `text` is the image as it was typed.
 Result<nlohmann::json> withdraw_image(const std::string& text, const images::ImageName& image,
                                       const ImageChoice& choice, const NetworkOptions& options,

@@ -36,8 +36,8 @@ Result<std::vector<std::string>> platform_names(const std::vector<std::string>& 
   return std::vector<std::string>(names.begin(), names.end());
 }
 
-void add_login(nlohmann::json& request, const images::ImageName& image) {
-  if (const auto login = images::find_login(image))
+void add_login(nlohmann::json& request, const images::ImageName& image, Time deadline) {
+  if (const auto login = images::find_login(image, deadline))
     request["login"] = {{"authorization", login->authorization},
                         {"refresh_token", login->refresh_token},
                         {"place", login->place}};

@@ -16,8 +16,8 @@ void add_platform_option(CommandSpec& command, std::vector<std::string>& platfor
 // The values of --platform in one spelling and order. Empty if there is none.
 Result<std::vector<std::string>> platform_names(const std::vector<std::string>& values);
 
-// Adds this user's login for the image, if there is one. Blocks.
-void add_login(nlohmann::json& request, const images::ImageName& image);
+// Adds this user's login for the image, if there is one. Blocks, at most until `deadline`.
+void add_login(nlohmann::json& request, const images::ImageName& image, Time deadline = kNever);
 
 std::string image_progress_text(const std::string& image, const nlohmann::json& event);
 

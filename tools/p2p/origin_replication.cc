@@ -9,7 +9,8 @@ namespace p2p::cli {
 
 Result<nlohmann::json> replicate_origin(const NetworkOptions& options,
                                         const std::optional<agent::Client>& agent,
-                                        nlohmann::json request, const OnReplicaEvent& on_event,
+                                        nlohmann::json request, const TimeLimit& limit,
+                                        const OnReplicaEvent& on_event,
                                         const StartRead& start_read) {
   std::unique_ptr<TemporaryFolder> folder;
   net::Loop loop;
@@ -39,10 +40,16 @@ Result<nlohmann::json> replicate_origin(const NetworkOptions& options,
   const auto on_read = [&](const Result<nlohmann::json>& data) {
     if (!data) return end(data);
     request.update(*data);
+    request["timeout"] = to_seconds(limit.left());
     call = local != nullptr ? std::make_unique<ReplicaCall>(*local, request, on_event, end)
                             : std::make_unique<ReplicaCall>(loop, *agent, request, on_event, end);
   };
   read = start_read({loop, *engine, local, on_read});
+  net::Timer timeout(loop, [&] {
+    if (read && !call)
+      end(limit.timed_out(request.at("name").get<std::string>() + " is still being read"));
+  });
+  timeout.arm(limit.deadline());
   on_interrupt(loop, [&] {
     if (call) return call->interrupt();
     if (read) read->interrupt();

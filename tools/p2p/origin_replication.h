@@ -6,6 +6,7 @@
 #include <memory>
 
 #include "tools/p2p/replica_call.h"
+#include "tools/p2p/time_limit.h"
 
 namespace p2p::cli {
 
@@ -30,7 +31,8 @@ using StartRead = std::function<std::unique_ptr<OriginRead>(const ReadContext&)>
 // Blocks until the op is done, or until Ctrl-C.
 Result<nlohmann::json> replicate_origin(const NetworkOptions& options,
                                         const std::optional<agent::Client>& agent,
-                                        nlohmann::json request, const OnReplicaEvent& on_event,
+                                        nlohmann::json request, const TimeLimit& limit,
+                                        const OnReplicaEvent& on_event,
                                         const StartRead& start_read);
 
 }  // namespace p2p::cli

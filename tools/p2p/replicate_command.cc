@@ -1,4 +1,5 @@
 // p2p replicate: asks the cluster to keep copies of a content, or withdraws that request.
+#include <algorithm>
 #include <memory>
 
 #include "absl/strings/str_cat.h"
@@ -24,6 +25,7 @@ struct ReplicateOptions : NetworkOptions {
   CopiesOptions copies;
   std::string only_zone;
   bool wait = false, purge = false, json = false;
+  TimeLimit limit;
 
   bool withdraws() const { return copies.copies == "0"; }
 };
@@ -87,22 +89,38 @@ Result<nlohmann::json> replicate_url(const ReplicateOptions& options, nlohmann::
   P2P_ASSIGN(const Job job, plan_job(options.source, wanted, options, AgentUse::kIfRunning));
   P2P_TRY(check_can_replicate(options, job.agent));
   return replicate_origin(
-      options, job.agent, std::move(request), on_event,
+      options, job.agent, std::move(request), options.limit, on_event,
       [&](const ReadContext& context) { return std::make_unique<UrlRead>(job.request, context); });
 }
 
 // This host needs only the manifest, for the name and the size.
 Result<nlohmann::json> replicate_link(const ReplicateOptions& options, nlohmann::json request,
                                       const OnReplicaEvent& on_event) {
-  P2P_ASSIGN(const Job job, plan_job(options.source, {}, options, AgentUse::kIfRunning));
+  const TimeLimit& limit = options.limit;
+  const auto failure = [&](const Error& why) {
+    return why.code == ErrorCode::kUnreachable && limit.has_passed() ? limit.timed_out(why.message)
+                                                                     : why;
+  };
+  engine::Request wanted;
+  const Duration patience = wanted.timeout;
+  const auto next_patience = [&] {
+    return limit.deadline() == kNever ? patience : std::min(patience, limit.left());
+  };
+  wanted.timeout = next_patience();
+  auto planned = plan_job(options.source, wanted, options, AgentUse::kIfRunning);
+  if (!planned) return failure(planned.error());
+  Job& job = *planned;
   const Link& link = std::get<Link>(job.request.source);
   P2P_TRY(check_can_replicate(options, job.agent, !link.trackers.empty() || !link.members.empty()));
   request["link"] = link.to_string();
   if (!options.withdraws()) {
-    P2P_ASSIGN(const FoundManifest found, fetch_manifest(job, options));
-    request["name"] = found.manifest->name;
-    request["bytes"] = found.manifest->layout().total_bytes;
+    job.request.timeout = next_patience();
+    const auto found = fetch_manifest(job, options);
+    if (!found) return failure(found.error());
+    request["name"] = found->manifest->name;
+    request["bytes"] = found->manifest->layout().total_bytes;
   }
+  request["timeout"] = to_seconds(limit.left());
   return call_replicas(request, options, job.agent, link.members, on_event);
 }
 
@@ -114,7 +132,8 @@ Result<nlohmann::json> replicate_named(const ReplicateOptions& options, nlohmann
   P2P_ASSIGN(const auto image, image_named(options.source.text, options.image, agent));
   if (image && options.withdraws())
     return withdraw_image(options.source.text, *image, options.image, options, agent, request);
-  if (image) return replicate_image(*image, options.image, options, agent, request, on_event);
+  if (image)
+    return replicate_image(*image, options.image, options, agent, request, options.limit, on_event);
   request["text"] = options.source.text;
   if (agent && !options.withdraws())
     if (const auto found = agent->ask({{"op", "find"}, {"id", options.source.text}})) {
@@ -126,6 +145,7 @@ Result<nlohmann::json> replicate_named(const ReplicateOptions& options, nlohmann
 
 Result<int> replicate(const ReplicateOptions& given) {
   ReplicateOptions options = given;
+  options.limit = TimeLimit(given.copies.timeout_seconds);
   P2P_ASSIGN(const nlohmann::json request, replicate_request(options));
   P2P_ASSIGN(options.source.text, read_link_text(given.source.text));
   const std::string& text = options.source.text;
