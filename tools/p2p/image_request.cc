@@ -19,7 +19,7 @@ void add_platform_option(CommandSpec& command, std::vector<std::string>& platfor
                   "Of an image: like linux/arm64 or linux/arm/v7, or all; may be repeated. This "
                   "host's by default")
       ->envname(variable)
-      ->type_name("OS/ARCH");
+      ->type_name("PLATFORM");
 }
 
 Result<std::vector<std::string>> platform_names(const std::vector<std::string>& values) {
