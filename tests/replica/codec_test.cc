@@ -11,8 +11,11 @@ using namespace p2p::replica::test;
 namespace {
 
 Request image_request(std::size_t layers) {
-  Request request{
-      .id = request_id("debian:12"), .version = 7, .copies = kAllHosts, .is_image = true};
+  Request request{.id = request_id("debian:12"),
+                  .version = 7,
+                  .copies = kAllHosts,
+                  .is_image = true,
+                  .resolved = 5};
   for (std::size_t i = 0; i < layers; ++i)
     request.items.push_back(layer(i, std::uint64_t{1} << 33));
   return request;
