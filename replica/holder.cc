@@ -124,8 +124,13 @@ Holder::Slot& Holder::merge(const RequestPtr& request, Time now) {
     const bool stays = slot.is_held() && !request->is_withdrawn();
     if (stays && request->items == slot.request->items) {
       // A download needs the addresses of the new link.
-      if (slot.state == CopyState::kFetching && request->link != slot.request->link)
+      // An image's tag may have moved away and back, so its record is renewed.
+      const bool is_resolved_again = request->resolved != slot.request->resolved;
+      if (slot.state == CopyState::kFetching &&
+          (request->link != slot.request->link || is_resolved_again))
         slot.is_started = false;
+      if (slot.state == CopyState::kComplete && is_resolved_again)
+        actions_.emplace_back(StartCopy{request});
       slot.request = request;
     } else {
       set_state(slot, CopyState::kNone);
