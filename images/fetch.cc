@@ -59,11 +59,13 @@ class Job {
     if (refused.reason == Refusal::kNotListed)
       return {ErrorCode::kUsage, refused.why + "; add it to the agent's --registry"};
     std::string message = absl::StrCat("cannot read ", image_.name, ": ", refused.why);
+    const std::string& registry = order_.image.registry;
+    if (refused.why.ends_with("try http://"))  // in front of the name, it would be a URL
+      absl::StrAppend(&message, " by --registry ", registry, "=http://", registry);
     if (may_need_login(refused))
-      message += order_.login
-                     ? ", also with the login from " + order_.login->place()
-                     : absl::StrCat("; check the name, or run `docker login ",
-                                    order_.image.registry, "` or `podman login` as this user");
+      message += order_.login ? ", also with the login from " + order_.login->place()
+                              : absl::StrCat("; check the name, or run `docker login ", registry,
+                                             "` or `podman login` as this user");
     return {refused.reason == Refusal::kLogin ? ErrorCode::kRefused : ErrorCode::kUnreachable,
             std::move(message)};
   }

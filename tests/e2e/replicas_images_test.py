@@ -168,6 +168,12 @@ class Public(Images):
         self.wait_reporting(host.restart_agent())
         self.assertEqual(self.get(host, "manifests/v1").body, third)
 
+        self.registry.quirk = self.registry.check_token
+        self.registry.put("app", INDEX, second, "v1")
+        self.warm()
+        self.registry.go_down()
+        wait_until(lambda: self.get(host, "manifests/v1").body == second, "the tag is rolled back")
+
     def test_a_purge_spares_the_layers_of_another_image(self):
         host, base = self.mirror(), os.urandom(200_000)
         self.registry.push_image(shared=[base])
@@ -192,6 +198,7 @@ class Public(Images):
         self.assertEqual(host.run("images", "fetch", "r.test/org/p2p:v1", "--platform", "all", "--json").json_lines()[-1]["blobs"], 6)
         for arguments, *refusal in [(("r.test/org/p2p:v1", "--platform", "riscv64"), USAGE, "nothing for linux/riscv64"),
                                     (("r.test/org/p2p:v2",), UNREACHABLE, "r.test/org/p2p:v2.*404"),
+                                    ((f"{self.registry.address}/app:v1",), UNREACHABLE, r"--registry \S+=http://"),
                                     ((APP, "--platform", "a/b/c/d"), USAGE, "--platform"),
                                     ((APP, "--registry", "r.test=ftp://x"), USAGE, "--registry"),
                                     ((self.registry.url, "--platform", "all"), USAGE, "for an image")]:
