@@ -6,9 +6,11 @@
 #include "absl/strings/str_cat.h"
 #include "agent/fetch_json.h"
 #include "base/hex_id.h"
+#include "base/units.h"
 #include "engine/network.h"
 #include "replica/items.h"
 #include "replica/lister.h"
+#include "replica/planner.h"
 #include "replica/planner_links.h"
 #include "replica/requester.h"
 #include "replica/status_json.h"
@@ -112,8 +114,11 @@ Result<Change> change_of(const engine::LocalEngine& engine, const nlohmann::json
   change.lifetime = duration("seconds");
   change.timeout = duration("timeout");
   change.waits = json.value("wait", false);
-  change.is_only_source = !engine.context().is_daemon && json.contains("stored");
   P2P_TRY(read_data(engine, json, request));
+  change.is_only_source =
+      json.contains("stored") && !request.items.empty() &&
+      (!engine.context().is_daemon ||
+       engine.contents().get(request.items.front().content)->entry().holding.is_transient);
   // A planner would close the session on a request that it cannot decode.
   Request checked = request;
   if (!change.text.empty() && !request.is_withdrawn()) checked.items = {{{}, 0, Item::Blob()}};
@@ -149,8 +154,10 @@ class ReplicateSession : public agent::Session {
   }
 
   Status on_message(const nlohmann::json& message) override {
-    if (!message.contains("interrupt") || !requester_) return Session::on_message(message);
-    requester_->give_up({ErrorCode::kInterrupted, "interrupted"}, net::Loop::now());
+    if (!message.contains("interrupt")) return Session::on_message(message);
+    const Error interrupted{ErrorCode::kInterrupted, "interrupted"};
+    if (!requester_) return interrupted;
+    requester_->give_up(interrupted, net::Loop::now());
     links_->wake();
     return {};
   }
@@ -161,6 +168,7 @@ class ReplicateSession : public agent::Session {
     if (!change) return end(change.error());
     requester_.emplace(*std::move(change), net::Loop::now());
     watch_ = ContactWatch();
+    notice_at_ = net::Loop::now() + kHandoverTime;
     links_.emplace(engine_.network().node(), trackers_, *requester_, [this] { on_change(); });
   }
 
@@ -168,6 +176,13 @@ class ReplicateSession : public agent::Session {
     if (has_ended_) return;
     if (auto lost = watch_.check(*links_)) requester_->give_up(*std::move(lost), net::Loop::now());
     if (const auto& outcome = requester_->outcome()) return end(*outcome);
+    if (!requester_->has_submitted() && links_->connected() > 0 && net::Loop::now() >= notice_at_) {
+      notice_at_ = kNever;
+      tell_(nlohmann::json{
+          {"event", "waiting"},
+          {"message", "the tracker or member may have just started; waiting up to " +
+                          format_duration(kReconnectTime) + " for agents to report"}});
+    }
     if (!requester_->progress()) return;
     nlohmann::json event = tally_json(*requester_->progress());
     event["event"] = "progress";
@@ -195,6 +210,7 @@ class ReplicateSession : public agent::Session {
   std::optional<Requester> requester_;
   std::optional<PlannerLinks> links_;
   ContactWatch watch_;
+  Time notice_at_ = kNever;
   nlohmann::json last_progress_;
   bool has_ended_ = false;
 };

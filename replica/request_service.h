@@ -9,7 +9,8 @@
 //                 stored                one entry, whose id is that of the request
 //                 link or key           for a withdrawal
 //                 text                  the name or id prefix of an existing request
-//               Events: progress and done, as tally_json(); done also has `was_requested`.
+//               Events: waiting, with a message; progress and done, as tally_json(); done also has
+//               `was_requested`.
 //               The further line {"interrupt": true} ends the wait with an error.
 //   replicas    trackers. Events: request for each, as tally_json() with `hosts`; done, as
 //               overview_json()

@@ -48,9 +48,9 @@ Result<RequestPtr> only_match(const std::map<RequestId, RequestPtr>& found,
                                                absl::StrJoin(matches, ", ", add_id))};
 }
 
-bool includes(const Request& newer, const Request& own) {
+bool includes(const Request& newer, const Request& own, std::uint32_t copies) {
   if (own.is_withdrawn()) return newer.is_withdrawn() && (newer.purges || !own.purges);
-  return newer.items == own.items && newer.zone == own.zone && newer.copies >= own.copies;
+  return newer.items == own.items && newer.zone == own.zone && newer.copies >= copies;
 }
 
 }  // namespace
@@ -145,10 +145,15 @@ void Requester::decide(Time now) {
   if (!has_all && now - settled_since_ < kAnswerTime) return;
   if (submitted_) return follow(*best, now);
   auto next = next_version(best->overview);
-  if (next)
-    submit(*std::move(next));
-  else
+  if (!next) {
     outcome_ = next.error();
+    return;
+  }
+  if (!next->is_withdrawn()) {
+    if (change_.is_only_source && (!previous_ || previous_->is_withdrawn())) leased_at_ = now;
+    next->expires = expiry(best->overview);
+  }
+  submit(*std::move(next));
 }
 
 Result<Request> Requester::next_version(const Overview& overview) {
@@ -178,10 +183,31 @@ Result<Request> Requester::next_version(const Overview& overview) {
     if (!request.is_withdrawn()) request.link = previous_->link;
   }
   request.version = std::max(overview.unix_ms, previous_ ? previous_->version + 1 : 0);
-  if (change_.lifetime > Duration::zero() && !request.is_withdrawn())
-    request.expires = static_cast<std::int64_t>((overview.unix_ms + 999) / 1000) +
-                      std::chrono::ceil<std::chrono::seconds>(change_.lifetime).count();
   return request;
+}
+
+std::int64_t Requester::expiry(const Overview& overview) const {
+  const Duration time = leased_at_ ? kLease : change_.lifetime;
+  if (time == Duration::zero()) return 0;
+  return static_cast<std::int64_t>((overview.unix_ms + 999) / 1000) +
+         std::chrono::ceil<std::chrono::seconds>(time).count();
+}
+
+// Returns whether it has submitted another version.
+bool Requester::update_lease(const Tally& tally, const Overview& overview, Time now) {
+  if (!leased_at_) return false;
+  // The request of a concurrent command may be a lease too, so it is made final all the same.
+  if (tally.complete > 0)
+    leased_at_.reset();
+  else if (now - *leased_at_ >= kLease / 3 && *tally.request == *submitted_)
+    leased_at_ = now;
+  else
+    return false;
+  Request next = *tally.request;
+  ++next.version;
+  next.expires = expiry(overview);
+  submit(std::move(next));
+  return true;
 }
 
 void Requester::submit(Request request) {
@@ -206,20 +232,21 @@ void Requester::follow(const Answer& answer, Time now) {
     if (is_stored) outcome_ = *failure_;
     return;
   }
-  if (!includes(*tally.request, *submitted_)) {
+  if (!includes(*tally.request, *submitted_, change_.request.copies)) {
     const bool has_expired = submitted_->expires != 0 && *tally.request == submitted_->withdrawn();
-    outcome_ = Error{ErrorCode::kExists,
-                     "the request for " + submitted_->name +
-                         (has_expired ? " expired before its copies were complete; raise --for"
-                                      : " was changed by another command meanwhile")};
+    outcome_ =
+        Error{ErrorCode::kExists, "the request for " + submitted_->name +
+                                      (has_expired ? " expired before its copies were complete"
+                                                   : " was changed by another command meanwhile")};
     return;
   }
   progress_ = tally;
+  if (update_lease(tally, answer.overview, now)) return;
   if (submitted_->is_withdrawn()) {
     if (is_stored && tally.complete + tally.fetching == 0) outcome_ = tally;
     return;
   }
-  const bool has_own = !submitted_->is_for_all() && tally.complete >= submitted_->copies;
+  const bool has_own = tally.complete >= change_.request.copies;
   if (has_own || tally.shortage == Shortage::kNone || tally.shortage == Shortage::kPending) {
     short_since_ = kNever;
     if (is_stored && (has_own || tally.shortage == Shortage::kNone || !change_.waits))

@@ -19,6 +19,10 @@ namespace p2p::replica {
 // A shortage of hosts must last this long, since agents may be just starting.
 inline constexpr Duration kShortageTime = std::chrono::seconds(3);
 
+// A request whose only source is the command expires after this time, unless the command renews it
+// or a first copy exists. So a job that is killed leaves no request that can never be met.
+inline constexpr Duration kLease = std::chrono::minutes(5);
+
 struct Change {
   // All but `version` and `expires`. A withdrawal needs no items.
   Request request;
@@ -27,7 +31,7 @@ struct Change {
   Duration lifetime = Duration::zero();  // 0: for ever
   bool waits = false;                    // for complete copies, not only for a stored request
   Duration timeout = Duration::zero();   // 0: none
-  // The data is gone when this process ends, so a request without any copy must not stay.
+  // The data is gone when the command ends, so a request without any copy must not stay.
   bool is_only_source = false;
 };
 
@@ -68,7 +72,9 @@ class Requester : public Client {
   const Answer* best_answer(Time now) const;
   void decide(Time now);
   Result<Request> next_version(const Overview& overview);
+  std::int64_t expiry(const Overview& overview) const;
   void submit(Request request);
+  bool update_lease(const Tally& tally, const Overview& overview, Time now);
   void follow(const Answer& answer, Time now);
   void take_back(Error why, Time now);
 
@@ -80,6 +86,7 @@ class Requester : public Client {
   std::optional<Error> failure_;  // set while the request is taken back
   Time next_query_, deadline_;
   Time settled_since_ = kNever, short_since_ = kNever;
+  std::optional<Time> leased_at_;
   std::optional<Result<Tally>> outcome_;
 };
 

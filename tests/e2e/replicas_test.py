@@ -6,7 +6,7 @@ import shutil
 import signal
 import unittest
 
-from harness import LIMIT, OK, REFUSED, UNREACHABLE, USAGE, free_port
+from harness import INTERRUPTED, LIMIT, OK, REFUSED, UNREACHABLE, USAGE, free_port
 from hosts import MIB, Host, files_in, http_get, wait_until
 from object_store_test import ObjectStore
 from object_stores import S3, Hub
@@ -141,10 +141,13 @@ class Commands(Cluster):
         self.ci_run("replicate", link, "--copies", 1, "--for", "2s")
         wait_until(lambda: not self.rows() and not self.holders(hosts), "the request has expired")
 
-    def test_a_timeout_takes_back_a_request_without_any_copy(self):
+    def test_a_timeout_or_a_signal_takes_back_a_request_without_any_copy(self):
         self.holder("--down-limit", "20KB/s")
         self.assert_refused(self.ci("seed", self.source, "--copies", 1, "--timeout", 1), (UNREACHABLE, "timed out.*0 of 1 copy"))
         self.assertEqual(self.rows(), {})
+        job = self.host(agent=True).start("seed", self.source, "--copies", 1)
+        wait_until(self.rows, "the request is made", job)
+        self.assertEqual((job.stop(signal.SIGINT), self.rows()), (INTERRUPTED, {}))
 
     def test_usage_errors(self):
         for arguments, message in [(("seed", self.source, "--copies", 2, *self.tracker_flags), "need a cluster key"),

@@ -130,11 +130,10 @@ agent::Tell ReplicaCall::receiver(net::Loop& loop) {
 }
 
 void ReplicaCall::interrupt() {
-  // The agent's data outlives the command, so there is nothing to take back.
-  if (is_change_ && session_ && session_->on_message({{"interrupt", true}})) return;
-  tell_(Error{ErrorCode::kInterrupted,
-              is_change_ ? "interrupted; `p2p replicas` shows whether the request was made"
-                         : "interrupted"});
+  const nlohmann::json message = {{"interrupt", true}};
+  if (is_change_ && connection_) return connection_->send(message);
+  if (is_change_ && session_ && session_->on_message(message)) return;
+  tell_(Error{ErrorCode::kInterrupted, "interrupted"});
 }
 
 Result<nlohmann::json> call_replicas(nlohmann::json request, const NetworkOptions& options,
@@ -165,6 +164,7 @@ Result<nlohmann::json> call_replicas(nlohmann::json request, const NetworkOption
 }
 
 void CopiesProgress::on_progress(const nlohmann::json& event) {
+  if (event.at("event") == "waiting") return net::log_info(event.at("message").get<std::string>());
   if (json_) {
     nlohmann::json line = event;
     line["event"] = "copies";

@@ -214,18 +214,23 @@ void ReplicaWorld::drain_planner(std::size_t index) {
   });
 }
 
-void ReplicaWorld::request(const Change& change, std::function<void(const Result<Tally>&)> done) {
+std::function<void()> ReplicaWorld::request(const Change& change,
+                                            std::function<void(const Result<Tally>&)> done) {
   const auto requester = std::make_shared<Requester>(change, now_);
   const std::vector<Item> items = change.request.items;
   for (const Item& item : items) seeded_.insert(item.content);
   const std::uint64_t id = spawn({requester.get(), std::nullopt, nullptr}, {});
-  processes_.at(id).after_input = [this, id, requester, items, done = std::move(done)] {
-    if (!requester->outcome()) return;
+  const auto kill = [this, id, items] {
     for (const Item& item : items) seeded_.erase(seeded_.find(item.content));
     end(id);
+  };
+  processes_.at(id).after_input = [requester, kill, done = std::move(done)] {
+    if (!requester->outcome()) return;
+    kill();
     done(*requester->outcome());
   };
   drain_process(id);
+  return kill;
 }
 
 // ---- disks and downloads ----

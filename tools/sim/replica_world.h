@@ -55,9 +55,9 @@ class ReplicaWorld {
   void cut(std::size_t agent, std::size_t planner);
   void mend_links();
 
-  // Runs a requester, which serves the data until it ends.
-  void request(const replica::Change& change,
-               std::function<void(const Result<replica::Tally>&)> done);
+  // Runs a requester, which serves the data until it ends. Returns a function that kills it.
+  std::function<void()> request(const replica::Change& change,
+                                std::function<void(const Result<replica::Tally>&)> done);
   void run_for(Duration time);
 
   Time now() const { return now_; }
