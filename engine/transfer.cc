@@ -73,6 +73,7 @@ void Transfer::attach(const std::shared_ptr<Consumer>& consumer, bool is_new) {
     self.fail({ErrorCode::kInterrupted, "interrupted"});
     update();
   };
+  is_only_for_replicas_ = request.is_replica && (is_only_for_replicas_ || !consumers_.any());
   consumers_.add(consumer);
   if (!needs_work) return update();
 
@@ -557,7 +558,10 @@ void Transfer::on_download_failed(const Error& why) {
     is_suspect_ = true;
     return look();
   }
-  const bool is_fault = !attempt_->was_dismissed();
+  // A missing replica is reported by its request, and only as long as that exists.
+  const bool is_missing_replica =
+      is_only_for_replicas_ && Problem::of(why).kind == Problem::Kind::kNotFetched;
+  const bool is_fault = !attempt_->was_dismissed() && !is_missing_replica;
   context_.counters.failed += is_fault;
   if (is_fault && context_.is_daemon)
     net::log_warn(absl::StrCat("the fetch of ", entry_.title(), " ended: ", why.message));
