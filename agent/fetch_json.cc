@@ -72,6 +72,7 @@ nlohmann::json request_json(const engine::Request& request, const std::vector<La
   for (const PartPatterns& part : request.present)
     json["present"].push_back({{"only", part.only}, {"except", part.except}});
   if (request.reads) json["reads"] = true;
+  if (request.is_replica) json["replica"] = true;
   if (request.older) json["older"] = nlohmann::json::array();
   for (const Layout& layout : older)
     json["older"].push_back({{"bytes", layout.total_bytes}, {"chunk_bytes", layout.chunk_bytes}});
@@ -93,6 +94,7 @@ Result<engine::Request> request_of(const nlohmann::json& json) {
   for (const nlohmann::json& part : json.value("present", nlohmann::json::array()))
     request.present.push_back({part.at("only"), part.at("except")});
   request.reads = field<bool>(json, "reads");
+  request.is_replica = field<bool>(json, "replica");
   if (const auto copy = json.find("local_copy"); copy != json.end()) {
     request.local_copy = {copy->at("path").get<std::string>(), copy->at("name").get<std::string>(),
                           copy->value("manifest", "")};

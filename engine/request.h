@@ -110,7 +110,7 @@ struct Request {
   // How long to wait while no peer has what is missing; 0: for ever.
   Duration timeout = std::chrono::seconds(30);
   bool pin = false;            // never evict it
-  bool is_replica = false;     // the handle keeps a copy for the cluster
+  bool is_replica = false;     // for the cluster: a URL that cannot be shared is refused
   bool is_background = false;  // with Demand::kNow: other fetches get the bandwidth first
   // The handle is complete once the request is on disk. The engine goes on without the handle, also
   // after a restart.

@@ -177,7 +177,10 @@ class UrlResolver::Resolution {
   }
 
   void on_blob(BlobSource blob) {
-    apply_trust(blob);
+    const std::string why_alone = apply_trust(blob);
+    if (blob.is_alone && request_.is_replica)
+      return end(Error{ErrorCode::kUsage,
+                       absl::StrCat(blob.name, " cannot be shared with other hosts: ", why_alone)});
     const bool is_from_origin =
         (blob.is_alone || !can_find_peers()) &&
         resolver_.contents_.get(blob_id(blob.digest, blob.kind())) == nullptr;
@@ -197,7 +200,8 @@ class UrlResolver::Resolution {
         [this](const Result<BlobSource>& allowed) { end(allowed); });
   }
 
-  void apply_trust(BlobSource& blob) {
+  // Returns the reason if the blob is not shared.
+  std::string apply_trust(BlobSource& blob) {
     const NetworkConfig& network = context_.network.config();
     std::string why = why_not_shared(blob, network);
     const ContentId id = blob_id(blob.digest, blob.kind());
@@ -210,10 +214,11 @@ class UrlResolver::Resolution {
       else
         resolver_.contents_.remove(id);
     }
-    if (why.empty()) return;
+    if (why.empty()) return why;
     isolate(blob);
-    if (can_find_peers())
+    if (can_find_peers() && !request_.is_replica)
       net::log_info(absl::StrCat(blob.name, " is not shared with peers: ", why));
+    return why;
   }
 
   void report_wait() {

@@ -77,8 +77,10 @@ Result<nlohmann::json> replicate_url(const ReplicateOptions& options, nlohmann::
   const std::string& url = options.source.text;
   const bool is_web = origin::scheme_of(url) == origin::Scheme::kWeb;
   // Presigned URLs of one object have the same key. Other parameters count, but may be secret too.
-  request["key"] = with_patterns(is_web ? origin::without_credentials(url) : url, options.part);
-  request["name"] = with_patterns(is_web ? origin::shown_url(url) : url, options.part);
+  const std::string key = is_web ? origin::without_credentials(url) : url;
+  const char* const query = key.find('?') == std::string::npos ? "" : "?...";
+  request["key"] = with_patterns(key, options.part);
+  request["name"] = with_patterns(is_web ? origin::shown_url(url) + query : url, options.part);
   if (options.withdraws()) {
     P2P_ASSIGN(const auto agent, choose_agent(options));
     P2P_TRY(check_can_replicate(options, agent));
@@ -86,6 +88,7 @@ Result<nlohmann::json> replicate_url(const ReplicateOptions& options, nlohmann::
   }
   engine::Request wanted;
   wanted.part = options.part;
+  wanted.is_replica = true;
   P2P_ASSIGN(const Job job, plan_job(options.source, wanted, options, AgentUse::kIfRunning));
   P2P_TRY(check_can_replicate(options, job.agent));
   return replicate_origin(
