@@ -55,8 +55,9 @@ std::optional<Message> Holder::poll(SessionId id) {
   if (std::exchange(session.owes_hello, false)) return hello_;
   if (std::exchange(session.owes_ping, false)) return Ping();
   if (has_unsaved_changes()) return std::nullopt;
-  if (!session.unreported.empty()) {
+  while (!session.unreported.empty()) {
     const Slot& slot = slots_.at(session.unreported.extract(session.unreported.begin()).value());
+    if (slot.is_checking && !session.owes_synced) continue;
     // The planner forgets its verdict on a copy that is gone.
     if (!slot.is_held()) session.released.erase(slot.request->id);
     return Report{slot.request, slot.state, slot.problem};
@@ -129,8 +130,9 @@ Holder::Slot& Holder::merge(const RequestPtr& request, Time now) {
       if (slot.state == CopyState::kFetching &&
           (request->link != slot.request->link || is_resolved_again))
         slot.is_started = false;
-      if (slot.state == CopyState::kComplete && is_resolved_again)
-        actions_.emplace_back(StartCopy{request});
+      // The requester may be the last source, and leaves when it hears of enough copies.
+      slot.is_checking = slot.state == CopyState::kComplete;
+      if (slot.is_checking) actions_.emplace_back(StartCopy{request});
       slot.request = request;
     } else {
       set_state(slot, CopyState::kNone);
@@ -171,6 +173,7 @@ void Holder::set_state(Slot& slot, CopyState state) {
   const RequestId& id = slot.request->id;
   const bool was_held = slot.is_held();
   slot.state = state;
+  slot.is_checking = false;
   slot.problem.clear();
   retries_.erase({std::exchange(slot.retry_at, kNever), id});
   if (state == CopyState::kFetching) {
@@ -197,8 +200,9 @@ void Holder::fail(Slot& slot, const Error& why, Time now) {
 }
 
 void Holder::on_complete(const RequestId& id) {
-  if (!fetching_.contains(id)) return;
-  Slot& slot = slots_.at(id);
+  const auto found = slots_.find(id);
+  if (found == slots_.end() || !(fetching_.contains(id) || found->second.is_checking)) return;
+  Slot& slot = found->second;
   slot.retry = kFirstCopyRetry;
   set_state(slot, CopyState::kComplete);
 }

@@ -83,6 +83,7 @@ class Holder : public Client {
     CopyState state = CopyState::kNone;
     std::string problem = {};
     bool is_started = false, is_urgent = false;
+    bool is_checking = false;  // a complete copy is examined before a new version is reported
     std::uint32_t complete_elsewhere = 0;
     Duration retry = kFirstCopyRetry;
     Time retry_at = kNever;

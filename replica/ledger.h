@@ -53,6 +53,7 @@ struct Entry {
   bool is_new = false;     // submitted here, and not yet complete
   bool is_urgent = false;  // the same, and a command waits for it
   std::uint32_t complete = 0;
+  std::string last_lost = {};  // the host with a complete copy whose grace time ended last
 };
 
 struct Ledger {

@@ -215,7 +215,12 @@ void Planner::check_hosts() {
     const Duration silence = clock_.now - host.heard;
     if (silence > kMissedPings * ping_interval(host.hello.grace)) set_up(number, false);
     if (silence <= host.hello.grace) continue;
-    while (!host.requests.empty()) remove_copy(ledger_.entries.at(*host.requests.begin()), number);
+    while (!host.requests.empty()) {
+      Entry& entry = ledger_.entries.at(*host.requests.begin());
+      if (entry.copies.at(number).state == CopyState::kComplete)
+        entry.last_lost = host.hello.label.text();
+      remove_copy(entry, number);
+    }
     if (host.session) {
       sessions_.at(*host.session).host.reset();
       --hosts_connected_;
@@ -411,7 +416,9 @@ bool Planner::place(Entry& entry) {
     const Host& host = ledger_.hosts.at(number);
     if (!host.is_eligible_for(request) || host.excess.contains(request.id)) continue;
     if (copy.state == CopyState::kComplete) {
-      add(number, host, host.is_up ? Cost::kComplete : Cost::kDown);
+      // A command that waits should not have to sit out a grace time.
+      if (host.is_up || !entry.is_urgent)
+        add(number, host, host.is_up ? Cost::kComplete : Cost::kDown);
     } else if (copy.state == CopyState::kFetching && host.is_up) {
       add(number, host, Cost::kFetching);
       is_fetched = true;

@@ -203,8 +203,10 @@ Error PlannerLinks::problem() const {
         gossip->is_alone()
             ? "no other member was found; check --join, UDP between the hosts, and the cluster key"
             : "no member is an agent or node of a version with replicas");
-  return {all_refuse ? ErrorCode::kRefused : ErrorCode::kUnreachable,
-          "no tracker or member takes replica requests: " + absl::StrJoin(problems, "; ")};
+  return {
+      all_refuse ? ErrorCode::kRefused : ErrorCode::kUnreachable,
+      absl::StrCat("no tracker or member takes replica requests: ", absl::StrJoin(problems, "; "),
+                   all_refuse ? ". Check the cluster key and the trackers' version" : "")};
 }
 
 }  // namespace p2p::replica

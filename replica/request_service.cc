@@ -175,6 +175,8 @@ class ReplicateSession : public agent::Session {
   void on_change() {
     if (has_ended_) return;
     if (auto lost = watch_.check(*links_)) requester_->give_up(*std::move(lost), net::Loop::now());
+    if (auto changed = find_changed_path())
+      requester_->give_up(*std::move(changed), net::Loop::now());
     if (const auto& outcome = requester_->outcome()) return end(*outcome);
     if (!requester_->has_submitted() && links_->connected() > 0 && net::Loop::now() >= notice_at_) {
       notice_at_ = kNever;
@@ -189,6 +191,18 @@ class ReplicateSession : public agent::Session {
     if (std::exchange(last_progress_, event) != event) tell_(event);
   }
 
+  // Otherwise each agent in turn would fail on it, and the cluster would get the blame.
+  std::optional<Error> find_changed_path() const {
+    for (const std::string& id : json_.value("stored", std::vector<std::string>())) {
+      const auto content = engine_.contents().find(id);
+      if (!content) continue;
+      const engine::CacheEntry& entry = engine_.contents().get(*content)->entry();
+      if (!entry.holding.in_store() && entry.problem.kind == engine::Problem::Kind::kDamaged)
+        return Error{ErrorCode::kCorrupt, entry.problem.text};
+    }
+    return std::nullopt;
+  }
+
   void end(const Result<Tally>& outcome) {
     has_ended_ = true;
     sources_.clear();
@@ -197,6 +211,7 @@ class ReplicateSession : public agent::Session {
     if (outcome->request->purges) purge_items(engine_, *outcome->request);
     nlohmann::json event = tally_json(*outcome);
     event["event"] = "done";
+    event["purged"] = outcome->request->purges;
     event["was_requested"] = requester_->previous() && !requester_->previous()->is_withdrawn();
     tell_(event);
   }

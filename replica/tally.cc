@@ -1,6 +1,7 @@
 #include "replica/tally.h"
 
 #include <algorithm>
+#include <span>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
@@ -23,11 +24,10 @@ class HostNotes {
     if (count_++ < kNamedHosts) notes_.push_back(host.hello.label.text() + note);
   }
   std::size_t count() const { return count_; }
-  void append_to(std::vector<std::string>& reasons) const {
+  void append_to(std::vector<std::string>& reasons, std::size_t most = kNamedHosts) const {
     if (count_ == 0) return;
-    reasons.push_back(absl::StrJoin(notes_, "; "));
-    if (count_ > kNamedHosts)
-      absl::StrAppend(&reasons.back(), "; likewise ", count_ - kNamedHosts, " more");
+    reasons.push_back(absl::StrJoin(std::span(notes_).first(std::min(most, count_)), "; "));
+    if (count_ > most) absl::StrAppend(&reasons.back(), "; likewise ", count_ - most, " more");
   }
 
  private:
@@ -76,6 +76,20 @@ std::string too_few_hosts(const Request& request, std::size_t eligible) {
                       " replica space; start agents with --replica-space SIZE");
 }
 
+// A host that is being retired must not be switched off while it has such a copy.
+std::string unmoved_copies(const Ledger& ledger, const Entry& entry) {
+  HostNotes retiring;
+  for (const auto& [number, copy] : entry.copies) {
+    const Host& host = ledger.hosts.at(number);
+    if (host.is_up && copy.state == CopyState::kComplete && copy.verdict != Verdict::kRelease &&
+        host.excess.contains(entry.request->id))
+      retiring.add(host, " has no replica space for its copy");
+  }
+  std::vector<std::string> reasons;
+  retiring.append_to(reasons);
+  return reasons.empty() ? "" : reasons.front() + ", which stays until another agent has taken it";
+}
+
 }  // namespace
 
 Tally count_copies(const Ledger& ledger, const Entry& entry) {
@@ -92,7 +106,10 @@ Tally count_copies(const Ledger& ledger, const Entry& entry) {
     const bool counts =
         request.is_for_all() ? host.is_eligible_for(request) : host.is_in_zone_of(request);
     if (!counts || (copy.verdict == Verdict::kRelease && !request.is_withdrawn())) continue;
-    if (copy.state == CopyState::kComplete) ++(host.is_up ? tally.complete : tally.down);
+    // For a command that waits, a copy counts once its holder has examined it again.
+    const bool is_unchecked = entry.is_urgent && !copy.has_version;
+    if (copy.state == CopyState::kComplete)
+      ++(!host.is_up ? tally.down : is_unchecked ? tally.fetching : tally.complete);
     tally.fetching += host.is_up && copy.state == CopyState::kFetching;
   }
   if (request.is_for_all()) tally.wanted = std::max(tally.wanted, 1u);
@@ -114,7 +131,10 @@ bool lacks_source(const Ledger& ledger, const Entry& entry) {
 Tally explain_copies(const Ledger& ledger, const Entry& entry, Time now) {
   const Request& request = *entry.request;
   Tally tally = count_copies(ledger, entry);
-  if (tally.complete >= tally.wanted) return tally;
+  if (tally.complete >= tally.wanted) {
+    if (!request.is_withdrawn()) tally.reason = unmoved_copies(ledger, entry);
+    return tally;
+  }
   tally.shortage = Shortage::kPending;
   if (now < entry.hold_until) {
     tally.reason = "the tracker or member has restarted, and waits " +
@@ -123,11 +143,16 @@ Tally explain_copies(const Ledger& ledger, const Entry& entry, Time now) {
   }
   const Obstacles obstacles = find_obstacles(ledger, entry, now);
   std::vector<std::string> reasons;
-  if (lacks_source(ledger, entry)) {
+  const bool is_lost =
+      tally.complete + tally.down == 0 && !entry.is_new && !entry.last_lost.empty();
+  if (is_lost || lacks_source(ledger, entry)) {
     tally.shortage = Shortage::kNoSource;
-    reasons.emplace_back("no reachable host has the data; seed or replicate it again");
+    reasons.push_back(absl::StrCat(
+        "no reachable host has the data; seed or replicate it again, or run `p2p replicate ",
+        request.id.short_hex(), " --copies 0`"));
+    if (is_lost) reasons.push_back(entry.last_lost + " had a copy, and is down");
     obstacles.down.append_to(reasons);
-    obstacles.failed.append_to(reasons);
+    obstacles.failed.append_to(reasons, 1);  // they all have the same to say
     tally.reason = absl::StrJoin(reasons, "; ");
     return tally;
   }

@@ -182,8 +182,9 @@ Error Evictor::no_room(const CacheEntry& entry, std::uint64_t bytes) const {
   if (allowed > 0 && fixed + bytes > allowed)
     return {ErrorCode::kLimit, absl::StrCat("no room in the store for ", what, format_bytes(fixed),
                                             " of the ", format_bytes(allowed),
-                                            " allowed are pinned or in use. Unpin or remove "
-                                            "something, or raise the agent's --max-size")};
+                                            " allowed are pinned or in use, such as replicas. "
+                                            "Unpin or remove something, or raise the agent's "
+                                            "--max-size")};
   const std::string free = format_bytes(cache_.free_bytes().value_or(0));
   if (reclaim_)
     return {ErrorCode::kDiskFull,

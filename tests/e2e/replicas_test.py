@@ -6,7 +6,7 @@ import shutil
 import signal
 import unittest
 
-from harness import INTERRUPTED, LIMIT, OK, REFUSED, UNREACHABLE, USAGE, free_port
+from harness import CORRUPT, INTERRUPTED, LIMIT, OK, REFUSED, UNREACHABLE, USAGE, free_port
 from hosts import MIB, Host, files_in, http_get, wait_until
 from object_store_test import ObjectStore
 from object_stores import S3, Hub
@@ -142,12 +142,30 @@ class Commands(Cluster):
         wait_until(lambda: not self.rows() and not self.holders(hosts), "the request has expired")
 
     def test_a_timeout_or_a_signal_takes_back_a_request_without_any_copy(self):
-        self.holder("--down-limit", "20KB/s")
-        self.assert_refused(self.ci("seed", self.source, "--copies", 1, "--timeout", 1), (UNREACHABLE, "timed out.*0 of 1 copy"))
+        holder = self.holder("--down-limit", "20KB/s")
+        self.assert_refused(self.ci("seed", self.source, "--copies", 1, "--timeout", 2), (UNREACHABLE, "timed out.*0 of 1 copy"))
         self.assertEqual(self.rows(), {})
+        wait_until(lambda: [(entry["activity"], entry["problem"]) for entry in holder.run("list", "--json").json_lines()] == [("idle", "")],
+                   "the unfinished copy is an ordinary cache entry")
         job = self.host(agent=True).start("seed", self.source, "--copies", 1)
         wait_until(self.rows, "the request is made", job)
         self.assertEqual((job.stop(signal.SIGINT), self.rows()), (INTERRUPTED, {}))
+
+    def test_a_source_that_changes_ends_the_command(self):
+        self.holder()
+        source = self.random_file("growing", 8 * MIB)
+        job = self.ci("seed", source, "--copies", 1, "--up-limit", "500KB/s")
+        wait_until(self.rows, "the request is made", job)
+        with open(source, "r+b") as file:
+            file.write(bytes(8 * MIB))
+        self.assert_refused(job, (CORRUPT, "changed.*Nothing stays requested"))
+
+    def test_a_waiting_command_does_not_sit_out_a_grace_time(self):
+        hosts = [self.holder(), self.holder()]
+        self.ci_run("seed", self.source, "--copies", 1)
+        self.holders(hosts)[0].agent.stop()
+        self.ci_run("seed", self.source, "--copies", 1, "--timeout", 60)
+        self.assertEqual(len(self.holders(hosts)), 1)
 
     def test_usage_errors(self):
         for arguments, message in [(("seed", self.source, "--copies", 2, *self.tracker_flags), "need a cluster key"),
@@ -220,6 +238,15 @@ class Origins(Cluster):
         self.assertEqual(self.replica_status(self.hosts[0])["used_bytes"], 2 * MIB)
         origin.replace(self.random_file("third", MIB), etag=False)
         self.assert_refused(self.ci("replicate", origin.url, "--copies", 2), (USAGE, "--sha256"))
+        requester = self.host(agent=True)
+        self.assert_refused(requester.start("replicate", origin.url, "--copies", 2), (USAGE, "no strong ETag"))
+        self.assertEqual(requester.run("list", "--json").json_lines(), [])
+
+    def test_urls_that_differ_in_their_query_have_different_names(self):
+        origin = self.serve_url(self.random_file("first", MIB))
+        for url in (origin.url, origin.url + "?token=hunter2"):
+            self.ci_run("replicate", url, "--copies", 1)
+        self.assertEqual(sorted(self.rows()), [origin.url, origin.url + "?..."])
 
 
 class Faults(Cluster):
@@ -243,6 +270,16 @@ class Faults(Cluster):
         first[1].agent.process.send_signal(signal.SIGCONT)
         self.wait_copies(hosts, 2)
         self.assert_fetchable(link)
+
+    def test_the_holder_of_a_lost_content_is_named(self):
+        hosts = [self.holder(*SHORT_GRACE) for _ in range(2)]
+        self.ci_run("seed", self.source, "--copies", 1)
+        holder, = self.holders(hosts)
+        holder.agent.stop(signal.SIGKILL)
+        wait_until(lambda: self.rows()["app"]["state"] == "no-source", "the loss is known")
+        self.assertIn(f"({holder.address}) had a copy, and is down", self.rows()["app"]["reason"])
+        holder.restart_agent()
+        self.wait_copies(hosts, 1)
 
     def test_restarts_move_no_data_and_revive_no_request(self):
         hosts = [self.holder() for _ in range(4)]
@@ -277,6 +314,14 @@ class Faults(Cluster):
         hosts[0].agent.stop()
         self.assert_fetchable(link)
 
+    def test_a_command_counts_no_copy_whose_files_are_gone(self):
+        hosts = [self.holder(), self.holder()]
+        link = self.ci_run("seed", self.source, "--copies", 2).first_line()
+        for host in hosts:
+            shutil.rmtree(next(host.store.glob("contents/*/data")))
+        self.ci_run("seed", self.source, "--copies", 2)
+        self.assert_fetchable(link)
+
     def test_a_full_store_hands_its_copy_to_another_agent(self):
         full, roomy = self.holder("--max-size", "1MiB", "--zone", "a", space="1MiB"), self.holder("--zone", "b")
         roomy_link = roomy.run("seed", self.random_file("pinned", MIB - 1000)).first_line()
@@ -296,6 +341,7 @@ class Faults(Cluster):
         drained.agent.process.send_signal(signal.SIGHUP)
         wait_until(lambda: self.replica_status(drained)["space_bytes"] == 0, "the agent has read its configuration")
         self.assertEqual((self.rows()["app"]["complete"], self.holders([drained])), (1, [drained]))
+        wait_until(lambda: "stays until another agent has taken it" in self.rows()["app"]["reason"], "the listing names the copy")
         heir = self.holder()
         wait_until(lambda: not self.holders([drained]), "the drained host has dropped its copy")
         drained.agent.stop()

@@ -183,9 +183,12 @@ void CopiesProgress::on_done(const nlohmann::json& event) {
   if (json_) return print_or_warn(agent::json_line(event) + "\n");
   const std::string name = event.at("name"), state = event.at("state");
   if (state == "withdrawn")
-    return net::log_info(event.at("was_requested") ? "withdrew the request for " + name
-                         : name.empty()            ? "it had no request"
-                                                   : name + " had no request");
+    return net::log_info((event.at("was_requested") ? "withdrew the request for " + name
+                          : name.empty()            ? "it had no request"
+                                                    : name + " had no request") +
+                         (event.at("purged") ? "; agents evict the copies that are neither pinned "
+                                               "nor in use"
+                                             : ""));
   if (event.at("complete") >= event.at("wanted")) return net::log_info(copies_text(event));
   net::log_info(copies_text(event) + " so far; the agents go on, and `p2p replicas` shows how far");
 }
