@@ -105,7 +105,7 @@ def run_kill(cluster: Cluster) -> bool:
     transfer_s = mib * 2**20 / cluster.rate
     allowed_s = cluster.options.grace + transfer_s + SLACK_S
     link, _ = cluster.seed(name, mib, COPIES)
-    times = []
+    times: list[float] = []
     while len(cluster.hosts) > COPIES:
         victim = cluster.holders(name)[len(times) % COPIES]
         if is_silent := len(times) % 2 == 1:
