@@ -15,6 +15,14 @@
 #include "release/name_client.h"
 #include "release/records.h"
 
+namespace p2p {
+
+NLOHMANN_JSON_SERIALIZE_ENUM(FleetView::Scope, {{FleetView::Scope::kAll, "all"},
+                                                {FleetView::Scope::kSample, "sample"},
+                                                {FleetView::Scope::kCanaries, "canaries"}})
+
+}  // namespace p2p
+
 namespace p2p::release {
 
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(OwnerStatus, problem, trackers, all_responded, all_refused,
@@ -78,8 +86,8 @@ class Proxy : public NameSession {
     if (connection_) connection_->send({{"do", "publish"}, {"record", to_base64(record.encode())}});
   }
 
-  void request_reports(bool only_canaries) override {
-    poll_ = {{"do", "reports"}, {"only_canaries", only_canaries}};
+  void request_reports(FleetView::Scope scope) override {
+    poll_ = {{"do", "reports"}, {"scope", scope}};
     if (connection_) connection_->send(poll_);
   }
 
@@ -166,7 +174,7 @@ class Relay {
   Status on_message(const json& message) {
     const auto action = message.at("do").get<std::string>();
     if (action == "reports") {
-      client_.request_reports(message.at("only_canaries").get<bool>());
+      client_.request_reports(message.at("scope").get<FleetView::Scope>());
       return {};
     }
     if (action == "publish") {

@@ -4,7 +4,7 @@
 //
 //   request    link, follows, known, trackers
 //   messages   "do": "report" (canary, all_owners, sealed, release, state, runs), "publish"
-//              (record), "reports" (only_canaries)
+//              (record), "reports" (scope)
 //   events     "record" (record, also a rival), "report" (sealed), "reports_end" (complete,
 //              uptime_ms), "status" (see OwnerStatus)
 //

@@ -48,11 +48,11 @@ void CanaryStage::draw(const std::vector<HostReport>& live, const ContentId& con
         static_cast<std::uint32_t>(std::ranges::count(live, zone_hash(zone), &HostReport::zone));
     return;
   }
-  std::vector<std::pair<int, std::uint32_t>> order;  // precedence and rank
+  std::vector<std::pair<std::uint32_t, std::uint32_t>> order;  // precedence and rank
   for (const HostReport& host : live) {
     const bool is_previous = std::ranges::count(previous, host.host.rank()) > 0;
     if (!host.is_legacy())
-      order.emplace_back(is_previous ? 0 : host.was_canary ? 1 : 2, host.host.rank());
+      order.emplace_back(is_previous ? 0 : UINT32_MAX - host.last_canary, host.host.rank());
   }
   if (order.empty()) {
     if (!live.empty()) permille = fitted_permille(live, content, permille);
@@ -65,7 +65,7 @@ void CanaryStage::draw(const std::vector<HostReport>& live, const ContentId& con
     return;
   }
   // Ranks never change, so this selection is sticky too.
-  std::ranges::sort(order, {}, &std::pair<int, std::uint32_t>::second);
+  std::ranges::sort(order, {}, &std::pair<std::uint32_t, std::uint32_t>::second);
   rank_limit = canaries < order.size() ? order[canaries].second : UINT32_MAX;
 }
 

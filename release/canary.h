@@ -27,7 +27,7 @@ struct CanaryStage {
   bool includes(const HostId& host, const ContentId& content, const std::string& host_zone) const;
   // Turns the requested zone, or the share in `permille`, into a selection among the `live` hosts.
   // A share has at least one host, and prefers those that earlier attempts may have broken:
-  // those that `previous` lists, then those that say so. Followers of 95243c0 cannot be named,
+  // those that `previous` lists, then the latest canaries. Followers of 95243c0 cannot be named,
   // so they are drawn only if there are no others.
   void draw(const std::vector<HostReport>& live, const ContentId& content,
             const std::vector<std::uint32_t>& previous);

@@ -120,9 +120,11 @@ bool FleetView::has_failed(const Release& release, Time now, bool is_last_word) 
   for (const auto& [id, host] : hosts_) {
     const HostReport& report = host.report;
     if (!is_about(report, release)) continue;
-    if (report.state == FollowerState::kFailed)
+    const bool has_rejected =
+        report.is_legacy() ? report.runs == report.number : report.has_rejected;
+    if (report.state == FollowerState::kFailed && (has_rejected || is_last_word))
       ++failed;
-    else
+    else if (report.state != FollowerState::kWaiting)
       others += report.state == FollowerState::kCurrent || !(is_last_word || report.has_stopped);
   }
   return failed > others;

@@ -17,7 +17,7 @@
 
 namespace p2p {
 
-// Maximum number of canary reports to read from one owner; every waiting host polls them.
+// Maximum number of reports that a follower reads from one owner; every waiting host polls them.
 inline constexpr std::size_t kMaxJudgedHosts = 80;
 // Whoever has the name's link can sign reports under any number of keys.
 inline constexpr std::size_t kMaxKnownHosts = 50'000;
@@ -41,6 +41,7 @@ class FleetView {
  public:
   enum class Scope {
     kCanaries,  // up to kMaxJudgedHosts canaries, and hosts that know the outcome of their stage
+    kSample,    // up to kMaxJudgedHosts of all hosts
     kAll,
   };
   struct Host {
@@ -62,8 +63,9 @@ class FleetView {
   void apply_passes(ReleaseList& list, Time now,
                     std::optional<std::int64_t> unix_time = std::nullopt) const;
   // Whether more than a tenth of the release's canaries have failed or, once it is promoted, most
-  // hosts. Hosts retry, so this is final only when a publisher has signed it. With `is_last_word`,
-  // hosts that are still installing the release do not count.
+  // hosts. Hosts retry, so this is final only when a publisher has signed it. Until the
+  // `is_last_word`, a host that could not fetch a promoted release, or is still installing it, may
+  // yet succeed.
   bool has_failed(const Release& release, Time now, bool is_last_word = false) const;
   // `list` with the states that the reports imply.
   ReleaseList assess(ReleaseList list, Time now, std::int64_t unix_time) const;

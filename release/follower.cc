@@ -156,13 +156,15 @@ SessionEvents Follower::session_events() {
 
 void Follower::take_record(const SignedRecord& record, const ReleaseList& releases) {
   save_record(folder_.releases.path() / kRecordFile, record);
+  const bool is_new_key =
+      newest_ && newest_->record.appointment.serial != record.appointment.serial;
   newest_ = {record, releases};
-  apply_record();
+  apply_record(is_new_key);
 }
 
-void Follower::apply_record() {
+void Follower::apply_record(bool is_new_key) {
   seeder_->update(*newest_);
-  rollout_.on_releases(newest_->releases, net::Loop::now());
+  rollout_.on_releases(newest_->releases, net::Loop::now(), is_new_key);
   drain();
 }
 
@@ -228,7 +230,7 @@ void Follower::on_deployed(const ContentId& id, const Result<Outcome>& outcome) 
   drain();
 }
 
-void Follower::act(const PollCanaries&) { session_->request_reports(true); }
+void Follower::act(const PollReports& action) { session_->request_reports(action.scope); }
 
 void Follower::act(const RunCheck&) {
   CommandOptions options = config_.deploy.command_options;
@@ -272,7 +274,9 @@ void Follower::act(const SendReport& action) {
 
 void Follower::act(const RolloutNews& news) {
   const std::string& name = folder_.link.name;
-  const std::string release = absl::StrCat("release ", news.release.number, " of ", name);
+  const std::string release = news.release.number == 0
+                                  ? "this host's last good release of " + name
+                                  : absl::StrCat("release ", news.release.number, " of ", name);
   switch (news.kind) {
     case RolloutNews::Kind::kNewRelease:
       return net::log_info(absl::StrCat(name, " is release ", news.release.number, " now",

@@ -59,10 +59,10 @@ class Follower {
  private:
   SessionEvents session_events();
   void take_record(const SignedRecord& record, const ReleaseList& releases);
-  void apply_record();
+  void apply_record(bool is_new_key = false);
   void drain();
   void act(const InstallRelease& action);
-  void act(const PollCanaries& action);
+  void act(const PollReports& action);
   void act(const CancelInstall& action);
   void act(const RetainReleases& action);
   void act(const RunCheck& action);

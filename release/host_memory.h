@@ -15,7 +15,7 @@ namespace p2p {
 inline constexpr std::size_t kMaxHostMemoryBytes = 1024;
 
 struct HostMemory {
-  std::uint32_t machine = 0;  // a clone does not inherit the role of its original
+  std::uint32_t machine = 0;  // a clone is no canary because its original is one
   std::uint64_t run = 0;      // rises with each start of the follower
   // The last release for which this host was a canary. The number is 0 again once that release or
   // a later one is promoted.
@@ -25,6 +25,9 @@ struct HostMemory {
   ReleaseTag proven = 0;  // the last release that has completed its probation here
   std::vector<ReleaseTag> rejected = {};  // their command or check failed here; newest last
   std::string why = {}, output = {};      // of the last such failure
+
+  // The last good release that this host has run. It outlasts the loss of the name's history.
+  std::optional<ContentId> last_good = std::nullopt;
 
   Bytes encode() const;
   static std::optional<HostMemory> decode(ByteView bytes);

@@ -12,13 +12,18 @@ namespace p2p {
 namespace {
 
 constexpr std::uint32_t kElements = 7;
-constexpr std::uint32_t kDetailElements = 9;
+constexpr std::uint32_t kDetailElements = 10;
 constexpr std::size_t kUsualBytes = 200;
 constexpr std::uint64_t kMaxReportTime = std::uint64_t{1} << 40;
 constexpr std::size_t kMaxTextBytes =
     tracker::kMaxFollowerReportBytes - kSealBytes - Signature::kSize;
 
-enum ReportFlag : std::uint8_t { kIsCanary = 1, kWasCanary = 2, kIsStarting = 4, kHasStopped = 8 };
+enum ReportFlag : std::uint8_t {
+  kIsCanary = 1,
+  kIsStarting = 2,
+  kHasStopped = 4,
+  kHasRejected = 8
+};
 
 Digest signed_text(ByteView text) {
   Hasher hasher = Hasher::derive("p2p 1 host report");
@@ -41,11 +46,12 @@ void read_details(CanonicalReader& reader, HostReport& report) {
   report.passed = read_u32(reader, "passed");
   report.healthy_seconds = read_u32(reader, "healthy");
   report.zone = read_u32(reader, "zone");
+  report.last_canary = read_u32(reader, "canary");
   const std::uint32_t flags = read_u32(reader, "flags");
   report.is_canary = (flags & kIsCanary) != 0;
-  report.was_canary = (flags & kWasCanary) != 0;
   report.is_starting = (flags & kIsStarting) != 0;
   report.has_stopped = (flags & kHasStopped) != 0;
+  report.has_rejected = (flags & kHasRejected) != 0;
   report.output = std::string(reader.str(kMaxOutputBytes, "output"));
   reader.skip(elements - kDetailElements, "details");
 }
@@ -63,7 +69,8 @@ std::uint32_t zone_hash(const std::string& zone) {
 }
 
 // Canonical msgpack: [host, name, number, state, since, why, runs, [machine, run, counter, release,
-// passed, healthy seconds, zone, flags, output]]. A later version may append to both arrays.
+// passed, healthy seconds, zone, last canary, flags, output]]. A later version may append to both
+// arrays.
 Bytes HostReport::encode() const {
   Bytes text;
   CanonicalWriter writer(text, kUsualBytes);
@@ -79,10 +86,11 @@ Bytes HostReport::encode() const {
     writer.array(kDetailElements);
     writer.uint(host.machine);
     writer.uint(sequence.first);
-    for (const std::uint32_t value : {sequence.second, release, passed, healthy_seconds, zone})
+    for (const std::uint32_t value :
+         {sequence.second, release, passed, healthy_seconds, zone, last_canary})
       writer.uint(value);
-    writer.uint(is_canary * kIsCanary + was_canary * kWasCanary + is_starting * kIsStarting +
-                has_stopped * kHasStopped);
+    writer.uint(is_canary * kIsCanary + is_starting * kIsStarting + has_stopped * kHasStopped +
+                has_rejected * kHasRejected);
     writer.finish();
     constexpr std::size_t kStringHeadBytes = 2;
     const std::size_t room = kMaxTextBytes - kStringHeadBytes - text.size();

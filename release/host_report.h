@@ -52,11 +52,13 @@ struct HostReport {
   ReleaseTag passed = 0;  // the last release whose canary stage this host knows to have passed
   std::uint32_t healthy_seconds = 0;  // without interruption, on the host's own steady clock
   std::uint32_t zone = 0;             // zone_hash()
+  // The last release for which it was a canary, unless that or a later one is promoted.
+  std::uint32_t last_canary = 0;
   bool is_canary = false;
-  bool was_canary = false;   // of any release after the last good one
-  bool is_starting = false;  // kFetching: the release is current, and its command or check runs
-  bool has_stopped = false;  // the follower's last report
-  std::string output = {};   // kFailed: the end of the command's or check's output
+  bool is_starting = false;   // kFetching: the release is current, and its command or check runs
+  bool has_rejected = false;  // kFailed: by its command or check, before the probation ended
+  bool has_stopped = false;   // the follower's last report
+  std::string output = {};    // kFailed: the end of the command's or check's output
 
   bool is_legacy() const { return host.machine == 0; }
 

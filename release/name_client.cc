@@ -202,8 +202,8 @@ void NameClient::report(tracker::FollowerReport report, bool to_all_owners) {
   for (net::AnnounceClient& client : clients_) client.set_report(report);
 }
 
-void NameClient::request_reports(bool only_canaries) {
-  only_canaries_ = only_canaries;
+void NameClient::request_reports(FleetView::Scope scope) {
+  scope_ = scope;
   readings_.clear();
   begin_poll();
 }
@@ -224,7 +224,7 @@ void NameClient::begin_poll() {
         waits |= !owner.failed;
     }
   if (connected.empty() || (waits && is_patient))
-    return poll_timer_.arm(now + (request_.follows ? kOwnerTimeout : kConnectionPoll));
+    return poll_timer_.arm(now + (request_.follows ? kPollRetry : kConnectionPoll));
   poll_timer_.arm(now + kOwnerTimeout);
   for (const HostPort& owner : connected)
     ask(owner,
@@ -234,7 +234,8 @@ void NameClient::begin_poll() {
 void NameClient::ask(const HostPort& owner, const Reading& reading) {
   const PeerId after =
       reading.step == Reading::Step::kUptime ? tracker::uptime_cursor() : reading.after;
-  for (net::AnnounceClient& client : clients_) client.ask_reports(owner, after, only_canaries_);
+  for (net::AnnounceClient& client : clients_)
+    client.ask_reports(owner, after, scope_ == FleetView::Scope::kCanaries);
 }
 
 // No owner has responded for a while. One that is over its rate limit drops requests.
@@ -257,7 +258,8 @@ void NameClient::on_reports(const HostPort& owner, const tracker::Reports& repor
     return ask(owner, reading);
   }
   reading.received += reports.reports.size();
-  const std::size_t most = only_canaries_ ? kMaxJudgedHosts : tracker::kMaxReportsOfName;
+  const std::size_t most =
+      scope_ == FleetView::Scope::kAll ? tracker::kMaxReportsOfName : kMaxJudgedHosts;
   if (reports.reports.size() == tracker::kReportsInMessage && reading.received < most) {
     reading.after = reports.reports.back().follower;
     ask(owner, reading);

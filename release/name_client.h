@@ -25,7 +25,7 @@ class NameClient : public NameSession {
 
   void report(tracker::FollowerReport report, bool to_all_owners) override;
   void publish(const SignedRecord& record) override;
-  void request_reports(bool only_canaries) override;
+  void request_reports(FleetView::Scope scope) override;
   OwnerStatus status() const override;
   Duration stop() override;
 
@@ -67,7 +67,7 @@ class NameClient : public NameSession {
   SwarmId swarm_;
   std::map<HostPort, Response> responses_;
   Time next_warning_;  // about a forged record
-  bool only_canaries_ = false;
+  FleetView::Scope scope_ = FleetView::Scope::kAll;
   std::map<HostPort, Reading> readings_;  // empty unless a request for reports is under way
   Time first_response_ = kNever;
   net::Transport transport_;

@@ -65,7 +65,7 @@ Result<OpenSession> NameOwners::sessions() {
   return open_;
 }
 
-// The reports of a large fleet take a while, so they are read only where they matter.
+// The reports of a large fleet take a while, so all are read only where that matters.
 Result<NameState> NameOwners::read(bool wants_reports) {
   NameState state;
   FleetView fleet;
@@ -77,19 +77,22 @@ Result<NameState> NameOwners::read(bool wants_reports) {
   };
   events.on_reports_end = [&](const OwnersPoll&) { has_all = true; };
   P2P_ASSIGN(const auto session, synchronize(state, std::move(events)));
+  const auto poll = [&](FleetView::Scope scope) {
+    has_all = false;
+    session->request_reports(scope);
+    return loop_->run_until(net::Loop::now() + timeout_, [&] { return has_all; });
+  };
   const auto is_undecided = [&] {
     return state.releases.newest() != nullptr && state.releases.newest()->canary;
   };
-  for (const bool only_canaries : {true, false}) {
-    if (wants_reports ? only_canaries : !is_undecided()) continue;
-    has_all = false;
-    session->request_reports(only_canaries);
-    P2P_TRY(loop_->run_until(net::Loop::now() + timeout_, [&] { return has_all; }));
-    if (only_canaries) fleet.apply_passes(state.releases, net::Loop::now());
+  if (!wants_reports && is_undecided()) {
+    P2P_TRY(poll(FleetView::Scope::kCanaries));
+    fleet.apply_passes(state.releases, net::Loop::now());
   }
+  P2P_TRY(
+      poll(wants_reports || is_undecided() ? FleetView::Scope::kAll : FleetView::Scope::kSample));
   session->stop();
-  if (wants_reports || is_undecided())
-    state.releases = fleet.assess(state.releases, net::Loop::now(), unix_time());
+  state.releases = fleet.assess(state.releases, net::Loop::now(), unix_time());
   state.hosts.reserve(fleet.hosts().size());
   for (const auto& [id, host] : fleet.hosts()) state.hosts.push_back(host.report);
   std::ranges::sort(state.hosts, {}, &HostReport::name);
@@ -104,6 +107,10 @@ Result<Link> NameOwners::resolve(std::uint64_t number) {
   if (newest == nullptr)
     return Error{ErrorCode::kUsage, "nothing has been published as " + link_.name + " yet"};
   const Release* release = number == 0 ? state.releases.last_good() : state.releases.find(number);
+  // The only promoted release is better than none, even while hosts report failures.
+  if (release == nullptr && number == 0 &&
+      state.record->releases.newest()->state == ReleaseState::kPromoted)
+    release = newest;
   const auto state_of = [&](const Release& one) {
     return absl::StrCat("release ", one.number, " of ", link_.name, " ",
                         one.canary                           ? "is in its canary stage"

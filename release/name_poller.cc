@@ -50,7 +50,7 @@ void NamePoller::poll(FleetView::Scope scope) {
   const Time now = net::Loop::now();
   if (misses_owners_ && now - opened_at_ > kMinSessionLife) open();
   deadline_ = now + timeout_;
-  session_->request_reports(scope == FleetView::Scope::kCanaries);
+  session_->request_reports(scope);
   timer_.arm(now + kStatusCheck);
 }
 

@@ -70,10 +70,10 @@ class NameSession {
   // Sends a record, which becomes the known one, to all owners.
   virtual void publish(const SignedRecord& record) = 0;
   // Requests the followers' reports from every owner, so a host may be reported more than once.
-  // With `only_canaries`, each owner sends at most kMaxJudgedHosts. It replaces an earlier request,
+  // It replaces an earlier request,
   // and waits until an owner is connected. By on_reports_end an owner has the known record, and
   // those that have responded have sent any other record that they hold.
-  virtual void request_reports(bool only_canaries) = 0;
+  virtual void request_reports(FleetView::Scope scope) = 0;
   virtual OwnerStatus status() const = 0;
   // Returns how long the session and its loop should live on, to leave the gossip cluster.
   virtual Duration stop() = 0;

@@ -52,8 +52,13 @@ void Publication::on_record(Rank rank, const ReleaseList& releases) {
   if (rank.first > config_.serial)
     return finish(Error{ErrorCode::kRefused, "this --key no longer signs for " + config_.name +
                                                  ": its root has appointed another key since"});
-  if (step_ != Step::kRead && rank.first == config_.serial && rank >= base_rank_ &&
-      others_.size() < kMaxMergedRecords && std::ranges::count(others_, releases) == 0)
+  // While reading, only records that share the highest rank are of interest.
+  if (step_ == Step::kRead && rank > rank_) {
+    base_rank_ = rank;
+    others_.clear();
+  }
+  if (rank.first == config_.serial && rank >= base_rank_ && others_.size() < kMaxMergedRecords &&
+      std::ranges::count(others_, releases) == 0)
     others_.push_back(releases);
   if (rank < rank_) return;
   // On a tie the owner's record prevails, since its publisher may have reported success.
@@ -112,8 +117,10 @@ void Publication::after_read(const OwnersPoll& poll) {
     poll_at_ = now_ + std::min(wait, full_poll_interval(fleet_, kSettlePoll));
     return;
   }
+  if (!rank_ && has_announced_wait_)
+    actions_.push_back(PublicationNotice{absl::StrCat(
+        "no earlier release of ", config_.name, " was found, so a publish begins a new history")});
   base_ = top_;
-  base_rank_ = rank_;
   owners_are_steady_ = rank_ && rank_->first == config_.serial && poll.is_complete && poll.uptime &&
                        std::chrono::milliseconds(unix_ms() - top_.confirmed_ms) < *poll.uptime;
   if (change_.kind == Kind::kNone) return finish(Published{top_, {}});
@@ -160,6 +167,7 @@ Status Publication::prepare_roll_back(const ReleaseList& list) {
   release.content = good->content;
   release.secret = good->secret;
   release.content_name = good->content_name;
+  if (release.note.empty() && good->note.starts_with("back to ")) release.note = good->note;
   if (release.note.empty())
     release.note =
         absl::StrCat("back to ", good->number, good->note.empty() ? "" : ": ", good->note)
@@ -179,7 +187,7 @@ void Publication::continue_roll_call() {
   for (const auto& [id, host] : fleet_.hosts()) {
     if (host.report.is_legacy() || host.report.has_stopped) continue;
     ++(has_responded(host) ? responded : missing);
-    missing_canaries += !has_responded(host) && host.report.was_canary;
+    missing_canaries += !has_responded(host) && host.report.last_canary != 0;
   }
   const Duration timeout =
       responded == 0 || missing_canaries > 0 ? kLongRollCallTimeout : kRollCallTimeout;
@@ -205,6 +213,13 @@ void Publication::begin_commit() {
       if (has_responded(host)) live.push_back(host.report);
     const ReleaseList list = merged();
     const Release* const previous = list.newest();
+    // A host that fails on a good release would fail any stage.
+    const auto is_sick = [&](const HostReport& host) {
+      return previous != nullptr && previous == list.last_good() && !failed_ &&
+             is_about(host, *previous) && host.state == FollowerState::kFailed;
+    };
+    if (change_.release.canary->zone.empty() && !std::ranges::all_of(live, is_sick))
+      std::erase_if(live, is_sick);
     change_.release.canary->draw(
         live, change_.release.content,
         previous && previous->canary ? previous->canary->listed : std::vector<std::uint32_t>());
@@ -275,9 +290,11 @@ void Publication::write(ReleaseList list) {
 }
 
 void Publication::after_read_back() {
-  auto wanted = changed(merged());
-  if (!wanted) return finish(wanted.error());
-  if (!is_split_ && wanted->releases == top_.releases) {
+  // Even a change that has lost must not leave the owners with different records.
+  const Result<ReleaseList> outcome = changed(merged());
+  ReleaseList wanted = outcome ? *outcome : merged();
+  if (!is_split_ && wanted.releases == top_.releases) {
+    if (!outcome) return finish(outcome.error());
     Published published{top_, {}};
     if (const Release* release = top_.find_same(change_.release)) published.release = *release;
     return finish(std::move(published));
@@ -288,7 +305,7 @@ void Publication::after_read_back() {
     return;
   }
   if (++attempts_ >= kMaxCommitAttempts) return finish(lost_race(config_.name));
-  write(*std::move(wanted));
+  write(std::move(wanted));
 }
 
 void Publication::finish(Result<Published> result) {

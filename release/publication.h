@@ -127,7 +127,7 @@ class Publication {
   bool is_split_ = false;  // another record has the same rank
   ReleaseList base_;       // the list at the end of the step kRead
   std::optional<Rank> base_rank_;
-  std::vector<ReleaseList> others_;  // seen since then
+  std::vector<ReleaseList> others_;  // of at least its rank
   std::optional<Release> failed_;    // the release that this change marks as failed
   bool owners_are_steady_ = false;   // all have been up since before the base was signed
   int attempts_ = 0;

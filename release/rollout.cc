@@ -13,7 +13,7 @@ Duration canary_poll_interval(const CanaryStage& stage) {
 HostRollout::HostRollout(RolloutConfig config, HostMemory memory, std::optional<ContentId> current)
     : config_(std::move(config)), memory_(std::move(memory)), current_(current) {
   if (std::exchange(memory_.machine, config_.host.machine) != config_.host.machine)
-    memory_.canary_number = memory_.canary_tag = 0;
+    memory_.canary_tag = 0;
   // A host that has no release yet reports too, so that it can be drawn for the first one.
   report();
 }
@@ -51,7 +51,10 @@ const Release* HostRollout::rollback_target(const Release& from) const {
 
 const Release* HostRollout::choose_target() const {
   const Release* const newest = releases_.newest();
-  const Release* const good = releases_.last_good();
+  const bool is_suspect = vetting_ != Vetting::kDone && newest->state == ReleaseState::kPromoted;
+  if (is_suspect && vetting_ == Vetting::kPending) return target_ ? &*target_ : nullptr;
+  const Release* const good =
+      is_suspect ? releases_.last_good(newest->content) : releases_.last_good();
   const Release* const own = current_ ? releases_.find_content(*current_) : nullptr;
   const Release* chosen = good;
   if (is_baking()) {
@@ -68,6 +71,22 @@ const Release* HostRollout::choose_target() const {
   return earlier != nullptr ? earlier : chosen;
 }
 
+// If the name's history was lost, this host's own last good release stands in as release 0.
+void HostRollout::adopt(const ReleaseList& releases, bool is_new_key) {
+  const Release* const good = releases_.last_good();
+  if (is_new_key)
+    memory_.last_good.reset();
+  else if (good != nullptr && current_ == good->content && !has_rejected(*good) &&
+           current_ != releases.newest()->content)
+    memory_.last_good = current_;
+  releases_ = releases;
+  releases_.apply(memory_.passed, ReleaseEvent::kPassed);
+  if (!memory_.last_good || releases_.find_content(*memory_.last_good) != nullptr ||
+      releases_.last_good(releases.newest()->content) != nullptr)
+    return;
+  releases_.releases.emplace(releases_.releases.begin())->content = *memory_.last_good;
+}
+
 void HostRollout::note_role() {
   const Release& newest = *releases_.newest();
   if (newest.canary && newest.canary->includes(config_.host, newest.content, config_.zone)) {
@@ -78,7 +97,7 @@ void HostRollout::note_role() {
   }
 }
 
-void HostRollout::on_releases(const ReleaseList& releases, Time now) {
+void HostRollout::on_releases(const ReleaseList& releases, Time now, bool is_new_key) {
   advance(now);
   const Release* const newest = releases.newest();
   // Every record gets a new report, which tells a publisher that this host is alive.
@@ -86,30 +105,59 @@ void HostRollout::on_releases(const ReleaseList& releases, Time now) {
   const bool is_first = releases_.newest() == nullptr;
   if (is_first || releases_.newest()->tag() != newest->tag()) {
     actions_.push_back(RolloutNews{RolloutNews::Kind::kNewRelease, *newest});
-    canaries_ = FleetView(FleetView::Scope::kCanaries);
+    fleet_ = FleetView(FleetView::Scope::kCanaries);
     wait_reason_.clear();
-    poll_at_ = kNever;
+    poll_at_ = vetting_ends_at_ = kNever;
+    vetting_ = is_first && current_ != newest->content ? Vetting::kPending : Vetting::kDone;
+  } else if (newest->state == ReleaseState::kPromoted &&
+             (is_unsigned_ || releases_.newest()->state != ReleaseState::kPromoted)) {
+    // An operator may have promoted it because a failure was a false alarm.
+    const bool has_failed = std::erase(memory_.rejected, newest->tag()) > 0;
+    if (is_target(*newest) && (has_failed || phase_ == Phase::kFailed)) target_.reset();
   }
-  releases_ = releases;
+  adopt(releases, is_new_key);
   note_role();
-  releases_.apply(memory_.passed, ReleaseEvent::kPassed);
   is_unsigned_ = newest->canary && !releases_.newest()->canary;
   fleet_size_ = newest->canary ? newest->canary->hosts : 0;
-  if (!releases_.newest()->canary) {
-    poll_at_ = kNever;
-    wait_reason_.clear();
-  } else if (poll_at_ == kNever) {
-    // All hosts learn of a release at once, so their polls are staggered.
-    const Duration offset =
-        canary_poll_interval(*newest->canary) * (config_.host.rank() % 256) / 256;
-    poll_at_ = now + kFirstCanaryPoll + (is_first ? Duration::zero() : offset);
-  }
+  schedule_poll(is_first);
   follow_target();
   if (newest->state == ReleaseState::kFailed && !is_target(*newest)) {
     wait_reason_ = "the release has failed";
     if (current_ != newest->content)
       actions_.push_back(RolloutNews{RolloutNews::Kind::kStaying, *newest, wait_reason_});
   }
+  report();
+}
+
+void HostRollout::schedule_poll(bool is_first) {
+  const Release& newest = *releases_.newest();
+  if (is_canary() || releases_.last_good(newest.content) == nullptr) vetting_ = Vetting::kDone;
+  if (newest.canary) {
+    // All hosts learn of a release at once, so their polls are staggered.
+    const Duration offset =
+        canary_poll_interval(*newest.canary) * (config_.host.rank() % 256) / 256;
+    if (poll_at_ == kNever)
+      poll_at_ = now_ + kFirstCanaryPoll + (is_first ? Duration::zero() : offset);
+  } else if (vetting_ == Vetting::kDone || newest.state != ReleaseState::kPromoted) {
+    vetting_ = Vetting::kDone;
+    poll_at_ = vetting_ends_at_ = kNever;
+    wait_reason_.clear();
+  } else if (vetting_ == Vetting::kPending && vetting_ends_at_ == kNever) {
+    poll_at_ = now_;
+    vetting_ends_at_ = now_ + kVettingTimeout;
+  }
+}
+
+void HostRollout::end_vetting(bool has_failed) {
+  const Vetting before = std::exchange(vetting_, has_failed ? Vetting::kFailed : Vetting::kDone);
+  vetting_ends_at_ = kNever;
+  if (vetting_ == before) return;
+  if (has_failed) {
+    wait_reason_ = "the newest release fails on most hosts";
+    actions_.push_back(RolloutNews{RolloutNews::Kind::kStaying, *releases_.newest(), wait_reason_});
+  }
+  schedule_poll(false);
+  follow_target();
   report();
 }
 
@@ -216,13 +264,12 @@ void HostRollout::fail(const Failure& failure, bool blames_release, std::optiona
   phase_ = Phase::kFailed;
   failure_ = failure;
   healthy_from_.reset();
-  if (blames_release && memory_.proven != target_->tag()) {
+  // If the release that a host has fallen back on fails too, the cause is probably elsewhere.
+  if (blames_release && is_target(*releases_.newest()) && memory_.proven != target_->tag()) {
     if (!has_rejected(*target_)) memory_.rejected.push_back(target_->tag());
     if (memory_.rejected.size() > kMaxReleases) memory_.rejected.erase(memory_.rejected.begin());
-    if (is_target(*releases_.newest())) {
-      memory_.why = failure.why;
-      memory_.output = failure.output;
-    }
+    memory_.why = failure.why;
+    memory_.output = failure.output;
   }
   const Release* const next = choose_target();
   if (next == nullptr || !is_target(*next)) retry.reset();
@@ -249,24 +296,28 @@ Time HostRollout::bake_end() const {
 // ---- the canary stage ----
 
 void HostRollout::on_report(const HostReport& report, Time now) {
-  if (poll_at_ != kNever) canaries_.add(report, now);
+  if (poll_at_ != kNever && report.host != config_.host) fleet_.add(report, now);
 }
 
 void HostRollout::on_reports_end(Time now) {
   advance(now);
   if (poll_at_ == kNever) return;
-  canaries_.apply_passes(releases_, now);
+  if (!releases_.newest()->canary) {
+    // Before the sample is requested, this ends an earlier poll for canaries.
+    if (poll_at_ > now) end_vetting(fleet_.has_failed(*releases_.newest(), now));
+    return;
+  }
+  fleet_.apply_passes(releases_, now);
   const Release& newest = *releases_.newest();
   if (!newest.canary) {
     memory_.passed = newest.tag();
     is_unsigned_ = true;
-    poll_at_ = kNever;
-    wait_reason_.clear();
+    schedule_poll(false);
     follow_target();
     return report();
   }
   if (is_canary()) return;
-  const CanaryTally tally = canaries_.tally(newest, now);
+  const CanaryTally tally = fleet_.tally(newest, now);
   if (std::exchange(wait_reason_, tally.text()) == tally.text()) return;
   actions_.push_back(
       RolloutNews{tally.has_failed() ? RolloutNews::Kind::kStaying : RolloutNews::Kind::kWaiting,
@@ -285,13 +336,14 @@ HostReport HostRollout::own_report() const {
   own.number = newest->number;
   own.release = newest->tag();
   own.is_canary = is_canary();
-  own.was_canary = memory_.canary_number != 0;
+  if (memory_.canary_tag != 0) own.last_canary = static_cast<std::uint32_t>(memory_.canary_number);
   if (const Release* runs = current_ ? releases_.find_content(*current_) : nullptr)
     own.runs = runs->number;
 
   const bool is_running_it = is_target(*newest);
   if (is_running_it ? phase_ == Phase::kFailed : has_rejected(*newest)) {
     own.state = FollowerState::kFailed;
+    own.has_rejected = has_rejected(*newest);
     own.why = is_running_it ? failure_.why : memory_.why;
     own.output = is_running_it ? failure_.output : memory_.output;
   } else if (!is_running_it) {
@@ -323,7 +375,7 @@ void HostRollout::report(bool has_stopped) {
 
   heartbeat_at_ = kNever;
   if (is_baking()) {
-    canaries_.add(own, now_);
+    fleet_.add(own, now_);
     heartbeat_at_ = now_ + kCanaryHeartbeat;
     if (bake_end() > now_) heartbeat_at_ = std::min(heartbeat_at_, bake_end());
   } else if (own.state == FollowerState::kFetching) {
@@ -341,11 +393,11 @@ void HostRollout::save_memory() {
 void HostRollout::stop(Time now) {
   advance(now);
   report(true);
-  retry_at_ = poll_at_ = check_at_ = heartbeat_at_ = kNever;
+  retry_at_ = poll_at_ = check_at_ = heartbeat_at_ = vetting_ends_at_ = kNever;
 }
 
 Time HostRollout::next_timeout() const {
-  return std::min({retry_at_, poll_at_, check_at_, heartbeat_at_});
+  return std::min({retry_at_, poll_at_, check_at_, heartbeat_at_, vetting_ends_at_});
 }
 
 void HostRollout::on_timeout(Time now) {
@@ -359,9 +411,15 @@ void HostRollout::on_timeout(Time now) {
     check_at_ = kNever;
     actions_.emplace_back(RunCheck{});
   }
-  if (now >= poll_at_) {
-    poll_at_ = now + canary_poll_interval(*releases_.newest()->canary);
-    actions_.emplace_back(PollCanaries{});
+  if (now >= vetting_ends_at_) end_vetting(false);
+  if (now < poll_at_) return;
+  if (const std::optional<CanaryStage>& stage = releases_.newest()->canary) {
+    poll_at_ = now + canary_poll_interval(*stage);
+    actions_.emplace_back(PollReports{FleetView::Scope::kCanaries});
+  } else {
+    poll_at_ = now + kMaxCanaryPoll;
+    fleet_ = FleetView(FleetView::Scope::kSample);
+    actions_.emplace_back(PollReports{FleetView::Scope::kSample});
   }
 }
 

@@ -5,10 +5,11 @@
 //   2. InstallRelease replaces any installation or check in progress. Respond with on_switched() if
 //      `current` changes, and with on_installed().
 //   3. RunCheck: respond with on_checked().
-//   4. PollCanaries: respond with on_report() for each report, then on_reports_end().
+//   4. PollReports: respond with on_report() for each report, then on_reports_end().
 //
 // A host that is not a canary waits for the canary stage to pass (release/fleet_view.h). Meanwhile
-// it installs the last good release, if it is behind that.
+// it installs the last good release, if it is behind that. A host that starts behind a promoted
+// release first asks how the others have fared, and keeps away from it while it fails on most.
 #pragma once
 
 #include <cstdint>
@@ -33,6 +34,8 @@ inline constexpr Duration kFirstCanaryPoll = std::chrono::milliseconds(200);
 inline constexpr int kCanaryPolls = 4;
 inline constexpr Duration kMinCanaryPoll = std::chrono::seconds(1);
 inline constexpr Duration kMaxCanaryPoll = std::chrono::minutes(1);
+// A starting host that gets no reports within this time installs the promoted release.
+inline constexpr Duration kVettingTimeout = std::chrono::seconds(3);
 // Canaries, and hosts that are installing, renew their report at these intervals.
 inline constexpr Duration kCanaryHeartbeat = std::chrono::seconds(3);
 inline constexpr Duration kInstallHeartbeat = std::chrono::seconds(15);
@@ -69,7 +72,9 @@ struct RetainReleases {
 };
 struct CancelInstall {};
 struct RunCheck {};
-struct PollCanaries {};
+struct PollReports {
+  FleetView::Scope scope;
+};
 // Comes before any action that depends on it.
 struct SaveMemory {
   HostMemory memory;
@@ -89,7 +94,7 @@ struct RolloutNews {
   bool is_current = false;                       // kFailed: the switch happened
 };
 using RolloutAction = std::variant<InstallRelease, RetainReleases, CancelInstall, RunCheck,
-                                   PollCanaries, SaveMemory, SendReport, RolloutNews>;
+                                   PollReports, SaveMemory, SendReport, RolloutNews>;
 
 class HostRollout {
  public:
@@ -97,7 +102,8 @@ class HostRollout {
   // earlier run.
   HostRollout(RolloutConfig config, HostMemory memory, std::optional<ContentId> current);
 
-  void on_releases(const ReleaseList& releases, Time now);
+  // `is_new_key`: the earlier key may have been stolen, so its releases are forgotten.
+  void on_releases(const ReleaseList& releases, Time now, bool is_new_key = false);
   // The release is current, and its command is running.
   void on_switched(Time now);
   // `is_current`: the switch happened, even if its command failed.
@@ -117,6 +123,8 @@ class HostRollout {
  private:
   enum class Phase { kFetching, kStarting, kHealthy, kFailed };
 
+  enum class Vetting { kDone, kPending, kFailed };
+
   void advance(Time now);
   bool is_canary() const;
   bool is_baking() const;
@@ -128,7 +136,10 @@ class HostRollout {
   void retain();
   void become_healthy();
   void fail(const Failure& failure, bool blames_release, std::optional<Duration> retry);
+  void adopt(const ReleaseList& releases, bool is_new_key);
   void note_role();
+  void schedule_poll(bool is_first);
+  void end_vetting(bool has_failed);
   void save_memory();
   std::uint32_t healthy_seconds() const;
   Time bake_end() const;
@@ -141,8 +152,9 @@ class HostRollout {
   Time now_{};
   ReleaseList releases_;      // with the passes that this host knows
   bool is_unsigned_ = false;  // the newest release has passed, but its record does not say so
+  Vetting vetting_ = Vetting::kDone;  // of the newest release, once it is promoted
   std::uint32_t fleet_size_ = 0;
-  FleetView canaries_{FleetView::Scope::kCanaries};
+  FleetView fleet_{FleetView::Scope::kCanaries};
   std::string wait_reason_;
   std::uint32_t reports_sent_ = 0;
 
@@ -157,6 +169,7 @@ class HostRollout {
   int failed_checks_ = 0;
   Duration retry_ = kFirstReleaseRetry;
 
+  Time vetting_ends_at_ = kNever;
   Time retry_at_ = kNever, poll_at_ = kNever, check_at_ = kNever, heartbeat_at_ = kNever;
   std::deque<RolloutAction> actions_;
 };

@@ -53,11 +53,13 @@ RolloutProgress RolloutObserver::on_poll_end(const OwnersPoll& poll, Time now,
   if (listed == nullptr || listed != list.newest()) {
     const bool has_failed = release_.state == ReleaseState::kFailed;
     progress.outcome = has_failed ? Outcome::kFailed : Outcome::kSuperseded;
-    progress.text = "a later release has replaced it";
+    progress.text = has_failed ? "it was rolled back, or replaced after a failure"
+                               : "a later release has replaced it";
     sort_hosts(progress, now);
     return progress;
   }
 
+  if (const Release* good = list.last_good(release_.content)) progress.last_good = good->number;
   const std::optional<CanaryStage>& signed_stage = releases_.newest()->canary;
   if (release_.state == ReleaseState::kPromoted) {
     if (signed_stage) progress.unsigned_event = ReleaseEvent::kPassed;
@@ -71,7 +73,7 @@ RolloutProgress RolloutObserver::on_poll_end(const OwnersPoll& poll, Time now,
     judge_fleet(progress, now);
   } else {
     progress.outcome = Outcome::kFailed;
-    progress.text = "it is marked as failed";
+    progress.text = "its publisher has made that final";
   }
   if (progress.unsigned_event) progress.release.apply(*progress.unsigned_event);
   return progress;

@@ -22,6 +22,7 @@ struct RolloutProgress {
   Release release;  // in the state that the reports imply
   // What the record should say, and does not yet.
   std::optional<ReleaseEvent> unsigned_event;
+  std::uint64_t last_good = 0;  // where a rollback of this release would go; 0: nowhere
   std::size_t current = 0;
   std::vector<HostReport> failed, pending, down;  // the other hosts
   // In the canary stage: its length, and how much of it the running canaries have completed.

@@ -59,7 +59,7 @@ class Names(EndToEnd):
         for number in range(5):
             into = self.folder / f"host-{number}"
             zone = ("--zone", "canary") if number < 2 else ()
-            hosts.append((self.follow(link, *zone, *arguments, into=into), into))
+            hosts.append((self.follow(link, *zone, *(word.replace("INTO", str(into)) for word in arguments), into=into), into))
         for process, _ in hosts:
             process.wait_line(process.err, lambda line: "release 1 of app is current in" in line)
         return hosts
@@ -188,7 +188,7 @@ class Names(EndToEnd):
 
     def test_going_back_passes_over_what_failed_and_what_was_gone_back_from(self):
         link = self.publish("one")
-        hosts = self.fleet(link, "--then", f"! grep -q bad {self.folder}/host-*/current/text")
+        hosts = self.fleet(link, "--then", "! grep -q bad INTO/current/text")
         self.publish("bad", "--first", "canary", "--well-for", "0")
         hosts[2][0].wait_line(hosts[2][0].err, lambda line: "this host stays as it is" in line)
         self.publish("two")

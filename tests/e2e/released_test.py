@@ -613,6 +613,25 @@ class Names95243c0(Versions):
         for host, follower in followers.items():
             self.assert_current(follower, 2, host=host)
 
+    def test_an_old_follower_skips_a_failed_canary_and_gets_its_fix(self):
+        self.start_cluster()
+        link = self.publish(NEW, 1)
+        old, canary = self.follow(OLD, link), Host(self, "canary")
+        canary.env["P2P_THEN"] = f"test ! -e {canary.folder}/app/current/bad"
+        for follower in (old, self.follow(NEW, link, canary)):
+            wait_release(follower, 1)
+
+        def job(build):
+            return self.publisher.start("publish", "app", build, "--key", "publisher.key", *self.network_flags,
+                                        "--first", "50%", "--well-for", "0", "--wait").wait()
+
+        self.assertEqual(job(self.random_folder("build-2", 1000, files=["bad"])), 10)
+        late = Host(self, "late")
+        self.assert_current(self.follow(OLD, link, late), 1, host=late)
+        self.assertEqual(job(self.random_folder("build-3", 1000)), OK)
+        self.assert_current(old, 3)
+        self.assertNotIn("release 2 of app is current", old.error_text())
+
     def test_an_old_follower_uses_a_new_agent(self):
         self.start_cluster()
         self.host.start_agent(*self.network_flags)

@@ -30,7 +30,7 @@ class Rollouts(Hosts):
         """Publishes from a fresh machine, which has the keys in variables."""
         self.jobs += 1
         machine = Host(self, f"job-{self.jobs}")
-        machine.env["P2P_KEY"] = (self.folder / "publisher.key").read_text()
+        machine.env["P2P_KEY"] = (self.folder / "publisher.key").read_text().replace("\n", ("\n", " ", "\\n")[self.jobs % 3])
         if self.key:
             machine.env["P2P_CLUSTER_KEY"] = self.key_flags[1].read_text()
         return machine.start("publish", "app", *arguments, *self.tracker_flags)
@@ -87,7 +87,7 @@ class Pipeline(Rollouts):
         self.assertIn("withdrew the copies of release 3", last.error_text())
         listed = self.publisher.run("replicas", "--json", *self.network_flags).json_lines()
         self.assertEqual(sorted(line["name"] for line in listed if "name" in line), list("12456789"))
-        self.assertNotEqual(self.job(self.build("10"), "--copies", "3", "--timeout", "2").wait(), OK)
+        self.assertNotIn(self.job(self.build("10"), "--copies", "3", "--timeout", "2").wait(), (OK, TIMED_OUT))
         self.assertEqual(self.releases(first.first_line())[-1]["number"], 9)
 
     def test_a_wait_times_out_or_is_superseded_and_an_operator_promotes(self):
@@ -144,6 +144,15 @@ class OpenCluster(Rollouts):
         (kept / "text").write_text("overwritten")
         self.assert_ends(self.job("--back", "--wait"), OK)
         self.assertEqual(self.runs("a"), ["good"])
+
+    def test_new_hosts_and_fetch_avoid_a_promoted_release_that_fails_everywhere(self):
+        link = self.job(self.build("good")).first_line()
+        wait_release(self.follow(link, "a", "--then", "grep -q good TEXT"), 1)
+        self.job(self.build("bad")).first_line()
+        wait_until(lambda: self.releases(link)[-1]["state"] == "failed", "it has failed")
+        wait_release(self.follow(link, "b"), 1)
+        self.publisher.run("fetch", link, "-o", "got")
+        self.assertEqual([(self.folder / "got/text").read_text(), *self.runs("b")], ["good"] * 2)
 
     def test_a_store_for_two_releases_does_not_stop_a_follower(self):
         link = self.job(self.build("1")).first_line()

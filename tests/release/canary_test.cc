@@ -52,9 +52,9 @@ TEST_CASE(
     "earlier canaries are drawn first, and followers of 95243c0 only if there are no others") {
   std::vector<HostReport> fleet = fleet_of(10);
   for (HostReport& host : fleet) {
-    host.was_canary = true;
+    host.last_canary = 1;
     CHECK(drawn(fleet, 100, 1) == std::set{host.host});
-    host.was_canary = false;
+    host.last_canary = 0;
   }
   for (HostReport& host : fleet)
     host.host = {SignerId{{static_cast<std::uint8_t>(host.host.machine)}}};
@@ -141,7 +141,8 @@ TEST_CASE("a host's report is read by holders of the name's link, and is its own
   given.number = given.runs = UINT64_MAX;
   given.since = std::int64_t{1} << 40;
   given.sequence = {given.since, UINT32_MAX};
-  given.host.machine = given.passed = given.healthy_seconds = given.zone = UINT32_MAX;
+  given.host.machine = given.passed = given.healthy_seconds = given.zone = given.last_canary =
+      UINT32_MAX;
   const Bytes largest = given.seal(key, secret);
   CHECK(largest.size() <= tracker::kMaxFollowerReportBytes);
   CHECK(HostReport::open(largest, secret)->why.size() == kMaxWhyBytes);
@@ -149,7 +150,7 @@ TEST_CASE("a host's report is read by holders of the name's link, and is its own
 }
 
 TEST_CASE("damaged reports and memories are refused, or are read again as they were written") {
-  const HostMemory memory{1, 2, 3, 4, 5, 6, {7, 8}, "why", "output"};
+  const HostMemory memory{1, 2, 3, 4, 5, 6, {7, 8}, "why", "output", content(9)};
   CHECK(HostMemory::decode(memory.encode()) == memory);
   const Bytes samples[] = {memory.encode(),
                            report_on(*list_of("c").newest(), 1, State::kFailed).encode()};

@@ -113,7 +113,7 @@ TEST_CASE("no more reports are read from a tracker than a name can have") {
   events.on_reports_end = [&](const OwnersPoll&) { loop.stop(); };
   release::NameClient client(loop, Keyring(), {publisher.link(liar.where())}, events);
   net::Timer timer(loop, [&] {
-    client.status().all_responded ? client.request_reports(false)
+    client.status().all_responded ? client.request_reports(FleetView::Scope::kAll)
                                   : timer.arm(net::Loop::now() + 10ms);
   });
   timer.arm(net::Loop::now());

@@ -11,7 +11,7 @@ inline constexpr std::uint32_t kBakeSeconds = 60;
 
 inline ContentId content(std::uint8_t number) {
   ContentId id;
-  id.bytes.fill(number);
+  id.bytes.front() = number;
   return id;
 }
 
@@ -39,6 +39,7 @@ inline HostReport report_on(const Release& release, std::uint32_t host, Follower
   static std::uint32_t counter = 0;
   HostReport report{host_id(host), "web-" + std::to_string(host), release.number, state};
   report.why = state == FollowerState::kFailed ? "its command failed" : "";
+  report.has_rejected = state == FollowerState::kFailed;
   report.sequence = {1, ++counter};
   report.release = release.tag();
   report.is_canary = release.canary && state != FollowerState::kWaiting;

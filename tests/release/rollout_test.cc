@@ -13,26 +13,34 @@ namespace {
 struct Host {
   explicit Host(const std::string& zone = "", std::optional<ContentId> has = {},
                 const HostMemory& stored = {}, bool is_careful = false)
-      : core({host_id(99), zone, is_careful ? std::optional<Duration>(3s) : std::nullopt,
-              is_careful},
+      : core({host_id(zone_hash(zone) / 2 + 100), zone,
+              is_careful ? std::optional<Duration>(3s) : std::nullopt, is_careful},
              stored, has) {}
 
   // The release that it was last told to install; 0 if none. Checks end as `check_result` says.
   std::uint64_t installs() {
     std::uint64_t number = 0;
     while (const auto action = core.poll_action()) {
-      if (const auto* install = std::get_if<InstallRelease>(&*action))
+      if (const auto* install = std::get_if<InstallRelease>(&*action)) {
         number = install->release.number;
+        installing = install->release.content;
+      }
       if (const auto* retain = std::get_if<RetainReleases>(&*action)) retained = retain->contents;
       if (const auto* report = std::get_if<SendReport>(&*action)) sent = *report;
       if (const auto* save = std::get_if<SaveMemory>(&*action)) memory = save->memory;
+      if (const auto* poll = std::get_if<PollReports>(&*action);
+          poll && poll->scope == FleetView::Scope::kSample && sample) {
+        for (const HostReport& report : *sample) core.on_report(report, now);
+        core.on_reports_end(now);
+      }
       if (std::holds_alternative<RunCheck>(*action)) core.on_checked(check_result, now);
     }
     return number;
   }
   std::uint64_t take(const ReleaseList& list) {
     core.on_releases(list, now);
-    return installs();
+    const std::uint64_t number = installs();
+    return std::max(number, wait(0s));
   }
   std::uint64_t finish(const std::optional<Failure>& failure = std::nullopt) {
     core.on_installed(failure, true, now);
@@ -52,15 +60,18 @@ struct Host {
   std::uint64_t hear(const HostReport& report) {
     core.on_report(report, now);
     core.on_reports_end(now);
-    return installs();
+    const std::uint64_t number = installs();
+    return std::max(number, wait(0s));
   }
 
   HostRollout core;
   Time now{};
   SendReport sent;
   HostMemory memory;
+  ContentId installing;
   std::vector<ContentId> retained;
   std::optional<Failure> check_result;
+  std::optional<std::vector<HostReport>> sample = std::vector<HostReport>();  // none: no response
 };
 
 }  // namespace
@@ -155,9 +166,57 @@ TEST_CASE("a waiting host runs the last good release, and only a replaced canary
   CHECK(Host().take(list_of("pf")) == 1);
   CHECK(canary.take(list_of("ppc")) == 3);
   canary.finish();
-  Host moved("rack-2", content(3), canary.memory);
-  CHECK(moved.take(list_of("ppcc")) == 2);
-  CHECK(moved.sent.report.was_canary);
+  ReleaseList elsewhere = list_of("ppcc");
+  elsewhere.releases.back().canary->zone = "rack-2";
+  CHECK(canary.take(elsewhere) == 2);
+  CHECK(canary.sent.report.last_canary == 3);
+}
+
+TEST_CASE("a new host keeps away from a promoted release while it fails on most hosts") {
+  const ReleaseList list = list_of("pp");
+  Host host, cut_off;
+  host.sample = {report_on(*list.newest(), 1, FollowerState::kFailed)};
+  CHECK(host.take(list) == 1);
+  host.finish();
+  CHECK(host.wait(1h) == 0);
+  host.sample = {report_on(*list.newest(), 1, FollowerState::kCurrent)};
+  CHECK(host.wait(kMaxCanaryPoll) == 2);
+  cut_off.sample.reset();
+  CHECK(cut_off.take(list) == 0);
+  CHECK(cut_off.wait(kVettingTimeout) == 2);
+}
+
+TEST_CASE("a canary that has rolled back tries again when the release is promoted") {
+  ReleaseList list = list_of("pc");
+  Host canary("canary", content(1), {}, true);
+  canary.take(list);
+  CHECK(canary.finish(Failure{"its command failed"}) == 1);
+  canary.finish();
+  list.apply(list.newest()->tag(), ReleaseEvent::kForced);
+  CHECK(canary.take(list) == 2);
+  CHECK(canary.sent.report.state == FollowerState::kFetching);
+}
+
+TEST_CASE("a host rolls back one step, to its own last good release if the history was lost") {
+  Host host("", content(2), {}, true);
+  host.take(list_of("pp"));
+  host.finish();
+  ReleaseList anew;
+  anew.add({0, 0, content(9)});
+  const bool is_lost = GENERATE(false, true);
+  host.take(is_lost ? anew : list_of("ppp"));
+  CHECK(host.retained.at(0) == content(2));
+  host.finish(Failure{"its command failed"});
+  CHECK(host.installing == content(2));
+  host.finish(Failure{"its command failed"});
+  host.wait(1min);
+  CHECK(host.installing == content(2));
+}
+
+TEST_CASE("a clone of a canary is no canary, and returns to the last good release") {
+  Host canary("canary", content(1));
+  canary.take(list_of("pc"));
+  CHECK(Host("", content(2), canary.memory).take(list_of("pc")) == 1);
 }
 
 TEST_CASE("a host whose release was deleted reports that, and does not skip the canary stage") {

@@ -9,6 +9,7 @@
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_replace.h"
 #include "base/exit_code.h"
 #include "os/state_folder.h"
 #include "release/publisher.h"
@@ -40,7 +41,8 @@ Status check(const PublishOptions& options) {
   P2P_TRY(NameLink::check_name(options.name));
   if (options.key.empty())
     return Error{ErrorCode::kUsage,
-                 "--key is missing: the file that `p2p keygen --publisher -o FILE` has written"};
+                 "--key is missing: the file that `p2p keygen --publisher -o FILE` has written, or "
+                 "its text in P2P_KEY"};
   const int ways = !options.seed.paths.empty() + options.back + options.confirm + options.promote;
   if (ways != 1)
     return Error{
@@ -128,11 +130,21 @@ Result<NameLink> link_to_publish(const PublishOptions& options, const release::P
   return key.link_of(options.name, parsed_trackers, members);
 }
 
+// Some CI systems take secrets only as one line.
+std::string with_line_breaks(const std::string& key) {
+  std::string text = absl::StrReplaceAll(key, {{"\\n", "\n"}});
+  if (text.find('#') != std::string::npos) return text;
+  for (const std::string field : {"root ", "serial ", "appointed ", "signer ", "names "})
+    absl::StrReplaceAll({{" " + field, "\n" + field}}, &text);
+  return text;
+}
+
 Result<release::Publisher> open_publisher(const PublishOptions& options,
                                           const std::optional<agent::Client>& agent) {
-  P2P_ASSIGN(const auto key, is_key_in_variable("--key", options.key)
-                                 ? release::PublisherKey::parse(options.key, origin_of("--key"))
-                                 : release::PublisherKey::read(options.key));
+  P2P_ASSIGN(const auto key,
+             is_key_in_variable("--key", options.key)
+                 ? release::PublisherKey::parse(with_line_breaks(options.key), origin_of("--key"))
+                 : release::PublisherKey::read(options.key));
   P2P_ASSIGN(const NameLink link,
              read_answers([&] { return link_to_publish(options, key, agent); }));
   P2P_ASSIGN(auto owners,
@@ -243,8 +255,8 @@ Result<int> seed_and_publish(const PublishOptions& options,
     seeding.link = listed_link->to_string();
     seeded = seed(seeding);
   }
-  if (!seeded && next.has_copies && net::Loop::now() >= deadline)
-    return time_out("nothing is published: " + seeded.error().message, plan.wait.json);
+  if (!seeded && next.has_copies)
+    return Error{seeded.error().code, "nothing is published: " + seeded.error().message};
   if (!seeded) return seeded;
   return result ? *result : run_without_seeding(publisher, std::move(plan));
 }

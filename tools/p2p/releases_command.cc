@@ -132,7 +132,7 @@ Result<int> list_releases(ReleasesOptions options) {
   const auto waiting = std::ranges::find_if(state.hosts, [](const HostReport& host) {
     return host.state == HostReport::State::kWaiting && !host.why.empty() && !host.has_stopped;
   });
-  if (waiting != state.hosts.end())
+  if (waiting != state.hosts.end() && releases.back().canary)
     print(absl::StrCat("release ", waiting->number, ": ", waiting->why, "\n"));
   release::warn_if_stale(link, state.releases);
   return kOk;

@@ -49,7 +49,7 @@ nlohmann::json hosts_json(const std::vector<HostReport>& hosts) {
   for (const HostReport& host : hosts)
     list.push_back({{"host", host.name},
                     {"state", state_text(host)},
-                    {"why", host.why},
+                    {"why", host.state == FollowerState::kFailed ? host.why : ""},
                     {"output", host.output}});
   return list;
 }
@@ -74,7 +74,7 @@ void name_hosts(const std::vector<HostReport>& hosts) {
   for (std::size_t i = 0; i < std::min(hosts.size(), kMaxNamedHosts); ++i) {
     const HostReport& host = hosts[i];
     if (host.state != FollowerState::kFailed) {
-      net::log_warn(absl::StrCat(host.name, " is still ", state_text(host)));
+      net::log_warn(absl::StrCat(host.name, " is ", state_text(host)));
       continue;
     }
     net::log_warn(absl::StrCat(host.name, " failed: ", host.why));
@@ -174,6 +174,11 @@ int RolloutDisplay::finish() {
   if (!last_.down.empty())
     absl::StrAppend(&text, "; ", last_.down.size(), " more are stopped or down, like ",
                     last_.down.front().name);
+  if (ending.code == kRolloutFailed && last_.release.state == ReleaseState::kPromoted)
+    absl::StrAppend(&text, ". It stays promoted, since it works on at least half of the hosts");
+  if (ending.code == kRolloutFailed && last_.last_good != 0)
+    absl::StrAppend(&text, ". Publish a fix, or bring all hosts to release ", last_.last_good,
+                    " by `publish --back`");
   ending.code == kOk ? net::log_info(text) : net::log_error(text);
   return ending.code;
 }

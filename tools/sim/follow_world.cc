@@ -214,7 +214,8 @@ void FollowWorld::hear(std::size_t number, const tracker::Reports& reports, std:
   host.told[owner] += reports.reports.size();
   if (reports.reports.size() == tracker::kReportsInMessage && host.told[owner] < kMaxJudgedHosts)
     to_owner(number, owner,
-             tracker::ReportsRequest{name_.swarm(), reports.reports.back().follower, true});
+             tracker::ReportsRequest{name_.swarm(), reports.reports.back().follower,
+                                     host.polls_canaries});
   else
     host.core->on_reports_end(now_);
 }
@@ -285,10 +286,11 @@ void FollowWorld::act(std::size_t number, const RolloutAction& action) {
           now_);
       drain_host(number);
     });
-  } else if (std::holds_alternative<PollCanaries>(action)) {
+  } else if (const auto* poll = std::get_if<PollReports>(&action)) {
+    host.polls_canaries = poll->scope == FleetView::Scope::kCanaries;
     host.told.assign(owners_.size(), 0);
     for (std::size_t owner = 0; owner < owners_.size(); ++owner)
-      to_owner(number, owner, tracker::ReportsRequest{name_.swarm(), {}, true});
+      to_owner(number, owner, tracker::ReportsRequest{name_.swarm(), {}, host.polls_canaries});
   } else if (const auto* sent = std::get_if<SendReport>(&action)) {
     HostReport report = sent->report;
     report.name = absl::StrCat("host-", number);

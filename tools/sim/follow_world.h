@@ -64,6 +64,7 @@ class FollowWorld {
     Signer signer;
     std::vector<tracker::ConnectionId> connections;  // by owner; 0: none
     std::vector<std::size_t> told;                   // reports, since it asked, by owner
+    bool polls_canaries = true;
     std::optional<SignedRecord> word;
     Time heard{}, wake = kNever;
     std::uint64_t brings = 0;  // what ended counts only if it is the last that was begun

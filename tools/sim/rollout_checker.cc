@@ -40,6 +40,8 @@ void RolloutChecker::credit_health(std::size_t host, Time now) {
 }
 
 void RolloutChecker::on_switch(std::size_t host, const Release& release, Time now) {
+  if (release.canary && releases_.at(release.nonce).written > series_began_)
+    affected_.try_emplace(host, now);
   for (std::size_t other = 0; other < hosts_.size(); ++other) credit_health(other, now);
   for (const auto& [nonce, facts] : releases_)
     if ((nonce == release.nonce || facts.release.tag() == release.tag()) &&
@@ -51,32 +53,35 @@ void RolloutChecker::on_switch(std::size_t host, const Release& release, Time no
 
 // ---- 2: bad releases in a row affect no more than the share ----
 
-void RolloutChecker::check_share(const CommandFacts& command, const ReleaseList& list, Time now) {
-  const Release& added = *list.newest();
-  // Commands that draw at the same time may see different hosts.
-  if (std::exchange(last_draw_, now) > command.started - kReportDelay) series_canaries_.clear();
-  const auto alive =
-      static_cast<std::size_t>(std::ranges::count_if(hosts_, [&](const HostFacts& host) {
-        return host.down_since >= command.started - kReportDelay;
-      }));
-  const std::size_t share = std::max<std::size_t>((alive * command.permille + 500) / 1000, 1);
-  // A zone, or a draw among unknown hosts, has no fixed size.
-  series_share_ = std::max(series_share_, added.canary->listed.empty() ? SIZE_MAX : share);
+// No draw is larger than the share, or takes an untouched host while it leaves out an affected one
+// that it could have reached.
+void RolloutChecker::check_share(const CommandFacts& command, const Release& added) {
+  const Time before = command.started - kReportDelay;
+  std::size_t alive = 0, drawn = 0;
+  std::optional<std::size_t> untouched, left_out;
   for (std::size_t host = 0; host < hosts_.size(); ++host) {
-    if (!is_canary(releases_.at(added.nonce), host)) continue;
-    series_canaries_.try_emplace(host, now);
-    if (!added.canary->listed.empty() && hosts_[host].down_since < command.started - kReportDelay)
+    const bool is_alive = hosts_[host].down_since >= before;
+    alive += is_alive;
+    if (!is_canary(releases_.at(added.nonce), host)) {
+      const auto affected = affected_.find(host);
+      if (affected != affected_.end() &&
+          std::max(affected->second, hosts_[host].steady_since) < before)
+        left_out = host;
+      continue;
+    }
+    ++drawn;
+    if (drawn_.insert(host).second) untouched = host;
+    if (!is_alive && !added.canary->listed.empty())
       throw RolloutViolation(5, absl::StrCat("host ", host, " is drawn, though it is down"));
   }
-  // A canary that has been unreachable is replaced.
-  const auto affected = std::ranges::count_if(series_canaries_, [&](const auto& entry) {
-    return hosts_[entry.first].steady_since <= entry.second;
-  });
-  if (static_cast<std::size_t>(affected) > series_share_)
-    throw RolloutViolation(2, absl::StrCat(affected,
-                                           " hosts have been canaries since the last good "
-                                           "release, and the share is ",
-                                           series_share_));
+  // A zone, or a draw among unknown hosts, has no fixed size.
+  if (added.canary->listed.empty()) return;
+  if (drawn > std::max<std::size_t>((alive * command.permille + 500) / 1000, 1))
+    throw RolloutViolation(2, absl::StrCat(drawn, " of ", alive, " hosts are more than the share"));
+  if (untouched && left_out)
+    throw RolloutViolation(
+        2, absl::StrCat("host ", *untouched, " is drawn in place of host ", *left_out,
+                        ", which has had a release since the last good one"));
 }
 
 // ---- 3: the last good release stays, and a rollback goes there ----
@@ -117,12 +122,25 @@ void RolloutChecker::on_prune(std::size_t host, const ContentId& content,
 void RolloutChecker::on_write(const CommandFacts& command, const ReleaseList& before,
                               const ReleaseList& list, Time now) {
   for (std::size_t host = 0; host < hosts_.size(); ++host) credit_health(host, now);
-  for (const Release& one : list.releases)
-    if (one.state == ReleaseState::kPromoted &&
-        (ever_promoted_.insert(one.nonce).second || &one == list.newest())) {
-      series_canaries_.clear();
-      series_share_ = 0;
-    }
+  for (const Release& one : list.releases) {
+    // A release may pass its stage and fail on the other hosts before any record says so.
+    const auto knows_pass = [&](const HostFacts& host) { return host.memory.passed == one.tag(); };
+    if (one.state != ReleaseState::kPromoted &&
+        (one.state != ReleaseState::kFailed || std::ranges::none_of(hosts_, knows_pass)))
+      continue;
+    const bool is_news = ever_promoted_.insert(one.nonce).second;
+    if (is_news) drawn_.clear();
+    if (!is_news && &one != list.newest()) continue;
+    affected_.clear();
+    series_began_ = now;
+  }
+  // A host that has joined a zone since the draw is a canary too.
+  for (const ReleaseList* each : {&before, &list})
+    for (std::size_t host = 0; host < hosts_.size(); ++host)
+      if (const Release* last = each->newest(); last != nullptr && last->canary &&
+                                                releases_.contains(last->nonce) &&
+                                                is_canary(releases_.at(last->nonce), host))
+        drawn_.insert(host);
   const Release* const added = list.newest();
   const Release* const replaced = before.newest();
   if (command.kind == ListChange::Kind::kPromote && added != nullptr)
@@ -175,7 +193,7 @@ void RolloutChecker::on_new_release(const CommandFacts& command, const ReleaseLi
   for (std::size_t host = 0; host < hosts_.size(); ++host)
     facts.steady_canaries +=
         is_canary(facts, host) && hosts_[host].steady_since < command.started - kReportDelay;
-  if (added.canary) check_share(command, list, now);
+  if (added.canary) check_share(command, added);
 }
 
 // ---- 4: a publish that reports success is in the history ----
@@ -239,7 +257,9 @@ std::string RolloutChecker::why_unsettled(const ReleaseList& list) const {
     const HostFacts& host = hosts_[number];
     if (!host.is_up()) continue;
     const Release* const runs = host.current ? list.find_content(*host.current) : nullptr;
-    const bool may_leave = host.rolls_back && !is_good;
+    // A host that has started since may have seen the release fail on the others.
+    const bool may_leave =
+        !is_good && (host.rolls_back || (host.started > facts.written && !newest->canary));
     const bool must_run = (is_good && is_due) || newest->state == ReleaseState::kPromoted ||
                           (newest->canary && is_canary(facts, number));
     if (must_run && !may_leave && runs != newest)

@@ -33,6 +33,7 @@ struct HostFacts {
   HostId id;
   std::string zone;
   bool rolls_back = false;
+  Time started{};  // or first heard of a release
   Time down_since = kNever;
   // Since when it has been up and connected to all running owners.
   Time steady_since = kNever;
@@ -89,7 +90,7 @@ class RolloutChecker {
   bool is_for_all(const Facts& facts) const;
   bool is_known_promoted(const Release& release, Time steady_by) const;
   void on_new_release(const CommandFacts& command, const ReleaseList& list, Time now);
-  void check_share(const CommandFacts& command, const ReleaseList& list, Time now);
+  void check_share(const CommandFacts& command, const Release& added);
   void check_roll_back(const CommandFacts& command, const ReleaseList& before,
                        const Release& added) const;
 
@@ -98,9 +99,9 @@ class RolloutChecker {
   bool had_data_outage_ = false;
   // The attempts since the last good release.
   std::set<std::uint32_t> ever_promoted_;
-  std::map<std::size_t, Time> series_canaries_;  // with the time of their first draw
-  Time last_draw_ = Time::min();
-  std::size_t series_share_ = 0;
+  Time series_began_ = Time::min();
+  std::set<std::size_t> drawn_;
+  std::map<std::size_t, Time> affected_;  // hosts that have switched to one, and when
 };
 
 }  // namespace p2p::sim

@@ -265,7 +265,7 @@ void RolloutWorld::poll(std::size_t client, FleetView::Scope scope,
     send(client, owner, [this, client, owner, scope, round] {
       std::vector<ReportPtr> reports;
       for (const auto& [from, entry] : owners_[owner].reports)
-        if (entry.second || scope == FleetView::Scope::kAll) reports.push_back(entry.first);
+        if (entry.second || scope != FleetView::Scope::kCanaries) reports.push_back(entry.first);
       send(client, owner,
            [round, reports = std::move(reports), uptime = now_ - owners_[owner].up_since] {
              round->reports.insert(round->reports.end(), reports.begin(), reports.end());
@@ -326,6 +326,7 @@ void RolloutWorld::start_host(std::size_t number) {
   Host& host = hosts_[number];
   HostFacts& facts = facts_[number];
   note("host ", number, " starts, zone '", facts.zone, "', rollback ", facts.rolls_back);
+  facts.started = now_;
   facts.down_since = kNever;
   host.client = add_client();
   host.switched_at = now_;
@@ -338,6 +339,7 @@ void RolloutWorld::start_host(std::size_t number) {
     if (one.record && std::pair(record->number, record->bytes) <=
                           std::pair(one.record->number, one.record->bytes))
       return;
+    if (!one.record || one.record->list.releases.empty()) facts_[number].started = now_;
     one.record = record;
     one.core->on_releases(record->list, now_);
     drain(number);
@@ -401,11 +403,12 @@ void RolloutWorld::drain(std::size_t number) {
       }
       facts_[number].memory = save->memory;
     } else if (auto* report = std::get_if<SendReport>(&*action)) {
+      if (report->report.state == FollowerState::kFetching) facts_[number].failed_since = kNever;
       clients_[host.client].report = std::make_shared<const SendReport>(std::move(*report));
       announce(host.client);
-    } else if (std::holds_alternative<PollCanaries>(*action)) {
+    } else if (const auto* request = std::get_if<PollReports>(&*action)) {
       poll(
-          host.client, FleetView::Scope::kCanaries,
+          host.client, request->scope,
           [this, &host](const HostReport& one) { host.core->on_report(one, now_); },
           [this, number](const std::optional<OwnersPoll>& end) {
             if (!end) return;
