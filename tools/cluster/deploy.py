@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Deployments as they are in earnest: 20 hosts with systemd and sshd, Ansible and ssh, a full disk, a power cut, Prometheus.
 
-    tools/cluster/deploy.py [--until STEP] [--hosts 20] [--package build/deb/p2p_*.deb] [--debian build/lab/debian]
+    tools/cluster/deploy.py [--until STEP | --only pipeline] [--hosts 20] [--package build/deb/p2p_*.deb] [--debian build/lab/debian]
 
 Each host is a Debian in namespaces (host.py) at a cable of its own (network.py). Beside them are a tracker's host, and
 `control`, from which Ansible, deploy.sh and Prometheus reach the others, and whose agent seeds: it has this machine's files.
@@ -16,6 +16,7 @@ The steps, each on what the ones before left:
   killed     the seeder's agent is killed as soon as one host has it all; the others get the rest from each other
   metrics    promtool on what each tells, and a Prometheus that scrapes them all
   ssh        the same hosts by deploy.sh: p2p on the one that lost it, a version, a rollback
+  pipeline   the hosts follow a name; fresh machines publish a good, a bad and a fixed release with --copies 3 --wait
 
 Every copy is compared with what was released. Needs root and Linux, mmdebstrap, Ansible, an ssh client and Prometheus; where
 it cannot run it says why and exits with 77. Exit code 1: a step went wrong, and how; what the programs said is in the file
@@ -50,10 +51,11 @@ from trees import remove_tree  # noqa: E402
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 DEPLOY = ROOT / "tools/deploy"
 LOG = ROOT / "build/lab/deploy.log"  # of a run that failed
-DISK_FULL = 6  # exit code of p2p
+DISK_FULL, ROLLOUT_FAILED = 6, 10  # exit codes of p2p
 MIN_HOSTS = 3  # `absent` switches two off
 TRACKER_PORT, AGENT_HTTP_PORT, TRACKER_HTTP_PORT, PROMETHEUS_PORT = 7000, 7948, 9090, 9091
 APP = "/srv/app"
+SHOP = "/srv/shop"  # follows a name
 RATE = 100e6 / 8  # of each cable, both ways
 SLOW_RATE = RATE / 2  # of the last host's: who is not complete when others are
 VERSION_BYTES = 48 * 2**20
@@ -138,7 +140,7 @@ p2p_package={self.package}
 p2p_key={self.folder}/cluster.key
 p2p_folder={APP}
 p2p_tracker_addresses=["{self.hosts['tracker'].address}:{TRACKER_PORT}"]
-p2p_agent_flags={{"http": "0.0.0.0:{AGENT_HTTP_PORT}"}}
+p2p_agent_flags={{"http": "0.0.0.0:{AGENT_HTTP_PORT}", "replica-space": "1GiB"}}
 p2p_tracker_flags={{"http": "0.0.0.0:{TRACKER_HTTP_PORT}"}}
 """)
 
@@ -439,7 +441,65 @@ def ssh(lab):
             "without a change; 3 versions are kept")
 
 
-STEPS = (install, first, again, absent, rollback, full, killed, metrics, ssh)
+def run_job(lab: Lab, name: str, program: str, *flags: str) -> tuple[int, list[dict]]:
+    """Publishes a program from a machine that has no agent, no files but the build, and the keys in variables."""
+    home = lab.folder / f"job-{name}"
+    (home / "build").mkdir(parents=True)
+    (home / "build/data").write_bytes(random.Random(name).randbytes(VERSION_BYTES // 8))
+    (home / "build/version").write_text(name)
+    (home / "build/run.sh").write_text(f"#!/bin/sh\n{program}\n")
+    (home / "build/run.sh").chmod(0o755)
+    environment = {"HOME": str(home), "P2P_NO_AGENT": "true", "P2P_KEY": (lab.folder / "publisher.key").read_text(),
+                   "P2P_CLUSTER_KEY": (lab.folder / "cluster.key").read_text()}
+    command = [lab.binary, "publish", "shop", "build", "--tracker", f"{lab.hosts['tracker'].address}:{TRACKER_PORT}",
+               "--copies", "3", "--timeout", "5m", "--json", *flags]
+    lab.log.write(f"\n$ {' '.join(command)}\n".encode())
+    job = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=lab.log, env=environment, cwd=home,
+                         preexec_fn=network.within(lab.network.namespace("control")))
+    lab.log.write(job.stdout)
+    remove_tree(home)
+    return job.returncode, [json.loads(line) for line in job.stdout.splitlines()]
+
+
+def pipeline(lab: Lab) -> str:
+    works, crashes = "exec sleep infinity", "sleep 1; exit 1"
+    staged = ("--first", "20%", "--well-for", "10", "--wait")
+
+    def versions() -> set[str]:
+        return {lab.hosts[name].run("cat", f"{SHOP}/current/version") for name in lab.names}
+
+    lab.on_control(lab.binary, "keygen", "--publisher", "-o", "publisher.key")
+    code, events = run_job(lab, "first", works)
+    check(code == 0, f"the first release: exit code {code}")
+    link = events[0]["link"]
+    for name in lab.names:
+        lab.hosts[name].run("sh", "-c", f"printf '[Service]\\nExecStart={SHOP}/current/run.sh\\n' >/etc/systemd/system/shop.service")
+    flags = ["--then-timeout", "1m", "--check", "systemctl is-active shop", "--check-interval", "1", "--rollback-on-failure"]
+    variables = {"p2p_name_link": link, "p2p_folder": SHOP, "p2p_then": "systemctl restart shop", "p2p_follow_flags": flags}
+    lab.end_play(lab.start_on_control("ansible-playbook", "-i", lab.folder / "inventory.ini", DEPLOY / "ansible/follow.yml",
+                                      "-e", json.dumps(variables), stdout=subprocess.PIPE))
+    lab.on_control(lab.binary, "releases", link, "--wait", "--timeout", "2m")
+    check(versions() == {"first"}, f"with the publisher gone, the hosts run {versions()}")
+
+    told = []
+    for name, program, expected, running in (("good", works, 0, "good"), ("bad", crashes, ROLLOUT_FAILED, "good"),
+                                             ("fixed", works, 0, "fixed")):
+        start = time.monotonic()
+        code, events = run_job(lab, name, program, *staged)
+        told.append(f"{name}: exit code {code} after {time.monotonic() - start:.0f} s")
+        check(code == expected, f"the {name} release: exit code {code}, not {expected}")
+        failed = events[-1]["failed_hosts"]
+        check(bool(failed) == (code != 0) and len(failed) <= max(1, round(len(lab.names) / 5)), f"the {name} release failed on {failed}")
+        check(all("failed" in each["output"] for each in failed), f"the check's output is missing: {failed}")
+        if code == 0:
+            check(versions() == {name}, f"the {name} release is rolled out, but the hosts run {versions()}")
+        wait_for(lambda: versions() == {running}, 30, f"after the {name} release the hosts do not all run '{running}'")
+    for name in lab.names:
+        lab.hosts[name].run("systemctl", "is-active", "shop")
+    return "; ".join(told)
+
+
+STEPS = (install, first, again, absent, rollback, full, killed, metrics, ssh, pipeline)
 
 
 def wait_for(holds, seconds, complaint):
@@ -453,6 +513,7 @@ def parse_arguments(arguments):
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--until", metavar="STEP", choices=[step.__name__ for step in STEPS], default=STEPS[-1].__name__,
                         help="the last step that is done")
+    parser.add_argument("--only", metavar="STEP", choices=["pipeline"], help="after `install`, do this step alone")
     parser.add_argument("--hosts", type=int, default=20)
     parser.add_argument("--package", default=next(iter(glob.glob(str(ROOT / "build/deb/*.deb"))), None))
     parser.add_argument("--binary", default=ROOT / "build/release/bin/p2p")
@@ -491,7 +552,7 @@ def main(arguments):
         start = time.monotonic()
         with Lab(options, folder) as lab:
             print(f"  {'boot':9} {time.monotonic() - start:5.0f} s  {len(lab.hosts)} hosts", flush=True)
-            for step in STEPS:
+            for step in (install, pipeline) if options.only else STEPS:
                 start = time.monotonic()
                 told = step(lab)
                 print(f"  {step.__name__:9} {time.monotonic() - start:5.0f} s  {told}", flush=True)

@@ -86,6 +86,7 @@ def damage(host, path, how):
     """Copies that are hard links change with the file. That is the test's doing, so the model takes the change over."""
     model = host.world.model
     model.disturbed.add(host)
+    model.name_known &= host.name != "a"  # its store may hold the only copy of the newest release
     with contextlib.suppress(FileNotFoundError, IndexError):  # p2p has removed or emptied the file meanwhile
         before = path.stat()
         if how == "delete":

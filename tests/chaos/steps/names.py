@@ -1,21 +1,25 @@
 """One name, which host a publishes and all hosts may follow."""
 
+import json
 import signal
 
 from data import program, read_tree, remove
 from e2e import OK, USAGE
 from host import HOSTS
-from plan import step
+from plan import YES_NO, step
 from processes import Daemon
 from steps.fetch import VIA, check_target
-from verdict import LIVENESS, SILENT, check, eventually, require
+from verdict import BYTES, EXIT_CODE, LIVENESS, SILENT, check, eventually, require
+
+ROLLOUT_FAILED, TIMED_OUT = 10, 11
 
 
 class Follower(Daemon):
-    def __init__(self, host, via):
+    def __init__(self, host, via, careful):
         self.via, self.current = via, host.disk / "app/current"
         self.backing_off = False  # a fault may have made it wait for minutes before it retries the newest release
-        super().__init__(host, lambda: ["follow", host.world.model.name_link, "--into", self.current.parent, *host.via(via)])
+        flags = ["--then", "true", "--then-timeout", "5m", "--check", f"test ! -e {self.current}/bad", "--rollback-on-failure"] if careful else []
+        super().__init__(host, lambda: ["follow", host.world.model.name_link, "--into", self.current.parent, *flags, *host.via(via)])
 
 
 def await_membership(world):
@@ -29,7 +33,7 @@ def await_membership(world):
     check(eventually(lambda: all(map(sees_all, addresses))), LIVENESS, "members do not find each other again")
 
 
-def publish_next(world, *flags, strict):
+def publish_next(world, *flags, strict, extra_files=()):
     model, host, key = world.model, world.hosts["a"], world.folder / "publisher.key"
     require(host.agent.up and "name" not in model.once_open)
     require(not (host.released and world.members))  # its publish cannot use the agent's members
@@ -37,7 +41,7 @@ def publish_next(world, *flags, strict):
     if not key.exists():
         host.succeed("keygen", "--publisher", "-o", key)
     name = f"release-{len(model.releases) + 1}"
-    model.releases.append(program(name))
+    model.releases.append(program(name) | dict.fromkeys(extra_files, b""))
     world.add_source(name, model.releases[-1])
     healthy = model.discovery_works() and model.can_receive(host)
     if healthy and world.members:
@@ -63,10 +67,61 @@ def publish_without_canaries(world):
     check(process.code != OK or "--first" in process.err, SILENT, "--well-for without --first passes silently", process)
 
 
-@step(3, host=HOSTS, via=VIA)
-def follow(world, host, via):
+def require_calm_name(world):
+    """The newest release is the last good one, and no follower has a reason to fail."""
+    model, host = world.model, world.hosts["a"]
+    require(host.tested and not host.released and model.must_get_release(host) and model.keys_settled())
+    require(all(each.up and not each.backing_off and not model.damaged_releases for each in world.followers.values()))
+    require(not model.disturbed)
+
+
+def change_name(world, *flags):
+    return world.hosts["a"].transfer("publish", "app", "--key", world.folder / "publisher.key", *flags, must=True)
+
+
+@step(1, staged=YES_NO)
+def publish_and_wait(world, staged):
+    require_calm_name(world)
+    require(world.followers)
+    publish_next(world, *(("--first", "50%", "--well-for", "1") if staged == "yes" else ()), strict=True)
+    process = world.hosts["a"].run("releases", world.model.name_link, "--wait", "--timeout", "60")
+    check(process.code in (OK, ROLLOUT_FAILED, TIMED_OUT), EXIT_CODE, f"exit code {process.code} in {world.step}", process)
+    world.model.name_known = process.code == OK
+    if process.code == OK:
+        check(any(read_tree(each.current) == world.model.releases[-1] for each in world.followers.values()), BYTES,
+              "--wait reports a rollout that no host has", process)
+
+
+@step(1)
+def publish_and_promote(world):
+    require_calm_name(world)
+    publish_next(world, "--first", "no-such-zone", strict=True)
+    process = world.hosts["a"].run("publish", "app", "--key", world.folder / "publisher.key", "--confirm", "--wait", "--timeout", "0.5")
+    check(process.code != OK, SILENT, "--wait reports a rollout without a canary", process)
+    check(all(read_tree(each.current) != world.model.releases[-1] for each in world.followers.values()), BYTES, "a host skips the canary stage")
+    change_name(world, "--promote")
+
+
+@step(1)
+def publish_bad_and_roll_back(world):
+    require_calm_name(world)
+    model, good = world.model, world.model.releases[-1]
+    for _ in range(2):
+        publish_next(world, "--first", "1%", "--well-for", "1h", strict=True, extra_files=["bad"])
+    affected = [each for each in world.followers.values() if (each.current / "bad").exists()]
+    check(len(affected) <= 1, BYTES, "bad releases reach more hosts than the canary share")
+    process = change_name(world, "--back")
+    model.releases.append(good)
+    listed = [json.loads(line) for line in world.hosts["a"].transfer("releases", model.name_link, "--json", must=True).out.splitlines()]
+    check(listed[-1]["content"] == listed[-4]["content"], BYTES, "--back does not go to the last good release", process)
+    # The publisher's agent has the release only if it still seeds it.
+    model.name_known = world.hosts["a"].run("link", listed[-1]["content"]).code == OK
+
+
+@step(3, host=HOSTS, via=VIA, careful=YES_NO)
+def follow(world, host, via, careful):
     require(world.model.name_link and host.tested and host not in world.followers and not host.full and host.agent.up)
-    world.followers[host] = Follower(host, via)
+    world.followers[host] = Follower(host, via, careful == "yes" and not host.released)
     world.followers[host].start()
 
 
