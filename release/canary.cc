@@ -35,6 +35,7 @@ std::uint16_t fitted_permille(const std::vector<HostReport>& hosts, const Conten
 bool CanaryStage::includes(const HostId& host, const ContentId& content,
                            const std::string& host_zone) const {
   if (!zone.empty()) return zone == host_zone;
+  if (needs_volunteer() && host.machine != 0) return false;
   if (permille > 0) return bucket_of(host.key, content) < permille;
   return host.machine != 0 &&
          (host.rank() < rank_limit || std::ranges::count(listed, host.rank()) > 0);
@@ -55,7 +56,10 @@ void CanaryStage::draw(const std::vector<HostReport>& live, const ContentId& con
       order.emplace_back(is_previous ? 0 : UINT32_MAX - host.last_canary, host.host.rank());
   }
   if (order.empty()) {
-    if (!live.empty()) permille = fitted_permille(live, content, permille);
+    if (!live.empty())
+      permille = fitted_permille(live, content, permille);
+    else if (permille < 1000)
+      canaries = 1;
     return;
   }
   canaries = static_cast<std::uint32_t>(share_of(order.size(), std::exchange(permille, 0)));

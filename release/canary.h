@@ -24,6 +24,9 @@ struct CanaryStage {
   std::uint32_t rank_limit = 0;            // hosts with a lower rank are canaries too
   std::uint32_t canaries = 0, hosts = 0;   // how many were alive at the draw
 
+  // No host was alive at the draw, so the first host that finds no canary takes that role.
+  // Followers of 95243c0 draw by `permille`.
+  bool needs_volunteer() const { return zone.empty() && hosts == 0 && canaries == 1; }
   bool includes(const HostId& host, const ContentId& content, const std::string& host_zone) const;
   // Turns the requested zone, or the share in `permille`, into a selection among the `live` hosts.
   // A share has at least one host, and prefers those that earlier attempts may have broken:

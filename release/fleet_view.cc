@@ -28,10 +28,11 @@ bool is_about(const HostReport& report, const Release& release) {
 }
 
 std::string CanaryTally::text() const {
-  if (canaries == 0) return "no canary has reported yet";
+  if (reported == 0 && failed == 0) return "no canary has reported yet";
   std::string text =
       absl::StrCat("of ", canaries, " canaries ", running, " run it and ", failed, " have failed");
   if (failure != nullptr) absl::StrAppend(&text, ", like ", failure->name, ": ", failure->why);
+  if (unsteady != nullptr) absl::StrAppend(&text, "; ", unsteady->name, ": ", unsteady->why);
   return text;
 }
 
@@ -68,7 +69,9 @@ CanaryTally FleetView::tally(const Release& release, Time now) const {
   CanaryTally tally;
   for (const auto& [id, host] : hosts_) {
     if (!is_canary_of(host.report, release)) continue;
-    ++tally.canaries;
+    ++tally.reported;
+    if (host.report.state != FollowerState::kFailed && !host.report.why.empty())
+      tally.unsteady = &host.report;
     if (host.report.state == FollowerState::kFailed) {
       ++tally.failed;
       if (tally.failure == nullptr) tally.failure = &host.report;
@@ -81,7 +84,7 @@ CanaryTally FleetView::tally(const Release& release, Time now) const {
   }
   std::size_t drawn = release.canary->canaries;
   if (scope_ == Scope::kCanaries) drawn = std::min(drawn, kMaxListedCanaries);
-  tally.canaries = std::max(tally.canaries, drawn);
+  tally.canaries = std::max(tally.reported, drawn);
   return tally;
 }
 
@@ -95,7 +98,8 @@ bool FleetView::have_legacy_hosts_finished(const Release& release, std::int64_t 
     ++all;
     current += host.report.is_legacy() && host.report.state == FollowerState::kCurrent;
   }
-  return release.canary->canaries == 0 && all > 0 && !is_over_a_tenth(all - current, all) &&
+  return (release.canary->canaries == 0 || release.canary->needs_volunteer()) && all > 0 &&
+         !is_over_a_tenth(all - current, all) &&
          unix_time - release.time >= release.canary->bake_seconds;
 }
 

@@ -27,9 +27,10 @@ constexpr bool is_over_a_tenth(std::size_t count, std::size_t of) { return count
 
 struct CanaryTally {
   std::size_t canaries = 0;  // including those that were drawn and have not reported
-  std::size_t running = 0, baked = 0, failed = 0;
+  std::size_t reported = 0, running = 0, baked = 0, failed = 0;
   std::uint32_t healthy_seconds = 0;  // the least among the running ones
   const HostReport* failure = nullptr;
+  const HostReport* unsteady = nullptr;  // a canary whose check fails now and then
 
   bool has_passed() const { return canaries > 0 && !is_over_a_tenth(canaries - baked, canaries); }
   bool has_failed() const { return is_over_a_tenth(failed, canaries); }

@@ -6,13 +6,13 @@
 namespace p2p {
 namespace {
 
-constexpr std::uint32_t kMemoryElements = 10;
+constexpr std::uint32_t kMemoryElements = 11;
 constexpr std::uint64_t kMaxRun = std::uint64_t{1} << 39;
 
 }  // namespace
 
 // Canonical msgpack: [run, canary number, machine, canary tag, passed, proven, [rejected...], why,
-// output, last good or empty]. A later version may append elements.
+// output, last good or empty, its time]. A later version may append elements.
 Bytes HostMemory::encode() const {
   Bytes bytes;
   CanonicalWriter writer(bytes, kMaxHostMemoryBytes);
@@ -25,6 +25,7 @@ Bytes HostMemory::encode() const {
   writer.str(std::string_view(why).substr(0, kMaxWhyBytes));
   writer.str(std::string_view(output).substr(0, kMaxOutputBytes));
   writer.bin(last_good ? last_good->view() : ByteView());
+  writer.uint(static_cast<std::uint64_t>(last_good_time));
   writer.finish();
   return bytes;
 }
@@ -44,6 +45,7 @@ std::optional<HostMemory> HostMemory::decode(ByteView bytes) {
   memory.why = std::string(reader.str(kMaxWhyBytes, "why"));
   memory.output = std::string(reader.str(kMaxOutputBytes, "output"));
   memory.last_good = ContentId::from_bytes(reader.bin(ContentId::kSize, "last good"));
+  memory.last_good_time = static_cast<std::int64_t>(reader.uint(INT64_MAX, "time"));
   reader.skip(elements - kMemoryElements, "memory");
   return reader.finish("memory") ? std::optional(std::move(memory)) : std::nullopt;
 }

@@ -28,6 +28,7 @@ struct HostMemory {
 
   // The last good release that this host has run. It outlasts the loss of the name's history.
   std::optional<ContentId> last_good = std::nullopt;
+  std::int64_t last_good_time = 0;  // when it was published
 
   Bytes encode() const;
   static std::optional<HostMemory> decode(ByteView bytes);

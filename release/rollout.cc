@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
+
 namespace p2p {
 
 Duration canary_poll_interval(const CanaryStage& stage) {
@@ -40,13 +42,20 @@ bool HostRollout::is_target(const Release& release) const {
   return target_ && target_->tag() == release.tag();
 }
 
+// This host's own last good release, if the record has lost it and it is later than `good`.
+const Release* HostRollout::or_lost_release(const Release* good) const {
+  if (releases_.releases.empty() || releases_.releases.front().number != 0) return good;
+  const Release& lost = releases_.releases.front();
+  return good == nullptr || lost.time > good->time ? &lost : good;
+}
+
 const Release* HostRollout::rollback_target(const Release& from) const {
   const auto& all = releases_.releases;
   const auto found = std::find_if(all.rbegin(), all.rend(), [&](const Release& one) {
     return one.state == ReleaseState::kPromoted && one.content != from.content &&
            !has_rejected(one);
   });
-  return found == all.rend() ? nullptr : &*found;
+  return or_lost_release(found == all.rend() ? nullptr : &*found);
 }
 
 const Release* HostRollout::choose_target() const {
@@ -54,12 +63,13 @@ const Release* HostRollout::choose_target() const {
   const bool is_suspect = vetting_ != Vetting::kDone && newest->state == ReleaseState::kPromoted;
   if (is_suspect && vetting_ == Vetting::kPending) return target_ ? &*target_ : nullptr;
   const Release* const good =
-      is_suspect ? releases_.last_good(newest->content) : releases_.last_good();
+      or_lost_release(is_suspect ? releases_.last_good(newest->content) : releases_.last_good());
   const Release* const own = current_ ? releases_.find_content(*current_) : nullptr;
   const Release* chosen = good;
   if (is_baking()) {
     chosen = newest;
-  } else if (own != nullptr && (good == nullptr || own->number > good->number)) {
+  } else if (own != nullptr && own->state != ReleaseState::kPromoted &&
+             (good == nullptr || own->number > good->number)) {
     // The host is ahead of the last good release. It is not downgraded unless it was asked to, or
     // unless other hosts have taken its place as a canary.
     const bool was_replaced = own->number <= memory_.canary_number && !is_canary();
@@ -71,27 +81,40 @@ const Release* HostRollout::choose_target() const {
   return earlier != nullptr ? earlier : chosen;
 }
 
-// If the name's history was lost, this host's own last good release stands in as release 0.
+// A publisher that met no host may have continued from an old record, or from none. This host's own
+// last good release is then listed as release 0, so that it is not downgraded and can roll back.
 void HostRollout::adopt(const ReleaseList& releases, bool is_new_key) {
-  const Release* const good = releases_.last_good();
-  if (is_new_key)
+  const Release* const good = or_lost_release(releases_.last_good());
+  if (is_new_key) {
     memory_.last_good.reset();
-  else if (good != nullptr && current_ == good->content && !has_rejected(*good) &&
-           current_ != releases.newest()->content)
+  } else if (good != nullptr && current_ == good->content && !has_rejected(*good) &&
+             current_ != releases.newest()->content) {
     memory_.last_good = current_;
+    memory_.last_good_time = good->time;
+  }
   releases_ = releases;
   releases_.apply(memory_.passed, ReleaseEvent::kPassed);
+  const Release* const earlier = releases_.last_good(releases.newest()->content);
   if (!memory_.last_good || releases_.find_content(*memory_.last_good) != nullptr ||
-      releases_.last_good(releases.newest()->content) != nullptr)
+      (earlier != nullptr && earlier->time >= memory_.last_good_time))
     return;
-  releases_.releases.emplace(releases_.releases.begin())->content = *memory_.last_good;
+  Release& lost = *releases_.releases.emplace(releases_.releases.begin());
+  lost.content = *memory_.last_good;
+  lost.time = memory_.last_good_time;
+  if (current_ == lost.content && or_lost_release(releases_.last_good()) == &lost)
+    actions_.push_back(RolloutNews{RolloutNews::Kind::kStaying, lost,
+                                   "it runs a later good release than the name's history lists"});
+}
+
+void HostRollout::become_canary() {
+  memory_.canary_number = releases_.newest()->number;
+  memory_.canary_tag = releases_.newest()->tag();
 }
 
 void HostRollout::note_role() {
   const Release& newest = *releases_.newest();
   if (newest.canary && newest.canary->includes(config_.host, newest.content, config_.zone)) {
-    memory_.canary_number = newest.number;
-    memory_.canary_tag = newest.tag();
+    become_canary();
   } else if (memory_.canary_number > newest.number) {
     memory_.canary_number = 0;  // the name's history has begun anew
   }
@@ -107,7 +130,7 @@ void HostRollout::on_releases(const ReleaseList& releases, Time now, bool is_new
     actions_.push_back(RolloutNews{RolloutNews::Kind::kNewRelease, *newest});
     fleet_ = FleetView(FleetView::Scope::kCanaries);
     wait_reason_.clear();
-    poll_at_ = vetting_ends_at_ = kNever;
+    poll_at_ = vetting_ends_at_ = volunteer_at_ = kNever;
     vetting_ = is_first && current_ != newest->content ? Vetting::kPending : Vetting::kDone;
   } else if (newest->state == ReleaseState::kPromoted &&
              (is_unsigned_ || releases_.newest()->state != ReleaseState::kPromoted)) {
@@ -138,6 +161,11 @@ void HostRollout::schedule_poll(bool is_first) {
         canary_poll_interval(*newest.canary) * (config_.host.rank() % 256) / 256;
     if (poll_at_ == kNever)
       poll_at_ = now_ + kFirstCanaryPoll + (is_first ? Duration::zero() : offset);
+    if (!newest.canary->needs_volunteer() || volunteer_at_ != kNever) return;
+    // A canary of an earlier attempt is quicker than all others.
+    const Duration delay = kMaxVolunteerDelay * (64 + config_.host.rank() % 256) / 320;
+    volunteer_at_ = now_ + (memory_.canary_number != 0 ? Duration::zero() : delay);
+    poll_at_ = std::min(poll_at_, volunteer_at_);
   } else if (vetting_ == Vetting::kDone || newest.state != ReleaseState::kPromoted) {
     vetting_ = Vetting::kDone;
     poll_at_ = vetting_ends_at_ = kNever;
@@ -168,6 +196,7 @@ void HostRollout::follow_target() {
   if (chosen != nullptr ? is_target(*chosen) : !target_) return retain();
   save_memory();
   retry_ = kFirstReleaseRetry;
+  all_failed_checks_ = 0;
   retry_at_ = check_at_ = kNever;
   phase_ = Phase::kFetching;
   healthy_from_.reset();
@@ -238,6 +267,8 @@ void HostRollout::on_checked(const std::optional<Failure>& failure, Time now) {
   check_at_ = now + *config_.check_interval;
   if (failure) {
     healthy_from_.reset();
+    failure_ = *failure;
+    ++all_failed_checks_;
     if (++failed_checks_ == kFailedChecks) fail(*failure, true, std::nullopt);
   } else {
     failed_checks_ = 0;
@@ -318,6 +349,11 @@ void HostRollout::on_reports_end(Time now) {
   }
   if (is_canary()) return;
   const CanaryTally tally = fleet_.tally(newest, now);
+  if (tally.reported == 0 && now >= volunteer_at_) {
+    become_canary();
+    follow_target();
+    return report();
+  }
   if (std::exchange(wait_reason_, tally.text()) == tally.text()) return;
   actions_.push_back(
       RolloutNews{tally.has_failed() ? RolloutNews::Kind::kStaying : RolloutNews::Kind::kWaiting,
@@ -354,6 +390,12 @@ HostReport HostRollout::own_report() const {
   } else {
     own.state = FollowerState::kFetching;
     own.is_starting = phase_ != Phase::kFetching;
+  }
+  if (is_running_it && is_baking() && phase_ != Phase::kFailed &&
+      all_failed_checks_ >= kFailedChecks) {
+    own.why =
+        absl::StrCat(all_failed_checks_, " checks have failed, and each restarts the bake time");
+    own.output = failure_.output;
   }
   return own;
 }
@@ -415,6 +457,7 @@ void HostRollout::on_timeout(Time now) {
   if (now < poll_at_) return;
   if (const std::optional<CanaryStage>& stage = releases_.newest()->canary) {
     poll_at_ = now + canary_poll_interval(*stage);
+    if (volunteer_at_ > now) poll_at_ = std::min(poll_at_, volunteer_at_);
     actions_.emplace_back(PollReports{FleetView::Scope::kCanaries});
   } else {
     poll_at_ = now + kMaxCanaryPoll;

@@ -36,6 +36,8 @@ inline constexpr Duration kMinCanaryPoll = std::chrono::seconds(1);
 inline constexpr Duration kMaxCanaryPoll = std::chrono::minutes(1);
 // A starting host that gets no reports within this time installs the promoted release.
 inline constexpr Duration kVettingTimeout = std::chrono::seconds(3);
+// A host volunteers as the canary after a delay up to this, so that it usually is the only one.
+inline constexpr Duration kMaxVolunteerDelay = std::chrono::seconds(6);
 // Canaries, and hosts that are installing, renew their report at these intervals.
 inline constexpr Duration kCanaryHeartbeat = std::chrono::seconds(3);
 inline constexpr Duration kInstallHeartbeat = std::chrono::seconds(15);
@@ -130,6 +132,7 @@ class HostRollout {
   bool is_baking() const;
   bool has_rejected(const Release& release) const;
   bool is_target(const Release& release) const;
+  const Release* or_lost_release(const Release* good) const;
   const Release* rollback_target(const Release& from) const;
   const Release* choose_target() const;
   void follow_target();
@@ -138,6 +141,7 @@ class HostRollout {
   void fail(const Failure& failure, bool blames_release, std::optional<Duration> retry);
   void adopt(const ReleaseList& releases, bool is_new_key);
   void note_role();
+  void become_canary();
   void schedule_poll(bool is_first);
   void end_vetting(bool has_failed);
   void save_memory();
@@ -166,10 +170,11 @@ class HostRollout {
   // The first and the last evidence of health without interruption.
   std::optional<Time> healthy_from_;
   Time healthy_until_{};
-  int failed_checks_ = 0;
+  int failed_checks_ = 0;  // in a row
+  int all_failed_checks_ = 0;
   Duration retry_ = kFirstReleaseRetry;
 
-  Time vetting_ends_at_ = kNever;
+  Time vetting_ends_at_ = kNever, volunteer_at_ = kNever;
   Time retry_at_ = kNever, poll_at_ = kNever, check_at_ = kNever, heartbeat_at_ = kNever;
   std::deque<RolloutAction> actions_;
 };

@@ -53,7 +53,7 @@ class Rollouts(Hosts):
 
 class Pipeline(Rollouts):
     def test_a_good_a_bad_and_a_fixed_release(self):
-        first = self.job(self.build("good"), "--wait")
+        first = self.job(self.build("good"), "--first", "1%", "--well-for", "0", "--wait")
         link = first.first_line()
         for name in "ab":
             wait_release(self.follow(link, name, "--check", "cat TEXT; grep -qv bad TEXT", "--check-interval", "0.1",

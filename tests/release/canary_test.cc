@@ -97,9 +97,9 @@ TEST_CASE(
   fleet.add({{SignerId{{2}}}, "old", 2, State::kCurrent}, {});
   CHECK(newest_state(fleet, list, Time() + 59s, 59) == ReleaseState::kCanary);
   CHECK(newest_state(fleet, list, Time() + 60s) == ReleaseState::kPromoted);
-  CHECK(newest_state(fleet, list, {}, 60) == ReleaseState::kPromoted);
+  CHECK(newest_state(fleet, list, {}, 62) == ReleaseState::kPromoted);
   fleet.add({{SignerId{{3}}}, "old", 2, State::kWaiting}, {});
-  CHECK(newest_state(fleet, list, {}, 60) == ReleaseState::kCanary);
+  CHECK(newest_state(fleet, list, {}, 62) == ReleaseState::kCanary);
   // An upgraded follower is the same host.
   fleet.add({{SignerId{{3}}, 5}, "new", 2, State::kWaiting}, {});
   fleet.add({{SignerId{{3}}}, "old", 2, State::kWaiting}, {});

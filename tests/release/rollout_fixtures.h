@@ -25,7 +25,7 @@ inline ReleaseList list_of(const std::string& states, std::uint32_t canaries = 0
   for (const char state : states) {
     Release release;
     release.content = content(++number);
-    release.nonce = number;
+    release.time = release.nonce = number;
     if (state == 'c') release.canary = CanaryStage{0, "canary", kBakeSeconds, {}, 0, canaries};
     if (state == 'f') release.state = ReleaseState::kFailed;
     list.add(release);

@@ -202,7 +202,7 @@ TEST_CASE("a host rolls back one step, to its own last good release if the histo
   host.take(list_of("pp"));
   host.finish();
   ReleaseList anew;
-  anew.add({0, 0, content(9)});
+  anew.add({0, 9, content(9)});
   const bool is_lost = GENERATE(false, true);
   host.take(is_lost ? anew : list_of("ppp"));
   CHECK(host.retained.at(0) == content(2));
@@ -211,6 +211,33 @@ TEST_CASE("a host rolls back one step, to its own last good release if the histo
   host.finish(Failure{"its command failed"});
   host.wait(1min);
   CHECK(host.installing == content(2));
+}
+
+TEST_CASE("a host is not downgraded by a record that continues an older history") {
+  Host host("", content(3));
+  host.take(list_of("ppp"));
+  host.finish();
+  ReleaseList fork = list_of("p");
+  host.take(fork);
+  CHECK(host.installing == content(3));
+  Host restarted("", content(3), host.memory);
+  fork.add({0, 9, content(9), {}, "", "", CanaryStage{0, "canary", 1}});
+  restarted.take(fork);
+  CHECK(restarted.installing == content(3));
+  fork.apply(fork.newest()->tag(), ReleaseEvent::kForced);
+  restarted.take(fork);
+  CHECK(restarted.installing == content(9));
+}
+
+TEST_CASE("if no host was there for the draw, one that finds no canary volunteers") {
+  ReleaseList list = list_of("c");
+  CanaryStage& stage = list.releases.back().canary.emplace(CanaryStage{10, "", kBakeSeconds});
+  stage.draw({}, content(1), {});
+  Host first, second("rack-2");
+  for (Host* host : {&first, &second})
+    CHECK(host->take(list) + host->wait(kMaxVolunteerDelay) == 0);
+  CHECK(first.hear(second.sent.report) == 1);
+  CHECK(second.hear(first.sent.report) == 0);
 }
 
 TEST_CASE("a clone of a canary is no canary, and returns to the last good release") {

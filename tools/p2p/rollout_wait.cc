@@ -49,7 +49,7 @@ nlohmann::json hosts_json(const std::vector<HostReport>& hosts) {
   for (const HostReport& host : hosts)
     list.push_back({{"host", host.name},
                     {"state", state_text(host)},
-                    {"why", host.state == FollowerState::kFailed ? host.why : ""},
+                    {"why", host.state == FollowerState::kWaiting ? "" : host.why},
                     {"output", host.output}});
   return list;
 }
@@ -73,11 +73,9 @@ void print_event(const nlohmann::json& event) { print_or_warn(agent::json_line(e
 void name_hosts(const std::vector<HostReport>& hosts) {
   for (std::size_t i = 0; i < std::min(hosts.size(), kMaxNamedHosts); ++i) {
     const HostReport& host = hosts[i];
-    if (host.state != FollowerState::kFailed) {
-      net::log_warn(absl::StrCat(host.name, " is ", state_text(host)));
-      continue;
-    }
-    net::log_warn(absl::StrCat(host.name, " failed: ", host.why));
+    net::log_warn(host.state == FollowerState::kFailed
+                      ? absl::StrCat(host.name, " failed: ", host.why)
+                      : absl::StrCat(host.name, " is ", state_text(host)));
     for (const absl::string_view line : absl::StrSplit(host.output, '\n', absl::SkipWhitespace()))
       net::log_warn(absl::StrCat(host.name, "> ", line));
   }

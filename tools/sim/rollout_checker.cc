@@ -19,6 +19,8 @@ RolloutViolation::RolloutViolation(int number, const std::string& what)
 
 bool RolloutChecker::is_canary(const Facts& facts, std::size_t host) const {
   const Release& release = facts.release;
+  if (release.canary && release.canary->needs_volunteer())
+    return hosts_[host].volunteered.contains(release.nonce);
   return release.canary &&
          release.canary->includes(hosts_[host].id, release.content, hosts_[host].zone);
 }
@@ -44,7 +46,8 @@ void RolloutChecker::on_switch(std::size_t host, const Release& release, Time no
     affected_.try_emplace(host, now);
   for (std::size_t other = 0; other < hosts_.size(); ++other) credit_health(other, now);
   for (const auto& [nonce, facts] : releases_)
-    if ((nonce == release.nonce || facts.release.tag() == release.tag()) &&
+    if ((nonce == release.nonce || facts.release.tag() == release.tag() ||
+         (release.number == 0 && facts.release.content == release.content)) &&
         (is_for_all(facts) || is_canary(facts, host)))
       return;
   throw RolloutViolation(1, absl::StrCat("host ", host, " runs release ", release.number,
@@ -260,6 +263,18 @@ std::string RolloutChecker::why_unsettled(const ReleaseList& list) const {
     // A host that has started since may have seen the release fail on the others.
     const bool may_leave =
         !is_good && (host.rolls_back || (host.started > facts.written && !newest->canary));
+    if (newest->canary && newest->canary->needs_volunteer() && canaries == 0 && !is_promoted)
+      return "no host has volunteered as the canary";
+    // A host does not go back because the history was lost.
+    if (runs == nullptr && good != nullptr &&
+        std::ranges::any_of(releases_,
+                            [&](const auto& entry) {
+                              return entry.second.release.content == host.current &&
+                                     entry.second.release.time > good->time &&
+                                     is_for_all(entry.second);
+                            }) &&
+        !(newest->canary && is_canary(facts, number)) && !(is_good && is_due && newest->canary))
+      continue;
     const bool must_run = (is_good && is_due) || newest->state == ReleaseState::kPromoted ||
                           (newest->canary && is_canary(facts, number));
     if (must_run && !may_leave && runs != newest)

@@ -40,6 +40,7 @@ struct HostFacts {
   std::optional<ContentId> current = {};
   std::vector<ContentId> kept = {};
   std::set<ContentId> ever_run = {};
+  std::set<std::uint32_t> volunteered = {};  // nonces
   std::uint32_t running = 0;  // the nonce of the release that it was last told to install
   Time healthy_since = kNever, failed_since = kNever;
   HostMemory memory = {};

@@ -402,6 +402,9 @@ void RolloutWorld::drain(std::size_t number) {
         note("host ", number, " knows that the stage has passed");
       }
       facts_[number].memory = save->memory;
+      if (const Release* newest = host.record ? host.record->list.newest() : nullptr;
+          newest != nullptr && newest->tag() == save->memory.canary_tag)
+        facts_[number].volunteered.insert(newest->nonce);
     } else if (auto* report = std::get_if<SendReport>(&*action)) {
       if (report->report.state == FollowerState::kFetching) facts_[number].failed_since = kNever;
       clients_[host.client].report = std::make_shared<const SendReport>(std::move(*report));
