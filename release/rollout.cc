@@ -71,8 +71,9 @@ const Release* HostRollout::choose_target() const {
   } else if (own != nullptr && own->state != ReleaseState::kPromoted &&
              (good == nullptr || own->number > good->number)) {
     // The host is ahead of the last good release. It is not downgraded unless it was asked to, or
-    // unless other hosts have taken its place as a canary.
-    const bool was_replaced = own->number <= memory_.canary_number && !is_canary();
+    // unless it was a canary, and another release or other hosts have taken that place.
+    const bool was_replaced =
+        own->number <= memory_.canary_number && (own != newest || !is_canary());
     const bool leaves = was_replaced || (config_.rolls_back && own->state == ReleaseState::kFailed);
     if (!leaves || good == nullptr) chosen = own;
   }
