@@ -608,9 +608,15 @@ void Transfer::seal(std::optional<std::vector<FileStamp>> as_checked) {
 }
 
 void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> sealed) {
-  if (!sealed && sealed.error().code == ErrorCode::kCorrupt && !context_.is_stopping())
-    return check();
-  if (!sealed) return fail(Problem::of(sealed.error()), sealed.error());
+  if (!sealed) {
+    const Error& why = sealed.error();
+    // A file of the store may have been deleted since its last chunk was written.
+    const bool is_store_fault = why.code == ErrorCode::kIo && context_.cache &&
+                                entry_.holding.in_store() && ++repairs_ <= kMaxRepairs;
+    if ((why.code == ErrorCode::kCorrupt || is_store_fault) && !context_.is_stopping())
+      return check();
+    return fail(Problem::of(why), why);
+  }
   entry_.holding.state = State::kComplete;
   entry_.holding.detached_parts.clear();
   entry_.is_repairing = false;

@@ -37,7 +37,7 @@ Item read_item(CanonicalReader& reader) {
   item.bytes = reader.uint(kMaxItemBytes, "bytes");
   if (elements == kContentItemElements) return item;
   if (elements < kBlobItemElements) reader.fail("item", "too few elements");
-  Item::Blob& blob = item.blob.emplace();
+  Item::Blob& blob = item.blob.emplace(Item::Blob());
   blob.digest = Sha256{item.content.bytes};
   blob.kind =
       static_cast<BlobKind>(reader.uint(static_cast<std::uint8_t>(BlobKind::kListing), "kind"));

@@ -68,22 +68,29 @@ def seed_copies(world, host, via):
         world.model.kept[process.out.decode().strip()] = tree
 
 
-def intact_copies(world, tree):
+def copies_of(world, tree, intact=True):
     """By the disks alone."""
     found = []
     for host in world.hosts.values():
         for path in files_below(host.store):
             with contextlib.suppress(OSError):
-                if path.match("data/main.bin") and read_tree(path.parent) == tree:
+                stored = read_tree(path.parent) if path.match("data/main.bin") else {}
+                if stored.get("name.txt") == tree["name.txt"] and (stored == tree) == intact:
                     found.append((host, path))
     return found
+
+
+def assert_fetchable(host, link, tree):
+    target = host.world.new_path(host.folder)
+    host.transfer("fetch", link, "-o", target, must=True)
+    check(read_tree(target) == tree, BYTES, "a replica has other bytes than were seeded", link)
 
 
 @step(1, how=HOW)
 def damage_replica(world, how):
     """One copy always stays intact."""
     require(world.model.kept)
-    copies = intact_copies(world, next(iter(world.model.kept.values())))
+    copies = copies_of(world, next(iter(world.model.kept.values())))
     require(len(copies) == KEPT_COPIES)
     damage(*copies[0], how)
 
@@ -92,7 +99,7 @@ def damage_replica(world, how):
 def check_replicas(world):
     require(world.model.kept)
     for link, tree in list(world.model.kept.items()):
-        if not eventually(lambda: intact_copies(world, tree)):
+        if not eventually(lambda: copies_of(world, tree)):
             del world.model.kept[link]
             check(False, DESTROYS, "the last replica of a content is gone", link)
 
@@ -102,16 +109,18 @@ def await_replicas(world):
     model, host = world.model, world.hosts["a"]
     require(model.kept and all(daemon.up for daemon in world.services.values()) and all(map(model.has_room, world.hosts.values())))
     listings = []
+    # A flipped bit is found only when it is read.
+    for link, tree in model.kept.items():
+        for holder, _ in copies_of(world, tree, intact=False):
+            assert_fetchable(holder, link, tree)
 
     def are_complete():
         listings.append(host.run("replicas", "--json"))
         rows = {row["name"]: row for row in map(json.loads, listings[-1].out.splitlines())}
-        return all(rows.get(tree["name.txt"].decode(), {}).get("state") == "ok" and len(intact_copies(world, tree)) >= KEPT_COPIES
+        return all(rows.get(tree["name.txt"].decode(), {}).get("state") == "ok" and len(copies_of(world, tree)) >= KEPT_COPIES
                    for tree in model.kept.values())
 
     # A host that has failed twice for a fault is chosen again after two minutes.
     check(any(eventually(are_complete) for _ in range(3)), LIVENESS, "lost replicas are not replaced", listings[-1])
     for link, tree in model.kept.items():
-        target = world.new_path(host.folder)
-        host.transfer("fetch", link, "-o", target, must=True)
-        check(read_tree(target) == tree, BYTES, "a replica has other bytes than were seeded", link)
+        assert_fetchable(host, link, tree)
