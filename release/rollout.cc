@@ -74,7 +74,7 @@ const Release* HostRollout::choose_target() const {
     // unless it was a canary, and another release or other hosts have taken that place.
     const bool was_replaced =
         own->number <= memory_.canary_number && (own != newest || !is_canary());
-    const bool leaves = was_replaced || (config_.rolls_back && own->state == ReleaseState::kFailed);
+    const bool leaves = was_replaced || (config_.rolls_back && own->state != ReleaseState::kCanary);
     if (!leaves || good == nullptr) chosen = own;
   }
   if (chosen == nullptr || !config_.rolls_back || !has_rejected(*chosen)) return chosen;

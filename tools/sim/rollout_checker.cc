@@ -148,8 +148,10 @@ void RolloutChecker::on_write(const CommandFacts& command, const ReleaseList& be
   const Release* const replaced = before.newest();
   if (command.kind == ListChange::Kind::kPromote && added != nullptr)
     for (const Release& one : list.releases)
-      if (one.state == ReleaseState::kPromoted && (&one == added || &one == list.last_good()))
+      if (one.state == ReleaseState::kPromoted && (&one == added || &one == list.last_good())) {
         releases_.at(one.nonce).is_forced = true;
+        releases_.at(one.nonce).failed_everywhere = false;
+      }
   if (added != nullptr && !releases_.contains(added->nonce)) {
     // Commands that overlap may act on the list as it was before the other.
     const bool is_alone = replaced != nullptr &&

@@ -82,7 +82,8 @@ def change_name(world, *flags):
 @step(1, staged=YES_NO)
 def publish_and_wait(world, staged):
     require_calm_name(world)
-    require(world.followers)
+    if not world.followers:
+        follow(world, world.hosts["a"], "agent", "yes")
     publish_next(world, *(("--first", "50%", "--well-for", "1") if staged == "yes" else ()), strict=True)
     process = world.hosts["a"].run("releases", world.model.name_link, "--wait", "--timeout", "60")
     check(process.code in (OK, ROLLOUT_FAILED, TIMED_OUT), EXIT_CODE, f"exit code {process.code} in {world.step}", process)
