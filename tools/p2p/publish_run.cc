@@ -16,7 +16,7 @@ constexpr Duration kSeedingPollInterval = std::chrono::seconds(3);
 
 void tell_canaries(const CanaryStage& stage) {
   if (stage.needs_volunteer())
-    net::log_warn("no host is known to follow the name; one of those that come will be the canary");
+    tell("no host is known to follow the name; one of those that come will be the canary");
   else if (stage.canaries > 0)
     tell(absl::StrCat(stage.canaries, " of ", stage.hosts, " hosts get it first"));
   else if (stage.hosts > 0 && stage.zone.empty())
