@@ -19,8 +19,8 @@ namespace {
 using namespace p2p::origin;
 
 void check_urls(const std::string& text) {
-  P2P_CHECK(percent_decoded(encode_component(text)) == text);
-  P2P_CHECK(percent_decoded(text).value_or("").size() <= text.size());
+  P2P_CHECK(p2p::percent_decoded(encode_component(text)) == text);
+  P2P_CHECK(p2p::percent_decoded(text).value_or("").size() <= text.size());
   if (const auto endpoint = normalize_endpoint(text, "")) {
     P2P_CHECK(*normalize_endpoint(*endpoint, "") == *endpoint);
     P2P_CHECK(split_url(s3_bucket_url("bucket", *endpoint, "region", "virtual")).has_value());
