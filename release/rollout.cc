@@ -131,7 +131,7 @@ void HostRollout::on_releases(const ReleaseList& releases, Time now, bool is_new
     actions_.push_back(RolloutNews{RolloutNews::Kind::kNewRelease, *newest});
     fleet_ = FleetView(FleetView::Scope::kCanaries);
     wait_reason_.clear();
-    poll_at_ = vetting_ends_at_ = volunteer_at_ = kNever;
+    poll_at_ = vetting_ends_at_ = volunteer_at_ = stage_failed_at_ = kNever;
     vetting_ = is_first && current_ != newest->content ? Vetting::kPending : Vetting::kDone;
   } else if (newest->state == ReleaseState::kPromoted &&
              (is_unsigned_ || releases_.newest()->state != ReleaseState::kPromoted)) {
@@ -348,8 +348,11 @@ void HostRollout::on_reports_end(Time now) {
     follow_target();
     return report();
   }
-  if (is_canary()) return;
   const CanaryTally tally = fleet_.tally(newest, now);
+  stage_failed_at_ = tally.has_failed() ? std::min(stage_failed_at_, now) : kNever;
+  if (!tally.has_failed())
+    poll_at_ = std::min(poll_at_, now + canary_poll_interval(*newest.canary));
+  if (is_canary()) return;
   if (tally.reported == 0 && now >= volunteer_at_) {
     become_canary();
     follow_target();
@@ -457,7 +460,8 @@ void HostRollout::on_timeout(Time now) {
   if (now >= vetting_ends_at_) end_vetting(false);
   if (now < poll_at_) return;
   if (const std::optional<CanaryStage>& stage = releases_.newest()->canary) {
-    poll_at_ = now + canary_poll_interval(*stage);
+    const Duration failed_for = now - std::min(stage_failed_at_, now);
+    poll_at_ = now + std::clamp(failed_for / 2, canary_poll_interval(*stage), kFailedCanaryPoll);
     if (volunteer_at_ > now) poll_at_ = std::min(poll_at_, volunteer_at_);
     actions_.emplace_back(PollReports{FleetView::Scope::kCanaries});
   } else {

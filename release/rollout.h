@@ -34,6 +34,8 @@ inline constexpr Duration kFirstCanaryPoll = std::chrono::milliseconds(200);
 inline constexpr int kCanaryPolls = 4;
 inline constexpr Duration kMinCanaryPoll = std::chrono::seconds(1);
 inline constexpr Duration kMaxCanaryPoll = std::chrono::minutes(1);
+// A failed stage can last for days, so the polls back off to this interval.
+inline constexpr Duration kFailedCanaryPoll = std::chrono::minutes(5);
 // A starting host that gets no reports within this time installs the promoted release.
 inline constexpr Duration kVettingTimeout = std::chrono::seconds(3);
 // A host volunteers as the canary after a delay up to this, so that it usually is the only one.
@@ -175,6 +177,7 @@ class HostRollout {
   Duration retry_ = kFirstReleaseRetry;
 
   Time vetting_ends_at_ = kNever, volunteer_at_ = kNever;
+  Time stage_failed_at_ = kNever;  // while the canaries' reports say so
   Time retry_at_ = kNever, poll_at_ = kNever, check_at_ = kNever, heartbeat_at_ = kNever;
   std::deque<RolloutAction> actions_;
 };
