@@ -3,6 +3,7 @@
 #include <sys/prctl.h>
 
 #include <csignal>
+#include <cstdio>
 #include <cstdlib>
 #include <exception>
 #include <new>
@@ -35,12 +36,16 @@ Error error_of(const std::exception_ptr& exception) {
   }
 }
 
-[[noreturn]] void end_by_exception() {
+[[noreturn]] void end_by_exception() try {
   const std::exception_ptr exception = std::current_exception();
   P2P_CHECK(exception != nullptr);  // else something else is wrong: a bug
   const Error error = error_of(exception);
   net::log_error("p2p ends: " + error.message);
   std::_Exit(exit_code_of(error.code));
+} catch (const std::bad_alloc&) {
+  // The log needs memory too.
+  std::fputs("p2p ends: there is no memory left\n", stderr);
+  std::_Exit(exit_code_of(ErrorCode::kIo));
 }
 
 void keep_memory_private() {
