@@ -280,9 +280,11 @@ class Blobs(Hosts):
         fetch = self.start_mirror("liar").start("fetch", wrong.url, "--sha256", self.origin.sha256, "--store-only")
         wait_until(wrong.is_holding, "the liar has chunks", fetch)
         host = self.start_mirror("host")
-        host.run("fetch", self.origin.url, "--sha256", self.origin.sha256, "-o", self.folder / "got")
+        fetch = host.start("fetch", self.origin.url, "--sha256", self.origin.sha256, "-o", self.folder / "got")
+        # The liar can win the turn of the retry too and stall once more, so each attempt has its own deadline.
+        wait_until(lambda: "retrying without the chunks that this peer signed" in host.agent.error_text(), "the host retries", fetch)
+        self.assertEqual(fetch.wait(), OK, fetch.error_text())
         self.assertEqual(digest((self.folder / "got").read_bytes()), digest(self.data))
-        self.assertIn("retrying without the chunks that this peer signed", host.agent.error_text())
 
     def test_a_failed_repair_keeps_the_pin(self):
         host = self.start_mirror("host")
