@@ -1,9 +1,6 @@
 #include "http/message.h"
 
-#include <unistd.h>
-
 #include <algorithm>
-#include <array>
 #include <charconv>
 #include <limits>
 
@@ -11,6 +8,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "base/percent_decoding.h"
+#include "os/host_name.h"
 
 namespace p2p::net {
 namespace {
@@ -73,10 +71,7 @@ std::string named_host(std::string_view header) {
   return one_spelling(without_port(trimmed(header)));
 }
 
-std::string own_name() {
-  std::array<char, 256> name{};
-  return gethostname(name.data(), name.size() - 1) == 0 ? one_spelling(name.data()) : "";
-}
+std::string own_name() { return one_spelling(host_name()); }
 
 }  // namespace
 

@@ -4,6 +4,7 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
+#include "origin/url_parts.h"
 
 namespace p2p::images {
 namespace {
@@ -88,19 +89,6 @@ std::string with_pull_scope(std::string header, const std::string& repository) {
   return header;
 }
 
-std::string url_encoded(std::string_view text) {
-  constexpr char kDigits[] = "0123456789ABCDEF";
-  std::string encoded;
-  for (const char c : text) {
-    const auto byte = static_cast<unsigned char>(c);
-    if (absl::ascii_isalnum(byte) || c == '-' || c == '.' || c == '_' || c == '~')
-      encoded.push_back(c);
-    else
-      encoded.append({'%', kDigits[byte >> 4], kDigits[byte & 15]});
-  }
-  return encoded;
-}
-
 std::optional<std::string> token_url(const Challenge& challenge, bool is_encrypted) {
   const std::string_view realm = challenge.parameter("realm");
   if (challenge.scheme != "bearer") return std::nullopt;
@@ -109,7 +97,8 @@ std::optional<std::string> token_url(const Challenge& challenge, bool is_encrypt
   std::string url(realm);
   char separator = realm.find('?') == std::string_view::npos ? '?' : '&';
   const auto add = [&](std::string_view name, std::string_view value) {
-    absl::StrAppend(&url, std::string(1, separator), std::string(name), "=", url_encoded(value));
+    absl::StrAppend(&url, std::string(1, separator), std::string(name), "=",
+                    origin::encode_component(value));
     separator = '&';
   };
   if (const auto service = challenge.parameter("service"); !service.empty())

@@ -29,7 +29,4 @@ std::string with_pull_scope(std::string header, const std::string& repository);
 // is not.
 std::optional<std::string> token_url(const Challenge& challenge, bool is_encrypted);
 
-// %20 for all that is not a letter, a digit, or one of "-._~".
-std::string url_encoded(std::string_view text);
-
 }  // namespace p2p::images

@@ -5,6 +5,7 @@
 #include "absl/strings/str_cat.h"
 #include "net/loop.h"
 #include "origin/retry.h"
+#include "origin/url_parts.h"
 
 namespace p2p::images {
 
@@ -23,12 +24,14 @@ Result<origin::Request> token_request(const Login& login, const Challenge& chall
                      login.place, " is not sent")};
   if (login.refresh_token.empty())
     return origin::Request{.url = *url, .headers = {{"authorization", login.authorization}}};
-  return origin::Request{.url = realm,
-                         .headers = {{"content-type", "application/x-www-form-urlencoded"}},
-                         .method = "POST",
-                         .body = absl::StrCat("grant_type=refresh_token&client_id=p2p&service=",
-                                              url_encoded(service), "&scope=", url_encoded(scope),
-                                              "&refresh_token=", url_encoded(login.refresh_token))};
+  return origin::Request{
+      .url = realm,
+      .headers = {{"content-type", "application/x-www-form-urlencoded"}},
+      .method = "POST",
+      .body = absl::StrCat(
+          "grant_type=refresh_token&client_id=p2p&service=", origin::encode_component(service),
+          "&scope=", origin::encode_component(scope),
+          "&refresh_token=", origin::encode_component(login.refresh_token))};
 }
 
 // The storage that a registry redirects to has no say in where the login goes.

@@ -9,6 +9,7 @@
 #include "images/challenge.h"
 #include "net/json_text.h"
 #include "net/log.h"
+#include "origin/url_parts.h"
 
 namespace p2p::images {
 namespace {
@@ -135,7 +136,8 @@ class RegistryCall {
   // The next page of a list is requested in the same form as this one.
   UrlMap urls() const {
     const std::string& name = route_.name.registry;
-    if (route_.has_ns) return {registry_->address().url, "/v2/", "/v2/", "ns=" + url_encoded(name)};
+    if (route_.has_ns)
+      return {registry_->address().url, "/v2/", "/v2/", "ns=" + origin::encode_component(name)};
     return {registry_->address().url, "/v2/", "/v2/" + path_of_registry(name) + "/"};
   }
 

@@ -267,12 +267,17 @@ function drawList(data) {
 
 // ---- replicas ----
 
-function makeShortRow() {
+function makeTitledRow() {
   const row = make('tr');
   const head = make('th');
   head.scope = 'row';
   head.append(make('span'), make('small'));
   row.append(head);
+  return row;
+}
+
+function makeShortRow() {
+  const row = makeTitledRow();
   cell(row, 'Copies', 'number');
   cell(row, '', 'wide');
   return row;
@@ -307,11 +312,7 @@ const shadeOf = (release, releases) => kReleaseShades[Math.min(releases.length -
 const kStates = ['current', 'fetching', 'waiting', 'failed'];
 
 function makeNameRow() {
-  const row = make('tr');
-  const head = make('th');
-  head.scope = 'row';
-  head.append(make('span'), make('small'));
-  row.append(head);
+  const row = makeTitledRow();
   cell(row, '', 'wide');
   const canvas = make('canvas');
   canvas.setAttribute('role', 'img');

@@ -19,6 +19,7 @@
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/publish_run.h"
 #include "tools/p2p/seed_command.h"
+#include "tools/p2p/seed_progress.h"
 
 namespace p2p::cli {
 namespace {

@@ -15,6 +15,7 @@
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/names.h"
 #include "tools/p2p/rollout_wait.h"
+#include "tools/p2p/seed_progress.h"
 #include "tools/p2p/standard_streams.h"
 #include "tools/p2p/table_text.h"
 

@@ -223,9 +223,7 @@ void add_replicate(CommandSpec& app, Run& run) {
   command->callback([options, &run] {
     run = [options] {
       const Result<int> result = read_answers([&] { return replicate(*options); });
-      if (result) return *result;
-      if (options->json) print_seed_error(result.error());
-      return fail(result.error());
+      return result ? *result : fail_with_event(result.error(), options->json);
     };
   });
 }

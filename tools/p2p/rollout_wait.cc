@@ -12,7 +12,6 @@
 #include "base/redact.h"
 #include "net/log.h"
 #include "net/loop.h"
-#include "tools/p2p/seed_progress.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {
@@ -104,11 +103,6 @@ void add_wait_options(CommandSpec& command, WaitOptions& options, const std::str
       ->envname(prefix + "TIMEOUT")
       ->transform(seconds_from(0))
       ->type_name("SECONDS");
-}
-
-int fail_with_event(const Error& error, bool json) {
-  if (json) print_seed_error(error);
-  return fail(error);
 }
 
 int time_out(const std::string& message, bool json) {

@@ -23,10 +23,8 @@ struct WaitOptions {
 // Adds --wait and --timeout. Their variables begin with `prefix`, since the bare names are common.
 void add_wait_options(CommandSpec& command, WaitOptions& options, const std::string& prefix);
 
-// Prints the error as a JSON event too, if `json` is set.
-int fail_with_event(const Error& error, bool json);
-
-// The same for a timeout before there is a rollout to wait for. Returns kTimedOut.
+// Reports a timeout before there is a rollout to wait for, also as a JSON event if `json` is set.
+// Returns kTimedOut.
 int time_out(const std::string& message, bool json);
 
 class RolloutDisplay {

@@ -377,9 +377,7 @@ void add_seed(CommandSpec& app, Run& run) {
       if (!wants_copies(*options))
         for (const char* flag : {"--for", "--timeout"}) warn_of_no_effect(flag, "without --copies");
       const Result<int> result = seed(*options);
-      if (result) return *result;
-      if (options->json) print_seed_error(result.error());
-      return fail(result.error());
+      return result ? *result : fail_with_event(result.error(), options->json);
     };
   });
 }

@@ -14,6 +14,7 @@
 #include "base/units.h"
 #include "net/log.h"
 #include "net/text_width.h"
+#include "tools/p2p/commands.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {
@@ -163,11 +164,13 @@ std::string link_line(const Link& link, SeedOutput output) {
          "\n";
 }
 
-void print_seed_error(const Error& why) {
-  print(agent::json_line({{"event", "error"},
-                          {"exit_code", static_cast<int>(exit_code_of(why.code))},
-                          {"message", redact_secrets(why.message)}}) +
-        "\n");
+int fail_with_event(const Error& why, bool json) {
+  if (json)
+    print(agent::json_line({{"event", "error"},
+                            {"exit_code", static_cast<int>(exit_code_of(why.code))},
+                            {"message", redact_secrets(why.message)}}) +
+          "\n");
+  return fail(why);
 }
 
 }  // namespace p2p::cli
