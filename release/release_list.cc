@@ -159,6 +159,12 @@ const Release* ReleaseList::last_good(const std::optional<ContentId>& except) co
   });
 }
 
+bool ReleaseList::is_needed(const Release& listed) const {
+  const Release* const good = last_good();
+  return &listed == newest() || &listed == good ||
+         (good != nullptr && &listed == last_good(good->content));
+}
+
 void ReleaseList::apply(ReleaseTag tag, ReleaseEvent event) {
   const auto found = std::ranges::find(releases, tag, &Release::tag);
   if (found == releases.end()) return;
@@ -179,11 +185,8 @@ void ReleaseList::add(Release release) {
 
 void ReleaseList::shrink_to_fit() {
   while (releases.size() > kMaxReleases || encode().size() > kMaxSaidBytes) {
-    const Release* good = last_good();
-    const Release* earlier_good = good ? last_good(good->content) : nullptr;
-    const auto spare = std::ranges::find_if(releases, [&](const Release& one) {
-      return &one != good && &one != earlier_good && &one != newest();
-    });
+    const auto spare =
+        std::ranges::find_if(releases, [&](const Release& one) { return !is_needed(one); });
     if (spare != releases.end()) {
       releases.erase(spare);
       continue;

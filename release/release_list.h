@@ -58,6 +58,9 @@ struct ReleaseList {
   // The newest promoted release, optionally among those with another content.
   const Release* last_good(const std::optional<ContentId>& except = std::nullopt) const;
 
+  // Whether it is the newest release, or one of the last two good ones, which a rollback may need.
+  bool is_needed(const Release& listed) const;
+
   // Applies the event to the release with this tag, if it is listed. If a promoted release fails,
   // so do the earlier ones with the same content.
   void apply(ReleaseTag tag, ReleaseEvent event);

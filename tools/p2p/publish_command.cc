@@ -193,13 +193,10 @@ Status keep_in_store(const agent::Client& agent, const ContentId& content,
   return {};
 }
 
-// The newest release, and those that a rollback may need.
 std::set<ContentId> needed_contents(const ReleaseList& list) {
-  const Release* const good = list.last_good();
   std::set<ContentId> contents;
-  for (const Release* one :
-       {list.newest(), good, good != nullptr ? list.last_good(good->content) : nullptr})
-    if (one != nullptr) contents.insert(one->content);
+  for (const Release& one : list.releases)
+    if (list.is_needed(one)) contents.insert(one.content);
   return contents;
 }
 
