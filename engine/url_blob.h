@@ -9,7 +9,7 @@
 
 namespace p2p::engine {
 
-// Where an object goes within its folder. As in the AWS tools, "a//b" and "./a/b" become "a/b".
+// The object's path within its folder. As in the AWS tools, "a//b" and "./a/b" become "a/b".
 std::string local_path(std::string_view key);
 
 // The URL for logs and lists, without credentials.

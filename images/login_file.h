@@ -26,7 +26,7 @@ struct LoginEntry {
   std::optional<Login> login = std::nullopt;
 };
 
-// Of several keys that match, such as "quay.io" and "quay.io/team", the longest counts.
+// The longest matching key wins: "quay.io/team" over "quay.io".
 Result<LoginEntry> parse_login_file(std::string_view text, const ImageName& image);
 // Nothing if the helper has no login.
 Result<std::optional<Login>> parse_helper_output(std::string_view text);

@@ -73,7 +73,7 @@ class OwnerConnections {
 
   PlaceId join(const OwnerAddress& owner, const SwarmId& swarm, PlaceHandlers handlers);
   bool is_open(PlaceId place) const;
-  // For a place that is open.
+  // The place must be open.
   bool owner_has(PlaceId place, Ability ability) const;
   // The place wants its owner now. One that has given up hears on_open in its turn; where the owner
   // has failed and is waited for, the place hears on_lost.

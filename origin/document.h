@@ -33,7 +33,7 @@ Result<Document> get_first_byte(Client& client, Request request, Duration patien
 // The kind of error for an unwanted status.
 ErrorCode error_code_for_status(int status);
 
-// What to do about a transient status.
+// The advice that ends an error message about a transient status.
 std::string advice_on_busy(const Answer& answer);
 // Whether a listing has failed for want of any response, and not because the server is busy.
 bool is_connection_failure(const Error& error);

@@ -27,7 +27,7 @@ namespace p2p::release {
 inline constexpr const char* kNameOp = "name";
 // Names that an agent follows because they were published through it. The oldest makes room.
 inline constexpr std::size_t kMaxPublishedNames = 32;
-// In the store. Each line is a request of the op.
+// The file is in the store. Each line is a request of the op.
 inline constexpr const char* kPublishedNamesFile = "published";
 
 // False for an agent of an earlier version.

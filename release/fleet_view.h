@@ -19,7 +19,7 @@ namespace p2p {
 
 // Maximum number of reports that a follower reads from one owner; every waiting host polls them.
 inline constexpr std::size_t kMaxJudgedHosts = 80;
-// Whoever has the name's link can sign reports under any number of keys.
+// A limit is needed because any holder of the name's link can sign reports with new keys.
 inline constexpr std::size_t kMaxKnownHosts = 50'000;
 
 // One host in ten may fail or be slow for reasons unrelated to the release.
@@ -57,7 +57,7 @@ class FleetView {
   void add(const HostReport& report, Time now);
   const std::map<HostId, Host>& hosts() const { return hosts_; }
 
-  // Of a release in the state kCanary.
+  // The release must be in the state kCanary.
   CanaryTally tally(const Release& release, Time now) const;
   // Applies kPassed to the releases whose canary stage has passed. That is final. `unix_time`, in
   // seconds, lets a rollout among followers of 95243c0 be recognised as finished.

@@ -70,9 +70,9 @@ class NameSession {
   // Sends a record, which becomes the known one, to all owners.
   virtual void publish(const SignedRecord& record) = 0;
   // Requests the followers' reports from every owner, so a host may be reported more than once.
-  // It replaces an earlier request,
-  // and waits until an owner is connected. By on_reports_end an owner has the known record, and
-  // those that have responded have sent any other record that they hold.
+  // It replaces an earlier request, and waits until an owner is connected. By on_reports_end an
+  // owner has the known record, and those that have responded have sent any other record that they
+  // hold.
   virtual void request_reports(FleetView::Scope scope) = 0;
   virtual OwnerStatus status() const = 0;
   // Returns how long the session and its loop should live on, to leave the gossip cluster.

@@ -48,7 +48,7 @@ struct ListChange {
 
 struct PublicationConfig {
   std::string name;
-  // Of the signing key's appointment: its creation time, in microseconds of Unix time.
+  // The creation time of the signing key's appointment, in microseconds of Unix time.
   std::uint64_t serial = 0;
   // A point in time, and the wall clock at it.
   Time epoch{};

@@ -33,7 +33,7 @@ CanaryStage stage_on_wire(const Release& release, bool is_newest) {
   return {0, "", release.state == ReleaseState::kFailed && !is_newest ? 0 : kEndlessBake};
 }
 
-// For a list that 95243c0 has signed.
+// A list that 95243c0 has signed has no states, so they are derived from the stages.
 ReleaseState state_of_stage(const std::optional<CanaryStage>& stage, bool is_newest) {
   if (!stage) return ReleaseState::kPromoted;
   if (*stage == CanaryStage{0, "", is_newest ? kEndlessBake : 0}) return ReleaseState::kFailed;

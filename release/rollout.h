@@ -88,7 +88,7 @@ struct SendReport {
   bool is_polled = false;  // waiting hosts are to read it
   bool to_all_owners = false;
 };
-// For the log.
+// An event that the follower logs.
 struct RolloutNews {
   enum class Kind { kNewRelease, kHealthy, kFailed, kRollingBack, kWaiting, kStaying };
   Kind kind;

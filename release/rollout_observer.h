@@ -20,7 +20,7 @@ struct RolloutProgress {
 
   Outcome outcome = Outcome::kRunning;
   Release release;  // in the state that the reports imply
-  // What the record should say, and does not yet.
+  // An outcome that the signed record does not have yet.
   std::optional<ReleaseEvent> unsigned_event;
   std::uint64_t last_good = 0;  // where a rollback of this release would go; 0: nowhere
   std::size_t current = 0;

@@ -4,7 +4,7 @@
 //   2. It submits the next version to all of them, and polls.
 //   3. If the cluster cannot hold the copies, it restores what was there before.
 //
-// Of several planners it believes the one that knows the most hosts. outcome() is set once.
+// The requester believes the planner that knows the most hosts. outcome() is set once.
 #pragma once
 
 #include <map>

@@ -19,7 +19,7 @@ class StoredCopy {
   StoredCopy(engine::LocalEngine& engine, const StartCopy& start,
              std::unique_ptr<StoredCopy> replaced, std::function<void(const Status&)> on_outcome);
 
-  // As far as the engine knows.
+  // Reads only the engine's state, not the disk.
   bool is_intact() const;
   // Makes the engine notice files that were changed or deleted.
   void check_files();

@@ -91,8 +91,10 @@ Result<int> list_replicas(const ReplicasOptions& options) {
         "the tracker or member has just started, and some agents may not have reported yet");
   std::ranges::stable_sort(
       requests, {}, [](const nlohmann::json& row) { return row.at("name").get<std::string>(); });
-  if (!options.json) print_requests(requests, cluster);
-  if (!options.json) return kOk;
+  if (!options.json) {
+    print_requests(requests, cluster);
+    return kOk;
+  }
   for (nlohmann::json& row : requests) {
     row.erase("event");
     print(agent::json_line(row) + "\n");

@@ -1,4 +1,4 @@
-// What the replica simulator runs. Both throw ReplicaViolation.
+// The scenarios of the replica simulator. Both throw ReplicaViolation.
 #pragma once
 
 #include <cstddef>

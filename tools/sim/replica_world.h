@@ -66,7 +66,7 @@ class ReplicaWorld {
   const replica::Planner* planner(std::size_t index) const { return planners_[index].core.get(); }
   // The agents with a complete replica on disk, whether they are up or not.
   const std::set<std::size_t>& holders(const replica::RequestId& id) { return holders_[id]; }
-  // Of all downloads, also of those that were cancelled.
+  // The sum includes downloads that were cancelled.
   double bytes_moved() const { return bytes_moved_; }
   // Called when an agent has dropped a complete copy that was not withdrawn there.
   std::function<void(std::size_t agent, const replica::Request&)> on_release = nullptr;
