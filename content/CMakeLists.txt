@@ -1,5 +1,6 @@
 # One source a line, so that two who add one each do not meet.
 add_library(p2p_content STATIC
+  archive.cc
   bitfield.cc
   blob.cc
   byte_source.cc
@@ -19,6 +20,7 @@ add_library(p2p_content STATIC
   path_rules.cc
   segments.cc
   verified_chunks.cc
+  zeros.cc
 )
 target_link_libraries(p2p_content PUBLIC p2p_base p2p_crypto p2p_os PRIVATE lib_utf8proc Threads::Threads)
 p2p_compile_alone(manifest_codec.cc name_link.cc part_check.cc pasted_link.cc release_list.cc)

@@ -5,6 +5,7 @@
 #include "base/cache.h"
 #include "content/chunk_reader.h"
 #include "content/hash_chunks.h"
+#include "content/zeros.h"
 #include "crypto/digest.h"
 #include "os/on_threads.h"
 
@@ -22,6 +23,7 @@ struct alignas(kCacheLineBytes) ReadBuffer {
 
 Result<Digest> hash_chunk(const ChunkReader& reader, ChunkIndex chunk, std::uint32_t length,
                           ReadBuffer& buffer) {
+  if (reader.is_hole(chunk)) return zero_chunk_digest(length);
   Hasher hasher;
   for (std::uint32_t at = 0; at < length;) {
     const auto part =

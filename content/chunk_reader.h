@@ -21,6 +21,8 @@ class ChunkReader {
   // within the chunk. Thread-safe. Errors, with the path: kCorrupt when the source changed or is
   // shorter than it was; any other may pass, and the same be read later.
   virtual Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const = 0;
+  // True only if the chunk is known to be all zeros without reading it, as in a hole.
+  virtual bool is_hole(ChunkIndex /*chunk*/) const { return false; }
   // The file system that reads, and writes, may have to wait for. Always the same, and quick.
   virtual const MountPoint& mount() const {
     static const MountPoint kNone;

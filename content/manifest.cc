@@ -137,6 +137,7 @@ Layout Manifest::layout() const {
 }
 
 std::uint32_t version_of(const Manifest& manifest) {
+  if (manifest.archive) return 3;
   const auto has_backslash = [](const std::string& text) {
     return text.find('\\') != std::string::npos;
   };
@@ -152,6 +153,7 @@ Status validate_manifest(const Manifest& manifest) {
   P2P_TRY(of_manifest(check_name(manifest.name)));
   P2P_TRY(check_entries(manifest));
   P2P_TRY(check_chunks_named(manifest));
+  if (manifest.archive) P2P_TRY(validate_archive(manifest));
   const std::uint64_t bytes = encoded_manifest_bytes(manifest);
   if (bytes > kMaxManifestBytes) return over_limit("bytes", bytes, kMaxManifestBytes);
   return {};

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -10,12 +11,13 @@
 #include "base/bytes.h"
 #include "base/id.h"
 #include "base/result.h"
+#include "content/archive.h"
 #include "content/layout.h"
 
 namespace p2p {
 
 // The newest version of the format that this program reads and writes.
-inline constexpr std::uint32_t kManifestVersion = 2;
+inline constexpr std::uint32_t kManifestVersion = 3;
 inline constexpr std::size_t kMaxEntries = 1'000'000;
 inline constexpr std::uint64_t kMaxContentBytes = std::uint64_t{kMaxChunks} * kMaxChunkBytes;
 
@@ -41,13 +43,15 @@ struct Manifest {
   // the files in this order. Folders that hold something are not listed.
   std::vector<Entry> entries;
   std::vector<Digest> chunk_hashes;
+  std::optional<Archive> archive = std::nullopt;
 
   Layout layout() const;
   bool operator==(const Manifest&) const = default;
 };
 
 // A manifest has the first version that can say what it holds, so that there is one encoding, and
-// one id, for each content: 2 where a name has a backslash, which version 1 refuses; else 1.
+// one id, for each content: 3 with an archive; 2 where a name has a backslash, which version 1
+// refuses; else 1.
 std::uint32_t version_of(const Manifest& manifest);
 
 // Everything the format demands; decode_manifest has called it, and encode_manifest checks it (a

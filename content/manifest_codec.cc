@@ -17,6 +17,7 @@ constexpr std::array<std::string_view, kKeyCount> kFields = {
     "manifest field 'v'",     "manifest field 'name'",    "manifest field 'root'",
     "manifest field 'chunk'", "manifest field 'entries'", "manifest field 'hashes'"};
 constexpr std::size_t kEntryFields = 3;
+constexpr std::size_t kArchiveRootFields = 2;
 
 Error malformed(std::string message) { return Error{ErrorCode::kMalformed, std::move(message)}; }
 
@@ -55,7 +56,11 @@ void write_manifest(MsgpackBuffer& buffer, const Manifest& manifest) {
   write_str(writer, kKeys[kName]);
   write_str(writer, manifest.name);
   write_str(writer, kKeys[kRoot]);
+  // Released versions check the keys before the version. With the same keys, their error names the
+  // version.
+  if (manifest.archive) writer.pack_array(kArchiveRootFields);
   writer.pack(static_cast<std::uint64_t>(manifest.root));
+  if (manifest.archive) write_bin(writer, encode_archive(*manifest.archive));
   write_str(writer, kKeys[kChunk]);
   writer.pack(std::uint64_t{manifest.chunk_bytes});
   write_str(writer, kKeys[kEntries]);
@@ -77,7 +82,7 @@ class ElementCounter : public msgpack::null_visitor {
 
  private:
   static constexpr std::uint64_t kMaxElements =
-      2 * kKeyCount + kMaxEntries * std::uint64_t{1 + kEntryFields};
+      2 * kKeyCount + kArchiveRootFields + kMaxEntries * std::uint64_t{1 + kEntryFields};
   bool add(std::uint64_t count) {
     elements_ += count;
     return !too_many();
@@ -177,15 +182,23 @@ Result<Manifest> read_manifest(const MsgpackValue& value) {
   P2P_ASSIGN(const std::string_view name,
              as_str(*values[kName], kMaxComponentBytes, kFields[kName]));
   manifest.name = name;
+  std::span<const MsgpackValue> root_fields(values[kRoot], 1);
+  if (values[kRoot]->type == msgpack::type::ARRAY) {
+    P2P_ASSIGN(root_fields, as_tuple(*values[kRoot], kArchiveRootFields, kFields[kRoot]));
+  }
   P2P_ASSIGN(
       const std::uint64_t root,
-      as_uint(*values[kRoot], static_cast<std::uint64_t>(Manifest::Root::kFolder), kFields[kRoot]));
+      as_uint(root_fields[0], static_cast<std::uint64_t>(Manifest::Root::kFolder), kFields[kRoot]));
   manifest.root = static_cast<Manifest::Root>(root);
   P2P_ASSIGN(const std::uint64_t chunk_bytes,
              as_uint(*values[kChunk], kMaxChunkBytes, kFields[kChunk]));
   manifest.chunk_bytes = static_cast<std::uint32_t>(chunk_bytes);
   P2P_ASSIGN(manifest.entries, read_entries(*values[kEntries]));
   P2P_ASSIGN(manifest.chunk_hashes, read_hashes(*values[kHashes]));
+  if (root_fields.size() == kArchiveRootFields) {
+    P2P_ASSIGN(const ByteView archive, as_bin(root_fields[1], kMaxManifestBytes, kFields[kRoot]));
+    P2P_ASSIGN(manifest.archive, decode_archive(archive, manifest));
+  }
   return manifest;
 }
 
@@ -198,6 +211,9 @@ std::uint64_t encoded_manifest_bytes(const Manifest& manifest) {
            uint_bytes(static_cast<std::uint64_t>(manifest.root)) +
            uint_bytes(manifest.chunk_bytes) + array_head_bytes(manifest.entries.size()) +
            bin_bytes(manifest.chunk_hashes.size() * Digest::kSize);
+  if (manifest.archive)
+    bytes +=
+        array_head_bytes(kArchiveRootFields) + bin_bytes(encode_archive(*manifest.archive).size());
   for (const Entry& entry : manifest.entries)
     bytes += array_head_bytes(kEntryFields) + uint_bytes(static_cast<std::uint64_t>(entry.kind)) +
              str_bytes(entry.path.size()) +

@@ -79,6 +79,7 @@ struct Target {
   std::optional<std::filesystem::path> output = std::nullopt;  // as place_of() takes it
   bool overwrite = false;
   CopyMode copy = CopyMode::kAuto;  // out of a cache
+  Placement placement = {Restore::kUnprivileged};
 };
 
 // A complete copy of a content on this host.
@@ -117,6 +118,11 @@ struct Request {
   bool detach = false;
   // With `part` and a cache: files that the target has already, and that need not be fetched.
   std::vector<PartPatterns> present = {};
+  // With a cache: only these ranges [first, end) of chunks are fetched, since a target that is
+  // updated has the others.
+  std::vector<std::pair<ChunkIndex, ChunkIndex>> chunk_ranges = {};
+  // The encoded manifest of a Link, if the caller has it. No peer is asked for it then.
+  std::shared_ptr<const Bytes> known_manifest = nullptr;
 
   // The patterns of a URL select objects at its origin, and the content has only those.
   bool is_content_selected() const {

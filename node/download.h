@@ -43,6 +43,7 @@ struct DownloadConfig {
   std::vector<Endpoint> advertised = {};  // how others reach this host; empty: as it knows itself
   bool overwrite = false;
   // See StoreOptions.
+  Placement placement = {};
   std::optional<PartPatterns> part = std::nullopt;
   bool checks_space = true;
   bool trusts_journal = false;

@@ -244,6 +244,17 @@ Opened try_open_beneath(int folder, const std::string& path, int flags, mode_t m
   return opened;
 }
 
+Opened try_open_following(int folder, const std::string& path) {
+  Opened opened;
+  opened.fd = Fd(openat(folder, path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY));
+  if (!opened.fd || fstat(opened.fd.get(), &opened.status) != 0)
+    opened.error_number = errno;
+  else if (!S_ISREG(opened.status.st_mode))
+    opened.error_number = S_ISDIR(opened.status.st_mode) ? EISDIR : ENXIO;
+  if (opened.error_number != 0) opened.fd = Fd();
+  return opened;
+}
+
 int Looker::look(const std::string& path, struct stat& status) {
   const std::size_t slash = path.rfind('/');
   const char* name = path.c_str() + (slash == std::string::npos ? 0 : slash + 1);

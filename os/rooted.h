@@ -54,6 +54,10 @@ struct Opened {
 // stands for is not known.
 Opened try_open_beneath(int folder, const std::string& path, int flags, mode_t mode);
 
+// The exception: opens a regular file for reading through any symlinks, for a user who asked for
+// it.
+Opened try_open_following(int folder, const std::string& path);
+
 // Looks at files beneath a folder, with no symlink followed. In sorted order it is quickest: the
 // folder that held the last file stays open.
 class Looker {

@@ -2,7 +2,9 @@ add_library(p2p_storage STATIC
   file_set.cc
   hash_cache.cc
   hash_record.cc
+  holes.cc
   journal.cc
+  metadata.cc
   old_contents.cc
   open_files.cc
   part_record.cc

@@ -18,6 +18,7 @@
 #include "base/check.h"
 #include "crypto/digest.h"
 #include "os/rooted.h"
+#include "storage/holes.h"
 #include "storage/open_files.h"
 
 namespace p2p {
@@ -157,6 +158,7 @@ struct FileSet::Impl {
   Result<std::shared_ptr<const Fd>> descriptor(std::size_t file, bool create) const;
   Result<Fd> open_file(std::size_t file, bool create) const;
   Opened try_open(int folder, std::size_t file, bool create) const;
+  int stat_file(int folder, Looker& looker, std::size_t file, struct stat& status) const;
   std::vector<Span> spans(std::uint64_t offset, std::size_t bytes) const;
   std::optional<FileStamp> stamp_of_open(const Fd& fd) const;
   Result<std::pair<std::shared_ptr<const Fd>, FileStamp>> look(std::size_t file) const;
@@ -197,10 +199,20 @@ Result<std::shared_ptr<const Fd>> FileSet::Impl::folder() const {
 
 Opened FileSet::Impl::try_open(int folder, std::size_t file, bool create) const {
   const int flags = mode == Mode::kRead ? O_RDONLY : create ? O_RDWR | O_CREAT : O_RDWR;
-  Opened opened = try_open_beneath(folder, path_of(file), flags, 0666);
+  const auto attempt = [&] {
+    return mode == Mode::kFollow ? try_open_following(folder, path_of(file))
+                                 : try_open_beneath(folder, path_of(file), flags, 0666);
+  };
+  Opened opened = attempt();
   if (opened.error_number != EMFILE && opened.error_number != ENFILE) return opened;
   OpenFiles::close_all();  // we can do with fewer
-  return try_open_beneath(folder, path_of(file), flags, 0666);
+  return attempt();
+}
+
+int FileSet::Impl::stat_file(int folder, Looker& looker, std::size_t file,
+                             struct stat& status) const {
+  if (mode != Mode::kFollow) return looker.look(path_of(file), status);
+  return fstatat(folder, path_of(file).c_str(), &status, 0) == 0 ? 0 : errno;
 }
 
 Result<Fd> FileSet::Impl::open_file(std::size_t file, bool create) const {
@@ -382,8 +394,8 @@ Result<std::unique_ptr<FileSet>> FileSet::open(std::shared_ptr<const Manifest> m
   const bool single = manifest->root == Manifest::Root::kFile;
   std::error_code failure;
   // A source may be reached through symlinks; what we write into is ours and none.
-  std::filesystem::path real = mode == Mode::kRead ? std::filesystem::canonical(root, failure)
-                                                   : std::filesystem::absolute(root, failure);
+  std::filesystem::path real = mode != Mode::kWrite ? std::filesystem::canonical(root, failure)
+                                                    : std::filesystem::absolute(root, failure);
   if (failure) return system_error("find", root, failure.value());
   const std::filesystem::path folder = single ? real.parent_path() : real;
   Fd fd(::open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
@@ -391,7 +403,7 @@ Result<std::unique_ptr<FileSet>> FileSet::open(std::shared_ptr<const Manifest> m
   auto files = open_at(std::move(manifest), std::move(fd), real.filename().string(), root, mode);
   files->impl_->parts = std::move(parts);
   // What is written to must not be changed for another under us.
-  if (mode == Mode::kRead) files->release_folder();
+  if (mode != Mode::kWrite) files->release_folder();
   return files;
 }
 
@@ -441,13 +453,22 @@ Status FileSet::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) c
   return {};
 }
 
+// A chunk of several files is seldom a hole, and is not worth the calls.
+bool FileSet::is_hole(ChunkIndex chunk) const {
+  const std::uint32_t length = impl_->layout.length_of(chunk);
+  const Span first = impl_->spans(impl_->layout.offset_of(chunk), 1).front();
+  if (impl_->files[first.file].size - first.offset < length) return false;
+  const auto fd = impl_->descriptor(first.file, false);
+  if (!fd || !is_hole_at((*fd)->get(), first.offset, length)) return false;
+  return impl_->stamps.empty() || impl_->stamp_of_open(**fd) == impl_->stamps[first.file];
+}
+
 Status FileSet::write(ChunkIndex chunk, ByteView bytes) {
   P2P_CHECK(impl_->mode == Mode::kWrite && bytes.size() == impl_->layout.length_of(chunk));
   const std::uint8_t* from = bytes.data();
   for (const Span& span : impl_->spans(impl_->layout.offset_of(chunk), bytes.size())) {
     P2P_ASSIGN(const auto fd, impl_->descriptor(span.file, true));
-    const auto offset_in_file = static_cast<off_t>(span.offset);
-    if (const int failure = try_write_all(fd->get(), from, span.bytes, offset_in_file);
+    if (const int failure = try_write_sparse(fd->get(), {from, span.bytes}, span.offset);
         failure != 0)
       return system_error("write", impl_->shown_path(span.file), failure);
     from += span.bytes;
@@ -525,7 +546,7 @@ Result<std::vector<FileStamp>> FileSet::take_stamps(const std::vector<bool>* ent
       continue;
     }
     struct stat status {};
-    if (const int failure = looker.look(impl_->path_of(i), status); failure != 0)
+    if (const int failure = impl_->stat_file(folder->get(), looker, i, status); failure != 0)
       return system_error("look at", impl_->shown_path(i), failure);
     if (!S_ISREG(status.st_mode))
       return Error{ErrorCode::kCorrupt, impl_->shown_path(i).string() + " is no file any more"};
@@ -541,7 +562,7 @@ Status FileSet::check_lengths(std::size_t most) const {
   Looker looker(folder->get());
   for (std::size_t i = 0; i < count; i += step) {
     struct stat status {};
-    if (const int failure = looker.look(impl_->path_of(i), status); failure != 0)
+    if (const int failure = impl_->stat_file(folder->get(), looker, i, status); failure != 0)
       return system_error("look at", impl_->shown_path(i), failure);
     const std::uint64_t bytes = impl_->files[i].size;
     if (S_ISREG(status.st_mode) && static_cast<std::uint64_t>(status.st_size) == bytes) continue;

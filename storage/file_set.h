@@ -43,7 +43,8 @@ FileStamp stamp_of(const struct stat& status);
 
 class FileSet : public ChunkReader {
  public:
-  enum class Mode { kRead, kWrite };
+  // kFollow reads like kRead, but through symlinks, wherever they lead: for `seed --dereference`.
+  enum class Mode { kRead, kWrite, kFollow };
   // Where paths of the content do not lie under their own names beneath the root: by their first
   // component, what stands there instead.
   using Parts = std::map<std::string, std::string, std::less<>>;
@@ -62,8 +63,10 @@ class FileSet : public ChunkReader {
   ~FileSet() override;
 
   Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const override;
+  bool is_hole(ChunkIndex chunk) const override;
   const MountPoint& mount() const override;
-  // Writes a whole chunk at its place. Errors: kDiskFull, kIo, with the path. Thread-safe.
+  // Writes a whole chunk at its place, with holes for runs of zeros. Errors: kDiskFull, kIo, with
+  // the path. Thread-safe.
   Status write(ChunkIndex chunk, ByteView bytes);
 
   // Frees the disk space of all other chunks: removes the files that no kept chunk touches, and

@@ -18,6 +18,7 @@
 #include "base/check.h"
 #include "base/units.h"
 #include "content/hash_chunks.h"
+#include "content/zeros.h"
 #include "crypto/digest.h"
 #include "os/mounts.h"
 #include "storage/file_set.h"
@@ -34,20 +35,6 @@ namespace fs = std::filesystem;
 Error appeared(const fs::path& target) {
   return Error{ErrorCode::kExists,
                target.string() + " has appeared meanwhile; name another with -o"};
-}
-
-// A file system may keep chunks of zeros as holes, where no data is to be seen.
-Bitfield zero_chunks(const Manifest& manifest) {
-  const Layout layout = manifest.layout();
-  Bitfield zeros(layout.chunk_count());
-  if (layout.chunk_count() == 0) return zeros;
-  const Bytes bytes(layout.length_of(0));
-  const ChunkIndex last = layout.chunk_count() - 1;
-  const Digest whole = chunk_digest(bytes);
-  const Digest end = chunk_digest(ByteView(bytes).first(layout.length_of(last)));
-  for (ChunkIndex i = 0; i <= last; ++i)
-    if (manifest.chunk_hashes[i] == (i == last ? end : whole)) zeros.set(i);
-  return zeros;
 }
 
 // Who may read it may run it, as chmod +x does.

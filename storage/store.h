@@ -17,10 +17,19 @@
 #include "content/chunk_reader.h"
 #include "content/manifest.h"
 #include "content/part.h"
+#include "storage/metadata.h"
 
 namespace p2p {
 
 class ChunkProofs;
+
+// How a content is put at its target.
+struct Placement {
+  Restore restore = Restore::kNothing;
+  bool allocates = false;  // runs of zeros take disk space, instead of being holes
+  bool updates = false;    // an existing target is brought up to date; see storage/update.h
+  bool deletes = false;    // an update removes what the content does not have
+};
 
 struct StoreOptions {
   bool overwrite = false;  // replace what is at the target, atomically, at commit()
@@ -42,6 +51,7 @@ struct StoreOptions {
   // Tests stand in for a file system that folds names; by default the store tries in the partial
   // folder.
   std::function<bool(const std::filesystem::path& folder)> tells_names_apart = nullptr;
+  Placement placement = {};
 };
 
 // How the files of a copy come to be. kClone: they share their data until one is written to

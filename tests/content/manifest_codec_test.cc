@@ -296,7 +296,7 @@ TEST_CASE("a value of the wrong type is refused, and its field named") {
 }
 
 TEST_CASE("a later version is refused, and the refusal says what to do") {
-  CHECK(says(with(kVersion, number(3)), "version 3 and this p2p reads versions up to 2"));
+  CHECK(says(with(kVersion, number(4)), "version 4 and this p2p reads versions up to 3"));
   CHECK_FALSE(is_read(with(kVersion, number(0))));
   CHECK_FALSE(is_read(with(kVersion, number(UINT64_MAX))));
 }

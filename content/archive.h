@@ -1,0 +1,63 @@
+// Archive: the metadata that `seed --archive` adds to a manifest. It changes neither the entries
+// nor the bytes of the content: each name of a hard-linked file is an entry with all its bytes.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/bytes.h"
+#include "base/result.h"
+
+namespace p2p {
+
+struct Manifest;
+
+// The kernel's limits (xattr(7)).
+inline constexpr std::size_t kMaxXattrNameBytes = 255;
+inline constexpr std::size_t kMaxXattrValueBytes = 64 * 1024;
+// In one content. SELinux gives each file one.
+inline constexpr std::size_t kMaxXattrs = 4'000'000;
+// Folders that hold something; they are no entries.
+inline constexpr std::size_t kMaxArchiveFolders = 1'000'000;
+
+struct Xattr {
+  std::string name, value;
+  auto operator<=>(const Xattr&) const = default;
+};
+
+struct Metadata {
+  std::uint32_t mode = 0;  // the bits of 07777; 0777 for a symlink
+  std::uint32_t uid = 0, gid = 0;
+  std::uint32_t mtime_nanoseconds = 0;
+  std::int64_t mtime_seconds = 0;
+  std::vector<Xattr> xattrs = {};  // sorted by name; none for a symlink
+  bool operator==(const Metadata&) const = default;
+};
+
+struct Archive {
+  std::vector<Metadata> entries;  // parallel to Manifest::entries
+  // Parallel to Manifest::entries: the first entry that names the same file, or the entry itself.
+  std::vector<std::uint32_t> first_names;
+  std::vector<Metadata> folders;  // parallel to parent_folders()
+  bool operator==(const Archive&) const = default;
+};
+
+// The root, as "", and each folder with an entry below it, parents first. Empty for a single file.
+// The views point into the manifest. Stops after kMaxArchiveFolders + 1 unless `is_unlimited`.
+std::vector<std::string_view> parent_folders(const Manifest& manifest, bool is_unlimited = false);
+
+// The namespaces user, security and trusted, and POSIX ACLs.
+bool is_archived_xattr(std::string_view name);
+
+// For each entry: whether its mode, or that of a folder above it, keeps other users from reading
+// it. All false without an archive.
+std::vector<bool> private_entries(const Manifest& manifest);
+
+// These are for manifest_codec.cc, and take a manifest whose entries are valid.
+Status validate_archive(const Manifest& manifest);
+Bytes encode_archive(const Archive& archive);
+Result<Archive> decode_archive(ByteView bytes, const Manifest& manifest);
+
+}  // namespace p2p
