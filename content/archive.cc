@@ -10,6 +10,7 @@ namespace p2p {
 namespace {
 
 constexpr std::uint32_t kModeBits = 07777;
+constexpr std::uint32_t kSetIdBits = 06000;
 constexpr std::uint32_t kMaxNanoseconds = 999'999'999;
 // chown(2) takes the next value as "leave unchanged".
 constexpr std::uint32_t kMaxOwnerId = UINT32_MAX - 1;
@@ -133,6 +134,17 @@ class ArchiveReader {
 };
 
 }  // namespace
+
+bool is_restored(const Xattr& xattr, Restore restore) {
+  return restore == Restore::kAll || xattr.name.starts_with("user.");
+}
+
+Metadata restorable(Metadata archived, bool is_folder, Restore restore) {
+  // On a folder the bits grant no privilege.
+  if (restore != Restore::kAll && !is_folder) archived.mode &= ~kSetIdBits;
+  std::erase_if(archived.xattrs, [&](const Xattr& each) { return !is_restored(each, restore); });
+  return archived;
+}
 
 std::vector<std::string_view> parent_folders(const Manifest& manifest, bool is_unlimited) {
   if (manifest.root == Manifest::Root::kFile) return {};

@@ -44,6 +44,19 @@ struct Archive {
   bool operator==(const Archive&) const = default;
 };
 
+// How much of an archive's metadata a copy gets.
+enum class Restore {
+  kNothing,  // for a cache
+  // Modes without the setuid and setgid bits of files, times, hard links, and the extended
+  // attributes of the user namespace.
+  kUnprivileged,
+  kAll,  // --same-owner: also owners, those bits, capabilities, ACLs and other attributes
+};
+
+bool is_restored(const Xattr& xattr, Restore restore);
+// What a copy gets of `archived`. The owner is returned unchanged.
+Metadata restorable(Metadata archived, bool is_folder, Restore restore);
+
 // The root, as "", and each folder with an entry below it, parents first. Empty for a single file.
 // The views point into the manifest. Stops after kMaxArchiveFolders + 1 unless `is_unlimited`.
 std::vector<std::string_view> parent_folders(const Manifest& manifest, bool is_unlimited = false);

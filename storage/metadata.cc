@@ -21,10 +21,6 @@ namespace {
 
 namespace fs = std::filesystem;
 
-bool is_restored(const Xattr& xattr, Restore restore) {
-  return restore == Restore::kAll || xattr.name.starts_with("user.");
-}
-
 bool has_name(const std::vector<Xattr>& xattrs, const std::string& name) {
   const auto found = std::ranges::lower_bound(xattrs, name, {}, &Xattr::name);
   return found != xattrs.end() && found->name == name;
@@ -114,13 +110,6 @@ Result<Metadata> read_metadata(int fd, const struct stat& status, const fs::path
     P2P_ASSIGN(metadata.xattrs, read_xattrs(fd, shown));
   }
   return metadata;
-}
-
-Metadata restorable(Metadata archived, bool is_folder, Restore restore) {
-  // On a folder the bits grant no privilege.
-  if (restore != Restore::kAll && !is_folder) archived.mode &= ~mode_t{S_ISUID | S_ISGID};
-  std::erase_if(archived.xattrs, [&](const Xattr& each) { return !is_restored(each, restore); });
-  return archived;
 }
 
 std::string metadata_difference(const Metadata& archived, const Metadata& found, bool is_folder,

@@ -11,21 +11,9 @@
 
 namespace p2p {
 
-// How much of an archive's metadata a copy gets.
-enum class Restore {
-  kNothing,  // for a cache
-  // Modes without the setuid and setgid bits of files, times, hard links, and the extended
-  // attributes of the user namespace.
-  kUnprivileged,
-  kAll,  // --same-owner: also owners, those bits, capabilities, ACLs and other attributes
-};
-
 // `fd` is the open file or folder of `status`, or -1 for a symlink. `shown` is for errors.
 Result<Metadata> read_metadata(int fd, const struct stat& status,
                                const std::filesystem::path& shown);
-
-// What a copy gets of `archived`. The owner is returned unchanged.
-Metadata restorable(Metadata archived, bool is_folder, Restore restore);
 
 // Names what `found` has wrong, as "mode, time"; empty if nothing. Ignores what `restore` leaves
 // alone.
