@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "content/manifest.h"
+#include "content/path_rules.h"
 
 namespace p2p {
 namespace {
@@ -177,10 +178,6 @@ std::vector<bool> private_entries(const Manifest& manifest) {
   std::vector<bool> is_private(manifest.entries.size());
   if (!manifest.archive) return is_private;
   const std::vector<std::string_view> folders = parent_folders(manifest);
-  const auto is_below = [](std::string_view path, std::string_view folder) {
-    return folder.empty() ||
-           (path.size() > folder.size() && path.starts_with(folder) && path[folder.size()] == '/');
-  };
   const std::string_view* closed = nullptr;  // the outermost folder that others cannot enter
   for (std::size_t i = 0, next = 0; i < manifest.entries.size(); ++i) {
     const std::string_view path = manifest.entries[i].path;

@@ -58,6 +58,16 @@ Bytes Bitfield::to_wire() const {
   return bytes;
 }
 
+Bitfield& Bitfield::operator|=(const Bitfield& more) {
+  for (ChunkIndex i = more.next_set(0); i < more.size(); i = more.next_set(i + 1)) set(i);
+  return *this;
+}
+
+Bitfield& Bitfield::operator-=(const Bitfield& less) {
+  for (ChunkIndex i = less.next_set(0); i < less.size(); i = less.next_set(i + 1)) reset(i);
+  return *this;
+}
+
 ChunkIndex Bitfield::next_set(ChunkIndex from) const {
   return find(from, size_, [&](std::size_t at) { return words_[at]; });
 }

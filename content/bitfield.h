@@ -50,6 +50,10 @@ class Bitfield {
     return true;
   }
 
+  // Both take a bitfield of the same size.
+  Bitfield& operator|=(const Bitfield& more);
+  Bitfield& operator-=(const Bitfield& less);
+
   // The first set / clear bit at or after `from`; size() when there is none. Word by word.
   ChunkIndex next_set(ChunkIndex from) const;
   ChunkIndex next_clear(ChunkIndex from) const;

@@ -34,6 +34,12 @@ Status check_name(std::string_view name);
 // UTF-8, not empty, no NUL or control character, within the limit.
 Status check_symlink_target(std::string_view target);
 
+// Whether `path` lies below `folder`, which is "" for the root.
+inline bool is_below(std::string_view path, std::string_view folder) {
+  return folder.empty() ||
+         (path.size() > folder.size() && path.starts_with(folder) && path[folder.size()] == '/');
+}
+
 // Two paths with the same key are the same file on a file system that folds case or normalises
 // Unicode: NFC and full case folding (utf8proc). The path must have passed check_path.
 std::string collision_key(std::string_view path);

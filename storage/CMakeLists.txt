@@ -14,9 +14,14 @@ add_library(p2p_storage STATIC
   reuse_plan.cc
   scan.cc
   seed_state.cc
+  staged_tree.cc
   store.cc
   store_copy.cc
   store_part.cc
+  surplus.cc
+  target_folders.cc
+  update.cc
+  update_plan.cc
   walk.cc
 )
 target_link_libraries(p2p_storage PUBLIC p2p_content p2p_os)

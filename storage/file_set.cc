@@ -476,6 +476,22 @@ Status FileSet::write(ChunkIndex chunk, ByteView bytes) {
   return {};
 }
 
+Status FileSet::write_zeros(const Bitfield& chunks) {
+  const Layout& layout = impl_->layout;
+  for (ChunkIndex first = chunks.next_set(0); first < chunks.size();) {
+    const ChunkIndex end = chunks.next_clear(first);
+    const std::uint64_t from = layout.offset_of(first);
+    const std::uint64_t to = layout.offset_of(end - 1) + layout.length_of(end - 1);
+    for (const Span& span : impl_->spans(from, to - from)) {
+      P2P_ASSIGN(const auto fd, impl_->descriptor(span.file, true));
+      if (const int failure = try_write_zeros(fd->get(), span.offset, span.bytes); failure != 0)
+        return system_error("write", impl_->shown_path(span.file), failure);
+    }
+    first = chunks.next_set(end);
+  }
+  return {};
+}
+
 // For a file that at least one kept chunk touches.
 Result<bool> FileSet::Impl::trim_file(int folder, std::size_t index, const Bitfield& kept) const {
   const File& file = files[index];

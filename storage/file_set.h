@@ -69,6 +69,9 @@ class FileSet : public ChunkReader {
   // the path. Thread-safe.
   Status write(ChunkIndex chunk, ByteView bytes);
 
+  // Makes these chunks holes, and their files long enough for them.
+  Status write_zeros(const Bitfield& chunks);
+
   // Frees the disk space of all other chunks: removes the files that no kept chunk touches, and
   // punches holes in the rest. False if the file system cannot punch one. Not while others read or
   // write.

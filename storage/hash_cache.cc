@@ -54,8 +54,7 @@ Result<Digest> HashCache::key_of(const fs::path& path, std::uint32_t chunk_bytes
 
 fs::path HashCache::file_of(const Digest& key) const { return folder_ / (key.hex() + ".hashes"); }
 
-std::optional<HashRecord> HashCache::load(const Digest& key) const {
-  const fs::path path = file_of(key);
+std::optional<Bytes> HashCache::read(const fs::path& path) const {
   const Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK));
   struct stat status {};
   if (!file || fstat(file.get(), &status) != 0) return std::nullopt;
@@ -64,17 +63,38 @@ std::optional<HashRecord> HashCache::load(const Digest& key) const {
     return std::nullopt;
   Bytes bytes(static_cast<std::size_t>(status.st_size));
   if (!read_all(file.get(), bytes.data(), bytes.size(), 0, path)) return std::nullopt;
-  auto record = decode_hash_record(bytes, key);
+  return bytes;
+}
+
+std::optional<HashRecord> HashCache::load(const Digest& key) const {
+  const auto bytes = read(file_of(key));
+  if (!bytes) return std::nullopt;
+  auto record = decode_hash_record(*bytes, key);
   if (!record) return std::nullopt;
   return *std::move(record);
 }
 
 Status HashCache::save(const Digest& key, const HashRecord& record) const {
-  const Bytes bytes = encode_hash_record(record, key);
+  return write(file_of(key), encode_hash_record(record, key));
+}
+
+std::optional<Bytes> HashCache::load_manifest(const ContentId& content) const {
+  const fs::path path = folder_ / (content.hex() + ".manifest");
+  auto bytes = read(path);
+  if (!bytes || content_id_of(*bytes) != content) return std::nullopt;
+  utimensat(AT_FDCWD, path.c_str(), nullptr, AT_SYMLINK_NOFOLLOW);
+  return bytes;
+}
+
+Status HashCache::save_manifest(const ContentId& content, ByteView encoded) const {
+  return write(folder_ / (content.hex() + ".manifest"), encoded);
+}
+
+Status HashCache::write(const fs::path& path, ByteView bytes) const {
   if (bytes.size() > limits_.bytes) return {};
   P2P_TRY(make_folder(folder_, 0700));
   // Not synced: the checksum reveals a file that a crash has damaged.
-  Status written = write_file_atomically(file_of(key), text_of(bytes), {.sync = false});
+  Status written = write_file_atomically(path, text_of(bytes), {.sync = false});
   make_room();
   return written;
 }

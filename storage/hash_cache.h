@@ -34,7 +34,13 @@ class HashCache {
   // It was of use: it goes later than others.
   void touch(const Digest& key) const;
 
+  // Encoded manifests share the folder and its limits. A damaged one is not returned.
+  std::optional<Bytes> load_manifest(const ContentId& content) const;
+  Status save_manifest(const ContentId& content, ByteView encoded) const;
+
  private:
+  std::optional<Bytes> read(const std::filesystem::path& path) const;
+  Status write(const std::filesystem::path& path, ByteView bytes) const;
   std::filesystem::path file_of(const Digest& key) const;
   void make_room() const;
 

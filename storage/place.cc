@@ -17,6 +17,10 @@ namespace {
 
 namespace fs = std::filesystem;
 
+constexpr const char* kThereAlready =
+    " is there already; name another with -o, give --update to change what differs or --overwrite "
+    "to replace it";
+
 Error taken(const fs::path& target, const std::string& how) {
   return Error{ErrorCode::kExists, target.string() + how};
 }
@@ -55,19 +59,22 @@ bool leads_to_special_file(fs::path link) {
 
 }  // namespace
 
-Result<fs::path> place_of(const std::optional<fs::path>& output, const Manifest& manifest) {
-  if (!output || output->empty()) return fs::path(manifest.name);
+fs::path intended_place(const std::optional<fs::path>& output, const Manifest& manifest) {
+  if (!output || output->empty()) return manifest.name;
   std::error_code failure;
-  if (!output->has_filename()) {
-    fs::create_directories(output->parent_path(), failure);
-    if (failure) return system_error("make the folder", *output, failure.value());
-    return *output / manifest.name;
-  }
   const fs::path last = output->filename();
   const bool goes_inside =
-      last == "." || last == ".." ||
+      last.empty() || last == "." || last == ".." ||
       (manifest.root == Manifest::Root::kFile && fs::is_directory(*output, failure));
   return goes_inside ? *output / manifest.name : *output;
+}
+
+Result<fs::path> place_of(const std::optional<fs::path>& output, const Manifest& manifest) {
+  std::error_code failure;
+  if (output && !output->empty() && !output->has_filename())
+    fs::create_directories(output->parent_path(), failure);
+  if (failure) return system_error("make the folder", *output, failure.value());
+  return intended_place(output, manifest);
 }
 
 Result<Standing> look_at_target(int parent, const std::string& name, const fs::path& target,
@@ -84,14 +91,14 @@ Result<Standing> look_at_target(int parent, const std::string& name, const fs::p
                                inside(target));
     if (is_mount_point(parent, name)) return Standing::kVolume;
     if (std::error_code ignored; !overwrite && fs::is_empty(target, ignored))
-      return taken(target, " is there already, and empty; give --overwrite, or " + inside(target));
-    if (!overwrite)
-      return taken(target, " is there already; name another with -o, or " + inside(target));
+      return taken(target, " is there already, and empty; give --update or --overwrite, or " +
+                               inside(target));
+    if (!overwrite) return taken(target, kThereAlready + (", or " + inside(target)));
     // The swap would carry the mount away with the old tree.
     if (const auto mount = find_mount_beneath(target))
-      return taken(target,
-                   absl::StrCat(" cannot be replaced: ", mount->string(),
-                                " is a mount point; unmount it, or name another target with -o"));
+      return taken(target, absl::StrCat(" cannot be replaced: ", mount->string(),
+                                        " is a mount point; unmount it, name another target with "
+                                        "-o, or give --update instead"));
     return Standing::kFree;
   }
   if (!S_ISREG(mode) && !S_ISLNK(mode))
@@ -104,8 +111,8 @@ Result<Standing> look_at_target(int parent, const std::string& name, const fs::p
     return taken(target, " is mounted there, and cannot be replaced; name another with -o");
   if (overwrite) return Standing::kFree;
   if (leads_to_folder(parent, name))
-    return taken(target, " is there already; name another with -o, or " + inside(target));
-  return taken(target, " is there already; name another with -o, or give --overwrite");
+    return taken(target, kThereAlready + (", or " + inside(target)));
+  return taken(target, kThereAlready);
 }
 
 Status check_empty(const Fd& volume, const std::string& partial, const fs::path& target) {
@@ -121,9 +128,11 @@ Status check_empty(const Fd& volume, const std::string& partial, const fs::path&
     const std::string name = entry->d_name;
     // A new file system may come with a folder for what its repair finds.
     if (name == "." || name == ".." || name == "lost+found" || name == partial) continue;
-    return taken(target, absl::StrCat(" is a mounted volume, which cannot be replaced, and '", name,
-                                      "' is in it; empty it, or put the content inside with -o ",
-                                      target.string(), "/"));
+    return taken(
+        target,
+        absl::StrCat(" is a mounted volume, which cannot be replaced, and '", name,
+                     "' is in it; give --update, empty it, or put the content inside with -o ",
+                     target.string(), "/"));
   }
   if (errno != 0) return system_error("list the folder", target, errno);
   return {};

@@ -16,6 +16,9 @@ namespace p2p {
 // folder that is there. Else it becomes OUTPUT itself. Without an output: its own name.
 Result<std::filesystem::path> place_of(const std::optional<std::filesystem::path>& output,
                                        const Manifest& manifest);
+// The same without making a folder.
+std::filesystem::path intended_place(const std::optional<std::filesystem::path>& output,
+                                     const Manifest& manifest);
 
 enum class Standing {
   kFree,    // nothing is there, or what may be replaced

@@ -8,6 +8,7 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstdio>
 #include <set>
@@ -22,6 +23,7 @@
 #include "crypto/digest.h"
 #include "os/mounts.h"
 #include "storage/file_set.h"
+#include "storage/holes.h"
 #include "storage/journal.h"
 #include "storage/partial_folder.h"
 #include "storage/place.h"
@@ -35,12 +37,6 @@ namespace fs = std::filesystem;
 Error appeared(const fs::path& target) {
   return Error{ErrorCode::kExists,
                target.string() + " has appeared meanwhile; name another with -o"};
-}
-
-// Who may read it may run it, as chmod +x does.
-mode_t finished_mode(const Entry& entry, mode_t found) {
-  const mode_t mode = found & 0666;
-  return entry.kind == Entry::Kind::kExecutable ? mode | (mode & 0444) >> 2 : mode;
 }
 
 // Only from Linux 5.8 on does syncfs() say that something could not be written (syncfs(2)).
@@ -63,6 +59,11 @@ std::set<std::string, std::less<>> top_names(const Manifest& manifest) {
 
 int rename_with(int from, const char* old_name, int to, const char* new_name, unsigned flags) {
   return static_cast<int>(syscall(SYS_renameat2, from, old_name, to, new_name, flags));
+}
+
+bool has_holes(const struct stat& status) {
+  constexpr off_t kBlockBytes = 512;  // of st_blocks
+  return status.st_blocks * kBlockBytes < status.st_size;
 }
 
 // Of a target to which nothing is added.
@@ -88,7 +89,12 @@ Status Store::Impl::prepare() {
   }
   // Again: the one who held the lock before us may just have put it there.
   P2P_TRY(check_target());
-  P2P_TRY(choose());
+  if (!update) P2P_TRY(choose());
+  // A volume must be as private as the content before anything is moved into it.
+  if (is_volume && restores())
+    P2P_TRY(TargetFolders({{"", &manifest->archive->folders.front()}}, parent.get(), target,
+                          restore_job)
+                .prepare(false));
   P2P_TRY(partial.claim(content));
   P2P_TRY(check_names());
   // After a failed sync, hashing proves nothing about the disk, and a blob has no other evidence.
@@ -99,8 +105,8 @@ Status Store::Impl::prepare() {
     proof_journal.emplace(std::move(file), partial.path() / PartialFolder::kJournal, content);
   }
   P2P_ASSIGN(const bool found, open_data());
-  resumed = Bitfield(manifest->layout().chunk_count());
-  P2P_TRY(found ? find_resumed() : check_space(resumed));
+  if (found && manifest->archive) P2P_TRY(staged_tree().reopen());
+  P2P_TRY(found ? find_resumed() : check_space(Bitfield(zeros.size())));
   return options.salvage.empty() ? Status() : salvage();
 }
 
@@ -161,16 +167,28 @@ Result<bool> Store::Impl::open_data() {
   return found;
 }
 
-Status Store::Impl::check_space(const Bitfield& present) const {
+Status Store::Impl::check_owners() const {
+  if (!manifest->archive || restore_job.restore != Restore::kAll || geteuid() == 0) return {};
+  for (const auto* all : {&manifest->archive->entries, &manifest->archive->folders})
+    for (const Metadata& each : *all)
+      if (each.uid != geteuid())
+        return Error{ErrorCode::kUsage, absl::StrCat("--same-owner needs root: ", manifest->name,
+                                                     " has files of the user with id ", each.uid)};
+  return {};
+}
+
+// `stored`: the chunks that take space in the partial folder already.
+Status Store::Impl::check_space(Bitfield stored) const {
   if (!options.checks_space) return {};
-  const Layout layout = manifest->layout();
-  std::uint64_t missing = layout.total_bytes - bytes_of_chunks(layout, present);
-  if (part || options.selected.size() > 0) {
-    Bitfield lacking = part ? part->chunks(*manifest) : options.selected;
-    for (ChunkIndex i = present.next_set(0); i < present.size(); i = present.next_set(i + 1))
-      lacking.reset(i);
-    missing = bytes_of_chunks(layout, lacking);
+  Bitfield lacking = part                          ? part->chunks(*manifest)
+                     : options.selected.size() > 0 ? options.selected
+                                                   : Bitfield(zeros.size(), true);
+  if (update) {
+    lacking -= update->present();
+    lacking |= Part{entries_to_stage(*update)}.chunks(*manifest);
   }
+  if (!options.placement.allocates) stored |= zeros;
+  const std::uint64_t missing = bytes_of_chunks(manifest->layout(), lacking -= stored);
   struct statvfs space {};
   // Where the file system does not say, the writes will tell.
   if (fstatvfs(partial.fd().get(), &space) != 0 || space.f_blocks == 0) return {};
@@ -192,20 +210,20 @@ Status Store::Impl::find_resumed() {
     trusted = std::move(*journal);
   // What is not in the journal may still have been written before a crash: it is hashed. What is
   // not all there need not be, whatever the journal says: somebody has cut it off since.
-  const Bitfield zeros = zero_chunks(*manifest);
   const bool unsynced = partial.is_unsynced();
   Bitfield unsure(count);
   for (ChunkIndex i = found.whole.next_set(0); i < count; i = found.whole.next_set(i + 1)) {
+    if (resumed.test(i)) continue;
     if (trusted.test(i) && found.any.test(i))
       (options.trusts_journal ? resumed : unsure).set(i);
     else if (unsynced)
       continue;  // fetched again
-    else if (trusted.test(i) || found.any.test(i) || zeros.test(i))
+    else if (trusted.test(i) || found.any.test(i))
       unsure.set(i);
   }
   P2P_ASSIGN(const Bitfield good,
              check_readable_chunks(*manifest, *files, unsure, options.resume_job));
-  for (ChunkIndex i = good.next_set(0); i < count; i = good.next_set(i + 1)) resumed.set(i);
+  resumed |= good;
   return {};
 }
 
@@ -249,7 +267,8 @@ Status Store::Impl::finish_file(int root, Looker& looker, const Entry& entry) co
   const bool finished = looker.look(entry.path, status) == 0 && S_ISREG(status.st_mode) &&
                         status.st_nlink == 1 &&
                         static_cast<std::uint64_t>(status.st_size) == entry.size_bytes &&
-                        (status.st_mode & 07777) == finished_mode(entry, status.st_mode);
+                        (status.st_mode & 07777) == finished_mode(entry, status.st_mode) &&
+                        !(options.placement.allocates && has_holes(status));
   return finished ? Status() : mend_file(root, entry);
 }
 
@@ -269,6 +288,9 @@ Status Store::Impl::mend_file(int root, const Entry& entry) const {
   if (bytes > entry.size_bytes &&
       ftruncate(file.fd.get(), static_cast<off_t>(entry.size_bytes)) != 0)
     return system_error("cut", shown, errno);
+  if (options.placement.allocates && has_holes(file.status))
+    if (const int failure = try_allocate(file.fd.get(), entry.size_bytes); failure != 0)
+      return system_error("allocate", shown, failure);
   const mode_t wanted = finished_mode(entry, file.status.st_mode);
   if ((file.status.st_mode & 07777) != wanted && fchmod(file.fd.get(), wanted) != 0)
     return system_error("set the mode of", shown, errno);
@@ -293,32 +315,169 @@ Status Store::Impl::finish_link(int root, const Entry& entry) const {
   return {};
 }
 
-Status Store::Impl::finish_entries() {
+std::vector<bool> Store::Impl::chosen_entries() const {
+  return part ? part->chosen : std::vector<bool>(manifest->entries.size(), true);
+}
+
+StagedTree Store::Impl::staged_tree() {
+  return {*manifest, (is_folder() ? data : partial.fd()).get(),
+          is_folder() ? partial.data_path() : partial.path(), restore_job};
+}
+
+Status Store::Impl::finish_entries(const std::vector<bool>& staged) {
+  if (!is_shared && !zeros.none()) {
+    Bitfield holes = Part{staged}.chunks(*manifest), others = holes;
+    others -= zeros;
+    P2P_TRY(files->write_zeros(holes -= others));
+  }
   if (!is_folder()) {
     Entry single = manifest->entries.front();
     single.path = PartialFolder::kData;
-    if (!linked) P2P_TRY(mend_file(partial.fd().get(), single));
-    return sync_data();
+    return linked || !staged.front() ? Status() : mend_file(partial.fd().get(), single);
   }
   const int root = data.get();
-  if (part) P2P_TRY(remove_others());
+  if (part && !update) P2P_TRY(remove_others());
   Looker looker(root);
   for (std::size_t i = 0; i < manifest->entries.size(); ++i) {
     const Entry& entry = manifest->entries[i];
-    if (!chosen(i)) continue;
+    if (!staged[i]) continue;
     if (entry.is_file() && !linked) P2P_TRY(finish_file(root, looker, entry));
     if (entry.kind == Entry::Kind::kEmptyFolder)
       P2P_TRY(make_folders_beneath(root, entry.path, true, partial.data_path()));
   }
   // Links last: nothing is ever written where one could redirect it.
   for (std::size_t i = 0; i < manifest->entries.size(); ++i)
-    if (manifest->entries[i].kind == Entry::Kind::kSymlink && chosen(i))
+    if (manifest->entries[i].kind == Entry::Kind::kSymlink && staged[i])
       P2P_TRY(finish_link(root, manifest->entries[i]));
-  return sync_data();
+  return {};
+}
+
+// Completes each file that an update replaces with the chunks that its old version has.
+Status Store::Impl::stage_update() {
+  struct Reader : ChunkReader {
+    Impl& impl;
+    explicit Reader(Impl& of) : impl(of) {}
+    Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const override {
+      return impl.read(chunk, offset, out);
+    }
+  };
+  P2P_TRY(update->decide(Reader(*this)));
+  std::vector<bool> staged = entries_to_stage(*update);
+  for (std::size_t i = 0; restores() && i < staged.size(); ++i)
+    if (update->first_name(i) != i) staged[i] = false;  // it becomes a hard link
+  const Bitfield chunks = Part{staged}.chunks(*manifest);
+  const Layout layout = manifest->layout();
+  Bytes bytes;
+  for (ChunkIndex i = chunks.next_set(0); i < chunks.size(); i = chunks.next_set(i + 1)) {
+    if (!update->present().test(i) || zeros.test(i)) continue;
+    bytes.resize(layout.length_of(i));
+    if (!present_files->read(i, 0, bytes) || chunk_digest(bytes) != manifest->chunk_hashes[i])
+      return changed_during_update(present_files->path_of(i));
+    P2P_TRY(files->write(i, bytes));
+  }
+  return finish_entries(staged);
+}
+
+Status Store::Impl::restore_staged() {
+  StagedTree staged = staged_tree();
+  if (update) return finish_staged(*update, staged, restore_job);
+  if (!restores()) return {};
+  const std::vector<bool> entries = chosen_entries();
+  const std::vector<std::size_t> first_names = first_chosen_names(*manifest, entries);
+  for (std::size_t i = 0; i < entries.size(); ++i) {
+    if (!entries[i] || manifest->entries[i].kind == Entry::Kind::kEmptyFolder) continue;
+    P2P_TRY(first_names[i] == i ? staged.restore(i)
+                                : staged.link(i, staged.root(), staged.path_of(first_names[i])));
+  }
+  // Moving a folder needs write permission for it.
+  return TargetFolders(folders_of(*manifest, entries, restore_job.restore), staged.root(),
+                       partial.data_path(), restore_job)
+      .finish(true);
+}
+
+Status Store::Impl::finish_staging() {
+  if (!is_finished) {
+    P2P_TRY(update ? stage_update() : finish_entries(chosen_entries()));
+    if (part && !update) P2P_TRY(note_ends());
+  }
+  if (update || restores()) {
+    // Files that are read-only or hard-linked cannot be opened for writing.
+    P2P_ASSIGN(Fd root, duplicate(is_folder() ? data : partial.fd(), partial.path()));
+    const std::unique_lock lock(files_mutex);
+    files = FileSet::open_at(manifest, std::move(root), PartialFolder::kData, partial.data_path(),
+                             FileSet::Mode::kRead);
+    is_finished = true;
+    // A file whose owner may not read it cannot be opened for its sync afterwards.
+    if (!is_folder() && !update) P2P_TRY(sync_data());
+    P2P_TRY(restore_staged());
+    if (!is_folder()) return {};
+  }
+  return update ? Status() : sync_data();
+}
+
+Status Store::Impl::open_target_folders(const Fd& root, std::vector<ContentFolder> folders) {
+  P2P_ASSIGN(target_root, duplicate(root, target));
+  target_folders.emplace(std::move(folders), target_root.get(), target, restore_job);
+  return {};
+}
+
+Status Store::Impl::place_update() {
+  // A staged file that has been moved could be created again, with holes where the journal has
+  // data.
+  P2P_TRY(partial.remove_journal());
+  const std::unique_lock lock(files_mutex);
+  P2P_TRY(apply_update(*update, staged_tree(), *target_folders, restore_job));
+  P2P_ASSIGN(auto stamps, present_files->take_stamps(&update->part().chosen));
+  P2P_TRY(check_kept_files(*update, stamps));
+  if (const auto old = PartRecord::find(target); old && (!part || old->content != content)) {
+    const bool is_inside = is_mount_point(AT_FDCWD, target);
+    const fs::path folder = is_inside ? target : target.parent_path() / ".";
+    P2P_TRY(PartRecord::remove(Fd(::open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC)),
+                               target_name, folder));
+  }
+  // The descriptors of `present_files` may be those of replaced files.
+  P2P_ASSIGN(Fd root, duplicate(update->root(), target));
+  files = FileSet::open_at(manifest, std::move(root), target_name, target, FileSet::Mode::kRead);
+  files->expect_stamps(std::move(stamps));
+  present_files.reset();
+  proof_journal.reset();
+  placed = true;
+  return {};
+}
+
+// Leaves `parent` closed if there is nothing to do, so that the target may be read-only.
+Status Store::Impl::open_update() {
+  P2P_ASSIGN(update, UpdatePlan::make(manifest, target, options));
+  if (!update->root()) return appeared(target);
+  present_files = update->take_files();
+  if (!update->part().all()) part = update->part();
+  resumed |= update->present();
+  mount = present_files->mount();
+  const std::string partial_name = PartialFolder::name_for(target_name);
+  if (update->lines().empty() && !PartRecord::find(target) &&
+      faccessat(update->root().get(), partial_name.c_str(), F_OK, 0) != 0) {
+    files = std::move(present_files);
+    placed = true;
+    return {};
+  }
+  P2P_TRY(open_target_folders(update->root(), update->folders()));
+  if (is_folder()) P2P_TRY(target_folders->open_for_change(""));
+  P2P_ASSIGN(parent, duplicate(update->root(), target));
+  return {};
+}
+
+Status Store::Impl::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) {
+  if (zeros.test(chunk)) {
+    std::ranges::fill(out, 0);
+    return {};
+  }
+  const std::shared_lock lock(files_mutex);
+  return (present_files && update->present().test(chunk) ? present_files : files)
+      ->read(chunk, offset, out);
 }
 
 Status Store::Impl::check_target() const {
-  if (adds) return {};
+  if (adds || update) return {};
   if (is_volume) return check_empty(parent, PartialFolder::name_for(target_name), target);
   const auto standing =
       look_at_target(parent.get(), target_name, target, manifest->root, options.overwrite);
@@ -333,6 +492,12 @@ Status Store::Impl::fill_volume() {
   P2P_TRY(partial.note_filling(true));
   for (const std::string& name : top_names(*manifest)) {
     if (move_to(data.get(), parent.get(), name) == 0) continue;
+    // The volume's own stands for the content's empty one, and else makes way for it.
+    if (errno == EEXIST && name == kLostAndFound) {
+      if (std::error_code ignored; fs::is_empty(partial.data_path() / name, ignored)) continue;
+      unlinkat(parent.get(), name.c_str(), AT_REMOVEDIR);
+      if (move_to(data.get(), parent.get(), name) == 0) continue;
+    }
     const int why = errno;
     P2P_TRY(take_back());
     return why == EEXIST ? appeared(target / name)
@@ -414,9 +579,11 @@ Status Store::Impl::move_by_steps() {
 // Moves the data, and the reads with it.
 Status Store::Impl::place() {
   // All that can fail comes before the move. Descriptors of a folder stay good over it.
-  if (part) P2P_TRY(note_ends());
   P2P_ASSIGN(auto stamps, files->take_stamps(part ? &part->chosen : nullptr));
   const Fd& place = adds ? old_target : is_folder() && !is_volume ? data : parent;
+  if (adds || restores())
+    P2P_TRY(
+        open_target_folders(place, folders_of(*manifest, chosen_entries(), restore_job.restore)));
   P2P_ASSIGN(Fd root, duplicate(place, target));
   auto at_target =
       FileSet::open_at(manifest, std::move(root), target_name, target, FileSet::Mode::kRead);
@@ -440,6 +607,27 @@ Status Store::Impl::place() {
   return {};
 }
 
+Status Store::Impl::open_parent() {
+  find_old_target();
+  if (!adds) P2P_TRY(check_new_place(target, manifest->root, options.overwrite));
+  is_volume = is_folder() && is_mount_point(AT_FDCWD, target);
+  const fs::path folder = record_folder().empty() ? fs::path(".") : record_folder();
+  parent = Fd(::open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (!parent) return system_error("open the folder", folder, errno);
+  mount = mount_of_descriptor(parent.get());
+  // A part of a volume comes into it file by file, as what is added to it later.
+  if (is_volume && options.part && !adds) {
+    P2P_ASSIGN(old_target, duplicate(parent, target));
+    adds = true;
+  }
+  return {};
+}
+
+bool Store::is_updated(const fs::path& target, const Placement& placement) {
+  struct stat status {};
+  return placement.updates && lstat(target.c_str(), &status) == 0;
+}
+
 Status Store::check_place(const fs::path& target, Manifest::Root root, bool overwrite) {
   // What is there may be a part of the content: open() knows.
   if (!overwrite && root == Manifest::Root::kFolder && PartRecord::find(target)) return {};
@@ -461,20 +649,14 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
   if (impl->target_name.empty() || impl->target_name == "." || impl->target_name == "..")
     return Error{ErrorCode::kUsage,
                  absl::StrCat("'", target.string(), "' is no name for a file or folder")};
-  impl->find_old_target();
-  if (!impl->adds) P2P_TRY(check_new_place(target, impl->manifest->root, options.overwrite));
-  impl->is_volume = impl->is_folder() && is_mount_point(AT_FDCWD, target);
-  const fs::path parent = impl->is_volume            ? target
-                          : target.has_parent_path() ? target.parent_path()
-                                                     : fs::path(".");
-  impl->parent = Fd(::open(parent.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-  if (!impl->parent) return system_error("open the folder", parent, errno);
-  impl->mount = mount_of_descriptor(impl->parent.get());
-  // A part of a volume comes into it file by file, as what is added to it later.
-  if (impl->is_volume && options.part && !impl->adds) {
-    P2P_ASSIGN(impl->old_target, duplicate(impl->parent, target));
-    impl->adds = true;
-  }
+  impl->restore_job.restore = options.placement.restore;
+  impl->resumed = impl->zeros = zero_chunks(*impl->manifest);
+  P2P_TRY(impl->check_owners());
+  const bool updates = is_updated(target, options.placement);
+  P2P_TRY(updates ? impl->open_update() : impl->open_parent());
+  if (impl->placed) return std::unique_ptr<Store>(new Store(std::move(impl)));
+  fs::path parent = updates ? impl->update->shown_root() : impl->record_folder();
+  if (parent.empty()) parent = ".";
   P2P_ASSIGN(impl->partial, PartialFolder::open(impl->parent, parent, impl->target_name, target));
   if (Status ready = impl->prepare(); !ready) {
     // Nothing is left of a fetch that never began; what went wrong is said already.
@@ -486,15 +668,29 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
 }
 
 const Bitfield& Store::resumed() const { return impl_->resumed; }
+const Bitfield& Store::zeros() const { return impl_->zeros; }
+const UpdatePlan* Store::update() const { return impl_->update.get(); }
 const MountPoint& Store::mount() const { return impl_->mount; }
-Status Store::discard() { return impl_->partial.remove(); }
+Status Store::discard() { return impl_->parent ? impl_->partial.remove() : Status(); }
+
+std::optional<UpdateCounts> Store::updated() const {
+  return impl_->update ? std::optional(impl_->update->counts()) : std::nullopt;
+}
+
+std::vector<std::string> Store::notes() const {
+  auto notes = impl_->update ? impl_->update->notes() : std::vector<std::string>();
+  if (impl_->restore_job.lacks_xattrs)
+    notes.push_back("the file system of " + impl_->target.string() +
+                    " cannot store the content's extended attributes; they are left out");
+  return notes;
+}
 
 const fs::path& Store::target() const { return impl_->target; }
 
 Status Store::write_chunk(ChunkIndex chunk, ByteView verified_bytes) {
   const std::shared_lock lock(impl_->files_mutex);
   // A duplicate that comes in after the end: the same bytes are in place already.
-  if (impl_->placed) return {};
+  if (impl_->placed || impl_->is_finished || impl_->zeros.test(chunk)) return {};
   P2P_TRY(impl_->files->write(chunk, verified_bytes));
   if (!impl_->proof_journal) return {};
   const auto proven = impl_->options.proofs->find(chunk);
@@ -502,22 +698,26 @@ Status Store::write_chunk(ChunkIndex chunk, ByteView verified_bytes) {
 }
 
 Status Store::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const {
-  const std::shared_lock lock(impl_->files_mutex);
-  return impl_->files->read(chunk, offset, out);
+  return impl_->read(chunk, offset, out);
 }
 
 Status Store::checkpoint(const Bitfield& verified) {
   P2P_CHECK(verified.size() == impl_->manifest->layout().chunk_count());
+  if (impl_->placed) return {};
   P2P_TRY(impl_->sync_data());
   if (impl_->proof_journal) return impl_->proof_journal->sync();
-  return impl_->partial.write_journal(encode_journal(impl_->content, verified));
+  // The journal speaks only of the partial folder. Earlier versions would look for the zeros there.
+  Bitfield staged = verified;
+  staged -= impl_->zeros;
+  if (impl_->update) staged -= impl_->update->present();
+  return impl_->partial.write_journal(encode_journal(impl_->content, staged));
 }
 
 Status Store::evict(const Bitfield& chunks) {
-  Bitfield& kept = impl_->resumed;
-  P2P_CHECK(!impl_->placed && chunks.size() == kept.size());
-  for (ChunkIndex i = chunks.next_set(0); i < chunks.size(); i = chunks.next_set(i + 1))
-    kept.reset(i);
+  P2P_CHECK(!impl_->placed && chunks.size() == impl_->resumed.size());
+  Bitfield kept = impl_->resumed -= chunks;
+  kept -= impl_->zeros;
+  impl_->resumed |= impl_->zeros;
   // The journal must forget the chunks before their data goes. If it cannot be rewritten it is
   // removed, which only makes open() hash the data. A blob's data is always hashed.
   if (!impl_->proof_journal && !checkpoint(kept)) P2P_TRY(impl_->partial.remove_journal());
@@ -531,16 +731,19 @@ Status Store::evict(const Bitfield& chunks) {
 Status Store::commit() {
   if (!impl_->parent) return {};  // all is done
   if (!impl_->placed) {
-    P2P_TRY(impl_->finish_entries());
-    P2P_TRY(impl_->place());
+    P2P_TRY(impl_->finish_staging());
+    P2P_TRY(impl_->update ? impl_->place_update() : impl_->place());
   }
-  P2P_TRY(
-      sync_fd(impl_->parent.get(), impl_->is_volume ? impl_->target : impl_->target.parent_path()));
+  P2P_TRY(sync_fd(impl_->parent.get(), impl_->record_folder()));
   // With --overwrite the old target is in there.
   if (Status removed = impl_->partial.remove(); !removed)
     return Error{removed.error().code,
                  absl::StrCat(impl_->target.string(), " is complete and in place, but ",
                               removed.error().message)};
+  // After the removal, which changes the time of a target that holds the partial folder.
+  if (impl_->target_folders) P2P_TRY(impl_->target_folders->finish(false));
+  impl_->target_folders.reset();
+  impl_->target_root = Fd();
   // It may be served for years, and needs none of these for that.
   impl_->old_target = Fd();
   impl_->partial = PartialFolder();

@@ -1,7 +1,8 @@
 // Store: a download on disk, crash-safe. Chunks are written to their final place in a partial
 // folder beside the target (storage/partial_folder.h); commit() renames the data into place. A
 // target that is a mounted volume keeps its folder: the partial one is in it, and commit() renames
-// what is to be in there, one by one.
+// what is to be in there, one by one. An update also keeps the folder, and renames only the files
+// that change.
 //
 // Resume after a crash loses nothing: chunks in the journal may be trusted, and every other chunk
 // with data on disk is hashed. So the journal may lag behind the data, and is never ahead of it.
@@ -11,6 +12,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "base/bytes.h"
 #include "base/result.h"
@@ -18,10 +20,12 @@
 #include "content/manifest.h"
 #include "content/part.h"
 #include "storage/metadata.h"
+#include "storage/update_counts.h"
 
 namespace p2p {
 
 class ChunkProofs;
+class UpdatePlan;
 
 // How a content is put at its target.
 struct Placement {
@@ -29,6 +33,8 @@ struct Placement {
   bool allocates = false;  // runs of zeros take disk space, instead of being holes
   bool updates = false;    // an existing target is brought up to date; see storage/update.h
   bool deletes = false;    // an update removes what the content does not have
+  bool rehashes =
+      false;  // an update reads the files that look as they did when it last hashed them
 };
 
 struct StoreOptions {
@@ -66,6 +72,8 @@ class Store : public ChunkReader, public ChunkWriter {
   // Errors: kExists, kIo.
   static Status check_place(const std::filesystem::path& target, Manifest::Root root,
                             bool overwrite);
+  // Whether open() would update the target, and not create it.
+  static bool is_updated(const std::filesystem::path& target, const Placement& placement);
   // Takes the lock and finds what an earlier fetch left. Errors: kExists (target there and no
   // overwrite; another fetch holds the lock), kDiskFull (the file system has less free than is
   // missing), kMalformed (colliding names on a file system that folds them), kIo. `target`'s parent
@@ -76,8 +84,16 @@ class Store : public ChunkReader, public ChunkWriter {
                                              const StoreOptions& options);
   ~Store() override;
 
-  // Chunks that were on disk and verified at open().
+  // Chunks that were on disk and verified at open(), in the partial folder or in a target that is
+  // updated, and zeros().
   const Bitfield& resumed() const;
+  // Chunks of zeros. They can be read at once, and commit() makes them holes.
+  const Bitfield& zeros() const;
+  // Null unless an existing target is updated. Not to be used while commit() runs.
+  const UpdatePlan* update() const;
+  // After commit(): what an update has changed, and warnings for the user.
+  std::optional<UpdateCounts> updated() const;
+  std::vector<std::string> notes() const;
   // What is fetched, where it is a part of the content: nothing more is needed for commit(). Null:
   // all of it.
   const Part* part() const;
@@ -94,7 +110,7 @@ class Store : public ChunkReader, public ChunkWriter {
   Status checkpoint(const Bitfield& verified);
 
   // Frees the disk space of these chunks and removes them from resumed(); the next open() resumes
-  // the others, and chunks of zeros that a hole stands for. On a file system that cannot punch
+  // the others. Chunks of zeros stay. On a file system that cannot punch
   // holes, all chunks are evicted. Crash-safe, and works on a full disk. Blocking; only for a store
   // that was just opened and that nobody else reads or writes.
   Status evict(const Bitfield& chunks);
@@ -112,6 +128,9 @@ class Store : public ChunkReader, public ChunkWriter {
   // kCorrupt for a damaged source, kIo, kDiskFull. Blocking.
   Result<CopyMode> copy_from(const std::filesystem::path& source, CopyMode mode,
                              const std::function<bool(std::uint64_t bytes)>& progress);
+
+  // Null unless copy_from() refuses this mode on any file system.
+  const char* why_not_shared(CopyMode mode) const;
 
   // In place of commit(): what was written goes, and the target stays as it is. Blocking.
   Status discard();

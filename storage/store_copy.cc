@@ -47,6 +47,7 @@ class Store::Impl::Copier {
       P2P_TRY(clear());
       return shared.error();
     }
+    impl_.is_shared = true;
     impl_.linked = mode_ == CopyMode::kLink;
     return mode_;
   }
@@ -58,6 +59,7 @@ class Store::Impl::Copier {
   }
 
   Status clear() {
+    impl_.is_shared = impl_.linked = false;
     P2P_TRY(remove_tree_at(impl_.partial.fd().get(), PartialFolder::kData, impl_.partial.path()));
     P2P_TRY(impl_.open_data());
     return {};
@@ -114,6 +116,8 @@ class Store::Impl::Copier {
     const int root = folder ? impl_.data.get() : impl_.partial.fd().get();
     const fs::path shown = folder ? impl_.partial.data_path() : impl_.partial.path();
     const Opened file = try_open_beneath(from_.get(), name, O_RDONLY, 0);
+    if (file.error_number == EACCES)
+      return Error{ErrorCode::kUsage, "this user may not open " + (source_ / name).string()};
     if (!file.fd || static_cast<std::uint64_t>(file.status.st_size) != entry.size_bytes)
       return damaged(folder ? source_ / name : source_);
     if (folder) P2P_TRY(make_folders_beneath(root, entry.path, false, shown));
@@ -161,9 +165,17 @@ class Store::Impl::Copier {
   std::uint64_t done_ = 0;
 };
 
+const char* Store::why_not_shared(CopyMode mode) const {
+  if (impl_->update) return "an update copies the files that change";
+  if (mode != CopyMode::kLink) return nullptr;
+  if (impl_->restores()) return "a hard link cannot have the archive's metadata";
+  return impl_->options.placement.allocates ? "--allocate needs files of its own" : nullptr;
+}
+
 Result<CopyMode> Store::copy_from(const fs::path& source, CopyMode mode,
                                   const std::function<bool(std::uint64_t)>& progress) {
   P2P_CHECK(mode == CopyMode::kClone || mode == CopyMode::kLink);
+  if (const char* const why = why_not_shared(mode)) return Error{ErrorCode::kUsage, why};
   return Impl::Copier(*impl_, source, mode, progress).run();
 }
 

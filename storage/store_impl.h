@@ -10,6 +10,7 @@
 #include "storage/partial_folder.h"
 #include "storage/proof_journal.h"
 #include "storage/store.h"
+#include "storage/update.h"
 
 namespace p2p {
 
@@ -26,9 +27,25 @@ struct Store::Impl {
   PartialFolder partial;
   Fd data;              // of a folder content: partial/data, and the target once it is in place
   bool placed = false;  // in its place; only tidying is left to do
-  Bitfield resumed;
+  Bitfield resumed, zeros;
   bool is_volume = false;  // a mounted folder, which is filled: `parent` is the target itself then
-  bool linked = false;     // the files are another content's too, and are left as they are
+  bool is_shared = false;  // copy_from() has made the files
+  bool is_finished = false;  // the staged files have their final modes, and are only read
+  bool linked = false;       // the files are another content's too, and are left as they are
+
+  // An update of a folder has the target as `parent`, too.
+  std::unique_ptr<UpdatePlan> update;
+  std::unique_ptr<FileSet> present_files;  // guarded by files_mutex; null once it is placed
+  RestoreJob restore_job;
+  std::optional<TargetFolders> target_folders;  // beneath `target_root`
+  Fd target_root;
+  bool restores() const { return manifest->archive && restore_job.restore != Restore::kNothing; }
+  Status open_parent();
+  Status open_update();
+  Status stage_update();
+  Status place_update();
+  Status open_target_folders(const Fd& root, std::vector<ContentFolder> folders);
+  std::vector<bool> chosen_entries() const;
 
   // store_part.cc: what is fetched where it is not all of the content.
   std::optional<Part> part;
@@ -56,17 +73,22 @@ struct Store::Impl {
 
   bool is_folder() const { return manifest->root == Manifest::Root::kFolder; }
 
+  Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out);
   Status prepare();
   Status check_target() const;
   Status check_names() const;
   Result<bool> open_data();
-  Status check_space(const Bitfield& present) const;
+  Status check_owners() const;
+  Status check_space(Bitfield stored) const;
   Status find_resumed();
   Status salvage();
   Status resume_blob(const FileSet::OnDisk& found);
   Status sync_data() const;
   Status try_sync_data() const;
-  Status finish_entries();
+  StagedTree staged_tree();
+  Status finish_entries(const std::vector<bool>& staged);
+  Status restore_staged();
+  Status finish_staging();
   Status finish_file(int root, Looker& looker, const Entry& entry) const;
   Status mend_file(int root, const Entry& entry) const;
   Status finish_link(int root, const Entry& entry) const;

@@ -124,17 +124,14 @@ Status Store::Impl::note_ends() {
 Status Store::Impl::add_to_target() {
   const fs::path folder = record_folder();
   P2P_TRY(record.save(parent, target_name, folder));
-  std::string last_folder;
+  P2P_TRY(target_folders->prepare(false));
+  FolderCursor staging(data.get());
   for (std::size_t i = 0; i < manifest->entries.size(); ++i) {
     const Entry& entry = manifest->entries[i];
-    if (!chosen(i)) continue;
-    const bool is_empty_folder = entry.kind == Entry::Kind::kEmptyFolder;
-    const std::size_t slash = entry.path.rfind('/');
-    const std::string above = slash == std::string::npos ? "" : entry.path.substr(0, slash);
-    if (is_empty_folder || above != last_folder)
-      P2P_TRY(make_folders_beneath(old_target.get(), entry.path, is_empty_folder, target));
-    last_folder = above;
-    if (is_empty_folder || move_to(data.get(), old_target.get(), entry.path) == 0) continue;
+    if (!chosen(i) || entry.kind == Entry::Kind::kEmptyFolder) continue;
+    P2P_ASSIGN(const int above, target_folders->open_for_change(folder_part(entry.path)));
+    const int source = staging.open(folder_part(entry.path));
+    if (source >= 0 && move_to(source, above, name_part(entry.path)) == 0) continue;
     if (errno != EEXIST) return system_error("put into place", target / entry.path, errno);
     return Error{
         ErrorCode::kExists,

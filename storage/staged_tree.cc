@@ -1,0 +1,79 @@
+#include "storage/staged_tree.h"
+
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <numeric>
+#include <utility>
+
+#include "storage/partial_folder.h"
+
+namespace p2p {
+
+std::vector<std::size_t> first_chosen_names(const Manifest& manifest,
+                                            const std::vector<bool>& chosen) {
+  std::vector<std::size_t> firsts(manifest.entries.size());
+  std::iota(firsts.begin(), firsts.end(), std::size_t{0});
+  for (std::size_t i = 0; manifest.archive && i < firsts.size(); ++i) {
+    if (!chosen[i]) continue;
+    std::size_t& first = firsts[manifest.archive->first_names[i]];
+    if (!chosen[first]) first = i;
+    firsts[i] = first;
+  }
+  return firsts;
+}
+
+StagedTree::StagedTree(const Manifest& manifest, int root, std::filesystem::path shown,
+                       RestoreJob& job)
+    : manifest_(manifest), root_(root), shown_(std::move(shown)), job_(job), cursor_(root) {}
+
+std::string StagedTree::path_of(std::size_t entry) const {
+  return manifest_.root == Manifest::Root::kFile ? PartialFolder::kData
+                                                 : manifest_.entries[entry].path;
+}
+
+Status StagedTree::restore(std::size_t entry) {
+  const std::string path = path_of(entry);
+  const Metadata& metadata = manifest_.archive->entries[entry];
+  const int folder = cursor_.open(folder_part(path));
+  if (folder < 0) return open_error(shown_ / path, errno);
+  if (manifest_.entries[entry].kind == Entry::Kind::kSymlink)
+    return restore_symlink_metadata(folder, name_part(path), metadata, job_.restore, shown_ / path);
+  const Opened file = try_open_beneath(folder, name_part(path), O_RDONLY, 0);
+  if (!file.fd) return open_error(shown_ / path, file.error_number);
+  job_.keeps_access = false;
+  return restore_metadata(file.fd.get(), metadata, job_, shown_ / path);
+}
+
+Status StagedTree::link(std::size_t entry, int from, const std::string& path) {
+  const std::string own = path_of(entry), name = name_part(own);
+  P2P_TRY(make_folders_beneath(root_, own, false, shown_));
+  FolderCursor source(from);
+  const int source_folder = source.open(folder_part(path));
+  const int folder = source_folder < 0 ? -1 : cursor_.open(folder_part(own));
+  if (folder < 0 || (unlinkat(folder, name.c_str(), 0) != 0 && errno != ENOENT) ||
+      linkat(source_folder, name_part(path).c_str(), folder, name.c_str(), 0) != 0)
+    return system_error("make the hard link", shown_ / own, errno);
+  return {};
+}
+
+Status StagedTree::reopen() {
+  for (std::size_t i = 0; i < manifest_.entries.size(); ++i) {
+    if (!manifest_.entries[i].is_file()) continue;
+    const std::string path = path_of(i), name = name_part(path);
+    const int folder = cursor_.open(folder_part(path));
+    struct stat status {};
+    if (folder < 0 || fstatat(folder, name.c_str(), &status, AT_SYMLINK_NOFOLLOW) != 0 ||
+        !S_ISREG(status.st_mode))
+      continue;
+    // The other name may be in the target.
+    const bool has_failed = status.st_nlink > 1 ? unlinkat(folder, name.c_str(), 0) != 0
+                                                : (status.st_mode & 0600) != 0600 &&
+                                                      fchmodat(folder, name.c_str(), 0600, 0) != 0;
+    if (has_failed) return system_error("reopen", shown_ / path, errno);
+  }
+  return {};
+}
+
+}  // namespace p2p

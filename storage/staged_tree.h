@@ -1,0 +1,44 @@
+// StagedTree: gives the files in a partial folder the hard links and the metadata of an archive.
+// Only its user can enter a partial folder, so a file is private until it is moved out.
+#pragma once
+
+#include <filesystem>
+#include <string>
+#include <vector>
+
+#include "content/manifest.h"
+#include "storage/folder_cursor.h"
+#include "storage/metadata.h"
+
+namespace p2p {
+
+// For each entry, the first chosen entry that names the same file. Without an archive, the entry
+// itself.
+std::vector<std::size_t> first_chosen_names(const Manifest& manifest,
+                                            const std::vector<bool>& chosen);
+
+class StagedTree {
+ public:
+  // `root` is the data folder, or the partial folder of a single file. The arguments must outlive
+  // this.
+  StagedTree(const Manifest& manifest, int root, std::filesystem::path shown, RestoreJob& job);
+
+  int root() const { return root_; }
+  std::string path_of(std::size_t entry) const;
+
+  // For a file or symlink that is staged.
+  Status restore(std::size_t entry);
+  // Makes the entry another name of `path` beneath `from`.
+  Status link(std::size_t entry, int from, const std::string& path);
+  // Makes the files that an interrupted commit has restored writable again, and removes its links.
+  Status reopen();
+
+ private:
+  const Manifest& manifest_;
+  int root_;
+  std::filesystem::path shown_;
+  RestoreJob& job_;
+  FolderCursor cursor_;
+};
+
+}  // namespace p2p

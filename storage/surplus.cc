@@ -1,0 +1,157 @@
+#include "storage/surplus.h"
+
+#include <dirent.h>
+#include <fcntl.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <memory>
+#include <utility>
+
+#include "content/part_filter.h"
+#include "content/path_rules.h"
+#include "os/mounts.h"
+#include "storage/part_record.h"
+#include "storage/partial_folder.h"
+#include "storage/target_folders.h"
+
+namespace p2p {
+namespace {
+
+// Each level holds a descriptor.
+constexpr std::size_t kMaxSurplusDepth = 4 * kMaxPathDepth;
+
+struct Child {
+  std::string name;
+  bool is_folder = false;
+};
+
+Result<std::vector<Child>> children_of(const Fd& folder, const std::filesystem::path& shown) {
+  P2P_ASSIGN(Fd copy, duplicate(folder, shown));
+  const std::unique_ptr<DIR, int (*)(DIR*)> listing(fdopendir(copy.get()), closedir);
+  if (!listing) return system_error("list the folder", shown, errno);
+  copy.release();
+  rewinddir(listing.get());  // the descriptors share their position
+  std::vector<Child> children;
+  for (;;) {
+    errno = 0;
+    const dirent* const entry = readdir(listing.get());
+    if (entry == nullptr) break;
+    Child child{entry->d_name, entry->d_type == DT_DIR};
+    if (child.name == "." || child.name == "..") continue;
+    if (struct stat status{};
+        entry->d_type == DT_UNKNOWN &&
+        fstatat(folder.get(), entry->d_name, &status, AT_SYMLINK_NOFOLLOW) == 0)
+      child.is_folder = S_ISDIR(status.st_mode);
+    children.push_back(std::move(child));
+  }
+  if (errno != 0) return system_error("list the folder", shown, errno);
+  return children;
+}
+
+class SurplusSearch {
+ public:
+  SurplusSearch(const Manifest& manifest, PartFilter filter, std::filesystem::path shown)
+      : manifest_(manifest), filter_(std::move(filter)), shown_(std::move(shown)) {}
+
+  // Returns whether everything in the folder goes. `prefix` is its path with a '/', or empty.
+  Result<bool> search(const Fd& folder, const std::string& prefix, std::size_t depth) {
+    if (depth > kMaxSurplusDepth)
+      return Error{ErrorCode::kLimit,
+                   (shown_ / prefix).string() + " is nested too deeply for --delete; remove it"};
+    P2P_ASSIGN(const std::vector<Child> children, children_of(folder, shown_ / prefix));
+    bool is_emptied = true;
+    for (const Child& child : children) {
+      P2P_ASSIGN(const bool goes, visit(folder, child, prefix + child.name, depth));
+      is_emptied &= goes;
+    }
+    return is_emptied;
+  }
+
+  Surplus found;
+
+ private:
+  Result<bool> visit(const Fd& folder, const Child& child, const std::string& path,
+                     std::size_t depth) {
+    const Entry* const entry = entry_at(path);
+    const bool is_content_folder =
+        entry != nullptr ? entry->kind == Entry::Kind::kEmptyFolder : has_entry_below(path);
+    // A file that the content replaces is no surplus; a folder in a file's place is.
+    if (!child.is_folder && (entry != nullptr || is_content_folder)) return false;
+    if (path == kLostAndFound || PartialFolder::is_name_of_one(child.name) ||
+        PartRecord::is_name_of_one(child.name))
+      return false;
+    const bool is_selected = !is_content_folder && filter_.selects(path, child.is_folder);
+    if (is_mount_point(folder.get(), child.name)) {
+      if (is_selected) found.mounts.push_back(path);
+      return false;
+    }
+    if (is_selected && is_other_spelling(folder, child, path)) return false;
+    const std::size_t tops = found.tops.size();
+    if (child.is_folder) {
+      P2P_ASSIGN(const Fd inner, open_beneath(folder.get(), child.name, O_RDONLY | O_DIRECTORY, 0,
+                                              shown_ / folder_part(path)));
+      P2P_ASSIGN(const bool is_emptied, search(inner, path + "/", depth + 1));
+      if (!is_emptied) return false;
+    }
+    if (!is_selected) return false;
+    found.tops.resize(tops);
+    found.tops.push_back(path);
+    found.all.push_back(child.is_folder ? path + "/" : path);
+    return true;
+  }
+
+  const Entry* first_from(const std::string& path) const {
+    const auto at = std::ranges::lower_bound(manifest_.entries, path, {}, &Entry::path);
+    return at == manifest_.entries.end() ? nullptr : &*at;
+  }
+  const Entry* entry_at(const std::string& path) const {
+    const Entry* const entry = first_from(path);
+    return entry != nullptr && entry->path == path ? entry : nullptr;
+  }
+  bool has_entry_below(const std::string& path) const {
+    const Entry* const entry = first_from(path + "/");
+    return entry != nullptr && is_below(entry->path, path);
+  }
+
+  // On a file system that ignores case, "Readme" in the target is the content's "README".
+  bool is_other_spelling(const Fd& folder, const Child& child, const std::string& path) {
+    if (!check_path(path)) return false;
+    if (spellings_.empty()) {
+      for (const Entry& entry : manifest_.entries)
+        spellings_.emplace_back(collision_key(entry.path), entry.path);
+      for (const std::string_view each : parent_folders(manifest_, true))
+        spellings_.emplace_back(collision_key(each), each);
+      std::ranges::sort(spellings_);
+    }
+    const std::string key = collision_key(path);
+    const auto twin = std::ranges::lower_bound(spellings_, key, {}, &Spelling::first);
+    if (twin == spellings_.end() || twin->first != key) return false;
+    const std::string name = name_part(twin->second);
+    struct stat own {
+    }, other{};
+    return name != child.name &&
+           fstatat(folder.get(), child.name.c_str(), &own, AT_SYMLINK_NOFOLLOW) == 0 &&
+           fstatat(folder.get(), name.c_str(), &other, AT_SYMLINK_NOFOLLOW) == 0 &&
+           own.st_ino == other.st_ino && (child.is_folder || own.st_nlink == 1);
+  }
+
+  using Spelling = std::pair<std::string, std::string_view>;  // the collision key of a path
+  const Manifest& manifest_;
+  PartFilter filter_;
+  std::filesystem::path shown_;
+  std::vector<Spelling> spellings_;
+};
+
+}  // namespace
+
+Result<Surplus> find_surplus(const Manifest& manifest, const PartPatterns& patterns,
+                             const Fd& target, const std::filesystem::path& shown) {
+  P2P_ASSIGN(PartFilter filter, PartFilter::parse(patterns));
+  SurplusSearch search(manifest, std::move(filter), shown);
+  P2P_TRY(search.search(target, "", 0));
+  return std::move(search.found);
+}
+
+}  // namespace p2p

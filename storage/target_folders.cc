@@ -1,0 +1,121 @@
+#include "storage/target_folders.h"
+
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "content/path_rules.h"
+
+namespace p2p {
+
+std::vector<ContentFolder> folders_of(const Manifest& manifest, const std::vector<bool>& chosen,
+                                      Restore restore) {
+  const Archive* const archive =
+      manifest.archive && restore != Restore::kNothing ? &*manifest.archive : nullptr;
+  const std::vector<std::string_view> parents = parent_folders(manifest, true);
+  if (parents.empty()) return {};
+  std::vector<ContentFolder> folders{{"", archive != nullptr ? &archive->folders[0] : nullptr}};
+  std::vector<std::size_t> waiting;  // the folders above the current entry that are not listed yet
+  for (std::size_t i = 0, next = 1; i < manifest.entries.size(); ++i) {
+    const Entry& entry = manifest.entries[i];
+    while (!waiting.empty() && !is_below(entry.path, parents[waiting.back()])) waiting.pop_back();
+    while (next < parents.size() && is_below(entry.path, parents[next])) waiting.push_back(next++);
+    if (!chosen[i]) continue;
+    for (const std::size_t parent : waiting)
+      folders.push_back(
+          {parents[parent], archive != nullptr ? &archive->folders[parent] : nullptr});
+    waiting.clear();
+    if (entry.kind == Entry::Kind::kEmptyFolder)
+      folders.push_back({entry.path, archive != nullptr ? &archive->entries[i] : nullptr});
+  }
+  return folders;
+}
+
+bool is_left_to_its_owner(std::string_view path, const struct stat& status) {
+  return (path.empty() || path == kLostAndFound) && geteuid() != 0 && status.st_uid != geteuid();
+}
+
+TargetFolders::TargetFolders(std::vector<ContentFolder> folders, int root,
+                             std::filesystem::path shown, RestoreJob& job)
+    : folders_(std::move(folders)), shown_(std::move(shown)), job_(job), cursor_(root) {}
+
+Result<int> TargetFolders::open(std::string_view folder) {
+  const int fd = cursor_.open(folder);
+  if (fd < 0) return system_error("open the folder", shown_ / folder, errno);
+  return fd;
+}
+
+Result<int> TargetFolders::open_for_change(std::string_view folder) {
+  P2P_ASSIGN(const int fd, open(folder));
+  struct stat status {};
+  if (fstat(fd, &status) == 0 && (status.st_mode & S_IRWXU) != S_IRWXU &&
+      status.st_uid == geteuid() && fchmod(fd, status.st_mode | S_IRWXU) == 0)
+    read_only_modes_.emplace(folder, status.st_mode & 07777);
+  return fd;
+}
+
+Status TargetFolders::create(const ContentFolder& folder, bool replaces) {
+  P2P_ASSIGN(const int parent, open_for_change(folder_part(folder.path)));
+  const std::string name = name_part(folder.path);
+  if (replaces && unlinkat(parent, name.c_str(), 0) != 0 && errno != ENOENT)
+    return system_error("replace", shown_ / folder.path, errno);
+  if (mkdirat(parent, name.c_str(), folder.metadata != nullptr ? 0700 : 0777) != 0)
+    return system_error("make the folder", shown_ / folder.path, errno);
+  if (folder.metadata == nullptr) return {};
+  P2P_ASSIGN(const int fd, open(folder.path));
+  job_.keeps_access = true;
+  return restore_metadata(fd, *folder.metadata, job_, shown_ / folder.path);
+}
+
+Status TargetFolders::restrict(int fd, const ContentFolder& folder) const {
+  struct stat status {};
+  if (fstat(fd, &status) != 0) return system_error("look at", shown_ / folder.path, errno);
+  const mode_t surplus = status.st_mode & ~folder.metadata->mode & (S_IRWXG | S_IRWXO);
+  if (!is_left_to_its_owner(folder.path, status))
+    return surplus == 0 || fchmod(fd, status.st_mode & ~surplus) == 0
+               ? Status()
+               : system_error("set the mode of", shown_ / folder.path, errno);
+  if ((surplus & S_IXOTH) == 0) return {};
+  return Error{ErrorCode::kExists,
+               absl::StrCat("the content is private, but ", shown_.string(),
+                            " is open to all users and belongs to another; put the content inside "
+                            "with -o ",
+                            shown_.string(), "/")};
+}
+
+Status TargetFolders::prepare(bool replaces) {
+  for (const ContentFolder& folder : folders_) {
+    const int fd = cursor_.open(folder.path);
+    if (fd >= 0) {
+      if (folder.metadata != nullptr) P2P_TRY(restrict(fd, folder));
+    } else if (is_missing_or_other(errno)) {
+      P2P_TRY(create(folder, replaces));
+    } else if (folder.path != kLostAndFound) {
+      return system_error("open the folder", shown_ / folder.path, errno);
+    }
+  }
+  return {};
+}
+
+Status TargetFolders::finish(bool keeps_access) {
+  for (const auto& [path, mode] : std::exchange(read_only_modes_, {}))
+    if (const int fd = cursor_.open(path); fd >= 0 && fchmod(fd, mode) != 0)
+      return system_error("set the mode of", shown_ / path, errno);
+  job_.keeps_access = keeps_access;
+  for (auto folder = folders_.rbegin(); folder != folders_.rend(); ++folder) {
+    if (folder->metadata == nullptr) continue;
+    const auto fd = open(folder->path);
+    if (!fd && folder->path == kLostAndFound) continue;
+    if (!fd) return fd.error();
+    if (struct stat status{};
+        fstat(*fd, &status) == 0 && is_left_to_its_owner(folder->path, status))
+      continue;
+    P2P_TRY(restore_metadata(*fd, *folder->metadata, job_, shown_ / folder->path));
+  }
+  return {};
+}
+
+}  // namespace p2p

@@ -1,0 +1,32 @@
+// Carries out an UpdatePlan: moves staged files into the target, each by one rename.
+#pragma once
+
+#include "storage/staged_tree.h"
+#include "storage/target_folders.h"
+#include "storage/update_plan.h"
+
+namespace p2p {
+
+Error changed_during_update(const std::filesystem::path& path);
+
+// The mode that a file without archived metadata gets: whoever may read an executable may run it.
+mode_t finished_mode(const Entry& entry, mode_t found);
+
+// For each entry: whether the plan adds or replaces it.
+std::vector<bool> entries_to_stage(const UpdatePlan& plan);
+
+// The staged entries must be complete; this gives them their links and metadata. A file without
+// archived metadata inherits the permissions and the owner of the file that it replaces.
+Status finish_staged(const UpdatePlan& plan, StagedTree& staged, const RestoreJob& job);
+
+// Syncs the staged files, moves them, changes metadata, deletes the surplus, and syncs the folders.
+// `folders` must be those of the plan; the caller calls its finish(). After a crash, each file is
+// the old or the new one.
+Status apply_update(const UpdatePlan& plan, const StagedTree& staged, TargetFolders& folders,
+                    RestoreJob& job);
+
+// kCorrupt if a file that the plan keeps is not the one that was hashed. `stamps`: as
+// FileSet::take_stamps() gives them for the updated target.
+Status check_kept_files(const UpdatePlan& plan, const std::vector<FileStamp>& stamps);
+
+}  // namespace p2p

@@ -1,0 +1,13 @@
+#pragma once
+
+#include <cstddef>
+
+namespace p2p {
+
+// What an update changes at its target, in files, folders and symlinks.
+struct UpdateCounts {
+  std::size_t added = 0, replaced = 0, metadata = 0, deleted = 0;
+  bool operator==(const UpdateCounts&) const = default;
+};
+
+}  // namespace p2p

@@ -1,0 +1,412 @@
+#include "storage/update_plan.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <atomic>
+#include <cerrno>
+#include <chrono>
+#include <map>
+#include <mutex>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "content/hash_chunks.h"
+#include "content/path_rules.h"
+#include "os/mounts.h"
+#include "os/on_threads.h"
+#include "storage/place.h"
+#include "storage/scan.h"
+#include "storage/seed_state.h"
+#include "storage/staged_tree.h"
+
+namespace p2p {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr std::size_t kEntriesForEachJob = 1024;
+// A smaller target is hashed faster than its record is read.
+constexpr std::uint64_t kMinRecordedBytes = std::uint64_t{1024} * 1024;
+// For a search, a peer reads the whole content. That pays if at least this much is missing, and one
+// byte in kSearchedShare.
+constexpr std::uint64_t kMinMissingBytes = std::uint64_t{4} * 1024 * 1024;
+constexpr std::uint64_t kSearchedShare = 64;
+
+bool has_size(const struct stat& status, const Entry& entry) {
+  return S_ISREG(status.st_mode) && static_cast<std::uint64_t>(status.st_size) == entry.size_bytes;
+}
+
+bool links_to(int folder, const std::string& name, const std::string& target) {
+  std::string text(target.size() + 1, '\0');
+  const ssize_t length = readlinkat(folder, name.c_str(), text.data(), text.size());
+  return length == static_cast<ssize_t>(target.size()) && text.starts_with(target);
+}
+
+std::pair<dev_t, ino_t> inode_of(const struct stat& status) {
+  return {status.st_dev, status.st_ino};
+}
+
+}  // namespace
+
+Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manifest> manifest,
+                                                     const fs::path& target,
+                                                     const StoreOptions& options) {
+  std::unique_ptr<UpdatePlan> plan(new UpdatePlan);
+  plan->manifest_ = std::move(manifest);
+  const Manifest& content = *plan->manifest_;
+  plan->layout_ = content.layout();
+  plan->placement_ = options.placement;
+  plan->restores_ = content.archive && options.placement.restore != Restore::kNothing;
+  const PartPatterns patterns = options.part.value_or(PartPatterns());
+  P2P_ASSIGN(plan->part_, patterns.empty() ? whole_part(content) : choose_part(content, patterns));
+  plan->first_names_ = first_chosen_names(content, plan->part_.chosen);
+  std::uint64_t end = 0;
+  for (const Entry& entry : content.entries) plan->ends_.push_back(end += entry.size_bytes);
+  P2P_TRY(plan->open_root(target));
+  P2P_TRY(plan->look_at_entries());
+  P2P_TRY(plan->look_at_folders());
+  if (options.placement.deletes && content.root == Manifest::Root::kFolder && plan->root_) {
+    P2P_ASSIGN(plan->surplus_, find_surplus(content, patterns, plan->root_, target));
+  }
+  P2P_TRY(plan->check_obstacles());
+  P2P_TRY(plan->hash_files(options.resume_job));
+  plan->mark_missing_chunks();
+  if (plan->undecided_chunks().none()) plan->settle_links();
+  P2P_TRY(plan->check_obstacles());
+  return plan;
+}
+
+const std::string& UpdatePlan::path_of(std::size_t entry) const {
+  return manifest_->root == Manifest::Root::kFile ? name_ : manifest_->entries[entry].path;
+}
+
+// The user has named the target, so a symlink to a folder is followed here, and nowhere below.
+Status UpdatePlan::open_root(const fs::path& target) {
+  target_ = shown_root_ = target;
+  if (manifest_->root == Manifest::Root::kFile) {
+    shown_root_ = target.parent_path();
+    name_ = target.filename().string();
+    if (is_mount_point(AT_FDCWD, target))
+      mounts_.emplace_back(name_);
+    else
+      P2P_TRY(look_at_target(AT_FDCWD, target.string(), target, manifest_->root, true));
+  }
+  root_ = Fd(
+      ::open(shown_root_.empty() ? "." : shown_root_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (!root_ && errno == ENOTDIR)
+    return Error{ErrorCode::kExists,
+                 target.string() +
+                     " is no folder, and the content is one; name another with -o, "
+                     "or replace it with --overwrite instead of --update"};
+  if (!root_) return errno == ENOENT ? Status() : system_error("open", shown_root_, errno);
+  if (name_.empty()) mounts_ = list_mounts_beneath(root_.get()).value_or(mounts_);
+  return {};
+}
+
+bool UpdatePlan::is_mounted_over(std::string_view path) const {
+  return std::ranges::any_of(mounts_, [&](const fs::path& mount) {
+    return path == mount.native() || is_below(path, mount.native());
+  });
+}
+
+Status UpdatePlan::look_at_entries() {
+  entries_.resize(manifest_->entries.size());
+  std::atomic<std::size_t> next = 0;
+  std::mutex mutex;  // guards `outcome`
+  Status outcome;
+  on_threads(0, entries_.size() / kEntriesForEachJob + 1, [&] {
+    FolderCursor cursor(root_.get());
+    for (std::size_t first = 0; (first = next.fetch_add(kEntriesForEachJob)) < entries_.size();)
+      for (std::size_t i = first; i < std::min(first + kEntriesForEachJob, entries_.size()); ++i) {
+        if (manifest_->entries[i].kind == Entry::Kind::kEmptyFolder) continue;
+        if (Status looked = look_at_entry(cursor, i); !looked && part_.chosen[i]) {
+          const std::lock_guard lock(mutex);
+          outcome = std::move(looked);
+          return;
+        }
+        if (!part_.chosen[i]) entries_[i].change = Change::kNone;
+      }
+  });
+  return outcome;
+}
+
+// Leaves kNone for a file whose bytes may be right.
+Status UpdatePlan::look_at_entry(FolderCursor& cursor, std::size_t index) {
+  const Entry& entry = manifest_->entries[index];
+  const std::string& path = path_of(index);
+  const std::string name = name_part(path);
+  Found& found = entries_[index];
+  found.change = Change::kAdd;
+  if (!root_) return {};
+  const int folder = cursor.open(folder_part(path));
+  if (folder < 0 || fstatat(folder, name.c_str(), &found.status, AT_SYMLINK_NOFOLLOW) != 0)
+    return is_missing_or_other(errno) ? Status()
+                                      : system_error("look at", shown_root_ / path, errno);
+  found.change = Change::kReplace;
+  if (entry.is_file() ? !has_size(found.status, entry) : !links_to(folder, name, entry.target))
+    return {};
+  if (restores_) {
+    const Opened file = entry.is_file() ? try_open_beneath(folder, name, O_RDONLY, 0) : Opened();
+    if (entry.is_file() && !file.fd) return {};
+    P2P_ASSIGN(const Metadata metadata, read_metadata(file.fd.get(), found.status, path));
+    found.difference = metadata_difference(manifest_->archive->entries[index], metadata, false,
+                                           placement_.restore);
+  } else if (entry.is_file() &&
+             (entry.kind == Entry::Kind::kExecutable) != ((found.status.st_mode & S_IXUSR) != 0)) {
+    found.difference = "mode";
+  }
+  found.change = Change::kNone;
+  return {};
+}
+
+Status UpdatePlan::look_at_folders() {
+  FolderCursor cursor(root_.get());
+  for (const ContentFolder& folder : folders_of(*manifest_, part_.chosen, placement_.restore)) {
+    if (is_mounted_over(folder.path)) continue;
+    folders_.push_back(folder);
+    const std::string shown = folder.path.empty() ? "./" : std::string(folder.path) + "/";
+    const int fd = root_ ? cursor.open(folder.path) : -1;
+    struct stat status {};
+    if (fd < 0 && (!root_ || is_missing_or_other(errno))) {
+      const bool is_taken =
+          root_ && Looker(root_.get()).look(std::string(folder.path), status) == 0;
+      folder_lines_.push_back({is_taken ? Change::kReplace : Change::kAdd, shown, ""});
+      continue;
+    }
+    if (fd < 0 && folder.path == kLostAndFound) continue;
+    if (fd < 0 || fstat(fd, &status) != 0) return system_error("look at", target_ / shown, errno);
+    if (folder.metadata == nullptr || is_left_to_its_owner(folder.path, status)) continue;
+    P2P_ASSIGN(const Metadata metadata, read_metadata(fd, status, target_ / shown));
+    std::string difference =
+        metadata_difference(*folder.metadata, metadata, true, placement_.restore);
+    if (!difference.empty())
+      folder_lines_.push_back({Change::kMetadata, shown, std::move(difference)});
+  }
+  return {};
+}
+
+// Calls each(entry, offset in its file, offset in the chunk, bytes).
+template <typename Each>
+void UpdatePlan::for_files_in(ChunkIndex chunk, Each each) const {
+  const std::uint64_t from = layout_.offset_of(chunk), to = from + layout_.length_of(chunk);
+  auto entry = static_cast<std::size_t>(std::ranges::upper_bound(ends_, from) - ends_.begin());
+  for (std::uint64_t at = from; at < to; ++entry) {
+    const std::uint64_t start = ends_[entry] - manifest_->entries[entry].size_bytes;
+    const std::uint64_t end = std::min(to, ends_[entry]);
+    if (end > at) each(entry, at - start, at - from, end - at);
+    at = end;
+  }
+}
+
+Status UpdatePlan::hash_files(const HashJob& job) {
+  const ChunkIndex count = layout_.chunk_count();
+  present_ = Bitfield(count);
+  if (!root_) return {};
+  P2P_ASSIGN(Fd root, duplicate(root_, shown_root_));
+  files_ = FileSet::open_at(manifest_, std::move(root), name_, target_, FileSet::Mode::kRead);
+  // `record` has the content's sizes, and inode 0 for a file that it says nothing about.
+  HashRecord record{layout_.chunk_bytes, {}, std::vector<Digest>(count)};
+  std::vector<FileStamp> stamps;
+  const std::int64_t settled_ns =
+      std::chrono::nanoseconds(std::chrono::system_clock::now().time_since_epoch()).count() -
+      kUnsettledNs;
+  for (std::size_t i = 0; i < entries_.size(); ++i) {
+    const Entry& entry = manifest_->entries[i];
+    if (!entry.is_file()) continue;
+    const FileStamp stamp = stamps.emplace_back(stamp_of(entries_[i].status));
+    const bool is_reliable = has_size(entries_[i].status, entry) && stamp.ctime_ns < settled_ns;
+    record.stamps.push_back(is_reliable ? stamp : FileStamp{entry.size_bytes});
+  }
+  // The hashes of a new blob are not known yet.
+  Bitfield unhashed = part_.chunks(*manifest_);
+  for (ChunkIndex i = unhashed.next_set(0); i < count; i = unhashed.next_set(i + 1)) {
+    if (manifest_->chunk_hashes[i] == Digest()) unhashed.reset(i);
+    for_files_in(i, [&](std::size_t entry, std::uint64_t offset, std::uint64_t,
+                        std::uint64_t bytes) {
+      const struct stat& status = entries_[entry].status;
+      if (!S_ISREG(status.st_mode) || static_cast<std::uint64_t>(status.st_size) < offset + bytes)
+        unhashed.reset(i);
+    });
+  }
+  const auto cache =
+      layout_.total_bytes >= kMinRecordedBytes ? open_hash_cache() : Result<HashCache>(Error{});
+  const auto key = HashCache::key_of(target_, layout_.chunk_bytes);
+  if (const auto known = cache && key && !placement_.rehashes ? cache->load(*key) : std::nullopt) {
+    const Bitfield same = unchanged_chunks(*known, layout_, record.stamps);
+    for (ChunkIndex i = same.next_set(0); i < count; i = same.next_set(i + 1))
+      if ((record.chunk_hashes[i] = known->chunk_hashes[i]) != Digest()) unhashed.reset(i);
+  }
+  P2P_TRY(
+      hash_chunks(layout_, *files_, unhashed, job, [&](ChunkIndex i, const Result<Digest>& hash) {
+        if (hash) record.chunk_hashes[i] = *hash;
+        return true;
+      }));
+  if (cache && key && !unhashed.none()) (void)cache->save(*key, record);  // it only saves time
+  hashed_ = Bitfield(count);
+  for (ChunkIndex i = 0; i < count; ++i) {
+    if (record.chunk_hashes[i] == Digest()) continue;
+    hashed_.set(i);
+    if (record.chunk_hashes[i] == manifest_->chunk_hashes[i]) present_.set(i);
+  }
+  files_->expect_stamps(std::move(stamps));
+  return {};
+}
+
+void UpdatePlan::mark_missing_chunks() {
+  for (ChunkIndex i = present_.next_clear(0); i < present_.size(); i = present_.next_clear(i + 1))
+    for_files_in(i, [&](std::size_t entry, std::uint64_t, std::uint64_t, std::uint64_t bytes) {
+      Change& change = entries_[entry].change;
+      if (!part_.chosen[entry] || change == Change::kAdd || change == Change::kReplace) return;
+      change =
+          hashed_.test(i) && bytes == layout_.length_of(i) ? Change::kReplace : Change::kUndecided;
+    });
+}
+
+Bitfield UpdatePlan::undecided_chunks() const {
+  Bitfield chunks(present_.size());
+  for (ChunkIndex i = present_.next_clear(0); i < present_.size(); i = present_.next_clear(i + 1))
+    for_files_in(i, [&](std::size_t entry, std::uint64_t, std::uint64_t, std::uint64_t) {
+      if (entries_[entry].change == Change::kUndecided) chunks.set(i);
+    });
+  return chunks;
+}
+
+// A file that cannot be read is replaced.
+bool UpdatePlan::has_bytes(std::size_t entry, std::uint64_t offset, ByteView bytes) const {
+  const Opened file = try_open_beneath(root_.get(), path_of(entry), O_RDONLY, 0);
+  Bytes there(bytes.size());
+  return file.fd &&
+         try_read_all(file.fd.get(), there.data(), there.size(), static_cast<off_t>(offset)) == 0 &&
+         std::ranges::equal(there, bytes);
+}
+
+Status UpdatePlan::decide(const ChunkReader& content) {
+  const Bitfield chunks = undecided_chunks();
+  if (chunks.none()) return {};
+  Bytes chunk;
+  Status read;
+  for (ChunkIndex i = chunks.next_set(0); read && i < chunks.size(); i = chunks.next_set(i + 1)) {
+    chunk.clear();
+    for_files_in(
+        i, [&](std::size_t entry, std::uint64_t offset, std::uint64_t at, std::uint64_t bytes) {
+          if (entries_[entry].change != Change::kUndecided) return;
+          if (chunk.empty()) {
+            chunk.resize(layout_.length_of(i));
+            read = content.read(i, 0, chunk);
+          }
+          if (read && !has_bytes(entry, offset, ByteView(chunk).subspan(at, bytes)))
+            entries_[entry].change = Change::kReplace;
+        });
+  }
+  P2P_TRY(read);
+  for (Found& found : entries_)
+    if (found.change == Change::kUndecided) found.change = Change::kNone;
+  settle_links();
+  return check_obstacles();
+}
+
+// Once the bytes of all files are known to be right or wrong.
+void UpdatePlan::settle_links() {
+  struct Inode {
+    std::size_t first_name;
+    nlink_t names = 0;  // that stay with it
+  };
+  std::map<std::pair<dev_t, ino_t>, Inode> shared;
+  for (std::size_t i = 0; restores_ && i < entries_.size(); ++i) {
+    Found& found = entries_[i];
+    if (!part_.chosen[i] || !manifest_->entries[i].is_file() || found.change != Change::kNone)
+      continue;
+    const Found& first = entries_[first_names_[i]];
+    if (first.change != Change::kNone || inode_of(first.status) != inode_of(found.status)) {
+      found.change = Change::kReplace;
+    } else if (found.status.st_nlink > 1) {
+      Inode& inode = shared.try_emplace(inode_of(found.status), Inode{i}).first->second;
+      if (inode.first_name == first_names_[i])
+        ++inode.names;
+      else
+        found.change = Change::kReplace;
+    }
+  }
+  // A change of metadata in place would also reach the file's other names, as in a snapshot.
+  for (std::size_t i = 0; i < entries_.size(); ++i) {
+    Found& found = entries_[i];
+    if (!part_.chosen[i] || found.change != Change::kNone || found.difference.empty()) continue;
+    const auto inode = shared.find(inode_of(found.status));
+    const nlink_t names = inode == shared.end() ? 1 : inode->second.names;
+    found.change = found.status.st_nlink > names ? Change::kReplace : Change::kMetadata;
+  }
+}
+
+Status UpdatePlan::check_obstacles() const {
+  for (std::size_t i = 0; i < entries_.size(); ++i) {
+    const Found& found = entries_[i];
+    if (found.change == Change::kNone || found.change == Change::kUndecided) continue;
+    const std::string& path = path_of(i);
+    if (is_mounted_over(path))
+      return Error{
+          ErrorCode::kExists,
+          absl::StrCat((shown_root_ / path).string(),
+                       " must change, but another file system is mounted there; unmount it",
+                       name_.empty() ? ", or leave it out with --except" : "")};
+    if (!S_ISDIR(found.status.st_mode)) continue;
+    if (std::error_code failure; fs::is_empty(shown_root_ / path, failure)) continue;
+    if (std::ranges::count(surplus_.tops, path) == 0)
+      return Error{ErrorCode::kExists,
+                   absl::StrCat((shown_root_ / path).string(),
+                                " is a folder with files in it, where the content has a file or "
+                                "symlink; move it away",
+                                placement_.deletes ? "" : ", or give --delete")};
+  }
+  return {};
+}
+
+std::vector<UpdatePlan::Line> UpdatePlan::lines() const {
+  std::vector<Line> lines = folder_lines_;
+  for (std::size_t i = 0; i < entries_.size(); ++i)
+    if (const Found& found = entries_[i]; found.change != Change::kNone)
+      lines.push_back(
+          {found.change, path_of(i), found.change == Change::kMetadata ? found.difference : ""});
+  for (const std::string& path : surplus_.all) lines.push_back({Change::kDelete, path, ""});
+  std::ranges::sort(lines, {}, &Line::path);
+  return lines;
+}
+
+UpdateCounts UpdatePlan::counts() const {
+  UpdateCounts counts;
+  for (const Line& line : lines()) {
+    counts.added += line.change == Change::kAdd ? 1 : 0;
+    counts.replaced += line.change == Change::kReplace ? 1 : 0;
+    counts.metadata += line.change == Change::kMetadata ? 1 : 0;
+    counts.deleted += line.change == Change::kDelete ? 1 : 0;
+  }
+  return counts;
+}
+
+std::vector<std::string> UpdatePlan::notes() const {
+  std::vector<std::string> notes(surplus_.mounts.size());
+  std::ranges::transform(surplus_.mounts, notes.begin(), [this](const std::string& mount) {
+    return (target_ / mount).string() + " is a mount point, and is not deleted";
+  });
+  return notes;
+}
+
+std::function<Result<OldSource>()> UpdatePlan::older_version(std::uint64_t missing_bytes) const {
+  if (!root_ || missing_bytes < std::max(kMinMissingBytes, layout_.total_bytes / kSearchedShare) ||
+      std::ranges::all_of(entries_, [](const Found& each) { return each.status.st_mode == 0; }))
+    return nullptr;
+  std::vector<std::string> kept;  // sorted
+  for (std::size_t i = 0; i < entries_.size(); ++i)
+    if (entries_[i].change == Change::kNone || entries_[i].change == Change::kMetadata)
+      kept.push_back(manifest_->entries[i].path);
+  return [kept = std::move(kept), target = target_]() -> Result<OldSource> {
+    P2P_ASSIGN(const Listing listing, list_path(target));
+    auto others = std::make_shared<Manifest>(*listing.manifest);
+    std::erase_if(others->entries,
+                  [&](const Entry& entry) { return std::ranges::binary_search(kept, entry.path); });
+    P2P_ASSIGN(auto files, FileSet::open(others, target, FileSet::Mode::kRead));
+    return OldSource{others->layout(), std::move(files)};
+  };
+}
+
+}  // namespace p2p

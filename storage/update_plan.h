@@ -1,0 +1,114 @@
+// UpdatePlan: compares an existing target with a content, and finds what an update must change. It
+// never writes to the target.
+//
+// make() hashes the target's files as if they were the content's. A chunk that matches is present.
+// A manifest has no hashes of single files, so the files that share another chunk are undecided
+// until decide() has compared them with that chunk's bytes.
+#pragma once
+
+#include <filesystem>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "content/part.h"
+#include "storage/file_set.h"
+#include "storage/old_contents.h"
+#include "storage/store.h"
+#include "storage/surplus.h"
+#include "storage/target_folders.h"
+
+namespace p2p {
+
+enum class Change : std::uint8_t { kNone, kUndecided, kAdd, kReplace, kMetadata, kDelete };
+
+class UpdatePlan {
+ public:
+  struct Line {
+    Change change;
+    std::string path;    // that of a folder ends in '/'
+    std::string detail;  // for kMetadata
+  };
+
+  // A target that does not exist lacks everything. kExists: the target is of the other kind, or
+  // something that must stay is in the way.
+  static Result<std::unique_ptr<UpdatePlan>> make(std::shared_ptr<const Manifest> manifest,
+                                                  const std::filesystem::path& target,
+                                                  const StoreOptions& options);
+
+  const Part& part() const { return part_; }
+  const Bitfield& present() const { return present_; }
+  // Reads the present chunks, and notices if they change. Null if the target does not exist.
+  std::unique_ptr<FileSet> take_files() { return std::move(files_); }
+  // The chunks that decide() may read.
+  Bitfield undecided_chunks() const;
+  // `content` must have those chunks. Errors: of `content`; kExists as for make().
+  Status decide(const ChunkReader& content);
+
+  // The files that the update may replace or leave behind, as a source of moved or shifted data.
+  // Null if too little is missing to pay for a search.
+  std::function<Result<OldSource>()> older_version(std::uint64_t missing_bytes) const;
+
+  // Of a file or symlink.
+  Change change_of(std::size_t entry) const { return entries_[entry].change; }
+  // The entry whose file this one is to be a hard link of; else the entry itself.
+  std::size_t first_name(std::size_t entry) const { return first_names_[entry]; }
+  // As make() found it; st_mode is 0 if there was nothing.
+  const struct stat& found(std::size_t entry) const { return entries_[entry].status; }
+  // Without those that other file systems are mounted on.
+  const std::vector<ContentFolder>& folders() const { return folders_; }
+  const Surplus& surplus() const { return surplus_; }
+  // Sorted by path.
+  std::vector<Line> lines() const;
+  UpdateCounts counts() const;
+  // Warnings for the user.
+  std::vector<std::string> notes() const;
+
+  const Manifest& manifest() const { return *manifest_; }
+  // The target, or the folder of a single file, and the path of an entry beneath it.
+  const Fd& root() const { return root_; }
+  const std::filesystem::path& shown_root() const { return shown_root_; }
+  const std::string& path_of(std::size_t entry) const;
+
+ private:
+  struct Found {
+    struct stat status {};
+    std::string difference;  // in its metadata
+    Change change = Change::kNone;
+  };
+
+  UpdatePlan() = default;
+  Status open_root(const std::filesystem::path& target);
+  Status look_at_entries();
+  Status look_at_entry(FolderCursor& cursor, std::size_t entry);
+  Status look_at_folders();
+  Status hash_files(const HashJob& job);
+  void mark_missing_chunks();
+  bool has_bytes(std::size_t entry, std::uint64_t offset, ByteView bytes) const;
+  void settle_links();
+  Status check_obstacles() const;
+  bool is_mounted_over(std::string_view path) const;
+  template <typename Each>
+  void for_files_in(ChunkIndex chunk, Each each) const;
+
+  std::shared_ptr<const Manifest> manifest_;
+  Layout layout_;
+  Placement placement_;
+  bool restores_ = false;  // the archive's metadata counts
+  std::filesystem::path target_, shown_root_;
+  std::string name_;  // of a single file
+  Fd root_;
+  std::vector<std::filesystem::path> mounts_;  // relative to root_
+  Part part_;
+  std::vector<Found> entries_;
+  std::vector<std::uint64_t> ends_;  // of each entry within the content
+  std::vector<std::size_t> first_names_;
+  std::vector<ContentFolder> folders_;
+  std::vector<Line> folder_lines_;
+  Surplus surplus_;
+  Bitfield hashed_, present_;
+  std::unique_ptr<FileSet> files_;
+};
+
+}  // namespace p2p
