@@ -20,6 +20,8 @@
 #include "net/log.h"
 #include "origin/url.h"
 #include "os/private_file.h"
+#include "storage/place.h"
+#include "storage/update_plan.h"
 
 namespace p2p::agent {
 namespace {
@@ -107,6 +109,67 @@ class RemoteHandle : public engine::Handle {
     const auto* const link = std::get_if<Link>(&request_.source);
     if (link != nullptr && request_.target && !request_.part.empty() && !request_.pin)
       request_.present = parts_at(*request_.target, link->content);
+    const bool updates = request_.target && request_.target->placement.updates;
+    if (link == nullptr || !updates || request_.pin ||
+        !client_.understands({{"op", "fetch"}, {"chunks", nullptr}}))
+      return prepare();
+    content_ = link->content;
+    if (!request_.known_manifest) return request_manifest();
+    P2P_ASSIGN(Manifest known, decode_manifest(*request_.known_manifest));
+    compare_target(std::make_shared<const Manifest>(std::move(known)));
+    return {};
+  }
+
+  // An update asks the agent only for the chunks that its target lacks.
+  Status request_manifest() {
+    engine::Request request{request_.source, request_.trackers};
+    request.demand = engine::Demand::kManifest;
+    request.timeout = request_.timeout;
+    engine::Events events;
+    events.on_open = [this] {
+      compare_target(std::exchange(manifest_handle_, nullptr)->manifest());
+    };
+    events.on_waiting = events_.on_waiting;
+    events.on_failed = [this](const Error& why) { check(why); };
+    manifest_handle_ = std::make_unique<RemoteHandle>(loop_, client_, request, std::move(events));
+    return {};
+  }
+
+  void compare_target(const std::shared_ptr<const Manifest>& manifest) {
+    jobs_.run<std::shared_ptr<Store>>(
+        [job = CopyOut{content_, manifest, *request_.target, request_.part},
+         stop = stop_.get_token()]() -> Result<std::shared_ptr<Store>> {
+          if (!Store::is_updated(intended_place(job.target.output, *job.manifest),
+                                 job.target.placement))
+            return std::shared_ptr<Store>();
+          return open_target(job, stop);
+        },
+        checked([this, manifest](Result<std::shared_ptr<Store>> store) -> Status {
+          P2P_ASSIGN(store_, std::move(store));
+          return store_ ? request_missing(manifest) : prepare();
+        }));
+  }
+
+  Status request_missing(const std::shared_ptr<const Manifest>& manifest) {
+    const Bitfield missing = missing_at_target(*store_, *manifest);
+    if (missing.none()) {
+      progress_.name = manifest->name;
+      progress_.bytes_total = manifest->layout().total_bytes;
+      progress_.bytes_verified = progress_.bytes_reused = progress_.bytes_total;
+      is_ready_ = true;
+      return open_with(manifest);
+    }
+    for (ChunkIndex first = missing.next_set(0); first < missing.size();
+         first = missing.next_set(request_.chunk_ranges.back().second))
+      request_.chunk_ranges.emplace_back(first, missing.next_clear(first));
+    const UpdatePlan* const update = store_->update();
+    if (const auto open = update != nullptr && !request_.older
+                              ? update->older_version(bytes_of_chunks(manifest->layout(), missing))
+                              : nullptr)
+      request_.older = [open]() -> Result<std::vector<OldSource>> {
+        auto source = open();
+        return source ? std::vector{*std::move(source)} : std::vector<OldSource>();
+      };
     return prepare();
   }
 
@@ -151,7 +214,7 @@ class RemoteHandle : public engine::Handle {
     nlohmann::json json = request_for(client_, request_, layouts);
     json["tell_waiting"] = json["tell_open"] = true;
     if (credentials_) json["aws"] = credentials_json(*credentials_);
-    if (json_line(json).size() > net::kMaxLineBytes) json.erase("present");
+    if (json_line(json).size() > net::kMaxLineBytes) json.erase("present"), json.erase("chunks");
     if (json_line(json).size() > net::kMaxLineBytes)
       return Error{ErrorCode::kLimit,
                    "the request is too long for the agent: give fewer patterns, or --no-agent"};
@@ -225,7 +288,11 @@ class RemoteHandle : public engine::Handle {
     if (!manifest)
       return Error{ErrorCode::kCorrupt,
                    "the agent's manifest is damaged: " + manifest.error().message};
-    manifest_ = std::make_shared<const Manifest>(*std::move(manifest));
+    return open_with(std::make_shared<const Manifest>(*std::move(manifest)));
+  }
+
+  Status open_with(std::shared_ptr<const Manifest> manifest) {
+    manifest_ = std::move(manifest);
     if (!request_.part.empty() && request_.is_content_selected()) {
       part_ = whole_part(*manifest_);
     } else if (!request_.part.empty()) {
@@ -272,12 +339,14 @@ class RemoteHandle : public engine::Handle {
 
   void finish() {
     if (manifest_) progress_.is_folder = manifest_->root == Manifest::Root::kFolder;
+    if (!request_.chunk_ranges.empty()) progress_.part.reset();
     if (part_ && !part_->all())
       progress_.part = {part_->entries, part_->chosen.size(), part_->bytes};
     if (!request_.target) return complete(progress_);
     CopyOut job{content_,       manifest_,  *request_.target, request_.part,
                 progress_.path, is_seeded_, stored_manifest_};
     if (request_.is_content_selected()) job.part = {};
+    job.store = std::exchange(store_, nullptr);
     if (swarm_) job.request_room = std::bind_front(request_room, client_);
     if (swarm_)
       job.open_bytes = [open = bytes_, path = client_.socket(),
@@ -337,6 +406,8 @@ class RemoteHandle : public engine::Handle {
     credential_timer_.arm(kNever);
     connection_.reset();
     supply_.reset();
+    manifest_handle_.reset();
+    if (const auto store = std::exchange(store_, nullptr)) (void)store->discard();  // it is empty
     if (bytes_) bytes_->close();
   }
 
@@ -346,6 +417,8 @@ class RemoteHandle : public engine::Handle {
   engine::Events events_;
   const Time began_ = net::Loop::now();
   std::unique_ptr<Connection> connection_;
+  std::unique_ptr<RemoteHandle> manifest_handle_;
+  std::shared_ptr<Store> store_;  // of an update, until the copy begins
   std::string token_;
   std::vector<OldSource> older_;
   std::optional<ReadServer> supply_;

@@ -44,7 +44,7 @@ bool complete_hashes(CopyOut& job) {
 // Clears `data` if this user cannot read and verify the files there.
 CopyOut with_usable_files(CopyOut job) {
   if (access(job.data.c_str(), R_OK) == 0 && complete_hashes(job)) return job;
-  if (job.target.copy == CopyMode::kLink || job.target.copy == CopyMode::kClone)
+  if (!job.store && (job.target.copy == CopyMode::kLink || job.target.copy == CopyMode::kClone))
     net::log_warn(absl::StrCat("--copy: the files cannot be ", verb_of(job.target.copy), ", since ",
                                job.data.empty() ? "the agent has only a part of the content"
                                                 : "this user cannot open the agent's store"));
@@ -73,10 +73,10 @@ Status wait_for_room(const CopyOut& job, const std::filesystem::path& target, st
 }
 
 Status copy_bytes(const CopyOut& job, Store& store, const std::stop_token& stop) {
-  const Layout layout = job.manifest->layout();
-  const Bitfield chunks = store.part() != nullptr ? store.part()->chunks(*job.manifest)
-                                                  : Bitfield(layout.chunk_count(), true);
-  P2P_TRY(wait_for_room(job, store.target(), bytes_of_chunks(layout, chunks), stop));
+  const Bitfield chunks = missing_at_target(store, *job.manifest);
+  if (chunks.none()) return {};
+  P2P_TRY(
+      wait_for_room(job, store.target(), bytes_of_chunks(job.manifest->layout(), chunks), stop));
   return copy_chunks(job, chunks, store, stop);
 }
 
@@ -98,7 +98,11 @@ Result<CopyMode> fill_target(const CopyOut& job, Store& store, const std::stop_t
     return store.copy_from(job.data, mode, [&](std::uint64_t) { return !stop.stop_requested(); });
   };
   const bool is_auto = job.target.copy == CopyMode::kAuto;
-  if (job.target.copy != CopyMode::kCopy) {
+  const char* const obstacle = store.why_not_shared(job.target.copy);
+  if (obstacle != nullptr && !is_auto && job.target.copy != CopyMode::kCopy)
+    net::log_warn(
+        absl::StrCat("--copy: the files are not ", verb_of(job.target.copy), ": ", obstacle));
+  if (job.target.copy != CopyMode::kCopy && obstacle == nullptr) {
     Result<CopyMode> shared = share(is_auto ? CopyMode::kClone : job.target.copy);
     if (shared) return shared;
     if (shared.error().code == ErrorCode::kCorrupt)
@@ -122,25 +126,42 @@ Result<CopyMode> fill_target(const CopyOut& job, Store& store, const std::stop_t
 
 }  // namespace
 
-Status copy_out(const CopyOut& job, const std::stop_token& stop, net::FetchProgress& progress) {
-  const CopyOut usable = with_usable_files(job);
-  P2P_ASSIGN(progress.path, place_of(job.target.output, *job.manifest));
+Result<std::shared_ptr<Store>> open_target(const CopyOut& job, const std::stop_token& stop) {
+  P2P_ASSIGN(const std::filesystem::path path, place_of(job.target.output, *job.manifest));
   StoreOptions options;
   options.overwrite = job.target.overwrite;
+  options.placement = job.target.placement;
   if (!job.part.empty()) options.part = job.part;
+  options.resume_job.stop = stop;
   options.resumes = false;
   options.checks_space = false;  // clones and links need none
-  P2P_ASSIGN(const auto store, Store::open(usable.manifest, job.content, progress.path, options));
+  P2P_ASSIGN(auto store, Store::open(job.manifest, job.content, path, options));
+  return std::shared_ptr<Store>(std::move(store));
+}
+
+Bitfield missing_at_target(const Store& store, const Manifest& manifest) {
+  Bitfield chunks = store.part() != nullptr ? store.part()->chunks(manifest)
+                                            : Bitfield(store.resumed().size(), true);
+  return chunks -= store.resumed();
+}
+
+Status copy_out(const CopyOut& job, const std::stop_token& stop, net::FetchProgress& progress) {
+  const CopyOut usable = with_usable_files(job);
+  P2P_ASSIGN(const auto store, job.store ? job.store : open_target(usable, stop));
+  progress.path = store->target();
   const Result<CopyMode> mode = fill_target(usable, *store, stop);
   if (!mode) {
     (void)store->discard();  // the next copy starts over anyway
     return mode.error();
   }
   P2P_TRY(store->commit());
-  net::log_info(absl::StrCat(
-      verb_of(*mode), " from ",
-      job.is_seeded ? job.data.string() + ", which the agent seeds," : "the agent's store", " to ",
-      progress.path.string()));
+  for (const std::string& note : store->notes()) net::log_warn(note);
+  progress.updated = store->updated();
+  if (!progress.updated)
+    net::log_info(absl::StrCat(
+        verb_of(*mode), " from ",
+        job.is_seeded ? job.data.string() + ", which the agent seeds," : "the agent's store",
+        " to ", progress.path.string()));
   if (const Part* part = store->part())
     progress.part = {part->entries, part->chosen.size(), part->bytes};
   return {};
@@ -159,12 +180,13 @@ std::vector<PartPatterns> parts_at(const engine::Target& target, const ContentId
       if (const auto text = read_whole_file(each->path(), kMaxPartRecordBytes))
         record = PartRecord::decode(*text);
   std::vector<PartPatterns> parts;
-  if (is_found() && !target.overwrite)
+  if (is_found() && !target.overwrite && !target.placement.updates)
     for (const PartRecord::Fetch& fetch : record->fetches) parts.push_back(fetch.patterns);
   return parts;
 }
 
 Status check_target(const engine::Target& target, const net::FetchProgress* known) {
+  if (target.placement.updates) return {};
   if (known == nullptr) {
     std::error_code failure;
     if (!target.output || !target.output->has_filename() ||

@@ -24,7 +24,14 @@ struct CopyOut {
   std::function<Result<std::shared_ptr<ByteSource>>()> open_bytes = nullptr;
   // As request_room(). Null for an older agent.
   std::function<bool(std::uint64_t device, std::uint64_t bytes)> request_room = nullptr;
+  // From open_target(), if that was called before the fetch.
+  std::shared_ptr<Store> store = nullptr;
 };
+
+// Needs the first four fields of `job`. For an update this hashes the target. Blocks.
+Result<std::shared_ptr<Store>> open_target(const CopyOut& job, const std::stop_token& stop);
+// The chunks that a copy must bring.
+Bitfield missing_at_target(const Store& store, const Manifest& manifest);
 
 // Verifies every byte that it places. Blocks. Sets the path and the part of `progress`.
 Status copy_out(const CopyOut& job, const std::stop_token& stop, net::FetchProgress& progress);

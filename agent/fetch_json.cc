@@ -71,6 +71,7 @@ nlohmann::json request_json(const engine::Request& request, const std::vector<La
     json["demand"] = kDemands.at(static_cast<std::size_t>(request.demand));
   for (const PartPatterns& part : request.present)
     json["present"].push_back({{"only", part.only}, {"except", part.except}});
+  if (!request.chunk_ranges.empty()) json["chunks"] = request.chunk_ranges;
   if (request.reads) json["reads"] = true;
   if (request.is_replica) json["replica"] = true;
   if (request.older) json["older"] = nlohmann::json::array();
@@ -93,6 +94,7 @@ Result<engine::Request> request_of(const nlohmann::json& json) {
   request.demand = static_cast<engine::Demand>(demand - kDemands.begin());
   for (const nlohmann::json& part : json.value("present", nlohmann::json::array()))
     request.present.push_back({part.at("only"), part.at("except")});
+  request.chunk_ranges = field<decltype(request.chunk_ranges)>(json, "chunks");
   request.reads = field<bool>(json, "reads");
   request.is_replica = field<bool>(json, "replica");
   if (const auto copy = json.find("local_copy"); copy != json.end()) {
@@ -128,6 +130,13 @@ Result<std::vector<HostPort>> trackers_of(const nlohmann::json& request) {
   return trackers;
 }
 
+nlohmann::json update_json(const UpdateCounts& counts) {
+  return {{"added", counts.added},
+          {"replaced", counts.replaced},
+          {"metadata", counts.metadata},
+          {"deleted", counts.deleted}};
+}
+
 nlohmann::json progress_json(const net::FetchProgress& progress) {
   nlohmann::json json = {{"name", progress.name},
                          {"folder", progress.is_folder},
@@ -142,6 +151,8 @@ nlohmann::json progress_json(const net::FetchProgress& progress) {
                          {"share_of_limit", progress.share_of_limit},
                          {"path", progress.path.string()}};
   if (progress.bytes_origin > 0) json["bytes_origin"] = progress.bytes_origin;
+  if (progress.bytes_zero > 0) json["bytes_zero"] = progress.bytes_zero;
+  if (progress.updated) json["updated"] = update_json(*progress.updated);
   if (progress.part)
     json["part"] = {{"entries", progress.part->entries},
                     {"of", progress.part->of},
@@ -172,6 +183,7 @@ net::FetchProgress progress_of(const nlohmann::json& json) {
   progress.peers_met = json.value("peers_met", std::size_t{0});
   progress.share_of_limit = json.value("share_of_limit", 0.0);
   progress.bytes_origin = json.value("bytes_origin", std::uint64_t{0});
+  progress.bytes_zero = json.value("bytes_zero", std::uint64_t{0});
   progress.sha256 = parse_sha256(json.value("sha256", ""));
   if (const auto part = json.find("part"); part != json.end())
     progress.part =

@@ -16,6 +16,7 @@ Result<engine::Request> request_of(const nlohmann::json& json);
 Result<std::vector<Layout>> older_layouts_of(const nlohmann::json& request);
 Result<std::vector<HostPort>> trackers_of(const nlohmann::json& request);
 
+nlohmann::json update_json(const UpdateCounts& counts);
 nlohmann::json progress_json(const net::FetchProgress& progress);
 net::FetchProgress progress_of(const nlohmann::json& json);
 nlohmann::json wait_json(const net::FetchWait& wait);

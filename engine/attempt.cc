@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "content/zeros.h"
 #include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
 #include "engine/network.h"
@@ -71,7 +72,7 @@ Attempt::Attempt(Context& context, CacheEntry& entry, Consumers& consumers,
     return prepare ? prepare() : Status();
   };
   config.logs_resume = !consumers.any(&Consumer::is_open);
-  config.checks_space = context.evictor == nullptr;
+  config.checks_space = context.evictor == nullptr && has_unfinished_;
   config.select = [this](const Manifest& manifest) {
     if (selection_.whole || selection_.on_read) return selected_;
     selected_ = Bitfield(manifest.layout().chunk_count());
@@ -81,8 +82,12 @@ Attempt::Attempt(Context& context, CacheEntry& entry, Consumers& consumers,
   if (!context.cache) config.select = nullptr;
   download_ = std::make_unique<net::Download>(context.network.node(), std::move(config),
                                               download_handlers());
-  download_->start(entry.manifest && !entry.holding.blob ? encode_manifest(*entry.manifest)
-                                                         : Bytes());
+  Bytes manifest =
+      entry.manifest && !entry.holding.blob ? encode_manifest(*entry.manifest) : Bytes();
+  for (const auto& consumer : consumers.all())
+    if (manifest.empty() && consumer->request.known_manifest)
+      manifest = *consumer->request.known_manifest;
+  download_->start(std::move(manifest));
 }
 
 Attempt::~Attempt() {
@@ -121,6 +126,8 @@ void Attempt::on_manifest() {
     holding.name = entry_.manifest->name;
     holding.bytes = entry_.manifest->layout().total_bytes;
   }
+  zeros_ = zero_chunks(*entry_.manifest);
+  holding.hole_bytes = bytes_of_chunks(download_->layout(), zeros_);
   if (!is_saved && context_.cache) {
     context_.cache->save(entry_, nullptr);
     context_.cache->change(
@@ -131,7 +138,7 @@ void Attempt::on_manifest() {
   // The search reads the older versions whole. That does not pay for a part, and would stall a
   // mount.
   const auto is_no_plain_fetch = [](const Consumer& each) {
-    return !each.is_guest() && (each.request.demand != Demand::kNow || !each.request.part.empty());
+    return !each.is_guest() && (each.request.demand != Demand::kNow || !each.request.is_whole());
   };
   const bool searches = context_.evictor != nullptr && !older_from_ && !holding.blob;
   if (searches && !consumers_.any(is_no_plain_fetch)) context_.evictor->borrow_older(entry_);
@@ -144,7 +151,7 @@ void Attempt::on_manifest() {
 
 void Attempt::on_open(const std::shared_ptr<const ChunkReader>& chunks, const Bitfield& have) {
   if (!download_->takes_from_older()) entry_.borrowed.clear();
-  entry_.partial_bytes = bytes_of_chunks(entry_.manifest->layout(), have);
+  entry_.partial_bytes = stored_bytes_of(have);
   Assurance assurance{context_.cache != nullptr, nullptr,
                       context_.mismatches.count(entry_.holding.content)};
   if (const net::BlobFetch* const blob = download_->blob(); blob != nullptr && blob->awaits_check())
@@ -229,11 +236,15 @@ void Attempt::admit() {
 
 // The size of the entry once the selection is stored.
 std::uint64_t Attempt::bytes_for(const Selection& selection) const {
-  if (selection.whole) return entry_.holding.bytes;
+  if (selection.whole) return entry_.holding.stored_bytes();
   if (selection.chunks.size() == 0) return entry_.partial_bytes;
   Bitfield chunks = selection.chunks;
   if (consumers_.is_readable()) unite(chunks, consumers_.have());
-  return std::max(entry_.partial_bytes, bytes_of_chunks(download_->layout(), chunks));
+  return std::max(entry_.partial_bytes, stored_bytes_of(std::move(chunks)));
+}
+
+std::uint64_t Attempt::stored_bytes_of(Bitfield chunks) const {
+  return bytes_of_chunks(download_->layout(), chunks -= zeros_);
 }
 
 bool Attempt::needs_restart() const {
@@ -291,7 +302,7 @@ std::size_t Attempt::make_room_for(const Reader::Need& need) {
   const Layout layout = download_->layout();
   const std::uint64_t taken = bytes_for(selection_);
   const auto fitting = [&] {
-    if (entry_.read_bytes >= layout.total_bytes) return wanted;
+    if (entry_.read_bytes >= entry_.holding.stored_bytes()) return wanted;
     return std::min<std::size_t>(wanted,
                                  (std::max(entry_.read_bytes, taken) - taken) / layout.chunk_bytes);
   };

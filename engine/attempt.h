@@ -53,6 +53,7 @@ class Attempt {
   void on_tick();
   void admit();
   std::uint64_t bytes_for(const Selection& selection) const;
+  std::uint64_t stored_bytes_of(Bitfield chunks) const;
   std::size_t make_room_for(const Reader::Need& need);
   void evict_chunks(const Error& no_room);
   void complete_parts();
@@ -70,6 +71,7 @@ class Attempt {
   std::shared_ptr<Consumer> older_from_;  // whose older versions are searched
   Selection selection_;                   // as of the last update()
   Bitfield selected_;                     // by the download; of size 0: all chunks
+  Bitfield zeros_;                        // chunks that take no room
   std::uint64_t first_late_consumer_;
   bool is_running_ = true, was_cancelled_ = false, has_unfinished_ = false, is_evicting_ = false;
   Time next_growth_ = Time::min();

@@ -39,8 +39,9 @@ struct CacheEntry {
   std::uint64_t counted_bytes() const {
     if (!holding.in_store()) return 0;
     const bool is_partial = holding.state == Holding::State::kPartial && !is_unknown;
-    return (is_partial ? std::max({partial_bytes, reserved_bytes, read_bytes}) : holding.bytes) +
-           (has_damaged ? holding.bytes : 0);
+    return (is_partial ? std::max({partial_bytes, reserved_bytes, read_bytes})
+                       : holding.stored_bytes()) +
+           (has_damaged ? holding.stored_bytes() : 0);
   }
 };
 

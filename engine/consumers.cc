@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "content/zeros.h"
 #include "crypto/digest.h"
 #include "engine/unmatched_patterns.h"
 
@@ -28,11 +29,20 @@ Bitfield missing_chunks(const Manifest& manifest, const Part& wanted,
   return missing.chunks(manifest);
 }
 
+Bitfield chunks_in(const Manifest& manifest, const Request& request) {
+  Bitfield chunks(manifest.layout().chunk_count());
+  ChunkIndex next = 0;
+  for (const auto& [first, end] : request.chunk_ranges)
+    for (next = std::max(next, first); next < std::min(end, chunks.size()); ++next)
+      chunks.set(next);
+  return chunks;
+}
+
 }  // namespace
 
 void unite(Bitfield& chunks, const Bitfield& more) {
   if (chunks.size() == 0) chunks = Bitfield(more.size());
-  for (ChunkIndex i = more.next_set(0); i < more.size(); i = more.next_set(i + 1)) chunks.set(i);
+  chunks |= more;
 }
 
 Consumers::Consumers(const CacheEntry& entry, std::function<void()> on_need)
@@ -87,7 +97,7 @@ Selection Consumers::selection(const Filter& filter) const {
       selection.on_read = true;
     else if (consumer->chunks)
       unite(selection.chunks, *consumer->chunks);
-    else if (request.part.empty() || consumer->part)
+    else if (request.is_whole() || consumer->part)
       selection.whole = true;
   }
   return selection;
@@ -99,6 +109,10 @@ void Consumers::apply_manifest(bool selects_chunks) {
     if (request.demand == Demand::kManifest) {
       open(*consumer);
       consumer->complete({});
+    } else if (!request.chunk_ranges.empty()) {
+      if (consumer->part) continue;
+      consumer->part = whole_part(*entry_.manifest);
+      if (selects_chunks) consumer->chunks = chunks_in(*entry_.manifest, request);
     } else if (!request.part.empty() && request.is_content_selected()) {
       if (!consumer->part) consumer->part = whole_part(*entry_.manifest);
     } else if (!request.part.empty() && !consumer->part) {
@@ -190,7 +204,8 @@ Reader::Need Consumers::need(bool on_demand) {
 
 std::vector<ChunkIndex> Consumers::evictable() const {
   if (!any() || have_.all() || entry_.holding.pinned) return {};
-  Bitfield needed(have_.size());
+  Bitfield needed =
+      entry_.holding.hole_bytes > 0 ? zero_chunks(*entry_.manifest) : Bitfield(have_.size());
   for (const auto& consumer : all()) {
     if (consumer->reader()) consumer->reader()->mark_awaited(needed);
     if (consumer->request.demand == Demand::kOnRead) continue;

@@ -13,7 +13,7 @@ class InPlace : public Storage {
         target_(request.target.value_or(Target())),
         part_(request.is_content_selected() ? PartPatterns() : request.part),
         temporary_(std::move(temporary)) {
-    if (temporary_) target_.output = temporary_->path() / "content";
+    if (temporary_) target_ = {temporary_->path() / "content", false, CopyMode::kAuto, Placement()};
   }
 
   std::filesystem::path data_of(const Holding& holding) const override { return holding.source; }
@@ -26,6 +26,7 @@ class InPlace : public Storage {
   void configure(net::DownloadConfig& config, const Holding&, bool, Stage::Turn) override {
     config.output = target_.output;
     config.overwrite = target_.overwrite;
+    config.placement = target_.placement;
     if (!part_.empty()) config.part = part_;
   }
 

@@ -33,6 +33,10 @@ Status check_request(const Request& request, bool is_blob) {
     return refuse("--only and --except need the URL that this content was fetched from");
   if (!request.part.empty() && origin::scheme_of(url->url) == origin::Scheme::kWeb)
     return refuse("--only and --except choose files of a folder; a URL names one file");
+  if (!request.part.empty() && request.target && request.target->placement.deletes)
+    return refuse(
+        "--delete does not combine with --only or --except for a URL: it would delete the files "
+        "that they leave out");
   if (request.older)
     return refuse(
         "--from needs a link: the chunk hashes of a file at a URL are not known in advance, so no "

@@ -118,12 +118,13 @@ struct Request {
   bool detach = false;
   // With `part` and a cache: files that the target has already, and that need not be fetched.
   std::vector<PartPatterns> present = {};
-  // With a cache: only these ranges [first, end) of chunks are fetched, since a target that is
-  // updated has the others.
+  // With a cache: only these ascending ranges [first, end) of chunks are fetched, since a target
+  // that is updated has the others.
   std::vector<std::pair<ChunkIndex, ChunkIndex>> chunk_ranges = {};
   // The encoded manifest of a Link, if the caller has it. No peer is asked for it then.
   std::shared_ptr<const Bytes> known_manifest = nullptr;
 
+  bool is_whole() const { return part.empty() && chunk_ranges.empty(); }
   // The patterns of a URL select objects at its origin, and the content has only those.
   bool is_content_selected() const {
     return std::holds_alternative<UrlSource>(source) || std::holds_alternative<BlobSource>(source);

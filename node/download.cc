@@ -11,6 +11,7 @@
 #include "net/log.h"
 #include "node/link_owners.h"
 #include "storage/place.h"
+#include "storage/update_plan.h"
 
 namespace p2p::net {
 namespace {
@@ -192,6 +193,7 @@ void Download::open_store() {
   StoreOptions options;
   options.overwrite = config_.overwrite;
   options.part = config_.part;
+  options.placement = config_.placement;
   options.resume_job.stop = stop_opening_.get_token();
   options.selected = wanted_;
   options.resumes = !blob_ || blob_->is_resumable();
@@ -227,13 +229,24 @@ void Download::on_store_open(std::shared_ptr<Store> store) {
   // What need not be fetched, since it is here or not wanted.
   Bitfield settled = have;
   for (ChunkIndex i = have.next_set(0); i < have.size(); i = have.next_set(i + 1))
-    (wanted_.size() == 0 || wanted_.test(i) ? reused_bytes_ : unwanted_bytes_) +=
-        layout.length_of(i);
+    (wanted_.size() > 0 && !wanted_.test(i) ? unwanted_bytes_
+     : store_->zeros().test(i)              ? zero_bytes_
+                                            : reused_bytes_) += layout.length_of(i);
   for (ChunkIndex i = wanted_.next_clear(0); i < wanted_.size(); i = wanted_.next_clear(i + 1))
     settled.set(i);
-  if (reused_bytes_ > 0 && config_.logs_resume)
+  if (reused_bytes_ > 0 && config_.logs_resume && store_->update() == nullptr)
     log_info(absl::StrCat("resuming: ", format_bytes(reused_bytes_), " of ",
                           format_bytes(wanted_bytes()), " are on disk and verified"));
+  if (const UpdatePlan* const update = store_->update(); update != nullptr && !older_ && !blob_)
+    if (auto open = update->older_version(layout.total_bytes - bytes_of_chunks(layout, settled))) {
+      search_older(
+          [open]() -> Result<std::unique_ptr<OldContents>> {
+            P2P_ASSIGN(OldSource source, open());
+            return std::make_unique<OldContents>(std::vector{std::move(source)});
+          },
+          OldSearch::Need::kOptional);
+      older_->on_manifest(manifest_, swarm_->session());
+    }
   if (older_ && settled.all()) older_->stop();
   if (!older_ || settled.all()) return start_swarm(have, nullptr);
   older_->compose(store_, settled, [this, have = Bitfield(have)](auto found) mutable {
@@ -527,6 +540,8 @@ void Download::commit() {
       },
       [this, committed] {
         if (!*committed) return end(*committed);
+        for (const std::string& note : store_->notes()) log_warn(note);
+        updated_ = store_->updated();
         synced_ = swarm_->session().swarm().have();
         rates_.on_total(received_bytes(), Loop::now());
         end({});
@@ -590,7 +605,9 @@ FetchProgress Download::progress() const {
   if (const Part* part = store_ ? store_->part() : nullptr)
     progress.part = {part->entries, manifest_->entries.size(), part->bytes};
   progress.bytes_older = composed_bytes_ + session.known_bytes();
-  progress.bytes_reused = reused_bytes_ + progress.bytes_older;
+  progress.bytes_zero = zero_bytes_;
+  progress.bytes_reused = reused_bytes_ + zero_bytes_ + progress.bytes_older;
+  progress.updated = updated_;
   progress.bytes_fetched = session.received_bytes();
   if (blob_) {
     progress.bytes_origin = blob_->origin_bytes();

@@ -196,7 +196,8 @@ class Download {
   std::shared_ptr<Store> store_;
   std::weak_ptr<const void> opening_;
   std::filesystem::path target_;
-  std::uint64_t reused_bytes_ = 0, composed_bytes_ = 0;
+  std::uint64_t reused_bytes_ = 0, composed_bytes_ = 0, zero_bytes_ = 0;
+  std::optional<UpdateCounts> updated_;
   // For a part or a selection, these are the chunks that hold it and the unwanted chunks that were
   // already present.
   Bitfield wanted_;

@@ -7,6 +7,7 @@
 
 #include "base/time.h"
 #include "crypto/sha256.h"
+#include "storage/update_counts.h"
 
 namespace p2p::net {
 
@@ -35,12 +36,8 @@ struct FetchProgress {
     std::uint64_t bytes = 0;
   };
   std::optional<PartSize> part;
-  // What an update has changed at its target, in files, folders and symlinks.
-  struct Updated {
-    std::size_t added = 0, replaced = 0, metadata = 0, deleted = 0;
-  };
-  std::optional<Updated> updated;
-  std::uint64_t bytes_zero = 0;  // of bytes_reused: chunks of zeros, which nobody sends
+  std::optional<UpdateCounts> updated;  // once an update is complete
+  std::uint64_t bytes_zero = 0;         // of bytes_reused: chunks of zeros, which nobody sends
 };
 
 }  // namespace p2p::net

@@ -20,6 +20,7 @@ add_executable(p2p
   p2p/engine_choice.cc
   p2p/fetch_command.cc
   p2p/fetch_progress.cc
+  p2p/update_preview.cc
   p2p/flag_warnings.cc
   p2p/follow_command.cc
   p2p/deploy_command.cc

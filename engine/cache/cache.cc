@@ -125,7 +125,7 @@ void Cache::remove_damaged(CacheEntry& entry) {
   if (!std::exchange(entry.has_damaged, false)) return;
   change(
       [id = entry.holding.content](const Catalog& catalog) { return catalog.remove_damaged(id); });
-  empty_removed(entry.holding.bytes);
+  empty_removed(entry.holding.stored_bytes());
 }
 
 void Cache::remove_data(const CacheEntry& entry) {
@@ -181,11 +181,11 @@ void Cache::evict_chunks(CacheEntry& entry, const Bitfield& chunks,
 std::uint64_t Cache::disk_bytes(const CacheEntry& entry) const {
   const Holding& holding = entry.holding;
   if (!holding.in_store()) return 0;
-  const std::uint64_t damaged = entry.has_damaged ? holding.bytes : 0;
+  const std::uint64_t damaged = entry.has_damaged ? holding.stored_bytes() : 0;
   if (!entry.is_complete() && !entry.is_unknown) return damaged + entry.partial_bytes;
   // Hard-linked copies keep the files on the disk.
   const bool is_shared = entry.manifest && catalog_->is_linked(holding, *entry.manifest);
-  return damaged + (is_shared ? 0 : holding.bytes);
+  return damaged + (is_shared ? 0 : holding.stored_bytes());
 }
 
 std::optional<std::uint64_t> Cache::free_bytes() const {

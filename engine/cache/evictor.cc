@@ -72,7 +72,7 @@ RetentionLimits Evictor::retention() const {
 
 Room Evictor::room_for(const CacheEntry& entry, std::uint64_t bytes) const {
   Room room;
-  room.bytes = bytes + (entry.has_damaged ? entry.holding.bytes : 0);
+  room.bytes = bytes + (entry.has_damaged ? entry.holding.stored_bytes() : 0);
   room.missing_bytes = minus(bytes, entry.partial_bytes);
   ++(entry.holding.blob ? room.blobs : room.contents);
   room.free_bytes = cache_.free_bytes();
@@ -85,7 +85,7 @@ Room Evictor::room_for(const CacheEntry& entry, std::uint64_t bytes) const {
 
 Status Evictor::reserve(CacheEntry& entry, std::uint64_t bytes) {
   if (bytes <= entry.reserved_bytes && bytes > 0) return {};
-  std::uint64_t spare = entry.has_damaged ? entry.holding.bytes : 0;
+  std::uint64_t spare = entry.has_damaged ? entry.holding.stored_bytes() : 0;
   for (const auto& [id, transfer] : contents_.all()) {
     if (&transfer->entry() == &entry) continue;
     transfer->limit_reads(0);  // its readers reserve again
@@ -126,10 +126,10 @@ Status Evictor::grow(CacheEntry& entry, std::uint64_t taken, std::uint64_t wante
   const std::uint64_t margin =
       std::min(kMaxDiskMargin, (cache_.free_bytes().value_or(0) + entry.partial_bytes) / 8);
   const std::vector<Kept> others = kept(View::kDisk, &entry);
-  Room room = room_for(entry, std::min(taken + wanted, entry.holding.bytes) + margin);
+  Room room = room_for(entry, std::min(taken + wanted, entry.holding.stored_bytes()) + margin);
   for (std::uint64_t chunks = std::max(wanted, kGrowthBytes) / chunk_bytes; chunks > 0;
        chunks /= 2) {
-    room.bytes = std::min(taken + chunks * chunk_bytes, entry.holding.bytes);
+    room.bytes = std::min(taken + chunks * chunk_bytes, entry.holding.stored_bytes());
     room.missing_bytes = minus(room.bytes, entry.partial_bytes) + margin;
     const auto victims = make_room(others, retention(), room);
     if (!victims || (!victims->empty() && chunks * chunk_bytes > wanted)) continue;
@@ -168,7 +168,7 @@ bool Evictor::evict_chunks(const CacheEntry* except) {
 
 Error Evictor::no_room(const CacheEntry& entry, std::uint64_t bytes) const {
   const std::string what = absl::StrCat(
-      entry.holding.name, bytes == entry.holding.bytes ? ", which has " : ", which needs ",
+      entry.holding.name, bytes == entry.holding.stored_bytes() ? ", which has " : ", which needs ",
       format_bytes(bytes), ": ");
   std::uint64_t fixed = 0;
   for (const Kept& each : kept(View::kSizes, &entry))

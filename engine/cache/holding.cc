@@ -53,6 +53,7 @@ std::optional<Holding> holding_of(const nlohmann::json& json) {
   holding.members = addresses_of(json.at("members"));
   holding.name = json.at("name").get<std::string>();
   holding.bytes = json.at("bytes").get<std::uint64_t>();
+  holding.hole_bytes = std::min(holding.bytes, json.value("hole_bytes", std::uint64_t{0}));
   holding.pinned = json.at("pinned").get<bool>();
   holding.added = json.at("added").get<std::int64_t>();
   holding.last_used = json.at("last_used").get<std::int64_t>();
@@ -104,6 +105,7 @@ std::string encode_holding(const Holding& holding) {
                          {"last_used", holding.last_used},
                          {"source", holding.source}};
   if (holding.used_at) json["used_at"] = *holding.used_at;
+  if (holding.hole_bytes > 0) json["hole_bytes"] = holding.hole_bytes;
   if (holding.is_transient) json["transient"] = true;
   for (const PartPatterns& part : holding.detached_parts)
     json["detached_parts"].push_back({{"only", part.only}, {"except", part.except}});

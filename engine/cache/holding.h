@@ -28,8 +28,9 @@ struct Holding {
   Secret psk;
   bool has_link_secret = true;                       // else psk is the cluster's
   std::vector<HostPort> trackers, seeders, members;  // of its link
-  std::string name;         // of the content; empty until its manifest is here
-  std::uint64_t bytes = 0;  // of the whole content; 0 until then
+  std::string name;              // of the content; empty until its manifest is here
+  std::uint64_t bytes = 0;       // of the whole content; 0 until then
+  std::uint64_t hole_bytes = 0;  // of these, in chunks of zeros that the store keeps as holes
   bool pinned = false;
   std::int64_t added = 0, last_used = 0;  // seconds since 1970, as the machine's clock had it
   // By the store's own clock (engine/cache/store_clock.h). Older versions do not write it.
@@ -51,6 +52,7 @@ struct Holding {
   bool is_transient = false;  // removed with its last handle
 
   bool in_store() const { return source.empty(); }
+  std::uint64_t stored_bytes() const { return bytes - hole_bytes; }
 };
 
 std::string_view state_name(Holding::State state);

@@ -1,4 +1,7 @@
 // p2p fetch: from a link to the content in its place.
+#include <unistd.h>
+
+#include <algorithm>
 #include <cstdlib>
 #include <optional>
 #include <string>
@@ -16,12 +19,14 @@
 #include "engine/stream.h"
 #include "net/log.h"
 #include "origin/url.h"
+#include "storage/seed_state.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/fetch_progress.h"
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/standard_streams.h"
+#include "tools/p2p/update_preview.h"
 
 namespace p2p::cli {
 namespace {
@@ -33,7 +38,8 @@ struct FetchOptions : NetworkOptions {
   PartPatterns part;
   double patience_seconds = 30;
   std::optional<double> linger_seconds;
-  bool json = false, overwrite = false;
+  bool json = false, overwrite = false, same_owner = false, dry_run = false;
+  Placement placement;
   // These need the agent.
   bool store_only = false, detach = false, pin = false;
   CopyMode copy = CopyMode::kAuto;
@@ -73,6 +79,36 @@ void tell_part(const Manifest& manifest, const Part& part) {
   if (left > 0) tell(absl::StrCat("  and ", left, " more"));
 }
 
+// Ordinary users expect their own ownership, so only a loss that breaks programs is reported.
+void warn_of_unrestored(const Manifest& manifest, Restore restore) {
+  if (!manifest.archive)
+    return warn_of_no_effect("--same-owner", "on a content that was seeded without --archive");
+  if (restore == Restore::kAll) return;
+  bool has_other_owner = false, has_privileges = false;
+  for (const Metadata& each : manifest.archive->entries) {
+    has_other_owner |= each.uid != 0 && geteuid() == 0;
+    has_privileges |= (each.mode & S_ISUID) != 0 ||
+                      std::ranges::count(each.xattrs, "security.capability", &Xattr::name) > 0;
+  }
+  if (has_other_owner || has_privileges)
+    net::log_warn(absl::StrCat(
+        has_privileges ? "owners, setuid bits and capabilities" : "owners", " of ", manifest.name,
+        " are not applied; give --same-owner as root if you trust its publisher"));
+}
+
+// An update keeps its manifest, so that running it again needs no peer.
+std::shared_ptr<const Bytes> kept_manifest(const engine::Source& source) {
+  const auto* const link = std::get_if<Link>(&source);
+  const auto cache = open_hash_cache();
+  auto encoded = link != nullptr && cache ? cache->load_manifest(link->content) : std::nullopt;
+  return encoded ? std::make_shared<const Bytes>(*std::move(encoded)) : nullptr;
+}
+
+void keep_manifest(const engine::Handle& handle) {
+  if (const auto cache = open_hash_cache())
+    (void)cache->save_manifest(handle.content(), encode_manifest(*handle.manifest()));
+}
+
 // Shows a fetch, and ends when its output is complete.
 class FetchRun {
  public:
@@ -105,8 +141,17 @@ class FetchRun {
   void on_open() {
     was_open_ = true;
     const Part* const part = handle_->part();
+    if (const auto& target = job_.request.target) {
+      line_.wipe();
+      warn_of_unrestored(*handle_->manifest(), target->placement.restore);
+      if (target->placement.updates && !job_.request.known_manifest &&
+          std::holds_alternative<Link>(job_.request.source))
+        keep_manifest(*handle_);
+    }
     if (!job_.request.reads) {
-      if (part == nullptr || part->entries == 0 || part->all() || !is_verbose()) return;
+      if (options_.placement.updates || part == nullptr || part->entries == 0 || part->all() ||
+          !is_verbose())
+        return;
       line_.wipe();
       return tell_part(*handle_->manifest(), *part);
     }
@@ -200,6 +245,28 @@ class FetchRun {
   Status outcome_;
 };
 
+Status check_target_flags(const FetchOptions& options, bool has_target) {
+  const Placement& placement = options.placement;
+  for (const auto& [is_given, flag] :
+       {std::pair(placement.updates, "--update"), std::pair(placement.allocates, "--allocate"),
+        std::pair(options.same_owner, "--same-owner")})
+    if (is_given && !has_target)
+      return Error{ErrorCode::kUsage,
+                   absl::StrCat(flag,
+                                " is for files at a path, and does not combine with -o -, "
+                                "--store-only or --detach")};
+  for (const auto& [is_given, flag] :
+       {std::pair(placement.deletes, "--delete"), std::pair(options.dry_run, "--dry-run"),
+        std::pair(placement.rehashes, "--rehash")})
+    if (is_given && !placement.updates)
+      return Error{ErrorCode::kUsage, absl::StrCat(flag, " needs --update")};
+  if (placement.updates && origin_of("--overwrite") == "--overwrite")
+    return Error{ErrorCode::kUsage,
+                 "--update changes the target file by file, and --overwrite replaces it whole; "
+                 "give one of them"};
+  return {};
+}
+
 Result<engine::Request> fetch_request(const FetchOptions& options) {
   const bool stays_in_store = options.store_only || options.detach;
   if (stays_in_store && !options.output.empty())
@@ -213,8 +280,12 @@ Result<engine::Request> fetch_request(const FetchOptions& options) {
   request.reads = options.output == "-";
   if (request.reads && options.json)
     return Error{ErrorCode::kUsage, "--json and -o - would both write to stdout"};
+  P2P_TRY(check_target_flags(options, !stays_in_store && !request.reads));
+  Placement placement = options.placement;
+  placement.restore = options.same_owner ? Restore::kAll : Restore::kUnprivileged;
   if (!stays_in_store && !request.reads)
-    request.target = {std::nullopt, options.overwrite, options.copy};
+    request.target = {std::nullopt, options.overwrite && !placement.updates, options.copy,
+                      placement};
   if (request.target && !options.output.empty()) request.target->output = options.output;
   request.part = options.part;
   // A variable or a configuration file may set --from for all fetches.
@@ -233,6 +304,11 @@ Result<int> fetch(const FetchOptions& options) {
   if (options.store_only || options.detach || options.pin) use = AgentUse::kRequired;
   P2P_ASSIGN(Job job, plan_job(options.source, request, options, use));
   if (request.target && !job.agent) warn_of_no_effect("--copy", "without an agent");
+  if (options.placement.updates) job.request.known_manifest = kept_manifest(job.request.source);
+  if (options.dry_run) {
+    P2P_TRY(preview_update(std::move(job), options, options.json));
+    return kOk;
+  }
   for (;;) {
     FetchRun fetching(options, job);
     const Status fetched = fetching.run();
@@ -308,6 +384,20 @@ void add_fetch(CommandSpec& app, Run& run) {
       ->add_flag("--overwrite", options->overwrite,
                  "Replace what is at the target; a folder is replaced only by a folder")
       ->envname("P2P_OVERWRITE");
+  command->add_flag("--update", options->placement.updates,
+                    "Bring an existing copy to this version: replace only the files that differ, "
+                    "each atomically. Exits 0 if the copy is right already");
+  command->add_flag("--delete", options->placement.deletes,
+                    "With --update: also delete what the content does not have");
+  command->add_flag("--dry-run", options->dry_run,
+                    "With --update: list what would change, and change nothing");
+  command->add_flag("--rehash", options->placement.rehashes,
+                    "With --update: also read the files that look unchanged since the last update");
+  command->add_flag("--same-owner", options->same_owner,
+                    "Also apply the owners, setuid bits, capabilities and ACLs of a content that "
+                    "was seeded with --archive. Needs root; only for a publisher whom you trust");
+  command->add_flag("--allocate", options->placement.allocates,
+                    "Give runs of zeros disk space, instead of leaving sparse files");
   command->footer("Example:\n  p2p fetch 'p2p://...#...' -o /srv/big.iso --linger 60");
   command->callback([options, &run] {
     run = [options] {

@@ -2,9 +2,11 @@
 
 #include <algorithm>
 #include <utility>
+#include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
+#include "absl/strings/str_join.h"
 #include "base/units.h"
 #include "net/log.h"
 #include "net/loop.h"
@@ -93,8 +95,22 @@ std::string part_text(std::size_t entries, std::size_t of, std::uint64_t bytes) 
   return absl::StrCat(entries, " of ", of, " files, ", format_bytes(bytes));
 }
 
+std::string update_text(const UpdateCounts& counts) {
+  std::vector<std::string> changes;
+  for (const auto& [count, what] :
+       {std::pair(counts.added, " added"), std::pair(counts.replaced, " replaced"),
+        std::pair(counts.metadata, " with new metadata"), std::pair(counts.deleted, " deleted")})
+    if (count > 0) changes.push_back(absl::StrCat(count, what));
+  return absl::StrJoin(changes, ", ");
+}
+
 std::string done_text(const net::FetchProgress& progress) {
   const std::uint64_t came = progress.bytes_fetched + progress.bytes_origin;
+  if (progress.updated == UpdateCounts()) return progress.path.string() + " is up to date";
+  if (progress.updated)
+    return absl::StrCat("updated ", progress.path.string(), " in ",
+                        format_duration(progress.elapsed), ": ", update_text(*progress.updated),
+                        "; downloaded ", format_bytes(came));
   const auto& part = progress.part;
   const std::string what =
       part ? part_text(part->entries, part->of, part->bytes) : format_bytes(progress.bytes_total);
@@ -102,6 +118,8 @@ std::string done_text(const net::FetchProgress& progress) {
     return absl::StrCat(progress.path.string(), " has all of that already");
   if (progress.bytes_total == 0 && progress.peers_met == 0)
     return absl::StrCat("fetched ", progress.path.string(), ": ", what);
+  if (progress.bytes_zero > 0 && progress.bytes_zero == progress.bytes_total)
+    return absl::StrCat("fetched ", progress.path.string(), ": ", what, ", all zeros");
   if (came == 0 &&
       (progress.peers_met == 0 || (progress.bytes_older == 0 && progress.bytes_total > 0)))
     return absl::StrCat("fetched ", progress.path.string(), part ? ": " : ": all ", what,
@@ -117,8 +135,13 @@ std::string done_text(const net::FetchProgress& progress) {
   std::string text = absl::StrCat(
       "fetched ", progress.path.string(), ": ", what, " in ", format_duration(progress.elapsed),
       " (", format_rate(static_cast<double>(came) / seconds), ") from ", from);
-  if (const std::uint64_t resumed = progress.bytes_reused - progress.bytes_older; resumed > 0)
+  if (const std::uint64_t resumed =
+          progress.bytes_reused -
+          std::min(progress.bytes_reused, progress.bytes_older + progress.bytes_zero);
+      resumed > 0)
     absl::StrAppend(&text, ", ", format_bytes(resumed), " were here already");
+  if (progress.bytes_zero > 0)
+    absl::StrAppend(&text, ", ", format_bytes(progress.bytes_zero), " were zeros");
   if (progress.bytes_older > 0)
     absl::StrAppend(&text, ", ", format_bytes(progress.bytes_older), " were in the older version");
   return text;

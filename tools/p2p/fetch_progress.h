@@ -33,6 +33,8 @@ std::string progress_text(const net::FetchProgress& progress, std::size_t column
 std::string wait_text(const net::FetchWait& wait, const std::string& share, std::size_t columns);
 // "4 of 37 files, 15.3 MiB".
 std::string part_text(std::size_t entries, std::size_t of, std::uint64_t bytes);
+// "2 added, 1 deleted".
+std::string update_text(const UpdateCounts& counts);
 std::string done_text(const net::FetchProgress& progress);
 
 }  // namespace p2p::cli

@@ -1,0 +1,132 @@
+#include "tools/p2p/update_preview.h"
+
+#include <nlohmann/json.hpp>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
+#include "agent/fetch_json.h"
+#include "agent/json_line.h"
+#include "engine/background_jobs.h"
+#include "net/log.h"
+#include "net/terminal_text.h"
+#include "storage/place.h"
+#include "storage/update_plan.h"
+#include "tools/p2p/fetch_progress.h"
+#include "tools/p2p/standard_streams.h"
+
+namespace p2p::cli {
+namespace {
+
+class FetchedChunks : public ChunkReader {
+ public:
+  FetchedChunks(std::shared_ptr<ByteSource> bytes, Layout layout)
+      : bytes_(std::move(bytes)), layout_(layout) {}
+
+  Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const override {
+    return read_blocking(*bytes_, layout_.offset_of(chunk) + offset, out);
+  }
+
+ private:
+  std::shared_ptr<ByteSource> bytes_;
+  Layout layout_;
+};
+
+Status decide_by_reading(const std::shared_ptr<UpdatePlan>& plan, Job job,
+                         const NetworkOptions& options) {
+  job.request.reads = true;
+  if (!job.request.is_content_selected()) job.request.part = {};
+  if (!job.request.is_content_selected() && !job.is_blob)
+    job.request.demand = engine::Demand::kOnRead;
+  net::Loop loop;
+  P2P_ASSIGN(const auto engine, make_engine(loop, options, job.agent, job.members()));
+  std::unique_ptr<engine::Handle> handle;
+  std::optional<Status> outcome;
+  const auto end = [&](const Status& how) {
+    if (outcome) return;
+    outcome = how;
+    handle.reset();
+    engine->stop({}, [&] { loop.stop(); });
+  };
+  engine::BackgroundJobs jobs([&](std::function<void()> work, std::function<void()> done) {
+    loop.work(".", net::Loop::Job::kLong, std::move(work), std::move(done));
+  });
+  engine::Events events;
+  events.on_failed = end;
+  events.on_open = [&] {
+    if (handle->manifest()->entries != plan->manifest().entries)
+      return end(Error{ErrorCode::kCorrupt, "the source has changed; run the command again"});
+    jobs.run<bool>(
+        [plan, bytes = handle->bytes()]() -> Result<bool> {
+          P2P_TRY(plan->decide(FetchedChunks(bytes, plan->manifest().layout())));
+          return true;
+        },
+        [&](const Result<bool>& decided) { end(decided ? Status() : decided.error()); });
+  };
+  handle = engine->open(job.request, std::move(events));
+  on_interrupt(loop, [&] { end(Error{ErrorCode::kInterrupted, "interrupted"}); });
+  loop.run();
+  return *outcome;
+}
+
+Result<std::shared_ptr<const Manifest>> manifest_for_preview(const Job& job,
+                                                             const NetworkOptions& options) {
+  if (job.request.known_manifest) {
+    P2P_ASSIGN(Manifest known, decode_manifest(*job.request.known_manifest));
+    return std::make_shared<const Manifest>(std::move(known));
+  }
+  P2P_ASSIGN(const FoundManifest found, fetch_manifest(job, options));
+  return found.manifest;
+}
+
+const char* word_for(Change change) {
+  return change == Change::kAdd       ? "add"
+         : change == Change::kReplace ? "replace"
+         : change == Change::kDelete  ? "delete"
+                                      : "metadata";
+}
+
+void print_change(const UpdatePlan::Line& line, bool as_json) {
+  if (!as_json)
+    return print(absl::StrFormat("%-8s %s%s\n", word_for(line.change),
+                                 net::terminal_text(line.path),
+                                 line.detail.empty() ? "" : " (" + line.detail + ")"));
+  nlohmann::json json = {
+      {"event", "change"}, {"change", word_for(line.change)}, {"path", line.path}};
+  if (!line.detail.empty()) json["detail"] = line.detail;
+  print(agent::json_line(json) + "\n");
+}
+
+}  // namespace
+
+Status preview_update(Job job, const NetworkOptions& options, bool as_json) {
+  const engine::Target target = *std::exchange(job.request.target, std::nullopt);
+  job.request.older = nullptr;
+  job.request.pin = false;
+  P2P_ASSIGN(const auto manifest, manifest_for_preview(job, options));
+  const std::filesystem::path path = intended_place(target.output, *manifest);
+  StoreOptions how;
+  how.placement = target.placement;
+  if (!job.request.is_content_selected()) how.part = job.request.part;
+  P2P_ASSIGN(const std::shared_ptr<UpdatePlan> plan, UpdatePlan::make(manifest, path, how));
+  if (!plan->undecided_chunks().none()) P2P_TRY(decide_by_reading(plan, std::move(job), options));
+  for (const std::string& note : plan->notes()) net::log_warn(note);
+  for (const UpdatePlan::Line& line : plan->lines()) print_change(line, as_json);
+  const UpdateCounts counts = plan->counts();
+  if (as_json) {
+    print(agent::json_line({{"event", "done"},
+                            {"dry_run", true},
+                            {"path", path.string()},
+                            {"updated", agent::update_json(counts)}}) +
+          "\n");
+    return {};
+  }
+  P2P_TRY(flush_answer());
+  if (net::logs(net::LogLevel::kInfo))
+    tell(counts == UpdateCounts() ? path.string() + " is up to date"
+                                  : absl::StrCat("dry run, nothing is changed in ", path.string(),
+                                                 "; it would have ", update_text(counts)));
+  return {};
+}
+
+}  // namespace p2p::cli
