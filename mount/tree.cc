@@ -10,7 +10,6 @@ namespace {
 
 // Folders have odd numbers, entries even ones.
 Node node_of_folder(std::size_t folder) { return 2 * folder + 1; }
-Node node_of_entry(std::size_t entry) { return 2 * entry + 2; }
 
 // How much two paths have in common.
 std::size_t common_bytes(std::string_view a, std::string_view b) {
@@ -43,6 +42,7 @@ Tree::Tree(std::shared_ptr<const Manifest> manifest, const std::vector<bool>& sh
     if (!shown.empty() && shown[i]) part.entries.push_back(manifest->entries[i]);
     first_byte += manifest->entries[i].size_bytes;
   }
+  if (manifest->archive) whole_archive_ = manifest;
   manifest_ =
       shown.empty() ? std::move(manifest) : std::make_shared<const Manifest>(std::move(part));
   const std::size_t entries = manifest_->entries.size();
@@ -64,6 +64,32 @@ Tree::Tree(std::shared_ptr<const Manifest> manifest, const std::vector<bool>& sh
     total_bytes_ += manifest_->entries[entry].size_bytes;
     last = path;
   }
+  if (is_archive()) add_metadata(shown);
+}
+
+void Tree::add_metadata(const std::vector<bool>& shown) {
+  const Archive& archive = *whole_archive_->archive;
+  constexpr std::uint32_t kNone = UINT32_MAX;
+  std::vector<std::uint32_t> first_shown(archive.entries.size(), kNone);
+  for (std::size_t i = 0; i < archive.entries.size(); ++i) {
+    if (!shown.empty() && !shown[i]) continue;
+    std::uint32_t& first = first_shown[archive.first_names[i]];
+    if (first == kNone) first = static_cast<std::uint32_t>(archived_.size());
+    archived_.push_back({&archive.entries[i], first, 0});
+    ++archived_[first].links;
+  }
+  // The shown folders are a subsequence of the archive's.
+  const std::vector<std::string_view> paths = parent_folders(*whole_archive_);
+  for (std::size_t i = 0, next = 0; i < paths.size() && next < folders_.size(); ++i) {
+    Folder& folder = folders_[next];
+    if (next > 0 && paths[i] != path_of(folder.first).substr(0, folder.name_bytes - 1)) continue;
+    folder.metadata = &archive.folders[i];
+    ++next;
+  }
+}
+
+Node Tree::node_of_entry(std::uint32_t entry) const {
+  return 2 * Node{is_archive() ? archived_[entry].first_name : entry} + 2;
 }
 
 std::string_view Tree::path_of(std::size_t entry) const {
@@ -86,16 +112,19 @@ Node Tree::folder_at(std::uint32_t first, std::size_t name_bytes) const {
 }
 
 std::optional<Item> Tree::look(Node node) const {
-  if (folder_of(node) != nullptr) return Item{};
+  if (const Folder* const folder = folder_of(node)) return Item{.metadata = folder->metadata};
   const std::size_t index = node / 2 - 1;
   if (node % 2 == 1 || index >= manifest_->entries.size()) return std::nullopt;
   const Entry& entry = manifest_->entries[index];
+  const Metadata* const metadata = is_archive() ? archived_[index].metadata : nullptr;
   switch (entry.kind) {
     case Entry::Kind::kEmptyFolder:
-      return Item{};
+      return Item{.metadata = metadata};
     case Entry::Kind::kSymlink:
-      return Item{
-          .kind = Item::Kind::kSymlink, .size_bytes = entry.target.size(), .target = &entry.target};
+      return Item{.kind = Item::Kind::kSymlink,
+                  .size_bytes = entry.target.size(),
+                  .target = &entry.target,
+                  .metadata = metadata};
     case Entry::Kind::kFile:
     case Entry::Kind::kExecutable:
       break;
@@ -103,7 +132,9 @@ std::optional<Item> Tree::look(Node node) const {
   return Item{.kind = Item::Kind::kFile,
               .is_executable = entry.kind == Entry::Kind::kExecutable,
               .size_bytes = entry.size_bytes,
-              .first_byte = first_bytes_[index]};
+              .first_byte = first_bytes_[index],
+              .metadata = metadata,
+              .links = is_archive() ? archived_[index].links : 1};
 }
 
 std::optional<Node> Tree::find(Node node, std::string_view name) const {

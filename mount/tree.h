@@ -15,7 +15,8 @@
 
 namespace p2p::mount {
 
-// Numbers a file, folder or symlink. The same manifest gives the same numbers.
+// Numbers a file, folder or symlink. The same manifest gives the same numbers, and the hard links
+// of an archive share one.
 using Node = std::uint64_t;
 inline constexpr Node kRoot = 1;
 
@@ -26,9 +27,11 @@ struct Item {
   std::uint64_t size_bytes = 0;         // of a symlink: of its target
   std::uint64_t first_byte = 0;         // of a file: within the content
   const std::string* target = nullptr;  // of a symlink
+  const Metadata* metadata = nullptr;   // of an archive
+  std::uint32_t links = 1;              // of a file: its names in the tree
 };
 
-// The time of all files of a content, in seconds since 1970. A manifest has no times, and programs
+// The time of all files of a content, in seconds since 1970, unless it is an archive. Programs
 // detect a changed file by its time, so it is derived from the id.
 std::int64_t time_of(const ContentId& content);
 
@@ -51,6 +54,7 @@ class Tree {
   // What is in a folder, in the manifest's order: the first is at place 0. Nothing after the last.
   std::optional<Child> child(Node folder, std::uint64_t place) const;
 
+  bool is_archive() const { return whole_archive_ != nullptr; }
   std::uint64_t total_bytes() const { return total_bytes_; }
   std::size_t items() const { return manifest_->entries.size() + folders_.size(); }
 
@@ -60,15 +64,25 @@ class Tree {
     std::uint32_t first, end;  // entries
     std::uint32_t parent;      // of folders_
     std::uint32_t name_bytes;
+    const Metadata* metadata = nullptr;
+  };
+  struct Archived {
+    const Metadata* metadata;
+    std::uint32_t first_name;  // the first shown entry that names the same file
+    std::uint32_t links;       // counted in that entry
   };
 
+  void add_metadata(const std::vector<bool>& shown);
+  Node node_of_entry(std::uint32_t entry) const;
   std::string_view path_of(std::size_t entry) const;
   const Folder* folder_of(Node node) const;
   Node folder_at(std::uint32_t first, std::size_t name_bytes) const;
 
   std::shared_ptr<const Manifest> manifest_;
-  std::vector<Folder> folders_;             // the root, then each before those in it
-  std::vector<std::uint64_t> first_bytes_;  // by entry
+  std::shared_ptr<const Manifest> whole_archive_;  // with the entries that are not shown; or null
+  std::vector<Archived> archived_;                 // by entry
+  std::vector<Folder> folders_;                    // the root, then each before those in it
+  std::vector<std::uint64_t> first_bytes_;         // by entry
   std::uint64_t total_bytes_ = 0;
 };
 

@@ -70,6 +70,7 @@ struct Fuse {
   decltype(&fuse_reply_open) reply_open;
   decltype(&fuse_reply_readlink) reply_readlink;
   decltype(&fuse_reply_statfs) reply_statfs;
+  decltype(&fuse_reply_xattr) reply_xattr;
   decltype(&fuse_add_direntry) add_direntry;
   decltype(&fuse_add_direntry_plus) add_direntry_plus;
 };
@@ -101,6 +102,7 @@ Result<Fuse> open_fuse(const std::vector<std::string>& names) {
   library.find(fuse.reply_open, "fuse_reply_open");
   library.find(fuse.reply_readlink, "fuse_reply_readlink");
   library.find(fuse.reply_statfs, "fuse_reply_statfs");
+  library.find(fuse.reply_xattr, "fuse_reply_xattr");
   library.find(fuse.add_direntry, "fuse_add_direntry");
   library.find(fuse.add_direntry_plus, "fuse_add_direntry_plus");
   if (!library.missing().empty())
@@ -262,6 +264,9 @@ struct TreeMount::Impl {
   void serve();
   bool wait(int epoll);
 
+  bool shows_owners() const { return tree.is_archive() && options.restore == Restore::kAll; }
+  Metadata metadata_of(const Item& item) const;
+  std::vector<Xattr> xattrs_of(Node node) const;
   struct stat status_of(Node node, const Item& item) const;
   std::optional<fuse_entry_param> entry_of(Node node) const;
   void list(fuse_req_t request, Node node, std::size_t bytes, std::uint64_t from, bool plus) const;
@@ -294,6 +299,8 @@ void on_init(void* impl, fuse_conn_info* connection) {
   static_cast<Impl*>(impl)->needs_open = !can(FUSE_CAP_NO_OPEN_SUPPORT);
   static_cast<Impl*>(impl)->needs_opendir = !can(FUSE_CAP_NO_OPENDIR_SUPPORT);
   if (can(FUSE_CAP_CACHE_SYMLINKS)) connection->want |= FUSE_CAP_CACHE_SYMLINKS;
+  if (static_cast<Impl*>(impl)->shows_owners() && can(FUSE_CAP_POSIX_ACL))
+    connection->want |= FUSE_CAP_POSIX_ACL;
   // Requests are short, and answers lie in memory.
   connection->want &= ~(FUSE_CAP_SPLICE_READ | FUSE_CAP_SPLICE_WRITE | FUSE_CAP_SPLICE_MOVE);
   // Whoever reads past the kernel's cache would wait where no signal reaches it.
@@ -352,6 +359,33 @@ void on_read(fuse_req_t request, fuse_ino_t node, std::size_t size, off_t from, 
   impl_of(request).read(request, node, static_cast<std::uint64_t>(from), size);
 }
 
+// A `size` of 0 asks for the length.
+void reply_xattr_bytes(fuse_req_t request, const std::string& bytes, std::size_t size) {
+  if (size == 0) return (void)fuse().reply_xattr(request, bytes.size());
+  if (size < bytes.size()) return (void)fuse().reply_err(request, ERANGE);
+  fuse().reply_buf(request, bytes.data(), bytes.size());
+}
+
+// After ENOSYS the kernel sends no more requests of the kind.
+void on_getxattr(fuse_req_t request, fuse_ino_t node, const char* name, std::size_t size) {
+  const Impl& impl = impl_of(request);
+  if (!impl.tree.is_archive()) return (void)fuse().reply_err(request, ENOSYS);
+  for (const Xattr& xattr : impl.xattrs_of(node))
+    if (xattr.name == name) return reply_xattr_bytes(request, xattr.value, size);
+  fuse().reply_err(request, ENODATA);
+}
+
+void on_listxattr(fuse_req_t request, fuse_ino_t node, std::size_t size) {
+  const Impl& impl = impl_of(request);
+  if (!impl.tree.is_archive()) return (void)fuse().reply_err(request, ENOSYS);
+  std::string names;
+  // The kernel guards the values of trusted attributes, but leaves their names to the file system.
+  for (const Xattr& xattr : impl.xattrs_of(node))
+    if (!xattr.name.starts_with("trusted.") || fuse().req_ctx(request)->uid == 0)
+      names.append(xattr.name).push_back('\0');
+  reply_xattr_bytes(request, names, size);
+}
+
 void on_statfs(fuse_req_t request, fuse_ino_t) {
   const Tree& tree = impl_of(request).tree;
   struct statvfs status {};
@@ -374,6 +408,8 @@ const fuse_lowlevel_ops& operations() {
     made.opendir = on_opendir;
     made.readdir = on_readdir;
     made.readdirplus = on_readdirplus;
+    made.getxattr = on_getxattr;
+    made.listxattr = on_listxattr;
     made.statfs = on_statfs;
     return made;
   }();
@@ -382,25 +418,48 @@ const fuse_lowlevel_ops& operations() {
 
 }  // namespace
 
+Metadata TreeMount::Impl::metadata_of(const Item& item) const {
+  const bool is_folder = item.kind == Item::Kind::kFolder;
+  if (item.metadata == nullptr) {
+    const std::uint32_t mode = item.kind == Item::Kind::kSymlink ? 0777
+                               : is_folder || item.is_executable ? 0555
+                                                                 : 0444;
+    return {.mode = mode, .uid = user, .gid = group, .mtime_seconds = options.time};
+  }
+  Metadata shown = restorable(*item.metadata, is_folder, options.restore);
+  if (!shows_owners()) {
+    shown.uid = user;
+    shown.gid = group;
+  }
+  return shown;
+}
+
+std::vector<Xattr> TreeMount::Impl::xattrs_of(Node node) const {
+  const auto item = tree.look(node);
+  return item ? metadata_of(*item).xattrs : std::vector<Xattr>();
+}
+
 struct stat TreeMount::Impl::status_of(Node node, const Item& item) const {
+  const Metadata metadata = metadata_of(item);
   struct stat status {};
   status.st_ino = node;
-  status.st_nlink = 1;  // of a folder: how many are in it is not counted
-  status.st_uid = user;
-  status.st_gid = group;
+  status.st_nlink = item.links;  // of a folder: how many are in it is not counted
+  status.st_uid = metadata.uid;
+  status.st_gid = metadata.gid;
   status.st_size = static_cast<off_t>(item.size_bytes);
   status.st_blksize = 4096;
   status.st_blocks = static_cast<blkcnt_t>((item.size_bytes + kBlockBytes - 1) / kBlockBytes);
-  status.st_atim.tv_sec = status.st_mtim.tv_sec = status.st_ctim.tv_sec = options.time;
+  status.st_atim = status.st_mtim =
+      status.st_ctim = {metadata.mtime_seconds, metadata.mtime_nanoseconds};
   switch (item.kind) {
     case Item::Kind::kFolder:
-      status.st_mode = S_IFDIR | 0555;
+      status.st_mode = S_IFDIR | metadata.mode;
       break;
     case Item::Kind::kSymlink:
-      status.st_mode = S_IFLNK | 0777;
+      status.st_mode = S_IFLNK | metadata.mode;
       break;
     case Item::Kind::kFile:
-      status.st_mode = S_IFREG | (item.is_executable ? 0555 : 0444);
+      status.st_mode = S_IFREG | metadata.mode;
       break;
   }
   return status;
@@ -482,8 +541,10 @@ void TreeMount::Impl::let_dying_go() {
 Status TreeMount::Impl::start(const std::filesystem::path& folder) {
   P2P_ASSIGN(const Fuse opened, open_fuse(options.libraries));
   fuse(&opened).set_log_func(LastWords::take);
+  // Only root may mount with suid.
+  const char* const suid = shows_owners() && geteuid() == 0 ? "suid" : "nosuid";
   std::string flags =
-      absl::StrCat("-oro,nosuid,nodev,default_permissions,subtype=", kMountType,
+      absl::StrCat("-oro,", suid, ",nodev,default_permissions,subtype=", kMountType,
                    ",fsname=", options.shown_name, options.allow_others ? ",allow_other" : "");
   std::string name = "p2p";
   std::array<char*, 3> words = {name.data(), flags.data(), nullptr};

@@ -25,7 +25,10 @@ struct MountOptions {
   std::string shown_name = "p2p";
   // Others than the user who mounts it may read it too.
   bool allow_others = false;
-  std::int64_t time = 0;         // of all files, in seconds since 1970
+  // How much of an archive's metadata is shown. With kAll the kernel enforces its ACLs and, in a
+  // mount of root, honours its setuid bits and capabilities.
+  Restore restore = Restore::kUnprivileged;
+  std::int64_t time = 0;         // of all files unless it is an archive, in seconds since 1970
   std::vector<bool> shown = {};  // for each entry of the manifest; empty: all
   // Whoever unmounted it, but not the destructor: called once, on another thread.
   std::function<void()> on_unmounted = nullptr;

@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <sys/wait.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include <atomic>
@@ -201,6 +202,40 @@ TEST_CASE("a folder shows names, sizes, modes, links and bytes", "[mount]") {
   CHECK(errno == EROFS);
   CHECK(::open((root / "none").c_str(), O_RDONLY) == -1);
   CHECK(errno == ENOENT);
+}
+
+TEST_CASE("an archive shows owners, setuid bits and privileged attributes only on request",
+          "[mount]") {
+  if (!can_mount()) return;
+  const bool is_same_owner = GENERATE(false, true);
+  Manifest manifest = single_file("tool", 5);
+  manifest.entries[0].kind = Entry::Kind::kExecutable;
+  const Metadata metadata{06755, 1234, 4321, 7, -1, {{"security.x", "1"}, {"user.x", "value"}}};
+  manifest.archive = {{metadata}, {0}, {}};
+  const Mounted mounted(manifest, ~std::size_t{0},
+                        {.restore = is_same_owner ? Restore::kAll : Restore::kUnprivileged});
+  const std::filesystem::path path = mounted.path / "tool";
+
+  struct stat status {};
+  REQUIRE(stat(path.c_str(), &status) == 0);
+  CHECK(status.st_mode == (S_IFREG | (is_same_owner ? 06755U : 0755U)));
+  CHECK(status.st_uid == (is_same_owner ? 1234 : getuid()));
+  CHECK(status.st_gid == (is_same_owner ? 4321 : getgid()));
+  CHECK(status.st_mtim.tv_sec == -1);
+  CHECK(status.st_mtim.tv_nsec == 7);
+  struct statvfs space {};
+  REQUIRE(statvfs(path.c_str(), &space) == 0);
+  CHECK(((space.f_flag & ST_NOSUID) == 0) == (is_same_owner && geteuid() == 0));
+
+  std::string got(100, '?');
+  CHECK(listxattr(path.c_str(), nullptr, 0) == (is_same_owner ? 18 : 7));
+  CHECK(getxattr(path.c_str(), "security.x", got.data(), got.size()) == (is_same_owner ? 1 : -1));
+  CHECK(getxattr(path.c_str(), "user.x", got.data(), 4) == -1);
+  CHECK(errno == ERANGE);
+  CHECK(getxattr(path.c_str(), "user.x", got.data(), 5) == 5);
+  CHECK(got.starts_with("value?"));
+  CHECK(getxattr(mounted.path.c_str(), "user.x", nullptr, 0) == -1);
+  CHECK(errno == ENODATA);
 }
 
 TEST_CASE("a folder of many files is listed whole", "[mount]") {

@@ -76,6 +76,31 @@ TEST_CASE("a tree has what the manifest says", "[tree]") {
   CHECK_FALSE(tree.find(*tree.find(kRoot, "f"), "a").has_value());
 }
 
+TEST_CASE("a part of an archive keeps its metadata, and counts the hard links that it shows",
+          "[tree]") {
+  Manifest manifest =
+      folder_of({file("a/x", 10), file("b-c/x", 10), file("b/c/x", 10), file("b/y", 1)});
+  manifest.archive = {
+      {{0640}, {0640}, {0640}, {0600}}, {0, 0, 0, 3}, {{0750}, {0751}, {0752}, {0753}, {0754}}};
+  REQUIRE(validate_manifest(manifest).has_value());
+  const Tree tree(shared(manifest), {false, true, true, true});
+  std::map<std::string, Node> nodes;
+  walk(tree, kRoot, "", nodes);
+  std::map<std::string, std::uint32_t> modes;
+  for (const auto& [path, node] : nodes) modes[path] = tree.look(node)->metadata->mode;
+  CHECK(modes == std::map<std::string, std::uint32_t>{{"b-c", 0752},
+                                                      {"b-c/x", 0640},
+                                                      {"b", 0753},
+                                                      {"b/c", 0754},
+                                                      {"b/c/x", 0640},
+                                                      {"b/y", 0600}});
+  CHECK(tree.look(kRoot)->metadata->mode == 0750);
+  CHECK(nodes["b-c/x"] == nodes["b/c/x"]);
+  CHECK(tree.look(nodes["b/c/x"])->links == 2);
+  CHECK(tree.look(nodes["b/c/x"])->first_byte == 10);  // only shown files are fetched
+  CHECK(tree.look(nodes["b/y"])->links == 1);
+}
+
 TEST_CASE("a single file is in a folder", "[tree]") {
   const Tree tree(shared(single_file("big.iso", 70'000)));
   const auto all = list(tree, kRoot);

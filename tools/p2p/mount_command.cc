@@ -28,7 +28,7 @@ struct MountCommandOptions : NetworkOptions {
   std::vector<std::string> older;
   double patience_seconds = 30;
   std::string folder, cache, min_free = engine::kDefaultMinFree;
-  bool on_demand = false, allow_others = false;
+  bool on_demand = false, allow_others = false, same_owner = false;
 };
 
 constexpr std::size_t kShownIdDigits = 12;
@@ -174,6 +174,7 @@ Result<int> mount_link(const MountCommandOptions& options) {
 
   mount::MountOptions how;
   how.allow_others = options.allow_others;
+  if (options.same_owner) how.restore = Restore::kAll;
   P2P_TRY(mount::TreeMount::check_host(how));
   bool was_stale = false;
   P2P_ASSIGN(const std::filesystem::path folder, mount::make_ready(options.folder, was_stale));
@@ -225,6 +226,11 @@ void add_mount(CommandSpec& app, Run& run) {
                  "Other users of this host may read it too. Who is not root needs the line "
                  "user_allow_other in /etc/fuse.conf for this")
       ->envname("P2P_ALLOW_OTHERS");
+  command
+      ->add_flag("--same-owner", options->same_owner,
+                 "Show an archive's owners, setuid and setgid bits, capabilities and ACLs. In a "
+                 "mount of root they take effect")
+      ->envname("P2P_MOUNT_SAME_OWNER");
   // P2P_ONLY and the like are for `fetch`, and must not change the mounts of existing scripts.
   add_source_options(*command, options->source, "P2P_MOUNT_");
   command
