@@ -21,12 +21,14 @@ constexpr std::string_view kContentPath = "/content/";
 // Where in the content's run of bytes a file lies.
 struct Place {
   std::uint64_t first = 0, bytes = 0;
+  std::size_t entry = 0;
 };
 
 // The file at the path; of a single file its own place, with no path.
 std::optional<Place> place_of(const Manifest& manifest, const std::string& path) {
   Place place;
-  for (const p2p::Entry& entry : manifest.entries) {
+  for (; place.entry < manifest.entries.size(); ++place.entry) {
+    const p2p::Entry& entry = manifest.entries[place.entry];
     if (!entry.is_file()) continue;
     place.bytes = entry.size_bytes;
     if (manifest.root != Manifest::Root::kFolder)
@@ -40,8 +42,9 @@ std::optional<Place> place_of(const Manifest& manifest, const std::string& path)
 std::string list_of(const Manifest& manifest) {
   net::JsonWriter json;
   json.begin_object().field("name", manifest.name).key("files").begin_array();
-  for (const p2p::Entry& entry : manifest.entries)
-    if (entry.is_file())
+  const std::vector<bool> is_private = private_entries(manifest);
+  for (std::size_t i = 0; i < manifest.entries.size(); ++i)
+    if (const p2p::Entry& entry = manifest.entries[i]; entry.is_file() && !is_private[i])
       json.begin_object().field("path", entry.path).field("bytes", entry.size_bytes).end_object();
   return json.end_array().end_object().take() + "\n";
 }
@@ -63,6 +66,8 @@ void answer(const net::HttpRequest& request, const std::string& path, const Cont
   const bool list = path.empty() && manifest.root == Manifest::Root::kFolder;
   const auto place = place_of(manifest, path);
   if (!list && !place) return reply.text(404, "the content has no such file");
+  if (place && manifest.archive && private_entries(manifest)[place->entry])
+    return reply.text(403, "this file is private in its archive; `p2p fetch` it");
   // A content never changes, so whoever has these bytes has them for ever. How a list is written
   // may change with the program.
   const std::string etag = list ? "" : absl::StrCat("\"", id.hex(), "\"");

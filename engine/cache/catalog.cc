@@ -45,21 +45,37 @@ constexpr std::uint64_t kMaxRecordBytes = 256 * 1024 * 1024;
 Digest key_of(const ContentId& content) { return *Digest::from_bytes(content.view()); }
 
 // Copies of a content may share its files with the store (hard links): nobody is to change them by
-// mistake. All may read them, so that a link is of use to others than its maker.
+// mistake. All may read them, so that a link is of use to others than its maker; but only the
+// store's owner may read the private files of an archive.
 Status make_read_only(const Manifest& manifest, const fs::path& parent, const std::string& name) {
   const bool folder = manifest.root == Manifest::Root::kFolder;
   const fs::path shown = folder ? parent / name : parent;
   const Fd root(::open(shown.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW));
   if (!root) return system_error("open the folder", shown, errno);
-  for (const p2p::Entry& entry : manifest.entries) {
+  const std::vector<bool> is_private = private_entries(manifest);
+  for (std::size_t i = 0; i < manifest.entries.size(); ++i) {
+    const p2p::Entry& entry = manifest.entries[i];
     if (!entry.is_file()) continue;
     const std::string& path = folder ? entry.path : name;
     P2P_ASSIGN(const Fd file, open_beneath(root.get(), path, O_RDONLY, 0, shown));
     // A file with a second name is also a user's copy, and keeps the mode that the user gave it.
     if (struct stat status{}; fstat(file.get(), &status) == 0 && status.st_nlink > 1) continue;
-    const mode_t mode = entry.kind == p2p::Entry::Kind::kExecutable ? 0555 : 0444;
+    const mode_t mode =
+        (entry.kind == p2p::Entry::Kind::kExecutable ? 0555 : 0444) & (is_private[i] ? 0700 : 0777);
     if (fchmod(file.get(), mode) != 0) return system_error("set the mode of", shown / path, errno);
   }
+  return {};
+}
+
+// A content's folder starts closed to other users. It gets the mode of its parent once the manifest
+// shows that no file is private. Names, attributes and hashes of private files stay hidden too.
+Status set_folder_access(const fs::path& folder, ByteView encoded_manifest) {
+  const auto manifest = decode_manifest(encoded_manifest);
+  const bool is_open = manifest && std::ranges::count(private_entries(*manifest), true) == 0;
+  struct stat parent {};
+  if (stat(folder.parent_path().c_str(), &parent) != 0 ||
+      chmod(folder.c_str(), parent.st_mode & (is_open ? 02777 : 02700)) != 0)
+    return system_error("set the mode of", folder, errno);
   return {};
 }
 
@@ -196,12 +212,12 @@ Found Catalog::look(const Holding& holding) const {
 }
 
 Status Catalog::make_place(const ContentId& content) const {
-  if (make_folder(folder_of(content), 0755)) return {};
+  if (make_folder(folder_of(content), 0700)) return {};
   // Operators empty a running store to free its disk.
   P2P_TRY(make_folder(folder_, 0750));
   P2P_TRY(make_folder(folder_ / kContents, 0755));
   P2P_TRY(make_folder(folder_ / kRemoved, 0700));
-  return make_folder(folder_of(content), 0755);
+  return make_folder(folder_of(content), 0700);
 }
 
 Status Catalog::save(const Holding& holding) const {
@@ -217,6 +233,7 @@ fs::path Catalog::manifest_path(const ContentId& content) const {
 Status Catalog::save_manifest(const ContentId& content, ByteView encoded) const {
   const fs::path path = manifest_path(content);
   P2P_TRY(make_place(content));
+  P2P_TRY(set_folder_access(folder_of(content), encoded));
   P2P_TRY(write_private_file(path, std::string(text_of(encoded)), Replace::kYes));
   // Who may read the store may take contents out of it, and needs it for that.
   if (chmod(path.c_str(), 0644) != 0) return system_error("set the mode of", path, errno);

@@ -3,7 +3,7 @@
 //   lock              held (flock) by the agent that runs; the kernel lets go of it when that dies
 //   clock             engine/cache/store_clock.h, in seconds, as text
 //   names             what origins said of names, a JSON object a line (agent/store_blobs.h)
-//   contents/ID/      one content, ID in hex
+//   contents/ID/      one content, ID in hex; mode 0700 if it is an archive with private files
 //     holding         engine/cache/holding.h
 //     manifest        encoded, as its peers have it
 //     proofs          of a blob: who vouches for its chunks (content/chunk_proofs.h)

@@ -249,6 +249,31 @@ TEST_CASE("what was changed while it was checked is not sealed") {
   CHECK(sealed.error().code == ErrorCode::kCorrupt);
 }
 
+TEST_CASE("a content is closed to other users until its manifest shows no private file") {
+  const p2p::test::TempFolder folder;
+  const auto catalog = Catalog::open(folder.path() / "store");
+  REQUIRE(catalog.has_value());
+  const auto mode_of = [](const fs::path& path) {
+    return static_cast<unsigned>(fs::status(path).permissions()) & 0777;
+  };
+  const bool is_private = GENERATE(false, true);
+  Manifest manifest = *Stored(*catalog, folder.path(), "text").manifest;
+  manifest.archive = {{{0644}, {04755}}, {0, 1}, {{0755}, {is_private ? 0750U : 0755U}}};
+  const Bytes encoded = encode_manifest(manifest);
+  Holding holding;
+  holding.content = content_id_of(encoded);
+  const fs::path data = catalog->data_of(holding), place = data.parent_path();
+
+  REQUIRE(catalog->make_place(holding.content).has_value());
+  CHECK(mode_of(place) == 0700);
+  REQUIRE(catalog->save_manifest(holding.content, encoded).has_value());
+  CHECK(mode_of(place) == (is_private ? 0700 : mode_of(place.parent_path())));
+  fs::copy(folder.path() / "source", data, fs::copy_options::recursive);
+  REQUIRE(catalog->seal(holding, std::make_shared<const Manifest>(manifest)).has_value());
+  CHECK(mode_of(data / "a") == 0444);
+  CHECK(fs::status(data / "b/tool").permissions() == fs::perms(is_private ? 0500 : 0555));
+}
+
 TEST_CASE("what is sealed has its manifest on the disk, or is not sealed") {
   const p2p::test::TempFolder folder;
   const auto catalog = Catalog::open(folder.path() / "store");
