@@ -138,7 +138,14 @@ Result<Fd> unlink_or_open(int folder, const std::string& name, const fs::path& s
   // NFS also returns EBUSY, for its placeholders of deleted files that are still open.
   if (why == EBUSY && !name.starts_with(".nfs")) return mount_point_error(shown / name);
   if (why != EISDIR && why != EPERM) return system_error("remove", shown / name, why);
-  Fd tree(openat(folder, name.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+  constexpr int kOpenFlags = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC;
+  Fd tree(openat(folder, name.c_str(), kOpenFlags));
+  // An archive may have folders that their owner cannot list.
+  if (!tree && errno == EACCES) {
+    if (is_mount_point(folder, name)) return mount_point_error(shown / name);
+    (void)fchmodat(folder, name.c_str(), S_IRWXU, AT_SYMLINK_NOFOLLOW);
+    tree = Fd(openat(folder, name.c_str(), kOpenFlags));
+  }
   if (!tree)  // EPERM and no folder: a file that may not be removed
     return system_error("remove", shown / name, errno == ENOTDIR || errno == ELOOP ? why : errno);
   // The descriptor is checked, not the name, so a mount that appears later is never entered.
