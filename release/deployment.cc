@@ -133,7 +133,7 @@ Status Deployment::fetch(const Link& link) {
     latest[i] = folder_.path_of(kept[kept.size() - 1 - i]);
   if (!damaged_.empty()) latest = {damaged_};
   engine::Request request{link, backend_.trackers, options_.part};
-  request.target = {folder_.path_of(id_), options_.overwrite, options_.copy};
+  request.target = {folder_.path_of(id_), options_.overwrite, options_.copy, {options_.restore}};
   request.timeout = options_.timeout;
   request.older = older_versions(options_.older, std::move(latest));
   // An agent of an earlier version finds older versions in its store, by their name.

@@ -35,6 +35,7 @@ struct DeployOptions {
   Duration timeout = std::chrono::seconds(30);
   PartPatterns part;
   CopyMode copy = CopyMode::kAuto;
+  Restore restore = Restore::kUnprivileged;
   bool overwrite = false;
   std::vector<std::filesystem::path> older;  // in addition to the latest releases
 };

@@ -1,6 +1,7 @@
 #include "release/release_check.h"
 
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <cerrno>
 #include <memory>
@@ -41,22 +42,34 @@ std::vector<FileStamp> installed_stamps(const ReleasesFolder& folder, const Cont
   return record ? std::move(record->stamps) : std::vector<FileStamp>();
 }
 
-// The chunks whose files still have the size, time and inode of their installation.
-Result<Bitfield> unwritten_chunks(const Manifest& manifest, const std::filesystem::path& root,
-                                  const std::vector<FileStamp>& installed) {
-  Bitfield chunks(manifest.layout().chunk_count(), true);
+struct ReleaseChunks {
+  Bitfield unwritten;  // their files still have the size, time and inode of their installation
+  Bitfield readable;   // an archive may have modes, such as 0000, that only root can read
+};
+
+Result<ReleaseChunks> release_chunks(const Manifest& manifest, const std::filesystem::path& root,
+                                     const std::vector<FileStamp>& installed) {
+  const Bitfield all(manifest.layout().chunk_count(), true);
+  ReleaseChunks chunks{all, all};
+  const bool obeys_modes = manifest.archive && geteuid() != 0;
   std::uint64_t end = 0;
   std::size_t file = 0;
-  for (const p2p::Entry& entry : manifest.entries) {
+  for (std::size_t i = 0; i < manifest.entries.size(); ++i) {
+    const p2p::Entry& entry = manifest.entries[i];
     if (!entry.is_file()) continue;
     const std::uint64_t start = std::exchange(end, end + entry.size_bytes);
+    const auto leave_out_of = [&](Bitfield& set) {
+      for (auto chunk = start / manifest.chunk_bytes; chunk * manifest.chunk_bytes < end; ++chunk)
+        set.reset(static_cast<ChunkIndex>(chunk));
+    };
     const std::filesystem::path path = entry.path.empty() ? root : root / entry.path;
     struct stat now {};
     if (lstat(path.c_str(), &now) != 0)
       return Error{ErrorCode::kCorrupt, system_error("find", path, errno).message};
-    if (file < installed.size() && installed[file++] == stamp_of(now)) continue;
-    for (auto chunk = start / manifest.chunk_bytes; chunk * manifest.chunk_bytes < end; ++chunk)
-      chunks.reset(static_cast<ChunkIndex>(chunk));
+    if (file >= installed.size() || installed[file++] != stamp_of(now))
+      leave_out_of(chunks.unwritten);
+    if (obeys_modes && (manifest.archive->entries[i].mode & S_IRUSR) == 0)
+      leave_out_of(chunks.readable);
   }
   return chunks;
 }
@@ -90,15 +103,17 @@ Result<std::optional<std::filesystem::path>> check_release(const ReleasesFolder&
   }
   P2P_ASSIGN(Manifest decoded, decode_manifest(bytes_of(*encoded)));
   const auto manifest = std::make_shared<const Manifest>(std::move(decoded));
-  P2P_ASSIGN(const Bitfield expected,
-             unwritten_chunks(*manifest, folder.path_of(id), installed_stamps(folder, id)));
+  P2P_ASSIGN(const ReleaseChunks chunks,
+             release_chunks(*manifest, folder.path_of(id), installed_stamps(folder, id)));
   P2P_ASSIGN(const auto files, FileSet::open(manifest, folder.path_of(id), FileSet::Mode::kRead));
-  P2P_ASSIGN(const Bitfield intact,
-             check_chunks(*manifest, *files, Bitfield(expected.size(), true), {}));
-  if (const ChunkIndex bad = expected.next_set_not_in(intact, 0); bad < expected.size())
-    return Error{ErrorCode::kCorrupt,
-                 "the data differs at or after " + files->path_of(bad).string()};
-  if (!intact.all()) rewritten = files->path_of(intact.next_clear(0));
+  P2P_ASSIGN(const Bitfield intact, check_chunks(*manifest, *files, chunks.readable, {}));
+  for (ChunkIndex bad = chunks.readable.next_set_not_in(intact, 0); bad < intact.size();
+       bad = chunks.readable.next_set_not_in(intact, bad + 1)) {
+    if (chunks.unwritten.test(bad))
+      return Error{ErrorCode::kCorrupt,
+                   "the data differs at or after " + files->path_of(bad).string()};
+    if (!rewritten) rewritten = files->path_of(bad);
+  }
   return rewritten;
 }
 

@@ -206,7 +206,7 @@ void add_deploy(CommandSpec& app, Run& run) {
       ->envname("P2P_DEPLOY_KEEP")
       ->show_default()
       ->range(1, UINT_MAX);
-  add_install_options(*command, *options);
+  add_install_options(*command, *options, "P2P_DEPLOY_");
   add_flag_option(*command, "--linger", options->linger_seconds,
                   "Seconds, or a time like 5m, to go on seeding after a fetch without an agent")
       ->transform(seconds_from(0))

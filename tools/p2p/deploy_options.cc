@@ -51,12 +51,14 @@ release::DeployOptions InstallOptions::for_deployment() const {
   options.command = then;
   options.timeout = from_seconds(timeout_seconds);
   options.copy = copy;
+  if (same_owner) options.restore = Restore::kAll;
   options.part = part;
   options.older.assign(older.begin(), older.end());
   return options;
 }
 
-void add_install_options(CommandSpec& command, InstallOptions& options) {
+void add_install_options(CommandSpec& command, InstallOptions& options,
+                         const std::string& own_prefix) {
   const auto own_flags = std::ssize(command.flags);
   add_network_options(command, options);
   add_part_options(command, options.part,
@@ -82,6 +84,11 @@ void add_install_options(CommandSpec& command, InstallOptions& options) {
       ->from_environment();
   for (auto flag = std::next(command.flags.begin(), own_flags); flag != command.flags.end(); ++flag)
     flag->inherits("fetch");
+  command
+      .add_flag("--same-owner", options.same_owner,
+                "Give an archive's files their owners, setuid and setgid bits, capabilities and "
+                "ACLs; needs root")
+      ->envname(own_prefix + "SAME_OWNER");
 }
 
 Result<release::Backend> choose_backend(const InstallOptions& options, Time deadline) {

@@ -15,6 +15,7 @@ struct InstallOptions : NetworkOptions {
   unsigned keep = 3;
   double timeout_seconds = 30;
   CopyMode copy = CopyMode::kAuto;
+  bool same_owner = false;
   std::vector<std::string> older;
   PartPatterns part;
 
@@ -22,7 +23,9 @@ struct InstallOptions : NetworkOptions {
 };
 
 // Adds the flags that `fetch` has too, and lets them inherit its variables and configuration.
-void add_install_options(CommandSpec& command, InstallOptions& options);
+// --same-owner inherits nothing: its variable starts with `own_prefix`.
+void add_install_options(CommandSpec& command, InstallOptions& options,
+                         const std::string& own_prefix);
 
 // As choose_agent(), but waits until `deadline` for an agent that is named or whose systemd unit is
 // enabled: after a boot it may still be starting. The caller sets the engine.

@@ -133,7 +133,7 @@ void add_follow(CommandSpec& app, Run& run) {
   add_flag_option(*command, "--keep", options->keep, "Releases to keep, including the current one")
       ->show_default()
       ->range(1, 1000);
-  add_install_options(*command, *options);
+  add_install_options(*command, *options, "P2P_FOLLOW_");
   add_list_option(*command, "--advertise", options->advertised,
                   "HOST[:PORT] that others reach this host at; may be repeated");
   for (FlagSpec& flag : command->flags)
