@@ -255,7 +255,9 @@ void Membership::set_seeds(std::vector<Endpoint> seeds, Time now) {
   advance(now);
   std::erase_if(seeds, [](const Endpoint& seed) { return !seed.is_dialable(); });
   if (seeds.size() > kMaxSeeds) seeds.resize(kMaxSeeds);
-  const bool had_none = seeds_.empty();
+  // Names resolve one by one, and the first may be this member's own.
+  const bool had_none =
+      std::ranges::all_of(seeds_, [&](const Endpoint& seed) { return seed == config_.endpoint; });
   seeds_ = std::move(seeds);
   if (seeds_.empty()) {
     greet_at_ = kNever;
@@ -265,22 +267,32 @@ void Membership::set_seeds(std::vector<Endpoint> seeds, Time now) {
 }
 
 void Membership::greet() {
-  if (others() > 0) {
-    // Halves of a cluster that was parted find each other by the seeds of either.
-    greet_wait_ = kFirstGreet;
-    greet_at_ = now_ + kGreetInCompany;
-    if (!config_.observer && random_.chance(kGreetersInCompany / static_cast<double>(others())))
-      greet(seeds_[random_.below(seeds_.size())]);
-    return;
-  }
-  std::vector<Endpoint> seeds = seeds_;
-  std::erase(seeds, config_.endpoint);
-  random_.shuffle(seeds);
-  const std::size_t most = greet_wait_ == kFirstGreet ? 1 : kGreetAtOnce;
-  if (seeds.size() > most) seeds.resize(most);
-  for (const Endpoint& seed : seeds) greet(seed);
+  if (others() > 0) return greet_in_company();
+  greet_some(seeds_, greet_wait_ == kFirstGreet ? 1 : kGreetAtOnce);
   greet_at_ = now_ + from_seconds(to_seconds(greet_wait_) * (0.75 + 0.5 * random_.unit()));
   greet_wait_ = std::min(greet_wait_ * 3 / 2, kLastGreet);
+}
+
+// Halves of a cluster that was parted find each other by the seeds of either.
+void Membership::greet_in_company() {
+  const bool is_new = company_wait_ < kGreetInCompany;
+  greet_wait_ = kFirstGreet;
+  greet_at_ = now_ + company_wait_;
+  company_wait_ = std::min(2 * company_wait_, kGreetInCompany);
+  if (config_.observer || !random_.chance(kGreetersInCompany / static_cast<double>(others())))
+    return;
+  if (!is_new) return greet(seeds_[random_.below(seeds_.size())]);
+  std::set<Endpoint> missing(seeds_.begin(), seeds_.end());
+  for (const Member& member : table_.members())
+    if (is_live(member.status)) missing.erase(member.claim->endpoint);
+  greet_some({missing.begin(), missing.end()}, kGreetAtOnce);
+}
+
+void Membership::greet_some(std::vector<Endpoint> seeds, std::size_t most) {
+  std::erase(seeds, config_.endpoint);
+  random_.shuffle(seeds);
+  if (seeds.size() > most) seeds.resize(most);
+  for (const Endpoint& seed : seeds) greet(seed);
 }
 
 void Membership::greet(const Endpoint& where) {

@@ -63,6 +63,9 @@ inline constexpr std::size_t kGreetAtOnce = 3;
 // In company about so many of all members greet a seed in each interval.
 inline constexpr Duration kGreetInCompany = std::chrono::seconds(30);
 inline constexpr double kGreetersInCompany = 30;
+// Until its interval has doubled from this to kGreetInCompany, a new member greets only the seeds
+// that are missing from its view. Hosts that start together can form one cluster around each seed.
+inline constexpr Duration kFirstGreetInCompany = std::chrono::seconds(1);
 inline constexpr Duration kReconnect = std::chrono::seconds(5);
 inline constexpr std::size_t kMaxSeeds = 256;
 // A host with several addresses may be seen at each: it keeps the one at which it was seen lately.
@@ -274,6 +277,8 @@ class Membership {
   void queue(const News& news);
   void tell();
   void greet();
+  void greet_in_company();
+  void greet_some(std::vector<Endpoint> seeds, std::size_t most);
   void greet(const Endpoint& where);
   void reconnect();
   void send(const Endpoint& where, const MemberKey& to, Packet packet);
@@ -390,7 +395,7 @@ class Membership {
 
   std::vector<Endpoint> seeds_;
   std::deque<SentGreet> greets_;
-  Duration greet_wait_ = kFirstGreet;
+  Duration greet_wait_ = kFirstGreet, company_wait_ = kFirstGreetInCompany;
   // What others see as our address and we do not: the last who said so.
   std::optional<std::pair<PeerId, Endpoint>> witness_;
   Time seen_there_ = Time::min();  // somebody reached us where we say we are

@@ -323,6 +323,9 @@ void Membership::on(const Sender& sender, const Records& records) {
     }
   }
   if (is_proven(sender) && !config_.observer) send_records(sender, std::move(newer));
+  // Records may arrive after an Ack with an equal view has ended the sync. An observer sends no
+  // probes, so it would never hear another view.
+  if (config_.observer && sync_at_ == kNever && !in_step()) sync_at_ = now_ + kFastSync;
 }
 
 }  // namespace p2p::gossip

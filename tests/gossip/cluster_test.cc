@@ -88,6 +88,20 @@ TEST_CASE("two halves that were parted are one cluster again") {
   require_at_most("partition", "equal after it, s", 60);
 }
 
+TEST_CASE("members that have gathered around different seeds at their start merge within 5 s") {
+  for (std::uint64_t seed = 1; seed <= 50; ++seed) {
+    INFO("seed " << seed);
+    ClusterWorld world({.seed = seed, .seeds = 2});
+    // The groups stand for greetings that reach a seed before it listens.
+    for (int i = 0; i < 4; ++i) world.set_group(world.join(), i % 2);
+    REQUIRE(world.run_until(
+        [&] { return world.core(0).table().live() == 2 && world.core(1).table().live() == 2; },
+        5s));
+    for (NodeNumber node = 0; node < 4; ++node) world.set_group(node, 0);
+    REQUIRE(world.run_until([&] { return world.views_equal(); }, 5s));
+  }
+}
+
 TEST_CASE("after chaos the views become equal") {
   require_at_most("chaos", "equal after it, s", 60);
 }

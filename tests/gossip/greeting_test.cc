@@ -196,6 +196,25 @@ TEST_CASE("it does not greet itself, nor anybody when the seeds are taken away")
   REQUIRE(one.sent().empty());
 }
 
+TEST_CASE("a seed that resolves after the member's own address is greeted at once") {
+  OneMember one;
+  give_seeds(one, {OneMember::kEndpoint});
+  one.run_for(1ms);
+  give_seeds(one, {OneMember::kEndpoint, address(9)});
+  one.run_for(1ms);
+  REQUIRE(one.sent_to<Greet>(address(9)).size() == 1);
+}
+
+TEST_CASE("a new member in company greets only the seeds that are missing from its view") {
+  Random random(kSeed);
+  OneMember one;
+  const Endpoint known = one.know(3, random)[0].endpoint;
+  give_seeds(one, {known, address(9)});
+  one.run_for(kGreetInCompany);
+  REQUIRE(one.sent_to<Greet>(address(9)).size() == 5);
+  REQUIRE(one.sent_to<Greet>(known).empty());
+}
+
 TEST_CASE("in company about kGreetersInCompany members greet a seed in each interval") {
   for (const std::size_t members : {std::size_t{5}, std::size_t{300}}) {
     Random random(kSeed);

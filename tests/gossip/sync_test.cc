@@ -268,6 +268,21 @@ TEST_CASE("of two one of whom knows nobody else, both know all at once") {
   REQUIRE(two.a.table().summary() == two.b.table().summary());
 }
 
+TEST_CASE("an observer syncs again when records arrive after an equal view") {
+  Random random(kSeed);
+  MembershipConfig config = OneMember::config_at(OneMember::kEndpoint);
+  config.observer = true;
+  OneMember one(config);
+  const Friend first = one.know(2, random)[0];
+  one.call([&](Membership& core, Time now) { core.reach(first.id, now); });
+  REQUIRE(one.core().in_step());
+  one.friends().push_back(make_friend(random, 50));
+  one.hear(first.sender(), Records{{one.friends().back().news(MemberStatus::kAlive)}});
+  REQUIRE_FALSE(one.core().in_step());
+  one.run_for(kFastSync);
+  REQUIRE(one.core().in_step());
+}
+
 TEST_CASE("an observer gets the whole view, and is in nobody's") {
   // Whether it knows an address of its own or not, and however long the member's claim is.
   for (const Endpoint& endpoint : {address(2), Endpoint{}})
