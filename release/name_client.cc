@@ -112,7 +112,9 @@ void NameClient::discover_owners() {
   const bool is_stable = members_ > 0 && now - table_grew_at_ > kTableStable;
   if (!membership.in_step() && !is_stable) return;
   auto candidates = gossip_->owners_of(swarm_, gossip::kOwners);
-  if (membership.asks_owners() && !is_stable) return;
+  // A candidate is no owner until it has answered a ping, and the first pings were just sent.
+  first_pinged_at_ = std::min(first_pinged_at_, now);
+  if (membership.asks_owners() && !(is_stable && now - first_pinged_at_ > kOwnerTimeout)) return;
   discovery_timer_.arm(kNever);
   is_discovering_ = false;
   const auto members = gossip::owners_to_ask(membership.table(), std::move(candidates));

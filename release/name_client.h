@@ -82,7 +82,7 @@ class NameClient : public NameSession {
   // For any other session.
   bool is_discovering_ = false;
   std::size_t members_ = 0;
-  Time table_grew_at_;
+  Time table_grew_at_, first_pinged_at_ = kNever;
   net::Timer discovery_timer_, poll_timer_;
 };
 
