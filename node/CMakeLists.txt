@@ -13,6 +13,7 @@ add_library(p2p_node STATIC
   lookup_query.cc
   member_queries.cc
   member_state.cc
+  name_handover.cc
   name_history.cc
   node.cc
   observer.cc

@@ -79,9 +79,13 @@ Result<Endpoint> Node::join_cluster(GossipConfig config, std::uint16_t service_p
   handlers.on_change = [this] {
     log_debug("members of the cluster: " + std::to_string(gossip_->membership().table().live()));
     rank_members();
+    if (handover_) handover_->on_cluster_changed();
   };
   gossip_.emplace(loop_, std::move(config), transport_.self(), random_.fork("cluster"),
                   std::move(handlers));
+  if (owner_service_)
+    handover_.emplace(loop_, owner_service_->owner().names(), *gossip_, owners_,
+                      transport_.cluster_keys());
   watch_addresses();
   return gossip_->start(service_port);
 }
@@ -145,6 +149,7 @@ void Node::set_cluster_keys(const Keyring& keys) {
   for (const auto& [id, served] : before)
     if (owner_service_ && !served_.contains(id)) owner_service_->forget_self(id);
   if (tracker_monitor_) tracker_monitor_->set_keys(keys);
+  if (handover_) handover_->on_cluster_changed();
   accept_psks();
   refresh_announcers();
 }
@@ -162,6 +167,7 @@ HostedSwarm* Node::dialler_of(ConnectionId id) {
 
 void Node::stop() {
   tracker_monitor_.reset();
+  handover_.reset();
   for (auto& [id, swarm] : swarms_) swarm.stop();
   if (gossip_) gossip_->leave();
   for (const auto& [id, connection] : opened_) transport_.close(id);
@@ -229,7 +235,10 @@ void Node::hand_on(ConnectionId id, OpenConnection& connection, const WireMessag
       return close(id, connection, "announces another swarm without a cluster key");
     if (owner_service_) {
       if (!std::exchange(connection.announces, true)) owner_service_->on_opened(id, from);
-      return owner_service_->on_message(id, *announce);
+      owner_service_->on_message(id, *announce);
+      const auto* name = std::get_if<tracker::Announce>(announce);
+      if (handover_ && name && name->word) handover_->on_announce(name->swarm);
+      return;
     }
     transport_.send(
         id, tracker::Message(tracker::Refusal{{}, "this is a peer that fetches, not a tracker"}));

@@ -15,6 +15,7 @@
 #include "net/transport.h"
 #include "node/gossip_service.h"
 #include "node/hosted_swarm.h"
+#include "node/name_handover.h"
 #include "node/owner_service.h"
 #include "node/tracker_monitor.h"
 
@@ -133,6 +134,7 @@ class Node {
   std::optional<OwnerService> owner_service_;
   std::optional<GossipService> gossip_;
   OwnerConnections owners_;
+  std::optional<NameHandover> handover_;  // of a member, until stop()
   std::shared_ptr<peer::LocalDialBudget> local_dials_ = std::make_shared<peer::LocalDialBudget>();
   SessionScheduler scheduler_;
   std::map<SwarmId, HostedSwarm> swarms_;  // which stay where they are
