@@ -39,7 +39,8 @@ Requests own_requests() {
                             "aws", "replica", "chunks"});
   requests["read"] = requests["supply"] = {"token"};
   requests["find"] = requests["copy_in"] = {"id"};
-  requests["seed"].insert({"name", "transient"});
+  requests["seed"].insert(
+      {"name", "transient", "exclude", "dereference", "archive", "tell_refused"});
   requests["name"] = {"link", "follows", "known", "trackers"};
   for (const char* op : {"members", "reachability", "lookup"})
     requests[op] = {"join", "known", "timeout", "page_rows"};

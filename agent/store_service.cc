@@ -13,6 +13,7 @@
 #include "engine/access.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
+#include "engine/tree_json.h"
 
 namespace p2p::agent {
 namespace {
@@ -189,6 +190,37 @@ struct SeedHold {
   std::unique_ptr<engine::Handle> handle;
 };
 
+// The server drops a client with net::kMaxUnreadLineBytes of unread events.
+constexpr std::size_t kMaxRefusalBytes = 2 * 1024 * 1024;
+
+// How long the peers of a link get to supply its manifest.
+constexpr Duration kLinkManifestTimeout = std::chrono::seconds(5);
+
+// A copy can have a link's bytes and yet another id, such as an archive's copy with other owners.
+// It is then checked against the manifest of the link's peers.
+void seed_or_join(LocalEngine& engine, const engine::SeedRequest& request,
+                  const std::weak_ptr<SeedHold>& hold, const engine::Seeder::OnLink& done) {
+  engine.seeder().seed(request, [=, &engine](const Result<Link>& link) {
+    const auto client = hold.lock();
+    if (link || link.error().code != ErrorCode::kCorrupt || !request.link || !client)
+      return done(link);
+    engine::Request lookup{*request.link};
+    lookup.demand = engine::Demand::kManifest;
+    lookup.timeout = kLinkManifestTimeout;
+    engine::Events events;
+    events.on_failed = [done, link](const Error&) { done(link); };
+    events.on_open = [=, &engine] {
+      const auto waiting = hold.lock();
+      if (!waiting) return;
+      const auto handle = std::move(waiting->handle);
+      engine::SeedRequest again = request;
+      again.link_manifest = handle->manifest();
+      engine.seeder().seed(std::move(again), done);
+    };
+    client->handle = engine.open(std::move(lookup), std::move(events));
+  });
+}
+
 Status on_seed(LocalEngine& engine, const nlohmann::json& json, const Tell& tell,
                const std::weak_ptr<SeedHold>& hold) {
   engine::SeedRequest request;
@@ -206,6 +238,13 @@ Status on_seed(LocalEngine& engine, const nlohmann::json& json, const Tell& tell
   }
   request.rehash = json.value("rehash", false);
   request.name = json.value("name", "");
+  request.tree = engine::tree_options_of(json);
+  if (json.value("tell_refused", false))
+    request.on_refused = [tell, &loop = engine.context().loop,
+                          bytes = std::size_t{0}](const std::string& line) mutable {
+      if ((bytes += line.size()) > kMaxRefusalBytes) return;
+      loop.post([tell, line] { tell(nlohmann::json{{"event", "progress"}, {"refused", line}}); });
+    };
   const bool is_transient = request.is_transient = json.value("transient", false);
   const auto notes = std::make_shared<std::vector<std::string>>();
   request.on_notes = [notes](const std::vector<std::string>& all) { *notes = all; };
@@ -217,7 +256,7 @@ Status on_seed(LocalEngine& engine, const nlohmann::json& json, const Tell& tell
       tell(nlohmann::json{{"event", "progress"}, {"bytes_hashed", done}, {"bytes_total", total}});
     });
   };
-  engine.seeder().seed(std::move(request), [=, &engine](const Result<Link>& link) {
+  seed_or_join(engine, request, hold, [=, &engine](const Result<Link>& link) {
     if (!link) return tell(link.error());
     const engine::Transfer* const seeded = engine.contents().get(link->content);
     // Without a client the handle ends here, and the content with it.

@@ -2,7 +2,7 @@
 
 #include <fnmatch.h>
 
-#include <span>
+#include <algorithm>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -23,17 +23,34 @@ std::vector<std::string> split(std::string_view text) {
   }
 }
 
-bool matches_from(std::span<const std::string> pattern, std::span<const std::string> path) {
-  if (pattern.empty()) return path.empty();
-  if (pattern.front() == kAnyFolders) {
-    // At the end: everything inside, and so at least one name.
-    if (pattern.size() == 1) return !path.empty();
-    for (std::size_t skipped = 0; skipped < path.size(); ++skipped)
-      if (matches_from(pattern.subspan(1), path.subspan(skipped))) return true;
-    return false;
+bool matches_name(const std::string& pattern, std::string_view name) {
+  return fnmatch(pattern.c_str(), std::string(name).c_str(), 0) == 0;
+}
+
+// Backtracks only to the last "**", so the time is at most the product of the two lengths.
+bool matches_path(const std::vector<std::string>& pattern, std::string_view path) {
+  const auto end_of_name = [&](std::size_t from) {
+    return std::min(path.find('/', from), path.size());
+  };
+  std::size_t next = 0, retry_next = 0, retry_at = 0;
+  for (std::size_t at = 0; at < path.size();) {
+    if (next < pattern.size() && pattern[next] == kAnyFolders) {
+      // At the end: everything inside, and so at least one name.
+      if (++next == pattern.size()) return true;
+      retry_next = next;
+      retry_at = at;
+    } else if (next < pattern.size() &&
+               matches_name(pattern[next], path.substr(at, end_of_name(at) - at))) {
+      ++next;
+      at = end_of_name(at) + 1;
+    } else if (retry_next > 0) {
+      next = retry_next;
+      at = retry_at = end_of_name(retry_at) + 1;
+    } else {
+      return false;
+    }
   }
-  return !path.empty() && fnmatch(pattern.front().c_str(), path.front().c_str(), 0) == 0 &&
-         matches_from(pattern.subspan(1), path.subspan(1));
+  return next == pattern.size();
 }
 
 }  // namespace
@@ -66,18 +83,16 @@ Result<NamePattern> NamePattern::parse(std::string_view text) {
       continue;
     pattern.components_.push_back(std::move(component));
   }
-  if (pattern.components_.size() > kMaxPathDepth + 1) return refuse("is deeper than any path");
+  if (pattern.components_.size() > kMaxPathDepth + 2) return refuse("is deeper than any path");
   return pattern;
 }
 
 bool NamePattern::matches(std::string_view path, bool is_folder) const {
   if (folders_only_ && !is_folder) return false;
   // By far the most: one name, at any depth.
-  if (components_.size() == 2 && components_.front() == kAnyFolders) {
-    const std::string name(path.substr(path.rfind('/') + 1));
-    return fnmatch(components_[1].c_str(), name.c_str(), 0) == 0;
-  }
-  return matches_from(components_, split(path));
+  if (components_.size() == 2 && components_.front() == kAnyFolders)
+    return matches_name(components_[1], path.substr(path.rfind('/') + 1));
+  return matches_path(components_, path);
 }
 
 Result<NamePatterns> NamePatterns::parse(const std::vector<std::string>& texts) {

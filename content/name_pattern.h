@@ -41,9 +41,10 @@ class NamePatterns {
   static Result<NamePatterns> parse(const std::vector<std::string>& texts);
   bool empty() const { return patterns_.empty(); }
   bool match(std::string_view path, bool is_folder);
+  // Ignores the folders above the path, for a walk that does not enter matching folders.
+  bool match_itself(std::string_view path, bool is_folder) const;
 
  private:
-  bool match_itself(std::string_view path, bool is_folder) const;
   bool match_folder(std::string_view folder);
 
   std::vector<NamePattern> patterns_;

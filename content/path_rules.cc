@@ -120,7 +120,7 @@ Status check_path(std::string_view path) {
     if (slash == std::string_view::npos) break;
     rest.remove_prefix(slash + 1);
   }
-  if (++depth > kMaxPathDepth)
+  if (depth > kMaxPathDepth)
     return too_much(kWhat, path,
                     absl::StrCat("is ", depth, " folders deep, more than ", kMaxPathDepth));
   return {};

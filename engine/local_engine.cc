@@ -145,8 +145,9 @@ void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
   if (known != nullptr && !known->entry().holding.in_store() && !known->entry().is_unknown &&
       !known->entry().manifest && known->step() == Step::kIdle) {
     const Holding& holding = known->entry().holding;
-    return seeder_.seed({holding.source, *link, holding.trackers, std::nullopt, holding.name},
-                        [this, consumer](const Result<Link>&) { attach(consumer); });
+    return seeder_.seed(
+        {holding.source, *link, holding.trackers, std::nullopt, holding.name, holding.tree},
+        [this, consumer](const Result<Link>&) { attach(consumer); });
   }
   if (!request.local_copy || !content_of(request)) return attach(consumer);
   if (known != nullptr && known->entry().is_complete() &&

@@ -40,6 +40,7 @@ Result<Link> Seed::start() {
   P2P_TRY(engine_.start());
   const Bytes encoded = encode_manifest(*config_.scan.manifest);
   SeedRequest request{config_.path, config_.link};
+  request.tree = config_.tree;
   config_.scan.notes.clear();  // the caller has reported those of its scan
   request.on_notes = [](const std::vector<std::string>& notes) {
     for (const std::string& note : notes) net::log_warn(note);

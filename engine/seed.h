@@ -13,6 +13,7 @@ namespace p2p::engine {
 struct SeedConfig {
   NetworkConfig network;
   std::filesystem::path path;
+  TreeOptions tree;
   Scan scan;  // its manifest and files
   // The secret, and the addresses of an earlier link that this seeder joins. Without a secret, the
   // content is closed by the cluster key.

@@ -25,7 +25,8 @@ constexpr Duration kCheckWait = std::chrono::seconds(1);
 constexpr std::size_t kMaxCheckedFiles = 10'000;
 
 // Reads no data. `manifest` may be null.
-Problem check_path(const std::filesystem::path& path, std::shared_ptr<const Manifest> manifest) {
+Problem check_path(const std::filesystem::path& path, std::shared_ptr<const Manifest> manifest,
+                   FileSet::Mode mode) {
   struct stat there {};
   if (stat(path.c_str(), &there) != 0) {
     const int failure = errno;
@@ -34,7 +35,7 @@ Problem check_path(const std::filesystem::path& path, std::shared_ptr<const Mani
             is_gone ? path.string() + " is gone" : system_error("look at", path, failure).message};
   }
   if (!manifest) return {};
-  const auto files = FileSet::open(std::move(manifest), path, FileSet::Mode::kRead);
+  const auto files = FileSet::open(std::move(manifest), path, mode);
   const Status seen = files ? (*files)->check_lengths(kMaxCheckedFiles) : Status(files.error());
   if (seen) return {};
   const bool has_changed = seen.error().code == ErrorCode::kCorrupt;
@@ -48,24 +49,27 @@ struct Scanned {
 };
 
 Result<Scanned> check_against(ByteView encoded, const std::filesystem::path& path,
-                              const HashJob& job) {
+                              const ScanOptions& options) {
+  const FileSet::Mode mode = read_mode(options.tree);
   P2P_ASSIGN(Manifest manifest, decode_manifest(encoded));
   Scanned checked{{std::make_shared<const Manifest>(std::move(manifest))},
                   Bytes(encoded.begin(), encoded.end())};
   Scan& scan = checked.scan;
   // The stamps come first, so that a change during the check is noticed later.
-  P2P_ASSIGN(const auto before, FileSet::open(scan.manifest, path, FileSet::Mode::kRead));
+  P2P_ASSIGN(const auto before, FileSet::open(scan.manifest, path, mode));
   P2P_ASSIGN(auto stamps, before->take_stamps());
-  P2P_ASSIGN(scan.files, open_checked_source(scan.manifest, path, job));
+  P2P_ASSIGN(scan.files, open_checked_source(scan.manifest, path, options.job, mode));
   scan.record = {scan.manifest->chunk_bytes, std::move(stamps), scan.manifest->chunk_hashes};
   return checked;
 }
 
 Result<Scanned> scan_for(const SeedRequest& request, const ScanOptions& options) {
+  if (request.link_manifest)
+    return check_against(encode_manifest(*request.link_manifest), request.path, options);
   if (request.link && !request.manifest.empty())
     if (const auto kept = read_whole_file(request.manifest, kMaxManifestBytes);
         kept && content_id_of(bytes_of(*kept)) == request.link->content)
-      return check_against(bytes_of(*kept), request.path, options.job);
+      return check_against(bytes_of(*kept), request.path, options);
   P2P_ASSIGN(Scan scan, scan_path(request.path, options));
   Bytes encoded = encode_manifest(*scan.manifest);
   if (request.link && request.link->content != content_id_of(encoded))
@@ -79,6 +83,7 @@ Status copy_into(const Catalog& catalog, Holding holding,
   options.overwrite = true;
   options.resume_job.stop = stop;
   options.salvage = std::exchange(holding.source, {});
+  options.salvage_dereferences = std::exchange(holding.tree, {}).dereference;
   P2P_ASSIGN(const auto store,
              Store::open(manifest, holding.content, catalog.data_of(holding), options));
   if (!store->resumed().all()) {
@@ -132,6 +137,9 @@ void Seeder::seed(SeedRequest request, OnLink done) {
         ScanOptions options;
         options.chunk_bytes = request.chunk_bytes;
         options.name = request.name;
+        options.tree = request.tree;
+        options.on_refused = request.on_refused;
+        if (request.link) options.expected = request.link->content;
         options.job.stop = stop;
         options.job.progress = [&](std::uint64_t hashed, std::uint64_t total) {
           if (request.on_progress && !stop.stop_requested()) request.on_progress(hashed, total);
@@ -239,6 +247,7 @@ Holding Seeder::holding_for(const SeedRequest& request, const Manifest& manifest
   holding.pinned = before.holding.pinned;
   holding.added = before.holding.added;
   holding.source = request.path.string();
+  holding.tree = request.tree;
   const bool was_seeded = !before.holding.in_store() && !before.holding.is_transient &&
                           before.problem.kind == Problem::Kind::kNone;
   holding.is_transient = request.is_transient && !was_seeded;
@@ -270,6 +279,7 @@ void Seeder::copy_to_cache(const ContentId& id, OnDone on_done) {
         if (!*copied || transfer == nullptr || context_.is_stopping()) return done(*copied);
         Holding& holding = transfer->entry().holding;
         holding.source.clear();
+        holding.tree = {};
         holding.pinned |= !std::exchange(holding.is_transient, false);  // as the path would stay
         transfer->save(done);
         transfer->restore();
@@ -291,9 +301,9 @@ void Seeder::check_paths(std::function<void()> done) {
     auto found = std::make_shared<Problem>();
     context_.loop.work(
         entry.holding.source, net::Loop::Job::kShort,
-        [path = entry.holding.source, manifest = entry.manifest, found] {
-          *found = check_path(path, manifest);
-        },
+        [path = entry.holding.source, manifest = entry.manifest,
+         mode = read_mode(entry.holding.tree),
+         found] { *found = check_path(path, manifest, mode); },
         lifetime_.guard([this, id = id, found] {
           on_path_checked(id, std::move(*found));
           tick();

@@ -23,11 +23,15 @@ struct SeedRequest {
   std::vector<HostPort> trackers;  // for the link, in addition to the engine's
   std::optional<std::uint32_t> chunk_bytes;
   std::string name;  // of the content; empty: that of the path
+  TreeOptions tree = {};
   bool rehash = false;
   bool is_transient = false;  // the caller attaches a consumer, and the seeding ends with that
-  std::filesystem::path manifest = {};  // see LocalCopy
+  std::filesystem::path manifest = {};                      // see LocalCopy
+  std::shared_ptr<const Manifest> link_manifest = nullptr;  // if known, the path is not walked
   // Called on the hashing threads.
   std::function<void(std::uint64_t done_bytes, std::uint64_t total_bytes)> on_progress = nullptr;
+  // Called on a worker thread; see OnRefused.
+  std::function<void(const std::string& line)> on_refused = nullptr;
   // Warnings about the path, a sentence each.
   std::function<void(const std::vector<std::string>& notes)> on_notes = nullptr;
 };

@@ -312,11 +312,11 @@ void Transfer::check() {
   const std::filesystem::path path = storage_->data_of(entry_.holding);
   context_.loop.work(
       path, net::Loop::Job::kLong,
-      [manifest = entry_.manifest, path, job, checked] {
+      [manifest = entry_.manifest, path, mode = read_mode(entry_.holding.tree), job, checked] {
         // The stamps come first, so that sealing notices a change during the hashing.
-        const auto before = FileSet::open(manifest, path, FileSet::Mode::kRead);
+        const auto before = FileSet::open(manifest, path, mode);
         *checked = before ? (*before)->take_stamps() : before.error();
-        if (auto files = open_checked_source(manifest, path, job); !files)
+        if (auto files = open_checked_source(manifest, path, job, mode); !files)
           *checked = std::move(files).error();
       },
       guarded(stage_.begin(Step::kChecking), [this, checked] { on_checked(std::move(*checked)); }));

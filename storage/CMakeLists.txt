@@ -1,4 +1,5 @@
 add_library(p2p_storage STATIC
+  differences.cc
   file_set.cc
   hash_cache.cc
   hash_record.cc
@@ -23,6 +24,7 @@ add_library(p2p_storage STATIC
   update.cc
   update_plan.cc
   walk.cc
+  walk_report.cc
 )
 target_link_libraries(p2p_storage PUBLIC p2p_content p2p_os)
 p2p_compile_alone(partial_folder.cc walk.cc)

@@ -7,8 +7,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "content/hash_chunks.h"
+#include "crypto/digest.h"
 #include "os/rooted.h"
-#include "storage/walk.h"
 
 namespace p2p {
 namespace {
@@ -54,7 +54,7 @@ Status prepare(Manifest& manifest, const std::string& given, const ScanOptions& 
                               kMaxManifestBytes, " bytes; ",
                               manifest.chunk_bytes < kMaxChunkBytes && chunks > kMaxChunks / 2
                                   ? "choose a larger --chunk-size"
-                                  : "seed it in parts, or as an archive")};
+                                  : "seed it in parts, or as a tar file")};
   return validate_manifest(manifest);
 }
 
@@ -101,6 +101,47 @@ Bitfield take_known(Manifest& manifest, const HashRecord& known,
   return left;
 }
 
+Result<Walked> walk_as_archive(const std::vector<fs::path>& paths, const ScanOptions& options) {
+  WalkOptions how{options.name, true, options.tree};
+  how.tree.archive = true;
+  return walk_paths(paths, how);
+}
+
+// Stamps cover neither folders nor modes, so an archive is walked again.
+Status check_metadata_unchanged(const Manifest& before, const Walked& again) {
+  const Manifest& after = again.manifest;
+  const auto changed = [&](std::string_view path) {
+    return changed_while_hashed(path.empty() ? again.root : again.root / path);
+  };
+  for (std::size_t i = 0; i < std::min(before.entries.size(), after.entries.size()); ++i)
+    if (before.entries[i] != after.entries[i] ||
+        before.archive->entries[i] != after.archive->entries[i] ||
+        before.archive->first_names[i] != after.archive->first_names[i])
+      return changed(std::min(before.entries[i].path, after.entries[i].path));
+  if (before.entries.size() != after.entries.size()) return changed("");
+  const std::vector<std::string_view> folders = parent_folders(before);
+  for (std::size_t i = 0; i < folders.size(); ++i)
+    if (before.archive->folders[i] != after.archive->folders[i]) return changed(folders[i]);
+  return {};
+}
+
+// An archive has the same chunks, so trying it needs no hashing.
+void add_expected_archive(const std::vector<fs::path>& paths, const ScanOptions& options,
+                          Manifest& manifest, std::vector<std::string>& notes) {
+  const auto is_expected = [&] {
+    return validate_manifest(manifest) &&
+           content_id_of(encode_manifest(manifest)) == options.expected;
+  };
+  if (!options.expected || manifest.archive || is_expected()) return;
+  auto walked = walk_as_archive(paths, options);
+  if (!walked || walked->manifest.entries != manifest.entries) return;
+  manifest.archive = std::move(walked->manifest.archive);
+  if (is_expected())
+    notes = std::move(walked->notes);
+  else
+    manifest.archive.reset();
+}
+
 }  // namespace
 
 Result<Scan> scan_path(const fs::path& path, const ScanOptions& options) {
@@ -108,12 +149,13 @@ Result<Scan> scan_path(const fs::path& path, const ScanOptions& options) {
 }
 
 Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& options) {
-  P2P_ASSIGN(Walked walked, walk_paths(paths, {options.name, true}));
+  P2P_ASSIGN(Walked walked,
+             walk_paths(paths, {options.name, true, options.tree, options.on_refused}));
   P2P_TRY(prepare(walked.manifest,
                   paths.size() == 1 ? paths.front().string() : walked.manifest.name, options));
   auto manifest = std::make_shared<Manifest>(std::move(walked.manifest));
-  P2P_ASSIGN(auto files,
-             FileSet::open(manifest, walked.root, FileSet::Mode::kRead, std::move(walked.parts)));
+  P2P_ASSIGN(auto files, FileSet::open(manifest, walked.root, read_mode(options.tree),
+                                       std::move(walked.parts)));
   const std::int64_t first_look_ns =
       options.wall_clock_ns ? options.wall_clock_ns() : system_clock_ns();
   P2P_ASSIGN(const auto stamps, files->take_stamps());
@@ -132,23 +174,29 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
     P2P_ASSIGN(stamps_after, files->take_stamps());
   }
   P2P_TRY(compare_stamps(*manifest, stamps, stamps_after, *files));
+  if (manifest->archive && unknown.count() > 0) {
+    P2P_ASSIGN(const Walked again, walk_as_archive(paths, options));
+    P2P_TRY(check_metadata_unchanged(*manifest, again));
+  }
+  add_expected_archive(paths, options, *manifest, walked.notes);
   files->expect_stamps(stamps);  // now there are hashes to check it by
   HashRecord record = record_of(*manifest, stamps, stamps_after, first_look_ns);
   return Scan{std::move(manifest), std::move(files), std::move(record),
               bytes_of_chunks(layout, unknown), std::move(walked.notes)};
 }
 
-Result<Listing> list_path(const fs::path& path) {
-  P2P_ASSIGN(Walked walked, walk_paths({path}, {"older", false}));
+Result<Listing> list_path(const fs::path& path, const TreeOptions& tree) {
+  P2P_ASSIGN(Walked walked, walk_paths({path}, {"older", false, tree}));
   const ScanOptions defaults;
   P2P_TRY(prepare(walked.manifest, path.string(), defaults));
   auto manifest = std::make_shared<const Manifest>(std::move(walked.manifest));
-  P2P_ASSIGN(auto files, FileSet::open(manifest, walked.root, FileSet::Mode::kRead));
+  P2P_ASSIGN(auto files, FileSet::open(manifest, walked.root, read_mode(tree)));
   return Listing{std::move(manifest), std::move(files)};
 }
 
 Result<std::unique_ptr<FileSet>> open_checked_source(std::shared_ptr<const Manifest> manifest,
-                                                     const fs::path& given, const HashJob& job) {
+                                                     const fs::path& given, const HashJob& job,
+                                                     FileSet::Mode mode) {
   P2P_ASSIGN(const fs::path path, resolved(given));
   const auto other = [&](const std::string& how) {
     return Error{ErrorCode::kCorrupt,
@@ -157,7 +205,7 @@ Result<std::unique_ptr<FileSet>> open_checked_source(std::shared_ptr<const Manif
   std::error_code failure;
   if (fs::is_directory(path, failure) != (manifest->root == Manifest::Root::kFolder))
     return other("one is a file, the other a folder");
-  P2P_ASSIGN(auto files, FileSet::open(manifest, path, FileSet::Mode::kRead));
+  P2P_ASSIGN(auto files, FileSet::open(manifest, path, mode));
   auto stamps = files->take_stamps();
   if (!stamps) return other(stamps.error().message);
   std::size_t file = 0;

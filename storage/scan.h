@@ -11,6 +11,7 @@
 #include "content/manifest.h"
 #include "storage/file_set.h"
 #include "storage/hash_record.h"
+#include "storage/walk.h"
 
 namespace p2p {
 
@@ -22,6 +23,10 @@ struct ScanOptions {
   std::string name = "";  // of the content; empty: as its path has it (storage/walk.h)
   // Since 1970; the system's clock where tests do not say otherwise.
   std::function<std::int64_t()> wall_clock_ns = nullptr;
+  TreeOptions tree = {};
+  OnRefused on_refused = nullptr;
+  // The result is an archive, whatever `tree` says, if that gives it this id.
+  std::optional<ContentId> expected = std::nullopt;
 };
 
 struct Scan {
@@ -33,7 +38,8 @@ struct Scan {
 };
 
 // Walks (storage/walk.h) and hashes `path`, a file or a folder. Errors beside those of the walk:
-// kCorrupt where a file changed while it was hashed, kLimit, kInterrupted. Each names the path.
+// kCorrupt where a file, or an archive's metadata, changed during the hashing, kLimit,
+// kInterrupted. Each names the path.
 Result<Scan> scan_path(const std::filesystem::path& path, const ScanOptions& options);
 // The same of several paths, which become one folder.
 Result<Scan> scan_paths(const std::vector<std::filesystem::path>& paths,
@@ -44,12 +50,13 @@ struct Listing {
   std::shared_ptr<const Manifest> manifest;  // its chunk hashes are zeros
   std::unique_ptr<FileSet> files;
 };
-Result<Listing> list_path(const std::filesystem::path& path);
+Result<Listing> list_path(const std::filesystem::path& path, const TreeOptions& tree = {});
 
 // Opens `path` as a source of `manifest` after checking every chunk; kCorrupt says what does not
 // match.
 Result<std::unique_ptr<FileSet>> open_checked_source(std::shared_ptr<const Manifest> manifest,
                                                      const std::filesystem::path& path,
-                                                     const HashJob& job);
+                                                     const HashJob& job,
+                                                     FileSet::Mode mode = FileSet::Mode::kRead);
 
 }  // namespace p2p

@@ -111,7 +111,9 @@ Status Store::Impl::prepare() {
 }
 
 Status Store::Impl::salvage() {
-  const auto damaged = FileSet::open(manifest, options.salvage, FileSet::Mode::kRead);
+  const auto damaged =
+      FileSet::open(manifest, options.salvage,
+                    options.salvage_dereferences ? FileSet::Mode::kFollow : FileSet::Mode::kRead);
   if (!damaged) return {};
   const Layout layout = manifest->layout();
   Bytes bytes;

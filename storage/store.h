@@ -46,6 +46,7 @@ struct StoreOptions {
   bool trusts_journal = true;
   // A damaged copy of the content, which need not exist. open() copies its intact chunks.
   std::filesystem::path salvage = {};
+  bool salvage_dereferences = false;  // it is read through its symlinks
   // Only what matches; nothing: all of it. A target that has a part of this content already gets
   // what it lacks (storage/part_record.h).
   std::optional<PartPatterns> part = std::nullopt;

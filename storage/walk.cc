@@ -8,54 +8,47 @@
 #include <algorithm>
 #include <array>
 #include <cerrno>
-#include <iterator>
 #include <map>
 #include <memory>
 #include <optional>
+#include <unordered_map>
+#include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_join.h"
+#include "content/excludes.h"
 #include "content/path_rules.h"
 #include "os/rooted.h"
+#include "storage/metadata.h"
 #include "storage/part_record.h"
 #include "storage/partial_folder.h"
+#include "storage/target_folders.h"
 
 namespace p2p {
 namespace {
 
 namespace fs = std::filesystem;
 
-// Of many things the first are named, and how many more there are.
-class Named {
- public:
-  void add(std::string one) {
-    if (++count_ <= kShown) first_.push_back(std::move(one));
-  }
-  std::size_t count() const { return count_; }
-  std::string text(const char* separator) const {
-    const std::string first = absl::StrJoin(first_, separator);
-    return count_ <= kShown ? first : absl::StrCat(first, " and ", count_ - kShown, " more");
-  }
+using FileId = std::pair<dev_t, ino_t>;
 
- private:
-  static constexpr std::size_t kShown = 8;
-  std::size_t count_ = 0;
-  std::vector<std::string> first_;
-};
+FileId id_of(const struct stat& status) { return {status.st_dev, status.st_ino}; }
 
-enum LeftOut : std::size_t { kSocket, kFifo, kDevice, kUnfinished, kLeftOutKinds };
-constexpr std::array<const char*, kLeftOutKinds> kOne = {"socket", "FIFO", "device",
-                                                         "unfinished fetch"};
-constexpr std::array<const char*, kLeftOutKinds> kMany = {"sockets", "FIFOs", "devices",
-                                                          "unfinished fetches"};
-
-std::optional<LeftOut> left_out_kind(const std::string& name, mode_t mode) {
-  if (S_ISSOCK(mode)) return kSocket;
-  if (S_ISFIFO(mode)) return kFifo;
-  if (S_ISCHR(mode) || S_ISBLK(mode)) return kDevice;
-  if (S_ISDIR(mode) && PartialFolder::is_name_of_one(name)) return kUnfinished;
-  if (S_ISREG(mode) && PartRecord::is_name_of_one(name)) return kUnfinished;
+std::optional<WalkReport::Topic> left_out_kind(const std::string& name, mode_t mode) {
+  if (S_ISSOCK(mode)) return WalkReport::kSocket;
+  if (S_ISFIFO(mode)) return WalkReport::kFifo;
+  if (S_ISCHR(mode) || S_ISBLK(mode)) return WalkReport::kDevice;
+  if (S_ISDIR(mode) && PartialFolder::is_name_of_one(name)) return WalkReport::kUnfinished;
+  if (S_ISREG(mode) && PartRecord::is_name_of_one(name)) return WalkReport::kUnfinished;
   return std::nullopt;
+}
+
+std::size_t depth_of(std::string_view path) {
+  return static_cast<std::size_t>(std::count(path.begin(), path.end(), '/'));
+}
+
+// By the text alone: other symlinks on the way are not resolved.
+bool leaves_content(const Entry& link) {
+  const fs::path reached = (fs::path(link.path).parent_path() / link.target).lexically_normal();
+  return reached.is_absolute() || *reached.begin() == "..";
 }
 
 Error special_file(const fs::path& path) {
@@ -71,134 +64,249 @@ Error bad_name(const fs::path& path, const Error& why) {
                absl::StrCat("cannot seed ", path.string(), ": ", why.message)};
 }
 
+Error too_many_entries(const fs::path& folder) {
+  return Error{ErrorCode::kLimit,
+               absl::StrCat(folder.string(), " is in a tree of more than ", kMaxEntries,
+                            " entries; seed it in parts, or as a tar file")};
+}
+
+struct Listed {
+  std::string name;
+  unsigned char type = DT_UNKNOWN;
+};
+
 // The names in a folder but "." and "..". Read at once, so that a deep walk holds few buffers.
-Result<std::vector<std::string>> names_in(const Fd& folder, const fs::path& shown) {
+Result<std::vector<Listed>> names_in(const Fd& folder, const fs::path& shown) {
   P2P_ASSIGN(Fd copy, duplicate(folder, shown));
   const std::unique_ptr<DIR, int (*)(DIR*)> listing(fdopendir(copy.get()), closedir);
   if (!listing) return system_error("list the folder", shown, errno);
   copy.release();
-  std::vector<std::string> names;
+  std::vector<Listed> names;
   for (;;) {
     errno = 0;
     const dirent* entry = readdir(listing.get());
     if (!entry) break;
     std::string name = entry->d_name;
-    if (name != "." && name != "..") names.push_back(std::move(name));
-    if (names.size() > kMaxEntries) break;  // the walk refuses them
+    if (name != "." && name != "..") names.push_back({std::move(name), entry->d_type});
+    if (names.size() > kMaxEntries) return too_many_entries(shown);
   }
   if (errno != 0) return system_error("list the folder", shown, errno);
+  std::sort(names.begin(), names.end(),
+            [](const Listed& a, const Listed& b) { return a.name < b.name; });
   return names;
 }
 
+// Its functions return an error only where it makes no sense to go on. Other errors are collected,
+// so that the user hears of all at once. `path` is always the path within the content.
 class Walk {
  public:
-  explicit Walk(const WalkOptions& options) : options_(options) {}
+  Walk(const WalkOptions& options, NamePatterns excludes)
+      : options_(options), excludes_(std::move(excludes)), report_(options.on_refused) {}
 
-  // Everything below `folder`, not sorted. `prefix` is the folder's path within the content, with a
-  // '/' at its end. By descriptors: paths may be longer than one call takes, and a folder that is
-  // swapped for a symlink meanwhile leads nowhere. check_path bounds the depth.
-  Status add_folder(const Fd& folder, const std::string& prefix, const fs::path& shown) {
-    const auto names = names_in(folder, shown);
-    if (!names) return refuse(names.error());
-    const std::size_t entries_before = entries_.size(), refused_before = refused_.count();
-    for (const std::string& name : *names)
-      P2P_TRY(add(folder.get(), name, prefix + name, shown / name));
-    const bool empty = entries_.size() == entries_before && refused_.count() == refused_before;
-    if (empty && !prefix.empty())
-      entries_.push_back(
-          {Entry::Kind::kEmptyFolder, prefix.substr(0, prefix.size() - 1), 0, std::string()});
-    return {};
+  // The one file or folder of a content.
+  Status add_root(const fs::path& root, Manifest& manifest) {
+    struct stat status {};
+    if (lstat(root.c_str(), &status) != 0) return system_error("look at", root, errno);
+    if (S_ISREG(status.st_mode)) return add_file(AT_FDCWD, root.string(), "", status, root);
+    if (!S_ISDIR(status.st_mode)) return special_file(root);
+    manifest.root = Manifest::Root::kFolder;
+    return add_folder(AT_FDCWD, root.string(), "", status, root);
   }
 
-  // What is called `name` in `folder`, as `path` of the content. An error only where it makes no
-  // sense to go on.
-  Status add(int folder, const std::string& name, std::string path, const fs::path& shown) {
+  Status add(int folder, const Listed& listed, const std::string& path, const fs::path& shown) {
+    const std::string& name = listed.name;
+    if (!excludes_.empty() && excludes_.match_itself(path, is_folder(folder, listed))) return {};
     if (Status sound = check_path(path); !sound)
-      return refuse(bad_name(shown, sound.error()), sound.error().message);
+      return refuse(bad_name(shown, sound.error()), path);
     struct stat status {};
     if (fstatat(folder, name.c_str(), &status, AT_SYMLINK_NOFOLLOW) != 0)
       // One that has gone since the folder was read is not there.
-      return errno == ENOENT ? Status() : refuse(system_error("look at", shown, errno));
+      return errno == ENOENT ? Status() : refuse(system_error("look at", shown, errno), path);
+    if (S_ISLNK(status.st_mode) && options_.tree.dereference &&
+        fstatat(folder, name.c_str(), &status, 0) != 0)
+      return refuse(system_error("follow the symlink", shown, errno), path);
     if (const auto kind = left_out_kind(fs::path(name).filename().string(), status.st_mode)) {
-      left_out_[*kind].add(*kind == kUnfinished ? PartialFolder::target_name_of(path) : path);
+      report_.note(*kind,
+                   *kind == WalkReport::kUnfinished ? PartialFolder::target_name_of(path) : path);
       return {};
     }
-    if (S_ISDIR(status.st_mode)) {
-      const Fd child(openat(folder, name.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
-      if (!child) return refuse(system_error("list the folder", shown, errno));
-      P2P_TRY(add_folder(child, path + "/", shown));
-    } else {
-      P2P_TRY(add_file(folder, name, std::move(path), status, shown));
-    }
-    if (entries_.size() <= kMaxEntries) return {};
-    return Error{ErrorCode::kLimit,
-                 absl::StrCat(shown.parent_path().string(), " is in a tree of more than ",
-                              kMaxEntries, " entries; seed it in parts, or as an archive")};
-  }
-
-  // A file or a link; `path` is empty for the one file of a content.
-  Status add_file(int folder, const std::string& name, std::string path, const struct stat& status,
-                  const fs::path& shown) {
-    Entry entry;
-    entry.path = std::move(path);
-    if (S_ISLNK(status.st_mode)) {
-      entry.kind = Entry::Kind::kSymlink;
-      auto target = read_link(folder, name, shown);
-      if (!target) return refuse(target.error());
-      entry.target = *std::move(target);
-    } else {
-      // The effective user's rights, which are those that count when it is opened.
-      if (options_.refuses && faccessat(folder, name.c_str(), R_OK, AT_EACCESS) != 0 &&
-          errno == EACCES)
-        return refuse(system_error("open", shown, EACCES));
-      entry.kind = (status.st_mode & S_IXUSR) ? Entry::Kind::kExecutable : Entry::Kind::kFile;
-      entry.size_bytes = static_cast<std::uint64_t>(status.st_size);
-    }
-    entries_.push_back(std::move(entry));
-    return {};
+    if (S_ISDIR(status.st_mode)) return add_folder(folder, name, path, status, shown);
+    if (S_ISLNK(status.st_mode)) return add_symlink(folder, name, path, status, shown);
+    return add_file(folder, name, path, status, shown);
   }
 
   Status finish(Walked& walked) {
-    if (refused_.count() == 1) return *first_refusal_;
-    if (refused_.count() > 1)
-      return Error{first_refusal_->code,
-                   absl::StrCat(refused_.count(), " things in ", walked.root.string(),
-                                " cannot be seeded: ", refused_.text("; "))};
+    P2P_TRY(report_.verdict(walked.root));
     std::sort(entries_.begin(), entries_.end(),
               [](const Entry& a, const Entry& b) { return a.path < b.path; });
-    walked.manifest.entries = std::move(entries_);
-    for (std::size_t kind = 0; kind < kLeftOutKinds; ++kind)
-      if (const Named& these = left_out_[kind]; these.count() > 0)
-        walked.notes.push_back(absl::StrCat("left out ", these.count(), " ",
-                                            these.count() == 1 ? kOne[kind] : kMany[kind], ": ",
-                                            these.text(", ")));
+    Manifest& manifest = walked.manifest;
+    manifest.entries = std::move(entries_);
+    if (options_.tree.archive)
+      manifest.archive = archive_of(manifest);
+    else
+      note_newer_paths(manifest);
+    walked.notes = report_.notes();
+    if (manifest.archive)
+      walked.notes.emplace_back("versions of p2p before 0.2 cannot fetch an archive");
     return {};
   }
 
  private:
-  static Result<std::string> read_link(int folder, const std::string& name, const fs::path& shown) {
-    std::string target(kMaxSymlinkBytes + 1, '\0');
-    const ssize_t bytes = readlinkat(folder, name.c_str(), target.data(), target.size());
-    if (bytes < 0) return system_error("read the link", shown, errno);
-    target.resize(static_cast<std::size_t>(bytes));
-    if (Status sound = check_symlink_target(target); !sound) return bad_name(shown, sound.error());
-    return target;
+  struct Archived {
+    Metadata metadata;
+    std::optional<FileId> linked;  // of a file with several names
+  };
+
+  // Avoids stat(2) where it can: an excluded name may be a mount point that hangs.
+  bool is_folder(int folder, const Listed& listed) const {
+    const bool follows = options_.tree.dereference;
+    if (listed.type != DT_UNKNOWN && !(follows && listed.type == DT_LNK))
+      return listed.type == DT_DIR;
+    struct stat status {};
+    return fstatat(folder, listed.name.c_str(), &status, follows ? 0 : AT_SYMLINK_NOFOLLOW) == 0 &&
+           S_ISDIR(status.st_mode);
   }
 
-  // The others are looked at all the same, so that the person hears of all at once. `among_others`
-  // is what is said of it then, where that is not the same.
-  Status refuse(const Error& why, const std::string& among_others = "") {
-    if (!options_.refuses) return {};
-    if (!first_refusal_) first_refusal_ = why;
-    refused_.add(among_others.empty() ? why.message : among_others);
+  Fd open_in(int folder, const std::string& name, int flags) const {
+    if (!options_.tree.dereference) flags |= O_NOFOLLOW;
+    return Fd(openat(folder, name.c_str(), flags | O_RDONLY | O_CLOEXEC));
+  }
+
+  // By descriptors: paths may be longer than one call takes, and a folder that is swapped for a
+  // symlink meanwhile leads nowhere. check_path bounds the depth.
+  Status add_folder(int parent, const std::string& name, const std::string& path,
+                    const struct stat& status, const fs::path& shown) {
+    if (options_.tree.dereference &&
+        std::find(ancestors_.begin(), ancestors_.end(), id_of(status)) != ancestors_.end())
+      return refuse({ErrorCode::kIo, absl::StrCat("cannot seed ", shown.string(),
+                                                  ": a symlink loop leads back to a folder above")},
+                    path);
+    const Fd folder = open_in(parent, name, O_DIRECTORY);
+    if (!folder) {
+      const int why = errno;
+      if (why == EACCES && name == kLostAndFound) {
+        report_.note(WalkReport::kUnreadableLostAndFound, path);
+        return {};
+      }
+      const Error error = system_error("list the folder", shown, why);
+      return path.empty() ? error : refuse(error, path);
+    }
+    const auto names = names_in(folder, shown);
+    if (!names)
+      return names.error().code == ErrorCode::kLimit ? names.error() : refuse(names.error(), path);
+    if (name != kLostAndFound || !names->empty()) note_lost_mode(path, status, shown);
+    P2P_TRY(keep_metadata(folder.get(), path, status, shown));
+    const std::size_t found_before = found();
+    const std::string prefix = path.empty() ? path : path + "/";
+    ancestors_.push_back(id_of(status));
+    for (const Listed& each : *names) {
+      P2P_TRY(add(folder.get(), each, prefix + each.name, shown / each.name));
+      if (found() > kMaxEntries) return too_many_entries(shown);
+    }
+    ancestors_.pop_back();
+    if (found() == found_before && !path.empty())
+      entries_.push_back({Entry::Kind::kEmptyFolder, path, 0, ""});
     return {};
   }
 
+  Status add_file(int folder, const std::string& name, const std::string& path,
+                  const struct stat& status, const fs::path& shown) {
+    if (options_.tree.archive) {
+      // O_NONBLOCK: it may be a FIFO by now.
+      const Fd file = open_in(folder, name, O_NONBLOCK | O_NOCTTY);
+      if (!file) return refuse(system_error("open", shown, errno), path);
+      P2P_TRY(keep_metadata(file.get(), path, status, shown));
+    } else if (options_.refuses && faccessat(folder, name.c_str(), R_OK, AT_EACCESS) != 0 &&
+               errno == EACCES) {
+      // The effective user's rights, which are those that count when it is opened.
+      return refuse(system_error("open", shown, EACCES), path);
+    }
+    note_lost_mode(path, status, shown);
+    entries_.push_back({(status.st_mode & S_IXUSR) ? Entry::Kind::kExecutable : Entry::Kind::kFile,
+                        path, static_cast<std::uint64_t>(status.st_size), ""});
+    return {};
+  }
+
+  Status add_symlink(int folder, const std::string& name, const std::string& path,
+                     const struct stat& status, const fs::path& shown) {
+    std::array<char, kMaxSymlinkBytes + 1> target;
+    const ssize_t bytes = readlinkat(folder, name.c_str(), target.data(), target.size());
+    if (bytes < 0) return refuse(system_error("read the link", shown, errno), path);
+    Entry link{Entry::Kind::kSymlink, path, 0, {target.data(), static_cast<std::size_t>(bytes)}};
+    if (Status sound = check_symlink_target(link.target); !sound)
+      return refuse(bad_name(shown, sound.error()), path);
+    if (leaves_content(link))
+      report_.note(WalkReport::kOutsideLink, absl::StrCat(path, " -> ", link.target));
+    entries_.push_back(std::move(link));
+    return keep_metadata(-1, path, status, shown);
+  }
+
+  Status keep_metadata(int fd, const std::string& path, const struct stat& status,
+                       const fs::path& shown) {
+    if (!options_.tree.archive) return {};
+    P2P_ASSIGN(Metadata metadata, read_metadata(fd, status, shown));
+    const bool is_linked = S_ISREG(status.st_mode) && status.st_nlink > 1;
+    archived_[path] = {std::move(metadata),
+                       is_linked ? std::optional(id_of(status)) : std::nullopt};
+    return {};
+  }
+
+  void note_lost_mode(const std::string& path, const struct stat& status, const fs::path& shown) {
+    if (options_.tree.archive) return;
+    const mode_t needed = S_ISDIR(status.st_mode) ? S_IROTH | S_IXOTH : S_IROTH;
+    const auto note = [&](WalkReport::Topic topic) {
+      report_.note(topic, path.empty() ? shown.string() : path);
+    };
+    if ((status.st_mode & needed) != needed) note(WalkReport::kPrivate);
+    if (S_ISREG(status.st_mode) && (status.st_mode & (S_ISUID | S_ISGID)) != 0)
+      note(WalkReport::kSetuid);
+  }
+
+  // Paths that released versions refuse.
+  void note_newer_paths(const Manifest& manifest) {
+    const auto note_backslash = [&](const std::string& text) {
+      if (text.find('\\') != std::string::npos) report_.note(WalkReport::kBackslash, text);
+    };
+    note_backslash(manifest.name);
+    for (const Entry& entry : manifest.entries) {
+      note_backslash(entry.path);
+      if (depth_of(entry.path) == kMaxPathDepth) report_.note(WalkReport::kDeep, entry.path);
+    }
+  }
+
+  Archive archive_of(const Manifest& manifest) {
+    Archive archive;
+    // The folder that stands for several paths exists nowhere.
+    archived_.try_emplace("", Archived{Metadata{0755}, std::nullopt});
+    for (const std::string_view folder : parent_folders(manifest, true))
+      archive.folders.push_back(std::move(archived_.at(std::string(folder)).metadata));
+    std::map<FileId, std::uint32_t> first_names;
+    for (std::uint32_t i = 0; i < manifest.entries.size(); ++i) {
+      Archived& found = archived_.at(manifest.entries[i].path);
+      std::uint32_t first = found.linked ? first_names.emplace(*found.linked, i).first->second : i;
+      // The file has changed between its two names. A scan notices that by its second walk.
+      if (first != i && (archive.entries[first] != found.metadata ||
+                         manifest.entries[first].size_bytes != manifest.entries[i].size_bytes))
+        first = i;
+      archive.first_names.push_back(first);
+      archive.entries.push_back(std::move(found.metadata));
+    }
+    return archive;
+  }
+
+  Status refuse(const Error& why, const std::string& path) {
+    if (options_.refuses) report_.refuse(why, path);
+    return {};
+  }
+
+  std::size_t found() const { return entries_.size() + report_.refused(); }
+
   const WalkOptions& options_;
+  NamePatterns excludes_;
+  WalkReport report_;
   std::vector<Entry> entries_;
-  std::array<Named, kLeftOutKinds> left_out_;
-  Named refused_;
-  std::optional<Error> first_refusal_;
+  std::vector<FileId> ancestors_;
+  std::unordered_map<std::string, Archived> archived_;  // by path, of entries and folders
 };
 
 Result<fs::path> resolved(const fs::path& path) {
@@ -216,23 +324,6 @@ Status set_name(Manifest& manifest, const fs::path& path, const WalkOptions& opt
     return Error{bad_name(path, sound.error()).code,
                  bad_name(path, sound.error()).message + "; another name can be given by --name"};
   return Error{ErrorCode::kUsage, "--name: " + sound.error().message};
-}
-
-Status walk_one(const fs::path& path, const WalkOptions& options, Walked& walked) {
-  Walk walk(options);
-  struct stat status {};
-  if (lstat(path.c_str(), &status) != 0) return system_error("look at", path, errno);
-  if (S_ISDIR(status.st_mode)) {
-    walked.manifest.root = Manifest::Root::kFolder;
-    const Fd folder(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
-    if (!folder) return system_error("list the folder", path, errno);
-    P2P_TRY(walk.add_folder(folder, "", path));
-  } else if (S_ISREG(status.st_mode)) {
-    P2P_TRY(walk.add_file(AT_FDCWD, path.string(), "", status, path));
-  } else {
-    return special_file(path);
-  }
-  return walk.finish(walked);
 }
 
 // What a path is called by who gave it: `latest.iso` keeps that name, wherever it leads.
@@ -256,9 +347,8 @@ fs::path common_folder(const std::vector<fs::path>& paths) {
 }
 
 Status walk_several(const std::vector<fs::path>& given, const std::vector<fs::path>& real,
-                    const WalkOptions& options, Walked& walked) {
+                    Walk& walk, Walked& walked) {
   walked.manifest.root = Manifest::Root::kFolder;
-  Walk walk(options);
   std::map<std::string, fs::path> named;
   for (std::size_t i = 0; i < given.size(); ++i) {
     const std::string name = given_name(given[i], real[i]);
@@ -270,9 +360,9 @@ Status walk_several(const std::vector<fs::path>& given, const std::vector<fs::pa
                                                    "name, or seed the folder that they are in")};
     const std::string place = real[i].lexically_relative(walked.root).string();
     if (place != name) walked.parts.emplace(name, place);
-    P2P_TRY(walk.add(AT_FDCWD, real[i].string(), name, given[i]));
+    P2P_TRY(walk.add(AT_FDCWD, {real[i].string()}, name, given[i]));
   }
-  return walk.finish(walked);
+  return {};
 }
 
 }  // namespace
@@ -291,18 +381,11 @@ Result<Walked> walk_paths(const std::vector<fs::path>& paths, const WalkOptions&
                  "these paths have no folder in common whose name their content could have: give "
                  "it one by --name"};
   P2P_TRY(set_name(walked.manifest, walked.root, options));
-  P2P_TRY(single ? walk_one(real.front(), options, walked)
-                 : walk_several(paths, real, options, walked));
-  if (version_of(walked.manifest) > 1) {
-    Named names;
-    if (walked.manifest.name.find('\\') != std::string::npos) names.add(walked.manifest.name);
-    for (const Entry& entry : walked.manifest.entries)
-      if (entry.path.find('\\') != std::string::npos) names.add(entry.path);
-    walked.notes.push_back(
-        absl::StrCat("older versions of p2p cannot fetch this, because these names contain a "
-                     "backslash: ",
-                     names.text(", ")));
-  }
+  P2P_ASSIGN(NamePatterns excludes, parse_excludes(options.tree.excludes));
+  Walk walk(options, std::move(excludes));
+  P2P_TRY(single ? walk.add_root(real.front(), walked.manifest)
+                 : walk_several(paths, real, walk, walked));
+  P2P_TRY(walk.finish(walked));
   return walked;
 }
 

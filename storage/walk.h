@@ -7,7 +7,9 @@
 
 #include "base/result.h"
 #include "content/manifest.h"
+#include "content/tree_options.h"
 #include "storage/file_set.h"
+#include "storage/walk_report.h"
 
 namespace p2p {
 
@@ -15,6 +17,8 @@ struct WalkOptions {
   std::string name;  // of the content; empty: that of the path, or of the folder that all lie in
   // False: what cannot travel is passed over, and who may read what is found out when it is read.
   bool refuses = true;
+  TreeOptions tree = {};
+  OnRefused on_refused = nullptr;
 };
 
 struct Walked {
@@ -26,10 +30,16 @@ struct Walked {
 };
 
 // One path is a file or a folder (a symlink given here is resolved first). Several become a folder,
-// each with its own name in it. Sockets, FIFOs, devices and unfinished fetches in a folder are left
-// out. What else cannot travel is refused, all of it at once: kIo, kLimit. Each error names the
-// paths. kUsage: two of the paths have one name, or all of them together have none.
+// each with its own name in it. Sockets, FIFOs, devices, unfinished fetches and an unreadable
+// lost+found in a folder are left out. What else cannot travel is refused, all of it at once: kIo,
+// kLimit. Each error names the paths. kUsage: two of the paths have one name, or all of them
+// together have none.
 Result<Walked> walk_paths(const std::vector<std::filesystem::path>& paths,
                           const WalkOptions& options);
+
+// How to open the files of such a walk.
+inline FileSet::Mode read_mode(const TreeOptions& tree) {
+  return tree.dereference ? FileSet::Mode::kFollow : FileSet::Mode::kRead;
+}
 
 }  // namespace p2p

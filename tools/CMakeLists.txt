@@ -62,8 +62,11 @@ add_executable(p2p
   p2p/service_text.cc
   p2p/standard_streams.cc
   p2p/store_commands.cc
+  p2p/subject.cc
   p2p/table_text.cc
   p2p/tracker_command.cc
+  p2p/tree_flags.cc
+  p2p/verify_command.cc
 )
 # What strangers' bytes reach has no table of functions that can be written to.
 target_link_options(p2p PRIVATE -Wl,-z,relro,-z,now)

@@ -4,6 +4,7 @@
 
 #include "net/log.h"
 #include "node/download.h"
+#include "storage/walk.h"
 
 namespace p2p::engine {
 
@@ -83,8 +84,9 @@ void Cache::check_stamps(const CacheEntry& entry, std::function<void(bool)> done
   const std::filesystem::path path = data_of(entry.holding);
   loop_.work(
       path, net::Loop::Job::kShort,
-      [catalog = catalog_, id = entry.holding.content, path, manifest = entry.manifest, same] {
-        const auto files = FileSet::open(manifest, path, FileSet::Mode::kRead);
+      [catalog = catalog_, id = entry.holding.content, path, manifest = entry.manifest,
+       mode = read_mode(entry.holding.tree), same] {
+        const auto files = FileSet::open(manifest, path, mode);
         *same = files && catalog->is_unchanged(id, **files);
       },
       [same, done = std::move(done)] { done(*same); });

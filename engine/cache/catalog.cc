@@ -18,6 +18,7 @@
 #include "net/log.h"
 #include "os/private_file.h"
 #include "storage/partial_folder.h"
+#include "storage/walk.h"
 
 namespace p2p::engine {
 namespace {
@@ -38,7 +39,7 @@ constexpr const char* kNames = "names";
 constexpr std::uint64_t kMaxNamesBytes = 4 * 1024 * 1024;
 constexpr std::uint64_t kMaxClockBytes = 64;
 // Of an holding, and of a record of files: a million of them, and all the chunks' hashes.
-constexpr std::uint64_t kMaxHoldingBytes = 64 * 1024;
+constexpr std::uint64_t kMaxHoldingBytes = 2 * 1024 * 1024;  // has the escaped exclude patterns
 constexpr std::uint64_t kMaxRecordBytes = 256 * 1024 * 1024;
 
 // A record of files is of a content: its key.
@@ -281,7 +282,7 @@ Result<std::unique_ptr<FileSet>> Catalog::seal(
   // Without it nobody could read what is sealed here after a restart.
   if (!load_manifest(holding)) P2P_TRY(save_manifest(holding.content, encode_manifest(*manifest)));
   if (holding.in_store()) P2P_TRY(make_read_only(*manifest, folder_of(holding.content), kData));
-  P2P_ASSIGN(auto files, FileSet::open(manifest, data_of(holding), FileSet::Mode::kRead));
+  P2P_ASSIGN(auto files, FileSet::open(manifest, data_of(holding), read_mode(holding.tree)));
   P2P_ASSIGN(std::vector<FileStamp> stamps, files->take_stamps());
   if (as_checked && *as_checked != stamps)
     return Error{ErrorCode::kCorrupt,
@@ -327,7 +328,7 @@ Result<std::unique_ptr<FileSet>> Catalog::open_files(
   const auto files = std::count_if(manifest->entries.begin(), manifest->entries.end(),
                                    [](const auto& each) { return each.is_file(); });
   P2P_ASSIGN(auto opened,
-             FileSet::open(std::move(manifest), data_of(holding), FileSet::Mode::kRead));
+             FileSet::open(std::move(manifest), data_of(holding), read_mode(holding.tree)));
   auto record = load_record(holding.content);
   if (record && record->stamps.size() == static_cast<std::size_t>(files)) {
     opened->expect_stamps(std::move(record->stamps));

@@ -6,6 +6,7 @@
 
 #include "absl/strings/escaping.h"
 #include "crypto/sha256.h"
+#include "engine/tree_json.h"
 
 namespace p2p::engine {
 namespace {
@@ -58,6 +59,7 @@ std::optional<Holding> holding_of(const nlohmann::json& json) {
   holding.added = json.at("added").get<std::int64_t>();
   holding.last_used = json.at("last_used").get<std::int64_t>();
   holding.source = json.at("source").get<std::string>();
+  if (!holding.in_store()) holding.tree = tree_options_of(json);
   if (const auto used = json.find("used_at"); used != json.end())
     holding.used_at = used->get<std::int64_t>();
   holding.is_transient = json.value("transient", false);
@@ -104,6 +106,7 @@ std::string encode_holding(const Holding& holding) {
                          {"added", holding.added},
                          {"last_used", holding.last_used},
                          {"source", holding.source}};
+  put_tree_options(json, holding.tree);
   if (holding.used_at) json["used_at"] = *holding.used_at;
   if (holding.hole_bytes > 0) json["hole_bytes"] = holding.hole_bytes;
   if (holding.is_transient) json["transient"] = true;

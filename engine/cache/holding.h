@@ -12,6 +12,7 @@
 #include "content/blob.h"
 #include "content/link.h"
 #include "content/part.h"
+#include "content/tree_options.h"
 #include "crypto/keys.h"
 
 namespace p2p::engine {
@@ -37,6 +38,7 @@ struct Holding {
   std::optional<std::int64_t> used_at;
   // A path of this host that is served from where it lies; empty for what the store holds itself.
   std::string source;
+  TreeOptions tree;  // that `source` was seeded with; the defaults without a source
 
   // Of a blob (content/blob.h): `content` is its blob_id(). Versions that know no blobs take its
   // manifest for damaged, and do not serve it.

@@ -102,8 +102,8 @@ TEST_CASE("a path that could lead out of its folder, or hide what it is, is refu
 }
 
 TEST_CASE("a path is bounded in depth and length") {
-  CHECK(check_path(repeated("a/", 99) + "a").has_value());
-  CHECK(check_path(repeated("a/", 100) + "a").error().code == ErrorCode::kLimit);
+  CHECK(check_path(repeated("a/", 100) + "a").has_value());
+  CHECK(check_path(repeated("a/", 101) + "a").error().code == ErrorCode::kLimit);
   const std::string folder = std::string(255, 'a') + "/";
   CHECK(check_path(repeated(folder, 15) + std::string(255, 'a')).has_value());      // 4,095 bytes
   CHECK(check_path(repeated(folder, 16) + "a").error().code == ErrorCode::kLimit);  // 4,097

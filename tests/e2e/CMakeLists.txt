@@ -43,6 +43,7 @@ set(topics
   swarm
   terminal
   trackers
+  tree
   trust
   typed
   url

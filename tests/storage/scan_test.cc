@@ -191,11 +191,12 @@ TEST_CASE("all that is refused is named at once, before anything is hashed") {
   ScanOptions options;
   bool hashed = false;
   options.job.progress = [&](std::uint64_t, std::uint64_t) { hashed = true; };
+  std::size_t listed = 0;
+  options.on_refused = [&](const std::string&) { ++listed; };
   const Error error = refusal(temp / "tree", options);
   CHECK(error.code == ErrorCode::kIo);
-  CHECK(
-      contains(error.message, "12 things in " + (temp / "tree").string() + " cannot be seeded: "));
-  CHECK(error.message.ends_with(" and 4 more"));
+  CHECK(contains(error.message, "12 paths in " + (temp / "tree").string() + " cannot be seeded"));
+  CHECK(listed == 12);
   CHECK_FALSE(hashed);
 }
 
@@ -252,7 +253,7 @@ TEST_CASE("names that could not be fetched are refused by name, and where they a
     fs::remove_all(temp / "tree");
   }
   fs::path deep = temp / "tree";
-  for (int i = 0; i < 100; ++i) deep /= "d";
+  for (int i = 0; i < 101; ++i) deep /= "d";
   write_file(deep / "file", "x");
   CHECK(contains(refusal(temp / "tree").message, "folders deep"));
   CHECK(refusal(temp / "tree").code == ErrorCode::kLimit);

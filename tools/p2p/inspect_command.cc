@@ -1,23 +1,24 @@
-// p2p inspect and p2p verify: what a link names or a path would be, and whether what lies there
-// matches.
+// p2p inspect: what a link names, or what a path would be.
+#include <map>
 #include <memory>
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
+#include "absl/time/time.h"
 #include "agent/json_line.h"
 #include "base/exit_code.h"
 #include "base/units.h"
 #include "content/part.h"
-#include "content/part_check.h"
 #include "content/pasted_link.h"
 #include "content/peer_secret.h"
 #include "crypto/digest.h"
 #include "engine/unmatched_patterns.h"
 #include "net/log.h"
+#include "net/terminal_text.h"
 #include "origin/url.h"
-#include "storage/part_record.h"
+#include "storage/differences.h"
 #include "storage/scan.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/engine_choice.h"
@@ -25,62 +26,21 @@
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/progress_line.h"
 #include "tools/p2p/standard_streams.h"
+#include "tools/p2p/subject.h"
+#include "tools/p2p/table_text.h"
+#include "tools/p2p/tree_flags.h"
 
 namespace p2p::cli {
 namespace {
 
-struct InspectOptions : NetworkOptions {
-  std::string subject, path, chunk_size;
-  double patience_seconds = 5;
+struct InspectOptions : SubjectOptions {
+  std::string chunk_size;
+  TreeFlags tree_flags;
   bool json = false, files = false;
   PartPatterns part;
 };
 
-constexpr std::size_t kShownRanges = 20;
-
-// A content that has a link, and the way to its manifest.
-struct Subject {
-  Link link;
-  Job job;
-};
-
-Result<Subject> subject_of(const InspectOptions& options) {
-  if (origin::is_url(options.subject))
-    return Error{ErrorCode::kMalformed,
-                 "not a p2p link: a file at a URL has no manifest; `p2p fetch --sha256` checks it"};
-  engine::Request request;
-  request.demand = engine::Demand::kManifest;
-  request.timeout = from_seconds(options.patience_seconds);
-  P2P_ASSIGN(Job job,
-             plan_job({options.subject}, std::move(request), options, AgentUse::kIfCompatible));
-  const auto* const given = std::get_if<Link>(&job.request.source);
-  P2P_ASSIGN(Link link, given != nullptr ? Result<Link>(*given)
-                                         : link_or_content(options.subject, options.agent));
-  return Subject{std::move(link), std::move(job)};
-}
-
-Result<Manifest> manifest_of(const Subject& subject, const InspectOptions& options) {
-  P2P_ASSIGN(const FoundManifest found, fetch_manifest(subject.job, options));
-  return *found.manifest;
-}
-
-const char* kind_text(Entry::Kind kind) {
-  switch (kind) {
-    case Entry::Kind::kFile:
-      return "file";
-    case Entry::Kind::kExecutable:
-      return "executable";
-    case Entry::Kind::kEmptyFolder:
-      return "folder";
-    case Entry::Kind::kSymlink:
-      return "link";
-  }
-  return "";
-}
-
-std::string counted(std::size_t count, const char* one, const char* many) {
-  return absl::StrCat(count, " ", count == 1 ? one : many);
-}
+constexpr std::size_t kShownTops = 20;
 
 // What is at the top of the folder, with the size of all below it.
 void print_top(const Manifest& manifest) {
@@ -98,12 +58,95 @@ void print_top(const Manifest& manifest) {
     tops.back().bytes += entry.size_bytes;
     tops.back().files += entry.kind != Entry::Kind::kEmptyFolder;
   }
-  for (std::size_t i = 0; i < tops.size() && i < kShownRanges; ++i)
+  for (std::size_t i = 0; i < tops.size() && i < kShownTops; ++i)
     print(absl::StrFormat(
         "%12s  %s%s\n", format_bytes(tops[i].bytes), tops[i].name,
         tops[i].name.back() == '/' ? "  " + counted(tops[i].files, "file", "files") : ""));
-  if (tops.size() > kShownRanges)
-    print(absl::StrCat("and ", tops.size() - kShownRanges, " more; --files lists everything\n"));
+  if (tops.size() > kShownTops)
+    print(absl::StrCat("and ", tops.size() - kShownTops, " more; --files lists everything\n"));
+}
+
+std::vector<std::string> xattr_names(const Metadata& metadata) {
+  std::vector<std::string> names;
+  names.reserve(metadata.xattrs.size());
+  for (const Xattr& xattr : metadata.xattrs) names.push_back(xattr.name);
+  return names;
+}
+
+nlohmann::json metadata_json(const Metadata& metadata) {
+  return {{"mode", absl::StrFormat("%04o", metadata.mode)},
+          {"uid", metadata.uid},
+          {"gid", metadata.gid},
+          {"mtime", metadata.mtime_seconds},
+          {"mtime_nanoseconds", metadata.mtime_nanoseconds},
+          {"xattrs", xattr_names(metadata)}};
+}
+
+// Null unless the entry is a further name of a file in an archive.
+const std::string* hard_link_of(const Manifest& manifest, std::size_t entry) {
+  if (!manifest.archive || manifest.archive->first_names[entry] == entry) return nullptr;
+  return &manifest.entries[manifest.archive->first_names[entry]].path;
+}
+
+// Visits the chosen entries. In an archive the folders above an entry come before it, each once.
+void visit_listing(const Manifest& manifest, const Part& part,
+                   const std::function<void(const std::string&, const Metadata&)>& on_folder,
+                   const std::function<void(std::size_t)>& on_entry) {
+  std::map<std::string_view, const Metadata*> unlisted;
+  if (manifest.archive)
+    for (const std::string_view folder : parent_folders(manifest))
+      unlisted.emplace(folder, &manifest.archive->folders[unlisted.size()]);
+  const auto list_folder = [&](std::string_view path) {
+    if (const auto folder = unlisted.extract(path))
+      on_folder(path.empty() ? "." : std::string(path), *folder.mapped());
+  };
+  list_folder("");
+  for (std::size_t i = 0; i < manifest.entries.size(); ++i) {
+    if (!part.chosen[i]) continue;
+    const std::string_view path = manifest.entries[i].path;
+    for (std::size_t end = path.find('/'); end != path.npos; end = path.find('/', end + 1))
+      list_folder(path.substr(0, end));
+    on_entry(i);
+  }
+}
+
+void add_listing_json(const Manifest& manifest, const Part& part, nlohmann::json& json) {
+  const auto on_folder = [&](const std::string& path, const Metadata& metadata) {
+    json["folders"].emplace_back(metadata_json(metadata))["path"] = path;
+  };
+  visit_listing(manifest, part, on_folder, [&](std::size_t i) {
+    const Entry& entry = manifest.entries[i];
+    nlohmann::json file = {
+        {"kind", kind_text(entry.kind)}, {"path", entry.path}, {"bytes", entry.size_bytes}};
+    if (manifest.archive) file.update(metadata_json(manifest.archive->entries[i]));
+    if (const std::string* first = hard_link_of(manifest, i)) file["hard_link_to"] = *first;
+    json["files"].push_back(std::move(file));
+  });
+}
+
+// `metadata` may be null.
+void print_entry(const Entry& entry, const Metadata* metadata, const std::string* hard_link) {
+  std::string line = absl::StrFormat("%-10s %12u  ", kind_text(entry.kind), entry.size_bytes);
+  if (metadata != nullptr)
+    absl::StrAppendFormat(
+        &line, "%04o %11s  %s  ", metadata->mode, absl::StrCat(metadata->uid, ":", metadata->gid),
+        absl::FormatTime("%Y-%m-%dT%H:%M:%SZ", absl::FromUnixSeconds(metadata->mtime_seconds),
+                         absl::UTCTimeZone()));
+  absl::StrAppend(&line, entry.path, entry.target.empty() ? "" : " -> ", entry.target);
+  if (hard_link != nullptr) absl::StrAppend(&line, " (hard link to ", *hard_link, ")");
+  if (metadata != nullptr && !metadata->xattrs.empty())
+    absl::StrAppend(&line, " [", absl::StrJoin(xattr_names(*metadata), ", "), "]");
+  print(net::terminal_text(line) + "\n");  // an attribute's name may have a newline
+}
+
+void print_listing(const Manifest& manifest, const Part& part) {
+  const auto on_folder = [](const std::string& path, const Metadata& metadata) {
+    print_entry({Entry::Kind::kEmptyFolder, path, 0, ""}, &metadata, nullptr);
+  };
+  visit_listing(manifest, part, on_folder, [&](std::size_t i) {
+    print_entry(manifest.entries[i], manifest.archive ? &manifest.archive->entries[i] : nullptr,
+                hard_link_of(manifest, i));
+  });
 }
 
 Status print_manifest(const Manifest& manifest, const ContentId& content,
@@ -119,11 +162,8 @@ Status print_manifest(const Manifest& manifest, const ContentId& content,
     if (swarm) json["swarm"] = swarm->hex();
     if (!options.part.empty())
       json["part"] = {{"entries", part.entries}, {"of", part.chosen.size()}, {"bytes", part.bytes}};
-    if (options.files)
-      for (std::size_t i = 0; i < manifest.entries.size(); ++i)
-        if (const Entry& entry = manifest.entries[i]; part.chosen[i])
-          json["files"].push_back(
-              {{"kind", kind_text(entry.kind)}, {"path", entry.path}, {"bytes", entry.size_bytes}});
+    if (manifest.archive) json["archive"] = true;
+    if (options.files) add_listing_json(manifest, part, json);
     print(agent::json_line(json) + "\n");
     return {};
   }
@@ -135,16 +175,15 @@ Status print_manifest(const Manifest& manifest, const ContentId& content,
                      kind, "\nsize       ", format_bytes(layout.total_bytes), " (",
                      layout.total_bytes, " bytes)\nchunks     ", layout.chunk_count(), " of ",
                      format_bytes(layout.chunk_bytes), "\n"));
+  if (manifest.archive)
+    print("archive    with modes, owners, times, hard links and extended attributes\n");
   if (!options.part.empty())
     print("matching   " + part_text(part.entries, part.chosen.size(), part.bytes) + "\n");
   if (!options.files && options.part.empty()) {
     if (manifest.root == Manifest::Root::kFolder) print_top(manifest);
     return {};
   }
-  for (std::size_t i = 0; i < manifest.entries.size(); ++i)
-    if (const Entry& entry = manifest.entries[i]; part.chosen[i])
-      print(absl::StrFormat("%-10s %12u  %s%s%s\n", kind_text(entry.kind), entry.size_bytes,
-                            entry.path, entry.target.empty() ? "" : " -> ", entry.target));
+  print_listing(manifest, part);
   return {};
 }
 
@@ -158,7 +197,8 @@ std::optional<SwarmId> swarm_of(const Link& link, const InspectOptions& options)
 Result<int> inspect_path(const InspectOptions& options) {
   for (const char* flag : {"--cluster-key", "--patience"}) warn_of_no_effect(flag, "on a path");
   ProgressLine line;
-  P2P_ASSIGN(const ScanOptions how, scan_options(line, options.chunk_size));
+  P2P_ASSIGN(ScanOptions how, scan_options(line, options.chunk_size));
+  P2P_ASSIGN(how.tree, read_tree_flags(options.tree_flags, {options.subject}));
   P2P_ASSIGN(const Scan scanned, scan_path(options.subject, how));
   line.wipe();
   for (const std::string& note : scanned.notes) net::log_warn(note);
@@ -169,6 +209,7 @@ Result<int> inspect_path(const InspectOptions& options) {
 
 Result<int> inspect_link(const InspectOptions& options) {
   warn_of_no_effect("--chunk-size", "on a link");
+  warn_of_unused_tree_flags("on a link");
   P2P_ASSIGN(const Subject subject, subject_of(options));
   const Link& link = subject.link;
   if (!options.json) {
@@ -203,153 +244,6 @@ Result<int> inspect(const InspectOptions& options) {
   return is_link ? inspect_link(options) : inspect_path(options);
 }
 
-// The manifest of the link: from the path itself where it gives the same id, else from peers.
-Result<Manifest> manifest_for_verify(const Subject& subject, const InspectOptions& options,
-                                     const ScanOptions& how) {
-  if (auto scanned = scan_path(options.path, how);
-      scanned && content_id_of(encode_manifest(*scanned->manifest)) == subject.link.content)
-    return *scanned->manifest;
-  return manifest_of(subject, options);
-}
-
-// What differs beside the bytes: entries that are missing, more, or of another kind.
-std::vector<std::string> entry_differences(const Manifest& expected, const Manifest& found) {
-  std::vector<std::string> differences;
-  auto want = expected.entries.begin();
-  auto have = found.entries.begin();
-  while (want != expected.entries.end() || have != found.entries.end()) {
-    if (have == found.entries.end() ||
-        (want != expected.entries.end() && want->path < have->path)) {
-      differences.push_back("missing: " + want++->path);
-    } else if (want == expected.entries.end() || have->path < want->path) {
-      differences.push_back("not in the content: " + have++->path);
-    } else {
-      const std::string name = want->path.empty() ? expected.name : want->path;
-      if (want->kind != have->kind)
-        differences.push_back(absl::StrCat(name, ": is a ", kind_text(have->kind), ", should be a ",
-                                           kind_text(want->kind)));
-      else if (want->target != have->target)
-        differences.push_back(
-            absl::StrCat(name, ": links to ", have->target, ", should link to ", want->target));
-      else if (want->size_bytes != have->size_bytes)
-        differences.push_back(absl::StrCat(name, ": has ", have->size_bytes, " bytes, should have ",
-                                           want->size_bytes));
-      ++want, ++have;
-    }
-  }
-  return differences;
-}
-
-void print_bad_chunks(const Bitfield& good) {
-  std::size_t shown = 0;
-  for (ChunkIndex first = good.next_clear(0); first < good.size();) {
-    const ChunkIndex end = good.next_set(first);
-    if (++shown > kShownRanges) {
-      print("...\n");
-      return;
-    }
-    if (end - first == 1)
-      print(absl::StrCat("chunk ", first, " does not match\n"));
-    else
-      print(absl::StrCat("chunks ", first, " to ", end - 1, " do not match\n"));
-    first = good.next_clear(end);
-  }
-}
-
-// A file that has grown, or that is not in the content, takes nothing away from its chunks.
-std::string what_differs(std::size_t entries, const Bitfield& good) {
-  const std::size_t bad = good.size() - good.count();
-  std::string text;
-  if (entries > 0) text = counted(entries, "entry differs", "entries differ");
-  if (bad > 0)
-    absl::StrAppend(&text, text.empty() ? "" : ", and ", bad, " of ",
-                    counted(good.size(), "chunk", "chunks"), bad == 1 ? " differs" : " differ");
-  else if (good.size() > 0)
-    text += "; the bytes of the content are all there";
-  return text;
-}
-
-// `what`: all that was checked.
-int tell_verdict(const std::string& path, const std::vector<std::string>& differences,
-                 const Bitfield& good, const std::string& what) {
-  for (std::size_t i = 0; i < differences.size() && i < kShownRanges; ++i)
-    print(differences[i] + "\n");
-  if (differences.size() > kShownRanges)
-    print(absl::StrCat("... and ", differences.size() - kShownRanges, " more\n"));
-  print_bad_chunks(good);
-  if (differences.empty() && good.all()) {
-    print(absl::StrCat(path, " matches: ", what, "\n"));
-    return kOk;
-  }
-  print(absl::StrCat(path, " does not match: ", what_differs(differences.size(), good), "\n"));
-  return kCorrupt;
-}
-
-// What was fetched there is a part of the content: nothing else is asked for.
-Result<int> verify_part(const Subject& subject, const PartRecord& record,
-                        const InspectOptions& options) {
-  ProgressLine line;
-  P2P_ASSIGN(const ScanOptions how, scan_options(line, ""));
-  P2P_ASSIGN(Manifest manifest, manifest_of(subject, options));
-  const auto content = std::make_shared<const Manifest>(std::move(manifest));
-  const Part part = record.part_of(*content);
-  Manifest expected;
-  for (std::size_t i = 0; i < part.chosen.size(); ++i)
-    if (part.chosen[i]) expected.entries.push_back(content->entries[i]);
-  P2P_ASSIGN(const Listing found, list_path(options.path));
-  std::vector<std::string> differences = entry_differences(expected, *found.manifest);
-  P2P_ASSIGN(const auto files, FileSet::open(content, options.path, FileSet::Mode::kRead));
-  const Bitfield whole = whole_chunks(*content, part);
-  P2P_ASSIGN(Bitfield good, check_chunks(*content, *files, whole, how.job));
-  line.wipe();
-  const std::vector<Part> parts = record.parts_of(*content);
-  for (std::size_t i = 0; differences.empty() && i < parts.size(); ++i) {
-    const auto ends = hash_ends(*content, parts[i], *files);
-    if (ends && *ends == record.fetches[i].ends) continue;
-    std::vector<std::string> names = files_with_ends(*content, parts[i]);
-    if (names.size() > kShownRanges) names.resize(kShownRanges);
-    differences.push_back("other first or last bytes: one of " + absl::StrJoin(names, ", "));
-  }
-  for (ChunkIndex chunk = 0; chunk < good.size(); ++chunk)
-    if (!whole.test(chunk)) good.set(chunk);
-  return tell_verdict(options.path, differences, good,
-                      part_text(part.entries, part.chosen.size(), part.bytes));
-}
-
-Result<int> verify(const InspectOptions& options) {
-  P2P_ASSIGN(const Subject subject, subject_of(options));
-  const Link& link = subject.link;
-  if (const auto record = PartRecord::find(options.path); record && record->content == link.content)
-    return verify_part(subject, *record, options);
-  ProgressLine line;
-  P2P_ASSIGN(ScanOptions how, scan_options(line, ""));
-  P2P_ASSIGN(Manifest manifest, manifest_for_verify(subject, options, how));
-  const auto expected = std::make_shared<const Manifest>(std::move(manifest));
-  how.chunk_bytes = expected->chunk_bytes;
-  P2P_ASSIGN(const Scan found, scan_path(options.path, how));
-  if (found.manifest->root != expected->root) {
-    line.wipe();
-    const bool folder = found.manifest->root == Manifest::Root::kFolder;
-    print(absl::StrCat(options.path, " does not match: it is a ", folder ? "folder" : "file",
-                       ", and the content a ", folder ? "file" : "folder", "\n"));
-    return kCorrupt;
-  }
-  const std::vector<std::string> differences = entry_differences(*expected, *found.manifest);
-  const ChunkIndex count = expected->layout().chunk_count();
-  Bitfield good(count, false);
-  if (found.manifest->entries == expected->entries) {
-    for (ChunkIndex i = 0; i < count; ++i)
-      if (found.manifest->chunk_hashes[i] == expected->chunk_hashes[i]) good.set(i);
-  } else {
-    P2P_ASSIGN(const auto files, FileSet::open(expected, options.path, FileSet::Mode::kRead));
-    P2P_ASSIGN(good, check_chunks(*expected, *files, Bitfield(count, true), how.job));
-  }
-  line.wipe();
-  return tell_verdict(options.path, differences, good,
-                      absl::StrCat(counted(count, "chunk", "chunks"), ", ",
-                                   format_bytes(expected->layout().total_bytes)));
-}
-
 }  // namespace
 
 void add_inspect(CommandSpec& app, Run& run) {
@@ -361,6 +255,7 @@ void add_inspect(CommandSpec& app, Run& run) {
                    "A link, a file, a folder, or a name or id from `p2p list`")
       ->required();
   add_flag_option(*command, "--chunk-size", options->chunk_size, "For a path: as in seed");
+  add_tree_flags(*command, options->tree_flags);
   add_file_option(*command, "--cluster-key", options->cluster_key,
                   "For a link: key file of `p2p keygen`");
   add_flag_option(*command, "--patience", options->patience_seconds,
@@ -374,24 +269,6 @@ void add_inspect(CommandSpec& app, Run& run) {
   add_agent_options(*command, options->agent, true);
   command->footer("Example:\n  p2p inspect 'p2p://...#...' --files\n  p2p inspect ./release");
   command->callback([options, &run] { run = body_of(options, inspect); });
-}
-
-void add_verify(CommandSpec& app, Run& run) {
-  auto options = std::make_shared<InspectOptions>();
-  CommandSpec* command =
-      app.add_subcommand("verify", "Does what lies at a path match a link, chunk by chunk?");
-  command->add_option("LINK", options->subject, "The link, or - to read it from stdin")
-      ->required()
-      ->envname("P2P_LINK");
-  command->add_option("PATH", options->path, "What to check")->required();
-  add_file_option(*command, "--cluster-key", options->cluster_key, "Key file of `p2p keygen`");
-  add_flag_option(*command, "--patience", options->patience_seconds,
-                  "Seconds to look for a peer that has the manifest")
-      ->transform(seconds_from(0))
-      ->type_name("SECONDS");
-  add_agent_options(*command, options->agent, true);
-  command->footer("Example:\n  p2p verify 'p2p://...#...' /srv/big.iso");
-  command->callback([options, &run] { run = body_of(options, verify); });
 }
 
 }  // namespace p2p::cli

@@ -199,6 +199,7 @@ Result<std::optional<Secret>> read_cluster_key(const std::string& path) {
 
 Result<ScanOptions> scan_options(ProgressLine& line, const std::string& chunk_size) {
   ScanOptions options;
+  options.on_refused = tell;
   if (line.enabled())
     options.job.progress = [&line](std::uint64_t done, std::uint64_t total) {
       line.draw(absl::StrCat("hashing: ", format_bytes(done), " of ", format_bytes(total)));

@@ -13,6 +13,7 @@
 #include "base/exit_code.h"
 #include "os/state_folder.h"
 #include "release/publisher.h"
+#include "storage/walk.h"
 #include "tools/p2p/agent_answer.h"
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/names.h"
@@ -50,7 +51,10 @@ Status check(const PublishOptions& options) {
         ErrorCode::kUsage,
         "say what to publish: a PATH, --back for the last good release, --promote to end the "
         "canary stage, or --confirm for what it is"};
-  if (options.seed.paths.empty()) warn_of_no_effect("--copies", "without a PATH to seed");
+  if (options.seed.paths.empty()) {
+    warn_of_no_effect("--copies", "without a PATH to seed");
+    warn_of_unused_tree_flags("without a PATH to seed");
+  }
   if (!options.wait.wait && !wants_replicas(options))
     warn_of_no_effect("--timeout", "without --wait or --copies");
   if (options.promote)
@@ -95,10 +99,15 @@ std::string name_of(const SeedOptions& seed) {
 }
 
 // An empty folder is usually the result of a failed build.
-Status check_path(const std::string& path) {
+Status check_path(const std::string& path, const TreeOptions& tree) {
   std::error_code failure;
   if (std::filesystem::is_directory(path, failure) && std::filesystem::is_empty(path, failure))
     return Error{ErrorCode::kUsage, path + " is empty: hosts would have nothing in its place"};
+  if (tree.excludes.empty()) return {};
+  if (const auto walked = walk_paths({path}, {"", true, tree});
+      walked && walked->manifest.entries.empty())
+    return Error{ErrorCode::kUsage,
+                 "everything in " + path + " is excluded: hosts would have nothing in its place"};
   return {};
 }
 
@@ -280,6 +289,7 @@ void withdraw_dropped(const PublishOptions& options, const std::optional<agent::
 
 Result<int> publish(PublishOptions options) {
   P2P_TRY(check(options));
+  if (!options.seed.paths.empty()) P2P_TRY(prepare_seed(options.seed));
   using enum ListChange::Kind;
   PublishPlan plan;
   plan.wait = options.wait;
@@ -294,7 +304,7 @@ Result<int> publish(PublishOptions options) {
   P2P_ASSIGN(const auto agent, agent_for_publish(options));
   P2P_ASSIGN(release::Publisher publisher, open_publisher(options, agent));
   const bool has_path = !options.seed.paths.empty();
-  if (has_path) P2P_TRY(check_path(options.seed.paths.front()));
+  if (has_path) P2P_TRY(check_path(options.seed.paths.front(), options.seed.tree));
   const ReleaseList before = publisher.releases();
   Result<int> result = has_path ? seed_and_publish(options, agent, publisher, std::move(plan))
                                 : run_without_seeding(publisher, std::move(plan));

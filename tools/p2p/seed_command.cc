@@ -12,6 +12,7 @@
 #include "crypto/digest.h"
 #include "engine/kept_hashes.h"
 #include "engine/seed.h"
+#include "engine/tree_json.h"
 #include "net/key_file_watch.h"
 #include "net/log.h"
 #include "os/rooted.h"
@@ -37,31 +38,29 @@ namespace {
 // What is seeded of stdin is called so where no name is given.
 constexpr const char* kPipedName = "stdin";
 
-// A path may be scanned more than once until it is known what it is.
-void tell_once(const std::vector<std::string>& notes) {
-  static bool told = false;
-  if (std::exchange(told, true)) return;
-  for (const std::string& note : notes) net::log_warn(note);
-}
-
-Result<Scan> scan(const SeedOptions& options) {
+Result<Scan> scan(const SeedOptions& options, const std::optional<ContentId>& expected = {}) {
   ProgressLine line;
   P2P_ASSIGN(ScanOptions how, scan_options(line, options.chunk_size));
   how.name = options.name;
+  how.tree = options.tree;
+  how.expected = expected;
+  if (expected) how.on_refused = nullptr;  // the caller goes on after a failure
   using enum engine::KeptHashes;
   P2P_ASSIGN(Scan scanned, engine::scan_with_kept_hashes(
                                {options.paths.begin(), options.paths.end()}, std::move(how),
                                options.is_piped ? kIgnore
                                : options.rehash ? kReplace
                                                 : kUse));
-  tell_once(scanned.notes);
+  // The notes about stdin would describe its temporary file.
+  if (!expected && !options.is_piped)
+    for (const std::string& note : scanned.notes) net::log_warn(note);
   return scanned;
 }
 
 // The content of a link that this host has already: the manifest comes from the path where that
 // gives the same id, else from the link's peers; then every chunk is checked.
 Result<Scan> source_of_link(const SeedOptions& options, const Link& link) {
-  if (auto scanned = scan(options);
+  if (auto scanned = scan(options, link.content);
       scanned && content_id_of(encode_manifest(*scanned->manifest)) == link.content)
     return scanned;
   if (options.paths.size() > 1)
@@ -72,7 +71,8 @@ Result<Scan> source_of_link(const SeedOptions& options, const Link& link) {
   source.manifest = found.manifest;
   ProgressLine line;
   P2P_ASSIGN(const ScanOptions how, scan_options(line, ""));
-  P2P_ASSIGN(source.files, open_checked_source(source.manifest, options.paths.front(), how.job));
+  P2P_ASSIGN(source.files, open_checked_source(source.manifest, options.paths.front(), how.job,
+                                               read_mode(options.tree)));
   return source;
 }
 
@@ -116,6 +116,7 @@ Result<int> serve(const SeedOptions& options, engine::SeedConfig config,
                   const std::function<void(std::uint16_t)>& started) {
   const std::shared_ptr<const Manifest> manifest = config.scan.manifest;
   config.path = options.paths.front();
+  config.tree = options.tree;
   net::Loop loop;
   net::KeyFileWatch keys(loop, options.cluster_key);
   SeedProgress shown(loop, options.output());
@@ -191,6 +192,7 @@ class TransientSeed {
   Result<nlohmann::json> start(const agent::Client& agent, nlohmann::json request,
                                const std::function<void(const nlohmann::json&)>& on_progress) {
     request["transient"] = true;
+    P2P_TRY(agent.understands(request));
     const auto on_event = [this, on_progress](const Result<nlohmann::json>& event) {
       if (event && event->at("event") == "progress") return on_progress(*event);
       answer_ = event;
@@ -227,8 +229,17 @@ Result<int> seed_through(const agent::Client& agent, const SeedOptions& options)
   ProgressLine line;
   P2P_ASSIGN(const ScanOptions how, scan_options(line, options.chunk_size));
   if (how.chunk_bytes) request["chunk_bytes"] = *how.chunk_bytes;
+  engine::put_tree_options(request, options.tree);
+  P2P_TRY(agent.understands(request));
+  if (agent.understands({{"op", "seed"}, {"tell_refused", true}})) request["tell_refused"] = true;
+  // The agent may be able to read more than this user, and somebody else may have made the
+  // symlinks.
+  if (options.tree.dereference)
+    P2P_TRY(walk_paths({path}, {options.name, true, options.tree, how.on_refused}));
   const auto show_progress = [&](const nlohmann::json& event) {
-    if (how.job.progress)
+    if (event.contains("refused"))
+      tell(event.at("refused").get<std::string>());
+    else if (how.job.progress)
       how.job.progress(event.value("bytes_hashed", std::uint64_t{0}),
                        event.value("bytes_total", std::uint64_t{0}));
   };
@@ -267,7 +278,7 @@ std::string link_of_environment(const SeedOptions& options) {
   const std::string text = variable("P2P_LINK");
   const auto link = text.empty() ? Result<Link>(Error{}) : parse_pasted_link(text);
   if (!link) return "";
-  const auto source = scan(options);
+  const auto source = scan(options, link->content);
   const bool same = source && content_id_of(encode_manifest(*source->manifest)) == link->content;
   return same ? text : "";
 }
@@ -302,6 +313,17 @@ Result<int> seed_what_is_there(const SeedOptions& given) {
 
 }  // namespace
 
+Status prepare_seed(SeedOptions& options) {
+  const TreeFlags& flags = options.tree_flags;
+  if (options.paths == std::vector<std::string>{"-"} &&
+      (!flags.exclude.empty() || !flags.exclude_from.empty() || flags.dereference || flags.archive))
+    return Error{ErrorCode::kUsage,
+                 "--exclude, --exclude-from, --dereference and --archive need a path: stdin is one "
+                 "stream of bytes, without names or metadata"};
+  P2P_ASSIGN(options.tree, read_tree_flags(flags, options.paths));
+  return {};
+}
+
 Result<int> seed(const SeedOptions& options) {
   if (options.copies.copies == "0")
     return Error{ErrorCode::kUsage,
@@ -322,6 +344,7 @@ Result<int> seed(const SeedOptions& options) {
 }
 
 void add_seeding_options(CommandSpec& command, SeedOptions& options) {
+  add_tree_flags(command, options.tree_flags);
   add_list_option(command, "--tracker", options.trackers,
                   "A tracker (HOST:PORT) that the link is to name; may be repeated. The content is "
                   "announced at the two that its id chooses, at others where those fail");
@@ -369,14 +392,16 @@ void add_seed(CommandSpec& app, Run& run) {
                  "they are")
       ->envname("P2P_SEED_JSON");
   command->footer(
-      "Example:\n  p2p seed big.iso\n  p2p seed *.iso --name images\n  p2p seed ./release "
+      "Example:\n  p2p seed big.iso\n  p2p seed *.iso --name images\n  p2p seed app --archive "
+      "--exclude .git --exclude-from app/.gitignore\n  p2p seed ./release "
       "--tracker tracker.example:7000 "
       "--advertise 10.0.0.5");
   command->callback([options, &run] {
     run = [options] {
       if (!wants_copies(*options))
         for (const char* flag : {"--for", "--timeout"}) warn_of_no_effect(flag, "without --copies");
-      const Result<int> result = seed(*options);
+      const Status prepared = prepare_seed(*options);
+      const Result<int> result = prepared ? seed(*options) : prepared.error();
       return result ? *result : fail_with_event(result.error(), options->json);
     };
   });

@@ -11,12 +11,15 @@
 #include "tools/p2p/network_options.h"
 #include "tools/p2p/replica_call.h"
 #include "tools/p2p/seed_progress.h"
+#include "tools/p2p/tree_flags.h"
 
 namespace p2p::cli {
 
 struct SeedOptions : NetworkOptions {
   std::vector<std::string> paths;
   std::string name, link, chunk_size;
+  TreeFlags tree_flags;
+  TreeOptions tree;  // set by prepare_seed()
   bool rehash = false, json = false;
   SeedOutput output() const { return json ? SeedOutput::kJson : SeedOutput::kText; }
   bool is_piped = false;  // the path is a file that goes with this command
@@ -27,6 +30,8 @@ struct SeedOptions : NetworkOptions {
   std::function<std::shared_ptr<void>(net::Loop&)> beside = nullptr;
 };
 
+// Checks the flags, and reads those that name files. Call it once, before seed().
+Status prepare_seed(SeedOptions& options);
 // Returns when the seeding has ended, or when an agent or the replicas have taken it over.
 Result<int> seed(const SeedOptions& options);
 // The flags that say how this host seeds.

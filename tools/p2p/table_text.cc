@@ -27,4 +27,8 @@ std::string table_text(std::vector<std::vector<std::string>> rows) {
   return text;
 }
 
+std::string counted(std::size_t count, const char* one, const char* many) {
+  return std::to_string(count) + " " + (count == 1 ? one : many);
+}
+
 }  // namespace p2p::cli

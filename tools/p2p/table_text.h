@@ -10,4 +10,7 @@ namespace p2p::cli {
 // the head. Every row has as many cells.
 std::string table_text(std::vector<std::vector<std::string>> rows);
 
+// "1 entry", "2 entries".
+std::string counted(std::size_t count, const char* one, const char* many);
+
 }  // namespace p2p::cli

@@ -1,0 +1,16 @@
+// TreeOptions: which files below a path become a content, and whether their metadata does.
+#pragma once
+
+#include <string>
+#include <vector>
+
+namespace p2p {
+
+struct TreeOptions {
+  std::vector<std::string> excludes = {};  // content/excludes.h; the last match decides
+  bool dereference = false;                // symlinks are replaced by what they lead to
+  bool archive = false;                    // fills Manifest::archive
+  bool operator==(const TreeOptions&) const = default;
+};
+
+}  // namespace p2p

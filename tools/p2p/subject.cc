@@ -1,0 +1,24 @@
+#include "tools/p2p/subject.h"
+
+#include <utility>
+
+#include "origin/url.h"
+
+namespace p2p::cli {
+
+Result<Subject> subject_of(const SubjectOptions& options) {
+  if (origin::is_url(options.subject))
+    return Error{ErrorCode::kMalformed,
+                 "not a p2p link: a file at a URL has no manifest; `p2p fetch --sha256` checks it"};
+  engine::Request request;
+  request.demand = engine::Demand::kManifest;
+  request.timeout = from_seconds(options.patience_seconds);
+  P2P_ASSIGN(Job job,
+             plan_job({options.subject}, std::move(request), options, AgentUse::kIfCompatible));
+  const auto* const given = std::get_if<Link>(&job.request.source);
+  P2P_ASSIGN(Link link, given != nullptr ? Result<Link>(*given)
+                                         : link_or_content(options.subject, options.agent));
+  return Subject{std::move(link), std::move(job)};
+}
+
+}  // namespace p2p::cli

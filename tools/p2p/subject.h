@@ -1,0 +1,23 @@
+// Subject: the content that `inspect` or `verify` is asked about, and the way to its manifest.
+#pragma once
+
+#include <string>
+
+#include "content/link.h"
+#include "tools/p2p/engine_choice.h"
+
+namespace p2p::cli {
+
+struct SubjectOptions : NetworkOptions {
+  std::string subject;  // a link, a name's link, or a name or id that the agent knows
+  double patience_seconds = 5;
+};
+
+struct Subject {
+  Link link;
+  Job job;  // for fetch_manifest()
+};
+
+Result<Subject> subject_of(const SubjectOptions& options);
+
+}  // namespace p2p::cli

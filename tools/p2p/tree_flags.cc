@@ -1,0 +1,93 @@
+#include "tools/p2p/tree_flags.h"
+
+#include <cerrno>
+#include <cstring>
+#include <filesystem>
+#include <fstream>
+
+#include "absl/strings/str_cat.h"
+#include "content/excludes.h"
+#include "net/log.h"
+#include "tools/p2p/flag_warnings.h"
+
+namespace p2p::cli {
+namespace {
+
+Result<std::vector<std::string>> read_ignore_file(const std::string& path) {
+  std::string text(kMaxIgnoreFileBytes + 1, '\0');
+  std::ifstream file(path, std::ios::binary);
+  if (file) file.read(text.data(), static_cast<std::streamsize>(text.size()));
+  if (!file.is_open() || file.bad())
+    return Error{ErrorCode::kUsage,
+                 absl::StrCat("--exclude-from: cannot read ", path, ": ", std::strerror(errno))};
+  text.resize(static_cast<std::size_t>(file.gcount()));
+  auto patterns = parse_ignore_file(text);
+  if (patterns) return patterns;
+  return Error{ErrorCode::kUsage,
+               absl::StrCat("--exclude-from: ", path, ": ", patterns.error().message)};
+}
+
+// `seed app --exclude app/.env`, as a shell completes it, would ship the file.
+void warn_of_patterns_with_root(const std::vector<std::string>& patterns, const std::string& root) {
+  namespace fs = std::filesystem;
+  std::error_code ignored;
+  const fs::path folder = fs::weakly_canonical(root, ignored);
+  for (const std::string& pattern : patterns) {
+    const fs::path given(pattern);
+    if (pattern.find('/') == std::string::npos || !fs::exists(given, ignored) ||
+        fs::exists(folder / given.relative_path(), ignored))
+      continue;
+    const std::string inside =
+        fs::weakly_canonical(given, ignored).lexically_relative(folder).string();
+    if (inside.empty() || inside == "." || inside.starts_with("../") || inside == "..") continue;
+    net::log_warn(absl::StrCat("--exclude ", pattern, " does not match that path, since patterns ",
+                               "start inside ", root, "; write --exclude ",
+                               exclude_argument(inside)));
+  }
+}
+
+}  // namespace
+
+void add_selection_flags(CommandSpec& command, TreeFlags& flags) {
+  command
+      .add_option("--exclude", flags.exclude,
+                  "Leave out what matches this .gitignore pattern; may be repeated")
+      ->type_name("PATTERN");
+  command
+      .add_option("--exclude-from", flags.exclude_from,
+                  "Leave out what this file in .gitignore syntax matches; may be repeated")
+      ->type_name("FILE");
+  command.add_flag("-L,--dereference", flags.dereference,
+                   "Take the files and folders that symlinks lead to, in place of the symlinks");
+}
+
+void add_tree_flags(CommandSpec& command, TreeFlags& flags) {
+  add_selection_flags(command, flags);
+  command.add_flag("-a,--archive", flags.archive,
+                   "Keep modes, times, hard links, owners and extended attributes; the content id "
+                   "covers them");
+}
+
+Result<TreeOptions> read_tree_flags(const TreeFlags& flags, const std::vector<std::string>& paths) {
+  TreeOptions tree{{}, flags.dereference, flags.archive};
+  for (const std::string& path : flags.exclude_from) {
+    P2P_ASSIGN(const auto patterns, read_ignore_file(path));
+    tree.excludes.insert(tree.excludes.end(), patterns.begin(), patterns.end());
+  }
+  tree.excludes.insert(tree.excludes.end(), flags.exclude.begin(), flags.exclude.end());
+  if (const auto parsed = parse_excludes(tree.excludes); !parsed)
+    return Error{ErrorCode::kUsage, "--exclude: " + parsed.error().message};
+  if (paths.size() != 1) return tree;
+  if (std::error_code ignored; std::filesystem::is_regular_file(paths.front(), ignored))
+    for (const char* flag : {"--exclude", "--exclude-from"})
+      warn_of_no_effect(flag, "on a single file");
+  warn_of_patterns_with_root(flags.exclude, paths.front());
+  return tree;
+}
+
+void warn_of_unused_tree_flags(const std::string& reason) {
+  for (const char* flag : {"--exclude", "--exclude-from", "--dereference", "--archive"})
+    warn_of_no_effect(flag, reason);
+}
+
+}  // namespace p2p::cli

@@ -1,0 +1,188 @@
+// p2p verify: whether a file or folder matches a link.
+#include <memory>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "base/exit_code.h"
+#include "base/units.h"
+#include "content/part.h"
+#include "content/part_check.h"
+#include "crypto/digest.h"
+#include "storage/differences.h"
+#include "storage/part_record.h"
+#include "storage/scan.h"
+#include "tools/p2p/commands.h"
+#include "tools/p2p/fetch_progress.h"
+#include "tools/p2p/flag_warnings.h"
+#include "tools/p2p/progress_line.h"
+#include "tools/p2p/standard_streams.h"
+#include "tools/p2p/subject.h"
+#include "tools/p2p/table_text.h"
+#include "tools/p2p/tree_flags.h"
+
+namespace p2p::cli {
+namespace {
+
+struct VerifyOptions : SubjectOptions {
+  std::string path;
+  TreeFlags tree_flags;
+  bool same_owner = false;
+};
+
+constexpr std::size_t kShownDifferences = 20;
+
+// Lists the path, with metadata if `expected` has it, and compares.
+Result<std::vector<std::string>> differences_at(const VerifyOptions& options, TreeOptions tree,
+                                                const Manifest& expected, const Part& part) {
+  tree.archive = expected.archive.has_value();
+  if (!tree.archive) warn_of_no_effect("--same-owner", "on a content seeded without --archive");
+  P2P_ASSIGN(const Listing found, list_path(options.path, tree));
+  return list_differences(expected, part, *found.manifest,
+                          options.same_owner ? Restore::kAll : Restore::kUnprivileged);
+}
+
+void print_bad_chunks(const Bitfield& good) {
+  std::size_t shown = 0;
+  for (ChunkIndex first = good.next_clear(0); first < good.size();) {
+    const ChunkIndex end = good.next_set(first);
+    if (++shown > kShownDifferences) {
+      print("...\n");
+      return;
+    }
+    if (end - first == 1)
+      print(absl::StrCat("chunk ", first, " does not match\n"));
+    else
+      print(absl::StrCat("chunks ", first, " to ", end - 1, " do not match\n"));
+    first = good.next_clear(end);
+  }
+}
+
+// A file that has grown, or that is not in the content, takes nothing away from its chunks.
+std::string what_differs(std::size_t entries, const Bitfield& good) {
+  const std::size_t bad = good.size() - good.count();
+  std::string text;
+  if (entries > 0) text = counted(entries, "entry differs", "entries differ");
+  if (bad > 0)
+    absl::StrAppend(&text, text.empty() ? "" : ", and ", bad, " of ",
+                    counted(good.size(), "chunk", "chunks"), bad == 1 ? " differs" : " differ");
+  else if (good.size() > 0)
+    text += "; the bytes of the content are all there";
+  return text;
+}
+
+// `what`: all that was checked.
+int tell_verdict(const std::string& path, const std::vector<std::string>& differences,
+                 const Bitfield& good, const std::string& what) {
+  for (std::size_t i = 0; i < differences.size() && i < kShownDifferences; ++i)
+    print(differences[i] + "\n");
+  if (differences.size() > kShownDifferences)
+    print(absl::StrCat("... and ", differences.size() - kShownDifferences, " more\n"));
+  print_bad_chunks(good);
+  if (differences.empty() && good.all()) {
+    print(absl::StrCat(path, " matches: ", what, "\n"));
+    return kOk;
+  }
+  print(absl::StrCat(path, " does not match: ", what_differs(differences.size(), good), "\n"));
+  return kCorrupt;
+}
+
+// What was fetched there is a part of the content: nothing else is asked for.
+Result<int> verify_part(const Subject& subject, const PartRecord& record, const TreeOptions& tree,
+                        const VerifyOptions& options) {
+  ProgressLine line;
+  P2P_ASSIGN(const ScanOptions how, scan_options(line, ""));
+  P2P_ASSIGN(const FoundManifest fetched, fetch_manifest(subject.job, options));
+  const std::shared_ptr<const Manifest>& content = fetched.manifest;
+  const Part part = record.part_of(*content);
+  P2P_ASSIGN(auto differences, differences_at(options, tree, *content, part));
+  P2P_ASSIGN(const auto files, FileSet::open(content, options.path, read_mode(tree)));
+  const Bitfield whole = whole_chunks(*content, part);
+  P2P_ASSIGN(Bitfield good, check_chunks(*content, *files, whole, how.job));
+  line.wipe();
+  const std::vector<Part> parts = record.parts_of(*content);
+  for (std::size_t i = 0; differences.empty() && i < parts.size(); ++i) {
+    const auto ends = hash_ends(*content, parts[i], *files);
+    if (ends && *ends == record.fetches[i].ends) continue;
+    std::vector<std::string> names = files_with_ends(*content, parts[i]);
+    if (names.size() > kShownDifferences) names.resize(kShownDifferences);
+    differences.push_back("other first or last bytes: one of " + absl::StrJoin(names, ", "));
+  }
+  for (ChunkIndex chunk = 0; chunk < good.size(); ++chunk)
+    if (!whole.test(chunk)) good.set(chunk);
+  return tell_verdict(options.path, differences, good,
+                      part_text(part.entries, part.chosen.size(), part.bytes));
+}
+
+Result<int> verify_whole(const Subject& subject, const TreeOptions& tree,
+                         const VerifyOptions& options) {
+  ProgressLine line;
+  P2P_ASSIGN(ScanOptions how, scan_options(line, ""));
+  how.tree = tree;
+  how.expected = subject.link.content;
+  const Result<Scan> scanned = scan_path(options.path, how);
+  line.wipe();
+  // A path with the link's id needs no peer.
+  std::shared_ptr<const Manifest> expected = scanned ? scanned->manifest : nullptr;
+  if (!expected || content_id_of(encode_manifest(*expected)) != subject.link.content) {
+    P2P_ASSIGN(const FoundManifest fetched, fetch_manifest(subject.job, options));
+    expected = fetched.manifest;
+  }
+  if (!scanned) return scanned.error();
+  const Manifest& found = *scanned->manifest;
+  if (found.root != expected->root) {
+    const bool folder = found.root == Manifest::Root::kFolder;
+    print(absl::StrCat(options.path, " does not match: it is a ", folder ? "folder" : "file",
+                       ", and the content a ", folder ? "file" : "folder", "\n"));
+    return kCorrupt;
+  }
+  P2P_ASSIGN(const auto differences,
+             differences_at(options, tree, *expected, whole_part(*expected)));
+  const ChunkIndex count = expected->layout().chunk_count();
+  Bitfield good(count, false);
+  if (found.entries == expected->entries && found.chunk_bytes == expected->chunk_bytes) {
+    for (ChunkIndex i = 0; i < count; ++i)
+      if (found.chunk_hashes[i] == expected->chunk_hashes[i]) good.set(i);
+  } else {
+    P2P_ASSIGN(const auto files, FileSet::open(expected, options.path, read_mode(tree)));
+    P2P_ASSIGN(good, check_chunks(*expected, *files, Bitfield(count, true), how.job));
+  }
+  line.wipe();
+  return tell_verdict(options.path, differences, good,
+                      absl::StrCat(counted(count, "chunk", "chunks"), ", ",
+                                   format_bytes(expected->layout().total_bytes),
+                                   expected->archive ? ", and their metadata" : ""));
+}
+
+Result<int> verify(const VerifyOptions& options) {
+  P2P_ASSIGN(const TreeOptions tree, read_tree_flags(options.tree_flags, {options.path}));
+  P2P_ASSIGN(const Subject subject, subject_of(options));
+  const auto record = PartRecord::find(options.path);
+  return record && record->content == subject.link.content
+             ? verify_part(subject, *record, tree, options)
+             : verify_whole(subject, tree, options);
+}
+
+}  // namespace
+
+void add_verify(CommandSpec& app, Run& run) {
+  auto options = std::make_shared<VerifyOptions>();
+  CommandSpec* command =
+      app.add_subcommand("verify", "Does what lies at a path match a link, chunk by chunk?");
+  command->add_option("LINK", options->subject, "The link, or - to read it from stdin")
+      ->required()
+      ->envname("P2P_LINK");
+  command->add_option("PATH", options->path, "What to check")->required();
+  command->add_flag("--same-owner", options->same_owner,
+                    "For an archive: also check owners, setuid bits, capabilities and ACLs");
+  add_selection_flags(*command, options->tree_flags);
+  add_file_option(*command, "--cluster-key", options->cluster_key, "Key file of `p2p keygen`");
+  add_flag_option(*command, "--patience", options->patience_seconds,
+                  "Seconds to look for a peer that has the manifest")
+      ->transform(seconds_from(0))
+      ->type_name("SECONDS");
+  add_agent_options(*command, options->agent, true);
+  command->footer("Example:\n  p2p verify 'p2p://...#...' /srv/big.iso");
+  command->callback([options, &run] { run = body_of(options, verify); });
+}
+
+}  // namespace p2p::cli
