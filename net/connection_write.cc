@@ -93,8 +93,8 @@ struct Connection::Reading {
   std::shared_ptr<const ContentIo> io;
   Outbox::Block block;
   BufferRef buffer;
-  bool packs;         // is to be tried
-  bool joins_ranges;  // a compressed frame may span ranges
+  std::optional<Effort> effort;  // empty: the other side takes no compressed frames
+  bool joins_ranges;             // a compressed frame may span ranges
   std::vector<PackedPart> packed = {};
   Status read = {};
 
@@ -106,7 +106,8 @@ struct Connection::Reading {
       to += range.bytes;
     }
     const MutableBytes bytes(buffer->payload(), block.bytes);
-    if (packs) packed = joins_ranges ? pack(bytes) : pack(bytes, block.ranges);
+    if (effort)
+      packed = joins_ranges ? pack(bytes, {}, *effort) : pack(bytes, block.ranges, *effort);
   }
 };
 
@@ -115,10 +116,11 @@ void Connection::read_ahead() {
     BufferRef buffer =
         lane_.buffers()->take(std::min<std::size_t>(Outbox::kBlockBytes, io_->layout.chunk_bytes));
     const bool slow = pace_.is_slow() || link_.is_slow().value_or(last_link_was_slow);
-    const bool packs =
-        slow && session_->abilities.has(Ability::kUnpacks) && pack_choice_.tries_next();
+    std::optional<Effort> effort;
+    if (session_->abilities.has(Ability::kUnpacks))
+      effort = slow && pack_choice_.tries_next() ? Effort::kFull : Effort::kZerosOnly;
     const auto reading =
-        std::make_shared<Reading>(Reading{weak_from_this(), io_, *block, std::move(buffer), packs,
+        std::make_shared<Reading>(Reading{weak_from_this(), io_, *block, std::move(buffer), effort,
                                           session_->abilities.has(Ability::kUnpacksRanges)});
     lane_.reader_of(*io_).post(
         [reading] {
@@ -134,7 +136,8 @@ void Connection::read_ahead() {
 }
 
 void Connection::on_block(const Reading& reading) {
-  if (reading.packs && reading.read) pack_choice_.on_tried(!reading.packed.empty());
+  if (reading.effort == Effort::kFull && reading.read)
+    pack_choice_.on_tried(!reading.packed.empty());
   if (!reading.read) {
     if (outbox_.on_unreadable(reading.block))
       tell(ChunkUnreadable{reading.block.chunk, reading.read.error()});
@@ -149,6 +152,7 @@ bool Connection::can_write() const { return sends_parcels_ ? strands_->can_send(
 void Connection::pump() {
   begin_parcels();
   while (!closed_ && can_write() && outbox_.ready()) {
+    if (outbox_.has_data() && outbox_.gather(session_->sealer, io_->layout)) continue;
     const auto payload_bytes = payload_to_write();
     if (!payload_bytes) break;
     sends_parcels_ ? write_parcel(*payload_bytes) : write_next(*payload_bytes);

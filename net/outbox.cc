@@ -10,6 +10,7 @@ namespace {
 
 // A usual message in its frame takes one block of memory.
 constexpr std::size_t kFirstBytes = 640;
+constexpr std::uint32_t kMaxGatheredPayloadBytes = 32;
 
 }  // namespace
 
@@ -108,6 +109,18 @@ bool Outbox::on_unreadable(const Block& block) {
   return drop_chunk(block.chunk);
 }
 
+bool Outbox::gather(Sealer& sealer, const Layout& layout) {
+  const Outgoing& sending = chunks_.front();
+  const Loaded& block = sending.blocks.front();
+  if (!messages_.empty() || block.packed_bytes == 0 ||
+      block.packed_bytes > kMaxGatheredPayloadBytes ||
+      block.offset + block.bytes == length_of(sending, layout))
+    return false;
+  const Filled filled = fill_data(sealer, layout, kMaxDataPayloadBytes);
+  gathered_.insert(gathered_.end(), filled.frame.begin(), filled.frame.end());
+  return true;
+}
+
 Outbox::Filled Outbox::fill(Bytes& out, Sealer* sealer, const Layout& layout,
                             std::size_t payload_bytes) {
   out = std::exchange(messages_, {});
@@ -117,6 +130,8 @@ Outbox::Filled Outbox::fill(Bytes& out, Sealer* sealer, const Layout& layout,
     sealer->seal(FrameKind::kMessage, MutableBytes(out).subspan(at, whole));
     at += whole;
   }
+  out.insert(out.begin(), gathered_.begin(), gathered_.end());
+  gathered_ = Bytes();
   if (payload_bytes == 0 || !has_data()) return {};
   return fill_data(*sealer, layout, payload_bytes);
 }

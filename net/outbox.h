@@ -71,6 +71,11 @@ class Outbox {
   bool ready() const { return !messages_.empty() || has_data(); }
   bool has_data() const { return !chunks_.empty() && !chunks_.front().blocks.empty(); }
 
+  // Keeps the next data frame for the next fill() if it is tiny and more of its chunk follows, so
+  // that a run of zeros does not take a packet for each frame. Needs has_data(), and the last fill
+  // must have been sent.
+  bool gather(Sealer& sealer, const Layout& layout);
+
   // Takes what is to be written next: all messages, sealed, which become `out`, and a data frame
   // with at most this much payload; 0: none. `sealer` may be null where there are no messages and
   // no chunks. What the last fill gave must have been sent.
@@ -104,6 +109,7 @@ class Outbox {
   // What is plain, then frames that are to be sealed where they stand.
   Bytes messages_;
   std::size_t plain_bytes_ = 0;
+  Bytes gathered_;                // sealed data frames, which go before messages_
   std::vector<Outgoing> chunks_;  // few; a deque holds memory for what is not there
   int reads_ = 0;
   // The start of the payload that the last frame's tag stands on.

@@ -1,5 +1,5 @@
-// Packing: chunk bytes are made smaller by zstd on their way over a slow network. Hashes, the store
-// and the journal know the plain bytes only.
+// Packing: chunk bytes are made smaller by zstd on their way over a slow network, and runs of zeros
+// on any network. Hashes, the store and the journal know the plain bytes only.
 #pragma once
 
 #include <cstdint>
@@ -23,10 +23,14 @@ struct PackedPart {
   std::uint32_t packed_bytes = 0;  // 0: left uncompressed
 };
 
-// Splits the block into parts, and overwrites the start of each part that shrinks by an eighth with
-// its compressed form. Returns all parts in order, or none if the block is unchanged.
+// kZerosOnly leaves out long runs of zeros and copies the rest, which pays on the fastest link.
+enum class Effort { kZerosOnly, kFull };
+
+// Splits the block into parts, and overwrites the start of each part that shrinks enough with its
+// compressed form. Returns all parts in order, or none if the block is unchanged.
 // If `ranges` is given, the block is their concatenation, and no part spans two of them.
-std::vector<PackedPart> pack(MutableBytes block, std::span<const ByteRange> ranges = {});
+std::vector<PackedPart> pack(MutableBytes block, std::span<const ByteRange> ranges = {},
+                             Effort effort = Effort::kFull);
 
 // The payload bytes that a slow connection sends for this data.
 std::size_t packed_size(Bytes data);

@@ -115,6 +115,64 @@ TEST_CASE("what does not become smaller is sent as it is") {
   CHECK(parts.at(1).packed_bytes == 0);
 }
 
+TEST_CASE("runs of zeros are left out at any alignment, with either effort") {
+  for (std::uint64_t seed = 0; seed < 100; ++seed) {
+    Random random(seed);
+    Bytes plain(kPartBytes + random.below(kPartBytes));
+    std::size_t data_bytes = 0;
+    for (std::size_t at = random.below(2) * 5000; at < plain.size();) {
+      const std::size_t extent = std::min<std::size_t>(1 + random.below(30'000), plain.size() - at);
+      std::ranges::copy(random_bytes(extent, at), &plain[at]);
+      data_bytes += extent;
+      at += extent + 4096 + random.below(seed % 2 == 0 ? 100 : 200'000);
+    }
+    for (const Effort effort : {Effort::kZerosOnly, Effort::kFull}) {
+      Bytes block = plain;
+      const auto parts = pack(block, {}, effort);
+      std::size_t sent = 0;
+      for (const PackedPart& part : parts)
+        sent += part.packed_bytes > 0 ? part.packed_bytes : part.plain_bytes;
+      REQUIRE_FALSE(parts.empty());
+      // A run that the end of a part cuts off may be too short to be found.
+      CHECK(sent <= data_bytes + 5000);
+      REQUIRE(unpacked(block, parts) == plain);
+    }
+  }
+}
+
+TEST_CASE("on a fast link data with few zeros is sent as it is") {
+  Bytes block = random_bytes(2 * kPartBytes, 2, 5);
+  std::fill_n(block.begin(), 3000, 0);
+  CHECK(pack(block, {}, Effort::kZerosOnly).empty());
+}
+
+TEST_CASE("the frames of a run of zeros are written together, in order with messages") {
+  init_crypto();
+  const Secret key = Secret::random();
+  Sealer sealer(Cipher::kChaCha20Poly1305, key);
+  Opener opener(Cipher::kChaCha20Poly1305, key);
+  Outbox outbox;
+  outbox.push_chunk(1);
+  while (const auto block = outbox.next_read(kTwoChunks)) {
+    const auto buffer = std::make_shared<ChunkBuffer>(Outbox::kBlockBytes);
+    const MutableBytes bytes(buffer->payload(), block->bytes);
+    std::ranges::fill(bytes, 0);
+    outbox.on_read(*block, buffer, pack(bytes, {}, Effort::kZerosOnly));
+  }
+  for (int i = 0; i < 3; ++i) REQUIRE(outbox.gather(sealer, kTwoChunks));
+  CHECK_FALSE(outbox.gather(sealer, kTwoChunks));  // the last frame of the chunk
+  outbox.push_message(peer::Message(peer::Have{}));
+  Bytes out;
+  const Outbox::Filled filled = outbox.fill(out, &sealer, kTwoChunks, kPartBytes);
+  CHECK(filled.ends == 1);
+  MutableBytes rest = out;
+  for (std::uint32_t i = 0; i < 3; ++i, rest = rest.subspan(filled.frame.size()))
+    CHECK(get_u32(opener.open(rest.first(filled.frame.size())).value().data() + 4) ==
+          (i * kPartBytes | kPackedBit));
+  CHECK(opener.open(rest).has_value());
+  CHECK(opener.open(filled.frame).has_value());
+}
+
 TEST_CASE("packed bytes that lie are refused, and take no more memory than there is") {
   const Bytes frame = frame_of_zeros(kPartBytes);
   const ByteView packed = frame;
