@@ -26,6 +26,8 @@ enum class Ability : std::uint8_t {
   kUnpacksRanges = 6,
   // Responds to replica frames, if only by closing their stream.
   kReplicas = 7,
+  // Responds to RepeatsRequest, and gives no chunk that the other side holds back.
+  kRepeats = 8,
 };
 
 // Also holds those that only a later version has a name for.
@@ -41,7 +43,7 @@ class Abilities {
   static Abilities own() {
     return {Ability::kSkipsUnknown, Ability::kStrands, Ability::kUnpacks,
             Ability::kHeedsWanted,  Ability::kSites,   Ability::kUnpacksRanges,
-            Ability::kReplicas};
+            Ability::kReplicas,     Ability::kRepeats};
   }
 
   // From 1 to kHighest; another is ignored.

@@ -19,6 +19,7 @@ add_library(p2p_content STATIC
   partial_chunk.cc
   pasted_link.cc
   path_rules.cc
+  repeats.cc
   segments.cc
   verified_chunks.cc
   zeros.cc

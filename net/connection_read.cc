@@ -18,11 +18,13 @@ constexpr std::size_t kMaxReadThreshold = std::size_t{64} * 1024;
 // Proofs whose chunks have not come: some never do, since their sending was stopped.
 constexpr std::size_t kMaxProofs = 2 * peer::kMaxQueuedRequests;
 
-// The ranges of a chunk that were not sent, from older contents. False: they cannot be read.
+// The ranges of a chunk that were not sent, from older contents or identical files. False: they
+// cannot be read.
 bool fill_in(const ContentIo& io, ChunkIndex chunk, MutableBytes bytes,
              std::uint32_t& known_bytes) {
-  const PartialChunk* const partial = io.reuse ? io.reuse->partial_of(chunk) : nullptr;
-  if (!partial || !io.reuse->fill(chunk, bytes)) return false;
+  const auto plan = io.reuse && io.reuse->partial_of(chunk) ? io.reuse : io.repeats->get();
+  const PartialChunk* const partial = plan ? plan->partial_of(chunk) : nullptr;
+  if (!partial || !plan->fill(chunk, bytes)) return false;
   known_bytes = static_cast<std::uint32_t>(bytes.size() - bytes_of_ranges(partial->missing));
   return true;
 }

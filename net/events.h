@@ -38,6 +38,8 @@ struct ContentIo {
   std::shared_ptr<const ReusePlan> reuse = nullptr;
   // Of a blob: who vouches for its chunks, in place of the manifest's hashes.
   std::shared_ptr<ChunkProofs> proofs = nullptr;
+  // Like `reuse`, for other chunks: what identical files of this content have of them.
+  std::shared_ptr<LateReusePlan> repeats = std::make_shared<LateReusePlan>();
 };
 
 // Events of a connection.
@@ -73,7 +75,7 @@ struct ChunkData {
 };
 struct ChunkVerified {
   ChunkIndex chunk;
-  std::uint32_t known_bytes = 0;  // of it were in older contents
+  std::uint32_t known_bytes = 0;  // of it were in older contents or identical files
 };
 // What came of it and what was known of it are not the chunk: either may be at fault.
 struct ChunkMisfit {

@@ -27,6 +27,7 @@ add_library(p2p_node STATIC
   owner_service.cc
   peer_question.cc
   prefix_hash.cc
+  repeat_fill.cc
   swarm_report.cc
   swarm_session.cc
   table_daemon.cc

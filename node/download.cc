@@ -115,14 +115,12 @@ SessionHandlers Download::session_handlers() {
   SessionHandlers handlers;
   handlers.on_manifest = [this](Bytes encoded) { on_manifest(std::move(encoded)); };
   handlers.on_completed = [this] { complete(); };
-  handlers.on_chunk = handlers_.on_chunk;
-  if (blob_) {
-    handlers.on_chunk = [this](ChunkIndex chunk) {
-      if (handlers_.on_chunk) handlers_.on_chunk(chunk);
-      blob_->on_chunk(chunk);
-    };
-    handlers.on_turn = [this](bool reads) { blob_->on_turn(reads); };
-  }
+  handlers.on_chunk = [this](ChunkIndex chunk) {
+    if (handlers_.on_chunk) handlers_.on_chunk(chunk);
+    if (blob_) blob_->on_chunk(chunk);
+    if (repeats_) repeats_->on_chunk(chunk);
+  };
+  if (blob_) handlers.on_turn = [this](bool reads) { blob_->on_turn(reads); };
   handlers.on_store_failed = [this](const Error& why) { end(why); };
   handlers.on_source_failed = [this](const Error& why) {
     // Of a part that is just put into place a chunk may still be asked for that is not kept.
@@ -275,10 +273,18 @@ void Download::start_swarm(Bitfield have, std::shared_ptr<const ReusePlan> reuse
     io->reader = verified;
     io->writer = verified;
   }
+  if (!blob_)
+    repeats_ = RepeatFill::begin(
+        swarm_->session(), io, have, wanted_,
+        [this](std::function<void()> job, std::function<void()> done) {
+          in_background(Loop::Job::kSearch, std::move(job), std::move(done));
+        },
+        [this](const Error& why) { end(why); });
   if (handlers_.on_open) handlers_.on_open(io->reader, have);
   if (ended_) return;
   swarm_->session().start(io, std::move(have), wanted_);
   if (blob_) blob_->start(swarm_->session(), target_, *io);
+  if (repeats_) repeats_->tick(Loop::now());
   if (swarm_->session().swarm().is_done()) complete();
 }
 
@@ -288,6 +294,7 @@ void Download::tick() {
   rates_.on_total(received_bytes(), now);
   swarm_->refresh(node_.owner_service());
   if (blob_) blob_->tick(now);
+  if (repeats_) repeats_->tick(now);
   watch_hope(now);
   if (handlers_.on_tick) handlers_.on_tick();
   if (ended_) return;
@@ -298,8 +305,8 @@ void Download::tick() {
 void Download::watch_hope(Time now) {
   const SwarmSession& session = swarm_->session();
   const std::uint64_t heard = received_bytes() + session.manifest_bytes();
-  const bool opening = manifest_ && !session.running();
-  if (opening || completed_ || heard - progressed_bytes_ >= kMinProgressBytes) {
+  const bool is_local_work = (manifest_ && !session.running()) || is_composing();
+  if (is_local_work || completed_ || heard - progressed_bytes_ >= kMinProgressBytes) {
     progressed_ = now;
     progressed_bytes_ = heard;
   } else if (session.running() && session.swarm().is_deferred()) {
@@ -312,7 +319,7 @@ void Download::watch_hope(Time now) {
   if (!std::exchange(has_origin_failed_, has_failed) && has_failed) progressed_ = now;
   const bool stalled = now - progressed_ >= config_.stall_patience ||
                        (has_failed && now - progressed_ >= kFailedOriginStall);
-  is_hopeful_ = opening || completed_ || (useful && !stalled);
+  is_hopeful_ = is_local_work || completed_ || (useful && !stalled);
   if (is_hopeful_) hopeful_ = now;
   if (useful && !lie_.empty() && verified_chunks() > verified_at_lie_) lie_.clear();
   for (const AnnounceClient& announcer : swarm_->announcers())
@@ -372,7 +379,8 @@ void Download::set_reading(std::vector<ChunkIndex> chunks, bool only) {
   if (blob_) blob_->set_urgent(chunks, only);
   // Peers are not asked for anything that is to come from the origin alone.
   if (blob_ && blob_->is_origin_only()) return swarm_->session().set_reading({}, true);
-  swarm_->session().set_reading(std::move(chunks), only);
+  swarm_->session().set_reading(chunks, only);
+  if (repeats_) repeats_->set_reading(std::move(chunks), only);
 }
 
 bool Download::sync(const Bitfield& chunks) {
@@ -388,6 +396,7 @@ std::optional<FetchWait> Download::waiting(Duration patience, Time since, Time n
   if (completed_) return FetchWait{"all is here; writing it to the disk", "", std::nullopt};
   if (manifest_ && !session.running())
     return FetchWait{"looking at what this disk has of it already", "", std::nullopt};
+  if (is_composing()) return std::nullopt;
   if (is_hopeful_) {
     if (now - transfer_started_ < kSilentWait) return std::nullopt;
     const std::string peers =
@@ -578,6 +587,7 @@ void Download::end(Status outcome) {
   if (older_) older_->stop();
   tick_timer_.arm(kNever);
   if (blob_) blob_->stop();
+  if (repeats_) repeats_->stop();
   if (blob_ && store_ && !outcome_ && !keeps_parts())
     in_background(
         Loop::Job::kShort, [store = store_] { (void)store->discard(); }, [] {});
@@ -608,6 +618,7 @@ FetchProgress Download::progress() const {
   progress.bytes_zero = zero_bytes_;
   progress.bytes_reused = reused_bytes_ + zero_bytes_ + progress.bytes_older;
   progress.updated = updated_;
+  progress.bytes_repeated = session.repeated_bytes() + (repeats_ ? repeats_->composed_bytes() : 0);
   progress.bytes_fetched = session.received_bytes();
   if (blob_) {
     progress.bytes_origin = blob_->origin_bytes();

@@ -19,6 +19,7 @@
 #include "node/node.h"
 #include "node/old_search.h"
 #include "node/rate_history.h"
+#include "node/repeat_fill.h"
 #include "storage/store.h"
 
 namespace p2p::net {
@@ -167,6 +168,7 @@ class Download {
   std::string what_was_tried() const;
   Search search() const;
   bool awaits_origin() const;
+  bool is_composing() const { return repeats_ && repeats_->is_composing(); }
   bool all_owners_failed() const;
   bool names_unreachable_peers() const;
   std::uint32_t verified_chunks() const;
@@ -204,6 +206,7 @@ class Download {
   std::uint64_t unwanted_bytes_ = 0;
   std::shared_ptr<OldSearch> older_;  // shared with its jobs
   std::shared_ptr<const ReusePlan> reuse_;
+  std::unique_ptr<RepeatFill> repeats_;  // null unless files may be identical
   Time transfer_started_;
   std::uint64_t verified_at_checkpoint_ = 0;
   Bitfield synced_;

@@ -38,6 +38,7 @@ struct FetchProgress {
   std::optional<PartSize> part;
   std::optional<UpdateCounts> updated;  // once an update is complete
   std::uint64_t bytes_zero = 0;         // of bytes_reused: chunks of zeros, which nobody sends
+  std::uint64_t bytes_repeated = 0;     // copied from identical files; neither reused nor fetched
 };
 
 }  // namespace p2p::net

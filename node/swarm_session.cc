@@ -68,7 +68,8 @@ peer::Bye other_version_bye() {
 
 SwarmSession::SwarmSession(Loop& loop, Transport& transport, SessionScheduler& scheduler,
                            SessionConfig config, SessionHandlers handlers, Random random)
-    : transport_(transport),
+    : loop_(loop),
+      transport_(transport),
       scheduler_(scheduler),
       tag_(scheduler.add(config.content,
                          [this] {
@@ -86,6 +87,7 @@ SwarmSession::SwarmSession(Loop& loop, Transport& transport, SessionScheduler& s
         book_.on_timeout(now);
         if (outline_fetch_) outline_fetch_->on_timeout(now);
         if (turn_) turn_->on_timeout(now);
+        repeats_.on_timeout(now);
         if (swarm_)
           swarm_->on_timeout(now);
         else
@@ -99,7 +101,10 @@ SwarmSession::SwarmSession(Loop& loop, Transport& transport, SessionScheduler& s
   if (turn_ && scheduler_.are_peers_missing()) turn_->expect_no_source(Loop::now());
 }
 
-SwarmSession::~SwarmSession() { scheduler_.remove(tag_); }
+SwarmSession::~SwarmSession() {
+  stop_finding_.request_stop();
+  scheduler_.remove(tag_);
+}
 
 SwarmId SwarmSession::id_under(const Secret& psk) const {
   return psk == config_.psk ? config_.swarm : swarm_id_of(config_.content, psk);
@@ -146,14 +151,78 @@ void SwarmSession::start(std::shared_ptr<const ContentIo> io, Bitfield have, Bit
                  std::move(wanted));
   swarm_->set_priority(priority_);
   swarm_->set_reading(reading_, Loop::now(), only_reading_);
-  if (swarm_->is_done()) {
-    book_.set_complete(Loop::now());
-    if (swarm_->complete()) outlines_.set_complete(io_);
-    if (turn_) turn_->on_complete(Loop::now());
-  }
+  if (!repeat_candidates_.none())
+    swarm_->hold(std::exchange(repeat_candidates_, {}), {}, Loop::now());
+  if (swarm_->is_done()) on_done();
   for (auto& [id, neighbour] : neighbours_)
     if (neighbour.joined && !neighbour.closing) enter_swarm(id, neighbour);
   drain();
+}
+
+void SwarmSession::on_done() {
+  book_.set_complete(Loop::now());
+  if (swarm_->complete()) {
+    outlines_.set_complete(io_);
+    repeats_.set_complete(swarm_->stats().misfit_chunks > 0);
+  }
+  if (turn_) turn_->on_complete(Loop::now());
+}
+
+void SwarmSession::fetch_repeats(Bitfield candidates, Duration timeout,
+                                 std::function<void(const RepeatList&)> on_list) {
+  repeat_candidates_ = std::move(candidates);
+  on_repeats_ = std::move(on_list);
+  repeats_.want(timeout, Loop::now());
+}
+
+void SwarmSession::hold(Bitfield chunks, const std::vector<PartialChunk>& partial) {
+  swarm_->hold(std::move(chunks), partial, Loop::now());
+  drain();
+}
+
+void SwarmSession::release(ChunkIndex chunk, peer::ReleaseAs how) {
+  swarm_->release(chunk, how, Loop::now());
+  drain();
+}
+
+void SwarmSession::on_chunk_composed(ChunkIndex chunk, bool fits) {
+  if (stopped_) return;
+  if (fits) {
+    swarm_->on_chunk_verified(0, chunk, Loop::now());
+    if (handlers_.on_chunk) handlers_.on_chunk(chunk);
+  } else {
+    swarm_->on_chunk_misfit(0, chunk, Loop::now());
+  }
+  drain();
+}
+
+bool SwarmSession::drain_repeats() {
+  bool any = false;
+  while (auto action = repeats_.poll_action()) {
+    any = true;
+    if (auto* message = std::get_if<peer::SendMessage>(&*action))
+      send(message->connection, std::move(message->message));
+    else if (std::holds_alternative<peer::FindRepeats>(*action))
+      find_repeats();
+    else if (std::holds_alternative<peer::RepeatsOverdue>(*action))
+      swarm_->hold(Bitfield(swarm_->have().size()), {}, Loop::now());
+    else if (repeats_.list() && !swarm_->is_done())
+      on_repeats_(*repeats_.list());
+  }
+  return any;
+}
+
+void SwarmSession::find_repeats() {
+  const auto list = std::make_shared<RepeatList>();
+  const std::stop_token stop = stop_finding_.get_token();
+  loop_.work(
+      io_->reader->mount(), Loop::Job::kSearch,
+      [io = io_, list, stop] { *list = p2p::find_repeats(*io->manifest, *io->reader, stop); },
+      [this, list, stop] {
+        if (stop.stop_requested()) return;
+        repeats_.on_found(std::move(*list));
+        drain();
+      });
 }
 
 void SwarmSession::drop_chunks(const Bitfield& chunks) {
@@ -246,13 +315,25 @@ void SwarmSession::enter_swarm(ConnectionId id, Neighbour& neighbour) {
   transport_.attach(id, io_);
   swarm_->on_connected(id, neighbour.opened.peer, neighbour.opened.abilities, Loop::now());
   if (book_.is_local(id)) swarm_->set_local(id);
-  if (const auto early = std::exchange(neighbour.early, std::nullopt)) {
-    swarm_->on_message(id, *early, Loop::now());
-    note_share(id, neighbour);
-  }
+  if (const auto early = std::exchange(neighbour.early, std::nullopt))
+    pass_to_swarm(id, neighbour, *early);
   if (!turn_) return;
   scheduler_.set_peers_missing(false);
   turn_->on_connected(id, neighbour.opened.peer, Loop::now());
+}
+
+void SwarmSession::pass_to_swarm(ConnectionId id, Neighbour& neighbour,
+                                 const peer::Message& message) {
+  const Time now = Loop::now();
+  swarm_->on_message(id, message, now);
+  if (const auto* chunks = std::get_if<peer::Chunks>(&message))
+    repeats_.on_ready(id, neighbour.opened.abilities.has(Ability::kRepeats), chunks->have.all(),
+                      now);
+  else if (std::holds_alternative<peer::RepeatsRequest>(message))
+    repeats_.on_request(id);
+  else if (const auto* repeats = std::get_if<peer::Repeats>(&message))
+    repeats_.on_response(id, *repeats, now);
+  note_share(id, neighbour);
 }
 
 // For who shows the person how far others are.
@@ -317,13 +398,12 @@ void SwarmSession::on_message(ConnectionId id, const Opened& from, const peer::M
     // It is no message of chunks.
   } else if (swarm_) {
     const Time now = Loop::now();
-    swarm_->on_message(id, message, now);
+    pass_to_swarm(id, neighbour, message);
     if (const auto* source = std::get_if<peer::Source>(&message); source && turn_)
       turn_->on_source(id, *source, now);
     if (const auto* have = std::get_if<peer::Have>(&message);
         turn_ && have && !have->chunks.empty())
       turn_->on_progress(now);
-    note_share(id, neighbour);
   } else {
     on_early(id, neighbour, message);
   }
@@ -374,6 +454,7 @@ void SwarmSession::on_join(ConnectionId id, Neighbour& neighbour, const peer::Jo
 void SwarmSession::leave_cores(ConnectionId id, Time now) {
   book_.on_disconnected(id, now);
   outlines_.forget(id);
+  repeats_.on_disconnected(id, now);
   if (outline_fetch_) outline_fetch_->on_disconnected(id, now);
   swarm_ ? swarm_->on_disconnected(id, now) : manifest_fetch_.on_disconnected(id, now);
   if (turn_) turn_->on_disconnected(id, now);
@@ -465,12 +546,14 @@ void SwarmSession::on_verdict(const Event& event, bool closing) {
   const Time now = Loop::now();
   swarm_->set_unwritten(--unwritten_);
   if (const auto* verified = std::get_if<ChunkVerified>(&event.what)) {
-    if (!swarm_->have().test(verified->chunk)) known_bytes_ += verified->known_bytes;
+    const bool is_older = io_->reuse && io_->reuse->partial_of(verified->chunk) != nullptr;
+    if (!swarm_->have().test(verified->chunk))
+      (is_older ? known_bytes_ : repeated_bytes_) += verified->known_bytes;
     swarm_->on_chunk_verified(id, verified->chunk, now);
     if (turn_) turn_->on_progress(now);
     if (handlers_.on_chunk) handlers_.on_chunk(verified->chunk);
   } else if (const auto* misfit = std::get_if<ChunkMisfit>(&event.what)) {
-    log_debug(absl::StrCat("chunk ", misfit->chunk, " does not fit with the older version"));
+    log_debug(absl::StrCat("chunk ", misfit->chunk, " does not fit with its reused bytes"));
     swarm_->on_chunk_misfit(id, misfit->chunk, now);
   } else if (const auto* unstored = std::get_if<ChunkUnstored>(&event.what)) {
     handlers_.on_store_failed(unstored->why);
@@ -549,9 +632,11 @@ void SwarmSession::drain() {
   do {
     book_.set_hunger(hunger(), Loop::now());
     look_for_missing(Loop::now());
-  } while (drain_swarm() || drain_turn() || drain_book() || drain_manifest() || drain_outline());
+  } while (drain_swarm() || drain_turn() || drain_book() || drain_manifest() || drain_outline() ||
+           drain_repeats());
   draining_ = false;
   Time core = swarm_ ? swarm_->next_timeout() : manifest_fetch_.next_timeout();
+  core = std::min(core, repeats_.next_timeout());
   if (outline_fetch_) core = std::min(core, outline_fetch_->next_timeout());
   if (turn_ && swarm_) core = std::min({core, turn_->next_timeout(), next_look_});
   timer_.arm(stopped_ ? kNever : std::min(book_.next_timeout(), core));
@@ -587,9 +672,7 @@ void SwarmSession::act(peer::SwarmAction action) {
   } else if (auto* report = std::get_if<peer::Report>(&action)) {
     handlers_.on_problem(who(report->connection), report->problem, report->chunk);
   } else if (std::holds_alternative<peer::Completed>(action)) {
-    book_.set_complete(Loop::now());
-    if (swarm_->complete()) outlines_.set_complete(io_);
-    if (turn_) turn_->on_complete(Loop::now());
+    on_done();
     handlers_.on_completed();
   }
 }

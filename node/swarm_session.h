@@ -7,6 +7,7 @@
 #include <memory>
 #include <optional>
 #include <set>
+#include <stop_token>
 #include <string>
 #include <vector>
 
@@ -18,6 +19,7 @@
 #include "peer/origin_turn.h"
 #include "peer/outline_fetch.h"
 #include "peer/peer_book.h"
+#include "peer/repeats_exchange.h"
 #include "peer/swarm.h"
 
 namespace p2p::net {
@@ -116,6 +118,16 @@ class SwarmSession {
   void want_details(std::shared_ptr<const Outline> outline,
                     const std::vector<std::uint32_t>& groups);
 
+  // Before start(), once: asks the neighbours for the list of identical files, and holds the
+  // candidates back until it is overdue, or `on_list` has called hold().
+  void fetch_repeats(Bitfield candidates, Duration timeout,
+                     std::function<void(const RepeatList&)> on_list);
+  // As in Swarm.
+  void hold(Bitfield chunks, const std::vector<PartialChunk>& partial);
+  void release(ChunkIndex chunk, peer::ReleaseAs how);
+  // A held chunk is verified and on disk; or it did not fit, and is to be fetched.
+  void on_chunk_composed(ChunkIndex chunk, bool fits);
+
   // Events of our own dials, and of connections that speak the swarm family.
   bool owns(ConnectionId id) const { return dials_.contains(id) || neighbours_.contains(id); }
   void on_opened(ConnectionId id, const Opened& opened);
@@ -146,6 +158,8 @@ class SwarmSession {
   std::uint64_t outline_bytes() const { return outline_bytes_; }
   // Of the chunks that came in, what was not sent since older contents had it.
   std::uint64_t known_bytes() const { return known_bytes_; }
+  // The same for identical files.
+  std::uint64_t repeated_bytes() const { return repeated_bytes_; }
 
   bool ever_joined() const { return !met_.empty(); }
   // How many different peers were neighbours at some time.
@@ -192,6 +206,10 @@ class SwarmSession {
   bool drain_book();
   bool drain_manifest();
   bool drain_outline();
+  bool drain_repeats();
+  void find_repeats();
+  void pass_to_swarm(ConnectionId id, Neighbour& neighbour, const peer::Message& message);
+  void on_done();
   bool drain_turn();
   void look_for_missing(Time now);
   void tell_unreadable(const Error& why);
@@ -200,6 +218,7 @@ class SwarmSession {
   void leave_cores(ConnectionId id, Time now);
   void act(peer::SwarmAction action);
 
+  Loop& loop_;
   Transport& transport_;
   SessionScheduler& scheduler_;
   const peer::SwarmTag tag_;
@@ -211,6 +230,11 @@ class SwarmSession {
   OutlineService outlines_;
   std::optional<peer::OutlineFetch> outline_fetch_;  // from fetch_outline() on
   OutlineHandlers outline_handlers_;
+  peer::RepeatsExchange repeats_;
+  Bitfield repeat_candidates_;  // until start()
+  std::function<void(const RepeatList&)> on_repeats_;
+  std::uint64_t repeated_bytes_ = 0;
+  std::stop_source stop_finding_;
   std::optional<peer::Swarm> swarm_;
   std::optional<peer::OriginTurn> turn_;  // of a blob
   bool is_alone_ = false;                 // the owners have said that the blob has no other peer

@@ -181,6 +181,30 @@ void write(MsgpackWriter& writer, std::uint64_t number, const Proof& proof) {
   write_bin(writer, proof.proof.signature.view());
 }
 
+void write(MsgpackWriter& writer, std::uint64_t number, const RepeatsRequest&) {
+  write_head(writer, 0, number);
+}
+
+// Each run begins with the number of entries since the one before, so none can be out of order.
+void write(MsgpackWriter& writer, std::uint64_t number, const Repeats& repeats) {
+  write_head(writer, 2, number);
+  writer.pack(repeats.is_known);
+  writer.pack_array(static_cast<std::uint32_t>(3 * repeats.runs.size()));
+  std::uint32_t end = 0;
+  for (const RepeatRun& run : repeats.runs) {
+    writer.pack(run.first - end);
+    writer.pack(run.count);
+    writer.pack(run.distance);
+    end = run.first + run.count;
+  }
+}
+
+void write(MsgpackWriter& writer, std::uint64_t number, const Hold& hold) {
+  write_head(writer, 2, number);
+  write_chunk_list(writer, hold.held);
+  write_chunk_list(writer, hold.released);
+}
+
 // --- reading
 
 using Fields = std::span<const MsgpackValue>;
@@ -442,6 +466,35 @@ Result<Message> read_fields(Fields fields, const Proof*) {
   return Message(Proof{chunk, {*signer, *signature}});
 }
 
+Result<Message> read_fields(Fields, const RepeatsRequest*) { return Message(RepeatsRequest{}); }
+
+Result<Message> read_fields(Fields fields, const Repeats*) {
+  Repeats repeats;
+  P2P_ASSIGN(repeats.is_known, as_bool(fields[0], "known"));
+  P2P_ASSIGN(const Fields numbers,
+             as_array(fields[1], repeats.is_known ? 3 * kMaxRepeatRuns : 0, "runs"));
+  if (numbers.size() % 3 != 0) return malformed("runs", "not in triples");
+  std::uint32_t end = 0;
+  for (std::size_t i = 0; i < numbers.size(); i += 3) {
+    RepeatRun& run = repeats.runs.emplace_back();
+    P2P_ASSIGN(run.first, read_number<std::uint32_t>(numbers[i], kMaxEntries - end, "skipped"));
+    run.first += end;
+    P2P_ASSIGN(run.count,
+               read_number<std::uint32_t>(numbers[i + 1], kMaxEntries - run.first, "count"));
+    P2P_ASSIGN(run.distance, read_number<std::uint32_t>(numbers[i + 2], run.first, "distance"));
+    if (run.count == 0 || run.distance == 0) return malformed("run", "empty, or its own source");
+    end = run.first + run.count;
+  }
+  return Message(std::move(repeats));
+}
+
+Result<Message> read_fields(Fields fields, const Hold*) {
+  Hold hold;
+  P2P_ASSIGN(hold.held, read_chunk_list(fields[0]));
+  P2P_ASSIGN(hold.released, read_chunk_list(fields[1]));
+  return Message(std::move(hold));
+}
+
 template <typename T>
 Result<Message> read_as(Fields elements, std::size_t fields) {
   if (elements.size() < fields + 1) return malformed("message", "too few elements");
@@ -495,6 +548,12 @@ Result<Message> read_message(const MsgpackValue& value) {
       return read_as<Wanted>(elements, 3);
     case 21:
       return read_as<Urgency>(elements, 1);
+    case 22:
+      return read_as<RepeatsRequest>(elements, 0);
+    case 23:
+      return read_as<Repeats>(elements, 2);
+    case 24:
+      return read_as<Hold>(elements, 2);
     default:
       return malformed("message number", "unknown");
   }

@@ -18,6 +18,7 @@
 #include "content/layout.h"
 #include "content/outline.h"
 #include "content/partial_chunk.h"
+#include "content/repeats.h"
 
 namespace p2p::peer {
 
@@ -209,10 +210,29 @@ struct Urgency {
   bool operator==(const Urgency&) const = default;
 };
 
+// The next three are sent only to peers with Ability::kRepeats, after both sides' Chunks.
+
+// Asks for the list of identical files (content/repeats.h).
+struct RepeatsRequest {
+  bool operator==(const RepeatsRequest&) const = default;
+};
+struct Repeats {
+  bool is_known = false;  // false: the sender has no list yet, and there are no runs
+  RepeatList runs;
+  bool operator==(const Repeats&) const = default;
+};
+// The receiver is not to choose the `held` chunks for a request for any chunk, until they are
+// `released`. Unlike chunks that Wanted leaves out, the sender still needs them.
+struct Hold {
+  std::vector<ChunkIndex> held, released;
+  bool operator==(const Hold&) const = default;
+};
+
 // A message's number is its place here, from 1.
-using Message = std::variant<Join, ManifestRequest, ManifestPart, Chunks, Have, Lost, Request, Give,
-                             Cancel, Reject, Peers, Bye, OutlineRequest, OutlinePart, DetailRequest,
-                             DetailPart, Partial, Source, Proof, Wanted, Urgency>;
+using Message =
+    std::variant<Join, ManifestRequest, ManifestPart, Chunks, Have, Lost, Request, Give, Cancel,
+                 Reject, Peers, Bye, OutlineRequest, OutlinePart, DetailRequest, DetailPart,
+                 Partial, Source, Proof, Wanted, Urgency, RepeatsRequest, Repeats, Hold>;
 
 // Canonical msgpack arrays, first element the message's number. decode refuses whatever is not a
 // message within its limits, and passes over elements that a later version has put behind those of

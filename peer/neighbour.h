@@ -98,6 +98,9 @@ struct alignas(kCacheLineBytes) Neighbour {
   // changes in PartialChunks when it had been told of all.
   Bitfield told_partial;
   std::uint64_t partial_told_at = 0;
+  // Chunks that it was told we hold back; and those that we would give it but for its Hold. Both
+  // have size 0 until the first.
+  Bitfield told_held, holds;
 
   UploadClient uploads;            // what it asks of us
   std::vector<ChunkIndex> untold;  // verified, and not told yet

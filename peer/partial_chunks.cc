@@ -24,6 +24,15 @@ PartialChunks::PartialChunks(SwarmState& state, std::vector<PartialChunk> chunks
   }
 }
 
+void PartialChunks::add(const std::vector<PartialChunk>& chunks) {
+  if (chunks.empty()) return;
+  if (chunks_.empty()) is_partial_ = Bitfield(state_.have.size());
+  for (const PartialChunk& each : chunks) is_partial_.set(each.chunk);
+  const auto added = chunks_.insert(chunks_.end(), chunks.begin(), chunks.end());
+  std::ranges::inplace_merge(chunks_, added, {}, &PartialChunk::chunk);
+  added_at_ = ++changes_;
+}
+
 std::uint32_t PartialChunks::mean_length() const {
   const Layout& layout = state_.layout;
   const Bitfield& have = state_.have;

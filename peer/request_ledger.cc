@@ -32,6 +32,7 @@ void RequestLedger::request(Neighbour& neighbour, ChunkIndex chunk, Time now) {
   if (neighbour.live + neighbour.overdue == 0) neighbour.last_gain = now;
   const double expected = speeds_.expected_seconds(neighbour);
   partial_.before_request(neighbour, chunk, now);
+  if (chunk == kAnyChunk) tell_held(neighbour, now);
   Ask ask;
   ask.chunk = chunk;
   if (chunk != kAnyChunk) ask.bytes = partial_.length_from(neighbour, chunk);
@@ -83,10 +84,54 @@ void RequestLedger::mark_overdue(Neighbour& neighbour, Ask& ask, Time now) {
 }
 
 void RequestLedger::reopen(ChunkIndex chunk) {
-  if (state_.have.test(chunk) || times_asked_[chunk] > 0) return;
+  if (state_.have.test(chunk) || times_asked_[chunk] > 0 || is_held(chunk)) return;
   taken_.reset(chunk);
   state_.neighbours.availability().open(chunk);
   next_epoch();
+}
+
+void RequestLedger::hold(Bitfield chunks, const std::vector<PartialChunk>& partial) {
+  P2P_CHECK(chunks.size() == taken_.size());
+  partial_.add(partial);
+  const Bitfield before = std::exchange(held_, std::move(chunks));
+  for (ChunkIndex chunk = held_.next_set(0); chunk < held_.size();
+       chunk = held_.next_set(chunk + 1))
+    close(chunk);
+  for (ChunkIndex chunk = before.next_set(0); chunk < before.size();
+       chunk = before.next_set(chunk + 1))
+    reopen(chunk);
+}
+
+void RequestLedger::release(ChunkIndex chunk, ReleaseAs how) {
+  if (!is_held(chunk)) return;
+  held_.reset(chunk);
+  if (how == ReleaseAs::kWhole) partial_.on_misfit(chunk);
+  reopen(chunk);
+}
+
+// A released chunk is told only while it is open. Otherwise the neighbour might give a chunk that
+// it has just sent for a request by name.
+void RequestLedger::tell_held(Neighbour& neighbour, Time now) {
+  if (held_.size() == 0 || !neighbour.abilities.has(Ability::kRepeats)) return;
+  Bitfield& told = neighbour.told_held;
+  if (told.size() == 0) told = Bitfield(held_.size());
+  Hold hold;
+  const auto add = [&](std::vector<ChunkIndex>& list, ChunkIndex chunk) {
+    if (list.size() == kMaxChunksInHave) state_.send(neighbour, std::exchange(hold, {}), now);
+    list.push_back(chunk);
+  };
+  for (ChunkIndex chunk = held_.next_set_not_in(told, 0); chunk < told.size();
+       chunk = held_.next_set_not_in(told, chunk + 1)) {
+    told.set(chunk);
+    add(hold.held, chunk);
+  }
+  for (ChunkIndex chunk = told.next_set_not_in(taken_, 0); chunk < told.size();
+       chunk = told.next_set_not_in(taken_, chunk + 1)) {
+    if (neighbour.find_ask(chunk) != nullptr) continue;
+    told.reset(chunk);
+    add(hold.released, chunk);
+  }
+  if (hold != Hold{}) state_.send(neighbour, std::move(hold), now);
 }
 
 void RequestLedger::close(ChunkIndex chunk) {
@@ -225,12 +270,14 @@ void RequestLedger::on_verified(Neighbour* sender, ChunkIndex chunk, Time now) {
     }
   }
   if (!is_new) return;
+  if (is_held(chunk)) held_.reset(chunk);
   close(chunk);
   cancel_elsewhere(sender, chunk, now);
 }
 
 void RequestLedger::on_misfit(Neighbour* sender, ChunkIndex chunk, Time now) {
   partial_.on_misfit(chunk);
+  if (is_held(chunk)) held_.reset(chunk);
   const Ask* const ask = sender == nullptr ? nullptr : sender->find_ask(chunk);
   // If the request was cancelled meanwhile, this may be a new one.
   if (ask != nullptr && ask->bytes_left() == 0) {

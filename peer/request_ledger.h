@@ -26,8 +26,11 @@ class RequestLedger {
   }
   // Takes the request out of the window.
   void mark_overdue(Neighbour& neighbour, Ask& ask, Time now);
-  // Opens a missing chunk that no neighbour owes.
+  // Opens a missing chunk that no neighbour owes, unless it is held.
   void reopen(ChunkIndex chunk);
+  // See the methods of Swarm with these names.
+  void hold(Bitfield chunks, const std::vector<PartialChunk>& partial);
+  void release(ChunkIndex chunk, ReleaseAs how);
   // Before the neighbour is removed.
   void forget(Neighbour& neighbour);
 
@@ -46,7 +49,10 @@ class RequestLedger {
   std::uint32_t extras() const { return extras_; }
   std::uint32_t overdue() const { return overdue_; }
   bool is_requested_twice(ChunkIndex chunk) const { return times_asked_[chunk] > 1; }
-  // The chunks that are not open: verified, requested or not wanted.
+  bool is_requested(ChunkIndex chunk) const { return times_asked_[chunk] > 0; }
+  bool holds_any() const { return !held_.none(); }
+  bool is_held(ChunkIndex chunk) const { return chunk < held_.size() && held_.test(chunk); }
+  // The chunks that are not open: verified, requested, held or not wanted.
   const Bitfield& taken() const { return taken_; }
   // Changes whenever a neighbour that had nothing for us may have something.
   std::uint64_t epoch() const { return epoch_; }
@@ -57,6 +63,7 @@ class RequestLedger {
 
  private:
   void close(ChunkIndex chunk);
+  void tell_held(Neighbour& neighbour, Time now);
   void uncount(Neighbour& neighbour, const Ask& ask);
   void erase(Neighbour& neighbour, const Ask& ask);
   void cancel_elsewhere(const Neighbour* sender, ChunkIndex chunk, Time now);
@@ -68,6 +75,7 @@ class RequestLedger {
   Bitfield taken_;
   std::vector<std::uint16_t> times_asked_;  // by name, and not cancelled
   PartialChunks partial_;
+  Bitfield held_;  // size 0 until the first hold()
 };
 
 }  // namespace p2p::peer

@@ -116,6 +116,9 @@ bool Requester::has_extra_room() const {
 Hunger Requester::hunger() const {
   if (state_.completed || state_.is_done() || (only_reading_ && reading_.empty()) || pauses_search_)
     return Hunger::kFed;
+  if (ledger_.holds_any() && open_count() == 0 && ledger_.overdue() == 0 &&
+      !state_.neighbours.all().empty())
+    return Hunger::kFed;
   if (ledger_.live() + ledger_.overdue() == 0) return Hunger::kStarved;
   return window_.has_slowed() || has_few_useful_ ? Hunger::kHungry : Hunger::kFed;
 }
@@ -141,7 +144,7 @@ void Requester::update(Time now) {
   cancel_spare_anys(now);
   if (!state_.completed) {
     fill_window(now);
-    if (open_count() == 0) run_endgame(now);
+    if (open_count() == 0 && !ledger_.holds_any()) run_endgame(now);
     count_useful_neighbours(now);
   }
   claim_.end({.in_flight = ledger_.live(), .is_warming_up = state_.is_warming_up()});
@@ -265,7 +268,8 @@ std::optional<ChunkIndex> Requester::pick(Neighbour& neighbour) {
 }
 
 std::optional<ChunkIndex> Requester::pick_from_seeder(Neighbour& neighbour) {
-  if (open_count() <= ledger_.anys()) return std::nullopt;
+  if (open_count() <= ledger_.anys() || ledger_.partial().awaits_pause(neighbour))
+    return std::nullopt;
   const Neighbourhood& neighbours = state_.neighbours;
   // Many seeders would choose what another sends already, and there is no rare chunk to spread.
   const bool has_many_seeders =
@@ -279,6 +283,7 @@ std::optional<ChunkIndex> Requester::pick_from_seeder(Neighbour& neighbour) {
   const bool prefers_names = has_many_seeders || is_nearly_done;
   const bool can_choose =
       !neighbour.any_refused &&
+      (!ledger_.holds_any() || neighbour.abilities.has(Ability::kRepeats)) &&
       (state_.left_out.size() == 0 || neighbour.abilities.has(Ability::kHeedsWanted));
   if (can_choose && !is_spread && (!prefers_names || neighbour.unanswered_anys > 0))
     return kAnyChunk;

@@ -25,7 +25,7 @@ Violation validate(const T& message, const Neighbour& sender, ChunkIndex count) 
     return absl::StrCat("chunk ", chunk, " is out of range");
   };
   if constexpr (kIsOneOf<T, Have, Lost, Request, Give, Cancel, Reject, Partial, Source, Wanted,
-                         Urgency>)
+                         Urgency, Hold>)
     if (!sender.ready) return "a chunk message before Chunks";
   if constexpr (kIsOneOf<T, Chunks>) {
     if (sender.ready) return "a second Chunks";
@@ -35,6 +35,10 @@ Violation validate(const T& message, const Neighbour& sender, ChunkIndex count) 
   } else if constexpr (kIsOneOf<T, Have, Lost>) {
     for (const ChunkIndex chunk : message.chunks)
       if (chunk >= count) return out_of_range(chunk);
+  } else if constexpr (kIsOneOf<T, Hold>) {
+    for (const auto* list : {&message.held, &message.released})
+      for (const ChunkIndex chunk : *list)
+        if (chunk >= count) return out_of_range(chunk);
   } else if constexpr (kIsOneOf<T, Partial>) {
     for (const PartialChunk& each : message.chunks)
       if (each.chunk >= count) return out_of_range(each.chunk);
@@ -174,6 +178,8 @@ void Swarm::handle(Neighbour& neighbour, const Message& message, Time now) {
     note_source(neighbour, *source);
   } else if (const auto* urgency = std::get_if<Urgency>(&message)) {
     neighbour.uploads.priority = urgency->priority;
+  } else if (const auto* hold = std::get_if<Hold>(&message)) {
+    parts_->uploader.on_hold(neighbour, *hold);
   }
   if (violation) disconnect(neighbour, {ByeReason::kViolation, *std::move(violation)});
 }
@@ -228,6 +234,23 @@ void Swarm::on_chunk_misfit(ConnectionId connection, ChunkIndex chunk, Time now)
 
 void Swarm::set_reading(std::vector<ChunkIndex> from, Time now, bool only) {
   if (parts_->requester.set_reading(std::move(from), only, now)) finish_input(now);
+}
+
+void Swarm::hold(Bitfield chunks, const std::vector<PartialChunk>& partial, Time now) {
+  parts_->ledger.hold(std::move(chunks), partial);
+  finish_input(now);
+}
+
+void Swarm::release(ChunkIndex chunk, ReleaseAs how, Time now) {
+  parts_->ledger.release(chunk, how);
+  finish_input(now);
+}
+
+bool Swarm::is_held(ChunkIndex chunk) const { return parts_->ledger.is_held(chunk); }
+bool Swarm::is_requested(ChunkIndex chunk) const { return parts_->ledger.is_requested(chunk); }
+
+bool Swarm::is_at_fetcher(ChunkIndex chunk) const {
+  return parts_->state.neighbours.availability().count(chunk) > 0;
 }
 
 void Swarm::set_priority(Priority priority) { parts_->requester.set_priority(priority); }

@@ -39,8 +39,8 @@ class Swarm {
   void on_connected(ConnectionId connection, const PeerId& peer, Abilities abilities, Time now);
   // Right after on_connected(): the neighbour is in our site, and shares our link to all others.
   void set_local(ConnectionId connection);
-  // Chunks, Have, Lost, Request, Give, Cancel, Reject, Source, Wanted, Urgency. The node keeps the
-  // others; where it passes them on all the same, they are a sign of life and no more.
+  // Chunks, Have, Lost, Request, Give, Cancel, Reject, Source, Wanted, Urgency, Hold. The node
+  // keeps the others; where it passes them on all the same, they are a sign of life and no more.
   void on_message(ConnectionId connection, const Message& message, Time now);
   void on_disconnected(ConnectionId connection, Time now);
 
@@ -67,6 +67,16 @@ class Swarm {
   // requests ahead of them may be cancelled. The neighbours still see one that lacks the others,
   // and Completed comes when all are here.
   void set_reading(std::vector<ChunkIndex> from, Time now, bool only = false);
+  // These chunks are not requested until they are released, since the shell expects to get their
+  // bytes from other chunks. They must be missing and wanted, and replace those held before.
+  // `partial` adds to the partial chunks. A chunk that the shell composes is told by
+  // on_chunk_verified() or on_chunk_misfit(), with connection 0.
+  void hold(Bitfield chunks, const std::vector<PartialChunk>& partial, Time now);
+  void release(ChunkIndex chunk, ReleaseAs how, Time now);
+  bool is_held(ChunkIndex chunk) const;
+  bool is_requested(ChunkIndex chunk) const;
+  // Whether a neighbour that did not join complete has the chunk.
+  bool is_at_fetcher(ChunkIndex chunk) const;
   // Ranks this download among the host's others, and its requests at the neighbours, from the next
   // input on.
   void set_priority(Priority priority);

@@ -86,6 +86,9 @@ struct Completed {};
 using SwarmAction = std::variant<SendMessage, ReceiveChunk, DropChunk, SendChunk, StopSending,
                                  Disconnect, Report, Completed>;
 
+// How a chunk that was held back is fetched: by its ranges, if it has any, or all of it.
+enum class ReleaseAs { kPartial, kWhole };
+
 // kHungry: far less comes in than once did, or few neighbours have, or will have, anything for us.
 // kStarved: chunks are missing and nothing is asked of anybody, since nobody has them.
 enum class Hunger { kFed, kHungry, kStarved };

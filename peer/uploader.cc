@@ -59,6 +59,19 @@ Violation Uploader::on_partial(Neighbour& neighbour, const Partial& partial) con
   return {};
 }
 
+// A release undoes only what the Hold did, so a chunk that was given before is not given again.
+void Uploader::on_hold(Neighbour& neighbour, const Hold& hold) const {
+  UploadClient& client = neighbour.uploads;
+  if (client.settled.size() == 0) UploadQueue::set_settled(client, neighbour.have);
+  if (neighbour.holds.size() == 0) neighbour.holds = Bitfield(state_.have.size());
+  for (const ChunkIndex chunk : hold.held)
+    if (client.settled.set(chunk)) neighbour.holds.set(chunk);
+  for (const ChunkIndex chunk : hold.released)
+    if (neighbour.holds.reset(chunk) && !neighbour.have.test(chunk) &&
+        !queue_.is_open(client, chunk))
+      UploadQueue::on_lost(client, chunk);
+}
+
 void Uploader::on_cancel(Neighbour& neighbour, ChunkIndex chunk, Time now) {
   switch (queue_.cancel(neighbour.uploads, chunk)) {
     case UploadQueue::Cancelled::kUnknown:

@@ -29,6 +29,7 @@ class Uploader {
   // Chunk numbers must be in range.
   Violation on_request(Neighbour& neighbour, ChunkIndex chunk, Time now);
   Violation on_partial(Neighbour& neighbour, const Partial& partial) const;
+  void on_hold(Neighbour& neighbour, const Hold& hold) const;
   void on_cancel(Neighbour& neighbour, ChunkIndex chunk, Time now);
   void on_send_ended(Neighbour& neighbour, ChunkIndex chunk, Outcome outcome, Time now);
   // Before the neighbour is removed.

@@ -12,6 +12,7 @@ add_library(p2p_storage STATIC
   partial_folder.cc
   place.cc
   proof_journal.cc
+  repeat_plan.cc
   reuse_plan.cc
   scan.cc
   seed_state.cc

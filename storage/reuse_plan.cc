@@ -47,7 +47,7 @@ void join_ranges(std::vector<ByteRange>& ranges, std::size_t most) {
 }  // namespace
 
 ReusePlan::ReusePlan(Layout layout, std::shared_ptr<const OldContents> old,
-                     std::vector<Known> known)
+                     std::vector<Known> known, std::size_t max_ranges)
     : layout_(layout) {
   const auto source = std::make_shared<const Source>(Source{std::move(old), std::move(known)});
   source_ = source;
@@ -56,10 +56,10 @@ ReusePlan::ReusePlan(Layout layout, std::shared_ptr<const OldContents> old,
     find_missing(*source, least);
     ranges = 0;
     for (const PartialChunk& partial : partial_) ranges += partial.missing.size();
-    if (ranges <= kMaxRanges || least >= layout_.chunk_bytes) break;
+    if (ranges <= max_ranges || least >= layout_.chunk_bytes) break;
   }
   // A content of more chunks than that: the last of them are fetched whole.
-  for (; ranges > kMaxRanges; partial_.pop_back()) {
+  for (; ranges > max_ranges; partial_.pop_back()) {
     const PartialChunk& last = partial_.back();
     ranges -= last.missing.size();
     known_bytes_ -= layout_.length_of(last.chunk) - bytes_of_ranges(last.missing);
@@ -147,8 +147,12 @@ Status ReusePlan::fill(ChunkIndex chunk, MutableBytes bytes) const {
         continue;
       }
       const std::uint64_t until = std::min(fetched, to);
-      P2P_TRY(source->old->read({known.place.source, known.place.offset + (at - known.offset)},
-                                bytes.subspan(at - start, until - at)));
+      const OldPlace from{known.place.source, known.place.offset + (at - known.offset)};
+      const MutableBytes out = bytes.subspan(at - start, until - at);
+      if (from.source == kSameChunk)
+        std::ranges::copy(bytes.subspan(from.offset - start, out.size()), out.begin());
+      else
+        P2P_TRY(source->old->read(from, out));
       at = until;
     }
   }

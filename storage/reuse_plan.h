@@ -40,8 +40,11 @@ class ReusePlan {
     std::uint64_t bytes;
     OldPlace place;
   };
+  // As the source of a place: bytes of the new content that are fetched with the run's own chunk.
+  static constexpr std::uint32_t kSameChunk = UINT32_MAX;
   // `known`: in ascending order, not overlapping.
-  ReusePlan(Layout layout, std::shared_ptr<const OldContents> old, std::vector<Known> known);
+  ReusePlan(Layout layout, std::shared_ptr<const OldContents> old, std::vector<Known> known,
+            std::size_t max_ranges = kMaxRanges);
 
   // All of the chunk is in the old contents, as it seems.
   const Bitfield& whole() const { return whole_; }
@@ -79,6 +82,23 @@ class ReusePlan {
   Bitfield whole_;
   std::vector<PartialChunk> partial_;
   std::uint64_t known_bytes_ = 0;
+};
+
+// A plan that is made while chunks already arrive. Thread-safe.
+class LateReusePlan {
+ public:
+  void set(std::shared_ptr<const ReusePlan> plan) {
+    const std::lock_guard lock(mutex_);
+    plan_ = std::move(plan);
+  }
+  std::shared_ptr<const ReusePlan> get() const {
+    const std::lock_guard lock(mutex_);
+    return plan_;
+  }
+
+ private:
+  mutable std::mutex mutex_;
+  std::shared_ptr<const ReusePlan> plan_;  // guarded by mutex_
 };
 
 // Puts together what is known, from the groups of the outline that were found and, of the others,

@@ -32,6 +32,7 @@ set(topics
   reach_out
   refusal
   release
+  repeats
   safety
   secrets
   service

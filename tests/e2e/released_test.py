@@ -165,6 +165,22 @@ class Beside:
         self.assert_no_violation(seeder, *fetchers)
 
     @both_ways
+    def test_identical_files_and_zeros_arrive_in_a_swarm_of_both_versions(self, seeding, _):
+        data = os.urandom(300_000) + bytes(50_000)
+        for name in "abcdef":
+            self.random_file(f"tree/{name}", 0).write_bytes(data)
+        with self.by(seeding):
+            seeder, link = self.seed(self.folder / "tree", "--verbose")
+        fetchers = []
+        for i, binary in enumerate((NEW, OLD, NEW)):
+            with self.by(binary):
+                fetchers.append(self.fetch(link, self.folder / f"got{i}", "--verbose"))
+        for i, fetcher in enumerate(fetchers):
+            self.assert_fetched(fetcher, self.folder / "tree", self.folder / f"got{i}")
+        seeder.stop()
+        self.assert_no_violation(seeder, *fetchers)
+
+    @both_ways
     def test_what_an_older_version_of_the_content_shares_is_not_fetched(self, seeding, fetching):
         older = self.random_file("older.bin", 4 * MIB)
         data = older.read_bytes()

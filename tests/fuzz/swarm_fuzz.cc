@@ -57,6 +57,7 @@ class Game {
       case 3:
         return say(slot, Have{{chunk, with / 2u % chunks_}, with});
       case 4:
+        if (with >= 192) return say(slot, Hold{{chunk}, {with / 2u % chunks_}});
         return say(slot, Lost{{chunk}});
       case 5:
         return say(slot, Request{chunk});

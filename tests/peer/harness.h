@@ -64,6 +64,11 @@ class World {
   // It is gone at once; the others notice after the latency.
   void kill(PeerNumber peer);
   void after(Duration delay, std::function<void()> what);
+  // Gives the peer's swarm inputs that its shell would.
+  void tell(PeerNumber peer, const std::function<void(Swarm&)>& inputs) {
+    inputs(*peers_[peer].swarm);
+    drain(peer);
+  }
 
   // Until nothing is left to do but timers, or until then, or until the condition holds.
   void run(

@@ -49,6 +49,10 @@ std::vector<Message> one_of_each() {
           Wanted{Bitfield(9, true)},
           Urgency{Priority::kBlocked},
           Urgency{Priority::kBackground},
+          RepeatsRequest{},
+          Repeats{},
+          Repeats{true, {{1, 50, 1}, {51, 1, 51}, {kMaxEntries - 1, 1, 7}}},
+          Hold{{1, 70000}, {3}},
           Partial{},
           Source{PeerId{{1, 2, 3}}, 7, 300},
           Proof{5, {SignerId{{9}}, Signature{{8, 7}}}},
@@ -64,7 +68,16 @@ Message random_message(Random& random) {
     for (ChunkIndex& chunk : chunks) chunk = number(kMaxChunks);
     return chunks;
   };
-  switch (random.below(11)) {
+  switch (random.below(13)) {
+    case 11:
+      return Hold{list(), list()};
+    case 12: {
+      Repeats repeats{true, {}};
+      for (std::uint32_t first = 1 + number(1000); repeats.runs.size() < 40 && random.chance(0.9);
+           first += repeats.runs.back().count + number(10'000))
+        repeats.runs.push_back({first, 1 + number(10'000), 1 + number(first) % first});
+      return repeats;
+    }
     case 0: {
       Bitfield chunks(number(5000));
       for (ChunkIndex i = 0; i < chunks.size(); ++i)
@@ -148,6 +161,21 @@ TEST_CASE("the number of a message is its place, from 1") {
   CHECK(encode(Wanted{})[1] == 20);
   CHECK(encode(Urgency{Priority::kBackground}) == Bytes{0x92, 21, 2});
   CHECK_FALSE(decode(Bytes{0x92, 21, 3}));
+}
+
+TEST_CASE("runs of repeats that are empty, lead outside a manifest or are too many are refused") {
+  const auto of = [](RepeatList runs) { return encode(Repeats{true, std::move(runs)}); };
+  CHECK(of({{3, 2, 1}, {6, 1, 6}}) == Bytes{0x93, 23, 0xc3, 0x96, 3, 2, 1, 1, 1, 6});
+  for (const RepeatRun run : {RepeatRun{3, 0, 1}, RepeatRun{3, 1, 0}, RepeatRun{3, 1, 4},
+                              RepeatRun{kMaxEntries, 1, 1}, RepeatRun{3, UINT32_MAX, 1}})
+    CHECK(refused(of({run})));
+  CHECK(refused(Bytes{0x93, 23, 0xc3, 0x92, 3, 2}));
+  CHECK(refused(encode(Repeats{false, {{3, 2, 1}}})));
+  RepeatList most;
+  for (std::uint32_t i = 0; i < kMaxRepeatRuns; ++i) most.push_back({100'000 + 2 * i, 1, 100'000});
+  CHECK_FALSE(refused(of(most)));
+  most.push_back({500'000, 1, 1});
+  CHECK(refused(of(most)));
 }
 
 TEST_CASE("ranges that are empty, touch, lead past a chunk or are too many are refused") {

@@ -6,6 +6,7 @@ p2p_test(
   hash_cache_test.cc
   journal_test.cc
   place_test.cc
+  repeats_test.cc
   reuse_test.cc
   scan_test.cc
   store_blob_test.cc
