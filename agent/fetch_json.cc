@@ -153,6 +153,7 @@ nlohmann::json progress_json(const net::FetchProgress& progress) {
   if (progress.bytes_origin > 0) json["bytes_origin"] = progress.bytes_origin;
   if (progress.bytes_zero > 0) json["bytes_zero"] = progress.bytes_zero;
   if (progress.updated) json["updated"] = update_json(*progress.updated);
+  if (progress.bytes_repeated > 0) json["bytes_repeated"] = progress.bytes_repeated;
   if (progress.part)
     json["part"] = {{"entries", progress.part->entries},
                     {"of", progress.part->of},
@@ -184,6 +185,7 @@ net::FetchProgress progress_of(const nlohmann::json& json) {
   progress.share_of_limit = json.value("share_of_limit", 0.0);
   progress.bytes_origin = json.value("bytes_origin", std::uint64_t{0});
   progress.bytes_zero = json.value("bytes_zero", std::uint64_t{0});
+  progress.bytes_repeated = json.value("bytes_repeated", std::uint64_t{0});
   progress.sha256 = parse_sha256(json.value("sha256", ""));
   if (const auto part = json.find("part"); part != json.end())
     progress.part =

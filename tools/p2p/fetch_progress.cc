@@ -144,6 +144,9 @@ std::string done_text(const net::FetchProgress& progress) {
     absl::StrAppend(&text, ", ", format_bytes(progress.bytes_zero), " were zeros");
   if (progress.bytes_older > 0)
     absl::StrAppend(&text, ", ", format_bytes(progress.bytes_older), " were in the older version");
+  if (progress.bytes_repeated > 0)
+    absl::StrAppend(&text, ", ", format_bytes(progress.bytes_repeated),
+                    " were copied from identical files");
   return text;
 }
 
