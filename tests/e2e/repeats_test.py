@@ -114,6 +114,13 @@ class Repeats(Hosts):
         self.assertLess(self.fetched(link, "--from", self.folder / "old")["bytes_fetched"], 1.2 * MB)
         self.assert_same(self.tree, self.out)
 
+    def test_an_update_copies_a_file_that_the_target_has(self):
+        self.linked_files(6)
+        shutil.copy(self.tree / "00", self.random_file("out/00", 0))
+        _, link = self.seed(self.tree)
+        self.assertLess(self.fetched(link, "--update")["bytes_fetched"], 0.2 * MB)
+        self.assert_same(self.tree, self.out)
+
     def test_files_that_only_seem_identical_are_fetched_where_they_differ(self):
         data = bytearray(self.random_file("tree/a", 2 * MB).read_bytes())
         for offset in (5000, MB + 5000):  # outside the seeder's samples; in a partial chunk and in a whole one
