@@ -111,7 +111,10 @@ Result<Standing> look_at_target(int parent, const std::string& name, const fs::p
     return taken(target, " is mounted there, and cannot be replaced; name another with -o");
   if (overwrite) return Standing::kFree;
   if (leads_to_folder(parent, name))
-    return taken(target, kThereAlready + (", or " + inside(target)));
+    return taken(target,
+                 (root == Manifest::Root::kFolder ? kThereAlready
+                                                  : " is there already; name another with -o") +
+                     (", or " + inside(target)));
   return taken(target, kThereAlready);
 }
 

@@ -63,7 +63,8 @@ class Output(EndToEnd):
             refused = self.fetch_in(place, self.photos, flags, "-o", "current")
             self.assertEqual(refused.wait(), EXISTS)
             self.assertIn("-o current/", refused.error_text())
-            self.assertNotIn("--overwrite", refused.error_text())
+            self.assertIn("--update", refused.error_text())
+            self.assertIn("--overwrite", refused.error_text())
             self.assert_fetched(self.fetch_in(place, self.photos, flags, "-o", "current", "--overwrite"),
                                 self.photos, place / "current")
 
