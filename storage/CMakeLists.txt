@@ -22,6 +22,7 @@ add_library(p2p_storage STATIC
   store_part.cc
   surplus.cc
   target_folders.cc
+  target_hashes.cc
   update.cc
   update_plan.cc
   walk.cc

@@ -28,6 +28,7 @@
 #include "storage/partial_folder.h"
 #include "storage/place.h"
 #include "storage/store_impl.h"
+#include "storage/target_hashes.h"
 
 namespace p2p {
 namespace {
@@ -423,15 +424,23 @@ Status Store::Impl::open_target_folders(const Fd& root, std::vector<ContentFolde
   return {};
 }
 
+bool Store::Impl::has_outdated_part_record() const {
+  const auto old = PartRecord::find(target);
+  return old && (!part || old->content != content);
+}
+
 Status Store::Impl::place_update() {
   // A staged file that has been moved could be created again, with holes where the journal has
   // data.
   P2P_TRY(partial.remove_journal());
   const std::unique_lock lock(files_mutex);
+  const std::vector<bool> staged = entries_to_stage(*update);
+  P2P_ASSIGN(auto verified, files->take_stamps(&staged));
   P2P_TRY(apply_update(*update, staged_tree(), *target_folders, restore_job));
   P2P_ASSIGN(auto stamps, present_files->take_stamps(&update->part().chosen));
-  P2P_TRY(check_kept_files(*update, stamps));
-  if (const auto old = PartRecord::find(target); old && (!part || old->content != content)) {
+  P2P_ASSIGN(verified, check_kept_files(*update, std::move(verified), stamps));
+  save_placed_hashes(target, *manifest, verified, stamps);
+  if (has_outdated_part_record()) {
     const bool is_inside = is_mount_point(AT_FDCWD, target);
     const fs::path folder = is_inside ? target : target.parent_path() / ".";
     P2P_TRY(PartRecord::remove(Fd(::open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC)),
@@ -456,7 +465,7 @@ Status Store::Impl::open_update() {
   resumed |= update->present();
   mount = present_files->mount();
   const std::string partial_name = PartialFolder::name_for(target_name);
-  if (update->lines().empty() && !PartRecord::find(target) &&
+  if (update->lines().empty() && !has_outdated_part_record() &&
       faccessat(update->root().get(), partial_name.c_str(), F_OK, 0) != 0) {
     files = std::move(present_files);
     placed = true;
@@ -589,7 +598,7 @@ Status Store::Impl::place() {
   P2P_ASSIGN(Fd root, duplicate(place, target));
   auto at_target =
       FileSet::open_at(manifest, std::move(root), target_name, target, FileSet::Mode::kRead);
-  at_target->expect_stamps(std::move(stamps));
+  at_target->expect_stamps(stamps);
   const std::unique_lock lock(files_mutex);
   // Of a target that is replaced the record comes after that: what stands there must never be taken
   // for what was fetched.
@@ -602,6 +611,9 @@ Status Store::Impl::place() {
                             : PartRecord::remove(parent, target_name, beside));
   P2P_TRY(move_into_place());
   if (!adds && part && !is_free) P2P_TRY(record.save(parent, target_name, beside));
+  if (options.placement.updates)
+    if (auto now = at_target->take_stamps(part ? &part->chosen : nullptr))
+      save_placed_hashes(target, *manifest, stamps, *std::move(now));
   at_target->release_folder();
   files = std::move(at_target);
   proof_journal.reset();

@@ -43,6 +43,7 @@ struct Store::Impl {
   Status open_parent();
   Status open_update();
   Status stage_update();
+  bool has_outdated_part_record() const;
   Status place_update();
   Status open_target_folders(const Fd& root, std::vector<ContentFolder> folders);
   std::vector<bool> chosen_entries() const;

@@ -157,15 +157,18 @@ Status apply_update(const UpdatePlan& plan, const StagedTree& staged, TargetFold
   return sync_paths(plan.root().get(), changed, plan.shown_root());
 }
 
-Status check_kept_files(const UpdatePlan& plan, const std::vector<FileStamp>& stamps) {
-  for (std::size_t i = 0, file = 0; i < plan.manifest().entries.size(); ++i) {
+Result<std::vector<FileStamp>> check_kept_files(const UpdatePlan& plan,
+                                                std::vector<FileStamp> staged,
+                                                const std::vector<FileStamp>& placed) {
+  for (std::size_t i = 0, next = 0; i < plan.manifest().entries.size(); ++i) {
     if (!plan.manifest().entries[i].is_file()) continue;
-    const FileStamp& now = stamps[file++];
-    if (plan.part().chosen[i] && plan.change_of(i) == Change::kNone &&
-        now != stamp_of(plan.found(i)))
-      return changed_during_update(plan.shown_root() / plan.path_of(i));
+    const std::size_t file = next++;
+    if (!plan.part().chosen[i] || plan.change_of(i) != Change::kNone) continue;
+    const FileStamp hashed = stamp_of(plan.found(i));
+    if (placed[file] != hashed) return changed_during_update(plan.shown_root() / plan.path_of(i));
+    if (plan.is_settled(i) && placed[file].ctime_ns == hashed.ctime_ns) staged[file] = hashed;
   }
-  return {};
+  return staged;
 }
 
 }  // namespace p2p

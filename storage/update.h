@@ -25,8 +25,11 @@ Status finish_staged(const UpdatePlan& plan, StagedTree& staged, const RestoreJo
 Status apply_update(const UpdatePlan& plan, const StagedTree& staged, TargetFolders& folders,
                     RestoreJob& job);
 
-// kCorrupt if a file that the plan keeps is not the one that was hashed. `stamps`: as
-// FileSet::take_stamps() gives them for the updated target.
-Status check_kept_files(const UpdatePlan& plan, const std::vector<FileStamp>& stamps);
+// Takes the stamps of the staged files and those of the updated target, as FileSet::take_stamps()
+// gives them, and returns the `verified` of save_placed_hashes(). kCorrupt if a file that the plan
+// keeps is not the one that was hashed.
+Result<std::vector<FileStamp>> check_kept_files(const UpdatePlan& plan,
+                                                std::vector<FileStamp> staged,
+                                                const std::vector<FileStamp>& placed);
 
 }  // namespace p2p

@@ -17,8 +17,8 @@
 #include "os/on_threads.h"
 #include "storage/place.h"
 #include "storage/scan.h"
-#include "storage/seed_state.h"
 #include "storage/staged_tree.h"
+#include "storage/target_hashes.h"
 
 namespace p2p {
 namespace {
@@ -26,8 +26,6 @@ namespace {
 namespace fs = std::filesystem;
 
 constexpr std::size_t kEntriesForEachJob = 1024;
-// A smaller target is hashed faster than its record is read.
-constexpr std::uint64_t kMinRecordedBytes = std::uint64_t{1024} * 1024;
 // For a search, a peer reads the whole content. That pays if at least this much is missing, and one
 // byte in kSearchedShare.
 constexpr std::uint64_t kMinMissingBytes = std::uint64_t{4} * 1024 * 1024;
@@ -63,6 +61,8 @@ Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manif
   plan->first_names_ = first_chosen_names(content, plan->part_.chosen);
   std::uint64_t end = 0;
   for (const Entry& entry : content.entries) plan->ends_.push_back(end += entry.size_bytes);
+  plan->began_ns_ =
+      std::chrono::nanoseconds(std::chrono::system_clock::now().time_since_epoch()).count();
   P2P_TRY(plan->open_root(target));
   P2P_TRY(plan->look_at_entries());
   P2P_TRY(plan->look_at_folders());
@@ -102,6 +102,10 @@ Status UpdatePlan::open_root(const fs::path& target) {
   if (!root_) return errno == ENOENT ? Status() : system_error("open", shown_root_, errno);
   if (name_.empty()) mounts_ = list_mounts_beneath(root_.get()).value_or(mounts_);
   return {};
+}
+
+bool UpdatePlan::is_settled(std::size_t entry) const {
+  return stamp_of(entries_[entry].status).ctime_ns < began_ns_ - kUnsettledNs;
 }
 
 bool UpdatePlan::is_mounted_over(std::string_view path) const {
@@ -208,14 +212,11 @@ Status UpdatePlan::hash_files(const HashJob& job) {
   // `record` has the content's sizes, and inode 0 for a file that it says nothing about.
   HashRecord record{layout_.chunk_bytes, {}, std::vector<Digest>(count)};
   std::vector<FileStamp> stamps;
-  const std::int64_t settled_ns =
-      std::chrono::nanoseconds(std::chrono::system_clock::now().time_since_epoch()).count() -
-      kUnsettledNs;
   for (std::size_t i = 0; i < entries_.size(); ++i) {
     const Entry& entry = manifest_->entries[i];
     if (!entry.is_file()) continue;
     const FileStamp stamp = stamps.emplace_back(stamp_of(entries_[i].status));
-    const bool is_reliable = has_size(entries_[i].status, entry) && stamp.ctime_ns < settled_ns;
+    const bool is_reliable = has_size(entries_[i].status, entry) && is_settled(i);
     record.stamps.push_back(is_reliable ? stamp : FileStamp{entry.size_bytes});
   }
   // The hashes of a new blob are not known yet.
@@ -229,10 +230,8 @@ Status UpdatePlan::hash_files(const HashJob& job) {
         unhashed.reset(i);
     });
   }
-  const auto cache =
-      layout_.total_bytes >= kMinRecordedBytes ? open_hash_cache() : Result<HashCache>(Error{});
-  const auto key = HashCache::key_of(target_, layout_.chunk_bytes);
-  if (const auto known = cache && key && !placement_.rehashes ? cache->load(*key) : std::nullopt) {
+  if (const auto known =
+          placement_.rehashes ? std::nullopt : load_target_hashes(target_, layout_)) {
     const Bitfield same = unchanged_chunks(*known, layout_, record.stamps);
     for (ChunkIndex i = same.next_set(0); i < count; i = same.next_set(i + 1))
       if ((record.chunk_hashes[i] = known->chunk_hashes[i]) != Digest()) unhashed.reset(i);
@@ -242,7 +241,7 @@ Status UpdatePlan::hash_files(const HashJob& job) {
         if (hash) record.chunk_hashes[i] = *hash;
         return true;
       }));
-  if (cache && key && !unhashed.none()) (void)cache->save(*key, record);  // it only saves time
+  if (!unhashed.none()) save_target_hashes(target_, layout_, record);
   hashed_ = Bitfield(count);
   for (ChunkIndex i = 0; i < count; ++i) {
     if (record.chunk_hashes[i] == Digest()) continue;

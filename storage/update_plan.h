@@ -56,6 +56,8 @@ class UpdatePlan {
   std::size_t first_name(std::size_t entry) const { return first_names_[entry]; }
   // As make() found it; st_mode is 0 if there was nothing.
   const struct stat& found(std::size_t entry) const { return entries_[entry].status; }
+  // Whether any write to the file since then has changed its stamp.
+  bool is_settled(std::size_t entry) const;
   // Without those that other file systems are mounted on.
   const std::vector<ContentFolder>& folders() const { return folders_; }
   const Surplus& surplus() const { return surplus_; }
@@ -99,6 +101,7 @@ class UpdatePlan {
   std::filesystem::path target_, shown_root_;
   std::string name_;  // of a single file
   Fd root_;
+  std::int64_t began_ns_ = 0;                  // since 1970
   std::vector<std::filesystem::path> mounts_;  // relative to root_
   Part part_;
   std::vector<Found> entries_;
