@@ -9,6 +9,7 @@ p2p_test(
   repeats_test.cc
   reuse_test.cc
   scan_test.cc
+  store_archive_test.cc
   store_blob_test.cc
   store_crash_test.cc
   store_evict_test.cc
@@ -16,4 +17,5 @@ p2p_test(
   store_part_test.cc
   store_property_test.cc
   store_test.cc
+  update_test.cc
 )
