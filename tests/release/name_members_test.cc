@@ -24,8 +24,10 @@ class NameCluster {
   NameCluster() { net::set_log_level(net::LogLevel::kError); }
 
   net::Loop& loop() { return loop_.loop(); }
-  bool run_until(std::function<bool()> done) {
-    return loop_.run_until(net::Loop::now() + 30s, std::move(done)).value();
+  // `done` need hold only for a moment: members go on with handovers until the loop has stopped.
+  bool run_until(const std::function<bool()>& done) {
+    bool was_done = false;
+    return loop_.run_until(net::Loop::now() + 30s, [&] { return was_done |= done(); }).value();
   }
 
   net::Node& add_member(std::vector<HostPort> join = {}) {
@@ -40,7 +42,7 @@ class NameCluster {
     gossip.join = std::move(join);
     gossip.keys = Keyring::of({open_tracker_key()}).value();
     gossip.epoch = 1;
-    REQUIRE(node.join_cluster(std::move(gossip), node.transport().local().port));
+    REQUIRE(node.join_cluster(gossip, node.transport().local().port));
     return node;
   }
 
@@ -129,7 +131,6 @@ TEST_CASE("members hand a record to the owners that its publisher did not know")
   net::Node& first = cluster.add_member();
   const HostPort seed = host_port_of(first.gossip()->local());
   const SignedRecord one = cluster.publish_at(first, 1);
-  // Each round changes the owners, after the handover to the earlier ones has ended.
   for (const int joining : {1, 6}) {
     for (int i = 0; i < joining; ++i) cluster.add_member({seed});
     REQUIRE(cluster.run_until([&] { return cluster.has_settled_on(one); }));
