@@ -118,7 +118,8 @@ class Repeats(Hosts):
         self.linked_files(6)
         shutil.copy(self.tree / "00", self.random_file("out/00", 0))
         _, link = self.seed(self.tree)
-        self.assertLess(self.fetched(link, "--update")["bytes_fetched"], 0.2 * MB)
+        # The target serves as an older version, in which the groups of segments at a file's ends are not found.
+        self.assertLess(self.fetched(link, "--update")["bytes_fetched"], MB)
         self.assert_same(self.tree, self.out)
 
     def test_files_that_only_seem_identical_are_fetched_where_they_differ(self):
