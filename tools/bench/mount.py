@@ -60,7 +60,9 @@ for _ in range(times):
 class Bench:
     """Over a path with a round trip of 1 ms, which this machine may not fill at 1 Gbit/s; or a cable without delay."""
 
-    def __init__(self, folder: pathlib.Path, binary: str, source: pathlib.Path, mbit: float, is_far: bool = True) -> None:
+    def __init__(self, folder: pathlib.Path, binary: str, source: pathlib.Path, mbit: float, is_far: bool = True,
+                 seed_flags: tuple[str, ...] = ()) -> None:
+        self.seed_flags = seed_flags
         self.folder, self.binary, self.source, self.mbit, self.is_far = folder, binary, source, mbit, is_far
         self.stack = contextlib.ExitStack()
         self.mount_point = folder / "mount"
@@ -75,7 +77,7 @@ class Bench:
             link = Link(self.mbit * 125e3, self.mbit * 125e3)
             cable = self.stack.enter_context(network.Network({paths.FAR: link, paths.NEAR: link}))
             self.namespace, self.address = cable.namespace, cable.address(paths.FAR)
-        seeder = self.start(paths.FAR, "seed", str(self.source), "--listen", f"{self.address}:7001")
+        seeder = self.start(paths.FAR, "seed", str(self.source), "--listen", f"{self.address}:7001", *self.seed_flags)
         self.stack.callback(measure.stop, seeder)
         assert seeder.stdout
         self.link = seeder.stdout.readline().strip()
@@ -190,13 +192,17 @@ def import_json(library: pathlib.Path) -> float:
     return seconds(lambda: subprocess.run([DEBIAN_PYTHON, "-I", "-S", "-B", "-c", program], check=True))
 
 
-def python_import(options: argparse.Namespace, folder: pathlib.Path) -> measure.Section:
+def copy_python_library(library: pathlib.Path) -> None:
     host = subprocess.run([DEBIAN_PYTHON, "-c", "import sysconfig; print(sysconfig.get_path('stdlib'))"], check=True,
                           capture_output=True, text=True).stdout.strip()
+    shutil.copytree(host, library, ignore_dangling_symlinks=True, ignore=shutil.ignore_patterns("dist-packages"))
+
+
+def python_import(options: argparse.Namespace, folder: pathlib.Path) -> measure.Section:
     rows, targets = [], []
     for name in ("as Debian has it", "compiled with --invalidation-mode unchecked-hash"):
         library = folder / "library"
-        shutil.copytree(host, library, ignore_dangling_symlinks=True, ignore=shutil.ignore_patterns("dist-packages"))
+        copy_python_library(library)
         if "hash" in name:
             subprocess.run([DEBIAN_PYTHON, "-m", "compileall", "-qf", "--invalidation-mode", "unchecked-hash", library],
                            stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=False)  # some tests do not compile
@@ -215,8 +221,8 @@ def python_import(options: argparse.Namespace, folder: pathlib.Path) -> measure.
         targets.append(measure.Target(f"{name}: at most a tenth of the time of the whole", f"{share:.3f}", share <= 0.1))
     return measure.Section(
         "A program from a mounted folder", ["", "`import json` from the mount, s", "from this disk, s", "until all is there, s"],
-        rows, targets, "Python's standard library, mounted over 100 Mbit/s with a round trip of 1 ms. A mount has no times of files, "
-        "so Python compiles again what it has compiled before, unless that says that it need not be compared.")
+        rows, targets, "Python's standard library, mounted over 100 Mbit/s with a round trip of 1 ms. Without `--archive` a mount has no "
+        "times of files, so Python compiles again what it has compiled before, unless that says that it need not be compared.")
 
 
 @dataclasses.dataclass

@@ -20,7 +20,8 @@ import measure
 
 # In the order of the page.
 BENCHMARKS = ("pair", "fetchers", "hashing", "folder", "small", "memory", "limits", "announces", "lookups", "members", "swarm_core", "reuse",
-              "paths", "mount")
+              "paths", "mount", "trees")
+MODULES = {"trees": "real_trees"}  # tools/cluster has a trees.py
 PAGE = pathlib.Path(__file__).resolve().parents[2] / "docs" / "performance.md"
 # Marks a section of the page that no benchmark writes.
 KEEP_MARK = "<!-- ./dev bench keeps this section -->"
@@ -62,7 +63,7 @@ def commit():
 
 
 def run(name, rounds):
-    module = importlib.import_module(name)
+    module = importlib.import_module(MODULES.get(name, name))
     parser = measure.arguments(name)
     getattr(module, "extend", lambda _: None)(parser)
     for section in module.sections(parser.parse_args(["--rounds", str(rounds)] if rounds else [])):
