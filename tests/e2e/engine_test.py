@@ -4,10 +4,8 @@ import concurrent.futures
 import http.client
 import os
 import random
-import shutil
 import signal
 import subprocess
-import tempfile
 import unittest
 
 from harness import BINARY, CORRUPT, DEADLINE, OK, UNREACHABLE, USAGE, flip_bytes, free_port
@@ -470,15 +468,6 @@ class AsRoot(Scenario):
         self.assert_files(self.source, self.got)
         self.assert_copies(self.relay, self.source, least=0.5, most=0.56)
         self.assertEqual([entry["state"] for entry in self.host.listed().values()], ["complete"])
-
-    def public_binary(self):
-        """A copy that every user can run: the build folder may be private, and the test's folder mounted noexec."""
-        folder = tempfile.mkdtemp(prefix="p2p-e2e-")
-        self.addCleanup(shutil.rmtree, folder)
-        copy = shutil.copy(BINARY, folder)
-        for path in (folder, copy):
-            os.chmod(path, 0o755)
-        return copy
 
 
 if __name__ == "__main__":

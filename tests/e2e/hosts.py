@@ -6,12 +6,14 @@ import http.client
 import os
 import pathlib
 import re
+import shutil
 import signal
 import subprocess
+import tempfile
 import time
 import unittest
 
-from harness import DEADLINE, OK, EndToEnd, free_port
+from harness import BINARY, DEADLINE, OK, EndToEnd, free_port
 from mount_test import what_is_missing
 from wire import Origin, Relay
 
@@ -40,10 +42,10 @@ def wait_until(condition, what, *processes):
     return value
 
 
-def http_get(address, path):
+def http_get(address, path, headers=None):
     """Status and body. Follows no redirect and uses no proxy."""
     with contextlib.closing(http.client.HTTPConnection(address, timeout=DEADLINE)) as connection:
-        connection.request("GET", path)
+        connection.request("GET", path, headers=headers or {})
         response = connection.getresponse()
         return response.status, response.read()
 
@@ -168,6 +170,15 @@ class Hosts(EndToEnd):
             self.key_flags = ("--cluster-key", self.folder / "cluster.key")
         self.tracker_http = f"127.0.0.1:{free_port()}"
         self.tracker_flags = ("--tracker", self.tracker("--http", self.tracker_http, *self.key_flags)[1])
+
+    def public_binary(self):
+        """A copy that every user can run: the build folder may be private, and the test's folder mounted noexec."""
+        folder = tempfile.mkdtemp(prefix="p2p-e2e-")
+        self.addCleanup(shutil.rmtree, folder)
+        copy = shutil.copy(BINARY, folder)
+        for path in (folder, copy):
+            os.chmod(path, 0o755)
+        return copy
 
     def random_folder(self, name, file_bytes, files=("a.bin", "b.bin", "deep/c.bin")):
         """The files are slightly longer than `file_bytes`, so that neighbours share a chunk."""
