@@ -18,6 +18,23 @@ namespace {
 // Each reused release is read in full. Two cover the fix for a bad release.
 constexpr std::size_t kReusedReleases = 2;
 
+// Returns zeros for what cannot be read, such as a file of mode 0000. That is safe, since all
+// reused data is verified.
+class TolerantReader : public ChunkReader {
+ public:
+  explicit TolerantReader(std::shared_ptr<const ChunkReader> reader) : reader_(std::move(reader)) {}
+
+  Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const override {
+    if (!reader_->read(chunk, offset, out)) std::ranges::fill(out, 0);
+    return {};
+  }
+  bool is_hole(ChunkIndex chunk) const override { return reader_->is_hole(chunk); }
+  const MountPoint& mount() const override { return reader_->mount(); }
+
+ private:
+  const std::shared_ptr<const ChunkReader> reader_;
+};
+
 // An application may have written into its release. That must not block the next one, so an
 // unreadable release is skipped, unlike a path that the user named.
 engine::OlderVersions older_versions(std::vector<std::filesystem::path> named,
@@ -27,8 +44,10 @@ engine::OlderVersions older_versions(std::vector<std::filesystem::path> named,
     Result<std::vector<OldSource>> sources = open_named ? open_named() : std::vector<OldSource>();
     if (!sources) return sources;
     for (const std::filesystem::path& path : releases) {
-      auto source = OldContents::source_at(path);
-      source ? sources->push_back(*std::move(source)) : net::log_warn(source.error().message);
+      if (const auto source = OldContents::source_at(path))
+        sources->push_back({source->layout, std::make_shared<TolerantReader>(source->reader)});
+      else
+        net::log_warn(source.error().message);
     }
     return sources;
   };
