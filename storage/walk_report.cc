@@ -62,6 +62,8 @@ void WalkReport::refuse(Error why, const std::string& path) {
   } else if (on_refused_) {
     if (refused_ == 2) on_refused_(first_refusal_->message);
     on_refused_(why.message);
+  } else if (refused_ <= kMaxNoteExamples) {
+    absl::StrAppend(&first_refusal_->message, ". ", why.message);
   }
 }
 
@@ -71,7 +73,7 @@ Status WalkReport::verdict(const std::filesystem::path& root) const {
   return Error{first_refusal_->code,
                absl::StrCat(refused_, " paths in ", root.string(), " cannot be seeded",
                             on_refused_ ? "; fix them, or pass the --exclude flags listed above"
-                                        : ". The first: " + first_refusal_->message)};
+                                        : ", among them: " + first_refusal_->message)};
 }
 
 }  // namespace p2p

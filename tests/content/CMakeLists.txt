@@ -1,7 +1,9 @@
 p2p_test(
   content
+  archive_test.cc
   bitfield_test.cc
   chunk_proofs_test.cc
+  excludes_test.cc
   layout_test.cc
   link_test.cc
   manifest_codec_test.cc

@@ -18,4 +18,5 @@ p2p_test(
   store_property_test.cc
   store_test.cc
   update_test.cc
+  walk_test.cc
 )
