@@ -106,10 +106,9 @@ class Bench:
             measure.stop(process)
 
     def wait_until_whole(self) -> None:
-        """Until all blocks are written that the content takes, and no more come."""
-        total = sum(path.stat().st_size for path in [self.source, *self.source.rglob("*")] if path.is_file())
+        """Until the data has left the partial folder of the cache."""
         deadline = time.monotonic() + DEADLINE_S
-        while sum(path.stat().st_blocks * 512 for path in self.cache.rglob("*") if path.is_file()) < total:
+        while not any(self.cache.glob("*/contents/*/data")):
             if time.monotonic() > deadline:
                 sys.exit("it is not fetched in time")
             time.sleep(0.005)

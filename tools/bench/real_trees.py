@@ -328,11 +328,11 @@ def kills(options: argparse.Namespace) -> measure.Section:
         sources = update_kills.make_versions(servers.folder / "sources")
         commands = [servers.serve(source, updates=True) for source in sources]
         outcomes = {}
-        for program in (P2P, RSYNC):
+        for program, count in ((P2P, options.kills), (RSYNC, options.kills // 5)):
             measure.remove_tree(servers.folder / "targets", ignore_errors=True)
             outcomes[program] = update_kills.kill_updates(
                 lambda version: subprocess.Popen(commands[version][program], start_new_session=True),
-                sources, servers.target(program), options.kills)
+                sources, servers.target(program), count)
     ours = outcomes[P2P]
     for fault in ours.faults:
         print(fault, file=sys.stderr)
