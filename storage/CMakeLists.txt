@@ -5,6 +5,7 @@ add_library(p2p_storage STATIC
   hash_record.cc
   holes.cc
   journal.cc
+  list_folder.cc
   metadata.cc
   old_contents.cc
   open_files.cc

@@ -1,16 +1,16 @@
 #include "storage/place.h"
 
-#include <dirent.h>
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <cerrno>
-#include <memory>
 #include <system_error>
 
 #include "absl/strings/str_cat.h"
 #include "os/mounts.h"
+#include "storage/list_folder.h"
+#include "storage/target_folders.h"
 
 namespace p2p {
 namespace {
@@ -119,25 +119,15 @@ Result<Standing> look_at_target(int parent, const std::string& name, const fs::p
 }
 
 Status check_empty(const Fd& volume, const std::string& partial, const fs::path& target) {
-  P2P_ASSIGN(Fd copy, duplicate(volume, target));
-  const std::unique_ptr<DIR, int (*)(DIR*)> listing(fdopendir(copy.get()), closedir);
-  if (!listing) return system_error("list the folder", target, errno);
-  copy.release();
-  rewinddir(listing.get());  // both descriptors have one place in it
-  for (;;) {
-    errno = 0;
-    const dirent* entry = readdir(listing.get());
-    if (!entry) break;
-    const std::string name = entry->d_name;
-    // A new file system may come with a folder for what its repair finds.
-    if (name == "." || name == ".." || name == "lost+found" || name == partial) continue;
+  P2P_ASSIGN(const std::vector<Listed> names, list_folder(volume, target, 2));
+  for (const auto& [name, type] : names) {
+    if (name == kLostAndFound || name == partial) continue;
     return taken(
         target,
         absl::StrCat(" is a mounted volume, which cannot be replaced, and '", name,
                      "' is in it; give --update, empty it, or put the content inside with -o ",
                      target.string(), "/"));
   }
-  if (errno != 0) return system_error("list the folder", target, errno);
   return {};
 }
 

@@ -1,17 +1,15 @@
 #include "storage/surplus.h"
 
-#include <dirent.h>
 #include <fcntl.h>
 #include <sys/stat.h>
 
 #include <algorithm>
-#include <cerrno>
-#include <memory>
 #include <utility>
 
 #include "content/part_filter.h"
 #include "content/path_rules.h"
 #include "os/mounts.h"
+#include "storage/list_folder.h"
 #include "storage/part_record.h"
 #include "storage/partial_folder.h"
 #include "storage/target_folders.h"
@@ -27,29 +25,6 @@ struct Child {
   bool is_folder = false;
 };
 
-Result<std::vector<Child>> children_of(const Fd& folder, const std::filesystem::path& shown) {
-  P2P_ASSIGN(Fd copy, duplicate(folder, shown));
-  const std::unique_ptr<DIR, int (*)(DIR*)> listing(fdopendir(copy.get()), closedir);
-  if (!listing) return system_error("list the folder", shown, errno);
-  copy.release();
-  rewinddir(listing.get());  // the descriptors share their position
-  std::vector<Child> children;
-  for (;;) {
-    errno = 0;
-    const dirent* const entry = readdir(listing.get());
-    if (entry == nullptr) break;
-    Child child{entry->d_name, entry->d_type == DT_DIR};
-    if (child.name == "." || child.name == "..") continue;
-    if (struct stat status{};
-        entry->d_type == DT_UNKNOWN &&
-        fstatat(folder.get(), entry->d_name, &status, AT_SYMLINK_NOFOLLOW) == 0)
-      child.is_folder = S_ISDIR(status.st_mode);
-    children.push_back(std::move(child));
-  }
-  if (errno != 0) return system_error("list the folder", shown, errno);
-  return children;
-}
-
 class SurplusSearch {
  public:
   SurplusSearch(const Manifest& manifest, PartFilter filter, std::filesystem::path shown)
@@ -60,9 +35,13 @@ class SurplusSearch {
     if (depth > kMaxSurplusDepth)
       return Error{ErrorCode::kLimit,
                    (shown_ / prefix).string() + " is nested too deeply for --delete; remove it"};
-    P2P_ASSIGN(const std::vector<Child> children, children_of(folder, shown_ / prefix));
+    P2P_ASSIGN(const std::vector<Listed> names, list_folder(folder, shown_ / prefix));
     bool is_emptied = true;
-    for (const Child& child : children) {
+    for (const auto& [name, type] : names) {
+      Child child{name, type == DT_DIR};
+      if (struct stat status{}; type == DT_UNKNOWN && fstatat(folder.get(), name.c_str(), &status,
+                                                              AT_SYMLINK_NOFOLLOW) == 0)
+        child.is_folder = S_ISDIR(status.st_mode);
       P2P_ASSIGN(const bool goes, visit(folder, child, prefix + child.name, depth));
       is_emptied &= goes;
     }

@@ -9,7 +9,6 @@
 #include <array>
 #include <cerrno>
 #include <map>
-#include <memory>
 #include <optional>
 #include <unordered_map>
 #include <utility>
@@ -18,6 +17,7 @@
 #include "content/excludes.h"
 #include "content/path_rules.h"
 #include "os/rooted.h"
+#include "storage/list_folder.h"
 #include "storage/metadata.h"
 #include "storage/part_record.h"
 #include "storage/partial_folder.h"
@@ -68,32 +68,6 @@ Error too_many_entries(const fs::path& folder) {
   return Error{ErrorCode::kLimit,
                absl::StrCat(folder.string(), " is in a tree of more than ", kMaxEntries,
                             " entries; seed it in parts, or as a tar file")};
-}
-
-struct Listed {
-  std::string name;
-  unsigned char type = DT_UNKNOWN;
-};
-
-// The names in a folder but "." and "..". Read at once, so that a deep walk holds few buffers.
-Result<std::vector<Listed>> names_in(const Fd& folder, const fs::path& shown) {
-  P2P_ASSIGN(Fd copy, duplicate(folder, shown));
-  const std::unique_ptr<DIR, int (*)(DIR*)> listing(fdopendir(copy.get()), closedir);
-  if (!listing) return system_error("list the folder", shown, errno);
-  copy.release();
-  std::vector<Listed> names;
-  for (;;) {
-    errno = 0;
-    const dirent* entry = readdir(listing.get());
-    if (!entry) break;
-    std::string name = entry->d_name;
-    if (name != "." && name != "..") names.push_back({std::move(name), entry->d_type});
-    if (names.size() > kMaxEntries) return too_many_entries(shown);
-  }
-  if (errno != 0) return system_error("list the folder", shown, errno);
-  std::sort(names.begin(), names.end(),
-            [](const Listed& a, const Listed& b) { return a.name < b.name; });
-  return names;
 }
 
 // Its functions return an error only where it makes no sense to go on. Other errors are collected,
@@ -191,9 +165,9 @@ class Walk {
       const Error error = system_error("list the folder", shown, why);
       return path.empty() ? error : refuse(error, path);
     }
-    const auto names = names_in(folder, shown);
-    if (!names)
-      return names.error().code == ErrorCode::kLimit ? names.error() : refuse(names.error(), path);
+    const auto names = list_folder(folder, shown, kMaxEntries);
+    if (!names) return refuse(names.error(), path);
+    if (names->size() > kMaxEntries) return too_many_entries(shown);
     if (name != kLostAndFound || !names->empty()) note_lost_mode(path, status, shown);
     P2P_TRY(keep_metadata(folder.get(), path, status, shown));
     const std::size_t found_before = found();
