@@ -19,6 +19,7 @@
 #include "crypto/digest.h"
 #include "os/rooted.h"
 #include "storage/holes.h"
+#include "storage/in_batches.h"
 #include "storage/open_files.h"
 
 namespace p2p {
@@ -552,22 +553,22 @@ void FileSet::expect_stamps(std::vector<FileStamp> stamps, OnChange on_change,
 void FileSet::expect_anything() { expect_stamps(std::vector<FileStamp>(impl_->files.size())); }
 
 Result<std::vector<FileStamp>> FileSet::take_stamps(const std::vector<bool>* entries) const {
-  std::vector<FileStamp> stamps;
-  stamps.reserve(impl_->files.size());
+  std::vector<FileStamp> stamps(impl_->files.size());
   P2P_ASSIGN(const auto folder, impl_->folder());
-  Looker looker(folder->get());
-  for (std::size_t i = 0; i < impl_->files.size(); ++i) {
-    if (entries != nullptr && !(*entries)[impl_->files[i].entry]) {
-      stamps.emplace_back();
-      continue;
+  const auto take = [&](std::size_t first, std::size_t end) -> Status {
+    Looker looker(folder->get());
+    for (std::size_t i = first; i < end; ++i) {
+      if (entries != nullptr && !(*entries)[impl_->files[i].entry]) continue;
+      struct stat status {};
+      if (const int failure = impl_->stat_file(folder->get(), looker, i, status); failure != 0)
+        return system_error("look at", impl_->shown_path(i), failure);
+      if (!S_ISREG(status.st_mode))
+        return Error{ErrorCode::kCorrupt, impl_->shown_path(i).string() + " is no file any more"};
+      stamps[i] = stamp_of(status);
     }
-    struct stat status {};
-    if (const int failure = impl_->stat_file(folder->get(), looker, i, status); failure != 0)
-      return system_error("look at", impl_->shown_path(i), failure);
-    if (!S_ISREG(status.st_mode))
-      return Error{ErrorCode::kCorrupt, impl_->shown_path(i).string() + " is no file any more"};
-    stamps.push_back(stamp_of(status));
-  }
+    return {};
+  };
+  P2P_TRY(in_batches(stamps.size(), take));
   return stamps;
 }
 

@@ -3,18 +3,16 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <atomic>
 #include <cerrno>
 #include <chrono>
 #include <map>
-#include <mutex>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "content/hash_chunks.h"
 #include "content/path_rules.h"
 #include "os/mounts.h"
-#include "os/on_threads.h"
+#include "storage/in_batches.h"
 #include "storage/place.h"
 #include "storage/scan.h"
 #include "storage/staged_tree.h"
@@ -25,7 +23,6 @@ namespace {
 
 namespace fs = std::filesystem;
 
-constexpr std::size_t kEntriesForEachJob = 1024;
 // For a search, a peer reads the whole content. That pays if at least this much is missing, and one
 // byte in kSearchedShare.
 constexpr std::uint64_t kMinMissingBytes = std::uint64_t{4} * 1024 * 1024;
@@ -116,23 +113,19 @@ bool UpdatePlan::is_mounted_over(std::string_view path) const {
 
 Status UpdatePlan::look_at_entries() {
   entries_.resize(manifest_->entries.size());
-  std::atomic<std::size_t> next = 0;
-  std::mutex mutex;  // guards `outcome`
-  Status outcome;
-  on_threads(0, entries_.size() / kEntriesForEachJob + 1, [&] {
+  return in_batches(entries_.size(), [this](std::size_t first, std::size_t end) -> Status {
     FolderCursor cursor(root_.get());
-    for (std::size_t first = 0; (first = next.fetch_add(kEntriesForEachJob)) < entries_.size();)
-      for (std::size_t i = first; i < std::min(first + kEntriesForEachJob, entries_.size()); ++i) {
-        if (manifest_->entries[i].kind == Entry::Kind::kEmptyFolder) continue;
-        if (Status looked = look_at_entry(cursor, i); !looked && part_.chosen[i]) {
-          const std::lock_guard lock(mutex);
-          outcome = std::move(looked);
-          return;
-        }
-        if (!part_.chosen[i]) entries_[i].change = Change::kNone;
-      }
+    for (std::size_t i = first; i < end; ++i) {
+      if (manifest_->entries[i].kind == Entry::Kind::kEmptyFolder) continue;
+      // The other files count only for the chunks that they share with chosen ones.
+      const Status looked = look_at_entry(cursor, i);
+      if (part_.chosen[i])
+        P2P_TRY(looked);
+      else
+        entries_[i].change = Change::kNone;
+    }
+    return {};
   });
-  return outcome;
 }
 
 // Leaves kNone for a file whose bytes may be right.
