@@ -60,6 +60,28 @@ Status check_archived_entry(const Manifest& manifest, std::size_t index) {
   return is_valid ? Status() : bad_metadata(entry.path, "has an invalid hard link");
 }
 
+// With an ACL, the group bits of a mode are its mask (acl(5)). Returns the bits that give nobody
+// more access once the ACL is gone. The format is that of linux/posix_acl_xattr.h.
+std::uint32_t access_without(ByteView acl) {
+  constexpr std::size_t kHeaderBytes = 4, kAclEntryBytes = 8;
+  constexpr std::uint8_t kNamedUser = 0x02, kOwningGroup = 0x04, kNamedGroup = 0x08, kMask = 0x10;
+  std::uint32_t group = 7, others = 7, mask = 7;
+  bool has_names = false;
+  for (std::size_t at = kHeaderBytes; at + kAclEntryBytes <= acl.size(); at += kAclEntryBytes) {
+    const std::uint8_t tag = acl[at], access = acl[at + 2];
+    if (tag == kNamedUser || tag == kOwningGroup) group &= access;
+    if (tag == kNamedUser || tag == kNamedGroup) others &= access, has_names = true;
+    if (tag == kMask) mask = access;
+  }
+  return 07700 | group << 3 | (has_names ? others & mask : others);
+}
+
+std::uint32_t plain_mode(const Metadata& metadata) {
+  const auto acl = std::ranges::find(metadata.xattrs, "system.posix_acl_access", &Xattr::name);
+  return metadata.mode &
+         (acl == metadata.xattrs.end() ? kModeBits : access_without(bytes_of(acl->value)));
+}
+
 // Unsigned LEB128.
 void put_number(Bytes& out, std::uint64_t value) {
   for (; value >= 0x80; value >>= 7) out.push_back(static_cast<std::uint8_t>(value | 0x80));
@@ -143,6 +165,7 @@ bool is_restored(const Xattr& xattr, Restore restore) {
 Metadata restorable(Metadata archived, bool is_folder, Restore restore) {
   // On a folder the bits grant no privilege.
   if (restore != Restore::kAll && !is_folder) archived.mode &= ~kSetIdBits;
+  if (restore != Restore::kAll) archived.mode = plain_mode(archived);
   std::erase_if(archived.xattrs, [&](const Xattr& each) { return !is_restored(each, restore); });
   return archived;
 }
@@ -183,9 +206,9 @@ std::vector<bool> private_entries(const Manifest& manifest) {
     const std::string_view path = manifest.entries[i].path;
     if (closed != nullptr && !is_below(path, *closed)) closed = nullptr;
     for (; next < folders.size() && is_below(path, folders[next]); ++next)
-      if (closed == nullptr && (manifest.archive->folders[next].mode & 0001) == 0)
+      if (closed == nullptr && (plain_mode(manifest.archive->folders[next]) & 0001) == 0)
         closed = &folders[next];
-    is_private[i] = closed != nullptr || (manifest.archive->entries[i].mode & 0004) == 0;
+    is_private[i] = closed != nullptr || (plain_mode(manifest.archive->entries[i]) & 0004) == 0;
   }
   return is_private;
 }
