@@ -236,18 +236,29 @@ Result<int> seed_through(const agent::Client& agent, const SeedOptions& options)
   // symlinks.
   if (options.tree.dereference)
     P2P_TRY(walk_paths({path}, {options.name, true, options.tree, how.on_refused}));
+  std::vector<std::string> refused;
   const auto show_progress = [&](const nlohmann::json& event) {
     if (event.contains("refused"))
-      tell(event.at("refused").get<std::string>());
+      refused.push_back(event.at("refused"));
     else if (how.job.progress)
       how.job.progress(event.value("bytes_hashed", std::uint64_t{0}),
                        event.value("bytes_total", std::uint64_t{0}));
   };
   std::optional<TransientSeed> transient;
-  P2P_ASSIGN(const nlohmann::json answer,
-             wants_copies(options) ? transient.emplace().start(agent, request, show_progress)
-                                   : agent.ask(request, show_progress));
+  const Result<nlohmann::json> response =
+      wants_copies(options) ? transient.emplace().start(agent, request, show_progress)
+                            : agent.ask(request, show_progress);
   line.wipe();
+  if (!response && response.error().code == ErrorCode::kIo &&
+      walk_paths({path}, {options.name, true, options.tree}))
+    return Error{ErrorCode::kIo,
+                 absl::StrCat("this user can read ", given,
+                              ", but the agent cannot seed it. Give --no-agent, with the cluster's "
+                              "--tracker and --cluster-key, or let the agent's user read it. The "
+                              "agent says: ",
+                              response.error().message)};
+  for (const std::string& each : refused) tell(each);
+  P2P_ASSIGN(const nlohmann::json answer, response);
   for (const auto& note : answer.value("notes", std::vector<std::string>())) net::log_warn(note);
   P2P_ASSIGN(const Link link, Link::parse(answer.at("link").get<std::string>()));
   if (!options.on_link) print(link_line(link, options.output()));
