@@ -110,14 +110,17 @@ class RemoteHandle : public engine::Handle {
     if (link != nullptr && request_.target && !request_.part.empty() && !request_.pin)
       request_.present = parts_at(*request_.target, link->content);
     const bool updates = request_.target && request_.target->placement.updates;
-    if (link == nullptr || !updates || request_.pin ||
-        !client_.understands({{"op", "fetch"}, {"chunks", nullptr}}))
-      return prepare();
+    if (link == nullptr || !updates || request_.pin || !knows_trees()) return prepare();
     content_ = link->content;
     if (!request_.known_manifest) return request_manifest();
     P2P_ASSIGN(Manifest known, decode_manifest(*request_.known_manifest));
     compare_target(std::make_shared<const Manifest>(std::move(known)));
     return {};
+  }
+
+  // Whether the agent knows updates and archives.
+  bool knows_trees() const {
+    return client_.understands({{"op", "fetch"}, {"chunks", nullptr}}).has_value();
   }
 
   // An update asks the agent only for the chunks that its target lacks.
@@ -221,6 +224,9 @@ class RemoteHandle : public engine::Handle {
     P2P_ASSIGN(connection_, client_.start(loop_, json, [this](const Result<nlohmann::json>& event) {
       if (event) return check(on_event(*event));
       lost_ = event.error();
+      if (lost_->code == ErrorCode::kMalformed && !knows_trees())
+        lost_->message +=
+            " (says the agent, which is of an earlier version; upgrade it, or give --no-agent)";
       if (!is_copying_) check(*lost_);  // a copy from the store's files needs no agent
     }));
     return {};
@@ -297,7 +303,7 @@ class RemoteHandle : public engine::Handle {
       part_ = whole_part(*manifest_);
     } else if (!request_.part.empty()) {
       P2P_ASSIGN(part_, choose_part(*manifest_, request_.part));
-      engine::warn_of_unmatched_patterns(*manifest_, request_.part);
+      engine::warn_of_unmatched_patterns(*manifest_, request_);
     }
     emit(std::exchange(events_.on_open, nullptr));
     if (is_ready_) finish();

@@ -121,7 +121,7 @@ void Consumers::apply_manifest(bool selects_chunks) {
         consumer->fail(part.error());
         continue;
       }
-      warn_of_unmatched_patterns(*entry_.manifest, request.part);
+      warn_of_unmatched_patterns(*entry_.manifest, request);
       if (selects_chunks && !part->all())
         consumer->chunks = missing_chunks(*entry_.manifest, *part, request.present);
       consumer->part = *std::move(part);

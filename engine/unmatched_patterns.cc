@@ -4,6 +4,7 @@
 #include <cstddef>
 
 #include "absl/strings/str_cat.h"
+#include "engine/request.h"
 #include "net/log.h"
 
 namespace p2p::engine {
@@ -56,6 +57,13 @@ void warn_of_unmatched_patterns(const Manifest& manifest, const PartPatterns& pa
                   entry.kind == p2p::Entry::Kind::kEmptyFolder);
   for (const std::string& warning : unmatched.warnings(manifest.name))
     net::log_warn(warning + "; `p2p inspect LINK --files` lists its files");
+}
+
+void warn_of_unmatched_patterns(const Manifest& manifest, const Request& request) {
+  // With --delete, --except also protects files that only the target has.
+  const bool deletes = request.target && request.target->placement.deletes;
+  warn_of_unmatched_patterns(manifest,
+                             deletes ? PartPatterns{request.part.only, {}} : request.part);
 }
 
 }  // namespace p2p::engine

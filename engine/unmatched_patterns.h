@@ -28,5 +28,7 @@ class UnmatchedPatterns {
 };
 
 void warn_of_unmatched_patterns(const Manifest& manifest, const PartPatterns& patterns);
+struct Request;
+void warn_of_unmatched_patterns(const Manifest& manifest, const Request& request);
 
 }  // namespace p2p::engine

@@ -19,6 +19,7 @@
 #include "engine/stream.h"
 #include "net/log.h"
 #include "origin/url.h"
+#include "storage/place.h"
 #include "storage/seed_state.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/engine_choice.h"
@@ -84,16 +85,28 @@ void warn_of_unrestored(const Manifest& manifest, Restore restore) {
   if (!manifest.archive)
     return warn_of_no_effect("--same-owner", "on a content that was seeded without --archive");
   if (restore == Restore::kAll) return;
-  bool has_other_owner = false, has_privileges = false;
-  for (const Metadata& each : manifest.archive->entries) {
-    has_other_owner |= each.uid != 0 && geteuid() == 0;
-    has_privileges |= (each.mode & S_ISUID) != 0 ||
-                      std::ranges::count(each.xattrs, "security.capability", &Xattr::name) > 0;
-  }
-  if (has_other_owner || has_privileges)
-    net::log_warn(absl::StrCat(
-        has_privileges ? "owners, setuid bits and capabilities" : "owners", " of ", manifest.name,
-        " are not applied; give --same-owner as root if you trust its publisher"));
+  const auto is_privileged = [](const Xattr& xattr) {
+    return xattr.name == "security.capability" || xattr.name.starts_with("system.");
+  };
+  const auto loses = [&](const Metadata& each) {
+    return (each.uid != 0 && geteuid() == 0) || (each.mode & S_ISUID) != 0 ||
+           std::ranges::any_of(each.xattrs, is_privileged);
+  };
+  if (std::ranges::any_of(manifest.archive->entries, loses) ||
+      std::ranges::any_of(manifest.archive->folders, loses))
+    net::log_warn(
+        absl::StrCat(manifest.name,
+                     " has owners, setuid bits, capabilities or ACLs that are not applied; "
+                     "give --same-owner as root if you trust its publisher"));
+}
+
+// Users of rsync write `-o DIR/` or `-o .` for the folder itself.
+void warn_of_new_subfolder(const engine::Target& target, const Manifest& manifest) {
+  const std::filesystem::path place = intended_place(target.output, manifest);
+  if (manifest.root == Manifest::Root::kFolder && target.output && place != *target.output &&
+      !Store::is_updated(place, target.placement))
+    net::log_warn(absl::StrCat("creating ", place.string(), "; to update ", target.output->string(),
+                               " itself, give its name to -o, without '/' or '.' at the end"));
 }
 
 // An update keeps its manifest, so that running it again needs no peer.
@@ -144,6 +157,7 @@ class FetchRun {
     if (const auto& target = job_.request.target) {
       line_.wipe();
       warn_of_unrestored(*handle_->manifest(), target->placement.restore);
+      if (target->placement.updates) warn_of_new_subfolder(*target, *handle_->manifest());
       if (target->placement.updates && !job_.request.known_manifest &&
           std::holds_alternative<Link>(job_.request.source))
         keep_manifest(*handle_);
