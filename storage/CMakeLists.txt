@@ -11,6 +11,7 @@ add_library(p2p_storage STATIC
   open_files.cc
   part_record.cc
   partial_folder.cc
+  permissions.cc
   place.cc
   proof_journal.cc
   repeat_plan.cc

@@ -117,9 +117,10 @@ std::string metadata_difference(const Metadata& archived, const Metadata& found,
   const Metadata wanted = restorable(archived, is_folder, restore);
   std::vector<const char*> wrong;
   // A copy that was made with --same-owner is right without the flag, too.
-  if (found.mode != wanted.mode &&
-      (found.mode != archived.mode || found.uid != archived.uid || found.gid != archived.gid))
-    wrong.push_back("mode");
+  const bool is_fully_restored = found.mode == archived.mode && found.uid == archived.uid &&
+                                 found.gid == archived.gid &&
+                                 std::ranges::includes(found.xattrs, archived.xattrs);
+  if (found.mode != wanted.mode && !is_fully_restored) wrong.push_back("mode");
   if (owners_differ(wanted, found, restore)) wrong.push_back("owner");
   if (times_differ(wanted, found)) wrong.push_back("time");
   if (xattrs_differ(wanted, found, restore)) wrong.push_back("extended attributes");

@@ -17,6 +17,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/check.h"
+#include "base/hex_id.h"
 #include "base/units.h"
 #include "content/hash_chunks.h"
 #include "content/zeros.h"
@@ -26,6 +27,7 @@
 #include "storage/holes.h"
 #include "storage/journal.h"
 #include "storage/partial_folder.h"
+#include "storage/permissions.h"
 #include "storage/place.h"
 #include "storage/store_impl.h"
 #include "storage/target_hashes.h"
@@ -34,6 +36,8 @@ namespace p2p {
 namespace {
 
 namespace fs = std::filesystem;
+
+constexpr const char* kUpdateName = "p2p-update";
 
 Error appeared(const fs::path& target) {
   return Error{ErrorCode::kExists,
@@ -98,6 +102,7 @@ Status Store::Impl::prepare() {
                 .prepare(false));
   P2P_TRY(partial.claim(content));
   P2P_TRY(check_names());
+  if (restores()) remove_acls(partial.fd().get());
   // After a failed sync, hashing proves nothing about the disk, and a blob has no other evidence.
   if (!options.resumes || (options.proofs && partial.is_unsynced())) P2P_TRY(partial.clear());
   if (options.proofs) {
@@ -383,8 +388,8 @@ Status Store::Impl::stage_update() {
 
 Status Store::Impl::restore_staged() {
   StagedTree staged = staged_tree();
-  if (update) return finish_staged(*update, staged, restore_job);
   if (!restores()) return {};
+  if (update) return finish_staged(*update, staged);
   const std::vector<bool> entries = chosen_entries();
   const std::vector<std::size_t> first_names = first_chosen_names(*manifest, entries);
   for (std::size_t i = 0; i < entries.size(); ++i) {
@@ -458,15 +463,28 @@ Status Store::Impl::place_update() {
 
 // Leaves `parent` closed if there is nothing to do, so that the target may be read-only.
 Status Store::Impl::open_update() {
+  // `deploy` and `follow` rely on the name of a release's folder.
+  std::error_code ignored;
+  const fs::path real = fs::canonical(target, ignored);
+  if (const auto release = id_of_hex<ContentId>(real.filename().string());
+      release && release != content && real.parent_path().filename() == "releases")
+    return Error{ErrorCode::kExists, target.string() +
+                                         " is a release of another content, which `p2p deploy` or "
+                                         "`p2p follow` keeps; deploy the new version with those"};
   P2P_ASSIGN(update, UpdatePlan::make(manifest, target, options));
   if (!update->root()) return appeared(target);
   present_files = update->take_files();
   if (!update->part().all()) part = update->part();
   resumed |= update->present();
   mount = present_files->mount();
-  const std::string partial_name = PartialFolder::name_for(target_name);
-  if (update->lines().empty() && !has_outdated_part_record() &&
-      faccessat(update->root().get(), partial_name.c_str(), F_OK, 0) != 0) {
+  // The lock of a folder must not depend on the path by which it is reached. But a plain fetch may
+  // have left its data in a volume.
+  const auto has_partial = [this](const std::string& name) {
+    return faccessat(update->root().get(), PartialFolder::name_for(name).c_str(), F_OK, 0) == 0;
+  };
+  if (is_folder() && !(is_mount_point(update->root().get()) && has_partial(target_name)))
+    partial_name = kUpdateName;
+  if (update->lines().empty() && !has_outdated_part_record() && !has_partial(partial_name)) {
     files = std::move(present_files);
     placed = true;
     return {};
@@ -659,7 +677,7 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
   impl->content = content;
   impl->options = options;
   impl->target = target;
-  impl->target_name = target.filename().string();
+  impl->partial_name = impl->target_name = target.filename().string();
   if (impl->target_name.empty() || impl->target_name == "." || impl->target_name == "..")
     return Error{ErrorCode::kUsage,
                  absl::StrCat("'", target.string(), "' is no name for a file or folder")};
@@ -671,7 +689,7 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
   if (impl->placed) return std::unique_ptr<Store>(new Store(std::move(impl)));
   fs::path parent = updates ? impl->update->shown_root() : impl->record_folder();
   if (parent.empty()) parent = ".";
-  P2P_ASSIGN(impl->partial, PartialFolder::open(impl->parent, parent, impl->target_name, target));
+  P2P_ASSIGN(impl->partial, PartialFolder::open(impl->parent, parent, impl->partial_name, target));
   if (Status ready = impl->prepare(); !ready) {
     // Nothing is left of a fetch that never began; what went wrong is said already.
     if (impl->partial.is_new()) [[maybe_unused]]

@@ -22,6 +22,7 @@ struct Store::Impl {
   StoreOptions options;
   fs::path target;  // as it was given
   std::string target_name;
+  std::string partial_name;  // as PartialFolder::name_for() takes it
   MountPoint mount;
   Fd parent;  // of the target; closed when all is done
   PartialFolder partial;

@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <utility>
@@ -17,18 +18,35 @@
 namespace p2p {
 namespace {
 
-// Each level holds a descriptor.
-constexpr std::size_t kMaxSurplusDepth = 4 * kMaxPathDepth;
-
 struct Child {
   std::string name;
   bool is_folder = false;
 };
 
+// A pattern that begins with the target's own path would protect nothing.
+Status check_start(const std::string& pattern, const Fd& target,
+                   const std::filesystem::path& shown) {
+  std::error_code ignored;
+  for (const auto& path : {shown, shown.filename(), std::filesystem::absolute(shown, ignored)}) {
+    const std::string inside = path.relative_path().string();
+    if (pattern.size() > path.native().size() + 1 && is_below(pattern, path.native()) &&
+        faccessat(target.get(), inside.c_str(), F_OK, AT_SYMLINK_NOFOLLOW) != 0)
+      return Error{ErrorCode::kUsage, "--except '" + pattern +
+                                          "' would protect nothing from --delete, since patterns "
+                                          "start inside the target; write '" +
+                                          pattern.substr(path.native().size()) + "'"};
+  }
+  return {};
+}
+
 class SurplusSearch {
  public:
-  SurplusSearch(const Manifest& manifest, PartFilter filter, std::filesystem::path shown)
-      : manifest_(manifest), filter_(std::move(filter)), shown_(std::move(shown)) {}
+  SurplusSearch(const Manifest& manifest, PartFilter filter, NamePatterns excepted,
+                std::filesystem::path shown)
+      : manifest_(manifest),
+        filter_(std::move(filter)),
+        excepted_(std::move(excepted)),
+        shown_(std::move(shown)) {}
 
   // Returns whether everything in the folder goes. `prefix` is its path with a '/', or empty.
   Result<bool> search(const Fd& folder, const std::string& prefix, std::size_t depth) {
@@ -61,6 +79,7 @@ class SurplusSearch {
     if (path == kLostAndFound || PartialFolder::is_name_of_one(child.name) ||
         PartRecord::is_name_of_one(child.name))
       return false;
+    if (excepted_.match(path, child.is_folder)) return false;
     const bool is_selected = !is_content_folder && filter_.selects(path, child.is_folder);
     if (is_mount_point(folder.get(), child.name)) {
       if (is_selected) found.mounts.push_back(path);
@@ -119,6 +138,7 @@ class SurplusSearch {
   using Spelling = std::pair<std::string, std::string_view>;  // the collision key of a path
   const Manifest& manifest_;
   PartFilter filter_;
+  NamePatterns excepted_;  // such a folder is not opened
   std::filesystem::path shown_;
   std::vector<Spelling> spellings_;
 };
@@ -128,7 +148,9 @@ class SurplusSearch {
 Result<Surplus> find_surplus(const Manifest& manifest, const PartPatterns& patterns,
                              const Fd& target, const std::filesystem::path& shown) {
   P2P_ASSIGN(PartFilter filter, PartFilter::parse(patterns));
-  SurplusSearch search(manifest, std::move(filter), shown);
+  P2P_ASSIGN(NamePatterns excepted, NamePatterns::parse(patterns.except));
+  for (const std::string& pattern : patterns.except) P2P_TRY(check_start(pattern, target, shown));
+  SurplusSearch search(manifest, std::move(filter), std::move(excepted), shown);
   P2P_TRY(search.search(target, "", 0));
   return std::move(search.found);
 }

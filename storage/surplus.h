@@ -10,6 +10,9 @@
 
 namespace p2p {
 
+// The search holds a descriptor for each level.
+inline constexpr std::size_t kMaxSurplusDepth = 400;
+
 // Paths are relative to the target.
 struct Surplus {
   std::vector<std::string> tops;    // each goes with all that is below it

@@ -3,11 +3,13 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "content/path_rules.h"
+#include "storage/permissions.h"
 
 namespace p2p {
 
@@ -66,6 +68,7 @@ Status TargetFolders::create(const ContentFolder& folder, bool replaces) {
     return system_error("make the folder", shown_ / folder.path, errno);
   if (folder.metadata == nullptr) return {};
   P2P_ASSIGN(const int fd, open(folder.path));
+  remove_acls(fd);
   job_.keeps_access = true;
   return restore_metadata(fd, *folder.metadata, job_, shown_ / folder.path);
 }
@@ -74,6 +77,19 @@ Status TargetFolders::restrict(int fd, const ContentFolder& folder) const {
   struct stat status {};
   if (fstat(fd, &status) != 0) return system_error("look at", shown_ / folder.path, errno);
   const mode_t surplus = status.st_mode & ~folder.metadata->mode & (S_IRWXG | S_IRWXO);
+  if (job_.restore == Restore::kAll && !is_left_to_its_owner(folder.path, status)) {
+    // While the owner or the ACL changes, neither the old group nor the new one may enter.
+    P2P_ASSIGN(const Metadata found, read_metadata(fd, status, shown_ / folder.path));
+    Metadata closed = *folder.metadata;
+    closed.mode &= ~mode_t{S_IRWXG | S_IRWXO};
+    const auto acl_of = [](const Metadata& metadata) {
+      const auto acl = std::ranges::find(metadata.xattrs, "system.posix_acl_access", &Xattr::name);
+      return acl == metadata.xattrs.end() ? "" : acl->value;
+    };
+    job_.keeps_access = true;
+    if (found.uid != closed.uid || found.gid != closed.gid || acl_of(found) != acl_of(closed))
+      return restore_metadata(fd, closed, job_, shown_ / folder.path);
+  }
   if (!is_left_to_its_owner(folder.path, status))
     return surplus == 0 || fchmod(fd, status.st_mode & ~surplus) == 0
                ? Status()

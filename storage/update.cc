@@ -6,7 +6,11 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstdio>
+#include <optional>
 #include <set>
+#include <utility>
+
+#include "storage/permissions.h"
 
 namespace p2p {
 namespace {
@@ -33,20 +37,56 @@ Status sync_paths(int root, const std::set<std::string>& paths,
   return is_synced ? Status() : system_error("sync", shown, errno);
 }
 
-Status inherit_from_replaced(const UpdatePlan& plan, const StagedTree& staged, std::size_t entry) {
-  const struct stat& old = plan.found(entry);
-  if (!S_ISREG(old.st_mode)) return {};
-  const auto shown = plan.shown_root() / plan.path_of(entry);
-  const Opened file = try_open_beneath(staged.root(), staged.path_of(entry), O_RDONLY, 0);
-  if (!file.fd) return open_error(shown, file.error_number);
-  mode_t mode = finished_mode(plan.manifest().entries[entry], old.st_mode);
-  // Without privileges the file becomes this user's. Another group gets no more than all users.
-  if (fchown(file.fd.get(), old.st_uid, old.st_gid) != 0 &&
-      fchown(file.fd.get(), static_cast<uid_t>(-1), old.st_gid) != 0)
-    mode &= ~mode_t{S_IRWXG} | (mode & S_IRWXO) << 3;
-  return fchmod(file.fd.get(), mode) == 0 ? Status()
-                                          : system_error("set the mode of", shown, errno);
-}
+// Moves staged entries into the target.
+class Mover {
+ public:
+  Mover(const UpdatePlan& plan, const StagedTree& staged, TargetFolders& folders, bool restores)
+      : plan_(plan), staged_(staged), folders_(folders), restores_(restores) {}
+
+  Status move(std::size_t entry) {
+    const std::string &path = plan_.path_of(entry), name = name_part(path);
+    const std::string from = staged_.path_of(entry);
+    P2P_ASSIGN(const int folder, folders_.open_for_change(folder_part(path)));
+    const int source = staging_.open(folder_part(from));
+    if (source < 0) return system_error("put into place", plan_.shown_root() / path, errno);
+    if (!restores_ && plan_.manifest().entries[entry].is_file())
+      P2P_TRY(
+          set_permissions(entry, folder, try_open_beneath(source, name_part(from), O_RDONLY, 0)));
+    if (S_ISDIR(plan_.found(entry).st_mode)) {
+      if (std::ranges::count(plan_.surplus().tops, path) > 0)
+        P2P_TRY(remove_tree_at(folder, name, plan_.shown_root() / folder_part(path)));
+      else
+        unlinkat(folder, name.c_str(), AT_REMOVEDIR);  // the rename fails if this does
+    }
+    if (renameat(source, name_part(from).c_str(), folder, name.c_str()) == 0) return {};
+    return system_error("put into place", plan_.shown_root() / path, errno);
+  }
+
+ private:
+  Status set_permissions(std::size_t index, int folder, const Opened& file) {
+    const Entry& entry = plan_.manifest().entries[index];
+    const std::string& path = plan_.path_of(index);
+    const auto shown = plan_.shown_root() / path;
+    if (!file.fd) return open_error(shown, file.error_number);
+    if (struct stat status = plan_.found(index); S_ISREG(status.st_mode)) {
+      const Opened old = try_open_beneath(folder, name_part(path), O_RDONLY, 0);
+      if (!old.fd) status.st_mode &= ~mode_t{S_IRWXG};  // it may be the mask of an ACL
+      P2P_ASSIGN(const Metadata model, read_metadata(old.fd.get(), status, shown));
+      return copy_permissions(model, entry, file, shown);
+    }
+    if (std::exchange(probed_folder_, folder_part(path)) != folder_part(path))
+      new_file_ = metadata_of_new_file(folder);
+    return new_file_ ? copy_permissions(*new_file_, entry, file, shown) : Status();
+  }
+
+  const UpdatePlan& plan_;
+  const StagedTree& staged_;
+  TargetFolders& folders_;
+  const bool restores_;
+  FolderCursor staging_{staged_.root()};
+  std::string_view probed_folder_ = "/";  // no folder has this path
+  std::optional<Metadata> new_file_;      // in that folder
+};
 
 Status change_in_place(const UpdatePlan& plan, FolderCursor& cursor, std::size_t index,
                        RestoreJob& job) {
@@ -71,33 +111,11 @@ Status change_in_place(const UpdatePlan& plan, FolderCursor& cursor, std::size_t
              : system_error("set the mode of", shown, errno);
 }
 
-Status move_into_target(const UpdatePlan& plan, const StagedTree& staged, FolderCursor& staging,
-                        TargetFolders& folders, std::size_t entry) {
-  const std::string &path = plan.path_of(entry), name = name_part(path);
-  const std::string from = staged.path_of(entry);
-  P2P_ASSIGN(const int folder, folders.open_for_change(folder_part(path)));
-  if (S_ISDIR(plan.found(entry).st_mode)) {
-    if (std::ranges::count(plan.surplus().tops, path) > 0)
-      P2P_TRY(remove_tree_at(folder, name, plan.shown_root() / folder_part(path)));
-    else
-      unlinkat(folder, name.c_str(), AT_REMOVEDIR);  // the rename fails if this does
-  }
-  const int source = staging.open(folder_part(from));
-  if (source < 0 || renameat(source, name_part(from).c_str(), folder, name.c_str()) != 0)
-    return system_error("put into place", plan.shown_root() / path, errno);
-  return {};
-}
-
 }  // namespace
 
 Error changed_during_update(const std::filesystem::path& path) {
   return {ErrorCode::kCorrupt,
           path.string() + " changed during the update; run the same command again"};
-}
-
-mode_t finished_mode(const Entry& entry, mode_t found) {
-  const mode_t mode = found & 0666;
-  return entry.kind == Entry::Kind::kExecutable ? mode | (mode & 0444) >> 2 : mode;
 }
 
 std::vector<bool> entries_to_stage(const UpdatePlan& plan) {
@@ -106,20 +124,16 @@ std::vector<bool> entries_to_stage(const UpdatePlan& plan) {
   return staged;
 }
 
-Status finish_staged(const UpdatePlan& plan, StagedTree& staged, const RestoreJob& job) {
-  const bool restores = plan.manifest().archive && job.restore != Restore::kNothing;
+Status finish_staged(const UpdatePlan& plan, StagedTree& staged) {
   for (std::size_t i = 0; i < plan.manifest().entries.size(); ++i) {
     if (!is_staged(plan.change_of(i))) continue;
     const std::size_t first = plan.first_name(i);
-    if (!restores) {
-      if (plan.manifest().entries[i].is_file()) P2P_TRY(inherit_from_replaced(plan, staged, i));
-    } else if (first == i) {
+    if (first == i)
       P2P_TRY(staged.restore(i));
-    } else if (is_staged(plan.change_of(first))) {
+    else if (is_staged(plan.change_of(first)))
       P2P_TRY(staged.link(i, staged.root(), staged.path_of(first)));
-    } else {
+    else
       P2P_TRY(staged.link(i, plan.root().get(), plan.path_of(first)));
-    }
   }
   return {};
 }
@@ -136,12 +150,13 @@ Status apply_update(const UpdatePlan& plan, const StagedTree& staged, TargetFold
   P2P_TRY(sync_paths(staged.root(), staged_files, plan.shown_root()));
 
   P2P_TRY(folders.prepare(true));
-  FolderCursor staging(staged.root()), target(plan.root().get());
+  Mover mover(plan, staged, folders, plan.manifest().archive && job.restore != Restore::kNothing);
+  FolderCursor target(plan.root().get());
   for (std::size_t i = 0; i < entries.size(); ++i) {
     const Change change = plan.change_of(i);
     if (change == Change::kNone) continue;
     if (change != Change::kMetadata)
-      P2P_TRY(move_into_target(plan, staged, staging, folders, i));
+      P2P_TRY(mover.move(i));
     else if (plan.first_name(i) == i)
       P2P_TRY(change_in_place(plan, target, i, job));
     const bool is_in_inode = change == Change::kMetadata && entries[i].is_file();

@@ -9,19 +9,16 @@ namespace p2p {
 
 Error changed_during_update(const std::filesystem::path& path);
 
-// The mode that a file without archived metadata gets: whoever may read an executable may run it.
-mode_t finished_mode(const Entry& entry, mode_t found);
-
 // For each entry: whether the plan adds or replaces it.
 std::vector<bool> entries_to_stage(const UpdatePlan& plan);
 
-// The staged entries must be complete; this gives them their links and metadata. A file without
-// archived metadata inherits the permissions and the owner of the file that it replaces.
-Status finish_staged(const UpdatePlan& plan, StagedTree& staged, const RestoreJob& job);
+// The staged entries must be complete; this gives them the links and the metadata of the archive.
+Status finish_staged(const UpdatePlan& plan, StagedTree& staged);
 
 // Syncs the staged files, moves them, changes metadata, deletes the surplus, and syncs the folders.
 // `folders` must be those of the plan; the caller calls its finish(). After a crash, each file is
-// the old or the new one.
+// the old or the new one. A file without archived metadata gets the permissions of the file that it
+// replaces, or of a new file in its folder.
 Status apply_update(const UpdatePlan& plan, const StagedTree& staged, TargetFolders& folders,
                     RestoreJob& job);
 

@@ -112,28 +112,25 @@ TEST_CASE("owners, setuid bits and privileged attributes are restored only when 
     return skip("needs extended attributes");
   fs::create_hard_link(run, source / "a/run");
   const Sample sample = archive_of(source);
-  const auto has = [](const fs::path& path, const char* name) {
-    return getxattr(path.c_str(), name, nullptr, 0) == 1;
-  };
 
   must_place(sample, temp / "cache", restoring(Restore::kNothing));
   CHECK(mode_of(temp / "cache/run") < 01000);
   CHECK(status_of(temp / "cache/run").st_uid == 0);
-  CHECK_FALSE(has(temp / "cache/run", "user.note"));
+  CHECK_FALSE(has_xattr(temp / "cache/run", "user.note"));
 
   must_place(sample, temp / "plain", restoring());
   CHECK(mode_of(temp / "plain/run") == 0750);
   CHECK(mode_of(temp / "plain/a") == 03777);
   CHECK(status_of(temp / "plain/run").st_uid == 0);
   CHECK(status_of(temp / "plain/run").st_nlink == 2);
-  CHECK(has(temp / "plain/run", "user.note"));
-  CHECK_FALSE(has(temp / "plain/run", "trusted.note"));
+  CHECK(has_xattr(temp / "plain/run", "user.note"));
+  CHECK_FALSE(has_xattr(temp / "plain/run", "trusted.note"));
 
   must_place(sample, temp / "all", restoring(Restore::kAll));
   must_place(sample, temp / "plain", updating(false, Restore::kAll));
   for (const char* target : {"all", "plain"}) {
     CHECK(full_snapshot(temp / target) == full_snapshot(source));
-    CHECK(has(temp / target / "run", "trusted.note"));
+    CHECK(has_xattr(temp / target / "run", "trusted.note"));
   }
 
   fs::permissions(temp.path(), fs::perms::all);

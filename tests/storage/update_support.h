@@ -2,6 +2,7 @@
 #pragma once
 
 #include <sys/stat.h>
+#include <sys/xattr.h>
 
 #include <string>
 #include <vector>
@@ -65,6 +66,21 @@ inline struct stat status_of(const fs::path& path) {
   struct stat status {};
   lstat(path.c_str(), &status);
   return status;
+}
+
+inline constexpr const char* kAccessAclName = "system.posix_acl_access";
+inline constexpr const char* kDefaultAclName = "system.posix_acl_default";
+
+// The owner and the user with id 123 may read and write; the group and others may not.
+inline bool set_acl(const fs::path& path, const char* name) {
+  std::string acl("\2\0\0\0", 4);
+  for (const auto& [tag, access] : {std::pair(1, 6), {2, 6}, {4, 0}, {16, 6}, {32, 0}})
+    acl += {static_cast<char>(tag), 0, static_cast<char>(access), 0, 123, 0, 0, 0};
+  return setxattr(path.c_str(), name, acl.data(), acl.size(), 0) == 0;
+}
+
+inline bool has_xattr(const fs::path& path, const char* name) {
+  return getxattr(path.c_str(), name, nullptr, 0) >= 0;
 }
 
 // Everything that an update could change, without following a symlink.

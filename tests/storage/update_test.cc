@@ -1,4 +1,5 @@
 // A store that updates an existing target.
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include <catch2/catch.hpp>
@@ -291,4 +292,102 @@ TEST_CASE("an ordinary user updates read-only folders") {
   CHECK(snapshot(temp / "target") == snapshot(source / "new"));
   CHECK(mode_of(temp / "target") == 0555);
   CHECK(mode_of(temp / "target/inner") == 0555);
+}
+
+TEST_CASE("a second update is refused, by whatever path it reaches the folder") {
+  const TempFolder temp;
+  const Sample sample = sample_of(make_tree(temp / "source"));
+  fs::create_directory(temp / "target");
+  fs::create_directory_symlink("target", temp / "current");
+  const auto first = Store::open(sample.manifest, sample.id, temp / "target", updating());
+  REQUIRE(first);
+  CHECK(error_of(place(sample, temp / "current", updating())).code == ErrorCode::kExists);
+}
+
+TEST_CASE("an updated file keeps its ACL, and a new one gets that of its own folder") {
+  const TempFolder temp;
+  const fs::path source = make_tree(temp / "source"), target = temp / "target";
+  fetch_to(sample_of(source), target);
+  if (!set_acl(target / "run", kAccessAclName)) return skip("needs ACLs");
+  REQUIRE(set_acl(target, kDefaultAclName));
+  REQUIRE(set_acl(target / "b", kDefaultAclName));
+  REQUIRE(setxattr((target / "run").c_str(), "user.note", "n", 1, 0) == 0);
+  for (const char* path : {"run", "a/small", "a/new", "b/new"}) write_file(source / path, "new");
+
+  must_place(sample_of(source), target, updating());
+  CHECK(has_xattr(target / "run", kAccessAclName));
+  CHECK(has_xattr(target / "run", "user.note"));
+  CHECK(has_xattr(target / "b/new", kAccessAclName));
+  CHECK_FALSE(has_xattr(target / "a/small", kAccessAclName));
+  CHECK_FALSE(has_xattr(target / "a/new", kAccessAclName));
+}
+
+TEST_CASE("an archive is opened neither by a lost ACL nor by an inherited one") {
+  const bool is_update = GENERATE(false, true);
+  const TempFolder temp;
+  const fs::path source = make_tree(temp / "source"), target = temp / "shared/target";
+  if (!set_acl(source / "a/small", kAccessAclName)) return skip("needs ACLs");
+  REQUIRE(mode_of(source / "a/small") == 0660);
+  fs::create_directory(temp / "shared");
+  REQUIRE(set_acl(temp / "shared", kDefaultAclName));
+  if (is_update) fs::create_directory(target);
+  const Sample sample = archive_of(source);
+
+  must_place(sample, target, updating());
+  CHECK(mode_of(target / "a/small") == 0600);
+  for (const char* path : {"a", "a/small", "b/c/d/deep"})
+    CHECK_FALSE(has_xattr(target / path, kAccessAclName));
+  CHECK(must_place(sample, target, updating()).counts == UpdateCounts());
+}
+
+TEST_CASE("a folder that changes its group is closed before files arrive in it") {
+  if (geteuid() != 0) return skip("needs root");
+  const TempFolder temp;
+  const fs::path source = make_tree(temp / "source"), target = temp / "target";
+  must_place(archive_of(source), target, restoring(Restore::kAll));
+  REQUIRE(chown((target / "a").c_str(), 0, 1234) == 0);
+  write_file(source / "a/secret", "new");
+  write_file(source / "z", "last");
+  const Sample sample = archive_of(source);
+  {
+    const auto store =
+        Store::open(sample.manifest, sample.id, target, updating(false, Restore::kAll));
+    REQUIRE(store);
+    write_missing(**store, sample);
+    write_file(target / "z/in-the-way", "stops the update half-way");
+    CHECK_FALSE((*store)->commit());
+  }
+  CHECK(is_there(target / "a/secret"));
+  CHECK((mode_of(target / "a") & 077) == 0);
+  must_place(sample, target, updating(true, Restore::kAll));
+  CHECK(full_snapshot(target) == full_snapshot(source));
+}
+
+TEST_CASE("an update refuses what would lose data by a likely mistake") {
+  const TempFolder temp;
+  const Sample sample = sample_of(make_tree(temp / "source"));
+  write_file(temp / "app/logs/today", "kept");
+  StoreOptions options = updating(true);
+  for (const std::string& pattern : {std::string("app/logs"), (temp / "app/logs").string()}) {
+    options.part = PartPatterns{{}, {pattern}};
+    CHECK(contains(error_of(place(sample, temp / "app", options)).message, "write '/logs'"));
+  }
+  CHECK(is_there(temp / "app/logs/today"));
+
+  const fs::path release = temp / "releases" / std::string(64, 'a');
+  fs::create_directories(release);
+  fs::create_directory_symlink(release, temp / "current");
+  CHECK(contains(error_of(place(sample, temp / "current", updating())).message, "p2p deploy"));
+}
+
+TEST_CASE("--delete refuses folders that are nested beyond its limit") {
+  const TempFolder temp;
+  const Sample sample = sample_of(make_tree(temp / "source"));
+  fs::path deep = temp / "target";
+  for (std::size_t depth = 0; depth < kMaxSurplusDepth; ++depth) deep /= "d";
+  write_file(deep / "d/file", "");
+  CHECK(error_of(place(sample, temp / "target", updating(true))).code == ErrorCode::kLimit);
+  fs::remove_all(deep / "d");
+  must_place(sample, temp / "target", updating(true));
+  CHECK(snapshot(temp / "target") == snapshot(temp / "source"));
 }
