@@ -230,7 +230,7 @@ def disk_bytes_of_copy(source: pathlib.Path, offsets: list[int], copy: pathlib.P
 
 
 def sparse_images(options: argparse.Namespace) -> measure.Section:
-    size, data = options.image_mib * MIB, options.data_mib * MIB
+    size, data, rounds = options.image_mib * MIB, options.data_mib * MIB, min(options.rounds, 3)
     blocks, filled = size // SCATTERED_BLOCK, data // SCATTERED_BLOCK
     rows, targets = [], []
     for name, places in (("in one place", list(range(blocks // 2, blocks // 2 + filled))),
@@ -238,21 +238,17 @@ def sparse_images(options: argparse.Namespace) -> measure.Section:
         with Servers(options.binary, in_memory=True) as servers:
             source, offsets = servers.folder / "image", [place * SCATTERED_BLOCK for place in places]
             write_image(source, size, offsets)
-            commands, count = servers.serve(source, ()), functools.partial(disk_bytes_of_copy, source, offsets)
-            runs = {**servers.copy_in_turn({P2P: commands[P2P]}, options.rounds, count),
-                    **servers.copy_in_turn({RSYNC: commands[RSYNC]}, 1, count)}
+            runs = servers.copy_in_turn(servers.serve(source, ()), rounds, functools.partial(disk_bytes_of_copy, source, offsets))
         disks = {program: max(each.result for each in runs[program]) for program in runs}
         rows += [[f"{name}, {program}", f"{servers.seed_seconds:.2f}" if program == P2P else "", walls(runs[program]),
                   f"{wire_mib(runs[program]):.0f}", f"{disks[program] / MIB:.0f}"] for program in runs]
-        disk, wire = disks[P2P] / data, wire_mib(runs[P2P]) * MIB / data
-        wall = statistics.median(each.wall for each in runs[P2P]) / runs[RSYNC][0].wall
+        disk, wire, wall = disks[P2P] / data, wire_mib(runs[P2P]) * MIB / data, measure.ratio(runs[P2P], runs[RSYNC], "wall")
         targets += [measure.Target(f"{name}: disk and wire within 1.1 times the data", f"{disk:.2f} and {wire:.2f}", max(disk, wire) <= 1.1),
                     measure.Target(f"{name}: less than rsync's time", f"{wall:.2f}", wall < 1)]
     return measure.Section(
         "A sparse image beside rsync", ["", "seed, s", "copy, s", "wire, MiB", "disk, MiB"], rows, targets,
         f"{options.image_mib} MiB with {options.data_mib} MiB of random data, in one place or scattered in blocks of "
-        f"{SCATTERED_BLOCK >> 10} KiB. Over loopback to tmpfs; {options.rounds} rounds of p2p, and one of `rsync -aHSX`, which does not "
-        "compress, and so sends the zeros.")
+        f"{SCATTERED_BLOCK >> 10} KiB. Over loopback to tmpfs; {rounds} rounds. `rsync -aHSX` does not compress, so it sends the zeros.")
 
 
 def stamps_of(root: pathlib.Path) -> set[tuple[int, int]]:
