@@ -9,6 +9,11 @@
 namespace p2p {
 namespace {
 
+std::string with_article(Entry::Kind kind) {
+  const std::string text = kind_text(kind);
+  return (text.starts_with('e') ? "an " : "a ") + text;
+}
+
 class Comparison {
  public:
   Comparison(const Manifest& expected, const Manifest& found, Restore restore)
@@ -52,8 +57,8 @@ class Comparison {
     const Entry& want = expected_.entries[want_index];
     const Entry& have = found_.entries[have_index];
     if (want.kind != have.kind)
-      return add(want.path, absl::StrCat("is a ", kind_text(have.kind), ", should be a ",
-                                         kind_text(want.kind)));
+      return add(want.path, absl::StrCat("is ", with_article(have.kind), ", should be ",
+                                         with_article(want.kind)));
     if (want.target != have.target)
       return add(want.path,
                  absl::StrCat("links to ", have.target, ", should link to ", want.target));
