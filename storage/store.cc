@@ -248,8 +248,9 @@ Status Store::Impl::resume_blob(const FileSet::OnDisk& found) {
       });
 }
 
-Status Store::Impl::sync_data() const {
-  const Status synced = try_sync_data();
+Status Store::Impl::sync_data() {
+  const Status synced =
+      update && is_finished ? sync_staged(*update, staged_tree()) : try_sync_data();
   if (synced || partial.note_unsynced()) return synced;
   return Error{synced.error().code,
                absl::StrCat(synced.error().message,
@@ -418,9 +419,9 @@ Status Store::Impl::finish_staging() {
     // A file whose owner may not read it cannot be opened for its sync afterwards.
     if (!is_folder() && !update) P2P_TRY(sync_data());
     P2P_TRY(restore_staged());
-    if (!is_folder()) return {};
+    if (!is_folder() && !update) return {};
   }
-  return update ? Status() : sync_data();
+  return sync_data();
 }
 
 Status Store::Impl::open_target_folders(const Fd& root, std::vector<ContentFolder> folders) {

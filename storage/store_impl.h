@@ -85,7 +85,7 @@ struct Store::Impl {
   Status find_resumed();
   Status salvage();
   Status resume_blob(const FileSet::OnDisk& found);
-  Status sync_data() const;
+  Status sync_data();
   Status try_sync_data() const;
   StagedTree staged_tree();
   Status finish_entries(const std::vector<bool>& staged);

@@ -21,6 +21,10 @@ constexpr std::size_t kMaxSingleSyncs = 32;
 
 bool is_staged(Change change) { return change == Change::kAdd || change == Change::kReplace; }
 
+void add_for_sync(std::set<std::string>& paths, std::string_view path) {
+  if (paths.size() <= kMaxSingleSyncs) paths.emplace(path);
+}
+
 // `paths` are files and folders beneath `root`.
 Status sync_paths(int root, const std::set<std::string>& paths,
                   const std::filesystem::path& shown) {
@@ -138,17 +142,18 @@ Status finish_staged(const UpdatePlan& plan, StagedTree& staged) {
   return {};
 }
 
+Status sync_staged(const UpdatePlan& plan, const StagedTree& staged) {
+  std::set<std::string> files;
+  for (std::size_t i = 0; i < plan.manifest().entries.size(); ++i)
+    if (is_staged(plan.change_of(i)) && plan.manifest().entries[i].is_file())
+      add_for_sync(files, staged.path_of(i));
+  return sync_paths(staged.root(), files, plan.shown_root());
+}
+
 Status apply_update(const UpdatePlan& plan, const StagedTree& staged, TargetFolders& folders,
                     RestoreJob& job) {
   const std::vector<Entry>& entries = plan.manifest().entries;
-  std::set<std::string> staged_files, changed{""};
-  const auto note = [](std::set<std::string>& paths, std::string_view path) {
-    if (paths.size() <= kMaxSingleSyncs) paths.emplace(path);
-  };
-  for (std::size_t i = 0; i < entries.size(); ++i)
-    if (is_staged(plan.change_of(i)) && entries[i].is_file()) note(staged_files, staged.path_of(i));
-  P2P_TRY(sync_paths(staged.root(), staged_files, plan.shown_root()));
-
+  std::set<std::string> changed{""};
   P2P_TRY(folders.prepare(true));
   Mover mover(plan, staged, folders, plan.manifest().archive && job.restore != Restore::kNothing);
   FolderCursor target(plan.root().get());
@@ -160,14 +165,14 @@ Status apply_update(const UpdatePlan& plan, const StagedTree& staged, TargetFold
     else if (plan.first_name(i) == i)
       P2P_TRY(change_in_place(plan, target, i, job));
     const bool is_in_inode = change == Change::kMetadata && entries[i].is_file();
-    note(changed, is_in_inode ? plan.path_of(i) : folder_part(plan.path_of(i)));
+    add_for_sync(changed, is_in_inode ? plan.path_of(i) : folder_part(plan.path_of(i)));
   }
   for (const std::string& path : plan.surplus().tops) {
     // A folder in a file's place has gone already, and the name is the file's now.
     if (std::ranges::binary_search(entries, path, {}, &Entry::path)) continue;
     P2P_ASSIGN(const int folder, folders.open_for_change(folder_part(path)));
     P2P_TRY(remove_tree_at(folder, name_part(path), plan.shown_root() / folder_part(path)));
-    note(changed, folder_part(path));
+    add_for_sync(changed, folder_part(path));
   }
   return sync_paths(plan.root().get(), changed, plan.shown_root());
 }

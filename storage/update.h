@@ -15,10 +15,12 @@ std::vector<bool> entries_to_stage(const UpdatePlan& plan);
 // The staged entries must be complete; this gives them the links and the metadata of the archive.
 Status finish_staged(const UpdatePlan& plan, StagedTree& staged);
 
-// Syncs the staged files, moves them, changes metadata, deletes the surplus, and syncs the folders.
-// `folders` must be those of the plan; the caller calls its finish(). After a crash, each file is
-// the old or the new one. A file without archived metadata gets the permissions of the file that it
-// replaces, or of a new file in its folder.
+Status sync_staged(const UpdatePlan& plan, const StagedTree& staged);
+
+// Moves the staged files, which must be synced, changes metadata, deletes the surplus, and syncs
+// the folders. `folders` must be those of the plan; the caller calls its finish(). After a crash,
+// each file is the old or the new one. A file without archived metadata gets the permissions of the
+// file that it replaces, or of a new file in its folder.
 Status apply_update(const UpdatePlan& plan, const StagedTree& staged, TargetFolders& folders,
                     RestoreJob& job);
 

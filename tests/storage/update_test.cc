@@ -391,3 +391,21 @@ TEST_CASE("--delete refuses folders that are nested beyond its limit") {
   must_place(sample, temp / "target", updating(true));
   CHECK(snapshot(temp / "target") == snapshot(temp / "source"));
 }
+
+TEST_CASE("an update whose sync has failed changes nothing, and fetches its data again") {
+  const TempFolder temp;
+  const fs::path source = make_tree(temp / "source"), target = temp / "target";
+  fetch_to(sample_of(source), target);
+  write_file(source / "run", "#!/bin/zz\n");
+  const Sample sample = sample_of(source);
+  CHECK(in_child([&] {
+          const auto store = Store::open(sample.manifest, sample.id, target, updating());
+          const ChunkIndex last = sample.count() - 1;
+          expect((*store)->write_chunk(last, sample.chunks[last]).has_value(), "a write failed");
+          fail_syncs();
+          expect(!(*store)->commit(), "it was committed");
+        }).empty());
+  CHECK(read_file(target / "run") == "#!/bin/sh\n");
+  CHECK(must_place(sample, target, updating()).fetched == 1);
+  CHECK(snapshot(target) == snapshot(source));
+}
