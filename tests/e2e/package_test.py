@@ -153,6 +153,12 @@ class Package(EndToEnd):
         text = (self.root / "usr/share/doc/p2p/copyright").read_text()
         for library in ("libuv1-dev", "libsodium-dev", "libssl-dev", "libabsl-dev", "libhiredis-dev", "libevent-dev"):
             self.assertIn(f"\n======== {library} ========\n", text)
+        link_command = run("ninja", "-C", BUILD, "-t", "commands", "-s", "bin/p2p")
+        archives = set(re.findall(r" (/usr/\S+\.a)\b", link_command))
+        packages = {line.split(":")[0] for line in run("dpkg-query", "--search", *archives).splitlines()}
+        self.assertIn("libzstd-dev", packages)
+        for package in packages:
+            self.assertIn(f"\n======== {package.replace('libblake3', 'lib*blake3')} ========\n", text)
 
 
 if __name__ == "__main__":
