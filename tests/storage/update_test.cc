@@ -380,7 +380,7 @@ TEST_CASE("an update refuses what would lose data by a likely mistake") {
   CHECK(contains(error_of(place(sample, temp / "current", updating())).message, "p2p deploy"));
 }
 
-TEST_CASE("--delete refuses folders that are nested beyond its limit") {
+TEST_CASE("an update refuses to delete folders that are nested beyond its limit") {
   const TempFolder temp;
   const Sample sample = sample_of(make_tree(temp / "source"));
   fs::path deep = temp / "target";
