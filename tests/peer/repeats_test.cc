@@ -138,6 +138,7 @@ TEST_CASE("Held chunks do not cross the network, and released ones only by their
   }
   if (!is_released) CHECK(world.sends(seeder).size() < 2 * kFirstHeld);
   std::vector<std::uint64_t> before;
+  before.reserve(fetchers.size());
   for (const auto fetcher : fetchers) before.push_back(world.swarm(fetcher).stats().received_bytes);
   tell_all([&](Swarm& swarm) {
     swarm.on_chunk_misfit(0, kFirstHeld, world.now());
