@@ -48,9 +48,4 @@ Bitfield zero_chunks(const Manifest& manifest) {
   return zeros;
 }
 
-std::uint64_t nonzero_bytes(const Manifest& manifest) {
-  const Layout layout = manifest.layout();
-  return layout.total_bytes - bytes_of_chunks(layout, zero_chunks(manifest));
-}
-
 }  // namespace p2p

@@ -22,7 +22,4 @@ Digest zero_chunk_digest(std::uint32_t length);
 // The chunks whose hash is that of zeros. Every peer has them as soon as it has the manifest.
 Bitfield zero_chunks(const Manifest& manifest);
 
-// The size of the content without those chunks: the most disk space that a sparse copy needs.
-std::uint64_t nonzero_bytes(const Manifest& manifest);
-
 }  // namespace p2p
