@@ -54,7 +54,7 @@ enum class Restore {
 };
 
 bool is_restored(const Xattr& xattr, Restore restore);
-// What a copy gets of `archived`. The owner is returned unchanged.
+// Returns the part of `archived` that a copy gets. The owner is returned unchanged.
 Metadata restorable(Metadata archived, bool is_folder, Restore restore);
 
 // The root, as "", and each folder with an entry below it, parents first. Empty for a single file.

@@ -10,7 +10,7 @@
 
 namespace p2p {
 
-// Of all patterns together. They must fit in one request to an agent.
+// These limits cover all patterns together, which must fit in one request to an agent.
 inline constexpr std::size_t kMaxExcludes = 10'000;
 inline constexpr std::size_t kMaxExcludeBytes = 256 * 1024;
 // Including comments.

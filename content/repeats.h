@@ -39,7 +39,7 @@ std::vector<std::uint32_t> first_copies(const Manifest& manifest, const RepeatLi
 // The offset of each entry in the content.
 std::vector<std::uint64_t> entry_offsets(const Manifest& manifest);
 
-// What the file sizes alone say.
+// An estimate of the repeats, from the file sizes alone.
 struct RepeatCandidates {
   Bitfield chunks;        // may hold repeats; none if a list would cost more than it can save
   std::size_t files = 0;  // have the size of an earlier file

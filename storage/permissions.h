@@ -10,10 +10,10 @@
 
 namespace p2p {
 
-// Whoever may read an executable may run it.
+// An executable gets an execute bit for each read bit.
 mode_t finished_mode(const Entry& entry, mode_t found);
 
-// What a file that is created in the folder gets. Nothing if the file system cannot tell.
+// Returns the metadata of a new file in the folder, or nothing without O_TMPFILE.
 std::optional<Metadata> metadata_of_new_file(int folder);
 
 // Gives a staged file the mode, the owner and the extended attributes of `model`, as far as this

@@ -20,8 +20,8 @@ struct Surplus {
   std::vector<std::string> mounts;  // would go, but are mount points
 };
 
-// What the content does not have and the patterns select. Keeps mount points, the folders above
-// them, the lost+found at the top, and unfinished fetches. Follows no symlink.
+// Finds the paths that the content lacks and the patterns select. Keeps mount points, the folders
+// above them, the lost+found at the top, and unfinished fetches. Follows no symlink.
 Result<Surplus> find_surplus(const Manifest& manifest, const PartPatterns& patterns,
                              const Fd& target, const std::filesystem::path& shown);
 

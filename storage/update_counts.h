@@ -4,7 +4,7 @@
 
 namespace p2p {
 
-// What an update changes at its target, in files, folders and symlinks.
+// The numbers of files, folders and symlinks that an update changes at its target.
 struct UpdateCounts {
   std::size_t added = 0, replaced = 0, metadata = 0, deleted = 0;
   bool operator==(const UpdateCounts&) const = default;

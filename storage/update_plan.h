@@ -50,7 +50,7 @@ class UpdatePlan {
   // Null if too little is missing to pay for a search.
   std::function<Result<OldSource>()> older_version(std::uint64_t missing_bytes) const;
 
-  // Of a file or symlink.
+  // The entry must be a file or symlink; lines() has the changes of folders.
   Change change_of(std::size_t entry) const { return entries_[entry].change; }
   // The entry whose file this one is to be a hard link of; else the entry itself.
   std::size_t first_name(std::size_t entry) const { return first_names_[entry]; }

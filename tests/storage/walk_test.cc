@@ -1,4 +1,4 @@
-// What the tree options make of a folder, what the user is told, and how copies are compared.
+// Tests of the tree options, the notes of a walk, and the comparison of copies.
 #include "storage/walk.h"
 
 #include <sys/xattr.h>

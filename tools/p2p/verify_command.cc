@@ -86,7 +86,7 @@ int tell_verdict(const std::string& path, const std::vector<std::string>& differ
   return kCorrupt;
 }
 
-// What was fetched there is a part of the content: nothing else is asked for.
+// The path holds a part of the content, so only that part is checked.
 Result<int> verify_part(const Subject& subject, const PartRecord& record, const TreeOptions& tree,
                         const VerifyOptions& options) {
   ProgressLine line;
