@@ -236,10 +236,9 @@ Result<int> seed_through(const agent::Client& agent, const SeedOptions& options)
   // symlinks.
   if (options.tree.dereference)
     P2P_TRY(walk_paths({path}, {options.name, true, options.tree, how.on_refused}));
-  std::vector<std::string> refused;
   const auto show_progress = [&](const nlohmann::json& event) {
     if (event.contains("refused"))
-      refused.push_back(event.at("refused"));
+      tell(event.at("refused").get<std::string>());
     else if (how.job.progress)
       how.job.progress(event.value("bytes_hashed", std::uint64_t{0}),
                        event.value("bytes_total", std::uint64_t{0}));
@@ -257,7 +256,6 @@ Result<int> seed_through(const agent::Client& agent, const SeedOptions& options)
                               "--tracker and --cluster-key, or let the agent's user read it. The "
                               "agent says: ",
                               response.error().message)};
-  for (const std::string& each : refused) tell(each);
   P2P_ASSIGN(const nlohmann::json answer, response);
   for (const auto& note : answer.value("notes", std::vector<std::string>())) net::log_warn(note);
   P2P_ASSIGN(const Link link, Link::parse(answer.at("link").get<std::string>()));
