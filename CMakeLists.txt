@@ -29,12 +29,20 @@ option(P2P_WERROR "treat warnings as errors" ${is_ci_compiler})
 
 add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-Wall> $<$<COMPILE_LANGUAGE:CXX>:-Wextra>
                     $<$<COMPILE_LANGUAGE:CXX>:-Wshadow> $<$<COMPILE_LANGUAGE:CXX>:-Wno-missing-field-initializers>)
+# With memory to spare, g++ saves time by collecting garbage only above 2 GiB. The code is the same.
+cmake_host_system_information(RESULT machine QUERY TOTAL_PHYSICAL_MEMORY NUMBER_OF_LOGICAL_CORES)
+string(REPLACE ";" "/" mib_per_core "${machine}")
+math(EXPR mib_per_core "${mib_per_core}")
+if(mib_per_core GREATER 3500)
+  add_compile_options($<$<COMPILE_LANG_AND_ID:CXX,GNU>:--param=ggc-min-heapsize=2097152>)
+endif()
 if(P2P_WERROR)
   add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-Werror>)
 endif()
 if(P2P_SANITIZE)
   add_compile_options(-fsanitize=${P2P_SANITIZE} -fno-sanitize-recover=all -fno-omit-frame-pointer)
-  add_link_options(-fsanitize=${P2P_SANITIZE})
+  # The tests start many thousands of processes, each of which would relocate 70 MB of UBSan's tables.
+  add_link_options(-fsanitize=${P2P_SANITIZE} $<$<STREQUAL:$<TARGET_PROPERTY:TYPE>,EXECUTABLE>:-no-pie>)
   # g++ 12 sees uninitialised values in <regex> under the address sanitizer where there are none.
   add_compile_options($<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
 elseif(NOT P2P_FUZZ)
@@ -55,7 +63,7 @@ add_subdirectory(gossip)
 add_subdirectory(peer)
 add_subdirectory(net)
 add_subdirectory(http)
-add_subdirectory(redis)
+add_subdirectory(node/server/redis)
 add_subdirectory(origin)
 add_subdirectory(mount)
 add_subdirectory(node)
@@ -76,6 +84,8 @@ p2p_common_headers(p2p_base p2p_crypto p2p_os p2p_content p2p_storage p2p_releas
 p2p_unity(p2p_base p2p_crypto p2p_os p2p_content p2p_storage p2p_tracker p2p_gossip p2p_peer p2p_net p2p_http
           p2p_release_core p2p_release p2p_replica_core p2p_replica
           p2p_redis p2p_origin p2p_mount p2p_node p2p_engine p2p_agent p2p_images p2p_images_setup p2p_doctor p2p_tools p2p)
+# In two halves, since it is compiled last, and one core would be idle meanwhile.
+set_target_properties(p2p PROPERTIES UNITY_BUILD_BATCH_SIZE 30)
 include(CTest)
 if(BUILD_TESTING)
   add_subdirectory(tests)

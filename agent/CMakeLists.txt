@@ -1,25 +1,26 @@
 find_package(nlohmann_json REQUIRED)
 add_library(p2p_agent STATIC
   agent_engine.cc
+  call.cc
   caller_json.cc
   client.cc
   control.cc
-  copy_chunks.cc
   copy_out.cc
-  copy_room.cc
   fetch_json.cc
   fetch_service.cc
   grant.cc
   grant_service.cc
   http.cc
+  job.cc
   mount_cache.cc
-  older_channel.cc
   queries.cc
   read_channel.cc
   requests.cc
   service_status.cc
   socket_path.cc
   store_blobs.cc
+  store_client.cc
   store_service.cc
+  target_writer.cc
 )
 target_link_libraries(p2p_agent PUBLIC p2p_engine nlohmann_json::nlohmann_json)

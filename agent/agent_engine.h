@@ -1,7 +1,9 @@
 // AgentEngine: the engine of the host's agent, as a command sees it.
 #pragma once
 
-#include "agent/client.h"
+#include <list>
+
+#include "agent/call.h"
 #include "engine/engine.h"
 
 namespace p2p::agent {
@@ -14,12 +16,24 @@ class AgentEngine : public engine::Engine {
   static bool supports(const Client& client, const engine::Request& request);
 
   std::unique_ptr<engine::Handle> open(engine::Request request, engine::Events events) override;
+  // These are defined in store_client.cc.
+  std::unique_ptr<engine::SeedHandle> seed(engine::SeedRequest request,
+                                           engine::SeedEvents events) override;
+  void list(engine::OnListed done) override;
+  void set_pinned(const std::string& content, const engine::PinChange& change,
+                  engine::OnChanged done) override;
+  void remove(const std::string& content, engine::OnChanged done) override;
   // The agent goes on serving.
   void stop(Duration, std::function<void()> done) override { loop_.post(std::move(done)); }
 
  private:
+  template <typename T, typename Decode>
+  void call(const nlohmann::json& request, Decode decode,
+            std::function<void(const Result<T>&)> done);
+
   net::Loop& loop_;
   const Client client_;
+  std::list<std::unique_ptr<Call>> calls_;
 };
 
 }  // namespace p2p::agent

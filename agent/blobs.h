@@ -15,12 +15,12 @@
 #include "base/result.h"
 #include "base/time.h"
 #include "content/blob.h"
-#include "engine/http_body.h"
+#include "engine/reader.h"
 #include "engine/request.h"
 
 namespace p2p::agent {
 
-// What the cluster knows of a name, for the time that its origin is away.
+// The cluster's record of a name, used while its origin is down.
 struct NameRecord {
   Sha256 digest;
   std::uint64_t bytes = 0;
@@ -41,7 +41,7 @@ class Blobs {
   virtual void open(engine::BlobSource order, OnOpen done) = 0;
 
   // A blob that is here, or that peers have, and that everybody may have: how long it is. For
-  // answers while its origin is away; open() then gets it without one (an empty url).
+  // answers while its origin is down; open() then gets it without one (an empty url).
   using OnFound = std::function<void(std::optional<std::uint64_t> bytes)>;
   virtual void find(const Sha256& digest, OnFound done) = 0;
 

@@ -8,6 +8,8 @@
 namespace p2p::agent {
 namespace {
 
+constexpr Duration kCredentialCheck = std::chrono::seconds(1);
+
 constexpr std::array<std::pair<const char*, std::string origin::Caller::*>, 4> kCallerTexts = {{
     {"login", &origin::Caller::login},
     {"endpoint", &origin::Caller::endpoint},
@@ -42,6 +44,29 @@ void RelayedCredentials::set(const nlohmann::json& credentials) {
   credentials_ = std::move(parsed);
   is_renewing_ = false;
   changed_.notify_all();
+}
+
+CredentialRelay::CredentialRelay(net::Loop& loop, std::shared_ptr<origin::CredentialSource> source,
+                                 OnChange on_change)
+    : source_(std::move(source)),
+      on_change_(std::move(on_change)),
+      timer_(loop, [this] { poll(); }),
+      jobs_(loop) {
+  poll();
+}
+
+void CredentialRelay::poll() {
+  const auto rejected = std::exchange(rejected_, std::nullopt);
+  jobs_.run<origin::AwsCredentials>(
+      [source = source_, rejected, stop = stop_.get_token()] {
+        if (rejected) source->on_expired(*rejected);
+        return source->get(stop);
+      },
+      [this, rejected, report = on_change_](const Result<origin::AwsCredentials>& now) {
+        timer_.arm(net::Loop::now() + kCredentialCheck);
+        // After a failed renewal the last credentials may still work.
+        if (now ? std::exchange(last_, *now) != *now || rejected : !last_) report(now);
+      });
 }
 
 nlohmann::json credentials_json(const origin::AwsCredentials& credentials) {

@@ -7,6 +7,7 @@
 #include <mutex>
 #include <nlohmann/json_fwd.hpp>
 
+#include "engine/background_jobs.h"
 #include "origin/caller.h"
 
 namespace p2p::agent {
@@ -30,6 +31,31 @@ class RelayedCredentials : public origin::CredentialSource {
   origin::AwsCredentials credentials_;
   std::function<void()> request_renewal_;
   bool is_renewing_ = false;
+};
+
+// The command's end: reports the first credentials, and later ones as they are renewed.
+class CredentialRelay {
+ public:
+  // Gets an error only if there are no credentials at first. It may destroy the relay.
+  using OnChange = std::function<void(const Result<origin::AwsCredentials>&)>;
+
+  CredentialRelay(net::Loop& loop, std::shared_ptr<origin::CredentialSource> source,
+                  OnChange on_change);
+  ~CredentialRelay() { stop_.request_stop(); }
+
+  // The origin has rejected the last credentials. A report follows, even if they are unchanged,
+  // since the agent waits for one.
+  void on_expired() { rejected_ = last_; }
+
+ private:
+  void poll();
+
+  const std::shared_ptr<origin::CredentialSource> source_;
+  const OnChange on_change_;
+  std::optional<origin::AwsCredentials> last_, rejected_;
+  net::Timer timer_;
+  std::stop_source stop_;
+  engine::BackgroundJobs jobs_;
 };
 
 nlohmann::json credentials_json(const origin::AwsCredentials& credentials);

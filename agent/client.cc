@@ -2,7 +2,6 @@
 
 #include <cerrno>
 #include <cstring>
-#include <nlohmann/json.hpp>
 
 #include "absl/strings/str_cat.h"
 #include "agent/json_line.h"
@@ -11,12 +10,10 @@
 #include "base/json_depth.h"
 #include "net/log.h"
 #include "net/plain_tcp.h"
+#include "net/stepped_loop.h"
 
 namespace p2p::agent {
 namespace {
-
-constexpr const char* kConnectionLost =
-    "lost the connection to the agent; run the same command again when it is back";
 
 // Longer than kResponseTimeout, since no --patience can extend it.
 constexpr Duration kStatusTimeout = std::chrono::seconds(30);
@@ -24,20 +21,28 @@ constexpr Duration kGrantPortConnectTimeout = std::chrono::seconds(3);
 constexpr Duration kGrantPortRetry = std::chrono::milliseconds(500);
 
 Result<nlohmann::json> decode_event(std::optional<std::string_view> line) {
-  if (!line) return Error{ErrorCode::kUnreachable, kConnectionLost};
+  if (!line) return agent_gone();
   if (is_nested_too_deeply(*line))
     return Error{ErrorCode::kMalformed, "the agent's response is nested too deeply"};
   nlohmann::json event = nlohmann::json::parse(*line);
   if (event.at("event").get<std::string>() != "error") return event;
-  return Error{error_code_of(event.value("exit_code", 1)), event.value("message", "")};
+  return Error{error_code_of(event.value("exit_code", 1)), event.value("message", ""),
+               parse_cause(event.value("cause", ""))};
 }
 
 }  // namespace
 
+Error agent_gone() {
+  return {ErrorCode::kUnreachable,
+          "lost the connection to the agent; run the same command again when it is back",
+          Cause::kConnectionLost};
+}
+
 Error agent_hangs() {
   return {ErrorCode::kUnreachable,
           "the agent is not responding; check whether it is suspended or its disk hangs, or pass "
-          "--no-agent"};
+          "--no-agent",
+          Cause::kTimeout};
 }
 
 Connection::Connection(net::Loop& loop, Fd socket, OnEvent on_event)
@@ -45,17 +50,13 @@ Connection::Connection(net::Loop& loop, Fd socket, OnEvent on_event)
           loop, std::move(socket),
           [ended = ended_, on_event = std::move(on_event)](std::optional<std::string_view> line) {
             if (*ended) return;
-            try {
+            const Status read = read_answers([&] {
               const Result<nlohmann::json> event = decode_event(line);
               on_event(event);
               if (!event || event->at("event") == "done") *ended = true;
-            } catch (const nlohmann::json::exception& problem) {
-              if (std::exchange(*ended, true)) return;
-              on_event(Error{ErrorCode::kMalformed,
-                             absl::StrCat("invalid response from the agent; check that it runs the "
-                                          "same version of p2p: ",
-                                          problem.what())});
-            }
+              return Status();
+            });
+            if (!read && !std::exchange(*ended, true)) on_event(read.error());
           }) {}
 
 Connection::~Connection() { *ended_ = true; }
@@ -79,39 +80,33 @@ Result<Client> Client::try_grant_port(const HostPort& where) {
   P2P_ASSIGN(const std::vector<Endpoint> addresses, net::NameLookups::ask_system(where));
   Client client;
   client.socket_ = std::string(kGrantPortScheme) + where.to_string();
-  Status answered = Error{ErrorCode::kUnreachable, where.host + " has no address"};
+  Status answered = Error{ErrorCode::kUnreachable, "it has no address", Cause::kDns};
   for (const Endpoint& address : addresses) {
     client.remote_ = address;
     answered = client.read_status();
     if (answered) return client;
   }
   Error why = answered.error();
+  if (why.cause == Cause::kNoAgent) return why;  // it names the address
   const bool is_other_service = why.code == ErrorCode::kMalformed;
-  if (is_other_service || why.message == kConnectionLost)
+  if (is_other_service || why.cause == Cause::kConnectionLost)
     why.message = absl::StrCat(is_other_service ? "responds with another protocol"
                                                 : "closed the connection without a response",
                                "; check that this is the port of the agent's --grants");
-  if (why.message.find(client.socket_.string()) == std::string::npos)
-    why.message = absl::StrCat(client.socket_.string(), ": ", why.message);
-  return why;
+  return why.prefixed(client.socket_.string() + ": ");
 }
 
 Result<Client> Client::at_grant_port(const HostPort& where, Duration timeout) {
   const Time deadline = timeout > Duration::zero() ? net::Loop::now() + timeout : kNever;
   // The first process of a container gets no signal for which it has no handler.
-  net::Loop pause;
-  bool is_interrupted = false;
-  pause.on_termination([&](int) { is_interrupted = true; });
-  net::Timer retry(pause, [&] { pause.stop(); });
-  for (bool is_first = true; !is_interrupted; is_first = false) {
+  net::SteppedLoop pause;
+  for (bool is_first = true;; is_first = false) {
     auto client = try_grant_port(where);
     if (client || client.error().code != ErrorCode::kUnreachable || net::Loop::now() >= deadline)
       return client;
     if (is_first) net::log_warn("waiting for the agent: " + client.error().message);
-    retry.arm(net::Loop::now() + kGrantPortRetry);
-    pause.run();
+    P2P_TRY(pause.run_until(net::Loop::now() + kGrantPortRetry, [] { return false; }));
   }
-  return Error{ErrorCode::kInterrupted, "interrupted"};
 }
 
 Fd Client::connect() const {
@@ -123,7 +118,8 @@ Status Client::understands(const nlohmann::json& request) const {
   const Status understood =
       check_understood(request, [this]() -> Result<nlohmann::json> { return *status_; });
   if (understood || !remote_) return understood;
-  return Error{ErrorCode::kUsage, "this command needs the agent's own socket, not its grant port"};
+  return Error{ErrorCode::kUsage, "this command needs the agent's own socket, not its grant port",
+               Cause::kUnsupported};
 }
 
 Result<std::unique_ptr<Connection>> Client::start(net::Loop& loop, const nlohmann::json& request,
@@ -131,29 +127,31 @@ Result<std::unique_ptr<Connection>> Client::start(net::Loop& loop, const nlohman
   Fd socket = connect();
   if (!socket) {
     const int failure = errno;
+    const Cause cause = cause_of_errno(failure);
+    const bool is_local = cause == Cause::kPermissionDenied || cause == Cause::kOutOfResources;
     return Error{
         ErrorCode::kUnreachable,
         absl::StrCat("cannot connect to the agent at ", socket_.string(), ": ",
                      std::strerror(failure),
                      remote_             ? "; check that it runs with --grants"
                      : failure == EACCES ? "; only the agent's user and group may use its socket"
-                                         : "; check that `p2p agent` is running")};
+                                         : "; check that `p2p agent` is running"),
+        is_local ? cause : Cause::kNoAgent};
   }
   auto connection = std::make_unique<Connection>(loop, std::move(socket), std::move(on_event));
   connection->send(request);
   return connection;
 }
 
-Result<nlohmann::json> Client::ask(
-    const nlohmann::json& request,
-    const std::function<void(const nlohmann::json&)>& on_event) const {
+Result<nlohmann::json> Client::ask(const nlohmann::json& request, const OnInterim& on_event) const {
   P2P_TRY(understands(request));
   net::Loop loop;
   Result<nlohmann::json> last = Error{ErrorCode::kInterrupted, "interrupted"};
   loop.on_termination([&](int) { loop.stop(); });
-  P2P_ASSIGN(const auto connection, start(loop, request, [&](const Result<nlohmann::json>& event) {
+  std::unique_ptr<Connection> connection;
+  P2P_ASSIGN(connection, start(loop, request, [&](const Result<nlohmann::json>& event) {
                if (event && event->at("event") != "done")
-                 return on_event ? on_event(*event) : void();
+                 return on_event ? on_event(*event, *connection) : void();
                last = event;
                loop.stop();
              }));

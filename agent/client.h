@@ -4,7 +4,7 @@
 #include <filesystem>
 #include <functional>
 #include <memory>
-#include <nlohmann/json_fwd.hpp>
+#include <nlohmann/json.hpp>
 #include <optional>
 
 #include "base/endpoint.h"
@@ -12,6 +12,21 @@
 #include "net/line_client.h"
 
 namespace p2p::agent {
+
+// Calls `body`, which reads an agent's response and returns a Status or Result. A JSON exception
+// becomes its error, since an agent of another version may respond differently.
+template <typename Body>
+auto read_answers(Body&& body) -> decltype(body()) {
+  try {
+    return body();
+  } catch (const nlohmann::json::exception& problem) {
+    return Error{
+        ErrorCode::kMalformed,
+        std::string(
+            "invalid response from the agent; check that it runs the same version of p2p: ") +
+            problem.what()};
+  }
+}
 
 // Gets each event of a response. An "error" event, a lost connection (kUnreachable) and a JSON
 // exception thrown by this handler (kMalformed) arrive as an Error. Nothing follows an Error or the
@@ -34,6 +49,7 @@ class Connection {
 // An agent that is silent for this long counts as hanging.
 inline constexpr Duration kResponseTimeout = std::chrono::seconds(10);
 Error agent_hangs();
+Error agent_gone();
 
 inline constexpr std::string_view kGrantPortScheme = "tcp://";
 
@@ -63,9 +79,8 @@ class Client {
                                             OnEvent on_event) const;
   // Checks understands(), and blocks until the event "done", which it returns. `on_event` gets the
   // events before that. kInterrupted after SIGINT or SIGTERM.
-  Result<nlohmann::json> ask(
-      const nlohmann::json& request,
-      const std::function<void(const nlohmann::json&)>& on_event = nullptr) const;
+  using OnInterim = std::function<void(const nlohmann::json&, Connection&)>;
+  Result<nlohmann::json> ask(const nlohmann::json& request, const OnInterim& on_event = {}) const;
 
  private:
   static Result<Client> try_grant_port(const HostPort& where);

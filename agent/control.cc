@@ -3,6 +3,7 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/str_cat.h"
+#include "agent/fetch_json.h"
 #include "agent/json_line.h"
 #include "base/exit_code.h"
 #include "base/json_depth.h"
@@ -38,7 +39,8 @@ Status Control::on_line(net::LineClientId id, std::string_view line) {
   if (is_nested_too_deeply(line))
     return Error{ErrorCode::kMalformed, "the request is nested too deeply"};
   try {
-    const nlohmann::json request = nlohmann::json::parse(line);
+    nlohmann::json request = nlohmann::json::parse(line);
+    clamp_fractions(request);
     if (const auto open = sessions_.find(id); open != sessions_.end())
       return open->second->on_message(request);
     const std::string op = request.at("op");
@@ -48,12 +50,13 @@ Status Control::on_line(net::LineClientId id, std::string_view line) {
     }
     const auto service = services_.find(op);
     if (service == services_.end())
-      return Error{ErrorCode::kUsage, "the agent does not support the request '" + op + "'"};
-    auto session = service->second(
+      return Error{ErrorCode::kUsage, "the agent does not support the request '" + op + "'",
+                   Cause::kUnsupported};
+    auto [session, status] = service->second(
         request,
         lifetime_.guard([this, id](const Result<nlohmann::json>& event) { send(id, event); }));
     sessions_[id] = session ? std::move(session) : std::make_unique<Session>();
-    return {};
+    return status;
   } catch (const nlohmann::json::exception& problem) {
     return Error{ErrorCode::kMalformed,
                  absl::StrCat("invalid request for this version of p2p: ", problem.what())};
@@ -65,6 +68,7 @@ void Control::send(net::LineClientId id, const Result<nlohmann::json>& event) {
       event ? *event
             : nlohmann::json{{"event", "error"},
                              {"exit_code", static_cast<int>(exit_code_of(event.error().code))},
+                             {"cause", cause_name(event.error().cause)},
                              {"message", redact_secrets(event.error().message)}};
   line.emplace("event", "done");
   server_->send(id, json_line(line));

@@ -3,8 +3,8 @@
 //
 // A connection carries one request, a JSON object on one line whose "op" names a service. The
 // response is a series of objects with an "event", of which "done" or "error" is the last. An error
-// has "exit_code" (base/exit_code.h) and "message". A change is on disk when "done" or "ready" is
-// sent.
+// has "exit_code" (base/exit_code.h), "message" and, since 0.3.0, "cause", which may be empty. A
+// change is on disk when "done" or "ready" is sent.
 //
 //   op                 events
 //   fetch              supply: token          with "older"; the command opens the channel "supply"
@@ -15,8 +15,10 @@
 //                      instead.
 //                      pong, for each further line {"ping": true}
 //   read, supply       none: the connection becomes a read channel (agent/read_channel.h)
-//   seed               progress: bytes_hashed; done: link, notes, in_store
-//   status, list, find, link, pin, unpin, rm, gc      done
+//   seed               progress: bytes_hashed, or refused; done: link, notes, in_store
+//                      With "transient": "seeding" in place of "done"; the connection is the handle
+//                      uploads: fetchers, sent_bytes, and gone, complete; with "tell_uploads"
+//   status, list, find, link, pin, unpin, rm, gc, verify      done
 //
 // Other parts add ops of their own. Unknown keys are ignored, so agent/requests.h lists the known
 // ones, and a command checks them first.
@@ -29,7 +31,7 @@
 #include <string>
 
 #include "agent/service.h"
-#include "engine/lifetime.h"
+#include "net/lifetime.h"
 #include "net/line_server.h"
 
 namespace p2p::agent {
@@ -61,7 +63,7 @@ class Control {
   std::map<std::string, Channel> channels_;
   std::map<net::LineClientId, std::unique_ptr<Session>> sessions_;
   std::unique_ptr<net::LineServer> server_;
-  engine::Lifetime lifetime_;
+  net::Lifetime lifetime_;
 };
 
 }  // namespace p2p::agent

@@ -22,8 +22,8 @@ struct CopyOut {
   std::filesystem::path stored_manifest;
   // Used if `data` is empty, inaccessible or damaged. Null for an older agent.
   std::function<Result<std::shared_ptr<ByteSource>>()> open_bytes = nullptr;
-  // As request_room(). Null for an older agent.
-  std::function<bool(std::uint64_t device, std::uint64_t bytes)> request_room = nullptr;
+  // As request_space(). Null for an older agent.
+  std::function<bool(std::uint64_t device, std::uint64_t bytes)> request_space = nullptr;
   // From open_target(), if that was called before the fetch.
   std::shared_ptr<Store> store = nullptr;
 };
@@ -34,7 +34,7 @@ Result<std::shared_ptr<Store>> open_target(const CopyOut& job, const std::stop_t
 Bitfield missing_at_target(const Store& store, const Manifest& manifest);
 
 // Verifies every byte that it places. Blocks. Sets the path and the part of `progress`.
-Status copy_out(const CopyOut& job, const std::stop_token& stop, net::FetchProgress& progress);
+Status copy_out(const CopyOut& job, const std::stop_token& stop, engine::FetchProgress& progress);
 
 // The patterns that earlier fetches of this content have put at the target. A hint: files may have
 // been deleted since.
@@ -42,6 +42,6 @@ std::vector<PartPatterns> parts_at(const engine::Target& target, const ContentId
 
 // Refuses early what copy_out() would refuse. Without `known`, only a target that no content may
 // replace.
-Status check_target(const engine::Target& target, const net::FetchProgress* known);
+Status check_target(const engine::Target& target, const engine::FetchProgress* known);
 
 }  // namespace p2p::agent

@@ -6,6 +6,7 @@
 
 #include "agent/caller_json.h"
 #include "content/pasted_link.h"
+#include "engine/options_json.h"
 #include "origin/url.h"
 
 namespace p2p::agent {
@@ -72,6 +73,7 @@ nlohmann::json request_json(const engine::Request& request, const std::vector<La
   for (const PartPatterns& part : request.present)
     json["present"].push_back({{"only", part.only}, {"except", part.except}});
   if (!request.chunk_ranges.empty()) json["chunks"] = request.chunk_ranges;
+  engine::put_limits(json, request.limits);
   if (request.reads) json["reads"] = true;
   if (request.is_replica) json["replica"] = true;
   if (request.older) json["older"] = nlohmann::json::array();
@@ -83,6 +85,11 @@ nlohmann::json request_json(const engine::Request& request, const std::vector<La
   return json;
 }
 
+void clamp_fractions(nlohmann::json& json) {
+  if (json.is_number_float()) json = std::clamp(json.get<double>(), 0.0, double{INT32_MAX});
+  if (json.is_structured()) std::for_each(json.begin(), json.end(), clamp_fractions);
+}
+
 Result<engine::Request> request_of(const nlohmann::json& json) {
   engine::Request request;
   P2P_ASSIGN(request.source, source_of(json));
@@ -91,11 +98,13 @@ Result<engine::Request> request_of(const nlohmann::json& json) {
                   field<std::vector<std::string>>(json, "except")};
   const auto* const demand = std::ranges::find(kDemands, field<std::string>(json, "demand", "now"));
   if (demand == kDemands.end())
-    return Error{ErrorCode::kUsage, "the agent does not support the requested fetch mode"};
+    return Error{ErrorCode::kUsage, "the agent does not support the requested fetch mode",
+                 Cause::kUnsupported};
   request.demand = static_cast<engine::Demand>(demand - kDemands.begin());
   for (const nlohmann::json& part : json.value("present", nlohmann::json::array()))
     request.present.push_back({part.at("only"), part.at("except")});
   request.chunk_ranges = field<decltype(request.chunk_ranges)>(json, "chunks");
+  request.limits = engine::limits_of(json);
   request.reads = field<bool>(json, "reads");
   request.is_replica = field<bool>(json, "replica");
   if (const auto copy = json.find("local_copy"); copy != json.end()) {
@@ -138,7 +147,7 @@ nlohmann::json update_json(const UpdateCounts& counts) {
           {"deleted", counts.deleted}};
 }
 
-nlohmann::json progress_json(const net::FetchProgress& progress) {
+nlohmann::json progress_json(const engine::FetchProgress& progress) {
   nlohmann::json json = {{"name", progress.name},
                          {"folder", progress.is_folder},
                          {"bytes_total", progress.bytes_total},
@@ -163,15 +172,15 @@ nlohmann::json progress_json(const net::FetchProgress& progress) {
   return json;
 }
 
-nlohmann::json wait_json(const net::FetchWait& wait) {
+nlohmann::json wait_json(const engine::FetchWait& wait) {
   nlohmann::json json = {
       {"waits_for", wait.what}, {"because", wait.why}, {"gives_up_in_seconds", nullptr}};
   if (wait.gives_up_in) json["gives_up_in_seconds"] = to_seconds(*wait.gives_up_in);
   return json;
 }
 
-net::FetchProgress progress_of(const nlohmann::json& json) {
-  net::FetchProgress progress;
+engine::FetchProgress progress_of(const nlohmann::json& json) {
+  engine::FetchProgress progress;
   progress.name = json.value("name", "");
   progress.is_folder = json.value("folder", false);
   progress.bytes_total = json.value("bytes_total", std::uint64_t{0});
@@ -190,12 +199,12 @@ net::FetchProgress progress_of(const nlohmann::json& json) {
   progress.sha256 = parse_sha256(json.value("sha256", ""));
   if (const auto part = json.find("part"); part != json.end())
     progress.part =
-        net::FetchProgress::PartSize{part->at("entries"), part->at("of"), part->at("bytes")};
+        engine::FetchProgress::PartSize{part->at("entries"), part->at("of"), part->at("bytes")};
   return progress;
 }
 
-net::FetchWait wait_of(const nlohmann::json& json) {
-  net::FetchWait wait{json.value("waits_for", ""), json.value("because", ""), std::nullopt};
+engine::FetchWait wait_of(const nlohmann::json& json) {
+  engine::FetchWait wait{json.value("waits_for", ""), json.value("because", ""), std::nullopt};
   if (const auto left = json.find("gives_up_in_seconds"); left != json.end() && left->is_number())
     wait.gives_up_in = from_seconds(left->get<double>());
   return wait;

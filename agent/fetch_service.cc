@@ -6,11 +6,10 @@
 #include "agent/caller_json.h"
 #include "agent/fetch_json.h"
 #include "agent/grant.h"
-#include "agent/older_channel.h"
 #include "agent/read_channel.h"
 #include "engine/cache/cache.h"
-#include "engine/inbox.h"
 #include "engine/network.h"
+#include "net/inbox.h"
 
 namespace p2p::agent {
 namespace {
@@ -103,7 +102,7 @@ class FetchSession : public Session {
                       {"id", handle_->content().hex()},
                       {"swarm", handle_->swarm()->hex()}});
       };
-    events.on_progress = [this](const net::FetchProgress& progress) {
+    events.on_progress = [this](const engine::FetchProgress& progress) {
       // The last report is never skipped: it has the totals.
       if (!is_due(next_progress_) && progress.bytes_verified < progress.bytes_total) return;
       nlohmann::json event = progress_json(progress);
@@ -111,17 +110,17 @@ class FetchSession : public Session {
       send("progress", std::move(event));
     };
     if (tells_waiting_)
-      events.on_waiting = [this](const net::FetchWait& wait) {
+      events.on_waiting = [this](const engine::FetchWait& wait) {
         if (is_due(next_waiting_)) send("waiting", wait_json(wait));
       };
-    events.on_complete = [this](const net::FetchProgress& done) {
+    events.on_complete = [this](const engine::FetchProgress& done) {
       const ContentId id = handle_->content();
       if (request_.detach) return send("done", {{"id", id.hex()}});
       send("ready", {{"id", id.hex()},
                      {"name", done.name},
                      {"bytes", done.bytes_total},
                      {"data", done.path.string()},
-                     {"manifest", engine_.context().cache->catalog()->manifest_path(id).string()}});
+                     {"manifest", engine_.cache().catalog()->manifest_path(id).string()}});
     };
     events.on_failed = tell_;
     if (tells_open_)
@@ -150,7 +149,7 @@ class FetchSession : public Session {
   const std::string token_ = Secret::random().reveal();
   engine::Request request_;
   std::shared_ptr<RelayedCredentials> credentials_;
-  engine::Inbox inbox_{engine_.context().loop};
+  net::Inbox inbox_{engine_.loop()};
   bool tells_waiting_ = false, tells_open_ = false;
   Time next_progress_, next_waiting_;
   std::vector<Layout> older_layouts_;
@@ -163,13 +162,11 @@ class FetchSession : public Session {
 
 void serve_fetches(Control& control, engine::LocalEngine& engine, Admit admit) {
   const auto sessions = std::make_shared<FetchSessions>();
-  control.serve("fetch",
-                [&engine, sessions, admit](const nlohmann::json& request, const Tell& tell) {
-                  auto session = std::make_unique<FetchSession>(engine, sessions, tell, admit);
-                  if (const Status started = session->start(request); !started)
-                    tell(started.error());
-                  return session;
-                });
+  control.serve("fetch", [&engine, sessions, admit](const auto& request, Tell tell) -> Started {
+    auto session = std::make_unique<FetchSession>(engine, sessions, std::move(tell), admit);
+    P2P_TRY(session->start(request));
+    return session;
+  });
   const auto channel = [sessions](void (FetchSession::*accept)(Fd)) {
     return [sessions, accept](const nlohmann::json& request, Fd socket) {
       const auto found = sessions->find(request.at("token").get<std::string>());

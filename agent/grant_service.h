@@ -8,6 +8,7 @@
 
 #include <memory>
 
+#include "agent/client.h"
 #include "agent/control.h"
 #include "engine/local_engine.h"
 
@@ -23,5 +24,7 @@ Result<std::unique_ptr<Control>> open_grant_port(engine::LocalEngine& engine,
                                                  const Endpoint& where);
 // The op "grant" of the agent's own socket, which turns a "link" into a "grant".
 void serve_grant_requests(Control& control, engine::LocalEngine& engine);
+// Its client. Blocks.
+Result<Link> request_grant(const Client& agent, const Link& link);
 
 }  // namespace p2p::agent

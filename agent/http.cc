@@ -60,9 +60,9 @@ std::optional<ContentId> whole_id(const std::string& text) {
   return link ? std::optional(link->content) : std::nullopt;
 }
 
-void answer(const net::HttpRequest& request, const std::string& path, const ContentId& id,
+void answer(const http::HttpRequest& request, const std::string& path, const ContentId& id,
             const Manifest& manifest, std::shared_ptr<engine::Reader> readable,
-            net::HttpReply reply) {
+            http::HttpReply reply) {
   const bool list = path.empty() && manifest.root == Manifest::Root::kFolder;
   const auto place = place_of(manifest, path);
   if (!list && !place) return reply.text(404, "file not found in this content");
@@ -71,26 +71,26 @@ void answer(const net::HttpRequest& request, const std::string& path, const Cont
   // A content never changes, so whoever has these bytes has them for ever. How a list is written
   // may change with the program.
   const std::string etag = list ? "" : absl::StrCat("\"", id.hex(), "\"");
-  const net::HttpHeaders for_caches = {{"ETag", etag},
-                                       {"Cache-Control", "private, max-age=31536000, immutable"}};
-  switch (net::check_conditions(request, etag)) {
-    case net::HttpCondition::kFailed:
+  const http::HttpHeaders for_caches = {{"ETag", etag},
+                                        {"Cache-Control", "private, max-age=31536000, immutable"}};
+  switch (http::check_conditions(request, etag)) {
+    case http::HttpCondition::kFailed:
       return reply.text(412, "precondition failed: If-Match does not match the ETag");
-    case net::HttpCondition::kNotModified:
-      return reply.send(304, "", "", list ? net::HttpHeaders() : for_caches);
-    case net::HttpCondition::kHolds:
+    case http::HttpCondition::kNotModified:
+      return reply.send(304, "", "", list ? http::HttpHeaders() : for_caches);
+    case http::HttpCondition::kHolds:
       break;
   }
   if (list) return reply.send(200, "application/json", list_of(manifest));
-  net::HttpHeaders headers = for_caches;
+  http::HttpHeaders headers = for_caches;
   headers.emplace_back("Content-Type", "application/octet-stream");
   headers.emplace_back("Accept-Ranges", "bytes");
-  const net::HttpRange range = net::parse_range(net::range_of(request, etag), place->bytes);
-  if (range.kind == net::HttpRange::Kind::kWhole)
+  const http::HttpRange range = http::parse_range(http::range_of(request, etag), place->bytes);
+  if (range.kind == http::HttpRange::Kind::kWhole)
     return reply.stream(200, std::move(headers), place->bytes,
                         engine::http_body(readable, place->first, place->bytes));
-  headers.emplace_back("Content-Range", net::content_range(range, place->bytes));
-  if (range.kind == net::HttpRange::Kind::kUnsatisfiable)
+  headers.emplace_back("Content-Range", http::content_range(range, place->bytes));
+  if (range.kind == http::HttpRange::Kind::kUnsatisfiable)
     return reply.text(416, "range not satisfiable: it starts past the end of the file",
                       {headers.back()});
   reply.stream(206, std::move(headers), range.length,
@@ -102,9 +102,9 @@ void answer(const net::HttpRequest& request, const std::string& path, const Cont
 // The agent alone keeps it: where it lets go of it unanswered, the requests get a 500.
 struct Http::Opening {
   struct Request {
-    net::HttpRequest request;
+    http::HttpRequest request;
     std::string path;  // within the content
-    net::HttpReply reply;
+    http::HttpReply reply;
   };
   std::list<Request> requests;  // whose client has gone goes when the next one comes
   bool done = false;
@@ -114,13 +114,13 @@ Result<std::unique_ptr<Http>> Http::start(net::Loop& loop, engine::LocalEngine& 
                                           const Endpoint& where, std::vector<std::string> names,
                                           Serves serves) {
   std::unique_ptr<Http> made(new Http(agent, serves));
-  net::HttpLimits limits;
+  http::HttpLimits limits;
   limits.host_names = std::move(names);
   if (serves == Serves::kMetrics) limits.connections = net::own_descriptor_plan().monitoring;
   P2P_ASSIGN(made->server_,
-             net::HttpServer::start(
+             http::HttpServer::start(
                  loop, where,
-                 [http = made.get()](const net::HttpRequest& request, net::HttpReply reply) {
+                 [http = made.get()](const http::HttpRequest& request, http::HttpReply reply) {
                    http->handle(request, std::move(reply));
                  },
                  std::move(limits)));
@@ -134,9 +134,9 @@ std::size_t Http::waiting() const {
   return count;
 }
 
-void Http::handle(const net::HttpRequest& request, net::HttpReply reply) {
+void Http::handle(const http::HttpRequest& request, http::HttpReply reply) {
   if (request.path == "/metrics")
-    return reply.send(200, net::kMetricsContentType, metrics_text(agent_, more_));
+    return reply.send(200, http::kMetricsContentType, metrics_text(agent_, more_));
   if (request.path == "/healthz") return reply.text(200, "ok");
   if (request.path == "/readyz")
     return agent_.stopping() ? reply.text(503, "the agent is stopping") : reply.text(200, "ok");
@@ -146,27 +146,28 @@ void Http::handle(const net::HttpRequest& request, net::HttpReply reply) {
   reply.text(404, "not found; available paths: /content/ID, /metrics, /healthz, /readyz");
 }
 
-void Http::content(const net::HttpRequest& request, net::HttpReply reply) {
+void Http::content(const http::HttpRequest& request, http::HttpReply reply) {
   const std::string rest = request.path.substr(kContentPath.size());
   const std::size_t slash = rest.find('/');
   const std::string text = rest.substr(0, slash);
   const auto whole = whole_id(text);
   // To others a few digits must not even tell whether there is such a content.
-  if (!whole && !net::is_from_this_host(request))
+  if (!whole && !http::is_from_this_host(request))
     return reply.text(403,
                       "the full content id is required: the 64 digits from `p2p list --json`, or "
                       "the 43 characters in its link. A short id works only on the agent's own "
                       "host, through localhost or a loopback address");
-  const auto id = agent_.contents().find(whole ? whole->hex() : text);
+  const auto id = agent_.find(whole ? whole->hex() : text);
   if (!id) return reply.text(404, id.error().message);
-  const engine::Transfer& transfer = *agent_.contents().get(*id);
   // Its origin says who may have it.
-  if (transfer.entry().holding.blob)
+  if (agent_.entry(*id)->record.is_blob())
     return reply.text(
         404,
         "this file came from a registry or a web server; request it by its original name or URL");
   // A request that needs no key does not start again what has failed or was cancelled.
-  if (transfer.step() == engine::Step::kIdle)
+  // Without a download since the agent's start, no bytes count as verified.
+  const auto idle = agent_.step(*id) == engine::Step::kIdle ? agent_.report(*id) : std::nullopt;
+  if (idle && (!idle->problem.empty() || idle->bytes_verified == 0))
     return reply.text(503,
                       "the agent has only a part of this content and is not fetching the rest; run "
                       "`p2p fetch` to complete it");
@@ -189,7 +190,7 @@ void Http::content(const net::HttpRequest& request, net::HttpReply reply) {
 }
 
 std::string metrics_text(engine::LocalEngine& agent,
-                         const std::function<void(net::MetricsText&)>& more) {
+                         const std::function<void(http::MetricsText&)>& more) {
   std::map<engine::Activity, std::size_t> activities;
   std::size_t peers = 0, problems = 0, pinned = 0;
   double rate = 0;
@@ -197,10 +198,10 @@ std::string metrics_text(engine::LocalEngine& agent,
     ++activities[report.activity];
     peers += report.peers;
     rate += report.rate;
-    pinned += report.holding.pinned;
+    pinned += report.record.is_pinned();
     problems += !report.problem.empty();
   }
-  net::MetricsText metrics;
+  http::MetricsText metrics;
   metrics.gauge("p2p_agent_contents", "Contents in the store, by state.");
   for (const engine::Activity activity : engine::kActivities)
     metrics.sample(static_cast<double>(activities[activity]),
@@ -210,20 +211,30 @@ std::string metrics_text(engine::LocalEngine& agent,
   metrics.gauge("p2p_agent_contents_with_problems", "Contents whose last fetch or check failed.")
       .sample(static_cast<double>(problems));
   metrics.gauge("p2p_agent_store_bytes", "Size of all contents in the store.")
-      .sample(static_cast<double>(agent.contents().stored_bytes()));
+      .sample(static_cast<double>(agent.stored_bytes()));
   metrics.gauge("p2p_agent_store_limit_bytes", "Maximum size of the store; 0 means no limit.")
-      .sample(static_cast<double>(agent.context().evictor->limits().max_bytes));
+      .sample(static_cast<double>(agent.limits().max_bytes));
+  if (const engine::StoreSpace space = agent.space(); space.free_bytes != UINT64_MAX) {
+    metrics.gauge("p2p_agent_disk_free_bytes", "Free space on the store's disk.")
+        .sample(static_cast<double>(space.free_bytes));
+    metrics.gauge("p2p_agent_disk_reserve_bytes", "Space that --min-free tries to keep free.")
+        .sample(static_cast<double>(space.reserve_bytes));
+  }
+  if (!agent.network().config().cluster_keys.empty())
+    http::add_key_file_metric(metrics, agent.network().key_file_problem());
+  if (const node::OwnerService* owner = agent.network().node().owner_service())
+    owner->add_metrics(metrics);
   metrics.gauge("p2p_agent_peers", "Connected peers, summed over all swarms.")
       .sample(static_cast<double>(peers));
   metrics
       .gauge("p2p_agent_receive_bytes_per_second",
              "Current download rate, summed over all fetches.")
       .sample(rate);
-  const engine::Counters& counts = agent.context().counters;
+  const engine::Counters& counts = agent.counters();
   metrics.counter("p2p_agent_fetches_total", "Finished fetches, by result.");
   metrics.sample(static_cast<double>(counts.fetched), {{"outcome", "complete"}});
   metrics.sample(static_cast<double>(counts.failed), {{"outcome", "failed"}});
-  const net::PayloadBytes payload = agent.network().node().payload();
+  const node::PayloadBytes payload = agent.network().node().payload();
   metrics
       .counter("p2p_agent_received_bytes_total",
                "Payload bytes received, including discarded ones.")
@@ -245,7 +256,7 @@ std::string metrics_text(engine::LocalEngine& agent,
       .sample(static_cast<double>(counts.origin_bytes));
   add_service_metrics(metrics, agent.network().node());
   if (more) more(metrics);
-  net::add_process_metrics(metrics);
+  http::add_process_metrics(metrics);
   return metrics.take();
 }
 

@@ -30,13 +30,13 @@ class Http {
     kAll,
     kMetrics,  // /metrics, /healthz and /readyz, and nothing else
   };
-  // `agent` must outlive it. `names`: see net::HttpLimits::host_names.
+  // `agent` must outlive it. `names`: see http::HttpLimits::host_names.
   static Result<std::unique_ptr<Http>> start(net::Loop& loop, engine::LocalEngine& agent,
                                              const Endpoint& where, std::vector<std::string> names,
                                              Serves serves = Serves::kAll);
   const Endpoint& local() const { return server_->local(); }
   // Other parts' metrics, behind the agent's.
-  void add_metrics(std::function<void(net::MetricsText&)> more) { more_ = std::move(more); }
+  void add_metrics(std::function<void(http::MetricsText&)> more) { more_ = std::move(more); }
   // Requests that are kept until a content can be read.
   std::size_t waiting() const;
 
@@ -44,19 +44,19 @@ class Http {
   struct Opening;
 
   Http(engine::LocalEngine& agent, Serves serves) : agent_(agent), serves_(serves) {}
-  void handle(const net::HttpRequest& request, net::HttpReply reply);
-  void content(const net::HttpRequest& request, net::HttpReply reply);
+  void handle(const http::HttpRequest& request, http::HttpReply reply);
+  void content(const http::HttpRequest& request, http::HttpReply reply);
 
   engine::LocalEngine& agent_;
   const Serves serves_;
-  std::function<void(net::MetricsText&)> more_;
+  std::function<void(http::MetricsText&)> more_;
   // Contents that the agent is asked to open, which may take until somebody is found who has them.
   std::map<ContentId, std::weak_ptr<Opening>> openings_;
-  std::unique_ptr<net::HttpServer> server_;
+  std::unique_ptr<http::HttpServer> server_;
 };
 
 // What Prometheus reads of an agent.
 std::string metrics_text(engine::LocalEngine& agent,
-                         const std::function<void(net::MetricsText&)>& more = nullptr);
+                         const std::function<void(http::MetricsText&)>& more = nullptr);
 
 }  // namespace p2p::agent

@@ -3,8 +3,6 @@
 #include <fcntl.h>
 #include <sys/stat.h>
 
-#include <thread>
-
 #include "absl/strings/str_cat.h"
 #include "agent/agent_engine.h"
 #include "agent/fetch_service.h"
@@ -22,7 +20,6 @@ namespace fs = std::filesystem;
 
 // Another mount may hold the store's lock for this long without a socket, while it starts or ends.
 constexpr Duration kHandoverTimeout = std::chrono::seconds(5);
-constexpr Duration kHandoverPoll = std::chrono::milliseconds(20);
 
 std::string store_name_of(const engine::Source& source) {
   const auto* const url = std::get_if<engine::UrlSource>(&source);
@@ -70,7 +67,7 @@ void evict_unused_stores(const fs::path& folder, const engine::Shortage& shortag
   const auto victims =
       shortage.spared_bytes
           ? engine::to_restore_reserve(unused, shortage.bytes, *shortage.spared_bytes)
-          : engine::make_room(unused, {}, {.missing_bytes = shortage.bytes, .free_bytes = 0});
+          : engine::free_space(unused, {}, {.missing_bytes = shortage.bytes, .free_bytes = 0});
   if (!victims) return;
   for (const ContentId& id : *victims) {
     const fs::path store = folder / id.hex();
@@ -96,26 +93,27 @@ fs::path MountCache::socket() const {
 }
 
 Result<engine::Engine*> MountCache::find_engine() {
-  for (const Time deadline = net::Loop::now() + kHandoverTimeout; !control_;
-       std::this_thread::sleep_for(kHandoverPoll)) {
-    const Status hosted = try_to_host();
-    if (hosted) break;
-    if (hosted.error().code != ErrorCode::kExists) return hosted.error();
-    if (auto client = Client::at(socket())) {
-      if (!engine_)
-        net::log_info(
-            "another mount is fetching this content into the same cache; its network settings "
-            "apply while it runs");
-      engine_ = std::make_unique<AgentEngine>(loop_, *std::move(client));
-      break;
-    }
-    if (net::Loop::now() >= deadline)
-      return Error{engine_ ? ErrorCode::kUnreachable : ErrorCode::kExists,
-                   absl::StrCat("another process has this content mounted from ", store_.string(),
-                                " and does not share its cache (version 0.1.0 cannot); use its "
-                                "mount point, or pass another --cache")};
+  const Time deadline =
+      std::min(std::exchange(deadline_, kNever), net::Loop::now() + kHandoverTimeout);
+  const Status hosted = control_ ? Status() : try_to_host();
+  if (hosted) return engine_.get();
+  if (hosted.error().code != ErrorCode::kExists) return hosted.error();
+  if (auto client = Client::at(socket())) {
+    if (!engine_)
+      net::log_info(
+          "another mount is fetching this content into the same cache; its network settings "
+          "apply while it runs");
+    engine_ = std::make_unique<AgentEngine>(loop_, *std::move(client));
+    return engine_.get();
   }
-  return engine_.get();
+  if (net::Loop::now() >= deadline)
+    return Error{engine_ ? ErrorCode::kUnreachable : ErrorCode::kExists,
+                 absl::StrCat("another process has this content mounted from ", store_.string(),
+                              " and does not share its cache (version 0.1.0 cannot); use its "
+                              "mount point, or pass another --cache"),
+                 Cause::kInUse};
+  deadline_ = deadline;
+  return nullptr;
 }
 
 void MountCache::stop(std::function<void()> done) {

@@ -25,7 +25,7 @@ class MountCache {
   MountCache(net::Loop& loop, const std::filesystem::path& folder, const engine::Source& source,
              StartEngine start);
 
-  // For open_durable(). May block for a moment.
+  // For open_durable(). Null while another mount is starting or ending.
   Result<engine::Engine*> find_engine();
   // As Engine::stop().
   void stop(std::function<void()> done);
@@ -38,6 +38,7 @@ class MountCache {
   const std::filesystem::path store_;
   const StartEngine start_;
   Fd store_fd_;
+  Time deadline_ = kNever;  // of the wait for another mount
   std::unique_ptr<engine::Engine> engine_;
   std::unique_ptr<Control> control_;  // while this process hosts the engine
 };

@@ -5,12 +5,14 @@
 #include <algorithm>
 #include <memory>
 #include <nlohmann/json.hpp>
-#include <optional>
 #include <thread>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "base/units.h"
+#include "engine/options_json.h"
+#include "net/lifetime.h"
+#include "node/member_state.h"
 #include "node/queries.h"
 #include "os/rooted.h"
 
@@ -36,39 +38,39 @@ nlohmann::json member_row(const gossip::MemberTable::Member& member) {
           {"status", gossip::name_of(member.status)}};
 }
 
-Result<nlohmann::json> query_members(net::SteppedLoop& loop, const net::QueryConfig& config,
+Result<nlohmann::json> query_members(net::SteppedLoop& loop, const node::QueryConfig& config,
                                      const nlohmann::json& request) {
   P2P_ASSIGN(
       const auto list,
-      net::list_members(loop, config, request.value("statuses", std::vector<std::string>())));
+      node::list_members(loop, config, request.value("statuses", std::vector<std::string>())));
   nlohmann::json rows = nlohmann::json::array();
   for (const auto& member : list.members) {
     nlohmann::json& row = rows.emplace_back(member_row(member));
     row["service_port"] = member.claim->service_port;
     row["epoch"] = member.claim->epoch;
     row["incarnation"] = member.claim->incarnation;
-    row["seconds"] = to_seconds(net::age_of(member));
+    row["seconds"] = to_seconds(node::age_of(member));
   }
   return nlohmann::json{{"rows", std::move(rows)}, {"warnings", list.warnings}};
 }
 
-Result<nlohmann::json> query_reachability(net::SteppedLoop& loop, const net::QueryConfig& config) {
-  P2P_ASSIGN(const auto list, net::find_silent_members(loop, config));
+Result<nlohmann::json> query_reachability(net::SteppedLoop& loop, const node::QueryConfig& config) {
+  P2P_ASSIGN(const auto list, node::find_silent_members(loop, config));
   nlohmann::json rows = nlohmann::json::array();
   for (const auto& member : list.members) rows.push_back(member_row(member));
   return nlohmann::json{
       {"rows", std::move(rows)}, {"warnings", list.warnings}, {"pinged", list.pinged}};
 }
 
-Result<nlohmann::json> query_peers(net::SteppedLoop& loop, const net::QueryConfig& config,
+Result<nlohmann::json> query_peers(net::SteppedLoop& loop, const node::QueryConfig& config,
                                    const nlohmann::json& request) {
   P2P_ASSIGN(Link link, Link::parse(request.at("link").get<std::string>()));
-  // These count as the link's own, but its text may have no room for them.
+  // These count as the link's own, but its text may have no space for them.
   P2P_TRY(append_addresses(request, "trackers", link.trackers));
   P2P_TRY(append_addresses(request, "members", link.members));
   std::vector<HostPort> host_trackers;
   P2P_TRY(append_addresses(request, "host_trackers", host_trackers));
-  P2P_ASSIGN(const auto found, net::look_up_peers(loop, config, link, host_trackers));
+  P2P_ASSIGN(const auto found, node::look_up_peers(loop, config, link, host_trackers));
 
   nlohmann::json rows = nlohmann::json::array();
   bool responded = false;
@@ -116,16 +118,15 @@ class QuerySession : public Session {
         sessions_(std::move(sessions)),
         page_rows_(
             std::clamp<std::size_t>(request.value("page_rows", kMaxPageRows), 1, kMaxPageRows)) {
-    thread_ = std::jthread([this, &loop, query = std::move(query),
-                            alive = std::weak_ptr<bool>(alive_)](const std::stop_token& stop) {
+    const auto finish = lifetime_.guard([this](Result<nlohmann::json> result) {
+      if (!result) return tell_(result.error());
+      result_ = *std::move(result);
+      send_page();
+    });
+    thread_ = std::jthread([&loop, query = std::move(query), finish](const std::stop_token& stop) {
       auto result = run(stop, query);
       if (stop.stop_requested()) return;
-      loop.post([this, alive, result = std::move(result)]() mutable {
-        if (alive.expired()) return;
-        if (!result) return tell_(result.error());
-        result_ = *std::move(result);
-        send_page();
-      });
+      loop.post([then = finish, result = std::move(result)]() mutable { then(std::move(result)); });
     });
     ++*sessions_;
   }
@@ -166,16 +167,14 @@ class QuerySession : public Session {
   std::shared_ptr<std::size_t> sessions_;
   std::size_t page_rows_, sent_rows_ = 0;
   nlohmann::json result_;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  net::Lifetime lifetime_;
   std::jthread thread_;
 };
 
-}  // namespace
-
-Result<nlohmann::json> run_query(net::SteppedLoop& loop, const nlohmann::json& request,
-                                 const Keyring& keys) {
+Result<nlohmann::json> answer_query(net::SteppedLoop& loop, const nlohmann::json& request,
+                                    const Keyring& keys) {
   try {
-    net::QueryConfig config;
+    node::QueryConfig config;
     config.keys = keys;
     // With the same bounds as --patience.
     P2P_ASSIGN(const double seconds,
@@ -193,23 +192,52 @@ Result<nlohmann::json> run_query(net::SteppedLoop& loop, const nlohmann::json& r
   }
 }
 
-Result<nlohmann::json> run_query(const Client& agent, const nlohmann::json& request) {
-  net::Loop loop;
-  loop.on_termination([&](int) { loop.stop(); });
-  Result<nlohmann::json> result = Error{ErrorCode::kInterrupted, "interrupted"};
+nlohmann::json query_json(const ClusterQuery& query) {
+  nlohmann::json request = {{"op", kQueryOps[static_cast<std::size_t>(query.kind)]},
+                            {"join", engine::texts_of(query.join)},
+                            {"timeout", query.timeout_seconds}};
+  if (query.kind == ClusterQuery::Kind::kMembers) request["statuses"] = query.statuses;
+  bool names_owners = !query.join.empty();
+  if (query.kind == ClusterQuery::Kind::kLookup) {
+    request["link"] = query.link.to_string();
+    request["trackers"] = engine::texts_of(query.trackers);
+    request["members"] = engine::texts_of(query.join);
+    names_owners |=
+        !query.trackers.empty() || !query.link.trackers.empty() || !query.link.seeders.empty();
+  }
+  if (!names_owners) request["known"] = engine::texts_of(node::known_on_this_host());
+  return request;
+}
+
+nlohmann::json with_agent_network(nlohmann::json request, const nlohmann::json& status) {
+  // A link may name another cluster, whose members must not be mixed with the agent's.
+  if (request.at("join").empty()) {
+    request["join"] = status.at("join");
+    if (status.contains("gossip")) request["join"].push_back(status.at("gossip"));
+  }
+  const bool adds_trackers = request.at("op") == "lookup" && !status.at("trackers").empty();
+  if (adds_trackers) request["host_trackers"] = status.at("trackers");
+  if (adds_trackers || !request.at("join").empty()) request.erase("known");
+  return request;
+}
+
+}  // namespace
+
+Result<nlohmann::json> run_query(const ClusterQuery& query, const Keyring& keys) {
+  net::SteppedLoop loop;
+  return answer_query(loop, query_json(query), keys);
+}
+
+Result<nlohmann::json> run_query(const Client& agent, const ClusterQuery& query) {
+  const nlohmann::json request = query_json(query);
+  P2P_TRY(agent.understands(request));
   nlohmann::json rows = nlohmann::json::array();
-  std::unique_ptr<Connection> connection;
-  const auto on_event = [&](const Result<nlohmann::json>& event) {
-    if (!event || event->at("event") == "done") {
-      result = event;
-      loop.stop();
-    } else if (event->at("event") == "rows") {
-      for (const nlohmann::json& row : event->at("rows")) rows.push_back(row);
-      connection->send(nlohmann::json::object());
-    }
+  const auto on_event = [&](const nlohmann::json& event, Connection& connection) {
+    if (event.at("event") != "rows") return;
+    for (const nlohmann::json& row : event.at("rows")) rows.push_back(row);
+    connection.send(nlohmann::json::object());
   };
-  P2P_ASSIGN(connection, agent.start(loop, request, on_event));
-  loop.run();
+  auto result = agent.ask(with_agent_network(request, agent.status()), on_event);
   if (result) (*result)["rows"] = std::move(rows);
   return result;
 }
@@ -218,7 +246,7 @@ Service query_service(net::Loop& loop, std::function<Keyring()> keys) {
   return [start = query_threads(loop), keys = std::move(keys)](const nlohmann::json& request,
                                                                const Tell& tell) {
     const auto query = [request, ring = keys()](net::SteppedLoop& steps, const std::stop_token&) {
-      return run_query(steps, request, ring);
+      return answer_query(steps, request, ring);
     };
     return start(request, query, tell);
   };
@@ -226,25 +254,23 @@ Service query_service(net::Loop& loop, std::function<Keyring()> keys) {
 
 QueryThreads query_threads(net::Loop& loop) {
   return [&loop, sessions = std::make_shared<std::size_t>(0)](
-             const nlohmann::json& request, Query query,
-             const Tell& tell) -> std::unique_ptr<Session> {
-    if (*sessions >= kMaxQueries) {
-      tell(Error{ErrorCode::kUnreachable, absl::StrCat("the agent is already running ", kMaxQueries,
-                                                       " queries; try again later")});
-      return nullptr;
-    }
-    if (!has_descriptors_for(*sessions + 1)) {
-      tell(Error{
+             const nlohmann::json& request, Query query, const Tell& tell) -> Started {
+    if (*sessions >= kMaxQueries)
+      return Error{
           ErrorCode::kUnreachable,
-          "the agent has too few file descriptors left for a query; raise its open file limit"});
-      return nullptr;
-    }
+          absl::StrCat("the agent is already running ", kMaxQueries, " queries; try again later"),
+          Cause::kServerBusy};
+    if (!has_descriptors_for(*sessions + 1))
+      return Error{
+          ErrorCode::kUnreachable,
+          "the agent has too few file descriptors left for a query; raise its open file limit",
+          Cause::kOutOfResources};
     try {
       return std::make_unique<QuerySession>(loop, request, std::move(query), tell, sessions);
     } catch (const std::system_error& problem) {
-      tell(
-          Error{ErrorCode::kIo, absl::StrCat("the agent cannot start a thread: ", problem.what())});
-      return nullptr;
+      return Error{ErrorCode::kIo,
+                   absl::StrCat("the agent cannot start a thread: ", problem.what()),
+                   Cause::kOutOfResources};
     }
   };
 }

@@ -19,6 +19,7 @@
 
 #include "agent/client.h"
 #include "agent/service.h"
+#include "content/link.h"
 #include "crypto/keyring.h"
 #include "net/stepped_loop.h"
 
@@ -30,17 +31,24 @@ inline constexpr std::size_t kMaxQueries = 8;
 inline constexpr std::size_t kMaxQueryAddresses = 128;  // in each list of a request
 inline constexpr std::size_t kMaxPageRows = 1000;
 
-// Runs a query on this thread. kMalformed for a bad request.
-Result<nlohmann::json> run_query(net::SteppedLoop& loop, const nlohmann::json& request,
-                                 const Keyring& keys);
-// Has the agent run it, and blocks until the result is complete.
-Result<nlohmann::json> run_query(const Client& agent, const nlohmann::json& request);
+struct ClusterQuery {
+  enum class Kind { kMembers, kReachability, kLookup };  // in the order of kQueryOps
+  Kind kind;
+  std::vector<std::string> statuses = {};  // of the members to list; empty: all
+  Link link = {};                          // to look up
+  std::vector<HostPort> join = {}, trackers = {};
+  double timeout_seconds = 0;
+};
+
+// Both block. Without any address, the members that this host has known are queried.
+Result<nlohmann::json> run_query(const ClusterQuery& query, const Keyring& keys);
+// Adds the agent's trackers and members. Cause::kUnsupported if the agent is too old.
+Result<nlohmann::json> run_query(const Client& agent, const ClusterQuery& query);
 
 // Runs on a thread of its own, and must return soon after `stop`. Its result has the key "rows".
 using Query = std::function<Result<nlohmann::json>(net::SteppedLoop&, const std::stop_token& stop)>;
 // As a Service, but with the query to run. Each of these runs up to kMaxQueries at once.
-using QueryThreads =
-    std::function<std::unique_ptr<Session>(const nlohmann::json& request, Query query, Tell tell)>;
+using QueryThreads = std::function<Started(const nlohmann::json& request, Query query, Tell tell)>;
 QueryThreads query_threads(net::Loop& loop);
 
 // Serves all of kQueryOps. `keys` returns the current cluster keys.

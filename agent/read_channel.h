@@ -9,11 +9,13 @@
 #pragma once
 
 #include <memory>
+#include <vector>
 
 #include "base/limits.h"
 #include "base/time.h"
 #include "content/byte_source.h"
 #include "os/rooted.h"
+#include "storage/old_contents.h"
 
 namespace p2p::agent {
 
@@ -56,5 +58,10 @@ class ReadClient : public ByteSource {
   struct State;
   std::shared_ptr<State> state_;
 };
+
+// No read may span two chunks.
+std::shared_ptr<ByteSource> join_older(std::vector<OldSource> sources);
+std::vector<OldSource> split_older(const std::shared_ptr<ByteSource>& joined,
+                                   const std::vector<Layout>& layouts);
 
 }  // namespace p2p::agent

@@ -36,20 +36,24 @@ Requests own_requests() {
   Requests requests = first_requests();
   requests["fetch"].insert({"tell_waiting", "url", "sha256", "tell_open", "id", "trackers", "only",
                             "except", "demand", "reads", "older", "local_copy", "present", "caller",
-                            "aws", "replica", "chunks"});
+                            "aws", "replica", "chunks", "limits"});
   requests["read"] = requests["supply"] = {"token"};
   requests["grant"] = {"link"};
   requests["find"] = requests["copy_in"] = {"id"};
-  requests["seed"].insert(
-      {"name", "transient", "exclude", "dereference", "archive", "tell_refused"});
+  requests["seed"].insert({"name", "transient", "exclude", "dereference", "archive", "tell_refused",
+                           "tell_uploads", "paths"});
   requests["name"] = {"link", "follows", "known", "trackers"};
   for (const char* op : {"members", "reachability", "lookup"})
     requests[op] = {"join", "known", "timeout", "page_rows"};
   requests["members"].insert("statuses");
   requests["lookup"].insert({"link", "trackers", "host_trackers", "members"});
-  requests["replicate"] = {"copies",  "all",      "zone", "seconds", "purge", "wait",
-                           "timeout", "trackers", "link", "bytes",   "name",  "stored",
-                           "key",     "image",    "text", "resolved"};
+  requests["replicate"] = {"copies",  "all",      "zone", "seconds",  "purge", "wait",
+                           "timeout", "trackers", "link", "bytes",    "name",  "stored",
+                           "key",     "image",    "text", "resolved", "owner", "owner_key"};
+  requests["pin"] = requests["unpin"] = {"id", "owner", "release"};
+  requests["verify"] = {"id", "timeout"};
+  requests["hosts"] = {"trackers", "requests", "retire", "address", "timeout"};
+  requests["drain"] = {"undo", "timeout"};
   requests["replicas"] = {"trackers"};
   requests["replica_status"] = {};
   requests["doctor"] = {"check", "timeout", "trackers", "link",         "blob",
@@ -69,7 +73,8 @@ Status check_understood(const nlohmann::json& request,
   return Error{
       ErrorCode::kUsage,
       absl::StrCat("the agent on this host runs an older version of p2p that does not support '",
-                   unknown, "'; restart it with this version")};
+                   unknown, "'; restart it with this version"),
+      Cause::kUnsupported};
 }
 
 }  // namespace p2p::agent

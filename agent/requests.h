@@ -1,4 +1,4 @@
-// Which requests an agent understands (agent/control.h), and with which keys. Agents pass over keys
+// Which requests an agent understands (agent/control.h), and with which keys. Agents skip keys
 // that they do not know: one that is older than a command would do something else than what was
 // asked. So each agent tells in its status what it understands, and a command looks there before it
 // asks for anything that the first released agent (1cb07e5) did not have.

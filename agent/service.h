@@ -33,7 +33,17 @@ inline std::unique_ptr<Session> session_of(std::shared_ptr<void> work) {
   return owner;
 }
 
-// May return null. A JSON exception is reported to the client as a malformed request.
-using Service = std::function<std::unique_ptr<Session>(const nlohmann::json& request, Tell tell)>;
+// The session of a request, which may be null, or the error that ends the request.
+struct Started {
+  template <typename Kind>
+  Started(std::unique_ptr<Kind> own) : session(std::move(own)) {}
+  Started(std::nullptr_t) {}
+  Started(Error why) : status(std::move(why)) {}
+  std::unique_ptr<Session> session;
+  Status status;
+};
+
+// A JSON exception is reported to the client as a malformed request.
+using Service = std::function<Started(const nlohmann::json& request, Tell tell)>;
 
 }  // namespace p2p::agent

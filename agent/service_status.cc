@@ -13,7 +13,7 @@ nlohmann::json service_json(const std::string& kind, const std::string& address,
           {"down_seconds", to_seconds(health.down_for(net::Loop::now()))}};
 }
 
-nlohmann::json services_json(net::Node& node) {
+nlohmann::json services_json(node::Node& node) {
   nlohmann::json rows = nlohmann::json::array();
   const auto add = [&](const char* kind, const net::ServiceTable& table) {
     for (const auto& [address, health] : table.services())
@@ -24,7 +24,7 @@ nlohmann::json services_json(net::Node& node) {
   return rows;
 }
 
-void add_service_metrics(net::MetricsText& metrics, net::Node& node) {
+void add_service_metrics(http::MetricsText& metrics, node::Node& node) {
   const auto add = [&](const char* label, const net::ServiceTable& table) {
     for (const auto& [address, health] : table.services())
       if (health.state() != net::ServiceHealth::State::kUnknown)

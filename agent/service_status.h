@@ -14,7 +14,7 @@ namespace p2p::agent {
 nlohmann::json service_json(const std::string& kind, const std::string& address,
                             const net::ServiceHealth& health);
 // An array of those.
-nlohmann::json services_json(net::Node& node);
-void add_service_metrics(net::MetricsText& metrics, net::Node& node);
+nlohmann::json services_json(node::Node& node);
+void add_service_metrics(http::MetricsText& metrics, node::Node& node);
 
 }  // namespace p2p::agent

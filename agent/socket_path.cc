@@ -5,7 +5,6 @@
 
 #include <cstdlib>
 #include <string>
-#include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "net/line_client.h"
@@ -81,7 +80,8 @@ Error no_agent_error() {
                absl::StrCat("no agent found that this user can access; start `p2p agent`, or pass "
                             "its socket with --agent (tried ",
                             kSystemSocket,
-                            user_socket().empty() ? "" : " and " + user_socket().string(), ")")};
+                            user_socket().empty() ? "" : " and " + user_socket().string(), ")"),
+               Cause::kNoAgent};
 }
 
 }  // namespace p2p::agent

@@ -6,7 +6,6 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
-#include "content/blob.h"
 #include "crypto/digest.h"
 #include "crypto/sha256.h"
 #include "engine/cache/cache.h"
@@ -66,7 +65,7 @@ std::optional<NameRecord> decode_name_record(ByteView bytes, const std::string& 
 
 StoreBlobs::StoreBlobs(net::Loop& loop, engine::LocalEngine& agent)
     : loop_(loop), agent_(agent), timer_(loop, [this] { end_late_questions(); }) {
-  const std::string text = agent.context().cache->catalog()->load_names();
+  const std::string text = agent.cache().catalog()->load_names();
   for (const absl::string_view line : absl::StrSplit(text, '\n', absl::SkipEmpty())) {
     const auto json = nlohmann::json::parse(line.begin(), line.end(), nullptr, false);
     if (!json.contains("name") || !json.at("name").is_string()) continue;
@@ -83,7 +82,7 @@ void StoreBlobs::save() const {
     text.append(line.begin(), line.end());
     text += '\n';
   }
-  agent_.context().cache->change(
+  agent_.cache().change(
       [text](const engine::Catalog& catalog) { return catalog.save_names(text); });
 }
 
@@ -97,8 +96,8 @@ void StoreBlobs::find(const Sha256& digest, OnFound done) {
 }
 
 std::uint64_t StoreBlobs::stored_bytes(const ContentId& blob) const {
-  const engine::Transfer* const transfer = agent_.contents().get(blob);
-  return transfer == nullptr ? 0 : transfer->report().bytes_verified;
+  const auto report = agent_.report(blob);
+  return report ? report->bytes_verified : 0;
 }
 
 void StoreBlobs::remember(const std::string& name, const NameRecord& record) {
@@ -114,7 +113,7 @@ void StoreBlobs::offer(const std::string& name, const NameRecord& record) {
   agent_.notes().offer(name_id(name), encode_name_record(name, record));
 }
 
-// A model has many records and an image has one, so each kind may keep half of the room.
+// A model has many records and an image has one, so each kind may keep half of the space.
 void StoreBlobs::evict() {
   const auto is_tag = [](const auto& each) { return each.second.own.fields.empty(); };
   const bool evicts_tag = 2 * std::ranges::count_if(names_, is_tag) > std::ssize(names_);

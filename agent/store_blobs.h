@@ -53,7 +53,7 @@ class StoreBlobs : public Blobs {
   std::map<std::string, Name> names_;
   std::map<std::string, Question> questions_;
   net::Timer timer_;
-  engine::Lifetime lifetime_;
+  net::Lifetime lifetime_;
 };
 
 // A record as it goes from host to host.

@@ -7,54 +7,22 @@
 #include "agent/fetch_json.h"
 #include "agent/requests.h"
 #include "agent/service_status.h"
+#include "agent/store_client.h"
 #include "base/redact.h"
 #include "content/pasted_link.h"
 #include "crypto/digest.h"
-#include "engine/access.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
-#include "engine/tree_json.h"
+#include "engine/options_json.h"
 
 namespace p2p::agent {
 namespace {
 
-using engine::Access;
 using engine::Activity;
 using engine::ContentReport;
-using engine::Holding;
+using engine::EntryRecord;
 using engine::LocalEngine;
 using engine::Problem;
-
-nlohmann::json contents_json(const LocalEngine& engine) {
-  nlohmann::json contents = nlohmann::json::array();
-  for (const ContentReport& report : engine.report()) {
-    const Holding& holding = report.holding;
-    const bool is_unknown = engine.contents().get(holding.content)->entry().is_unknown;
-    const Access access = is_unknown ? Access::kNone : access_of(holding, engine.network());
-    contents.push_back({{"id", holding.content.hex()},
-                        {"swarm", swarm_id_of(holding.content, holding.psk).hex()},
-                        {"name", holding.name},
-                        {"bytes", holding.bytes},
-                        {"bytes_verified", report.bytes_verified},
-                        {"bytes_older", report.bytes_older},
-                        {"state", std::string(state_name(holding.state))},
-                        {"activity", std::string(activity_name(report.activity))},
-                        {"access", std::string(access_name(access))},
-                        {"open", access == Access::kLink || access == Access::kPublic},
-                        {"pinned", holding.pinned},
-                        {"in_use", report.in_use},
-                        {"replica", report.is_replica},
-                        {"added", holding.added},
-                        {"last_used", holding.last_used},
-                        {"idle_seconds", report.idle_seconds},
-                        {"source", holding.source},
-                        {"peers", report.peers},
-                        {"bytes_per_second", report.rate},
-                        {"problem", report.problem},
-                        {"problem_kind", std::string(problem_name(report.problem_kind))}});
-  }
-  return contents;
-}
 
 // The flags about the network that the agent has a value for, so that a command knows which
 // variables of its host are the agent's.
@@ -76,49 +44,42 @@ std::vector<std::string> settings_of(const engine::NetworkConfig& config) {
 }
 
 nlohmann::json status_json(const LocalEngine& engine) {
-  std::size_t complete = 0, fetching = 0, contents = 0;
-  for (const ContentReport& report : engine.report()) {
-    ++contents;
-    complete += report.holding.state == Holding::State::kComplete &&
+  std::size_t complete = 0, fetching = 0;
+  const std::vector<ContentReport> reports = engine.report();
+  for (const ContentReport& report : reports) {
+    complete += report.record.state == EntryRecord::State::kComplete &&
                 report.problem_kind == Problem::Kind::kNone;
     fetching += report.activity == Activity::kFetching;
   }
-  std::vector<std::string> addresses;
-  for (const HostPort& address : engine.network().addresses())
-    addresses.push_back(address.to_string());
-  std::vector<std::string> trackers, members;
-  for (const HostPort& tracker : engine.network().config().trackers)
-    trackers.push_back(tracker.to_string());
-  if (const auto& gossip = engine.network().config().gossip)
-    for (const HostPort& member : gossip->join) members.push_back(member.to_string());
+  const engine::NetworkConfig& config = engine.network().config();
   nlohmann::json status = {
-      {"trackers", trackers},
-      {"join", members},
+      {"trackers", engine::texts_of(config.trackers)},
+      {"join", engine::texts_of(config.gossip ? config.gossip->join : std::vector<HostPort>())},
       {"services", services_json(engine.network().node())},
-      {"zone", engine.network().config().zone},
+      {"zone", config.zone},
       {"pid", getpid()},
-      {"store", engine.context().cache->catalog()->folder().string()},
-      {"stored_bytes", engine.contents().stored_bytes()},
-      {"max_bytes", engine.context().evictor->limits().max_bytes},
-      {"max_idle_seconds", engine.context().evictor->limits().max_idle_seconds},
-      {"contents", contents},
+      {"store", engine.cache().catalog()->folder().string()},
+      {"stored_bytes", engine.stored_bytes()},
+      {"max_bytes", engine.limits().max_bytes},
+      {"max_idle_seconds", engine.limits().max_idle_seconds},
+      {"contents", reports.size()},
       {"complete", complete},
       {"fetching", fetching},
       {"received_bytes", engine.network().node().payload().received},
       {"sent_bytes", engine.network().node().payload().sent},
-      {"origin_bytes", engine.context().counters.origin_bytes},
-      {"older_bytes", engine.context().counters.older_bytes},
-      {"addresses", addresses},
+      {"origin_bytes", engine.counters().origin_bytes},
+      {"older_bytes", engine.counters().older_bytes},
+      {"addresses", engine::texts_of(engine.network().addresses())},
       {"stopping", engine.stopping()},
-      {"settings", settings_of(engine.network().config())},
+      {"settings", settings_of(config)},
       {"understands", own_requests()}};
-  const net::BandwidthLimits& rates = engine.network().config().limits;
+  const net::BandwidthLimits& rates = config.limits;
   status["rate_limits"] = {{"up", rates.up},
                            {"down", rates.down},
                            {"peer_up", rates.peer_up},
                            {"peer_down", rates.peer_down}};
   status["cluster_keys"] = nlohmann::json::array();
-  for (const Secret& key : engine.network().config().cluster_keys.secrets())
+  for (const Secret& key : config.cluster_keys.secrets())
     status["cluster_keys"].push_back(hint_text(key_hint_of(key)));
   status["key_file_problem"] = redact_secrets(engine.network().key_file_problem());
   if (const auto own = engine.network().link_of({}).members; !own.empty())
@@ -132,21 +93,18 @@ Status on_status(LocalEngine& engine, const nlohmann::json&, const Tell& tell) {
 }
 
 Status on_list(LocalEngine& engine, const nlohmann::json&, const Tell& tell) {
-  engine.seeder().check_paths([&engine, tell] {
-    tell(nlohmann::json{{"contents", contents_json(engine)}});
-  });
+  engine.list([tell](const auto& rows) { tell(nlohmann::json{{"contents", *rows}}); });
   return {};
 }
 
 Status on_find(LocalEngine& engine, const nlohmann::json& request, const Tell& tell) {
-  P2P_ASSIGN(const ContentId id, engine.contents().find(request.value("id", "")));
-  tell(nlohmann::json{{"id", id.hex()},
-                      {"blob", engine.contents().get(id)->entry().holding.blob.has_value()}});
+  P2P_ASSIGN(const ContentId id, engine.find(request.value("id", "")));
+  tell(nlohmann::json{{"id", id.hex()}, {"blob", engine.entry(id)->record.is_blob()}});
   return {};
 }
 
 Status on_link(LocalEngine& engine, const nlohmann::json& request, const Tell& tell) {
-  P2P_ASSIGN(const ContentId id, engine.contents().find(request.value("id", "")));
+  P2P_ASSIGN(const ContentId id, engine.find(request.value("id", "")));
   P2P_ASSIGN(const Link link, engine.link_of(id));
   tell(nlohmann::json{{"link", link.to_string()}});
   return {};
@@ -157,81 +115,102 @@ Status on_gc(LocalEngine& engine, const nlohmann::json&, const Tell& tell) {
   return {};
 }
 
-// Responds when all contents of that name are changed, with the first error.
+Status on_make_space(LocalEngine& engine, const nlohmann::json& request, const Tell& tell) {
+  engine.make_space_for_copy(request.at("device"), request.at("bytes"), [tell](bool fits) {
+    tell(nlohmann::json{{"fits", fits}});
+  });
+  return {};
+}
+
 Status on_change(LocalEngine& engine, const nlohmann::json& request, const Tell& tell) {
-  P2P_ASSIGN(const auto ids, engine.contents().find_all(request.value("id", "")));
-  struct Outcome {
-    std::size_t left;
-    Result<nlohmann::json> response;
+  const auto done = [tell](const Result<engine::Changed>& changed) {
+    if (!changed) return tell(changed.error());
+    nlohmann::json response = {{"id", changed->id}, {"owners", changed->owners}};
+    if (!changed->pinned_title.empty()) response["pinned_content"] = changed->pinned_title;
+    tell(response);
   };
-  const auto outcome =
-      std::make_shared<Outcome>(Outcome{ids.size(), nlohmann::json{{"id", ids.front().hex()}}});
-  for (const ContentId& id : ids)
-    if (const engine::CacheEntry& entry = engine.contents().get(id)->entry();
-        entry.holding.pinned && !entry.is_unknown)
-      (*outcome->response)["pinned_content"] = entry.title();
-  const auto done = [outcome, tell](const Status& changed) {
-    if (!changed && outcome->response) outcome->response = changed.error();
-    if (--outcome->left == 0) tell(outcome->response);
-  };
-  const std::string op = request.at("op");
-  for (const ContentId& id : ids)
-    op == "rm" ? engine.remove(id, done) : engine.set_pinned(id, op == "pin", done);
+  const std::string op = request.at("op"), content = request.value("id", "");
+  // A client of an earlier version may be a follower, so it ends the operator's pin only if it has
+  // made none itself.
+  const auto ids = engine.find_all(content);
+  const bool is_legacy =
+      op == "pin" ||
+      (ids && engine.entry(ids->front())->record.pins.contains(engine::kLegacyOwner));
+  const engine::PinChange change{op == "pin",
+                                 request.value("owner", is_legacy ? engine::kLegacyOwner : ""),
+                                 request.value("release", std::uint64_t{0})};
+  op == "rm" ? engine.remove(content, done) : engine.set_pinned(content, change, done);
   return {};
 }
 
 Status on_copy_in(LocalEngine& engine, const nlohmann::json& request, const Tell& tell) {
-  P2P_ASSIGN(const ContentId id, engine.contents().find(request.value("id", "")));
+  P2P_ASSIGN(const ContentId id, engine.find(request.value("id", "")));
   const auto done = [tell](const Status& copied) {
     copied ? tell(nlohmann::json::object()) : tell(copied.error());
   };
-  engine.contents().get(id)->entry().holding.in_store() ? done({})
-                                                        : engine.seeder().copy_to_cache(id, done);
+  engine.entry(id)->record.in_store() ? done({}) : engine.seeder().copy_to_cache(id, done);
   return {};
 }
 
-// With the key "transient" the response ends with the event "seeding", and the path is served only
-// while the client stays connected.
-struct SeedHold {
-  std::unique_ptr<engine::Handle> handle;
+// The name of an image stands for all its blobs.
+class VerifySession : public Session {
+ public:
+  VerifySession(LocalEngine& engine, std::vector<ContentId> ids, Duration timeout, Tell tell)
+      : engine_(engine), ids_(std::move(ids)), timeout_(timeout), tell_(std::move(tell)) {
+    verify_next();
+  }
+
+ private:
+  void verify_next() {
+    if (ids_.empty())
+      return tell_(nlohmann::json{
+          {"name", done_.name}, {"bytes", done_.bytes}, {"repaired", done_.was_repaired}});
+    const ContentId id = ids_.back();
+    ids_.pop_back();
+    const engine::CacheEntry* const entry = engine_.entry(id);
+    if (entry == nullptr || !(entry->is_complete() || entry->is_repairing))
+      return tell_(Error{ErrorCode::kUsage,
+                         "the agent has no complete copy of " + id.short_hex() + "; fetch it first",
+                         Cause::kNotFound});
+    done_.name = entry->record.name;
+    done_.bytes += entry->record.bytes;
+    const auto is_damaged = [this, id, before = entry->repairs - entry->is_repairing] {
+      return engine_.entry(id) == nullptr || engine_.entry(id)->repairs > before;
+    };
+    engine::Request request{engine::StoredSource{id.hex()}};
+    request.verifies = true;
+    request.timeout = timeout_;
+    engine::Events events;
+    events.on_complete = [this, is_damaged](const engine::FetchProgress&) {
+      done_.was_repaired |= is_damaged();
+      verify_next();
+    };
+    events.on_failed = [this, is_damaged](const Error& why) {
+      tell_(is_damaged() && why.code != ErrorCode::kInterrupted
+                ? Error{ErrorCode::kCorrupt,
+                        done_.name + " is corrupt, and could not be repaired: " + why.message}
+                : why);
+    };
+    handle_ = engine_.open(std::move(request), std::move(events));
+  }
+
+  LocalEngine& engine_;
+  std::vector<ContentId> ids_;
+  const Duration timeout_;
+  const Tell tell_;
+  Verified done_;
+  std::unique_ptr<engine::Handle> handle_;
 };
 
 // The server drops a client with net::kMaxUnreadLineBytes of unread events.
 constexpr std::size_t kMaxRefusalBytes = 2 * 1024 * 1024;
+constexpr Duration kUploadsEventInterval = std::chrono::milliseconds(500);
 
-// How long the peers of a link get to supply its manifest.
-constexpr Duration kLinkManifestTimeout = std::chrono::seconds(5);
-
-// A copy can have a link's bytes and yet another id, such as an archive's copy with other owners.
-// It is then checked against the manifest of the link's peers.
-void seed_or_join(LocalEngine& engine, const engine::SeedRequest& request,
-                  const std::weak_ptr<SeedHold>& hold, const engine::Seeder::OnLink& done) {
-  engine.seeder().seed(request, [=, &engine](const Result<Link>& link) {
-    const auto client = hold.lock();
-    if (link || link.error().code != ErrorCode::kCorrupt || !request.link || !client)
-      return done(link);
-    engine::Request lookup{*request.link};
-    lookup.demand = engine::Demand::kManifest;
-    lookup.timeout = kLinkManifestTimeout;
-    engine::Events events;
-    events.on_failed = [done, link](const Error&) { done(link); };
-    events.on_open = [=, &engine] {
-      const auto waiting = hold.lock();
-      if (!waiting) return;
-      const auto handle = std::move(waiting->handle);
-      engine::SeedRequest again = request;
-      again.link_manifest = handle->manifest();
-      engine.seeder().seed(std::move(again), done);
-    };
-    client->handle = engine.open(std::move(lookup), std::move(events));
-  });
-}
-
-Status on_seed(LocalEngine& engine, const nlohmann::json& json, const Tell& tell,
-               const std::weak_ptr<SeedHold>& hold) {
-  engine::SeedRequest request;
-  request.path = json.at("path").get<std::string>();
-  if (!request.path.is_absolute())
+Result<engine::SeedRequest> seed_request_of(const nlohmann::json& json) {
+  engine::SeedRequest request{{json.at("path").get<std::string>()}};
+  if (const auto all = json.value("paths", std::vector<std::string>()); !all.empty())
+    request.paths.assign(all.begin(), all.end());
+  if (!std::ranges::all_of(request.paths, [](const auto& path) { return path.is_absolute(); }))
     return Error{ErrorCode::kUsage, "the path to seed must be absolute"};
   if (json.contains("link")) {
     P2P_ASSIGN(request.link, parse_pasted_link(json.at("link").get<std::string>()));
@@ -246,37 +225,61 @@ Status on_seed(LocalEngine& engine, const nlohmann::json& json, const Tell& tell
   request.rehash = json.value("rehash", false);
   request.name = json.value("name", "");
   request.tree = engine::tree_options_of(json);
-  if (json.value("tell_refused", false))
-    request.on_refused = [tell, &loop = engine.context().loop,
-                          bytes = std::size_t{0}](const std::string& line) mutable {
-      if ((bytes += line.size()) > kMaxRefusalBytes) return;
-      loop.post([tell, line] { tell(nlohmann::json{{"event", "progress"}, {"refused", line}}); });
-    };
-  const bool is_transient = request.is_transient = json.value("transient", false);
-  const auto notes = std::make_shared<std::vector<std::string>>();
-  request.on_notes = [notes](const std::vector<std::string>& all) { *notes = all; };
-  request.on_progress = [tell, &loop = engine.context().loop, next = Time()](
-                            std::uint64_t done, std::uint64_t total) mutable {
-    if (net::Loop::now() < next) return;
-    next = net::Loop::now() + kProgressEventInterval;
-    loop.post([tell, done, total] {
-      tell(nlohmann::json{{"event", "progress"}, {"bytes_hashed", done}, {"bytes_total", total}});
-    });
-  };
-  seed_or_join(engine, request, hold, [=, &engine](const Result<Link>& link) {
-    if (!link) return tell(link.error());
-    const engine::Transfer* const seeded = engine.contents().get(link->content);
-    // Without a client the handle ends here, and the content with it.
-    auto handle =
-        is_transient ? engine.open({engine::StoredSource{link->content.hex()}}, {}) : nullptr;
-    if (const auto client = hold.lock()) client->handle = std::move(handle);
-    tell(nlohmann::json{{"event", is_transient ? "seeding" : "done"},
-                        {"link", link->to_string()},
-                        {"notes", *notes},
-                        {"in_store", seeded != nullptr && seeded->entry().holding.in_store()}});
-  });
-  return {};
+  request.is_transient = json.value("transient", false);
+  return request;
 }
+
+class SeedSession : public Session {
+ public:
+  SeedSession(LocalEngine& engine, const engine::SeedRequest& request, const nlohmann::json& json,
+              Tell tell)
+      : tell_(std::move(tell)), timer_(engine.loop(), [this] { send_uploads({}); }) {
+    const bool tells_uploads = request.is_transient && json.value("tell_uploads", false);
+    engine::SeedEvents events;
+    events.on_hashing = [this](std::uint64_t done, std::uint64_t total) {
+      tell_(nlohmann::json{{"event", "progress"}, {"bytes_hashed", done}, {"bytes_total", total}});
+    };
+    if (json.value("tell_refused", false))
+      events.on_refused = [this](const std::string& line) {
+        if ((refused_bytes_ += line.size()) <= kMaxRefusalBytes)
+          tell_(nlohmann::json{{"event", "progress"}, {"refused", line}});
+      };
+    events.on_warning = [this](const std::string& note) { notes_.push_back(note); };
+    events.on_seeded = [this, tells_uploads, event = request.is_transient ? "seeding" : "done"](
+                           const Result<engine::Seeded>& seeded) {
+      if (!seeded) return tell_(seeded.error());
+      tell_(nlohmann::json{{"event", event},
+                           {"link", seeded->link.to_string()},
+                           {"notes", notes_},
+                           {"in_store", seeded->in_store}});
+      if (tells_uploads) send_uploads({});
+    };
+    if (tells_uploads)
+      events.on_fetcher_gone = [this](const node::Fetcher& fetcher, bool complete) {
+        send_uploads({{"gone", fetcher}, {"complete", complete}});
+      };
+    handle_ = engine.seed(request, std::move(events));
+  }
+
+ private:
+  // An unchanged state is not sent again, so that a suspended client is not dropped.
+  void send_uploads(nlohmann::json event) {
+    const engine::Uploads uploads = handle_->uploads();
+    const bool has_news = !event.is_null();
+    event["event"] = "uploads";
+    event["fetchers"] = uploads.fetchers;
+    event["sent_bytes"] = uploads.sent_bytes;
+    if (std::exchange(last_uploads_, event) != event || has_news) tell_(event);
+    timer_.arm(net::Loop::now() + kUploadsEventInterval);
+  }
+
+  const Tell tell_;
+  std::vector<std::string> notes_;
+  std::size_t refused_bytes_ = 0;
+  nlohmann::json last_uploads_;
+  std::unique_ptr<engine::SeedHandle> handle_;
+  net::Timer timer_;
+};
 
 }  // namespace
 
@@ -287,6 +290,7 @@ void serve_store(Control& control, LocalEngine& engine) {
                                                 {"find", on_find},
                                                 {"link", on_link},
                                                 {"gc", on_gc},
+                                                {"make_room", on_make_space},
                                                 {"pin", on_change},
                                                 {"unpin", on_change},
                                                 {"rm", on_change},
@@ -295,10 +299,14 @@ void serve_store(Control& control, LocalEngine& engine) {
       if (const Status begun = op.second(engine, request, tell); !begun) tell(begun.error());
       return nullptr;
     });
-  control.serve("seed", [&engine](const nlohmann::json& request, const Tell& tell) {
-    const auto hold = std::make_shared<SeedHold>();
-    if (const Status begun = on_seed(engine, request, tell, hold); !begun) tell(begun.error());
-    return session_of(hold);
+  control.serve("verify", [&engine](const nlohmann::json& json, const Tell& tell) -> Started {
+    P2P_ASSIGN(auto ids, engine.find_all(json.at("id")));
+    const Duration timeout = from_seconds(std::clamp(json.at("timeout").get<double>(), 0.0, 1e9));
+    return std::make_unique<VerifySession>(engine, std::move(ids), timeout, tell);
+  });
+  control.serve("seed", [&engine](const nlohmann::json& json, const Tell& tell) -> Started {
+    P2P_ASSIGN(const auto request, seed_request_of(json));
+    return std::make_unique<SeedSession>(engine, request, json, tell);
   });
 }
 

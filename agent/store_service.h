@@ -1,5 +1,5 @@
-// The ops that show and change the agent's store: status, list, find, link, seed, pin, unpin, rm
-// and gc (agent/control.h).
+// The ops that show and change the agent's store (agent/control.h). With "make_room" the agent
+// evicts for a command's copy on the store's disk, as it does for a download.
 #pragma once
 
 #include "agent/control.h"

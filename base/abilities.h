@@ -11,11 +11,11 @@ namespace p2p {
 
 // A number is never used for something else, and never goes away.
 enum class Ability : std::uint8_t {
-  // Passes over what it does not know in messages: elements behind those it knows, and messages
+  // Skips what it does not know in messages: elements behind those it knows, and messages
   // with a number that it does not know.
   kSkipsUnknown = 1,
-  // Takes what it is sent in parcels, over several TCP connections.
-  kStrands = 2,
+  // Takes what it is sent in fragments, over several TCP connections.
+  kParallelConnections = 2,
   // Takes data frames whose payload is packed by zstd.
   kUnpacks = 3,
   // Sends nothing of its own choice but what the other side has said that it wants.
@@ -43,9 +43,11 @@ class Abilities {
   }
   // All of this version.
   static Abilities own() {
-    return {Ability::kSkipsUnknown, Ability::kStrands, Ability::kUnpacks,
-            Ability::kHeedsWanted,  Ability::kSites,   Ability::kUnpacksRanges,
-            Ability::kReplicas,     Ability::kRepeats, Ability::kConnectsBack};
+    return {Ability::kSkipsUnknown, Ability::kParallelConnections,
+            Ability::kUnpacks,      Ability::kHeedsWanted,
+            Ability::kSites,        Ability::kUnpacksRanges,
+            Ability::kReplicas,     Ability::kRepeats,
+            Ability::kConnectsBack};
   }
 
   // From 1 to kHighest; another is ignored.

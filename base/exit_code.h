@@ -25,25 +25,28 @@ enum ExitCode : int {
 
 struct ExitMeaning {
   ExitCode code;
+  const char* name;  // the `cause` in JSON of a failure that has no Cause
   const char* text;
 };
 
 // For people, as docs/troubleshooting.md has it too.
 inline constexpr ExitMeaning kExitMeanings[] = {
-    {kOk, "success; for `fetch`: complete, verified, synced to disk and in place"},
-    {kFailed, "a disk, network or other error occurred"},
-    {kUsage, "the command line or the configuration is invalid"},
-    {kMalformed, "a link, a key or a response is malformed"},
-    {kUnreachable, "no peer with the missing data was reachable"},
-    {kRefused, "access denied: a secret, key or credential was rejected"},
-    {kDiskFull, "no space left on a disk, including the one that stdout is written to"},
-    {kExists, "the target exists, or another fetch or release is writing it"},
-    {kCorrupt, "the content is corrupt, or its source has changed"},
-    {kLimit, "a limit of p2p or of the system was exceeded"},
-    {kRolloutFailed, "`--wait`: the release failed on its canaries or on other hosts"},
-    {kTimedOut, "`--wait`: the rollout did not finish within `--timeout`"},
-    {kSuperseded, "`--wait`: a later release was published first"},
-    {kInterrupted, "interrupted"},
+    {kOk, "ok", "success; for `fetch`: complete, verified, synced to disk and in place"},
+    {kFailed, "io", "a disk, network or other error occurred"},
+    {kUsage, "usage", "the command line or the configuration is invalid"},
+    {kMalformed, "malformed", "a link, a key or a response is malformed"},
+    {kUnreachable, "unreachable", "no peer with the missing data was reachable"},
+    {kRefused, "access_denied", "access denied: a secret, key or credential was rejected"},
+    {kDiskFull, "disk_full",
+     "no space left on a disk, including the one that stdout is written to"},
+    {kExists, "exists", "the target exists, or another fetch or release is writing it"},
+    {kCorrupt, "corrupt", "the content is corrupt, or its source has changed"},
+    {kLimit, "limit", "a limit of p2p or of the system was exceeded"},
+    {kRolloutFailed, "rollout_failed",
+     "`--wait`: the release failed on its canaries or on other hosts"},
+    {kTimedOut, "timeout", "`--wait`: the rollout did not finish within `--timeout`"},
+    {kSuperseded, "superseded", "`--wait`: a later release was published first"},
+    {kInterrupted, "interrupted", "interrupted"},
 };
 
 inline ExitCode exit_code_of(ErrorCode code) {

@@ -1,7 +1,6 @@
 #include "base/plain_text.h"
 
 #include <algorithm>
-#include <cstddef>
 #include <cstdint>
 #include <utility>
 

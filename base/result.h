@@ -4,6 +4,7 @@
 #pragma once
 
 #include <string>
+#include <string_view>
 #include <utility>
 #include <variant>
 
@@ -26,9 +27,41 @@ enum class ErrorCode {
   kIo,  // a disk or socket said no
 };
 
+// Why it failed, where callers need more than the code. Set where the failure is first seen, and
+// kept when its message is reworded.
+enum class Cause {
+  kUnknown,
+  kNotFound,
+  kInUse,
+  kPermissionDenied,
+  kReadOnly,
+  kOutOfResources,  // file descriptors or memory
+  kUnsupported,     // the other side is too old, or lacks the feature
+  kNoAgent,
+  kTimeout,
+  kDns,
+  kConnectionRefused,
+  kConnectionLost,
+  kProxy,
+  kCertificate,
+  kServerBusy,
+  kSourceChanged,
+};
+
+// The name in JSON (docs/json.md). It is empty for kUnknown, and an unknown name parses as that.
+std::string_view cause_name(Cause cause);
+Cause parse_cause(std::string_view name);
+// A libuv status is a negated errno.
+Cause cause_of_errno(int number);
+
 struct [[nodiscard]] Error {
   ErrorCode code = ErrorCode::kIo;
-  std::string message;
+  std::string message;  // for people; code never branches on it
+  Cause cause = Cause::kUnknown;
+
+  // The same failure with another message, or with `context` before its message.
+  Error reworded(std::string text) const { return {code, std::move(text), cause}; }
+  Error prefixed(const std::string& context) const { return reworded(context + message); }
 };
 
 template <typename T>

@@ -1,6 +1,6 @@
 # cmake -DOUT=FILE.cc -DFOLDER=DIR -DFILES="a;b" -P embed.cmake: the files' bytes as C++, so that the
 # binary needs no file beside it.
-set(text "#include \"node/page_files.h\"\n\nnamespace p2p::net {\nnamespace {\n")
+set(text "#include \"node/server/page_files.h\"\n\nnamespace p2p::node {\nnamespace {\n")
 set(table "")
 set(number 0)
 foreach(file IN LISTS FILES)
@@ -12,5 +12,5 @@ foreach(file IN LISTS FILES)
   math(EXPR number "${number} + 1")
 endforeach()
 string(APPEND text "const PageFile kFiles[] = {\n${table}};\n}  // namespace\n\n"
-                   "std::span<const PageFile> page_files() { return kFiles; }\n\n}  // namespace p2p::net\n")
+                   "std::span<const PageFile> page_files() { return kFiles; }\n\n}  // namespace p2p::node\n")
 file(WRITE ${OUT} "${text}")

@@ -7,7 +7,6 @@ add_library(p2p_content STATIC
   check_chunks.cc
   checked_record.cc
   chunk_proofs.cc
-  excludes.cc
   layout.cc
   link.cc
   manifest.cc
@@ -15,7 +14,6 @@ add_library(p2p_content STATIC
   name_pattern.cc
   outline.cc
   part.cc
-  part_check.cc
   partial_chunk.cc
   pasted_link.cc
   path_rules.cc
@@ -25,4 +23,4 @@ add_library(p2p_content STATIC
   zeros.cc
 )
 target_link_libraries(p2p_content PUBLIC p2p_base p2p_crypto p2p_os PRIVATE lib_utf8proc Threads::Threads)
-p2p_compile_alone(manifest_codec.cc name_link.cc part_check.cc pasted_link.cc release_list.cc)
+p2p_compile_alone(manifest_codec.cc part.cc pasted_link.cc)

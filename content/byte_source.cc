@@ -4,7 +4,6 @@
 #include <atomic>
 #include <condition_variable>
 #include <mutex>
-#include <optional>
 
 namespace p2p {
 
@@ -13,19 +12,57 @@ ByteSource::Read next_read_number() {
   return next++;
 }
 
-Status read_blocking(ByteSource& source, std::uint64_t offset, MutableBytes out) {
+struct BlockingRead::State {
+  std::stop_source ended;
   std::mutex mutex;
-  std::condition_variable answered;
-  std::optional<Status> outcome;
-  source.read(next_read_number(), offset, out.size(), [&](const Result<ByteView>& bytes) {
-    if (bytes) std::copy(bytes->begin(), bytes->end(), out.begin());
-    const std::lock_guard lock(mutex);
-    outcome = bytes ? Status() : bytes.error();
-    answered.notify_one();
-  });
-  std::unique_lock lock(mutex);
-  answered.wait(lock, [&] { return outcome.has_value(); });
-  return *outcome;
+  std::condition_variable_any changed;
+  std::optional<Status> outcome;  // guarded by mutex; also set by a cancellation
+};
+
+BlockingRead::BlockingRead(ByteSource& source, std::uint64_t offset, MutableBytes out)
+    : source_(source), state_(std::make_shared<State>()) {
+  source.read_in_background(number_, offset, out.size(),
+                            [state = state_, out](const Result<ByteView>& bytes) {
+                              const std::lock_guard lock(state->mutex);
+                              if (state->outcome) return;
+                              if (bytes) std::ranges::copy(*bytes, out.begin());
+                              state->outcome = bytes ? Status() : bytes.error();
+                              state->ended.request_stop();
+                              state->changed.notify_one();
+                            });
+}
+
+BlockingRead::~BlockingRead() {
+  std::unique_lock lock(state_->mutex);
+  if (std::exchange(state_->outcome, Status())) return;
+  lock.unlock();
+  source_.cancel(number_);
+}
+
+std::optional<Status> BlockingRead::wait(Duration timeout, const std::stop_token& stop) {
+  std::unique_lock lock(state_->mutex);
+  state_->changed.wait_for(lock, stop, timeout, [this] { return state_->outcome.has_value(); });
+  return state_->outcome;
+}
+
+std::stop_token BlockingRead::ended() const { return state_->ended.get_token(); }
+
+Status read_blocking(ByteSource& source, std::uint64_t offset, MutableBytes out,
+                     const std::stop_token& stop) {
+  for (BlockingRead read(source, offset, out); !stop.stop_requested();)
+    if (const auto outcome = read.wait(std::chrono::hours(1), stop)) return *outcome;
+  return Error{ErrorCode::kInterrupted, "interrupted"};
+}
+
+Status read_range(ByteSource& source, std::uint64_t first, std::uint64_t end,
+                  std::uint32_t chunk_bytes, const std::function<Status(ByteView)>& sink,
+                  const std::stop_token& stop) {
+  for (Bytes block; first < end; first += block.size()) {
+    block.resize(std::min(chunk_bytes - first % chunk_bytes, end - first));
+    P2P_TRY(read_blocking(source, first, block, stop));
+    P2P_TRY(sink(block));
+  }
+  return {};
 }
 
 }  // namespace p2p

@@ -1,7 +1,5 @@
 #include "content/chunk_proofs.h"
 
-#include <algorithm>
-#include <memory>
 #include <utility>
 
 #include "base/check.h"

@@ -4,11 +4,15 @@
 
 #include <cstdint>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "base/result.h"
 #include "content/bitfield.h"
+#include "content/chunk_reader.h"
 #include "content/manifest.h"
+#include "content/name_pattern.h"
+#include "crypto/digest.h"
 
 namespace p2p {
 
@@ -41,5 +45,38 @@ Part empty_part(const Manifest& manifest);
 // kUsage where nothing matches, or one of them is no pattern. A content that is a single file is
 // matched by its name.
 Result<Part> choose_part(const Manifest& manifest, const PartPatterns& patterns);
+
+// These functions verify a part in place. A chunk that the part has whole is checked by its
+// hash. One that also holds files that were not fetched cannot be: the record of a part
+// (storage/part_record.h) has a hash of what each fetch has in such chunks, its ends.
+
+// The chunks that hold anything else.
+Bitfield chunks_of_others(const Manifest& manifest, const Part& part);
+// The chunks that hold nothing but the part.
+Bitfield whole_chunks(const Manifest& manifest, const Part& part);
+// Hashes, in order, the part's bytes in chunks that it does not have whole.
+Result<Digest> hash_ends(const Manifest& manifest, const Part& part, const ChunkReader& reader);
+// The files that have such bytes.
+std::vector<std::string> files_with_ends(const Manifest& manifest, const Part& part);
+
+// PartFilter: tests paths against the patterns of --only and --except.
+class PartFilter {
+ public:
+  // kUsage if a pattern is invalid.
+  static Result<PartFilter> parse(const PartPatterns& patterns) {
+    PartFilter filter;
+    P2P_ASSIGN(filter.only_, NamePatterns::parse(patterns.only));
+    P2P_ASSIGN(filter.except_, NamePatterns::parse(patterns.except));
+    return filter;
+  }
+
+  // Fastest for paths in sorted order.
+  bool selects(std::string_view path, bool is_folder) {
+    return (only_.empty() || only_.match(path, is_folder)) && !except_.match(path, is_folder);
+  }
+
+ private:
+  NamePatterns only_, except_;
+};
 
 }  // namespace p2p

@@ -63,8 +63,8 @@ struct Session {
   PeerId remote;
   Secret psk;  // that of the config which the other side has
   Cipher cipher = Cipher::kChaCha20Poly1305;
-  Abilities abilities = {};  // of the other side
-  Secret strands = {};       // for a StrandKey (crypto/strand_key.h)
+  Abilities abilities = {};          // of the other side
+  Secret parallel_connections = {};  // for a ParallelKey (crypto/parallel_key.h)
 };
 
 class Handshake {

@@ -2,6 +2,7 @@
 
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
+#include <sodium.h>
 
 #include <algorithm>
 #include <string>
@@ -63,6 +64,15 @@ std::optional<Sha256> parse_sha256(std::string_view text) {
   if (text.size() != 2 * Sha256::kSize || !is_hex) return std::nullopt;
   const std::string bytes = absl::HexStringToBytes(std::string(text));
   return Sha256::from_bytes(bytes_of(bytes));
+}
+
+Sha256 hmac_sha256(ByteView key, ByteView message) {
+  crypto_auth_hmacsha256_state state;
+  crypto_auth_hmacsha256_init(&state, key.data(), key.size());
+  crypto_auth_hmacsha256_update(&state, message.data(), message.size());
+  Sha256 code;
+  crypto_auth_hmacsha256_final(&state, code.bytes.data());
+  return code;
 }
 
 }  // namespace p2p

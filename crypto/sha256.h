@@ -30,4 +30,7 @@ Sha256 sha256_of(ByteView bytes);
 // 64 hexadecimal digits, in either case, with or without "sha256:" before them.
 std::optional<Sha256> parse_sha256(std::string_view text);
 
+// HMAC-SHA-256 (RFC 2104), with which requests to S3 are signed.
+Sha256 hmac_sha256(ByteView key, ByteView message);
+
 }  // namespace p2p

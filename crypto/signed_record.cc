@@ -9,7 +9,7 @@ namespace p2p {
 namespace {
 
 constexpr std::uint32_t kElements = 8;
-constexpr std::size_t kUsualWordBytes = 600;
+constexpr std::size_t kUsualRecordBytes = 600;
 
 Secret seal_key_of(const Secret& secret) {
   Hasher hasher = Hasher::derive("p2p 1 name seal");
@@ -30,12 +30,12 @@ Digest signed_by_root(const Appointment& appointment) {
   return hasher.finish();
 }
 
-Digest signed_by_signer(const SignedRecord& word) {
+Digest signed_by_signer(const SignedRecord& signed_record) {
   Hasher hasher = Hasher::derive("p2p 1 name word");
-  hasher.update(word.swarm().view());
-  add_number(hasher, word.appointment.serial);
-  add_number(hasher, word.number);
-  hasher.update(word.sealed);
+  hasher.update(signed_record.swarm().view());
+  add_number(hasher, signed_record.appointment.serial);
+  add_number(hasher, signed_record.number);
+  hasher.update(signed_record.sealed);
   return hasher.finish();
 }
 
@@ -81,9 +81,10 @@ Secret name_secret(const Secret& of_publisher, std::string_view name) {
 SignedRecord SignedRecord::sign(const Appointment& appointment, const Signer& signer,
                                 const NameKey& name, std::uint64_t number, const Secret& secret,
                                 ByteView text) {
-  SignedRecord word{appointment, name.label, number, seal_text(seal_key_of(secret), text), {}};
-  word.signature = signer.sign(signed_by_signer(word).view());
-  return word;
+  SignedRecord signed_record{
+      appointment, name.label, number, seal_text(seal_key_of(secret), text), {}};
+  signed_record.signature = signer.sign(signed_by_signer(signed_record).view());
+  return signed_record;
 }
 
 bool SignedRecord::is_genuine() const {
@@ -99,7 +100,7 @@ std::optional<Bytes> SignedRecord::read(const Secret& secret) const {
 // signature].
 Bytes SignedRecord::encode() const {
   Bytes bytes;
-  CanonicalWriter writer(bytes, kUsualWordBytes);
+  CanonicalWriter writer(bytes, kUsualRecordBytes);
   writer.array(kElements);
   writer.bin(appointment.root.view());
   writer.bin(appointment.signer.view());
@@ -117,19 +118,19 @@ Result<SignedRecord> SignedRecord::decode(ByteView bytes) {
   if (bytes.size() > kMaxSignedRecordBytes)
     return Error{ErrorCode::kLimit, "signed record: too long"};
   CanonicalReader reader(bytes);
-  SignedRecord word;
+  SignedRecord signed_record;
   reader.tuple(kElements, "word");
-  word.appointment.root = read_id<SignerId>(reader, "root");
-  word.appointment.signer = read_id<SignerId>(reader, "signer");
-  word.appointment.serial = reader.uint(UINT64_MAX, "serial");
-  word.appointment.signature = read_signature(reader, "signature of the root");
-  word.label = read_id<Digest>(reader, "label");
-  word.number = reader.uint(UINT64_MAX, "number");
+  signed_record.appointment.root = read_id<SignerId>(reader, "root");
+  signed_record.appointment.signer = read_id<SignerId>(reader, "signer");
+  signed_record.appointment.serial = reader.uint(UINT64_MAX, "serial");
+  signed_record.appointment.signature = read_signature(reader, "signature of the root");
+  signed_record.label = read_id<Digest>(reader, "label");
+  signed_record.number = reader.uint(UINT64_MAX, "number");
   const ByteView sealed = reader.bin(kMaxSignedRecordBytes, "sealed");
-  word.sealed.assign(sealed.begin(), sealed.end());
-  word.signature = read_signature(reader, "signature");
+  signed_record.sealed.assign(sealed.begin(), sealed.end());
+  signed_record.signature = read_signature(reader, "signature");
   P2P_TRY(reader.finish("signed record"));
-  return word;
+  return signed_record;
 }
 
 }  // namespace p2p

@@ -1,9 +1,9 @@
 // SignedRecord: what a publisher says of a name, as whoever passes it on sees it. Anybody can check
-// who said it and which word is the newer; only holders of the name's link can read it.
+// who said it and which record is the newer; only holders of the name's link can read it.
 //
 // A publisher has a root key, which stays offline, and appoints the key that signs. A later
-// appointment takes the place of all before: words of a key that was lost or stolen count no more,
-// whatever their number.
+// appointment takes the place of all before: records of a key that was lost or stolen count no
+// more, whatever their number.
 #pragma once
 
 #include <cstdint>
@@ -39,7 +39,7 @@ struct NameKey {
   Digest label;
 
   static NameKey of(const SignerId& root, std::string_view name, const Secret& secret);
-  // What owners know it as: where its word is kept.
+  // The swarm id under which owners store this name's record.
   SwarmId swarm() const;
   bool operator==(const NameKey&) const = default;
 };
@@ -60,7 +60,7 @@ struct SignedRecord {
   // Checks both signatures.
   bool is_genuine() const;
   SwarmId swarm() const { return NameKey{appointment.root, label}.swarm(); }
-  // Of two words of a name the one with the higher rank counts.
+  // A record supersedes any record of the same name with a lower rank.
   std::pair<std::uint64_t, std::uint64_t> rank() const { return {appointment.serial, number}; }
   // Nothing where the secret is not that of the name.
   std::optional<Bytes> read(const Secret& secret) const;

@@ -1,12 +1,11 @@
 add_library(p2p_doctor STATIC
   agent_checks.cc
-  fetch_meter.cc
   fetch_verdicts.cc
   finding.cc
   host_probes.cc
   host_verdicts.cc
   network_probes.cc
   network_verdicts.cc
-  read_probe.cc
+  replica_verdicts.cc
 )
 target_link_libraries(p2p_doctor PUBLIC p2p_agent p2p_mount)

@@ -1,12 +1,16 @@
 #include "doctor/agent_checks.h"
 
 #include <algorithm>
+#include <functional>
+#include <map>
 #include <nlohmann/json.hpp>
+#include <vector>
 
+#include "agent/call.h"
 #include "agent/fetch_json.h"
 #include "agent/grant.h"
 #include "agent/queries.h"
-#include "doctor/fetch_meter.h"
+#include "doctor/fetch_verdicts.h"
 #include "doctor/host_probes.h"
 #include "doctor/network_probes.h"
 #include "engine/cache/cache.h"
@@ -14,6 +18,116 @@
 
 namespace p2p::doctor {
 namespace {
+
+// The measurement goes on, up to kStalledSeconds, while a fetch has received nothing.
+constexpr Duration kMeasureTime = std::chrono::seconds(2);
+// Further fetches are only counted.
+constexpr std::size_t kMaxMeasuredFetches = 20;
+
+// Watches the running fetches of an engine for a moment, and names their bottlenecks.
+// It only reads counters, on the engine's loop.
+class FetchMeter {
+ public:
+  // Measures the contents in `only`, or all if that is empty. Calls `done` once, on the loop.
+  FetchMeter(engine::LocalEngine& engine, const std::vector<ContentId>& only,
+             std::function<void(const Findings&)> done);
+
+ private:
+  HostTraffic traffic_so_far() const;
+  // Updates `facts`, or returns false if the fetch has ended.
+  bool resample(const ContentId& id, FetchFacts& facts) const;
+  bool has_starved_fetch();
+  void look();
+  void finish();
+
+  engine::LocalEngine& engine_;
+  const std::function<void(const Findings&)> done_;
+  const Time began_ = net::Loop::now();
+  const HostTraffic before_;
+  Time end_;
+  const bool is_needed_by_peers_;
+  std::map<ContentId, FetchFacts> fetches_;  // `write_share` is a count of looks until the end
+  std::size_t looks_ = 0, left_out_ = 0;
+  net::Timer timer_;
+};
+
+constexpr Duration kLookInterval = std::chrono::milliseconds(10);
+
+FetchMeter::FetchMeter(engine::LocalEngine& engine, const std::vector<ContentId>& only,
+                       std::function<void(const Findings&)> done)
+    : engine_(engine),
+      done_(std::move(done)),
+      before_(traffic_so_far()),
+      is_needed_by_peers_(engine.is_needed_by_peers()),
+      timer_(engine.loop(), [this] { look(); }) {
+  bool may_upload = is_needed_by_peers_;
+  for (const engine::ContentReport& report : engine.report()) {
+    const ContentId& id = report.record.content;
+    may_upload |= engine.step(id) == engine::Step::kFetching;
+    if (!only.empty() && std::ranges::count(only, id) == 0) continue;
+    auto sample = engine.sample(id);
+    if (sample && fetches_.size() == kMaxMeasuredFetches)
+      ++left_out_;
+    else if (sample)
+      fetches_[id].first = *std::move(sample);
+  }
+  end_ = began_ + (fetches_.empty() && !may_upload ? Duration::zero() : kMeasureTime);
+  timer_.arm(began_);
+}
+
+HostTraffic FetchMeter::traffic_so_far() const {
+  net::Bandwidth& bandwidth = *engine_.network().node().transport().bandwidth();
+  return {to_seconds(net::Loop::now() - began_), engine_.network().config().limits,
+          bandwidth.down.taken(), bandwidth.up.taken(), engine_.network().node().payload().sent};
+}
+
+bool FetchMeter::resample(const ContentId& id, FetchFacts& facts) const {
+  auto sample = engine_.sample(id);
+  if (!sample) return false;
+  facts.name = engine_.entry(id)->title();
+  facts.last = *std::move(sample);
+  return true;
+}
+
+bool FetchMeter::has_starved_fetch() {
+  for (auto& [id, facts] : fetches_)
+    if (resample(id, facts) && is_starved(facts)) return true;
+  return false;
+}
+
+void FetchMeter::look() {
+  ++looks_;
+  for (auto& [id, facts] : fetches_) facts.write_share += engine_.is_writing(id) ? 1 : 0;
+  const Time now = net::Loop::now();
+  const Time latest = began_ + from_seconds(kStalledSeconds);
+  if (now >= end_ && now < latest && has_starved_fetch())
+    end_ = std::min(now + kMeasureTime, latest);
+  now < end_ ? timer_.arm(now + kLookInterval) : finish();
+}
+
+void FetchMeter::finish() {
+  HostTraffic traffic = traffic_so_far();
+  traffic.down_bytes -= std::min(traffic.down_bytes, before_.down_bytes);
+  traffic.up_bytes -= std::min(traffic.up_bytes, before_.up_bytes);
+  traffic.sent_chunk_bytes -= std::min(traffic.sent_chunk_bytes, before_.sent_chunk_bytes);
+  traffic.is_needed_by_peers = is_needed_by_peers_;
+  Findings findings = end_ > began_ ? judge_uploads(traffic) : Findings();
+  bool has_fetch = false;
+  for (auto& [id, facts] : fetches_) {
+    if (!resample(id, facts)) continue;
+    facts.write_share /= static_cast<double>(looks_);
+    findings.push_back(judge_fetch(facts, traffic));
+    has_fetch = true;
+  }
+  if (left_out_ > 0)
+    findings.push_back({"fetch", Level::kInfo, "more", "",
+                        std::to_string(left_out_) + " more are running, and were not measured",
+                        "name one from `p2p list`: `p2p doctor ID`"});
+  else if (!has_fetch)
+    findings.push_back(
+        {"fetch", Level::kInfo, "none", "", "the agent has no running fetch to measure"});
+  done_(findings);
+}
 
 using engine::LocalEngine;
 using nlohmann::json;
@@ -32,7 +146,7 @@ Duration timeout_of(const json& request) {
 // The name of an image stands for all its blobs.
 std::vector<ContentId> contents_of(const LocalEngine& engine, const json& request) {
   if (!request.contains("id")) return {};
-  auto found = engine.contents().find_all(request.at("id"));
+  auto found = engine.find_all(request.at("id"));
   return found ? *std::move(found) : std::vector<ContentId>();
 }
 
@@ -70,22 +184,22 @@ Result<agent::Query> swarm_query(const LocalEngine& engine, const AgentInfo& inf
   P2P_ASSIGN(const NetworkSetup setup, setup_of(engine, request));
   Link link;
   bool is_blob = request.value("blob", false);
-  const engine::Transfer* stored = nullptr;
+  const engine::CacheEntry* stored = nullptr;
   if (request.contains("link")) {
     P2P_ASSIGN(link, Link::parse(request.at("link").get<std::string>()));
-    stored = engine.contents().get(link.content);
+    stored = engine.entry(link.content);
   } else {
-    P2P_ASSIGN(const auto ids, engine.contents().find_all(request.at("id")));
+    P2P_ASSIGN(const auto ids, engine.find_all(request.at("id")));
     for (const ContentId& id : ids)
-      if (stored == nullptr || stored->entry().is_complete()) stored = engine.contents().get(id);
-    const engine::Holding& holding = stored->entry().holding;
-    link = {holding.content, holding.trackers, holding.seeders, {}, holding.members};
-    is_blob = holding.blob.has_value();
-    if (holding.has_link_secret && !is_blob) link.secret = holding.psk;
+      if (stored == nullptr || stored->is_complete()) stored = engine.entry(id);
+    const engine::EntryRecord& record = stored->record;
+    link = {record.content, record.trackers, record.seeders, {}, record.members};
+    is_blob = record.is_blob();
+    if (record.has_link_secret && !is_blob) link.secret = record.psk;
   }
-  const bool is_complete = stored != nullptr && stored->entry().is_complete();
-  const std::uint64_t bytes = stored != nullptr ? stored->entry().holding.stored_bytes() : 0;
-  const bool is_fetching = stored != nullptr && stored->step() == engine::Step::kFetching;
+  const bool is_complete = stored != nullptr && stored->is_complete();
+  const std::uint64_t bytes = stored != nullptr ? stored->record.stored_bytes() : 0;
+  const bool is_fetching = engine.step(link.content) == engine::Step::kFetching;
   const OwnCopy own = is_complete   ? OwnCopy::kComplete
                       : is_fetching ? OwnCopy::kFetching
                                     : OwnCopy::kNone;
@@ -106,8 +220,8 @@ Result<agent::Query> swarm_query(const LocalEngine& engine, const AgentInfo& inf
 Findings judge_contents(const LocalEngine& engine) {
   using Kind = engine::Problem::Kind;
   Findings findings;
-  for (const auto& [id, transfer] : engine.contents().all()) {
-    const engine::CacheEntry& entry = transfer->entry();
+  for (const engine::ContentReport& report : engine.report()) {
+    const engine::CacheEntry& entry = *engine.entry(report.record.content);
     if (entry.problem.kind == Kind::kNone || entry.problem.kind == Kind::kNotFetched) continue;
     std::string cause(problem_name(entry.problem.kind));
     std::ranges::replace(cause, '-', '_');
@@ -122,24 +236,24 @@ Findings judge_contents(const LocalEngine& engine) {
 // The store's disk may hang, so it is asked on one of its own threads.
 void check_disk(const LocalEngine& engine, const json& request, const agent::Tell& tell) {
   const std::vector<ContentId> own = contents_of(engine, request);
-  const engine::CacheLimits limits = engine.context().evictor->limits();
+  const engine::CacheLimits limits = engine.limits();
   const auto facts = std::make_shared<DiskFacts>();
   facts->is_store = true;
   facts->max_bytes = limits.max_bytes;
   std::uint64_t present = 0;
-  for (const auto& [id, transfer] : engine.contents().all()) {
-    const engine::CacheEntry& entry = transfer->entry();
-    if (std::ranges::count(own, id) > 0)
-      present += entry.is_complete() ? entry.holding.bytes : entry.partial_bytes;
-    else if (entry.holding.pinned || transfer->is_in_use())
+  for (const engine::ContentReport& report : engine.report()) {
+    const engine::CacheEntry& entry = *engine.entry(report.record.content);
+    if (std::ranges::count(own, entry.record.content) > 0)
+      present += entry.is_complete() ? entry.record.bytes : entry.partial_bytes;
+    else if (entry.record.is_pinned() || report.in_use)
       facts->fixed_bytes += entry.counted_bytes();
-    else if (entry.holding.in_store())
+    else if (entry.record.in_store())
       facts->evictable_bytes += entry.is_complete() ? entry.counted_bytes() : entry.partial_bytes;
   }
   std::optional<std::uint64_t> bytes;
   if (request.contains("bytes")) bytes = request.at("bytes").get<std::uint64_t>();
-  const std::filesystem::path folder = engine.context().cache->catalog()->folder();
-  engine.context().loop.work(
+  const std::filesystem::path folder = engine.cache().catalog()->folder();
+  engine.loop().work(
       folder, net::Loop::Job::kShort,
       [facts, folder, limits] {
         facts->reserve_bytes = limits.min_free.bytes_on(probe_disk(folder, *facts));
@@ -154,11 +268,9 @@ void check_disk(const LocalEngine& engine, const json& request, const agent::Tel
 class DoctorService {
  public:
   DoctorService(LocalEngine& engine, AgentInfo info)
-      : engine_(engine),
-        info_(std::move(info)),
-        threads_(agent::query_threads(engine.context().loop)) {}
+      : engine_(engine), info_(std::move(info)), threads_(agent::query_threads(engine.loop())) {}
 
-  Result<std::unique_ptr<agent::Session>> start(const json& request, const agent::Tell& tell) {
+  agent::Started start(const json& request, const agent::Tell& tell) {
     const std::string check = request.at("check");
     if (check == "network") return check_network(request, tell);
     if (check == "swarm") {
@@ -194,17 +306,17 @@ class DoctorService {
       tell(json{
           {"version", info_.version}, {"config", info_.config_file}, {"settings", info_.settings}});
     else
-      return Error{ErrorCode::kUsage, "the agent has no check '" + check + "'"};
-    return std::unique_ptr<agent::Session>();
+      return Error{ErrorCode::kUsage, "the agent has no check '" + check + "'",
+                   Cause::kUnsupported};
+    return nullptr;
   }
 
  private:
-  std::unique_ptr<agent::Session> run(agent::Query query, const agent::Tell& tell) {
+  agent::Started run(agent::Query query, const agent::Tell& tell) {
     return threads_(json::object(), std::move(query), tell);
   }
 
-  Result<std::unique_ptr<agent::Session>> check_network(const json& request,
-                                                        const agent::Tell& tell) {
+  agent::Started check_network(const json& request, const agent::Tell& tell) {
     P2P_ASSIGN(NetworkSetup setup, setup_of(engine_, request));
     setup.has_just_started = net::Loop::now() - started_ < kJoinTime;
     struct Running {
@@ -213,12 +325,14 @@ class DoctorService {
     };
     const auto running = std::make_shared<Running>();
     running->accepts_probes = engine_.network().node().expect_connect_back(setup.probe_psk);
-    running->query = run(
+    agent::Started query = run(
         [setup](net::SteppedLoop& loop, const std::stop_token&) -> Result<json> {
           P2P_ASSIGN(const NetworkFacts facts, probe_network(loop, setup));
           return response_of(judge_network(facts));
         },
         tell);
+    P2P_TRY(query.status);
+    running->query = std::move(query.session);
     return agent::session_of(running);
   }
 
@@ -231,15 +345,22 @@ class DoctorService {
 }  // namespace
 
 void serve_doctor(agent::Control& control, engine::LocalEngine& engine, AgentInfo info) {
-  control.serve(
-      kDoctorOp,
-      [service = std::make_shared<DoctorService>(engine, std::move(info))](
-          const json& request, const agent::Tell& tell) -> std::unique_ptr<agent::Session> {
-        auto session = service->start(request, tell);
-        if (session) return *std::move(session);
-        tell(session.error());
-        return nullptr;
-      });
+  control.serve("doctor", std::bind_front(&DoctorService::start, std::make_shared<DoctorService>(
+                                                                     engine, std::move(info))));
+}
+
+Result<json> run_check(const agent::Client& agent, const char* check, json arguments) {
+  arguments["op"] = "doctor";
+  arguments["check"] = check;
+  return agent.ask(arguments);
+}
+
+Result<AgentInfo> agent_info(const agent::Client& agent) {
+  P2P_ASSIGN(const json about, run_check(agent, "about", {}));
+  return agent::read_answers([&]() -> Result<AgentInfo> {
+    return AgentInfo{about.at("version"), about.at("config"), "",
+                     about.value("settings", RestartSettings()), ""};
+  });
 }
 
 }  // namespace p2p::doctor

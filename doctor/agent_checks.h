@@ -15,13 +15,13 @@
 
 #include <string>
 
+#include "agent/client.h"
 #include "agent/control.h"
 #include "doctor/host_verdicts.h"
 #include "engine/local_engine.h"
 
 namespace p2p::doctor {
 
-inline constexpr const char* kDoctorOp = "doctor";
 inline constexpr double kMaxTimeoutSeconds = 600;
 // Further contents with a problem are left to `p2p list`.
 inline constexpr std::size_t kMaxShownContents = 10;
@@ -35,5 +35,11 @@ struct AgentInfo {
 };
 
 void serve_doctor(agent::Control& control, engine::LocalEngine& engine, AgentInfo info);
+
+// Its clients. They block, and fail with Cause::kUnsupported if the agent is too old.
+Result<nlohmann::json> run_check(const agent::Client& agent, const char* check,
+                                 nlohmann::json arguments);
+// Leaves `mirror` and `grants` empty.
+Result<AgentInfo> agent_info(const agent::Client& agent);
 
 }  // namespace p2p::doctor

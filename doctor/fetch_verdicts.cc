@@ -26,9 +26,9 @@ struct Delivery {
 // The largest first.
 std::vector<Delivery> deliveries_of_peers(const FetchFacts& facts) {
   std::vector<Delivery> all;
-  for (const net::FetchSample::Peer& peer : facts.last.peers) {
+  for (const node::PeerSample& peer : facts.last.peers) {
     const auto before =
-        std::ranges::find(facts.first.peers, peer.connection, &net::FetchSample::Peer::connection);
+        std::ranges::find(facts.first.peers, peer.connection, &node::PeerSample::connection);
     const std::uint64_t bytes =
         peer.bytes - (before == facts.first.peers.end() ? 0 : before->bytes);
     if (bytes > 0) all.push_back({peer.address, static_cast<double>(bytes)});
@@ -56,7 +56,7 @@ bool is_at_peer_limit(const std::vector<Delivery>& deliveries, const HostTraffic
   return limited >= free;
 }
 
-bool is_caught_up(const net::FetchSample& sample, double received) {
+bool is_caught_up(const engine::FetchSample& sample, double received) {
   const auto total = static_cast<double>(sample.bytes_total);
   const double reach =
       static_cast<double>(sample.bytes_verified) + received + kCaughtUpChunks * sample.chunk_bytes;
@@ -69,8 +69,8 @@ std::string limit_text(const char* flag, std::uint64_t limit) {
   return absl::StrCat(flag, " of ", format_rate(static_cast<double>(limit)));
 }
 
-std::string names_of_peers(const net::FetchSample& sample) {
-  const auto best = std::ranges::max_element(sample.peers, {}, &net::FetchSample::Peer::share);
+std::string names_of_peers(const engine::FetchSample& sample) {
+  const auto best = std::ranges::max_element(sample.peers, {}, &node::PeerSample::share);
   if (sample.peers.size() == 1) return "its peer " + best->address;
   return absl::StrCat("its ", sample.peers.size(), " peers, such as ", best->address);
 }
@@ -78,7 +78,7 @@ std::string names_of_peers(const net::FetchSample& sample) {
 }  // namespace
 
 bool is_starved(const FetchFacts& facts) {
-  const auto waits = [](const net::FetchSample& sample) {
+  const auto waits = [](const engine::FetchSample& sample) {
     return sample.has_source && !sample.is_local_work && !sample.is_queued &&
            !sample.awaits_reads && (sample.reads_origin || !sample.peers.empty());
   };
@@ -88,7 +88,7 @@ bool is_starved(const FetchFacts& facts) {
 }
 
 Finding judge_fetch(const FetchFacts& facts, const HostTraffic& traffic) {
-  const net::FetchSample& now = facts.last;
+  const engine::FetchSample& now = facts.last;
   const double from_peers = growth(facts.first.peer_bytes, now.peer_bytes);
   const double from_origin = growth(facts.first.origin_bytes, now.origin_bytes);
   const double received = from_peers + from_origin;
@@ -132,6 +132,16 @@ Finding judge_fetch(const FetchFacts& facts, const HostTraffic& traffic) {
     return bottleneck("down_limit",
                       "this host's " + limit_text("--down-limit", traffic.limits.down),
                       absl::StrCat("raise down-limit", kReloadAgent));
+  const auto sources =
+      static_cast<double>(is_of_origin ? 1 : std::max<std::size_t>(now.peers.size(), 1));
+  for (const auto& [cause, flag, limit, bytes] :
+       {std::tuple("down_limit", "--down-limit", now.limits.down, received),
+        std::tuple("peer_down_limit", "--peer-down-limit", now.limits.peer_down,
+                   received / sources)})
+    if (is_at_limit(bytes, limit, traffic))
+      return bottleneck(cause, "a request's " + limit_text(flag, limit),
+                        "the lowest limit of a content's requests applies: end that command, or "
+                        "repeat a detached fetch without it");
   if (is_disk_busy)
     return bottleneck("disk",
                       absl::StrCat("the disk: writes are in progress ",

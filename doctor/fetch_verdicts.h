@@ -5,8 +5,8 @@
 #include <string>
 
 #include "doctor/finding.h"
+#include "engine/fetch_sample.h"
 #include "net/bandwidth.h"
-#include "node/fetch_sample.h"
 
 namespace p2p::doctor {
 
@@ -29,7 +29,7 @@ struct HostTraffic {
 
 struct FetchFacts {
   std::string name = {};
-  net::FetchSample first = {}, last = {};
+  engine::FetchSample first = {}, last = {};
   double write_share = 0;  // of the time in between, with a write in progress
 };
 

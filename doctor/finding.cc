@@ -15,9 +15,9 @@ namespace {
 
 constexpr std::array kLevelNames = {"ok", "info", "unknown", "warning", "problem"};
 constexpr auto kCheckOrder = std::to_array<std::string_view>(
-    {"agent",   "config", "key",     "tracker", "member", "inbound", "clock",
-     "disk",    "store",  "libcurl", "proxy",   "fuse",   "mirror",  "registry",
-     "runtime", "source", "origin",  "peers",   "space",  "upload",  "fetch"});
+    {"agent",  "config",   "key",     "tracker", "member", "inbound", "clock",    "disk",
+     "store",  "replicas", "libcurl", "proxy",   "fuse",   "mirror",  "registry", "runtime",
+     "source", "origin",   "peers",   "space",   "upload", "fetch"});
 
 const char* level_name(Level level) { return kLevelNames.at(static_cast<std::size_t>(level)); }
 
@@ -73,16 +73,12 @@ std::string report_text(const Findings& findings) {
       absl::StrAppendFormat(&text, "%18s -> %s\n", "", printable(finding.advice));
   }
   const std::size_t problems = count_level(findings, Level::kProblem);
-  absl::StrAppend(&text, "\n", problems == 0 ? "no problems" : count_of(problems, "problem"));
+  absl::StrAppend(&text, "\n", problems == 0 ? "no problems" : counted(problems, "problem"));
   if (const std::size_t warnings = count_level(findings, Level::kWarning))
-    absl::StrAppend(&text, ", ", count_of(warnings, "warning"));
+    absl::StrAppend(&text, ", ", counted(warnings, "warning"));
   if (const std::size_t unknown = count_level(findings, Level::kUnknown))
     absl::StrAppend(&text, ", ", unknown, " not checked");
   return text + "\n";
-}
-
-std::string count_of(std::size_t count, const std::string& noun) {
-  return absl::StrCat(count, " ", noun, count == 1 ? "" : "s");
 }
 
 }  // namespace p2p::doctor

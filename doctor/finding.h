@@ -5,6 +5,8 @@
 #include <string>
 #include <vector>
 
+#include "base/counted.h"
+
 namespace p2p::doctor {
 
 enum class Level {
@@ -40,8 +42,5 @@ std::string report_text(const Findings& findings);
 inline constexpr const char* kCannotServeAdvice =
     "that peer's log names the file; restore it, or seed an intact copy by `p2p seed PATH --link "
     "LINK`";
-
-// "1 peer", "2 peers".
-std::string count_of(std::size_t count, const std::string& noun);
 
 }  // namespace p2p::doctor

@@ -12,7 +12,7 @@
 #include "mount/tree_mount.h"
 #include "origin/client.h"
 #include "origin/environment.h"
-#include "origin/shown_url.h"
+#include "origin/url.h"
 #include "os/disk_space.h"
 #include "os/key_file.h"
 

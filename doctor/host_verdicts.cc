@@ -157,15 +157,15 @@ Finding judge_disk(const DiskFacts& facts) {
   if (facts.free_inodes && *facts.free_inodes < kMinFreeInodes)
     return finding(
         Level::kProblem, "full",
-        absl::StrCat("the disk of ", place, " has ", count_of(*facts.free_inodes, "free inode")),
+        absl::StrCat("the disk of ", place, " has ", counted(*facts.free_inodes, "free inode")),
         "remove files there; `df -i` shows the inodes");
   if (!facts.free_bytes)
     return finding(Level::kUnknown, "no_size",
                    absl::StrCat("the disk of ", place, " reports no size"));
-  const std::uint64_t room = *facts.free_bytes + facts.evictable_bytes;
+  const std::uint64_t space = *facts.free_bytes + facts.evictable_bytes;
   std::string text =
       absl::StrCat(place, " has ", format_bytes(*facts.free_bytes), " free on its disk");
-  if (room < kMinDiskRoomBytes)
+  if (space < kMinDiskSpaceBytes)
     return finding(Level::kProblem, "full", text,
                    facts.is_store ? "free some space, or `p2p unpin` or `p2p rm` a content"
                                   : "free some space, or fetch to another disk");
@@ -175,7 +175,7 @@ Finding judge_disk(const DiskFacts& facts) {
         absl::StrCat(place, " is full: ", format_bytes(facts.fixed_bytes),
                      " are pinned or in use, and --max-size is ", format_bytes(facts.max_bytes)),
         "raise --max-size, or `p2p unpin` a content");
-  if (room < facts.reserve_bytes)
+  if (space < facts.reserve_bytes)
     return finding(
         Level::kWarning, "below_reserve",
         absl::StrCat(text, ", less than the reserve of ", format_bytes(facts.reserve_bytes),

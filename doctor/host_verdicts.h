@@ -12,8 +12,8 @@
 
 namespace p2p::doctor {
 
-// A disk with less room than this counts as full.
-inline constexpr std::uint64_t kMinDiskRoomBytes = 4 * kMiB;
+// A disk with less space than this counts as full.
+inline constexpr std::uint64_t kMinDiskSpaceBytes = 4 * kMiB;
 // And so does one with fewer free inodes. A content needs several.
 inline constexpr std::uint64_t kMinFreeInodes = 8;
 

@@ -3,20 +3,24 @@
 #include <algorithm>
 #include <functional>
 #include <memory>
-#include <set>
+#include <string>
 
-#include "absl/strings/match.h"
 #include "agent/grant.h"
 #include "content/blob.h"
+#include "content/link.h"
+#include "content/zeros.h"
+#include "crypto/digest.h"
+#include "crypto/keyring.h"
 #include "net/address.h"
 #include "net/udp_silence.h"
 #include "node/lookup_client.h"
+#include "node/node.h"
 #include "node/own_address.h"
 
 namespace p2p::doctor {
 namespace {
 
-using net::LookupClient;
+using node::LookupClient;
 
 // A datagram socket can be connected to any address, and leaves from the address itself if that is
 // one of this host's.
@@ -41,7 +45,7 @@ KeyState key_state_of(const NetworkSetup& setup) {
 class Prober {
  public:
   Prober(net::SteppedLoop& loop, const NetworkSetup& setup)
-      : loop_(loop), setup_(setup), client_(loop.loop(), net::kProbeSwarm, config_of(setup)) {}
+      : loop_(loop), setup_(setup), client_(loop.loop(), node::kProbeSwarm, config_of(setup)) {}
 
   net::Transport& transport() { return client_.transport(); }
 
@@ -79,7 +83,7 @@ class Prober {
   };
 
   static net::TransportConfig config_of(const NetworkSetup& setup) {
-    net::TransportConfig config = net::short_messages();
+    net::TransportConfig config = node::short_messages();
     config.accepted_psks = {setup.probe_psk};
     config.timeouts.handshake = setup.timeout;
     return config;
@@ -102,9 +106,8 @@ class Prober {
     if (trace.opened) return kRejected;
     if (error.code == ErrorCode::kRefused) return kWrongKey;
     if (trace.answered - pending.began >= setup_.timeout) return kTimeout;
-    if (absl::StrContains(error.message, net::uv_text(UV_ECONNREFUSED))) return kRefused;
-    const bool hung_up = absl::StrContains(error.message, "closed") ||
-                         absl::StrContains(error.message, net::uv_text(UV_ECONNRESET));
+    if (error.cause == Cause::kConnectionRefused) return kRefused;
+    const bool hung_up = error.cause == Cause::kConnectionLost;
     return hung_up || error.code == ErrorCode::kMalformed ? kNotP2p : kUnreachable;
   }
 
@@ -155,7 +158,7 @@ Endpoint own_listener(const NetworkSetup& setup) {
 }
 
 // Earlier runs of the agent may be listed as dead at the same address.
-NetworkFacts::Standing standing_of(const net::MemberList& list,
+NetworkFacts::Standing standing_of(const node::MemberList& list,
                                    const std::function<bool(const Endpoint&)>& is_own) {
   using enum NetworkFacts::Standing;
   NetworkFacts::Standing standing = kUnlisted;
@@ -172,13 +175,13 @@ Result<std::vector<HostPort>> probe_members(net::SteppedLoop& loop, const Networ
                                             NetworkFacts& facts) {
   using enum NetworkFacts::Join::State;
   P2P_ASSIGN(const auto resolved, resolve_all(loop, setup.join, setup.timeout));
-  net::QueryConfig config{setup.keys, {}, {}, setup.timeout};
+  node::QueryConfig config{setup.keys, {}, {}, setup.timeout};
   for (std::size_t i = 0; i < resolved.size(); ++i)
     if (!resolved[i].empty()) config.join.push_back(setup.join[i]);
   if (setup.own_member) config.join.push_back(*setup.own_member);
-  net::MemberList list;
+  node::MemberList list;
   if (!config.join.empty()) {
-    auto found = net::list_members(loop, config, {});
+    auto found = node::list_members(loop, config, {});
     if (found)
       list = *std::move(found);
     else if (found.error().code == ErrorCode::kInterrupted)
@@ -231,6 +234,82 @@ Result<std::vector<HostPort>> probe_members(net::SteppedLoop& loop, const Networ
   return remote;
 }
 
+// No chunk is ever verified, so no seeder reports the probe as a complete fetch.
+class NoStore : public ChunkReader, public ChunkWriter {
+ public:
+  Status read(ChunkIndex, std::uint32_t, MutableBytes) const override { return refusal(); }
+  Status write_chunk(ChunkIndex, ByteView) override { return refusal(); }
+
+ private:
+  static Error refusal() { return {ErrorCode::kIo, "the probe stores no data"}; }
+};
+
+// Returns false if the content has no chunk to request.
+bool start_requests(node::SwarmSession& session, const std::shared_ptr<const Manifest>& manifest,
+                    Bytes encoded, const Bitfield& zeros) {
+  if (zeros.all()) return false;
+  Bitfield wanted(zeros.size(), true);
+  wanted -= zeros;
+  const auto store = std::make_shared<NoStore>();
+  session.start(std::make_shared<net::ContentIo>(
+                    net::ContentIo{manifest, manifest->layout(), store, store, std::move(encoded)}),
+                Bitfield(zeros.size()), zeros.none() ? Bitfield() : wanted);
+  return true;
+}
+
+// Tests whether peers can send a content's data. A seeder whose files are gone still announces the
+// content and sends its manifest, so only a request for a chunk shows the fault.
+//
+// Requests one chunk, verifies it and discards it. A seeder chooses that chunk, and prefers one
+// that it has failed to send. `keys` are used if the link has no secret. Fails only with
+// kInterrupted.
+Result<ReadFacts> probe_read(net::SteppedLoop& loop, const Link& link, const Keyring& keys,
+                             const std::vector<Endpoint>& peers, Duration timeout) {
+  ReadFacts facts;
+  Bytes encoded;
+  std::string problem;
+  node::SessionHandlers handlers;
+  handlers.on_manifest = [&](Bytes received) { encoded = std::move(received); };
+  handlers.on_completed = [] {};
+  handlers.on_store_failed = [&](const Error&) { facts.has_chunk = true; };
+  handlers.on_source_failed = [](const Error&) {};
+  handlers.on_problem = [&](const std::string& who, peer::Problem kind, ChunkIndex chunk) {
+    if (kind != peer::Problem::kStuck) problem = node::problem_text(who, kind, chunk);
+  };
+  node::SessionConfig config;
+  config.content = link.content;
+  config.psk = link.secret ? *link.secret : keys[0];
+  config.swarm = swarm_id_of(link.content, config.psk);
+  config.schedule.max_window_bytes = 1;  // one chunk at a time
+  net::TransportConfig transport = node::transport_config({});
+  if (!link.secret) transport.accepted_psks = keys.secrets();
+  node::Node node(loop.loop(), std::move(transport));
+  node::SwarmSession& session = node.host(std::move(config), std::move(handlers)).session();
+  session.add_candidates(peers, true);
+
+  const Time deadline = net::Loop::now() + timeout;
+  const auto have_all_answered = [&] {
+    return session.peers_met() + session.failures().size() >= peers.size();
+  };
+  P2P_TRY(loop.run_until(deadline, [&] {
+    return !encoded.empty() || (have_all_answered() && session.neighbours() == 0);
+  }));
+  if (auto decoded = decode_manifest(encoded)) {
+    const auto manifest = std::make_shared<const Manifest>(*std::move(decoded));
+    const Bitfield zeros = zero_chunks(*manifest);
+    facts.bytes = manifest->layout().total_bytes - bytes_of_chunks(manifest->layout(), zeros);
+    if (start_requests(session, manifest, std::move(encoded), zeros)) {
+      const auto has_source = [&] { return session.swarm().has_useful_neighbour(); };
+      P2P_TRY(loop.run_until(
+          deadline, [&] { return facts.has_chunk || (have_all_answered() && !has_source()); }));
+      if (!facts.has_chunk && !has_source()) facts.failure = problem;
+    }
+  }
+  node.stop();
+  P2P_TRY(loop.run_until(net::Loop::now() + node::kGoodbye, [&] { return node.has_said_all(); }));
+  return facts;
+}
+
 }  // namespace
 
 Result<NetworkFacts> probe_network(net::SteppedLoop& loop, const NetworkSetup& setup) {
@@ -249,12 +328,12 @@ Result<NetworkFacts> probe_network(net::SteppedLoop& loop, const NetworkSetup& s
   }
   std::optional<tracker::ConnectBack> connect_back;
   if (facts.listen) {
-    const std::vector<HostPort> addresses = net::own_addresses(setup.advertised, *facts.listen);
+    const std::vector<HostPort> addresses = node::own_addresses(setup.advertised, *facts.listen);
     connect_back = {*SwarmId::from_bytes(setup.probe_psk.view()), addresses.front().port};
     for (std::size_t i = 0; i < setup.advertised.size(); ++i)
       prober.add_peer(facts.advertised, addresses[i], {setup.probe_psk});
     if (!setup.advertised.empty() && !setup.keys.empty())
-      facts.announced = net::own_endpoints(setup.advertised, *facts.listen);
+      facts.announced = node::own_endpoints(setup.advertised, *facts.listen);
   }
   for (const HostPort& tracker : setup.trackers)
     prober.add_owner(facts.trackers, tracker, connect_back);
@@ -284,7 +363,7 @@ Result<SwarmFacts> probe_swarm(net::SteppedLoop& loop, const NetworkSetup& setup
     if (std::ranges::count(trackers, tracker) == 0) trackers.push_back(tracker);
   for (const HostPort& tracker : trackers) prober.add_owner(contacts, tracker);
   P2P_TRY(prober.run());
-  net::QueryConfig config{setup.keys, link.members, {}, setup.timeout};
+  node::QueryConfig config{setup.keys, link.members, {}, setup.timeout};
   if (link.members.empty()) config.join = setup.join;
   if (link.members.empty() && setup.own_member) config.join.push_back(*setup.own_member);
   std::vector<HostPort> working, open;
@@ -308,12 +387,12 @@ Result<SwarmFacts> probe_swarm(net::SteppedLoop& loop, const NetworkSetup& setup
   const bool has_owners = !working.empty() || !config.join.empty();
   const Link lookup{
       link.content, {}, has_owners ? std::vector<HostPort>() : link.seeders, link.secret, {}};
-  auto found = net::look_up_peers(loop, config, lookup, working);
+  auto found = node::look_up_peers(loop, config, lookup, working);
   if (!found && found.error().code == ErrorCode::kInterrupted) return found.error();
   if (!found) facts.lookup_failure = found.error().message;
   std::vector<HostPort> peers, partial;
   if (found) {
-    facts.has_owner = std::ranges::any_of(found->owners, &net::LookupResult::Owner::responded);
+    facts.has_owner = std::ranges::any_of(found->owners, &node::LookupResult::Owner::responded);
     for (const auto& [endpoint, peer] : found->peers) {
       if (setup.is_agent &&
           is_same_socket(endpoint, {*IpAddress::parse("::1"), setup.listen->port}))

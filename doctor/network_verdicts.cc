@@ -160,11 +160,11 @@ Findings judge_members(const NetworkFacts& facts) {
   if (facts.failed_members > 0)
     findings.push_back(
         {"member", Level::kInfo, "dead", "",
-         StrCat("the cluster has ", count_of(facts.failed_members, "member"), " suspected or dead"),
+         StrCat("the cluster has ", counted(facts.failed_members, "member"), " suspected or dead"),
          "`p2p members` lists them"});
   if (facts.live_members > 0)
     findings.push_back({"member", Level::kOk, "", "",
-                        StrCat("the cluster has ", count_of(facts.live_members, "live member"),
+                        StrCat("the cluster has ", counted(facts.live_members, "live member"),
                                " besides this process")});
   return findings;
 }
@@ -359,7 +359,7 @@ Finding judge_unreachable_peers(const SwarmFacts& facts) {
         "LINK`";
   } else {
     finding.cause = "peers_unreachable";
-    finding.message = StrCat("the content is at ", count_of(facts.peers, "peer"),
+    finding.message = StrCat("the content is at ", counted(facts.peers, "peer"),
                              ", but this host can connect to none: ", finding.message);
     finding.advice =
         "run `p2p doctor` on that peer: it may have stopped, or need an open port or "
@@ -419,7 +419,7 @@ Finding judge_peers(const SwarmFacts& facts) {
   const auto example = std::ranges::find_if(facts.contacts, &Contact::is_ok);
   const std::string text =
       StrCat(facts.peers == 0 ? "only the link names a seeder"
-                              : StrCat(count_of(facts.peers, "peer"), " listed, ",
+                              : StrCat(counted(facts.peers, "peer"), " listed, ",
                                        facts.complete_peers, " with all of it"),
              "; connected to ", reached, " of ", facts.contacts.size(), " tried, such as ",
              example->address, facts.read.has_chunk ? "; a sample chunk arrived intact" : "");

@@ -8,7 +8,6 @@
 
 #include "base/endpoint.h"
 #include "doctor/finding.h"
-#include "doctor/read_probe.h"
 
 namespace p2p::doctor {
 
@@ -77,6 +76,15 @@ struct NetworkFacts {
   std::vector<Endpoint> announced;
 };
 Findings judge_network(const NetworkFacts& facts);
+
+// The result of a request for one chunk.
+struct ReadFacts {
+  // The disk space that the content needs, if a peer sent the manifest.
+  std::optional<std::uint64_t> bytes;
+  bool has_chunk = false;  // it arrived intact
+  // Why no peer sends the chunk. Empty if the peers were only slow.
+  std::string failure;
+};
 
 struct SwarmFacts {
   KeyState key = KeyState::kNone;

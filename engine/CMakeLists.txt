@@ -1,21 +1,32 @@
 find_package(nlohmann_json REQUIRED)
 add_library(p2p_engine STATIC
   access.cc
-  attempt.cc
-  blob_size.cc
   cache/cache.cc
   cache/catalog.cc
   cache/disk_reserve.cc
+  cache/entry_record.cc
   cache/evictor.cc
-  cache/holding.cc
   cache/older.cc
   cache/retention.cc
+  cache/scrubber.cc
   consumer.cc
   consumers.cc
   contents.cc
+  download/blob_attempts.cc
+  download/blob_check.cc
+  download/blob_fetch.cc
+  download/checkpointer.cc
+  download/download.cc
+  download/old_search.cc
+  download/origin_reader.cc
+  download/peer_search.cc
+  download/progress_meter.cc
+  download/repeat_fill.cc
+  download/reservation.cc
+  download/stall_detector.cc
   durable_handle.cc
+  fetch_progress.cc
   http_body.cc
-  in_place.cc
   kept_hashes.cc
   local_engine.cc
   network.cc
@@ -26,12 +37,11 @@ add_library(p2p_engine STATIC
   request.cc
   seed.cc
   seeder.cc
+  storage.cc
   stream.cc
   transfer.cc
-  trust.cc
   unmatched_patterns.cc
   url_blob.cc
-  url_listing.cc
   url_resolver.cc
 )
 target_link_libraries(p2p_engine PUBLIC p2p_node PRIVATE nlohmann_json::nlohmann_json)

@@ -2,8 +2,8 @@
 
 #include <utility>
 
+#include "crypto/sha256.h"
 #include "engine/network.h"
-#include "engine/trust.h"
 
 namespace p2p::engine {
 namespace {
@@ -15,44 +15,35 @@ bool is_cluster_key(const Secret& secret, const Network& network) {
 
 }  // namespace
 
-Access access_of(const Holding& holding, const Network& network) {
-  if (!holding.has_link_secret)
+Access access_of(const EntryRecord& record, const Network& network) {
+  if (!record.has_link_secret)
     return network.config().cluster_keys.empty() ? Access::kNone : Access::kKey;
-  if (!holding.blob) return Access::kLink;
-  return holding.psk == open_blob_key() ? Access::kPublic : Access::kNone;
+  if (!record.is_blob()) return Access::kLink;
+  return record.psk == open_blob_key() ? Access::kPublic : Access::kNone;
 }
 
 std::string_view access_name(Access access) {
-  switch (access) {
-    case Access::kKey:
-      return "key";
-    case Access::kLink:
-      return "link";
-    case Access::kPublic:
-      return "public";
-    case Access::kNone:
-      return "none";
-  }
-  return "";
+  constexpr std::string_view kNames[] = {"key", "link", "public", "none"};
+  return kNames[static_cast<std::size_t>(access)];
 }
 
-bool follow_keys(Holding& holding, const Network& network) {
+bool follow_keys(EntryRecord& record, const Network& network) {
   const Keyring& keys = network.config().cluster_keys;
   if (keys.empty()) {
-    if (!holding.has_link_secret) holding.psk = Secret::random();
+    if (!record.has_link_secret) record.psk = Secret::random();
     return false;
   }
   // Any peer could have supplied its bytes, and the cluster would trust them.
-  if (access_of(holding, network) == Access::kPublic && is_tainted(holding, network.config())) {
-    holding.psk = Secret::random();
+  if (access_of(record, network) == Access::kPublic && is_tainted(record, network.config())) {
+    record.psk = Secret::random();
     return true;
   }
   // A link may carry a cluster key as its secret, which must not outlive the key.
-  if (holding.has_link_secret && access_of(holding, network) != Access::kPublic &&
-      !is_cluster_key(holding.psk, network))
+  if (record.has_link_secret && access_of(record, network) != Access::kPublic &&
+      !is_cluster_key(record.psk, network))
     return false;
-  const bool was_open = std::exchange(holding.has_link_secret, false);
-  return std::exchange(holding.psk, keys[0]) != keys[0] || was_open;
+  const bool was_open = std::exchange(record.has_link_secret, false);
+  return std::exchange(record.psk, keys[0]) != keys[0] || was_open;
 }
 
 Status check_link(const Link& link, const Network& network) {
@@ -62,25 +53,55 @@ Status check_link(const Link& link, const Network& network) {
                "--cluster-key that it was seeded with"};
 }
 
-void set_access(Holding& holding, const Link& link, const Network& network) {
-  holding.has_link_secret = link.secret.has_value();
-  holding.psk = link.secret.value_or(network.public_psk());
-  follow_keys(holding, network);
+void set_access(EntryRecord& record, const Link& link, const Network& network) {
+  record.has_link_secret = link.secret.has_value();
+  record.psk = link.secret.value_or(network.public_psk());
+  follow_keys(record, network);
 }
 
-void set_access(Holding& holding, const BlobSource& blob, const Network& network) {
+void set_access(EntryRecord& record, const BlobSource& blob, const Network& network) {
   const bool has_key = !network.config().cluster_keys.empty();
   const bool is_alone = blob.is_alone || (blob.is_closed && !has_key);
-  holding.has_link_secret = is_alone || !has_key;
-  holding.psk = is_alone ? Secret::random() : network.public_psk();
+  record.has_link_secret = is_alone || !has_key;
+  record.psk = is_alone ? Secret::random() : network.public_psk();
 }
 
-bool is_same_swarm(const Holding& holding, const Link& link, const Network& network) {
-  Holding of_link;
+bool is_same_swarm(const EntryRecord& record, const Link& link, const Network& network) {
+  EntryRecord of_link;
   set_access(of_link, link, network);
-  return is_same_swarm(holding, of_link);
+  return is_same_swarm(record, of_link);
 }
 
-bool is_same_swarm(const Holding& one, const Holding& other) { return one.psk == other.psk; }
+bool is_same_swarm(const EntryRecord& one, const EntryRecord& other) {
+  return one.psk == other.psk;
+}
+
+bool accepts_claims(const NetworkConfig& network) {
+  return network.trusts_peers || !network.cluster_keys.empty();
+}
+
+bool is_tainted(const EntryRecord& record, const NetworkConfig& network) {
+  const bool was_filled_without_key = record.has_link_secret;
+  return record.is_blob() && record.blob()->kind == BlobKind::kUrl && was_filled_without_key &&
+         !network.trusts_peers;
+}
+
+std::string why_not_shared(const BlobSource& blob, const NetworkConfig& network) {
+  if (blob.is_closed && network.cluster_keys.empty())
+    return "the server requires credentials. Such files are shared only under a "
+           "cluster key";
+  if (!blob.resumes)
+    return "the server sends no strong ETag, so other hosts may have another version. Pass "
+           "--sha256 to share it";
+  if (blob.is_url && !accepts_claims(network))
+    return "data from peers cannot be verified. Pass --sha256, use a cluster key, or set "
+           "--trust-peers on a trusted network";
+  return "";
+}
+
+void isolate(BlobSource& blob) {
+  blob.is_alone = true;
+  if (blob.is_url) blob.digest = sha256_of(blob.digest.view());
+}
 
 }  // namespace p2p::engine

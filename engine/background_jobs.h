@@ -6,9 +6,20 @@
 #include <utility>
 
 #include "base/result.h"
-#include "engine/lifetime.h"
+#include "net/lifetime.h"
+#include "net/loop.h"
 
 namespace p2p::engine {
+
+// As Loop::work(), and `then` gets the result of `job`.
+template <typename Job, typename Then>
+void run_job(net::Loop& loop, const std::filesystem::path& where, net::Loop::Job kind, Job job,
+             Then then) {
+  const auto result = std::make_shared<std::optional<decltype(job())>>();
+  loop.work(
+      where, kind, [result, job = std::move(job)] { result->emplace(job()); },
+      [result, then = std::move(then)]() mutable { then(std::move(**result)); });
+}
 
 class BackgroundJobs {
  public:
@@ -16,6 +27,11 @@ class BackgroundJobs {
   using Post = std::function<void(std::function<void()> job, std::function<void()> done)>;
 
   explicit BackgroundJobs(Post post) : post_(std::move(post)) {}
+  // For long jobs on the threads of the working folder.
+  explicit BackgroundJobs(net::Loop& loop)
+      : post_([&loop](std::function<void()> job, std::function<void()> done) {
+          loop.work(".", net::Loop::Job::kLong, std::move(job), std::move(done));
+        }) {}
 
   // `job` must own all that it uses. `then` is not called after end() or the destructor.
   template <typename T>
@@ -28,7 +44,7 @@ class BackgroundJobs {
 
  private:
   const Post post_;
-  Lifetime lifetime_;
+  net::Lifetime lifetime_;
 };
 
 }  // namespace p2p::engine

@@ -14,7 +14,7 @@
 namespace p2p::engine {
 
 struct CacheEntry {
-  Holding holding;                           // the part that is saved
+  EntryRecord record;                        // the part that is saved
   std::shared_ptr<const Manifest> manifest;  // null until it is known
   std::shared_ptr<ChunkProofs> proofs;       // of a complete blob
   Problem problem;
@@ -24,24 +24,27 @@ struct CacheEntry {
   bool is_dirty = false;             // the time of use is not saved yet
   bool is_repairing = false;         // it was complete, and may have no source now
   bool has_damaged = false;          // see Catalog::damaged_of()
+  bool is_linked = false;            // copies share its files, as of the last Evictor::measure()
+  unsigned repairs = 0;              // that have begun in this process
   std::uint64_t partial_bytes = 0;   // stored so far
   std::uint64_t reserved_bytes = 0;  // the size that is reserved for the selected chunks
   std::uint64_t read_bytes = 0;      // the same with on-demand reads; the Evictor may take it back
   std::vector<ContentId> borrowed;   // older versions that the download reads
 
-  bool is_complete() const { return holding.state == Holding::State::kComplete; }
+  bool is_complete() const { return record.state == EntryRecord::State::kComplete; }
   // For the log: "model (f96c01ab)".
   std::string title() const {
-    return (holding.name.empty() ? "content" : holding.name) + " (" + holding.content.short_hex() +
+    return (record.name.empty() ? "content" : record.name) + " (" + record.content.short_hex() +
            ")";
   }
   // As the cache's size limit counts it.
   std::uint64_t counted_bytes() const {
-    if (!holding.in_store()) return 0;
-    const bool is_partial = holding.state == Holding::State::kPartial && !is_unknown;
-    return (is_partial ? std::max({partial_bytes, reserved_bytes, read_bytes})
-                       : holding.stored_bytes()) +
-           (has_damaged ? holding.stored_bytes() : 0);
+    if (!record.in_store()) return reserved_bytes;  // for a copy into the store
+    // A request counts only with the space that it has got, or concurrent ones would all be
+    // refused.
+    return (is_complete() || is_unknown ? record.stored_bytes()
+                                        : std::max({partial_bytes, reserved_bytes, read_bytes})) +
+           (has_damaged ? record.stored_bytes() : 0);
   }
 };
 

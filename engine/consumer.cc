@@ -41,7 +41,7 @@ std::unique_ptr<Handle> Consumer::make_handle() {
   return std::make_unique<LocalHandle>(shared_from_this());
 }
 
-bool Consumer::is_holding() const {
+bool Consumer::is_active() const {
   if (state_ == State::kFailed || state_ == State::kClosed) return false;
   if (request.demand == Demand::kManifest) return !is_complete();
   if (has_handle_ || reader_.use_count() > 1) return true;
@@ -70,20 +70,20 @@ void Consumer::open(const SwarmId& swarm, std::shared_ptr<const Manifest> manife
         Reader::Config{manifest_->layout(), net::Loop::now, std::move(on_need),
                        blob && !has_handle_ ? kMirrorPriorityDelay : Duration::zero(), !has_handle_,
                        chunks.value_or(Bitfield())});
-  // The copy of the reader keeps is_holding() true until the event is delivered.
+  // The copy of the reader keeps is_active() true until the event is delivered.
   post([reader = reader_](const Events& events) {
     if (events.on_open) events.on_open();
   });
 }
 
-void Consumer::report(net::FetchProgress progress) {
+void Consumer::report(FetchProgress progress) {
   progress_ = std::move(progress);
   if (manifest_) progress_.name = manifest_->name;
   if (events_.on_progress)
     post([now = progress_](const Events& events) { events.on_progress(now); });
 }
 
-void Consumer::report(const net::FetchWait& wait) {
+void Consumer::report(const FetchWait& wait) {
   if (events_.on_waiting) post([wait](const Events& events) { events.on_waiting(wait); });
 }
 

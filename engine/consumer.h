@@ -26,9 +26,18 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
 
   bool is_waiting() const { return state_ == State::kWaiting && !pending_failure; }
   bool is_complete() const { return state_ == State::kComplete; }
+  // It waits for whole files, and not only for reads or the manifest.
+  bool wants_files() const {
+    return is_waiting() &&
+           (request.demand == Demand::kNow || request.demand == Demand::kBackground);
+  }
+  // It needs no more space than the cache has reserved.
+  bool is_admitted() const {
+    return is_complete() || (is_waiting() && (has_space || !wants_files()));
+  }
   bool is_open() const { return manifest_ != nullptr; }
   // It keeps the content from being evicted.
-  bool is_holding() const;
+  bool is_active() const;
   // It reads what others fetch, as a client of the agent's HTTP server does.
   bool is_guest() const { return !has_handle_ && request.demand == Demand::kOnRead; }
   const std::shared_ptr<Reader>& reader() const { return reader_; }
@@ -36,10 +45,10 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
 
   void open(const SwarmId& swarm, std::shared_ptr<const Manifest> manifest,
             std::function<void()> on_need);
-  void report(net::FetchProgress progress);
-  void report(const net::FetchWait& wait);
+  void report(FetchProgress progress);
+  void report(const FetchWait& wait);
   void warn(const std::string& text);
-  // `path` is empty while only a part of the content is stored.
+  // `path` is empty unless one file or folder has the whole content.
   void complete(const std::filesystem::path& path);
   void fail(const Error& why);
 
@@ -52,8 +61,8 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
   std::optional<Part> part;  // the selected files, once the manifest is known
   // The chunks of that part in a cache. Nothing: the consumer waits for the whole download.
   std::optional<Bitfield> chunks;
-  bool has_room = false;    // its selection is reserved in the cache
-  bool has_pinned = false;  // the entry was not pinned before this request
+  bool has_space = false;   // its selection is reserved in the cache
+  bool has_pinned = false;  // the operator had no pin before this request
   // Delivered when the download, which was cancelled for this consumer, has stopped writing.
   std::optional<Error> pending_failure;
 
@@ -69,7 +78,7 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
   std::optional<SwarmId> swarm_;
   std::shared_ptr<const Manifest> manifest_;
   std::shared_ptr<Reader> reader_;
-  net::FetchProgress progress_;
+  FetchProgress progress_;
 };
 
 }  // namespace p2p::engine

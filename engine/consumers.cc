@@ -45,15 +45,16 @@ void unite(Bitfield& chunks, const Bitfield& more) {
   chunks |= more;
 }
 
-Consumers::Consumers(const CacheEntry& entry, std::function<void()> on_need)
-    : entry_(entry), on_need_(std::move(on_need)) {}
+Consumers::Consumers(const CacheEntry& entry, std::function<void()> on_need,
+                     std::function<void()> on_change)
+    : entry_(entry), on_need_(std::move(on_need)), on_change_(std::move(on_change)) {}
 
 Consumers::~Consumers() {
   for (const auto& consumer : all_) disconnect(*consumer);
 }
 
 void Consumers::add(std::shared_ptr<Consumer> consumer) {
-  consumer->content = entry_.holding.content;
+  consumer->content = entry_.record.content;
   consumer->number = next_number_++;
   consumer->since = net::Loop::now();
   all_.push_back(std::move(consumer));
@@ -61,7 +62,7 @@ void Consumers::add(std::shared_ptr<Consumer> consumer) {
 
 bool Consumers::prune() {
   const auto drop = [](const std::shared_ptr<Consumer>& consumer) {
-    if (consumer->is_holding()) return false;
+    if (consumer->is_active()) return false;
     disconnect(*consumer);
     return true;
   };
@@ -71,7 +72,7 @@ bool Consumers::prune() {
 std::vector<std::shared_ptr<Consumer>> Consumers::all(const Filter& filter) const {
   std::vector<std::shared_ptr<Consumer>> found;
   for (const auto& consumer : all_)
-    if (consumer->is_holding() && (!filter || filter(*consumer))) found.push_back(consumer);
+    if (consumer->is_active() && (!filter || filter(*consumer))) found.push_back(consumer);
   return found;
 }
 
@@ -79,6 +80,20 @@ bool Consumers::any(const Filter& filter) const { return !all(filter).empty(); }
 
 void Consumers::fail(const Error& why, const Filter& filter) {
   for (const auto& consumer : all(filter)) consumer->fail(consumer->pending_failure.value_or(why));
+}
+
+net::BandwidthLimits Consumers::limits(const Filter& filter) const {
+  using Limits = net::BandwidthLimits;
+  const auto consumers = all(filter);
+  Limits limits;
+  for (const auto& consumer : consumers) limits = strictest(limits, consumer->request.limits);
+  // A download that one request may take at full speed causes no traffic for the others.
+  for (const auto kind : {&Limits::down, &Limits::peer_down, &Limits::origin_connections})
+    for (const auto& consumer : consumers)
+      if (const std::uint64_t own = consumer->request.limits.*kind;
+          consumer->wants_files() && limits.*kind != 0)
+        limits.*kind = own == 0 ? 0 : std::max(own, limits.*kind);
+  return limits;
 }
 
 Selection Consumers::selection(const Filter& filter) const {
@@ -134,7 +149,7 @@ void Consumers::open(Consumer& consumer) {
   const bool awaits_check = have_.size() == 0 || (assurance_.mismatches >= kMaxStreamedMismatches &&
                                                   !consumer.has_handle());
   if (store_ && assurance_.is_trusted && awaits_check) return;
-  consumer.open(swarm_id_of(entry_.holding.content, entry_.holding.psk), entry_.manifest, on_need_);
+  consumer.open(swarm_id_of(entry_.record.content, entry_.record.psk), entry_.manifest, on_need_);
   if (consumer.reader() && store_) consumer.reader()->resume(store_, have_, assurance_);
 }
 
@@ -178,11 +193,11 @@ void Consumers::remove_chunks(const Bitfield& chunks) {
 }
 
 Reader::Need Consumers::need(bool on_demand) {
-  if (on_demand && !entry_.holding.blob) last_use_.resize(have_.size());
+  if (on_demand && !entry_.record.is_blob()) last_use_.resize(have_.size());
   Reader::Need sum;
   std::vector<std::vector<ChunkIndex>> lists;
   for (const auto& consumer : all_) {
-    if (!consumer->reader() || !consumer->is_holding()) continue;
+    if (!consumer->reader() || !consumer->is_active()) continue;
     // A mount's latency counts. Other readers take the content in order, and want throughput.
     const bool is_mount = consumer->has_handle() && consumer->request.demand != Demand::kNow;
     Reader::Need need = consumer->reader()->need(on_demand || is_mount);
@@ -203,9 +218,9 @@ Reader::Need Consumers::need(bool on_demand) {
 }
 
 std::vector<ChunkIndex> Consumers::evictable() const {
-  if (!any() || have_.all() || entry_.holding.pinned) return {};
+  if (!any() || have_.all() || entry_.record.is_pinned()) return {};
   Bitfield needed =
-      entry_.holding.hole_bytes > 0 ? zero_chunks(*entry_.manifest) : Bitfield(have_.size());
+      entry_.record.hole_bytes > 0 ? zero_chunks(*entry_.manifest) : Bitfield(have_.size());
   for (const auto& consumer : all()) {
     if (consumer->reader()) consumer->reader()->mark_awaited(needed);
     if (consumer->request.demand == Demand::kOnRead) continue;

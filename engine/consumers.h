@@ -21,9 +21,15 @@ class Consumers {
  public:
   using Filter = std::function<bool(const Consumer&)>;
 
-  // `on_need` is that of the readers.
-  Consumers(const CacheEntry& entry, std::function<void()> on_need);
+  // Both handlers must post their work. Readers call `on_need` on any thread.
+  Consumers(const CacheEntry& entry, std::function<void()> on_need,
+            std::function<void()> on_change);
   ~Consumers();
+
+  // The chunks to fetch first may have changed.
+  void notify_need() const { on_need_(); }
+  // A consumer was admitted, or has completed or failed.
+  void notify_change() const { on_change_(); }
 
   void add(std::shared_ptr<Consumer> consumer);
   // Drops those that no longer hold the content. False if there were none.
@@ -34,6 +40,8 @@ class Consumers {
   void fail(const Error& why, const Filter& filter = nullptr);
   std::uint64_t next_number() const { return next_number_; }
   Selection selection(const Filter& filter = nullptr) const;
+  // The lowest of each kind; for downloading, the highest of those that wait for files.
+  net::BandwidthLimits limits(const Filter& filter = nullptr) const;
 
   // Needs the entry's manifest: completes requests for it, and matches patterns against it.
   void apply_manifest(bool selects_chunks);
@@ -61,7 +69,7 @@ class Consumers {
 
  private:
   const CacheEntry& entry_;
-  const std::function<void()> on_need_;
+  const std::function<void()> on_need_, on_change_;
   std::vector<std::shared_ptr<Consumer>> all_;
   std::uint64_t next_number_ = 0;
   std::shared_ptr<const ChunkReader> store_;

@@ -21,13 +21,12 @@ constexpr std::size_t kShownCandidates = 8, kShownIdDigits = 12;
 
 // Keeps the most recently used entries, if there are more than a node can host.
 void drop_excess(std::vector<Left>& all) {
-  std::ranges::sort(all, std::greater(), [](const Left& each) { return each.holding.last_used; });
+  std::ranges::sort(all, std::greater(), [](const Left& each) { return each.record.last_used; });
   for (const bool blobs : {false, true}) {
     const std::size_t most = blobs ? kMaxBlobs : kMaxContents;
     std::size_t count = 0;
-    std::erase_if(all, [&](const Left& each) {
-      return each.holding.blob.has_value() == blobs && ++count > most;
-    });
+    std::erase_if(
+        all, [&](const Left& each) { return each.record.is_blob() == blobs && ++count > most; });
     if (count > most)
       net::log_warn(absl::StrCat("the store has ", count, blobs ? " image blobs" : " contents",
                                  ", above the agent's limit of ", most,
@@ -39,8 +38,8 @@ void warn_about_access(const Contents& contents, const Network& network) {
   const bool has_key = !network.config().cluster_keys.empty();
   const auto count = std::ranges::count_if(contents.all(), [&](const auto& each) {
     const CacheEntry& entry = each.second->entry();
-    return !entry.is_unknown && (has_key ? access_of(entry.holding, network) == Access::kLink
-                                         : !entry.holding.has_link_secret);
+    return !entry.is_unknown && (has_key ? access_of(entry.record, network) == Access::kLink
+                                         : !entry.record.has_link_secret);
   });
   if (count == 0) return;
   net::log_warn(absl::StrCat(
@@ -56,18 +55,19 @@ void Contents::load() {
   drop_excess(saved);
   const std::int64_t now = context_.cache->clock().seconds(net::Loop::now());
   for (Left& left : saved) {
-    Transfer& transfer = add(left.holding.content, context_.cache);
+    Transfer& transfer = add(left.record.content, context_.cache);
     CacheEntry& entry = transfer.entry();
-    entry.holding = std::move(left.holding);
-    entry.is_dirty = !entry.holding.used_at;  // idle time counts from this start on
-    entry.is_dirty |= follow_keys(entry.holding, context_.network) && context_.is_daemon;
-    entry.holding.used_at = std::min(entry.holding.used_at.value_or(now), now);
+    entry.record = std::move(left.record);
+    entry.is_dirty = !entry.record.used_at;  // idle time counts from this start on
+    entry.is_dirty |= follow_keys(entry.record, context_.network) && context_.is_daemon;
+    entry.record.used_at = std::min(entry.record.used_at.value_or(now), now);
     if (left.problem) {
       entry.is_unknown = true;
       entry.problem = {Problem::Kind::kUnreadable, left.problem->message};
-    } else if (entry.holding.is_transient && !entry.holding.pinned) {
-      remove(entry.holding.content);
+    } else if (entry.record.is_transient && !entry.record.is_pinned()) {
+      remove(entry.record.content);
     } else if (context_.is_daemon) {
+      if (!entry.record.in_store()) context_.cache->remove_data(entry);  // of an unfinished copy
       transfer.restore();
     }
   }
@@ -76,23 +76,39 @@ void Contents::load() {
 
 void Contents::on_keys_changed() {
   for (const auto& [id, transfer] : transfers_)
-    transfer->entry().is_dirty |= follow_keys(transfer->entry().holding, context_.network);
+    transfer->entry().is_dirty |= follow_keys(transfer->entry().record, context_.network);
 }
 
 void Contents::change_access(Transfer& transfer, const Link& link) {
-  Holding& holding = transfer.entry().holding;
-  set_access(holding, link, context_.network);
-  add_addresses(holding.trackers, link.trackers);
-  net::log_info(transfer.entry().title() + (holding.has_link_secret
+  EntryRecord& record = transfer.entry().record;
+  set_access(record, link, context_.network);
+  add_addresses(record.trackers, link.trackers);
+  net::log_info(transfer.entry().title() + (record.has_link_secret
                                                 ? " is now open to anyone with its link"
                                                 : " is now protected by the cluster key"));
   transfer.save();
   transfer.restore();
 }
 
-Transfer& Contents::add(const ContentId& id, std::shared_ptr<Storage> storage) {
-  return *(transfers_[id] = std::make_unique<Transfer>(context_, std::move(storage), id,
-                                                       [this, id] { remove(id); }));
+Transfer& Contents::add(const ContentId& id, std::shared_ptr<Storage> storage, EntryKind kind) {
+  return *(transfers_[id] = std::make_unique<Transfer>(
+               context_, std::move(storage), id, std::move(kind), [this, id] { remove(id); }));
+}
+
+Result<Transfer*> Contents::entry_for(const ContentId& id, Request& request) {
+  Transfer* const transfer = get(id);
+  if (transfer == nullptr || std::holds_alternative<StoredSource>(request.source)) return transfer;
+  const EntryRecord& record = transfer->entry().record;
+  if (record.is_blob() == std::holds_alternative<BlobSource>(request.source)) return transfer;
+  const Error wrong_link{ErrorCode::kUsage,
+                         "the link has the id of a file from a web server or a registry; fetch it "
+                         "by its URL or name",
+                         Cause::kNotFound};
+  if (record.is_blob()) return wrong_link;
+  request.pin |= record.is_pinned() && transfer->entry().is_unknown;
+  transfer->consumers().fail(wrong_link);
+  remove(id);
+  return nullptr;
 }
 
 void Contents::remove(ContentId id, OnDone done) {
@@ -101,7 +117,7 @@ void Contents::remove(ContentId id, OnDone done) {
   transfer.consumers().fail(
       {ErrorCode::kInterrupted, "the content was removed from the agent's store"});
   transfers_.erase(id);
-  context_.counters.removed += entry.holding.in_store() && !entry.holding.is_transient;
+  context_.counters.removed += entry.record.in_store() && !entry.record.is_transient;
   if (context_.cache) return context_.cache->remove(entry, std::move(done));
   if (done) context_.loop.post([done] { done({}); });
 }
@@ -113,18 +129,18 @@ Transfer* Contents::get(const ContentId& id) const {
 
 Result<ContentId> Contents::find(const std::string& text) const {
   const net::ClusterKeys& keys = context_.network.node().transport().cluster_keys();
-  std::vector<const Holding*> found;
+  std::vector<const EntryRecord*> found;
   for (const auto& [id, transfer] : transfers_) {
-    const Holding& holding = transfer->entry().holding;
-    if (id.hex() == text || (holding.blob && holding.blob->digest.hex() == text)) return id;
+    const EntryRecord& record = transfer->entry().record;
+    if (id.hex() == text || (record.is_blob() && record.blob()->digest.hex() == text)) return id;
     const auto is_swarm = [&](const Secret& psk) {
-      return swarm_id_of(holding.content, psk).hex().starts_with(text);
+      return swarm_id_of(record.content, psk).hex().starts_with(text);
     };
     const bool by_id = text.size() >= kMinIdDigits &&
                        (id.hex().starts_with(text) || link_text_of(id).starts_with(text) ||
-                        std::ranges::any_of(keys.equivalents(holding.psk), is_swarm));
-    if (by_id || (!text.empty() && (holding.name == text || holding.source == text)))
-      found.push_back(&holding);
+                        std::ranges::any_of(keys.equivalents(record.psk), is_swarm));
+    if (by_id || (!text.empty() && (record.name == text || record.source() == text)))
+      found.push_back(&record);
   }
   if (found.size() == 1) return found.front()->content;
   if (found.empty())
@@ -134,13 +150,14 @@ Result<ContentId> Contents::find(const std::string& text) const {
                      text.size() < kMinIdDigits
                          ? absl::StrCat(" (an id prefix needs at least ", kMinIdDigits, " digits)")
                          : "",
-                     "; `p2p list` shows its contents")};
+                     "; `p2p list` shows its contents"),
+        Cause::kNotFound};
   std::vector<std::string> each;
-  for (const Holding* holding : found)
+  for (const EntryRecord* record : found)
     if (each.size() < kShownCandidates)
-      each.push_back(absl::StrCat(holding->content.hex().substr(0, kShownIdDigits), " (",
-                                  holding->source.empty() ? holding->name : holding->source, ", ",
-                                  format_bytes(holding->bytes), ")"));
+      each.push_back(absl::StrCat(record->content.hex().substr(0, kShownIdDigits), " (",
+                                  record->source().empty() ? record->name : record->source(), ", ",
+                                  format_bytes(record->bytes), ")"));
   return Error{ErrorCode::kUsage,
                absl::StrCat("'", text, "' matches ", found.size(),
                             " contents; pass one of these ids: ", absl::StrJoin(each, ", "),
@@ -150,7 +167,8 @@ Result<ContentId> Contents::find(const std::string& text) const {
 Result<std::vector<ContentId>> Contents::find_all(const std::string& text) const {
   std::vector<ContentId> blobs;
   for (const auto& [id, transfer] : transfers_)
-    if (const Holding& holding = transfer->entry().holding; holding.blob && holding.name == text)
+    if (const EntryRecord& record = transfer->entry().record;
+        record.is_blob() && record.name == text)
       blobs.push_back(id);
   if (!blobs.empty()) return blobs;
   P2P_ASSIGN(const ContentId one, find(text));
@@ -162,7 +180,7 @@ std::optional<std::uint64_t> Contents::bytes_of_blob(const Sha256& digest) const
   if (transfer == nullptr) return std::nullopt;
   const CacheEntry& entry = transfer->entry();
   const bool is_intact = entry.is_complete() && entry.problem.kind == Problem::Kind::kNone;
-  return is_intact || transfer->is_in_use() ? std::optional(entry.holding.bytes) : std::nullopt;
+  return is_intact || transfer->is_in_use() ? std::optional(entry.record.bytes) : std::nullopt;
 }
 
 std::uint64_t Contents::stored_bytes() const {

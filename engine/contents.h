@@ -21,7 +21,10 @@ class Contents {
   // Moves a complete content to the swarm of this link, and disconnects its peers.
   void change_access(Transfer& transfer, const Link& link);
   // The content must be new.
-  Transfer& add(const ContentId& id, std::shared_ptr<Storage> storage);
+  Transfer& add(const ContentId& id, std::shared_ptr<Storage> storage, EntryKind kind = {});
+  // The entry that can take this request; null if a new one is needed. A link may name the id of a
+  // blob, but has no data then. So a blob replaces the entry of such a link, and refuses the link.
+  Result<Transfer*> entry_for(const ContentId& id, Request& request);
   // Fails its consumers, and removes it from the cache. `done` runs when that is on disk.
   void remove(ContentId id, OnDone done = nullptr);
 

@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <atomic>
 #include <deque>
+#include <map>
 #include <memory>
 #include <stop_token>
 
@@ -11,19 +12,19 @@
 #include "net/loop.h"
 #include "origin/client.h"
 
-namespace p2p::net {
+namespace p2p::node {
 struct Fetcher;
-struct OriginHost;
-}  // namespace p2p::net
+}  // namespace p2p::node
 
 namespace p2p::engine {
 
 // A peer that lacked chunks of a served content has all that it wants, or has left.
-using OnFetcherGone = std::function<void(const net::Fetcher&, bool complete)>;
+using OnFetcherGone = std::function<void(const ContentId&, const node::Fetcher&, bool complete)>;
 
 class Cache;
 class Evictor;
 class Network;
+struct OriginHost;
 
 // The blobs that most recently failed their SHA-256 check; see Assurance::mismatches.
 class Mismatches {
@@ -51,9 +52,11 @@ struct Context {
   // Both are null in an engine without a cache.
   std::shared_ptr<Cache> cache = nullptr;
   Evictor* evictor = nullptr;
-  std::function<void(const Holding&)> on_sealed = nullptr;
-  std::shared_ptr<net::OriginHost> origin_host = nullptr;
-  std::shared_ptr<std::atomic<unsigned>> forwarded_files = nullptr;  // see net::OriginHost
+  std::function<void(const EntryRecord&)> on_sealed = nullptr;
+  std::shared_ptr<OriginHost> origin_host = nullptr;
+  std::shared_ptr<std::atomic<unsigned>> forwarded_files = nullptr;  // see OriginHost
+  // The owners for which the cluster keeps a content on this host; see LocalEngine::keep().
+  std::multimap<ContentId, std::string> replicas = {};
   Counters counters = {};
   Mismatches mismatches = {};
   std::stop_source stop = std::stop_source();

@@ -4,9 +4,8 @@
 #include <map>
 #include <mutex>
 #include <utility>
-#include <vector>
 
-#include "engine/lifetime.h"
+#include "engine/proxy_handle.h"
 #include "engine/reader.h"
 #include "net/log.h"
 
@@ -105,33 +104,25 @@ class RetriedReads : public ByteSource, public std::enable_shared_from_this<Retr
   bool is_closed_ = false;
 };
 
-class DurableHandle : public Handle {
+class DurableHandle final : public ProxyHandle {
  public:
   DurableHandle(net::Loop& loop, FindEngine find, Request request, Events events)
-      : loop_(loop),
-        find_(std::move(find)),
-        request_(std::move(request)),
-        events_(std::move(events)),
-        retry_(loop, [this] { retry(); }) {
+      : ProxyHandle(loop, std::move(request), std::move(events)), find_(std::move(find)) {
     open();
   }
   ~DurableHandle() override { reads_->close(); }
 
-  ContentId content() const override { return *content_; }
-  std::optional<SwarmId> swarm() const override { return swarm_; }
-  std::shared_ptr<const Manifest> manifest() const override { return manifest_; }
-  const Part* part() const override { return part_ ? &*part_ : nullptr; }
   std::shared_ptr<ByteSource> bytes() override { return reads_; }
-  void interrupt() override { end({ErrorCode::kInterrupted, "interrupted"}); }
 
  private:
   void open() {
     const Result<Engine*> engine = find_();
     if (!engine) return on_failed(engine.error());
+    if (*engine == nullptr) return retry_.arm(net::Loop::now() + kRetryInterval);
     Events events = is_complete_ ? Events() : events_;
     events.on_open = [this] { on_open(); };
     events.on_failed = [this](const Error& why) { on_failed(why); };
-    events.on_complete = [this, then = events_.on_complete](const net::FetchProgress& done) {
+    events.on_complete = [this, then = events_.on_complete](const FetchProgress& done) {
       resume_reads();
       // By the time of a retry, the server may have another file.
       if (const auto* const url = std::get_if<UrlSource>(&request_.source);
@@ -145,18 +136,15 @@ class DurableHandle : public Handle {
   }
 
   void on_open() {
-    if (content_ && content_ != inner_->content())
-      return end(
-          {ErrorCode::kCorrupt, "the file may have changed on its server; run the command again"});
+    if (manifest_ && content_ != inner_->content())
+      return check(Error{ErrorCode::kCorrupt,
+                         "the file may have changed on its server; run the command again"});
     // Readers that have seen checked data must not see a new download before its check.
     if (!is_complete_ || request_.demand != Demand::kNow) resume_reads();
-    if (content_) return;
-    content_ = inner_->content();
-    swarm_ = inner_->swarm();
-    manifest_ = inner_->manifest();
-    if (inner_->part() != nullptr) part_ = *inner_->part();
+    if (manifest_) return;
+    describe_as(*inner_);
     if (auto* const stored = std::get_if<StoredSource>(&request_.source))
-      stored->text = content_->hex();
+      stored->text = content_.hex();
     request_.older = nullptr;
     if (const auto then = events_.on_open) then();
   }
@@ -176,7 +164,7 @@ class DurableHandle : public Handle {
         request_.demand == Demand::kNow && !is_complete_ &&
         (reads_->was_used() || (is_connected_ && why.code == ErrorCode::kUnreachable) ||
          (request_.timeout > Duration::zero() && net::Loop::now() - lost_at_ >= request_.timeout));
-    if (!content_ || !is_lost || gives_up) return end(why);
+    if (!manifest_ || !is_lost || gives_up) return check(why);
     if (!std::exchange(lost_, why))
       net::log_warn("lost the connection to the process that serves the content; reconnecting");
     is_connected_ = false;
@@ -186,37 +174,28 @@ class DurableHandle : public Handle {
   }
 
   void retry() {
-    if (!lost_) return;
+    if (!lost_) return inner_ ? void() : open();
     const Time now = net::Loop::now();
     if (request_.timeout > Duration::zero())
-      reads_->fail_older_than(now - request_.timeout, {ErrorCode::kUnreachable, lost_->message});
+      reads_->fail_older_than(now - request_.timeout,
+                              {ErrorCode::kUnreachable, lost_->message, lost_->cause});
     retry_.arm(now + kRetryInterval);
     if (!inner_) open();
   }
 
-  void end(const Error& why) {
-    if (auto then = std::exchange(events_.on_failed, nullptr))
-      loop_.post(lifetime_.guard([then, why] { then(why); }));
+  void close() override {
     retry_.arm(kNever);
     reads_->close();
     inner_.reset();
   }
 
-  net::Loop& loop_;
   const FindEngine find_;
-  Request request_;
-  Events events_;
   std::unique_ptr<Handle> inner_;
   const std::shared_ptr<RetriedReads> reads_ = std::make_shared<RetriedReads>();
-  std::optional<ContentId> content_;  // from the first on_open on, as are the next three
-  std::optional<SwarmId> swarm_;
-  std::shared_ptr<const Manifest> manifest_;
-  std::optional<Part> part_;
   bool is_connected_ = false, is_complete_ = false;
   std::optional<Error> lost_;
   Time lost_at_;
-  net::Timer retry_;
-  Lifetime lifetime_;
+  net::Timer retry_{loop_, [this] { retry(); }};
 };
 
 }  // namespace

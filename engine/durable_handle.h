@@ -7,7 +7,7 @@
 namespace p2p::engine {
 
 // Called for each attempt to open. The engine must live until the next call, or as long as the
-// handle.
+// handle. Null means that there is none yet, and the call is repeated.
 using FindEngine = std::function<Result<Engine*>()>;
 
 // As Engine::open(), for a request without a target. After on_open, a lost engine is no failure:

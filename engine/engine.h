@@ -11,13 +11,16 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <memory>
+#include <string>
+#include <vector>
 
 #include "content/byte_source.h"
 #include "content/manifest.h"
+#include "engine/fetch_progress.h"
 #include "engine/request.h"
-#include "node/fetch_progress.h"
-#include "node/fetch_wait.h"
+#include "engine/seed.h"
 
 namespace p2p::engine {
 
@@ -46,21 +49,60 @@ class Handle {
 // Each may be null.
 struct Events {
   std::function<void()> on_open = nullptr;  // not for a detached request
-  std::function<void(const net::FetchProgress&)> on_progress = nullptr;
-  std::function<void(const net::FetchWait&)> on_waiting = nullptr;  // while no data arrives
+  std::function<void(const FetchProgress&)> on_progress = nullptr;
+  std::function<void(const FetchWait&)> on_waiting = nullptr;  // while no data arrives
   // The selected files are verified, synced and at their target. `path` says where.
-  std::function<void(const net::FetchProgress&)> on_complete = nullptr;
+  std::function<void(const FetchProgress&)> on_complete = nullptr;
   std::function<void(const Error&)> on_failed = nullptr;
   // For the user. Without a handler the engine logs it.
   std::function<void(const std::string&)> on_warning = nullptr;
 };
 
+// A row of `p2p list`, with the keys and values of docs/json.md. Fields that an old agent does not
+// report keep their defaults.
+struct ListedContent {
+  std::string id, swarm, name, source, state, activity, access, problem, problem_kind;
+  std::uint64_t bytes = 0, bytes_verified = 0, bytes_older = 0, peers = 0;
+  std::int64_t added = 0, last_used = 0, idle_seconds = 0;
+  double bytes_per_second = 0;
+  bool open = false, pinned = false, in_use = false, replica = false;
+  std::vector<std::string> owners = {};
+  std::map<std::string, std::uint64_t> pins = {};
+};
+using OnListed = std::function<void(const Result<std::vector<ListedContent>>&)>;
+
+struct Changed {
+  std::string id;            // in hex; the first, if the name stands for several contents
+  std::string pinned_title;  // of one of them that was pinned before the change, if any
+  std::vector<std::string> owners = {};  // that keep them now; for remove(), that did
+};
+
+// An owner adds and removes only its own pin. An agent of version 0.2 has one pin for all.
+struct PinChange {
+  bool pinned = true;
+  std::string owner = {};  // empty: the operator
+  std::uint64_t release = 0;
+};
+using OnChanged = std::function<void(const Result<Changed>&)>;
+
+// Callbacks run on the loop, never within the call, and not after the engine is destroyed.
 class Engine {
  public:
   // All handles must be destroyed first.
   virtual ~Engine() = default;
 
   virtual std::unique_ptr<Handle> open(Request request, Events events) = 0;
+  // Serves paths of this host in place. An agent hashes only the files that have changed since it
+  // last seeded them.
+  virtual std::unique_ptr<SeedHandle> seed(SeedRequest request, SeedEvents events) = 0;
+
+  virtual void list(OnListed done) = 0;
+  // `content` is a name or an id prefix, as list() shows them. The name of an image stands for all
+  // its blobs. Success means that the change survives a crash.
+  virtual void set_pinned(const std::string& content, const PinChange& change, OnChanged done) = 0;
+  // Also removes a content that is pinned or being fetched. Cause::kInUse while it is read or held.
+  virtual void remove(const std::string& content, OnChanged done) = 0;
+
   // Call it before the process exits, and run the loop until `done`. Peers that fetch from this
   // process are served for at most `drain`. Open handles may get on_failed.
   virtual void stop(Duration drain, std::function<void()> done) = 0;

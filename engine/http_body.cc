@@ -6,29 +6,29 @@
 namespace p2p::engine {
 namespace {
 
-class Body : public net::HttpBody {
+class Body : public http::HttpBody {
  public:
   Body(std::shared_ptr<Reader> reader, std::uint64_t first, std::uint64_t length)
       : reader_(std::move(reader)), first_(first), at_(first), end_(first + length) {}
   ~Body() override { reader_->cancel(number_); }
 
-  net::HttpPull read(MutableBytes out, const std::function<void()>& wake) override {
-    if (at_ == end_) return {net::HttpPull::What::kEnd};
+  http::HttpPull read(MutableBytes out, const std::function<void()>& wake) override {
+    if (at_ == end_) return {http::HttpPull::What::kEnd};
     const auto count =
         reader_->read_present(at_, out.first(std::min<std::uint64_t>(out.size(), end_ - at_)));
-    if (!count || *has_failed_) return {net::HttpPull::What::kFailed};
+    if (!count || *has_failed_) return {http::HttpPull::What::kFailed};
     // A response with an untrusted peer's bytes completes only after the check of the whole blob.
     const bool awaits_check = at_ + *count == end_ && !reader_->is_trusted(first_, end_ - first_);
     if (*count > 0 && !awaits_check) {
       at_ += *count;
-      return net::HttpPull::of(*count);
+      return http::HttpPull::of(*count);
     }
     reader_->wait(number_, awaits_check ? reader_->size() - 1 : at_, 1,
                   [wake, has_failed = has_failed_](const Status& ready) {
                     *has_failed = !ready;
                     wake();
                   });
-    return {net::HttpPull::What::kLater};
+    return {http::HttpPull::What::kLater};
   }
 
   MountPoint mount() const override { return reader_->mount(); }
@@ -44,8 +44,8 @@ class Body : public net::HttpBody {
 
 }  // namespace
 
-std::shared_ptr<net::HttpBody> http_body(std::shared_ptr<Reader> reader, std::uint64_t first,
-                                         std::uint64_t length) {
+std::shared_ptr<http::HttpBody> http_body(std::shared_ptr<Reader> reader, std::uint64_t first,
+                                          std::uint64_t length) {
   reader->will_read(first, length);
   return std::make_shared<Body>(std::move(reader), first, length);
 }

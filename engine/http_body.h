@@ -6,7 +6,7 @@
 
 namespace p2p::engine {
 
-std::shared_ptr<net::HttpBody> http_body(std::shared_ptr<Reader> reader, std::uint64_t first,
-                                         std::uint64_t length);
+std::shared_ptr<http::HttpBody> http_body(std::shared_ptr<Reader> reader, std::uint64_t first,
+                                          std::uint64_t length);
 
 }  // namespace p2p::engine

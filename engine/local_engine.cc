@@ -1,19 +1,21 @@
 #include "engine/local_engine.h"
 
 #include <algorithm>
+#include <set>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "content/peer_secret.h"
+#include "crypto/digest.h"
 #include "engine/access.h"
-#include "engine/blob_size.h"
 #include "engine/cache/cache.h"
-#include "engine/in_place.h"
 #include "engine/network.h"
 #include "engine/notes.h"
+#include "engine/storage.h"
+#include "engine/url_blob.h"
 #include "engine/url_resolver.h"
 #include "net/log.h"
-#include "node/origin_reader.h"
 
 namespace p2p::engine {
 namespace {
@@ -38,13 +40,14 @@ bool remove_other_versions(Contents& contents, const Sha256& digest, bool also_p
   std::vector<ContentId> others;
   bool has_pinned = false;
   for (const auto& [id, transfer] : contents.all()) {
-    const Holding& holding = transfer->entry().holding;
-    if (!holding.blob || holding.blob->digest == digest || transfer->consumers().any() ||
-        !std::ranges::equal(holding.blob->digest.view().first(kUrlBytesOfDigest),
+    const EntryRecord& record = transfer->entry().record;
+    if (!record.is_blob() || record.blob()->digest == digest || transfer->consumers().any() ||
+        transfer->is_replica() ||
+        !std::ranges::equal(record.blob()->digest.view().first(kUrlBytesOfDigest),
                             digest.view().first(kUrlBytesOfDigest)))
       continue;
-    if (also_pinned || !holding.pinned) others.push_back(id);
-    has_pinned |= holding.pinned;
+    if (also_pinned || !record.is_pinned()) others.push_back(id);
+    has_pinned |= record.is_pinned();
   }
   for (const ContentId& id : others) contents.remove(id);
   return has_pinned;
@@ -58,20 +61,49 @@ bool begin_new_version(Contents& contents, Sha256& digest) {
   return remove_other_versions(contents, digest, false);
 }
 
+ListedContent listed(const ContentReport& report, Access access) {
+  const EntryRecord& record = report.record;
+  return {.id = record.content.hex(),
+          .swarm = swarm_id_of(record.content, record.psk).hex(),
+          .name = record.name,
+          .source = record.source(),
+          .state = std::string(state_name(record.state)),
+          .activity = std::string(activity_name(report.activity)),
+          .access = std::string(access_name(access)),
+          .problem = report.problem,
+          .problem_kind = std::string(problem_name(report.problem_kind)),
+          .bytes = record.bytes,
+          .bytes_verified = report.bytes_verified,
+          .bytes_older = report.bytes_older,
+          .peers = report.peers,
+          .added = record.added,
+          .last_used = record.last_used,
+          .idle_seconds = report.idle_seconds,
+          .bytes_per_second = report.rate,
+          .open = access == Access::kLink || access == Access::kPublic,
+          .pinned = record.is_pinned(),
+          .in_use = report.in_use,
+          .replica = report.is_replica,
+          .pins = record.pins};
+}
+
 }  // namespace
 
 LocalEngine::LocalEngine(net::Loop& loop, EngineConfig config)
     : config_(std::move(config)),
       network_(std::make_unique<Network>(loop, config_.network)),
-      context_{loop, *network_, config_.origins, config_.is_daemon, config_.on_fetcher_gone},
+      context_{loop, *network_, config_.origins, config_.is_daemon},
       contents_(context_),
       seeder_(context_, contents_),
       notes_(std::make_unique<Notes>(context_, contents_)),
       urls_(std::make_unique<UrlResolver>(context_, contents_, *notes_)),
       tick_timer_(loop, [this] { tick(); }),
       drain_timer_(loop, [this] { drain(); }) {
-  context_.origin_host = std::make_shared<net::OriginHost>(
-      net::OriginHost{config_.origins, config_.network.origin_connections});
+  context_.origin_host =
+      std::make_shared<OriginHost>(OriginHost{config_.origins, config_.network.origin_connections});
+  context_.on_fetcher_gone = lifetime_.guard([this](const auto&... arguments) {
+    for (const auto& [seeding, watcher] : fetcher_watchers_) watcher(arguments...);
+  });
   context_.forwarded_files = context_.origin_host->forwarded;
 }
 
@@ -85,12 +117,13 @@ Status LocalEngine::start() {
   if (config_.cache) {
     P2P_ASSIGN(Catalog catalog, Catalog::open(*config_.cache));
     context_.cache = std::make_shared<Cache>(context_.loop, std::move(catalog), config_.is_daemon);
-    context_.evictor =
-        &evictor_.emplace(contents_, *context_.cache, config_.limits, config_.reclaim);
+    context_.evictor = &evictor_.emplace(context_.loop, contents_, *context_.cache, config_.limits,
+                                         config_.reclaim);
+    scrubber_.emplace(context_, contents_);
   }
-  context_.on_sealed = [this](const Holding& holding) {
-    if (holding.pinned && holding.blob && holding.blob->kind == BlobKind::kUrl)
-      remove_other_versions(contents_, holding.blob->digest, true);
+  context_.on_sealed = [this](const EntryRecord& record) {
+    if (record.is_pinned() && record.is_blob() && record.blob()->kind == BlobKind::kUrl)
+      remove_other_versions(contents_, record.blob()->digest, true);
   };
   P2P_TRY(network_->start(config_.is_daemon));
   network_->on_new_keys([this](const Keyring&) { contents_.on_keys_changed(); });
@@ -142,23 +175,24 @@ void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
   if (link == nullptr) return attach(consumer);
   const Transfer* const known = contents_.get(link->content);
   // The lost manifest of a seeded path can be made again from the path.
-  if (known != nullptr && !known->entry().holding.in_store() && !known->entry().is_unknown &&
-      !known->entry().manifest && known->step() == Step::kIdle) {
-    const Holding& holding = known->entry().holding;
+  if (known != nullptr && !known->entry().record.in_store() && !known->entry().is_unknown &&
+      !known->entry().manifest && known->step() == Step::kIdle &&
+      known->entry().record.parts().empty()) {
+    const EntryRecord& record = known->entry().record;
     return seeder_.seed(
-        {holding.source, *link, holding.trackers, std::nullopt, holding.name, holding.tree},
+        {{record.source()}, *link, record.trackers, std::nullopt, record.name, record.tree()},
         [this, consumer](const Result<Link>&) { attach(consumer); });
   }
   if (!request.local_copy || !content_of(request)) return attach(consumer);
   if (known != nullptr && known->entry().is_complete() &&
-      (config_.is_daemon || link->secret || !known->entry().holding.has_link_secret) &&
+      (config_.is_daemon || link->secret || !known->entry().record.has_link_secret) &&
       known->step() != Step::kIdle && known->entry().problem.kind == Problem::Kind::kNone)
     return attach(consumer);
-  SeedRequest seed{request.local_copy->path, *link, request.trackers, std::nullopt,
-                   request.local_copy->name};
-  seed.is_transient = true;
-  seed.manifest = request.local_copy->manifest;
-  seeder_.seed(std::move(seed), [this, consumer](const Result<Link>& seeded) {
+  SeedRequest copy{
+      {request.local_copy->path}, *link, request.trackers, std::nullopt, request.local_copy->name};
+  copy.is_transient = true;
+  copy.manifest = request.local_copy->manifest;
+  seeder_.seed(copy, [this, consumer](const Result<Link>& seeded) {
     if (!seeded && !context_.cache) return consumer->fail(seeded.error());
     if (!seeded) net::log_warn(seeded.error().message + "; fetching the content from peers");
     attach(consumer);
@@ -177,10 +211,10 @@ Result<ContentId> LocalEngine::content_of(const Request& request) const {
     P2P_ASSIGN(const ContentId id, contents_.find(stored->text));
     P2P_ASSIGN(const Transfer* const transfer, existing(id));
     const CacheEntry& entry = transfer->entry();
-    if (entry.holding.blob && !entry.is_complete() && transfer->step() == Step::kIdle)
-      return Error{ErrorCode::kUsage, "the agent has only a part of " + entry.holding.name +
+    if (entry.record.is_blob() && !entry.is_complete() && transfer->step() == Step::kIdle)
+      return Error{ErrorCode::kUsage, "the agent has only a part of " + entry.record.name +
                                           "; fetch it by its URL to resume"};
-    P2P_TRY(check_request(request, entry.holding.blob.has_value()));
+    P2P_TRY(check_request(request, entry.record.is_blob()));
     return id;
   }
   const Link& link = std::get<Link>(request.source);
@@ -198,12 +232,13 @@ Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
   if (stopping()) return context_.stopping_error();
   P2P_ASSIGN(const ContentId id, content_of(request));
   const auto* const blob = std::get_if<BlobSource>(&request.source);
-  if (blob != nullptr) P2P_TRY(check_blob_size(*blob, context_, contents_));
+  if (blob != nullptr) P2P_TRY(check_blob_size(*blob, context_));
   notes_->end_question(id);
-  Transfer* transfer = contents_.get(id);
+  P2P_ASSIGN(Transfer * transfer, contents_.entry_for(id, request));
   if (transfer != nullptr && request.target) {
     if (transfer->consumers().any())
-      return Error{ErrorCode::kExists, transfer->entry().title() + " is in use at another path"};
+      return Error{ErrorCode::kExists, transfer->entry().title() + " is in use at another path",
+                   Cause::kInUse};
     contents_.remove(id);
     transfer = nullptr;
   }
@@ -217,14 +252,16 @@ Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
     using Made = Result<std::shared_ptr<Storage>>;
     P2P_ASSIGN(auto storage,
                context_.cache ? Made(context_.cache) : in_place_storage(context_.loop, request));
-    transfer = &contents_.add(id, std::move(storage));
-    transfer->entry().holding.is_transient = true;  // until a request stores data in a cache
+    transfer =
+        &contents_.add(id, std::move(storage),
+                       blob != nullptr ? StoredBlob{blob->digest, blob->kind()} : EntryKind());
+    transfer->entry().record.is_transient = true;  // until a request stores data in a cache
   }
   // Otherwise the other hosts that use this link could not fetch from here.
   if (const auto* const link = std::get_if<Link>(&request.source);
       link != nullptr && !link->secret && config_.is_daemon &&
       request.demand != Demand::kManifest && transfer->entry().is_complete() &&
-      access_of(transfer->entry().holding, *network_) == Access::kLink)
+      access_of(transfer->entry().record, *network_) == Access::kLink)
     contents_.change_access(*transfer, *link);
   if (request.detach) return detach(*transfer, consumer);
   transfer->attach(consumer,
@@ -236,13 +273,13 @@ Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
 // A second consumer, without a handle, does the work.
 Status LocalEngine::detach(Transfer& transfer, const std::shared_ptr<Consumer>& consumer) {
   Request request = consumer->request;
-  Holding record;
-  record.detached_parts = transfer.entry().holding.detached_parts;
+  EntryRecord record;
+  record.detached_parts = transfer.entry().record.detached_parts;
   std::erase(record.detached_parts, request.part);
   record.detached_parts.push_back(request.part);
-  if (encode_holding(record).size() > kMaxDetachedPatternBytes) {
-    if (transfer.entry().holding.is_transient && !transfer.consumers().any())
-      contents_.remove(transfer.entry().holding.content);
+  if (encode_record(record).size() > kMaxDetachedPatternBytes) {
+    if (transfer.entry().record.is_transient && !transfer.consumers().any())
+      contents_.remove(transfer.entry().record.content);
     return Error{
         ErrorCode::kLimit,
         absl::StrCat("the patterns of detached fetches of one content exceed ",
@@ -255,7 +292,7 @@ Status LocalEngine::detach(Transfer& transfer, const std::shared_ptr<Consumer>& 
     if (consumer->is_waiting()) return consumer->fail(why);
     if (why.code == ErrorCode::kUsage) net::log_warn("a detached fetch failed: " + why.message);
   };
-  consumer->content = transfer.entry().holding.content;
+  consumer->content = transfer.entry().record.content;
   // The new request replaces an equal one, so that a cron job does not pile them up.
   for (const auto& other : transfer.consumers().all())
     if (other->request.detach && other->request.part == request.part) other->complete({});
@@ -271,7 +308,8 @@ Status LocalEngine::detach(Transfer& transfer, const std::shared_ptr<Consumer>& 
 Result<Transfer*> LocalEngine::existing(const ContentId& id) const {
   Transfer* const transfer = contents_.get(id);
   if (transfer == nullptr)
-    return Error{ErrorCode::kUsage, "the agent no longer has content " + id.hex()};
+    return Error{ErrorCode::kUsage, "the agent no longer has content " + id.hex(),
+                 Cause::kNotFound};
   if (transfer->entry().is_unknown)
     return Error{ErrorCode::kMalformed,
                  transfer->entry().problem.text + "; fetch the content again by its link"};
@@ -291,25 +329,138 @@ std::vector<ContentReport> LocalEngine::report() const {
   return reports;
 }
 
+const CacheEntry* LocalEngine::entry(const ContentId& id) const {
+  return query<const CacheEntry*>(id, [](const Transfer& known) { return &known.entry(); });
+}
+
+bool LocalEngine::has_requests(const ContentId& id) const {
+  return query<bool>(id, [](Transfer& known) { return known.consumers().any(); });
+}
+
+void LocalEngine::check_files(const ContentId& id) { query<void>(id, &Transfer::check_files); }
+
+bool LocalEngine::is_needed_by_peers() const {
+  return std::ranges::any_of(contents_.all(),
+                             [](const auto& each) { return each.second->is_needed_by_peers(); });
+}
+
+void LocalEngine::list(OnListed done) {
+  seeder_.check_paths([this, done = std::move(done)] {
+    std::vector<ListedContent> rows;
+    for (const ContentReport& each : report()) {
+      const ContentId& id = each.record.content;
+      rows.push_back(
+          listed(each, entry(id)->is_unknown ? Access::kNone : access_of(each.record, *network_)));
+      rows.back().owners = owners(id);
+    }
+    done(std::move(rows));
+  });
+}
+
+// Reports the first error, after all contents of that name are changed.
+void LocalEngine::change_all(const std::string& content, OnChanged done,
+                             const std::function<void(const ContentId&, OnDone)>& change) {
+  const auto ids = find_all(content);
+  if (!ids) return refuse([done](const Status& why) { done(why.error()); }, ids.error());
+  struct Outcome {
+    std::size_t left;
+    Result<Changed> result;
+  };
+  const auto outcome =
+      std::make_shared<Outcome>(Outcome{ids->size(), Changed{ids->front().hex(), ""}});
+  for (const ContentId& id : *ids)
+    if (const CacheEntry& each = *entry(id); each.record.is_pinned() && !each.is_unknown)
+      outcome->result->pinned_title = each.title();
+  const OnDone on_one = lifetime_.guard([outcome, done = std::move(done)](const Status& changed) {
+    if (!changed && outcome->result) outcome->result = changed.error();
+    if (--outcome->left == 0) done(outcome->result);
+  });
+  std::set<std::string> all_owners;
+  for (const ContentId& id : *ids) {
+    const std::vector<std::string> before = owners(id);
+    change(id, on_one);
+    for (const std::string& owner : entry(id) != nullptr ? owners(id) : before)
+      all_owners.insert(owner);
+  }
+  outcome->result->owners.assign(all_owners.begin(), all_owners.end());
+}
+
+void LocalEngine::set_pinned(const std::string& content, const PinChange& change, OnChanged done) {
+  change_all(content, std::move(done),
+             [&](const ContentId& id, OnDone then) { set_pinned(id, change, std::move(then)); });
+}
+
+void LocalEngine::remove(const std::string& content, OnChanged done) {
+  change_all(content, std::move(done),
+             [&](const ContentId& id, OnDone then) { remove(id, std::move(then)); });
+}
+
 Result<Link> LocalEngine::link_of(const ContentId& id) const {
   P2P_ASSIGN(const Transfer* const transfer, existing(id));
-  const Holding& holding = transfer->entry().holding;
-  if (!holding.blob) return network_->link_of(holding);
-  return Error{ErrorCode::kUsage, holding.name +
+  const EntryRecord& record = transfer->entry().record;
+  if (!record.is_blob()) return network_->link_of(record);
+  return Error{ErrorCode::kUsage, record.name +
                                       " has no link: it was read from a registry or a web server, "
                                       "and other hosts fetch it by its original name or URL"};
 }
 
-void LocalEngine::set_pinned(const ContentId& id, bool pinned, OnDone done) {
+void LocalEngine::set_pinned(const ContentId& id, const PinChange& change, OnDone done) {
   const auto transfer = existing(id);
   if (!transfer) return refuse(std::move(done), transfer.error());
-  const bool was_pinned = std::exchange((*transfer)->entry().holding.pinned, pinned);
+  const std::string owner = change.owner.empty() ? kOperator : change.owner;
+  Pins& pins = (*transfer)->entry().record.pins;
+  std::size_t bytes = owner.size();
+  for (const auto& [other, release] : pins) bytes += other == owner ? 0 : other.size();
+  if (change.pinned && bytes > kMaxPinBytes)
+    return refuse(std::move(done),
+                  {ErrorCode::kLimit, absl::StrCat("the owners' names of one content exceed ",
+                                                   kMaxPinBytes, " bytes")});
+  Pins before;
+  before.insert(pins.extract(owner));
+  if (owner == kOperator && !change.pinned) before.insert(pins.extract(kLegacyOwner));
+  if (change.pinned) pins[owner] = change.release;
   (*transfer)->save(
-      lifetime_.guard([this, id, was_pinned, done = std::move(done)](const Status& saved) {
-        if (Transfer* const same = contents_.get(id); same != nullptr && !saved)
-          same->entry().holding.pinned = was_pinned;
+      lifetime_.guard([this, id, owner, before, done = std::move(done)](const Status& saved) {
+        if (Transfer* const same = contents_.get(id); same != nullptr && !saved) {
+          same->entry().record.pins.erase(owner);
+          same->entry().record.pins.insert(before.begin(), before.end());
+        }
         if (done) done(saved);
       }));
+}
+
+std::shared_ptr<void> LocalEngine::keep(const ContentId& id, const std::string& owner) {
+  return {this, [this, kept = context_.replicas.emplace(id, owner)](void*) {
+            context_.replicas.erase(kept);
+          }};
+}
+
+std::vector<std::string> LocalEngine::owners(const ContentId& id) const {
+  std::vector<std::string> all =
+      entry(id) != nullptr ? owners_of(entry(id)->record) : std::vector<std::string>();
+  std::set<std::string> replicas;
+  for (auto [each, end] = context_.replicas.equal_range(id); each != end; ++each)
+    replicas.insert("replica for " + each->second);
+  all.insert(all.end(), replicas.begin(), replicas.end());
+  return all;
+}
+
+std::vector<std::string> LocalEngine::purge(const ContentId& id) {
+  Transfer* const transfer = contents_.get(id);
+  if (transfer == nullptr) return {};
+  EntryRecord& record = transfer->entry().record;
+  std::vector<std::string> keepers = owners(id);
+  if (transfer->is_replica() || !record.in_store() || !record.spare_paths.empty()) return keepers;
+  if (transfer->consumers().any()) keepers.emplace_back("a running read, fetch or mount");
+  if (keepers.empty()) {
+    net::log_info("purging " + transfer->entry().title() + " from the store");
+    contents_.remove(id);
+  } else if (!std::exchange(record.is_transient, true)) {
+    net::log_warn(absl::StrCat(transfer->entry().title(), " is purged, but stays for now for ",
+                               absl::StrJoin(keepers, "; ")));
+    transfer->save();
+  }
+  return keepers;
 }
 
 void LocalEngine::remove(const ContentId& id, OnDone done) {
@@ -320,17 +471,19 @@ void LocalEngine::remove(const ContentId& id, OnDone done) {
            (each.reader() && (each.request.demand != Demand::kNow || each.reader()->was_read()));
   };
   if (transfer->report().is_replica)
-    return refuse(
-        std::move(done),
-        {ErrorCode::kUsage,
-         absl::StrCat("this host keeps ", transfer->entry().title(),
-                      " as a replica. Find its request in `p2p replicas`, and withdraw it "
-                      "with `p2p replicate ID --copies 0 --purge`")});
+    return refuse(std::move(done),
+                  {ErrorCode::kUsage,
+                   absl::StrCat("this host keeps ", transfer->entry().title(),
+                                " as a replica (owners: ", absl::StrJoin(owners(id), "; "),
+                                "). Find its request in `p2p replicas`, and withdraw it "
+                                "with `p2p replicate ID --copies 0 --purge`"),
+                   Cause::kInUse});
   if (!transfer->consumers().any(uses_data)) return contents_.remove(id, std::move(done));
   refuse(std::move(done),
-         {ErrorCode::kUsage, transfer->entry().holding.name +
-                                 " is in use by a read, a copy, a mount or a follower; "
-                                 "run the command again when that has finished"});
+         {ErrorCode::kUsage,
+          transfer->entry().record.name + " is in use by a read, a copy, a mount or a follower; "
+                                          "run the command again when that has finished",
+          Cause::kInUse});
 }
 
 void LocalEngine::remove_unused(std::function<void(std::uint64_t)> done) {
@@ -352,6 +505,7 @@ void LocalEngine::tick() {
   network_->tick();
   seeder_.tick();
   for (const auto& [id, transfer] : contents_.all()) transfer->tick();
+  if (scrubber_) scrubber_->tick(limits().scrub_seconds);
   if (evictor_ && ticks_ % kTicksPerTidy == 0) tidy();
   if (evictor_ && ticks_ % kTicksPerClockSave == 0) context_.cache->save_clock();
   tick_timer_.arm(net::Loop::now() + kTickInterval);
@@ -376,25 +530,22 @@ void LocalEngine::stop(Duration drain, std::function<void()> done) {
 
 void LocalEngine::drain() {
   const Time now = net::Loop::now();
-  net::Node& node = network_->node();
-  const auto any = [this](auto test) {
-    return std::ranges::any_of(contents_.all(),
-                               [&](const auto& each) { return test(*each.second); });
-  };
+  node::Node& node = network_->node();
   if (left_at_ == kNever) {
-    if (now < drain_by_ && any(std::mem_fn(&Transfer::is_needed_by_peers)))
-      return drain_timer_.arm(now + kDrainPoll);
+    if (now < drain_by_ && is_needed_by_peers()) return drain_timer_.arm(now + kDrainPoll);
     left_at_ = now;
     tick_timer_.arm(kNever);
     node.stop();
   }
   const Duration waited = now - left_at_;
   const bool has_left = network_->config().answers_announces
-                            ? node.quiet() || waited >= net::kGoodbye
+                            ? node.quiet() || waited >= node::kGoodbye
                             : node.has_said_all() || waited >= kShortGoodbye;
-  const bool is_writing = network_->has_disk_jobs() ||
-                          any([](const Transfer& each) { return each.step() == Step::kFetching; });
-  if (!has_left || (is_writing && waited < kDiskJobsTimeout))
+  const bool has_disk_jobs =
+      network_->has_disk_jobs() || std::ranges::any_of(contents_.all(), [](const auto& each) {
+        return each.second->step() == Step::kFetching;
+      });
+  if (!has_left || (has_disk_jobs && waited < kDiskJobsTimeout))
     return drain_timer_.arm(now + kLeavePoll);
   if (on_stopped_) std::exchange(on_stopped_, nullptr)();
 }

@@ -3,11 +3,13 @@
 #pragma once
 
 #include <filesystem>
+#include <map>
 #include <memory>
 #include <optional>
 #include <vector>
 
 #include "engine/cache/evictor.h"
+#include "engine/cache/scrubber.h"
 #include "engine/contents.h"
 #include "engine/engine.h"
 #include "engine/network_config.h"
@@ -20,6 +22,7 @@ class UrlResolver;
 
 // Bounds the record of one cache entry.
 inline constexpr std::size_t kMaxDetachedPatternBytes = 32 * 1024;
+inline constexpr std::size_t kMaxPinBytes = 128 * 1024;  // the names of its owners together
 
 struct EngineConfig {
   NetworkConfig network;
@@ -30,7 +33,6 @@ struct EngineConfig {
   Reclaim reclaim = nullptr;
   // A daemon serves its cache from the start, resumes detached requests, and logs each fetch.
   bool is_daemon = false;
-  OnFetcherGone on_fetcher_gone = nullptr;
   std::shared_ptr<origin::Client> origins = std::make_shared<origin::Client>();
 };
 
@@ -54,22 +56,74 @@ class LocalEngine : public Engine {
   void stop(Duration drain, std::function<void()> done) override;
   bool stopping() const { return context_.is_stopping(); }
 
-  std::vector<ContentReport> report() const;
-  Result<Link> link_of(const ContentId& id) const;
-  void set_pinned(const ContentId& id, bool pinned, OnDone done);
-  // Also a pinned content, or one that is being fetched. kUsage while it is read or held.
+  std::unique_ptr<SeedHandle> seed(SeedRequest request, SeedEvents events) override;
+  void list(OnListed done) override;
+  void set_pinned(const std::string& content, const PinChange& change, OnChanged done) override;
+  void remove(const std::string& content, OnChanged done) override;
+  void set_pinned(const ContentId& id, const PinChange& change, OnDone done);
   void remove(const ContentId& id, OnDone done);
-  // These two need a cache.
-  void remove_unused(std::function<void(std::uint64_t bytes)> done);
-  void set_limits(const CacheLimits& limits);
+  // Marks the content as a replica while the result exists, which must not outlive the engine. Its
+  // data then stays, also where a handle would fail.
+  std::shared_ptr<void> keep(const ContentId& id, const std::string& owner);
+  // Evicts the content now, or else once it is neither pinned nor in use, unless it is requested
+  // again before. Replicas and seeded paths stay. Returns what keeps it, for people.
+  std::vector<std::string> purge(const ContentId& id);
+  // Of its pins, seeded paths and replicas.
+  std::vector<std::string> owners(const ContentId& id) const;
 
-  const Context& context() const { return context_; }
-  const Contents& contents() const { return contents_; }
+  // See Contents.
+  Result<ContentId> find(const std::string& text) const { return contents_.find(text); }
+  Result<std::vector<ContentId>> find_all(const std::string& text) const {
+    return contents_.find_all(text);
+  }
+  std::uint64_t stored_bytes() const { return contents_.stored_bytes(); }
+  std::vector<ContentReport> report() const;
+  const Counters& counters() const { return context_.counters; }
+  bool is_needed_by_peers() const;
+
+  // These accept an unknown id. The entry is valid until the next change of the engine.
+  const CacheEntry* entry(const ContentId& id) const;
+  std::optional<ContentReport> report(const ContentId& id) const {
+    return query<std::optional<ContentReport>>(id, &Transfer::report);
+  }
+  Result<Link> link_of(const ContentId& id) const;
+  Step step(const ContentId& id) const { return query<Step>(id, &Transfer::step); }
+  bool has_requests(const ContentId& id) const;
+  bool is_writing(const ContentId& id) const { return query<bool>(id, &Transfer::is_writing); }
+  // Nothing unless data is being fetched, checked or sealed.
+  std::optional<FetchSample> sample(const ContentId& id) const {
+    return query<std::optional<FetchSample>>(id, &Transfer::sample);
+  }
+  // Notices files that were changed or deleted since they were verified.
+  void check_files(const ContentId& id);
+
+  // These need a cache.
+  Cache& cache() const { return *context_.cache; }
+  const CacheLimits& limits() const { return evictor_->limits(); }
+  StoreSpace space() const { return evictor_->space(); }
+  void set_limits(const CacheLimits& limits);
+  void remove_unused(std::function<void(std::uint64_t bytes)> done);
+  void make_space_for_copy(std::uint64_t device, std::uint64_t bytes,
+                           std::function<void(bool)> done) {
+    evictor_->measure(0, [=, this] { done(evictor_->make_space_for_copy(device, bytes)); });
+  }
+
+  net::Loop& loop() const { return context_.loop; }
+  const EngineConfig& config() const { return config_; }
+  const auto& forwarded_files() const { return context_.forwarded_files; }
   Network& network() const { return *network_; }
   Seeder& seeder() { return seeder_; }
   Notes& notes() { return *notes_; }
 
  private:
+  class LocalSeed;
+
+  // Returns T() for an unknown id.
+  template <typename T, typename Query>
+  T query(const ContentId& id, Query of_transfer) const {
+    Transfer* const transfer = contents_.get(id);
+    return transfer != nullptr ? T(std::invoke(of_transfer, *transfer)) : T();
+  }
   void resolve(const std::shared_ptr<Consumer>& consumer);
   void attach(const std::shared_ptr<Consumer>& consumer);
   Status try_attach(const std::shared_ptr<Consumer>& consumer);
@@ -77,6 +131,8 @@ class LocalEngine : public Engine {
   Status detach(Transfer& transfer, const std::shared_ptr<Consumer>& consumer);
   Result<Transfer*> existing(const ContentId& id) const;
   void refuse(OnDone done, Error why);
+  void change_all(const std::string& content, OnChanged done,
+                  const std::function<void(const ContentId&, OnDone)>& change);
   void tick();
   void tidy();
   void drain();
@@ -86,14 +142,16 @@ class LocalEngine : public Engine {
   Context context_;
   Contents contents_;
   std::optional<Evictor> evictor_;
+  std::optional<Scrubber> scrubber_;
   Seeder seeder_;
   const std::unique_ptr<Notes> notes_;
   const std::unique_ptr<UrlResolver> urls_;
+  std::map<const LocalSeed*, OnFetcherGone> fetcher_watchers_;
   net::Timer tick_timer_, drain_timer_;
   std::uint64_t ticks_ = 0;
   Time drain_by_ = kNever, left_at_ = kNever;
   std::function<void()> on_stopped_;
-  Lifetime lifetime_;
+  net::Lifetime lifetime_;
 };
 
 }  // namespace p2p::engine

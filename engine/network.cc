@@ -1,12 +1,10 @@
 #include "engine/network.h"
 
-#include <algorithm>
 #include <thread>
 
 #include "absl/strings/str_cat.h"
 #include "net/lane.h"
 #include "net/log.h"
-#include "node/download.h"
 #include "node/own_address.h"
 
 namespace p2p::engine {
@@ -37,15 +35,15 @@ Status Network::start(bool is_daemon) {
   const bool is_seeder = config_.answers_announces;
   auto& gossip = config_.gossip;
   if (gossip && !config_.listen) gossip->observer = true;
-  net::TransportConfig transport = net::transport_config(
+  net::TransportConfig transport = node::transport_config(
       {gossip, config_.identity, config_.threads, config_.limits, config_.timeouts});
   // A single worker thread would only take turns with this one, at two wake-ups for each message.
   if (transport.lanes == 1) transport.lanes = 0;
   if (!config_.cluster_keys.empty()) transport.accepted_psks = config_.cluster_keys.secrets();
-  if (is_daemon) transport.max_connections = net::kMaxMemberConnections;
-  node_ = std::make_unique<net::Node>(loop_, std::move(transport));
+  if (is_daemon) transport.max_connections = node::kMaxMemberConnections;
+  node_ = std::make_unique<node::Node>(loop_, std::move(transport));
   if (config_.listen) P2P_TRY(listen(*config_.listen));
-  if (is_seeder) net::warn_without_network(config_.advertised, node_->transport().local());
+  if (is_seeder) node::warn_without_network(config_.advertised, node_->transport().local());
   if (is_seeder || (gossip && !gossip->observer)) {
     tracker::OwnerConfig owner;
     owner.own_swarms_only = !gossip;  // a member owns what the hash table assigns to it
@@ -57,12 +55,7 @@ Status Network::start(bool is_daemon) {
 }
 
 std::vector<HostPort> Network::addresses() const {
-  return net::own_addresses(config_.advertised, node_->transport().local());
-}
-
-std::vector<Endpoint> Network::advertised() const {
-  if (config_.advertised.empty()) return {};
-  return net::own_endpoints(config_.advertised, node_->transport().local());
+  return node::own_addresses(config_.advertised, node_->transport().local());
 }
 
 void Network::set_cluster_keys(const Keyring& keys) {
@@ -80,57 +73,46 @@ Secret Network::public_psk() const {
   return config_.cluster_keys.empty() ? open_blob_key() : config_.cluster_keys[0];
 }
 
-bool Network::can_find_peers(const Holding& holding) const {
-  return config_.gossip || !config_.trackers.empty() || !holding.trackers.empty() ||
-         !holding.seeders.empty();
+bool Network::can_find_peers(const EntryRecord& record) const {
+  return config_.gossip || !config_.trackers.empty() || !record.trackers.empty() ||
+         !record.seeders.empty();
 }
 
-net::LinkOwners Network::owners_of(const Holding& holding) const {
-  return {holding.trackers, config_.trackers, holding.seeders,
+node::LinkOwners Network::owners_of(const EntryRecord& record) const {
+  return {record.trackers, config_.trackers, record.seeders,
           config_.cluster_keys.empty() ? open_tracker_key() : config_.cluster_keys[0]};
 }
 
-net::OfferConfig Network::offer_config(const Holding& holding) const {
-  net::OfferConfig config;
-  config.content = holding.content;
-  config.psk = holding.psk;
-  config.zone = config_.zone;
-  config.is_blob = holding.blob.has_value();
-  if (config.is_blob) config.shown_name = holding.name;
-  config.listen_port = addresses().front().port;
-  config.advertised = advertised();
-  return config;
+node::SessionConfig Network::session_config(const EntryRecord& record) const {
+  node::SessionConfig session{record.content, swarm_id_of(record.content, record.psk), record.psk};
+  const Endpoint& local = node_->transport().local();
+  session.listen_port = local.port;
+  if (!config_.advertised.empty()) {  // behind a port mapping, others dial the mapped port
+    session.listen_port = addresses().front().port;
+    session.advertised = node::own_endpoints(config_.advertised, local);
+  }
+  session.book.zone = config_.zone;
+  if (record.is_blob()) {
+    session.may_read_origin = false;
+    session.shown_name = record.name;
+  }
+  return session;
 }
 
-net::DownloadConfig Network::download_config(const Holding& holding) const {
-  net::DownloadConfig config;
-  config.link = {holding.content, holding.trackers, holding.seeders, {}, {}};
-  if (holding.has_link_secret) config.link.secret = holding.psk;
-  config.psk = holding.psk;
-  config.tracker_psk = owners_of(holding).tracker_psk;
-  config.more_trackers = config_.trackers;
-  config.zone = config_.zone;
-  config.advertised = advertised();
-  config.stall_patience = config_.stall_timeout;
-  return config;
-}
-
-Link Network::link_of(const Holding& holding) const {
-  Link link{holding.content, config_.trackers, addresses(), {}, {}};
-  if (holding.has_link_secret) link.secret = holding.psk;
-  add_addresses(link.trackers, holding.trackers);
-  add_addresses(link.seeders, holding.seeders);
-  if (config_.gossip) link.members = net::member_addresses(*node_->gossip(), config_.gossip->join);
-  add_addresses(link.members, holding.members);
+Link Network::link_of(const EntryRecord& record) const {
+  Link link{record.content, config_.trackers, addresses(), {}, {}};
+  if (record.has_link_secret) link.secret = record.psk;
+  add_addresses(link.trackers, record.trackers);
+  add_addresses(link.seeders, record.seeders);
+  if (config_.gossip) link.members = node::member_addresses(*node_->gossip(), config_.gossip->join);
+  add_addresses(link.members, record.members);
   return link;
 }
 
-void Network::retire(const ContentId& content, std::unique_ptr<net::Download> download) {
-  download->abandon();
-  open_stores_.emplace(content, download->opening());
-  download->release_store();
-  node_->drop(download->swarm().id());
-  if (!download->idle()) retired_.push_back(std::move(download));
+std::shared_ptr<const void> Network::store_token(const ContentId& content) {
+  const auto token = std::make_shared<char>();
+  open_stores_.emplace(content, token);
+  return token;
 }
 
 std::function<void()> Network::wait_until_closed(const ContentId& content) const {
@@ -145,13 +127,8 @@ std::function<void()> Network::wait_until_closed(const ContentId& content) const
   };
 }
 
-bool Network::has_disk_jobs() const {
-  return std::ranges::any_of(retired_, [](const auto& download) { return !download->idle(); });
-}
-
 void Network::tick() {
   node_->refresh_announcers();
-  std::erase_if(retired_, [](const auto& download) { return download->idle(); });
   std::erase_if(open_stores_, [](const auto& store) { return store.second.expired(); });
 }
 

@@ -7,14 +7,9 @@
 #include <string>
 #include <vector>
 
-#include "engine/cache/holding.h"
+#include "engine/cache/entry_record.h"
 #include "engine/network_config.h"
-#include "node/offer.h"
-
-namespace p2p::net {
-class Download;
-struct DownloadConfig;
-}  // namespace p2p::net
+#include "node/swarm/offer.h"
 
 namespace p2p::engine {
 
@@ -26,7 +21,7 @@ class Network {
   Status start(bool is_daemon);
 
   const NetworkConfig& config() const { return config_; }
-  net::Node& node() const { return *node_; }
+  node::Node& node() const { return *node_; }
   std::vector<HostPort> addresses() const;
   void set_cluster_keys(const Keyring& keys);
   void on_new_keys(std::function<void(const Keyring&)> handler) {
@@ -39,30 +34,29 @@ class Network {
 
   // The secret of the swarms that every host in reach may join.
   Secret public_psk() const;
-  bool can_find_peers(const Holding& holding) const;
-  net::LinkOwners owners_of(const Holding& holding) const;
-  net::OfferConfig offer_config(const Holding& holding) const;
-  net::DownloadConfig download_config(const Holding& holding) const;
-  Link link_of(const Holding& holding) const;
+  bool can_find_peers(const EntryRecord& record) const;
+  node::LinkOwners owners_of(const EntryRecord& record) const;
+  node::SessionConfig session_config(const EntryRecord& record) const;
+  Link link_of(const EntryRecord& record) const;
 
-  // Ends the download, drops its swarm, and keeps it until its disk jobs are done.
-  void retire(const ContentId& content, std::unique_ptr<net::Download> download);
-  // For a worker thread: blocks while retired downloads, or their last peers, hold the content's
-  // store and its lock.
+  // A download holds this token for as long as it, or its last peer, has the content's store open.
+  std::shared_ptr<const void> store_token(const ContentId& content);
+  // For a worker thread: blocks until the stores that are open now have released their locks.
   std::function<void()> wait_until_closed(const ContentId& content) const;
-  bool has_disk_jobs() const;
+  // Each disk job of a download holds this token, since it may outlive the download.
+  const std::shared_ptr<const void>& disk_job_token() const { return disk_job_token_; }
+  bool has_disk_jobs() const { return disk_job_token_.use_count() > 1; }
   void tick();
 
  private:
   Status listen(const Endpoint& where);
-  std::vector<Endpoint> advertised() const;
 
   net::Loop& loop_;
   NetworkConfig config_;
   std::vector<std::function<void(const Keyring&)>> on_new_keys_;
   std::string key_file_problem_;
-  std::unique_ptr<net::Node> node_;
-  std::vector<std::unique_ptr<net::Download>> retired_;
+  std::unique_ptr<node::Node> node_;
+  const std::shared_ptr<const void> disk_job_token_ = std::make_shared<char>();
   std::multimap<ContentId, std::weak_ptr<const void>> open_stores_;
 };
 

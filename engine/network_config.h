@@ -21,7 +21,7 @@ struct NetworkConfig {
   std::vector<HostPort> advertised;  // how others reach this host; port 0: the one listened on
   std::vector<HostPort> trackers;    // used in addition to those of links
   Keyring cluster_keys;
-  std::optional<net::GossipConfig> gossip;
+  std::optional<node::GossipConfig> gossip;
   KeyPair identity = KeyPair::random();
   std::string zone;
   unsigned threads = 1;
@@ -31,7 +31,7 @@ struct NetworkConfig {
   net::ConnectionTimeouts timeouts;
   // Peers that claim to have chunks and send nothing for this long count as having none.
   Duration stall_timeout = std::chrono::minutes(2);
-  bool trusts_peers = false;  // --trust-peers; see engine/trust.h
+  bool trusts_peers = false;  // --trust-peers; see engine/access.h
   unsigned origin_connections = kDefaultOriginConnections;
 };
 

@@ -3,21 +3,21 @@
 #include <algorithm>
 
 #include "crypto/digest.h"
+#include "engine/access.h"
 #include "engine/cache/evictor.h"
 #include "engine/network.h"
-#include "engine/trust.h"
 #include "net/log.h"
 
 namespace p2p::engine {
 
-static_assert(kMaxContents <= net::kMaxHostedSwarms &&
-              kMaxBlobs + kMaxNotes <= net::kMaxHostedBlobs);
+static_assert(kMaxContents <= node::kMaxHostedSwarms &&
+              kMaxBlobs + kMaxNotes <= node::kMaxHostedBlobs);
 
 void Notes::withdraw(const ContentId& id) {
   if (const auto note = notes_.extract(id)) context_.network.node().drop(note.mapped().swarm);
 }
 
-bool Notes::make_room() {
+bool Notes::free_space() {
   if (notes_.size() + questions_.size() < kMaxNotes) return true;
   if (notes_.empty()) return false;
   const ContentId oldest = std::ranges::min_element(notes_, {}, [](const auto& each) {
@@ -31,36 +31,38 @@ void Notes::offer(const ContentId& id, Bytes note) {
   // A link may name any id, also that of a note, and a swarm cannot be hosted twice.
   if (context_.is_stopping() || contents_.get(id) != nullptr) return;
   end_question(id);
-  if (!make_room()) return;
+  if (!free_space()) return;
   Network& network = context_.network;
-  Holding holding;
-  holding.content = id;
-  holding.psk = network.public_psk();
-  holding.blob = Holding::Blob{};
-  net::Offer offered{network.offer_config(holding),
-                     std::make_shared<const Manifest>(blob_manifest(0)), std::move(note)};
-  offered.owners = network.owners_of(holding);
-  notes_[id] = {net::offer(network.node(), std::move(offered)).id(), next_number_++};
+  EntryRecord record;
+  record.content = id;
+  record.psk = network.public_psk();
+  record.kind = StoredBlob{};
+  node::HostedSwarm& swarm = node::host_offer(network.node(), network.session_config(record));
+  const auto manifest = std::make_shared<const Manifest>(blob_manifest(0));
+  node::start_offer(network.node(), swarm,
+                    {manifest, manifest->layout(), nullptr, nullptr, std::move(note)},
+                    network.owners_of(record));
+  notes_[id] = {swarm.id(), next_number_++};
 }
 
 void Notes::ask(const ContentId& id, OnAnswer done, const std::vector<HostPort>& trackers) {
   if (const auto open = questions_.find(id); open != questions_.end())
     return open->second.waiting.push_back(std::move(done));
   Network& network = context_.network;
-  Holding holding;
-  add_addresses(holding.trackers, trackers);
+  EntryRecord record;
+  add_addresses(record.trackers, trackers);
   const Transfer* const transfer = contents_.get(id);
   const bool is_hosted =
       notes_.contains(id) || (transfer != nullptr && transfer->step() != Step::kIdle);
-  if (is_hosted || context_.is_stopping() || !network.can_find_peers(holding) || !make_room())
+  if (is_hosted || context_.is_stopping() || !network.can_find_peers(record) || !free_space())
     return context_.loop.post(lifetime_.guard([done] { done(std::nullopt); }));
   const Secret psk = network.public_psk();
   Question& question = questions_[id];
   question.waiting.push_back(std::move(done));
-  question.asked = std::make_unique<net::PeerQuestion>(
+  question.asked = std::make_unique<node::PeerQuestion>(
       network.node(),
-      net::QuestionConfig{id, swarm_id_of(id, psk), psk, network.owners_of(holding),
-                          kQuestionTimeout},
+      node::QuestionConfig{id, swarm_id_of(id, psk), psk, network.owners_of(record),
+                           kQuestionTimeout},
       [this, id, &question](const std::optional<Bytes>& answer) {
         context_.loop.post(
             question.lifetime.guard([this, id, answer] { end_question(id, answer); }));

@@ -26,7 +26,7 @@ class Notes {
 
   // Replaces an earlier note of this id. Beyond kMaxNotes the oldest note is dropped.
   void offer(const ContentId& id, Bytes note);
-  // A note that cannot be verified, from peers whose claims are accepted (engine/trust.h).
+  // A note that cannot be verified, from peers whose claims are accepted (engine/access.h).
   // `subject` is for the log.
   void ask_claim(const ContentId& id, const std::string& subject, const OnAnswer& done);
   // The length of a public blob that this engine or a peer has.
@@ -44,14 +44,14 @@ class Notes {
     std::uint64_t number;
   };
   struct Question {
-    std::unique_ptr<net::PeerQuestion> asked;
+    std::unique_ptr<node::PeerQuestion> asked;
     std::vector<OnAnswer> waiting;
-    Lifetime lifetime;
+    net::Lifetime lifetime;
   };
 
   void withdraw(const ContentId& id);
-  // Drops the oldest note if needed. False if questions take all the room.
-  bool make_room();
+  // Drops the oldest note if needed. False if questions take all the space.
+  bool free_space();
   // Asks the peers at the engine's trackers and at these.
   void ask(const ContentId& id, OnAnswer done, const std::vector<HostPort>& trackers = {});
 
@@ -61,7 +61,7 @@ class Notes {
   Time next_hint_ = Time::min();
   std::uint64_t next_number_ = 0;
   std::map<ContentId, Question> questions_;
-  Lifetime lifetime_;
+  net::Lifetime lifetime_;
 };
 
 }  // namespace p2p::engine

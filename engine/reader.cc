@@ -1,10 +1,14 @@
 #include "engine/reader.h"
 
 #include <algorithm>
+#include <atomic>
+#include <condition_variable>
+#include <deque>
 #include <system_error>
 #include <thread>
 #include <utility>
 
+#include "net/descriptor_plan.h"
 #include "net/log.h"
 
 namespace p2p::engine {
@@ -16,11 +20,36 @@ constexpr std::size_t kMaxUrgent = 512;
 constexpr std::size_t kMaxUsed = 4096;
 constexpr Duration kPressingTime = std::chrono::milliseconds(50);
 constexpr Duration kWorkerIdleTime = std::chrono::seconds(1);
+// A hung disk keeps the workers of abandoned reads. With this many, background reads fail.
+constexpr unsigned kMaxBusyWorkers = 2 * net::kMostHttp;
+std::atomic<unsigned> busy_workers = 0;
 
 }  // namespace
 
+// Only its jobs own the reader, which counts as in use while it has other owners than the engine.
+struct Reader::Worker {
+  void run() {
+    std::unique_lock lock(mutex);
+    while (has_work.wait_for(lock, kWorkerIdleTime, [this] { return !jobs.empty(); })) {
+      auto taken = std::exchange(jobs, {});
+      lock.unlock();
+      ++busy_workers;
+      for (; !taken.empty(); taken.pop_front()) taken.front()();
+      --busy_workers;
+      lock.lock();
+    }
+    is_running = false;
+  }
+
+  std::mutex mutex;
+  std::condition_variable has_work;
+  std::deque<std::function<void()>> jobs;
+  bool is_running = false;
+};
+
 Reader::Reader(Config config)
     : config_(std::move(config)),
+      worker_(std::make_shared<Worker>()),
       have_(config_.layout.chunk_count()),
       ahead_(config_.layout),
       selected_(config_.selected) {}
@@ -66,14 +95,30 @@ void Reader::note_read(std::uint64_t offset, std::size_t bytes) {
   notify();
 }
 
-void Reader::read(Read read, std::uint64_t offset, std::size_t bytes, Done done) {
+Status Reader::begin_read(std::uint64_t offset, std::size_t bytes) {
   if (bytes == 0 || offset > size() || bytes > size() - offset)
-    return done(Error{ErrorCode::kUsage, "read past the end of the content"});
-  {
-    const std::lock_guard lock(mutex_);
-    note_read(offset, bytes);
-  }
-  answer(read, offset, bytes, std::move(done));
+    return Error{ErrorCode::kUsage, "read past the end of the content"};
+  const std::lock_guard lock(mutex_);
+  note_read(offset, bytes);
+  return {};
+}
+
+void Reader::read(Read read, std::uint64_t offset, std::size_t bytes, Done done) {
+  const Status begun = begin_read(offset, bytes);
+  begun ? answer(read, offset, bytes, std::move(done)) : done(begun.error());
+}
+
+void Reader::read_in_background(Read read, std::uint64_t offset, std::size_t bytes, Done done) {
+  const Status begun = busy_workers < kMaxBusyWorkers
+                           ? begin_read(offset, bytes)
+                           : Error{ErrorCode::kIo, "the store's disk is not responding"};
+  begun ? answer_on_worker(read, offset, bytes, std::move(done)) : done(begun.error());
+}
+
+void Reader::answer_on_worker(Read read, std::uint64_t offset, std::size_t bytes, Done done) {
+  wait(read, offset, bytes, [=, this, done = std::move(done)](const Status& ready) {
+    run_on_worker([=, this] { ready ? answer(read, offset, bytes, done) : done(ready.error()); });
+  });
 }
 
 void Reader::answer(Read read, std::uint64_t offset, std::size_t bytes, Done done) {
@@ -82,10 +127,7 @@ void Reader::answer(Read read, std::uint64_t offset, std::size_t bytes, Done don
     const std::lock_guard lock(mutex_);
     if (is_present(chunk_at(offset), chunk_at(offset + bytes - 1))) store = take_store();
   }
-  if (!store)
-    return wait(read, offset, bytes, [=, this, done = std::move(done)](const Status& ready) {
-      run_on_worker([=, this] { ready ? answer(read, offset, bytes, done) : done(ready.error()); });
-    });
+  if (!store) return answer_on_worker(read, offset, bytes, std::move(done));
   thread_local Bytes block;
   if (block.size() < bytes) block.resize(bytes);
   const MutableBytes out = MutableBytes(block).first(bytes);
@@ -240,7 +282,6 @@ void Reader::close(const Error& why) {
   suspend();
   std::unique_lock lock(mutex_);
   if (!closed_) closed_ = why;
-  has_work_.notify_one();
   wake(std::move(lock));
 }
 
@@ -321,29 +362,16 @@ void Reader::review(const Verdict& verdict) {
 
 // The worker is detached, since neither a hung disk nor a stalled client may block the loop.
 void Reader::run_on_worker(std::function<void()> job) {
-  std::unique_lock lock(mutex_);
+  std::unique_lock lock(worker_->mutex);
   try {
-    if (!has_worker_) std::thread([self = shared_from_this()] { self->work(); }).detach();
+    if (!worker_->is_running) std::thread([worker = worker_] { worker->run(); }).detach();
   } catch (const std::system_error&) {
     lock.unlock();
     return job();
   }
-  has_worker_ = true;
-  jobs_.push_back(std::move(job));
-  has_work_.notify_one();
-}
-
-void Reader::work() {
-  std::unique_lock lock(mutex_);
-  for (;;) {
-    has_work_.wait_for(lock, kWorkerIdleTime, [this] { return closed_ || !jobs_.empty(); });
-    if (jobs_.empty()) break;
-    auto jobs = std::exchange(jobs_, {});
-    lock.unlock();
-    for (; !jobs.empty(); jobs.pop_front()) jobs.front()();
-    lock.lock();
-  }
-  has_worker_ = false;
+  worker_->is_running = true;
+  worker_->jobs.emplace_back([self = shared_from_this(), job = std::move(job)] { job(); });
+  worker_->has_work.notify_one();
 }
 
 }  // namespace p2p::engine

@@ -2,8 +2,6 @@
 // missing chunks; mounts, stdout, HTTP and the mirrors all read through it.
 #pragma once
 
-#include <condition_variable>
-#include <deque>
 #include <functional>
 #include <map>
 #include <memory>
@@ -34,7 +32,7 @@ struct Assurance {
   unsigned mismatches = 0;
 };
 
-// Thread-safe. Create it by make_shared, since its worker thread shares the ownership.
+// Thread-safe. Create it by make_shared, since the jobs of its worker thread share the ownership.
 class Reader : public ByteSource, public std::enable_shared_from_this<Reader> {
  public:
   struct Config {
@@ -52,8 +50,10 @@ class Reader : public ByteSource, public std::enable_shared_from_this<Reader> {
   // ---- for those who read ----
 
   std::uint64_t size() const { return config_.layout.total_bytes; }
+  std::uint32_t chunk_bytes() const { return config_.layout.chunk_bytes; }
   MountPoint mount() const;
   void read(Read read, std::uint64_t offset, std::size_t bytes, Done done) override;
+  void read_in_background(Read read, std::uint64_t offset, std::size_t bytes, Done done) override;
   void cancel(Read read) override;
   // The two halves of read(), for callers with threads and buffers of their own. The first copies
   // up to the next missing chunk, and returns the number of bytes. The second calls `ready`, which
@@ -100,6 +100,7 @@ class Reader : public ByteSource, public std::enable_shared_from_this<Reader> {
   void review(const Verdict& verdict);
 
  private:
+  struct Worker;
   struct Waiting {
     ChunkIndex first, last;
     std::function<void(const Status&)> ready;
@@ -122,12 +123,14 @@ class Reader : public ByteSource, public std::enable_shared_from_this<Reader> {
   // False: a chunk is damaged, and counts as missing until it is repaired.
   Result<bool> copy(const ChunkReader& store, std::uint64_t offset, MutableBytes out);
   bool await_repair(const ChunkReader& store, ChunkIndex chunk);
+  Status begin_read(std::uint64_t offset, std::size_t bytes);
   void answer(Read read, std::uint64_t offset, std::size_t bytes, Done done);
+  void answer_on_worker(Read read, std::uint64_t offset, std::size_t bytes, Done done);
   void log_failure(const Error& why);
   void run_on_worker(std::function<void()> job);
-  void work();
 
   const Config config_;
+  const std::shared_ptr<Worker> worker_;
   mutable std::mutex mutex_;
   // All below is guarded by mutex_.
   std::shared_ptr<const ChunkReader> store_;
@@ -146,9 +149,6 @@ class Reader : public ByteSource, public std::enable_shared_from_this<Reader> {
   Time last_wake_ = Time::min();
   bool is_notified_ = false;  // since the last need()
   std::string last_failure_;
-  std::deque<std::function<void()>> jobs_;
-  std::condition_variable has_work_;
-  bool has_worker_ = false;
 };
 
 }  // namespace p2p::engine

@@ -10,24 +10,15 @@ std::int64_t wall_clock_seconds() {
 }
 
 std::string_view activity_name(Activity activity) {
-  switch (activity) {
-    case Activity::kIdle:
-      return "idle";
-    case Activity::kChecking:
-      return "checking";
-    case Activity::kFetching:
-      return "fetching";
-    case Activity::kServing:
-      return "serving";
-  }
-  return "";
+  constexpr std::string_view kNames[] = {"idle", "checking", "fetching", "serving"};
+  return kNames[static_cast<std::size_t>(activity)];
 }
 
 Problem Problem::of(const Error& why) {
   switch (why.code) {
     case ErrorCode::kLimit:
     case ErrorCode::kDiskFull:
-      return {Kind::kNoRoom, why.message};
+      return {Kind::kNoSpace, why.message};
     case ErrorCode::kUnreachable:
     case ErrorCode::kRefused:
     case ErrorCode::kInterrupted:
@@ -41,25 +32,9 @@ Problem Problem::of(const Error& why) {
 }
 
 std::string_view problem_name(Problem::Kind kind) {
-  switch (kind) {
-    case Problem::Kind::kNone:
-      return "";
-    case Problem::Kind::kNoRoom:
-      return "no-room";
-    case Problem::Kind::kDamaged:
-      return "damaged";
-    case Problem::Kind::kMissing:
-      return "missing";
-    case Problem::Kind::kChanged:
-      return "changed";
-    case Problem::Kind::kNoAnswer:
-      return "no-answer";
-    case Problem::Kind::kUnreadable:
-      return "unreadable";
-    case Problem::Kind::kNotFetched:
-      return "not-fetched";
-  }
-  return "";
+  constexpr std::string_view kNames[] = {"",        "no-room",   "damaged",    "missing",
+                                         "changed", "no-answer", "unreadable", "not-fetched"};
+  return kNames[static_cast<std::size_t>(kind)];
 }
 
 }  // namespace p2p::engine

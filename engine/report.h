@@ -6,7 +6,7 @@
 #include <string_view>
 
 #include "base/result.h"
-#include "engine/cache/holding.h"
+#include "engine/cache/entry_record.h"
 
 namespace p2p::engine {
 
@@ -18,7 +18,7 @@ std::string_view activity_name(Activity activity);
 struct Problem {
   enum class Kind {
     kNone,
-    kNoRoom,      // in the cache, or on its disk
+    kNoSpace,     // in the cache, or on its disk
     kDamaged,     // the data no longer matches its hashes
     kMissing,     // a seeded path, or a file in it
     kChanged,     // a seeded file has another length
@@ -35,7 +35,7 @@ struct Problem {
 std::string_view problem_name(Problem::Kind kind);
 
 struct ContentReport {
-  Holding holding;
+  EntryRecord record;
   Activity activity = Activity::kIdle;
   std::string problem;
   Problem::Kind problem_kind = Problem::Kind::kNone;

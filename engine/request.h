@@ -12,6 +12,7 @@
 #include "content/blob.h"
 #include "content/link.h"
 #include "content/part.h"
+#include "net/bandwidth.h"
 #include "origin/client.h"
 #include "storage/old_contents.h"
 #include "storage/store.h"
@@ -110,6 +111,10 @@ struct Request {
   std::optional<LocalCopy> local_copy = std::nullopt;
   // How long to wait while no peer has what is missing; 0: for ever.
   Duration timeout = std::chrono::seconds(30);
+  // For the content's traffic while this request is open. If several requests share a content, the
+  // lowest limits apply, and the engine's own always do.
+  net::BandwidthLimits limits = {};
+  bool verifies = false;       // rehash stored data, and repair it from peers
   bool pin = false;            // never evict it
   bool is_replica = false;     // for the cluster: a URL that cannot be shared is refused
   bool is_background = false;  // with Demand::kNow: other fetches get the bandwidth first

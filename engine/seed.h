@@ -1,52 +1,69 @@
-// Seed: an engine that serves one content in the foreground, as `p2p seed` does without an agent.
+// The request, events and handle of Engine::seed().
 #pragma once
 
+#include <filesystem>
+#include <functional>
 #include <memory>
+#include <optional>
+#include <string>
 #include <vector>
 
-#include "engine/local_engine.h"
-#include "node/swarm_session.h"
-#include "storage/scan.h"
+#include "content/excludes.h"
+#include "content/link.h"
+#include "content/manifest.h"
+#include "node/swarm/swarm_session.h"
+
+namespace p2p {
+struct Scan;
+}
 
 namespace p2p::engine {
 
-struct SeedConfig {
-  NetworkConfig network;
-  std::filesystem::path path;
-  TreeOptions tree;
-  Scan scan;  // its manifest and files
-  // The secret, and the addresses of an earlier link that this seeder joins. Without a secret, the
-  // content is closed by the cluster key.
-  Link link;
-  OnFetcherGone on_fetcher_gone = nullptr;
+struct SeedRequest {
+  std::vector<std::filesystem::path> paths;  // several become one folder; absolute for an agent
+  std::optional<Link> link = std::nullopt;   // to become one more seeder of this link
+  std::vector<HostPort> trackers = {};       // for the link, in addition to the engine's
+  std::optional<std::uint32_t> chunk_bytes = std::nullopt;
+  std::string name = {};  // of the content; empty: that of the path
+  TreeOptions tree = {};
+  bool rehash = false;
+  // The seeding ends with the handle. Otherwise it lasts until the content is removed.
+  bool is_transient = false;
+
+  // Only a LocalEngine takes these. With any of them the paths are not walked.
+  std::filesystem::path manifest = {};  // see LocalCopy
+  std::shared_ptr<const Manifest> link_manifest = nullptr;
+  std::shared_ptr<Scan> scan = nullptr;  // of the paths; served at once, and not transient
 };
 
-class Seed {
+struct Seeded {
+  Link link;
+  bool in_store = false;  // the engine had the content already, and serves that copy
+};
+
+// Each may be null. They run on the loop, and may destroy the handle.
+struct SeedEvents {
+  std::function<void(std::uint64_t done_bytes, std::uint64_t total_bytes)> on_hashing = nullptr;
+  std::function<void(const std::string& line)> on_refused = nullptr;  // see OnRefused
+  std::function<void(const std::string&)> on_warning = nullptr;
+  // Peers can fetch by the link. If it fails later, a transient seeding gets an error too.
+  std::function<void(const Result<Seeded>&)> on_seeded = nullptr;
+  // A peer that lacked chunks has all that it wants, or has left.
+  std::function<void(const node::Fetcher&, bool complete)> on_fetcher_gone = nullptr;
+};
+
+struct Uploads {
+  std::vector<node::Fetcher> fetchers;
+  std::uint64_t sent_bytes = 0;
+};
+
+// An agent reports uploads and fetchers only for a transient seeding.
+class SeedHandle {
  public:
-  Seed(net::Loop& loop, SeedConfig config);
-
-  // Listens, and returns the link with this host added. kUsage if that would be too long.
-  Result<Link> start();
-  // Says good-bye to everybody, and then stops the loop. A second call stops it at once.
-  void stop();
-  // The same as soon as nobody fetches. Trackers name this host no more.
-  void stop_when_done();
-  void set_cluster_keys(const Keyring& keys);
-
-  LocalEngine& engine() { return engine_; }
-  std::uint16_t port() const;
-  std::vector<net::Fetcher> fetchers() const;
-  std::uint64_t sent_bytes() const;
-
- private:
-  void tick();
-
-  net::Loop& loop_;
-  SeedConfig config_;
-  LocalEngine engine_;
-  net::HostedSwarm* swarm_ = nullptr;
-  net::Timer tick_timer_;
-  bool has_warned_ = false, is_ending_ = false;
+  virtual ~SeedHandle() = default;
+  virtual Uploads uploads() const = 0;
+  // Trackers name this host no more, unless it is an agent.
+  virtual void stop_announcing() {}
 };
 
 }  // namespace p2p::engine

@@ -3,30 +3,46 @@
 #include <sys/stat.h>
 
 #include <algorithm>
+#include <set>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "crypto/digest.h"
 #include "engine/access.h"
+#include "engine/background_jobs.h"
 #include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
-#include "engine/in_place.h"
 #include "engine/network.h"
+#include "engine/options_json.h"
+#include "engine/storage.h"
 #include "net/log.h"
 #include "os/private_file.h"
 #include "storage/scan.h"
 
 namespace p2p::engine {
+
+struct Scanned {
+  Scan scan;
+  Bytes encoded;
+  bool is_cached = false;  // the cache has an intact copy
+  // Earlier seeds of these paths with other options, whose files are unchanged.
+  std::set<ContentId> coexisting = {};
+};
+
 namespace {
 
+constexpr Duration kHashingEventInterval = std::chrono::milliseconds(200);
+// Bounds the record of one cache entry.
+constexpr std::size_t kMaxPathListBytes = 1024 * 1024;
+constexpr std::size_t kMaxSparePaths = 16;
 // Callers of check_paths() wait at most this long.
 constexpr Duration kCheckWait = std::chrono::seconds(1);
 // A larger folder is checked by a sample of its files.
 constexpr std::size_t kMaxCheckedFiles = 10'000;
 
 // Reads no data. `manifest` may be null.
-Problem check_path(const std::filesystem::path& path, std::shared_ptr<const Manifest> manifest,
-                   FileSet::Mode mode) {
+Problem check_path(const EntryRecord& record, std::shared_ptr<const Manifest> manifest) {
+  const std::filesystem::path path = record.source();
   struct stat there {};
   if (stat(path.c_str(), &there) != 0) {
     const int failure = errno;
@@ -35,18 +51,13 @@ Problem check_path(const std::filesystem::path& path, std::shared_ptr<const Mani
                                              : system_error("stat", path, failure).message};
   }
   if (!manifest) return {};
-  const auto files = FileSet::open(std::move(manifest), path, mode);
+  const auto files =
+      FileSet::open(std::move(manifest), path, read_mode(record.tree()), record.parts());
   const Status seen = files ? (*files)->check_lengths(kMaxCheckedFiles) : Status(files.error());
   if (seen) return {};
   const bool has_changed = seen.error().code == ErrorCode::kCorrupt;
   return {has_changed ? Problem::Kind::kChanged : Problem::Kind::kMissing, seen.error().message};
 }
-
-struct Scanned {
-  Scan scan;
-  Bytes encoded;
-  bool is_cached = false;  // the cache has an intact copy
-};
 
 Result<Scanned> check_against(ByteView encoded, const std::filesystem::path& path,
                               const ScanOptions& options) {
@@ -64,47 +75,100 @@ Result<Scanned> check_against(ByteView encoded, const std::filesystem::path& pat
 }
 
 Result<Scanned> scan_for(const SeedRequest& request, const ScanOptions& options) {
+  const std::filesystem::path& path = request.paths.front();
   if (request.link_manifest)
-    return check_against(encode_manifest(*request.link_manifest), request.path, options);
+    return check_against(encode_manifest(*request.link_manifest), path, options);
   if (request.link && !request.manifest.empty())
     if (const auto kept = read_whole_file(request.manifest, kMaxManifestBytes);
         kept && content_id_of(bytes_of(*kept)) == request.link->content)
-      return check_against(bytes_of(*kept), request.path, options);
-  P2P_ASSIGN(Scan scan, scan_path(request.path, options));
+      return check_against(bytes_of(*kept), path, options);
+  P2P_ASSIGN(Scan scan, scan_paths(request.paths, options));
   Bytes encoded = encode_manifest(*scan.manifest);
   if (request.link && request.link->content != content_id_of(encoded))
-    return Error{ErrorCode::kCorrupt, request.path.string() + " does not match the link"};
+    return Error{ErrorCode::kCorrupt,
+                 path.string() + (request.paths.size() > 1 ? " and the other paths do" : " does") +
+                     " not match the link"};
   return Scanned{std::move(scan), std::move(encoded)};
 }
 
-Status copy_into(const Catalog& catalog, Holding holding,
+Status copy_into(const Catalog& catalog, EntryRecord record,
                  const std::shared_ptr<const Manifest>& manifest, const std::stop_token& stop) {
   StoreOptions options;
   options.overwrite = true;
   options.resume_job.stop = stop;
-  options.salvage = std::exchange(holding.source, {});
-  options.salvage_dereferences = std::exchange(holding.tree, {}).dereference;
+  options.salvage = record.source();
+  options.salvage_dereferences = record.tree().dereference;
+  options.salvage_parts = record.parts();
+  record.kind = StoredContent();
   P2P_ASSIGN(const auto store,
-             Store::open(manifest, holding.content, catalog.data_of(holding), options));
+             Store::open(manifest, record.content, catalog.data_of(record), options));
   if (!store->resumed().all()) {
     P2P_TRY(store->discard());
     return Error{ErrorCode::kCorrupt,
                  options.salvage.string() + " has changed since it was seeded"};
   }
   P2P_TRY(store->commit());
-  P2P_TRY(catalog.seal(holding, manifest));
+  P2P_TRY(catalog.seal(record, manifest));
   return {};
+}
+
+Error removed_during_copy() {
+  return {ErrorCode::kUsage, "the content was removed from the agent while it was being copied",
+          Cause::kNotFound};
+}
+
+// Touches no disk. A wrong guess only supplies hashes that no file matches.
+bool may_be_same(const EntryRecord& record, const std::vector<std::filesystem::path>& paths) {
+  const FileSet::Parts parts = record.parts();
+  if (paths.size() == 1) return parts.empty() && record.source() == paths.front();
+  return parts.size() == paths.size() && std::ranges::all_of(paths, [&](const auto& path) {
+           return parts.contains((path / "").parent_path().filename().string());
+         });
+}
+
+bool has_same_options(const CacheEntry& earlier, const SeedRequest& request,
+                      const Manifest& manifest) {
+  nlohmann::json before, now;
+  put_tree_options(before, earlier.record.tree());
+  put_tree_options(now, request.tree);
+  return before == now && earlier.record.name == manifest.name &&
+         earlier.manifest->chunk_bytes == manifest.chunk_bytes;
+}
+
+bool is_intact(const Catalog& catalog, const CacheEntry& seeded, const HashJob& job) {
+  const EntryRecord& record = seeded.record;
+  const FileSet::Mode mode = read_mode(record.tree());
+  const auto files = FileSet::open(seeded.manifest, record.source(), mode, record.parts());
+  return files &&
+         (catalog.is_unchanged(record.content, **files) ||
+          open_checked_source(seeded.manifest, record.source(), job, mode, record.parts()));
+}
+
+// The earlier path of a content that is seeded from another becomes the first spare. If there are
+// too many, the oldest stay, since the later ones are mostly the workspaces of builds.
+void keep_spare_paths(EntryRecord& record, const CacheEntry& before) {
+  std::vector<SeededPath>& spares = record.spare_paths = before.record.spare_paths;
+  if (!before.record.in_store() && !before.record.is_transient && !before.is_unknown)
+    spares.insert(spares.begin(), std::get<SeededPath>(before.record.kind));
+  std::erase_if(spares, [&](const SeededPath& each) {
+    return each.path == record.source() && each.parts == record.parts();
+  });
+  while (!spares.empty() &&
+         (spares.size() > kMaxSparePaths || encode_record(record).size() > kMaxPathListBytes))
+    spares.erase(spares.begin());
+  record.is_transient &= spares.empty();
 }
 
 // A known content keeps its secret, and so its link, unless the agent has got a cluster key since,
 // or has lost it.
-bool needs_new_secret(const SeedRequest& request, const Holding& holding, const Network& network) {
-  if (network.config().cluster_keys.empty()) return !holding.has_link_secret;
-  return holding.has_link_secret && !(request.link && request.link->secret);
+bool needs_new_secret(const SeedRequest& request, const EntryRecord& record,
+                      const Network& network) {
+  if (network.config().cluster_keys.empty()) return !record.has_link_secret;
+  return record.has_link_secret && !(request.link && request.link->secret);
 }
 
 std::optional<std::string> access_note(const SeedRequest& request, bool was_open,
-                                       const Holding& seeded, const Network& network) {
+                                       const EntryRecord& seeded, const Network& network) {
   if (request.link && !is_same_swarm(seeded, *request.link, network))
     return seeded.name +
            " keeps its existing link on this host. To serve the given link, remove it with `p2p "
@@ -121,62 +185,102 @@ std::optional<std::string> access_note(const SeedRequest& request, bool was_open
 
 }  // namespace
 
-void Seeder::seed(SeedRequest request, OnLink done) {
+void Seeder::seed(const SeedRequest& request, OnLink done, const SeedEvents& events) {
+  const OnLink later = [this, done](const Result<Link>& link) {
+    context_.loop.post(lifetime_.guard([link, done] { done(link); }));
+  };
   if (const Status usable = request.link ? check_link(*request.link, context_.network) : Status();
       !usable)
-    return context_.loop.post(
-        lifetime_.guard([usable, done = std::move(done)] { done(usable.error()); }));
-  std::optional<ContentId> before;
+    return later(usable.error());
+  if (request.scan) {
+    Bytes encoded = encode_manifest(*request.scan->manifest);
+    const Status served =
+        serve(request, {std::move(*request.scan), std::move(encoded)}, events, later);
+    return served ? void() : later(served.error());
+  }
+  std::vector<CacheEntry> earlier;
   for (const auto& [id, transfer] : contents_.all())
-    if (transfer->entry().holding.source == request.path && !request.rehash) before = id;
-  auto scanned = std::make_shared<Result<Scanned>>(Error{});
-  context_.loop.work(
-      request.path, net::Loop::Job::kLong,
-      [request, scanned, before, catalog = context_.cache ? context_.cache->catalog() : nullptr,
-       stop = context_.stop.get_token()] {
+    if (may_be_same(transfer->entry().record, request.paths)) earlier.push_back(transfer->entry());
+  std::ranges::sort(earlier, {}, &CacheEntry::touched);
+  run_job(
+      context_.loop, request.paths.front(), net::Loop::Job::kLong,
+      [request, events, earlier, catalog = context_.cache ? context_.cache->catalog() : nullptr,
+       stop = context_.stop.get_token()]() -> Result<Scanned> {
         ScanOptions options;
         options.chunk_bytes = request.chunk_bytes;
         options.name = request.name;
         options.tree = request.tree;
-        options.on_refused = request.on_refused;
+        options.on_refused = events.on_refused;
         if (request.link) options.expected = request.link->content;
         options.job.stop = stop;
-        options.job.progress = [&](std::uint64_t hashed, std::uint64_t total) {
-          if (request.on_progress && !stop.stop_requested()) request.on_progress(hashed, total);
+        options.job.progress = [&, next = Time()](std::uint64_t hashed,
+                                                  std::uint64_t total) mutable {
+          if (!events.on_hashing || stop.stop_requested() || net::Loop::now() < next) return;
+          next = net::Loop::now() + kHashingEventInterval;
+          events.on_hashing(hashed, total);
         };
-        if (before && catalog)
-          if (auto known = catalog->load_record(*before))
+        if (!request.rehash && !earlier.empty() && catalog)
+          if (auto known = catalog->load_hashes(earlier.back().record.content))
             options.known = std::make_shared<HashRecord>(*std::move(known));
-        *scanned = scan_for(request, options);
-        if (!*scanned || !catalog) return;
-        Holding cached;
-        cached.content = content_id_of((*scanned)->encoded);
-        (*scanned)->is_cached =
-            open_checked_source((*scanned)->scan.manifest, catalog->data_of(cached), options.job)
-                .has_value();
+        P2P_ASSIGN(Scanned scanned, scan_for(request, options));
+        if (!catalog) return scanned;
+        const auto cached = catalog->data_of({content_id_of(scanned.encoded)});
+        scanned.is_cached =
+            open_checked_source(scanned.scan.manifest, cached, options.job).has_value();
+        for (const CacheEntry& each : earlier)
+          if (each.manifest && !has_same_options(each, request, *scanned.scan.manifest) &&
+              is_intact(*catalog, each, options.job))
+            scanned.coexisting.insert(each.record.content);
+        return scanned;
       },
-      lifetime_.guard([this, request, scanned, done = std::move(done)] {
+      lifetime_.guard([this, request, events, done = std::move(done)](Result<Scanned> scanned) {
         if (context_.is_stopping()) return done(context_.stopping_error());
-        if (!*scanned) return done(scanned->error());
-        const Status served = serve(request, std::move((*scanned)->scan), (*scanned)->encoded,
-                                    (*scanned)->is_cached, done);
+        const Status served =
+            scanned ? serve(request, *std::move(scanned), events, done) : scanned.error();
         if (!served) done(served.error());
       }));
 }
 
-Status Seeder::serve(const SeedRequest& request, Scan scan, const Bytes& encoded, bool is_cached,
+Status Seeder::serve(const SeedRequest& request, Scanned scanned, const SeedEvents& events,
                      const OnLink& done) {
-  const ContentId id = content_id_of(encoded);
-  for (const auto& [other, stale] : contents_.all()) {
-    if (stale->entry().holding.source != request.path || other == id) continue;
-    net::log_info(absl::StrCat(request.path.string(), " has changed: content ", other.short_hex(),
-                               " is no longer served"));
-    stale->consumers().fail(
-        {ErrorCode::kCorrupt, request.path.string() + " has changed since it was seeded"});
+  Scan& scan = scanned.scan;
+  const std::string path = (scan.parts.empty() ? request.paths.front() : scan.root).string();
+  EntryRecord bare;
+  bare.kind = SeededPath{"/", request.tree, scan.parts};
+  if (context_.cache && !scan.parts.empty() && encode_record(bare).size() > kMaxPathListBytes)
+    return Error{ErrorCode::kLimit,
+                 absl::StrCat("the names of these ", scan.parts.size(),
+                              " paths exceed the agent's limit of ", kMaxPathListBytes,
+                              " bytes; seed their folder instead")};
+  const ContentId id = content_id_of(scanned.encoded);
+  for (auto next = contents_.all().begin(); next != contents_.all().end();) {
+    const auto& [other, stale] = *next++;
+    const CacheEntry& entry = stale->entry();
+    if (entry.record.source() != path || entry.record.parts() != scan.parts || other == id ||
+        scanned.coexisting.contains(other) || stale->use_spare_path())
+      continue;
+    const std::string ended =
+        absl::StrCat(path, " has changed: content ", other.short_hex(), " is no longer served");
+    net::log_info(ended);
+    if (entry.manifest && !has_same_options(entry, request, *scan.manifest))
+      scan.notes.push_back(ended);
+    stale->consumers().fail({ErrorCode::kCorrupt, path + " has changed since it was seeded"});
     contents_.remove(other);
-    break;
   }
   const bool is_known = contents_.get(id) != nullptr;
+  // The paths of a foreground command may be gone when it ends, so they displace no other entry.
+  if (is_known && request.is_transient && !scan.parts.empty())
+    if (const Transfer& known = *contents_.get(id);
+        known.entry().record.source() != path || known.entry().record.parts() != scan.parts) {
+      const CacheEntry& entry = known.entry();
+      if (known.step() != Step::kServing || entry.problem.kind != Problem::Kind::kNone ||
+          entry.record.is_transient || (entry.record.in_store() && !scanned.is_cached))
+        return Error{ErrorCode::kExists,
+                     "the agent has " + entry.title() + " already, as a part or from other paths",
+                     Cause::kInUse};
+      done(context_.network.link_of(entry.record));
+      return {};
+    }
   if (!is_known && context_.evictor != nullptr) P2P_TRY(context_.evictor->admit(false));
   Transfer& transfer =
       is_known
@@ -184,106 +288,132 @@ Status Seeder::serve(const SeedRequest& request, Scan scan, const Bytes& encoded
           : contents_.add(id, context_.cache ? context_.cache : in_place_storage(context_.loop));
   CacheEntry& entry = transfer.entry();
   const bool keeps_secret =
-      is_known && !entry.is_unknown && !needs_new_secret(request, entry.holding, context_.network);
-  const bool was_open = is_known && !entry.is_unknown && entry.holding.has_link_secret;
-  const Holding seeded = holding_for(request, *scan.manifest, entry, keeps_secret);
+      is_known && !entry.is_unknown && !needs_new_secret(request, entry.record, context_.network);
+  const bool was_open = is_known && !entry.is_unknown && entry.record.has_link_secret;
+  EntryRecord seeded = record_for(request, *scan.manifest, entry, keeps_secret);
+  seeded.kind = SeededPath{path, request.tree, scan.parts};
+  keep_spare_paths(seeded, entry);
   if (auto note = access_note(request, was_open, seeded, context_.network))
     scan.notes.push_back(*std::move(note));
-  if (request.on_notes) request.on_notes(scan.notes);
+  if (events.on_warning) std::ranges::for_each(scan.notes, events.on_warning);
   if (!keeps_secret && context_.cache && entry.is_complete() && transfer.step() != Step::kIdle)
     contents_.change_access(transfer, context_.network.link_of(seeded));
   const auto link_when_saved = [&] {
     return lifetime_.guard(
-        [done, link = context_.network.link_of(entry.holding)](const Status& saved) {
+        [done, link = context_.network.link_of(entry.record)](const Status& saved) {
           done(saved ? Result<Link>(link) : saved.error());
         });
   };
   // The cache's own copy is safer than a path that others may change. It then stays, as a path
   // would.
-  if (is_cached && entry.holding.in_store() && entry.is_complete() &&
+  if (scanned.is_cached && entry.record.in_store() && entry.is_complete() &&
       transfer.step() != Step::kIdle) {
-    entry.holding.pinned |= !request.is_transient;
+    if (!request.is_transient) entry.record.pins.try_emplace(kOperator);
+    entry.record.is_transient = false;
     transfer.save(link_when_saved());
     return {};
   }
   const CacheEntry before = entry;
   entry = CacheEntry{seeded, scan.manifest};
+  if (!before.record.in_store())
+    entry.reserved_bytes = before.reserved_bytes;  // it is being copied
   transfer.touch();
   if (context_.cache)
     context_.cache->change(
-        [holding = entry.holding, encoded,
-         record = std::move(scan.record)](const Catalog& catalog) -> Status {
-          P2P_TRY(catalog.save_manifest(holding.content, encoded));
-          P2P_TRY(catalog.save_record(holding.content, record));
-          return catalog.save(holding);
+        [record = entry.record, encoded = std::move(scanned.encoded),
+         hashes = std::move(scan.record)](const Catalog& catalog) -> Status {
+          P2P_TRY(catalog.save_manifest(record.content, encoded));
+          P2P_TRY(catalog.save_hashes(record.content, hashes));
+          return catalog.save(record);
         },
         request.is_transient ? OnDone() : link_when_saved());
   transfer.serve(std::move(scan.files));
-  if (context_.cache && is_known && before.holding.in_store()) context_.cache->remove_data(before);
+  if (context_.cache && is_known && before.record.in_store()) context_.cache->remove_data(before);
   // A transient entry needs its consumer before the loop turns.
   if (request.is_transient || !context_.cache) link_when_saved()(Status());
   return {};
 }
 
-Holding Seeder::holding_for(const SeedRequest& request, const Manifest& manifest,
-                            const CacheEntry& before, bool keeps_secret) const {
-  Holding holding;
-  holding.content = before.holding.content;
-  holding.state = Holding::State::kComplete;
+EntryRecord Seeder::record_for(const SeedRequest& request, const Manifest& manifest,
+                               const CacheEntry& before, bool keeps_secret) const {
+  EntryRecord record;
+  record.content = before.record.content;
+  record.state = EntryRecord::State::kComplete;
   Link link = request.link.value_or(Link());
   if (!link.secret && context_.network.config().cluster_keys.empty())
     link.secret = Secret::random();
-  holding.psk = before.holding.psk;
-  holding.has_link_secret = before.holding.has_link_secret;
-  if (!keeps_secret) set_access(holding, link, context_.network);
+  record.psk = before.record.psk;
+  record.has_link_secret = before.record.has_link_secret;
+  if (!keeps_secret) set_access(record, link, context_.network);
   if (request.link) {
-    holding.trackers = request.link->trackers;
-    holding.seeders = request.link->seeders;
-    holding.members = request.link->members;
+    record.trackers = request.link->trackers;
+    record.seeders = request.link->seeders;
+    record.members = request.link->members;
   }
-  add_addresses(holding.trackers, request.trackers);
-  holding.name = manifest.name;
-  holding.bytes = manifest.layout().total_bytes;
-  holding.pinned = before.holding.pinned;
-  holding.added = before.holding.added;
-  holding.source = request.path.string();
-  holding.tree = request.tree;
-  const bool was_seeded = !before.holding.in_store() && !before.holding.is_transient &&
+  add_addresses(record.trackers, request.trackers);
+  record.name = manifest.name;
+  record.bytes = manifest.layout().total_bytes;
+  record.pins = before.record.pins;
+  record.added = before.record.added;
+  const bool was_seeded = !before.record.in_store() && !before.record.is_transient &&
                           before.problem.kind == Problem::Kind::kNone;
-  holding.is_transient = request.is_transient && !was_seeded;
-  return holding;
+  record.is_transient = request.is_transient && !was_seeded;
+  return record;
 }
 
-void Seeder::copy_to_cache(const ContentId& id, OnDone on_done) {
+void Seeder::copy_to_cache(const ContentId& id, OnDone done) {
   std::vector<OnDone>& callers = copies_[id];
-  callers.push_back(std::move(on_done));
+  callers.push_back(std::move(done));
   if (callers.size() > 1) return;
-  const OnDone done = lifetime_.guard([this, id](const Status& outcome) {
-    const auto ended = copies_.extract(id);
-    for (const OnDone& caller : ended.mapped()) caller(outcome);
-  });
-  CacheEntry& entry = contents_.get(id)->entry();
-  const Status room = entry.manifest ? context_.evictor->reserve(entry, entry.holding.bytes)
-                                     : Error{ErrorCode::kIo, entry.title() + " cannot be read yet"};
-  entry.reserved_bytes = 0;
-  if (!room) return context_.loop.post([room, done] { done(room); });
-  auto copied = std::make_shared<Status>();
-  context_.loop.work(
-      entry.holding.source, net::Loop::Job::kLong,
-      [copied, catalog = context_.cache->catalog(), holding = entry.holding,
-       manifest = entry.manifest, stop = context_.stop.get_token()] {
-        *copied = copy_into(*catalog, holding, manifest, stop);
+  context_.evictor->measure(contents_.get(id)->entry().record.bytes, lifetime_.guard([this, id] {
+    if (const Status begun = begin_copy(id); !begun) end_copy(id, begun);
+  }));
+}
+
+Status Seeder::begin_copy(const ContentId& id) {
+  if (context_.is_stopping()) return context_.stopping_error();
+  Transfer* const transfer = contents_.get(id);
+  if (transfer == nullptr || transfer->entry().record.in_store()) return removed_during_copy();
+  CacheEntry& entry = transfer->entry();
+  if (!entry.manifest) return Error{ErrorCode::kIo, entry.title() + " cannot be read yet"};
+  P2P_TRY(context_.evictor->reserve(entry, entry.record.bytes));
+  run_job(
+      context_.loop, entry.record.source(), net::Loop::Job::kLong,
+      [catalog = context_.cache->catalog(), entry, stop = context_.stop.get_token()] {
+        return copy_into(*catalog, entry.record, entry.manifest, stop);
       },
-      lifetime_.guard([this, id, copied, done] {
-        Transfer* const transfer = contents_.get(id);
-        if (!*copied || transfer == nullptr || context_.is_stopping()) return done(*copied);
-        Holding& holding = transfer->entry().holding;
-        holding.source.clear();
-        holding.tree = {};
-        holding.pinned |= !std::exchange(holding.is_transient, false);  // as the path would stay
-        transfer->save(done);
-        transfer->restore();
-      }));
+      lifetime_.guard(std::bind_front(&Seeder::on_copied, this, entry)));
+  return {};
+}
+
+void Seeder::on_copied(const CacheEntry& source, Status outcome) {
+  const ContentId id = source.record.content;
+  Transfer* const transfer = contents_.get(id);
+  CacheEntry* const entry = transfer != nullptr ? &transfer->entry() : nullptr;
+  const bool is_seeded = entry != nullptr && !entry->record.in_store();
+  // An entry that was removed and seeded again has no reservation.
+  if (!is_seeded || std::exchange(entry->reserved_bytes, 0) != source.reserved_bytes)
+    outcome = removed_during_copy();
+  else if (context_.is_stopping())
+    outcome = context_.stopping_error();
+  const OnDone end = lifetime_.guard(
+      [this, id, outcome](const Status& saved) { end_copy(id, outcome ? saved : outcome); });
+  if (outcome) {
+    entry->record.kind = StoredContent();
+    if (!std::exchange(entry->record.is_transient, false))
+      entry->record.pins.try_emplace(kOperator);  // as the path would stay
+    entry->record.verified_at = context_.cache->clock().seconds(net::Loop::now());
+    transfer->save(end);
+    return transfer->restore();
+  }
+  if (entry == nullptr) return context_.cache->remove(source, end);
+  if (is_seeded) context_.cache->remove_data(source);  // otherwise a new download owns the data
+  context_.cache->change(nullptr, end);
+}
+
+void Seeder::end_copy(const ContentId& id, const Status& outcome) {
+  const auto ended = copies_.extract(id);
+  for (const OnDone& caller : ended.mapped()) caller(outcome);
 }
 
 // One check at a time for each path, since its disk may hang.
@@ -291,24 +421,20 @@ void Seeder::check_paths(std::function<void()> done) {
   const Time now = net::Loop::now();
   for (const auto& [id, transfer] : contents_.all()) {
     CacheEntry& entry = transfer->entry();
-    if (entry.holding.in_store() || entry.is_unknown) continue;
+    if (entry.record.in_store() || entry.is_unknown) continue;
     if (const auto [check, is_new] = checks_.try_emplace(id, now); !is_new) {
       if (now - check->second >= kDiskTimeout)
         entry.problem = {
             Problem::Kind::kNoAnswer,
-            absl::StrCat("the disk with ", entry.holding.source, " is not responding")};
+            absl::StrCat("the disk with ", entry.record.source(), " is not responding")};
       continue;
     }
-    auto found = std::make_shared<Problem>();
-    context_.loop.work(
-        entry.holding.source, net::Loop::Job::kShort,
-        [path = entry.holding.source, manifest = entry.manifest,
-         mode = read_mode(entry.holding.tree),
-         found] { *found = check_path(path, manifest, mode); },
-        lifetime_.guard([this, id = id, found] {
-          on_path_checked(id, std::move(*found));
-          tick();
-        }));
+    run_job(context_.loop, entry.record.source(), net::Loop::Job::kShort,
+            std::bind_front(check_path, entry.record, entry.manifest),
+            lifetime_.guard([this, id = id](Problem found) {
+              on_path_checked(id, std::move(found));
+              tick();
+            }));
   }
   if (!done) return;
   waiting_for_checks_.push_back(std::move(done));
@@ -327,16 +453,17 @@ void Seeder::on_path_checked(const ContentId& id, Problem found) {
   using Kind = Problem::Kind;
   checks_.erase(id);
   Transfer* const transfer = contents_.get(id);
-  if (transfer == nullptr || transfer->entry().holding.in_store()) return;
+  if (transfer == nullptr || transfer->entry().record.in_store()) return;
   Problem& problem = transfer->entry().problem;
   if (found.kind != Kind::kNone) {
+    if (transfer->use_spare_path()) return;
     absl::StrAppend(&found.text, "; restore it, or stop seeding it with `p2p rm ",
                     id.hex().substr(0, 12), "`");
     problem = std::move(found);
     // A durable handle is reopened then, and offers its own copy.
     transfer->consumers().fail({ErrorCode::kUnreachable, problem.text}, [&](const Consumer& each) {
       return each.request.local_copy &&
-             each.request.local_copy->path != transfer->entry().holding.source;
+             each.request.local_copy->path != transfer->entry().record.source();
     });
   } else if (problem.kind == Kind::kMissing || problem.kind == Kind::kChanged ||
              problem.kind == Kind::kNoAnswer) {

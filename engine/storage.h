@@ -12,29 +12,35 @@
 
 #include "engine/cache/catalog.h"
 #include "engine/cache_entry.h"
-#include "engine/stage.h"
-
-namespace p2p::net {
-struct DownloadConfig;
-}
+#include "engine/request.h"
+#include "net/loop.h"
+#include "storage/store.h"
 
 namespace p2p::engine {
 
 using OnDone = std::function<void(const Status&)>;
 
+// How a download treats the data that earlier ones have left.
+enum class Resume {
+  kNothing,  // a cache has none, and is not removing any
+  kVerify,
+  kTrust,  // the chunks in the journal are not hashed again
+};
+
+// Blocks, and owns all that it uses.
+using OpenStore =
+    std::function<Result<std::unique_ptr<Store>>(std::shared_ptr<const Manifest>, StoreOptions)>;
+
 class Storage {
  public:
   virtual ~Storage() = default;
 
-  // The path of the complete content.
-  virtual std::filesystem::path data_of(const Holding& holding) const = 0;
+  // The path of the complete content, or of the folder that will have it.
+  virtual std::filesystem::path data_of(const EntryRecord& record) const = 0;
   // Finds the data of earlier runs.
-  virtual void look(const Holding& holding, std::function<void(Found)> done) = 0;
-  // Sets where and how a download writes. `is_new`: nothing of the content is stored or being
-  // removed.
-  // `turn` expires when the download is abandoned.
-  virtual void configure(net::DownloadConfig& config, const Holding& holding, bool is_new,
-                         Stage::Turn turn) = 0;
+  virtual void look(const EntryRecord& record, std::function<void(Found)> done) = 0;
+  // Opens the store that a download writes to.
+  virtual OpenStore opener(const EntryRecord& record, Resume resume) const = 0;
   // Marks the complete data as trusted; see Catalog::seal(). No files: the download goes on
   // serving.
   using OnSealed = std::function<void(Result<std::unique_ptr<FileSet>>)>;
@@ -47,5 +53,11 @@ class Storage {
   // Rewords a download's error for the user.
   virtual Error explain(Error error) const { return error; }
 };
+
+// InPlace: the storage of an engine without a cache. Each byte is written once, beside the
+// request's target or in a temporary folder, and no record is kept.
+Result<std::shared_ptr<Storage>> in_place_storage(net::Loop& loop, const Request& request);
+// For a seeded path, which is complete already.
+std::shared_ptr<Storage> in_place_storage(net::Loop& loop);
 
 }  // namespace p2p::engine

@@ -33,15 +33,6 @@ Result<Range> range_of_file(const Manifest& manifest, const Part* part) {
                                                "select it with --only, or fetch them to a path")};
 }
 
-Status copy(ByteSource& source, Range range, std::uint32_t chunk_bytes, const Stream::Sink& sink) {
-  for (Bytes block; range.first < range.end; range.first += block.size()) {
-    block.resize(std::min(chunk_bytes - range.first % chunk_bytes, range.end - range.first));
-    P2P_TRY(read_blocking(source, range.first, block));
-    P2P_TRY(sink(block));
-  }
-  return {};
-}
-
 }  // namespace
 
 Result<std::unique_ptr<Stream>> Stream::start(net::Loop& loop, Handle& handle, Sink sink,
@@ -51,10 +42,11 @@ Result<std::unique_ptr<Stream>> Stream::start(net::Loop& loop, Handle& handle, S
   try {
     std::thread([source = handle.bytes(), range, chunk_bytes = handle.manifest()->chunk_bytes,
                  sink = std::move(sink), done = stream->inbox_.sender(std::move(done))] {
-      done(copy(*source, range, chunk_bytes, sink));
+      done(read_range(*source, range.first, range.end, chunk_bytes, sink));
     }).detach();
   } catch (const std::system_error& failure) {
-    return Error{ErrorCode::kIo, absl::StrCat("cannot start a thread: ", failure.what())};
+    return Error{ErrorCode::kIo, absl::StrCat("cannot start a thread: ", failure.what()),
+                 Cause::kOutOfResources};
   }
   return stream;
 }

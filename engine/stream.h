@@ -5,7 +5,7 @@
 #include <memory>
 
 #include "engine/engine.h"
-#include "engine/inbox.h"
+#include "net/inbox.h"
 
 namespace p2p::engine {
 
@@ -22,7 +22,7 @@ class Stream {
   explicit Stream(net::Loop& loop) : inbox_(loop) {}
 
  private:
-  Inbox inbox_;
+  net::Inbox inbox_;
 };
 
 }  // namespace p2p::engine

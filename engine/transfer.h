@@ -16,28 +16,49 @@
 
 #include "engine/consumers.h"
 #include "engine/context.h"
-#include "engine/inbox.h"
-#include "engine/lifetime.h"
-#include "engine/stage.h"
+#include "engine/download/blob_attempts.h"
+#include "engine/download/download.h"
 #include "engine/storage.h"
-#include "node/fetch_sample.h"
-
-namespace p2p::net {
-class HostedSwarm;
-struct BlobConfig;
-}  // namespace p2p::net
+#include "net/inbox.h"
+#include "net/lifetime.h"
 
 namespace p2p::engine {
 
-class Attempt;
+// Most steps end on another thread, and meanwhile the content may be removed, seeded or stopped. So
+// their callbacks are guarded by the Stage's turn.
+enum class Step {
+  kIdle,
+  kLooking,   // for stored data
+  kChecking,  // hashes the stored data
+  kFetching,
+  kSealing,  // records that the data is complete
+  kServing,
+  kServingPart,  // the selected chunks are stored, and no others are fetched
+};
 
-// Downloads of one blob, if peers sign wrong chunks. The last one uses only the origin.
-inline constexpr unsigned kMaxBlobAttempts = 3;
+class Stage {
+ public:
+  // Expires when another step begins, and with the content.
+  using Turn = std::weak_ptr<const void>;
+
+  Turn begin(Step next) {
+    step_ = next;
+    turn_ = std::make_shared<char>();
+    return turn_;
+  }
+  Step step() const { return step_; }
+  bool is(Step step) const { return step_ == step; }
+  Turn turn() const { return turn_; }
+
+ private:
+  Step step_ = Step::kIdle;
+  std::shared_ptr<const void> turn_ = std::make_shared<char>();
+};
 
 class Transfer {
  public:
   // `remove` destroys the transfer, once nothing of it is worth keeping.
-  Transfer(Context& context, std::shared_ptr<Storage> storage, const ContentId& id,
+  Transfer(Context& context, std::shared_ptr<Storage> storage, const ContentId& id, EntryKind kind,
            std::function<void()> remove);
   ~Transfer();
 
@@ -46,12 +67,15 @@ class Transfer {
   Consumers& consumers() { return consumers_; }
   Step step() const { return stage_.step(); }
   // Null while it is not hosted.
-  net::HostedSwarm* swarm() const { return swarm_; }
+  node::HostedSwarm* swarm() const { return swarm_; }
   bool is_needed_by_peers() const;
   bool is_in_use() const;
+  bool is_replica() const { return context_.replicas.contains(entry_.record.content); }
+  // Somebody has asked to keep it in the store.
+  bool is_kept() const { return entry_.record.is_pinned() || is_replica(); }
   ContentReport report() const;
   // Nothing unless data is being fetched, checked or sealed.
-  std::optional<net::FetchSample> sample() const;
+  std::optional<FetchSample> sample() const;
   bool is_writing() const;
 
   // `is_new`: the storage is known to have nothing of the content.
@@ -63,10 +87,14 @@ class Transfer {
   // Evicts the less recently used half of Consumers::evictable(). False if
   // there are none.
   bool evict_chunks();
-  // Gives back room that is reserved for on-demand reads, down to this size of the entry.
+  // Gives back space that is reserved for on-demand reads, down to this size of the entry.
   void limit_reads(std::uint64_t bytes);
   // Notices files that were changed or deleted since they were verified, as a new request does.
   void check_files();
+  // Rehashes a served content, and repairs it from peers.
+  void verify();
+  // Serves the first spare path in place of the present path or stored data. False without one.
+  bool use_spare_path();
   void touch();
   void save(OnDone done = nullptr);
   void tick();
@@ -76,11 +104,12 @@ class Transfer {
  private:
   bool adopt(const Request& request);
   bool may_change_swarm() const;
-  void return_to_own_swarm();
-  void adopt_blob(const BlobSource& blob);
+  void follow_requests();
   void add_detached(PartPatterns part);
   void update();
   void record_intent();
+  void remove_if_disposable();
+  bool leave_path(const Error& why);
 
   void look();
   void on_looked(Found found);
@@ -91,11 +120,9 @@ class Transfer {
   void handle_damage();
   bool begin_repair();
   void download(bool is_new = false);
-  std::optional<net::BlobConfig> blob_config() const;
   void restart();
-  void on_downloaded();
-  void on_download_failed(const Error& why);
-  bool may_retry_blob(const Error& why);
+  void on_downloaded(bool is_part);
+  void on_download_failed(const Download::Outcome& outcome);
   void seal(std::optional<std::vector<FileStamp>> as_checked = std::nullopt);
   void on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> sealed);
   void complete_consumers(std::uint64_t until);
@@ -108,20 +135,20 @@ class Transfer {
   Context& context_;
   const std::shared_ptr<Storage> storage_;
   const std::function<void()> remove_;
-  Lifetime lifetime_;
+  net::Lifetime lifetime_;
   CacheEntry entry_;
   Consumers consumers_;
   Stage stage_;
-  std::unique_ptr<Attempt> attempt_;   // after a download it goes on serving
-  net::HostedSwarm* swarm_ = nullptr;  // owned by the node
+  std::unique_ptr<Download> download_;  // after a download it goes on serving
+  node::HostedSwarm* swarm_ = nullptr;  // owned by the node
   std::stop_source stop_check_;
   // A read has failed. Readers wait until the data is hashed and offered to them anew.
   bool is_suspect_ = false;
-  bool is_saved_complete_ = false;     // the record on the disk says so
-  bool is_only_for_replicas_ = false;  // all consumers since it last had none
-  std::optional<Inbox> damage_watch_;  // of the chunks that are offered now
-  unsigned repairs_ = 0;               // of the running download
-  RefusedSigners refused_;             // of a blob
+  bool is_saved_complete_ = false;          // the record on the disk says so
+  bool is_only_for_replicas_ = false;       // all consumers since it last had none
+  std::optional<net::Inbox> damage_watch_;  // of the chunks that are offered now
+  unsigned repairs_ = 0;                    // of the running download
+  BlobAttempts blob_attempts_;
 };
 
 }  // namespace p2p::engine

@@ -6,10 +6,11 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
+#include "base/units.h"
 #include "content/path_rules.h"
 #include "crypto/digest.h"
-#include "engine/blob_size.h"
-#include "origin/shown_url.h"
+#include "crypto/sha256.h"
+#include "engine/cache/evictor.h"
 #include "origin/url.h"
 #include "origin/web.h"
 
@@ -192,6 +193,24 @@ std::shared_ptr<const origin::Listing> listing_of(const BlobSource& blob) {
   listing.objects.push_back(
       {"", {blob.bytes}, blob.is_url ? std::nullopt : std::optional(blob.digest)});
   return std::make_shared<const origin::Listing>(std::move(listing));
+}
+
+Status check_blob_size(const BlobSource& blob, const Context& context) {
+  const auto refuse = [&](ErrorCode code, const std::string& why) {
+    return Error{code, absl::StrCat("the stated length of ", blob.name, " is ", blob.bytes,
+                                    " bytes, ", why)};
+  };
+  if (blob.bytes > kMaxBlobBytes)
+    return refuse(ErrorCode::kLimit, "above the limit of " + format_bytes(kMaxBlobBytes));
+  // An empty response is complete with its headers, so no later check could stop it.
+  if (blob.bytes == 0 && !blob.is_url && !blob.is_listing && blob.digest != sha256_of({}))
+    return refuse(ErrorCode::kCorrupt, "but its SHA-256 is not that of an empty file");
+  // A download allocates its chunk tables before it reserves space. They grow with the length once
+  // chunks have their largest size.
+  if (context.evictor == nullptr || blob_chunk_bytes(blob.bytes) < kMaxChunkBytes) return {};
+  if (const auto disk = context.evictor->disk(); disk && blob.bytes > disk->total_bytes)
+    return refuse(ErrorCode::kDiskFull, "more than the space available on the store's disk");
+  return {};
 }
 
 }  // namespace p2p::engine

@@ -1,9 +1,11 @@
-// From the listing of a URL to the blob that holds its objects.
+// From the listing of a URL to the blob that holds its objects, and the check of a blob's length.
 #pragma once
 
+#include <cstdint>
 #include <string>
 #include <string_view>
 
+#include "engine/context.h"
 #include "engine/request.h"
 #include "origin/listing.h"
 
@@ -23,5 +25,12 @@ Result<BlobSource> blob_of(const UrlSource& source, origin::Listing listing);
 
 // The listing by which a download reads and checks the blob.
 std::shared_ptr<const origin::Listing> listing_of(const BlobSource& blob);
+
+// Just under 8 TiB: the chunk hashes must leave space for the rest of the manifest.
+inline constexpr std::uint64_t kMaxBlobBytes =
+    kMaxContentBytes - std::uint64_t{256} * kMaxChunkBytes;
+
+// kLimit, kDiskFull, or kCorrupt if the length contradicts the digest.
+Status check_blob_size(const BlobSource& blob, const Context& context);
 
 }  // namespace p2p::engine

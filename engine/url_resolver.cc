@@ -5,21 +5,19 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/units.h"
+#include "content/part.h"
+#include "engine/access.h"
 #include "engine/background_jobs.h"
-#include "engine/blob_size.h"
 #include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
+#include "engine/download/origin_reader.h"
 #include "engine/network.h"
 #include "engine/notes.h"
-#include "engine/trust.h"
+#include "engine/unmatched_patterns.h"
 #include "engine/url_blob.h"
-#include "engine/url_listing.h"
 #include "net/log.h"
-#include "node/origin_reader.h"
 #include "origin/document.h"
-#include "origin/object_access.h"
-#include "origin/shown_url.h"
-#include "origin/started_read.h"
+#include "origin/read_file.h"
 #include "origin/url.h"
 #include "origin/web.h"
 #include "os/disk_space.h"
@@ -41,15 +39,64 @@ std::filesystem::path spool_folder(const Context& context, const Request& reques
   return std::filesystem::is_directory(output, ignored) ? output : output.parent_path() / ".";
 }
 
-// The copy into chunks needs the same room again. `limit`: that of the cache, or 0.
-bool has_spool_room(const std::filesystem::path& folder, std::uint64_t before, std::uint64_t bytes,
-                    std::uint64_t limit) {
+// The copy into chunks needs the same space again. `limit`: that of the cache, or 0.
+bool has_spool_space(const std::filesystem::path& folder, std::uint64_t before, std::uint64_t bytes,
+                     std::uint64_t limit) {
   if (bytes > (limit > 0 ? limit : kMaxBlobBytes)) return false;
   const auto disk = bytes / kMiB > before / kMiB ? disk_space_at(folder) : std::nullopt;
   return !disk || bytes <= disk->free_bytes;
 }
 
+Status apply_sha256(origin::Listing& listing, const UrlSource& source) {
+  if (listing.is_folder)
+    return Error{ErrorCode::kUsage,
+                 "--sha256 needs a single file, but " + source.url + " is a folder"};
+  std::optional<Sha256>& stated = listing.objects.front().sha256;
+  if (stated && stated != source.sha256)
+    return Error{ErrorCode::kCorrupt,
+                 absl::StrCat("the file has a checksum mismatch: its SHA-256 is ", stated->hex(),
+                              ", expected ", source.sha256->hex())};
+  stated = source.sha256;
+  return {};
+}
+
 }  // namespace
+
+Result<UrlListing> list_url(origin::Client& client, const UrlSource& source,
+                            const PartPatterns& part, origin::ListOptions options) {
+  const origin::Caller caller = source.caller ? *source.caller : origin::Caller();
+  const auto scheme = origin::scheme_of(source.url);
+  UrlListing found;
+  if (scheme != origin::Scheme::kS3 && scheme != origin::Scheme::kHub) {
+    P2P_ASSIGN(found.listing, origin::list_web(client, source.url, caller, source.sha256, options));
+    return found;
+  }
+  P2P_ASSIGN(PartFilter filter, PartFilter::parse(part));
+  UnmatchedPatterns unmatched(part);
+  std::size_t kept = 0;
+  options.keeps = [&](const origin::Object& object) -> Result<bool> {
+    std::string path = local_path(object.path);
+    const bool is_folder = path.ends_with('/');
+    if (is_folder) path.pop_back();
+    if (path.empty()) return part.empty();
+    unmatched.add(path, is_folder);
+    if (!filter.selects(path, is_folder)) return false;
+    if (++kept <= kMaxEntries) return true;
+    return Error{ErrorCode::kLimit, absl::StrCat(source.url, " has more than ", kMaxEntries,
+                                                 " objects; select fewer with --only or --except")};
+  };
+  const auto list = scheme == origin::Scheme::kS3 ? origin::list_s3 : origin::list_hub;
+  P2P_ASSIGN(found.listing, list(client, source.url, caller, options));
+  if (source.sha256) P2P_TRY(apply_sha256(found.listing, source));
+  if (part.empty()) return found;
+  if (!found.listing.is_folder)
+    return Error{ErrorCode::kUsage, "--only and --except select files in a folder, but " +
+                                        source.url + " is a single file"};
+  if (kept == 0)
+    return Error{ErrorCode::kUsage, "--only and --except select nothing in " + source.url};
+  found.warnings = unmatched.warnings(source.url);
+  return found;
+}
 
 // The steps for one request: list, perhaps ask peers or spool, apply the trust rule, check access.
 class UrlResolver::Resolution {
@@ -88,11 +135,11 @@ class UrlResolver::Resolution {
                                         source_.caller ? *source_.caller : origin::Caller());
   }
   bool can_find_peers() const {
-    Holding wanted;
+    EntryRecord wanted;
     wanted.trackers = request_.trackers;
     return context_.network.can_find_peers(wanted);
   }
-  origin::ListOptions patient_options() const {
+  origin::ListOptions waiting_options() const {
     constexpr Duration kForEver = std::chrono::hours(24 * 365);
     return {request_.timeout == Duration::zero() ? kForEver : request_.timeout, stop_.get_token()};
   }
@@ -102,14 +149,14 @@ class UrlResolver::Resolution {
                                request_.trackers);
   }
 
-  void list(bool is_patient) {
-    origin::ListOptions options = patient_options();
-    if (!is_patient) options.patience = {};
+  void list(bool may_wait) {
+    origin::ListOptions options = waiting_options();
+    if (!may_wait) options.timeout = {};
     jobs_.run<UrlListing>([client = context_.origins, source = source_, part = request_.part,
                            options] { return list_url(*client, source, part, options); },
-                          [this, is_patient](Result<UrlListing> found) {
+                          [this, may_wait](Result<UrlListing> found) {
                             found ? on_listed(*std::move(found))
-                                  : on_server_failed(found.error(), is_patient);
+                                  : on_server_failed(found.error(), may_wait);
                           });
   }
 
@@ -117,17 +164,17 @@ class UrlResolver::Resolution {
   bool may_reconnect(const Error& why) const {
     return !context_.is_daemon && origin::scheme_of(source_.url) != origin::Scheme::kWeb &&
            origin::is_connection_failure(why) &&
-           net::Loop::now() + kListingRetryPause - began_ < patient_options().patience;
+           net::Loop::now() + kListingRetryPause - began_ < waiting_options().timeout;
   }
 
-  void on_server_failed(const Error& why, bool was_patient) {
+  void on_server_failed(const Error& why, bool has_waited) {
     if (may_reconnect(why)) {
       failure_ = why.message;
       return retry_timer_.arm(net::Loop::now() + kListingRetryPause);
     }
     if (!has_digest_on_web() || why.code != ErrorCode::kUnreachable) return end(why);
-    ask_peers([this, why, was_patient](std::optional<std::uint64_t> bytes) {
-      if (!bytes) return was_patient ? end(why) : list(true);
+    ask_peers([this, why, has_waited](std::optional<std::uint64_t> bytes) {
+      if (!bytes) return has_waited ? end(why) : list(true);
       net::log_warn(why.message + "; fetching the file from peers");
       end(public_blob(source_, origin::shown_url(source_.url), *bytes));
     });
@@ -150,14 +197,16 @@ class UrlResolver::Resolution {
     const std::filesystem::path folder = spool_folder(context_, request_);
     const std::uint64_t limit =
         context_.evictor != nullptr ? context_.evictor->limits().max_bytes : 0;
+    const auto bandwidth =
+        std::make_shared<net::Bandwidth>(context_.network.node().transport().bandwidth());
+    bandwidth->set_limits(request_.limits, net::Loop::now());
     jobs_.run<bool>(
         [client = context_.origins, listing = listing_, folder, limit, spooled = spooled_,
-         name = display_name(source_.url), stop = stop_.get_token(),
-         bandwidth = context_.network.node().transport().bandwidth()]() -> Result<bool> {
+         name = display_name(source_.url), stop = stop_.get_token(), bandwidth]() -> Result<bool> {
           net::BlockingThrottle throttle(bandwidth);
           const auto on_received = [&](std::size_t bytes) -> Status {
             const std::uint64_t total = *spooled += bytes;
-            if (!has_spool_room(folder, total - bytes, total, limit))
+            if (!has_spool_space(folder, total - bytes, total, limit))
               return Error{
                   ErrorCode::kDiskFull,
                   absl::StrCat("no space for ", name, ": the server sent no Content-Length, and ",
@@ -191,10 +240,12 @@ class UrlResolver::Resolution {
     if (is_from_origin && !context_.is_daemon) return end(blob);
     if (!blob.listing->is_folder || !blob.listing->has_access_by_object) return end(blob);
     activity_ = "checking access to the objects of ";
+    const auto most =
+        net::lower_limit(context_.origin_host->connections, request_.limits.origin_connections);
     jobs_.run<BlobSource>(
-        [client = context_.origins, blob = std::move(blob), options = patient_options(),
-         connections = std::min(kMaxAccessChecks,
-                                context_.origin_host->connections)]() -> Result<BlobSource> {
+        [client = context_.origins, blob = std::move(blob), options = waiting_options(),
+         connections =
+             std::min(kMaxAccessChecks, static_cast<unsigned>(most))]() -> Result<BlobSource> {
           P2P_TRY(origin::check_object_access(*client, *blob.listing, connections, options));
           return blob;
         },
@@ -207,8 +258,8 @@ class UrlResolver::Resolution {
     std::string why = why_not_shared(blob, network);
     const ContentId id = blob_id(blob.digest, blob.kind());
     if (Transfer* const stored = resolver_.contents_.get(id);
-        why.empty() && stored != nullptr && is_tainted(stored->entry().holding, network)) {
-      if (stored->entry().holding.pinned || stored->consumers().any())
+        why.empty() && stored != nullptr && is_tainted(stored->entry().record, network)) {
+      if (stored->entry().record.is_pinned() || stored->consumers().any())
         why = absl::StrCat(
             "a copy from before the cluster had a key is pinned or in use. Remove it with `p2p rm ",
             id.short_hex(), "`");
@@ -224,7 +275,7 @@ class UrlResolver::Resolution {
 
   void report_wait() {
     const std::uint64_t bytes = *spooled_;
-    consumer_->report(net::FetchWait{
+    consumer_->report(FetchWait{
         (bytes > 0 ? "downloading " : activity_) + display_name(source_.url),
         bytes > 0 ? format_bytes(bytes) + " so far; the server sent no Content-Length" : failure_});
     report_timer_.arm(net::Loop::now() + kWaitReportInterval);
@@ -261,7 +312,7 @@ class UrlResolver::Resolution {
   BackgroundJobs jobs_{[this](std::function<void()> job, const std::function<void()>& done) {
     resolver_.threads_.post(std::move(job), [&loop = context_.loop, done] { loop.post(done); });
   }};
-  Lifetime lifetime_;
+  net::Lifetime lifetime_;
 };
 
 UrlResolver::UrlResolver(Context& context, Contents& contents, Notes& notes)

@@ -4,11 +4,24 @@
 #include <functional>
 #include <list>
 #include <memory>
+#include <string>
+#include <vector>
 
 #include "engine/contents.h"
+#include "engine/request.h"
 #include "net/disk_thread.h"
+#include "origin/listing.h"
 
 namespace p2p::engine {
+
+// Lists the objects of a URL that a request selects. Calls block.
+struct UrlListing {
+  origin::Listing listing;
+  std::vector<std::string> warnings;
+};
+
+Result<UrlListing> list_url(origin::Client& client, const UrlSource& source,
+                            const PartPatterns& part, origin::ListOptions options);
 
 class Notes;
 

@@ -275,10 +275,9 @@ void Membership::greet() {
 
 // Halves of a cluster that was parted find each other by the seeds of either.
 void Membership::greet_in_company() {
-  const bool is_new = company_wait_ < kGreetInCompany;
+  const bool is_new = company_wait_.current() < kGreetInCompany;
   greet_wait_ = kFirstGreet;
-  greet_at_ = now_ + company_wait_;
-  company_wait_ = std::min(2 * company_wait_, kGreetInCompany);
+  greet_at_ = now_ + company_wait_.next();
   if (config_.observer || !random_.chance(kGreetersInCompany / static_cast<double>(others())))
     return;
   if (!is_new) return greet(seeds_[random_.below(seeds_.size())]);

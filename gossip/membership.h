@@ -19,6 +19,7 @@
 #include <vector>
 
 #include "absl/container/flat_hash_map.h"
+#include "base/backoff.h"
 #include "base/random.h"
 #include "base/time.h"
 #include "crypto/keys.h"
@@ -389,13 +390,14 @@ class Membership {
   bool behind_ = false;     // somebody has another view
   std::size_t gained_ = 0;  // by what came since the last sync began
   Time synced_at_;
-  Duration sync_interval_ = kFastSync;
+  Backoff sync_interval_{kFastSync, kSyncInterval};
   std::vector<Guest> guests_;
   std::optional<AbsentQuery> absent_;
 
   std::vector<Endpoint> seeds_;
   std::deque<SentGreet> greets_;
-  Duration greet_wait_ = kFirstGreet, company_wait_ = kFirstGreetInCompany;
+  Duration greet_wait_ = kFirstGreet;
+  Backoff company_wait_{kFirstGreetInCompany, kGreetInCompany};
   // What others see as our address and we do not: the last who said so.
   std::optional<std::pair<PeerId, Endpoint>> witness_;
   Time seen_there_ = Time::min();  // somebody reached us where we say we are

@@ -75,14 +75,14 @@ void Membership::hear_view(const ViewSummary& view) {
   if (view == table_.summary()) {
     behind_ = false;
     sync_at_ = kNever;
-    sync_interval_ = kFastSync;
+    sync_interval_.reset();
     return;
   }
   behind_ = true;
   if (sync_at_ != kNever) return;
   // What was told a moment ago is still on its way to somebody.
   const Duration patience = has_much_to_gain() ? Duration{0} : kSyncPatience;
-  sync_at_ = std::max(now_ + patience, jittered(synced_at_, sync_interval_, random_));
+  sync_at_ = std::max(now_ + patience, jittered(synced_at_, sync_interval_.current(), random_));
 }
 
 bool Membership::has_much_to_gain() const {
@@ -93,8 +93,9 @@ bool Membership::has_much_to_gain() const {
 // With one at random: whoever it is may have what we lack. Where much changes all the time no view
 // is like another, so the wait grows.
 void Membership::start_sync() {
-  sync_interval_ = has_much_to_gain() ? kFastSync : std::min(2 * sync_interval_, kSyncInterval);
-  sync_at_ = jittered(now_, sync_interval_, random_);
+  sync_interval_.next();
+  if (has_much_to_gain()) sync_interval_.reset();
+  sync_at_ = jittered(now_, sync_interval_.current(), random_);
   const Member* member = random_other();
   if (member && is_hopeless(*member)) {
     const auto contact = random_contacts(1, config_.id);

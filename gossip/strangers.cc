@@ -1,6 +1,9 @@
 #include "gossip/strangers.h"
 
 #include <algorithm>
+#include <tuple>
+
+#include "base/backoff.h"
 
 namespace p2p::gossip {
 
@@ -11,17 +14,15 @@ bool Strangers::take(const IpAddress& address, Time now, std::uint32_t most) {
   if (unanswered_ >= most) return false;
   auto found = silent_.find(address);
   if (found == silent_.end()) {
-    if (silent_.size() == kMaxSilentAddresses) make_room();
+    if (silent_.size() == kMaxSilentAddresses) free_space();
     found = silent_.emplace(address, Silence{}).first;
   }
   Silence& silence = found->second;
   if (now < silence.next) return false;
   ++unanswered_;
   silence.last = now;
-  if (++silence.pings >= kFreePings) {
-    const std::uint32_t waits = std::min(silence.pings - kFreePings, 16u);
-    silence.next = now + std::min(kFirstWait * (1 << waits), kLongestWait);
-  }
+  if (++silence.pings >= kFreePings)
+    silence.next = now + Backoff(kFirstWait, kLongestWait).after(silence.pings - kFreePings + 1);
   return true;
 }
 
@@ -57,9 +58,9 @@ bool Strangers::is_due(const IpAddress& address, Time now) const {
 }
 
 // The one that may be pinged soonest was pinged least, or has waited for longest.
-void Strangers::make_room() {
+void Strangers::free_space() {
   silent_.erase(std::min_element(silent_.begin(), silent_.end(), [](const auto& a, const auto& b) {
-    return a.second.next < b.second.next;
+    return std::tie(a.second.next, a.first) < std::tie(b.second.next, b.first);
   }));
 }
 

@@ -52,7 +52,7 @@ class Strangers {
     std::uint32_t pings = 0;
     Time last, next;  // the last, and the earliest for another
   };
-  void make_room();
+  void free_space();
 
   absl::flat_hash_map<IpAddress, Silence> silent_;
   std::uint32_t unanswered_ = 0;

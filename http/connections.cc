@@ -11,7 +11,7 @@
 #include <utility>
 #include <vector>
 
-namespace p2p::net {
+namespace p2p::http {
 
 // Its bufferevent is held by us too: its memory stays until we have seen that evhttp has let go of
 // it, of which evhttp tells nobody.
@@ -28,12 +28,12 @@ struct HttpConnections::Watched {
   bool has_overflowed = false;
   evhttp_connection* connection = nullptr;  // once it had a request
   State state = State::kWaiting;
-  Time since = Loop::now();     // in this state
-  Time progress = Loop::now();  // when the socket took something of the answer, or it began
+  Time since = net::Loop::now();     // in this state
+  Time progress = net::Loop::now();  // when the socket took something of the answer, or it began
 
   void enter(State next) {
     state = next;
-    since = progress = Loop::now();
+    since = progress = net::Loop::now();
   }
 };
 
@@ -58,7 +58,8 @@ bufferevent* HttpConnections::make() {
   forget_those_over();
   if (watched_.size() >= limits_.connections) make_room(Duration::zero());
   const bool refused = watched_.size() >= limits_.connections;
-  bufferevent* buffers = bufferevent_socket_new(base_, -1, 0);
+  // Otherwise evhttp closes the socket while our reference keeps its events registered.
+  bufferevent* buffers = bufferevent_socket_new(base_, -1, BEV_OPT_CLOSE_ON_FREE);
   if (buffers == nullptr) return nullptr;
   bufferevent_incref(buffers);
   auto watched = std::make_unique<Watched>(
@@ -78,7 +79,7 @@ bufferevent* HttpConnections::make() {
       bufferevent_get_output(buffers),
       [](evbuffer*, const evbuffer_cb_info* change, void* self) {
         if (change->n_deleted > 0 || change->orig_size == 0)
-          static_cast<Watched*>(self)->progress = Loop::now();
+          static_cast<Watched*>(self)->progress = net::Loop::now();
       },
       watched.get());
   if (refused) watched->enter(Watched::State::kRefused);
@@ -99,7 +100,7 @@ void HttpConnections::make_room(Duration least_idle) {
   for (const auto& [buffers, watched] : watched_)
     if (watched->state != Watched::State::kBusy && (!oldest || watched->since < oldest->since))
       oldest = watched.get();
-  if (oldest == nullptr || Loop::now() - oldest->since < least_idle) return;
+  if (oldest == nullptr || net::Loop::now() - oldest->since < least_idle) return;
   cut(*oldest);
   forget_those_over();
 }
@@ -190,7 +191,7 @@ void HttpConnections::forget_those_over() {
 
 void HttpConnections::sweep() {
   forget_those_over();
-  const Time now = Loop::now();
+  const Time now = net::Loop::now();
   std::vector<Watched*> late;
   for (const auto& [buffers, watched] : watched_)
     if (is_late(*watched, now)) late.push_back(watched.get());
@@ -201,4 +202,4 @@ void HttpConnections::sweep() {
   if (!watched_.empty()) event_add(sweep_event_, &again);
 }
 
-}  // namespace p2p::net
+}  // namespace p2p::http

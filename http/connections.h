@@ -16,7 +16,7 @@ struct evconnlistener;
 struct evhttp;
 struct evhttp_connection;
 
-namespace p2p::net {
+namespace p2p::http {
 
 // Times are held to within this.
 inline constexpr Duration kHttpSweepInterval = std::chrono::milliseconds(200);
@@ -63,4 +63,4 @@ class HttpConnections {
   absl::flat_hash_map<bufferevent*, std::unique_ptr<Watched>> watched_;
 };
 
-}  // namespace p2p::net
+}  // namespace p2p::http

@@ -24,7 +24,7 @@
 #include "net/log.h"
 #include "net/plain_tcp.h"
 
-namespace p2p::net {
+namespace p2p::http {
 namespace {
 
 // Where there is no descriptor left for a connection.
@@ -83,7 +83,8 @@ struct HttpCore::Exchange {
 
 HttpCore::HttpCore(HttpLimits limits, std::function<void(HttpRequest, HttpReply)> on_request)
     : limits_(std::move(limits)), handle_(std::move(on_request)) {
-  event_set_log_callback([](int, const char* text) { log_debug(absl::StrCat("http: ", text)); });
+  event_set_log_callback(
+      [](int, const char* text) { net::log_debug(absl::StrCat("http: ", text)); });
   base_ = event_base_new();
   P2P_CHECK(base_ != nullptr);
   http_ = evhttp_new(base_);
@@ -119,10 +120,12 @@ HttpCore::~HttpCore() {
 }
 
 Result<Endpoint> HttpCore::listen(const Endpoint& where) {
-  auto [socket, local] = listen_tcp(where);
+  auto [socket, local] = net::listen_tcp(where);
   if (!socket)
-    return Error{ErrorCode::kIo, absl::StrCat("cannot listen for HTTP on ", where.to_string(), ": ",
-                                              std::strerror(errno))};
+    return Error{
+        ErrorCode::kIo,
+        absl::StrCat("cannot listen for HTTP on ", where.to_string(), ": ", std::strerror(errno)),
+        cause_of_errno(errno)};
   evconnlistener* const listener = evconnlistener_new(
       base_, nullptr, nullptr, LEV_OPT_CLOSE_ON_FREE | LEV_OPT_CLOSE_ON_EXEC, 0, socket.release());
   P2P_CHECK(listener != nullptr && evhttp_bind_listener(http_, listener) != nullptr);
@@ -297,7 +300,7 @@ void HttpCore::begin_answer(Exchange& exchange, const HttpHeaders& headers) {
   evkeyvalq* out = evhttp_request_get_output_headers(exchange.request);
   for (const auto& [name, value] : headers)
     if (evhttp_add_header(out, name.c_str(), value.c_str()) != 0)
-      log_warn("HTTP: dropped a response header that contains line breaks: " + name);
+      net::log_warn("HTTP: dropped a response header that contains line breaks: " + name);
   evhttp_add_header(out, "X-Content-Type-Options", "nosniff");
   if (connections_->has_queue()) evhttp_add_header(out, "Connection", "close");
 }
@@ -352,10 +355,10 @@ void HttpCore::stream(std::uint64_t id, int status, const HttpHeaders& headers,
 void HttpCore::append_block(evbuffer* out, Block block) {
   const std::uint8_t* const bytes = block.buffer->payload();
   const std::size_t size = block.bytes;
-  auto* owned = new BufferRef(std::move(block.buffer));
+  auto* owned = new net::BufferRef(std::move(block.buffer));
   const int added = evbuffer_add_reference(
       out, bytes, size,
-      [](const void*, std::size_t, void* buffer) { delete static_cast<BufferRef*>(buffer); },
+      [](const void*, std::size_t, void* buffer) { delete static_cast<net::BufferRef*>(buffer); },
       owned);
   if (added != 0) delete owned;
 }
@@ -456,4 +459,4 @@ void HttpCore::pump(Exchange& exchange) {
   pull(exchange);
 }
 
-}  // namespace p2p::net
+}  // namespace p2p::http

@@ -19,7 +19,7 @@ struct evbuffer;
 struct evconnlistener;
 struct evhttp_request;
 
-namespace p2p::net {
+namespace p2p::http {
 
 class HttpCore : public std::enable_shared_from_this<HttpCore> {
  public:
@@ -46,7 +46,7 @@ class HttpCore : public std::enable_shared_from_this<HttpCore> {
   struct Stream;
   // Of a body, read from where it lies.
   struct Block {
-    BufferRef buffer;
+    net::BufferRef buffer;
     std::size_t bytes = 0;
   };
   static void append_block(evbuffer* out, Block block);
@@ -77,9 +77,9 @@ class HttpCore : public std::enable_shared_from_this<HttpCore> {
   int wake_;  // an eventfd
   event* woken_;
   std::thread thread_;
-  std::optional<DiskThreads> readers_;       // until stop()
+  std::optional<net::DiskThreads> readers_;  // until stop()
   std::map<MountPoint, std::size_t> reads_;  // under way
-  std::shared_ptr<BufferPool> blocks_ = std::make_shared<BufferPool>();
+  std::shared_ptr<net::BufferPool> blocks_ = std::make_shared<net::BufferPool>();
 
   absl::flat_hash_map<std::uint64_t, std::unique_ptr<Exchange>> exchanges_;
   absl::flat_hash_map<evhttp_connection*, std::uint64_t> exchange_of_;
@@ -91,4 +91,4 @@ class HttpCore : public std::enable_shared_from_this<HttpCore> {
   bool stopped_ = false;                       // guarded by mutex_
 };
 
-}  // namespace p2p::net
+}  // namespace p2p::http

@@ -10,7 +10,7 @@
 #include "base/percent_decoding.h"
 #include "os/host_name.h"
 
-namespace p2p::net {
+namespace p2p::http {
 namespace {
 
 // Of the digits; more than fits is as good as the most that does. Nothing where other signs are
@@ -165,4 +165,4 @@ std::string content_range(const HttpRange& range, std::uint64_t size) {
   return absl::StrCat("bytes ", range.first, "-", range.first + range.length - 1, "/", size);
 }
 
-}  // namespace p2p::net
+}  // namespace p2p::http

@@ -10,7 +10,7 @@
 
 #include "base/endpoint.h"
 
-namespace p2p::net {
+namespace p2p::http {
 
 using HttpHeaders = std::vector<std::pair<std::string, std::string>>;
 
@@ -69,4 +69,4 @@ HttpRange parse_range(std::string_view header, std::uint64_t size);
 // The Content-Range header's value for it; not for the whole.
 std::string content_range(const HttpRange& range, std::uint64_t size);
 
-}  // namespace p2p::net
+}  // namespace p2p::http

@@ -15,12 +15,12 @@
 #include "base/version.h"
 #include "net/json_text.h"
 
-namespace p2p::net {
+namespace p2p::http {
 namespace {
 
 std::string escaped(std::string_view text, bool quotes) {
   std::string out;
-  for (const char c : valid_utf8(text)) {
+  for (const char c : net::valid_utf8(text)) {
     if (c == '\n') {
       out += "\\n";
       continue;
@@ -110,6 +110,13 @@ MetricsText& MetricsText::sample(double value, Labels labels) {
   return *this;
 }
 
+void add_key_file_metric(MetricsText& metrics, const std::string& problem) {
+  metrics
+      .gauge("p2p_key_file_invalid",
+             "1 while the key file is unusable and the previous keys stay in force.")
+      .sample(problem.empty() ? 0 : 1);
+}
+
 void add_process_metrics(MetricsText& metrics) {
   metrics.gauge("p2p_build_info", "Version of the running binary, as a label.")
       .sample(1, {{"version", kProgramVersion}});
@@ -135,4 +142,4 @@ void add_process_metrics(MetricsText& metrics) {
       .sample(started);
 }
 
-}  // namespace p2p::net
+}  // namespace p2p::http

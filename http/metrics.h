@@ -8,7 +8,7 @@
 #include <string_view>
 #include <utility>
 
-namespace p2p::net {
+namespace p2p::http {
 
 inline constexpr char kMetricsContentType[] = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -33,5 +33,7 @@ class MetricsText {
 
 // What Prometheus' own clients say of their process, and p2p_build_info.
 void add_process_metrics(MetricsText& metrics);
+// `problem` is empty while the cluster key file is usable.
+void add_key_file_metric(MetricsText& metrics, const std::string& problem);
 
-}  // namespace p2p::net
+}  // namespace p2p::http

@@ -4,7 +4,7 @@
 
 #include "http/core.h"
 
-namespace p2p::net {
+namespace p2p::http {
 
 HttpReply::~HttpReply() {
   if (exchange_ != 0) text(500, "internal error: the request got no response");
@@ -32,7 +32,7 @@ void HttpReply::stream(int status, HttpHeaders headers, std::optional<std::uint6
   });
 }
 
-Result<std::unique_ptr<HttpServer>> HttpServer::start(Loop& loop, const Endpoint& where,
+Result<std::unique_ptr<HttpServer>> HttpServer::start(net::Loop& loop, const Endpoint& where,
                                                       Handler handler, HttpLimits limits) {
   std::unique_ptr<HttpServer> server(new HttpServer);
   server->handler_ = std::make_shared<Handler>(std::move(handler));
@@ -55,4 +55,4 @@ HttpServer::~HttpServer() {
   if (core_) core_->stop();
 }
 
-}  // namespace p2p::net
+}  // namespace p2p::http

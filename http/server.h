@@ -22,7 +22,7 @@
 #include "net/loop.h"
 #include "os/mounts.h"
 
-namespace p2p::net {
+namespace p2p::http {
 
 // Read from a body and handed to the socket at once. Of a client that takes nothing two of these
 // are held: one that is being sent, one that was read meanwhile.
@@ -38,7 +38,7 @@ inline constexpr Duration kHttpCrowdedIdleTime = std::chrono::seconds(1);
 
 struct HttpLimits {
   // One more pushes out who has waited longest without a request; where all have one, itself.
-  std::size_t connections = own_descriptor_plan().http;
+  std::size_t connections = net::own_descriptor_plan().http;
   // Excess connections wait in the listen backlog instead, and push out only those that have been
   // idle for kHttpCrowdedIdleTime.
   bool queues_connections = false;
@@ -128,7 +128,7 @@ class HttpServer {
 
   // Listens. Errors: kIo with the address. To be destroyed on the loop's thread, before the loop;
   // clients that wait for an answer are cut then.
-  static Result<std::unique_ptr<HttpServer>> start(Loop& loop, const Endpoint& where,
+  static Result<std::unique_ptr<HttpServer>> start(net::Loop& loop, const Endpoint& where,
                                                    Handler handler, HttpLimits limits = {});
   ~HttpServer();
   HttpServer(const HttpServer&) = delete;
@@ -144,4 +144,4 @@ class HttpServer {
   Endpoint local_;
 };
 
-}  // namespace p2p::net
+}  // namespace p2p::http

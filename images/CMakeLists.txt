@@ -1,32 +1,22 @@
 add_library(p2p_images STATIC
-  address.cc
   blob_sender.cc
-  challenge.cc
   counts.cc
   fetch.cc
-  file_answer.cc
   forwarder.cc
   hub.cc
-  hub_file.cc
   hub_json.cc
   hub_memory.cc
   hub_path.cc
   image_manifest.cc
   image_service.cc
   login_file.cc
-  login_tokens.cc
   logins.cc
   mirror.cc
-  mirror_service.cc
   name.cc
   output.cc
-  refusal.cc
   registry.cc
-  registry_call.cc
   route.cc
   source.cc
-  swarm_health.cc
-  swarm_read.cc
   tokens.cc
   upstream.cc
   waiting.cc

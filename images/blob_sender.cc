@@ -12,6 +12,7 @@
 namespace p2p::images {
 namespace {
 
+constexpr std::uint64_t kSwarmBlockBytes = 256 * 1024;
 constexpr Duration kProgressPoll = std::chrono::milliseconds(100);
 // Between two requests to an upstream that has failed within one response.
 constexpr Duration kDetourPause = std::chrono::seconds(5);
@@ -69,18 +70,32 @@ class BlobSender::Delivery {
   // False if the rest is to come from the upstream.
   bool read_swarm(const std::shared_ptr<engine::Reader>& reader, bool may_detour) {
     if (!reader->was_checked()) sent_hash_.emplace();
-    SwarmRead swarm(sender_.threads_, reader, first_, end_ - first_);
+    reader->will_read(first_, end_ - first_);
+    Bytes block;
+    std::optional<BlockingRead> read;
+    bool awaits_check = false;
     Time last_bytes = net::Loop::now(), last_progress = last_bytes, next_detour = last_bytes;
     while (at_ < end_ && !call_.stop.stop_requested()) {
-      const Result<ByteView> bytes = swarm.next(kProgressPoll, call_.stop);
-      if (!bytes) {
-        refused_ = {Refusal::kFailed, bytes.error().message};
-        return false;
+      if (!read) {
+        // The blob's last byte becomes readable with its check.
+        const std::uint64_t offset = awaits_check ? reader->size() - 1 : at_;
+        const std::uint64_t in_chunk = reader->chunk_bytes() - at_ % reader->chunk_bytes();
+        block.resize(awaits_check ? 1 : std::min({end_ - at_, in_chunk, kSwarmBlockBytes}));
+        read.emplace(*reader, offset, block);
       }
-      if (!bytes->empty()) {
-        has_untrusted_ |= !reader->is_trusted(at_, bytes->size());
-        if (sent_hash_) sent_hash_->update(*bytes);
-        if (!write(*bytes)) return true;
+      if (const std::optional<Status> outcome = read->wait(kProgressPoll, call_.stop)) {
+        read.reset();
+        if (!*outcome) {
+          refused_ = {Refusal::kFailed, "its download into the store failed"};
+          return false;
+        }
+        if (std::exchange(awaits_check, false)) continue;
+        // A response with an untrusted peer's bytes completes only after the check.
+        awaits_check = at_ + block.size() == end_ && !reader->is_trusted(first_, end_ - first_);
+        if (awaits_check) continue;
+        has_untrusted_ |= !reader->is_trusted(at_, block.size());
+        if (sent_hash_) sent_hash_->update(block);
+        if (!write(block)) return true;
         last_bytes = last_progress = net::Loop::now();
         if (!reader->was_checked()) sender_.last_progress_ = last_bytes;
         continue;
@@ -98,7 +113,7 @@ class BlobSender::Delivery {
       if (!may_detour || now < next_detour || !(is_overdue || has_stalled)) continue;
 
       // The swarm may only be waiting for a slow origin, so it races the request.
-      const std::stop_token change = swarm.on_change();
+      const std::stop_token change = read->ended();
       const bool is_open = open_upstream(change);
       if (change.stop_requested() || (!is_overdue && has_progressed())) {
         response_.reset();
@@ -109,7 +124,8 @@ class BlobSender::Delivery {
       if (has_stalled && stored_ != order_.blob.bytes)
         sender_.health_.on_stall(order_.blob, stored_.value_or(0), stalled);
       if (is_open) return false;
-      const bool may_pass = refused_.reason == Refusal::kAway || refused_.reason == Refusal::kLate;
+      const bool may_pass =
+          refused_.reason == Refusal::kOutage || refused_.reason == Refusal::kLate;
       if (!output_.has_begun() && !may_pass) return true;
       next_detour = net::Loop::now() + kDetourPause;
     }
@@ -283,11 +299,13 @@ SharedText BlobSender::read(const engine::BlobSource& blob, Duration timeout,
   const Time until = net::Loop::now() + timeout;
   const auto reader = open(blob, timeout, stop);
   if (!reader) return nullptr;
-  SwarmRead swarm(threads_, *reader, 0, blob.bytes);
+  (*reader)->will_read(0, blob.bytes);
   Buffer buffer(blob.bytes);
-  while (buffer.text()->size() < blob.bytes) {
-    const Result<ByteView> bytes = swarm.next(until - net::Loop::now(), stop);
-    if (!bytes || bytes->empty() || !buffer.append(*bytes)) return nullptr;
+  Bytes block;
+  for (std::uint64_t at = 0; at < blob.bytes; at += block.size()) {
+    block.resize(std::min(blob.bytes - at, kSwarmBlockBytes));
+    const auto outcome = BlockingRead(**reader, at, block).wait(until - net::Loop::now(), stop);
+    if (!outcome || !*outcome || !buffer.append(block)) return nullptr;
   }
   return sha256_of(bytes_of(*buffer.text())) == blob.digest ? buffer.text() : nullptr;
 }
@@ -309,6 +327,29 @@ void BlobSender::add_doubt(const Sha256& digest, bool is_wrong) {
     next.has_untrusted_prefix = true;
   }
   doubts_.put(digest, next);
+}
+
+Duration SwarmHealth::stall_time() const {
+  return net::Loop::now() < stalls_until_.load() ? kKnownStallTime : kStallTime;
+}
+
+void SwarmHealth::on_stall(const engine::BlobSource& blob, std::uint64_t stored, Duration waited) {
+  if (waited >= kStallTime) {
+    const Time now = net::Loop::now();
+    if (stalls_until_.exchange(now + kStallMemory) <= now)
+      net::log_warn("the download of " + blob.name +
+                    " has stalled; the mirror forwards such requests to their upstream");
+    return;
+  }
+  if (is_watching_.exchange(true)) return;
+  watcher_.post([this, id = blob_id(blob.digest, blob.kind()), stored, waited] {
+    if (origin::pause_for(kStallTime - waited, waiting_->ended())) {
+      const bool has_moved =
+          waiting_->stored_bytes(id, net::Loop::now() + kStallTime).value_or(0) > stored;
+      stalls_until_ = has_moved ? Time::min() : net::Loop::now() + kStallMemory;
+    }
+    is_watching_ = false;
+  });
 }
 
 }  // namespace p2p::images

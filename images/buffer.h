@@ -7,7 +7,6 @@
 #include <memory>
 #include <stop_token>
 #include <string>
-#include <utility>
 
 #include "origin/client.h"
 

@@ -4,14 +4,13 @@
 #include <array>
 #include <cstdint>
 #include <iterator>
-#include <memory>
 #include <mutex>
 #include <string>
 #include <vector>
 
 #include "base/endpoint.h"
 #include "images/recent.h"
-#include "images/refusal.h"
+#include "images/upstream.h"
 
 namespace p2p::images {
 

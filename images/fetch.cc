@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "crypto/sha256.h"
 #include "engine/report.h"
 
 namespace p2p::images {
@@ -60,14 +61,15 @@ class Job {
       return {ErrorCode::kUsage, refused.why + "; add it to the agent's --registry"};
     std::string message = absl::StrCat("cannot read ", image_.name, ": ", refused.why);
     const std::string& registry = order_.image.registry;
-    if (refused.why.ends_with("try http://"))  // in front of the name, it would be a URL
+    // The message ends in "try http://", which would make a URL of the image's name.
+    if (refused.cause == Cause::kUnsupported)
       absl::StrAppend(&message, " with --registry ", registry, "=http://", registry);
     if (may_need_login(refused))
       message += order_.login ? ", even with the login from " + order_.login->place()
                               : absl::StrCat("; check the name, or run `docker login ", registry,
                                              "` or `podman login` as this user");
     return {refused.reason == Refusal::kLogin ? ErrorCode::kRefused : ErrorCode::kUnreachable,
-            std::move(message)};
+            std::move(message), refused.cause};
   }
 
   // The login is left out while it is not needed, so that a stale one does not block a public
@@ -107,7 +109,8 @@ class Job {
     const ImageManifest& listed = *found.manifest;
     if (listed.names_others && (!listed.is_index || platforms.empty()))
       return Error{ErrorCode::kUsage,
-                   absl::StrCat(image_.name, " has layers whose digests are not SHA-256")};
+                   absl::StrCat(image_.name, " has layers whose digests are not SHA-256"),
+                   Cause::kUnsupported};
     if (listed.is_index) return add_platforms(listed, platforms, depth);
     for (const BlobInfo& blob : listed.blobs)
       if (!blob.is_elsewhere && digests_.insert(blob.digest).second) {
@@ -135,7 +138,8 @@ class Job {
       if (entry == nullptr)
         return Error{ErrorCode::kUsage,
                      absl::StrCat(image_.name, " has no image for ", platform.to_string(),
-                                  "; choose another --platform")};
+                                  "; choose another --platform"),
+                     Cause::kNotFound};
       P2P_TRY(add(*entry, {platform}));
     }
     return {};
@@ -153,7 +157,7 @@ class Job {
     P2P_ASSIGN(engine::BlobSource blob, source_of(part));
     image_.contents.push_back(blob_id(blob.digest, blob.kind()));
     auto reader =
-        source_->waiting().open(std::move(blob), net::Loop::now() + kBlobPatience, nullptr, stop_);
+        source_->waiting().open(std::move(blob), net::Loop::now() + kBlobRetries, nullptr, stop_);
     if (!reader) return failed(part.digest, reader.error());
     image_.readers.push_back(*std::move(reader));
     return {};
@@ -168,11 +172,7 @@ class Job {
         P2P_TRY(open(parts_[next++]));
       }
       const Part& part = parts_[read];
-      const Status whole =
-          read_through(image_.readers[read], part.digest, stop_, [&](ByteView bytes) {
-            if (!part.manifest) add(bytes.size());
-          });
-      if (!whole) return failed(part.digest, whole.error());
+      P2P_TRY(read_part(part, *image_.readers[read]));
       if (part.manifest) continue;
       ++progress_.blobs;
       tell(true);
@@ -180,9 +180,27 @@ class Job {
     return {};
   }
 
+  Status read_part(const Part& part, engine::Reader& reader) {
+    Sha256Hasher hasher;
+    const auto on_bytes = [&](ByteView bytes) {
+      hasher.update(bytes);
+      if (!part.manifest) add(bytes.size());
+      return Status();
+    };
+    reader.will_read(0, reader.size());
+    const Status read = read_range(reader, 0, reader.size(), reader.chunk_bytes(), on_bytes, stop_);
+    if (stop_.stop_requested()) return Error{ErrorCode::kInterrupted, "interrupted"};
+    if (!read)
+      return failed(part.digest,
+                    {ErrorCode::kUnreachable, read.error().message, read.error().cause});
+    if (hasher.finish() == part.digest) return {};
+    return failed(part.digest,
+                  {ErrorCode::kCorrupt, "digest mismatch: expected sha256:" + part.digest.hex()});
+  }
+
   Error failed(const Sha256& digest, const Error& why) const {
-    return {why.code, absl::StrCat("sha256:", digest.hex(), " of ", order_.image.to_string(),
-                                   " cannot be fetched: ", why.message)};
+    return why.reworded(absl::StrCat("sha256:", digest.hex(), " of ", order_.image.to_string(),
+                                     " cannot be fetched: ", why.message));
   }
 
   void add(std::uint64_t bytes) {
@@ -232,7 +250,7 @@ std::unique_ptr<Fetching> fetch(const std::shared_ptr<Source>& source, FetchOrde
   fetching->thread_.post(
       [job, source, weak] {
         auto outcome = std::make_shared<Result<FetchedImage>>(job->run());
-        // What is open is let go of after the handler has heard that it is here.
+        // The open readers are released only after the handler has run.
         source->waiting().post([weak, outcome, job] {
           if (const auto kept = weak.lock()) kept->on_done(std::move(*outcome));
         });

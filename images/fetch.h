@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "images/login_tokens.h"
+#include "images/logins.h"
 #include "images/source.h"
 #include "net/disk_thread.h"
 
@@ -17,7 +17,7 @@ inline constexpr Duration kProgressInterval = std::chrono::milliseconds(200);
 // Of an image's blobs that are asked for at once, so that each is on its way while another comes.
 inline constexpr std::size_t kBlobsAtOnce = 8;
 // Until the store has opened a blob.
-inline constexpr Duration kBlobPatience = std::chrono::minutes(5);
+inline constexpr Duration kBlobRetries = std::chrono::minutes(5);
 
 struct FetchOrder {
   ImageName image;
@@ -49,7 +49,7 @@ struct FetchHandlers {
   std::function<void(Result<FetchedImage>)> on_done;
 };
 
-// A fetch goes on as long as this is kept. To be let go of on the loop's thread; no handler is
+// A fetch goes on as long as this is kept. Destroy it on the loop's thread; no handler is
 // called any more then.
 class Fetching {
  public:

@@ -4,9 +4,7 @@
 #include <utility>
 
 #include "absl/strings/ascii.h"
-#include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
-#include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "crypto/sha256.h"
 
@@ -24,14 +22,14 @@ constexpr std::string_view kOwnResponseHeaders[] = {
     "set-cookie", "alt-svc", "strict-transport-security", "content-security-policy",
     "x-content-type-options"};
 
-net::HttpHeaders end_to_end(const net::HttpHeaders& headers,
-                            std::span<const std::string_view> own) {
+http::HttpHeaders end_to_end(const http::HttpHeaders& headers,
+                             std::span<const std::string_view> own) {
   std::vector<std::string> named;
   for (const auto& [name, value] : headers)
     if (name == "connection")
       for (const absl::string_view option : absl::StrSplit(value, ','))
         named.push_back(absl::AsciiStrToLower(absl::StripAsciiWhitespace(option)));
-  net::HttpHeaders kept;
+  http::HttpHeaders kept;
   for (const auto& [name, value] : headers)
     if (std::ranges::count(kHopHeaders, name) + std::ranges::count(own, name) +
             std::ranges::count(named, name) ==
@@ -52,13 +50,13 @@ bool is_whole_file(const origin::Answer& answer) {
   if (answer.status != 206) return answer.status == 200;
   return answer.file_bytes &&
          answer.header("content-range") ==
-             net::content_range({net::HttpRange::Kind::kPart, 0, *answer.file_bytes},
-                                *answer.file_bytes);
+             http::content_range({http::HttpRange::Kind::kPart, 0, *answer.file_bytes},
+                                 *answer.file_bytes);
 }
 
 }  // namespace
 
-origin::Request forwarded_request(const net::HttpRequest& request, std::string url) {
+origin::Request forwarded_request(const http::HttpRequest& request, std::string url) {
   origin::Request forwarded{std::move(url), request.head,
                             end_to_end(request.headers, kOwnRequestHeaders)};
   if (request.post) {
@@ -89,9 +87,9 @@ std::string UrlMap::apply_to_links(std::string_view links, std::string_view host
   }
 }
 
-net::HttpHeaders forwarded_headers(const origin::Answer& answer, const UrlMap& urls,
-                                   std::string_view host) {
-  net::HttpHeaders headers = end_to_end(answer.headers, kOwnResponseHeaders);
+http::HttpHeaders forwarded_headers(const origin::Answer& answer, const UrlMap& urls,
+                                    std::string_view host) {
+  http::HttpHeaders headers = end_to_end(answer.headers, kOwnResponseHeaders);
   std::erase_if(headers,
                 [](const auto& each) { return each.first.starts_with("access-control-"); });
   for (auto& [name, value] : headers) {

@@ -19,7 +19,7 @@ namespace p2p::images {
 inline constexpr std::size_t kMaxRelayedWholeBytes = std::size_t{12} * 1024 * 1024;
 
 // The client's request for this URL: its method, body and end-to-end headers, but no cookies.
-origin::Request forwarded_request(const net::HttpRequest& request, std::string url);
+origin::Request forwarded_request(const http::HttpRequest& request, std::string url);
 
 // Maps URLs of an upstream to those of the mirror.
 struct UrlMap {
@@ -34,8 +34,8 @@ struct UrlMap {
 };
 
 // The end-to-end headers of a response, without Content-Length. Names are in lower case.
-net::HttpHeaders forwarded_headers(const origin::Answer& answer, const UrlMap& urls,
-                                   std::string_view host);
+http::HttpHeaders forwarded_headers(const origin::Answer& answer, const UrlMap& urls,
+                                    std::string_view host);
 
 struct Relay {
   UrlMap urls;
@@ -44,7 +44,7 @@ struct Relay {
   // If set, the body of a 200 is read first, and this returns the one to send. It is not called if
   // the body does not fit a Buffer.
   std::function<SharedText(SharedText body)> on_whole = nullptr;
-  std::function<void(net::HttpHeaders&)> edit_headers = nullptr;
+  std::function<void(http::HttpHeaders&)> edit_headers = nullptr;
 };
 
 // The agent's limits, which layers and large files count towards while they are forwarded.

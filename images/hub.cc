@@ -1,8 +1,10 @@
 #include "images/hub.h"
 
 #include <algorithm>
+#include <atomic>
 #include <utility>
 
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "crypto/sha256.h"
 #include "images/hub_json.h"
@@ -12,6 +14,41 @@
 namespace p2p::images {
 namespace {
 
+// These describe the hub's response, and not the file.
+constexpr std::string_view kResponseOnlyHeaders[] = {"content-type",  "content-range", "etag",
+                                                     "accept-ranges", "location",      "date"};
+
+std::string_view unquoted(std::string_view etag) {
+  if (etag.starts_with("W/")) etag.remove_prefix(2);
+  if (etag.size() >= 2 && etag.front() == '"' && etag.back() == '"')
+    etag = etag.substr(1, etag.size() - 2);
+  return etag;
+}
+
+class LocationAuthorizer : public origin::Authorizer {
+ public:
+  explicit LocationAuthorizer(std::string location) : location_(std::move(location)) {}
+
+  Status authorize(origin::Request& request, const std::stop_token&) override {
+    if (has_expired_) return {};
+    request.url = location_;
+    std::erase_if(request.headers,
+                  [](const auto& header) { return !origin::goes_anywhere(header.first); });
+    return {};
+  }
+  Result<bool> on_rejected(const origin::Request& sent, const origin::Answer& answer,
+                           std::string_view) override {
+    if (sent.url != location_ || origin::is_transient(answer.status) || answer.status == 416)
+      return false;
+    has_expired_ = true;
+    return true;
+  }
+
+ private:
+  const std::string location_;
+  std::atomic<bool> has_expired_ = false;
+};
+
 constexpr std::string_view kHubPrefix = "/hf/";
 // If a busy hub does not say whether a repository is public, it counts as private for this long.
 constexpr Duration kUnknownVisibilityTime = std::chrono::seconds(30);
@@ -20,7 +57,7 @@ constexpr Duration kHubRetryPause = std::chrono::milliseconds(100);
 
 // The path and query at the hub, without the leading slash.
 std::string target_of(const Call& call) {
-  const net::HttpRequest& request = call.request;
+  const http::HttpRequest& request = call.request;
   return absl::StrCat(request.raw_path.substr(kHubPrefix.size()), request.query.empty() ? "" : "?",
                       request.query);
 }
@@ -39,7 +76,7 @@ std::string credentials_hash(const Call& call) {
   return text.empty() ? "" : sha256_of(bytes_of(text)).hex();
 }
 
-HubResponse whole_response(net::HttpHeaders headers, SharedText body) {
+HubResponse whole_response(http::HttpHeaders headers, SharedText body) {
   return {200, std::move(headers), sha256_of(bytes_of(*body)), body->size(), body};
 }
 
@@ -232,7 +269,7 @@ void Hub::forward_file(Call& call, const HubPath& path, const HubFile& described
   if (!described.digest && !described.location.empty()) request.url = described.location;
   auto reply = open(call, request, [&] { return memory_.recall_file(path); });
   if (!reply) return;
-  HubFile file{reply->response ? reply->response->answer().headers : net::HttpHeaders()};
+  HubFile file{reply->response ? reply->response->answer().headers : http::HttpHeaders()};
   const auto on_whole = [&](SharedText body) {
     file.body = body;
     remember_small(call, path, file);
@@ -289,8 +326,8 @@ void Hub::answer_api(Call& call, std::string_view path) {
   if (api && is_read) recall = [&] { return memory_.recall_api(key); };
   auto reply = open(call, request_of(call), recall);
   if (!reply) return;
-  const net::HttpHeaders headers =
-      reply->response ? reply->response->answer().headers : net::HttpHeaders();
+  const http::HttpHeaders headers =
+      reply->response ? reply->response->answer().headers : http::HttpHeaders();
   const auto on_whole = [&](SharedText body) {
     body = without_xet(std::move(body));
     if (!recall || !is_open(call, api->repository).value_or(false)) return body;
@@ -317,6 +354,37 @@ void Hub::answer(Call& call) {
   call.reply.text(
       404,
       "not found; available paths: /hf/REPO/resolve/REVISION/PATH, /hf/REPO/raw/..., /hf/api/...");
+}
+
+std::string HubFile::header(std::string_view name) const {
+  const auto found = std::ranges::find(headers, name, &http::HttpHeaders::value_type::first);
+  return found == headers.end() ? "" : found->second;
+}
+
+FileAnswer HubFile::answer() const {
+  FileAnswer answer{header("content-type"), header("etag"), headers};
+  if (digest || answer.type.empty()) answer.type = "application/octet-stream";
+  if (digest) answer.etag = "\"" + digest->hex() + "\"";
+  const bool hides_xet = digest && bytes <= kMaxPlainHubFileBytes;
+  std::erase_if(answer.more, [&](const auto& each) {
+    return std::ranges::count(kResponseOnlyHeaders, each.first) > 0 ||
+           (hides_xet && (each.first == "link" || each.first.starts_with("x-xet-")));
+  });
+  return answer;
+}
+
+std::optional<HubFile> large_hub_file(const origin::Answer& answer, http::HttpHeaders headers) {
+  HubFile file{std::move(headers)};
+  file.digest = parse_sha256(unquoted(answer.header("x-linked-etag")));
+  if (answer.status >= 400 || !file.digest ||
+      !absl::SimpleAtoi(std::string(answer.header("x-linked-size")), &file.bytes))
+    return std::nullopt;
+  if (answer.status >= 300) file.location = answer.header("location");
+  return file;
+}
+
+std::shared_ptr<origin::Authorizer> location_authorizer(std::string location) {
+  return std::make_shared<LocationAuthorizer>(std::move(location));
 }
 
 }  // namespace p2p::images

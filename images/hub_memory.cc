@@ -22,7 +22,7 @@ bool is_remembered_header(std::string_view name) {
 
 std::string HubMemory::name_of(const HubPath& path) const {
   const std::string name = absl::StrCat(hub_, "/", path.repository, "/", path.file);
-  return net::decode_url(name).value_or(name);
+  return http::decode_url(name).value_or(name);
 }
 
 // Clients differ in how they encode a path.

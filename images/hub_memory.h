@@ -22,9 +22,9 @@ inline constexpr std::size_t kMaxRememberedFiles = 400;
 inline constexpr std::size_t kMaxHubRecordBytes = 3000;
 
 struct HubResponse {
-  int status = 200;          // or 404
-  net::HttpHeaders headers;  // names in lower case
-  Sha256 digest = {};        // of the body
+  int status = 200;           // or 404
+  http::HttpHeaders headers;  // names in lower case
+  Sha256 digest = {};         // of the body
   std::uint64_t bytes = 0;
   SharedText body = nullptr;  // to be stored; null for a large file, and after a recall
 };

@@ -8,13 +8,17 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
 #include "base/json_depth.h"
 #include "crypto/sha256.h"
+#include "origin/json_fields.h"
 
 namespace p2p::images {
 namespace {
 
 using nlohmann::json;
+using origin::json_member;
+using origin::json_text;
 
 constexpr char kOciIndex[] = "application/vnd.oci.image.index.v1+json";
 constexpr char kOciManifest[] = "application/vnd.oci.image.manifest.v1+json";
@@ -22,11 +26,6 @@ constexpr std::size_t kMaxMediaTypeBytes = 255;  // RFC 6838: 127 before the sla
 
 Error malformed(std::string why) {
   return {ErrorCode::kMalformed, "invalid image manifest: " + std::move(why)};
-}
-
-std::string text_at(const json& object, const char* key) {
-  const auto found = object.find(key);
-  return found != object.end() && found->is_string() ? found->get<std::string>() : "";
 }
 
 // It goes into a header of the answer, and a browser must not take the answer for a page.
@@ -72,21 +71,20 @@ int fit(const Platform& host, const BlobInfo& offered) {
 // Nothing of it where the digest is of another kind.
 Result<std::optional<BlobInfo>> read_blob(const json& item) {
   if (!item.is_object()) return malformed("an entry is not an object");
-  const std::string digest = text_at(item, "digest");
-  const auto size = item.find("size");
-  if (digest.empty() || size == item.end() || !size->is_number_unsigned())
+  const std::string digest = json_text(item, "digest");
+  const json& size = json_member(item, "size");
+  if (digest.empty() || !size.is_number_unsigned())
     return malformed("an entry has no digest or no size");
   const auto sha256 = digest.starts_with("sha256:") ? parse_sha256(digest) : std::nullopt;
   if (!sha256) return std::optional<BlobInfo>();
-  BlobInfo blob{*sha256, size->get<std::uint64_t>()};
-  if (const auto platform = item.find("platform");
-      platform != item.end() && platform->is_object()) {
+  BlobInfo blob{*sha256, size.get<std::uint64_t>()};
+  if (const json& platform = json_member(item, "platform"); platform.is_object()) {
     blob.has_platform = true;
-    blob.platform = {text_at(*platform, "os"), text_at(*platform, "architecture"),
-                     text_at(*platform, "variant")};
+    blob.platform = {json_text(platform, "os"), json_text(platform, "architecture"),
+                     json_text(platform, "variant")};
   }
-  const auto urls = item.find("urls");
-  blob.is_elsewhere = urls != item.end() && urls->is_array() && !urls->empty();
+  const json& urls = json_member(item, "urls");
+  blob.is_elsewhere = urls.is_array() && !urls.empty();
   return std::optional(blob);
 }
 
@@ -106,13 +104,7 @@ std::string Platform::to_string() const {
 }
 
 Result<Platform> parse_platform(std::string_view text) {
-  std::vector<std::string> parts(1);
-  for (const char c : text) {
-    if (c == '/')
-      parts.emplace_back();
-    else
-      parts.back().push_back(c);
-  }
+  std::vector<std::string> parts = absl::StrSplit(std::string(text), '/');
   const bool is_plain = std::all_of(parts.begin(), parts.end(), [](const std::string& part) {
     return !part.empty() && std::all_of(part.begin(), part.end(), [](char c) {
       return absl::ascii_isalnum(static_cast<unsigned char>(c)) || c == '_';  // x86_64
@@ -149,7 +141,7 @@ Result<ImageManifest> parse_image_manifest(std::string_view text) {
   const json whole = json::parse(text, nullptr, false);
   if (!whole.is_object()) return malformed("it is not a JSON object");
   ImageManifest manifest;
-  manifest.media_type = text_at(whole, "mediaType");
+  manifest.media_type = json_text(whole, "mediaType");
   if (!manifest.media_type.empty() && !is_media_type(manifest.media_type))
     return malformed("its media type is invalid");
   std::vector<const json*> items;
@@ -168,7 +160,8 @@ Result<ImageManifest> parse_image_manifest(std::string_view text) {
     if (manifest.media_type.empty()) manifest.media_type = kOciManifest;
   } else {
     return Error{ErrorCode::kUsage,
-                 "unsupported manifest format: it has neither manifests nor a config"};
+                 "unsupported manifest format: it has neither manifests nor a config",
+                 Cause::kUnsupported};
   }
   if (items.size() > kMaxManifestItems)
     return Error{ErrorCode::kLimit,

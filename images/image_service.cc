@@ -5,11 +5,14 @@
 #include <utility>
 #include <vector>
 
+#include "base/hex_id.h"
 #include "engine/report.h"
 #include "images/fetch.h"
 
 namespace p2p::images {
 namespace {
+
+constexpr char kImagesFetchOp[] = "images_fetch", kImagesHoldOp[] = "images_hold";
 
 Result<FetchOrder> fetch_order_of(const nlohmann::json& request) {
   FetchOrder order;
@@ -34,7 +37,7 @@ std::shared_ptr<LoginTokens> login_tokens_of(const nlohmann::json& request,
   return std::make_shared<LoginTokens>(
       Login{login->value("authorization", ""), login->value("refresh_token", ""),
             login->value("place", "")},
-      registry, image.repository, engine.context().origins);
+      registry, image.repository, engine.config().origins);
 }
 
 Result<RegistryAddress> registry_to_read(const nlohmann::json& request, const ImageName& image,
@@ -57,12 +60,12 @@ std::function<void(const FetchProgress&)> image_progress_to(const agent::Tell& t
 // It has a Source of its own, since the mirror may not list the registry or may remember the tag.
 class HoldSession : public agent::Session {
  public:
-  HoldSession(const engine::Context& context, agent::Blobs& blobs, const RegistryAddress& registry,
-              FetchOrder order, const agent::Tell& tell)
-      : waiting_(Waiting::make(context.loop, blobs)) {
+  HoldSession(const engine::LocalEngine& engine, agent::Blobs& blobs,
+              const RegistryAddress& registry, FetchOrder order, const agent::Tell& tell)
+      : waiting_(std::make_shared<Waiting>(engine.loop(), blobs)) {
     const auto counter = std::make_shared<Counter>();
     const Forwarder forwarder(counter, {});
-    const MirrorParts parts{context.origins,
+    const MirrorParts parts{engine.config().origins,
                             waiting_,
                             counter,
                             forwarder,
@@ -86,44 +89,48 @@ class HoldSession : public agent::Session {
   std::unique_ptr<Fetching> fetching_;
 };
 
-std::unique_ptr<agent::Session> no_image_session(const Error& why, const agent::Tell& tell) {
-  tell(why);
-  return nullptr;
+Error no_mirror_error() {
+  return {ErrorCode::kUsage, "this host's agent has no mirror; start it with --images ADDR:PORT",
+          Cause::kUnsupported};
+}
+
+// Has no key for a default, so that older agents understand it.
+nlohmann::json image_request_json(const char* op, const ImagePull& request) {
+  nlohmann::json json = {{"op", op}, {"image", request.image}};
+  if (!request.platforms.empty()) json["platforms"] = request.platforms;
+  if (!request.registry.empty()) json["registry"] = request.registry;
+  if (request.login)
+    json["login"] = {{"authorization", request.login->authorization},
+                     {"refresh_token", request.login->refresh_token},
+                     {"place", request.login->place}};
+  return json;
+}
+
+agent::Service own_hold_service(engine::LocalEngine& engine) {
+  return std::bind_front(&ImageService::hold, std::make_shared<ImageService>(engine));
 }
 
 }  // namespace
 
 void ImageService::serve(agent::Control& control) {
-  control.serve(kImagesFetchOp, [this](const nlohmann::json& request, const agent::Tell& tell) {
-    return fetch_for_mirror(request, tell);
-  });
-  control.serve(kImagesHoldOp, [this](const nlohmann::json& request, const agent::Tell& tell) {
-    return hold(request, tell);
-  });
+  control.serve(kImagesFetchOp, std::bind_front(&ImageService::fetch_for_mirror, this));
+  control.serve(kImagesHoldOp, std::bind_front(&ImageService::hold, this));
 }
 
-std::unique_ptr<agent::Session> ImageService::hold(const nlohmann::json& request,
-                                                   const agent::Tell& tell) {
-  auto order = fetch_order_of(request);
-  if (!order) return no_image_session(order.error(), tell);
-  const auto registry = registry_to_read(request, order->image, mirror_.lock());
-  if (!registry) return no_image_session(registry.error(), tell);
-  order->login = login_tokens_of(request, *registry, order->image, engine_);
-  return std::make_unique<HoldSession>(engine_.context(), blobs_, *registry, *std::move(order),
-                                       tell);
+agent::Started ImageService::hold(const nlohmann::json& request, const agent::Tell& tell) {
+  P2P_ASSIGN(auto order, fetch_order_of(request));
+  P2P_ASSIGN(const auto registry, registry_to_read(request, order.image, mirror_.lock()));
+  order.login = login_tokens_of(request, registry, order.image, engine_);
+  return std::make_unique<HoldSession>(engine_, blobs_, registry, std::move(order), tell);
 }
 
-std::unique_ptr<agent::Session> ImageService::fetch_for_mirror(const nlohmann::json& request,
-                                                               const agent::Tell& tell) const {
+agent::Started ImageService::fetch_for_mirror(const nlohmann::json& request,
+                                              const agent::Tell& tell) const {
   const std::shared_ptr<Source> source = mirror_.lock();
-  if (!source)
-    return no_image_session(
-        {ErrorCode::kUsage, "this host's agent has no mirror; start it with --images ADDR:PORT"},
-        tell);
-  auto order = fetch_order_of(request);
-  if (!order) return no_image_session(order.error(), tell);
-  if (const Registry* const listed = source->registry(order->image.registry))
-    order->login = login_tokens_of(request, listed->address(), order->image, engine_);
+  if (!source) return no_mirror_error();
+  P2P_ASSIGN(auto order, fetch_order_of(request));
+  if (const Registry* const listed = source->registry(order.image.registry))
+    order.login = login_tokens_of(request, listed->address(), order.image, engine_);
   const auto on_done = [tell](const Result<FetchedImage>& fetched) {
     if (!fetched) return tell(fetched.error());
     tell(nlohmann::json{{"event", "done"},
@@ -133,7 +140,7 @@ std::unique_ptr<agent::Session> ImageService::fetch_for_mirror(const nlohmann::j
                         {"blobs", fetched->blobs},
                         {"remembered", fetched->is_remembered}});
   };
-  return agent::session_of(fetch(source, *std::move(order), {image_progress_to(tell), on_done}));
+  return agent::session_of(fetch(source, std::move(order), {image_progress_to(tell), on_done}));
 }
 
 void ImageService::remember_tag(const std::string& name, BlobKind kind,
@@ -143,6 +150,53 @@ void ImageService::remember_tag(const std::string& name, BlobKind kind,
   // The requester's clock may be ahead, and peers reject a record of the future.
   manifest.told = std::min(manifest.told, engine::wall_clock_seconds());
   blobs_.remember_unless_older(image->to_string(), manifest);
+}
+
+// ---- clients ----
+
+Result<MirrorStatus> mirror_status(const agent::Client& agent) {
+  const nlohmann::json request = {{"op", "images"}};
+  P2P_TRY(agent.understands(request));
+  auto response = agent.ask(request);
+  if (!response && response.error().code == ErrorCode::kUsage) return no_mirror_error();
+  P2P_ASSIGN(nlohmann::json json, std::move(response));
+  json.erase("event");
+  return agent::read_answers([&]() -> Result<MirrorStatus> {
+    const auto registries = json.at("registries").get<std::vector<std::string>>();
+    return MirrorStatus{json.at("mirror"), registries, json.value("registry_urls", registries),
+                        json};
+  });
+}
+
+Result<nlohmann::json> fetch_image(const agent::Client& agent, const ImagePull& request,
+                                   const OnImageProgress& on_progress) {
+  return agent.ask(image_request_json(kImagesFetchOp, request),
+                   [&](const auto& event, auto&) { on_progress(event); });
+}
+
+bool takes_logins(const agent::Client& agent) {
+  return agent.understands({{"op", kImagesFetchOp}, {"login", nullptr}}).has_value();
+}
+
+std::unique_ptr<agent::Call> hold_image(
+    const agent::Callee& callee, const ImagePull& request, const OnImageProgress& on_progress,
+    const std::function<void(const Result<HeldImage>&)>& on_held) {
+  const auto on_event = [on_progress, on_held](const nlohmann::json& event) {
+    if (event.at("event") == "progress") return on_progress(event);
+    HeldImage held{{}, event.at("resolved")};
+    for (const std::string& id : event.at("stored").get<std::vector<std::string>>())
+      held.contents.push_back(id_of_hex<ContentId>(id).value_or(ContentId()));
+    on_held(held);
+  };
+  const auto on_end = [on_held](const Result<nlohmann::json>& last) {
+    on_held(last ? Error{ErrorCode::kMalformed, "the agent has released the image"} : last.error());
+  };
+  return std::make_unique<agent::Call>(callee, image_request_json(kImagesHoldOp, request),
+                                       agent::CallHandlers{on_event, on_end}, own_hold_service);
+}
+
+Status check_can_hold(const agent::Client& agent, const ImagePull& request) {
+  return agent.understands(image_request_json(kImagesHoldOp, request));
 }
 
 }  // namespace p2p::images

@@ -1,27 +1,22 @@
 #include "images/login_file.h"
 
 #include <algorithm>
-#include <nlohmann/json.hpp>
 #include <utility>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
-#include "base/json_depth.h"
+#include "origin/json_fields.h"
 
 namespace p2p::images {
 namespace {
 
+using origin::json_text;
+
 Result<nlohmann::json> login_object(std::string_view text) {
-  nlohmann::json object;
-  if (!is_nested_too_deeply(text)) object = nlohmann::json::parse(text, nullptr, false);
+  nlohmann::json object = origin::parse_untrusted_json(text);
   if (!object.is_object()) return Error{ErrorCode::kMalformed, "it is not a JSON object"};
   return Result<nlohmann::json>(std::move(object));
-}
-
-std::string login_field(const nlohmann::json& object, const char* key) {
-  const auto found = object.find(key);
-  return found != object.end() && found->is_string() ? found->get<std::string>() : "";
 }
 
 bool is_visible_ascii(const std::string& text) {
@@ -60,18 +55,18 @@ std::string basic_authorization(const std::string& user_and_password) {
 }
 
 Result<std::optional<Login>> login_of_entry(const nlohmann::json& entry) {
-  Login login{.refresh_token = login_field(entry, "identitytoken")};
-  if (const std::string token = login_field(entry, "registrytoken"); !token.empty()) {
+  Login login{.refresh_token = json_text(entry, "identitytoken")};
+  if (const std::string token = json_text(entry, "registrytoken"); !token.empty()) {
     if (!is_visible_ascii(token))
       return Error{ErrorCode::kMalformed, "\"registrytoken\" has invalid characters"};
     login.authorization = "Bearer " + token;
-  } else if (const std::string auth = login_field(entry, "auth"); !auth.empty()) {
+  } else if (const std::string auth = json_text(entry, "auth"); !auth.empty()) {
     std::string decoded;
     if (!absl::Base64Unescape(auth, &decoded) || decoded.find(':') == std::string::npos)
       return Error{ErrorCode::kMalformed, "\"auth\" is not USER:PASSWORD in base64"};
     login.authorization = basic_authorization(decoded);
-  } else if (const std::string password = login_field(entry, "password"); !password.empty()) {
-    login.authorization = basic_authorization(login_field(entry, "username") + ":" + password);
+  } else if (const std::string password = json_text(entry, "password"); !password.empty()) {
+    login.authorization = basic_authorization(json_text(entry, "username") + ":" + password);
   }
   if (login.authorization.empty() && login.refresh_token.empty()) return std::optional<Login>();
   return std::optional(std::move(login));
@@ -81,7 +76,7 @@ Result<std::optional<Login>> login_of_entry(const nlohmann::json& entry) {
 
 Result<LoginEntry> parse_login_file(std::string_view text, const ImageName& image) {
   P2P_ASSIGN(const nlohmann::json file, login_object(text));
-  LoginEntry found{login_field(file, "credsStore")};
+  LoginEntry found{json_text(file, "credsStore")};
   if (const auto* const helper = best_login_entry(file, "credHelpers", image);
       helper != nullptr && helper->is_string())
     found.helper = helper->get<std::string>();
@@ -96,7 +91,7 @@ Result<LoginEntry> parse_login_file(std::string_view text, const ImageName& imag
 
 Result<std::optional<Login>> parse_helper_output(std::string_view text) {
   P2P_ASSIGN(const nlohmann::json output, login_object(text));
-  const std::string user = login_field(output, "Username"), secret = login_field(output, "Secret");
+  const std::string user = json_text(output, "Username"), secret = json_text(output, "Secret");
   if (secret.empty()) return std::optional<Login>();
   return std::optional(user == "<token>" ? Login{.refresh_token = secret}
                                          : Login{basic_authorization(user + ":" + secret)});

@@ -1,10 +1,188 @@
 #include "images/mirror.h"
 
+#include <algorithm>
+#include <array>
+#include <nlohmann/json.hpp>
 #include <utility>
 
-#include "images/registry_call.h"
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_cat.h"
+#include "agent/service_status.h"
+#include "engine/network.h"
+#include "images/route.h"
+#include "images/tokens.h"
+#include "net/json_text.h"
+#include "net/log.h"
+#include "origin/url.h"
 
 namespace p2p::images {
+namespace {
+
+inline constexpr char kRegistryVersionHeader[] = "Docker-Distribution-Api-Version";
+inline constexpr char kRegistryVersion[] = "registry/2.0";
+
+// `code`: an error code of the distribution specification.
+void send_registry_error(http::HttpReply& reply, int status, std::string_view code,
+                         std::string_view message);
+
+// Several Accept headers count as one list. A bare "*/*" counts as none: many registries would
+// refuse it an OCI manifest.
+std::string accepted_types(const http::HttpRequest& request) {
+  std::string types;
+  for (const auto& [name, value] : request.headers)
+    if (name == "accept") absl::StrAppend(&types, types.empty() ? "" : ", ", value);
+  return types == "*/*" ? "" : types;
+}
+
+// These tools know no mirrors, so an error does not send them to the registry.
+bool is_pointed_at_mirror(const http::HttpRequest& request) {
+  const std::string agent = absl::AsciiStrToLower(std::string(request.header("user-agent")));
+  return std::ranges::any_of(
+      std::array{"crane", "go-containerregistry", "helm", "oras", "regclient"},
+      [&](const char* tool) { return agent.starts_with(tool); });
+}
+
+FileAnswer answer_by_digest(const Sha256& digest, const std::string& type) {
+  const std::string name = "sha256:" + digest.hex();
+  return {type,
+          absl::StrCat("\"", name, "\""),
+          {{kRegistryVersionHeader, kRegistryVersion},
+           {"Docker-Content-Digest", name},
+           {"Content-Security-Policy", "sandbox"}}};
+}
+
+class RegistryCall {
+ public:
+  RegistryCall(Call& call, const Route& route, Source& source, const MirrorParts& parts)
+      : call_(call),
+        route_(route),
+        source_(source),
+        parts_(parts),
+        registry_(source.registry(route.name.registry)),
+        caller_{std::string(call.request.header("authorization")), accepted_types(call.request),
+                call.request.head, route.has_ns, call.stop},
+        wait_(is_pointed_at_mirror(call.request) ? Wait::kUntilDown : Wait::kUntilSilent) {}
+
+  void answer() {
+    if (registry_ == nullptr) return refuse(not_listed(route_.name));
+    // Only a runtime's pull has another way to the registry.
+    if (route_.kind == Route::Kind::kOther) return forward(Wait::kFull);
+    auto refused = route_.kind == Route::Kind::kBlob ? send_blob() : send_manifest();
+    if (!refused) return;
+    refused->should_forward ? forward(wait_) : refuse(*std::move(refused));
+  }
+
+ private:
+  std::optional<Refused> send_manifest() {
+    auto outcome = source_.manifest(route_.name, caller_, wait_);
+    if (auto* refused = std::get_if<Refused>(&outcome)) return std::move(*refused);
+    const auto& found = std::get<FoundManifest>(outcome);
+    count_answer(found.is_remembered);
+    send_file(call_, answer_by_digest(found.digest, found.type), *found.text, *parts_.counter);
+    return std::nullopt;
+  }
+
+  std::optional<Refused> send_blob() {
+    auto outcome = source_.blob(route_.name, caller_, wait_);
+    if (auto* refused = std::get_if<Refused>(&outcome)) return std::move(*refused);
+    auto& found = std::get<FoundBlob>(outcome);
+    const bool is_public = !found.order.is_closed;
+    auto refused = parts_.sender->send(
+        call_, {std::move(found.order),
+                answer_by_digest(*route_.name.digest, "application/octet-stream"),
+                &registry_->upstream(),
+                {wait_, true}});
+    if (!refused) count_answer(found.is_remembered);
+    // The caller's login may get what an anonymous request did not.
+    if (refused && refused->response && is_public && !caller_.authorization.empty())
+      refused->should_forward = true;
+    return refused;
+  }
+
+  void forward(Wait wait) {
+    const std::string& repository = route_.name.repository;
+    const std::string url =
+        absl::StrCat(registry_->address().url, "/v2/", repository, "/", route_.rest,
+                     route_.query.empty() ? "" : "?", route_.query);
+    UpstreamReply reply = registry_->forward(forwarded_request(call_.request, url), caller_,
+                                             repository, {wait, route_.kind == Route::Kind::kBlob});
+    if (!reply.response || reply.status() >= 400) return refuse(std::move(reply).refusal());
+    Relay how{urls(), route_.name.digest};
+    // The digest of a signed schema 1 manifest leaves out its signatures.
+    if (route_.kind == Route::Kind::kManifest &&
+        reply.response->answer().header("content-type").ends_with(".v1+prettyjws"))
+      how.digest.reset();
+    const Status sent = parts_.forwarder.relay(call_, *reply.response, how);
+    sent ? count_answer(false) : refuse({Refusal::kFailed, sent.error().message});
+  }
+
+  void refuse(const Refused& refused) {
+    if (call_.stop.stop_requested()) return;
+    const std::string image = source_.image_of(route_.name);
+    parts_.counter->refused(refused.reason == Refusal::kNotListed ? "" : image,
+                            call_.request.remote.address, refused);
+    net::log_debug(absl::StrCat("images: cannot serve ", image, ": ", refused.why));
+    if (!refused.redirect.empty())
+      return call_.reply.text(307, refused.why, {{"Location", refused.redirect}});
+    if (refused.response && relay_refusal(*refused.response)) return;
+    if (refused.reason == Refusal::kNotListed)
+      return send_registry_error(call_.reply, 404, "NAME_UNKNOWN", refused.why);
+    // 404 sends every runtime on to the registry. Other clients would believe it, and retry a 502.
+    if (route_.kind == Route::Kind::kOther || is_pointed_at_mirror(call_.request))
+      return send_registry_error(call_.reply, 502, "UNAVAILABLE", refused.why);
+    send_registry_error(call_.reply, 404,
+                        route_.kind == Route::Kind::kBlob ? "BLOB_UNKNOWN" : "MANIFEST_UNKNOWN",
+                        refused.why);
+  }
+
+  Status relay_refusal(origin::Response& response) {
+    Relay how{urls(), route_.name.digest};
+    how.edit_headers = [this](http::HttpHeaders& headers) {
+      for (auto& [name, value] : headers)
+        if (name == "www-authenticate") value = with_pull_scope(value, route_.name.repository);
+    };
+    return parts_.forwarder.relay(call_, response, how);
+  }
+
+  // The next page of a list is requested in the same form as this one.
+  UrlMap urls() const {
+    const std::string& name = route_.name.registry;
+    if (route_.has_ns)
+      return {registry_->address().url, "/v2/", "/v2/", "ns=" + origin::encode_component(name)};
+    return {registry_->address().url, "/v2/", "/v2/" + path_of_registry(name) + "/"};
+  }
+
+  void count_answer(bool is_remembered) const {
+    parts_.counter->answered(source_.image_of(route_.name), call_.request.remote.address,
+                             is_remembered);
+  }
+
+  Call& call_;
+  const Route& route_;
+  Source& source_;
+  const MirrorParts& parts_;
+  Registry* const registry_;
+  const Caller caller_;
+  const Wait wait_;
+};
+
+// Responds to one request for a registry's manifest, blob or list.
+// Blocks until the response is sent.
+void answer_registry_call(Call& call, const Route& route, Source& source,
+                          const MirrorParts& parts) {
+  RegistryCall(call, route, source, parts).answer();
+}
+
+void send_registry_error(http::HttpReply& reply, int status, std::string_view code,
+                         std::string_view message) {
+  net::JsonWriter json;
+  json.begin_object().key("errors").begin_array().begin_object();
+  json.field("code", code).field("message", message);
+  reply.send(status, "application/json", json.end_object().end_array().end_object().take() + "\n",
+             {{kRegistryVersionHeader, kRegistryVersion}});
+}
+
+}  // namespace
 
 Mirror::Mirror(MirrorParts parts, const MirrorConfig& config)
     : parts_(std::move(parts)),
@@ -14,14 +192,14 @@ Mirror::Mirror(MirrorParts parts, const MirrorConfig& config)
 Result<std::unique_ptr<Mirror>> Mirror::start(net::Loop& loop, agent::Blobs& blobs,
                                               const std::shared_ptr<origin::Client>& client,
                                               MirrorConfig config) {
-  const auto waiting = Waiting::make(loop, blobs);
+  const auto waiting = std::make_shared<Waiting>(loop, blobs);
   const auto counter = std::make_shared<Counter>();
   const Forwarder forwarder(counter, config.limits);
   std::unique_ptr<Mirror> made(new Mirror(
       {client, waiting, counter, forwarder,
        std::make_shared<BlobSender>(waiting, forwarder, counter), config.serves_remembered_tags},
       config));
-  net::HttpLimits limits;
+  http::HttpLimits limits;
   limits.queues_connections = true;
   limits.header_bytes = kMaxMirrorHeaderBytes;
   limits.target_bytes = kMaxMirrorTargetBytes;
@@ -29,9 +207,9 @@ Result<std::unique_ptr<Mirror>> Mirror::start(net::Loop& loop, agent::Blobs& blo
   limits.body_bytes = kMaxMirrorBodyBytes;
   limits.host_names = std::move(config.host_names);
   P2P_ASSIGN(made->server_,
-             net::HttpServer::start(
+             http::HttpServer::start(
                  loop, config.listen,
-                 [mirror = made.get()](const net::HttpRequest& request, net::HttpReply reply) {
+                 [mirror = made.get()](const http::HttpRequest& request, http::HttpReply reply) {
                    mirror->handle(request, std::move(reply));
                  },
                  std::move(limits)));
@@ -53,7 +231,7 @@ std::vector<UpstreamReport> Mirror::upstreams() const {
 }
 
 // A job owns all that it uses, since it may outlast the mirror.
-void Mirror::handle(const net::HttpRequest& request, net::HttpReply reply) {
+void Mirror::handle(const http::HttpRequest& request, http::HttpReply reply) {
   const auto call = std::shared_ptr<Call>(new Call{request, std::move(reply)});
   if (hub_ && Hub::is_asked(request.raw_path)) {
     parts_.counter->add_request();
@@ -76,6 +254,96 @@ void Mirror::handle(const net::HttpRequest& request, net::HttpReply reply) {
   threads_.post([call, route = *route, source = source_,
                  parts = parts_] { answer_registry_call(*call, route, *source, parts); },
                 [] {});
+}
+
+Result<std::unique_ptr<MirrorService>> MirrorService::start(net::Loop& loop,
+                                                            engine::LocalEngine& agent,
+                                                            ImageService& images,
+                                                            agent::Control& control,
+                                                            MirrorConfig config) {
+  std::unique_ptr<MirrorService> service(new MirrorService());
+  for (const auto& registry : config.registries) {
+    service->registries_.push_back(registry.name);
+    service->registry_urls_.push_back(registry.name + "=" + origin::shown_url(registry.url));
+  }
+  config.limits = {agent.network().node().transport().bandwidth(), agent.forwarded_files()};
+  P2P_ASSIGN(service->mirror_,
+             Mirror::start(loop, images.blobs(), agent.config().origins, std::move(config)));
+  images.set_mirror(service->mirror_->source());
+  MirrorService* const self = service.get();
+  control.serve("images", [self](const nlohmann::json&, const agent::Tell& tell) {
+    tell(self->status());
+    return nullptr;
+  });
+  return service;
+}
+
+nlohmann::json MirrorService::status() const {
+  const MirrorCounts counts = mirror_->counts();
+  nlohmann::json refusals = nlohmann::json::object();
+  for (std::size_t i = 0; i < std::size(kRefusals); ++i)
+    refusals[std::string(refusal_name(kRefusals[i]))] = counts.refusals[i];
+  nlohmann::json images = nlohmann::json::array();
+  for (const ImageRequest& each : counts.images)
+    images.push_back({{"image", each.image},
+                      {"from", each.from.to_string()},
+                      {"answers", each.answers},
+                      {"hits", each.hits},
+                      {"answered", each.answered},
+                      {"remembered", each.is_remembered},
+                      {"refused", each.refused},
+                      {"refusal", each.refused ? std::string(refusal_name(each.refusal)) : ""},
+                      {"why", each.why}});
+  nlohmann::json upstreams = nlohmann::json::array();
+  for (const UpstreamReport& each : mirror_->upstreams())
+    upstreams.push_back(agent::service_json(each.kind, each.name, each.health));
+  return {{"event", "done"},
+          {"mirror", mirror_->local().to_string()},
+          {"registries", registries_},
+          {"requests", counts.requests},
+          {"hits", counts.hits},
+          {"bytes", counts.bytes},
+          {"refusals", refusals},
+          {"images", images},
+          {"services", upstreams},
+          {"registry_urls", registry_urls_},
+          {"forwarded", counts.forwarded},
+          {"remembered", counts.remembered}};
+}
+
+void MirrorService::add_metrics(http::MetricsText& metrics) const {
+  const MirrorCounts counts = mirror_->counts();
+  metrics
+      .counter("p2p_images_requests_total",
+               "Requests for manifests and blobs of images and models.")
+      .sample(static_cast<double>(counts.requests));
+  metrics
+      .counter("p2p_images_hits_total",
+               "Requests for data that the store or a peer had or was downloading, even from the "
+               "upstream for this very request.")
+      .sample(static_cast<double>(counts.hits));
+  metrics.counter("p2p_images_sent_bytes_total", "Bytes sent to clients of this host.")
+      .sample(static_cast<double>(counts.bytes));
+  metrics
+      .counter("p2p_images_forwarded_total",
+               "Responses forwarded from a registry or hub, bypassing the store.")
+      .sample(static_cast<double>(counts.forwarded));
+  metrics
+      .counter(
+          "p2p_images_remembered_total",
+          "Tags and revisions that were resolved from the cache while their upstream was down.")
+      .sample(static_cast<double>(counts.remembered));
+  metrics.counter("p2p_images_refusals_total",
+                  "Requests that the mirror did not serve, by reason. Each private pull has a "
+                  "login challenge.");
+  for (std::size_t i = 0; i < std::size(kRefusals); ++i)
+    metrics.sample(static_cast<double>(counts.refusals[i]),
+                   {{"reason", refusal_name(kRefusals[i])}});
+  metrics.gauge("p2p_images_upstream_up",
+                "1 if the last request to a registry or hub got a response, 0 if it failed. Absent "
+                "before the first request.");
+  for (const UpstreamReport& each : mirror_->upstreams())
+    metrics.sample(each.health.is_down() ? 0 : 1, {{"kind", each.kind}, {"upstream", each.name}});
 }
 
 }  // namespace p2p::images

@@ -11,9 +11,12 @@
 #include <string>
 #include <vector>
 
+#include "agent/control.h"
+#include "agent/http.h"
 #include "http/server.h"
 #include "images/counts.h"
 #include "images/hub.h"
+#include "images/image_service.h"
 #include "images/source.h"
 #include "net/disk_thread.h"
 
@@ -31,7 +34,7 @@ struct MirrorConfig {
   Endpoint listen;
   std::vector<RegistryAddress> registries = public_registries();  // that may be asked
   std::string hub = kHuggingFace;            // as parse_base_url() gives it; empty: none
-  std::vector<std::string> host_names = {};  // see net::HttpLimits
+  std::vector<std::string> host_names = {};  // see http::HttpLimits
   // While an upstream is down, a tag or branch stands for what it did last.
   bool serves_remembered_tags = true;
   ForwardLimits limits = {};
@@ -54,14 +57,34 @@ class Mirror {
 
  private:
   Mirror(MirrorParts parts, const MirrorConfig& config);
-  void handle(const net::HttpRequest& request, net::HttpReply reply);
+  void handle(const http::HttpRequest& request, http::HttpReply reply);
 
   const MirrorParts parts_;
   const std::shared_ptr<Source> source_;
   const std::shared_ptr<Hub> hub_;  // null where there is none
   // One for each connection, and as many for requests whose clients have just gone.
   net::DiskThread threads_{2 * net::kMostHttp};
-  std::unique_ptr<net::HttpServer> server_;
+  std::unique_ptr<http::HttpServer> server_;
+};
+
+// Runs a registry mirror on the agent's store, and serves its socket ops and metrics.
+class MirrorService {
+ public:
+  // `agent`, `images` and `control` must outlive it.
+  static Result<std::unique_ptr<MirrorService>> start(net::Loop& loop, engine::LocalEngine& agent,
+                                                      ImageService& images, agent::Control& control,
+                                                      MirrorConfig config);
+
+  const Endpoint& local() const { return mirror_->local(); }
+  void add_metrics(http::MetricsText& metrics) const;
+
+ private:
+  MirrorService() = default;
+  nlohmann::json status() const;
+
+  std::vector<std::string> registries_;
+  std::vector<std::string> registry_urls_;  // the same as HOST=URL
+  std::unique_ptr<Mirror> mirror_;
 };
 
 }  // namespace p2p::images

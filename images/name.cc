@@ -4,6 +4,7 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
 #include "crypto/sha256.h"
 
 namespace p2p::images {
@@ -51,14 +52,9 @@ bool is_host_part(std::string_view part) {
          });
 }
 
-template <typename Check>
-bool all_parts(std::string_view text, char separator, Check check) {
-  for (;;) {
-    const std::size_t end = text.find(separator);
-    if (!check(text.substr(0, end))) return false;
-    if (end == std::string_view::npos) return true;
-    text.remove_prefix(end + 1);
-  }
+bool all_parts(std::string_view text, char separator, bool (*check)(std::string_view)) {
+  const std::vector<std::string> parts = absl::StrSplit(std::string(text), separator);
+  return std::ranges::all_of(parts, check);
 }
 
 Error wrong(std::string_view text, std::string_view why) {
@@ -66,6 +62,9 @@ Error wrong(std::string_view text, std::string_view why) {
           absl::StrCat("invalid image name '", std::string(text.substr(0, kMaxRepositoryBytes)),
                        "': ", std::string(why))};
 }
+
+// Docker Hub's registry endpoint. The host in image names serves a web site instead.
+constexpr char kDockerHubUrl[] = "https://registry-1.docker.io";
 
 }  // namespace
 
@@ -162,6 +161,45 @@ Result<ImageName> parse_image_name(std::string_view text) {
                  "dashes between them, as in registry.example.org/team/app:v1");
   if (name.tag.empty() && !name.digest) name.tag = kLatest;
   return name;
+}
+
+Result<std::string> parse_base_url(std::string_view url, std::string_view what) {
+  std::string_view host = url;
+  for (const std::string_view scheme : {"http://", "https://"})
+    if (url.starts_with(scheme)) host.remove_prefix(scheme.size());
+  if (host.ends_with('/')) host.remove_suffix(1);
+  if (host.size() == url.size() || !is_registry(host))
+    return Error{ErrorCode::kUsage,
+                 absl::StrCat(std::string(what),
+                              " must have the form http://HOST[:PORT] or https://HOST[:PORT], as "
+                              "in http://10.0.0.5:5000")};
+  return std::string(url.substr(0, url.find("://") + 3)) + std::string(host);
+}
+
+Result<RegistryAddress> parse_registry_address(std::string_view text) {
+  const std::size_t sign = text.find('=');
+  RegistryAddress address;
+  address.name = text.substr(0, sign);
+  if (!is_registry(address.name))
+    return Error{ErrorCode::kUsage,
+                 absl::StrCat("'", address.name,
+                              "' is not a valid registry name; write HOST, HOST:PORT or HOST=URL, "
+                              "as in registry.example.org or docker.io=http://10.0.0.5:5000")};
+  if (sign == std::string_view::npos) {
+    address.url = address.name == kDockerHub ? kDockerHubUrl : "https://" + address.name;
+    return address;
+  }
+  P2P_ASSIGN(address.url, parse_base_url(text.substr(sign + 1), "the URL of " + address.name));
+  return address;
+}
+
+std::vector<RegistryAddress> public_registries() {
+  std::vector<RegistryAddress> addresses;
+  for (const char* name : {kDockerHub, "quay.io", "ghcr.io", "gcr.io", "registry.k8s.io",
+                           "public.ecr.aws", "mcr.microsoft.com", "registry.gitlab.com", "nvcr.io",
+                           "registry.access.redhat.com", "lscr.io", "cgr.dev"})
+    addresses.push_back(*parse_registry_address(name));
+  return addresses;
 }
 
 }  // namespace p2p::images

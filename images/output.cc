@@ -9,9 +9,9 @@
 namespace p2p::images {
 
 // Lends the writer's bytes to the server, which copies them. So it has no buffer of its own.
-class Output::Pipe : public net::HttpBody {
+class Output::Pipe : public http::HttpBody {
  public:
-  net::HttpPull read(MutableBytes out, const std::function<void()>& wake) override {
+  http::HttpPull read(MutableBytes out, const std::function<void()>& wake) override {
     const std::lock_guard lock(mutex_);
     if (lent_.empty()) {
       wake_ = wake;
@@ -21,7 +21,7 @@ class Output::Pipe : public net::HttpBody {
     std::memcpy(out.data(), lent_.data(), count);
     lent_ = lent_.subspan(count);
     if (lent_.empty()) taken_.notify_one();
-    return net::HttpPull::of(count);
+    return http::HttpPull::of(count);
   }
 
   bool write(ByteView bytes, const std::stop_token& stop) {
@@ -33,9 +33,9 @@ class Output::Pipe : public net::HttpBody {
   }
 
   // The first call counts.
-  void close(net::HttpPull::What how) {
+  void close(http::HttpPull::What how) {
     const std::lock_guard lock(mutex_);
-    if (when_empty_ == net::HttpPull::What::kLater) when_empty_ = how;
+    if (when_empty_ == http::HttpPull::What::kLater) when_empty_ = how;
     if (wake_) std::exchange(wake_, nullptr)();
   }
 
@@ -45,13 +45,13 @@ class Output::Pipe : public net::HttpBody {
   // Guarded by mutex_.
   ByteView lent_;
   std::function<void()> wake_;
-  net::HttpPull::What when_empty_ = net::HttpPull::What::kLater;
+  http::HttpPull::What when_empty_ = http::HttpPull::What::kLater;
 };
 
 Output::Output(Call& call, ResponseHead head, Counter& counter)
     : call_(call), head_(std::move(head)), counter_(counter), pipe_(std::make_shared<Pipe>()) {}
 
-Output::~Output() { pipe_->close(net::HttpPull::What::kFailed); }
+Output::~Output() { pipe_->close(http::HttpPull::What::kFailed); }
 
 void Output::begin() {
   if (std::exchange(has_begun_, true)) return;
@@ -70,13 +70,52 @@ Status Output::write(ByteView bytes) {
 
 void Output::finish() {
   begin();
-  pipe_->close(net::HttpPull::What::kEnd);
+  pipe_->close(http::HttpPull::What::kEnd);
 }
 
 void send_whole(Call& call, ResponseHead head, std::string_view body, Counter& counter) {
   head.length = body.size();
   Output output(call, std::move(head), counter);
   if (call.request.head || output.write(bytes_of(body))) output.finish();
+}
+
+std::optional<FilePart> begin_file(Call& call, FileAnswer file, std::uint64_t bytes,
+                                   Counter& counter) {
+  http::HttpHeaders headers = std::move(file.more);
+  if (!file.etag.empty()) headers.emplace_back("ETag", file.etag);
+  switch (http::check_conditions(call.request, file.etag)) {
+    case http::HttpCondition::kFailed:
+      call.reply.text(412, "precondition failed: If-Match does not match the ETag");
+      return std::nullopt;
+    case http::HttpCondition::kNotModified:
+      call.reply.send(304, "", "", std::move(headers));
+      return std::nullopt;
+    case http::HttpCondition::kHolds:
+      break;
+  }
+  headers.emplace_back("Accept-Ranges", "bytes");
+  std::string_view wanted = http::range_of(call.request, file.etag);
+  if (file.forbids_resume && wanted.ends_with('-')) wanted = {};
+  const http::HttpRange range = http::parse_range(wanted, bytes);
+  if (range.kind != http::HttpRange::Kind::kWhole)
+    headers.emplace_back("Content-Range", http::content_range(range, bytes));
+  if (range.kind == http::HttpRange::Kind::kUnsatisfiable) {
+    call.reply.text(416, "range not satisfiable: it starts past the end of the file",
+                    std::move(headers));
+    return std::nullopt;
+  }
+  headers.emplace_back("Content-Type", file.type);
+  if (range.kind == http::HttpRange::Kind::kPart)
+    return FilePart{{206, std::move(headers), range.length}, range.first};
+  ResponseHead head{200, std::move(headers), bytes};
+  if (!call.request.head && bytes > 0) return FilePart{std::move(head)};
+  Output(call, std::move(head), counter).finish();
+  return std::nullopt;
+}
+
+void send_file(Call& call, FileAnswer file, std::string_view text, Counter& counter) {
+  if (const auto part = begin_file(call, std::move(file), text.size(), counter))
+    send_whole(call, part->head, text.substr(part->first, *part->head.length), counter);
 }
 
 }  // namespace p2p::images

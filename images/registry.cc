@@ -1,6 +1,5 @@
 #include "images/registry.h"
 
-#include <algorithm>
 #include <utility>
 
 #include "absl/strings/match.h"

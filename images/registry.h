@@ -12,7 +12,6 @@
 #include <string>
 
 #include "base/id.h"
-#include "images/address.h"
 #include "images/buffer.h"
 #include "images/name.h"
 #include "images/tokens.h"

@@ -21,7 +21,7 @@ std::optional<std::string> take_ns(std::string_view query, std::string& others) 
     if (!item.starts_with("ns="))
       others.append(others.empty() ? "" : "&").append(item);
     else if (!ns)
-      ns = net::decode_url(item.substr(3)).value_or("");
+      ns = http::decode_url(item.substr(3)).value_or("");
   }
   return ns;
 }

@@ -1,16 +1,56 @@
 #include "images/tokens.h"
 
 #include <algorithm>
-#include <nlohmann/json.hpp>
-#include <utility>
 
-#include "base/json_depth.h"
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
 #include "images/buffer.h"
-#include "images/challenge.h"
 #include "net/loop.h"
+#include "origin/headers.h"
+#include "origin/json_fields.h"
+#include "origin/url.h"
 
 namespace p2p::images {
 namespace {
+
+constexpr std::string_view kBlank = " \t";
+
+class Reader {
+ public:
+  explicit Reader(std::string_view text) : text_(text) {}
+
+  bool at_end() const { return text_.empty(); }
+  void skip(std::string_view any_of) {
+    text_.remove_prefix(std::min(text_.find_first_not_of(any_of), text_.size()));
+  }
+  bool take(char c) {
+    if (text_.empty() || text_.front() != c) return false;
+    text_.remove_prefix(1);
+    return true;
+  }
+  std::string token() {
+    const auto end = std::find_if_not(text_.begin(), text_.end(), origin::is_token_char);
+    std::string token(text_.begin(), end);
+    text_.remove_prefix(token.size());
+    return token;
+  }
+  std::string value() {
+    if (!take('"')) return token();
+    std::string value;
+    while (!text_.empty() && !take('"')) {
+      if (text_.front() == '\\' && text_.size() > 1) text_.remove_prefix(1);
+      value.push_back(text_.front());
+      text_.remove_prefix(1);
+    }
+    return value;
+  }
+  // To the next comma, over what is not understood.
+  void skip_item() { text_.remove_prefix(std::min(text_.find(','), text_.size())); }
+
+ private:
+  std::string_view text_;
+};
 
 // The token specification's default and least lifetime.
 constexpr std::int64_t kTokenSeconds = 60;
@@ -100,16 +140,16 @@ std::optional<Tokens::Token> Tokens::read_token(const UpstreamReply& reply,
                                                 const std::stop_token& stop) {
   if (reply.status() != 200) return std::nullopt;
   const SharedText body = read_body(*reply.response, kMaxTokenBytes, stop);
-  if (!body || is_nested_too_deeply(*body)) return std::nullopt;
-  const auto json = nlohmann::json::parse(*body, nullptr, false);
+  if (!body) return std::nullopt;
+  const nlohmann::json json = origin::parse_untrusted_json(*body);
   for (const char* name : {"token", "access_token"}) {
-    const auto token = json.find(name);
-    if (token == json.end() || !token->is_string()) continue;
-    const auto expires = json.find("expires_in");
-    const bool is_stated = expires != json.end() && expires->is_number_integer();
-    const std::chrono::seconds life(std::clamp(
-        is_stated ? expires->get<std::int64_t>() : kTokenSeconds, kTokenSeconds, kMaxTokenSeconds));
-    return Token{"Bearer " + token->get<std::string>(), net::Loop::now() + life * 3 / 4};
+    const nlohmann::json& token = origin::json_member(json, name);
+    if (!token.is_string()) continue;
+    const nlohmann::json& expires = origin::json_member(json, "expires_in");
+    const std::int64_t stated =
+        expires.is_number_integer() ? expires.get<std::int64_t>() : kTokenSeconds;
+    const std::chrono::seconds life(std::clamp(stated, kTokenSeconds, kMaxTokenSeconds));
+    return Token{"Bearer " + token.get<std::string>(), net::Loop::now() + life * 3 / 4};
   }
   return std::nullopt;
 }
@@ -117,6 +157,62 @@ std::optional<Tokens::Token> Tokens::read_token(const UpstreamReply& reply,
 std::shared_ptr<origin::Authorizer> token_authorizer(std::shared_ptr<Tokens> tokens,
                                                      std::string repository) {
   return std::make_shared<TokenAuthorizer>(std::move(tokens), std::move(repository));
+}
+
+std::string_view Challenge::parameter(std::string_view name) const {
+  for (const auto& [key, value] : parameters)
+    if (key == name) return value;
+  return {};
+}
+
+std::vector<Challenge> parse_challenges(std::string_view header) {
+  std::vector<Challenge> challenges;
+  Reader reader(header);
+  while (reader.skip(", \t"), !reader.at_end()) {
+    const std::string word = absl::AsciiStrToLower(reader.token());
+    if (word.empty()) {
+      reader.skip_item();
+      continue;
+    }
+    reader.skip(kBlank);
+    if (reader.take('=')) {
+      reader.skip(kBlank);
+      std::string value = reader.value();
+      if (!challenges.empty()) challenges.back().parameters.emplace_back(word, std::move(value));
+    } else {
+      challenges.push_back({word, {}});
+    }
+  }
+  return challenges;
+}
+
+std::string with_pull_scope(std::string header, const std::string& repository) {
+  const std::vector<Challenge> challenges = parse_challenges(header);
+  if (challenges.size() == 1 && challenges[0].scheme == "bearer" &&
+      !challenges[0].parameter("realm").empty() && challenges[0].parameter("scope").empty())
+    absl::StrAppend(&header, ",scope=\"repository:", repository, ":pull\"");
+  return header;
+}
+
+std::optional<std::string> token_url(const Challenge& challenge, bool is_encrypted) {
+  const std::string_view realm = challenge.parameter("realm");
+  if (challenge.scheme != "bearer") return std::nullopt;
+  if (!realm.starts_with("https://") && (is_encrypted || !realm.starts_with("http://")))
+    return std::nullopt;
+  std::string url(realm);
+  char separator = realm.find('?') == std::string_view::npos ? '?' : '&';
+  const auto add = [&](std::string_view name, std::string_view value) {
+    absl::StrAppend(&url, std::string(1, separator), std::string(name), "=",
+                    origin::encode_component(value));
+    separator = '&';
+  };
+  if (const auto service = challenge.parameter("service"); !service.empty())
+    add("service", service);
+  // Each scope is a parameter of its own.
+  const std::vector<std::string> scopes =
+      absl::StrSplit(std::string(challenge.parameter("scope")), ' ', absl::SkipEmpty());
+  for (const std::string& scope : scopes) add("scope", scope);
+  return url;
 }
 
 }  // namespace p2p::images

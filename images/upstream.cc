@@ -1,15 +1,16 @@
 #include "images/upstream.h"
 
 #include <algorithm>
+#include <array>
 #include <condition_variable>
 #include <mutex>
 #include <optional>
 #include <utility>
 
-#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "net/descriptor_plan.h"
 #include "net/loop.h"
+#include "origin/document.h"
 #include "origin/retry.h"
 
 namespace p2p::images {
@@ -33,6 +34,12 @@ bool is_http_url(std::string_view url) {
 
 }  // namespace
 
+std::string_view refusal_name(Refusal refusal) {
+  constexpr std::array<std::string_view, std::size(kRefusals)> kNames = {
+      "no-image", "not-listed", "absent", "login", "away", "incomplete", "failed", "late", "busy"};
+  return kNames.at(static_cast<std::size_t>(refusal));
+}
+
 bool UpstreamReply::is_down() const {
   return fault == Fault::kDown || (status() >= 500 && origin::is_transient(status()) &&
                                    response->answer().redirected_to.empty());
@@ -42,13 +49,14 @@ bool UpstreamReply::is_unavailable() const { return !response || origin::is_tran
 
 Refused UpstreamReply::refusal() && {
   Refusal reason = fault == Fault::kSilent ? Refusal::kLate
-                   : fault == Fault::kDown ? Refusal::kAway
+                   : fault == Fault::kDown ? Refusal::kOutage
                                            : Refusal::kFailed;
+  if (response) cause = origin::cause_of_status(status());
   if (response)
     reason = status() == 401    ? Refusal::kLogin
-             : is_unavailable() ? Refusal::kAway
+             : is_unavailable() ? Refusal::kOutage
                                 : Refusal::kAbsent;
-  return {reason, std::move(why), std::move(response), std::move(redirect)};
+  return {reason, std::move(why), std::move(response), std::move(redirect), false, cause};
 }
 
 // Guarded by the state's mutex.
@@ -102,7 +110,7 @@ void Upstream::State::on_response(Time began) {
 Fault Upstream::State::on_error(const Error& error, Time began) {
   // A certificate that is not trusted, or a broken proxy, says nothing about the server.
   if (error.code != ErrorCode::kUnreachable || last_response >= began) return Fault::kOther;
-  const bool is_own = absl::StrContains(error.message, "proxy");
+  const bool is_own = error.cause == Cause::kProxy;
   slow_until = Time::min();
   if (net::Loop::now() - began < kQuickFailure)
     silent_since.reset();
@@ -128,7 +136,7 @@ void Upstream::State::run(origin::Request request, Pending& pending) {
   // The short connect time is no verdict if the server is alive, or the name lookup used it up.
   if (!opened && request.connect_time && net::Loop::now() - pending.began >= kConnectTime &&
       opened.error().code == ErrorCode::kUnreachable && request.method.empty() &&
-      (last_response >= pending.began || absl::StrContains(opened.error().message, "Resolving"))) {
+      (last_response >= pending.began || opened.error().cause == Cause::kDns)) {
     request.connect_time.reset();
     lock.unlock();
     opened = client->open(request, pending.stop.get_token(), on_redirect);
@@ -143,6 +151,7 @@ void Upstream::State::run(origin::Request request, Pending& pending) {
   } else {
     reply.fault = pending.storage.empty() ? on_error(opened.error(), pending.began) : Fault::kOther;
     reply.why = opened.error().message;
+    reply.cause = opened.error().cause;
   }
   if (reply.is_unavailable())
     health.on_failure(reply.why, net::Loop::now());

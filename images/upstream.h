@@ -9,13 +9,44 @@
 #include <memory>
 #include <stop_token>
 #include <string>
+#include <string_view>
+#include <variant>
 
-#include "images/refusal.h"
 #include "net/disk_thread.h"
 #include "net/service_health.h"
 #include "origin/client.h"
 
 namespace p2p::images {
+
+// The reasons why a caller does not get an image or a file.
+enum class Refusal {
+  kNoImage,     // the path is none of a registry
+  kNotListed,   // the registry is not among those of --registry
+  kAbsent,      // the registry does not have it, or not for this caller
+  kLogin,       // the registry wants a login
+  kOutage,      // the registry is down or busy, and the cluster does not have it
+  kIncomplete,  // the registry is down, and the cluster lacks parts of the image
+  kFailed,      // it could not be read
+  kLate,        // the registry did not respond in time
+  kBusy,        // never counted, since requests queue; a released label of the metric
+};
+inline constexpr Refusal kRefusals[] = {
+    Refusal::kNoImage,    Refusal::kNotListed, Refusal::kAbsent, Refusal::kLogin, Refusal::kOutage,
+    Refusal::kIncomplete, Refusal::kFailed,    Refusal::kLate,   Refusal::kBusy};
+std::string_view refusal_name(Refusal refusal);  // "not-listed"
+
+struct Refused {
+  Refusal reason;
+  std::string why;  // a sentence for the person
+  // At most one of these says what the client gets in place of the mirror's own error:
+  std::shared_ptr<origin::Response> response = nullptr;  // the upstream's, with its body unread
+  std::string redirect = {};    // to the upstream's storage, which this host cannot reach
+  bool should_forward = false;  // the upstream has it, in a form that the mirror cannot use
+  Cause cause = Cause::kUnknown;
+};
+
+template <typename T>
+using Outcome = std::variant<T, Refused>;
 
 inline constexpr Duration kPingDelay = std::chrono::milliseconds(1500);
 // A server that accepts no connection in this time is down. TCP has sent its third SYN by then.
@@ -53,6 +84,7 @@ struct UpstreamReply {
   Fault fault = Fault::kNone;
   std::string why = {};
   std::string redirect = {};  // see Refused
+  Cause cause = Cause::kUnknown;
 
   int status() const { return response ? response->answer().status : 0; }
   // Also if the server reports a failure of its own. A rate limit is none.

@@ -4,15 +4,10 @@
 #include <condition_variable>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
-#include "base/check.h"
-#include "crypto/sha256.h"
 #include "images/buffer.h"
 
 namespace p2p::images {
 namespace {
-
-constexpr std::size_t kReadBytes = 256 * 1024;
 
 // The steady clock, as threads wait by it.
 std::chrono::steady_clock::time_point clock_time(Time until) {
@@ -44,12 +39,6 @@ struct Waiting::Answer {
   std::condition_variable_any changed;
   std::optional<T> given;
 };
-
-std::shared_ptr<Waiting> Waiting::make(net::Loop& loop, agent::Blobs& blobs) {
-  return std::make_shared<Waiting>(Private(), loop, blobs);
-}
-
-Waiting::Waiting(Private, net::Loop& loop, agent::Blobs& blobs) : loop_(&loop), blobs_(&blobs) {}
 
 void Waiting::end() {
   {
@@ -84,7 +73,8 @@ Result<std::shared_ptr<engine::Reader>> Waiting::open(engine::BlobSource order, 
   const auto end = [&either] { either.request_stop(); };
   const std::stop_callback on_end(ended_.get_token(), end), on_stop(stop, end);
   auto opened = answer->wait(until, either.get_token());
-  if (!opened) return Error{ErrorCode::kUnreachable, "timed out before any data arrived"};
+  if (!opened)
+    return Error{ErrorCode::kUnreachable, "timed out before any data arrived", Cause::kTimeout};
   return *std::move(opened);
 }
 
@@ -132,49 +122,6 @@ std::optional<std::uint64_t> Waiting::stored_bytes(const ContentId& blob, Time u
   const auto answer = std::make_shared<Answer<std::uint64_t>>();
   post([this, answer, blob] { answer->give(blobs_->stored_bytes(blob)); });
   return answer->wait(until, ended_.get_token());
-}
-
-Status read_through(const std::shared_ptr<engine::Reader>& readable, const Sha256& digest,
-                    const std::stop_token& stop, const std::function<void(ByteView)>& on_bytes) {
-  // Kept by whoever wakes us, which may be long after we have gone.
-  struct Wake {
-    std::mutex mutex;
-    std::condition_variable_any changed;
-    bool woken = false;
-  };
-  const auto wake = std::make_shared<Wake>();
-  const auto body = engine::http_body(readable, 0, readable->size());
-  Bytes block(kReadBytes);
-  Sha256Hasher hasher;
-  while (!stop.stop_requested()) {
-    const net::HttpPull pulled = body->read(block, [wake] {
-      {
-        const std::lock_guard lock(wake->mutex);
-        wake->woken = true;
-      }
-      wake->changed.notify_all();
-    });
-    switch (pulled.what) {
-      case net::HttpPull::What::kBytes: {
-        const ByteView bytes = ByteView(block).first(pulled.bytes);
-        hasher.update(bytes);
-        on_bytes(bytes);
-        break;
-      }
-      case net::HttpPull::What::kLater: {
-        std::unique_lock lock(wake->mutex);
-        wake->changed.wait(lock, stop, [&] { return wake->woken; });
-        wake->woken = false;
-        break;
-      }
-      case net::HttpPull::What::kEnd:
-        if (hasher.finish() == digest) return {};
-        return Error{ErrorCode::kCorrupt, "digest mismatch: expected sha256:" + digest.hex()};
-      case net::HttpPull::What::kFailed:
-        return Error{ErrorCode::kUnreachable, "the download failed before it was complete"};
-    }
-  }
-  return Error{ErrorCode::kInterrupted, "interrupted"};
 }
 
 }  // namespace p2p::images

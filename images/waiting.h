@@ -18,8 +18,8 @@ namespace p2p::images {
 
 class Waiting : public std::enable_shared_from_this<Waiting> {
  public:
-  // On the loop's thread, as end() is.
-  static std::shared_ptr<Waiting> make(net::Loop& loop, agent::Blobs& blobs);
+  // On the loop's thread, as end() is. A shared_ptr must own it.
+  Waiting(net::Loop& loop, agent::Blobs& blobs) : loop_(&loop), blobs_(&blobs) {}
   // Neither the loop nor the blobs are used any more. Before they go, once.
   void end();
   std::stop_token ended() const { return ended_.get_token(); }
@@ -46,12 +46,7 @@ class Waiting : public std::enable_shared_from_this<Waiting> {
  private:
   template <typename T>
   struct Answer;
-  struct Private {};
 
- public:
-  Waiting(Private, net::Loop& loop, agent::Blobs& blobs);
-
- private:
   std::stop_source ended_;
   std::mutex mutex_;
   // Guarded by mutex_. Null after end().
@@ -59,11 +54,5 @@ class Waiting : public std::enable_shared_from_this<Waiting> {
   // On the loop's thread alone. Null after end().
   agent::Blobs* blobs_;
 };
-
-// Reads it to its end, and calls `on_bytes` with what came since the last call; false ends it. It
-// waits as long as there is somebody who may bring more. Errors: kUnreachable,
-// kCorrupt if the digest does not match, and kInterrupted.
-Status read_through(const std::shared_ptr<engine::Reader>& readable, const Sha256& digest,
-                    const std::stop_token& stop, const std::function<void(ByteView)>& on_bytes);
 
 }  // namespace p2p::images

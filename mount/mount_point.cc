@@ -16,7 +16,6 @@
 #include <map>
 #include <memory>
 #include <system_error>
-#include <vector>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
@@ -88,7 +87,8 @@ Status run_fusermount(const fs::path& place, bool is_dead) {
   if (failure != 0)
     return Error{ErrorCode::kUsage,
                  absl::StrCat("unmounting needs fusermount3 (", std::strerror(failure),
-                              "): install the package fuse3, or unmount as root")};
+                              "): install the package fuse3, or unmount as root"),
+                 Cause::kUnsupported};
   std::string said;
   std::array<char, 512> part{};
   for (ssize_t got; (got = read(from.get(), part.data(), part.size())) > 0;)
@@ -107,7 +107,8 @@ Status unmount_place(const fs::path& place, bool is_dead) {
   if (errno == EBUSY)
     return Error{ErrorCode::kIo,
                  absl::StrCat("cannot unmount ", place.string(), ": it is busy; `fuser -vm ",
-                              place.string(), "` lists the processes that use it")};
+                              place.string(), "` lists the processes that use it"),
+                 Cause::kInUse};
   return system_error("unmount", place, errno);
 }
 
@@ -125,15 +126,16 @@ std::vector<fs::path> mounted_folders() {
   return folders;
 }
 
-Result<fs::path> make_ready(const fs::path& folder, bool& mended) {
+Result<fs::path> make_ready(const fs::path& folder, bool& was_repaired) {
   P2P_ASSIGN(const fs::path place, place_of(folder));
   const Standing standing = look_at_place(place);
   if (standing == Standing::kMounted)
     return Error{ErrorCode::kExists,
                  absl::StrCat("a content is already mounted at ", folder.string(),
-                              "; run `p2p umount` on it, or choose another folder")};
-  mended = standing == Standing::kDead;
-  if (mended) P2P_TRY(unmount_place(place, true));
+                              "; run `p2p umount` on it, or choose another folder"),
+                 Cause::kInUse};
+  was_repaired = standing == Standing::kDead;
+  if (was_repaired) P2P_TRY(unmount_place(place, true));
   if (mkdir(place.c_str(), 0755) == 0) return place;
   if (errno != EEXIST) return system_error("create the folder", folder, errno);
   std::error_code failure;
@@ -157,7 +159,8 @@ Status unmount(const fs::path& folder) {
   if (standing == Standing::kNothing)
     return Error{ErrorCode::kUsage,
                  absl::StrCat("no p2p mount at ", folder.string(), "; `findmnt -t fuse.",
-                              kMountType, "` lists the p2p mounts")};
+                              kMountType, "` lists the p2p mounts"),
+                 Cause::kNotFound};
   return unmount_place(place, standing == Standing::kDead);
 }
 

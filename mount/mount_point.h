@@ -2,8 +2,6 @@
 #pragma once
 
 #include <filesystem>
-#include <optional>
-#include <string>
 #include <vector>
 
 #include "base/result.h"
@@ -24,10 +22,10 @@ Standing look_at(const std::filesystem::path& folder);
 std::vector<std::filesystem::path> mounted_folders();
 
 // Makes the folder where it is missing (in one that is there), unmounts what a dead process has
-// left there, and returns the folder's absolute path. `mended` tells that there was such a thing.
-// Errors, which say what to do: kExists for what is mounted there or has anything in it, kUsage,
-// kIo.
-Result<std::filesystem::path> make_ready(const std::filesystem::path& folder, bool& mended);
+// left there, and returns the folder's absolute path. `was_repaired` tells that there was such a
+// thing. Errors, which say what to do: kExists for what is mounted there or has anything in it,
+// kUsage, kIo.
+Result<std::filesystem::path> make_ready(const std::filesystem::path& folder, bool& was_repaired);
 
 // Unmounts what one of our processes, dead or alive, has mounted there. kUsage where there is
 // nothing of ours; kExists where programs still use it.

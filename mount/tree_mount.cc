@@ -81,7 +81,8 @@ Result<Fuse> open_fuse(const std::vector<std::string>& names) {
     return Error{ErrorCode::kUsage,
                  absl::StrCat("mounting needs libfuse3, and this host has no ",
                               absl::StrJoin(names, " and no "),
-                              "; install the package fuse3 (RHEL: fuse3 and fuse3-libs)")};
+                              "; install the package fuse3 (RHEL: fuse3 and fuse3-libs)"),
+                 Cause::kUnsupported};
   Fuse fuse{};
   library.find(fuse.session_new, "fuse_session_new");
   library.find(fuse.session_mount, "fuse_session_mount");
@@ -109,7 +110,8 @@ Result<Fuse> open_fuse(const std::vector<std::string>& names) {
   if (!library.missing().empty())
     return Error{ErrorCode::kUsage,
                  absl::StrCat("this host's libfuse3 is too old: it lacks ", library.missing(),
-                              "; install version 3.7 or later of the package fuse3")};
+                              "; install version 3.7 or later of the package fuse3"),
+                 Cause::kUnsupported};
   return fuse;
 }
 
@@ -123,28 +125,31 @@ Status check_device(const std::string& device) {
   const Fd fd(::open(device.c_str(), O_RDWR | O_CLOEXEC));
   if (fd) return {};
   if (errno == EACCES || errno == EPERM)
-    return Error{ErrorCode::kUsage, absl::StrCat("mounting needs ", device,
-                                                 ", which this user cannot open; as root, run ",
-                                                 "`chmod 666 ", device, "`, or mount as root")};
+    return Error{
+        ErrorCode::kUsage,
+        absl::StrCat("mounting needs ", device, ", which this user cannot open; as root, run ",
+                     "`chmod 666 ", device, "`, or mount as root"),
+        Cause::kPermissionDenied};
   return Error{ErrorCode::kUsage,
                absl::StrCat("mounting needs the kernel's FUSE, and there is no ", device,
                             "; load it with `modprobe fuse`. A container must be started with "
-                            "`--device /dev/fuse --cap-add SYS_ADMIN`")};
+                            "`--device /dev/fuse --cap-add SYS_ADMIN`"),
+               Cause::kUnsupported};
 }
 
 // What libfuse3 said last, which it would print to stderr.
-struct LastWords {
+struct LatestRecords {
   std::mutex mutex;
   std::string text;  // guarded by mutex
 
-  static LastWords& of_all() {
-    static LastWords words;
+  static LatestRecords& of_all() {
+    static LatestRecords words;
     return words;
   }
   static void take(fuse_log_level, const char* format, va_list arguments) {
     std::array<char, 512> line{};
     std::vsnprintf(line.data(), line.size(), format, arguments);
-    LastWords& words = of_all();
+    LatestRecords& words = of_all();
     const std::lock_guard lock(words.mutex);
     words.text = line.data();
     while (!words.text.empty() && words.text.back() == '\n') words.text.pop_back();
@@ -263,7 +268,6 @@ struct TreeMount::Impl {
   Status greet() const;
   Status start_threads();
   void serve();
-  bool wait(int epoll);
 
   bool shows_owners() const { return tree.is_archive() && options.restore == Restore::kAll; }
   Metadata metadata_of(const Item& item) const;
@@ -452,17 +456,10 @@ struct stat TreeMount::Impl::status_of(Node node, const Item& item) const {
   status.st_blocks = static_cast<blkcnt_t>((item.size_bytes + kBlockBytes - 1) / kBlockBytes);
   status.st_atim = status.st_mtim =
       status.st_ctim = {metadata.mtime_seconds, metadata.mtime_nanoseconds};
-  switch (item.kind) {
-    case Item::Kind::kFolder:
-      status.st_mode = S_IFDIR | metadata.mode;
-      break;
-    case Item::Kind::kSymlink:
-      status.st_mode = S_IFLNK | metadata.mode;
-      break;
-    case Item::Kind::kFile:
-      status.st_mode = S_IFREG | metadata.mode;
-      break;
-  }
+  const mode_t type = item.kind == Item::Kind::kFolder    ? S_IFDIR
+                      : item.kind == Item::Kind::kSymlink ? S_IFLNK
+                                                          : S_IFREG;
+  status.st_mode = type | metadata.mode;
   return status;
 }
 
@@ -493,14 +490,14 @@ void TreeMount::Impl::list(fuse_req_t request, Node node, std::size_t size, std:
     return true;
   };
   // The first two places are those that every folder has.
-  bool has_room = true;
-  if (from == 0) has_room = add(".", node, ++from);
-  if (from == 1 && has_room) has_room = add("..", tree.parent(node), ++from);
-  while (has_room) {
+  bool has_space = true;
+  if (from == 0) has_space = add(".", node, ++from);
+  if (from == 1 && has_space) has_space = add("..", tree.parent(node), ++from);
+  while (has_space) {
     const auto child = tree.child(node, from - 2);
     if (!child) break;
     from = child->next + 2;
-    has_room = add(std::string(child->name).c_str(), child->node, from);
+    has_space = add(std::string(child->name).c_str(), child->node, from);
   }
   fuse().reply_buf(request, listed.data(), filled);
 }
@@ -541,7 +538,7 @@ void TreeMount::Impl::let_dying_go() {
 
 Status TreeMount::Impl::start(const std::filesystem::path& folder) {
   P2P_ASSIGN(const Fuse opened, open_fuse(options.libraries));
-  fuse(&opened).set_log_func(LastWords::take);
+  fuse(&opened).set_log_func(LatestRecords::take);
   // Only root may mount with suid.
   const char* const suid = shows_owners() && geteuid() == 0 ? "suid" : "nosuid";
   std::string flags =
@@ -553,7 +550,7 @@ Status TreeMount::Impl::start(const std::filesystem::path& folder) {
   session = fuse().session_new(&arguments, &operations(), sizeof(fuse_lowlevel_ops), this);
   fuse().opt_free_args(&arguments);
   const auto failed = [&](const std::string& what) {
-    const std::string why = LastWords::of_all().get();
+    const std::string why = LatestRecords::of_all().get();
     return Error{ErrorCode::kIo, absl::StrCat(what, why.empty() ? "" : ": ", why)};
   };
   if (session == nullptr) return failed("cannot create a FUSE session");
@@ -569,21 +566,24 @@ Status TreeMount::Impl::greet() const {
   pollfd asked{device, POLLIN, 0};
   Received received;
   if (poll(&asked, 1, kGreetingMs) <= 0 || received.take(session) <= 0)
-    return Error{ErrorCode::kIo, "timed out waiting for the kernel's FUSE driver"};
+    return Error{ErrorCode::kIo, "timed out waiting for the kernel's FUSE driver", Cause::kTimeout};
   // Several threads ask for the next request, and only one gets it.
   if (fcntl(device, F_SETFL, fcntl(device, F_GETFL) | O_NONBLOCK) != 0)
-    return Error{ErrorCode::kIo, absl::StrCat("cannot set up FUSE: ", std::strerror(errno))};
+    return Error{ErrorCode::kIo, absl::StrCat("cannot set up FUSE: ", std::strerror(errno)),
+                 cause_of_errno(errno)};
   return {};
 }
 
 Status TreeMount::Impl::start_threads() {
   ending = Fd(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
   if (!ending)
-    return Error{ErrorCode::kIo, absl::StrCat("cannot set up FUSE: ", std::strerror(errno))};
+    return Error{ErrorCode::kIo, absl::StrCat("cannot set up FUSE: ", std::strerror(errno)),
+                 cause_of_errno(errno)};
   try {
     for (unsigned i = 0; i < kThreads; ++i) threads.emplace_back([this] { serve(); });
   } catch (const std::system_error& failure) {
-    return Error{ErrorCode::kIo, absl::StrCat("cannot start a thread: ", failure.what())};
+    return Error{ErrorCode::kIo, absl::StrCat("cannot start a thread: ", failure.what()),
+                 Cause::kOutOfResources};
   }
   return {};
 }

@@ -6,14 +6,16 @@ add_library(p2p_net STATIC
   chunk_buffer.cc
   chunk_inbox.cc
   cluster_keys.cc
+  compression.cc
   connection.cc
+  connection_parallel.cc
   connection_read.cc
-  connection_strands.cc
   connection_write.cc
   descriptor_plan.cc
   disk_thread.cc
   drain_watch.cc
   file_watch.cc
+  fragments.cc
   json_text.cc
   key_file_watch.cc
   lane.cc
@@ -23,19 +25,14 @@ add_library(p2p_net STATIC
   loop.cc
   name_lookups.cc
   outbox.cc
-  packing.cc
-  parcels.cc
+  parallel_connections.cc
   path_watch.cc
   plain_tcp.cc
   service_health.cc
-  service_table.cc
   socket_error.cc
   stepped_loop.cc
-  strand_pool.cc
-  strands.cc
   tcp_socket.cc
   terminal_text.cc
-  text_width.cc
   told_ranges.cc
   transport.cc
   udp_silence.cc

@@ -15,8 +15,6 @@
 #include <string>
 #include <utility>
 
-#include "base/check.h"
-
 namespace p2p::net {
 
 Endpoint endpoint_of(const sockaddr* address) {

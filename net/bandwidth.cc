@@ -7,14 +7,19 @@
 
 namespace p2p::net {
 
+BandwidthLimits strictest(const BandwidthLimits& a, const BandwidthLimits& b) {
+  return {lower_limit(a.up, b.up), lower_limit(a.down, b.down), lower_limit(a.peer_up, b.peer_up),
+          lower_limit(a.peer_down, b.peer_down),
+          lower_limit(a.origin_connections, b.origin_connections)};
+}
+
 void Throttle::set(SharedBucket& process, std::uint64_t process_rate, std::uint64_t own_rate,
                    Time now) {
   *this = Throttle();
   if (process_rate == 0 && own_rate == 0) return;
   process_ = &process;
   own_.set_rate(own_rate, now);
-  const std::uint64_t rate = process_rate == 0 || own_rate == 0 ? process_rate + own_rate
-                                                                : std::min(process_rate, own_rate);
+  const std::uint64_t rate = lower_limit(process_rate, own_rate);
   const double wanted = static_cast<double>(rate) * to_seconds(kSliceTime);
   slice_ = std::max(kLeastSlice,
                     static_cast<std::size_t>(std::min(wanted, static_cast<double>(kMostSlice))));
@@ -53,11 +58,16 @@ bool Throttle::receive(std::size_t bytes, Time now) {
 }
 
 void Bandwidth::set_limits(const BandwidthLimits& limits, Time now) {
-  const std::lock_guard lock(mutex_);
+  const std::lock_guard lock(root().mutex_);
   limits_ = limits;
   up.set_rate(limits.up, now);
   down.set_rate(limits.down, now);
-  changed_.notify_all();
+  root().changed_.notify_all();
+}
+
+BandwidthLimits Bandwidth::limits() {
+  const std::lock_guard lock(root().mutex_);
+  return combined_limits();
 }
 
 BlockingThrottle::BlockingThrottle(std::shared_ptr<Bandwidth> bandwidth)
@@ -68,18 +78,17 @@ BlockingThrottle::~BlockingThrottle() {
 }
 
 std::uint64_t BlockingThrottle::limit() const {
-  const std::lock_guard lock(bandwidth_->mutex_);
-  const auto [low, high] = std::minmax(bandwidth_->limits_.down, bandwidth_->limits_.peer_down);
-  return low > 0 ? low : high;
+  const BandwidthLimits limits = bandwidth_->limits();
+  return lower_limit(limits.down, limits.peer_down);
 }
 
 bool BlockingThrottle::receive(std::size_t bytes, const std::stop_token& stop) {
-  std::unique_lock lock(bandwidth_->mutex_);
-  const auto changed = [this] { return limits_ != bandwidth_->limits_; };
+  std::unique_lock lock(bandwidth_->root().mutex_);
+  const auto changed = [this] { return limits_ != bandwidth_->combined_limits(); };
   while (bytes > 0 && !stop.stop_requested()) {
     const Time now = Loop::now();
     if (changed()) {
-      limits_ = bandwidth_->limits_;
+      limits_ = bandwidth_->combined_limits();
       throttle_.set(bandwidth_->down, limits_.down, limits_.peer_down, now);
     }
     if (!throttle_.limits()) break;
@@ -87,7 +96,7 @@ bool BlockingThrottle::receive(std::size_t bytes, const std::stop_token& stop) {
     const std::size_t slice = std::min(bytes, throttle_.slice());
     bytes -= slice;
     if (!throttle_.receive(slice, now))
-      bandwidth_->changed_.wait_for(lock, stop, throttle_.due() - now, changed);
+      bandwidth_->root().changed_.wait_for(lock, stop, throttle_.due() - now, changed);
   }
   return !stop.stop_requested();
 }

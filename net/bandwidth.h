@@ -1,5 +1,5 @@
-// Bandwidth: how fast a process may send and receive, over all its connections together and over
-// each of them.
+// Bandwidth: how fast a process, or one content of it, may send and receive, over all its
+// connections together and over each of them.
 //
 // What counts is every byte on a transport's TCP connections, either way: payload, messages, the
 // frames around them and handshakes. Not the headers of TCP and IP, and not the datagrams of a
@@ -9,6 +9,7 @@
 // messages are counted and wait for nothing: news of the schedule must not grow old.
 #pragma once
 
+#include <algorithm>
 #include <condition_variable>
 #include <cstddef>
 #include <cstdint>
@@ -25,17 +26,27 @@ namespace p2p::net {
 // Below this the deadlines among peers would take slow for dead.
 inline constexpr std::uint64_t kLeastBytesPerSecond = 20'000;
 
-// Bytes a second; 0: no limit.
+// Rates are in bytes a second. 0: no limit.
 struct BandwidthLimits {
-  std::uint64_t up = 0, down = 0;            // of the process
+  std::uint64_t up = 0, down = 0;            // in total
   std::uint64_t peer_up = 0, peer_down = 0;  // of each connection
+  std::uint64_t origin_connections = 0;      // of one content
 
   bool operator==(const BandwidthLimits&) const = default;
 };
 
-// One direction of a process. Thread-safe: its lanes share it.
+inline std::uint64_t lower_limit(std::uint64_t a, std::uint64_t b) {
+  return a == 0 || b == 0 ? a + b : std::min(a, b);
+}
+// The lower limit of each kind.
+BandwidthLimits strictest(const BandwidthLimits& a, const BandwidthLimits& b);
+
+// One direction of a process or a content. Thread-safe: the lanes share it.
 class SharedBucket {
  public:
+  // Bytes are also taken from `parent`, which must outlive this.
+  explicit SharedBucket(SharedBucket* parent = nullptr) : parent_(parent) {}
+
   // As of TokenBucket.
   void set_rate(std::uint64_t bytes_per_second, Time now) {
     std::lock_guard lock(mutex_);
@@ -44,12 +55,14 @@ class SharedBucket {
   Time take(std::size_t bytes, Time now) {
     std::lock_guard lock(mutex_);
     taken_ += bytes;
-    return bucket_.take(bytes, now);
+    const Time due = bucket_.take(bytes, now);
+    return parent_ != nullptr ? std::max(due, parent_->take(bytes, now)) : due;
   }
   void give_back(std::size_t bytes) {
     std::lock_guard lock(mutex_);
     taken_ -= bytes;
     bucket_.give_back(bytes);
+    if (parent_ != nullptr) parent_->give_back(bytes);
   }
   // The bytes that have passed while a limit of this direction was set.
   std::uint64_t taken() {
@@ -58,6 +71,7 @@ class SharedBucket {
   }
 
  private:
+  SharedBucket* const parent_;
   std::mutex mutex_;
   TokenBucket bucket_;       // guarded by mutex_
   std::uint64_t taken_ = 0;  // guarded by mutex_
@@ -66,16 +80,27 @@ class SharedBucket {
 enum class Flow { kUp, kDown };
 
 struct Bandwidth {
+  Bandwidth() = default;
+  // Of one content, whose traffic also counts against the limits of the process.
+  explicit Bandwidth(std::shared_ptr<Bandwidth> process)
+      : up(&process->up), down(&process->down), process_(std::move(process)) {}
+
   SharedBucket up, down;
 
   // Sets the rates of both buckets, and wakes each BlockingThrottle. Thread-safe.
   void set_limits(const BandwidthLimits& limits, Time now);
+  // Includes those of the process. Thread-safe.
+  BandwidthLimits limits();
 
  private:
   friend class BlockingThrottle;
+  Bandwidth& root() { return process_ ? *process_ : *this; }
+  BandwidthLimits combined_limits() { return strictest(limits_, root().limits_); }
+
+  const std::shared_ptr<Bandwidth> process_;
   std::mutex mutex_;
   std::condition_variable_any changed_;
-  BandwidthLimits limits_;  // guarded by mutex_
+  BandwidthLimits limits_;  // guarded by the mutex of root()
 };
 
 // One direction of a connection: it takes from the process's bucket and from its own, in slices, so

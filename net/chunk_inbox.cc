@@ -107,8 +107,8 @@ Result<ChunkInbox::Progress> ChunkInbox::on_data(ChunkIndex chunk, std::uint32_t
   return progress;
 }
 
-Result<ChunkInbox::Progress> ChunkInbox::on_unpacked(ChunkIndex chunk, std::uint32_t offset,
-                                                     ByteView bytes, const Layout& layout) {
+Result<ChunkInbox::Progress> ChunkInbox::on_decompressed(ChunkIndex chunk, std::uint32_t offset,
+                                                         ByteView bytes, const Layout& layout) {
   ByteView rest = bytes;
   const std::vector<ByteRange>* const ranges = told_.of(chunk);
   for (std::size_t i = 1; ranges && i < ranges->size(); ++i) {

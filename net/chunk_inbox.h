@@ -66,8 +66,8 @@ class ChunkInbox {
   Result<Progress> on_data(ChunkIndex chunk, std::uint32_t offset, ByteView bytes,
                            const Layout& layout);
   // The same for a decompressed payload, which may continue in the following missing ranges.
-  Result<Progress> on_unpacked(ChunkIndex chunk, std::uint32_t offset, ByteView bytes,
-                               const Layout& layout);
+  Result<Progress> on_decompressed(ChunkIndex chunk, std::uint32_t offset, ByteView bytes,
+                                   const Layout& layout);
 
  private:
   // Nothing more of the chunk comes.

@@ -6,8 +6,8 @@
 #include "base/check.h"
 #include "net/address.h"
 #include "net/lane.h"
+#include "net/parallel_connections.h"
 #include "net/socket_error.h"
-#include "net/strand_pool.h"
 #include "net/tcp_socket.h"
 
 namespace p2p::net {
@@ -19,6 +19,7 @@ Connection::Connection(Lane& lane, ConnectionId id, Endpoint remote, bool outbou
                      std::move(handshake));
   P2P_CHECK(uv_tcp_init(lane_.loop().raw(), &socket_) == 0);
   socket_.data = this;
+  bandwidth_ = lane_.bandwidth();
   set_limits();
 }
 
@@ -93,7 +94,7 @@ std::size_t Connection::shake_hands(ByteView data) {
   handshake_.reset();
   tell(Opened{session_->remote, remote_, session_->psk, outbound_, session_->cipher,
               session_->abilities});
-  expect_strands();
+  expect_parallel();
   return *used;
 }
 
@@ -121,12 +122,12 @@ void Connection::finish() {
     inbox_.clear();
     if (lagging_ || std::exchange(held_down_, false))
       read_on();  // to read, and throw away, what keeps the other side from closing
-    if (strands_) strands_->drain();
+    if (parallel_) parallel_->drain();
     lane_.close_soon(weak_from_this());
   }
-  if (writing_ || !outbox_.empty() || shut_ || (strands_ && strands_->sending())) return;
+  if (writing_ || !outbox_.empty() || shut_ || (parallel_ && parallel_->sending())) return;
   shut_ = true;
-  if (strands_) strands_->finish();
+  if (parallel_) parallel_->finish();
   shutdown_.data = this;
   // The close comes with the other side's, or at the timeout: closing at once could destroy what it
   // has not read yet.
@@ -139,13 +140,14 @@ void Connection::finish() {
 }
 
 void Connection::set_limits() {
-  const BandwidthLimits& limits = lane_.limits();
+  const BandwidthLimits limits = bandwidth_->limits();
   const Time now = Loop::now();
-  up_.set(lane_.bandwidth().up, limits.up, limits.peer_up, now);
-  down_.set(lane_.bandwidth().down, limits.down, limits.peer_down, now);
+  up_.set(bandwidth_->up, limits.up, limits.peer_up, now);
+  down_.set(bandwidth_->down, limits.down, limits.peer_down, now);
 }
 
-void Connection::on_limits() {
+void Connection::on_limits(std::shared_ptr<Bandwidth> bandwidth) {
+  if (bandwidth) bandwidth_ = std::move(bandwidth);
   set_limits();
   on_bandwidth(Flow::kUp);
   if (!closed_) on_bandwidth(Flow::kDown);
@@ -169,9 +171,9 @@ void Connection::close(Error why) {
   if (up_.limits()) up_.leave(now);
   if (down_.limits()) down_.leave(now);
   unread_ = {};
-  if (strands_) {
-    lane_.strands()->expect_no_more(strands_->name());
-    strands_->close();
+  if (parallel_) {
+    lane_.parallel_connections()->expect_no_more(parallel_->name());
+    parallel_->close();
   }
   Event closed{id_, Closed{std::move(why)}, 0};
   // The last event of a connection: what the writer has of it is told before.

@@ -1,6 +1,6 @@
 // Connection: one TCP connection of a lane, from the handshake to the last frame. Lives on its
 // lane's thread. connection.cc: its life; connection_read.cc: from bytes to frames, messages and
-// chunks; connection_write.cc: the other way; connection_strands.cc: both over several TCP
+// chunks; connection_write.cc: the other way; connection_parallel.cc: both over several TCP
 // connections, where the path needs them.
 #pragma once
 
@@ -13,20 +13,19 @@
 #include "crypto/handshake.h"
 #include "net/bandwidth.h"
 #include "net/chunk_inbox.h"
+#include "net/compression.h"
 #include "net/connection_limits.h"
 #include "net/events.h"
-#include "net/link_speed.h"
 #include "net/outbox.h"
+#include "net/parallel_connections.h"
 #include "net/path_watch.h"
 #include "net/send_pace.h"
-#include "net/strand_count.h"
-#include "net/strands.h"
 
 namespace p2p::net {
 
 class Lane;
 
-class Connection : public std::enable_shared_from_this<Connection>, private StrandUser {
+class Connection : public std::enable_shared_from_this<Connection>, private ParallelUser {
  public:
   Connection(Lane& lane, ConnectionId id, Endpoint remote, bool outbound,
              HandshakeConfig handshake);
@@ -46,12 +45,13 @@ class Connection : public std::enable_shared_from_this<Connection>, private Stra
   void stop_sending(ChunkIndex chunk);
   void consumed(std::size_t weight);
   // A TCP connection that says by its hello that it belongs to this one.
-  void add_strand(const StrandHello& hello, int socket);
+  void add_parallel(const ParallelHello& hello, int socket);
   // Sends what is waiting, then closes.
   void finish();
   void close(Error why);
-  // The lane's limits are others from now on; or what had to wait for bandwidth may go on.
-  void on_limits();
+  // Applies changed limits. From now on those of `bandwidth`, unless that is null.
+  void on_limits(std::shared_ptr<Bandwidth> bandwidth = nullptr);
+  // What had to wait for bandwidth may go on.
   void on_bandwidth(Flow flow);
   void on_drained();
   // Closes it where no frame was completed since it had read this many, and one has begun.
@@ -129,16 +129,16 @@ class Connection : public std::enable_shared_from_this<Connection>, private Stra
   void report_sent();
 
   // Strands.
-  void expect_strands();
-  bool on_strand_message(const StrandMessage& message);
-  void take_parcels();
-  void begin_parcels();
-  void write_parcel(std::size_t payload_bytes);
-  void on_strand_free() override { pump(); }
-  void on_parcels(std::size_t bytes) override;
+  void expect_parallel();
+  bool on_parallel_message(const ParallelMessage& message);
+  void take_fragments();
+  void begin_fragments();
+  void write_fragment(std::size_t payload_bytes);
+  void on_parallel_free() override { pump(); }
+  void on_fragments(std::size_t bytes) override;
   void on_held_back() override;
-  void on_strand_ended() override { on_ended(); }
-  void on_strand_lost(Error why) override { close(std::move(why)); }
+  void on_parallel_ended() override { on_ended(); }
+  void on_parallel_lost(Error why) override { close(std::move(why)); }
 
   Lane& lane_;
   const ConnectionId id_;
@@ -153,6 +153,7 @@ class Connection : public std::enable_shared_from_this<Connection>, private Stra
   std::optional<Session> session_;
   MessageReader messages_;
   std::shared_ptr<const ContentIo> io_;
+  std::shared_ptr<Bandwidth> bandwidth_;  // of the process, or of its content
   const ConnectionBudget* budget_ = &kSmallBudget;
 
   Bytes unread_;        // what came in and is no whole frame, or waits while reading is paused
@@ -185,7 +186,7 @@ class Connection : public std::enable_shared_from_this<Connection>, private Stra
   Outbox outbox_;
   SendPace pace_;
   LinkSpeed link_;
-  PackChoice pack_choice_;
+  CompressionChoice pack_choice_;
   PathWatch path_;
   Throttle up_;
   bool held_up_ = false;  // by it: a wake-up is to come
@@ -201,9 +202,9 @@ class Connection : public std::enable_shared_from_this<Connection>, private Stra
   std::uint64_t written_ = 0;
   bool watches_drain_ = false;
 
-  std::optional<Strands> strands_;  // where both sides know of them
-  StrandCount strand_count_;
-  bool sends_parcels_ = false, gets_parcels_ = false;
+  std::optional<ParallelConnections> parallel_;  // where both sides know of them
+  ParallelCount parallel_count_;
+  bool sends_fragments_ = false, gets_fragments_ = false;
 
   bool finishing_ = false;
   bool ended_ = false;  // the first TCP connection, by the other side

@@ -41,7 +41,7 @@ bool is_right(const ContentIo& io, ChunkIndex chunk, ByteView bytes,
 
 void Connection::read_on() {
   lagging_ = false;
-  if (strands_) strands_->read_on();
+  if (parallel_) parallel_->read_on();
   if (ended_) return;
   uv_read_start(
       reinterpret_cast<uv_stream_t*>(&socket_),
@@ -67,12 +67,12 @@ void Connection::adjust_read_threshold(bool drained) {
 
 void Connection::pause() {
   uv_read_stop(reinterpret_cast<uv_stream_t*>(&socket_));
-  if (strands_) strands_->pause();
+  if (parallel_) parallel_->pause();
 }
 
 void Connection::resume() {
   process_unread();
-  take_parcels();
+  take_fragments();
   if (!closed_ && !lagging_ && !held_down_) read_on();
 }
 
@@ -136,9 +136,9 @@ void Connection::on_ended() {
   if (!ended_) return;
   uv_read_stop(reinterpret_cast<uv_stream_t*>(&socket_));
   // What it sent before on its strands may still be on the way.
-  if (gets_parcels_ && !finishing_ && !strands_->ended()) return;
-  close(
-      Error{ErrorCode::kUnreachable, absl::StrCat(remote_.to_string(), " closed the connection")});
+  if (gets_fragments_ && !finishing_ && !parallel_->ended()) return;
+  close(Error{ErrorCode::kUnreachable, absl::StrCat(remote_.to_string(), " closed the connection"),
+              Cause::kConnectionLost});
 }
 
 void Connection::on_placed_read(std::size_t count) {
@@ -211,7 +211,7 @@ void Connection::watch_frame() {
 }
 
 bool Connection::frame_begun() const {
-  return !unread_.empty() || placed_ || (strands_ && strands_->begun());
+  return !unread_.empty() || placed_ || (parallel_ && parallel_->begun());
 }
 
 void Connection::watch_frame_for(Duration time) {
@@ -229,12 +229,14 @@ void Connection::check_frame(std::uint64_t frames) {
   const Duration held = held_for_ + (held_down_ ? Loop::now() - held_since_ : Duration{0});
   if (held > Duration::zero()) return watch_frame_for(std::min(held, lane_.frame_time()));
   close(Error{ErrorCode::kUnreachable,
-              absl::StrCat(remote_.to_string(), " stalled in the middle of a message")});
+              absl::StrCat(remote_.to_string(), " stalled in the middle of a message"),
+              Cause::kTimeout});
 }
 
 std::size_t Connection::process(MutableBytes data) {
   std::size_t used = 0;
-  if (handshake_ && !finishing_ && !outbound_ && StrandHello::begins(data)) return hand_over(data);
+  if (handshake_ && !finishing_ && !outbound_ && ParallelHello::begins(data))
+    return hand_over(data);
   if (handshake_ && !finishing_) used = shake_hands(data);
   while (session_ && !closed_ && !finishing_ && !lagging_) {
     const MutableBytes rest = data.subspan(used);
@@ -264,7 +266,7 @@ std::size_t Connection::process(MutableBytes data) {
 }
 
 bool Connection::break_off(const Error& why) {
-  close(Error{why.code, absl::StrCat(remote_.to_string(), ": ", why.message)});
+  close(why.reworded(absl::StrCat(remote_.to_string(), ": ", why.message)));
   return false;
 }
 
@@ -275,11 +277,11 @@ bool Connection::on_frame(FrameKind kind, ByteView body) {
 bool Connection::on_message_frame(ByteView body) {
   auto message = messages_.read(body);
   if (!message)
-    return break_off(Error{message.error().code,
-                           absl::StrCat("sent a malformed message: ", message.error().message)});
+    return break_off(message.error().reworded(
+        absl::StrCat("sent a malformed message: ", message.error().message)));
   if (!*message) return true;  // only a later version knows it
-  if (const auto* const about_strands = std::get_if<StrandMessage>(&**message))
-    return on_strand_message(*about_strands);
+  if (const auto* const about_strands = std::get_if<ParallelMessage>(&**message))
+    return on_parallel_message(*about_strands);
   if (!note_incoming(**message)) return false;
   const auto* const swarm = std::get_if<peer::Message>(&**message);
   if (swarm && std::holds_alternative<peer::Proof>(*swarm)) return true;  // for this side alone
@@ -333,15 +335,15 @@ bool Connection::on_data_frame(ByteView body) {
   const ChunkIndex chunk = get_u32(body.data());
   std::uint32_t offset = get_u32(body.data() + 4);
   ByteView payload = body.subspan(kDataHeaderBytes);
-  const bool packed = (offset & kPackedBit) != 0;
+  const bool packed = (offset & kCompressedBit) != 0;
   if (packed) {
-    const auto bytes = unpack(payload, lane_.unpack_buffer());
+    const auto bytes = decompress(payload, lane_.unpack_buffer());
     if (!bytes) return break_off(bytes.error());
-    offset &= ~kPackedBit;
+    offset &= ~kCompressedBit;
     payload = lane_.unpack_buffer().first(*bytes);
   }
   if (placed_) std::memcpy(placed_->start, placed_->under_head.data(), placed_->under_head.size());
-  auto received = packed ? inbox_.on_unpacked(chunk, offset, payload, io_->layout)
+  auto received = packed ? inbox_.on_decompressed(chunk, offset, payload, io_->layout)
                          : inbox_.on_data(chunk, offset, payload, io_->layout);
   placed_.reset();
   if (!received) return break_off(received.error());

@@ -95,7 +95,7 @@ struct Connection::Reading {
   BufferRef buffer;
   std::optional<Effort> effort;  // empty: the other side takes no compressed frames
   bool joins_ranges;             // a compressed frame may span ranges
-  std::vector<PackedPart> packed = {};
+  std::vector<CompressedPart> packed = {};
   Status read = {};
 
   void run() {
@@ -107,7 +107,7 @@ struct Connection::Reading {
     }
     const MutableBytes bytes(buffer->payload(), block.bytes);
     if (effort)
-      packed = joins_ranges ? pack(bytes, {}, *effort) : pack(bytes, block.ranges, *effort);
+      packed = joins_ranges ? compress(bytes, {}, *effort) : compress(bytes, block.ranges, *effort);
   }
 };
 
@@ -147,15 +147,15 @@ void Connection::on_block(const Reading& reading) {
   pump();
 }
 
-bool Connection::can_write() const { return sends_parcels_ ? strands_->can_send() : !writing_; }
+bool Connection::can_write() const { return sends_fragments_ ? parallel_->can_send() : !writing_; }
 
 void Connection::pump() {
-  begin_parcels();
+  begin_fragments();
   while (!closed_ && can_write() && outbox_.ready()) {
     if (outbox_.has_data() && outbox_.gather(session_->sealer, io_->layout)) continue;
     const auto payload_bytes = payload_to_write();
     if (!payload_bytes) break;
-    sends_parcels_ ? write_parcel(*payload_bytes) : write_next(*payload_bytes);
+    sends_fragments_ ? write_fragment(*payload_bytes) : write_next(*payload_bytes);
   }
   if (closed_) return;
   read_ahead();

@@ -20,7 +20,7 @@ struct DescriptorPlan {
 
 inline constexpr std::size_t kMostHttp = 256;
 inline constexpr std::size_t kMostMonitoring = 32;
-// What the loops of a process with a few lanes have open, and some files.
+// What the loops of a process with a few worker threads have open, and some files.
 inline constexpr std::size_t kMostOwn = 64;
 // Half of the rest is for HTTP, half for commands.
 inline constexpr std::size_t kMostReserved = kMostOwn + 2 * (kMostHttp + kMostMonitoring);

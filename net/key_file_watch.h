@@ -27,6 +27,8 @@ class KeyFileWatch {
   void catch_up(const Keyring& in_use);
   // Reads the file now, without waiting until it is seen to have changed.
   void take_keys();
+  // Empty while the file is usable.
+  const std::string& problem() const { return problem_; }
 
  private:
   void on_unusable(const std::string& problem);

@@ -131,7 +131,8 @@ void Lane::sweep_handshakes(Deadlines& handshakes, Time now) {
   while (!handshakes.empty() && handshakes.front().first <= now) {
     if (const auto late = handshakes.front().second.lock(); late && late->handshaking())
       late->close(Error{ErrorCode::kUnreachable,
-                        absl::StrCat(late->remote().to_string(), ": handshake timed out")});
+                        absl::StrCat(late->remote().to_string(), ": handshake timed out"),
+                        Cause::kTimeout});
     handshakes.pop_front();
   }
 }
@@ -175,9 +176,17 @@ void Lane::accept(PskList psks) {
   run([this, psks = std::move(psks)] { config_.listen.psks = psks; });
 }
 
-void Lane::limit(BandwidthLimits limits) {
-  run([this, limits] {
-    limits_ = limits;
+void Lane::limit(ConnectionId id, std::shared_ptr<Bandwidth> bandwidth) {
+  with(id, [this, bandwidth = std::move(bandwidth)](Connection& connection) {
+    std::erase_if(for_bandwidth_, [&](const auto& waiting) {
+      return waiting.second.connection.lock().get() == &connection;
+    });
+    if (!connection.closed()) connection.on_limits(bandwidth);
+  });
+}
+
+void Lane::apply_limits() {
+  run([this] {
     for_bandwidth_.clear();
     std::vector<std::shared_ptr<Connection>> all;  // one that goes on may end, and be forgotten
     for (const auto& [id, connection] : connections_) all.push_back(connection);
@@ -224,7 +233,7 @@ void Lane::stop_sending(ConnectionId id, ChunkIndex chunk) {
 void Lane::close(ConnectionId id) {
   with(id, [](Connection& connection) { connection.finish(); });
 }
-void Lane::add_strand(ConnectionId id, const StrandHello& hello, int socket) {
+void Lane::add_parallel(ConnectionId id, const ParallelHello& hello, int socket) {
   run([this, id, hello, socket] {
     const auto found = connections_.find(id);
     if (found == connections_.end()) {
@@ -233,7 +242,7 @@ void Lane::add_strand(ConnectionId id, const StrandHello& hello, int socket) {
     }
     // Deferred, since the caller holds the pool's mutex. A shared loop may outlive this lane.
     loop_.post(
-        [connection = found->second, hello, socket] { connection->add_strand(hello, socket); });
+        [connection = found->second, hello, socket] { connection->add_parallel(hello, socket); });
   });
 }
 void Lane::consumed(ConnectionId id, std::size_t weight) {

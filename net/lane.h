@@ -19,12 +19,12 @@
 #include "crypto/handshake.h"
 #include "net/bandwidth.h"
 #include "net/chunk_buffer.h"
+#include "net/compression.h"
 #include "net/connection_limits.h"
 #include "net/disk_thread.h"
 #include "net/events.h"
 #include "net/loop.h"
-#include "net/packing.h"
-#include "net/strand_pool.h"
+#include "net/parallel_connections.h"
 
 namespace p2p::net {
 
@@ -42,8 +42,9 @@ struct LaneConfig {
   ConnectionTimeouts timeouts;
   std::shared_ptr<BufferPool> buffers = std::make_shared<BufferPool>();  // lanes may share one
   std::shared_ptr<Bandwidth> bandwidth = std::make_shared<Bandwidth>();  // lanes must share it
-  std::shared_ptr<StrandPool> strands = nullptr;  // lanes must share it; null: there are none
-  bool paths_hold_back = false;                   // as TransportConfig has it
+  std::shared_ptr<ParallelPool> parallel_connections =
+      nullptr;                   // lanes must share it; null: there are none
+  bool paths_hold_back = false;  // as TransportConfig has it
 };
 
 class Lane {
@@ -63,7 +64,8 @@ class Lane {
   // With one of these, whoever is adopted from now on.
   void accept(PskList psks);
   // For all its connections, also those that wait under others. The bandwidth has them already.
-  void limit(BandwidthLimits limits);
+  void apply_limits();
+  void limit(ConnectionId id, std::shared_ptr<Bandwidth> bandwidth);
   void dial(ConnectionId id, Endpoint remote, Secret psk);
   void attach(ConnectionId id, std::shared_ptr<const ContentIo> io);
   void send(ConnectionId id, WireMessage message);
@@ -77,7 +79,7 @@ class Lane {
   void stop_sending(ConnectionId id, ChunkIndex chunk);
   void close(ConnectionId id);
   // From another lane, which accepted it.
-  void add_strand(ConnectionId id, const StrandHello& hello, int socket);
+  void add_parallel(ConnectionId id, const ParallelHello& hello, int socket);
   // The control thread has dealt with events of this weight.
   void consumed(ConnectionId id, std::size_t weight);
 
@@ -105,10 +107,9 @@ class Lane {
   void watch_frame(std::weak_ptr<Connection> connection, std::uint64_t frames, Duration time);
   // Calls on_drained() of the connection with the watched id.
   DrainWatch& drain_watch() { return *drain_watch_; }
-  Bandwidth& bandwidth() { return *config_.bandwidth; }
-  StrandPool* strands() { return config_.strands.get(); }
+  const std::shared_ptr<Bandwidth>& bandwidth() const { return config_.bandwidth; }
+  ParallelPool* parallel_connections() { return config_.parallel_connections.get(); }
   bool paths_hold_back() const { return config_.paths_hold_back; }
-  const BandwidthLimits& limits() const { return limits_; }
   // Calls its on_bandwidth(flow) then, or not at all where the limits change before.
   void wait_for_bandwidth(std::weak_ptr<Connection> connection, Flow flow, Time due);
 
@@ -138,7 +139,6 @@ class Lane {
   void wake_waiting();
 
   LaneConfig config_;
-  BandwidthLimits limits_;
   EventQueue& events_;
   Bytes read_buffer_, unpack_buffer_;
   absl::flat_hash_map<ConnectionId, std::shared_ptr<Connection>> connections_;

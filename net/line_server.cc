@@ -44,7 +44,8 @@ struct Write {
 
 Error socket_failure(const std::string& what, const std::filesystem::path& path, int number) {
   return Error{ErrorCode::kIo,
-               absl::StrCat("cannot ", what, " ", path.string(), ": ", std::strerror(number))};
+               absl::StrCat("cannot ", what, " ", path.string(), ": ", std::strerror(number)),
+               cause_of_errno(number)};
 }
 
 // Does somebody answer there?
@@ -71,7 +72,8 @@ Result<int> open_socket(const std::filesystem::path& path) {
       return Error{ErrorCode::kExists,
                    text + " already exists and is not a socket; choose another path"};
     if (is_served(address))
-      return Error{ErrorCode::kExists, "another process is already listening on " + text};
+      return Error{ErrorCode::kExists, "another process is already listening on " + text,
+                   Cause::kInUse};
     unlink(text.c_str());
   }
   const int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <csignal>
-#include <cstring>
 #include <utility>
 
 #include "base/check.h"
@@ -10,6 +9,9 @@
 
 namespace p2p::net {
 namespace {
+
+// A signal that a loop caught after it had stopped. A command's next attempt must not ignore it.
+std::atomic<int> missed_termination = 0;
 
 // An event often posts a command, which posts a write. So many rounds of tasks run before the loop
 // polls again.
@@ -53,7 +55,13 @@ Loop::~Loop() {
   for (auto& threads : jobs_) threads.reset();
   // What tasks hold may have handles on the loop, and may post as it is let go of.
   drop_posted();
-  for (auto& signal : signals_) uv_close(reinterpret_cast<uv_handle_t*>(&signal->handle), nullptr);
+  for (auto& signal : signals_) {
+    const int number = signal->handle.signum;
+    uv_close(reinterpret_cast<uv_handle_t*>(&signal->handle), nullptr);
+    if ((number == SIGINT || number == SIGTERM) &&
+        signal->handle.caught_signals > signal->handle.dispatched_signals)
+      missed_termination = number;
+  }
   uv_close(reinterpret_cast<uv_handle_t*>(&wake_), nullptr);
   uv_close(reinterpret_cast<uv_handle_t*>(&before_wait_), nullptr);
   uv_close(reinterpret_cast<uv_handle_t*>(&after_wait_), nullptr);
@@ -166,6 +174,8 @@ void Loop::resolve(const HostPort& target,
 }
 
 void Loop::on_termination(std::function<void(int)> handler) {
+  if (const int missed = missed_termination.exchange(0))
+    post([handler, missed] { handler(missed); });
   on_signal(SIGINT, handler);
   // Of a terminal that has hung up; not where nohup has it ignored, or a daemon gave it a meaning.
   struct sigaction hangup {};

@@ -16,7 +16,7 @@ namespace {
 
 Error not_found(const HostPort& target, const std::string& why) {
   return Error{ErrorCode::kUnreachable,
-               absl::StrCat("cannot resolve host '", target.host, "': ", why)};
+               absl::StrCat("cannot resolve host '", target.host, "': ", why), Cause::kDns};
 }
 
 }  // namespace

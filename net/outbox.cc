@@ -92,14 +92,14 @@ Outbox::Outgoing* Outbox::take_block(const Block& block) {
 }
 
 void Outbox::on_read(const Block& block, const BufferRef& buffer,
-                     const std::vector<PackedPart>& parts) {
+                     const std::vector<CompressedPart>& parts) {
   Outgoing* const sending = take_block(block);
   if (sending == nullptr) return;
   if (parts.empty()) sending->blocks.push_back({block.offset, block.bytes, buffer});
   std::uint32_t start = 0;
-  for (const PackedPart& part : parts) {
+  for (const CompressedPart& part : parts) {
     sending->blocks.push_back(
-        {block.offset + start, part.plain_bytes, buffer, start, part.packed_bytes});
+        {block.offset + start, part.plain_bytes, buffer, start, part.compressed_bytes});
     start += part.plain_bytes;
   }
 }
@@ -112,8 +112,8 @@ bool Outbox::on_unreadable(const Block& block) {
 bool Outbox::gather(Sealer& sealer, const Layout& layout) {
   const Outgoing& sending = chunks_.front();
   const Loaded& block = sending.blocks.front();
-  if (!messages_.empty() || block.packed_bytes == 0 ||
-      block.packed_bytes > kMaxGatheredPayloadBytes ||
+  if (!messages_.empty() || block.compressed_bytes == 0 ||
+      block.compressed_bytes > kMaxGatheredPayloadBytes ||
       block.offset + block.bytes == length_of(sending, layout))
     return false;
   const Filled filled = fill_data(sealer, layout, kMaxDataPayloadBytes);
@@ -143,19 +143,19 @@ Outbox::Filled Outbox::fill_data(Sealer& sealer, const Layout& layout, std::size
   const ChunkIndex chunk = sending.chunk;
   Loaded& block = sending.blocks.front();
   const std::uint32_t from = sending.taken - block.offset;
-  const bool packed = block.packed_bytes > 0;
+  const bool packed = block.compressed_bytes > 0;
   const auto most = static_cast<std::uint32_t>(std::min<std::size_t>(
       {block.bytes - from, payload_bytes, std::size_t{kMaxDataPayloadBytes}}));
   // An uncompressed frame stays within one range.
   const auto [offset, in_range] = range_at(sending, sending.taken, most);
   const std::uint32_t taken = packed ? block.bytes : in_range;
   std::uint8_t* const payload = block.buffer->payload() + block.start + from;
-  const std::uint32_t payload_size = packed ? block.packed_bytes : taken;
+  const std::uint32_t payload_size = packed ? block.compressed_bytes : taken;
   if (block.start + from > 0) std::copy(under_tag_.begin(), under_tag_.end(), payload);
   std::copy_n(payload + taken, kFrameTagBytes, under_tag_.begin());
   std::uint8_t* const body = payload - kDataHeaderBytes;
   put_u32(body, chunk);
-  put_u32(body + 4, packed ? offset | kPackedBit : offset);
+  put_u32(body + 4, packed ? offset | kCompressedBit : offset);
   const MutableBytes frame(body - kFrameHeaderBytes,
                            kFrameOverheadBytes + kDataHeaderBytes + payload_size);
   sealer.seal(FrameKind::kData, frame);

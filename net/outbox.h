@@ -14,7 +14,7 @@
 #include "content/partial_chunk.h"
 #include "crypto/channel.h"
 #include "net/chunk_buffer.h"
-#include "net/packing.h"
+#include "net/compression.h"
 #include "net/wire_message.h"
 
 namespace p2p::net {
@@ -60,7 +60,7 @@ class Outbox {
   // It was read, to the start of the buffer's payload. Every next_read() is answered by this, or by
   // on_unreadable(). `parts` is the result of pack(), if the block was compressed.
   void on_read(const Block& block, const BufferRef& buffer,
-               const std::vector<PackedPart>& parts = {});
+               const std::vector<CompressedPart>& parts = {});
   // The chunk is given up. False: it had been taken back already.
   bool on_unreadable(const Block& block);
 
@@ -85,8 +85,8 @@ class Outbox {
   struct Loaded {
     std::uint32_t offset, bytes;
     BufferRef buffer;
-    std::uint32_t start = 0;         // within the buffer
-    std::uint32_t packed_bytes = 0;  // 0: it is not packed; else it is sent as one frame
+    std::uint32_t start = 0;             // within the buffer
+    std::uint32_t compressed_bytes = 0;  // 0: it is not packed; else it is sent as one frame
   };
   struct Outgoing {
     ChunkIndex chunk;

@@ -1,7 +1,6 @@
 #include "net/service_health.h"
 
-#include <utility>
-
+#include "absl/strings/str_cat.h"
 #include "base/redact.h"
 #include "base/units.h"
 
@@ -42,6 +41,15 @@ std::string ServiceHealth::warning() const {
 void ServiceHealth::log(LogLevel level, const std::string& text) const {
   if (log_) return log_(level, text);
   level == LogLevel::kWarn ? log_warn(text) : log_info(text);
+}
+
+void ServiceTable::update(const ServiceChecks& checks, Time now) {
+  std::erase_if(services_, [&](const auto& service) { return !checks.contains(service.first); });
+  for (const auto& [address, problem] : checks) {
+    ServiceHealth& health =
+        services_.try_emplace(address, absl::StrCat(kind_, " ", address)).first->second;
+    if (problem) problem->empty() ? health.on_success(now) : health.on_failure(*problem, now);
+  }
 }
 
 }  // namespace p2p::net

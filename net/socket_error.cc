@@ -13,7 +13,8 @@ Error socket_error(std::string_view what, const Endpoint& remote, int status) {
                              ? ErrorCode::kUnreachable
                              : ErrorCode::kIo;
   return Error{code,
-               absl::StrCat(std::string(what), " ", remote.to_string(), ": ", uv_text(status))};
+               absl::StrCat(std::string(what), " ", remote.to_string(), ": ", uv_text(status)),
+               cause_of_errno(-status)};
 }
 
 }  // namespace p2p::net

@@ -22,7 +22,7 @@ constexpr int kListenBacklog = 1024;
 constexpr std::size_t kMaxHalfOpen = 1024;
 // However many others connect, so many of ours find a descriptor: to trackers first of all.
 constexpr std::size_t kOwnDials = 256;
-// Of strands (net/strands.h), and the part of all descriptors that they may take.
+// Of strands (net/parallel_connections.h), and the part of all descriptors that they may take.
 constexpr std::size_t kMaxStrands = 512;
 constexpr std::size_t kStrandsPart = 16;
 // Reports to lanes are gathered up to this weight; well under half of the smallest budget, so that
@@ -55,19 +55,15 @@ Transport::Transport(Loop& loop, TransportConfig config, std::function<void(cons
     : loop_(loop),
       config_(std::move(config)),
       handler_(std::move(handler)),
-      events_([this] {
-        loop_.post_batched([this, alive = std::weak_ptr<bool>(alive_)] {
-          if (!alive.expired()) deliver();
-        });
-      }),
+      events_([this] { loop_.post_batched(lifetime_.guard([this] { deliver(); })); }),
       handshakes_(config_.handshakes),
       excess_lines_(kExcessLines, kExcessLineAddresses) {
   const std::size_t lanes = std::max(1u, config_.lanes);
   Loop* shared = config_.lanes == 0 ? &loop_ : nullptr;
   max_sockets_with_dials_ = descriptors_for_sockets(config_.short_messages);
-  const std::size_t strands =
+  const std::size_t parallel_connections =
       config_.short_messages ? 0 : std::min(kMaxStrands, max_sockets_with_dials_ / kStrandsPart);
-  max_sockets_with_dials_ -= strands;
+  max_sockets_with_dials_ -= parallel_connections;
   const std::size_t for_others =
       max_sockets_with_dials_ - std::min(kOwnDials, max_sockets_with_dials_ / 8);
   const std::size_t half_open = std::min(kMaxHalfOpen, for_others / 4);
@@ -79,7 +75,8 @@ Transport::Transport(Loop& loop, TransportConfig config, std::function<void(cons
   lane.max_half_open = std::max<std::size_t>(half_open / lanes, 1);
   lane.timeouts = config_.timeouts;
   lane.bandwidth = bandwidth_;
-  if (strands > 0) lane.strands = std::make_shared<StrandPool>(strands);
+  if (parallel_connections > 0)
+    lane.parallel_connections = std::make_shared<ParallelPool>(parallel_connections);
   lane.paths_hold_back = config_.paths_hold_back;
   for (std::size_t i = 0; i < lanes; ++i) {
     try {
@@ -120,8 +117,10 @@ Status Transport::listen(const Endpoint& where) {
     uv_close(reinterpret_cast<uv_handle_t*>(listener_),
              [](uv_handle_t* handle) { delete reinterpret_cast<uv_tcp_t*>(handle); });
     listener_ = nullptr;
-    return Error{ErrorCode::kIo, absl::StrCat("cannot listen on ", where.to_string(), ": ",
-                                              uv_text(status), "; choose another address or port")};
+    return Error{ErrorCode::kIo,
+                 absl::StrCat("cannot listen on ", where.to_string(), ": ", uv_text(status),
+                              "; choose another address or port"),
+                 cause_of_errno(-status)};
   }
   sockaddr_storage bound{};
   int length = sizeof bound;
@@ -134,7 +133,7 @@ void Transport::set_limits(const BandwidthLimits& limits) {
   if (limits == config_.limits) return;
   config_.limits = limits;
   bandwidth_->set_limits(limits, Loop::now());
-  for (auto& lane : lanes_) lane->limit(limits);
+  for (auto& lane : lanes_) lane->apply_limits();
 }
 
 void Transport::on_incoming(int status) {
@@ -265,13 +264,14 @@ ConnectionId Transport::dial_with_any(const Endpoint& remote, std::vector<Secret
 }
 
 void Transport::deliver() {
-  const std::weak_ptr<bool> alive = alive_;
-  for (Event& event : events_.take()) {
-    if (!note(event)) continue;
+  // A handler may destroy the transport.
+  auto finish = lifetime_.guard([this](const Event& event) { note_consumed(event); });
+  auto handle = lifetime_.guard([&](Event& event) {
+    if (!note(event)) return;
     handler_(event);
-    if (alive.expired()) return;  // the handler ended us
-    note_consumed(event);
-  }
+    finish(event);
+  });
+  for (Event& event : events_.take()) handle(event);
 }
 
 bool Transport::note_closed(ConnectionId id, Error& why) {

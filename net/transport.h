@@ -17,6 +17,7 @@
 #include "net/connection_limits.h"
 #include "net/events.h"
 #include "net/lane.h"
+#include "net/lifetime.h"
 #include "net/loop.h"
 
 namespace p2p::net {
@@ -47,7 +48,8 @@ struct TransportConfig {
   bool limits_loopback = false;
   ConnectionTimeouts timeouts;
   BandwidthLimits limits = {};
-  // Tests: every connection that sends chunks counts as held back by losses (net/strands.h).
+  // Tests: every connection that sends chunks counts as held back by losses
+  // (net/parallel_connections.h).
   bool paths_hold_back = false;
   // For the log, where an address is turned away: the flag that lets in more. Empty: there is none.
   std::string_view limits_flag = {};
@@ -107,6 +109,11 @@ class Transport {
   void attach(ConnectionId id, std::shared_ptr<const ContentIo> io) {
     lane_of(id).attach(id, std::move(io));
   }
+  // The connection counts against `bandwidth`, a child of bandwidth(). Call it again after a change
+  // of its limits.
+  void limit(ConnectionId id, std::shared_ptr<Bandwidth> bandwidth) {
+    lane_of(id).limit(id, std::move(bandwidth));
+  }
   void send(ConnectionId id, WireMessage message) { lane_of(id).send(id, std::move(message)); }
   // Of what is attached; an answer for every request, an empty one past its end.
   void send_manifest_part(ConnectionId id, std::uint32_t offset) {
@@ -158,7 +165,7 @@ class Transport {
   TransportConfig config_;
   std::function<void(const Event&)> handler_;
   // Lets posted deliveries know that the transport is gone. Outlives the lanes, which copy it.
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  Lifetime lifetime_;
   EventQueue events_;
   std::shared_ptr<Bandwidth> bandwidth_ = std::make_shared<Bandwidth>();
   std::vector<std::unique_ptr<Lane>> lanes_;

@@ -58,8 +58,10 @@ Status UdpSocket::bind(const Endpoint& where) {
           static_cast<State*>(handle->data)->receive(size, from, flags);
         });
   if (status != 0)
-    return Error{ErrorCode::kIo, absl::StrCat("cannot listen for UDP on ", where.to_string(), ": ",
-                                              uv_text(status))};
+    return Error{
+        ErrorCode::kIo,
+        absl::StrCat("cannot listen for UDP on ", where.to_string(), ": ", uv_text(status)),
+        cause_of_errno(-status)};
   int wanted = kUdpReceiveBufferBytes;
   uv_recv_buffer_size(reinterpret_cast<uv_handle_t*>(&state_->udp), &wanted);  // or what there is
   sockaddr_storage bound{};

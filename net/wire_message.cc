@@ -13,8 +13,8 @@ std::uint64_t last_number(std::uint8_t family) {
       return std::variant_size_v<tracker::Message>;
     case Family::kSwarm:
       return std::variant_size_v<peer::Message>;
-    case Family::kStrands:
-      return std::variant_size_v<StrandMessage>;
+    case Family::kParallelConnections:
+      return std::variant_size_v<ParallelMessage>;
   }
   return 0;
 }
@@ -24,8 +24,8 @@ std::size_t most_bytes(std::uint8_t family) {
                                                           : kMaxMessageBytes;
 }
 
-Bytes encode(const StrandMessage& message, Bytes head) {
-  const auto* more = std::get_if<MoreStrands>(&message);
+Bytes encode(const ParallelMessage& message, Bytes head) {
+  const auto* more = std::get_if<MoreConnections>(&message);
   CanonicalWriter writer(head, 3);
   writer.array(more ? 2 : 1);
   writer.uint(message.index() + 1);
@@ -34,14 +34,15 @@ Bytes encode(const StrandMessage& message, Bytes head) {
   return head;
 }
 
-Result<StrandMessage> decode_strands(ByteView bytes) {
+Result<ParallelMessage> decode_strands(ByteView bytes) {
   CanonicalReader reader(bytes);
   const std::uint32_t elements = reader.array(kMaxMessageElements, "message");
-  const std::uint64_t number = reader.uint(std::variant_size_v<StrandMessage>, "message number");
-  StrandMessage message = InParcels{};
+  const std::uint64_t number = reader.uint(std::variant_size_v<ParallelMessage>, "message number");
+  ParallelMessage message = InFragments{};
   const bool more = number == 1;
   if (more)
-    message = MoreStrands{static_cast<std::uint8_t>(reader.uint(MoreStrands::kMost, "count"))};
+    message =
+        MoreConnections{static_cast<std::uint8_t>(reader.uint(MoreConnections::kMost, "count"))};
   const std::uint32_t known = more ? 2 : 1;
   if (number == 0 || elements < known)
     return Error{ErrorCode::kMalformed, "parallel connection message: too few elements"};
@@ -82,7 +83,7 @@ Result<WireMessage> decode_wire(ByteView body) {
       P2P_ASSIGN(auto message, peer::decode(rest));
       return WireMessage(std::move(message));
     }
-    case Family::kStrands: {
+    case Family::kParallelConnections: {
       P2P_ASSIGN(auto message, decode_strands(rest));
       return WireMessage(std::move(message));
     }

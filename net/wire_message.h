@@ -11,24 +11,24 @@
 
 namespace p2p::net {
 
-enum class Family : std::uint8_t { kAnnounce = 1, kSwarm = 2, kStrands = 3 };
+enum class Family : std::uint8_t { kAnnounce = 1, kSwarm = 2, kParallelConnections = 3 };
 
-// What the two ends of a connection say about its strands (net/strands.h), to who has
-// Ability::kStrands. A message's number is its place in StrandMessage, from 1.
+// What the two ends of a connection say about its strands (net/parallel_connections.h), to who has
+// Ability::kParallelConnections. A message's number is its place in ParallelMessage, from 1.
 
 // "Dial so many more", from the side that was dialled itself.
-struct MoreStrands {
+struct MoreConnections {
   static constexpr std::uint8_t kMost = 16;
   std::uint8_t count = 1;
-  bool operator==(const MoreStrands&) const = default;
+  bool operator==(const MoreConnections&) const = default;
 };
 // The last that its sender says on the first TCP connection: the rest comes in parcels.
-struct InParcels {
-  bool operator==(const InParcels&) const = default;
+struct InFragments {
+  bool operator==(const InFragments&) const = default;
 };
-using StrandMessage = std::variant<MoreStrands, InParcels>;
+using ParallelMessage = std::variant<MoreConnections, InFragments>;
 
-using WireMessage = std::variant<tracker::Message, peer::Message, StrandMessage>;
+using WireMessage = std::variant<tracker::Message, peer::Message, ParallelMessage>;
 
 Family family_of(const WireMessage& message);
 // `head` is what the bytes are to stand behind.

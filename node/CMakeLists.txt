@@ -1,42 +1,31 @@
 # One source a line, so that two who add one each do not meet.
 add_library(p2p_node STATIC
   announce_client.cc
-  blob_check.cc
-  blob_fetch.cc
   connect_backs.cc
-  download.cc
-  fetch_progress.cc
-  fetch_wait.cc
   gossip_service.cc
-  hosted_swarm.cc
-  join_check.cc
   link_owners.cc
   lookup_client.cc
   lookup_query.cc
   member_queries.cc
   member_state.cc
   name_handover.cc
-  name_history.cc
   node.cc
   observer.cc
-  offer.cc
-  old_search.cc
-  origin_reader.cc
-  outline_cache.cc
-  outline_service.cc
   own_address.cc
   owner_connections.cc
   owner_service.cc
   peer_question.cc
-  prefix_hash.cc
-  repeat_fill.cc
-  swarm_report.cc
-  swarm_session.cc
-  table_daemon.cc
+  server/table_daemon.cc
+  server/tracker_api.cc
+  server/tracker_daemon.cc
+  server/tracker_http.cc
+  state_file.cc
+  swarm/hosted_swarm.cc
+  swarm/offer.cc
+  swarm/outline_service.cc
+  swarm/segment_index_cache.cc
+  swarm/swarm_session.cc
   table_owners.cc
-  tracker_api.cc
-  tracker_daemon.cc
-  tracker_http.cc
   tracker_monitor.cc
 )
 target_link_libraries(p2p_node PUBLIC p2p_net p2p_http p2p_redis p2p_tracker p2p_gossip p2p_peer p2p_origin)
@@ -44,10 +33,10 @@ target_link_libraries(p2p_node PUBLIC p2p_net p2p_http p2p_redis p2p_tracker p2p
 # The tracker's page is a part of the binary.
 set(PAGE_FILES page.html page.css page.js page.svg)
 set(PAGE_PATHS ${PAGE_FILES})
-list(TRANSFORM PAGE_PATHS PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/page/)
+list(TRANSFORM PAGE_PATHS PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/server/page/)
 add_custom_command(
   OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/page_files.cc
-  COMMAND ${CMAKE_COMMAND} -DOUT=${CMAKE_CURRENT_BINARY_DIR}/page_files.cc -DFOLDER=${CMAKE_CURRENT_SOURCE_DIR}/page
+  COMMAND ${CMAKE_COMMAND} -DOUT=${CMAKE_CURRENT_BINARY_DIR}/page_files.cc -DFOLDER=${CMAKE_CURRENT_SOURCE_DIR}/server/page
           "-DFILES=${PAGE_FILES}" -P ${CMAKE_SOURCE_DIR}/cmake/embed.cmake
   DEPENDS ${PAGE_PATHS} ${CMAKE_SOURCE_DIR}/cmake/embed.cmake
   VERBATIM)

@@ -6,18 +6,18 @@
 #include "crypto/keys.h"
 #include "net/log.h"
 
-namespace p2p::net {
+namespace p2p::node {
 
 AnnounceClient::AnnounceClient(
-    Loop& loop, OwnerConnections& connections, const std::vector<OwnerAddress>& ranked,
+    net::Loop& loop, OwnerConnections& connections, const std::vector<OwnerAddress>& ranked,
     tracker::AnnouncerConfig config, Random random,
     std::function<void(const std::vector<tracker::PeerRecord>&)> on_found)
     : connections_(connections),
       swarm_(config.swarm),
-      announcer_((config.owners.clear(), std::move(config)), random, Loop::now()),
+      announcer_((config.owners.clear(), std::move(config)), random, net::Loop::now()),
       timer_(loop,
              [this] {
-               announcer_.on_timeout(Loop::now());
+               announcer_.on_timeout(net::Loop::now());
                drain();
              }),
       on_found_(std::move(on_found)) {
@@ -37,7 +37,7 @@ void AnnounceClient::set_owners(const std::vector<OwnerAddress>& ranked) {
     if (std::find(numbers.begin(), numbers.end(), number) == numbers.end())
       numbers.push_back(number);
   }
-  announcer_.set_owners(numbers, Loop::now());
+  announcer_.set_owners(numbers, net::Loop::now());
   ranked_ = numbers;
   drain();  // those that go hear `stopped`
   const auto goes = [&](const auto& entry) {
@@ -80,7 +80,7 @@ void AnnounceClient::join(tracker::OwnerNumber number) {
   if (owner.place != 0) return connections_.remind(owner.place);
   PlaceHandlers handlers;
   handlers.on_open = [this, number] {
-    announcer_.on_owner_connected(number, Loop::now());
+    announcer_.on_owner_connected(number, net::Loop::now());
     drain();
   };
   handlers.on_message = [this, number](const auto& message) { on_message(number, message); };
@@ -107,9 +107,9 @@ void AnnounceClient::on_message(tracker::OwnerNumber owner, const tracker::Messa
   if (const auto* handout = std::get_if<tracker::Handout>(&message)) {
     state.named_peers |= !handout->peers.empty();
     if (!std::exchange(state.announced, true))
-      log_debug("announce to " + state.address.where.to_string() + ": accepted");
+      net::log_debug("announce to " + state.address.where.to_string() + ": accepted");
   }
-  announcer_.on_message(owner, message, Loop::now());
+  announcer_.on_message(owner, message, net::Loop::now());
   drain();
   if (on_news_) on_news_();
 }
@@ -129,10 +129,9 @@ void AnnounceClient::on_lost(tracker::OwnerNumber owner, const Error& why) {
   state.failed = true;
   state.announced = false;
   state.refused |= why.code == ErrorCode::kRefused;
-  if (state.last_failure != why.message)
-    log_debug("announce to " + state.address.where.to_string() + ": " + why.message);
-  state.last_failure = why.message;
-  announcer_.on_owner_disconnected(owner, Loop::now());
+  if (std::exchange(state.last_failure, why.message) != why.message)
+    net::log_debug("announce to " + state.address.where.to_string() + ": " + why.message);
+  announcer_.on_owner_disconnected(owner, net::Loop::now());
   if (on_lost_) on_lost_(state.address.where);
   take_psk(owner);
   drain();
@@ -140,22 +139,22 @@ void AnnounceClient::on_lost(tracker::OwnerNumber owner, const Error& why) {
 }
 
 void AnnounceClient::set_progress(std::uint16_t have_permille, bool complete) {
-  announcer_.set_progress(have_permille, complete, Loop::now());
+  announcer_.set_progress(have_permille, complete, net::Loop::now());
   drain();
 }
 
 void AnnounceClient::set_word(Bytes word) {
-  announcer_.set_word(std::move(word), Loop::now());
+  announcer_.set_word(std::move(word), net::Loop::now());
   drain();
 }
 
 void AnnounceClient::set_spread(std::size_t spread) {
-  announcer_.set_spread(spread, Loop::now());
+  announcer_.set_spread(spread, net::Loop::now());
   drain();
 }
 
 void AnnounceClient::set_report(tracker::FollowerReport report) {
-  announcer_.set_report(std::move(report), Loop::now());
+  announcer_.set_report(std::move(report), net::Loop::now());
   drain();
 }
 
@@ -167,22 +166,23 @@ void AnnounceClient::ask_reports(const std::optional<HostPort>& where, const Pee
 }
 
 void AnnounceClient::set_wanted(std::size_t peers, bool starving) {
-  announcer_.set_starving(starving, Loop::now());
-  announcer_.set_wanted(peers, Loop::now());
+  announcer_.set_starving(starving, net::Loop::now());
+  announcer_.set_wanted(peers, net::Loop::now());
   drain();
 }
 
 void AnnounceClient::stop() {
   if (std::exchange(stopped_, true)) return;
-  announcer_.stop(Loop::now());
+  announcer_.stop(net::Loop::now());
   drain();
   for (auto& [number, owner] : owners_) leave(owner);
 }
 
-std::vector<std::string> AnnounceClient::failures() const {
+std::vector<std::string> AnnounceClient::failures(bool needs_peers) const {
   std::vector<std::string> texts;
   for (const auto& [number, owner] : owners_) {
-    const bool knows_nobody = owner.answered && !owner.named_peers && owner.last_failure.empty();
+    const bool knows_nobody =
+        needs_peers && owner.answered && !owner.named_peers && owner.last_failure.empty();
     texts.push_back(knows_nobody
                         ? owner.address.where.to_string() + " has no peers for this content"
                         : owner.last_failure);
@@ -242,8 +242,8 @@ void AnnounceClient::drain() {
     } else if (auto* left = std::get_if<tracker::LeaveOwner>(&*action)) {
       // One that came up after stop() may be gone from here.
       if (const auto at = owners_.find(left->owner); at != owners_.end()) {
-        log_debug("announce to " + at->second.address.where.to_string() +
-                  ": stopped, no longer needed");
+        net::log_debug("announce to " + at->second.address.where.to_string() +
+                       ": stopped, no longer needed");
         leave(at->second);
       }
     } else if (auto* send = std::get_if<tracker::SendToOwner>(&*action)) {
@@ -256,13 +256,14 @@ void AnnounceClient::drain() {
       if (on_word_) on_word_(state.address.where, heard->word);
     } else if (auto* found = std::get_if<tracker::FoundPeers>(&*action)) {
       for (const tracker::PeerRecord& peer : found->peers)
-        log_debug("announce to " + owners_.at(found->owner).address.where.to_string() +
-                  " returned " + peer.endpoint.to_string() + (peer.far ? ", in another zone" : "") +
-                  (peer.local ? ", behind the same NAT" : ""));
+        net::log_debug("announce to " + owners_.at(found->owner).address.where.to_string() +
+                       " returned " + peer.endpoint.to_string() +
+                       (peer.far ? ", in another zone" : "") +
+                       (peer.local ? ", behind the same NAT" : ""));
       on_found_(found->peers);
     }
   }
   timer_.arm(announcer_.next_timeout());
 }
 
-}  // namespace p2p::net
+}  // namespace p2p::node

@@ -11,14 +11,15 @@
 #include "node/owner_connections.h"
 #include "tracker/announcer.h"
 
-namespace p2p::net {
+namespace p2p::node {
 
 class AnnounceClient {
  public:
   // `connections`, which other clients share, must outlive it. `ranked` as in set_owners();
   // config.owners is not looked at. `on_found` gets the peers of every handout.
-  AnnounceClient(Loop& loop, OwnerConnections& connections, const std::vector<OwnerAddress>& ranked,
-                 tracker::AnnouncerConfig config, Random random,
+  AnnounceClient(net::Loop& loop, OwnerConnections& connections,
+                 const std::vector<OwnerAddress>& ranked, tracker::AnnouncerConfig config,
+                 Random random,
                  std::function<void(const std::vector<tracker::PeerRecord>&)> on_found);
   ~AnnounceClient();
 
@@ -65,9 +66,9 @@ class AnnounceClient {
   void set_wanted(std::size_t peers, bool starving);
   void stop();
 
-  // How each owner stands, for the person: the last failure, or that it knows of nobody; empty
-  // while it is well.
-  std::vector<std::string> failures() const;
+  // How each owner stands, for the person: the last failure, or with `needs_peers` that it knows of
+  // nobody; empty while it is well.
+  std::vector<std::string> failures(bool needs_peers = true) const;
   struct Standing {
     HostPort where;
     bool answered, failed, refused;  // since it was first asked, at least once
@@ -108,7 +109,7 @@ class AnnounceClient {
   std::vector<tracker::OwnerNumber> ranked_;  // the best first
   tracker::OwnerNumber next_number_ = 0;
   tracker::Announcer announcer_;
-  Timer timer_;
+  net::Timer timer_;
   std::function<void(const std::vector<tracker::PeerRecord>&)> on_found_;
   std::function<void(const HostPort&)> on_lost_;
   std::function<tracker::Report(bool)> on_report_;
@@ -118,4 +119,4 @@ class AnnounceClient {
   bool stopped_ = false;
 };
 
-}  // namespace p2p::net
+}  // namespace p2p::node

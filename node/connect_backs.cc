@@ -2,20 +2,20 @@
 
 #include <ctime>
 
-namespace p2p::net {
+namespace p2p::node {
 
-void ConnectBacks::start(ConnectionId requester, const IpAddress& observed,
+void ConnectBacks::start(net::ConnectionId requester, const IpAddress& observed,
                          const tracker::ConnectBack& request) {
   if (dials_.size() >= kMaxConnectBacks)
     return transport_.send(
         requester, tracker::Message(tracker::Refusal{request.swarm, "too many connect-backs"}));
   const Endpoint target{observed, request.port};
-  const ConnectionId dial =
+  const net::ConnectionId dial =
       transport_.dial_with_any(target, {*Secret::from_bytes(request.swarm.view())});
   dials_.emplace(dial, Dial{requester, {request.swarm, target}});
 }
 
-bool ConnectBacks::end(ConnectionId dial, bool reached) {
+bool ConnectBacks::end(net::ConnectionId dial, bool reached) {
   auto found = dials_.extract(dial);
   if (found.empty()) return false;
   tracker::ConnectBackResult& result = found.mapped().result;
@@ -25,4 +25,4 @@ bool ConnectBacks::end(ConnectionId dial, bool reached) {
   return true;
 }
 
-}  // namespace p2p::net
+}  // namespace p2p::node

@@ -10,28 +10,28 @@
 #include "net/transport.h"
 #include "tracker/messages.h"
 
-namespace p2p::net {
+namespace p2p::node {
 
 // Dials in progress. Further requests get a Refusal.
 inline constexpr std::size_t kMaxConnectBacks = 64;
 
 class ConnectBacks {
  public:
-  explicit ConnectBacks(Transport& transport) : transport_(transport) {}
+  explicit ConnectBacks(net::Transport& transport) : transport_(transport) {}
 
-  void start(ConnectionId requester, const IpAddress& observed,
+  void start(net::ConnectionId requester, const IpAddress& observed,
              const tracker::ConnectBack& request);
   // Reports the outcome of a dial to its requester. False if the connection is no such dial.
-  bool end(ConnectionId dial, bool reached);
+  bool end(net::ConnectionId dial, bool reached);
 
  private:
   struct Dial {
-    ConnectionId requester;
+    net::ConnectionId requester;
     tracker::ConnectBackResult result;
   };
 
-  Transport& transport_;
-  std::map<ConnectionId, Dial> dials_;
+  net::Transport& transport_;
+  std::map<net::ConnectionId, Dial> dials_;
 };
 
-}  // namespace p2p::net
+}  // namespace p2p::node

@@ -1,19 +1,48 @@
 #include "node/gossip_service.h"
 
 #include <algorithm>
+#include <string>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "base/check.h"
 #include "net/address.h"
 #include "net/log.h"
-#include "node/join_check.h"
 
-namespace p2p::net {
+namespace p2p::node {
 
 static_assert(gossip::kMaxPacketBytes <= p2p::kMaxPacketBytes);
 
 namespace {
+
+bool leads_to_socket(const Endpoint& endpoint, const Endpoint& local) {
+  if (endpoint.port != local.port || !local.address.is_any()) return endpoint == local;
+  return endpoint.address.is_loopback() ||
+         std::ranges::count(net::host_addresses(), endpoint.address) > 0;
+}
+
+// Judges a --join address by the member table, without a message of its own.
+// A result for ServiceChecks. `endpoints` are those that the address resolves to, and `local` is
+// this member's socket. An address at which no member is listed may be a load balancer or a second
+// interface, so it counts as down only if this host `is_isolated`.
+std::optional<std::string> check_join(const std::vector<Endpoint>& endpoints,
+                                      const gossip::Membership& membership, const Endpoint& local,
+                                      bool is_isolated) {
+  // All hosts often share one list, so the first member finds itself in it.
+  const auto is_own = [&](const Endpoint& endpoint) {
+    return endpoint == membership.self().endpoint || leads_to_socket(endpoint, local);
+  };
+  if (!endpoints.empty() && std::ranges::all_of(endpoints, is_own)) return "";
+  if (is_isolated)
+    return "no response, and no other member was found; check that it is running, is reachable "
+           "over UDP, and has the same --cluster-key";
+  std::optional<std::string> problem;
+  for (const auto& member : membership.table().members()) {
+    if (std::ranges::count(endpoints, member.claim->endpoint) == 0) continue;
+    if (gossip::is_live(member.status)) return "";
+    if (member.status == gossip::MemberStatus::kDead) problem = "the cluster has declared it dead";
+  }
+  return problem;
+}
 
 // So that what is due at a time has happened.
 constexpr Duration kMoment = std::chrono::milliseconds(10);
@@ -25,8 +54,8 @@ constexpr std::size_t kMembersPerJoinCheck = 1000;
 
 }  // namespace
 
-GossipService::GossipService(Loop& loop, GossipConfig config, const PeerId& self, Random random,
-                             GossipHandlers handlers)
+GossipService::GossipService(net::Loop& loop, GossipConfig config, const PeerId& self,
+                             Random random, GossipHandlers handlers)
     : loop_(loop),
       config_(std::move(config)),
       self_(self),
@@ -36,7 +65,7 @@ GossipService::GossipService(Loop& loop, GossipConfig config, const PeerId& self
               [this](const Endpoint& from, MutableBytes datagram) { on_datagram(from, datagram); }),
       timer_(loop,
              [this] {
-               membership_->on_timeout(Loop::now());
+               membership_->on_timeout(net::Loop::now());
                drain();
              }),
       resolve_timer_(loop, [this] { resolve(); }),
@@ -56,13 +85,13 @@ Result<Endpoint> GossipService::start(std::uint16_t service_port) {
   // Of several addresses of this host others may see another one.
   config.endpoint_is_guess = !config_.advertised && local.address.is_any();
   config.endpoint = config_.advertised.value_or(local);
-  if (config.endpoint.address.is_any()) config.endpoint.address = main_address();
+  if (config.endpoint.address.is_any()) config.endpoint.address = net::main_address();
   if (config.endpoint.port == 0) config.endpoint.port = local.port;
   first_config_ = config;
-  be_member(std::move(config));
+  be_member(config);
   resolve();
   if (!config_.join.empty()) check_joins();
-  if (config_.keep) keep_timer_.arm(Loop::now() + kKeepFirstMembers);
+  if (config_.keep) keep_timer_.arm(net::Loop::now() + kKeepFirstMembers);
   drain();
   return local;
 }
@@ -70,7 +99,7 @@ Result<Endpoint> GossipService::start(std::uint16_t service_port) {
 void GossipService::be_member(gossip::MembershipConfig config) {
   sealer_.emplace(config.id, config.epoch, config_.keys);
   opener_.emplace(config.id, config.epoch, config_.keys);
-  membership_.emplace(std::move(config), Secret::random(), random_.fork("gossip"), Loop::now());
+  membership_.emplace(config, Secret::random(), random_.fork("gossip"), net::Loop::now());
   tell_seeds();
 }
 
@@ -83,22 +112,22 @@ void GossipService::set_keys(const Keyring& keys) {
 
 void GossipService::on_moved(const IpAddress& address) {
   if (!first_config_.endpoint_is_guess || address.is_loopback() || !membership_) return;
-  membership_->set_endpoint({address, membership_->self().endpoint.port}, Loop::now());
+  membership_->set_endpoint({address, membership_->self().endpoint.port}, net::Loop::now());
   drain();
 }
 
 void GossipService::doubt(const PeerId& id) {
-  membership_->doubt(id, Loop::now());
+  membership_->doubt(id, net::Loop::now());
   drain();
 }
 
 void GossipService::reach(const PeerId& id) {
-  membership_->reach(id, Loop::now());
+  membership_->reach(id, net::Loop::now());
   drain();
 }
 
 void GossipService::ask_absent() {
-  membership_->ask_absent(Loop::now());
+  membership_->ask_absent(net::Loop::now());
   drain();
 }
 
@@ -110,7 +139,7 @@ std::vector<gossip::ClaimPtr> GossipService::owners_of(const SwarmId& swarm, std
 
 std::vector<gossip::ClaimPtr> GossipService::all_owners_of(const SwarmId& swarm,
                                                            std::size_t count) {
-  std::vector<gossip::ClaimPtr> owners = membership_->owners_of(swarm, count, Loop::now());
+  std::vector<gossip::ClaimPtr> owners = membership_->owners_of(swarm, count, net::Loop::now());
   drain();
   return owners;
 }
@@ -124,7 +153,7 @@ void GossipService::leave() {
   change_is_due_ = true;  // changes are nobody's business from here on
   keep_timer_.arm(kNever);
   join_timer_.arm(kNever);
-  membership_->leave(Loop::now());
+  membership_->leave(net::Loop::now());
   drain();
 }
 
@@ -137,9 +166,9 @@ void GossipService::renew() {
     // They know it no longer, but it knows them.
     if (std::vector<Endpoint> members = some_members(); !members.empty())
       config_.known = std::move(members);
-    membership_->leave(Loop::now());
+    membership_->leave(net::Loop::now());
     drain();
-    return renew_timer_.arm(Loop::now() + gossip::kLeaving + kMoment);
+    return renew_timer_.arm(net::Loop::now() + gossip::kLeaving + kMoment);
   }
   const auto identity = std::make_shared<gossip::MemberKey>();
   loop_.work(
@@ -147,9 +176,9 @@ void GossipService::renew() {
         // Of a new id any epoch is new.
         *identity = renew ? renew() : gossip::MemberKey{KeyPair::random().public_key, epoch};
       },
-      [this, identity, alive = std::weak_ptr<bool>(alive_)] {
-        if (!alive.expired() && !is_leaving_) begin_anew(*identity);
-      });
+      lifetime_.guard([this, identity] {
+        if (!is_leaving_) begin_anew(*identity);
+      }));
 }
 
 void GossipService::begin_anew(const gossip::MemberKey& identity) {
@@ -158,10 +187,10 @@ void GossipService::begin_anew(const gossip::MemberKey& identity) {
   config.epoch = identity.epoch;
   config.endpoint = membership_->self().endpoint;
   config.service_port = membership_->self().service_port;
-  renewed_at_ = Loop::now();
+  renewed_at_ = net::Loop::now();
   told_version_ = ~std::uint64_t{0};  // all has changed
-  be_member(std::move(config));
-  log_info("rejoined the cluster with the new identity " + self_.short_hex());
+  be_member(config);
+  net::log_info("rejoined the cluster with the new identity " + self_.short_hex());
 }
 
 // ---- where others may be ----
@@ -174,30 +203,28 @@ void GossipService::resolve() {
   for (const HostPort& name : config_.join) {
     Target& target = targets_[name];
     if (std::exchange(target.resolving, true)) continue;  // a slow name server
-    loop_.resolve(name, [this, name,
-                         alive = std::weak_ptr<bool>(alive_)](Result<std::vector<Endpoint>> found) {
-      if (alive.expired()) return;
+    loop_.resolve(name, lifetime_.guard([this, name](Result<std::vector<Endpoint>> found) {
       Target& resolved = targets_[name];
       resolved.resolving = false;
       resolved.failure = found ? "" : found.error().message;
       // A name that cannot be looked up for a while keeps what it had.
       if (left() || !found || std::exchange(resolved.endpoints, *found) == *found) return;
       tell_seeds();
-    });
+    }));
   }
-  resolve_timer_.arm(Loop::now() + (is_alone() ? kResolveAlone : kResolveInCompany));
+  resolve_timer_.arm(net::Loop::now() + (is_alone() ? kResolveAlone : kResolveInCompany));
 }
 
 void GossipService::check_joins() {
-  const Time now = Loop::now();
+  const Time now = net::Loop::now();
   const auto intervals = static_cast<int>(1 + membership_->table().size() / kMembersPerJoinCheck);
   join_timer_.arm(now + intervals * kJoinCheckInterval);
   if (!is_alone()) {
     in_company_at_ = now;
-    if (is_isolated_) log_info("found other cluster members");
+    if (is_isolated_) net::log_info("found other cluster members");
   }
   is_isolated_ = now - in_company_at_ >= kAloneTooLong;
-  ServiceChecks checks;
+  net::ServiceChecks checks;
   for (const auto& [name, target] : targets_) {
     std::optional<std::string>& problem = checks[name.to_string()] = target.failure;
     if (target.failure.empty())
@@ -216,7 +243,7 @@ void GossipService::tell_seeds() {
                    static_cast<std::ptrdiff_t>(std::min(config_.known.size(), kMaxKnownMembers)));
   std::sort(seeds.begin(), seeds.end());
   seeds.erase(std::unique(seeds.begin(), seeds.end()), seeds.end());
-  membership_->set_seeds(std::move(seeds), Loop::now());
+  membership_->set_seeds(std::move(seeds), net::Loop::now());
   drain();
 }
 
@@ -235,7 +262,7 @@ std::vector<Endpoint> GossipService::some_members() {
 void GossipService::keep_members() {
   std::vector<Endpoint> members = some_members();
   kept_members_ |= !members.empty();
-  keep_timer_.arm(Loop::now() + (kept_members_ ? kKeepMembers : kKeepFirstMembers));
+  keep_timer_.arm(net::Loop::now() + (kept_members_ ? kKeepMembers : kKeepFirstMembers));
   if (members.empty()) return;  // those of earlier times are better than none
   loop_.work([keep = config_.keep, members = std::move(members)] { keep(members); }, [] {});
 }
@@ -247,17 +274,18 @@ void GossipService::on_datagram(const Endpoint& from, MutableBytes datagram) {
   const auto opened = opener_->open(datagram);
   if (const auto* why = std::get_if<DatagramRefusal>(&opened)) return note_refusal(from, *why);
   last_sender_ = from;
-  last_opened_at_ = Loop::now();
+  last_opened_at_ = net::Loop::now();
   const auto& good = std::get<OpenedDatagram>(opened);
   const Result<gossip::Packet> packet = gossip::decode_packet(good.packet);
   if (!packet)
-    return log_debug(absl::StrCat("gossip from ", from.to_string(), ": ", packet.error().message));
+    return net::log_debug(
+        absl::StrCat("gossip from ", from.to_string(), ": ", packet.error().message));
   const bool asked = membership_->asks_owners();
-  membership_->on_packet({from, good.sender, good.epoch, good.greeting}, *packet, Loop::now());
+  membership_->on_packet({from, good.sender, good.epoch, good.greeting}, *packet, net::Loop::now());
   drain();
   // All have answered that may own a swarm: who waits to announce it need not wait any longer. But
   // whoever is told may ask others, who answer as soon.
-  const Time now = Loop::now();
+  const Time now = net::Loop::now();
   if (asked && !membership_->asks_owners() && !is_leaving_ && hurried_at_ + kMembersSettle <= now) {
     hurried_at_ = now;
     change_is_due_ = true;
@@ -267,9 +295,9 @@ void GossipService::on_datagram(const Endpoint& from, MutableBytes datagram) {
 
 void GossipService::note_refusal(const Endpoint& from, DatagramRefusal why) {
   ++refusals_[static_cast<std::size_t>(why)];
-  if (from == last_sender_ && Loop::now() < last_opened_at_ + kCopiesWithin) return;
+  if (from == last_sender_ && net::Loop::now() < last_opened_at_ + kCopiesWithin) return;
   if (why != DatagramRefusal::kUnknownKey || std::exchange(warned_of_key_, true)) return;
-  log_warn(absl::StrCat(
+  net::log_warn(absl::StrCat(
       "dropping datagrams from ", from.to_string(),
       ": wrong cluster key, or not p2p traffic; check that all hosts have the same --cluster-key"));
 }
@@ -295,16 +323,16 @@ void GossipService::drain() {
     } else if (const auto* known = std::get_if<gossip::AbsentKnown>(&*action)) {
       if (handlers_.on_absent_known) handlers_.on_absent_known(known->answers);
     } else {
-      log_warn(
+      net::log_warn(
           "another process has this member's identity, probably from a copied state folder or "
           "disk; rejoining the cluster with a new identity");
-      renew_timer_.arm(std::max(Loop::now(), renewed_at_ + kIdentityInterval));
+      renew_timer_.arm(std::max(net::Loop::now(), renewed_at_ + kIdentityInterval));
     }
   }
   const std::uint64_t version = membership_->table().version();
   if (version != std::exchange(told_version_, version) && !std::exchange(change_is_due_, true))
-    change_timer_.arm(Loop::now() + kMembersSettle);
+    change_timer_.arm(net::Loop::now() + kMembersSettle);
   timer_.arm(membership_->next_timeout());
 }
 
-}  // namespace p2p::net
+}  // namespace p2p::node

@@ -14,11 +14,12 @@
 #include "crypto/datagram.h"
 #include "crypto/keyring.h"
 #include "gossip/membership.h"
+#include "net/lifetime.h"
 #include "net/loop.h"
-#include "net/service_table.h"
+#include "net/service_health.h"
 #include "net/udp_socket.h"
 
-namespace p2p::net {
+namespace p2p::node {
 
 // The names of --join are looked up anew after so long: while nobody is found, and in company.
 inline constexpr Duration kResolveAlone = std::chrono::seconds(3);
@@ -61,7 +62,7 @@ struct GossipHandlers {
 
 class GossipService {
  public:
-  GossipService(Loop& loop, GossipConfig config, const PeerId& self, Random random,
+  GossipService(net::Loop& loop, GossipConfig config, const PeerId& self, Random random,
                 GossipHandlers handlers);
 
   // Binds, and begins to look for others. `service_port` as in gossip::Claim. The endpoint it
@@ -78,8 +79,8 @@ class GossipService {
   std::vector<gossip::ClaimPtr> owners_of(const SwarmId& swarm, std::size_t count);
   // The same with this member, if it is among them.
   std::vector<gossip::ClaimPtr> all_owners_of(const SwarmId& swarm, std::size_t count);
-  bool is_alone() const;                                // knows of no other live member
-  const ServiceTable& joins() const { return joins_; }  // of GossipConfig::join
+  bool is_alone() const;                                     // knows of no other live member
+  const net::ServiceTable& joins() const { return joins_; }  // of GossipConfig::join
   // Tells the others; the loop must run until left().
   void leave();
   bool left() const { return !membership_ || (is_leaving_ && membership_->left()); }
@@ -87,7 +88,7 @@ class GossipService {
   // After start(). Another one after each new identity.
   const gossip::Membership& membership() const { return *membership_; }
   Endpoint local() const { return socket_.local(); }
-  const UdpCounts& counts() const { return socket_.counts(); }
+  const net::UdpCounts& counts() const { return socket_.counts(); }
   // Datagrams that did not open, by DatagramRefusal.
   const std::array<std::uint64_t, kDatagramRefusals>& refusals() const { return refusals_; }
 
@@ -105,25 +106,25 @@ class GossipService {
   void begin_anew(const gossip::MemberKey& identity);
   void drain();
 
-  Loop& loop_;
+  net::Loop& loop_;
   GossipConfig config_;
   PeerId self_;
   Random random_;
   GossipHandlers handlers_;
   std::optional<DatagramSealer> sealer_;
   std::optional<DatagramOpener> opener_;
-  UdpSocket socket_;
+  net::UdpSocket socket_;
   gossip::MembershipConfig first_config_;
   std::optional<gossip::Membership> membership_;
-  Timer timer_, resolve_timer_, change_timer_, keep_timer_, join_timer_, renew_timer_;
+  net::Timer timer_, resolve_timer_, change_timer_, keep_timer_, join_timer_, renew_timer_;
   struct Target {
     std::vector<Endpoint> endpoints;
     std::string failure;     // of the last lookup, when there was none since that did not fail
     bool resolving = false;  // one lookup at a time
   };
   std::map<HostPort, Target> targets_;
-  ServiceTable joins_{"member"};
-  Time in_company_at_ = Loop::now();
+  net::ServiceTable joins_{"member"};
+  Time in_company_at_ = net::Loop::now();
   bool is_isolated_ = false;  // alone for kAloneTooLong
   std::uint64_t told_version_ = 0;
   bool change_is_due_ = false, warned_of_key_ = false, kept_members_ = false;
@@ -132,7 +133,7 @@ class GossipService {
   Time last_opened_at_ = Time::min();
   Time renewed_at_ = Time::min(), hurried_at_ = Time::min();
   std::array<std::uint64_t, kDatagramRefusals> refusals_{};
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  net::Lifetime lifetime_;
 };
 
-}  // namespace p2p::net
+}  // namespace p2p::node

@@ -2,11 +2,10 @@
 
 #include <set>
 #include <string>
-#include <utility>
 
 #include "crypto/rendezvous.h"
 
-namespace p2p::net {
+namespace p2p::node {
 
 std::vector<HostPort> new_trackers(const std::vector<HostPort>& known,
                                    const std::vector<HostPort>& named) {
@@ -31,4 +30,4 @@ std::vector<OwnerAddress> rank_trackers(const SwarmId& swarm, const std::vector<
   return ranked;
 }
 
-}  // namespace p2p::net
+}  // namespace p2p::node

@@ -5,7 +5,7 @@
 
 #include "node/announce_client.h"
 
-namespace p2p::net {
+namespace p2p::node {
 
 // At how many trackers of a list a peer is announced, and asks: with one that fails, newcomers
 // still find it at the other.
@@ -28,4 +28,4 @@ std::vector<HostPort> new_trackers(const std::vector<HostPort>& known,
 std::vector<OwnerAddress> rank_trackers(const SwarmId& swarm, const std::vector<HostPort>& trackers,
                                         const Secret& psk);
 
-}  // namespace p2p::net
+}  // namespace p2p::node

@@ -4,24 +4,22 @@
 #include <ctime>
 #include <utility>
 
-namespace p2p::net {
-LookupClient::LookupClient(Loop& loop, const SwarmId& swarm, TransportConfig config)
+namespace p2p::node {
+LookupClient::LookupClient(net::Loop& loop, const SwarmId& swarm, net::TransportConfig config)
     : loop_(loop),
       swarm_(swarm),
-      transport_(loop, std::move(config), [this](const Event& event) { on_event(event); }) {}
+      transport_(loop, std::move(config), [this](const net::Event& event) { on_event(event); }) {}
 
 std::size_t LookupClient::ask(const OwnerAddress& owner, Options options) {
   const std::size_t number = questions_.size();
   questions_.push_back({owner, std::move(options), {}, std::nullopt});
-  loop_.resolve(owner.where, [this, number, alive = std::weak_ptr<bool>(alive_)](
-                                 Result<std::vector<Endpoint>> found) {
-    if (alive.expired()) return;
+  loop_.resolve(owner.where, lifetime_.guard([this, number](Result<std::vector<Endpoint>> found) {
     if (!found) return dial(number, found.error());
     questions_[number].trace.is_resolved = true;
     questions_[number].places = *found;
     std::reverse(questions_[number].places.begin(), questions_[number].places.end());
-    dial(number, Error{ErrorCode::kUnreachable, "it has no address"});
-  });
+    dial(number, Error{ErrorCode::kUnreachable, "it has no address", Cause::kDns});
+  }));
   return number;
 }
 
@@ -34,13 +32,13 @@ void LookupClient::dial(std::size_t number, const Error& why) {
   question.places.pop_back();
 }
 
-void LookupClient::on_event(const Event& event) {
+void LookupClient::on_event(const net::Event& event) {
   const auto found = by_connection_.find(event.connection);
   if (found == by_connection_.end()) return;
   const std::size_t number = found->second;
   Question& question = questions_[number];
   Trace& trace = question.trace;
-  if (const auto* opened = std::get_if<Opened>(&event.what)) {
+  if (const auto* opened = std::get_if<net::Opened>(&event.what)) {
     trace.opened = *opened;
     if (question.options.handshake_only) {
       question.end(std::vector<tracker::PeerRecord>());
@@ -51,11 +49,11 @@ void LookupClient::on_event(const Event& event) {
     const auto& request = question.options.connect_back;
     trace.awaits_connect_back = request && opened->abilities.has(Ability::kConnectsBack);
     if (trace.awaits_connect_back) transport_.send(event.connection, tracker::Message(*request));
-  } else if (const auto* closed = std::get_if<Closed>(&event.what)) {
+  } else if (const auto* closed = std::get_if<net::Closed>(&event.what)) {
     by_connection_.erase(found);
     trace.awaits_connect_back = false;
     dial(number, explain_refusal(question.owner, closed->why));
-  } else if (const auto* received = std::get_if<Received>(&event.what)) {
+  } else if (const auto* received = std::get_if<net::Received>(&event.what)) {
     const auto* message = std::get_if<tracker::Message>(&received->message);
     if (!message) return;
     if (const auto* result = std::get_if<tracker::ConnectBackResult>(message)) {
@@ -71,4 +69,4 @@ void LookupClient::on_event(const Event& event) {
   }
 }
 
-}  // namespace p2p::net
+}  // namespace p2p::node

@@ -6,12 +6,13 @@
 #include <optional>
 #include <vector>
 
+#include "net/lifetime.h"
 #include "net/loop.h"
 #include "net/transport.h"
 #include "node/announce_client.h"
 #include "tracker/messages.h"
 
-namespace p2p::net {
+namespace p2p::node {
 
 class LookupClient {
  public:
@@ -25,7 +26,7 @@ class LookupClient {
   // How far a question has come.
   struct Trace {
     bool is_resolved = false;
-    std::optional<Opened> opened;
+    std::optional<net::Opened> opened;
     bool awaits_connect_back = false;
     std::optional<tracker::ConnectBackResult> connect_back;
     std::int64_t clock_lead = 0;  // seconds by which the clock of that result was ahead of ours
@@ -33,13 +34,14 @@ class LookupClient {
   };
 
   // The loop must outlive it.
-  LookupClient(Loop& loop, const SwarmId& swarm, TransportConfig config = short_messages());
+  LookupClient(net::Loop& loop, const SwarmId& swarm,
+               net::TransportConfig config = short_messages());
 
   // The number of the question; where a name has several addresses they are tried in turn.
   std::size_t ask(const OwnerAddress& owner) { return ask(owner, {{owner.psk}}); }
   std::size_t ask(const OwnerAddress& owner, Options options);
   const Trace& trace(std::size_t question) const { return questions_[question].trace; }
-  Transport& transport() { return transport_; }
+  net::Transport& transport() { return transport_; }
   // Nothing while it is open. Errors: kUnreachable, kRefused (another key), or what the owner says.
   const std::optional<Answer>& answer(std::size_t question) const {
     return questions_[question].answer;
@@ -56,19 +58,19 @@ class LookupClient {
     void end(Answer result) {
       if (answer) return;
       answer = std::move(result);
-      trace.answered = Loop::now();
+      trace.answered = net::Loop::now();
     }
   };
 
   void dial(std::size_t number, const Error& why);
-  void on_event(const Event& event);
+  void on_event(const net::Event& event);
 
-  Loop& loop_;
+  net::Loop& loop_;
   SwarmId swarm_;
   std::deque<Question> questions_;
-  std::map<ConnectionId, std::size_t> by_connection_;
-  Transport transport_;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  std::map<net::ConnectionId, std::size_t> by_connection_;
+  net::Transport transport_;
+  net::Lifetime lifetime_;
 };
 
-}  // namespace p2p::net
+}  // namespace p2p::node

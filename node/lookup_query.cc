@@ -11,12 +11,12 @@
 #include "node/observer.h"
 #include "node/queries.h"
 
-namespace p2p::net {
+namespace p2p::node {
 namespace {
 
 class PeerLookup {
  public:
-  PeerLookup(SteppedLoop& loop, const QueryConfig& config, const SwarmId& swarm,
+  PeerLookup(net::SteppedLoop& loop, const QueryConfig& config, const SwarmId& swarm,
              const Secret& owner_psk)
       : loop_(loop),
         config_(config),
@@ -81,7 +81,7 @@ class PeerLookup {
       const auto batch = rest.first(std::min(rest.size(), wanted));
       rest = rest.subspan(batch.size());
       for (Candidate& owner : batch) owner.request = client_.ask(owner.address);
-      P2P_TRY(loop_.run_until(Loop::now() + config_.timeout, [&] {
+      P2P_TRY(loop_.run_until(net::Loop::now() + config_.timeout, [&] {
         return std::all_of(batch.begin(), batch.end(),
                            [&](const Candidate& owner) { return response(owner).has_value(); });
       }));
@@ -107,7 +107,7 @@ class PeerLookup {
     return absl::StrCat(count, count == 1 ? " peer" : " peers");
   }
 
-  SteppedLoop& loop_;
+  net::SteppedLoop& loop_;
   const QueryConfig& config_;
   SwarmId swarm_;
   Secret owner_psk_;
@@ -116,7 +116,7 @@ class PeerLookup {
   std::size_t first_new_ = 0;
 };
 
-Result<LookupResult> look_up_under(const std::optional<Secret>& cluster_key, SteppedLoop& loop,
+Result<LookupResult> look_up_under(const std::optional<Secret>& cluster_key, net::SteppedLoop& loop,
                                    const QueryConfig& config, const Link& link,
                                    const std::vector<HostPort>& host_trackers) {
   P2P_ASSIGN(const Secret psk, peer_secret(link, cluster_key));
@@ -143,8 +143,8 @@ Result<LookupResult> look_up_under(const std::optional<Secret>& cluster_key, Ste
 
 }  // namespace
 
-Result<LookupResult> look_up_peers(SteppedLoop& loop, const QueryConfig& config, const Link& link,
-                                   const std::vector<HostPort>& host_trackers) {
+Result<LookupResult> look_up_peers(net::SteppedLoop& loop, const QueryConfig& config,
+                                   const Link& link, const std::vector<HostPort>& host_trackers) {
   const Keyring& keys = config.keys;
   if (keys.empty()) return look_up_under(std::nullopt, loop, config, link, host_trackers);
   P2P_ASSIGN(LookupResult result, look_up_under(keys[0], loop, config, link, host_trackers));
@@ -156,4 +156,4 @@ Result<LookupResult> look_up_peers(SteppedLoop& loop, const QueryConfig& config,
   return result;
 }
 
-}  // namespace p2p::net
+}  // namespace p2p::node

@@ -7,15 +7,15 @@
 #include "node/observer.h"
 #include "node/queries.h"
 
-namespace p2p::net {
+namespace p2p::node {
 
 Duration age_of(const gossip::MemberTable::Member& member) {
-  if (member.status != gossip::MemberStatus::kAlive) return Loop::now() - member.since;
+  if (member.status != gossip::MemberStatus::kAlive) return net::Loop::now() - member.since;
   const std::uint64_t now = clock_ms();
   return std::chrono::milliseconds(now - std::min(now, member.claim->epoch));
 }
 
-Result<MemberList> list_members(SteppedLoop& loop, const QueryConfig& config,
+Result<MemberList> list_members(net::SteppedLoop& loop, const QueryConfig& config,
                                 const std::vector<std::string>& statuses) {
   MemberList list;
   Observer observer(loop, observer_config(config.keys, config.join, config.known), config.timeout);
@@ -36,7 +36,7 @@ Result<MemberList> list_members(SteppedLoop& loop, const QueryConfig& config,
   return list;
 }
 
-Result<MemberList> find_silent_members(SteppedLoop& loop, const QueryConfig& config) {
+Result<MemberList> find_silent_members(net::SteppedLoop& loop, const QueryConfig& config) {
   MemberList list;
   Observer observer(loop, observer_config(config.keys, config.join, config.known), config.timeout);
   P2P_TRY(observer.join(list.warnings));
@@ -61,4 +61,4 @@ Result<MemberList> find_silent_members(SteppedLoop& loop, const QueryConfig& con
   return list;
 }
 
-}  // namespace p2p::net
+}  // namespace p2p::node

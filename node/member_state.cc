@@ -15,7 +15,7 @@
 #include "os/private_file.h"
 #include "os/state_folder.h"
 
-namespace p2p::net {
+namespace p2p::node {
 namespace {
 
 // Of an identity, or of the members that were known: both are far smaller.
@@ -80,7 +80,7 @@ MemberState passing_member() {
 MemberState renewed_member(const std::filesystem::path& identity_file) {
   MemberState state = passing_member();
   if (const Status kept = keep_identity(identity_file, state); !kept)
-    log_warn("cannot save this member's new identity: " + kept.error().message);
+    net::log_warn("cannot save this member's new identity: " + kept.error().message);
   return state;
 }
 
@@ -90,8 +90,8 @@ Result<MemberState> open_member_state(std::uint16_t port) {
   const std::filesystem::path file = folder / absl::StrCat(port, ".json");
   auto lock = lock_file(folder / absl::StrCat(port, ".lock"));
   if (!lock && lock.error().code == ErrorCode::kExists) {
-    log_info(absl::StrCat("another process uses this host's member identity for port ", port,
-                          "; joining as a new member"));
+    net::log_info(absl::StrCat("another process uses this host's member identity for port ", port,
+                               "; joining as a new member"));
     return passing_member();
   }
   if (!lock) return lock.error();
@@ -135,7 +135,7 @@ void keep_known(const std::filesystem::path& file, const std::vector<Endpoint>& 
   std::string text;
   for (const Endpoint& member : members) absl::StrAppend(&text, member.to_string(), "\n");
   if (const Status written = write_private_file(file, text, Replace::kYes); !written)
-    log_warn("cannot save the list of cluster members: " + written.error().message);
+    net::log_warn("cannot save the list of cluster members: " + written.error().message);
 }
 
-}  // namespace p2p::net
+}  // namespace p2p::node

@@ -11,7 +11,7 @@
 #include "base/result.h"
 #include "crypto/keys.h"
 
-namespace p2p::net {
+namespace p2p::node {
 
 // Of the wall clock, since 1970: what epochs are made of.
 std::uint64_t clock_ms();
@@ -45,4 +45,4 @@ inline constexpr std::uint16_t kUsualGossipPort = 7946;
 // Replaces what is kept; problems are logged.
 void keep_known(const std::filesystem::path& file, const std::vector<Endpoint>& members);
 
-}  // namespace p2p::net
+}  // namespace p2p::node

@@ -6,10 +6,10 @@
 #include "absl/hash/hash.h"
 #include "gossip/ownership.h"
 
-namespace p2p::net {
+namespace p2p::node {
 
-NameHandover::NameHandover(Loop& loop, const tracker::NameTable& table, GossipService& gossip,
-                           OwnerConnections& connections, const ClusterKeys& keys)
+NameHandover::NameHandover(net::Loop& loop, const tracker::NameTable& table, GossipService& gossip,
+                           OwnerConnections& connections, const net::ClusterKeys& keys)
     : loop_(loop),
       table_(table),
       gossip_(gossip),
@@ -23,7 +23,7 @@ NameHandover::Name::~Name() {
 }
 
 void NameHandover::on_announce(const SwarmId& id) {
-  const Bytes& record = table_.word(id);
+  const Bytes& record = table_.signed_record(id);
   if (record.empty()) return;
   const std::size_t hash = absl::Hash<Bytes>()(record);
   if (const auto known = names_.find(id); known != names_.end()) {
@@ -40,12 +40,13 @@ void NameHandover::on_cluster_changed() {
 }
 
 void NameHandover::schedule() {
-  if (!std::exchange(is_scheduled_, true)) timer_.arm(Loop::now() + kHandoverInterval);
+  if (!std::exchange(is_scheduled_, true)) timer_.arm(net::Loop::now() + kHandoverInterval);
 }
 
 void NameHandover::run_round() {
   is_scheduled_ = false;
-  std::erase_if(names_, [&](const auto& entry) { return table_.word(entry.first).empty(); });
+  std::erase_if(names_,
+                [&](const auto& entry) { return table_.signed_record(entry.first).empty(); });
   auto next = names_.upper_bound(cursor_);
   for (std::size_t seen = 0, handled = 0; seen < names_.size(); ++seen, ++next) {
     if (next == names_.end()) next = names_.begin();
@@ -77,7 +78,7 @@ void NameHandover::hand_over(const SwarmId& id, Name& name) {
   name.client =
       std::make_unique<AnnounceClient>(loop_, connections_, waiting, config, Random(random_seed()),
                                        [](const std::vector<tracker::PeerRecord>&) {});
-  name.client->set_word(table_.word(id));
+  name.client->set_word(table_.signed_record(id));
   // A client must not be changed from its own callback, so the next round leaves this owner.
   name.client->set_on_word([this, &name](const HostPort& owner, const std::optional<Bytes>&) {
     name.owners[owner].has_responded = name.is_due = true;
@@ -85,4 +86,4 @@ void NameHandover::hand_over(const SwarmId& id, Name& name) {
   });
 }
 
-}  // namespace p2p::net
+}  // namespace p2p::node

@@ -12,7 +12,7 @@
 #include "node/gossip_service.h"
 #include "tracker/name_table.h"
 
-namespace p2p::net {
+namespace p2p::node {
 
 // Finding a name's owners reads the whole member table, so the work is spread over rounds.
 inline constexpr Duration kHandoverInterval = std::chrono::milliseconds(500);
@@ -21,8 +21,8 @@ inline constexpr std::size_t kNamesPerHandover = 32;
 class NameHandover {
  public:
   // All arguments must outlive it.
-  NameHandover(Loop& loop, const tracker::NameTable& table, GossipService& gossip,
-               OwnerConnections& connections, const ClusterKeys& keys);
+  NameHandover(net::Loop& loop, const tracker::NameTable& table, GossipService& gossip,
+               OwnerConnections& connections, const net::ClusterKeys& keys);
 
   // The table may have a newer record of this name.
   void on_announce(const SwarmId& id);
@@ -47,15 +47,15 @@ class NameHandover {
   void run_round();
   void hand_over(const SwarmId& id, Name& name);
 
-  Loop& loop_;
+  net::Loop& loop_;
   const tracker::NameTable& table_;
   GossipService& gossip_;
   OwnerConnections& connections_;
-  const ClusterKeys& keys_;
+  const net::ClusterKeys& keys_;
   std::map<SwarmId, Name> names_;
   SwarmId cursor_ = {};  // the next round starts after this name
   bool is_scheduled_ = false;
-  Timer timer_;
+  net::Timer timer_;
 };
 
-}  // namespace p2p::net
+}  // namespace p2p::node

@@ -14,18 +14,18 @@
 #include "net/log.h"
 #include "node/link_owners.h"
 
-namespace p2p::net {
-Node::Node(Loop& loop, TransportConfig config)
+namespace p2p::node {
+Node::Node(net::Loop& loop, net::TransportConfig config)
     : loop_(loop),
       random_(random_seed()),
       first_message_timeout_(config.timeouts.first_message),
-      transport_(loop, config, [this](const Event& event) { on_event(event); }),
+      transport_(loop, config, [this](const net::Event& event) { on_event(event); }),
       owners_(loop, transport_, random_.fork("owners"), transport_.max_connections() / 2),
       silent_timer_(loop, [this] { close_silent(); }) {
   transport_.set_cluster_keys(std::move(config.accepted_psks));
 }
 
-void Node::answer_announces(tracker::OwnerConfig config, std::optional<StoreAddress> store) {
+void Node::answer_announces(tracker::OwnerConfig config, std::optional<redis::StoreAddress> store) {
   owner_service_.emplace(loop_, transport_, config, random_.fork("owner"), std::move(store));
 }
 
@@ -77,7 +77,8 @@ Result<Endpoint> Node::join_cluster(GossipConfig config, std::uint16_t service_p
   P2P_CHECK(owner_service_ || config.observer);
   GossipHandlers handlers;
   handlers.on_change = [this] {
-    log_debug("members of the cluster: " + std::to_string(gossip_->membership().table().live()));
+    net::log_debug("members of the cluster: " +
+                   std::to_string(gossip_->membership().table().live()));
     rank_members();
     if (handover_) handover_->on_cluster_changed();
   };
@@ -104,12 +105,13 @@ void Node::watch_addresses() {
 // All who are told where this host is hear it anew.
 void Node::on_moved(const std::vector<IpAddress>& addresses, bool any_gone) {
   if (addresses.front().is_loopback()) {
-    log_warn("this host has lost its network address; waiting for a new one");
+    net::log_warn("this host has lost its network address; waiting for a new one");
   } else {
     std::vector<std::string> texts;
+    texts.reserve(addresses.size());
     for (const IpAddress& address : addresses) texts.push_back(address.to_string());
-    log_info("this host's address is now " + absl::StrJoin(texts, ", ") +
-             "; notifying trackers and peers");
+    net::log_info("this host's address is now " + absl::StrJoin(texts, ", ") +
+                  "; notifying trackers and peers");
   }
   if (gossip_) gossip_->on_moved(addresses.front());
   for (auto& [id, swarm] : swarms_) swarm.on_moved();
@@ -169,7 +171,7 @@ void Node::refresh_announcers() {
 }
 
 // Asked once for each connection.
-HostedSwarm* Node::dialler_of(ConnectionId id) {
+HostedSwarm* Node::dialler_of(net::ConnectionId id) {
   for (auto& [swarm_id, swarm] : swarms_)
     if (swarm.session().owns(id)) return &swarm;
   return nullptr;
@@ -189,23 +191,23 @@ bool Node::has_said_all() const {
                      [](const auto& connection) { return connection.second.flushed; });
 }
 
-void Node::on_event(const Event& event) {
-  const ConnectionId id = event.connection;
-  if (const auto* opened = std::get_if<Opened>(&event.what)) return on_opened(id, *opened);
-  if (const auto* received = std::get_if<Received>(&event.what))
+void Node::on_event(const net::Event& event) {
+  const net::ConnectionId id = event.connection;
+  if (const auto* opened = std::get_if<net::Opened>(&event.what)) return on_opened(id, *opened);
+  if (const auto* received = std::get_if<net::Received>(&event.what))
     return on_received(id, received->message);
-  if (const auto* closed = std::get_if<Closed>(&event.what)) return on_closed(id, closed->why);
+  if (const auto* closed = std::get_if<net::Closed>(&event.what)) return on_closed(id, closed->why);
   const auto found = opened_.find(id);
   if (found == opened_.end()) return;
-  if (std::holds_alternative<Flushed>(event.what))
+  if (std::holds_alternative<net::Flushed>(event.what))
     found->second.flushed = true;
   else if (found->second.swarm)
     found->second.swarm->session().on_transfer(event);
 }
 
-void Node::on_opened(ConnectionId id, const Opened& opened) {
+void Node::on_opened(net::ConnectionId id, const net::Opened& opened) {
   OpenConnection& connection = opened_.emplace(id, OpenConnection{opened}).first->second;
-  const Time deadline = Loop::now() + first_message_timeout_;
+  const Time deadline = net::Loop::now() + first_message_timeout_;
   if (unheard_.empty()) silent_timer_.arm(deadline);
   unheard_.emplace_back(deadline, id);
   if (opened.outbound ? connect_backs_.end(id, true)
@@ -213,18 +215,18 @@ void Node::on_opened(ConnectionId id, const Opened& opened) {
     return close(id, connection, "only tests a port");
   if (!opened.outbound) return;
   connection.to_owner = owners_.owns(id);
-  connection.family = connection.to_owner ? Family::kAnnounce : Family::kSwarm;
+  connection.family = connection.to_owner ? net::Family::kAnnounce : net::Family::kSwarm;
   if (connection.to_owner) return owners_.on_opened(id, opened);
   connection.swarm = dialler_of(id);
   if (!connection.swarm) return close(id, connection, "the swarm is no longer active");
   connection.swarm->session().on_opened(id, opened);
 }
 
-void Node::on_received(ConnectionId id, const WireMessage& message) {
+void Node::on_received(net::ConnectionId id, const net::WireMessage& message) {
   const auto found = opened_.find(id);
   if (found == opened_.end() || found->second.closing) return;
   OpenConnection& connection = found->second;
-  const Family family = family_of(message);
+  const net::Family family = net::family_of(message);
   if (connection.family.value_or(family) != family)
     return close(id, connection, "announces and swarm messages on one connection");
   connection.family = family;
@@ -240,8 +242,9 @@ bool Node::may_announce(const Secret& psk, const tracker::Message& message) cons
   return found != served_.end() && found->second.psk == psk;
 }
 
-void Node::hand_on(ConnectionId id, OpenConnection& connection, const WireMessage& message) {
-  const Opened& from = connection.opened;
+void Node::hand_on(net::ConnectionId id, OpenConnection& connection,
+                   const net::WireMessage& message) {
+  const net::Opened& from = connection.opened;
   if (const auto* announce = std::get_if<tracker::Message>(&message)) {
     if (connection.to_owner) return owners_.on_message(id, *announce);
     if (!may_announce(from.psk, *announce))
@@ -271,7 +274,8 @@ void Node::hand_on(ConnectionId id, OpenConnection& connection, const WireMessag
 }
 
 // By the first message of one who connected. False: there is none, or it is not for him.
-bool Node::find_swarm(ConnectionId id, OpenConnection& connection, const peer::Message& first) {
+bool Node::find_swarm(net::ConnectionId id, OpenConnection& connection,
+                      const peer::Message& first) {
   if (std::holds_alternative<peer::Peers>(first)) return false;  // does not say why it came
   const auto refuse = [&](peer::Bye bye, const std::string& why) {
     transport_.send(id, peer::Message(std::move(bye)));
@@ -299,19 +303,19 @@ bool Node::find_swarm(ConnectionId id, OpenConnection& connection, const peer::M
   return true;
 }
 
-void Node::close(ConnectionId id, OpenConnection& connection, const std::string& why) {
+void Node::close(net::ConnectionId id, OpenConnection& connection, const std::string& why) {
   connection.closing = true;
-  log_debug("closing " + connection.opened.remote.to_string() + ": " + why);
+  net::log_debug("closing " + connection.opened.remote.to_string() + ": " + why);
   transport_.close(id);
 }
 
-void Node::on_closed(ConnectionId id, const Error& why) {
+void Node::on_closed(net::ConnectionId id, const Error& why) {
   owners_.on_closed(id, why);
   connect_backs_.end(id, false);
   const auto found = opened_.find(id);
   HostedSwarm* const swarm = found == opened_.end() ? dialler_of(id) : found->second.swarm;
   if (found == opened_.end()) {
-    if (why.code != ErrorCode::kUnreachable) log_debug("connection failed: " + why.message);
+    if (why.code != ErrorCode::kUnreachable) net::log_debug("connection failed: " + why.message);
   } else {
     opened_.erase(found);
   }
@@ -320,7 +324,7 @@ void Node::on_closed(ConnectionId id, const Error& why) {
 }
 
 void Node::close_silent() {
-  const Time now = Loop::now();
+  const Time now = net::Loop::now();
   while (!unheard_.empty() && unheard_.front().first <= now) {
     const auto found = opened_.find(unheard_.front().second);
     if (found != opened_.end() && !found->second.settled && !found->second.closing)
@@ -330,8 +334,8 @@ void Node::close_silent() {
   if (!unheard_.empty()) silent_timer_.arm(unheard_.front().first);
 }
 
-TransportConfig transport_config(const PeerConfig& config) {
-  TransportConfig transport;
+net::TransportConfig transport_config(const PeerConfig& config) {
+  net::TransportConfig transport;
   transport.keys = config.identity;
   transport.lanes = config.lanes;
   transport.limits = config.limits;
@@ -344,7 +348,7 @@ TransportConfig transport_config(const PeerConfig& config) {
 
 Endpoint default_listen_endpoint() {
   const int probe = socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  sockaddr_storage any = sockaddr_of(Endpoint{*IpAddress::parse("::"), 0});
+  sockaddr_storage any = net::sockaddr_of(Endpoint{*IpAddress::parse("::"), 0});
   const bool v6 =
       probe >= 0 && bind(probe, reinterpret_cast<sockaddr*>(&any), sizeof(sockaddr_in6)) == 0;
   if (probe >= 0) ::close(probe);
@@ -354,10 +358,10 @@ Endpoint default_listen_endpoint() {
 std::vector<Endpoint> reachable_endpoints(const Endpoint& local) {
   if (!local.address.is_any()) return {local};
   std::vector<Endpoint> endpoints;
-  for (const IpAddress& address : host_addresses())
+  for (const IpAddress& address : net::host_addresses())
     if (!local.address.is_v4() || address.is_v4()) endpoints.push_back({address, local.port});
   if (endpoints.empty()) endpoints.push_back({*IpAddress::parse("127.0.0.1"), local.port});
   return endpoints;
 }
 
-}  // namespace p2p::net
+}  // namespace p2p::node

@@ -15,12 +15,12 @@
 #include "net/transport.h"
 #include "node/connect_backs.h"
 #include "node/gossip_service.h"
-#include "node/hosted_swarm.h"
 #include "node/name_handover.h"
 #include "node/owner_service.h"
+#include "node/swarm/hosted_swarm.h"
 #include "node/tracker_monitor.h"
 
-namespace p2p::net {
+namespace p2p::node {
 
 // Past their handshake: of a tracker or a member that holds no content, and of a member that does.
 inline constexpr std::size_t kMaxTrackerConnections = 50'000;
@@ -41,18 +41,18 @@ struct PeerConfig {
   std::optional<GossipConfig> gossip;
   KeyPair identity = KeyPair::random();  // of the member, and of the peer
   unsigned lanes = 1;
-  BandwidthLimits limits;
-  ConnectionTimeouts timeouts;
+  net::BandwidthLimits limits;
+  net::ConnectionTimeouts timeouts;
 };
-TransportConfig transport_config(const PeerConfig& config);
+net::TransportConfig transport_config(const PeerConfig& config);
 
 class Node {
  public:
   // The accepted_psks of the config are its first cluster keys.
-  Node(Loop& loop, TransportConfig config);
+  Node(net::Loop& loop, net::TransportConfig config);
 
   // At most once, before or after connections come in.
-  void answer_announces(tracker::OwnerConfig config, std::optional<StoreAddress> store = {});
+  void answer_announces(tracker::OwnerConfig config, std::optional<redis::StoreAddress> store = {});
   // A swarm from now on, before or after connections come in; of a swarm that is not there. Who
   // connects must have its psk, which is accepted beside those of the transport's config. At most
   // kMaxHostedSwarms, and kMaxHostedBlobs.
@@ -93,20 +93,20 @@ class Node {
   bool quiet() const { return opened_.empty() && (!gossip_ || gossip_->left()); }
   bool has_said_all() const;
 
-  Loop& loop() { return loop_; }
-  Transport& transport() { return transport_; }
+  net::Loop& loop() { return loop_; }
+  net::Transport& transport() { return transport_; }
   OwnerConnections& owner_connections() { return owners_; }
   OwnerService* owner_service() { return owner_service_ ? &*owner_service_ : nullptr; }
 
  private:
   struct OpenConnection {
-    Opened opened;
-    std::optional<Family> family;  // what the connection is for
-    bool flushed = false;          // all that was to be said is on its way
-    HostedSwarm* swarm = nullptr;  // whose dial to a peer it is, or that its Join named
-    bool to_owner = false;         // that we announce to
-    bool settled = false;          // it has said Join, or something to an owner
-    bool announces = false;        // to us: our owner knows it
+    net::Opened opened;
+    std::optional<net::Family> family;  // what the connection is for
+    bool flushed = false;               // all that was to be said is on its way
+    HostedSwarm* swarm = nullptr;       // whose dial to a peer it is, or that its Join named
+    bool to_owner = false;              // that we announce to
+    bool settled = false;               // it has said Join, or something to an owner
+    bool announces = false;             // to us: our owner knows it
     bool asked_connect_back = false;
     bool closing = false;
   };
@@ -119,24 +119,24 @@ class Node {
 
   void add_served(HostedSwarm& swarm);
   bool may_announce(const Secret& psk, const tracker::Message& message) const;
-  void on_event(const Event& event);
-  void on_opened(ConnectionId id, const Opened& opened);
-  void on_received(ConnectionId id, const WireMessage& message);
-  bool find_swarm(ConnectionId id, OpenConnection& connection, const peer::Message& first);
-  void hand_on(ConnectionId id, OpenConnection& connection, const WireMessage& message);
-  void close(ConnectionId id, OpenConnection& connection, const std::string& why);
-  void on_closed(ConnectionId id, const Error& why);
+  void on_event(const net::Event& event);
+  void on_opened(net::ConnectionId id, const net::Opened& opened);
+  void on_received(net::ConnectionId id, const net::WireMessage& message);
+  bool find_swarm(net::ConnectionId id, OpenConnection& connection, const peer::Message& first);
+  void hand_on(net::ConnectionId id, OpenConnection& connection, const net::WireMessage& message);
+  void close(net::ConnectionId id, OpenConnection& connection, const std::string& why);
+  void on_closed(net::ConnectionId id, const Error& why);
   void close_silent();
   void rank_members();
   void watch_addresses();
   void on_moved(const std::vector<IpAddress>& addresses, bool any_gone);
   void accept_psks();
-  HostedSwarm* dialler_of(ConnectionId id);
+  HostedSwarm* dialler_of(net::ConnectionId id);
 
-  Loop& loop_;
+  net::Loop& loop_;
   Random random_;
   Duration first_message_timeout_;
-  Transport transport_;
+  net::Transport transport_;
   std::optional<OwnerService> owner_service_;
   ConnectBacks connect_backs_{transport_};
   std::vector<Secret> probe_psks_;  // see expect_connect_back()
@@ -148,11 +148,11 @@ class Node {
   std::map<SwarmId, HostedSwarm> swarms_;  // which stay where they are
   std::map<SwarmId, Served> served_;       // by the ids that peers use now
   PayloadBytes payload_of_dropped_;
-  absl::flat_hash_map<ConnectionId, OpenConnection> opened_;
-  std::deque<std::pair<Time, ConnectionId>> unheard_;  // in the order of their deadlines
-  Timer silent_timer_;
+  absl::flat_hash_map<net::ConnectionId, OpenConnection> opened_;
+  std::deque<std::pair<Time, net::ConnectionId>> unheard_;  // in the order of their deadlines
+  net::Timer silent_timer_;
   std::optional<TrackerMonitor> tracker_monitor_;
-  std::optional<AddressWatch> address_watch_;  // where others are told how to reach this host
+  std::optional<net::AddressWatch> address_watch_;  // where others are told how to reach this host
 };
 
 // The endpoint to listen on when nobody says: any free port, both families where the host has IPv6.
@@ -161,4 +161,4 @@ Endpoint default_listen_endpoint();
 // Where others can reach a listener: itself, or the host's addresses when it listens on all.
 std::vector<Endpoint> reachable_endpoints(const Endpoint& local);
 
-}  // namespace p2p::net
+}  // namespace p2p::node

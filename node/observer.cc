@@ -10,7 +10,7 @@
 #include "node/member_state.h"
 #include "node/node.h"
 
-namespace p2p::net {
+namespace p2p::node {
 namespace {
 
 // Of those that were asked, in an error text.
@@ -31,7 +31,7 @@ GossipConfig observer_config(const Keyring& keys, std::vector<HostPort> join,
   return config;
 }
 
-Observer::Observer(SteppedLoop& loop, GossipConfig config, Duration patience)
+Observer::Observer(net::SteppedLoop& loop, GossipConfig config, Duration patience)
     : loop_(loop),
       config_(config),
       patience_(patience),
@@ -44,7 +44,7 @@ Status Observer::join(std::vector<std::string>& warnings) {
   P2P_TRY(gossip_.start(0));
   const auto in_step = [&] { return gossip_.membership().in_step(); };
   for (std::size_t known = 0;;) {
-    P2P_ASSIGN(const bool done, loop_.run_until(Loop::now() + patience_, in_step));
+    P2P_ASSIGN(const bool done, loop_.run_until(net::Loop::now() + patience_, in_step));
     if (done) return {};
     const auto& heard = gossip_.membership().heard_view();
     if (!heard) return nobody_answers();
@@ -80,7 +80,7 @@ Error Observer::nobody_answers() {
     });
   const auto resolved = loop_.run_until(kNever, [&] { return waiting == 0; });
   if (!resolved) return resolved.error();
-  if (std::any_of(places.begin(), places.end(), is_udp_silent)) {
+  if (std::any_of(places.begin(), places.end(), net::is_udp_silent)) {
     absl::StrAppend(&text, "; the cluster key may be wrong, or a firewall may block UDP. ",
                     config_.is_closed ? "Check that --cluster-key is the file that the members use."
                                       : "If the cluster has a key, pass --cluster-key FILE.");
@@ -105,7 +105,7 @@ Status Observer::learn_absent() {
 
 Result<std::vector<gossip::ClaimPtr>> Observer::owners_of(const SwarmId& swarm) {
   std::vector<gossip::ClaimPtr> owners;
-  P2P_TRY(loop_.run_until(Loop::now() + patience_, [&] {
+  P2P_TRY(loop_.run_until(net::Loop::now() + patience_, [&] {
     owners = gossip_.owners_of(swarm, gossip::kOwners);
     return !gossip_.membership().asks_owners();
   }));
@@ -114,11 +114,11 @@ Result<std::vector<gossip::ClaimPtr>> Observer::owners_of(const SwarmId& swarm) 
 
 // False: all have answered meanwhile.
 Result<bool> Observer::ping_all(const std::set<PeerId>& members) {
-  const Time start = Loop::now();
+  const Time start = net::Loop::now();
   auto next = members.begin();
   double sent = 0;
   P2P_TRY(loop_.run_until(kNever, [&] {
-    const double due = 1 + to_seconds(Loop::now() - start) * kReachPerSecond;
+    const double due = 1 + to_seconds(net::Loop::now() - start) * kReachPerSecond;
     for (; next != members.end() && sent < due; ++next) {
       if (reached_.contains(*next)) continue;
       gossip_.reach(*next);
@@ -129,7 +129,7 @@ Result<bool> Observer::ping_all(const std::set<PeerId>& members) {
   const auto all_answered = [&] {
     return std::includes(reached_.begin(), reached_.end(), members.begin(), members.end());
   };
-  return loop_.run_until(Loop::now() + kReachInterval, all_answered);
+  return loop_.run_until(net::Loop::now() + kReachInterval, all_answered);
 }
 
 Result<std::set<PeerId>> Observer::find_silent(std::set<PeerId> members) {
@@ -142,4 +142,4 @@ Result<std::set<PeerId>> Observer::find_silent(std::set<PeerId> members) {
   return members;
 }
 
-}  // namespace p2p::net
+}  // namespace p2p::node

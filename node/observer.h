@@ -9,7 +9,7 @@
 #include "net/stepped_loop.h"
 #include "node/gossip_service.h"
 
-namespace p2p::net {
+namespace p2p::node {
 
 // `keys` is empty for an open cluster. `join` and `known` are as in GossipConfig.
 GossipConfig observer_config(const Keyring& keys, std::vector<HostPort> join,
@@ -18,7 +18,7 @@ GossipConfig observer_config(const Keyring& keys, std::vector<HostPort> join,
 class Observer {
  public:
   // The loop must outlive it.
-  Observer(SteppedLoop& loop, GossipConfig config, Duration patience);
+  Observer(net::SteppedLoop& loop, GossipConfig config, Duration patience);
 
   // Until its view is that of the member that answered last; a view that still grows is waited for.
   // kUnreachable, with what to do, where nobody answers; kInterrupted.
@@ -38,7 +38,7 @@ class Observer {
   Error nobody_answers();
   Result<bool> ping_all(const std::set<PeerId>& members);
 
-  SteppedLoop& loop_;
+  net::SteppedLoop& loop_;
   GossipConfig config_;
   Duration patience_;
   std::optional<std::size_t> absent_answers_;
@@ -51,4 +51,4 @@ inline constexpr double kReachPerSecond = 1000;
 inline constexpr int kReachTries = 3;
 inline constexpr Duration kReachInterval = std::chrono::seconds(1);
 
-}  // namespace p2p::net
+}  // namespace p2p::node

@@ -1,12 +1,10 @@
 #include "node/own_address.h"
 
-#include <algorithm>
-
 #include "content/link.h"
 #include "net/log.h"
 #include "node/node.h"
 
-namespace p2p::net {
+namespace p2p::node {
 
 std::vector<HostPort> own_addresses(const std::vector<HostPort>& advertised,
                                     const Endpoint& local) {
@@ -30,7 +28,7 @@ std::vector<Endpoint> own_endpoints(const std::vector<HostPort>& advertised,
 void warn_without_network(const std::vector<HostPort>& advertised, const Endpoint& local) {
   if (advertised.empty() && local.address.is_any() &&
       reachable_endpoints(local).front().address.is_loopback())
-    log_warn(
+    net::log_warn(
         "this host has no network address, so links use 127.0.0.1, which works on this host only; "
         "connect it to a network and restart, or pass its address with --advertise");
 }
@@ -43,4 +41,4 @@ std::vector<HostPort> member_addresses(const GossipService& gossip,
   return addresses;
 }
 
-}  // namespace p2p::net
+}  // namespace p2p::node

@@ -6,7 +6,7 @@
 #include "base/endpoint.h"
 #include "node/gossip_service.h"
 
-namespace p2p::net {
+namespace p2p::node {
 
 // `advertised` with the port of `local` where it has none; where nothing is advertised, the
 // addresses that the host knows itself by.
@@ -21,4 +21,4 @@ void warn_without_network(const std::vector<HostPort>& advertised, const Endpoin
 std::vector<HostPort> member_addresses(const GossipService& gossip,
                                        const std::vector<HostPort>& join);
 
-}  // namespace p2p::net
+}  // namespace p2p::node

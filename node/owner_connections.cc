@@ -7,10 +7,9 @@
 #include "crypto/keys.h"
 #include "crypto/rendezvous.h"
 #include "net/address.h"
-#include "net/log.h"
 #include "tracker/owner.h"
 
-namespace p2p::net {
+namespace p2p::node {
 namespace {
 
 std::string key_problem(const Secret& psk) {
@@ -26,7 +25,7 @@ std::string outage_reason(const Error& why, const Secret& psk) {
 // Our listener on the network that leads to the owner. None if other hosts cannot dial it there.
 std::optional<Endpoint> listener_towards(const Endpoint& owner, const Endpoint& listener) {
   if (listener.port == 0 || owner.address.is_loopback()) return std::nullopt;
-  const std::optional<IpAddress> source = source_address(owner);
+  const std::optional<IpAddress> source = net::source_address(owner);
   if (!source) return std::nullopt;
   const bool listens_there = listener.address.is_any()
                                  ? source->is_v4() || !listener.address.is_v4()
@@ -49,14 +48,14 @@ bool OwnerConnections::may_name(const IpAddress& owner, const IpAddress& peer) {
   return !peer.is_loopback() && (!peer.is_link_local() || owner.is_link_local());
 }
 
-TransportConfig short_messages() {
-  TransportConfig config;
+net::TransportConfig short_messages() {
+  net::TransportConfig config;
   config.lanes = 0;
   config.short_messages = true;
   return config;
 }
 
-OwnerConnections::OwnerConnections(Loop& loop, Transport& transport, Random random,
+OwnerConnections::OwnerConnections(net::Loop& loop, net::Transport& transport, Random random,
                                    std::size_t max_connections)
     : loop_(loop),
       transport_(transport),
@@ -94,7 +93,7 @@ OwnerConnections::OwnerId OwnerConnections::owner_for(const OwnerAddress& addres
   Owner& owner = owners_[id];
   owner.address = address;
   owner.name = std::move(name);
-  owner.retry_at = Loop::now();
+  owner.retry_at = net::Loop::now();
   arm();
   return id;
 }
@@ -137,7 +136,7 @@ void OwnerConnections::send(PlaceId id, tracker::Message message) {
   }
   const bool is_frame = std::holds_alternative<tracker::ReplicaFrame>(message);
   if (!is_answered && !is_frame && place.swarm != kProbeSwarm) count(owner);
-  transport_.send(owner.connection, WireMessage(std::move(message)));
+  transport_.send(owner.connection, net::WireMessage(std::move(message)));
 }
 
 // Lets the next have its turn.
@@ -173,10 +172,11 @@ void OwnerConnections::give_up(PlaceId id) {
   const bool was_asked = found->second.open && !found->second.again;
   shut(found->second);
   const Owner& owner = owners_.at(found->second.owner);
-  if (was_asked && owner.open && Loop::now() - owner.heard_at >= tracker::kAnswerTimeout)
+  if (was_asked && owner.open && net::Loop::now() - owner.heard_at >= tracker::kAnswerTimeout)
     fail(found->second.owner,
          Error{ErrorCode::kUnreachable,
-               absl::StrCat(owner.address.where.to_string(), " is not responding")});
+               absl::StrCat(owner.address.where.to_string(), " is not responding"),
+               Cause::kTimeout});
 }
 
 void OwnerConnections::on_moved(bool any_gone) {
@@ -188,8 +188,8 @@ void OwnerConnections::on_moved(bool any_gone) {
       fail(id, Error{ErrorCode::kUnreachable,
                      absl::StrCat(owner.address.where.to_string(),
                                   ": reconnecting, since this host's address changed")});
-    owner.retry = tracker::kFirstRetry;
-    if (owner.retry_at != kNever) owner.retry_at = Loop::now();
+    owner.retry.reset();
+    if (owner.retry_at != kNever) owner.retry_at = net::Loop::now();
   }
   arm();
 }
@@ -208,7 +208,8 @@ void OwnerConnections::open_next(OwnerId id) {
     place.answered = false;
     ++owner.opening;
     if (place.again) {
-      transport_.send(owner.connection, WireMessage(*std::exchange(place.again, std::nullopt)));
+      transport_.send(owner.connection,
+                      net::WireMessage(*std::exchange(place.again, std::nullopt)));
       continue;
     }
     place.open = true;
@@ -222,7 +223,7 @@ bool OwnerConnections::may_open(Owner& owner) {
   if (owner.opening >= std::min(kOpeningPlaces, kFirstPlaces + owner.accepted)) return false;
   // Half of what is allowed: the rest is for what those who are announced have to say.
   const Time turn = owner.announced_until - tracker::kAnnounceAhead / 2;
-  if (turn <= Loop::now()) return true;
+  if (turn <= net::Loop::now()) return true;
   owner.next_turn_at = turn;
   arm();
   return false;
@@ -232,7 +233,7 @@ bool OwnerConnections::may_open(Owner& owner) {
 void OwnerConnections::count(Owner& owner) {
   const auto swarms = static_cast<Duration::rep>(owner.accepted + 1);
   owner.announced_until =
-      std::max(owner.announced_until, Loop::now()) + tracker::kAnnounceGap / swarms;
+      std::max(owner.announced_until, net::Loop::now()) + tracker::kAnnounceGap / swarms;
 }
 
 // ---- connections ----
@@ -245,7 +246,7 @@ void OwnerConnections::arm() {
 }
 
 void OwnerConnections::dial_due() {
-  const Time now = Loop::now();
+  const Time now = net::Loop::now();
   std::vector<OwnerId> due, turns;
   for (auto& [id, owner] : owners_) {
     if (owner.retry_at <= now) due.push_back(id);
@@ -261,12 +262,12 @@ void OwnerConnections::dial_due() {
 void OwnerConnections::dial(OwnerId id) {
   Owner& owner = owners_.at(id);
   owner.retry_at = kNever;
-  owner.tried_at = Loop::now();
+  owner.tried_at = net::Loop::now();
   const std::size_t attempt = ++owner.attempts;
-  loop_.resolve(owner.address.where, [this, id, attempt, alive = std::weak_ptr<bool>(alive_)](
-                                         Result<std::vector<Endpoint>> found) {
-    if (!alive.expired()) on_resolved(id, attempt, std::move(found));
-  });
+  loop_.resolve(owner.address.where,
+                lifetime_.guard([this, id, attempt](Result<std::vector<Endpoint>> found) {
+                  on_resolved(id, attempt, std::move(found));
+                }));
 }
 
 void OwnerConnections::on_resolved(OwnerId id, std::size_t attempt,
@@ -275,7 +276,7 @@ void OwnerConnections::on_resolved(OwnerId id, std::size_t attempt,
   if (at == owners_.end()) return;
   Owner& owner = at->second;
   if (!found) return fail(id, found.error());
-  if (!make_room_for(owner))
+  if (!make_space_for(owner))
     return fail(id, Error{ErrorCode::kLimit,
                           absl::StrCat(owner.address.where.to_string(), ": all ", max_connections_,
                                        " connections for trackers and members are in use")});
@@ -284,7 +285,7 @@ void OwnerConnections::on_resolved(OwnerId id, std::size_t attempt,
 }
 
 // False: those that have a connection have as many contents, or more.
-bool OwnerConnections::make_room_for(const Owner& owner) {
+bool OwnerConnections::make_space_for(const Owner& owner) {
   if (by_connection_.size() < max_connections_) return true;
   const auto fewer = [this](const auto& a, const auto& b) {
     return owners_.at(a.second).places.size() < owners_.at(b.second).places.size();
@@ -312,8 +313,7 @@ void OwnerConnections::fail(OwnerId id, Error why) {
   owner.opening = owner.accepted = 0;
   owner.announced_until = Time{};
   owner.next_turn_at = kNever;
-  owner.retry_at = Loop::now() + from_seconds(to_seconds(owner.retry) * (0.5 + random_.unit() / 2));
-  owner.retry = std::min(2 * owner.retry, tracker::kLastRetry);
+  owner.retry_at = net::Loop::now() + with_jitter(owner.retry.next(), random_);
   std::vector<PlaceId> lost;
   for (const auto& [swarm, place] : owner.places) {
     Place& closed = places_.at(place);
@@ -339,13 +339,11 @@ void OwnerConnections::tell_lost(std::vector<PlaceId> places, Error why) {
 }
 
 void OwnerConnections::later(std::function<void()> task) {
-  loop_.post([alive = std::weak_ptr<bool>(alive_), task = std::move(task)] {
-    if (!alive.expired()) task();
-  });
+  loop_.post(lifetime_.guard(std::move(task)));
 }
 
-ServiceChecks OwnerConnections::tracker_checks() const {
-  ServiceChecks checks;
+net::ServiceChecks OwnerConnections::tracker_checks() const {
+  net::ServiceChecks checks;
   for (const auto& [id, owner] : owners_) {
     if (!owner.address.is_tracker) continue;
     std::optional<std::string>& problem = checks[owner.address.where.to_string()];
@@ -357,7 +355,7 @@ ServiceChecks OwnerConnections::tracker_checks() const {
 
 // ---- events ----
 
-void OwnerConnections::on_opened(ConnectionId id, const Opened& opened) {
+void OwnerConnections::on_opened(net::ConnectionId id, const net::Opened& opened) {
   const OwnerId owner_id = by_connection_.at(id);
   Owner& owner = owners_.at(owner_id);
   owner.at = opened.remote.address;
@@ -368,24 +366,24 @@ void OwnerConnections::on_opened(ConnectionId id, const Opened& opened) {
   owner.open = true;
   owner.failure.reset();
   owner.said.reset();
-  owner.heard_at = Loop::now();
+  owner.heard_at = net::Loop::now();
   for (const auto& [swarm, place] : owner.places) owner.waiting.push_back(place);
   std::sort(owner.waiting.begin(), owner.waiting.end());
   open_next(owner_id);
 }
 
-void OwnerConnections::on_message(ConnectionId id, const tracker::Message& message) {
+void OwnerConnections::on_message(net::ConnectionId id, const tracker::Message& message) {
   const auto connection = by_connection_.find(id);
   if (connection == by_connection_.end()) return;  // it was left, and says more
   const OwnerId owner_id = connection->second;
   Owner& owner = owners_.at(owner_id);
-  owner.heard_at = Loop::now();
+  owner.heard_at = net::Loop::now();
   const SwarmId* swarm = nullptr;
   std::optional<bool> accepts;  // where it is an answer
   if (const auto* handout = std::get_if<tracker::Handout>(&message)) {
     swarm = &handout->swarm;
     if (handout->interval != Duration::zero()) accepts = true;
-    owner.retry = tracker::kFirstRetry;
+    owner.retry.reset();
     owner.has_responded = true;
     owner.health = Status();
   } else if (const auto* refusal = std::get_if<tracker::Refusal>(&message)) {
@@ -399,7 +397,7 @@ void OwnerConnections::on_message(ConnectionId id, const tracker::Message& messa
     swarm = &reports->swarm;
   } else if (const auto* frame = std::get_if<tracker::ReplicaFrame>(&message)) {
     swarm = &frame->swarm;
-    owner.retry = tracker::kFirstRetry;
+    owner.retry.reset();
     owner.has_responded = true;
   } else {
     return fail(owner_id, Error{ErrorCode::kMalformed,
@@ -429,14 +427,14 @@ void OwnerConnections::on_message(ConnectionId id, const tracker::Message& messa
   open_next(owner_id);
 }
 
-void OwnerConnections::on_closed(ConnectionId id, const Error& why) {
+void OwnerConnections::on_closed(net::ConnectionId id, const Error& why) {
   const auto connection = by_connection_.find(id);
   if (connection == by_connection_.end()) return;
   const OwnerId owner_id = connection->second;
   by_connection_.erase(connection);
   const Owner& owner = owners_.at(owner_id);
   if (!owner.said) return fail(owner_id, why);
-  fail(owner_id, {why.code, absl::StrCat(owner.address.where.to_string(), ": ", *owner.said)});
+  fail(owner_id, why.reworded(absl::StrCat(owner.address.where.to_string(), ": ", *owner.said)));
 }
 
-}  // namespace p2p::net
+}  // namespace p2p::node

@@ -7,7 +7,7 @@
 // the owner is back.
 //
 // Places are opened in turn, the oldest first: an owner is told of the next content when it has
-// answered for one before. A content that it refuses uses up much of its patience with the whole
+// answered for one before. A content that it refuses uses up much of its timeout with the whole
 // connection (kAnnounceGap in tracker/owner.h), so we count as it does: many refusals slow down
 // what is still to be announced, and end nothing. So neither its rates nor the queues of either
 // side are ever passed, however many contents a node has.
@@ -17,20 +17,21 @@
 #include <deque>
 #include <functional>
 #include <map>
-#include <memory>
 #include <optional>
 #include <string>
 #include <vector>
 
 #include "absl/container/flat_hash_map.h"
+#include "base/backoff.h"
 #include "base/random.h"
+#include "net/lifetime.h"
 #include "net/loop.h"
-#include "net/service_table.h"
+#include "net/service_health.h"
 #include "net/transport.h"
 #include "tracker/announcer.h"
 #include "tracker/messages.h"
 
-namespace p2p::net {
+namespace p2p::node {
 
 // Where an owner is, and with which secret it is met.
 struct OwnerAddress {
@@ -47,7 +48,7 @@ Error explain_refusal(const OwnerAddress& owner, Error why);
 inline constexpr SwarmId kProbeSwarm{{1}};
 
 // Of a process that only speaks with owners.
-TransportConfig short_messages();
+net::TransportConfig short_messages();
 
 // Contents that an owner is told of before it has answered for the first of them. Its answers, each
 // with as many peers as a Handout may hold, fit into what may wait for us at its side
@@ -67,9 +68,10 @@ struct PlaceHandlers {
 
 class OwnerConnections {
  public:
-  // At most `max_connections` at a time, so that peers find room beside them. Where that is not
+  // At most `max_connections` at a time, so that peers find space beside them. Where that is not
   // enough the owners of the most contents are connected; the places at others hear on_lost.
-  OwnerConnections(Loop& loop, Transport& transport, Random random, std::size_t max_connections);
+  OwnerConnections(net::Loop& loop, net::Transport& transport, Random random,
+                   std::size_t max_connections);
 
   // May an owner at this address name a peer at that one? Loopback and link-local addresses are
   // places on this host, or beside it: an owner elsewhere must not send us there.
@@ -97,13 +99,13 @@ class OwnerConnections {
   // The state of each tracker in use. A tracker is up if it accepted the last request on any of its
   // connections. The loss of a working connection is no outage until the next attempt has failed
   // too.
-  ServiceChecks tracker_checks() const;
+  net::ServiceChecks tracker_checks() const;
 
   // Is this one of ours? Then its events go here.
-  bool owns(ConnectionId id) const { return by_connection_.contains(id); }
-  void on_opened(ConnectionId id, const Opened& opened);
-  void on_message(ConnectionId id, const tracker::Message& message);
-  void on_closed(ConnectionId id, const Error& why);
+  bool owns(net::ConnectionId id) const { return by_connection_.contains(id); }
+  void on_opened(net::ConnectionId id, const net::Opened& opened);
+  void on_message(net::ConnectionId id, const tracker::Message& message);
+  void on_closed(net::ConnectionId id, const Error& why);
 
  private:
   using OwnerId = std::uint64_t;
@@ -122,22 +124,22 @@ class OwnerConnections {
     IpAddress at;      // that of the connection
     std::string name;  // of the address, one spelling for each
     absl::flat_hash_map<SwarmId, PlaceId> places;
-    ConnectionId connection = 0;  // 0: none, it is to be dialled at retry_at
+    net::ConnectionId connection = 0;  // 0: none, it is to be dialled at retry_at
     bool open = false;
     Abilities abilities;
-    std::optional<Endpoint> local;          // Announce::local for this owner
-    std::size_t attempts = 0;               // turns through the addresses of a name
-    std::deque<PlaceId> waiting;            // for their turn, while it is open
-    std::size_t opening = 0;                // places that are open and have no answer yet
-    std::size_t accepted = 0;               // places
-    Time announced_until{};                 // as the owner counts what we have sent
-    Time next_turn_at = kNever;             // where that is why places wait
-    Time heard_at = Time::min();            // the last message
-    Time tried_at = Time::min();            // the last dial
-    Time retry_at = kNever;                 // the next
-    Duration retry = tracker::kFirstRetry;  // the wait after the next failure, before jitter
-    std::optional<Error> failure;     // the last dial's, or connection's; none while it is well
-    std::optional<std::string> said;  // why it sends us away, where it has said so
+    std::optional<Endpoint> local;  // Announce::local for this owner
+    std::size_t attempts = 0;       // turns through the addresses of a name
+    std::deque<PlaceId> waiting;    // for their turn, while it is open
+    std::size_t opening = 0;        // places that are open and have no answer yet
+    std::size_t accepted = 0;       // places
+    Time announced_until{};         // as the owner counts what we have sent
+    Time next_turn_at = kNever;     // where that is why places wait
+    Time heard_at = Time::min();    // the last message
+    Time tried_at = Time::min();    // the last dial
+    Time retry_at = kNever;         // the next
+    Backoff retry{tracker::kFirstRetry, tracker::kLastRetry};
+    std::optional<Error> failure;     // the last dial's, or connection's; none while it is healthy
+    std::optional<std::string> said;  // the reason for its refusal, if it gave one
 
     bool has_responded = false;  // on this connection
     std::optional<Status> health;
@@ -147,7 +149,7 @@ class OwnerConnections {
   void dial_due();
   void dial(OwnerId id);
   void on_resolved(OwnerId id, std::size_t attempt, Result<std::vector<Endpoint>> found);
-  bool make_room_for(const Owner& owner);
+  bool make_space_for(const Owner& owner);
   void fail(OwnerId id, Error why);
   void tell_lost(std::vector<PlaceId> places, Error why);
   void open_next(OwnerId id);
@@ -157,16 +159,16 @@ class OwnerConnections {
   void later(std::function<void()> task);
   void arm();
 
-  Loop& loop_;
-  Transport& transport_;
+  net::Loop& loop_;
+  net::Transport& transport_;
   Random random_;
   std::size_t max_connections_;
   std::map<OwnerId, Owner> owners_;
   std::map<PlaceId, Place> places_;
-  std::map<ConnectionId, OwnerId> by_connection_;
+  std::map<net::ConnectionId, OwnerId> by_connection_;
   std::uint64_t next_id_ = 1;
-  Timer timer_;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  net::Timer timer_;
+  net::Lifetime lifetime_;
 };
 
-}  // namespace p2p::net
+}  // namespace p2p::node

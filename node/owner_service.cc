@@ -1,33 +1,66 @@
 #include "node/owner_service.h"
 
+#include "base/canonical_msgpack.h"
 #include "base/check.h"
+#include "content/checked_record.h"
+#include "http/metrics.h"
 #include "net/log.h"
 
-namespace p2p::net {
+namespace p2p::node {
+namespace {
 
-OwnerService::OwnerService(Loop& loop, Transport& transport, tracker::OwnerConfig config,
-                           Random random, std::optional<StoreAddress> store)
-    : transport_(transport), owner_(config, random, Loop::now()), timer_(loop, [this] {
-        owner_.on_timeout(Loop::now());
+constexpr RecordKind kNamesFile{"file of names", {'p', '2', 'p', 'n'}, 1, "not a file of names"};
+constexpr Digest kNamesSubject{};
+
+// A checked record around canonical msgpack: [signed record...].
+Bytes encode_names(const tracker::NameTable& names) {
+  std::vector<SwarmId> ids = names.all();
+  std::erase_if(ids, [&](const SwarmId& id) { return names.signed_record(id).empty(); });
+  Bytes body;
+  CanonicalWriter writer(body, 1 + ids.size());
+  writer.array(static_cast<std::uint32_t>(ids.size()));
+  for (const SwarmId& id : ids) writer.bin(names.signed_record(id));
+  writer.finish();
+  return wrap_record(kNamesFile, kNamesSubject.view(), body);
+}
+
+Status restore_names(ByteView encoded, tracker::Owner& owner) {
+  P2P_ASSIGN(const ByteView body, unwrap_record(kNamesFile, kNamesSubject.view(), encoded));
+  CanonicalReader reader(body);
+  const std::uint32_t count = reader.array(tracker::kMaxNames, "names");
+  for (std::uint32_t i = 0; i < count && !reader.failed(); ++i)
+    if (!owner.restore_name(reader.bin(body.size(), "record"))) reader.fail("record", "invalid");
+  return reader.finish("file of names");
+}
+
+}  // namespace
+
+OwnerService::OwnerService(net::Loop& loop, net::Transport& transport, tracker::OwnerConfig config,
+                           Random random, std::optional<redis::StoreAddress> store)
+    : loop_(loop),
+      transport_(transport),
+      owner_(config, random, net::Loop::now()),
+      timer_(loop, [this] {
+        owner_.on_timeout(net::Loop::now());
         drain();
       }) {
   P2P_CHECK(config.share == store.has_value());
   if (store) store_.emplace(loop, *std::move(store), owner_, random, [this] { drain(); });
 }
 
-void OwnerService::on_opened(ConnectionId id, const Opened& from) {
-  owner_.on_connected(id, from.peer, from.remote.address, Loop::now());
+void OwnerService::on_opened(net::ConnectionId id, const net::Opened& from) {
+  owner_.on_connected(id, from.peer, from.remote.address, net::Loop::now());
 }
 
-void OwnerService::on_message(ConnectionId id, const tracker::Message& message) {
-  owner_.on_message(id, message, Loop::now());
+void OwnerService::on_message(net::ConnectionId id, const tracker::Message& message) {
+  owner_.on_message(id, message, net::Loop::now());
   drain();
   if (const auto* frame = std::get_if<tracker::ReplicaFrame>(&message); frame && replicas_)
     replicas_->on_frame(id, *frame);
 }
 
-void OwnerService::on_closed(ConnectionId id) {
-  owner_.on_disconnected(id, Loop::now());
+void OwnerService::on_closed(net::ConnectionId id) {
+  owner_.on_disconnected(id, net::Loop::now());
   if (replicas_) replicas_->on_closed(id);
   drain();
 }
@@ -39,12 +72,39 @@ void OwnerService::set_self(const SwarmId& swarm, std::vector<Endpoint> endpoint
   drain();
 }
 
+void OwnerService::keep_state(const Result<std::filesystem::path>& folder) {
+  if (!folder) {
+    folder_problem_ =
+        "the control state is not saved: there is no state folder; set HOME or XDG_STATE_HOME";
+    return net::log_warn(folder_problem_);
+  }
+  state_folder_ = *folder;
+  names_file_.emplace(loop_, state_folder_ / "names",
+                      [this] { return encode_names(owner_.names()); });
+  names_file_->load([this](ByteView saved) { return restore_names(saved, owner_); });
+}
+
+std::string OwnerService::state_problem() const {
+  const std::string own = names_file_ ? names_file_->problem() : folder_problem_;
+  return own.empty() && replicas_ != nullptr ? replicas_->state_problem() : own;
+}
+
+void OwnerService::add_metrics(http::MetricsText& metrics) const {
+  metrics
+      .gauge("p2p_state_failing",
+             "1 if the control state cannot be saved, or was corrupt at the start.")
+      .sample(state_problem().empty() ? 0 : 1);
+}
+
 void OwnerService::drain() {
+  if (const std::uint64_t changes = owner_.names().changes();
+      names_file_ && std::exchange(saved_changes_, changes) != changes)
+    names_file_->save();
   while (auto action = owner_.poll_action()) {
     if (auto* send = std::get_if<tracker::SendMessage>(&*action)) {
-      transport_.send(send->connection, WireMessage(std::move(send->message)));
+      transport_.send(send->connection, net::WireMessage(std::move(send->message)));
     } else if (auto* close = std::get_if<tracker::CloseConnection>(&*action)) {
-      log_debug("announce connection closed: " + close->reason);
+      net::log_debug("announce connection closed: " + close->reason);
       transport_.close(close->connection);
     } else if (auto* put = std::get_if<tracker::StorePut>(&*action)) {
       store_->put(*put);
@@ -59,10 +119,10 @@ void OwnerService::drain() {
     } else if (auto* word = std::get_if<tracker::StoreWord>(&*action)) {
       store_->words().write(word->name, word->word);
     } else if (auto* full = std::get_if<tracker::StoreFull>(&*action)) {
-      log_warn("cannot share a content's peers with other trackers: " + full->reason);
+      net::log_warn("cannot share a content's peers with other trackers: " + full->reason);
     }
   }
   timer_.arm(owner_.next_timeout());
 }
 
-}  // namespace p2p::net
+}  // namespace p2p::node

@@ -2,7 +2,7 @@
 
 #include <utility>
 
-namespace p2p::net {
+namespace p2p::node {
 
 PeerQuestion::PeerQuestion(Node& node, const QuestionConfig& config,
                            std::function<void(std::optional<Bytes>)> done)
@@ -24,7 +24,7 @@ PeerQuestion::PeerQuestion(Node& node, const QuestionConfig& config,
   handlers.on_problem = [](const std::string&, peer::Problem, ChunkIndex) {};
   handlers.on_turn = [](bool) {};
   HostedSwarm& swarm = node.host(std::move(session), std::move(handlers));
-  timer_.arm(Loop::now() + config.time);
+  timer_.arm(net::Loop::now() + config.time);
   node.announce(swarm, config.owners);
 }
 
@@ -35,4 +35,4 @@ void PeerQuestion::end(std::optional<Bytes> answer) {
   if (done_) std::exchange(done_, nullptr)(std::move(answer));
 }
 
-}  // namespace p2p::net
+}  // namespace p2p::node

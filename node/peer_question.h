@@ -8,7 +8,7 @@
 #include "node/link_owners.h"
 #include "node/node.h"
 
-namespace p2p::net {
+namespace p2p::node {
 
 struct QuestionConfig {
   ContentId content;
@@ -32,7 +32,7 @@ class PeerQuestion {
   Node& node_;
   SwarmId swarm_;
   std::function<void(std::optional<Bytes>)> done_;
-  Timer timer_;
+  net::Timer timer_;
 };
 
-}  // namespace p2p::net
+}  // namespace p2p::node

@@ -14,7 +14,7 @@
 #include "gossip/member_table.h"
 #include "net/stepped_loop.h"
 
-namespace p2p::net {
+namespace p2p::node {
 
 struct QueryConfig {
   Keyring keys;  // empty for an open cluster
@@ -30,10 +30,10 @@ struct MemberList {
 };
 
 // Sorted by address. `statuses` filters by gossip::name_of(); empty means all.
-Result<MemberList> list_members(SteppedLoop& loop, const QueryConfig& config,
+Result<MemberList> list_members(net::SteppedLoop& loop, const QueryConfig& config,
                                 const std::vector<std::string>& statuses);
 // Pings every live member, and returns those that do not respond.
-Result<MemberList> find_silent_members(SteppedLoop& loop, const QueryConfig& config);
+Result<MemberList> find_silent_members(net::SteppedLoop& loop, const QueryConfig& config);
 // Since its start for a live member, otherwise since its status changed.
 Duration age_of(const gossip::MemberTable::Member& member);
 
@@ -59,7 +59,7 @@ struct LookupResult {
 
 // Asks the gossip cluster of `config`, the link's trackers and `host_trackers`. Asks the link's
 // seeders too if the link names neither trackers nor members, or if no other owner is found.
-Result<LookupResult> look_up_peers(SteppedLoop& loop, const QueryConfig& config, const Link& link,
-                                   const std::vector<HostPort>& host_trackers);
+Result<LookupResult> look_up_peers(net::SteppedLoop& loop, const QueryConfig& config,
+                                   const Link& link, const std::vector<HostPort>& host_trackers);
 
-}  // namespace p2p::net
+}  // namespace p2p::node

@@ -4,11 +4,11 @@
 
 #include "gossip/ownership.h"
 
-namespace p2p::net {
+namespace p2p::node {
 
 TableOwners::TableOwners(GossipService& gossip, const SwarmId& swarm, AnnounceClient& announcer,
-                         std::optional<std::uint64_t> lot)
-    : gossip_(gossip), swarm_(swarm), announcer_(announcer), lot_(lot) {
+                         std::optional<std::uint64_t> order_seed)
+    : gossip_(gossip), swarm_(swarm), announcer_(announcer), order_seed_(order_seed) {
   announcer_.set_on_lost([this](const HostPort& where) { doubt(where); });
 }
 
@@ -22,9 +22,9 @@ void TableOwners::rank(const Secret& psk) {
     ranked.push_back({{owner->endpoint.address.to_string(), owner->service_port}, psk});
     members_.emplace(ranked.back().where, owner->id);
   }
-  if (!lot_) return announcer_.set_owners(ranked);
+  if (!order_seed_) return announcer_.set_owners(ranked);
   std::vector<OwnerAddress> mixed;
-  for (const std::size_t place : gossip::order_by_lot(ranked.size(), *lot_))
+  for (const std::size_t place : gossip::order_by_lot(ranked.size(), *order_seed_))
     mixed.push_back(ranked[place]);
   announcer_.set_owners(mixed);
 }
@@ -35,4 +35,4 @@ void TableOwners::doubt(const HostPort& where) {
   if (found != members_.end()) gossip_.doubt(found->second);
 }
 
-}  // namespace p2p::net
+}  // namespace p2p::node

@@ -9,13 +9,13 @@
 #include "node/announce_client.h"
 #include "node/gossip_service.h"
 
-namespace p2p::net {
+namespace p2p::node {
 
 class TableOwners {
  public:
-  // Both must outlive it. `lot`: in an order of its own (gossip::order_by_lot).
+  // Both must outlive it. `order_seed`: in an order of its own (gossip::order_by_lot).
   TableOwners(GossipService& gossip, const SwarmId& swarm, AnnounceClient& announcer,
-              std::optional<std::uint64_t> lot = {});
+              std::optional<std::uint64_t> order_seed = {});
 
   // The members or their key have changed.
   void rank(const Secret& psk);
@@ -26,8 +26,8 @@ class TableOwners {
   GossipService& gossip_;
   SwarmId swarm_;
   AnnounceClient& announcer_;
-  std::optional<std::uint64_t> lot_;
+  std::optional<std::uint64_t> order_seed_;
   std::map<HostPort, PeerId> members_;
 };
 
-}  // namespace p2p::net
+}  // namespace p2p::node

@@ -5,7 +5,7 @@
 
 #include "node/link_owners.h"
 
-namespace p2p::net {
+namespace p2p::node {
 namespace {
 
 constexpr Duration kTrackerCheckInterval = std::chrono::seconds(1);
@@ -14,7 +14,7 @@ constexpr Duration kTrackerCheckInterval = std::chrono::seconds(1);
 
 class TrackerMonitor::Probe {
  public:
-  Probe(Loop& loop, OwnerConnections& connections, const OwnerAddress& address)
+  Probe(net::Loop& loop, OwnerConnections& connections, const OwnerAddress& address)
       : connections_(connections), timer_(loop, [this] { on_timeout(); }) {
     PlaceHandlers handlers;
     handlers.on_open = [this] { send(); };
@@ -27,15 +27,15 @@ class TrackerMonitor::Probe {
  private:
   void send() {
     is_waiting_ = true;
-    timer_.arm(Loop::now() + tracker::kAnswerTimeout);
+    timer_.arm(net::Loop::now() + tracker::kAnswerTimeout);
     connections_.send(place_, tracker::Lookup{kProbeSwarm, 0});
   }
 
   void on_response(const tracker::Message& message) {
     is_waiting_ = false;
     const auto* const handout = std::get_if<tracker::Handout>(&message);
-    timer_.arm(Loop::now() + (handout ? std::max(handout->interval, tracker::kMinInterval)
-                                      : tracker::kDefaultInterval));
+    timer_.arm(net::Loop::now() + (handout ? std::max(handout->interval, tracker::kMinInterval)
+                                           : tracker::kDefaultInterval));
   }
 
   void on_timeout() {
@@ -45,12 +45,12 @@ class TrackerMonitor::Probe {
   }
 
   OwnerConnections& connections_;
-  Timer timer_;
+  net::Timer timer_;
   PlaceId place_ = 0;
   bool is_waiting_ = false;
 };
 
-TrackerMonitor::TrackerMonitor(Loop& loop, OwnerConnections& connections,
+TrackerMonitor::TrackerMonitor(net::Loop& loop, OwnerConnections& connections,
                                std::vector<HostPort> configured, const Keyring& keys)
     : loop_(loop),
       connections_(connections),
@@ -69,10 +69,10 @@ void TrackerMonitor::set_keys(const Keyring& keys) {
     probes_.emplace_back(loop_, connections_, address);
 }
 
-const ServiceTable& TrackerMonitor::check() {
-  timer_.arm(Loop::now() + kTrackerCheckInterval);
-  table_.update(connections_.tracker_checks(), Loop::now());
+const net::ServiceTable& TrackerMonitor::check() {
+  timer_.arm(net::Loop::now() + kTrackerCheckInterval);
+  table_.update(connections_.tracker_checks(), net::Loop::now());
   return table_;
 }
 
-}  // namespace p2p::net
+}  // namespace p2p::node

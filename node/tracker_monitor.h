@@ -9,30 +9,30 @@
 
 #include "crypto/keyring.h"
 #include "net/loop.h"
-#include "net/service_table.h"
+#include "net/service_health.h"
 #include "node/owner_connections.h"
 
-namespace p2p::net {
+namespace p2p::node {
 
 class TrackerMonitor {
  public:
   // `connections` must outlive it. `keys` is empty in an open cluster.
-  TrackerMonitor(Loop& loop, OwnerConnections& connections, std::vector<HostPort> configured,
+  TrackerMonitor(net::Loop& loop, OwnerConnections& connections, std::vector<HostPort> configured,
                  const Keyring& keys);
   ~TrackerMonitor();
 
   void set_keys(const Keyring& keys);
-  const ServiceTable& check();
+  const net::ServiceTable& check();
 
  private:
   class Probe;
 
-  Loop& loop_;
+  net::Loop& loop_;
   OwnerConnections& connections_;
   std::vector<HostPort> configured_;
   std::list<Probe> probes_;
-  ServiceTable table_{"tracker"};
-  Timer timer_;
+  net::ServiceTable table_{"tracker"};
+  net::Timer timer_;
 };
 
-}  // namespace p2p::net
+}  // namespace p2p::node

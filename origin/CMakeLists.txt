@@ -1,7 +1,6 @@
 find_package(nlohmann_json REQUIRED)
 add_library(p2p_origin STATIC
   aws_config.cc
-  aws_credentials.cc
   aws_providers.cc
   aws_signature.cc
   caller.cc
@@ -9,22 +8,13 @@ add_library(p2p_origin STATIC
   document.cc
   environment.cc
   headers.cc
-  hub_format.cc
   hub_listing.cc
   listing.cc
-  netrc.cc
-  object_access.cc
-  program_output.cc
   read_file.cc
-  renewing_credentials.cc
   retry.cc
   s3_bucket.cc
-  s3_format.cc
   s3_listing.cc
-  shown_url.cc
-  started_read.cc
   url.cc
-  url_parts.cc
   web.cc
   xml.cc
 )

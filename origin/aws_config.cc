@@ -10,7 +10,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "origin/environment.h"
-#include "origin/url_parts.h"
+#include "origin/url.h"
 
 namespace p2p::origin {
 namespace {
@@ -109,7 +109,8 @@ Result<AwsConfig> AwsConfig::load() {
     return Error{
         ErrorCode::kUsage,
         absl::StrCat("the AWS profile '", config.profile_name_,
-                     "' does not exist; check AWS_PROFILE, ~/.aws/config and ~/.aws/credentials")};
+                     "' does not exist; check AWS_PROFILE, ~/.aws/config and ~/.aws/credentials"),
+        Cause::kNotFound};
   config.selected_ = selected.value_or(AwsSection());
   return config;
 }
@@ -165,7 +166,8 @@ Result<std::string> AwsConfig::endpoint(const std::string& service) const {
     if (found == config_.end())
       return Error{ErrorCode::kUsage,
                    absl::StrCat("the AWS profile '", profile_name_, "' refers to [services ",
-                                services, "], which does not exist")};
+                                services, "], which does not exist"),
+                   Cause::kNotFound};
     url = aws_value(found->second, service + ".endpoint_url");
   }
   if (url.empty()) url = aws_value(selected_, "endpoint_url");

@@ -11,9 +11,8 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "absl/time/time.h"
-#include "crypto/hmac.h"
 #include "crypto/sha256.h"
-#include "origin/url_parts.h"
+#include "origin/url.h"
 
 namespace p2p::origin {
 namespace {

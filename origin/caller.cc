@@ -9,16 +9,70 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "base/percent_decoding.h"
-#include "origin/aws_credentials.h"
+#include "origin/aws_providers.h"
 #include "origin/environment.h"
-#include "origin/hub_format.h"
-#include "origin/netrc.h"
-#include "origin/s3_format.h"
+#include "origin/headers.h"
+#include "origin/hub_listing.h"
+#include "origin/s3_listing.h"
 #include "origin/url.h"
-#include "origin/url_parts.h"
 
 namespace p2p::origin {
 namespace {
+
+class NetrcWords {
+ public:
+  explicit NetrcWords(std::string_view text) : rest_(text) {}
+
+  // In lower case. A '#' begins a comment only here, so a password may begin with one.
+  std::optional<std::string> keyword() {
+    for (skip_blanks(); rest_.starts_with('#'); skip_blanks()) take_line();
+    auto word = value();
+    if (word) absl::AsciiStrToLower(&*word);
+    return word;
+  }
+
+  std::optional<std::string> value() {
+    skip_blanks();
+    if (rest_.empty()) return std::nullopt;
+    if (rest_.front() == '"') return quoted();
+    return std::string(take(rest_.find_first_of(kBlanks)));
+  }
+
+  // A macro ends at an empty line.
+  void skip_macro() {
+    take_line();
+    while (take_line().find_first_not_of(kBlanks) != std::string_view::npos) continue;
+  }
+
+ private:
+  static constexpr std::string_view kBlanks = " \t\r\n";
+
+  std::string_view take(std::size_t count) {
+    const std::string_view taken = rest_.substr(0, count);
+    rest_.remove_prefix(taken.size());
+    return taken;
+  }
+  std::string_view take_line() { return take(std::min(rest_.find('\n'), rest_.size()) + 1); }
+  void skip_blanks() { take(rest_.find_first_not_of(kBlanks)); }
+
+  std::optional<std::string> quoted() {
+    std::string word;
+    for (take(1); !rest_.empty() && rest_.front() != '\n';) {
+      char each = take(1).front();
+      if (each == '"') return word;
+      if (each == '\\' && !rest_.empty()) {
+        each = take(1).front();
+        if (const std::size_t at = std::string_view("nrt").find(each); at != std::string_view::npos)
+          each = "\n\r\t"[at];
+      }
+      word += each;
+    }
+    rest_ = {};
+    return std::nullopt;
+  }
+
+  std::string_view rest_;
+};
 
 bool has_header_named(const Headers& headers, const char* name) {
   return std::any_of(headers.begin(), headers.end(),
@@ -29,11 +83,8 @@ bool has_header_named(const Headers& headers, const char* name) {
 // line: without its name, it is a bare secret.
 Status add_header_line(absl::string_view line, const std::string& place, Headers& headers) {
   line = absl::StripAsciiWhitespace(line);
-  const auto is_of_name = [](unsigned char each) {
-    return absl::ascii_isalnum(each) ||
-           absl::StrContains("!#$%&'*+-.^_`|~", static_cast<char>(each));
-  };
-  const std::string name(line.begin(), std::find_if_not(line.begin(), line.end(), is_of_name));
+
+  const std::string name(line.begin(), std::find_if_not(line.begin(), line.end(), is_token_char));
   const absl::string_view rest = line.substr(name.size());
   if (name.empty() || (rest != ";" && !absl::StartsWith(rest, ":")))
     return Error{ErrorCode::kUsage, place + " is not a valid header; write 'Name: value'"};
@@ -94,7 +145,8 @@ Status load_certificates(const std::string& path, const char* setting, const std
   if (absl::StartsWithIgnoreCase(url, "http://")) return {};
   return Error{ErrorCode::kUsage,
                absl::StrCat(pem ? "there are no certificates in " + path : pem.error().message,
-                            "; ", setting, " must name a PEM file")};
+                            "; ", setting, " must name a PEM file"),
+               Cause::kCertificate};
 }
 
 Status load_default_certificates(const std::string& url, Caller& caller) {
@@ -104,7 +156,7 @@ Status load_default_certificates(const std::string& url, Caller& caller) {
 // Like curl --netrc-optional, it ignores a file that it cannot read.
 std::string netrc_authorization(const std::string& url) {
   const auto parts = split_url(url);
-  if (!parts || absl::StrContains(parts->login, ':')) return {};
+  if (!parts || absl::StrContains(parts->login, ':') || is_presigned(url)) return {};
   const auto text = read_optional_settings(expand_home(first_variable({"NETRC"}, "~/.netrc")));
   if (!text) return {};
   const auto login =
@@ -165,6 +217,35 @@ Status add_s3_settings(bool is_anonymous, Caller& caller) {
 }
 
 }  // namespace
+
+std::optional<NetrcLogin> find_netrc_login(std::string_view text, const std::string& host,
+                                           const std::string& user) {
+  NetrcWords words(text);
+  NetrcLogin entry;
+  bool is_for_host = false;
+  const auto matches = [&] {
+    return is_for_host && entry != NetrcLogin{} &&
+           (user.empty() || entry.user.empty() || entry.user == user);
+  };
+  while (const auto keyword = words.keyword()) {
+    if (keyword == "machine" || keyword == "default") {
+      if (matches()) break;
+      entry = {};
+      is_for_host =
+          keyword == "machine" && absl::EqualsIgnoreCase(words.value().value_or(""), host);
+    } else if (keyword == "macdef") {
+      words.skip_macro();
+    } else if (keyword == "login" || keyword == "password" || keyword == "account") {
+      const auto value = words.value();
+      if (!value) return std::nullopt;
+      if (keyword == "login") entry.user = *value;
+      if (keyword == "password") entry.password = *value;
+    }
+  }
+  if (!matches()) return std::nullopt;
+  if (entry.user.empty()) entry.user = user;
+  return entry;
+}
 
 Result<Caller> caller_for(const std::string& url, const CallerOptions& options) {
   Caller caller;

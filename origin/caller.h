@@ -3,13 +3,26 @@
 #pragma once
 
 #include <memory>
+#include <optional>
 #include <stop_token>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "origin/client.h"
 
 namespace p2p::origin {
+
+struct NetrcLogin {
+  std::string user, password;
+  bool operator==(const NetrcLogin&) const = default;
+};
+
+// The first entry of a netrc file, in the syntax that curl accepts, that names `host`; never the
+// default entry, which would go to any server. If `user` is not empty, only entries of that user
+// count. Parsing ends at a syntax error.
+std::optional<NetrcLogin> find_netrc_login(std::string_view text, const std::string& host,
+                                           const std::string& user);
 
 // A distribution's whole bundle has about 220 KiB.
 inline constexpr std::size_t kMaxCertificateBytes = std::size_t{1536} * 1024;

@@ -12,7 +12,6 @@
 #include <fstream>
 #include <iterator>
 #include <mutex>
-#include <utility>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
@@ -21,7 +20,7 @@
 #include "base/optional_library.h"
 #include "base/version.h"
 #include "origin/headers.h"
-#include "origin/shown_url.h"
+#include "origin/url.h"
 #include "os/rooted.h"
 
 namespace p2p::origin {
@@ -79,7 +78,8 @@ Result<Curl> open_curl(const std::vector<std::string>& names) {
     return Error{ErrorCode::kUsage,
                  absl::StrCat("reading from HTTP servers needs libcurl, and this host has no ",
                               absl::StrJoin(names, " and no "),
-                              "; install the package libcurl4 (Debian, Ubuntu) or libcurl")};
+                              "; install the package libcurl4 (Debian, Ubuntu) or libcurl"),
+                 Cause::kUnsupported};
 
   Curl curl{};
   library.find(curl.global_init, "curl_global_init");
@@ -109,7 +109,8 @@ Result<Curl> open_curl(const std::vector<std::string>& names) {
   if (!library.missing().empty())
     return Error{ErrorCode::kUsage,
                  absl::StrCat("this host's libcurl is too old: it lacks ", library.missing(),
-                              "; install version 7.68 or later")};
+                              "; install version 7.68 or later"),
+                 Cause::kUnsupported};
 
   // Older versions may not be started by two threads at once.
   static std::mutex starting;
@@ -232,7 +233,8 @@ Result<Fd> certificate_file_of(std::string pem, const std::string& more_path) {
   Fd file(memfd_create("certificates", MFD_CLOEXEC));
   if (!file || write(file.get(), pem.data(), pem.size()) != std::ssize(pem))
     return Error{ErrorCode::kLimit,
-                 "cannot load the certificates: out of memory or file descriptors"};
+                 "cannot load the certificates: out of memory or file descriptors",
+                 Cause::kOutOfResources};
   return file;
 }
 
@@ -308,7 +310,8 @@ struct Client::Impl {
     }
     auto session = std::make_unique<Session>(functions, host);
     if (session->easy == nullptr || session->multi == nullptr)
-      return Error{ErrorCode::kLimit, "cannot start a request: out of memory or file descriptors"};
+      return Error{ErrorCode::kLimit, "cannot start a request: out of memory or file descriptors",
+                   Cause::kOutOfResources};
     session->certificates = certificates;
     if (certificates) {
       P2P_ASSIGN(session->certificate_file, certificate_file_of(*certificates, options.ca_file));
@@ -376,9 +379,10 @@ class Client::Exchange : public Response {
   void end_hop();
   void set_up(const Request& request, const Url& url, bool is_first_host);
   void run_until(const std::function<bool()>& has_enough, const std::stop_token& stop);
+  Cause connection_cause(CURLcode code) const;
   Error error_of(CURLcode code) const;
   Error with_url(const Error& error) const {
-    return {error.code, absl::StrCat("cannot read ", shown_, ": ", error.message)};
+    return error.reworded(absl::StrCat("cannot read ", shown_, ": ", error.message));
   }
   bool has_stalled();
 
@@ -467,6 +471,7 @@ void Client::Exchange::set_up(const Request& request, const Url& url, bool is_fi
   }
   for (const auto& [name, value] : request.headers) {
     if (!is_first_host && !goes_anywhere(name)) continue;
+    if (request.uses_netrc && name == "Authorization" && is_presigned(url.text)) continue;
     // By libcurl's rules a header without a value ends in a semicolon.
     const std::string line =
         value.empty() ? absl::StrCat(name, ";") : absl::StrCat(name, ": ", value);
@@ -519,8 +524,10 @@ void Client::Exchange::run_until(const std::function<bool()>& has_enough,
       const CURLcode code = message == nullptr ? CURLE_FAILED_INIT : message->data.result;
       if (code != CURLE_OK) fail(error_of(code));
     } else if (has_stalled()) {
-      fail({ErrorCode::kUnreachable, absl::StrCat("timed out: no data received for ",
-                                                  to_seconds(options_.stall_time), " seconds")});
+      fail({ErrorCode::kUnreachable,
+            absl::StrCat("timed out: no data received for ", to_seconds(options_.stall_time),
+                         " seconds"),
+            Cause::kTimeout});
     }
   }
 }
@@ -534,7 +541,8 @@ Status Client::Exchange::begin_hop(const Request& request, const Url& url, bool 
   if (!hop_.is_added) return with_url({ErrorCode::kIo, "libcurl rejected the request"});
   run_until([this] { return hop_.reader.is_whole(); }, stop);
   if (!hop_.reader.is_whole())
-    fail({ErrorCode::kUnreachable, "the connection closed in the middle of the response headers"});
+    fail({ErrorCode::kUnreachable, "the connection closed in the middle of the response headers",
+          Cause::kConnectionLost});
   // If the connection broke within the body, read() passes on what came before.
   if (hop_.error && (!hop_.reader.is_whole() || hop_.error->code != ErrorCode::kUnreachable))
     return *hop_.error;
@@ -567,16 +575,33 @@ Status Client::Exchange::read(const std::function<Status(ByteView)>& on_body,
   return hop_.error ? *hop_.error : Status();
 }
 
+Cause Client::Exchange::connection_cause(CURLcode code) const {
+  long proxy_status = 0, number = 0;
+  curl_off_t lookup_time = 0;
+  curl_.easy_getinfo(session_->easy, CURLINFO_HTTP_CONNECTCODE, &proxy_status);
+  curl_.easy_getinfo(session_->easy, CURLINFO_OS_ERRNO, &number);
+  curl_.easy_getinfo(session_->easy, CURLINFO_NAMELOOKUP_TIME_T, &lookup_time);
+  if (code == CURLE_COULDNT_RESOLVE_PROXY || proxy_status == 407) return Cause::kProxy;
+  // By other statuses, a working proxy reports that the server is down or blocked.
+  if (proxy_status >= 300) return Cause::kUnknown;
+  if (code == CURLE_COULDNT_RESOLVE_HOST) return Cause::kDns;
+  if (code == CURLE_OPERATION_TIMEDOUT) return lookup_time == 0 ? Cause::kDns : Cause::kTimeout;
+  if (code == CURLE_COULDNT_CONNECT) return cause_of_errno(static_cast<int>(number));
+  return code == CURLE_SSL_CONNECT_ERROR ? Cause::kUnknown : Cause::kConnectionLost;
+}
+
 Error Client::Exchange::error_of(CURLcode code) const {
   std::string detail = detail_.data();
-  if (detail.find_first_of("@?") != detail.npos || absl::StrContains(detail, "://"))
-    // It quotes a URL: of those with secrets, a proxy's.
-    detail = absl::StrContains(detail, "proxy")
-                 ? "cannot use the proxy set in http_proxy, https_proxy or all_proxy"
-                 : "";
+  // A quoted URL may have secrets. libcurl has no code of its own for an invalid proxy URL.
+  const bool has_url =
+      detail.find_first_of("@?") != detail.npos || absl::StrContains(detail, "://");
+  const bool is_bad_proxy = has_url && absl::StrContains(detail, "proxy");
+  if (has_url)
+    detail = is_bad_proxy ? "cannot use the proxy set in http_proxy, https_proxy or all_proxy" : "";
   if (detail.empty()) detail = curl_.easy_strerror(code);
   if (code == CURLE_SSL_CONNECT_ERROR && absl::StrContains(detail, "wrong version number"))
-    return {ErrorCode::kUnreachable, "the server does not use TLS on this port; try http://"};
+    return {ErrorCode::kUnreachable, "the server does not use TLS on this port; try http://",
+            Cause::kUnsupported};
   switch (code) {
     case CURLE_COULDNT_RESOLVE_PROXY:
     case CURLE_COULDNT_RESOLVE_HOST:
@@ -587,26 +612,33 @@ Error Client::Exchange::error_of(CURLcode code) const {
     case CURLE_SEND_ERROR:
     case CURLE_RECV_ERROR:
     case CURLE_PARTIAL_FILE:
-      return {ErrorCode::kUnreachable, detail};
+      return {ErrorCode::kUnreachable, detail,
+              is_bad_proxy ? Cause::kProxy : connection_cause(code)};
+    case CURLE_PROXY:
+      return {ErrorCode::kIo, detail, Cause::kProxy};
     case CURLE_PEER_FAILED_VERIFICATION:
     case CURLE_SSL_ISSUER_ERROR:
       if (absl::StrContains(detail, "has expired") || absl::StrContains(detail, "not yet valid"))
         return {ErrorCode::kRefused,
                 absl::StrCat("certificate verification failed (", detail,
-                             "); renew the server's certificate, or check this host's clock")};
+                             "); renew the server's certificate, or check this host's clock"),
+                Cause::kCertificate};
       return {ErrorCode::kRefused,
               absl::StrCat("certificate verification failed (", detail,
                            "); install the package ca-certificates, or set SSL_CERT_FILE to the "
-                           "issuer's certificate (for S3, also AWS_CA_BUNDLE)")};
+                           "issuer's certificate (for S3, also AWS_CA_BUNDLE)"),
+              Cause::kCertificate};
     case CURLE_SSL_CACERT_BADFILE:
       if (session_->certificates)
         return {ErrorCode::kUsage,
-                "the file of trusted certificates (SSL_CERT_FILE) is not valid PEM"};
+                "the file of trusted certificates (SSL_CERT_FILE) is not valid PEM",
+                Cause::kCertificate};
       return {ErrorCode::kUsage,
               options_.ca_file.empty()
                   ? "no CA certificates found on this host; install the package ca-certificates"
                   : absl::StrCat("there are no certificates in ", options_.ca_file,
-                                 "; expected a PEM file")};
+                                 "; expected a PEM file"),
+              Cause::kCertificate};
     case CURLE_UNSUPPORTED_PROTOCOL:  // HTTP/0.9, which is anything at all
     case CURLE_WEIRD_SERVER_REPLY:
     case CURLE_BAD_CONTENT_ENCODING:
@@ -698,20 +730,6 @@ Result<Answer> receive(Response& response, const Receiver& receiver, const std::
   if (receiver.on_answer) P2P_TRY(receiver.on_answer(response.answer()));
   P2P_TRY(response.read(receiver.on_body, stop));
   return response.answer();
-}
-
-Result<Client::Whole> Client::get(const Request& request, std::size_t most_bytes,
-                                  const std::stop_token& stop) {
-  Whole whole;
-  const auto on_body = [&](ByteView bytes) -> Status {
-    if (bytes.size() > most_bytes - whole.body.size())
-      return Error{ErrorCode::kLimit,
-                   absl::StrCat("the response is larger than ", most_bytes, " bytes")};
-    whole.body.insert(whole.body.end(), bytes.begin(), bytes.end());
-    return {};
-  };
-  P2P_ASSIGN(whole.answer, perform(request, {.on_body = on_body}, stop));
-  return whole;
 }
 
 }  // namespace p2p::origin

@@ -54,6 +54,8 @@ struct Request {
   std::optional<Duration> connect_time = std::nullopt;  // overrides that of ClientOptions
   // If set, the response is made of it, and nothing is sent.
   std::shared_ptr<const LocalFile> local_file = nullptr;
+  // The Authorization header is from netrc. It does not follow a redirect to a presigned URL.
+  bool uses_netrc = false;
 };
 
 struct Answer {
@@ -144,14 +146,6 @@ class Client {
   Result<std::unique_ptr<Response>> open(
       const Request& request, const std::stop_token& stop = {},
       const std::function<void(const Answer&)>& on_redirect = nullptr);
-
-  struct Whole {
-    Answer answer;
-    Bytes body;
-  };
-  // For what is small: kLimit where the body is longer.
-  Result<Whole> get(const Request& request, std::size_t most_bytes,
-                    const std::stop_token& stop = {});
 
  private:
   class Exchange;

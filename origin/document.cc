@@ -1,26 +1,23 @@
 #include "origin/document.h"
 
 #include <chrono>
-#include <utility>
 
-#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
 #include "base/redact.h"
 #include "base/units.h"
 #include "origin/retry.h"
-#include "origin/shown_url.h"
+#include "origin/url.h"
 
 namespace p2p::origin {
 namespace {
 
-constexpr char kBusyAdvice[] = "try again later, or raise --stall-timeout";
 constexpr int kDocumentAttempts = 3;
 constexpr Duration kDocumentPause = std::chrono::milliseconds(100);
 
 Result<Document> get_document_once(Client& client, const Request& request, bool skips_file,
-                                   Duration patience, const std::stop_token& stop) {
-  P2P_ASSIGN(const auto response, open_with_retries(client, request, patience, stop));
+                                   Duration timeout, const std::stop_token& stop) {
+  P2P_ASSIGN(const auto response, open_with_retries(client, request, timeout, stop));
   Document document{response->answer(), {}};
   // One byte is read, so that the connection can be reused.
   if (skips_file && document.answer.status == 200 && document.answer.file_bytes.value_or(2) > 1)
@@ -38,8 +35,8 @@ Result<Document> get_document_once(Client& client, const Request& request, bool 
 }
 
 Result<Document> get_document_with_retries(Client& client, const Request& request, bool skips_file,
-                                           Duration patience, const std::stop_token& stop) {
-  const auto deadline = std::chrono::steady_clock::now() + patience;
+                                           Duration timeout, const std::stop_token& stop) {
+  const auto deadline = std::chrono::steady_clock::now() + timeout;
   const auto left = [&] { return deadline - std::chrono::steady_clock::now(); };
   for (int attempt = 1;; ++attempt) {
     auto document = get_document_once(client, request, skips_file, left(), stop);
@@ -53,18 +50,18 @@ Result<Document> get_document_with_retries(Client& client, const Request& reques
 
 }  // namespace
 
-Result<Document> get_document(Client& client, const Request& request, Duration patience,
+Result<Document> get_document(Client& client, const Request& request, Duration timeout,
                               const std::stop_token& stop) {
-  return get_document_with_retries(client, request, false, patience, stop);
+  return get_document_with_retries(client, request, false, timeout, stop);
 }
 
-Result<Document> get_first_byte(Client& client, Request request, Duration patience,
+Result<Document> get_first_byte(Client& client, Request request, Duration timeout,
                                 const std::stop_token& stop) {
   request.end_byte = 1;
-  auto document = get_document_with_retries(client, request, true, patience, stop);
+  auto document = get_document_with_retries(client, request, true, timeout, stop);
   if (!document || document->answer.status != 416) return document;
   request.end_byte = std::nullopt;  // the file is empty
-  return get_document_with_retries(client, request, true, patience, stop);
+  return get_document_with_retries(client, request, true, timeout, stop);
 }
 
 ErrorCode error_code_for_status(int status) {
@@ -73,14 +70,25 @@ ErrorCode error_code_for_status(int status) {
   return status >= 300 ? ErrorCode::kUsage : ErrorCode::kMalformed;
 }
 
+Cause cause_of_status(int status) {
+  if (is_transient(status)) return Cause::kServerBusy;
+  if (status == 407) return Cause::kProxy;
+  return status == 404 || status == 410 ? Cause::kNotFound : Cause::kUnknown;
+}
+
 std::string advice_on_busy(const Answer& answer) {
   const auto pause = retry_after(answer);
   return absl::StrCat(pause ? "it asks to retry after " + format_duration(*pause) + "; " : "",
-                      kBusyAdvice);
+                      "try again later, or raise --stall-timeout");
+}
+
+const char* netrc_advice(const Request& request) {
+  return request.uses_netrc ? ". The login from netrc was sent; check it, or pass --no-sign-request"
+                            : "";
 }
 
 bool is_connection_failure(const Error& error) {
-  return error.code == ErrorCode::kUnreachable && !absl::StrContains(error.message, kBusyAdvice);
+  return error.code == ErrorCode::kUnreachable && error.cause != Cause::kServerBusy;
 }
 
 std::string quote_server(std::string_view text, const std::vector<std::string>& secrets) {

@@ -21,20 +21,23 @@ struct Document {
   std::string body;
 };
 
-// Any status is a result. Within `patience`, it retries transient statuses and broken connections.
-Result<Document> get_document(Client& client, const Request& request, Duration patience,
+// Any status is a result. Within `timeout`, it retries transient statuses and broken connections.
+Result<Document> get_document(Client& client, const Request& request, Duration timeout,
                               const std::stop_token& stop);
 
 // Requests the first byte of a file. Unlike HEAD, this proves that the caller may read it, and an
 // error has a body. For a file the body is left out, and Answer::file_bytes is the whole length.
-Result<Document> get_first_byte(Client& client, Request request, Duration patience,
+Result<Document> get_first_byte(Client& client, Request request, Duration timeout,
                                 const std::stop_token& stop);
 
 // The kind of error for an unwanted status.
 ErrorCode error_code_for_status(int status);
+Cause cause_of_status(int status);
 
 // The advice that ends an error message about a transient status.
 std::string advice_on_busy(const Answer& answer);
+// The end of an error message about a rejected request; empty unless it had a login from netrc.
+const char* netrc_advice(const Request& request);
 // Whether a listing has failed for want of any response, and not because the server is busy.
 bool is_connection_failure(const Error& error);
 

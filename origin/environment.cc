@@ -1,20 +1,61 @@
 #include "origin/environment.h"
 
 #include <fcntl.h>
+#include <poll.h>
 #include <pwd.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <array>
 #include <cerrno>
+#include <climits>
 #include <cstdlib>
 #include <system_error>
+#include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "base/check.h"
 #include "base/plain_text.h"
+#include "origin/retry.h"
+#include "os/child_process.h"
 #include "os/rooted.h"
 
 namespace p2p::origin {
+namespace {
+
+struct ProgramPipe {
+  Fd reading, writing;
+};
+
+Result<ProgramPipe> pipe_for(const std::string& program) {
+  std::array<int, 2> ends{};
+  if (pipe2(ends.data(), O_CLOEXEC) != 0) return system_error("run", program, errno);
+  return ProgramPipe{Fd(ends[0]), Fd(ends[1])};
+}
+
+// Ends when the child does, even if a daemon that it started keeps the pipe open.
+Result<std::string> read_child_output(ChildProcess& child, const Fd& pipe, std::size_t max_bytes,
+                                      const std::stop_token& stop) {
+  constexpr int kPollMilliseconds = 50;
+  std::string output;
+  std::array<char, 4096> buffer{};
+  for (pollfd readable{pipe.get(), POLLIN, 0}; !stop.stop_requested();) {
+    const bool has_exited = child.poll().has_value();
+    if (poll(&readable, 1, has_exited ? 0 : kPollMilliseconds) <= 0) {
+      if (has_exited) return output;
+      continue;
+    }
+    const ssize_t count = read(pipe.get(), buffer.data(), buffer.size());
+    if (count > 0) output.append(buffer.data(), static_cast<std::size_t>(count));
+    if (count == 0 && has_exited) return output;
+    if (count == 0) pause_for(std::chrono::milliseconds(1), stop);
+    if (output.size() > max_bytes)
+      return Error{ErrorCode::kLimit, absl::StrCat("it printed more than ", max_bytes, " bytes")};
+  }
+  return Error{ErrorCode::kInterrupted, "interrupted"};
+}
+
+}  // namespace
 
 std::string first_variable(std::initializer_list<const char*> names, std::string fallback) {
   for (const char* name : names)
@@ -40,16 +81,17 @@ std::string expand_home(const std::string& path) {
 }
 
 Result<std::string> read_settings(const std::string& path, std::size_t max_bytes) {
-  const auto failure = [&](const std::string& reason) {
-    return Error{ErrorCode::kUsage, absl::StrCat("cannot read ", path, ": ", reason)};
+  const auto failure = [&](const std::string& reason, int number = 0) {
+    return Error{ErrorCode::kUsage, absl::StrCat("cannot read ", path, ": ", reason),
+                 cause_of_errno(number)};
   };
   const Fd file(open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NOCTTY));
-  if (!file) return failure(std::generic_category().message(errno));
+  if (!file) return failure(std::generic_category().message(errno), errno);
   std::string bytes;
   std::array<char, 16384> buffer{};
   while (const ssize_t count = read(file.get(), buffer.data(), buffer.size())) {
     if (count < 0 && errno == EINTR) continue;
-    if (count < 0) return failure(std::generic_category().message(errno));
+    if (count < 0) return failure(std::generic_category().message(errno), errno);
     bytes.append(buffer.data(), static_cast<std::size_t>(count));
     if (bytes.size() > max_bytes)
       return failure(absl::StrCat("it is larger than ", max_bytes, " bytes"));
@@ -62,6 +104,21 @@ Result<std::string> read_settings(const std::string& path, std::size_t max_bytes
 Result<std::string> read_optional_settings(const std::string& path) {
   if (access(path.c_str(), F_OK) != 0) return std::string();
   return read_settings(path);
+}
+
+Result<ProgramOutput> run_program(const std::vector<std::string>& words, const std::string& input,
+                                  std::size_t max_bytes, const std::stop_token& stop) {
+  P2P_CHECK(input.size() <= PIPE_BUF);  // so that the write does not block
+  P2P_ASSIGN(ProgramPipe in, pipe_for(words.front()));
+  P2P_ASSIGN(ProgramPipe out, pipe_for(words.front()));
+  if (write(in.writing.get(), input.data(), input.size()) < 0)
+    return system_error("run", words.front(), errno);
+  in.writing = Fd();
+  P2P_ASSIGN(ChildProcess child,
+             ChildProcess::start(words, {.output = out.writing.get(), .input = in.reading.get()}));
+  out.writing = Fd();
+  P2P_ASSIGN(std::string text, read_child_output(child, out.reading, max_bytes, stop));
+  return ProgramOutput{child.wait(), std::move(text)};
 }
 
 }  // namespace p2p::origin

@@ -1,9 +1,11 @@
-// The variables and text files from which a command takes its credentials and its proxy.
+// The variables, text files and programs from which a command takes its credentials and its proxy.
 #pragma once
 
 #include <cstddef>
 #include <initializer_list>
+#include <stop_token>
 #include <string>
+#include <vector>
 
 #include "base/result.h"
 
@@ -28,5 +30,15 @@ Result<std::string> read_settings(const std::string& path,
                                   std::size_t max_bytes = kMaxSettingsBytes);
 // The same, but a file that is missing, or in a folder that the user cannot enter, is empty.
 Result<std::string> read_optional_settings(const std::string& path);
+
+struct ProgramOutput {
+  int exit_code = 0;
+  std::string text;  // its stdout; stderr goes to ours
+};
+
+// Blocks until the program has ended. `input` becomes its stdin, and has at most PIPE_BUF bytes.
+// kLimit if it prints more than `max_bytes`.
+Result<ProgramOutput> run_program(const std::vector<std::string>& words, const std::string& input,
+                                  std::size_t max_bytes, const std::stop_token& stop);
 
 }  // namespace p2p::origin

@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <charconv>
 #include <string>
-#include <utility>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
@@ -31,13 +30,6 @@ std::optional<std::uint64_t> parse_number(std::string_view text) {
   const auto [stop, error] = std::from_chars(text.data(), end, number);
   if (text.empty() || error != std::errc{} || stop != end) return std::nullopt;
   return number;
-}
-
-bool is_token(std::string_view text) {
-  constexpr std::string_view kOthers = "!#$%&'*+-.^_`|~";
-  return !text.empty() && std::all_of(text.begin(), text.end(), [&](char c) {
-    return absl::ascii_isalnum(static_cast<unsigned char>(c)) || kOthers.find(c) != kOthers.npos;
-  });
 }
 
 // A value that is passed on must not be able to begin a header of its own.
@@ -70,6 +62,11 @@ std::optional<std::int64_t> parse_date(std::string_view value) {
 }
 
 }  // namespace
+
+bool is_token_char(char c) {
+  return absl::ascii_isalnum(static_cast<unsigned char>(c)) ||
+         std::string_view("!#$%&'*+-.^_`|~").find(c) != std::string_view::npos;
+}
 
 std::optional<ContentRange> parse_content_range(std::string_view value) {
   constexpr std::string_view kUnit = "bytes";
@@ -140,7 +137,7 @@ Status HeaderReader::add(std::string_view line) {
     return {};
   }
   const std::string_view name = line.substr(0, line.find(':'));
-  if (name.size() < line.size() && is_token(name))
+  if (name.size() < line.size() && !name.empty() && std::ranges::all_of(name, is_token_char))
     answer_.headers.emplace_back(lower_case(name),
                                  without_controls(stripped(line.substr(name.size() + 1))));
   return {};

@@ -15,6 +15,9 @@ namespace p2p::origin {
 // All headers of a request's answers together, with trailers. Real ones have some KiB.
 inline constexpr std::size_t kMaxHeaderBytes = 256 * 1024;
 
+// The characters of a header's name, and of other tokens (RFC 9110, 5.6.2).
+bool is_token_char(char c);
+
 struct ContentRange {
   // Of a part: its first byte, and the one behind its last.
   std::optional<std::uint64_t> first, end;

@@ -1,16 +1,40 @@
-// list_hub() of origin/listing.h.
+#include "origin/hub_listing.h"
+
 #include <algorithm>
 #include <set>
 #include <utility>
 
+#include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/strings/str_split.h"
+#include "base/percent_decoding.h"
+#include "crypto/git_hash.h"
+#include "crypto/sha256.h"
 #include "origin/document.h"
-#include "origin/hub_format.h"
-#include "origin/listing.h"
-#include "origin/url_parts.h"
+#include "origin/json_fields.h"
+#include "origin/url.h"
 
 namespace p2p::origin {
 namespace {
+
+bool is_dot_or_empty(const std::string& segment) {
+  return segment.empty() || segment == "." || segment == "..";
+}
+
+bool is_hub_repository(const std::string& id) {
+  const std::vector<std::string> names = absl::StrSplit(id, '/');
+  return names.size() == 2 && std::none_of(names.begin(), names.end(), is_dot_or_empty) &&
+         std::all_of(id.begin(), id.end(), [](unsigned char each) {
+           return absl::ascii_isalnum(each) || absl::StrContains("-_./", static_cast<char>(each));
+         });
+}
+
+bool is_git_id(const std::string& text) {
+  return text.size() == kGitHashDigits &&
+         text.find_first_not_of("0123456789abcdef") == std::string::npos;
+}
 
 constexpr char kPublicHub[] = "https://huggingface.co";
 
@@ -63,7 +87,7 @@ class HubLister {
   }
 
   Result<Document> get(const Request& request) const {
-    P2P_ASSIGN(Document document, get_document(client_, request, options_.patience, options_.stop));
+    P2P_ASSIGN(Document document, get_document(client_, request, options_.timeout, options_.stop));
     if (document.answer.status != 200) return error_for(document.answer);
     return document;
   }
@@ -77,7 +101,8 @@ class HubLister {
     P2P_ASSIGN(const auto entries, checked(parse_hub_entries(document.body)));
     for (const Object& entry : entries)
       if (entry.path == url_.path || entry.path == url_.path + "/") return entry;
-    return failure(ErrorCode::kUsage, "the repository has no such file or folder");
+    return failure(ErrorCode::kUsage, "the repository has no such file or folder",
+                   Cause::kNotFound);
   }
 
   Result<std::vector<Object>> get_tree(const std::string& folder) const {
@@ -121,13 +146,13 @@ class HubLister {
     if (has_credentials && !revision_.is_private && !revision_.is_gated) {
       Request bare = request;
       bare.headers.clear();
-      const auto probed = get_first_byte(client_, bare, options_.patience, options_.stop);
+      const auto probed = get_first_byte(client_, bare, options_.timeout, options_.stop);
       // The length tells the file from a login page.
       if (probed && is_granted(probed->answer) && probed->answer.file_bytes == largest.bytes())
         return false;
     }
     P2P_ASSIGN(const Document probed,
-               get_first_byte(client_, request, options_.patience, options_.stop));
+               get_first_byte(client_, request, options_.timeout, options_.stop));
     if (!is_granted(probed.answer)) return error_for(probed.answer);
     return has_credentials;
   }
@@ -140,15 +165,18 @@ class HubLister {
     if (code == "RevisionNotFound")
       return failure(ErrorCode::kUsage,
                      "the repository has no revision '" + url_.revision + "'" +
-                         (url_.path.empty() ? "" : "; write a '/' in a revision as %2F"));
+                         (url_.path.empty() ? "" : "; write a '/' in a revision as %2F"),
+                     Cause::kNotFound);
     if (code == "EntryNotFound")
-      return failure(ErrorCode::kUsage, "the repository has no such file or folder");
+      return failure(ErrorCode::kUsage, "the repository has no such file or folder",
+                     Cause::kNotFound);
     if (code == "GatedRepo")
       return failure(ErrorCode::kRefused,
                      "the repository is gated; request access on its page, and " + advice);
     if (code == "RepoNotFound")
       return failure(kind,
-                     "the repository does not exist or is private; check its name, and " + advice);
+                     "the repository does not exist or is private; check its name, and " + advice,
+                     cause_of_status(answer.status));
     std::vector<std::string> secrets;
     secrets.reserve(caller_.headers.size());
     for (const auto& [name, value] : caller_.headers)
@@ -160,11 +188,11 @@ class HubLister {
     if (kind == ErrorCode::kRefused)
       absl::StrAppend(&problem, "; check the repository's name, and ", advice);
     if (kind == ErrorCode::kUnreachable) absl::StrAppend(&problem, "; ", advice_on_busy(answer));
-    return failure(kind, problem);
+    return failure(kind, problem, cause_of_status(answer.status));
   }
 
-  Error failure(ErrorCode code, const std::string& problem) const {
-    return {code, absl::StrCat("cannot read ", shown_, " at ", endpoint_, ": ", problem)};
+  Error failure(ErrorCode code, const std::string& problem, Cause cause = Cause::kUnknown) const {
+    return {code, absl::StrCat("cannot read ", shown_, " at ", endpoint_, ": ", problem), cause};
   }
 
   template <typename T>
@@ -184,6 +212,94 @@ class HubLister {
 };
 
 }  // namespace
+
+Result<HubUrl> parse_hub_url(const std::string& url) {
+  const Error invalid{ErrorCode::kUsage,
+                      "invalid hub URL; write hf://OWNER/MODEL[@REVISION][/PATH] or "
+                      "hf://datasets/OWNER/NAME[@REVISION][/PATH]"};
+  if (scheme_of(url) != Scheme::kHub) return invalid;
+  std::vector<std::string> segments =
+      absl::StrSplit(url.substr(std::string_view("hf://").size()), '/', absl::SkipEmpty());
+  if (segments.empty() || std::any_of(segments.begin(), segments.end(), is_dot_or_empty))
+    return invalid;
+  HubUrl parsed;
+  auto next = segments.begin();
+  if (*next == "buckets")
+    return Error{ErrorCode::kUsage, "hf://buckets/ is not supported, only repositories",
+                 Cause::kUnsupported};
+  if (*next == "model" || *next == "dataset" || *next == "space") return invalid;
+  if (*next == "models" || *next == "datasets" || *next == "spaces") parsed.kind = *next++;
+  if (segments.end() - next < 2) return invalid;
+  const std::size_t at = next[1].find('@');
+  parsed.repository = absl::StrCat(next[0], "/", next[1].substr(0, at));
+  if (at != std::string::npos)
+    parsed.revision = percent_decoded(next[1].substr(at + 1)).value_or(next[1].substr(at + 1));
+  next += 2;
+  // Only these revisions may have a bare '/'. Others spell it %2F.
+  if (parsed.revision == "refs" && segments.end() - next >= 2 &&
+      (*next == "pr" || *next == "convert")) {
+    absl::StrAppend(&parsed.revision, "/", next[0], "/", next[1]);
+    next += 2;
+  }
+  if (!is_hub_repository(parsed.repository) || is_dot_or_empty(parsed.revision)) return invalid;
+  parsed.path = absl::StrJoin(next, segments.end(), "/");
+  parsed.is_folder = parsed.path.empty() || url.ends_with('/');
+  return parsed;
+}
+
+Result<HubRevision> parse_hub_revision(const std::string& json) {
+  const nlohmann::json info = parse_untrusted_json(json);
+  const auto is_set = [&](const char* key) {
+    const nlohmann::json& value = json_member(info, key);
+    return !value.is_null() && value != false;  // "gated" is false, "auto" or "manual"
+  };
+  HubRevision revision{json_text(info, "id"), json_text(info, "sha"), is_set("private"),
+                       is_set("gated")};
+  if (!is_git_id(revision.commit))
+    return Error{ErrorCode::kMalformed, "the response names no commit"};
+  if (!is_hub_repository(revision.repository)) revision.repository.clear();
+  return revision;
+}
+
+Result<std::vector<Object>> parse_hub_entries(const std::string& json) {
+  const nlohmann::json entries = parse_untrusted_json(json);
+  if (!entries.is_array())
+    return Error{ErrorCode::kMalformed, "the response is not a list of files"};
+  std::vector<Object> objects;
+  for (const nlohmann::json& entry : entries) {
+    Object object{.path = json_text(entry, "path")};
+    const bool is_file = json_text(entry, "type") == "file";
+    const nlohmann::json& size = json_member(entry, "size");
+    if (object.path.empty() || object.path.ends_with('/') ||
+        (is_file && !size.is_number_unsigned()))
+      return Error{ErrorCode::kMalformed, "a file in the listing lacks its path or size"};
+    object.state.bytes = is_file ? size.get<std::uint64_t>() : 0;
+    // The git id of an LFS file is that of its pointer. A gated repository may mask the SHA-256.
+    if (!is_file)
+      object.path += '/';
+    else if (const nlohmann::json& lfs = json_member(entry, "lfs"); !lfs.is_null())
+      object.sha256 = parse_sha256(json_text(lfs, "oid"));
+    else if (std::string id = json_text(entry, "oid"); is_git_id(id))
+      object.git_hash = std::move(id);
+    object.state.lacks_digest = !object.has_digest();
+    objects.push_back(std::move(object));
+  }
+  return objects;
+}
+
+std::string next_page_query(std::string_view link) {
+  for (const absl::string_view each :
+       absl::StrSplit(absl::string_view(link.data(), link.size()), '<')) {
+    const std::pair<std::string, std::string> parts = absl::StrSplit(each, absl::MaxSplits('>', 1));
+    const auto& [url, parameters] = parts;
+    const std::vector<std::string> words = absl::StrSplit(
+        absl::AsciiStrToLower(parameters), absl::ByAnyChar(" \t;,=\""), absl::SkipEmpty());
+    const auto relation = std::find(words.begin(), words.end(), "rel");
+    if (std::find(relation, words.end(), "next") != words.end())
+      return url.substr(url.find('?') + 1);
+  }
+  return {};
+}
 
 Result<Listing> list_hub(Client& client, const std::string& url, const Caller& caller,
                          const ListOptions& options) {

@@ -1,4 +1,4 @@
-// Reads JSON from outside without exceptions. For the sources of origin/ only.
+// Reads JSON from outside without exceptions.
 #pragma once
 
 #include <nlohmann/json.hpp>
@@ -9,7 +9,7 @@
 namespace p2p::origin {
 
 // Neither an object nor an array if the text is invalid.
-inline nlohmann::json parse_untrusted_json(const std::string& text) {
+inline nlohmann::json parse_untrusted_json(std::string_view text) {
   if (is_nested_too_deeply(text)) return nullptr;
   return nlohmann::json::parse(text, nullptr, false);
 }

@@ -11,7 +11,7 @@
 
 #include "base/id.h"
 #include "origin/caller.h"
-#include "origin/file_state.h"
+#include "origin/read_file.h"
 
 namespace p2p::origin {
 
@@ -42,7 +42,7 @@ struct Listing {
   bool has_access_by_object =
       false;  // a caller that may list an object need not be allowed to read it
   std::vector<Object> objects;
-  std::shared_ptr<StartedRead> started = nullptr;  // of a single file; see origin/started_read.h
+  std::shared_ptr<StartedRead> started = nullptr;  // of a single file; see origin/read_file.h
   bool has_ranges = false;                         // false if that is not known yet
   unsigned first_connections = 1;
 
@@ -53,7 +53,7 @@ struct Listing {
 std::string encode_path(std::string_view path);
 
 struct ListOptions {
-  Duration patience{};  // see open_with_retries()
+  Duration timeout{};  // see open_with_retries()
   std::stop_token stop = {};
   // Called for each object of a folder. False leaves it out, and an error ends the listing.
   std::function<Result<bool>(const Object&)> keeps = nullptr;
@@ -65,5 +65,10 @@ Result<Listing> list_s3(Client& client, const std::string& url, const Caller& ca
                         const ListOptions& options);
 Result<Listing> list_hub(Client& client, const std::string& url, const Caller& caller,
                          const ListOptions& options);
+
+// An object store may let a caller list objects that it may not read.
+// Asks the origin whether the caller may read each object, over this many connections. Blocks.
+Status check_object_access(Client& client, const Listing& listing, unsigned connections,
+                           const ListOptions& options);
 
 }  // namespace p2p::origin

@@ -1,16 +1,24 @@
 #include "origin/read_file.h"
 
+#include <fcntl.h>
+#include <unistd.h>
+
 #include <algorithm>
+#include <cerrno>
 #include <chrono>
-#include <utility>
+#include <cstdlib>
 
 #include "absl/strings/str_cat.h"
+#include "base/backoff.h"
 #include "base/random.h"
 #include "base/units.h"
 #include "crypto/digest.h"
+#include "origin/document.h"
 #include "origin/headers.h"
+#include "origin/listing.h"
 #include "origin/retry.h"
-#include "origin/shown_url.h"
+#include "origin/url.h"
+#include "os/rooted.h"
 
 namespace p2p::origin {
 namespace {
@@ -39,6 +47,7 @@ class Reading {
   bool is_done() const { return state_.bytes == position_ || request_.end_byte == position_; }
   std::uint64_t position() const { return position_; }
   const std::string& trouble() const { return trouble_; }
+  Cause cause() const { return cause_; }
   std::optional<Duration> retry_after() const { return retry_after_; }
 
  private:
@@ -54,7 +63,8 @@ class Reading {
   Status check_length(std::uint64_t bytes);
   Error changed(const std::string& how) const {
     return {ErrorCode::kCorrupt,
-            absl::StrCat(shown_, " changed while it was read: ", how, ". Fetch or mount it again")};
+            absl::StrCat(shown_, " changed while it was read: ", how, ". Fetch or mount it again"),
+            Cause::kSourceChanged};
   }
 
   const Request& request_;
@@ -78,6 +88,7 @@ class Reading {
   std::optional<std::uint8_t> last_byte_;
   Hasher skipped_;
   std::string trouble_;
+  Cause cause_ = Cause::kUnknown;  // of trouble_
   std::optional<Duration> retry_after_;
 };
 
@@ -85,6 +96,7 @@ Status Reading::try_once(Client& client, const std::stop_token& stop) {
   has_file_ = false;
   error_body_ = 0;
   trouble_.clear();
+  cause_ = Cause::kUnknown;
   retry_after_.reset();
   last_byte_.reset();
   skipped_ = Hasher();
@@ -115,7 +127,10 @@ Status Reading::try_once(Client& client, const std::stop_token& stop) {
   if (!answer) {
     if (is_beyond_end_) return {};
     if (is_over || answer.error().code != ErrorCode::kUnreachable) return answer.error();
-    if (trouble_.empty()) trouble_ = answer.error().message;
+    if (trouble_.empty()) {
+      trouble_ = answer.error().message;
+      cause_ = answer.error().cause;
+    }
     if (has_file_ && compares_bytes())
       trouble_ +=
           "; the server sends no strong validator, so only a fetch with --sha256 can resume";
@@ -155,19 +170,22 @@ Status Reading::on_answer(const Answer& answer) {
   }
   if (is_transient(answer.status)) {
     retry_after_ = origin::retry_after(answer);
+    cause_ = Cause::kServerBusy;
     trouble_ = says;
     return {};
   }
   switch (answer.status) {
     case 401:
-      return Error{ErrorCode::kRefused, says + " (credentials are missing or invalid)"};
+      return Error{ErrorCode::kRefused,
+                   says + " (credentials are missing or invalid)" + netrc_advice(request_)};
     case 403:
-      return Error{ErrorCode::kRefused, says + " (access denied)"};
+      return Error{ErrorCode::kRefused, says + " (access denied)" + netrc_advice(request_)};
     case 404:
     case 410:
-      return Error{ErrorCode::kUsage, says + " (not found)"};
+      return Error{ErrorCode::kUsage, says + " (not found)" + netrc_advice(request_),
+                   Cause::kNotFound};
     default:
-      return Error{ErrorCode::kUsage, says};
+      return Error{ErrorCode::kUsage, says + netrc_advice(request_)};
   }
 }
 
@@ -241,17 +259,18 @@ Status Reading::check_length(std::uint64_t bytes) {
 
 Status read_file(Client& client, const Request& request, FileState& state, std::uint64_t first,
                  const std::function<Status(ByteView)>& on_bytes, const std::stop_token& stop,
-                 const Patience& patience, ReadHooks hooks) {
+                 const RetryLimits& retries, ReadHooks hooks) {
   if (state.lacks_digest && state.etag.empty() && first > 0)
     return Error{
         ErrorCode::kCorrupt,
         absl::StrCat(
             "cannot resume ", shown_url(request.url),
-            ": it has no strong ETag, and may have changed. Fetch it again, or pass --sha256")};
+            ": it has no strong ETag, and may have changed. Fetch it again, or pass --sha256"),
+        Cause::kSourceChanged};
   Reading reading(request, state, first, on_bytes, hooks);
   Random random(
       static_cast<std::uint64_t>(std::chrono::steady_clock::now().time_since_epoch().count()));
-  Duration pause = patience.first_pause;
+  Backoff backoff(retries.first_pause, retries.longest_pause);
   int fruitless = 0;
   while (!reading.is_done()) {
     const std::uint64_t before = reading.position();
@@ -259,25 +278,52 @@ Status read_file(Client& client, const Request& request, FileState& state, std::
     if (reading.is_done()) break;
     if (reading.position() > before) {
       fruitless = 0;
-      pause = patience.first_pause;
+      backoff.reset();
       // Some servers and proxies cut after so many bytes, and answer the next request well.
       if (reading.position() - before >= kWorthwhile) continue;
-    } else if (++fruitless >= patience.tries) {
+    } else if (++fruitless >= retries.tries) {
       return Error{ErrorCode::kUnreachable,
                    absl::StrCat(reading.trouble(), " (", fruitless,
-                                " consecutive attempts made no progress)")};
+                                " consecutive attempts made no progress)"),
+                   reading.cause()};
     }
     const Duration asked = reading.retry_after().value_or(Duration(0));
-    if (asked > patience.longest_retry_after)
+    if (asked > retries.longest_retry_after)
       return Error{ErrorCode::kUnreachable,
                    absl::StrCat(reading.trouble(), ", and asks to retry after ",
-                                format_duration(asked), "; try again then")};
+                                format_duration(asked), "; try again then"),
+                   Cause::kServerBusy};
     if (fruitless > 0 && hooks.on_retry) P2P_TRY(hooks.on_retry(reading.retry_after()));
-    const Duration own = from_seconds(to_seconds(pause) * (0.5 + random.unit() / 2));
+    const Duration own = with_jitter(backoff.next(), random);
     if (!pause_for(std::max(own, asked), stop))
       return Error{ErrorCode::kInterrupted, "interrupted"};
-    pause = std::min(pause * 2, patience.longest_pause);
   }
+  return {};
+}
+
+Status spool_file(Client& client, Listing& listing, const std::filesystem::path& folder,
+                  const std::function<Status(std::size_t)>& on_received,
+                  const std::stop_token& stop) {
+  // Not every file system has O_TMPFILE.
+  std::string name = folder / ".p2p-spool-XXXXXX";
+  const auto file = std::make_shared<const Fd>(mkostemp(name.data(), O_CLOEXEC));
+  if (!*file) return system_error("create a temporary file in", folder, errno);
+  unlink(name.c_str());
+  std::uint64_t size = 0;
+  const auto append = [&](ByteView bytes) -> Status {
+    P2P_TRY(on_received(bytes.size()));
+    const auto offset = static_cast<off_t>(std::exchange(size, size + bytes.size()));
+    return write_all(file->get(), bytes.data(), bytes.size(), offset, folder);
+  };
+  FileState& state = listing.objects.front().state;
+  P2P_TRY(read_file(client, listing.request, state, 0, append, stop, {},
+                    {listing.started ? listing.started->take() : nullptr}));
+  // Hosts cannot agree on a version before they know its length.
+  state = {size};
+  const auto read = [file, folder](std::uint64_t offset, MutableBytes out) {
+    return read_all(file->get(), out.data(), out.size(), static_cast<off_t>(offset), folder);
+  };
+  listing.request.local_file = std::make_shared<LocalFile>(LocalFile{size, read});
   return {};
 }
 

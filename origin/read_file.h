@@ -9,22 +9,41 @@
 // alone, at the byte that is missing. Servers behind one name may each have an ETag of their own.
 #pragma once
 
+#include <cstddef>
 #include <cstdint>
+#include <filesystem>
 #include <functional>
+#include <memory>
+#include <mutex>
 #include <optional>
 #include <stop_token>
 #include <string>
+#include <utility>
 
 #include "base/bytes.h"
 #include "base/result.h"
 #include "base/time.h"
 #include "origin/client.h"
-#include "origin/file_state.h"
 
 namespace p2p::origin {
 
+struct Listing;
+
+// What the origin says of a file. What is empty is not known, and filled in by the answers: by the
+// first one before any byte of it is passed on. What is known is what later answers are held
+// against; the time only where there is no ETag. A server of HTTP/1.0 that says no length can be
+// cut off unseen: then `bytes` is as far as it came.
+struct FileState {
+  std::optional<std::uint64_t> bytes;
+  std::string etag;  // a strong one
+  std::string last_modified;
+  // No digest checks the bytes afterwards, so two responses are joined only if they are shown to be
+  // the same file: by a strong validator, or else by reading it again from byte 0 and comparing.
+  bool lacks_digest = false;
+};
+
 // When to try again, and how often.
-struct Patience {
+struct RetryLimits {
   int tries = 8;  // in a row without a new byte
   // After a try without a new byte; twice as long after each further one. Up to half of it is left
   // out by chance, so that many hosts do not come back at once.
@@ -51,6 +70,29 @@ struct ReadHooks {
 // kInterrupted: `stop`.
 Status read_file(Client& client, const Request& request, FileState& state, std::uint64_t first,
                  const std::function<Status(ByteView)>& on_bytes, const std::stop_token& stop = {},
-                 const Patience& patience = {}, ReadHooks hooks = {});
+                 const RetryLimits& retries = {}, ReadHooks hooks = {});
+
+// The response to a plain GET, with its body unread. A second request might get another file, or
+// none. Thread-safe.
+class StartedRead {
+ public:
+  explicit StartedRead(std::unique_ptr<Response> response) : response_(std::move(response)) {}
+  // Null from the second call on.
+  std::unique_ptr<Response> take() {
+    const std::lock_guard lock(mutex_);
+    return std::move(response_);
+  }
+
+ private:
+  std::mutex mutex_;
+  std::unique_ptr<Response> response_;
+};
+
+// For a file whose server states no length: downloads the listing's single file to a nameless one
+// in `folder`, and sets its length and the request's local_file. An error of `on_received`, which
+// gets the size of each block, ends the download. Blocks.
+Status spool_file(Client& client, Listing& listing, const std::filesystem::path& folder,
+                  const std::function<Status(std::size_t)>& on_received,
+                  const std::stop_token& stop);
 
 }  // namespace p2p::origin

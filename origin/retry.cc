@@ -6,6 +6,7 @@
 #include <ctime>
 #include <mutex>
 
+#include "base/backoff.h"
 #include "base/random.h"
 #include "origin/headers.h"
 #include "origin/read_file.h"
@@ -32,18 +33,16 @@ bool pause_for(Duration duration, const std::stop_token& stop) {
 }
 
 Result<std::unique_ptr<Response>> open_with_retries(Client& client, const Request& request,
-                                                    Duration patience,
-                                                    const std::stop_token& stop) {
+                                                    Duration timeout, const std::stop_token& stop) {
   const auto began = std::chrono::steady_clock::now();
   Random random(static_cast<std::uint64_t>(began.time_since_epoch().count()));
-  const Patience limits;
-  for (Duration backoff = limits.first_pause;;
-       backoff = std::min(2 * backoff, limits.longest_pause)) {
+  const RetryLimits limits;
+  for (Backoff backoff(limits.first_pause, limits.longest_pause);;) {
     P2P_ASSIGN(auto response, client.open(request, stop));
     if (!is_transient(response->answer().status)) return response;
     const Duration pause = std::max(retry_after(response->answer()).value_or(Duration::zero()),
-                                    from_seconds(to_seconds(backoff) * (1 + random.unit()) / 2));
-    if (std::chrono::steady_clock::now() - began + pause > patience) return response;
+                                    with_jitter(backoff.next(), random));
+    if (std::chrono::steady_clock::now() - began + pause > timeout) return response;
     response.reset();
     if (!pause_for(pause, stop)) return Error{ErrorCode::kInterrupted, "interrupted"};
   }

@@ -19,8 +19,8 @@ std::optional<Duration> retry_after(const Answer& answer);
 bool pause_for(Duration duration, const std::stop_token& stop);
 
 // As Client::open(), but retries with backoff while the status is transient and the pauses fit
-// into `patience`. Then it returns the last response. A failed connection is not retried.
+// into `timeout`. Then it returns the last response. A failed connection is not retried.
 Result<std::unique_ptr<Response>> open_with_retries(Client& client, const Request& request,
-                                                    Duration patience, const std::stop_token& stop);
+                                                    Duration timeout, const std::stop_token& stop);
 
 }  // namespace p2p::origin

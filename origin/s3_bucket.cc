@@ -2,7 +2,6 @@
 
 #include <cstdlib>
 #include <ctime>
-#include <utility>
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
@@ -14,8 +13,8 @@
 #include "origin/aws_signature.h"
 #include "origin/document.h"
 #include "origin/retry.h"
-#include "origin/s3_format.h"
-#include "origin/url_parts.h"
+#include "origin/s3_listing.h"
+#include "origin/url.h"
 #include "origin/xml.h"
 
 namespace p2p::origin {
@@ -190,7 +189,8 @@ Error S3Bucket::error_for(const Request& request, const Answer& answer,
     advice = "for a wildcard, fetch the prefix with --only PATTERN";
   if (!advice.empty()) absl::StrAppend(&message, "; ", advice);
   const bool is_refusal = is_expiry_code(code) || code == "InvalidToken";  // these come with 400
-  return {is_refusal ? ErrorCode::kRefused : error_code_for_status(answer.status), message};
+  return {is_refusal ? ErrorCode::kRefused : error_code_for_status(answer.status), message,
+          cause_of_status(answer.status)};
 }
 
 }  // namespace p2p::origin

@@ -1,9 +1,11 @@
-// The URLs that name a source.
+// The URLs that name a source. They are split and encoded without libcurl, which a host may lack.
 #pragma once
 
 #include <optional>
 #include <string>
 #include <string_view>
+
+#include "base/result.h"
 
 namespace p2p::origin {
 
@@ -13,8 +15,40 @@ enum class Scheme { kWeb, kS3, kHub };
 std::optional<Scheme> scheme_of(std::string_view text);
 inline bool is_url(std::string_view text) { return scheme_of(text).has_value(); }
 
+// Whether the query has a signature of S3, Google Cloud Storage, Azure or CloudFront. Such servers
+// reject a request that also has an Authorization header.
+bool is_presigned(std::string_view url);
+
 // A web URL without its login, and without the parameters by which S3, Google Cloud Storage, Azure
 // and CloudFront presign it. Other parameters stay, since they may select the content.
 std::string without_credentials(std::string_view url);
+
+struct UrlParts {
+  std::string scheme;  // "http" or "https"
+  std::string login;   // still encoded
+  std::string host;    // in lower case; an IPv6 address without its brackets
+  std::string port;    // empty for the scheme's default
+  std::string path;    // empty, or begins with '/'
+  std::string query;   // without the '?'
+
+  // The value of the Host header.
+  std::string authority() const;
+};
+
+// Strict: it rejects URLs in which another parser might find another host.
+std::optional<UrlParts> split_url(std::string_view url);
+
+// The base URL of a service in one spelling, without a final '/'. `setting` names it in the error.
+Result<std::string> normalize_endpoint(std::string_view url, const std::string& setting);
+
+// Percent-encodes all but the unreserved characters of RFC 3986.
+std::string encode_component(std::string_view text);
+
+// The part after the last '/' that does not end the path.
+std::string last_segment(std::string_view path);
+
+// Without "user:password@", and without what follows '?' or '#': presigned URLs have secrets there.
+// For messages and logs; also of text that is no URL.
+std::string shown_url(std::string_view url);
 
 }  // namespace p2p::origin

@@ -11,11 +11,9 @@
 #include "base/percent_decoding.h"
 #include "origin/document.h"
 #include "origin/headers.h"
+#include "origin/read_file.h"
 #include "origin/retry.h"
-#include "origin/shown_url.h"
-#include "origin/started_read.h"
 #include "origin/url.h"
-#include "origin/url_parts.h"
 #include "origin/xml.h"
 
 namespace p2p::origin {
@@ -29,7 +27,7 @@ struct Probe {
 };
 
 Result<Probe> probe_by_get(Client& client, const Request& request, const ListOptions& options) {
-  P2P_ASSIGN(auto response, open_with_retries(client, request, options.patience, options.stop));
+  P2P_ASSIGN(auto response, open_with_retries(client, request, options.timeout, options.stop));
   Probe probe{response->answer()};
   // The connection can be used again once the body is read.
   if (probe.has_ranges() && probe.answer.header("content-length") == "1")
@@ -113,27 +111,31 @@ std::string reason_of(const Request& request, const Probe& probe) {
 
 const char* advice_on_refusal(const Request& request) {
   const std::string& url = request.url;
-  if (!without_credentials(url).ends_with(query_of(url)))
-    return "The presigned URL has expired or grants no access; request a new one";
+  if (request.uses_netrc) return netrc_advice(request);
+  if (is_presigned(url))
+    return ". The presigned URL has expired or grants no access; request a new one";
   const std::string bare = url.substr(0, url.find_first_of("?#"));
   if (!request.headers.empty() || shown_url(url) != bare)
-    return "Check the credentials in the URL, --header or netrc";
-  return "Pass valid credentials with --header or netrc";
+    return ". Check the credentials in the URL or --header";
+  return ". Pass valid credentials with --header or netrc";
 }
 
 Error status_error(const Request& request, const Probe& probe) {
   const int status = probe.answer.status;
+  const Cause cause = cause_of_status(status);
   const std::string what =
       absl::StrCat(shown_url(request.url), ": the server responded with status ", status,
                    reason_of(request, probe));
   if (status == 401 || status == 403)
     return {ErrorCode::kRefused,
-            absl::StrCat("access denied to ", what, ". ", advice_on_refusal(request))};
-  if (is_transient(status))
+            absl::StrCat("access denied to ", what, advice_on_refusal(request))};
+  if (cause == Cause::kServerBusy)
     return {ErrorCode::kUnreachable,
-            absl::StrCat("cannot read ", what, "; ", advice_on_busy(probe.answer))};
+            absl::StrCat("cannot read ", what, "; ", advice_on_busy(probe.answer)), cause};
   return {ErrorCode::kUsage,
-          (status == 404 || status == 410 ? "file not found at " : "cannot read ") + what};
+          absl::StrCat(cause == Cause::kNotFound ? "file not found at " : "cannot read ", what,
+                       netrc_advice(request)),
+          cause};
 }
 
 // True if in doubt. HEAD cannot tell, since some servers allow it without a login.
@@ -166,8 +168,10 @@ Request web_request(const std::string& url, const Caller& caller) {
   const auto is_login = [](const auto& header) {
     return absl::EqualsIgnoreCase(header.first, "authorization");
   };
-  if (!caller.login.empty() && std::ranges::none_of(request.headers, is_login))
-    request.headers.emplace_back("Authorization", caller.login);
+  // A client of version 0.2.0 passes a login for a presigned URL too.
+  request.uses_netrc = !caller.login.empty() && !is_presigned(url) &&
+                       std::ranges::none_of(request.headers, is_login);
+  if (request.uses_netrc) request.headers.emplace_back("Authorization", caller.login);
   return request;
 }
 

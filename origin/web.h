@@ -13,7 +13,7 @@ namespace p2p::origin {
 // server states none. `sha256` identifies the file, so that its ETag does not matter. Blocks.
 //
 // Errors: kRefused, kUsage (no such file), kUnreachable (no connection, a timeout, or status 408,
-// 429 or 5xx until the patience ends).
+// 429 or 5xx until the timeout ends).
 Result<Listing> list_web(Client& client, const std::string& url, const Caller& caller,
                          const std::optional<Sha256>& sha256, const ListOptions& options);
 

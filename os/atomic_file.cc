@@ -16,7 +16,7 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// Leaves room for the suffix of a temporary name within NAME_MAX.
+// Leaves space for the suffix of a temporary name within NAME_MAX.
 constexpr std::size_t kMaxStemBytes = 200;
 
 fs::path folder_of(const fs::path& path) {

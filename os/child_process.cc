@@ -7,7 +7,6 @@
 
 #include <cerrno>
 #include <csignal>
-#include <cstring>
 #include <thread>
 
 #include "absl/strings/str_cat.h"
@@ -75,14 +74,17 @@ Result<ChildProcess> ChildProcess::start(std::vector<std::string> arguments,
 
 ChildProcess::~ChildProcess() {
   if (poll()) return;
-  const pid_t target = own_group_ ? -id_ : id_;
-  kill(target, SIGTERM);
+  send_signal(SIGTERM);
   for (auto polls = kChildGracePeriod / kExitPoll; polls > 0; --polls) {
     std::this_thread::sleep_for(kExitPoll);
     if (poll()) return;
   }
-  kill(target, SIGKILL);
+  send_signal(SIGKILL);
   wait();
+}
+
+void ChildProcess::send_signal(int number) const {
+  if (id_ != 0) kill(own_group_ ? -id_ : id_, number);
 }
 
 void ChildProcess::reap(int flags) {

@@ -42,6 +42,8 @@ class ChildProcess {
   // The exit code, or 128 plus the number of the fatal signal. Nothing while the child runs.
   std::optional<int> poll();
   int wait();
+  // Signals a running child, and its descendants if it has its own group.
+  void send_signal(int number) const;
 
  private:
   ChildProcess(pid_t id, bool own_group) : id_(id), own_group_(own_group) {}

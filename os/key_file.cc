@@ -28,7 +28,8 @@ Result<std::string> read_text(const std::filesystem::path& path) {
     return Error{ErrorCode::kUsage,
                  absl::StrCat("cannot read ", path.string(), ": ", std::strerror(errno),
                               "; copy the cluster's key file to this host, or create one for a new "
-                              "cluster with `p2p keygen -o FILE`")};
+                              "cluster with `p2p keygen -o FILE`"),
+                 cause_of_errno(errno)};
   text.resize(static_cast<std::size_t>(file.gcount()));
   auto plain = plain_text(text);
   if (!plain)
@@ -68,7 +69,7 @@ Result<Keyring> read_cluster_keys(const std::string& path) {
     if (!ring) return no_key_file(path, ring.error());
     return ring;
   }();
-  if (!keys) return Error{keys.error().code, "--cluster-key: " + keys.error().message};
+  if (!keys) return keys.error().prefixed("--cluster-key: ");
   return keys;
 }
 
@@ -81,7 +82,8 @@ Result<KeyFile> KeyFile::read(const std::filesystem::path& path) {
   file->path_ = std::filesystem::canonical(path, failure);
   if (failure)
     return Error{ErrorCode::kIo,
-                 absl::StrCat("cannot find ", path.string(), ": ", failure.message())};
+                 absl::StrCat("cannot find ", path.string(), ": ", failure.message()),
+                 cause_of_errno(failure.value())};
   return file;
 }
 
@@ -99,7 +101,8 @@ Status KeyFile::write() const {
   struct stat status {};
   if (stat(path_.c_str(), &status) == 0 && status.st_uid != geteuid())
     return Error{ErrorCode::kUsage,
-                 absl::StrCat(path_.string(), " belongs to another user; run this as that user")};
+                 absl::StrCat(path_.string(), " belongs to another user; run this as that user"),
+                 Cause::kPermissionDenied};
   return write_private_file(path_, text(), Replace::kKeepingPermissions);
 }
 
@@ -125,7 +128,8 @@ Status KeyFile::remove(std::string_view hint) {
     return Error{
         ErrorCode::kUsage,
         absl::StrCat("the key ", std::string(hint),
-                     " is the active key; switch to another first with `p2p keys use FILE KEY`")};
+                     " is the active key; switch to another first with `p2p keys use FILE KEY`"),
+        Cause::kInUse};
   std::vector<std::string> lines = lines_;
   lines.erase(lines.begin() + static_cast<std::ptrdiff_t>(line_of(index)));
   return change_to(std::move(lines));
@@ -134,8 +138,8 @@ Status KeyFile::remove(std::string_view hint) {
 Result<std::size_t> KeyFile::index_of(std::string_view hint) const {
   for (std::size_t i = 0; i < keys_.size(); ++i)
     if (hint_text(keys_.hint(i)) == hint) return i;
-  return Error{ErrorCode::kUsage,
-               "key not found; `p2p keys list FILE` shows the 8-digit key names"};
+  return Error{ErrorCode::kUsage, "key not found; `p2p keys list FILE` shows the 8-digit key names",
+               Cause::kNotFound};
 }
 
 std::size_t KeyFile::line_of(std::size_t index) const {

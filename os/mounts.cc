@@ -12,7 +12,6 @@
 #include <cstdint>
 #include <cstdio>
 #include <mutex>
-#include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "os/private_file.h"

@@ -6,7 +6,6 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <cstdint>
 #include <utility>
 
 #include "os/atomic_file.h"
@@ -59,7 +58,8 @@ Result<Fd> lock_file(const std::filesystem::path& path) {
   if (!file) return system_error("open", path, errno);
   if (flock(file.get(), LOCK_EX | LOCK_NB) == 0) return file;
   if (errno == EWOULDBLOCK)
-    return Error{ErrorCode::kExists, path.string() + " is locked by another process"};
+    return Error{ErrorCode::kExists, path.string() + " is locked by another process",
+                 Cause::kInUse};
   return system_error("lock", path, errno);
 }
 

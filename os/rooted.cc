@@ -226,7 +226,8 @@ Error system_error(const std::string& what, const fs::path& path, int error_numb
   const ErrorCode other = error_number == EFBIG ? ErrorCode::kLimit : ErrorCode::kIo;
   return Error{full ? ErrorCode::kDiskFull : other,
                absl::StrCat("cannot ", what, " ", path.string(), ": ", std::strerror(error_number),
-                            advice(error_number))};
+                            advice(error_number)),
+               cause_of_errno(error_number)};
 }
 
 Result<Fd> duplicate(const Fd& fd, const fs::path& shown) {

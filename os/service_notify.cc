@@ -81,7 +81,7 @@ class Manager {
   }
   static bool is_full(int error_number) { return error_number == EAGAIN; }
 
-  // Waits for room, however long that takes.
+  // Waits for space, however long that takes.
   void send_waiting() {
     for (;;) {
       std::string message;

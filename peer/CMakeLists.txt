@@ -1,4 +1,4 @@
-add_library(p2p_peer STATIC advertiser.cc availability.cc budget.cc chunk_picker.cc giveaway.cc link_probe.cc manifest_fetch.cc message_codec.cc
+add_library(p2p_peer STATIC advertiser.cc availability.cc budget.cc chunk_picker.cc giveaway.cc manifest_fetch.cc message_codec.cc
             neighbour_speeds.cc neighbourhood.cc origin_ranges.cc origin_turn.cc origin_window.cc
             outline_fetch.cc partial_chunks.cc peer_book.cc repeats_exchange.cc request_ledger.cc requester.cc
             scheduler.cc swarm.cc upload_queue.cc uploader.cc)

@@ -42,7 +42,48 @@ bool has_key(const std::vector<std::uint64_t>& keys, std::uint64_t key) {
   return std::ranges::find(keys, key) != keys.end();
 }
 
+// A period lasts this long, and until each concurrent transfer has been replaced this often.
+constexpr Duration kMinProbePeriod = std::chrono::milliseconds(100);
+constexpr std::uint32_t kRoundsInPeriod = 2;
+// Rates within this ratio count as equal.
+constexpr double kRateNoise = 1.4;
+constexpr double kScaleDecay = 0.75;
+// A rate that the budget did not limit says more about the link.
+constexpr double kLimitedRateWeight = 0.1;
+constexpr double kFreeRateWeight = 0.5;
+constexpr std::uint32_t kPeriodsPerProbe = 12;
+
 }  // namespace
+
+void LinkProbe::on_transferred(std::uint32_t bytes, std::uint32_t concurrent, bool is_limited,
+                               Time now) {
+  if (period_.since == kNever) {
+    period_.since = now;
+    return;
+  }
+  period_.bytes += bytes;
+  period_.limited_transfers += is_limited;
+  const Duration length = now - period_.since;
+  if (++period_.transfers < kRoundsInPeriod * concurrent || length < kMinProbePeriod) return;
+  adjust(static_cast<double>(period_.bytes) / to_seconds(length),
+         2 * period_.limited_transfers > period_.transfers);
+  period_ = {now};
+}
+
+void LinkProbe::adjust(double rate, bool was_limited) {
+  const bool has_changed = rate > kRateNoise * best_rate_ || kRateNoise * rate < best_rate_;
+  const double weight = was_limited ? kLimitedRateWeight : kFreeRateWeight;
+  best_rate_ = std::max(rate, best_rate_ + weight * (rate - best_rate_));
+  if (base_rate_ == 0) base_rate_ = rate;
+  if (scale_ < 2 || 2 * rate < base_rate_)
+    base_rate_ = std::min((base_rate_ + rate) / 2, best_rate_);
+  const bool grows = was_limited && (has_changed || ++steady_periods_ % kPeriodsPerProbe == 0);
+  // New flows fill socket buffers, which looks like a higher rate for a while. So the scale may not
+  // run ahead of what it has gained.
+  const double most = std::clamp(2 * best_rate_ / base_rate_, 2.0, kMaxScale);
+  const bool has_paid = rate > kRateNoise * base_rate_;
+  scale_ = std::clamp(scale_ * (grows ? 2 : has_paid ? kScaleDecay : 0), 1.0, most);
+}
 
 Budget::Claim::~Claim() {
   begin(rank_, measured_at_);
@@ -69,7 +110,7 @@ bool Budget::Claim::acquire(const PeerId& peer, Time now) {
     budget_.probe_ = {};
   }
   budget_.list(*this);
-  if (is_shared() && !has_room(key_of(peer), now) && !takes_turn(key_of(peer), now)) {
+  if (is_shared() && !has_space(key_of(peer), now) && !takes_turn(key_of(peer), now)) {
     awaited_.push_back(key_of(peer));
     return false;
   }
@@ -141,7 +182,7 @@ std::optional<int> Budget::Claim::weight_of(const Claim& better, bool is_peer_us
   return kUrgentWeight;
 }
 
-bool Budget::Claim::has_room(PeerKey peer, Time now) const {
+bool Budget::Claim::has_space(PeerKey peer, Time now) const {
   const Config& config = budget_.config_;
   const double host_limit = config.host_flows * budget_.probe_.scale();
   const auto peer_limit = static_cast<int>(config.peer_flows * budget_.probe_.scale());
@@ -246,8 +287,8 @@ void Budget::unlist(Claim& claim) {
 std::optional<SwarmTag> Budget::poll_woken(Time now) {
   if (!may_wake_) return std::nullopt;
   for (Claim* claim : claims_) {
-    const auto has_room = [&](Claim::PeerKey peer) { return claim->has_room(peer, now); };
-    if (std::ranges::none_of(claim->awaited_, has_room)) continue;
+    const auto has_space = [&](Claim::PeerKey peer) { return claim->has_space(peer, now); };
+    if (std::ranges::none_of(claim->awaited_, has_space)) continue;
     claim->awaited_.clear();
     return claim->tag_;
   }

@@ -58,7 +58,7 @@ void OriginTurn::on_source(ConnectionId connection, const Source& source, Time n
     return;
   }
   if (is_known && source.beat <= heard_->beat) return;
-  // The lowest of those that are there counts; a peer that has gone makes room for any.
+  // The lowest of those that are there counts; a peer that has gone frees space for any.
   if (!is_known && has_source(now) && heard_->peer < source.peer) return;
   if (is_source() && self_ < source.peer) return;  // it hears of us with our next beat
   heard_ = Heard{source.peer, source.beat, said, said + kSourceSilent};

@@ -17,8 +17,6 @@ constexpr double kMinWindowGain = 0.25;
 constexpr unsigned kTrialPeriods = 2;
 // Single failures are only retried. The window shrinks if more than one in this many requests fail.
 constexpr std::uint64_t kResponsesPerFailure = 10;
-constexpr Duration kMinWindowHold = std::chrono::seconds(1);
-constexpr Duration kMaxWindowHold = std::chrono::seconds(30);
 
 }  // namespace
 
@@ -30,8 +28,7 @@ void OriginWindow::on_response(Duration latency) {
 void OriginWindow::hold(unsigned size, Time now) {
   size_ = size;
   base_size_ = 0;
-  hold_time_ = std::clamp(2 * hold_time_, kMinWindowHold, kMaxWindowHold);
-  held_until_ = now + hold_time_;
+  held_until_ = now + hold_time_.next();
 }
 
 void OriginWindow::update(const Load& load, Time now) {
@@ -56,7 +53,7 @@ void OriginWindow::update(const Load& load, Time now) {
       return;
     }
     base_size_ = 0;
-    hold_time_ = {};
+    hold_time_.reset();
   }
   if (!load.can_grow || size_ >= load.limit || now < held_until_ || amount == 0) return;
   base_size_ = std::exchange(size_, std::min(2 * size_, load.limit));

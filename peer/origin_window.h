@@ -7,6 +7,7 @@
 
 #include <cstdint>
 
+#include "base/backoff.h"
 #include "base/time.h"
 
 namespace p2p::peer {
@@ -46,7 +47,7 @@ class OriginWindow {
   unsigned base_size_ = 0, trial_periods_ = 0;
   double base_work_ = 0;
   Time held_until_ = Time::min();
-  Duration hold_time_{0};
+  Backoff hold_time_{std::chrono::seconds(1), std::chrono::seconds(30)};
 };
 
 }  // namespace p2p::peer

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "base/check.h"
+#include "base/backoff.h"
 #include "base/private_address.h"
 
 namespace p2p::peer {
@@ -153,9 +153,7 @@ void PeerBook::on_seekers(const std::vector<Endpoint>& endpoints, Time now) {
 // 1 s, 2 s, 4 s ... 1 min, each between half and all of it, so that many who failed at once do not
 // come back at once.
 Duration PeerBook::backoff(unsigned failures) {
-  const unsigned doublings = std::min(failures > 0 ? failures - 1 : 0, 10u);
-  const Duration full = std::min(kFirstRedial * (1u << doublings), kLastRedial);
-  return from_seconds(to_seconds(full) * (0.5 + random_.unit() / 2));
+  return with_jitter(Backoff(kFirstRedial, kLastRedial).after(failures), random_);
 }
 
 void PeerBook::fail(const Endpoint& endpoint, Time now) {

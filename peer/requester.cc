@@ -4,8 +4,6 @@
 #include <cmath>
 #include <utility>
 
-#include "base/check.h"
-
 namespace p2p::peer {
 namespace {
 
@@ -107,7 +105,7 @@ std::uint32_t Requester::window() const {
 
 // Requests that queue at a source must not keep us from fetching what the other neighbours have. So
 // each allows one request outside the window, until the source might choose the same chunks.
-bool Requester::has_extra_room() const {
+bool Requester::has_extra_space() const {
   return ledger_.extras() < ledger_.anys() &&
          std::max(ledger_.live(), unwritten_) < max_unwritten_ &&
          state_.neighbours.availability().level(0).size() > std::size_t{kFewWindows} * window();
@@ -156,9 +154,9 @@ void Requester::update(Time now) {
 }
 
 void Requester::fill_window(Time now) {
-  while ((has_room() || has_extra_room()) && open_count() > 0) {
+  while ((has_space() || has_extra_space()) && open_count() > 0) {
     Neighbour* neighbour = least_loaded(false, now);
-    // Late neighbours get more requests only while their overdue ones leave room.
+    // Late neighbours get more requests only while their overdue ones leave space.
     if (neighbour == nullptr && ledger_.live() + ledger_.overdue() < window())
       neighbour = least_loaded(true, now);
     if (neighbour == nullptr) return;
@@ -169,7 +167,7 @@ void Requester::fill_window(Time now) {
       continue;
     }
     if (!feeds_swarm(*neighbour) && !claim_.acquire(neighbour->peer, now)) continue;
-    const bool is_extra = !has_room();
+    const bool is_extra = !has_space();
     request(*neighbour, *chunk, now);
     if (is_extra) ledger_.mark_extra(neighbour->asks.back());
     cancel_spare_anys(now);
@@ -218,14 +216,14 @@ Neighbour* Requester::least_loaded(bool overdue_too, Time now) {
   Neighbour* best = nullptr;
   double best_cost = 0;
   std::uint32_t ties = 0;
-  const bool is_full = !has_room(), stays_local = has_local_ && keeps_to_site(now);
+  const bool is_full = !has_space(), stays_local = has_local_ && keeps_to_site(now);
   for (const auto& neighbour : state_.neighbours.all()) {
     if (neighbour->nothing_at == ledger_.epoch() || !may_ask(*neighbour, now)) continue;
     if (!overdue_too && is_late(*neighbour)) continue;
     if (stays_local && !neighbour->is_local) continue;
     if (is_full && (neighbour->have.all() || neighbour->fills)) continue;
     if (claim_.waits_for(neighbour->peer)) continue;
-    // The budget has room for a late neighbour only because nothing comes from it.
+    // The budget has space for a late neighbour only because nothing comes from it.
     if (claim_.is_waiting() && is_late(*neighbour)) continue;
     const double cost = ledger_.speeds().cost(*neighbour);
     if (best != nullptr && cost > best_cost) continue;
@@ -315,7 +313,7 @@ void Requester::run_endgame(Time now) {
   const auto end_at = [&](const Neighbour& neighbour) {
     return now + from_seconds(ledger_.speeds().expected_seconds(neighbour));
   };
-  while (has_room()) {
+  while (has_space()) {
     Neighbour *first = nullptr, *second = nullptr;
     ChunkIndex chunk = kAnyChunk;
     Time latest = kNever;  // no neighbour can beat a request that ends before this
@@ -460,7 +458,7 @@ void Requester::on_overdue(Neighbour& neighbour, Ask& ask, Time now) {
     return;
   ledger_.mark_overdue(neighbour, ask, now);
   const ChunkIndex chunk = ask.chunk;
-  if (chunk == kAnyChunk || !has_room()) return;
+  if (chunk == kAnyChunk || !has_space()) return;
   Neighbour* const other = other_source(neighbour, chunk, now);
   if (other == nullptr) return;
   if (!ledger_.is_requested_twice(chunk)) return repeat(neighbour, ask, *other, now);

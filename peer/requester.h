@@ -38,7 +38,7 @@ class Requester {
   // After each input: sends requests.
   void update(Time now);
 
-  bool has_room() const { return !state_.completed && outstanding() < window(); }
+  bool has_space() const { return !state_.completed && outstanding() < window(); }
   bool has_wanted_chunk(const Neighbour& neighbour) const;
   // See Swarm::is_busy_with().
   bool is_receiving_from(const Neighbour& neighbour, Time now) const;
@@ -46,7 +46,7 @@ class Requester {
  private:
   std::uint32_t outstanding() const;
   std::uint32_t window() const;
-  bool has_extra_room() const;
+  bool has_extra_space() const;
   // A duplicate pays only on a link that has nothing as urgent to do.
   bool may_duplicate() const { return !claim_.has_rival(); }
   ChunkIndex open_count() const { return state_.neighbours.availability().open_count(); }

@@ -414,7 +414,7 @@ void Swarm::fetch_index(ConnectionId connection) const {
   fetch_into_cache(parts_->state.actions.data(), sizeof(SwarmAction));
   neighbours.availability().fetch();
   parts_->uploader.prefetch();
-  if (parts_->requester.has_room())
+  if (parts_->requester.has_space())
     fetch_into_cache(neighbours.all().data(), neighbours.all().size() * sizeof(Neighbour*));
 }
 
@@ -423,7 +423,7 @@ void Swarm::fetch_neighbour(ConnectionId connection, ChunkIndex chunk) const {
   neighbours.availability().fetch(chunk);
   if (const Neighbour* const found = neighbours.find(connection))
     fetch_into_cache(found, offsetof(Neighbour, untold));
-  if (!parts_->requester.has_room()) return;
+  if (!parts_->requester.has_space()) return;
   for (const auto& neighbour : neighbours.all())
     fetch_into_cache(neighbour.get(), offsetof(Neighbour, uploads));
 }

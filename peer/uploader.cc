@@ -1,7 +1,6 @@
 #include "peer/uploader.h"
 
 #include <algorithm>
-#include <vector>
 
 #include "absl/strings/str_cat.h"
 

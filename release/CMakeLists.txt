@@ -1,8 +1,6 @@
 # Formats and decisions, without I/O: all that the simulator and the fuzz targets link.
 add_library(p2p_release_core STATIC
-  canary.cc
   fleet_view.cc
-  host_memory.cc
   host_report.cc
   name_link.cc
   publication.cc
@@ -22,10 +20,8 @@ add_library(p2p_release STATIC
   publisher.cc
   publisher_key.cc
   records.cc
-  release_check.cc
   release_seeder.cc
   releases_folder.cc
-  rollout_watch.cc
   shell_command.cc
 )
 target_link_libraries(p2p_release PUBLIC p2p_release_core p2p_agent)

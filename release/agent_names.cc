@@ -10,6 +10,7 @@
 #include "absl/strings/str_split.h"
 #include "agent/fetch_json.h"
 #include "content/link.h"
+#include "net/disk_thread.h"
 #include "net/log.h"
 #include "os/private_file.h"
 #include "release/name_client.h"
@@ -272,6 +273,7 @@ OpenSession sessions_through(agent::Client agent) {
 struct NameService::State {
   State(net::Loop& agent_loop, Keyring cluster_keys)
       : loop(agent_loop), keys(std::move(cluster_keys)), expiry_timer(loop, [this] { expire(); }) {}
+  ~State() { writer.finish(std::chrono::steady_clock::now() + net::kDiskEndTime); }
 
   void expire() {
     relays.remove_if([](const Relay& relay) { return relay.expires_at() <= net::Loop::now(); });
@@ -294,11 +296,15 @@ struct NameService::State {
     published.push_back(&relays.emplace_back(loop, keys, request, nullptr));
   }
 
-  void save_published() const {
+  void save_published() {
     std::string text;
     for (const Relay* relay : published) text += encode_request(relay->request()).dump() + "\n";
-    if (const Status saved = write_private_file(file, text, Replace::kYes); !saved)
-      net::log_warn(saved.error().message);
+    writer.post(
+        [path = file, text] {
+          if (const Status saved = write_private_file(path, text, Replace::kYes); !saved)
+            net::log_warn(saved.error().message);
+        },
+        [] {});
   }
 
   // Skips damaged lines.
@@ -318,6 +324,7 @@ struct NameService::State {
   std::list<Relay> relays;
   std::list<Relay*> published;  // oldest first
   net::Timer expiry_timer;
+  net::DiskThread writer;
 };
 
 class NameService::Session : public agent::Session {
@@ -358,16 +365,12 @@ void NameService::set_keys(const Keyring& keys) {
 }
 
 agent::Service NameService::service() {
-  return [this](const json& encoded, agent::Tell tell) -> std::unique_ptr<agent::Session> {
-    auto request = decode_request(encoded);
-    if (!request) {
-      tell(request.error());
-      return nullptr;
-    }
+  return [this](const json& encoded, agent::Tell tell) -> agent::Started {
+    P2P_ASSIGN(auto request, decode_request(encoded));
     // The members in a link are only ways into the cluster, and may be gone.
-    if (!request->link.members.empty()) add_addresses(request->link.members, members_());
+    if (!request.link.members.empty()) add_addresses(request.link.members, members_());
     return std::make_unique<Session>(
-        state_, state_->relays.emplace_back(state_->loop, state_->keys, *request, std::move(tell)));
+        state_, state_->relays.emplace_back(state_->loop, state_->keys, request, std::move(tell)));
   };
 }
 

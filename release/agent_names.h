@@ -25,7 +25,7 @@
 namespace p2p::release {
 
 inline constexpr const char* kNameOp = "name";
-// Names that an agent follows because they were published through it. The oldest makes room.
+// Names that an agent follows because they were published through it. The oldest frees space.
 inline constexpr std::size_t kMaxPublishedNames = 32;
 // The file is in the store. Each line is a request of the op.
 inline constexpr const char* kPublishedNamesFile = "published";

@@ -17,6 +17,11 @@ struct Backend {
   std::optional<agent::Client> agent = std::nullopt;
   bool uses_agent = false;  // if false, the agent is only told to unpin removed releases
   std::vector<HostPort> trackers = {};  // in addition to those of links
+  net::BandwidthLimits limits = {};     // of each request
+  // Takes over a fetch that the agent's store cannot hold. Null without a rate limit: released
+  // versions ran only such commands in their own process.
+  engine::FindEngine own_engine = nullptr;
+  bool has_cluster_key = false;  // for `own_engine`
 
   std::optional<agent::Client> engine_agent() const { return uses_agent ? agent : std::nullopt; }
 };

@@ -1,15 +1,13 @@
 #include "release/deployment.h"
 
 #include <algorithm>
-#include <nlohmann/json.hpp>
-#include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "agent/agent_engine.h"
 #include "base/units.h"
+#include "engine/background_jobs.h"
+#include "engine/cache/entry_record.h"
 #include "net/log.h"
 #include "os/remove_tree.h"
-#include "release/release_check.h"
 #include "storage/part_record.h"
 
 namespace p2p::release {
@@ -66,26 +64,49 @@ void warn_not_removed(const ContentId& id, const Error& why) {
 
 }  // namespace
 
-Deployment::Deployment(net::Loop& loop, ReleasesFolder folder, Backend backend,
-                       DeployOptions options, DeployEvents events)
+Deployment::Deployment(net::Loop& loop, FolderThread& thread, ReleasesFolder folder,
+                       Backend backend, DeployOptions options, DeployEvents events)
     : loop_(loop),
+      thread_(thread),
       folder_(std::move(folder)),
       backend_(std::move(backend)),
       options_(std::move(options)),
       events_(std::move(events)) {}
 
+Deployment::~Deployment() {
+  command_.reset();
+  thread_.post([lock = lock_] { *lock = Fd(); });
+}
+
 void Deployment::install(const Link& link) {
   id_ = link.content;
-  fail_unless(begin_install(link));
+  fail_unless(on_disk(nullptr, [this, link] { return begin_install(link); }));
 }
 
 void Deployment::roll_back(const ContentId& bad) {
   options_.prune = false;
-  fail_unless(begin_roll_back(bad));
+  if (!folder_.exists())
+    return finish(Error{ErrorCode::kIo, "nothing was ever released to " + folder_.path().string(),
+                        Cause::kNotFound});
+  fail_unless(on_disk(nullptr, [this, bad] { return begin_roll_back(bad); }));
+}
+
+// Takes the folder's lock first. `job` may be null. Any error ends the deployment.
+Status Deployment::on_disk(std::function<Status(ReleasesFolder&)> job,
+                           std::function<Status()> then) {
+  const auto status = std::make_shared<Status>();
+  auto locked_job = [job = std::move(job), folder = folder_, lock = lock_]() mutable -> Status {
+    if (!*lock) {
+      P2P_ASSIGN(*lock, folder.lock());
+    }
+    return job ? job(folder) : Status();
+  };
+  const auto next = [this, status, then] { fail_unless(*status ? then() : *status); };
+  thread_.post([status, locked_job]() mutable { *status = locked_job(); }, lifetime_.guard(next));
+  return {};
 }
 
 Status Deployment::begin_install(const Link& link) {
-  P2P_ASSIGN(lock_, folder_.lock());
   if (!folder_.has(id_) && !has_part(folder_.path_of(id_), options_.part)) return fetch(link);
   if (folder_.current() != id_)
     return verify([this, link](const Status& intact) {
@@ -97,9 +118,6 @@ Status Deployment::begin_install(const Link& link) {
 }
 
 Status Deployment::begin_roll_back(const ContentId& bad) {
-  if (!folder_.exists())
-    return Error{ErrorCode::kIo, "nothing was ever released to " + folder_.path().string()};
-  P2P_ASSIGN(lock_, folder_.lock());
   if (folder_.current() != bad) {
     finish(Outcome::kUnchanged);
     return {};
@@ -108,33 +126,32 @@ Status Deployment::begin_roll_back(const ContentId& bad) {
   if (!previous.empty()) id_ = previous.back();
   return verify([this](const Status& intact) -> Status {
     if (!intact)
-      return Error{intact.error().code,
-                   absl::StrCat("the previous release is corrupt: ", intact.error().message,
-                                ". Release ", id_.hex(), " again to repair it, or remove ",
-                                folder_.manifest_of(id_).string(), " to use it as it is")};
-    P2P_ASSIGN(id_, folder_.roll_back(!options_.command.empty()));
-    return run_command();
+      return intact.error().reworded(
+          absl::StrCat("the previous release is corrupt: ", intact.error().message, ". Release ",
+                       id_.hex(), " again to repair it, or remove ",
+                       folder_.manifest_of(id_).string(), " to use it as it is"));
+    return on_disk([has_command = !options_.command.empty()](
+                       ReleasesFolder& folder) { return folder.roll_back(has_command); },
+                   [this] { return run_command(); });
   });
 }
 
 Status Deployment::verify(std::function<Status(const Status&)> then) {
   if (!folder_.has(id_)) return then({});
-  const auto checked = std::make_shared<Result<std::optional<std::filesystem::path>>>(Error{});
-  loop_.work(
-      folder_.path(), net::Loop::Job::kLong,
-      [checked, folder = folder_, id = id_] { *checked = check_release(folder, id); },
-      [this, checked, then = std::move(then), alive = std::weak_ptr<bool>(alive_)] {
-        if (alive.expired()) return;
-        if (!*checked || !**checked)
-          return fail_unless(then(*checked ? Status() : checked->error()));
-        const std::string change =
-            "was modified after its installation, at or after " + (**checked)->string();
-        is_only_rewritten_ = options_.restores;
-        if (options_.restores) return fail_unless(then(Error{ErrorCode::kCorrupt, "it " + change}));
-        net::log_warn(
-            absl::StrCat("release ", id_.short_hex(), " ", change, "; the changes are kept"));
-        fail_unless(then({}));
-      });
+  engine::run_job(loop_, folder_.path(), net::Loop::Job::kLong,
+                  std::bind_front(check_release, folder_, id_),
+                  lifetime_.guard([this, then = std::move(then)](const auto& checked) {
+                    if (!checked || !*checked)
+                      return fail_unless(then(checked ? Status() : checked.error()));
+                    const std::string change =
+                        "was modified after its installation, at or after " + (*checked)->string();
+                    is_only_rewritten_ = options_.restores;
+                    if (options_.restores)
+                      return fail_unless(then(Error{ErrorCode::kCorrupt, "it " + change}));
+                    net::log_warn(absl::StrCat("release ", id_.short_hex(), " ", change,
+                                               "; the changes are kept"));
+                    fail_unless(then({}));
+                  }));
   return {};
 }
 
@@ -154,6 +171,7 @@ Status Deployment::fetch(const Link& link) {
   engine::Request request{link, backend_.trackers, options_.part};
   request.target = {folder_.path_of(id_), options_.overwrite, options_.copy, {options_.restore}};
   request.timeout = options_.timeout;
+  request.limits = backend_.limits;
   request.older = older_versions(options_.older, std::move(latest));
   // An agent of an earlier version finds older versions in its store, by their name.
   if (backend_.uses_agent && !agent::AgentEngine::supports(*backend_.agent, request))
@@ -162,17 +180,22 @@ Status Deployment::fetch(const Link& link) {
   engine::Events events;
   events.on_progress = events_.on_progress;
   events.on_waiting = events_.on_waiting;
-  events.on_complete = [this](const net::FetchProgress& progress) {
-    auto handle = std::move(fetch_);
-    if (handle->manifest() && folder_.has(id_))
-      record_installation(folder_, id_, handle->manifest());
-    if (events_.on_fetched) events_.on_fetched(std::move(handle), progress);
-    backend_.uses_agent ? pin() : fail_unless(switch_current());
+  events.on_complete = [this](const engine::FetchProgress& progress) {
+    fetched_ = std::move(fetch_);
+    thread_.post(
+        [folder = folder_, id = id_, manifest = fetched_->manifest()] {
+          if (manifest && folder.has(id)) record_installation(folder, id, manifest);
+        },
+        lifetime_.guard([this, progress] {
+          auto handle = std::move(fetched_);
+          if (events_.on_fetched) events_.on_fetched(std::move(handle), progress);
+          backend_.uses_agent ? pin() : fail_unless(switch_current());
+        }));
   };
   // A handle that was passed on may fail later, which is not a failure of the deployment.
-  events.on_failed = [this, link, alive = std::weak_ptr<bool>(alive_)](const Error& why) {
-    if (!alive.expired() && fetch_) fail_unless(on_fetch_failed(link, why));
-  };
+  events.on_failed = lifetime_.guard([this, link](const Error& why) {
+    if (fetch_) fail_unless(on_fetch_failed(link, why));
+  });
   if (events_.on_invalidate) events_.on_invalidate(id_);
   P2P_ASSIGN(engine::Engine* const engine, backend_.engine());
   fetch_ = engine->open(std::move(request), std::move(events));
@@ -180,21 +203,27 @@ Status Deployment::fetch(const Link& link) {
 }
 
 Status Deployment::on_fetch_failed(const Link& link, const Error& why) {
-  const Error failure{why.code,
-                      absl::StrCat(id_.short_hex(), " could not be fetched: ", why.message)};
+  const Error failure =
+      why.reworded(absl::StrCat(id_.short_hex(), " could not be fetched: ", why.message));
   if (is_only_rewritten_) {
     net::log_warn(failure.message + "; using the modified copy");
     std::error_code not_renamed;
     std::filesystem::rename(damaged_, folder_.path_of(id_), not_renamed);
     return not_renamed ? failure : switch_current();
   }
-  if (why.code == ErrorCode::kLimit && backend_.uses_agent && options_.unpins_for_room)
-    return make_room(link, failure);
+  if (why.code == ErrorCode::kLimit && backend_.uses_agent && options_.unpins_for_space)
+    if (const Status freed = free_space(link, failure); freed || !backend_.own_engine) return freed;
+  if ((why.code == ErrorCode::kLimit || why.code == ErrorCode::kDiskFull) && backend_.own_engine &&
+      (link.secret || backend_.has_cluster_key)) {
+    net::log_warn(failure.message + "; running without the agent");
+    backend_ = {backend_.own_engine, backend_.agent};
+    return fetch(link);
+  }
   return failure;
 }
 
 // The release stays in the folder, from where a follower serves it.
-Status Deployment::make_room(const Link& link, const Error& why) {
+Status Deployment::free_space(const Link& link, const Error& why) {
   P2P_ASSIGN(const std::set<ContentId> obsolete, folder_.obsolete());
   P2P_ASSIGN(std::vector<ContentId> ids, folder_.kept());
   ids.insert(ids.begin(), obsolete.begin(), obsolete.end());
@@ -206,13 +235,17 @@ Status Deployment::make_room(const Link& link, const Error& why) {
   net::log_info(absl::StrCat("unpinning release ", spare->short_hex(),
                              ", since the agent's store has no space for ", id_.short_hex()));
   if (events_.on_invalidate) events_.on_invalidate(*spare);
-  ask_agent("unpin", *spare, [this, link](const Status&) { fail_unless(fetch(link)); });
+  // This folder's pins from before an upgrade must not keep it from moving on.
+  set_pinned(*spare, {false}, [this, link, id = *spare](const auto&) {
+    set_pinned(id, {false, engine::kLegacyOwner},
+               [this, link](const auto&) { fail_unless(fetch(link)); });
+  });
   return {};
 }
 
 // Not part of the request, so that a failed fetch leaves no pin behind.
 void Deployment::pin() {
-  ask_agent("pin", id_, [this](const Status& pinned) {
+  set_pinned(id_, {true}, [this](const auto& pinned) {
     if (!pinned)
       net::log_warn(
           absl::StrCat("cannot pin release ", id_.short_hex(), ": ", pinned.error().message));
@@ -221,8 +254,11 @@ void Deployment::pin() {
 }
 
 Status Deployment::switch_current() {
-  P2P_TRY(folder_.switch_to(id_, options_.keep, !options_.command.empty(), options_.retain));
-  return run_command();
+  return on_disk(
+      [id = id_, how = options_](ReleasesFolder& folder) {
+        return folder.switch_to(id, how.keep, !how.command.empty(), how.retain);
+      },
+      [this] { return run_command(); });
 }
 
 Status Deployment::run_command() {
@@ -231,7 +267,7 @@ Status Deployment::run_command() {
     return {};
   }
   if (events_.on_command) events_.on_command();
-  command_.emplace(loop_, options_.command_options,
+  command_.emplace(loop_, thread_, options_.command_options,
                    [this](const CommandResult& result) { fail_unless(on_command_end(result)); });
   return command_->start(options_.command);
 }
@@ -264,7 +300,12 @@ void Deployment::prune() {
 void Deployment::prune_next() {
   if (obsolete_.empty()) return finish(Outcome::kSwitched);
   const ContentId id = obsolete_.extract(obsolete_.begin()).value();
-  ask_agent("unpin", id, [this, id](const Status& unpinned) {
+  set_pinned(id, {false}, [this, id](const auto& unpinned) {
+    if (unpinned && std::ranges::count(unpinned->owners, engine::kLegacyOwner) > 0)
+      net::log_info(
+          absl::StrCat("release ", id.short_hex(),
+                       " stays pinned, since a version before 0.3.0 pinned it; `p2p unpin ",
+                       id.short_hex(), "` ends that"));
     // The files are the only record of the pin, so they stay while the agent is down. Other errors
     // mean that the agent does not have the content.
     if (unpinned || unpinned.error().code != ErrorCode::kUnreachable) return remove(id);
@@ -275,42 +316,43 @@ void Deployment::prune_next() {
 
 void Deployment::remove(const ContentId& id) {
   if (events_.on_invalidate) events_.on_invalidate(id);
-  loop_.work(
-      folder_.path(), net::Loop::Job::kLong,
-      [id, paths = folder_.retire(id)] {
-        if (!paths) return warn_not_removed(id, paths.error());
-        for (const std::filesystem::path& path : *paths)
-          if (const Status removed = remove_tree(path); !removed)
-            warn_not_removed(id, removed.error());
-      },
-      [this, alive = std::weak_ptr<bool>(alive_)] {
-        if (!alive.expired()) prune_next();
-      });
+  const auto paths = std::make_shared<Result<std::vector<std::filesystem::path>>>(Error{});
+  const auto erase = [id, paths] {
+    if (!*paths) return warn_not_removed(id, paths->error());
+    for (const std::filesystem::path& path : **paths)
+      if (const Status removed = remove_tree(path); !removed) warn_not_removed(id, removed.error());
+  };
+  thread_.post([id, paths, folder = folder_]() mutable { *paths = folder.retire(id); },
+               lifetime_.guard([this, erase] {
+                 loop_.work(folder_.path(), net::Loop::Job::kLong, erase,
+                            lifetime_.guard([this] { prune_next(); }));
+               }));
 }
 
 void Deployment::finish(const Result<Outcome>& outcome) {
-  if (std::error_code ignored; !damaged_.empty() && !folder_.has(id_))
-    std::filesystem::rename(damaged_, folder_.path_of(id_), ignored);
-  lock_ = Fd();
-  loop_.post([outcome, on_done = events_.on_done, alive = std::weak_ptr<bool>(alive_)] {
-    if (!alive.expired()) on_done(outcome);
-  });
+  thread_.post(
+      [lock = lock_, folder = folder_, id = id_, damaged = damaged_] {
+        if (std::error_code ignored; !damaged.empty() && !folder.has(id))
+          std::filesystem::rename(damaged, folder.path_of(id), ignored);
+        *lock = Fd();
+      },
+      lifetime_.guard([outcome, on_done = events_.on_done] { on_done(outcome); }));
 }
 
 void Deployment::fail_unless(const Status& status) {
   if (!status) finish(status.error());
 }
 
-void Deployment::ask_agent(const char* op, const ContentId& id,
-                           const std::function<void(const Status&)>& done) {
-  if (!backend_.agent) return done({});
-  auto started = backend_.agent->start(loop_, {{"op", op}, {"id", id.hex()}},
-                                       [done](const Result<nlohmann::json>& event) {
-                                         if (!event) return done(event.error());
-                                         if (event->at("event") == "done") done({});
-                                       });
-  if (!started) return done(started.error());
-  agent_request_ = *std::move(started);
+void Deployment::set_pinned(const ContentId& id, engine::PinChange change,
+                            const engine::OnChanged& done) {
+  if (!backend_.agent) return done(engine::Changed());
+  // The folder may be named through a symlink one time, and directly the next.
+  std::error_code failure;
+  const std::filesystem::path real = std::filesystem::canonical(folder_.path(), failure);
+  if (change.owner.empty())
+    change.owner = "follower of " + (failure ? folder_.path() : real).string();
+  if (!agent_) agent_.emplace(loop_, *backend_.agent);
+  agent_->set_pinned(id.hex(), change, done);
 }
 
 }  // namespace p2p::release

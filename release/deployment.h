@@ -14,6 +14,8 @@
 #include <utility>
 #include <vector>
 
+#include "agent/agent_engine.h"
+#include "net/lifetime.h"
 #include "release/backend.h"
 #include "release/releases_folder.h"
 #include "release/shell_command.h"
@@ -30,7 +32,7 @@ struct DeployOptions {
   // fails.
   bool restores = false;
   // If the agent's store is too small, other releases than `retain` are unpinned, oldest first.
-  bool unpins_for_room = false;
+  bool unpins_for_space = false;
   // For the fetch; see engine::Request.
   Duration timeout = std::chrono::seconds(30);
   PartPatterns part;
@@ -48,18 +50,19 @@ struct DeployEvents {
   // The files of this content are about to be fetched or removed: close any handle on them.
   std::function<void(const ContentId&)> on_invalidate = nullptr;
   // Passes on the handle of the completed fetch, which serves the release while it is held.
-  std::function<void(std::unique_ptr<engine::Handle>, const net::FetchProgress&)> on_fetched =
+  std::function<void(std::unique_ptr<engine::Handle>, const engine::FetchProgress&)> on_fetched =
       nullptr;
   // The release is current, and its command is about to run.
   std::function<void()> on_command = nullptr;
-  std::function<void(const net::FetchProgress&)> on_progress = nullptr;
-  std::function<void(const net::FetchWait&)> on_waiting = nullptr;
+  std::function<void(const engine::FetchProgress&)> on_progress = nullptr;
+  std::function<void(const engine::FetchWait&)> on_waiting = nullptr;
 };
 
 class Deployment {
  public:
-  Deployment(net::Loop& loop, ReleasesFolder folder, Backend backend, DeployOptions options,
-             DeployEvents events);
+  Deployment(net::Loop& loop, FolderThread& thread, ReleasesFolder folder, Backend backend,
+             DeployOptions options, DeployEvents events);
+  ~Deployment();
 
   // Call one of these, once. A release that the folder has is fetched only if it is damaged.
   void install(const Link& link);
@@ -73,13 +76,14 @@ class Deployment {
 
  private:
   // Each step starts the next one, at once or from a callback.
+  Status on_disk(std::function<Status(ReleasesFolder&)> job, std::function<Status()> then);
   Status begin_install(const Link& link);
   Status begin_roll_back(const ContentId& bad);
   Status verify(std::function<Status(const Status& intact)> then);
   Status repair(const Link& link, const Error& damage);
   Status fetch(const Link& link);
   Status on_fetch_failed(const Link& link, const Error& why);
-  Status make_room(const Link& link, const Error& why);
+  Status free_space(const Link& link, const Error& why);
   void pin();
   Status switch_current();
   Status run_command();
@@ -91,25 +95,26 @@ class Deployment {
 
   void fail_unless(const Status& status);
   // Succeeds at once without an agent.
-  void ask_agent(const char* op, const ContentId& id,
-                 const std::function<void(const Status&)>& done);
+  // Without an owner it acts for this folder.
+  void set_pinned(const ContentId& id, engine::PinChange change, const engine::OnChanged& done);
 
   net::Loop& loop_;
+  FolderThread& thread_;
   ReleasesFolder folder_;
   Backend backend_;
   DeployOptions options_;
   DeployEvents events_;
-  Fd lock_;
+  const std::shared_ptr<Fd> lock_ = std::make_shared<Fd>();  // used only on `thread_`
   ContentId id_;
   std::filesystem::path damaged_;  // the release, while it is fetched again
-  std::unique_ptr<engine::Handle> fetch_;
-  std::unique_ptr<agent::Connection> agent_request_;
+  std::unique_ptr<engine::Handle> fetch_, fetched_;
+  std::optional<agent::AgentEngine> agent_;
   bool is_only_rewritten_ = false;  // `damaged_` is usable
-  std::set<ContentId> unpinned_;    // to make room
+  std::set<ContentId> unpinned_;    // to free space
   std::optional<ShellCommand> command_;
   std::optional<CommandResult> failed_command_;
   std::set<ContentId> obsolete_;
-  std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
+  net::Lifetime lifetime_;
 };
 
 }  // namespace p2p::release

@@ -117,7 +117,7 @@ void FleetView::apply_passes(ReleaseList& list, Time now,
   }
 }
 
-bool FleetView::has_failed(const Release& release, Time now, bool is_last_word) const {
+bool FleetView::has_failed(const Release& release, Time now, bool is_latest_record) const {
   if (release.canary) return tally(release, now).has_failed();
   if (release.state != ReleaseState::kPromoted) return release.state == ReleaseState::kFailed;
   std::size_t failed = 0, others = 0;
@@ -126,10 +126,11 @@ bool FleetView::has_failed(const Release& release, Time now, bool is_last_word) 
     if (!is_about(report, release)) continue;
     const bool has_rejected =
         report.is_legacy() ? report.runs == report.number : report.has_rejected;
-    if (report.state == FollowerState::kFailed && (has_rejected || is_last_word))
+    if (report.state == FollowerState::kFailed && (has_rejected || is_latest_record))
       ++failed;
     else if (report.state != FollowerState::kWaiting)
-      others += report.state == FollowerState::kCurrent || !(is_last_word || report.has_stopped);
+      others +=
+          report.state == FollowerState::kCurrent || !(is_latest_record || report.has_stopped);
   }
   return failed > others;
 }

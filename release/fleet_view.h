@@ -9,13 +9,23 @@
 #include <map>
 #include <optional>
 #include <string>
-#include <vector>
 
 #include "base/time.h"
 #include "release/host_report.h"
 #include "release/release_list.h"
+#include "tracker/announcer.h"
 
 namespace p2p {
+
+// After this long, every host that has lost an owner has tried to reconnect.
+inline constexpr Duration kReconnectTime = tracker::kLastRetry + std::chrono::seconds(1);
+
+// OwnersPoll: the end of one round of reading the hosts' reports from the owners of a name.
+struct OwnersPoll {
+  bool is_complete = false;  // every owner has responded
+  // The shortest among the owners that have responded. Unknown if one is of version 95243c0.
+  std::optional<Duration> uptime = std::nullopt;
+};
 
 // Maximum number of reports that a follower reads from one owner; every waiting host polls them.
 inline constexpr std::size_t kMaxJudgedHosts = 80;
@@ -65,9 +75,9 @@ class FleetView {
                     std::optional<std::int64_t> unix_time = std::nullopt) const;
   // Whether more than a tenth of the release's canaries have failed or, once it is promoted, most
   // hosts. Hosts retry, so this is final only when a publisher has signed it. Until the
-  // `is_last_word`, a host that could not fetch a promoted release, or is still installing it, may
-  // yet succeed.
-  bool has_failed(const Release& release, Time now, bool is_last_word = false) const;
+  // `is_latest_record`, a host that could not fetch a promoted release, or is still installing it,
+  // may yet succeed.
+  bool has_failed(const Release& release, Time now, bool is_latest_record = false) const;
   // `list` with the states that the reports imply.
   ReleaseList assess(ReleaseList list, Time now, std::int64_t unix_time) const;
 

@@ -87,7 +87,8 @@ Result<FollowedFolder> FollowedFolder::claim(const std::filesystem::path& path,
   if (failure) return system_error("create", path, failure.value());
   Result<Fd> lock = lock_file(folder / kLockFile);
   if (!lock && lock.error().code == ErrorCode::kExists)
-    return Error{ErrorCode::kExists, "another `p2p follow` is running for " + folder.string()};
+    return Error{ErrorCode::kExists, "another `p2p follow` is running for " + folder.string(),
+                 Cause::kInUse};
   if (!lock) return lock.error();
   if (is_record_of_other_name(folder / kRecordFile, link))
     return Error{ErrorCode::kExists,
@@ -112,7 +113,7 @@ Follower::Follower(net::Loop& loop, FollowedFolder folder, FollowerConfig config
                      }),
       health_timer_(loop, [this] { check_health(); }),
       staleness_timer_(loop, [this] { check_staleness(); }),
-      seeder_(std::in_place, loop, folder_.releases, config_.backend, folder_.link) {
+      seeder_(std::in_place, loop, thread_, folder_.releases, config_.backend, folder_.link) {
   SessionRequest request{.link = folder_.link, .follows = true, .trackers = config_.trackers};
   if (newest_) request.known = newest_->record;
   session_ = config_.open_session(loop, std::move(request), session_events());
@@ -123,11 +124,11 @@ Follower::Follower(net::Loop& loop, FollowedFolder folder, FollowerConfig config
 }
 
 Duration Follower::stop() {
+  lifetime_.end();
+  seeder_.reset();
   rollout_.stop(net::Loop::now());
   drain();
-  deployment_.reset();
-  check_.reset();
-  seeder_.reset();
+  act(CancelInstall{});
   for (net::Timer* timer : {&rollout_timer_, &health_timer_, &staleness_timer_}) timer->arm(kNever);
   return session_->stop();
 }
@@ -155,7 +156,8 @@ SessionEvents Follower::session_events() {
 }
 
 void Follower::take_record(const SignedRecord& record, const ReleaseList& releases) {
-  save_record(folder_.releases.path() / kRecordFile, record);
+  thread_.post(
+      [file = folder_.releases.path() / kRecordFile, record] { save_record(file, record); });
   const bool is_new_key =
       newest_ && newest_->record.appointment.serial != record.appointment.serial;
   newest_ = {record, releases};
@@ -175,8 +177,14 @@ void Follower::drain() {
 }
 
 void Follower::act(const CancelInstall&) {
-  deployment_.reset();
   check_.reset();
+  if (!deployment_) return;
+  deployment_.reset();
+  // The deployment may have been about to switch.
+  thread_.post([] {}, lifetime_.guard([this] {
+    if (const auto id = folder_.releases.current(); id && folder_.releases.has(*id))
+      rollout_.set_current(*id);
+  }));
 }
 
 // With --keep 1 the last good release is replaced, unless the new one is still on trial.
@@ -199,18 +207,18 @@ void Follower::act(const InstallRelease& action) {
   events.on_done = [this, id](const Result<Outcome>& outcome) { on_deployed(id, outcome); };
   events.on_invalidate = [this](const ContentId& content) { seeder_->close(content); };
   events.on_fetched = [this](std::unique_ptr<engine::Handle> handle,
-                             const net::FetchProgress& progress) {
+                             const engine::FetchProgress& progress) {
     net::log_info(absl::StrCat("fetched ", progress.name, ": ", format_bytes(progress.bytes_total),
                                " in ", format_duration(progress.elapsed), "; downloaded ",
                                format_bytes(progress.bytes_fetched)));
     seeder_->adopt(std::move(handle), *newest_);
   };
-  // It may come from within install(), so the actions are left to the timer.
+  // The deployment goes on after this call, so the actions are left to the timer.
   events.on_command = [this] {
     rollout_.on_switched(net::Loop::now());
     rollout_timer_.arm(net::Loop::now());
   };
-  deployment_.emplace(loop_, folder_.releases, config_.backend, std::move(options),
+  deployment_.emplace(loop_, thread_, folder_.releases, config_.backend, std::move(options),
                       std::move(events));
   deployment_->install(action.release.link(folder_.link));
 }
@@ -237,7 +245,8 @@ void Follower::act(const RunCheck&) {
   options.output = CommandOptions::Output::kCapture;
   if (options.timeout == Duration::zero() || options.timeout > kCheckTimeout)
     options.timeout = kCheckTimeout;
-  check_.emplace(loop_, options, [this](const CommandResult& result) { on_checked(result); });
+  check_.emplace(loop_, thread_, options,
+                 [this](const CommandResult& result) { on_checked(result); });
   if (const Status started = check_->start(config_.check); !started)
     rollout_.on_checked(Failure{"its check could not be started", started.error().message},
                         net::Loop::now());
@@ -251,10 +260,10 @@ void Follower::on_checked(const CommandResult& result) {
 }
 
 void Follower::act(const SaveMemory& action) {
-  const Status saved =
-      write_private_file(folder_.releases.path() / kMemoryFile,
-                         std::string(text_of(action.memory.encode())), Replace::kYes);
-  if (!saved) net::log_warn(saved.error().message);
+  thread_.post([file = folder_.releases.path() / kMemoryFile, bytes = action.memory.encode()] {
+    const Status saved = write_private_file(file, std::string(text_of(bytes)), Replace::kYes);
+    if (!saved) net::log_warn(saved.error().message);
+  });
 }
 
 void Follower::act(const SendReport& action) {
@@ -270,7 +279,9 @@ void Follower::act(const SendReport& action) {
   if (report.number != 0)
     sent.shown = {folder_.link.name, report.number, static_cast<std::uint8_t>(report.state),
                   report.runs};
-  session_->report(std::move(sent), action.to_all_owners);
+  const auto send = [this, sent, action] { session_->report(sent, action.to_all_owners); };
+  // A report follows the saved memory that it depends on. The last one cannot wait for that.
+  seeder_ ? thread_.post([] {}, lifetime_.guard(send)) : send();
 }
 
 void Follower::act(const RolloutNews& news) {

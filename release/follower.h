@@ -15,7 +15,7 @@
 #include <string>
 #include <vector>
 
-#include "net/service_table.h"
+#include "net/service_health.h"
 #include "release/deployment.h"
 #include "release/name_session.h"
 #include "release/release_seeder.h"
@@ -80,6 +80,7 @@ class Follower {
   net::Loop& loop_;
   FollowedFolder folder_;
   FollowerConfig config_;
+  FolderThread thread_{loop_};
   std::optional<VerifiedRecord> newest_;
   HostRollout rollout_;
   net::ServiceHealth lookup_health_;
@@ -92,6 +93,7 @@ class Follower {
   bool is_on_trial_ = false;  // the release that is being installed
   HostReport reported_;
   std::unique_ptr<NameSession> session_;
+  net::Lifetime lifetime_;  // until stop()
 };
 
 }  // namespace p2p::release

@@ -2,10 +2,12 @@
 
 #include <algorithm>
 
+#include "base/canonical_msgpack.h"
 #include "base/field_codec.h"
 #include "base/random.h"
 #include "crypto/digest.h"
 #include "crypto/sealed_text.h"
+#include "release/release_list.h"
 #include "tracker/messages.h"
 
 namespace p2p {
@@ -56,6 +58,9 @@ void read_details(CanonicalReader& reader, HostReport& report) {
   reader.skip(elements - kDetailElements, "details");
 }
 
+constexpr std::uint32_t kMemoryElements = 11;
+constexpr std::uint64_t kMaxRun = std::uint64_t{1} << 39;
+
 }  // namespace
 
 std::uint32_t HostId::rank() const {
@@ -93,8 +98,8 @@ Bytes HostReport::encode() const {
                 has_rejected * kHasRejected);
     writer.finish();
     constexpr std::size_t kStringHeadBytes = 2;
-    const std::size_t room = kMaxTextBytes - kStringHeadBytes - text.size();
-    const std::size_t shown = std::min({output.size(), kMaxOutputBytes, room});
+    const std::size_t space = kMaxTextBytes - kStringHeadBytes - text.size();
+    const std::size_t shown = std::min({output.size(), kMaxOutputBytes, space});
     writer.str(std::string_view(output).substr(output.size() - shown));
   }
   writer.finish();
@@ -146,6 +151,45 @@ std::optional<HostReport> HostReport::open(ByteView sealed, const Secret& name_s
 const char* state_text(const HostReport& report) {
   if (report.has_stopped && report.state != FollowerState::kFailed) return "stopped";
   return report.is_starting ? "starting" : text_of(report.state);
+}
+
+// Canonical msgpack: [run, canary number, machine, canary tag, passed, proven, [rejected...], why,
+// output, last good or empty, its time]. A later version may append elements.
+Bytes HostMemory::encode() const {
+  Bytes bytes;
+  CanonicalWriter writer(bytes, kMaxHostMemoryBytes);
+  writer.array(kMemoryElements);
+  writer.uint(run);
+  writer.uint(canary_number);
+  for (const std::uint32_t value : {machine, canary_tag, passed, proven}) writer.uint(value);
+  writer.array(static_cast<std::uint32_t>(rejected.size()));
+  for (const ReleaseTag tag : rejected) writer.uint(tag);
+  writer.str(std::string_view(why).substr(0, kMaxWhyBytes));
+  writer.str(std::string_view(output).substr(0, kMaxOutputBytes));
+  writer.bin(last_good ? last_good->view() : ByteView());
+  writer.uint(static_cast<std::uint64_t>(last_good_time));
+  writer.finish();
+  return bytes;
+}
+
+std::optional<HostMemory> HostMemory::decode(ByteView bytes) {
+  CanonicalReader reader(bytes);
+  HostMemory memory;
+  const std::uint32_t elements = reader.array(kMaxMessageElements, "memory");
+  if (elements < kMemoryElements) return std::nullopt;
+  memory.run = reader.uint(kMaxRun, "run");
+  memory.canary_number = reader.uint(UINT64_MAX, "canary");
+  for (std::uint32_t* value : {&memory.machine, &memory.canary_tag, &memory.passed, &memory.proven})
+    *value = static_cast<std::uint32_t>(reader.uint(UINT32_MAX, "tag"));
+  memory.rejected.resize(reader.array(kMaxReleases, "rejected"));
+  for (ReleaseTag& tag : memory.rejected)
+    tag = static_cast<ReleaseTag>(reader.uint(UINT32_MAX, "rejected"));
+  memory.why = std::string(reader.str(kMaxWhyBytes, "why"));
+  memory.output = std::string(reader.str(kMaxOutputBytes, "output"));
+  memory.last_good = ContentId::from_bytes(reader.bin(ContentId::kSize, "last good"));
+  memory.last_good_time = static_cast<std::int64_t>(reader.uint(INT64_MAX, "time"));
+  reader.skip(elements - kMemoryElements, "memory");
+  return reader.finish("memory") ? std::optional(std::move(memory)) : std::nullopt;
 }
 
 }  // namespace p2p

@@ -13,6 +13,7 @@
 #include "net/service_health.h"
 #include "node/link_owners.h"
 #include "node/node.h"
+#include "os/host_name.h"
 #include "release/records.h"
 #include "tracker/name_table.h"
 
@@ -36,26 +37,27 @@ NameClient::NameClient(net::Loop& loop, Keyring keys, SessionRequest request, Se
       request_(std::move(request)),
       events_(std::move(events)),
       swarm_(request_.link.key().swarm()),
-      transport_(loop, net::short_messages(), [this](const net::Event& event) { on_event(event); }),
+      transport_(loop, node::short_messages(),
+                 [this](const net::Event& event) { on_event(event); }),
       connections_(loop, transport_, Random(random_seed()), kMaxConnections),
       discovery_timer_(loop, [this] { discover_owners(); }),
       poll_timer_(loop, [this] { continue_poll(); }) {
   transport_.set_cluster_keys(keys_.secrets());
   const std::vector<HostPort>& of_link = request_.link.trackers;
-  for (const auto& trackers : {of_link, net::new_trackers(of_link, request_.trackers)})
-    if (!trackers.empty()) announce_at(trackers, request_.follows ? net::kTrackerSpread : 0);
+  for (const auto& trackers : {of_link, node::new_trackers(of_link, request_.trackers)})
+    if (!trackers.empty()) announce_at(trackers, request_.follows ? node::kTrackerSpread : 0);
   if (!request_.link.members.empty()) join_cluster();
 }
 
 Secret NameClient::psk() const { return keys_.empty() ? open_tracker_key() : keys_[0]; }
 
-net::AnnounceClient& NameClient::announce_at(const std::vector<HostPort>& owners,
-                                             std::size_t spread) {
+node::AnnounceClient& NameClient::announce_at(const std::vector<HostPort>& owners,
+                                              std::size_t spread) {
   tracker::AnnouncerConfig config;
   config.swarm = swarm_;
   config.spread = spread;
-  net::AnnounceClient& client =
-      clients_.emplace_back(loop_, connections_, net::rank_trackers(swarm_, owners, psk()), config,
+  node::AnnounceClient& client =
+      clients_.emplace_back(loop_, connections_, node::rank_trackers(swarm_, owners, psk()), config,
                             Random(random_seed()), [](const std::vector<tracker::PeerRecord>&) {});
   client.set_on_word(
       [this](const HostPort& owner, const auto& record) { on_record(owner, record); });
@@ -66,14 +68,14 @@ net::AnnounceClient& NameClient::announce_at(const std::vector<HostPort>& owners
 }
 
 void NameClient::join_cluster() {
-  net::GossipConfig config;
-  config.listen = net::default_listen_endpoint();
+  node::GossipConfig config;
+  config.listen = node::default_listen_endpoint();
   config.join = request_.link.members;
   config.is_closed = !keys_.empty();
   config.keys = config.is_closed ? keys_ : Keyring::of({psk()}).value();
   config.epoch = static_cast<std::uint64_t>(absl::ToUnixMillis(absl::Now()));
   config.observer = !request_.follows;
-  net::GossipHandlers handlers;
+  node::GossipHandlers handlers;
   if (request_.follows) handlers.on_change = [this] { on_members_changed(); };
   gossip_.emplace(loop_, std::move(config), KeyPair::random().public_key, Random(random_seed()),
                   std::move(handlers));
@@ -94,7 +96,7 @@ void NameClient::join_cluster() {
 void NameClient::on_members_changed() {
   table_owners_->rank(psk());
   std::set<HostPort> owners;
-  for (const net::AnnounceClient& client : clients_)
+  for (const node::AnnounceClient& client : clients_)
     for (const auto& owner : client.standings()) owners.insert(owner.where);
   const auto is_gone = [&](const auto& entry) { return !owners.contains(entry.first); };
   std::erase_if(responses_, is_gone);
@@ -124,13 +126,13 @@ void NameClient::discover_owners() {
     owners.push_back({member->endpoint.address.to_string(), member->service_port});
   if (owners.empty())
     gossip_failure_ = "no cluster member stores names; run `p2p node` on some hosts";
-  announce_at(net::new_trackers(request_.link.trackers, owners), 0);
+  announce_at(node::new_trackers(request_.link.trackers, owners), 0);
 }
 
 void NameClient::set_keys(const Keyring& keys) {
   keys_ = keys;
   transport_.set_cluster_keys(keys.secrets());
-  for (net::AnnounceClient& client : clients_) client.set_psk(psk());
+  for (node::AnnounceClient& client : clients_) client.set_psk(psk());
   if (!gossip_ || keys.empty()) return;
   gossip_->set_keys(keys);
   if (table_owners_) table_owners_->rank(psk());
@@ -141,7 +143,7 @@ Duration NameClient::stop() {
   readings_.clear();
   poll_timer_.arm(kNever);
   discovery_timer_.arm(kNever);
-  for (net::AnnounceClient& client : clients_) client.stop();
+  for (node::AnnounceClient& client : clients_) client.stop();
   if (!table_owners_) return {};
   gossip_->leave();
   return gossip_->left() ? Duration::zero() : 2 * gossip::kLeaving;
@@ -168,7 +170,7 @@ void NameClient::on_record(const HostPort& owner, const std::optional<Bytes>& en
     // An owner of the first release accepts the announce but passes on no record, so a follower's
     // few owners may not include one that the publisher reaches.
     if (!encoded && request_.follows && !std::exchange(uses_all_owners_, true))
-      for (net::AnnounceClient& client : clients_) client.set_spread(0);
+      for (node::AnnounceClient& client : clients_) client.set_spread(0);
     return;
   }
   const auto verified = verify_record(*encoded, request_.link);
@@ -190,7 +192,7 @@ void NameClient::on_record(const HostPort& owner, const std::optional<Bytes>& en
 void NameClient::set_known(const SignedRecord& record) {
   request_.known = record;
   responses_.clear();
-  for (net::AnnounceClient& client : clients_) client.set_word(record.encode());
+  for (node::AnnounceClient& client : clients_) client.set_word(record.encode());
 }
 
 void NameClient::publish(const SignedRecord& record) {
@@ -201,7 +203,8 @@ void NameClient::report(tracker::FollowerReport report, bool to_all_owners) {
   if (table_client_)
     table_client_->set_spread(to_all_owners || uses_all_owners_ ? 0 : gossip::kOwnersOfOne);
   if (keys_.empty()) report.shown.reset();
-  for (net::AnnounceClient& client : clients_) client.set_report(report);
+  if (report.shown) report.shown->host = host_name().substr(0, tracker::kMaxShownNameBytes);
+  for (node::AnnounceClient& client : clients_) client.set_report(report);
 }
 
 void NameClient::request_reports(FleetView::Scope scope) {
@@ -212,11 +215,11 @@ void NameClient::request_reports(FleetView::Scope scope) {
 
 void NameClient::begin_poll() {
   const Time now = net::Loop::now();
-  const bool is_patient =
+  const bool may_wait =
       !request_.follows && (first_response_ == kNever || now - first_response_ < kOwnerTimeout);
   std::vector<HostPort> connected;
   bool waits = is_discovering_;
-  for (const net::AnnounceClient& client : clients_)
+  for (const node::AnnounceClient& client : clients_)
     for (const auto& owner : client.standings()) {
       const auto response = responses_.find(owner.where);
       if (response != responses_.end() && response->second == Response::kUnsupported) continue;
@@ -225,7 +228,7 @@ void NameClient::begin_poll() {
       else
         waits |= !owner.failed;
     }
-  if (connected.empty() || (waits && is_patient))
+  if (connected.empty() || (waits && may_wait))
     return poll_timer_.arm(now + (request_.follows ? kPollRetry : kConnectionPoll));
   poll_timer_.arm(now + kOwnerTimeout);
   for (const HostPort& owner : connected)
@@ -236,7 +239,7 @@ void NameClient::begin_poll() {
 void NameClient::ask(const HostPort& owner, const Reading& reading) {
   const PeerId after =
       reading.step == Reading::Step::kUptime ? tracker::uptime_cursor() : reading.after;
-  for (net::AnnounceClient& client : clients_)
+  for (node::AnnounceClient& client : clients_)
     client.ask_reports(owner, after, scope_ == FleetView::Scope::kCanaries);
 }
 
@@ -278,7 +281,7 @@ void NameClient::end_poll() {
   OwnersPoll poll{true, Duration::max()};
   bool is_acknowledged = false;
   const auto readings = std::exchange(readings_, {});
-  for (const net::AnnounceClient& client : clients_)
+  for (const node::AnnounceClient& client : clients_)
     for (const auto& owner : client.standings()) {
       const auto reading = readings.find(owner.where);
       if (reading == readings.end() || reading->second.step != Reading::Step::kDone) {
@@ -302,7 +305,7 @@ OwnerStatus NameClient::status() const {
   status.members = members_;
   status.all_responded = !is_discovering_;
   status.all_refused = !is_discovering_ && responses_.empty();
-  for (const net::AnnounceClient& client : clients_)
+  for (const node::AnnounceClient& client : clients_)
     for (const auto& owner : client.standings()) {
       const auto response = responses_.find(owner.where);
       status.all_responded &= response != responses_.end();
@@ -335,10 +338,9 @@ std::string NameClient::problem() const {
     return absl::StrCat("each ", kind, " that responded for ", link.name,
                         " runs a version without support for names; upgrade them first");
   std::vector<std::string> failures;
-  for (const net::AnnounceClient& client : clients_)
-    for (const std::string& failure : client.failures())
-      if (!failure.empty() && failure.find("has no peers for this content") == std::string::npos)
-        failures.push_back(failure);
+  for (const node::AnnounceClient& client : clients_)
+    for (const std::string& failure : client.failures(/*needs_peers=*/false))
+      if (!failure.empty()) failures.push_back(failure);
   if (!gossip_failure_.empty()) failures.push_back(gossip_failure_);
   if (gossip_ && gossip_->is_alone())
     failures.push_back(absl::StrCat(

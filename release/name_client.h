@@ -45,7 +45,7 @@ class NameClient : public NameSession {
   };
 
   Secret psk() const;
-  net::AnnounceClient& announce_at(const std::vector<HostPort>& owners, std::size_t spread);
+  node::AnnounceClient& announce_at(const std::vector<HostPort>& owners, std::size_t spread);
   void join_cluster();
   void on_members_changed();
   void discover_owners();
@@ -71,13 +71,13 @@ class NameClient : public NameSession {
   std::map<HostPort, Reading> readings_;  // empty unless a request for reports is under way
   Time first_response_ = kNever;
   net::Transport transport_;
-  net::OwnerConnections connections_;
-  std::deque<net::AnnounceClient> clients_;  // stable addresses
-  std::optional<net::GossipService> gossip_;
+  node::OwnerConnections connections_;
+  std::deque<node::AnnounceClient> clients_;  // stable addresses
+  std::optional<node::GossipService> gossip_;
   std::string gossip_failure_;
   // For a session that follows.
-  net::AnnounceClient* table_client_ = nullptr;
-  std::optional<net::TableOwners> table_owners_;
+  node::AnnounceClient* table_client_ = nullptr;
+  std::optional<node::TableOwners> table_owners_;
   bool uses_all_owners_ = false;
   // For any other session.
   bool is_discovering_ = false;

@@ -105,7 +105,8 @@ Result<Link> NameOwners::resolve(std::uint64_t number) {
   P2P_ASSIGN(const NameState state, read(false));
   const Release* const newest = state.releases.newest();
   if (newest == nullptr)
-    return Error{ErrorCode::kUsage, "nothing has been published as " + link_.name + " yet"};
+    return Error{ErrorCode::kUsage, "nothing has been published as " + link_.name + " yet",
+                 Cause::kNotFound};
   const Release* release = number == 0 ? state.releases.last_good() : state.releases.find(number);
   // The only promoted release is better than none, even while hosts report failures.
   if (release == nullptr && number == 0 &&
@@ -121,11 +122,13 @@ Result<Link> NameOwners::resolve(std::uint64_t number) {
     return Error{
         ErrorCode::kUsage,
         absl::StrCat(state_of(*newest), ", and no release is promoted; `p2p fetch --release ",
-                     newest->number, "` fetches it anyway")};
+                     newest->number, "` fetches it anyway"),
+        Cause::kNotFound};
   if (release == nullptr)
     return Error{ErrorCode::kUsage,
                  absl::StrCat("release ", number, " of ", link_.name,
-                              " was not found; `p2p releases` lists the available releases")};
+                              " was not found; `p2p releases` lists the available releases"),
+                 Cause::kNotFound};
   if (release->state != ReleaseState::kPromoted)
     net::log_warn(state_of(*release));
   else if (number == 0 && release != newest)

@@ -6,8 +6,10 @@
 #include <memory>
 #include <optional>
 
+#include "net/service_health.h"
 #include "release/name_session.h"
 #include "release/records.h"
+#include "release/rollout_observer.h"
 
 namespace p2p::release {
 
@@ -45,6 +47,27 @@ class NamePoller {
   std::size_t members_ = 0;
   bool misses_owners_ = false;
   std::optional<OwnersPoll> ended_;
+  net::Timer timer_;
+};
+
+// RolloutWatch: polls the owners of a name for a RolloutObserver. While it lives, owners that
+// restart get the record again.
+class RolloutWatch {
+ public:
+  // `on_progress` runs after each poll, and may destroy the watch. Polls are at least `interval`
+  // apart.
+  RolloutWatch(net::Loop& loop, OpenSession open, const NameLink& link,
+               const VerifiedRecord& record, const Release& release, Duration interval,
+               std::function<void(const RolloutProgress&)> on_progress);
+
+ private:
+  void on_poll_end(const Result<OwnersPoll>& poll);
+
+  Duration interval_;
+  std::function<void(const RolloutProgress&)> on_progress_;
+  RolloutObserver observer_;
+  net::ServiceHealth health_;
+  NamePoller poller_;
   net::Timer timer_;
 };
 

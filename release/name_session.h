@@ -15,7 +15,6 @@
 #include "net/loop.h"
 #include "release/fleet_view.h"
 #include "release/name_link.h"
-#include "release/owners_poll.h"
 #include "release/release_list.h"
 #include "tracker/messages.h"
 

@@ -18,7 +18,7 @@ constexpr Duration kConnectTime = std::chrono::milliseconds(250);
 constexpr std::size_t kMaxMergedRecords = 64;
 
 Error nothing_published(const std::string& name) {
-  return {ErrorCode::kUsage, "nothing has been published as " + name + " yet"};
+  return {ErrorCode::kUsage, "nothing has been published as " + name + " yet", Cause::kNotFound};
 }
 
 Error lost_race(const std::string& name) {
@@ -156,7 +156,8 @@ Status Publication::prepare_roll_back(const ReleaseList& list) {
   const Release* good = list.last_good();
   if (good != nullptr && good == newest) good = list.last_good(newest->content);
   if (good == nullptr)
-    return Error{ErrorCode::kUsage, "there is no release of " + config_.name + " to roll back to"};
+    return Error{ErrorCode::kUsage, "there is no release of " + config_.name + " to roll back to",
+                 Cause::kNotFound};
   if (good->secret && !newest->secret)
     actions_.push_back(PublicationNotice{absl::StrCat(
         "release ", good->number,
@@ -167,6 +168,7 @@ Status Publication::prepare_roll_back(const ReleaseList& list) {
   release.content = good->content;
   release.secret = good->secret;
   release.content_name = good->content_name;
+  release.has_copies = good->has_copies;
   if (release.note.empty() && good->note.starts_with("back to ")) release.note = good->note;
   if (release.note.empty())
     release.note =
@@ -235,7 +237,7 @@ void Publication::begin_commit() {
 ReleaseList Publication::merged() const {
   ReleaseList list = top_;
   for (const ReleaseList& other : others_) {
-    // Releases up to the last common one that the base lacks were dropped from it for room.
+    // Releases up to the last common one that the base lacks were dropped from it for space.
     std::uint64_t last_common = 0;
     for (const Release& release : other.releases)
       if (const Release* same = base_.find(release.number); same && same->is_same_as(release))

@@ -18,7 +18,6 @@
 
 #include "base/random.h"
 #include "release/fleet_view.h"
-#include "release/owners_poll.h"
 
 namespace p2p {
 

@@ -4,6 +4,7 @@
 #include <utility>
 #include <variant>
 
+#include "net/lifetime.h"
 #include "net/log.h"
 #include "release/name_poller.h"
 
@@ -12,7 +13,8 @@ namespace p2p::release {
 class Publisher::Job {
  public:
   Job(Publisher& publisher, net::Loop& loop, ListChange change, OnDone on_done)
-      : publisher_(publisher),
+      : loop_(loop),
+        publisher_(publisher),
         on_done_(std::move(on_done)),
         core_(config(), std::move(change), Random(random_seed()), net::Loop::now()),
         poller_(loop, publisher.sessions_, request(), publisher.timeout_, events()),
@@ -73,24 +75,31 @@ class Publisher::Job {
   }
 
   void finish(const Result<Published>& result) {
+    if (!on_done_) return;
     timer_.arm(kNever);
     if (result) publisher_.releases_ = result->releases;
     if (result && poller_.known())
       publisher_.record_ = verify_record(poller_.known()->encode(), publisher_.link_);
-    if (result && has_written_) {
-      if (publisher_.record_file_) save_record(*publisher_.record_file_, *poller_.known());
-      for (const std::string& owner : poller_.status().lagging)
-        net::log_warn(owner + " has not received the release yet; followers will pass it on");
-    }
-    std::exchange(on_done_, nullptr)(result);
+    const auto done =
+        lifetime_.guard([then = std::exchange(on_done_, nullptr), result] { then(result); });
+    if (!result || !has_written_) return loop_.post(done);
+    for (const std::string& owner : poller_.status().lagging)
+      net::log_warn(owner + " has not received the release yet; followers will pass it on");
+    loop_.work(
+        [file = publisher_.record_file_, record = *poller_.known()] {
+          if (file) save_record(*file, record);
+        },
+        done);
   }
 
+  net::Loop& loop_;
   Publisher& publisher_;
   OnDone on_done_;
   Publication core_;
   NamePoller poller_;
   net::Timer timer_;
   bool has_written_ = false;
+  net::Lifetime lifetime_;
 };
 
 Publisher::Publisher(PublisherKey key, NameLink link, OpenSession sessions, Duration timeout)

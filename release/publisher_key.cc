@@ -1,6 +1,5 @@
 #include "release/publisher_key.h"
 
-#include <chrono>
 #include <map>
 #include <optional>
 #include <string_view>
@@ -11,6 +10,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
+#include "absl/time/clock.h"
 #include "base/plain_text.h"
 #include "os/private_file.h"
 
@@ -81,11 +81,7 @@ Result<Secret> secret_of(const std::filesystem::path& path, const Fields& fields
 std::string hex(ByteView bytes) { return absl::BytesToHexString(std::string(text_of(bytes))); }
 
 // Serials are timestamps, so the root file needs no counter.
-std::uint64_t next_serial() {
-  return static_cast<std::uint64_t>(std::chrono::duration_cast<std::chrono::microseconds>(
-                                        std::chrono::system_clock::now().time_since_epoch())
-                                        .count());
-}
+std::uint64_t next_serial() { return static_cast<std::uint64_t>(absl::ToUnixMicros(absl::Now())); }
 
 }  // namespace
 

@@ -13,11 +13,91 @@
 #include "content/link.h"
 #include "crypto/keys.h"
 #include "crypto/signed_record.h"
-#include "release/canary.h"
+#include "release/host_report.h"
 #include "release/name_link.h"
-#include "release/release_state.h"
 
 namespace p2p {
+
+// Up to this many canaries are named in the record. More are selected by a limit on their rank.
+inline constexpr std::size_t kMaxListedCanaries = 32;
+
+// Which hosts get a release first, and how long they must be healthy before the others
+// follow. It is part of the signed record, so a rollout needs no coordinator.
+struct CanaryStage {
+  // Followers of 95243c0 read only these three fields.
+  std::uint16_t permille = 0;  // share of the hosts, drawn anew for each content
+  std::string zone;            // if set, the canaries are the hosts of this zone
+  std::uint32_t bake_seconds = 300;
+
+  std::vector<std::uint32_t> listed = {};  // HostId::rank() of each canary
+  std::uint32_t rank_limit = 0;            // hosts with a lower rank are canaries too
+  std::uint32_t canaries = 0, hosts = 0;   // how many were alive at the draw
+
+  // No host was alive at the draw, so the first host that finds no canary takes that role.
+  // Followers of 95243c0 draw by `permille`.
+  bool needs_volunteer() const { return zone.empty() && hosts == 0 && canaries == 1; }
+  bool includes(const HostId& host, const ContentId& content, const std::string& host_zone) const;
+  // Turns the requested zone, or the share in `permille`, into a selection among the `live` hosts.
+  // A share has at least one host, and prefers those that earlier attempts may have broken:
+  // those that `previous` lists, then the latest canaries. Followers of 95243c0 cannot be named,
+  // so they are drawn only if there are no others.
+  void draw(const std::vector<HostReport>& live, const ContentId& content,
+            const std::vector<std::uint32_t>& previous);
+  bool operator==(const CanaryStage&) const = default;
+};
+
+// The life of a release. Every change of state goes through next_state().
+//
+//   state \ event   passed     failed   replaced     forced
+//   canary          promoted   failed   superseded   promoted
+//   superseded      promoted   failed   -            promoted
+//   promoted        -          failed   -            -
+//   failed          -          -        -            promoted
+//
+// A release without a canary stage begins as promoted. The numbers are stored in signed records.
+enum class ReleaseState : std::uint8_t {
+  kCanary = 0,      // only the canaries may run it
+  kPromoted = 1,    // all hosts may run it, and a rollback may go to it
+  kFailed = 2,      // no further host installs it
+  kSuperseded = 3,  // replaced before its canary stage ended
+};
+
+enum class ReleaseEvent {
+  kPassed,    // the canaries were healthy for the bake time
+  kFailed,    // too many hosts failed, or an operator rolled it back
+  kReplaced,  // a later release was published
+  kForced,    // an operator promoted it
+};
+
+constexpr ReleaseState next_state(ReleaseState state, ReleaseEvent event) {
+  switch (event) {
+    case ReleaseEvent::kPassed:
+      // The publisher of the next release may not have heard yet that the stage had passed.
+      return state == ReleaseState::kFailed ? state : ReleaseState::kPromoted;
+    case ReleaseEvent::kFailed:
+      return ReleaseState::kFailed;
+    case ReleaseEvent::kReplaced:
+      return state == ReleaseState::kCanary ? ReleaseState::kSuperseded : state;
+    case ReleaseEvent::kForced:
+      return ReleaseState::kPromoted;
+  }
+  return state;
+}
+
+// Used in messages and JSON.
+constexpr const char* text_of(ReleaseState state) {
+  switch (state) {
+    case ReleaseState::kCanary:
+      return "canary";
+    case ReleaseState::kPromoted:
+      return "promoted";
+    case ReleaseState::kFailed:
+      return "failed";
+    case ReleaseState::kSuperseded:
+      return "superseded";
+  }
+  return "";
+}
 
 inline constexpr std::size_t kMaxNoteBytes = 200;
 inline constexpr std::size_t kMaxContentNameBytes = 64;

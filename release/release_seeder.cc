@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <climits>
-#include <string>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -10,14 +9,9 @@
 #include "base/units.h"
 #include "net/log.h"
 #include "os/private_file.h"
-#include "release/release_check.h"
 
 namespace p2p::release {
 namespace {
-
-// The backoff is long because each attempt may hash the whole release.
-constexpr Duration kFirstRetry = std::chrono::seconds(2);
-constexpr Duration kLastRetry = std::chrono::hours(6);
 
 std::optional<Release> find_content(const ReleaseList& list, const ContentId& id) {
   const Release* const found = list.find_content(id);
@@ -26,8 +20,10 @@ std::optional<Release> find_content(const ReleaseList& list, const ContentId& id
 
 }  // namespace
 
-ReleaseSeeder::ReleaseSeeder(net::Loop& loop, ReleasesFolder folder, Backend backend, NameLink link)
+ReleaseSeeder::ReleaseSeeder(net::Loop& loop, FolderThread& thread, ReleasesFolder folder,
+                             Backend backend, NameLink link)
     : loop_(loop),
+      thread_(thread),
       folder_(std::move(folder)),
       backend_(std::move(backend)),
       link_(std::move(link)) {}
@@ -48,7 +44,9 @@ void ReleaseSeeder::adopt(std::unique_ptr<engine::Handle> fetch, const VerifiedR
 }
 
 void ReleaseSeeder::save_manifest(const engine::Handle& handle) {
-  if (handle.manifest()) save_release_manifest(folder_, handle.content(), *handle.manifest());
+  thread_.post([folder = folder_, id = handle.content(), manifest = handle.manifest()] {
+    if (manifest) save_release_manifest(folder, id, *manifest);
+  });
 }
 
 std::optional<Release> ReleaseSeeder::remember(const ContentId& id, const VerifiedRecord& newest) {
@@ -57,8 +55,10 @@ std::optional<Release> ReleaseSeeder::remember(const ContentId& id, const Verifi
   auto stored = record ? find_content(record->releases, id) : std::nullopt;
   auto listed = find_content(newest.releases, id);
   if (!listed || (stored && stored->secret == listed->secret)) return stored;
-  const Status made = make_folder(file.parent_path(), 0700);
-  made ? save_record(file, newest.record) : net::log_warn(made.error().message);
+  thread_.post([file, listing = newest.record] {
+    const Status made = make_folder(file.parent_path(), 0700);
+    made ? save_record(file, listing) : net::log_warn(made.error().message);
+  });
   return listed;
 }
 
@@ -86,10 +86,11 @@ void ReleaseSeeder::serve(const ContentId& id, const VerifiedRecord& newest) {
 void ReleaseSeeder::open(Entry& entry) {
   const Release& release = *entry.release;
   engine::Request request{release.link(link_), backend_.trackers};
+  request.limits = backend_.limits;
   request.local_copy = {folder_.path_of(release.content), release.content_name,
                         folder_.manifest_of(release.content)};
   engine::Events events;
-  events.on_complete = [this, &entry](const net::FetchProgress&) {
+  events.on_complete = [this, &entry](const engine::FetchProgress&) {
     entry.fetch.reset();
     save_manifest(*entry.durable);
     net::log_info(absl::StrCat("serving release ", entry.release->number, " of ", link_.name));
@@ -100,11 +101,10 @@ void ReleaseSeeder::open(Entry& entry) {
 }
 
 void ReleaseSeeder::on_failed(Entry& entry, const Error& why) {
-  entry.retry_delay = std::clamp(2 * entry.retry_delay, kFirstRetry, kLastRetry);
-  entry.retry_timer->arm(net::Loop::now() + entry.retry_delay);
+  const Duration delay = entry.retry.next();
+  entry.retry_timer->arm(net::Loop::now() + delay);
   net::log_warn(absl::StrCat("cannot serve release ", entry.release->number, " of ", link_.name,
-                             ": ", why.message, ". Retrying in ",
-                             format_duration(entry.retry_delay)));
+                             ": ", why.message, ". Retrying in ", format_duration(delay)));
   entry.durable.reset();
   // The folder of an earlier version has no manifests. Peers may have the one that the retry needs.
   std::error_code ignored;

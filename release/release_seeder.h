@@ -9,7 +9,9 @@
 #include <memory>
 #include <optional>
 
+#include "base/backoff.h"
 #include "release/backend.h"
+#include "release/folder_thread.h"
 #include "release/records.h"
 #include "release/releases_folder.h"
 
@@ -17,7 +19,8 @@ namespace p2p::release {
 
 class ReleaseSeeder {
  public:
-  ReleaseSeeder(net::Loop& loop, ReleasesFolder folder, Backend backend, NameLink link);
+  ReleaseSeeder(net::Loop& loop, FolderThread& thread, ReleasesFolder folder, Backend backend,
+                NameLink link);
 
   // Opens and closes handles to match the folder. `newest` is the name's newest record.
   void update(const VerifiedRecord& newest);
@@ -30,7 +33,8 @@ class ReleaseSeeder {
     std::optional<Release> release;
     std::unique_ptr<engine::Handle> fetch, durable;
     std::unique_ptr<net::Timer> retry_timer;
-    Duration retry_delay{};
+    // Long, because each attempt may hash the whole release.
+    Backoff retry{std::chrono::seconds(2), std::chrono::hours(6)};
   };
 
   std::optional<Release> remember(const ContentId& id, const VerifiedRecord& newest);
@@ -41,6 +45,7 @@ class ReleaseSeeder {
   void on_failed(Entry& entry, const Error& why);
 
   net::Loop& loop_;
+  FolderThread& thread_;
   ReleasesFolder folder_;
   Backend backend_;
   NameLink link_;

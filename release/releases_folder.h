@@ -12,12 +12,14 @@
 #pragma once
 
 #include <filesystem>
+#include <memory>
 #include <optional>
 #include <set>
 #include <utility>
 #include <vector>
 
 #include "base/id.h"
+#include "content/manifest.h"
 #include "os/rooted.h"
 
 namespace p2p::release {
@@ -58,7 +60,7 @@ class ReleasesFolder {
   Status switch_to(const ContentId& id, std::size_t keep, bool has_command,
                    const std::vector<ContentId>& retain = {});
   // Makes the last of previous() current, and drops the current release from the history.
-  Result<ContentId> roll_back(bool has_command);
+  Status roll_back(bool has_command);
   Status mark_command_done();
 
   // The contents that have files in releases/ but are not kept.
@@ -77,5 +79,20 @@ class ReleasesFolder {
 
   std::filesystem::path path_;
 };
+
+// Verifying a kept release before it becomes current again.
+
+// Saves the manifest and the files' stamps of a release that was just fetched. Failures of these
+// two are only logged.
+void record_installation(const ReleasesFolder& folder, const ContentId& id,
+                         const std::shared_ptr<const Manifest>& manifest);
+void save_release_manifest(const ReleasesFolder& folder, const ContentId& id,
+                           const Manifest& manifest);
+
+// kCorrupt if a file is missing, or has changed without a write. Applications do write into their
+// releases, which must not block a rollback: added files are ignored, and the result is the first
+// rewritten one, if any. A release without a saved manifest is only logged. Blocking.
+Result<std::optional<std::filesystem::path>> check_release(const ReleasesFolder& folder,
+                                                           const ContentId& id);
 
 }  // namespace p2p::release

@@ -196,7 +196,7 @@ void HostRollout::follow_target() {
   const Release* const chosen = choose_target();
   if (chosen != nullptr ? is_target(*chosen) : !target_) return retain();
   save_memory();
-  retry_ = kFirstReleaseRetry;
+  retry_.reset();
   all_failed_checks_ = 0;
   retry_at_ = check_at_ = kNever;
   phase_ = Phase::kFetching;
@@ -249,8 +249,8 @@ void HostRollout::on_installed(const std::optional<Failure>& failure, bool is_cu
   if (is_current) current_ = target_->content;
   failed_checks_ = 0;
   if (failure) {
-    retry_at_ = now + retry_;
-    fail(*failure, is_current, std::exchange(retry_, std::min(2 * retry_, kLastReleaseRetry)));
+    retry_at_ = now + retry_.current();
+    fail(*failure, is_current, retry_.next());
   } else if (config_.check_interval) {
     if (phase_ == Phase::kFetching) phase_ = Phase::kStarting;
     actions_.emplace_back(RunCheck{});

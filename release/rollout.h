@@ -19,9 +19,10 @@
 #include <variant>
 #include <vector>
 
+#include "base/backoff.h"
 #include "base/time.h"
 #include "release/fleet_view.h"
-#include "release/host_memory.h"
+#include "release/host_report.h"
 
 namespace p2p {
 
@@ -113,6 +114,8 @@ class HostRollout {
   // `is_current`: the switch happened, even if its command failed.
   void on_installed(const std::optional<Failure>& failure, bool is_current, Time now);
   void on_checked(const std::optional<Failure>& failure, Time now);
+  // The content that is current after a cancelled installation.
+  void set_current(const ContentId& content) { current_ = content; }
   // The current release was deleted. False if none was known to be installed.
   bool on_current_lost(Time now);
   void on_report(const HostReport& report, Time now);
@@ -174,7 +177,7 @@ class HostRollout {
   Time healthy_until_{};
   int failed_checks_ = 0;  // in a row
   int all_failed_checks_ = 0;
-  Duration retry_ = kFirstReleaseRetry;
+  Backoff retry_{kFirstReleaseRetry, kLastReleaseRetry};
 
   Time vetting_ends_at_ = kNever, volunteer_at_ = kNever;
   Time stage_failed_at_ = kNever;  // while the canaries' reports say so

@@ -6,7 +6,6 @@
 #include <vector>
 
 #include "release/fleet_view.h"
-#include "release/owners_poll.h"
 
 namespace p2p {
 

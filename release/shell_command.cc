@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <csignal>
 #include <cstdio>
 #include <utility>
 
@@ -22,13 +23,15 @@ constexpr int kReadsPerPoll = 64;
 
 }  // namespace
 
-ShellCommand::ShellCommand(net::Loop& loop, CommandOptions options,
+ShellCommand::ShellCommand(net::Loop& loop, FolderThread& thread, CommandOptions options,
                            std::function<void(const CommandResult&)> on_end)
-    : options_(std::move(options)), on_end_(std::move(on_end)), timer_(loop, [this] { poll(); }) {}
+    : thread_(thread),
+      options_(std::move(options)),
+      on_end_(std::move(on_end)),
+      timer_(loop, [this] { poll(); }) {}
 
 ShellCommand::~ShellCommand() {
-  child_.reset();
-  release_pipe();
+  if (child_) release();
 }
 
 Status ShellCommand::start(const std::string& command) {
@@ -45,7 +48,7 @@ Status ShellCommand::start(const std::string& command) {
     arguments = {"sh", "-c", R"(exec sh -c "$0" 2>&1)", command};
   }
   P2P_ASSIGN(ChildProcess child, ChildProcess::start(std::move(arguments), how));
-  child_.emplace(std::move(child));
+  child_ = std::make_shared<ChildProcess>(std::move(child));
   const Time now = net::Loop::now();
   if (options_.timeout > Duration::zero()) deadline_ = now + options_.timeout;
   timer_.arm(now);
@@ -54,15 +57,18 @@ Status ShellCommand::start(const std::string& command) {
 
 void ShellCommand::poll() {
   const std::optional<int> exit_code = child_->poll();
-  if (!exit_code && net::Loop::now() < deadline_) {
+  if (!exit_code) {
+    if (net::Loop::now() >= deadline_) {
+      child_->send_signal(std::exchange(has_timed_out_, true) ? SIGKILL : SIGTERM);
+      deadline_ = net::Loop::now() + kChildGracePeriod;
+    }
     read_output();
     return timer_.arm(net::Loop::now() + kCommandPoll);
   }
-  child_.reset();
-  release_pipe();
+  release();
   std::string output(absl::StripAsciiWhitespace(redact_secrets(tail_)));
   output.erase(0, output.size() - std::min(output.size(), kMaxOutputBytes));
-  std::exchange(on_end_, nullptr)({exit_code, std::move(output)});
+  std::exchange(on_end_, nullptr)({has_timed_out_ ? std::nullopt : exit_code, std::move(output)});
 }
 
 void ShellCommand::read_output() {
@@ -80,14 +86,17 @@ void ShellCommand::read_output() {
 
 // A daemon that the command has started may still write to the pipe, even after this process has
 // ended. Without a reader it would die of SIGPIPE, so a detached cat takes over.
-void ShellCommand::release_pipe() {
+void ShellCommand::release() {
   read_output();
-  if (!pipe_) return;
-  fcntl(pipe_.get(), F_SETFL, 0);
-  auto starter = ChildProcess::start({"sh", "-c", "cat <&1 >&2 &"},
-                                     {.own_group = true, .output = pipe_.get()});
-  if (starter) starter->wait();
-  pipe_ = Fd();
+  thread_.post(
+      [child = std::move(child_), pipe = std::make_shared<Fd>(std::move(pipe_))]() mutable {
+        child.reset();
+        if (!*pipe) return;
+        fcntl(pipe->get(), F_SETFL, 0);
+        auto starter = ChildProcess::start({"sh", "-c", "cat <&1 >&2 &"},
+                                           {.own_group = true, .output = pipe->get()});
+        if (starter) starter->wait();
+      });
 }
 
 }  // namespace p2p::release

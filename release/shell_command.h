@@ -1,13 +1,14 @@
-// ShellCommand: one run of a user's command by sh, with a timeout. Destroying it ends the command.
+// ShellCommand: one run of a user's command by sh, with a timeout. Destroying it ends the command,
+// and later jobs of the FolderThread wait for that.
 #pragma once
 
 #include <functional>
+#include <memory>
 #include <optional>
 #include <string>
 
-#include "net/loop.h"
-#include "os/child_process.h"
 #include "os/rooted.h"
+#include "release/folder_thread.h"
 
 namespace p2p::release {
 
@@ -32,7 +33,7 @@ struct CommandResult {
 class ShellCommand {
  public:
   // `on_end` never runs within a call, and may destroy this object.
-  ShellCommand(net::Loop& loop, CommandOptions options,
+  ShellCommand(net::Loop& loop, FolderThread& thread, CommandOptions options,
                std::function<void(const CommandResult&)> on_end);
   ~ShellCommand();
 
@@ -41,14 +42,16 @@ class ShellCommand {
  private:
   void poll();
   void read_output();
-  void release_pipe();
+  void release();
 
+  FolderThread& thread_;
   CommandOptions options_;
   std::function<void(const CommandResult&)> on_end_;
-  std::optional<ChildProcess> child_;
+  std::shared_ptr<ChildProcess> child_;
   Fd pipe_;
   std::string tail_;
-  Time deadline_ = kNever;
+  Time deadline_ = kNever;  // of the next signal
+  bool has_timed_out_ = false;
   net::Timer timer_;
 };
 

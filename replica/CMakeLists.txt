@@ -1,6 +1,5 @@
 # Formats and decisions, without I/O: all that the simulator and the fuzz targets link.
 add_library(p2p_replica_core STATIC
-  footprint.cc
   holder.cc
   holder_file.cc
   lister.cc
@@ -10,18 +9,19 @@ add_library(p2p_replica_core STATIC
   request.cc
   requester.cc
   stream.cc
-  tally.cc
+  targets.cc
+  ledger.cc
 )
 target_link_libraries(p2p_replica_core PUBLIC p2p_content p2p_tracker)
 
 add_library(p2p_replica STATIC
-  agent_replicas.cc
+  drain_service.cc
   holder_service.cc
+  list_service.cc
   items.cc
   planner_links.cc
   planner_service.cc
   request_service.cc
   status_json.cc
-  stored_copy.cc
 )
 target_link_libraries(p2p_replica PUBLIC p2p_replica_core p2p_agent)

@@ -11,24 +11,34 @@ namespace {
 
 // A host whose disk hangs stops its pings, so that its copies are replaced.
 constexpr Duration kSaveTimeout = std::chrono::seconds(30);
+// The Pongs tell a draining or stopping host how far it has got.
+constexpr Duration kHandoverPing = std::chrono::milliseconds(250);
 
 }  // namespace
 
-Holder::Holder(Hello hello, const std::vector<StoredRequest>& stored, Time now)
-    : hello_(std::move(hello)), now_(now), next_ping_(now) {
-  for (const StoredRequest& each : stored) {
+Holder::Holder(Hello hello, const HolderState& stored, Time now, HostClock clock)
+    : hello_(std::move(hello)),
+      clock_(clock),
+      space_(hello_.space),
+      is_draining_(stored.is_draining),
+      now_(now),
+      next_ping_(now) {
+  for (const StoredRequest& each : stored.requests) {
     const Request& request = *each.request;
-    const auto [slot, is_added] = slots_.try_emplace(request.id, Slot{each.request});
+    const auto [found, is_added] = slots_.try_emplace(request.id, Slot{each.request});
     if (!is_added) continue;
+    Slot& slot = found->second;
+    watch_expiry(slot, each.expires_at_uptime);
     if (request.is_withdrawn()) {
       withdrawals_.emplace(request.version, request.id);
     } else if (each.is_held) {
-      set_state(slot->second, CopyState::kFetching);
-      slot->second.is_started = true;
+      set_state(slot, CopyState::kFetching);
+      slot.is_started = slot.has_data = true;
       actions_.emplace_back(StartCopy{each.request});
     }
   }
   unsaved_.clear();
+  update_hello();
 }
 
 // ---- sessions ----
@@ -41,8 +51,14 @@ void Holder::on_connected(SessionId id, Time now) {
 
 void Holder::on_message(SessionId id, const Message& message, Time now) {
   now_ = now;
-  if (const auto* order = std::get_if<Order>(&message)) on_order(sessions_.at(id), *order, now);
-  if (const auto* pong = std::get_if<Pong>(&message)) hello_.known_hosts = pong->hosts;
+  Session& session = sessions_.at(id);
+  if (const auto* order = std::get_if<Order>(&message)) on_order(session, *order, now);
+  if (const auto* pong = std::get_if<Pong>(&message)) {
+    hello_.known_hosts = pong->hosts;
+    session.pong = *pong;
+    if (pong->unix_ms != 0)
+      session.clock_lag = clock_.unix_time - static_cast<std::int64_t>(pong->unix_ms / 1000);
+  }
 }
 
 void Holder::on_closed(SessionId id, Time now) {
@@ -53,39 +69,136 @@ void Holder::on_closed(SessionId id, Time now) {
 std::optional<Message> Holder::poll(SessionId id) {
   Session& session = sessions_.at(id);
   if (std::exchange(session.owes_hello, false)) return hello_;
+  if (std::exchange(session.owes_health, false) && health_ != Health()) return health_;
   if (std::exchange(session.owes_ping, false)) return Ping();
   if (has_unsaved_changes()) return std::nullopt;
   while (!session.unreported.empty()) {
     const Slot& slot = slots_.at(session.unreported.extract(session.unreported.begin()).value());
     if (slot.is_checking && !session.owes_synced) continue;
     // The planner forgets its verdict on a copy that is gone.
-    if (!slot.is_held()) session.released.erase(slot.request->id);
-    return Report{slot.request, slot.state, slot.problem};
+    const RequestId& key = slot.request->id;
+    if (slot.state == CopyState::kNone || has_failed(slot.state)) session.released.erase(key);
+    // Nobody may rely on a copy that the next start would forget.
+    const bool is_verified = !unwritten_.contains(key) && session.verified.erase(key) > 0;
+    return Report{slot.request, slot.state, slot.problem, slot.has_expired, is_verified};
   }
   if (std::exchange(session.owes_synced, false)) return Synced();
   return std::nullopt;
 }
 
 Time Holder::next_timeout() const {
-  return std::min(sessions_.empty() ? kNever : next_ping_,
-                  retries_.empty() ? kNever : retries_.begin()->first);
+  return std::min({sessions_.empty() ? kNever : next_ping_,
+                   retries_.empty() ? kNever : retries_.begin()->first, save_retry_at_});
 }
 
 void Holder::on_timeout(Time now) {
   now_ = now;
-  while (!retries_.empty() && retries_.begin()->first <= now)
-    set_state(slots_.at(retries_.begin()->second), CopyState::kNone);
+  while (!retries_.empty() && retries_.begin()->first <= now) {
+    Slot& slot = slots_.at(retries_.begin()->second);
+    set_state(slot, slot.has_data ? CopyState::kFetching : CopyState::kNone);
+  }
+  if (now >= save_retry_at_) {
+    save_retry_at_ = kNever;
+    unsaved_.insert(unwritten_.begin(), unwritten_.end());
+  }
   if (now < next_ping_) return;
-  next_ping_ = now + ping_interval(hello_.grace);
+  const bool hands_over = hello_.role == Role::kStopping ||
+                          (is_draining_ && handover().value_or(Handover()).remaining > 0);
+  next_ping_ = now + (hands_over ? kHandoverPing : ping_interval(hello_.grace));
   if (!sessions_.empty())
     for (const auto& [id, since] : sessions_.begin()->second.released) drop_if_released(id);
   if (saving_since_ && now - *saving_since_ > kSaveTimeout) return;
   for (auto& [id, session] : sessions_) session.owes_ping = true;
 }
 
+// ---- the host ----
+
 void Holder::set_space(std::uint64_t space) {
-  if (std::exchange(hello_.space, space) == space) return;
+  space_ = space;
+  update_hello();
+}
+
+void Holder::set_draining(bool is_draining) {
+  if (std::exchange(is_draining_, is_draining) == is_draining) return;
+  unsaved_.emplace();
+  next_ping_ = now_;
+  update_hello();
+}
+
+void Holder::set_stopping() {
+  hello_.role = Role::kStopping;
+  next_ping_ = now_;
   for (auto& [id, session] : sessions_) session.owes_hello = true;
+}
+
+// A planner of version 0.2 knows no roles, but also moves the copies of a host without space.
+void Holder::update_hello() {
+  const Hello before = hello_;
+  hello_.space = is_draining_ ? 0 : space_;
+  if (hello_.role != Role::kStopping)
+    hello_.role = is_draining_                                ? Role::kDraining
+                  : space_ == 0 && footprint_.requests() == 0 ? Role::kCache
+                                                              : Role::kHolder;
+  for (auto& [id, session] : sessions_) session.owes_hello |= hello_ != before;
+}
+
+void Holder::set_health(const Health& health) {
+  if (std::exchange(health_, health) == health) return;
+  for (auto& [id, session] : sessions_) session.owes_health = true;
+}
+
+std::optional<Handover> Holder::handover() const {
+  Handover worst;
+  for (const auto& [id, session] : sessions_) {
+    if (session.pong && session.pong->unix_ms == 0) continue;
+    if (!session.pong || session.pong->role != hello_.role) {
+      if (hello_.role == Role::kStopping) return std::nullopt;
+    } else if (const Handover& told = session.pong->handover;
+               std::pair(told.moving, told.remaining) > std::pair(worst.moving, worst.remaining)) {
+      worst = told;
+    }
+  }
+  if (hello_.role == Role::kStopping)
+    return sessions_.empty() ? std::nullopt : std::optional(worst);
+  // A planner of version 0.2 releases without evidence, so its release must stand until the drop.
+  const auto is_released = [&](const RequestId& id) {
+    return !sessions_.empty() && std::ranges::all_of(sessions_, [&](const auto& each) {
+      const Session& session = each.second;
+      return session.pong && session.pong->unix_ms != 0 && session.released.contains(id);
+    });
+  };
+  worst.remaining = static_cast<std::uint32_t>(std::ranges::count_if(
+      slots_, [&](const auto& each) { return each.second.has_data && !is_released(each.first); }));
+  return worst;
+}
+
+// ---- expiry ----
+
+// The time that is left is taken from the earliest clock, and then counted as uptime.
+void Holder::watch_expiry(Slot& slot, std::optional<std::int64_t> at_uptime) {
+  const Request& request = *slot.request;
+  slot.has_expired = false;
+  expiring_.erase(request.id);
+  if (request.expires == 0) return;
+  expiring_.insert(request.id);
+  std::int64_t lag = 0;
+  for (const auto& [id, session] : sessions_) lag = std::max(lag, session.clock_lag);
+  std::int64_t left = request.expires - (clock_.unix_time - lag);
+  if (left <= 0) left = kMaxExpiryDoubt;
+  if (const std::int64_t life = request.expires - static_cast<std::int64_t>(request.version / 1000);
+      life > 0)
+    left = std::min(left, life);
+  slot.expires_at_uptime = at_uptime.value_or(clock_.uptime + left);
+}
+
+void Holder::set_clock(HostClock clock) {
+  clock_ = clock;
+  for (const RequestId& id : expiring_) {
+    Slot& slot = slots_.at(id);
+    const bool has_expired =
+        clock.unix_time >= slot.request->expires && clock.uptime >= slot.expires_at_uptime;
+    if (std::exchange(slot.has_expired, has_expired) != has_expired) report(id);
+  }
 }
 
 // ---- orders ----
@@ -98,13 +211,17 @@ void Holder::on_order(Session& session, const Order& order, Time now) {
     session.released.emplace(id, now);
     drop_if_released(id);
   } else if (order.verdict == Verdict::kKeep && !slot.request->is_withdrawn()) {
-    session.released.erase(id);
+    // Only a Pong says why a drained copy is needed again.
+    if (session.released.erase(id) > 0 && is_draining_) next_ping_ = now;
     slot.complete_elsewhere = order.complete;
     if (slot.state == CopyState::kNone) hold(slot, now);
     if (slot.state == CopyState::kFetching && order.is_urgent &&
         !std::exchange(slot.is_urgent, true))
       slot.is_started = false;
   }
+  if (order.verifies && slot.state == CopyState::kComplete &&
+      session.awaiting_check.insert(id).second && !checking_.contains(id))
+    unchecked_.insert(id);
   while (withdrawals_.size() > kMaxWithdrawals) {
     const RequestId oldest = withdrawals_.extract(withdrawals_.begin()).value().second;
     slots_.erase(oldest);
@@ -119,11 +236,15 @@ Holder::Slot& Holder::merge(const RequestPtr& request, Time now) {
   const auto [found, is_added] = slots_.try_emplace(request->id, Slot{request});
   Slot& slot = found->second;
   if (!is_added) {
-    if (!request->supersedes(*slot.request)) return slot;
+    if (!request->supersedes(*slot.request)) {
+      if (slot.request->owner.empty() && *request == *slot.request) slot.request = request;
+      return slot;
+    }
     withdrawals_.erase({slot.request->version, request->id});
-    slot.retry = kFirstCopyRetry;
+    slot.retry.reset();
     const bool stays = slot.is_held() && !request->is_withdrawn();
     if (stays && request->items == slot.request->items) {
+      if (has_failed(slot.state)) set_state(slot, CopyState::kFetching);
       // A download needs the addresses of the new link.
       // An image's tag may have moved away and back, so its record is renewed.
       const bool is_resolved_again = request->resolved != slot.request->resolved;
@@ -132,14 +253,15 @@ Holder::Slot& Holder::merge(const RequestPtr& request, Time now) {
         slot.is_started = false;
       // The requester may be the last source, and leaves when it hears of enough copies.
       slot.is_checking = slot.state == CopyState::kComplete;
-      if (slot.is_checking) actions_.emplace_back(StartCopy{request});
       slot.request = request;
+      if (slot.is_checking) actions_.emplace_back(start_of(slot));
     } else {
       set_state(slot, CopyState::kNone);
       slot.request = request;
       if (stays) hold(slot, now);
     }
   }
+  watch_expiry(slot);
   if (request->is_withdrawn()) withdrawals_.emplace(request->version, request->id);
   if (request->purges) actions_.emplace_back(Purge{request});
   unsaved_.insert(request->id);
@@ -148,9 +270,12 @@ Holder::Slot& Holder::merge(const RequestPtr& request, Time now) {
 }
 
 void Holder::hold(Slot& slot, Time now) {
-  if (footprint_.has_room_for(*slot.request, hello_.space))
+  if (footprint_.has_space_for(*slot.request, hello_.space))
     return set_state(slot, CopyState::kFetching);
-  fail(slot, {ErrorCode::kLimit, "its replica space of " + format_bytes(hello_.space) + " is full"},
+  fail(slot,
+       {ErrorCode::kLimit, is_draining_
+                               ? "it is draining"
+                               : "its replica space of " + format_bytes(space_) + " is full"},
        now);
 }
 
@@ -163,7 +288,13 @@ void Holder::drop_if_released(const RequestId& id) {
     const auto release = each.second.released.find(id);
     return release != each.second.released.end() && now_ - release->second >= delay;
   };
-  if (slot.is_held() && std::ranges::all_of(sessions_, has_released))
+  // A drained host needs no space, and its copy may yet be the last. A planner of version 0.2
+  // cannot take a release back.
+  const bool stays = is_draining_ && slot.state == CopyState::kComplete &&
+                     std::ranges::all_of(sessions_, [](const auto& each) {
+                       return !each.second.pong || each.second.pong->unix_ms != 0;
+                     });
+  if (slot.is_held() && !stays && std::ranges::all_of(sessions_, has_released))
     set_state(slot, CopyState::kNone);
 }
 
@@ -174,36 +305,51 @@ void Holder::set_state(Slot& slot, CopyState state) {
   const bool was_held = slot.is_held();
   slot.state = state;
   slot.is_checking = false;
+  slot.has_data = state == CopyState::kComplete || (slot.has_data && state != CopyState::kNone);
   slot.problem.clear();
+  if (state != CopyState::kComplete) {
+    unchecked_.erase(id);
+    checking_.erase(id);
+    for (auto& [key, session] : sessions_) {
+      session.awaiting_check.erase(id);
+      session.verified.erase(id);
+    }
+  }
   retries_.erase({std::exchange(slot.retry_at, kNever), id});
   if (state == CopyState::kFetching) {
     fetching_.insert(id);
   } else {
     fetching_.erase(id);
-    slot.is_urgent = false;
+    slot.is_urgent = slot.is_started = false;
   }
   report(id);
   if (was_held == slot.is_held()) return;
   unsaved_.insert(id);
-  if (!was_held) return footprint_.add(*slot.request);
-  footprint_.remove(*slot.request);
-  slot.is_started = false;
-  actions_.emplace_back(DropCopy{id});
+  was_held ? footprint_.remove(*slot.request) : footprint_.add(*slot.request);
+  if (was_held) actions_.emplace_back(DropCopy{id});
+  update_hello();
 }
 
 void Holder::fail(Slot& slot, const Error& why, Time now) {
-  set_state(slot, why.code == ErrorCode::kUnreachable ? CopyState::kNoSource : CopyState::kFailed);
+  const bool lacks_source =
+      why.code == ErrorCode::kUnreachable || (why.code == ErrorCode::kCorrupt && slot.has_data);
+  set_state(slot, lacks_source ? CopyState::kNoSource : CopyState::kFailed);
   slot.problem = why.message;
-  slot.retry_at = now + slot.retry;
-  slot.retry = std::min(2 * slot.retry, kLastCopyRetry);
+  slot.retry_at = now + slot.retry.next();
   retries_.emplace(slot.retry_at, slot.request->id);
 }
 
 void Holder::on_complete(const RequestId& id) {
   const auto found = slots_.find(id);
-  if (found == slots_.end() || !(fetching_.contains(id) || found->second.is_checking)) return;
+  if (found == slots_.end()) return;
   Slot& slot = found->second;
-  slot.retry = kFirstCopyRetry;
+  if (checking_.erase(id) > 0) {
+    for (auto& [key, session] : sessions_)
+      if (session.awaiting_check.erase(id) > 0) session.verified.insert(id);
+  } else if (!fetching_.contains(id) && !slot.is_checking) {
+    return;
+  }
+  slot.retry.reset();
   set_state(slot, CopyState::kComplete);
 }
 
@@ -211,7 +357,10 @@ void Holder::on_damaged(const RequestId& id) {
   const auto found = slots_.find(id);
   if (found == slots_.end() || found->second.state != CopyState::kComplete) return;
   set_state(found->second, CopyState::kFetching);
-  found->second.is_started = false;
+}
+
+void Holder::on_kept(const RequestId& id, const std::string& why) {
+  if (const auto found = slots_.find(id); found != slots_.end()) found->second.problem = why;
 }
 
 void Holder::on_failed(const RequestId& id, const Error& why, Time now) {
@@ -224,9 +373,16 @@ void Holder::on_saved(const Status& saved, Time now) {
   now_ = now;
   saving_since_.reset();
   const std::set<RequestId> ids = std::exchange(saving_, {});
-  if (saved) return;
-  // These copies would be forgotten at the next start.
-  for (const RequestId& id : ids) on_failed(id, saved.error(), now);
+  if (saved) {
+    for (const RequestId& id : std::exchange(unwritten_, {}))
+      if (slots_.contains(id)) report(id);
+    return;
+  }
+  unwritten_.insert(ids.begin(), ids.end());
+  save_retry_at_ = now + kSaveRetry;
+  // Another host is a better place for a copy that this one has only begun to fetch.
+  for (const RequestId& id : ids)
+    if (fetching_.contains(id) && !slots_.at(id).has_data) fail(slots_.at(id), saved.error(), now);
 }
 
 void Holder::report(const RequestId& id) {
@@ -240,6 +396,8 @@ std::optional<HolderAction> Holder::poll_action() {
     return action;
   }
   if (auto start = next_start()) return *std::move(start);
+  if (!unchecked_.empty() && checking_.size() < kChecksAtOnce)
+    return start_of(slots_.at(*checking_.insert(unchecked_.extract(unchecked_.begin())).position));
   if (unsaved_.empty() || saving_since_) return std::nullopt;
   saving_ = std::exchange(unsaved_, {});
   saving_since_ = now_;
@@ -263,14 +421,22 @@ std::optional<StartCopy> Holder::next_start() {
   }
   if (next == nullptr) return std::nullopt;
   next->is_started = true;
-  return StartCopy{next->request, next->is_urgent};
+  return start_of(*next);
 }
 
-std::vector<StoredRequest> Holder::stored() const {
-  std::vector<StoredRequest> all;
-  all.reserve(slots_.size());
-  for (const auto& [id, slot] : slots_) all.push_back({slot.request, slot.is_held()});
-  return all;
+StartCopy Holder::start_of(const Slot& slot) const {
+  return {slot.request, slot.is_urgent, checking_.contains(slot.request->id)};
+}
+
+HolderState Holder::stored() const {
+  HolderState state{.is_draining = is_draining_};
+  state.requests.reserve(slots_.size());
+  for (const auto& [id, slot] : slots_) {
+    state.requests.push_back({slot.request, slot.is_held()});
+    if (slot.request->expires != 0)
+      state.requests.back().expires_at_uptime = slot.expires_at_uptime;
+  }
+  return state;
 }
 
 std::size_t Holder::count(CopyState state) const {

@@ -1,16 +1,41 @@
-// The file in an agent's store that keeps its replica requests across restarts.
+// The files in which agents and planners keep replica requests across restarts. docs/formats.md
+// has their layout.
 #pragma once
 
+#include <optional>
 #include <vector>
 
-#include "replica/holder.h"
+#include "replica/request.h"
 
 namespace p2p::replica {
 
+struct StoredRequest {
+  RequestPtr request;
+  bool is_held = false;
+  std::optional<std::int64_t> expires_at_uptime = std::nullopt;  // see HostClock
+};
+
+struct HolderState {
+  std::vector<StoredRequest> requests = {};
+  bool is_draining = false;
+};
+
 inline constexpr char kHolderFileName[] = "replicas";
+// The rest of a HolderState. It has a file of its own, so that version 0.2 can read the first.
+inline constexpr char kHolderExtrasName[] = "replica-extras";
 inline constexpr std::uint64_t kMaxHolderFileBytes = std::uint64_t{2} << 30;
 
+// Errors: kMalformed.
 Bytes encode_holder_file(const std::vector<StoredRequest>& stored);
-Result<std::vector<StoredRequest>> decode_holder_file(ByteView bytes);  // errors: kMalformed
+Result<std::vector<StoredRequest>> decode_holder_file(ByteView bytes);
+Bytes encode_holder_extras(const HolderState& state);
+Status decode_holder_extras(ByteView bytes, HolderState& state);
+
+struct PlannerState {
+  Bytes key_hints;  // of the cluster's keys, which tell it from another cluster at the same port
+  std::vector<RequestPtr> requests;
+};
+Bytes encode_planner_file(const PlannerState& state);
+Result<PlannerState> decode_planner_file(ByteView bytes);
 
 }  // namespace p2p::replica

@@ -5,36 +5,55 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "base/counted.h"
 #include "base/redact.h"
 #include "base/units.h"
+#include "base/version.h"
 #include "crypto/digest.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
 #include "os/host_name.h"
 #include "os/private_file.h"
-#include "replica/holder_file.h"
-#include "replica/items.h"
+#include "replica/drain_service.h"
+#include "replica/holder.h"
+#include "replica/list_service.h"
+#include "replica/request_service.h"
 
 namespace p2p::replica {
 namespace {
 
 constexpr Duration kHolderTick = std::chrono::milliseconds(500);
 constexpr Duration kPlannerOutage = std::chrono::seconds(30);
+constexpr Duration kHandoverPoll = std::chrono::milliseconds(10);
 
-std::filesystem::path holder_file(const engine::Catalog& catalog) {
-  return catalog.folder() / kHolderFileName;
+// Without the files the replicas are ordinary cache entries, until planners order them again.
+HolderState load_state(const engine::Catalog& catalog) {
+  HolderState state;
+  const auto load = [&](const char* name, const std::function<Status(ByteView)>& decode) {
+    const std::filesystem::path path = catalog.folder() / name;
+    if (std::error_code failure; !std::filesystem::exists(path, failure) && !failure) return;
+    const auto text = read_whole_file(path, kMaxHolderFileBytes);
+    if (const Status decoded = text ? decode(bytes_of(*text)) : text.error(); !decoded)
+      net::log_warn(absl::StrCat("ignoring ", path.string(), ": ", decoded.error().message,
+                                 ". The cluster will reassign the missing replicas"));
+  };
+  load(kHolderFileName, [&](ByteView bytes) -> Status {
+    P2P_ASSIGN(state.requests, decode_holder_file(bytes));
+    return {};
+  });
+  load(kHolderExtrasName, [&](ByteView bytes) { return decode_holder_extras(bytes, state); });
+  return state;
 }
 
-// Without the file the replicas are ordinary cache entries, until planners order them again.
-std::vector<StoredRequest> load_requests(const engine::Catalog& catalog) {
-  const std::filesystem::path path = holder_file(catalog);
-  if (std::error_code failure; !std::filesystem::exists(path, failure) && !failure) return {};
-  const auto text = read_whole_file(path, kMaxHolderFileBytes);
-  auto stored = text ? decode_holder_file(bytes_of(*text)) : text.error();
-  if (stored) return *std::move(stored);
-  net::log_warn(absl::StrCat("ignoring ", path.string(), ": ", stored.error().message,
-                             ". The cluster will reassign the missing replicas"));
-  return {};
+HostClock clock_of(const engine::LocalEngine& agent) {
+  return {engine::wall_clock_seconds(), agent.cache().clock().seconds(net::Loop::now())};
+}
+
+// Smaller changes of a size are not worth a message.
+bool is_about(std::uint64_t bytes, std::uint64_t other) {
+  constexpr std::uint64_t kPrecision = 64;
+  return std::max(bytes, other) - std::min(bytes, other) <= std::min(bytes, other) / kPrecision;
 }
 
 // The id is derived, not stored: a host that has lost its store is then recognised, and its copies
@@ -45,8 +64,14 @@ Hello hello_of(const engine::LocalEngine& agent, const HolderConfig& config) {
                         network.config().zone};
   Hasher hasher = Hasher::derive("p2p 1 replica host");
   hasher.update(bytes_of(absl::StrCat(label.name, "\n", label.address, "\n",
-                                      agent.context().cache->catalog()->folder().string())));
-  return {PeerId{hasher.finish().bytes}, random_seed(), label, config.space, config.grace};
+                                      agent.cache().catalog()->folder().string())));
+  return {PeerId{hasher.finish().bytes},
+          random_seed(),
+          label,
+          config.space,
+          config.grace,
+          0,
+          kProgramVersion};
 }
 
 }  // namespace
@@ -73,12 +98,17 @@ Status check_replica_space(const engine::LocalEngine& agent, std::uint64_t space
 HolderService::HolderService(engine::LocalEngine& agent, HolderConfig config)
     : agent_(agent),
       config_(std::move(config)),
-      holder_(hello_of(agent, config_), load_requests(*agent.context().cache->catalog()),
-              net::Loop::now()),
-      tick_timer_(agent.context().loop, [this] { tick(); }),
-      drain_timer_(agent.context().loop, [this] { drain(); }) {
+      holder_(hello_of(agent, config_), load_state(*agent.cache().catalog()), net::Loop::now(),
+              clock_of(agent)),
+      saved_extras_(encode_holder_extras({})),
+      tick_timer_(agent.loop(), [this] { tick(); }),
+      drain_timer_(agent.loop(), [this] { drain(); }) {
   drain();
   is_starting_ = false;
+  if (holder_.is_draining()) {
+    saved_extras_.clear();
+    net::log_warn("this host is drained, and takes no replicas until `p2p drain --undo`");
+  }
   tick();
 }
 
@@ -87,10 +117,46 @@ void HolderService::set_space(std::uint64_t space) {
   wake();
 }
 
-void HolderService::stop() {
+void HolderService::set_draining(bool is_draining) {
+  if (holder_.is_draining() != is_draining)
+    net::log_info(is_draining ? "draining: handing the replicas to other hosts"
+                              : "no longer draining");
+  holder_.set_draining(is_draining);
+  wake();
+}
+
+std::string HolderService::link_problem() const {
+  return links_ && links_->connected() == 0 ? links_->problem().message : "";
+}
+
+void HolderService::stop(std::function<void()> done) {
+  holder_.set_stopping();
+  wake();
+  stop_timer_.emplace(
+      agent_.loop(), std::bind_front(&HolderService::await_handover, this, net::Loop::now(), done));
+  await_handover(net::Loop::now(), done);
+}
+
+void HolderService::await_handover(Time began, const std::function<void()>& done) {
+  const Time now = net::Loop::now();
+  const auto handover = holder_.count(CopyState::kComplete) > 0 ? holder_.handover() : Handover();
+  // A planner, or a host that can take a last copy, may be just starting.
+  const bool may_improve = (!handover || handover->remaining > 0) && now - began < kHandoverTime;
+  if (may_improve || (handover && handover->moving > 0 && now - began < kStopTimeout))
+    return stop_timer_->arm(now + kHandoverPoll);
+  if (!handover || handover->remaining > 0)
+    net::log_warn(
+        absl::StrCat(handover ? "no other running host has " +
+                                    counted(handover->remaining, "replica") + " of this one"
+                              : "a tracker or member did not respond, so this host may have the "
+                                "last copy of a replica",
+                     "; start it again, and run `p2p drain` before you discard its disk"));
   is_stopped_ = true;
+  if (links_)
+    links_->flush();  // without the role, planners would take this for a change of planners
   links_.reset();
   tick_timer_.arm(kNever);
+  done();
 }
 
 void HolderService::wake() { links_ ? links_->wake() : drain_timer_.arm(net::Loop::now()); }
@@ -106,7 +172,7 @@ void HolderService::drain() {
       if (dropped && dropped.mapped()->is_intact())
         net::log_info("no longer keeping a replica of " + dropped.mapped()->request().name);
     } else if (const auto* purge = std::get_if<Purge>(&*action)) {
-      purge_items(agent_, *purge->request);
+      holder_.on_kept(purge->request->id, purge_items(agent_, *purge->request));
     } else {
       save();
     }
@@ -132,38 +198,71 @@ void HolderService::on_outcome(const Request& request, const Status& outcome) {
     holder_.on_complete(request.id);
     if (request.is_image && config_.on_image) config_.on_image(request);
   } else {
-    const Error why{outcome.error().code, redact_secrets(outcome.error().message)};
+    const Error why = outcome.error().reworded(redact_secrets(outcome.error().message));
     net::log_warn(absl::StrCat("cannot keep a replica of ", request.name, ": ", why.message));
     holder_.on_failed(request.id, why, net::Loop::now());
   }
   wake();
 }
 
+// The cache would log each failed attempt, so the outcome bypasses it.
 void HolderService::save() {
-  agent_.context().cache->change(
-      [stored = holder_.stored()](const engine::Catalog& catalog) {
-        return write_private_file(holder_file(catalog),
-                                  std::string(text_of(encode_holder_file(stored))), Replace::kYes);
+  HolderState state = holder_.stored();
+  const Bytes extras = encode_holder_extras(state);
+  const auto saved = std::make_shared<Status>();
+  agent_.cache().change(
+      [stored = std::move(state.requests), extras = extras != saved_extras_ ? extras : Bytes(),
+       saved](const engine::Catalog& catalog) {
+        const auto write = [&](const char* name, const Bytes& bytes) {
+          if (*saved && !bytes.empty())
+            *saved = write_private_file(catalog.folder() / name, std::string(text_of(bytes)),
+                                        Replace::kYes);
+        };
+        write(kHolderFileName, encode_holder_file(stored));
+        write(kHolderExtrasName, extras);
+        return Status();
       },
-      lifetime_.guard([this](const Status& saved) {
-        holder_.on_saved(saved, net::Loop::now());
+      lifetime_.guard([this, saved, extras](const Status&) {
+        const Time now = net::Loop::now();
+        *saved ? saving_.on_success(now) : saving_.on_failure(saved->error().message, now);
+        saved_extras_ = *saved ? extras : Bytes();
+        holder_.on_saved(*saved, now);
         wake();
       }));
 }
 
+void HolderService::report_health() {
+  const engine::StoreSpace space = agent_.space();
+  std::vector<std::string> problems;
+  if (!agent_.network().key_file_problem().empty())
+    problems.emplace_back("its key file is invalid");
+  if (saving_.is_down()) problems.push_back(saving_.warning());
+  if (space.free_bytes < space.reserve_bytes)
+    problems.emplace_back("its disk is fuller than --min-free allows");
+  if (const node::OwnerService* owner = agent_.network().node().owner_service();
+      owner && !owner->state_problem().empty())
+    problems.push_back(owner->state_problem());
+  if (const std::size_t failed = holder_.count(CopyState::kFailed); failed > 0)
+    problems.push_back("it cannot store " + counted(failed, "replica"));
+  const Health health{space.free_bytes, space.capacity, space.roomy_capacity,
+                      absl::StrJoin(problems, "; ")};
+  if (health.problem != reported_.problem || !is_about(health.free_bytes, reported_.free_bytes) ||
+      !is_about(health.capacity, reported_.capacity) ||
+      !is_about(health.roomy_capacity, reported_.roomy_capacity))
+    holder_.set_health(reported_ = health);
+}
+
 void HolderService::tick() {
   const Time now = net::Loop::now();
+  const engine::NetworkConfig& network = agent_.network().config();
+  if (network.trackers.empty() && !network.gossip && copies_.empty()) return;
   tick_timer_.arm(now + kHolderTick);
-  const bool takes_part = holder_.space() > 0 || !copies_.empty() || holder_.has_unsaved_changes();
-  if (!takes_part) {
-    links_.reset();
-    connected_at_ = now;
-    return;
-  }
+  holder_.set_clock(clock_of(agent_));
+  report_health();
   if (!links_)
-    links_.emplace(agent_.network().node(), agent_.network().config().trackers, holder_,
-                   [this] { drain(); });
-  if (links_->connected() > 0) {
+    links_.emplace(agent_.network().node(), network.trackers, holder_, [this] { drain(); });
+  // An agent without replicas loses nothing beside a tracker that is no planner.
+  if (links_->connected() > 0 || holder_.role() == Role::kCache) {
     connected_at_ = now;
     health_.on_success(now);
   } else if (const Error problem = links_->problem();
@@ -195,10 +294,13 @@ nlohmann::json HolderService::status() const {
           {"fetching", holder_.count(CopyState::kFetching)},
           {"failed", holder_.count(CopyState::kFailed) + holder_.count(CopyState::kNoSource)},
           {"planners", links_ ? links_->connected() : 0},
-          {"problem", links_ && links_->connected() == 0 ? links_->problem().message : ""}};
+          {"draining", holder_.is_draining()},
+          {"problem", holder_.role() == Role::kCache ? ""
+                      : saving_.is_down()            ? saving_.warning()
+                                                     : link_problem()}};
 }
 
-void HolderService::add_metrics(net::MetricsText& metrics) const {
+void HolderService::add_metrics(http::MetricsText& metrics) const {
   const nlohmann::json now = status();
   metrics.gauge("p2p_agent_replicas", "Replicas assigned to this agent, by state.");
   for (const char* state : {"complete", "fetching", "failed"})
@@ -209,6 +311,39 @@ void HolderService::add_metrics(net::MetricsText& metrics) const {
       .sample(now.at("space_bytes"));
   metrics.gauge("p2p_agent_replica_planners", "Trackers and members that this agent reports to.")
       .sample(now.at("planners"));
+  metrics.gauge("p2p_agent_draining", "1 from `p2p drain` until `p2p drain --undo`.")
+      .sample(holder_.is_draining() ? 1 : 0);
+}
+
+AgentReplicas::AgentReplicas(engine::LocalEngine& agent, agent::Control& control,
+                             HolderConfig config) {
+  control.serve(kReplicateOp, replicate_service(agent));
+  control.serve(kReplicasOp, replicas_service(agent));
+  control.serve(kHostsOp, hosts_service(agent));
+  const engine::Network& network = agent.network();
+  if (network.config().gossip)
+    network.node().owner_service()->keep_state(agent.cache().catalog()->folder() / "control");
+  if (network.config().cluster_keys.empty()) return;
+  if (network.config().gossip) planner_.emplace(network.node());
+  holder_.emplace(agent, std::move(config));
+  control.serve(kDrainOp, drain_service(agent, *holder_));
+  control.serve("replica_status", [this](const nlohmann::json&, const agent::Tell& tell) {
+    tell(holder_->status());
+    return nullptr;
+  });
+}
+
+void AgentReplicas::set_space(std::uint64_t space) {
+  if (holder_) holder_->set_space(space);
+}
+
+void AgentReplicas::stop(std::function<void()> done) {
+  holder_ ? holder_->stop(std::move(done)) : done();
+}
+
+void AgentReplicas::add_metrics(http::MetricsText& metrics) const {
+  if (holder_) holder_->add_metrics(metrics);
+  if (planner_ && planner_->has_hosts()) planner_->add_metrics(metrics);
 }
 
 }  // namespace p2p::replica

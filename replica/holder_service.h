@@ -7,12 +7,17 @@
 #include <nlohmann/json_fwd.hpp>
 #include <optional>
 
+#include "agent/control.h"
 #include "http/metrics.h"
 #include "net/service_health.h"
+#include "replica/items.h"
 #include "replica/planner_links.h"
-#include "replica/stored_copy.h"
+#include "replica/planner_service.h"
 
 namespace p2p::replica {
+
+// With the 5 s that an engine may take to stop, this fits the 30 s of systemd and Kubernetes.
+inline constexpr Duration kStopTimeout = std::chrono::seconds(25);
 
 struct HolderConfig {
   std::uint64_t space = 0;
@@ -32,12 +37,18 @@ class HolderService {
   HolderService(engine::LocalEngine& agent, HolderConfig config);
 
   void set_space(std::uint64_t space);
-  // Call it before the agent stops.
-  void stop();
+  void set_draining(bool is_draining);
+  const Holder& holder() const { return holder_; }
+  bool can_save() const { return !saving_.is_down(); }
+  // Why it is connected to no planner; empty if it is.
+  std::string link_problem() const;
+  // Call it before the agent stops. Copies that no other host has are handed over first, for at
+  // most kStopTimeout. `done` may run within the call.
+  void stop(std::function<void()> done);
 
   // For `p2p status`.
   nlohmann::json status() const;
-  void add_metrics(net::MetricsText& metrics) const;
+  void add_metrics(http::MetricsText& metrics) const;
 
  private:
   void drain();
@@ -46,6 +57,8 @@ class HolderService {
   void save();
   void wake();
   void tick();
+  void report_health();
+  void await_handover(Time began, const std::function<void()>& done);
   void check_next_files();
 
   engine::LocalEngine& agent_;
@@ -53,13 +66,33 @@ class HolderService {
   Holder holder_;
   std::map<RequestId, std::unique_ptr<StoredCopy>> copies_;
   std::optional<PlannerLinks> links_;
-  net::ServiceHealth health_{"replication"};
+  net::ServiceHealth health_{"replication"}, saving_{"saving the replica requests"};
+  Health reported_;
+  Bytes saved_extras_;
   Time connected_at_ = net::Loop::now();
   RequestId last_checked_;
   double checks_due_ = 0;
   bool is_starting_ = true, is_stopped_ = false;
   net::Timer tick_timer_, drain_timer_;
-  engine::Lifetime lifetime_;
+  std::optional<net::Timer> stop_timer_;
+  net::Lifetime lifetime_;
+};
+
+// All that an agent does for replication. It holds copies, plans if it is a gossip
+// member, and serves the socket ops. Without a cluster key it only refuses the ops.
+class AgentReplicas {
+ public:
+  // Call it before the loop runs. The agent and `control` must outlive it.
+  AgentReplicas(engine::LocalEngine& agent, agent::Control& control, HolderConfig config);
+
+  void set_space(std::uint64_t space);
+  // See HolderService::stop().
+  void stop(std::function<void()> done);
+  void add_metrics(http::MetricsText& metrics) const;
+
+ private:
+  std::optional<PlannerService> planner_;
+  std::optional<HolderService> holder_;
 };
 
 }  // namespace p2p::replica

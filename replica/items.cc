@@ -1,38 +1,41 @@
 #include "replica/items.h"
 
+#include <algorithm>
+#include <set>
 #include <utility>
 
+#include "absl/strings/str_join.h"
 #include "content/path_rules.h"
 #include "crypto/digest.h"
 #include "engine/access.h"
+#include "engine/notes.h"
 #include "engine/url_blob.h"
-#include "net/log.h"
 
 namespace p2p::replica {
 
 Result<Item> item_of(const engine::LocalEngine& engine, const ContentId& content) {
-  const engine::Transfer* const transfer = engine.contents().get(content);
-  if (transfer == nullptr)
+  const engine::CacheEntry* const found = engine.entry(content);
+  if (found == nullptr)
     return Error{ErrorCode::kLimit,
                  "content " + content.short_hex() +
                      " was evicted from this host's store; raise its --max-size"};
-  const engine::CacheEntry& entry = transfer->entry();
-  const engine::Holding& holding = entry.holding;
-  if (!holding.blob && entry.manifest) return Item{content, holding.bytes};
+  const engine::CacheEntry& entry = *found;
+  const engine::EntryRecord& record = entry.record;
+  if (!record.is_blob() && entry.manifest) return Item{content, record.bytes};
   if (!entry.is_complete() || !entry.manifest)
     return Error{ErrorCode::kUsage,
                  "this host has only a part of " + entry.title() + "; pass its link or URL"};
-  if (access_of(holding, engine.network()) != engine::Access::kKey)
+  if (access_of(record, engine.network()) != engine::Access::kKey)
     return Error{ErrorCode::kUsage,
-                 holding.name +
+                 record.name +
                      " cannot be shared with other hosts, since nothing identifies its version. "
                      "Pass --sha256, or fetch the file and `p2p seed --copies` it"};
-  Item::Blob blob{holding.blob->digest, holding.blob->kind,
+  Item::Blob blob{record.blob()->digest, record.blob()->kind,
                   entry.manifest->root == Manifest::Root::kFolder};
   if (entry.manifest->name != blob_manifest(0).name) blob.file_name = entry.manifest->name;
   if (blob.kind == BlobKind::kUrl || blob.kind == BlobKind::kListing)
     blob.fingerprint = fingerprint_of(*entry.manifest);
-  return Item{content, holding.bytes, std::move(blob)};
+  return Item{content, record.bytes, std::move(blob)};
 }
 
 engine::Source source_of(const Request& request, const Item& item,
@@ -57,15 +60,98 @@ ContentId fingerprint_of(Manifest manifest) {
   return content_id_of(encode_manifest(manifest));
 }
 
-void purge_items(engine::LocalEngine& engine, const Request& request) {
-  for (const Item& item : request.items) {
-    engine::Transfer* const transfer = engine.contents().get(item.content);
-    if (transfer == nullptr || transfer->consumers().any()) continue;
-    const engine::CacheEntry& entry = transfer->entry();
-    if (entry.holding.pinned || !entry.holding.in_store()) continue;
-    net::log_info("purging " + entry.title() + " from the store");
-    engine.remove(item.content, [](const Status&) {});
+std::string purge_items(engine::LocalEngine& engine, const Request& request) {
+  std::set<std::string> keepers;
+  for (const Item& item : request.items)
+    for (const std::string& keeper : engine.purge(item.content)) keepers.insert(keeper);
+  return absl::StrJoin(keepers, " and ");
+}
+
+StoredCopy::StoredCopy(engine::LocalEngine& engine, const StartCopy& start,
+                       std::unique_ptr<StoredCopy> replaced,
+                       std::function<void(const Status&)> on_outcome)
+    : engine_(engine),
+      request_(start.request),
+      is_urgent_(start.is_urgent),
+      verifies_(start.verifies),
+      replaced_(std::move(replaced)),
+      on_outcome_(std::move(on_outcome)),
+      handles_(request_->items.size()) {
+  for (const Item& item : request_->items)
+    marks_.push_back(engine_.keep(item.content, request_->owner_text()));
+  if (replaced_) {
+    replaced_->lifetime_.end();
+    replaced_->marks_.clear();
+    replaced_->replaced_.reset();
   }
+  for (std::size_t index = 0; index < handles_.size(); ++index) prepare(index);
+}
+
+void StoredCopy::prepare(std::size_t index) {
+  const Item& item = request_->items[index];
+  const engine::CacheEntry* const entry = engine_.entry(item.content);
+  // The engine reads the manifest of a complete entry from the disk.
+  if (!item.blob || !item.blob->is_folder || (entry != nullptr && entry->is_complete()))
+    return open(index, nullptr);
+  engine_.notes().find_manifest(
+      item.content, lifetime_.guard([this, index, &item](std::shared_ptr<const Manifest> folder) {
+        if (folder && folder->layout().total_bytes == item.bytes)
+          return open(index, std::move(folder));
+        fail({ErrorCode::kUnreachable, "no peer sent its manifest"});
+      }));
+}
+
+void StoredCopy::open(std::size_t index, std::shared_ptr<const Manifest> folder) {
+  engine::Request wanted{source_of(*request_, request_->items[index], std::move(folder))};
+  wanted.is_replica = true;
+  wanted.verifies = verifies_;
+  wanted.is_background = !is_urgent_;
+  engine::Events events;
+  events.on_complete =
+      lifetime_.guard([this, index](const engine::FetchProgress&) { on_complete(index); });
+  events.on_failed = lifetime_.guard([this](const Error& why) { fail(why); });
+  handles_[index] = engine_.open(std::move(wanted), std::move(events));
+}
+
+void StoredCopy::on_complete(std::size_t index) {
+  const Item& item = request_->items[index];
+  const engine::CacheEntry* const entry = engine_.entry(item.content);
+  if (entry == nullptr) return;  // on_failed follows
+  // A path may be deleted at any time, so it is no replica.
+  if (!entry->record.in_store())
+    return engine_.seeder().copy_to_cache(
+        item.content, lifetime_.guard([this](const Status& copied) { on_stored(copied); }));
+  if (item.blob && item.blob->fingerprint &&
+      (!entry->manifest || fingerprint_of(*entry->manifest) != item.blob->fingerprint)) {
+    handles_[index].reset();
+    marks_[index].reset();
+    engine_.remove(item.content, [](const Status&) {});
+    return fail({ErrorCode::kCorrupt, "the peers' data differs from that of the requester"});
+  }
+  on_stored({});
+}
+
+void StoredCopy::on_stored(const Status& stored) {
+  if (!stored) return fail(stored.error());
+  if (++stored_ < handles_.size() || has_failed_) return;
+  replaced_.reset();
+  on_outcome_({});
+}
+
+void StoredCopy::fail(const Error& why) {
+  if (!std::exchange(has_failed_, true)) on_outcome_(why);
+}
+
+bool StoredCopy::is_intact() const {
+  return std::ranges::all_of(request_->items, [&](const Item& item) {
+    const engine::CacheEntry* const entry = engine_.entry(item.content);
+    return entry != nullptr && entry->is_complete() && entry->record.in_store() &&
+           entry->problem.kind == engine::Problem::Kind::kNone;
+  });
+}
+
+void StoredCopy::check_files() {
+  for (const Item& item : request_->items) engine_.check_files(item.content);
 }
 
 }  // namespace p2p::replica

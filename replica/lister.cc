@@ -23,8 +23,9 @@ void Lister::on_closed(SessionId id, Time now) {
 std::optional<Message> Lister::poll(SessionId id) {
   Session& session = sessions_.at(id);
   if (!std::exchange(session.owes_query, false)) return std::nullopt;
-  const auto& rows = session.listing.rows;
-  return Query{Query::Kind::kPage, rows.empty() ? RequestId() : rows.back().tally.request->id};
+  Query query = query_;
+  if (!session.listing.rows.empty()) query.id = session.listing.rows.back().tally.request->id;
+  return query;
 }
 
 void Lister::on_message(SessionId id, const Message& message, Time now) {
@@ -34,7 +35,11 @@ void Lister::on_message(SessionId id, const Message& message, Time now) {
     rows.push_back({*tally});
   } else if (const auto* location = std::get_if<Location>(&message)) {
     if (!rows.empty()) rows.back().locations.push_back(*location);
+  } else if (const auto* host = std::get_if<HostRow>(&message)) {
+    session.listing.hosts.push_back(*host);
   } else if (const auto* overview = std::get_if<Overview>(&message)) {
+    const std::uint32_t retired = responses_[id].overview.retired_followers;
+    (responses_[id] = {*overview, now}).overview.retired_followers += retired;
     session.listing.overview = *overview;
     session.owes_query = overview->has_more;
     if (overview->has_more) return;
@@ -58,16 +63,19 @@ void Lister::on_timeout(Time now) {
 }
 
 void Lister::decide(Time now) {
-  if (outcome_ || finished_.empty()) return;
+  if (outcome_ || finished_.empty() || now - first_finished_ < linger_) return;
   const auto best = std::ranges::max_element(finished_, {}, [](const auto& each) {
     const Listing& listing = each.second;
-    return std::tuple(listing.overview.hosts, listing.overview.is_settled, listing.rows.size());
+    return std::tuple(!listing.hosts.empty(), listing.overview.hosts, listing.overview.is_settled,
+                      listing.rows.size() + listing.hosts.size());
   });
   const bool has_all = std::ranges::all_of(
       sessions_, [&](const auto& each) { return finished_.contains(each.first); });
   const Duration waited = now - first_finished_;
-  if (best->second.overview.is_settled ? has_all || waited >= kOtherPlannersTime
-                                       : waited >= kSettleTime)
+  // A cluster without holders takes long to settle, and its other agents report at the same time.
+  const bool is_final = best->second.overview.is_settled ||
+                        (query_.extra != Query::Extra::kNone && best->second.overview.hosts == 0);
+  if (is_final ? has_all || waited >= kOtherPlannersTime : waited >= kSettleTime)
     outcome_ = std::move(best->second);
 }
 

@@ -1,11 +1,11 @@
-// Lister: reads all active requests from the planners, page by page. It does no I/O.
+// Lister: reads the active requests or the hosts from the planners. It does no I/O.
 #pragma once
 
 #include <map>
 #include <optional>
 #include <vector>
 
-#include "replica/client.h"
+#include "replica/stream.h"
 
 namespace p2p::replica {
 
@@ -15,11 +15,21 @@ struct Listing {
     std::vector<Location> locations = {};
   };
   std::vector<Row> rows;
+  std::vector<HostRow> hosts;
   Overview overview;
 };
 
 class Lister : public Client {
  public:
+  struct Response {
+    Overview overview;
+    Time received;
+  };
+
+  // Further planners get at least `linger` to connect after the first has responded.
+  explicit Lister(Query query = {Query::Kind::kPage}, Duration linger = {})
+      : query_(std::move(query)), linger_(linger) {}
+
   void on_connected(SessionId session, Time now) override;
   void on_message(SessionId session, const Message& message, Time now) override;
   void on_closed(SessionId session, Time now) override;
@@ -30,6 +40,8 @@ class Lister : public Client {
   // The listing of the planner that knows the most hosts. If none is settled within a few seconds,
   // its overview says so.
   const std::optional<Listing>& outcome() const { return outcome_; }
+  // The last of each planner. `retired_followers` is the sum over its responses.
+  const std::map<SessionId, Response>& responses() const { return responses_; }
 
  private:
   struct Session {
@@ -39,8 +51,11 @@ class Lister : public Client {
 
   void decide(Time now);
 
+  const Query query_;
+  const Duration linger_;
   std::map<SessionId, Session> sessions_;
   std::map<SessionId, Listing> finished_;
+  std::map<SessionId, Response> responses_;
   Time first_finished_ = kNever, next_check_ = kNever;
   std::optional<Listing> outcome_;
 };

@@ -9,9 +9,12 @@ namespace {
 
 using std::chrono::milliseconds;
 
-// By message, without its number. Later versions may append more.
-constexpr std::array<std::uint32_t, std::variant_size_v<Message>> kFieldCounts = {8, 3, 0, 0, 1, 4,
-                                                                                  2, 3, 8, 6, 6};
+// By message, without its number. The required fields are those of the version that introduced it.
+// Later versions may append more.
+using FieldCounts = std::array<std::uint32_t, std::variant_size_v<Message>>;
+constexpr FieldCounts kRequiredFields = {8, 3, 0, 0, 1, 4, 2, 3, 8, 6, 6, 4, 11};
+constexpr FieldCounts kFieldCounts = {10, 5, 0, 0, 6, 5, 4, 5, 8, 6, 10, 4, 11};
+constexpr std::size_t kMaxVersionBytes = 64;
 constexpr std::size_t kUsualMessageBytes = 320;
 
 constexpr std::uint64_t kMaxUnixMs = std::uint64_t{1} << 50;
@@ -20,6 +23,8 @@ constexpr std::uint64_t kMaxUnixMs = std::uint64_t{1} << 50;
 class FieldWriter {
  public:
   explicit FieldWriter(CanonicalWriter& writer) : writer_(writer) {}
+
+  bool has_new_fields() const { return true; }
 
   template <typename Number>
   void number(const Number& value, std::uint64_t, std::string_view) {
@@ -45,7 +50,10 @@ class FieldWriter {
 
 class FieldReader {
  public:
-  explicit FieldReader(CanonicalReader& reader) : reader_(reader) {}
+  FieldReader(CanonicalReader& reader, bool has_new_fields)
+      : reader_(reader), has_new_fields_(has_new_fields) {}
+
+  bool has_new_fields() const { return has_new_fields_; }
 
   template <typename Number>
   void number(Number& value, std::uint64_t most, std::string_view field) {
@@ -75,6 +83,7 @@ class FieldReader {
 
  private:
   CanonicalReader& reader_;
+  const bool has_new_fields_;
 };
 
 template <typename Enum>
@@ -99,24 +108,43 @@ void message_fields(Fields& fields, Any& message) {
     fields.number(message.space, UINT64_MAX, "space");
     fields.grace(message.grace);
     fields.number(message.known_hosts, UINT32_MAX, "known_hosts");
+    if (!fields.has_new_fields()) return;
+    fields.text(message.version, kMaxVersionBytes, "version");
+    fields.number(message.role, number_of(Role::kStopping), "role");
   } else if constexpr (std::is_same_v<Type, Report>) {
     fields.request(message.request);
     fields.number(message.state, number_of(CopyState::kNoSource), "state");
     fields.text(message.problem, kMaxProblemBytes, "problem");
+    if (!fields.has_new_fields()) return;
+    fields.flag(message.has_expired, "has_expired");
+    fields.flag(message.is_verified, "is_verified");
   } else if constexpr (std::is_same_v<Type, Pong>) {
     fields.number(message.hosts, UINT32_MAX, "hosts");
+    if (!fields.has_new_fields()) return;
+    fields.number(message.unix_ms, kMaxUnixMs, "unix_ms");
+    fields.number(message.role, number_of(Role::kStopping), "role");
+    fields.number(message.handover.remaining, UINT32_MAX, "remaining");
+    fields.number(message.handover.moving, UINT32_MAX, "moving");
+    fields.text(message.handover.reason, kMaxReasonBytes, "reason");
   } else if constexpr (std::is_same_v<Type, Order>) {
     fields.request(message.request);
     fields.number(message.verdict, number_of(Verdict::kRelease), "verdict");
     fields.flag(message.is_urgent, "is_urgent");
     fields.number(message.complete, UINT32_MAX, "complete");
+    if (fields.has_new_fields()) fields.flag(message.verifies, "verifies");
   } else if constexpr (std::is_same_v<Type, Submit>) {
     fields.request(message.request);
     fields.flag(message.is_awaited, "is_awaited");
+    if (!fields.has_new_fields()) return;
+    fields.text(message.sender, kMaxHostLabelBytes, "sender");
+    fields.flag(message.is_last_source, "is_last_source");
   } else if constexpr (std::is_same_v<Type, Query>) {
     fields.number(message.kind, number_of(Query::Kind::kPage), "kind");
     fields.id(message.id, "id");
     fields.text(message.text, kMaxRequestNameBytes, "text");
+    if (!fields.has_new_fields()) return;
+    fields.number(message.extra, number_of(Query::Extra::kRetire), "extra");
+    fields.text(message.address, kMaxHostLabelBytes, "address");
   } else if constexpr (std::is_same_v<Type, Tally>) {
     fields.request(message.request);
     for (auto* count :
@@ -136,6 +164,24 @@ void message_fields(Fields& fields, Any& message) {
     fields.number(message.unix_ms, kMaxUnixMs, "unix_ms");
     fields.flag(message.is_settled, "is_settled");
     fields.flag(message.has_more, "has_more");
+    if (!fields.has_new_fields()) return;
+    fields.flag(message.knows_hosts, "knows_hosts");
+    fields.text(message.state_problem, kMaxReasonBytes, "state_problem");
+    fields.number(message.retired_followers, UINT32_MAX, "retired_followers");
+    fields.number(message.running_followers, UINT32_MAX, "running_followers");
+  } else if constexpr (std::is_same_v<Type, Health>) {
+    for (auto* bytes : {&message.free_bytes, &message.capacity, &message.roomy_capacity})
+      fields.number(*bytes, UINT64_MAX, "bytes");
+    fields.text(message.problem, kMaxProblemBytes, "problem");
+  } else if constexpr (std::is_same_v<Type, HostRow>) {
+    label_fields(fields, message.host);
+    fields.text(message.version, kMaxVersionBytes, "version");
+    fields.number(message.state, number_of(HostRow::State::kRetired), "state");
+    fields.number(message.silent_seconds, UINT32_MAX, "silent_seconds");
+    for (auto* bytes : {&message.free_bytes, &message.space, &message.used})
+      fields.number(*bytes, UINT64_MAX, "bytes");
+    fields.number(message.replicas, UINT32_MAX, "replicas");
+    fields.text(message.problem, kMaxProblemBytes, "problem");
   }
 }
 
@@ -168,8 +214,9 @@ Result<std::optional<Message>> decode(ByteView bytes) {
   if (number == 0) {
     reader.fail("message number", "unknown");
   } else if (number <= kFieldCounts.size()) {
-    known += kFieldCounts[number - 1];
-    FieldReader fields(reader);
+    const bool has_new_fields = elements > kFieldCounts[number - 1];
+    known += (has_new_fields ? kFieldCounts : kRequiredFields)[number - 1];
+    FieldReader fields(reader, has_new_fields);
     std::visit([&](auto& each) { message_fields(fields, each); },
                message.emplace(empty_message(number - 1)));
   }

@@ -1,9 +1,12 @@
 // The messages between a planner and its clients. docs/protocol.md specifies their encoding.
 //
-//   holder -> planner     Hello, Report for each stored request, Synced; then Report, Hello, Ping
-//   planner -> holder     Order at any time; Pong for Synced and Ping
-//   command -> planner    Submit at any time; Query, one at a time
-//   planner -> command    for a Query: each Tally followed by its Locations, then Overview
+//   holder -> planner     Hello, Report for each stored request, Synced; then Report, Hello,
+//   Health, Ping planner -> holder     Order at any time; Pong for Synced and Ping command ->
+//   planner    Submit at any time; Query, one at a time planner -> command    for a Query: each
+//   Tally followed by its Locations, HostRows, Overview
+//
+// Version 0.2 knows neither Health and HostRow, nor the fields below "Since 0.3", which then keep
+// their defaults.
 #pragma once
 
 #include <algorithm>
@@ -24,7 +27,7 @@ inline constexpr std::size_t kMaxReasonBytes = 4096;
 inline constexpr Duration kDefaultGrace = std::chrono::minutes(5);
 inline constexpr Duration kMinGrace = std::chrono::seconds(1);
 inline constexpr Duration kMaxGrace = std::chrono::hours(24 * 30);
-// A store has room for 1,000 contents, and the host's own fetches need some of it.
+// A store has space for 1,000 contents, and the host's own fetches need some of it.
 inline constexpr std::size_t kMaxReplicasOfHost = 800;
 
 // A host that has missed this many pings is down.
@@ -39,6 +42,14 @@ struct HostLabel {
   bool operator==(const HostLabel&) const = default;
 };
 
+// Only a kHolder gets new copies.
+enum class Role : std::uint8_t {
+  kHolder,
+  kCache,     // an agent without replica space and replicas; it gets only purges
+  kDraining,  // its copies move to other hosts
+  kStopping,  // it exits once no copy on it is the last
+};
+
 struct Hello {
   PeerId host;                 // the same after a restart; clones may share it
   std::uint64_t instance = 0;  // random for each process
@@ -46,28 +57,55 @@ struct Hello {
   std::uint64_t space = 0;
   Duration grace = kDefaultGrace;  // its copies are replaced once it has been down for this long
   std::uint32_t known_hosts = 0;   // from the last Pong; tells a new planner how many to expect
+  // Since 0.3:
+  std::string version = {};
+  Role role = Role::kHolder;
   bool operator==(const Hello&) const = default;
+};
+
+// The capacities include the host's present replicas, so they do not change as copies arrive.
+struct Health {
+  std::uint64_t free_bytes = UINT64_MAX;      // of its disk; UINT64_MAX: unknown
+  std::uint64_t capacity = UINT64_MAX;        // bytes of replicas that its store and disk can take
+  std::uint64_t roomy_capacity = UINT64_MAX;  // the same without using the disk reserve
+  std::string problem = {};
+  bool operator==(const Health&) const = default;
 };
 
 enum class CopyState : std::uint8_t {
   kNone,  // the host stores only the request
   kFetching,
   kComplete,
-  kFailed,    // the host has no room, or its disk has failed
+  kFailed,    // the host has no space, or its disk has failed
   kNoSource,  // no peer has delivered the data
 };
 constexpr bool has_failed(CopyState state) { return state >= CopyState::kFailed; }
 
-// The request is on the holder's disk.
+// The request is on the holder's disk, unless its Health says otherwise.
 struct Report {
   RequestPtr request;
   CopyState state = CopyState::kNone;
-  std::string problem = {};
+  std::string problem = {};  // for a purge: why the host still has the data
+  // Since 0.3:
+  bool has_expired = false;  // by the host's clock, and by the time that has passed on the host
+  bool is_verified = false;  // the response to Order::verifies
 };
 struct Synced {};
 struct Ping {};
+
+// The copies that a draining or stopping host has yet to hand over.
+struct Handover {
+  std::uint32_t remaining = 0;
+  std::uint32_t moving = 0;  // those of them that are being copied or verified elsewhere
+  std::string reason = {};   // why one of the others does not move
+};
+
 struct Pong {
   std::uint32_t hosts = 0;
+  // Since 0.3:
+  std::uint64_t unix_ms = 0;
+  Role role = Role::kHolder;  // the one that `handover` is for
+  Handover handover = {};
 };
 
 enum class Verdict : std::uint8_t { kNone, kKeep, kRelease };
@@ -76,13 +114,18 @@ enum class Verdict : std::uint8_t { kNone, kKeep, kRelease };
 struct Order {
   RequestPtr request;
   Verdict verdict = Verdict::kNone;
-  bool is_urgent = false;      // a command waits for the copy
+  bool is_urgent = false;      // a command or a stopping host waits for the copy
   std::uint32_t complete = 0;  // copies elsewhere
+  // Since 0.3:
+  bool verifies = false;  // rehash the copy
 };
 
 struct Submit {
   RequestPtr request;
   bool is_awaited = false;
+  // Since 0.3:
+  std::string sender = {};      // its host name, for the log
+  bool is_last_source = false;  // existing copies count only once they are rehashed
 };
 
 struct Query {
@@ -94,12 +137,21 @@ struct Query {
   Kind kind = Kind::kById;
   RequestId id = {};
   std::string text = {};
+  // Since 0.3:
+  enum class Extra : std::uint8_t {
+    kNone,
+    kOwners,  // also the other requests for the same content
+    kHosts,   // a HostRow for each agent
+    kRetire,  // retires the dead hosts named `text`, with a HostRow for each
+  };
+  Extra extra = Extra::kNone;
+  std::string address = {};  // with kRetire: only the host at this address
 };
 
 enum class Shortage : std::uint8_t {
   kNone,
   kPending,   // the missing copies are expected without anybody's help
-  kNoRoom,    // too few hosts can store it
+  kNoSpace,   // too few hosts can store it
   kNoSource,  // no peer has the data
 };
 
@@ -119,17 +171,32 @@ struct Location {
   std::string problem = {};
 };
 
+struct HostRow {
+  enum class State : std::uint8_t { kUp, kDraining, kStopping, kDown, kRetired };
+  HostLabel host;
+  std::string version = {};
+  State state = State::kUp;
+  std::uint64_t silent_seconds = 0, free_bytes = UINT64_MAX, space = 0, used = 0;
+  std::uint32_t replicas = 0;
+  std::string problem = {};
+};
+
 struct Overview {
-  std::uint32_t hosts = 0;  // that are up
+  std::uint32_t hosts = 0;  // holders that are up
   std::uint64_t space = 0, used = 0;
   std::uint64_t unix_ms = 0;
   bool is_settled = false;  // the hosts have had the time to report
   bool has_more = false;    // pages
+  // Since 0.3:
+  bool knows_hosts = false;        // false only in version 0.2
+  std::string state_problem = {};  // why its control state is not on disk
+  // For kRetire: the host's reports on names that were removed, and those of running followers.
+  std::uint32_t retired_followers = 0, running_followers = 0;
 };
 
 // A message's number is its position here, from 1.
 using Message = std::variant<Hello, Report, Synced, Ping, Pong, Order, Submit, Query, Tally,
-                             Location, Overview>;
+                             Location, Overview, Health, HostRow>;
 
 // Texts that are too long are truncated.
 Bytes encode(const Message& message);

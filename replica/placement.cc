@@ -33,4 +33,39 @@ bool can_spread(const std::vector<Candidate>& chosen, const Zones& zones) {
          });
 }
 
+void Footprint::add(const Request& request) {
+  ++requests_;
+  for (const Item& item : request.items) {
+    Use& use = items_.try_emplace(item.content, Use{item.bytes}).first->second;
+    if (use.requests++ == 0) bytes_ += use.bytes;
+  }
+}
+
+void Footprint::remove(const Request& request) {
+  --requests_;
+  for (const Item& item : request.items) {
+    const auto use = items_.find(item.content);
+    if (--use->second.requests > 0) continue;
+    bytes_ -= use->second.bytes;
+    items_.erase(use);
+  }
+}
+
+bool Footprint::has_space_for(const Request& request, std::uint64_t space) const {
+  if (space == 0 || requests_ >= kMaxReplicasOfHost) return false;
+  return bytes_ + request.bytes() <= space || bytes_with(request) <= space;
+}
+
+std::uint64_t Footprint::bytes_with(const Request& request) const {
+  std::uint64_t needed = bytes_;
+  for (const Item& item : request.items)
+    if (!items_.contains(item.content)) needed += item.bytes;
+  return needed;
+}
+
+std::size_t Footprint::requests_for(const ContentId& item) const {
+  const auto use = items_.find(item);
+  return use == items_.end() ? 0 : use->second.requests;
+}
+
 }  // namespace p2p::replica

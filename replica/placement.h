@@ -8,6 +8,8 @@
 #include <string_view>
 #include <vector>
 
+#include "replica/messages.h"
+
 namespace p2p::replica {
 
 using HostNumber = std::uint64_t;
@@ -15,8 +17,8 @@ using HostNumber = std::uint64_t;
 using Zones = std::map<std::string, std::size_t, std::less<>>;
 
 struct Candidate {
-  // By the data that would have to move, the cheapest first.
-  enum class Cost { kComplete, kDown, kFetching, kNew };
+  // The cheapest first. A repair that has begun goes on while the host that it replaces is down.
+  enum class Cost { kComplete, kFetching, kDown, kNew };
 
   HostNumber host = 0;
   std::string_view zone;
@@ -30,5 +32,30 @@ std::vector<Candidate> choose_hosts(std::vector<Candidate> candidates, std::size
 
 // Whether moving one of the copies to another of `zones` would spread them more evenly.
 bool can_spread(const std::vector<Candidate>& chosen, const Zones& zones);
+
+// The replica space that a host's requests take. Images share layers, and a shared item
+// counts once.
+class Footprint {
+ public:
+  void add(const Request& request);
+  // The request must have been added.
+  void remove(const Request& request);
+  bool has_space_for(const Request& request, std::uint64_t space) const;
+  // What bytes() would be after add().
+  std::uint64_t bytes_with(const Request& request) const;
+  std::size_t requests_for(const ContentId& item) const;
+
+  std::uint64_t bytes() const { return bytes_; }
+  std::size_t requests() const { return requests_; }
+
+ private:
+  struct Use {
+    std::uint64_t bytes = 0;
+    std::size_t requests = 0;
+  };
+  std::map<ContentId, Use> items_;
+  std::uint64_t bytes_ = 0;
+  std::size_t requests_ = 0;
+};
 
 }  // namespace p2p::replica

@@ -3,8 +3,9 @@
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
+#include "base/counted.h"
 #include "crypto/rendezvous.h"
-#include "replica/tally.h"
+#include "replica/targets.h"
 
 namespace p2p::replica {
 namespace {
@@ -15,21 +16,25 @@ constexpr Duration kCheckInterval = std::chrono::milliseconds(500);
 constexpr Duration kPauseGap = std::chrono::seconds(2);
 // Choosing a host hashes all hosts, and announces must not wait for thousands of those.
 constexpr std::size_t kPlansAtOnce = 64;
-constexpr std::size_t kMinIdDigits = 4;
+// A host's copy of a request for all hosts is released once this many others are verified.
+constexpr std::size_t kVerifiedOfAll = 3;
 
 Error violation(const std::string& what) {
   return {ErrorCode::kMalformed, "replica stream: " + what};
 }
 
-bool matches(const Request& request, const std::string& text) {
-  return request.name == text ||
-         (text.size() >= kMinIdDigits && request.id.hex().starts_with(text));
-}
+bool is_witness(const Host& host) { return host.is_up && host.hello.role == Role::kHolder; }
+bool is_counted(const Host& host) { return host.session && host.hello.role != Role::kCache; }
 
 }  // namespace
 
-Planner::Planner(Clock clock)
-    : clock_(clock), started_(clock.now), active_since_(clock.now), next_check_(clock.now) {}
+Planner::Planner(Clock clock, const std::vector<RequestPtr>& saved, Log log)
+    : clock_(clock), started_(clock.now), active_since_(clock.now), next_check_(clock.now) {
+  for (const RequestPtr& request : saved) hold(merge(request, ""), kDefaultGrace);
+  forget_old_withdrawals();
+  changes_ = 0;
+  log_ = std::move(log);
+}
 
 // ---- sessions ----
 
@@ -56,6 +61,9 @@ Status Planner::handle(SessionId id, Session& session, const Message& message) {
   host.heard = clock_.now;
   if (const auto* report = std::get_if<Report>(&message)) {
     on_report(*session.host, *report);
+  } else if (const auto* health = std::get_if<Health>(&message)) {
+    host.health = *health;
+    has_new_space_ = true;
   } else if (std::holds_alternative<Synced>(message) || std::holds_alternative<Ping>(message)) {
     if (std::holds_alternative<Synced>(message)) on_synced(*session.host);
     session.owes_pong = true;
@@ -67,7 +75,7 @@ Status Planner::handle(SessionId id, Session& session, const Message& message) {
   return {};
 }
 
-void Planner::on_closed(SessionId id, Clock clock) {
+void Planner::on_closed(SessionId id, Clock clock, bool is_farewell) {
   advance(clock);
   const auto session = sessions_.extract(id);
   ready_.erase(id);
@@ -75,8 +83,8 @@ void Planner::on_closed(SessionId id, Clock clock) {
   if (const auto number = session.mapped().host) {
     Host& host = ledger_.hosts.at(*number);
     if (host.is_up) host.heard = clock_.now;
-    host.session.reset();
-    --hosts_connected_;
+    host.has_left = is_farewell && host.hello.role != Role::kStopping;
+    set_session(host, std::nullopt, host.hello);
     set_up(*number, false);
   }
   // A member may be a planner again much later, when these requests are out of date.
@@ -93,13 +101,48 @@ std::optional<Message> Planner::poll(SessionId id) {
     session.replies.pop_front();
     return reply;
   }
-  if (std::exchange(session.owes_pong, false)) return Pong{static_cast<std::uint32_t>(hosts_up_)};
   if (!session.host) return std::nullopt;
+  if (std::exchange(session.owes_pong, false)) return pong_for(*session.host);
   std::set<RequestId>& outbox = ledger_.hosts.at(*session.host).outbox;
   if (outbox.empty()) return std::nullopt;
   const Entry& entry = ledger_.entries.at(outbox.extract(outbox.begin()).value());
-  return Order{entry.request, entry.copies.at(*session.host).verdict, entry.is_urgent,
-               entry.complete};
+  const Copy& copy = entry.copies.at(*session.host);
+  return Order{entry.request, copy.verdict, entry.is_urgent || entry.is_rescued, entry.complete,
+               copy.check == Copy::Check::kOrdered};
+}
+
+Pong Planner::pong_for(HostNumber number) {
+  const Host& host = ledger_.hosts.at(number);
+  Pong pong{static_cast<std::uint32_t>(hosts_up_), clock_.unix_ms, host.hello.role};
+  if (pong.role != Role::kDraining && pong.role != Role::kStopping) return pong;
+  const bool awaits_hosts =
+      hosts_connected_ < hosts_expected_ && clock_.now - active_since_ < kReconnectTime;
+  const auto is_checked = [](const auto& each) {
+    return each.second.check == Copy::Check::kOrdered;
+  };
+  const auto is_busy = [&](const auto& each) {
+    return ledger_.hosts.at(each.first).stays() &&
+           (each.second.state == CopyState::kFetching || is_checked(each));
+  };
+  for (const RequestId& id : std::set(host.requests)) {
+    Entry& entry = ledger_.entries.at(id);
+    if (entry.copies.at(number).state != CopyState::kComplete) continue;
+    plan_if_outdated(entry);
+    const bool may_be_last = entry.is_rescued || (Survivors(ledger_, entry).staying == 1 &&
+                                                  std::ranges::any_of(entry.copies, is_checked));
+    if (entry.request->is_withdrawn() ||
+        (pong.role == Role::kStopping ? !may_be_last
+                                      : entry.copies.at(number).verdict == Verdict::kRelease))
+      continue;
+    ++pong.handover.remaining;
+    // Hosts that can take the copy may be about to reconnect.
+    if (std::ranges::any_of(entry.copies, is_busy) ||
+        (pong.role == Role::kStopping && awaits_hosts))
+      ++pong.handover.moving;
+    else if (pong.handover.reason.empty())
+      pong.handover.reason = explain_unmoved(ledger_, entry, clock_.now);
+  }
+  return pong;
 }
 
 // ---- hosts ----
@@ -120,29 +163,55 @@ Status Planner::on_hello(SessionId id, Session& session, const Hello& hello) {
       numbers_.emplace(hello.host, *session.host);
     }
     Host& host = ledger_.hosts.at(*session.host);
-    if (const auto old = std::exchange(host.session, id)) {
-      sessions_.at(*old).host.reset();
-    } else if (hosts_connected_++ == 0) {
-      // It may be this planner that was cut off, and the other hosts are about to return too.
-      active_since_ = clock_.now;
-      hosts_expected_ = 0;
-      for (auto& [key, entry] : ledger_.entries) hold(entry, hello.grace);
-    }
+    if (host.session) sessions_.at(*host.session).host.reset();
+    gone_.erase(hello.host);
     host.is_synced = false;
     host.unconfirmed = host.requests;
+    host.unconfirmed.insert(purges_.begin(), purges_.end());
     host.outbox.clear();
-    for (const RequestId& key : host.requests)
-      ledger_.entries.at(key).copies.at(*session.host).verdict = Verdict::kNone;
-    hosts_expected_ = std::max<std::size_t>(hosts_expected_, hello.known_hosts);
+    for (const RequestId& key : host.requests) {
+      Copy& copy = ledger_.entries.at(key).copies.at(*session.host);
+      copy.verdict = Verdict::kNone;
+      copy.check = Copy::Check::kNone;
+    }
   }
   Host& host = ledger_.hosts.at(*session.host);
   if (hello.host != host.hello.host) return violation("the host has changed its id");
   set_up(*session.host, false);
-  host.hello = hello;
+  set_session(host, id, hello);
+  if (!host.is_synced) hosts_expected_ = std::max<std::size_t>(hosts_expected_, hello.known_hosts);
   host.heard = clock_.now;
   find_excess(host);
   set_up(*session.host, host.is_synced);
+  if (hello.role == Role::kStopping) check_last_copies(*session.host);
   return {};
+}
+
+// If the only other copy has rotted, it can still be repaired from the stopping host.
+void Planner::check_last_copies(HostNumber stopping) {
+  std::uint64_t budget = kMaxCheckedAtStop;
+  for (const RequestId& id : ledger_.hosts.at(stopping).requests) {
+    Entry& entry = ledger_.entries.at(id);
+    const Survivors survivors(ledger_, entry);
+    if (survivors.staying != 1 || survivors.stopping == 0 || entry.request->bytes() > budget)
+      continue;
+    budget -= entry.request->bytes();
+    for (const auto& [number, copy] : entry.copies)
+      if (ledger_.hosts.at(number).stays()) order_check(entry, number);
+  }
+}
+
+void Planner::set_session(Host& host, std::optional<SessionId> session, const Hello& hello) {
+  const bool was_alone = hosts_connected_ == 0;
+  hosts_connected_ -= is_counted(host);
+  host.session = session;
+  host.hello = hello;
+  hosts_connected_ += is_counted(host);
+  if (!was_alone || hosts_connected_ == 0) return;
+  // It may be this planner that was cut off, and the other hosts are about to return too.
+  active_since_ = clock_.now;
+  hosts_expected_ = 0;
+  for (auto& [key, entry] : ledger_.entries) hold(entry, hello.grace);
 }
 
 void Planner::on_report(HostNumber number, const Report& report) {
@@ -151,27 +220,41 @@ void Planner::on_report(HostNumber number, const Report& report) {
   const bool is_known = ledger_.entries.contains(id);
   // Planners may each have accepted requests up to the limit.
   if (!is_known && request_count() >= 2 * kMaxRequests) return;
-  Entry& entry = merge(report.request);
+  Entry& entry =
+      merge(report.request, is_known ? "as " + host.hello.label.text() + " reports" : "");
   if (!is_known) hold(entry, host.hello.grace);
   const bool is_current = !entry.request->supersedes(*report.request);
   CopyState state = report.state;
   if (!is_current && has_failed(state)) state = CopyState::kNone;
   if (state == CopyState::kComplete && report.request->items != entry.request->items)
     state = CopyState::kFetching;
+  if (report.state != CopyState::kComplete && is_current)
+    log_loss(entry, number, report.problem.empty() ? "it is damaged or missing" : report.problem);
   set_state(entry, number, state);
   Copy& copy = entry.copies.at(number);
   copy.has_version = is_current;
-  copy.problem = has_failed(state) ? report.problem : "";
+  copy.has_expired = is_current && report.has_expired;
+  copy.problem = has_failed(state) || (is_current && entry.request->purges) ? report.problem : "";
+  if (report.is_verified && copy.check == Copy::Check::kOrdered) copy.check = Copy::Check::kPassed;
   if (!copy.takes_space()) copy.verdict = Verdict::kNone;
   host.unconfirmed.erase(id);
   if (!is_current) order(entry, number);
   dirty_.insert(id);
+  // Every agent stores every purge, which is too much to keep track of.
+  if (is_current && entry.request->purges && copy.problem.empty() &&
+      entry.copies.size() > 2 * kWitnesses)
+    remove_copy(entry, number);
 }
 
 void Planner::on_synced(HostNumber number) {
   Host& host = ledger_.hosts.at(number);
-  for (const RequestId& id : std::exchange(host.unconfirmed, {}))
-    remove_copy(ledger_.entries.at(id), number);
+  for (const RequestId& id : std::exchange(host.unconfirmed, {})) {
+    const auto entry = ledger_.entries.find(id);
+    if (entry == ledger_.entries.end()) continue;
+    log_loss(entry->second, number, "the host has returned without it");
+    remove_copy(entry->second, number);
+    if (entry->second.request->purges) order(entry->second, number);
+  }
   host.is_synced = true;
   find_excess(host);
 }
@@ -179,9 +262,10 @@ void Planner::on_synced(HostNumber number) {
 void Planner::set_up(HostNumber number, bool is_up) {
   Host& host = ledger_.hosts.at(number);
   if (std::exchange(host.is_up, is_up) == is_up) return;
-  is_up ? ++hosts_up_ : --hosts_up_;
+  if (is_up) host.has_left = false;
+  if (host.hello.role == Role::kHolder) is_up ? ++hosts_up_ : --hosts_up_;
   dirty_.insert(host.requests.begin(), host.requests.end());
-  has_new_room_ = true;
+  has_new_space_ = true;
   if (host.hello.space == 0) return;
   const std::string& zone = host.hello.label.zone;
   if (!is_up) {
@@ -201,7 +285,7 @@ void Planner::find_excess(Host& host) {
   for (const RequestId& id : host.requests) {
     const Entry& entry = ledger_.entries.at(id);
     if (!entry.copies.at(number).takes_space()) continue;
-    if (kept.has_room_for(*entry.request, host.hello.space))
+    if (kept.has_space_for(*entry.request, host.hello.space))
       kept.add(*entry.request);
     else
       host.excess.insert(id);
@@ -214,31 +298,44 @@ void Planner::check_hosts() {
     Host& host = (each++)->second;
     const Duration silence = clock_.now - host.heard;
     if (silence > kMissedPings * ping_interval(host.hello.grace)) set_up(number, false);
-    if (silence <= host.hello.grace) continue;
-    while (!host.requests.empty()) {
-      Entry& entry = ledger_.entries.at(*host.requests.begin());
-      if (entry.copies.at(number).state == CopyState::kComplete)
-        entry.last_lost = host.hello.label.text();
-      remove_copy(entry, number);
-    }
-    if (host.session) {
-      sessions_.at(*host.session).host.reset();
-      --hosts_connected_;
-    }
-    auto known = numbers_.lower_bound(host.hello.host);
-    while (known->second != number) ++known;
-    numbers_.erase(known);
-    ledger_.hosts.erase(number);
+    if (silence > host.hello.grace) remove_host(number, HostRow::State::kDown);
   }
+  std::erase_if(gone_,
+                [&](const auto& each) { return clock_.now - each.second.heard > kGoneHostLife; });
+}
+
+void Planner::remove_host(HostNumber number, HostRow::State state) {
+  Host& host = ledger_.hosts.at(number);
+  while (!host.requests.empty()) {
+    Entry& entry = ledger_.entries.at(*host.requests.begin());
+    if (entry.copies.at(number).state == CopyState::kComplete)
+      entry.last_lost = host.hello.label.text();
+    if (!host.has_left)
+      log_loss(entry, number,
+               state == HostRow::State::kRetired
+                   ? "the host was retired"
+                   : "the host is down, and its grace period is over");
+    remove_copy(entry, number);
+  }
+  if (gone_.size() >= kMaxGoneHosts)
+    gone_.erase(
+        std::ranges::min_element(gone_, {}, [](const auto& each) { return each.second.heard; }));
+  GoneHost& gone = gone_[host.hello.host] = {row_of(ledger_, number, clock_.now), host.heard};
+  gone.row.state = host.hello.role == Role::kDraining ? HostRow::State::kRetired : state;
+  if (host.session) sessions_.at(*host.session).host.reset();
+  set_session(host, std::nullopt, host.hello);
+  auto known = numbers_.lower_bound(host.hello.host);
+  while (known->second != number) ++known;
+  numbers_.erase(known);
+  ledger_.hosts.erase(number);
 }
 
 void Planner::hold(Entry& entry, Duration grace) {
   if (entry.is_new) return;
+  entry.short_hold_until = clock_.now + std::min(grace, kReconnectTime);
   // All hosts get such a request anyway. It only has to wait for a possible withdrawal.
-  if (entry.request->is_for_all()) grace = std::min(grace, kReconnectTime);
-  holds_.erase({entry.hold_until, entry.request->id});
-  entry.hold_until = clock_.now + grace;
-  holds_.emplace(entry.hold_until, entry.request->id);
+  entry.hold_until = entry.request->is_for_all() ? entry.short_hold_until : clock_.now + grace;
+  dirty_.insert(entry.request->id);
 }
 
 bool Planner::is_settled() const {
@@ -256,31 +353,54 @@ Status Planner::on_submit(const Submit& submit) {
   const bool adds = !request.is_withdrawn() &&
                     (known == ledger_.entries.end() || known->second.request->is_withdrawn());
   if (adds && request_count() >= kMaxRequests) return {};  // the requester sees that it is missing
-  Entry& entry = merge(submit.request);
+  Entry& entry = merge(submit.request, "by " + submit.sender);
   if (*entry.request != request) return {};
-  holds_.erase({std::exchange(entry.hold_until, Time::min()), request.id});
+  entry.hold_until = entry.short_hold_until = Time::min();
+  // The content is wanted again, so a host that has yet to hear of its purge must not evict it.
+  if (!request.is_withdrawn() && request.content())
+    for (auto next = purges_.begin(); next != purges_.end();)
+      if (const RequestPtr purge = ledger_.entries.at(*next++).request;
+          purge->content() == request.content())
+        merge(std::make_shared<const Request>(purge->withdrawn()), "");
   entry.is_new = true;
   dirty_.insert(request.id);
   const bool becomes_urgent = submit.is_awaited && !std::exchange(entry.is_urgent, true);
-  for (const auto& [number, copy] : entry.copies)
+  for (const auto& [number, copy] : entry.copies) {
     if (becomes_urgent && copy.state == CopyState::kFetching && copy.verdict != Verdict::kRelease)
       order(entry, number, Verdict::kKeep);
-  // Any host may have the data in its cache.
-  if (request.purges)
-    for (const auto& [number, host] : ledger_.hosts)
-      if (host.is_up && !entry.copies.contains(number)) order(entry, number);
+    if (submit.is_last_source) order_check(entry, number);
+  }
   return {};
 }
 
-Entry& Planner::merge(const RequestPtr& request) {
+Entry& Planner::merge(const RequestPtr& request, const std::string& by) {
   const RequestId& id = request->id;
   const auto [found, is_added] = ledger_.entries.try_emplace(id, Entry{request});
   Entry& entry = found->second;
+  if (!is_added && !request->supersedes(*entry.request)) {
+    if (entry.request->owner.empty() && *request == *entry.request) entry.request = request;
+    return entry;
+  }
+  const std::uint32_t before = is_added ? 0 : entry.request->copies;
+  if (log_ && !by.empty() && (request->copies < before || request->purges))
+    log_(false, absl::StrCat(
+                    "the replicas of ", request->title(), " for ", request->owner_text(), " were ",
+                    request->purges           ? "purged"
+                    : request->is_withdrawn() ? "withdrawn"
+                                              : absl::StrCat("lowered to ", request->copies),
+                    " ", by));
+  ++changes_;
+  // Other owners now depend on their own copies. These can still be repaired from the ones that go.
+  if (before > 0 && request->is_withdrawn() && !request->purges && request->content())
+    for (auto& [key, other] : ledger_.entries)
+      if (key != id && !other.request->is_withdrawn() && !other.request->is_for_all() &&
+          other.request->content() == request->content())
+        for (const auto& [number, copy] : other.copies) order_check(other, number);
   if (!is_added) {
-    if (!request->supersedes(*entry.request)) return entry;
     const RequestPtr old = std::exchange(entry.request, request);
     expiries_.erase({old->expires, id});
     withdrawals_.erase({old->version, id});
+    purges_.erase(id);
     entry.is_urgent = false;
     for (auto& [number, copy] : entry.copies) {
       if (copy.takes_space()) {
@@ -291,16 +411,34 @@ Entry& Planner::merge(const RequestPtr& request) {
       } else {
         copy = {};
       }
-      copy.has_version = false;
+      copy.has_version = copy.has_expired = false;
       order(entry, number);
     }
   }
-  if (request->is_withdrawn())
-    withdrawals_.emplace(request->version, id);
-  else if (request->expires != 0)
-    expiries_.emplace(request->expires, id);
+  if (request->is_withdrawn()) withdrawals_.emplace(request->version, id);
+  if (request->purges) {
+    purges_.insert(id);
+    // Any host may have the data in its cache.
+    for (auto& [number, host] : ledger_.hosts) {
+      if (!host.session) continue;
+      if (host.is_synced)
+        order(entry, number);
+      else
+        host.unconfirmed.insert(id);
+    }
+  }
   dirty_.insert(id);
   return entry;
+}
+
+// Does nothing unless the host had a complete copy that was still needed.
+void Planner::log_loss(const Entry& entry, HostNumber number, const std::string& why) const {
+  const auto copy = entry.copies.find(number);
+  if (!log_ || entry.request->is_withdrawn() || copy == entry.copies.end() ||
+      copy->second.state != CopyState::kComplete || copy->second.verdict == Verdict::kRelease)
+    return;
+  log_(true, absl::StrCat("lost the copy of ", entry.request->title(), " on ",
+                          ledger_.hosts.at(number).hello.label.text(), ": ", why));
 }
 
 void Planner::forget_old_withdrawals() {
@@ -308,8 +446,8 @@ void Planner::forget_old_withdrawals() {
     const RequestId id = withdrawals_.extract(withdrawals_.begin()).value().second;
     Entry& entry = ledger_.entries.at(id);
     while (!entry.copies.empty()) remove_copy(entry, entry.copies.begin()->first);
-    holds_.erase({entry.hold_until, id});
-    for (auto* ids : {&dirty_, &improvable_, &short_}) ids->erase(id);
+    wakeups_.erase({entry.wake_at, id});
+    for (auto* ids : {&dirty_, &improvable_, &short_, &purges_}) ids->erase(id);
     ledger_.entries.erase(id);
   }
 }
@@ -320,11 +458,12 @@ void Planner::set_state(Entry& entry, HostNumber number, CopyState state) {
   host.requests.insert(entry.request->id);
   const bool took_space = copy.takes_space();
   copy.state = state;
+  if (state != CopyState::kComplete) copy.check = Copy::Check::kNone;
   if (took_space == copy.takes_space()) return;
   if (!took_space) return host.footprint.add(*entry.request);
   host.footprint.remove(*entry.request);
   host.excess.erase(entry.request->id);
-  has_new_room_ = true;
+  has_new_space_ = true;
 }
 
 void Planner::remove_copy(Entry& entry, HostNumber number) {
@@ -347,6 +486,14 @@ void Planner::order(Entry& entry, HostNumber number, std::optional<Verdict> verd
   ready_.insert(*host.session);
 }
 
+void Planner::order_check(Entry& entry, HostNumber number) {
+  Copy& copy = entry.copies.at(number);
+  const Host& host = ledger_.hosts.at(number);
+  if (copy.state != CopyState::kComplete || !host.is_up || host.is_legacy()) return;
+  copy.check = Copy::Check::kOrdered;
+  order(entry, number);
+}
+
 // ---- planning ----
 
 void Planner::advance(Clock clock) {
@@ -358,7 +505,7 @@ void Planner::advance(Clock clock) {
 
 Time Planner::next_timeout() const {
   if (!dirty_.empty()) return clock_.now;
-  return ledger_.hosts.empty() && holds_.empty() && expiries_.empty() ? kNever : next_check_;
+  return ledger_.hosts.empty() && wakeups_.empty() && expiries_.empty() ? kNever : next_check_;
 }
 
 void Planner::on_timeout(Clock clock) {
@@ -366,24 +513,50 @@ void Planner::on_timeout(Clock clock) {
   if (clock_.now >= next_check_) {
     next_check_ = clock_.now + kCheckInterval;
     check_hosts();
-    while (!holds_.empty() && holds_.begin()->first <= clock_.now)
-      dirty_.insert(holds_.extract(holds_.begin()).value().second);
-    const auto unix_time = static_cast<std::int64_t>(clock_.unix_ms / 1000);
-    while (!expiries_.empty() && expiries_.begin()->first <= unix_time) {
-      const Request& expired = *ledger_.entries.at(expiries_.begin()->second).request;
-      merge(std::make_shared<const Request>(expired.withdrawn()));
-    }
+    while (!wakeups_.empty() && wakeups_.begin()->first <= clock_.now)
+      dirty_.insert(wakeups_.extract(wakeups_.begin()).value().second);
+    while (!expiries_.empty() && expiries_.begin()->first <= clock_.unix_time())
+      dirty_.insert(expiries_.extract(expiries_.begin()).value().second);
     forget_old_withdrawals();
-    if (dirty_.empty() && std::exchange(has_new_room_, false)) dirty_ = improvable_;
+    if (dirty_.empty() && std::exchange(has_new_space_, false)) dirty_ = improvable_;
   }
   for (std::size_t i = 0; i < kPlansAtOnce && !dirty_.empty(); ++i)
     plan(ledger_.entries.at(*dirty_.begin()));
 }
 
+void Planner::plan_if_outdated(Entry& entry) {
+  const RequestId& id = entry.request->id;
+  if (dirty_.contains(id) || (has_new_space_ && improvable_.contains(id))) plan(entry);
+}
+
 void Planner::plan(Entry& entry) {
   const RequestId id = entry.request->id;
+  const Time now = clock_.now;
+  expire(entry);
+  const Survivors survivors(ledger_, entry);
+  const bool was_rescued =
+      std::exchange(entry.is_rescued, survivors.staying == 0 && survivors.stopping > 0);
+  Time wake_at = kNever;
+  const auto wake = [&](Time at) {
+    if (at > now) wake_at = std::min(wake_at, at);
+  };
+  bool is_pressing = survivors.staying == 1;
+  for (const auto& [number, copy] : entry.copies) {
+    const Host& host = ledger_.hosts.at(number);
+    if (copy.state == CopyState::kComplete) {
+      is_pressing |= host.hello.role == Role::kDraining;
+      if (!host.is_up) wake(survivors.replaced_at(*entry.request, host, now));
+    } else if (copy.state == CopyState::kFetching && entry.is_rescued && !was_rescued) {
+      order(entry, number);
+    }
+  }
+  wake(entry.short_hold_until);
+  wake(entry.hold_until);
+  wakeups_.erase({std::exchange(entry.wake_at, wake_at), id});
+  if (wake_at != kNever) wakeups_.emplace(wake_at, id);
+
   bool is_improvable = false;
-  if (clock_.now >= entry.hold_until) {
+  if (entry.is_rescued || now >= (is_pressing ? entry.short_hold_until : entry.hold_until)) {
     if (!entry.request->is_withdrawn()) is_improvable = place(entry);
     is_improvable |= add_witnesses(entry);
   }
@@ -391,87 +564,102 @@ void Planner::plan(Entry& entry) {
   entry.complete = tally.complete;
   const bool is_short = tally.complete < tally.wanted;
   if (!is_short) entry.is_new = entry.is_urgent = false;
-  const auto set_member = [&](std::set<RequestId>& ids, bool is_member) {
-    if (is_member)
-      ids.insert(id);
-    else
-      ids.erase(id);
-  };
-  set_member(short_, is_short);
-  set_member(improvable_, is_improvable || entry.request->is_for_all());
+  short_.erase(id);
+  improvable_.erase(id);
+  if (is_short) short_.insert(id);
+  if (is_improvable || entry.request->is_for_all()) improvable_.insert(id);
   dirty_.erase(id);
 }
 
-bool Planner::place(Entry& entry) {
-  using Cost = Candidate::Cost;
+// Hosts that are down count as disagreeing, so that the first to boot cannot decide alone.
+void Planner::expire(Entry& entry) {
   const Request& request = *entry.request;
-  const Rendezvous scores(SwarmId{request.id.bytes});
-  std::vector<Candidate> candidates;
-  const auto add = [&](HostNumber number, const Host& host, Cost cost) {
-    candidates.push_back({number, host.hello.label.zone, cost,
-                          request.is_for_all() ? 0 : scores.score(host.hello.host.view())});
-  };
-  bool is_fetched = false;
+  if (request.expires == 0) return;
+  if (request.expires > clock_.unix_time()) {
+    expiries_.emplace(request.expires, request.id);
+    return;
+  }
+  std::size_t voters = 0, agreeing = 0;
   for (const auto& [number, copy] : entry.copies) {
     const Host& host = ledger_.hosts.at(number);
-    if (!host.is_eligible_for(request) || host.excess.contains(request.id)) continue;
-    if (copy.state == CopyState::kComplete) {
-      // A command that waits should not have to sit out a grace time.
-      if (host.is_up || !entry.is_urgent)
-        add(number, host, host.is_up ? Cost::kComplete : Cost::kDown);
-    } else if (copy.state == CopyState::kFetching && host.is_up) {
-      add(number, host, Cost::kFetching);
-      is_fetched = true;
-    }
+    voters += !host.is_legacy();
+    agreeing += host.is_up && copy.has_expired;
   }
-  const auto is_improvable = [&](const std::vector<Candidate>& chosen) {
-    return chosen.size() < request.copies || (request.zone.empty() && can_spread(chosen, zones_));
-  };
-  std::vector<Candidate> targets = choose_hosts(candidates, request.copies);
-  if (is_improvable(targets)) {
-    for (const auto& [number, host] : ledger_.hosts) {
-      if (!host.is_up || !host.is_eligible_for(request)) continue;
-      const auto copy = entry.copies.find(number);
-      if ((copy == entry.copies.end() || copy->second.state == CopyState::kNone) &&
-          host.footprint.has_room_for(request, host.hello.space))
-        add(number, host, Cost::kNew);
-    }
-    targets = choose_hosts(std::move(candidates), request.copies);
-  }
+  if (clock_.now < entry.short_hold_until || entry.copies.empty() ||
+      (voters > 0 && 2 * agreeing <= voters))
+    return;
+  merge(std::make_shared<const Request>(request.withdrawn()), "on expiry");
+}
 
+bool Planner::place(Entry& entry) {
+  const Targets targets = choose_targets(ledger_, entry, zones_, clock_.now);
   // One host at a time searches for lost data, which may still be in some cache.
-  std::size_t may_add = lacks_source(ledger_, entry) ? !is_fetched : targets.size();
-  bool is_complete = request.is_for_all() ? !targets.empty() : targets.size() == request.copies;
-  std::set<HostNumber> chosen;
-  for (const Candidate& target : targets) {
-    chosen.insert(target.host);
-    const bool is_new = target.cost == Cost::kNew;
+  std::size_t may_add = targets.hosts.size();
+  if (lacks_source(ledger_, entry))
+    may_add = std::ranges::count(targets.hosts, Candidate::Cost::kFetching, &Candidate::cost) == 0;
+  for (const Candidate& target : targets.hosts) {
+    const bool is_new = target.cost == Candidate::Cost::kNew;
     // The host may have dropped a released copy by now, so it has to confirm it.
-    const bool is_recalled = !is_new && target.cost != Cost::kDown &&
+    const bool is_recalled = !is_new && target.cost != Candidate::Cost::kDown &&
                              entry.copies.at(target.host).verdict == Verdict::kRelease;
-    is_complete &= target.cost == Cost::kComplete && !is_recalled;
     if (!is_recalled && !(is_new && may_add > 0)) continue;
     may_add -= is_new;
     set_state(entry, target.host, CopyState::kFetching);
     order(entry, target.host, Verdict::kKeep);
   }
+  release_surplus(entry, targets.hosts);
+  return targets.is_improvable;
+}
+
+void Planner::release_surplus(Entry& entry, const std::vector<Candidate>& targets) {
+  const Request& request = *entry.request;
+  const std::size_t needed = request.is_for_all()
+                                 ? std::clamp<std::size_t>(targets.size(), 1, kVerifiedOfAll)
+                                 : request.copies;
+  std::set<HostNumber> chosen;
+  std::vector<HostNumber> keepers, surplus;
+  for (const Candidate& target : targets) {
+    chosen.insert(target.host);
+    if (keepers.size() < needed && target.cost == Candidate::Cost::kComplete &&
+        entry.copies.at(target.host).state == CopyState::kComplete)
+      keepers.push_back(target.host);
+  }
   for (const auto& [number, copy] : entry.copies) {
-    if (!copy.takes_space() || copy.verdict == Verdict::kRelease || chosen.contains(number))
+    const Host& host = ledger_.hosts.at(number);
+    if (host.is_up && host.hello.role == Role::kDraining && copy.state == CopyState::kComplete &&
+        copy.verdict == Verdict::kRelease && keepers.size() < needed)
+      order(entry, number, Verdict::kKeep);
+    if (!copy.takes_space() || copy.verdict == Verdict::kRelease || chosen.contains(number) ||
+        !host.is_up)
       continue;
-    if (ledger_.hosts.at(number).is_up && (is_complete || copy.state == CopyState::kFetching))
+    if (copy.state == CopyState::kComplete) surplus.push_back(number);
+    // A host that repairs its copy may have the only intact chunks.
+    else if (!keepers.empty() || entry.is_new)
       order(entry, number, Verdict::kRelease);
   }
-  return is_improvable(targets);
+  if (!surplus.empty() && keepers.size() == needed) {
+    bool are_verified = true;
+    for (const HostNumber number : keepers) {
+      const Copy& copy = entry.copies.at(number);
+      if (copy.check == Copy::Check::kNone) order_check(entry, number);
+      are_verified &= copy.check != Copy::Check::kOrdered;
+    }
+    if (!are_verified) return;
+    for (const HostNumber number : surplus) order(entry, number, Verdict::kRelease);
+  }
+  // The next release needs new evidence.
+  for (auto& [number, copy] : entry.copies)
+    if (copy.check == Copy::Check::kPassed) copy.check = Copy::Check::kNone;
 }
 
 bool Planner::add_witnesses(Entry& entry) {
   std::size_t witnesses = 0;
-  for (const auto& [number, copy] : entry.copies) witnesses += ledger_.hosts.at(number).is_up;
+  for (const auto& [number, copy] : entry.copies) witnesses += is_witness(ledger_.hosts.at(number));
   if (witnesses >= kWitnesses) return false;
   const Rendezvous scores(SwarmId{entry.request->id.bytes});
   std::vector<Candidate> candidates;
   for (const auto& [number, host] : ledger_.hosts)
-    if (host.is_up && !entry.copies.contains(number))
+    if (is_witness(host) && !entry.copies.contains(number))
       candidates.push_back({number, host.hello.label.zone, Candidate::Cost::kNew,
                             scores.score(host.hello.host.view())});
   for (const Candidate& each : choose_hosts(std::move(candidates), kWitnesses - witnesses)) {
@@ -490,25 +678,73 @@ void Planner::on_query(Session& session, const Query& query) {
               : query.kind == Kind::kPage ? entries.upper_bound(query.id)
                                           : entries.begin();
   const std::size_t most = query.kind == Kind::kById ? 1 : kRequestsInPage;
-  for (std::size_t count = 0; each != entries.end() && count < most; ++each) {
+  std::set<RequestId> found;
+  std::set<ContentId> contents = {ContentId{query.id.bytes}};
+  const auto add = [&](Entry& entry) {
+    found.insert(entry.request->id);
+    plan_if_outdated(entry);
+    session.replies.emplace_back(explain_copies(ledger_, entry, clock_.now));
+  };
+  for (; each != entries.end() && found.size() < most; ++each) {
     Entry& entry = each->second;
     if (query.kind == Kind::kPage && entry.request->is_withdrawn()) continue;
-    if (query.kind == Kind::kByText && !matches(*entry.request, query.text)) continue;
-    ++count;
-    if (dirty_.contains(each->first) || (has_new_room_ && improvable_.contains(each->first)))
-      plan(entry);
-    session.replies.emplace_back(explain_copies(ledger_, entry, clock_.now));
+    if (query.kind == Kind::kByText && !entry.request->matches(query.text)) continue;
+    add(entry);
+    if (const auto content = entry.request->content()) contents.insert(*content);
     if (query.kind != Kind::kPage) continue;
     for (Location& location : locations_of(ledger_, entry))
       session.replies.emplace_back(std::move(location));
   }
+  if (query.extra == Query::Extra::kOwners)
+    for (auto& [id, entry] : entries)
+      if (const auto content = entry.request->content();
+          content && contents.contains(*content) && !found.contains(id))
+        add(entry);
+  const bool has_more = query.kind == Kind::kPage && each != entries.end();
+  if (query.extra == Query::Extra::kHosts && !has_more)
+    for (HostRow& row : hosts()) session.replies.emplace_back(std::move(row));
+  if (query.extra == Query::Extra::kRetire) retire(session, query);
   Overview end = overview();
-  end.has_more = query.kind == Kind::kPage && each != entries.end();
+  end.has_more = has_more;
   session.replies.emplace_back(end);
+}
+
+void Planner::retire(Session& session, const Query& query) {
+  const auto is_meant = [&](const HostLabel& label) {
+    return label.name == query.text && (query.address.empty() || label.address == query.address);
+  };
+  for (auto each = ledger_.hosts.begin(); each != ledger_.hosts.end();) {
+    const auto& [number, host] = *each++;
+    if (!host.is_up && is_meant(host.hello.label)) remove_host(number, HostRow::State::kRetired);
+  }
+  for (auto& [id, gone] : gone_) {
+    if (!is_meant(gone.row.host)) continue;
+    gone.row.state = HostRow::State::kRetired;
+    session.replies.emplace_back(gone.row);
+  }
+}
+
+std::vector<RequestPtr> Planner::requests() const {
+  std::vector<RequestPtr> all;
+  all.reserve(ledger_.entries.size());
+  for (const auto& [id, entry] : ledger_.entries) all.push_back(entry.request);
+  return all;
+}
+
+std::vector<HostRow> Planner::hosts() const {
+  std::vector<HostRow> rows;
+  rows.reserve(ledger_.hosts.size() + gone_.size());
+  for (const auto& [number, host] : ledger_.hosts)
+    rows.push_back(row_of(ledger_, number, clock_.now));
+  for (const auto& [id, gone] : gone_)
+    rows.emplace_back(gone.row).silent_seconds =
+        static_cast<std::uint64_t>(std::max(to_seconds(clock_.now - gone.heard), 0.0));
+  return rows;
 }
 
 Overview Planner::overview() const {
   Overview overview{static_cast<std::uint32_t>(hosts_up_), 0, 0, clock_.unix_ms, is_settled()};
+  overview.knows_hosts = true;
   for (const auto& [number, host] : ledger_.hosts) {
     if (!host.is_up) continue;
     overview.space += host.hello.space;

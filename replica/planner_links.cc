@@ -21,16 +21,21 @@ constexpr Duration kRejoinDelay = std::chrono::milliseconds(500);
 constexpr Duration kTrackerRetry = std::chrono::seconds(10);
 constexpr Duration kMemberRetry = std::chrono::minutes(1);
 
+// Long enough for a restart of the tracker.
+constexpr Duration kLostContactTimeout = std::chrono::seconds(90);
+constexpr std::size_t kMaxLinkedMembers = 20'000;
+
 SwarmId planner_swarm() { return {Hasher::derive("p2p 1 replica planners").finish().bytes}; }
 
 }  // namespace
 
-PlannerLinks::PlannerLinks(net::Node& node, std::vector<HostPort> trackers, Client& client,
-                           std::function<void()> on_change)
+PlannerLinks::PlannerLinks(node::Node& node, std::vector<HostPort> trackers, Client& client,
+                           std::function<void()> on_change, Members members)
     : node_(node),
-      trackers_(net::new_trackers({}, trackers)),
+      trackers_(node::new_trackers({}, trackers)),
       client_(client),
       on_change_(std::move(on_change)),
+      members_(members),
       timer_(node.loop(), [this] {
         const Time now = net::Loop::now();
         if (now >= next_tick_) tick();
@@ -61,7 +66,8 @@ void PlannerLinks::tick() {
       continue;
     }
     if (link.waiting_since != kNever && now - link.waiting_since > tracker::kAnswerTimeout) {
-      link.problem = Error{ErrorCode::kUnreachable, where.to_string() + " is not responding"};
+      link.problem =
+          Error{ErrorCode::kUnreachable, where.to_string() + " is not responding", Cause::kTimeout};
       node_.owner_connections().give_up(link.place);
       leave(link);
     }
@@ -72,16 +78,17 @@ void PlannerLinks::tick() {
 }
 
 std::vector<HostPort> PlannerLinks::member_planners() {
-  net::GossipService* const gossip = node_.gossip();
+  node::GossipService* const gossip = node_.gossip();
   if (gossip == nullptr) return {};
   static const SwarmId swarm = planner_swarm();
   const Time now = net::Loop::now();
   std::vector<HostPort> planners;
   std::map<HostPort, Time> refusing;
   std::size_t willing = 0;
+  const std::size_t wanted = members_ == Members::kAll ? kMaxLinkedMembers : gossip::kOwners;
   for (const gossip::ClaimPtr& member :
-       gossip->all_owners_of(swarm, 2 * (gossip::kOwners + refusing_members_.size()))) {
-    if (willing == gossip::kOwners) break;
+       gossip->all_owners_of(swarm, 2 * (wanted + refusing_members_.size()))) {
+    if (willing == wanted) break;
     Endpoint endpoint{member->endpoint.address, member->service_port};
     // This host may be unable to reach the address that it advertises.
     if (member->id == gossip->membership().self().id) {
@@ -102,7 +109,7 @@ std::vector<HostPort> PlannerLinks::member_planners() {
 
 void PlannerLinks::join(const HostPort& where, Link& link) {
   link.stream.emplace(SwarmId::from_bytes(Secret::random().view()).value());
-  net::PlaceHandlers handlers;
+  node::PlaceHandlers handlers;
   handlers.on_open = [this, &where, &link] {
     on_open(where, link);
     flush();
@@ -123,7 +130,7 @@ void PlannerLinks::join(const HostPort& where, Link& link) {
 
 void PlannerLinks::leave(Link& link) {
   if (link.place == 0) return;
-  net::OwnerConnections& connections = node_.owner_connections();
+  node::OwnerConnections& connections = node_.owner_connections();
   if (link.session != 0)
     connections.send(link.place, tracker::ReplicaFrame{link.stream->id(), 0, true});
   connections.leave(std::exchange(link.place, 0));
@@ -152,7 +159,8 @@ void PlannerLinks::on_frame(const HostPort& where, Link& link, const tracker::Re
     return on_refused(where, link, " is not a tracker, agent or node with a cluster key");
   const auto messages = link.stream->read(frame);
   if (frame.closes || !messages) {
-    link.problem = Error{ErrorCode::kUnreachable, where.to_string() + " closed the session"};
+    link.problem = Error{ErrorCode::kUnreachable, where.to_string() + " closed the session",
+                         Cause::kConnectionLost};
     link.retry_at = now + kRejoinDelay;
     return leave(link);
   }
@@ -190,6 +198,12 @@ std::size_t PlannerLinks::connected() const {
       std::ranges::count_if(links_, [](const auto& each) { return each.second.has_responded; }));
 }
 
+std::string PlannerLinks::address_of(SessionId session) const {
+  for (const auto& [where, link] : links_)
+    if (link.session == session) return where.to_string();
+  return "";
+}
+
 Error PlannerLinks::problem() const {
   std::vector<std::string> problems;
   bool all_refuse = node_.gossip() == nullptr && !links_.empty();
@@ -198,7 +212,7 @@ Error PlannerLinks::problem() const {
     problems.push_back(link.problem ? link.problem->message
                                     : where.to_string() + " is not responding");
   }
-  if (const net::GossipService* gossip = node_.gossip(); gossip != nullptr && problems.empty())
+  if (const node::GossipService* gossip = node_.gossip(); gossip != nullptr && problems.empty())
     problems.emplace_back(
         gossip->is_alone()
             ? "no other member was found; check --join, UDP between the hosts, and the cluster key"
@@ -206,6 +220,18 @@ Error PlannerLinks::problem() const {
   return {all_refuse ? ErrorCode::kRefused : ErrorCode::kUnreachable,
           absl::StrCat("no tracker or member accepts replica requests: ",
                        absl::StrJoin(problems, "; "))};
+}
+
+std::optional<Error> ContactWatch::check(const PlannerLinks& links) {
+  const Time now = net::Loop::now();
+  if (links.connected() > 0) {
+    deadline_ = now + kLostContactTimeout;
+    had_contact_ = true;
+    return std::nullopt;
+  }
+  Error problem = links.problem();
+  const bool is_final = now >= deadline_ || (problem.code == ErrorCode::kRefused && !had_contact_);
+  return is_final ? std::optional(std::move(problem)) : std::nullopt;
 }
 
 }  // namespace p2p::replica

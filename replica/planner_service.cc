@@ -3,13 +3,15 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
+#include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "agent/json_line.h"
 #include "http/metrics.h"
 #include "net/log.h"
 #include "node/node.h"
+#include "replica/holder_file.h"
+#include "replica/ledger.h"
 #include "replica/status_json.h"
-#include "replica/tally.h"
 
 namespace p2p::replica {
 namespace {
@@ -21,14 +23,52 @@ Clock clock_now() {
           static_cast<std::uint64_t>(std::max<std::int64_t>(absl::ToUnixMillis(absl::Now()), 0))};
 }
 
+Bytes key_hints_of(node::Node& node) {
+  Bytes hints;
+  for (const Secret& key : node.transport().cluster_keys().current())
+    for (const std::uint8_t byte : key_hint_of(key)) hints.push_back(byte);
+  return hints;
+}
+
+bool share_a_key(ByteView hints, ByteView others) {
+  constexpr std::size_t kSize = sizeof(KeyHint);
+  for (; hints.size() >= kSize; hints = hints.subspan(kSize))
+    if (!std::ranges::search(others, hints.first(kSize)).empty()) return true;
+  return false;
+}
+
 }  // namespace
 
-PlannerService::PlannerService(net::Node& node)
-    : node_(node), planner_(clock_now()), timer_(node.loop(), [this] {
-        planner_.on_timeout(clock_now());
+PlannerService::PlannerService(node::Node& node)
+    : node_(node), key_hints_(key_hints_of(node)), timer_(node.loop(), [this] {
+        planner_->on_timeout(clock_now());
         drain();
       }) {
+  planner_.emplace(clock_now(), load(), [](bool is_loss, const std::string& text) {
+    is_loss ? net::log_warn(text) : net::log_info(text);
+  });
   node.owner_service()->set_replica_owner(this);
+  timer_.arm(planner_->next_timeout());
+}
+
+std::vector<RequestPtr> PlannerService::load() {
+  const std::filesystem::path& folder = node_.owner_service()->state_folder();
+  if (folder.empty()) return {};
+  file_.emplace(node_.loop(), folder / kHolderFileName, [this] {
+    return encode_planner_file({key_hints_, planner_->requests()});
+  });
+  PlannerState saved;
+  file_->load([&](ByteView bytes) -> Status {
+    P2P_ASSIGN(saved, decode_planner_file(bytes));
+    return {};
+  });
+  if (saved.requests.empty() || share_a_key(key_hints_, saved.key_hints))
+    return std::move(saved.requests);
+  file_->set_aside("other-key");
+  net::log_warn(absl::StrCat(
+      "the replica requests in ", folder.string(),
+      " were saved under another cluster key, and are set aside; the agents report their own"));
+  return {};
 }
 
 void PlannerService::on_frame(tracker::ConnectionId connection,
@@ -53,15 +93,37 @@ void PlannerService::on_frame(tracker::ConnectionId connection,
     send(id);
   } else {
     streams.erase(frame.swarm);
-    close(id);
+    close(id, frame.closes);
   }
   drain();
 }
 
 Status PlannerService::read(SessionId id, const tracker::ReplicaFrame& frame) {
-  P2P_ASSIGN(const auto messages, sessions_.at(id).stream.read(frame));
+  Session& session = sessions_.at(id);
+  P2P_ASSIGN(auto messages, session.stream.read(frame));
   const Clock clock = clock_now();
-  for (const Message& message : messages) P2P_TRY(planner_.on_message(id, message, clock));
+  node::OwnerService& owner = *node_.owner_service();
+  bool has_submitted = false;
+  for (Message& message : messages) {
+    if (auto* submit = std::get_if<Submit>(&message)) {
+      has_submitted = true;
+      submit->sender = HostLabel{submit->sender.empty() ? "a host" : submit->sender,
+                                 owner.owner().address_of(session.connection), ""}
+                           .text();
+    }
+    if (const auto* query = std::get_if<Query>(&message);
+        query && query->extra == Query::Extra::kRetire)
+      session.retired = owner.retire_followers(query->text);
+    P2P_TRY(planner_->on_message(id, message, clock));
+  }
+  if (!has_submitted || !file_) return {};
+  ++session.unsaved;
+  saved_changes_ = planner_->changes();
+  file_->save([this, id] {
+    if (!sessions_.contains(id)) return;
+    --sessions_.at(id).unsaved;
+    send(id);
+  });
   return {};
 }
 
@@ -72,52 +134,76 @@ void PlannerService::on_closed(tracker::ConnectionId connection) {
   drain();
 }
 
-void PlannerService::close(SessionId id) {
+void PlannerService::close(SessionId id, bool is_farewell) {
   sessions_.erase(id);
-  planner_.on_closed(id, clock_now());
+  planner_->on_closed(id, clock_now(), is_farewell);
 }
 
 void PlannerService::send(SessionId id) {
   Session& session = sessions_.at(id);
-  while (auto frame = session.stream.poll_frame([&] { return planner_.poll(id); }))
+  const auto next = [&] {
+    std::optional<Message> message = session.unsaved > 0 ? std::nullopt : planner_->poll(id);
+    if (auto* overview = message ? std::get_if<Overview>(&*message) : nullptr) {
+      overview->state_problem = node_.owner_service()->state_problem();
+      overview->retired_followers = session.retired.removed;
+      overview->running_followers = session.retired.connected;
+    }
+    return message;
+  };
+  while (auto frame = session.stream.poll_frame(next))
     node_.transport().send(session.connection, tracker::Message(*std::move(frame)));
 }
 
 void PlannerService::drain() {
-  for (const SessionId id : planner_.take_ready()) send(id);
-  timer_.arm(planner_.next_timeout());
+  for (auto ready = planner_->take_ready(); !ready.empty(); ready = planner_->take_ready())
+    for (const SessionId id : ready) send(id);
+  const Bytes hints = key_hints_of(node_);
+  const bool has_new_keys = std::exchange(key_hints_, hints) != hints;
+  if (file_ &&
+      (std::exchange(saved_changes_, planner_->changes()) != planner_->changes() || has_new_keys))
+    file_->save();
+  timer_.arm(planner_->next_timeout());
 }
 
 std::vector<const Entry*> PlannerService::shortest() const {
   std::vector<const Entry*> entries;
-  for (const RequestId& id : planner_.short_requests())
-    entries.push_back(&planner_.ledger().entries.at(id));
+  for (const RequestId& id : planner_->short_requests())
+    entries.push_back(&planner_->ledger().entries.at(id));
   std::ranges::stable_sort(entries, {}, [](const Entry* entry) { return entry->complete; });
   entries.resize(std::min(entries.size(), kMaxShownRequests));
   return entries;
 }
 
 std::string PlannerService::page_json() const {
-  nlohmann::json json = overview_json(planner_.overview());
+  nlohmann::json json = overview_json(planner_->overview());
   json.erase("time");
   json.erase("settled");
-  json["requests"] = planner_.request_count();
-  json["short_count"] = planner_.short_requests().size();
+  json["requests"] = planner_->request_count();
+  json["short_count"] = planner_->short_requests().size();
   json["short"] = nlohmann::json::array();
   for (const Entry* entry : shortest())
     json["short"].push_back(
-        tally_json(explain_copies(planner_.ledger(), *entry, net::Loop::now())));
+        tally_json(explain_copies(planner_->ledger(), *entry, net::Loop::now())));
+  std::vector<HostRow> hosts = planner_->hosts();
+  json["agent_count"] = hosts.size();
+  std::ranges::sort(hosts, {}, [](const HostRow& row) {
+    return std::tuple(row.state == HostRow::State::kUp && row.problem.empty(), row.host.name,
+                      row.host.address);
+  });
+  hosts.resize(std::min(hosts.size(), kMaxShownHosts));
+  json["agents"] = nlohmann::json::array();
+  for (const HostRow& row : hosts) json["agents"].push_back(host_json(row));
   return agent::json_line(json);
 }
 
-void PlannerService::add_metrics(net::MetricsText& metrics) const {
-  const Overview overview = planner_.overview();
-  const auto& short_ids = planner_.short_requests();
+void PlannerService::add_metrics(http::MetricsText& metrics) const {
+  const Overview overview = planner_->overview();
+  const auto& short_ids = planner_->short_requests();
   const auto unavailable = std::ranges::count_if(short_ids, [&](const RequestId& id) {
-    return planner_.ledger().entries.at(id).complete == 0;
+    return planner_->ledger().entries.at(id).complete == 0;
   });
   metrics.gauge("p2p_replica_requests", "Contents that the cluster is asked to replicate.")
-      .sample(static_cast<double>(planner_.request_count()));
+      .sample(static_cast<double>(planner_->request_count()));
   metrics.gauge("p2p_replica_requests_short", "Requests with fewer complete copies than wanted.")
       .sample(static_cast<double>(short_ids.size()));
   metrics
@@ -127,7 +213,7 @@ void PlannerService::add_metrics(net::MetricsText& metrics) const {
   metrics.gauge("p2p_replica_missing_copies",
                 "Missing copies per request, for the requests with the fewest copies.");
   for (const Entry* entry : shortest()) {
-    const Tally tally = count_copies(planner_.ledger(), *entry);
+    const Tally tally = count_copies(planner_->ledger(), *entry);
     metrics.sample(tally.wanted - std::min(tally.wanted, tally.complete),
                    {{"id", entry->request->id.hex().substr(0, kLabelIdDigits)},
                     {"name", entry->request->name}});

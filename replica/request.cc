@@ -1,5 +1,7 @@
 #include "replica/request.h"
 
+#include <tuple>
+
 #include "absl/strings/str_cat.h"
 #include "base/field_codec.h"
 #include "base/limits.h"
@@ -13,9 +15,10 @@ namespace {
 constexpr std::uint32_t kRequestElements = 11;
 constexpr std::uint32_t kContentItemElements = 2;
 constexpr std::uint32_t kBlobItemElements = 6;
+constexpr std::size_t kMinIdDigits = 4;
 constexpr std::size_t kUsualRequestBytes = 256;
 constexpr std::uint64_t kMaxItemBytes = std::uint64_t{kMaxChunks} * kMaxChunkBytes;
-// Leaves room to increment a version, and to compute with a time.
+// Leaves space to increment a version, and to compute with a time.
 constexpr std::uint64_t kMaxVersion = std::uint64_t{1} << 62;
 constexpr std::uint64_t kMaxExpiry = std::uint64_t{1} << 40;
 
@@ -71,22 +74,55 @@ std::uint64_t Request::bytes() const {
   return sum;
 }
 
+std::optional<ContentId> Request::content() const {
+  if (items.size() != 1 || items.front().blob) return std::nullopt;
+  return items.front().content;
+}
+
+std::string Request::owner_text() const {
+  if (!owner.empty()) return owner;
+  return content() && id != request_id(*content()) ? "a name" : "operator";
+}
+
+bool Request::matches(const std::string& text) const {
+  return name == text ||
+         (text.size() >= kMinIdDigits &&
+          (id.hex().starts_with(text) || (content() && content()->hex().starts_with(text))));
+}
+
+bool Request::operator==(const Request& other) const {
+  const auto fields = [](const Request& each) {
+    return std::tie(each.id, each.version, each.copies, each.zone, each.expires, each.purges,
+                    each.name, each.link, each.items, each.is_image, each.resolved);
+  };
+  return fields(*this) == fields(other);
+}
+
 bool Request::supersedes(const Request& other) const {
   if (version != other.version) return version > other.version;
-  return *this != other && encode() > other.encode();
+  const auto without_owner = [](Request request) {
+    request.owner.clear();
+    return request.encode();
+  };
+  return *this != other && without_owner(*this) > without_owner(other);
 }
 
 Request Request::withdrawn() const {
-  return {.id = id, .version = version + 1, .name = name, .items = items, .is_image = is_image};
+  return {.id = id,
+          .version = version + 1,
+          .name = name,
+          .items = items,
+          .is_image = is_image,
+          .owner = owner};
 }
 
 // Canonical msgpack: [id, version, copies, zone, expires, purges, name, link, [item...], is_image,
-// resolved]. An item is [content, bytes] or [digest, bytes, kind, is_folder, file_name, fingerprint
-// or empty].
+// resolved, owner unless it is empty]. An item is [content, bytes] or [digest, bytes, kind,
+// is_folder, file_name, fingerprint or empty].
 Bytes Request::encode() const {
   Bytes encoded;
   CanonicalWriter writer(encoded, kUsualRequestBytes);
-  writer.array(kRequestElements);
+  writer.array(kRequestElements + !owner.empty());
   writer.bin(id.view());
   writer.uint(version);
   writer.uint(copies);
@@ -99,6 +135,7 @@ Bytes Request::encode() const {
   for (const Item& item : items) write_item(writer, item);
   writer.boolean(is_image);
   writer.uint(static_cast<std::uint64_t>(resolved));
+  if (!owner.empty()) writer.str(owner);
   writer.finish();
   return encoded;
 }
@@ -126,7 +163,10 @@ Result<Request> Request::decode(ByteView bytes) {
     request.items.push_back(read_item(reader));
   request.is_image = reader.boolean("is_image");
   request.resolved = static_cast<std::int64_t>(reader.uint(kMaxExpiry, "resolved"));
-  if (elements > kRequestElements) reader.skip(elements - kRequestElements, "request");
+  if (elements > kRequestElements) {
+    request.owner = reader.str(kMaxOwnerBytes, "owner");
+    reader.skip(elements - kRequestElements - 1, "request");
+  }
   if (!request.is_withdrawn() && (request.purges || !can_be_fetched(request)))
     reader.fail("items", "do not fit the request");
   P2P_TRY(reader.finish("replica request"));
@@ -134,6 +174,13 @@ Result<Request> Request::decode(ByteView bytes) {
 }
 
 RequestId request_id(const ContentId& content) { return {content.bytes}; }
+
+RequestId request_id(const ContentId& content, std::string_view owner_key) {
+  Hasher hasher = Hasher::derive("p2p 1 replica reference");
+  hasher.update(content.view());
+  hasher.update(bytes_of(owner_key));
+  return {hasher.finish().bytes};
+}
 
 RequestId request_id(std::string_view name) {
   Hasher hasher = Hasher::derive("p2p 1 replica request");

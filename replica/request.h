@@ -1,6 +1,6 @@
-// Request: asks the cluster to keep copies of some data. Planners and agents pass requests on to
-// each other, and the highest version of an id wins. A request names no URL, and no credentials of
-// an origin.
+// Request: one owner's reference to some data, of which the cluster keeps copies. Planners and
+// agents pass requests on to each other, and the highest version of an id wins. A request names no
+// URL, and no credentials of an origin.
 #pragma once
 
 #include <cstdint>
@@ -24,6 +24,7 @@ inline constexpr std::uint32_t kMaxCopies = 1000;
 // Container runtimes accept about 127 layers.
 inline constexpr std::size_t kMaxItems = 512;
 inline constexpr std::size_t kMaxRequestNameBytes = 1024;
+inline constexpr std::size_t kMaxOwnerBytes = 400;
 inline constexpr std::size_t kMaxFileNameBytes = 255;
 inline constexpr std::size_t kMaxRequestBytes = 48 * 1024;
 inline constexpr std::size_t kMaxRequests = 20'000;
@@ -63,10 +64,19 @@ struct Request {
   std::vector<Item> items = {};
   bool is_image = false;
   std::int64_t resolved = 0;  // of an image: the Unix time at which its name stood for these items
+  // For display; empty for the operator. Version 0.2 drops it, so comparisons ignore it.
+  std::string owner = {};
 
   bool is_withdrawn() const { return copies == 0; }
   bool is_for_all() const { return copies == kAllHosts; }
   std::uint64_t bytes() const;
+  // Set if the data is the content of a link, which may have a request of each owner.
+  std::optional<ContentId> content() const;
+  std::string owner_text() const;
+  // For the log: "build (5be1c07a)".
+  std::string title() const { return name + " (" + id.short_hex() + ")"; }
+  // Whether `text` is its name, or a prefix of its id or its content's id.
+  bool matches(const std::string& text) const;
   // A total order on the requests of one id.
   bool supersedes(const Request& other) const;
   // The withdrawal that directly follows this version.
@@ -74,12 +84,14 @@ struct Request {
 
   Bytes encode() const;
   static Result<Request> decode(ByteView bytes);  // errors: kMalformed, kLimit
-  bool operator==(const Request&) const = default;
+  bool operator==(const Request& other) const;
 };
 using RequestPtr = std::shared_ptr<const Request>;
 
-// A link's request has the id of its content.
+// The operator's request for a link has the id of its content.
 RequestId request_id(const ContentId& content);
+// `owner_key` identifies any other owner.
+RequestId request_id(const ContentId& content, std::string_view owner_key);
 // A URL or an image keeps its id when its data changes, so a new request replaces the old one.
 RequestId request_id(std::string_view name);
 

@@ -8,8 +8,8 @@
 #include "base/hex_id.h"
 #include "base/units.h"
 #include "engine/network.h"
+#include "os/host_name.h"
 #include "replica/items.h"
-#include "replica/lister.h"
 #include "replica/planner.h"
 #include "replica/planner_links.h"
 #include "replica/requester.h"
@@ -17,48 +17,6 @@
 
 namespace p2p::replica {
 namespace {
-
-constexpr Duration kFirstContactTimeout = std::chrono::seconds(10);
-// Long enough for a restart of the tracker.
-constexpr Duration kLostContactTimeout = std::chrono::seconds(90);
-// A listing is sent in parts, since the socket's buffer is limited.
-constexpr std::size_t kLocationsAtOnce = 2000;
-constexpr Duration kListingPause = std::chrono::milliseconds(20);
-
-// Tells when a command has been without a planner for too long.
-class ContactWatch {
- public:
-  std::optional<Error> check(const PlannerLinks& links) {
-    const Time now = net::Loop::now();
-    if (links.connected() > 0) {
-      deadline_ = now + kLostContactTimeout;
-      had_contact_ = true;
-      return std::nullopt;
-    }
-    Error problem = links.problem();
-    const bool is_final =
-        now >= deadline_ || (problem.code == ErrorCode::kRefused && !had_contact_);
-    return is_final ? std::optional(std::move(problem)) : std::nullopt;
-  }
-
- private:
-  Time deadline_ = net::Loop::now() + kFirstContactTimeout;
-  bool had_contact_ = false;
-};
-
-Result<std::vector<HostPort>> planning_trackers(const engine::LocalEngine& engine,
-                                                const nlohmann::json& json,
-                                                const std::vector<HostPort>& of_link = {}) {
-  const engine::NetworkConfig& network = engine.network().config();
-  if (network.cluster_keys.empty()) return Error{ErrorCode::kUsage, "replicas need a cluster key"};
-  P2P_ASSIGN(std::vector<HostPort> trackers, agent::trackers_of(json));
-  add_addresses(trackers, network.trackers);
-  if (trackers.empty() && !network.gossip) trackers = of_link;
-  if (trackers.empty() && !network.gossip)
-    return Error{ErrorCode::kUsage,
-                 "trackers and members keep the replica requests; pass --tracker or --join"};
-  return trackers;
-}
 
 // The seeder may be a throw-away machine, which the holders would dial for ever.
 std::string link_for_holders(Link link, const engine::LocalEngine& engine) {
@@ -91,13 +49,16 @@ Status read_data(const engine::LocalEngine& engine, const nlohmann::json& json, 
     }
     if (!json.contains("key")) {
       request.id = request_id(*content);
-      request.name = engine.contents().get(*content)->entry().holding.name;
+      request.name = engine.entry(*content)->record.name;
     }
     request.items.push_back(std::move(item));
   }
   if (request.items.size() > kMaxItems)
     return Error{ErrorCode::kLimit, absl::StrCat(request.name, " has ", request.items.size(),
                                                  " parts, above a replica's limit of ", kMaxItems)};
+  request.owner = json.value("owner", "").substr(0, kMaxOwnerBytes);
+  if (const std::string key = json.value("owner_key", ""); !key.empty() && request.content())
+    request.id = request_id(*request.content(), key);
   request.name.resize(std::min(request.name.size(), kMaxRequestNameBytes));
   return {};
 }
@@ -114,12 +75,12 @@ Result<Change> change_of(const engine::LocalEngine& engine, const nlohmann::json
   };
   change.lifetime = duration("seconds");
   change.timeout = duration("timeout");
+  change.sender = host_name();
   change.waits = json.value("wait", false);
   P2P_TRY(read_data(engine, json, request));
-  change.is_only_source =
-      json.contains("stored") && !request.items.empty() &&
-      (!engine.context().is_daemon ||
-       engine.contents().get(request.items.front().content)->entry().holding.is_transient);
+  change.is_only_source = json.contains("stored") && !request.items.empty() &&
+                          (!engine.config().is_daemon ||
+                           engine.entry(request.items.front().content)->record.is_transient);
   // A planner would close the session on a request that it cannot decode.
   Request checked = request;
   if (!change.text.empty() && !request.is_withdrawn()) checked.items = {{{}, 0, Item::Blob()}};
@@ -141,15 +102,15 @@ class ReplicateSession : public agent::Session {
   // Blobs have no source but this host. They are held against eviction, and must be sealed first.
   void start() {
     engine::Events events;
-    events.on_complete = [this](const net::FetchProgress&) {
+    events.on_complete = [this](const engine::FetchProgress&) {
       if (++sealed_ == sources_.size()) submit();
     };
     events.on_failed = [this](const Error& why) {
       if (!requester_) end(why);
     };
     for (const std::string& id : json_.value("stored", std::vector<std::string>()))
-      if (const auto content = engine_.contents().find(id);
-          content && engine_.contents().get(*content)->entry().holding.blob)
+      if (const auto content = engine_.find(id);
+          content && engine_.entry(*content)->record.is_blob())
         sources_.push_back(engine_.open({engine::StoredSource{id}}, events));
     if (sources_.empty()) submit();
   }
@@ -195,10 +156,10 @@ class ReplicateSession : public agent::Session {
   // Otherwise each agent in turn would fail on it, and the cluster would get the blame.
   std::optional<Error> find_changed_path() const {
     for (const std::string& id : json_.value("stored", std::vector<std::string>())) {
-      const auto content = engine_.contents().find(id);
+      const auto content = engine_.find(id);
       if (!content) continue;
-      const engine::CacheEntry& entry = engine_.contents().get(*content)->entry();
-      if (!entry.holding.in_store() && entry.problem.kind == engine::Problem::Kind::kDamaged)
+      const engine::CacheEntry& entry = *engine_.entry(*content);
+      if (!entry.record.in_store() && entry.problem.kind == engine::Problem::Kind::kDamaged)
         return Error{ErrorCode::kCorrupt, entry.problem.text};
     }
     return std::nullopt;
@@ -208,11 +169,14 @@ class ReplicateSession : public agent::Session {
     has_ended_ = true;
     sources_.clear();
     if (!outcome) return tell_(outcome.error());
-    // This agent gets no orders unless it offers replica space.
-    if (outcome->request->purges) purge_items(engine_, *outcome->request);
+    // This agent may not report to the trackers that the command has named.
+    if (json_.value("purge", false)) purge_items(engine_, *outcome->request);
     nlohmann::json event = tally_json(*outcome);
     event["event"] = "done";
-    event["purged"] = outcome->request->purges;
+    event["purged"] = json_.value("purge", false);
+    event["other_owners"] = nlohmann::json::array();
+    for (const RequestPtr& other : requester_->others())
+      event["other_owners"].push_back({{"id", other->id.hex()}, {"owner", other->owner_text()}});
     event["was_requested"] = requester_->previous() && !requester_->previous()->is_withdrawn();
     tell_(event);
   }
@@ -231,83 +195,78 @@ class ReplicateSession : public agent::Session {
   bool has_ended_ = false;
 };
 
-class ListSession : public agent::Session {
- public:
-  ListSession(net::Node& node, std::vector<HostPort> trackers, agent::Tell tell)
-      : tell_(std::move(tell)),
-        links_(node, std::move(trackers), lister_, [this] { on_change(); }),
-        timer_(node.loop(), [this] { send_rows(); }) {}
-
- private:
-  void on_change() {
-    if (has_ended_) return;
-    const std::optional<Error> lost = watch_.check(links_);
-    has_ended_ = lister_.outcome() || lost;
-    if (has_ended_) lister_.outcome() ? send_rows() : tell_(*lost);
-  }
-
-  void send_rows() {
-    const Listing& listing = *lister_.outcome();
-    for (std::size_t locations = 0; next_row_ < listing.rows.size(); ++next_row_) {
-      if (locations >= kLocationsAtOnce) return timer_.arm(net::Loop::now() + kListingPause);
-      const Listing::Row& row = listing.rows[next_row_];
-      nlohmann::json event = tally_json(row.tally);
-      event["event"] = "request";
-      event["hosts"] = nlohmann::json::array();
-      for (const Location& each : row.locations) event["hosts"].push_back(location_json(each));
-      locations += 1 + row.locations.size();
-      tell_(event);
-    }
-    nlohmann::json end = overview_json(listing.overview);
-    end["event"] = "done";
-    tell_(end);
-  }
-
-  const agent::Tell tell_;
-  Lister lister_;
-  PlannerLinks links_;
-  ContactWatch watch_;
-  std::size_t next_row_ = 0;
-  bool has_ended_ = false;
-  net::Timer timer_;
-};
-
-using NewSession = Result<std::unique_ptr<agent::Session>>;
-
-NewSession start_change(engine::LocalEngine& engine, const nlohmann::json& json,
-                        const agent::Tell& tell) {
+agent::Started start_change(engine::LocalEngine& engine, const nlohmann::json& json,
+                            const agent::Tell& tell) {
   const auto link = Link::parse(json.value("link", ""));
   P2P_ASSIGN(auto trackers,
              planning_trackers(engine, json, link ? link->trackers : std::vector<HostPort>()));
   auto session = std::make_unique<ReplicateSession>(engine, std::move(trackers), json, tell);
   session->start();
-  return {std::move(session)};
-}
-
-NewSession start_listing(engine::LocalEngine& engine, const nlohmann::json& json,
-                         const agent::Tell& tell) {
-  P2P_ASSIGN(auto trackers, planning_trackers(engine, json));
-  return {std::make_unique<ListSession>(engine.network().node(), std::move(trackers), tell)};
-}
-
-agent::Service service_of(engine::LocalEngine& engine, decltype(start_change) start) {
-  return [&engine, start](const nlohmann::json& json,
-                          const agent::Tell& tell) -> std::unique_ptr<agent::Session> {
-    NewSession session = start(engine, json, tell);
-    if (session) return *std::move(session);
-    tell(session.error());
-    return nullptr;
-  };
+  return session;
 }
 
 }  // namespace
 
 agent::Service replicate_service(engine::LocalEngine& engine) {
-  return service_of(engine, start_change);
+  return std::bind_front(start_change, std::ref(engine));
 }
 
-agent::Service replicas_service(engine::LocalEngine& engine) {
-  return service_of(engine, start_listing);
+Result<std::vector<HostPort>> planning_trackers(const engine::LocalEngine& engine,
+                                                const nlohmann::json& json,
+                                                const std::vector<HostPort>& of_link) {
+  const engine::NetworkConfig& network = engine.network().config();
+  if (network.cluster_keys.empty()) return Error{ErrorCode::kUsage, "replicas need a cluster key"};
+  P2P_ASSIGN(std::vector<HostPort> trackers, agent::trackers_of(json));
+  add_addresses(trackers, network.trackers);
+  if (trackers.empty() && !network.gossip) trackers = of_link;
+  if (trackers.empty() && !network.gossip)
+    return Error{ErrorCode::kUsage,
+                 "trackers and members keep the replica requests; pass --tracker or --join"};
+  return trackers;
+}
+
+// ---- clients ----
+
+std::unique_ptr<agent::Call> start_order(const agent::Callee& callee, const ReplicateOrder& order,
+                                         agent::CallHandlers handlers) {
+  nlohmann::json request = {{"op", kReplicateOp},
+                            {"seconds", order.lifetime_seconds},
+                            {"timeout", order.timeout_seconds},
+                            {"zone", order.zone},
+                            {"purge", order.purge},
+                            {"wait", order.wait},
+                            {"trackers", order.trackers},
+                            {"bytes", order.bytes},
+                            {"name", order.name},
+                            {"text", order.text},
+                            {"image", order.image_resolved.has_value()},
+                            {"resolved", order.image_resolved.value_or(0)}};
+  if (order.copies == kAllHosts)
+    request["all"] = true;
+  else
+    request["copies"] = order.copies;
+  if (order.link) request["link"] = order.link->to_string();
+  if (!order.owner_key.empty()) {
+    request["owner"] = order.owner;
+    request["owner_key"] = order.owner_key;
+  }
+  if (!order.key.empty()) request["key"] = order.key;
+  for (const ContentId& id : order.stored) request["stored"].push_back(id.hex());
+  return std::make_unique<agent::Call>(callee, request, std::move(handlers), replicate_service,
+                                       agent::Call::OnInterrupt::kForward);
+}
+
+Status check_agent(const agent::Client& agent, const char* op) {
+  P2P_TRY(agent.understands({{"op", op}}));
+  if (!agent.status().value("cluster_keys", nlohmann::json::array()).empty()) return {};
+  return Error{ErrorCode::kUsage,
+               "replicas need a cluster key, and this host's agent has no --cluster-key"};
+}
+
+Result<nlohmann::json> holder_status(const agent::Client& agent) {
+  P2P_ASSIGN(nlohmann::json status, agent.ask({{"op", "replica_status"}}));
+  status.erase("event");
+  return status;
 }
 
 }  // namespace p2p::replica

@@ -25,23 +25,31 @@ std::string copies_text(const Tally& tally) {
                       tally.reason);
 }
 
+// A command acts for the operator, unless it is given the id of another owner's request.
+RequestId target_of(const Request& request, const std::string& text) {
+  const auto content = request.content();
+  return content && !request.id.hex().starts_with(text) ? request_id(*content) : request.id;
+}
+
 // An active request is preferred to withdrawn ones of the same name.
 Result<RequestPtr> only_match(const std::map<RequestId, RequestPtr>& found,
                               const std::string& text) {
-  std::vector<RequestPtr> matches;
+  std::map<RequestId, RequestPtr> matches;  // by target
   for (const bool withdrawn : {false, true}) {
     for (const auto& [id, request] : found)
-      if (request->is_withdrawn() == withdrawn) matches.push_back(request);
+      if (request->is_withdrawn() == withdrawn && request->matches(text))
+        matches.emplace(target_of(*request, text), request);
     if (!matches.empty()) break;
   }
-  if (matches.size() == 1) return matches.front();
+  if (matches.size() == 1) return matches.begin()->second;
   if (matches.empty())
     return Error{ErrorCode::kUsage,
                  absl::StrCat("'", text,
                               "' is not a link, a URL, an image with a tag, or a name or id that "
-                              "`p2p list` or `p2p replicas` shows")};
-  const auto add_id = [](std::string* out, const RequestPtr& request) {
-    out->append(request->id.hex().substr(0, kShownIdDigits));
+                              "`p2p list` or `p2p replicas` shows"),
+                 Cause::kNotFound};
+  const auto add_id = [](std::string* out, const auto& match) {
+    out->append(match.first.hex().substr(0, kShownIdDigits));
   };
   return Error{ErrorCode::kUsage, absl::StrCat("'", text, "' matches ", matches.size(),
                                                " requests; pass one of these ids: ",
@@ -68,13 +76,19 @@ void Requester::on_closed(SessionId id, Time) { sessions_.erase(id); }
 std::optional<Message> Requester::poll(SessionId id) {
   Session& session = sessions_.at(id);
   if (outcome_) return std::nullopt;
+  if (submitted_ && change_.request.purges && session.overridden < others_.size()) {
+    Request purge = others_[session.overridden++]->withdrawn();
+    purge.purges = true;
+    return Submit{std::make_shared<const Request>(std::move(purge)), false, change_.sender};
+  }
   if (std::exchange(session.owes_submit, false))
-    return Submit{submitted_, change_.waits && !failure_};
+    return Submit{submitted_, change_.waits && !failure_, change_.sender,
+                  change_.is_only_source && submitted_->version == first_version_};
   if (session.is_queried || !std::exchange(session.owes_query, false)) return std::nullopt;
   session.is_queried = true;
   if (submitted_) return Query{Query::Kind::kById, submitted_->id};
   return Query{change_.text.empty() ? Query::Kind::kById : Query::Kind::kByText, change_.request.id,
-               change_.text};
+               change_.text, Query::Extra::kOwners};
 }
 
 void Requester::on_message(SessionId id, const Message& message, Time now) {
@@ -101,7 +115,8 @@ void Requester::on_timeout(Time now) {
     give_up({ErrorCode::kUnreachable,
              absl::StrCat("timed out after ", format_duration(now - started_), ": ",
                           progress_ ? copies_text(*progress_)
-                                    : "the agents have not reported to the tracker or member yet")},
+                                    : "the agents have not reported to the tracker or member yet"),
+             Cause::kTimeout},
             now);
   }
   if (now < next_query_) return;
@@ -153,6 +168,7 @@ void Requester::decide(Time now) {
     if (change_.is_only_source && (!previous_ || previous_->is_withdrawn())) leased_at_ = now;
     next->expires = expiry(best->overview);
   }
+  first_version_ = next->version;
   submit(*std::move(next));
 }
 
@@ -166,22 +182,34 @@ Result<Request> Requester::next_version(const Overview& overview) {
         newest = tally.request;
   }
   Request request = change_.request;
+  RequestPtr data;
   if (!change_.text.empty()) {
-    P2P_ASSIGN(previous_, only_match(found, change_.text));
-    if (previous_->is_withdrawn() && !request.is_withdrawn())
-      return Error{ErrorCode::kUsage, "the request for " + previous_->name +
-                                          " was withdrawn; pass its link, URL or image again"};
-  } else if (const auto same = found.find(request.id); same != found.end()) {
-    previous_ = same->second;
+    P2P_ASSIGN(data, only_match(found, change_.text));
+    if (data->is_withdrawn() && !request.is_withdrawn())
+      return Error{
+          ErrorCode::kUsage,
+          "the request for " + data->name + " was withdrawn; pass its link, URL or image again",
+          Cause::kNotFound};
+    request.id = target_of(*data, change_.text);
   }
-  if (previous_ && (request.is_withdrawn() || !change_.text.empty())) {
-    request.id = previous_->id;
-    request.name = previous_->name;
-    request.is_image = previous_->is_image;
-    request.resolved = previous_->resolved;
-    if (!previous_->items.empty()) request.items = previous_->items;
-    if (!request.is_withdrawn()) request.link = previous_->link;
+  if (const auto same = found.find(request.id); same != found.end()) previous_ = same->second;
+  if (!data && request.is_withdrawn()) data = previous_;
+  if (data) {
+    request.name = data->name;
+    request.is_image = data->is_image;
+    request.resolved = data->resolved;
+    if (data->id == request.id && request.owner.empty()) request.owner = data->owner;
+    if (!data->items.empty()) request.items = data->items;
+    if (!request.is_withdrawn()) request.link = data->link;
   }
+  for (const auto& [id, other] : found)
+    if (id != request.id && !other->is_withdrawn() && other->content() &&
+        other->content() == request.content())
+      others_.push_back(other);
+  if (request.name.empty() && !others_.empty()) request.name = others_.front()->name;
+  // A withdrawal must not cancel a purge for the hosts that have yet to hear of it.
+  if (previous_ && previous_->purges && request.is_withdrawn() && !request.purges)
+    return *previous_;
   request.version = std::max(overview.unix_ms, previous_ ? previous_->version + 1 : 0);
   return request;
 }
@@ -255,7 +283,7 @@ void Requester::follow(const Answer& answer, Time now) {
   }
   short_since_ = std::min(short_since_, now);
   if (now - short_since_ < kShortageTime) return;
-  Error why{tally.shortage == Shortage::kNoRoom ? ErrorCode::kLimit : ErrorCode::kUnreachable,
+  Error why{tally.shortage == Shortage::kNoSpace ? ErrorCode::kLimit : ErrorCode::kUnreachable,
             copies_text(tally)};
   // One full host is no reason to take the data from all the others.
   if (submitted_->is_for_all() && tally.complete > 0) return give_up(std::move(why), now);

@@ -1,10 +1,4 @@
-// Requester: makes, changes or withdraws one request, and follows its copies. It does no I/O.
-//
-//   1. It looks up the present version at the planners, and waits until one of them is settled.
-//   2. It submits the next version to all of them, and polls.
-//   3. If the cluster cannot hold the copies, it restores what was there before.
-//
-// The requester believes the planner that knows the most hosts. outcome() is set once.
+// The client that runs a command's change of a request at the planners.
 #pragma once
 
 #include <map>
@@ -12,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "replica/client.h"
+#include "replica/stream.h"
 
 namespace p2p::replica {
 
@@ -33,8 +27,18 @@ struct Change {
   Duration timeout = Duration::zero();   // 0: none
   // The data is gone when the command ends, so a request without any copy must not stay.
   bool is_only_source = false;
+  std::string sender = {};  // this host's name
 };
 
+// Makes, changes or withdraws one request, and follows its copies. It does no I/O.
+//
+//   1. It looks up the present version at the planners, and waits until one of them is settled.
+//   2. It submits the next version to all of them, and polls.
+//   3. If the cluster cannot hold the copies, it restores what was there before.
+//
+// The requests of other owners for the same content stay, unless the change is a purge.
+//
+// The requester believes the planner that knows the most hosts. outcome() is set once.
 class Requester : public Client {
  public:
   Requester(Change change, Time now);
@@ -53,6 +57,8 @@ class Requester : public Client {
   const std::optional<Tally>& progress() const { return progress_; }
   // Null if the planners knew no request of this id.
   const RequestPtr& previous() const { return previous_; }
+  // The active requests of other owners, from before the change.
+  const std::vector<RequestPtr>& others() const { return others_; }
   bool has_submitted() const { return submitted_ != nullptr; }
   const std::optional<Result<Tally>>& outcome() const { return outcome_; }
 
@@ -64,7 +70,8 @@ class Requester : public Client {
   };
   struct Session {
     bool owes_submit = false, owes_query = true, is_queried = false;
-    bool is_outdated = false;  // the open query was sent before the last Submit
+    bool is_outdated = false;    // the open query was sent before the last Submit
+    std::size_t overridden = 0;  // of `others_`
     std::vector<Tally> incoming = {};
     std::optional<Answer> answer = std::nullopt;
   };
@@ -82,6 +89,8 @@ class Requester : public Client {
   const Time started_;
   std::map<SessionId, Session> sessions_;
   RequestPtr previous_, submitted_;
+  std::vector<RequestPtr> others_;
+  std::uint64_t first_version_ = 0;  // that was submitted
   std::optional<Tally> progress_;
   std::optional<Error> failure_;  // set while the request is taken back
   Time next_query_, deadline_;

@@ -9,6 +9,7 @@ namespace p2p::replica {
 
 nlohmann::json tally_json(const Tally& tally);
 nlohmann::json location_json(const Location& location);
+nlohmann::json host_json(const HostRow& row);
 nlohmann::json overview_json(const Overview& overview);
 
 }  // namespace p2p::replica

@@ -5,15 +5,13 @@ add_library(p2p_storage STATIC
   hash_record.cc
   holes.cc
   journal.cc
-  list_folder.cc
+  folders.cc
   metadata.cc
   old_contents.cc
   open_files.cc
   part_record.cc
   partial_folder.cc
-  permissions.cc
   place.cc
-  proof_journal.cc
   repeat_plan.cc
   reuse_plan.cc
   scan.cc
@@ -24,11 +22,9 @@ add_library(p2p_storage STATIC
   store_part.cc
   surplus.cc
   target_folders.cc
-  target_hashes.cc
   update.cc
   update_plan.cc
   walk.cc
-  walk_report.cc
 )
 target_link_libraries(p2p_storage PUBLIC p2p_content p2p_os)
 p2p_compile_alone(partial_folder.cc walk.cc)

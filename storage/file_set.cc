@@ -1,7 +1,6 @@
 #include "storage/file_set.h"
 
 #include <fcntl.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -9,7 +8,6 @@
 #include <cerrno>
 #include <climits>
 #include <list>
-#include <map>
 #include <mutex>
 #include <optional>
 #include <set>
@@ -17,9 +15,8 @@
 #include "absl/strings/str_cat.h"
 #include "base/check.h"
 #include "crypto/digest.h"
-#include "os/rooted.h"
+#include "os/on_threads.h"
 #include "storage/holes.h"
-#include "storage/in_batches.h"
 #include "storage/open_files.h"
 
 namespace p2p {

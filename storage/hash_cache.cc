@@ -5,7 +5,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <cerrno>
 #include <vector>
 
 #include "absl/strings/str_cat.h"
@@ -13,6 +12,7 @@
 #include "os/atomic_file.h"
 #include "os/private_file.h"
 #include "os/rooted.h"
+#include "storage/folders.h"
 
 namespace p2p {
 namespace {
@@ -46,9 +46,7 @@ HashCache::HashCache(fs::path folder, HashCacheLimits limits)
     : folder_(std::move(folder)), limits_(limits) {}
 
 Result<Digest> HashCache::key_of(const fs::path& path, std::uint32_t chunk_bytes) {
-  std::error_code failure;
-  const fs::path real = fs::canonical(path, failure);
-  if (failure) return system_error("find", path, failure.value());
+  P2P_ASSIGN(const fs::path real, real_path(path));
   return chunk_digest(bytes_of(absl::StrCat(chunk_bytes, " ", real.string())));
 }
 

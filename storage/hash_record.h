@@ -6,6 +6,7 @@
 // hashes.
 #pragma once
 
+#include <chrono>
 #include <cstdint>
 #include <vector>
 
@@ -21,6 +22,11 @@ namespace p2p {
 // a trace: the time of a file moves in steps, of two seconds on some file systems. It is hashed
 // again next time.
 inline constexpr std::int64_t kUnsettledNs = 2'000'000'000;
+
+// The present time, to compare with a file's.
+inline std::int64_t file_clock_ns() {
+  return std::chrono::nanoseconds(std::chrono::system_clock::now().time_since_epoch()).count();
+}
 
 struct HashRecord {
   std::uint32_t chunk_bytes = 0;

@@ -1,5 +1,9 @@
 #include "storage/journal.h"
 
+#include <array>
+#include <cstdint>
+#include <utility>
+
 #include "absl/strings/str_cat.h"
 #include "content/checked_record.h"
 
@@ -8,6 +12,17 @@ namespace {
 
 constexpr RecordKind kJournal{"journal", {'p', '2', 'p', 'j'}, 1, "another content"};
 constexpr std::size_t kCountBytes = 4;
+
+constexpr RecordKind kRecord{"proof journal record", {'p', '2', 'p', 'b'}, 1, "another file"};
+
+// Offsets in the body, which starts with the chunk index.
+constexpr std::size_t kOwnAt = 4;
+constexpr std::size_t kDigestAt = kOwnAt + 1;
+constexpr std::size_t kSignerAt = kDigestAt + Digest::kSize;
+constexpr std::size_t kSignatureAt = kSignerAt + SignerId::kSize;
+constexpr std::size_t kBodyBytes = kSignatureAt + Signature::kSize;
+
+off_t offset_of(ChunkIndex chunk) { return static_cast<off_t>(chunk * kProofRecordBytes); }
 
 }  // namespace
 
@@ -33,5 +48,45 @@ Result<Bitfield> decode_journal(ByteView bytes, const ContentId& content, ChunkI
   if (!verified) return malformed_record(kJournal, "it lists chunks that do not exist");
   return *std::move(verified);
 }
+
+Bytes encode_proof_record(const ContentId& content, ChunkIndex chunk, const ProvenChunk& proven) {
+  Bytes body(kDigestAt);
+  put_u32(body.data(), chunk);
+  body[kOwnAt] = proven.is_own ? 1 : 0;
+  for (const ByteView field :
+       {proven.digest.view(), proven.proof.signer.view(), proven.proof.signature.view()})
+    body.insert(body.end(), field.begin(), field.end());
+  return wrap_record(kRecord, content.view(), body);
+}
+
+Result<ProvenChunk> decode_proof_record(ByteView bytes, const ContentId& content,
+                                        ChunkIndex chunk) {
+  P2P_ASSIGN(const ByteView body, unwrap_record(kRecord, content.view(), bytes));
+  if (body.size() != kBodyBytes) return malformed_record(kRecord, "it has the wrong length");
+  if (get_u32(body.data()) != chunk) return malformed_record(kRecord, "it is for another chunk");
+  if (body[kOwnAt] > 1) return malformed_record(kRecord, "it has an unknown flag");
+  return ProvenChunk{*Digest::from_bytes(body.subspan(kDigestAt, Digest::kSize)),
+                     {*SignerId::from_bytes(body.subspan(kSignerAt, SignerId::kSize)),
+                      *Signature::from_bytes(body.subspan(kSignatureAt))},
+                     body[kOwnAt] == 1};
+}
+
+ProofJournal::ProofJournal(Fd file, std::filesystem::path shown, const ContentId& content)
+    : file_(std::move(file)), shown_(std::move(shown)), content_(content) {}
+
+std::optional<ProvenChunk> ProofJournal::read(ChunkIndex chunk) const {
+  std::array<std::uint8_t, kProofRecordBytes> bytes{};
+  if (try_read_all(file_.get(), bytes.data(), bytes.size(), offset_of(chunk)) != 0)
+    return std::nullopt;
+  const auto proven = decode_proof_record(bytes, content_, chunk);
+  return proven ? std::optional(*proven) : std::nullopt;
+}
+
+Status ProofJournal::write(ChunkIndex chunk, const ProvenChunk& proven) const {
+  const Bytes bytes = encode_proof_record(content_, chunk, proven);
+  return write_all(file_.get(), bytes.data(), bytes.size(), offset_of(chunk), shown_);
+}
+
+Status ProofJournal::sync() const { return sync_fd(file_.get(), shown_); }
 
 }  // namespace p2p

@@ -25,22 +25,15 @@ Result<OldSource> OldContents::source_at(const std::filesystem::path& path) {
   if (!std::filesystem::exists(path, failure))
     return Error{failure ? ErrorCode::kIo : ErrorCode::kUsage,
                  absl::StrCat("cannot use the older version at ", path.string(),
-                              failure ? ": " + failure.message() : ": not found")};
+                              failure ? ": " + failure.message() : ": not found"),
+                 cause_of_errno(failure ? failure.value() : ENOENT)};
   auto listing = list_path(path);
   if (!listing)
-    return Error{ErrorCode::kIo, absl::StrCat("cannot use ", path.string(),
-                                              " as an older version: ", listing.error().message)};
+    return Error{ErrorCode::kIo,
+                 absl::StrCat("cannot use ", path.string(),
+                              " as an older version: ", listing.error().message),
+                 listing.error().cause};
   return OldSource{listing->manifest->layout(), std::move(listing->files)};
-}
-
-Result<std::unique_ptr<OldContents>> OldContents::open(
-    const std::vector<std::filesystem::path>& paths) {
-  std::vector<OldSource> sources;
-  for (const std::filesystem::path& path : paths) {
-    P2P_ASSIGN(OldSource source, source_at(path));
-    sources.push_back(std::move(source));
-  }
-  return std::make_unique<OldContents>(std::move(sources));
 }
 
 void OldContents::sort(std::vector<Entry>& entries) {

@@ -1,14 +1,13 @@
 #include "storage/open_files.h"
 
 #include <mutex>
-#include <utility>
 
 namespace p2p {
 
 struct AllOpenFiles {
   using List = std::list<OpenFiles::Kept>;
 
-  // Takes the last ones out until this many are left. They are closed by who lets go of the list,
+  // Takes the last ones out until this many are left. They are closed when the list is destroyed,
   // without the mutex: a close may wait for a disk.
   List shrink(std::size_t left) {
     List closed;

@@ -8,10 +8,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/hex_id.h"
-#include "base/limits.h"
 #include "content/path_rules.h"
-#include "crypto/digest.h"
 #include "os/private_file.h"
+#include "storage/folders.h"
 
 namespace p2p {
 namespace {
@@ -120,7 +119,7 @@ std::optional<PartRecord> PartRecord::find(const std::filesystem::path& target) 
   const std::string name = target.filename().string();
   const std::filesystem::path parent = target.has_parent_path() ? target.parent_path() : ".";
   for (const std::filesystem::path& place : {parent, target}) {
-    const Fd folder(::open(place.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    const Fd folder = open_folder(place);
     if (!folder) continue;
     if (auto record = find(folder, name)) return record;
   }

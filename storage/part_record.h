@@ -3,7 +3,7 @@
 // all done, another adds to it, and nobody takes the part for the whole.
 //
 // Text, a line each: "p2p part 1", "content HEX", and for each fetch its patterns as "only PATTERN"
-// and "except PATTERN" (content/part.h), then "ends HEX" (content/part_check.h). No name, and so no
+// and "except PATTERN" (content/part.h), then "ends HEX" (content/part.h). No name, and so no
 // pattern, has a line end.
 #pragma once
 
@@ -34,7 +34,7 @@ struct PartRecord {
   ContentId content;
   std::vector<Fetch> fetches;
 
-  // All that is to be there. Patterns that match nothing are passed over.
+  // All that is to be there. Patterns that match nothing are skipped.
   Part part_of(const Manifest& manifest) const;
   // What each of the fetches added to that.
   std::vector<Part> parts_of(const Manifest& manifest) const;

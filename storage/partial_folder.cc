@@ -5,7 +5,6 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <optional>
 
 #include "absl/strings/str_cat.h"
 #include "base/limits.h"
@@ -79,7 +78,8 @@ Result<PartialFolder> PartialFolder::open(const Fd& parent, const fs::path& pare
     return partial;
   }
   return Error{ErrorCode::kExists,
-               absl::StrCat(target.string(), " is repeatedly being locked by other fetches")};
+               absl::StrCat(target.string(), " is repeatedly being locked by other fetches"),
+               Cause::kInUse};
 }
 
 Status PartialFolder::lock(const fs::path& target) {
@@ -88,7 +88,8 @@ Status PartialFolder::lock(const fs::path& target) {
   if (!opened.fd) return open_error(path_ / kLock, opened.error_number);
   if (flock(opened.fd.get(), LOCK_EX | LOCK_NB) != 0)
     return errno == EWOULDBLOCK
-               ? Error{ErrorCode::kExists, target.string() + " is being fetched by another process"}
+               ? Error{ErrorCode::kExists, target.string() + " is being fetched by another process",
+                       Cause::kInUse}
                : system_error("lock", path_ / kLock, errno);
   lock_ = std::move(opened.fd);
   return {};
@@ -109,7 +110,8 @@ Status PartialFolder::refuse_foreign() const {
   return Error{ErrorCode::kIo,
                absl::StrCat(path_.string(),
                             " belongs to another user, who could change what is fetched into it; "
-                            "remove it or choose another location")};
+                            "remove it or choose another location"),
+               Cause::kPermissionDenied};
 }
 
 // Between our open and our lock its holder may have finished and removed the folder, or the lock.

@@ -5,7 +5,7 @@
 //   lock       held (flock) by the process that fetches; the kernel lets go of it when that dies
 //   content    the hex id of the content that all this is of
 //   data       the file or folder, as far as it has been fetched
-//   journal    storage/journal.h; for a blob, storage/proof_journal.h
+//   journal    storage/journal.h; for a blob, storage/journal.h
 //   data.new   is there from a failed sync on: nobody knows whether the disk has what the journal
 //              does not name, whatever the kernel still shows, and it is fetched anew
 //   replacing  the number (inode) of `data`, from just before it changes places with an old target

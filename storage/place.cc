@@ -9,7 +9,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "os/mounts.h"
-#include "storage/list_folder.h"
+#include "storage/folders.h"
 #include "storage/target_folders.h"
 
 namespace p2p {

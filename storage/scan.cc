@@ -1,26 +1,18 @@
 #include "storage/scan.h"
 
 #include <algorithm>
-#include <chrono>
-#include <memory>
 #include <string>
 
 #include "absl/strings/str_cat.h"
 #include "content/hash_chunks.h"
 #include "crypto/digest.h"
 #include "os/rooted.h"
+#include "storage/folders.h"
 
 namespace p2p {
 namespace {
 
 namespace fs = std::filesystem;
-
-Result<fs::path> resolved(const fs::path& path) {
-  std::error_code failure;
-  fs::path real = fs::canonical(path, failure);
-  if (failure) return system_error("find", path, failure.value());
-  return real;
-}
 
 Error changed_while_hashed(const fs::path& path) {
   return Error{
@@ -29,7 +21,7 @@ Error changed_while_hashed(const fs::path& path) {
                    " changed while it was being hashed; try again when nothing is writing to it")};
 }
 
-// All that can be refused before anything is hashed. Room for the hashes is made.
+// All that can be refused before anything is hashed. Space for the hashes is made.
 Status prepare(Manifest& manifest, const std::string& given, const ScanOptions& options) {
   std::uint64_t total = 0;
   for (const Entry& entry : manifest.entries) {
@@ -70,10 +62,6 @@ Status compare_stamps(const Manifest& manifest, const std::vector<FileStamp>& be
     ++file;
   }
   return {};
-}
-
-std::int64_t system_clock_ns() {
-  return std::chrono::nanoseconds(std::chrono::system_clock::now().time_since_epoch()).count();
 }
 
 // What the next scan may rely upon: files that were the same before and after, and had been so for
@@ -155,10 +143,10 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
   P2P_TRY(prepare(walked.manifest,
                   paths.size() == 1 ? paths.front().string() : walked.manifest.name, options));
   auto manifest = std::make_shared<Manifest>(std::move(walked.manifest));
-  P2P_ASSIGN(auto files, FileSet::open(manifest, walked.root, read_mode(options.tree),
-                                       std::move(walked.parts)));
+  P2P_ASSIGN(auto files,
+             FileSet::open(manifest, walked.root, read_mode(options.tree), walked.parts));
   const std::int64_t first_look_ns =
-      options.wall_clock_ns ? options.wall_clock_ns() : system_clock_ns();
+      options.wall_clock_ns ? options.wall_clock_ns() : file_clock_ns();
   P2P_ASSIGN(const auto stamps, files->take_stamps());
   P2P_TRY(compare_stamps(*manifest, stamps, stamps, *files));
   // From here on a file that changes is noticed by the reads themselves, and after the last by a
@@ -182,8 +170,10 @@ Result<Scan> scan_paths(const std::vector<fs::path>& paths, const ScanOptions& o
   add_expected_archive(paths, options, *manifest, walked.notes);
   files->expect_stamps(stamps);  // now there are hashes to check it by
   HashRecord record = record_of(*manifest, stamps, stamps_after, first_look_ns);
-  return Scan{std::move(manifest), std::move(files), std::move(record),
-              bytes_of_chunks(layout, unknown), std::move(walked.notes)};
+  return Scan{std::move(manifest),     std::move(files),
+              std::move(record),       bytes_of_chunks(layout, unknown),
+              std::move(walked.notes), std::move(walked.root),
+              std::move(walked.parts)};
 }
 
 Result<Listing> list_path(const fs::path& path, const TreeOptions& tree) {
@@ -197,8 +187,9 @@ Result<Listing> list_path(const fs::path& path, const TreeOptions& tree) {
 
 Result<std::unique_ptr<FileSet>> open_checked_source(std::shared_ptr<const Manifest> manifest,
                                                      const fs::path& given, const HashJob& job,
-                                                     FileSet::Mode mode) {
-  P2P_ASSIGN(const fs::path path, resolved(given));
+                                                     FileSet::Mode mode,
+                                                     const FileSet::Parts& parts) {
+  P2P_ASSIGN(const fs::path path, real_path(given));
   const auto other = [&](const std::string& how) {
     return Error{ErrorCode::kCorrupt,
                  absl::StrCat(given.string(), " does not match the link: ", how)};
@@ -206,7 +197,7 @@ Result<std::unique_ptr<FileSet>> open_checked_source(std::shared_ptr<const Manif
   std::error_code failure;
   if (fs::is_directory(path, failure) != (manifest->root == Manifest::Root::kFolder))
     return other("one is a file, the other a folder");
-  P2P_ASSIGN(auto files, FileSet::open(manifest, path, mode));
+  P2P_ASSIGN(auto files, FileSet::open(manifest, path, mode, parts));
   auto stamps = files->take_stamps();
   if (!stamps) return other(stamps.error().message);
   std::size_t file = 0;

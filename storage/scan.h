@@ -31,10 +31,12 @@ struct ScanOptions {
 
 struct Scan {
   std::shared_ptr<const Manifest> manifest;
-  std::unique_ptr<FileSet> files;  // reads the source, and notices when it changes
-  HashRecord record;               // for the next scan
-  std::uint64_t hashed_bytes = 0;  // the others were known
-  std::vector<std::string> notes;  // for the person, as storage/walk.h has them
+  std::unique_ptr<FileSet> files;   // reads the source, and notices when it changes
+  HashRecord record;                // for the next scan
+  std::uint64_t hashed_bytes = 0;   // the others were known
+  std::vector<std::string> notes;   // for the person, as storage/walk.h has them
+  std::filesystem::path root = {};  // these two as in Walked
+  FileSet::Parts parts = {};
 };
 
 // Walks (storage/walk.h) and hashes `path`, a file or a folder. Errors beside those of the walk:
@@ -57,6 +59,7 @@ Result<Listing> list_path(const std::filesystem::path& path, const TreeOptions& 
 Result<std::unique_ptr<FileSet>> open_checked_source(std::shared_ptr<const Manifest> manifest,
                                                      const std::filesystem::path& path,
                                                      const HashJob& job,
-                                                     FileSet::Mode mode = FileSet::Mode::kRead);
+                                                     FileSet::Mode mode = FileSet::Mode::kRead,
+                                                     const FileSet::Parts& parts = {});
 
 }  // namespace p2p

@@ -1,6 +1,7 @@
 #include "storage/seed_state.h"
 
 #include <nlohmann/json.hpp>
+#include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "os/private_file.h"
@@ -20,6 +21,9 @@ Result<std::filesystem::path> seed_file(const ContentId& content) {
   return folder / kSeeds / (content.hex() + ".json");
 }
 
+// A smaller target is hashed faster than its record is read.
+constexpr std::uint64_t kMinRecordedBytes = std::uint64_t{1024} * 1024;
+
 }  // namespace
 
 Result<SeedState> load_seed_state(const ContentId& content) {
@@ -32,7 +36,7 @@ Result<SeedState> load_seed_state(const ContentId& content) {
   if (!there && (!failure || failure == std::errc::permission_denied))
     return SeedState{Secret::random(), 0};
   const auto text = read_whole_file(path, kMaxSeedStateBytes);
-  if (!text) return Error{ErrorCode::kIo, text.error().message};
+  if (!text) return Error{ErrorCode::kIo, text.error().message, text.error().cause};
   const auto json = nlohmann::json::parse(*text, nullptr, /*allow_exceptions=*/false);
   const bool sound = json.is_object() && json.contains("secret") && json["secret"].is_string();
   auto secret = sound ? Secret::parse(json["secret"].get<std::string>())
@@ -56,6 +60,34 @@ Status save_seed_state(const ContentId& content, const SeedState& state) {
 Result<HashCache> open_hash_cache() {
   P2P_ASSIGN(const std::filesystem::path folder, make_state_folder());
   return HashCache(folder / "hashes");
+}
+
+std::optional<HashRecord> load_target_hashes(const std::filesystem::path& target,
+                                             const Layout& layout) {
+  if (layout.total_bytes < kMinRecordedBytes) return std::nullopt;
+  const auto cache = open_hash_cache();
+  const auto key = HashCache::key_of(target, layout.chunk_bytes);
+  return cache && key ? cache->load(*key) : std::nullopt;
+}
+
+void save_target_hashes(const std::filesystem::path& target, const Layout& layout,
+                        const HashRecord& record) {
+  if (layout.total_bytes < kMinRecordedBytes) return;
+  const auto cache = open_hash_cache();
+  const auto key = HashCache::key_of(target, layout.chunk_bytes);
+  if (cache && key) (void)cache->save(*key, record);
+}
+
+void save_placed_hashes(const std::filesystem::path& target, const Manifest& manifest,
+                        const std::vector<FileStamp>& verified, std::vector<FileStamp> now) {
+  std::size_t file = 0;
+  for (const Entry& entry : manifest.entries) {
+    if (!entry.is_file()) continue;
+    if (now[file] != verified[file] || now[file].inode == 0) now[file] = {entry.size_bytes};
+    ++file;
+  }
+  save_target_hashes(target, manifest.layout(),
+                     {manifest.chunk_bytes, std::move(now), manifest.chunk_hashes});
 }
 
 }  // namespace p2p

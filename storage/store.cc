@@ -23,14 +23,12 @@
 #include "content/zeros.h"
 #include "crypto/digest.h"
 #include "os/mounts.h"
-#include "storage/file_set.h"
 #include "storage/holes.h"
 #include "storage/journal.h"
 #include "storage/partial_folder.h"
-#include "storage/permissions.h"
 #include "storage/place.h"
+#include "storage/seed_state.h"
 #include "storage/store_impl.h"
-#include "storage/target_hashes.h"
 
 namespace p2p {
 namespace {
@@ -76,7 +74,7 @@ Status check_new_place(const fs::path& target, Manifest::Root root, bool overwri
   P2P_ASSIGN(const Standing standing,
              look_at_target(AT_FDCWD, target.string(), target, root, overwrite));
   if (standing != Standing::kVolume) return {};
-  const Fd volume(::open(target.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  const Fd volume = open_folder(target);
   if (!volume) return system_error("open the folder", target, errno);
   const std::string partial = PartialFolder::name_for(target.filename().string());
   // What a crash left half filled is looked at once it is taken back.
@@ -119,7 +117,8 @@ Status Store::Impl::prepare() {
 Status Store::Impl::salvage() {
   const auto damaged =
       FileSet::open(manifest, options.salvage,
-                    options.salvage_dereferences ? FileSet::Mode::kFollow : FileSet::Mode::kRead);
+                    options.salvage_dereferences ? FileSet::Mode::kFollow : FileSet::Mode::kRead,
+                    options.salvage_parts);
   if (!damaged) return {};
   const Layout layout = manifest->layout();
   Bytes bytes;
@@ -142,7 +141,7 @@ Status Store::Impl::check_names() const {
   const Result<bool> apart =
       test ? Result<bool>(test(partial.path())) : partial.tells_names_apart();
   if (!apart) {
-    // A full disk has no room for the probe, but existing data means that it passed before.
+    // A full disk has no space for the probe, but existing data means that it passed before.
     const bool passed = apart.error().code == ErrorCode::kDiskFull &&
                         faccessat(partial.fd().get(), PartialFolder::kData, F_OK, 0) == 0;
     return passed ? Status() : apart.error();
@@ -253,11 +252,10 @@ Status Store::Impl::sync_data() {
   const Status synced =
       update && is_finished ? sync_staged(*update, staged_tree()) : try_sync_data();
   if (synced || partial.note_unsynced()) return synced;
-  return Error{
-      synced.error().code,
+  return synced.error().reworded(
       absl::StrCat(synced.error().message,
                    "; written data may be lost, and the journal could not be updated; remove ",
-                   partial.path().string(), " before fetching again")};
+                   partial.path().string(), " before fetching again"));
 }
 
 Status Store::Impl::try_sync_data() const {
@@ -280,10 +278,10 @@ Status Store::Impl::finish_file(int root, Looker& looker, const Entry& entry) co
                         static_cast<std::uint64_t>(status.st_size) == entry.size_bytes &&
                         (status.st_mode & 07777) == finished_mode(entry, status.st_mode) &&
                         !(options.placement.allocates && has_holes(status));
-  return finished ? Status() : mend_file(root, entry);
+  return finished ? Status() : repair_file(root, entry);
 }
 
-Status Store::Impl::mend_file(int root, const Entry& entry) const {
+Status Store::Impl::repair_file(int root, const Entry& entry) const {
   const fs::path shown = is_folder() ? partial.data_path() / entry.path : partial.data_path();
   // Files with content have been made by their writes; the others are made now.
   if (entry.size_bytes == 0 && is_folder())
@@ -312,14 +310,10 @@ Status Store::Impl::mend_file(int root, const Entry& entry) const {
 Status Store::Impl::finish_link(int root, const Entry& entry) const {
   const fs::path shown = partial.data_path();
   P2P_TRY(make_folders_beneath(root, entry.path, false, shown));
-  const std::size_t slash = entry.path.rfind('/');
-  const std::string name = slash == std::string::npos ? entry.path : entry.path.substr(slash + 1);
-  Fd above;
-  if (slash != std::string::npos) {
-    P2P_ASSIGN(above,
-               open_beneath(root, entry.path.substr(0, slash), O_RDONLY | O_DIRECTORY, 0, shown));
-  }
-  const int folder = above ? above.get() : root;
+  const std::string name = name_part(entry.path);
+  FolderCursor cursor(root);
+  const int folder = cursor.open(folder_part(entry.path));
+  if (folder < 0) return open_error(shown / folder_part(entry.path), errno);
   // One that a crashed commit made may be there; anything else is not ours to have.
   P2P_TRY(remove_tree_at(folder, name, (shown / entry.path).parent_path()));
   if (symlinkat(entry.target.c_str(), folder, name.c_str()) != 0)
@@ -345,7 +339,7 @@ Status Store::Impl::finish_entries(const std::vector<bool>& staged) {
   if (!is_folder()) {
     Entry single = manifest->entries.front();
     single.path = PartialFolder::kData;
-    return linked || !staged.front() ? Status() : mend_file(partial.fd().get(), single);
+    return linked || !staged.front() ? Status() : repair_file(partial.fd().get(), single);
   }
   const int root = data.get();
   if (part && !update) P2P_TRY(remove_others());
@@ -452,8 +446,7 @@ Status Store::Impl::place_update() {
   if (has_outdated_part_record()) {
     const bool is_inside = is_mount_point(AT_FDCWD, target);
     const fs::path folder = is_inside ? target : target.parent_path() / ".";
-    P2P_TRY(PartRecord::remove(Fd(::open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC)),
-                               target_name, folder));
+    P2P_TRY(PartRecord::remove(open_folder(folder), target_name, folder));
   }
   // The descriptors of `present_files` may be those of replaced files.
   P2P_ASSIGN(Fd root, duplicate(update->root(), target));
@@ -649,7 +642,7 @@ Status Store::Impl::open_parent() {
   if (!adds) P2P_TRY(check_new_place(target, manifest->root, options.overwrite));
   is_volume = is_folder() && is_mount_point(AT_FDCWD, target);
   const fs::path folder = record_folder().empty() ? fs::path(".") : record_folder();
-  parent = Fd(::open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  parent = open_folder(folder);
   if (!parent) return system_error("open the folder", folder, errno);
   mount = mount_of_descriptor(parent.get());
   // A part of a volume comes into it file by file, as what is added to it later.
@@ -774,9 +767,8 @@ Status Store::commit() {
   P2P_TRY(sync_fd(impl_->parent.get(), impl_->record_folder()));
   // With --overwrite the old target is in there.
   if (Status removed = impl_->partial.remove(); !removed)
-    return Error{removed.error().code,
-                 absl::StrCat(impl_->target.string(), " is complete and in place, but ",
-                              removed.error().message)};
+    return removed.error().reworded(absl::StrCat(
+        impl_->target.string(), " is complete and in place, but ", removed.error().message));
   // After the removal, which changes the time of a target that holds the partial folder.
   if (impl_->target_folders) P2P_TRY(impl_->target_folders->finish(false));
   impl_->target_folders.reset();

@@ -19,6 +19,7 @@
 #include "content/chunk_reader.h"
 #include "content/manifest.h"
 #include "content/part.h"
+#include "storage/file_set.h"
 #include "storage/metadata.h"
 #include "storage/update_counts.h"
 
@@ -47,10 +48,11 @@ struct StoreOptions {
   // A damaged copy of the content, which need not exist. open() copies its intact chunks.
   std::filesystem::path salvage = {};
   bool salvage_dereferences = false;  // it is read through its symlinks
+  FileSet::Parts salvage_parts = {};
   // Only what matches; nothing: all of it. A target that has a part of this content already gets
   // what it lacks (storage/part_record.h).
   std::optional<PartPatterns> part = std::nullopt;
-  bool checks_space = true;  // open() refuses what the file system has no room for
+  bool checks_space = true;  // open() refuses what the file system has no space for
   Bitfield selected = {};    // the chunks that the space check counts; size 0: all
   // Makes a blob resumable. write_chunk() journals the chunk's entry in `proofs`, and open()
   // restores the entries of the chunks that it resumes.

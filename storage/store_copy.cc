@@ -68,7 +68,7 @@ class Store::Impl::Copier {
   // A part also takes the other files in its chunks, which the hashes cover. commit() removes them.
   Status share_all() {
     const fs::path folder = impl_.is_folder() ? source_ : source_.parent_path();
-    from_ = Fd(::open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    from_ = open_folder(folder);
     if (!from_) return damaged(folder);
     const Manifest& manifest = *impl_.manifest;
     const Bitfield chunks =
@@ -117,13 +117,13 @@ class Store::Impl::Copier {
     const fs::path shown = folder ? impl_.partial.data_path() : impl_.partial.path();
     const Opened file = try_open_beneath(from_.get(), name, O_RDONLY, 0);
     if (file.error_number == EACCES)
-      return Error{ErrorCode::kUsage,
-                   "permission denied: cannot open " + (source_ / name).string()};
+      return Error{ErrorCode::kUsage, "permission denied: cannot open " + (source_ / name).string(),
+                   Cause::kPermissionDenied};
     if (!file.fd || static_cast<std::uint64_t>(file.status.st_size) != entry.size_bytes)
       return damaged(folder ? source_ / name : source_);
     if (folder) P2P_TRY(make_folders_beneath(root, entry.path, false, shown));
-    const int failure = mode_ == CopyMode::kLink ? link(file.fd, root, target, shown)
-                                                 : clone(file.fd, root, target);
+    const int failure =
+        mode_ == CopyMode::kLink ? link(file.fd, root, target) : clone(file.fd, root, target);
     if (failure == 0) return {};
     if (!is_unsupported(failure)) return system_error("copy to", shown / target, failure);
     return Error{
@@ -131,24 +131,18 @@ class Store::Impl::Copier {
         absl::StrCat(
             mode_ == CopyMode::kLink ? "cannot hard-link " : "cannot clone ", source_.string(),
             " to ", impl_.target.string(),
-            ": both must be on one file system that supports it, and this user needs permission")};
+            ": both must be on one file system that supports it, and this user needs permission"),
+        Cause::kUnsupported};
   }
 
   // These two return 0 or an error number.
-  int link(const Fd& file, int root, const std::string& target, const fs::path& shown) const {
-    const std::size_t slash = target.rfind('/');
-    Fd above;
-    if (slash != std::string::npos) {
-      auto opened = open_beneath(root, target.substr(0, slash), O_RDONLY | O_DIRECTORY, 0, shown);
-      if (!opened) return EIO;
-      above = *std::move(opened);
-    }
-    const std::string opened = absl::StrCat("/proc/self/fd/", file.get());
-    const std::string name = slash == std::string::npos ? target : target.substr(slash + 1);
-    return linkat(AT_FDCWD, opened.c_str(), above ? above.get() : root, name.c_str(),
-                  AT_SYMLINK_FOLLOW) == 0
-               ? 0
-               : errno;
+  static int link(const Fd& file, int root, const std::string& target) {
+    FolderCursor cursor(root);
+    const int folder = cursor.open(folder_part(target));
+    if (folder < 0) return EIO;
+    const std::string opened = absl::StrCat("/proc/self/fd/", file.get()), name = name_part(target);
+    return linkat(AT_FDCWD, opened.c_str(), folder, name.c_str(), AT_SYMLINK_FOLLOW) == 0 ? 0
+                                                                                          : errno;
   }
 
   static int clone(const Fd& file, int root, const std::string& target) {

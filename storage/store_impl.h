@@ -1,14 +1,13 @@
 // What a Store is made of, for store.cc and store_copy.cc.
 #pragma once
 
-#include <mutex>
 #include <shared_mutex>
 
 #include "os/rooted.h"
 #include "storage/file_set.h"
+#include "storage/journal.h"
 #include "storage/part_record.h"
 #include "storage/partial_folder.h"
-#include "storage/proof_journal.h"
 #include "storage/store.h"
 #include "storage/update.h"
 
@@ -92,7 +91,7 @@ struct Store::Impl {
   Status restore_staged();
   Status finish_staging();
   Status finish_file(int root, Looker& looker, const Entry& entry) const;
-  Status mend_file(int root, const Entry& entry) const;
+  Status repair_file(int root, const Entry& entry) const;
   Status finish_link(int root, const Entry& entry) const;
   Status move_into_place();
   Status move_by_steps();

@@ -11,7 +11,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "content/part_check.h"
+#include "content/part.h"
 #include "storage/store_impl.h"
 
 namespace p2p {
@@ -95,16 +95,13 @@ Status Store::Impl::remove_others() const {
       continue;
     }
     P2P_TRY(unlink_beneath(root, entry.path, partial.data_path()));
-    if (const std::size_t slash = entry.path.rfind('/'); slash != std::string::npos)
-      folders.insert(entry.path.substr(0, slash));
+    folders.emplace(folder_part(entry.path));
   }
   // Those that led to nothing else; the deepest come first.
   for (auto each = folders.rbegin(); each != folders.rend(); ++each)
-    for (std::string folder = *each; unlinkat(root, folder.c_str(), AT_REMOVEDIR) == 0;) {
-      const std::size_t slash = folder.rfind('/');
-      if (slash == std::string::npos) break;
-      folder.resize(slash);
-    }
+    for (std::string folder = *each;
+         !folder.empty() && unlinkat(root, folder.c_str(), AT_REMOVEDIR) == 0;)
+      folder.resize(folder_part(folder).size());
   return {};
 }
 

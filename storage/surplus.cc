@@ -7,10 +7,9 @@
 #include <algorithm>
 #include <utility>
 
-#include "content/part_filter.h"
 #include "content/path_rules.h"
 #include "os/mounts.h"
-#include "storage/list_folder.h"
+#include "storage/folders.h"
 #include "storage/part_record.h"
 #include "storage/partial_folder.h"
 #include "storage/target_folders.h"

@@ -9,7 +9,6 @@
 
 #include "absl/strings/str_cat.h"
 #include "content/path_rules.h"
-#include "storage/permissions.h"
 
 namespace p2p {
 

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "content/manifest.h"
-#include "storage/folder_cursor.h"
+#include "storage/folders.h"
 #include "storage/metadata.h"
 
 namespace p2p {

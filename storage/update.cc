@@ -10,7 +10,7 @@
 #include <set>
 #include <utility>
 
-#include "storage/permissions.h"
+#include "storage/metadata.h"
 
 namespace p2p {
 namespace {

@@ -4,7 +4,6 @@
 
 #include <algorithm>
 #include <cerrno>
-#include <chrono>
 #include <map>
 #include <utility>
 
@@ -12,11 +11,11 @@
 #include "content/hash_chunks.h"
 #include "content/path_rules.h"
 #include "os/mounts.h"
-#include "storage/in_batches.h"
+#include "os/on_threads.h"
 #include "storage/place.h"
 #include "storage/scan.h"
+#include "storage/seed_state.h"
 #include "storage/staged_tree.h"
-#include "storage/target_hashes.h"
 
 namespace p2p {
 namespace {
@@ -58,8 +57,7 @@ Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manif
   plan->first_names_ = first_chosen_names(content, plan->part_.chosen);
   std::uint64_t end = 0;
   for (const Entry& entry : content.entries) plan->ends_.push_back(end += entry.size_bytes);
-  plan->began_ns_ =
-      std::chrono::nanoseconds(std::chrono::system_clock::now().time_since_epoch()).count();
+  plan->began_ns_ = file_clock_ns();
   P2P_TRY(plan->open_root(target));
   P2P_TRY(plan->look_at_entries());
   P2P_TRY(plan->look_at_folders());
@@ -89,8 +87,7 @@ Status UpdatePlan::open_root(const fs::path& target) {
     else
       P2P_TRY(look_at_target(AT_FDCWD, target.string(), target, manifest_->root, true));
   }
-  root_ = Fd(
-      ::open(shown_root_.empty() ? "." : shown_root_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  root_ = open_folder(shown_root_.empty() ? "." : shown_root_);
   if (!root_ && errno == ENOTDIR)
     return Error{ErrorCode::kExists,
                  target.string() +

@@ -14,10 +14,12 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "content/excludes.h"
+#include "absl/strings/str_join.h"
+#include "absl/strings/substitute.h"
+#include "content/name_pattern.h"
 #include "content/path_rules.h"
 #include "os/rooted.h"
-#include "storage/list_folder.h"
+#include "storage/folders.h"
 #include "storage/metadata.h"
 #include "storage/part_record.h"
 #include "storage/partial_folder.h"
@@ -25,6 +27,115 @@
 
 namespace p2p {
 namespace {
+
+// What a walk tells the user. Notes give a count and a few examples; refusals are all
+// listed.
+class WalkReport {
+ public:
+  enum Topic : std::size_t {
+    kSocket,
+    kFifo,
+    kDevice,
+    kUnfinished,
+    kUnreadableLostAndFound,
+    kOutsideLink,
+    kPrivate,
+    kSetuid,
+    kBackslash,
+    kDeep,
+    kTopics
+  };
+
+  // `on_refused` may be null. It is called only if there is more than one refusal.
+  explicit WalkReport(OnRefused on_refused) : on_refused_(std::move(on_refused)) {}
+
+  void note(Topic topic, const std::string& example);
+  // A sentence for each topic that was noted.
+  std::vector<std::string> notes() const;
+
+  // `path` is within the content; empty for its root, which cannot be left out.
+  void refuse(Error why, const std::string& path);
+  std::size_t refused() const { return refused_; }
+  // The error of the whole walk, if anything was refused.
+  Status verdict(const std::filesystem::path& root) const;
+
+ private:
+  struct Noted {
+    std::size_t count = 0;
+    std::vector<std::string> examples;
+  };
+
+  OnRefused on_refused_;
+  std::array<Noted, kTopics> noted_;
+  std::size_t refused_ = 0;
+  std::optional<Error> first_refusal_;
+};
+
+constexpr std::size_t kMaxNoteExamples = 8;
+
+// In `text`, $0 is the count with its noun, and $1 the examples.
+struct NoteWording {
+  const char *one, *many, *text;
+};
+
+constexpr std::array<NoteWording, WalkReport::kTopics> kNoteWordings = {{
+    {"socket", "sockets", "skipped $0: $1"},
+    {"FIFO", "FIFOs", "skipped $0: $1"},
+    {"device", "devices", "skipped $0: $1"},
+    {"unfinished fetch", "unfinished fetches", "skipped $0: $1"},
+    {"folder", "folders", "skipped $0 that only root can read: $1"},
+    {"symlink leads", "symlinks lead",
+     "$0 out of the folder, and may be dangling in a copy: $1; pass -L (--dereference) to seed the "
+     "targets instead"},
+    {"private file or folder", "private files or folders",
+     "$0 will be readable by other users in a copy: $1; pass --archive to keep modes"},
+    {"file", "files", "$0 will lose the setuid or setgid bit: $1; pass --archive to keep modes"},
+    {"name contains", "names contain",
+     "older versions of p2p cannot fetch this, because $0 a backslash: $1"},
+    {"path is", "paths are",
+     "versions of p2p before 0.2 cannot fetch this, because $0 100 folders deep: $1"},
+}};
+
+void WalkReport::note(Topic topic, const std::string& example) {
+  if (++noted_[topic].count <= kMaxNoteExamples) noted_[topic].examples.push_back(example);
+}
+
+std::vector<std::string> WalkReport::notes() const {
+  std::vector<std::string> notes;
+  for (std::size_t topic = 0; topic < kTopics; ++topic) {
+    const auto& [count, examples] = noted_[topic];
+    if (count == 0) continue;
+    std::string listed = absl::StrJoin(examples, ", ");
+    if (count > examples.size())
+      absl::StrAppend(&listed, " and ", count - examples.size(), " more");
+    const NoteWording& wording = kNoteWordings[topic];
+    notes.push_back(absl::Substitute(
+        wording.text, absl::StrCat(count, " ", count == 1 ? wording.one : wording.many), listed));
+  }
+  return notes;
+}
+
+void WalkReport::refuse(Error why, const std::string& path) {
+  if (!path.empty())
+    absl::StrAppend(&why.message, "; skip it with --exclude ", exclude_argument(path));
+  if (++refused_ == 1) {
+    first_refusal_ = std::move(why);
+  } else if (on_refused_) {
+    if (refused_ == 2) on_refused_(first_refusal_->message);
+    on_refused_(why.message);
+  } else if (refused_ <= kMaxNoteExamples) {
+    absl::StrAppend(&first_refusal_->message, ". ", why.message);
+  }
+}
+
+Status WalkReport::verdict(const std::filesystem::path& root) const {
+  if (refused_ == 0) return {};
+  if (refused_ == 1) return *first_refusal_;
+  return first_refusal_->reworded(
+      absl::StrCat(refused_, " paths in ", root.string(), " cannot be seeded",
+                   on_refused_ ? "; fix them, or pass the --exclude flags listed above"
+                               : ", among them: " + first_refusal_->message));
+}
 
 namespace fs = std::filesystem;
 
@@ -61,7 +172,7 @@ Error special_file(const fs::path& path) {
 Error bad_name(const fs::path& path, const Error& why) {
   // It is no link from outside that is malformed, but a path of this host's that cannot travel.
   return Error{why.code == ErrorCode::kLimit ? ErrorCode::kLimit : ErrorCode::kIo,
-               absl::StrCat("cannot seed ", path.string(), ": ", why.message)};
+               absl::StrCat("cannot seed ", path.string(), ": ", why.message), why.cause};
 }
 
 Error too_many_entries(const fs::path& folder) {
@@ -282,13 +393,6 @@ class Walk {
   std::unordered_map<std::string, Archived> archived_;  // by path, of entries and folders
 };
 
-Result<fs::path> resolved(const fs::path& path) {
-  std::error_code failure;
-  fs::path real = fs::canonical(path, failure);
-  if (failure) return system_error("find", path, failure.value());
-  return real;
-}
-
 Status set_name(Manifest& manifest, const fs::path& path, const WalkOptions& options) {
   manifest.name = options.name.empty() ? path.filename().string() : options.name;
   const Status sound = check_name(manifest.name);
@@ -331,8 +435,7 @@ Status walk_several(const std::vector<fs::path>& given, const std::vector<fs::pa
           ErrorCode::kUsage,
           absl::StrCat("both ", other->second.string(), " and ", given[i].string(), " would be '",
                        name, "' in the content; rename one of them, or seed their parent folder")};
-    const std::string place = real[i].lexically_relative(walked.root).string();
-    if (place != name) walked.parts.emplace(name, place);
+    walked.parts.emplace(name, real[i].lexically_relative(walked.root).string());
     P2P_TRY(walk.add(AT_FDCWD, {real[i].string()}, name, given[i]));
   }
   return {};
@@ -343,7 +446,7 @@ Status walk_several(const std::vector<fs::path>& given, const std::vector<fs::pa
 Result<Walked> walk_paths(const std::vector<fs::path>& paths, const WalkOptions& options) {
   std::vector<fs::path> real;
   for (const fs::path& path : paths) {
-    P2P_ASSIGN(fs::path one, resolved(path));
+    P2P_ASSIGN(fs::path one, real_path(path));
     real.push_back(std::move(one));
   }
   Walked walked;

@@ -2,20 +2,23 @@
 #pragma once
 
 #include <filesystem>
+#include <functional>
 #include <string>
 #include <vector>
 
 #include "base/result.h"
+#include "content/excludes.h"
 #include "content/manifest.h"
-#include "content/tree_options.h"
 #include "storage/file_set.h"
-#include "storage/walk_report.h"
 
 namespace p2p {
 
+// Gets a line for each path that cannot be seeded: the reason, and the flag that leaves it out.
+using OnRefused = std::function<void(const std::string& line)>;
+
 struct WalkOptions {
   std::string name;  // of the content; empty: that of the path, or of the folder that all lie in
-  // False: what cannot travel is passed over, and who may read what is found out when it is read.
+  // False: what cannot travel is skipped, and who may read what is found out when it is read.
   bool refuses = true;
   TreeOptions tree = {};
   OnRefused on_refused = nullptr;
@@ -24,7 +27,7 @@ struct WalkOptions {
 struct Walked {
   Manifest manifest;           // without a chunk size and hashes
   std::filesystem::path root;  // for FileSet: the file, or the folder that all of it lies in
-  FileSet::Parts parts;        // for FileSet, too
+  FileSet::Parts parts;        // for FileSet, too; one for each of several paths
   // What the person should know, a sentence each: what was left out, and who cannot fetch it.
   std::vector<std::string> notes;
 };

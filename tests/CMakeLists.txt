@@ -5,8 +5,9 @@ find_program(Python3_EXECUTABLE python3 HINTS /usr/bin)
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 include(Catch)
 include(unity.cmake)
-# What is tested is compiled as it is shipped; the tests themselves need a third less time so.
-add_compile_options($<$<CONFIG:RelWithDebInfo>:-O1>)
+# The code under test is compiled as it is shipped. The tests themselves are compiled for a short build.
+add_compile_options($<$<CONFIG:RelWithDebInfo,Sanitize>:-Og> $<$<CONFIG:RelWithDebInfo>:-g0>)
+add_compile_definitions(CATCH_CONFIG_FAST_COMPILE)
 add_library(catch_main STATIC support/catch_main.cc)
 target_link_libraries(catch_main PUBLIC Catch2::Catch2)
 # A test name that ctest mangles, such as one with a semicolon, must fail and not pass without running.
@@ -17,16 +18,26 @@ else()
   target_include_directories(catch_main SYSTEM PUBLIC support/catch2_v3)
 endif()
 
-# The thread sanitizer makes some twenty times as slow.
+# Sanitizers make some tests twenty times as slow.
 set(P2P_TEST_TIMEOUT 120)
-if(P2P_SANITIZE MATCHES thread)
+set(P2P_PYTHON_TIMEOUT 300)
+if(P2P_SANITIZE)
   set(P2P_TEST_TIMEOUT 600)
+  set(P2P_PYTHON_TIMEOUT 1200)
 endif()
+
+# `./dev test` runs four entries on each core, since most of them wait. An entry that computes takes all four.
+set(P2P_CORE 4)
+set(P2P_WAITING_TESTS agent doctor engine http images net node origin os redis)
 
 # p2p_discover_tests(NAME): one entry for each test case of the target NAME_tests.
 function(p2p_discover_tests name)
+  set(processors ${P2P_CORE})
+  if(name IN_LIST P2P_WAITING_TESTS)
+    set(processors 1)
+  endif()
   catch_discover_tests(${name}_tests TEST_PREFIX "${name}: " ${P2P_CATCH_OPTIONS}
-                       PROPERTIES TIMEOUT ${P2P_TEST_TIMEOUT} SKIP_RETURN_CODE 77)
+                       PROPERTIES TIMEOUT ${P2P_TEST_TIMEOUT} SKIP_RETURN_CODE 77 PROCESSORS ${processors})
 endfunction()
 
 # p2p_python_test(NAME TESTS [PROPERTY VALUE]...): TESTS is a unittest file or MODULE.CLASS in this folder.
@@ -34,7 +45,7 @@ function(p2p_python_test name tests)
   add_test(NAME "${name}"
            COMMAND ${Python3_EXECUTABLE} ${CMAKE_SOURCE_DIR}/tests/support/run_unittest.py ${tests}
            WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
-  set_tests_properties("${name}" PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 ${ARGN}
+  set_tests_properties("${name}" PROPERTIES TIMEOUT ${P2P_PYTHON_TIMEOUT} SKIP_RETURN_CODE 77 ${ARGN}
                        ENVIRONMENT "P2P_BINARY=$<TARGET_FILE:p2p>;P2P_BUILD=${CMAKE_BINARY_DIR};PYTHONDONTWRITEBYTECODE=1")
 endfunction()
 

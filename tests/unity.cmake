@@ -1,6 +1,6 @@
 # Unity builds for tests; see p2p_unity(). Test sources reuse names freely, so each one is included inside
 # a namespace of its own, after the headers of all of them.
-set(P2P_TEST_BATCH_SIZE 12)
+set(P2P_TEST_BATCH_SIZE 24)
 
 # p2p_add_test_batch(TARGET NUMBER SOURCE...)
 function(p2p_add_test_batch target number)

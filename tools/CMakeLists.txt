@@ -33,7 +33,6 @@ add_executable(p2p
   p2p/grant_port.cc
   p2p/http_options.cc
   p2p/image_replication.cc
-  p2p/image_request.cc
   p2p/images_command.cc
   p2p/images_options.cc
   p2p/inspect_command.cc
@@ -54,6 +53,7 @@ add_executable(p2p
   p2p/process.cc
   p2p/progress_line.cc
   p2p/publish_command.cc
+  p2p/publish_references.cc
   p2p/publish_run.cc
   p2p/releases_command.cc
   p2p/rollout_wait.cc
@@ -61,6 +61,8 @@ add_executable(p2p
   p2p/reachability_command.cc
   p2p/replica_call.cc
   p2p/replicas_command.cc
+  p2p/drain_command.cc
+  p2p/hosts_command.cc
   p2p/replicate_command.cc
   p2p/runtime_setup_command.cc
   p2p/seed_command.cc

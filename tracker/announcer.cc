@@ -90,7 +90,7 @@ void Announcer::on_owner_connected(OwnerNumber owner, Time now) {
   link->told_complete = false;
   link->report_at = kNever;
   link->interval = kDefaultInterval;
-  link->hungry_wait = kHungryInterval;
+  link->hungry_wait.reset();
   announce(*link, Event::kStarted);
 }
 
@@ -121,10 +121,10 @@ void Announcer::on_handout(OwnerLink& link, const Handout& handout) {
   if (word_) actions_.push_back(HeardWord{link.number, handout.word});
   if (!link.awaiting || handout.interval == Duration::zero()) return;
   link.awaiting = false;
-  if (!link.accepted) link.hungry_wait = kHungryInterval;
+  if (!link.accepted) link.hungry_wait.reset();
   link.accepted = true;
   link.failed = false;
-  link.retry = kFirstRetry;
+  link.retry.reset();
   link.interval = std::clamp(handout.interval, kMinInterval, kMaxInterval);
   settle();
 }
@@ -145,10 +145,9 @@ void Announcer::report(OwnerLink& link) {
 void Announcer::on_refusal(OwnerLink& link, const Refusal& refusal) {
   // The next announce says `started` again. Until one is taken another owner is needed. A refusal
   // that follows another unasked changes nothing.
-  if (link.accepted) link.hungry_wait = kHungryInterval;
+  if (link.accepted) link.hungry_wait.reset();
   if (link.awaiting || link.accepted) {
-    link.retry_at = now_ + jittered(std::min(link.hungry_wait, link.interval));
-    link.hungry_wait = std::min(2 * link.hungry_wait, kMaxInterval);
+    link.retry_at = now_ + with_jitter(std::min(link.hungry_wait.next(), link.interval), random_);
   }
   link.awaiting = false;
   link.accepted = false;
@@ -172,14 +171,14 @@ void Announcer::set_progress(std::uint16_t have_permille, bool complete, Time no
 void Announcer::set_wanted(std::size_t peers, Time now) {
   now_ = std::max(now_, now);
   if (peers > wanted_)
-    for (OwnerLink& link : links_) link.hungry_wait = kHungryInterval;
+    for (OwnerLink& link : links_) link.hungry_wait.reset();
   wanted_ = peers;
 }
 
 void Announcer::set_starving(bool starving, Time now) {
   now_ = std::max(now_, now);
   if (starving && !starving_)
-    for (OwnerLink& link : links_) link.hungry_wait = kHungryInterval;
+    for (OwnerLink& link : links_) link.hungry_wait.reset();
   starving_ = starving;
 }
 
@@ -224,7 +223,7 @@ Time Announcer::due(const OwnerLink& link) const {
   if (link.awaiting) return link.announced_at + kAnswerTimeout;
   if (!link.accepted) return link.retry_at;
   return link.announced_at +
-         (is_hungry() ? std::min(link.hungry_wait, link.interval) : link.interval);
+         (is_hungry() ? std::min(link.hungry_wait.current(), link.interval) : link.interval);
 }
 
 Time Announcer::next_timeout() const {
@@ -245,8 +244,7 @@ void Announcer::on_timeout(Time now) {
     } else if (link.awaiting) {
       give_up(link, "the announce timed out");
     } else {
-      if (is_hungry() && link.accepted)
-        link.hungry_wait = std::min(2 * link.hungry_wait, kMaxInterval);
+      if (is_hungry() && link.accepted) link.hungry_wait.next();
       announce(link, link.accepted ? Event::kNone : Event::kStarted);
     }
   }
@@ -278,19 +276,13 @@ void Announcer::give_up(OwnerLink& link, std::string reason) {
   fail(link);
 }
 
-Duration Announcer::jittered(Duration wait) {
-  const double share = 0.5 + 0.5 * random_.unit();
-  return from_seconds(to_seconds(wait) * share);
-}
-
 void Announcer::fail(OwnerLink& link) {
   link.state = State::kWaiting;
   link.failed = true;
   link.accepted = false;
   link.awaiting = false;
   link.report_at = kNever;
-  link.retry_at = now_ + jittered(link.retry);
-  link.retry = std::min(2 * link.retry, kLastRetry);
+  link.retry_at = now_ + with_jitter(link.retry.next(), random_);
   settle();
 }
 

@@ -13,6 +13,7 @@
 #include <variant>
 #include <vector>
 
+#include "base/backoff.h"
 #include "base/endpoint.h"
 #include "base/id.h"
 #include "base/random.h"
@@ -139,16 +140,16 @@ class Announcer {
   struct OwnerLink {
     OwnerNumber number = 0;
     State state = State::kIdle;
-    bool failed = false;           // since its last Handout: it is passed over
-    Duration retry = kFirstRetry;  // before jitter
-    Time retry_at;                 // while waiting, and after a refusal
+    bool failed = false;  // since its last Handout: it is passed over
+    Backoff retry{kFirstRetry, kLastRetry};
+    Time retry_at;  // while waiting, and after a refusal
     // Of the connection:
     Time announced_at;
     bool awaiting = false;       // an answer to the announce of announced_at
     bool accepted = false;       // it answered with a Handout
     bool told_complete = false;  // an announce said so
     Duration interval = kDefaultInterval;
-    Duration hungry_wait = kHungryInterval;
+    Backoff hungry_wait{kHungryInterval, kMaxInterval};
     // It has asked for reports up to the first; the next is due at the second.
     Time watched_until = Time::min(), report_at = kNever;
   };
@@ -166,7 +167,6 @@ class Announcer {
   void on_handout(OwnerLink& link, const Handout& handout);
   void on_refusal(OwnerLink& link, const Refusal& refusal);
   void give_up(OwnerLink& link, std::string reason);
-  Duration jittered(Duration wait);
   void fail(OwnerLink& link);
 
   AnnouncerConfig config_;

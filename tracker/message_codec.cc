@@ -68,7 +68,7 @@ void write(CanonicalWriter& writer, const Announce& announce) {
   if (announce.word) writer.bin(*announce.word);
   if (!announce.report) return;
   const auto& shown = announce.report->shown;
-  writer.array(shown ? kShownReportElements : kPairElements);
+  writer.array(shown ? kShownReportElements + !shown->host.empty() : kPairElements);
   writer.boolean(announce.report->is_first);
   writer.bin(announce.report->sealed);
   if (!shown) return;
@@ -76,6 +76,7 @@ void write(CanonicalWriter& writer, const Announce& announce) {
   writer.uint(shown->release);
   writer.uint(shown->state);
   writer.uint(shown->runs);
+  if (!shown->host.empty()) writer.str(shown->host);
 }
 
 void write(CanonicalWriter& writer, const Lookup& lookup) {
@@ -326,8 +327,10 @@ FollowerReport read_report_of_follower(CanonicalReader& reader) {
   shown.release = reader.uint(UINT64_MAX, "release");
   shown.state = static_cast<std::uint8_t>(reader.uint(UINT8_MAX, "state"));
   shown.runs = reader.uint(UINT64_MAX, "runs");
+  const bool has_host = elements > kShownReportElements;
+  if (has_host) shown.host = reader.str(kMaxShownNameBytes, "host");
   report.shown = std::move(shown);
-  reader.skip(elements - kShownReportElements, "report");
+  reader.skip(elements - kShownReportElements - has_host, "report");
   return report;
 }
 

@@ -56,6 +56,7 @@ struct ShownFollower {
   std::uint64_t release = 0;  // that it has, or is to have
   std::uint8_t state = 0;     // tracker/follower_state.h; later versions may know others
   std::uint64_t runs = 0;     // the release that is current there
+  std::string host = {};      // its host name, for `p2p drain HOST`; empty before version 0.3
   bool operator==(const ShownFollower&) const = default;
 };
 

@@ -39,56 +39,59 @@ std::optional<Duration> uptime_in(const Reports& response) {
       std::min(get_u64(response.reports[0].sealed.data()), kMaxUptimeMs));
 }
 
-NameTable::Heard NameTable::check(const Name* known, const SwarmId& name, ByteView word,
+NameTable::Heard NameTable::check(const Name* known, const SwarmId& name, ByteView signed_record,
                                   std::optional<SignedRecord>& later) const {
-  if (word.empty() || (known != nullptr && std::ranges::equal(known->word, word)))
+  if (signed_record.empty() ||
+      (known != nullptr && std::ranges::equal(known->signed_record, signed_record)))
     return Heard::kNothing;
-  auto decoded = SignedRecord::decode(word);
+  auto decoded = SignedRecord::decode(signed_record);
   if (!decoded || decoded->swarm() != name) return Heard::kFalse;
   // Signatures take time: what is older is not looked at.
-  if (known != nullptr && !known->word.empty() && decoded->rank() <= known->rank)
+  if (known != nullptr && !known->signed_record.empty() && decoded->rank() <= known->rank)
     return Heard::kNothing;
   if (!decoded->is_genuine()) return Heard::kFalse;
   later = *std::move(decoded);
   return Heard::kNews;
 }
 
-NameTable::Heard NameTable::take(Name& name, ByteView word,
+NameTable::Heard NameTable::take(Name& name, ByteView signed_record,
                                  const std::optional<SignedRecord>& later) {
   if (!later) return Heard::kNothing;
-  name.word.assign(word.begin(), word.end());
+  name.signed_record.assign(signed_record.begin(), signed_record.end());
   name.rank = later->rank();
+  ++changes_;
   // Running followers announce again at once. Those that are gone must not crowd out the canaries.
   name.first.clear();
   return Heard::kNews;
 }
 
-NameTable::Heard NameTable::hear(const SwarmId& name, ByteView word, ConnectionId from,
+NameTable::Heard NameTable::hear(const SwarmId& name, ByteView signed_record, ConnectionId from,
                                  const std::optional<IpAddress>& founder, Time now) {
   auto found = names_.find(name);
   std::optional<SignedRecord> later;
-  if (check(found == names_.end() ? nullptr : &found->second, name, word, later) == Heard::kFalse)
+  if (check(found == names_.end() ? nullptr : &found->second, name, signed_record, later) ==
+      Heard::kFalse)
     return Heard::kFalse;
   if (found == names_.end()) {
     const auto own = founder ? names_of_.find(*founder) : names_of_.end();
     if (own != names_of_.end() && own->second >= kMaxNamesOfAddress) return Heard::kFull;
-    if (!make_room(now)) return Heard::kFull;
+    if (!free_space(now)) return Heard::kFull;
     found = names_.try_emplace(name).first;
     found->second.founder = founder;
     if (founder) ++names_of_[*founder];
   }
   found->second.spoken_of = now;
   follower_count_ += found->second.followers.insert(from).second;
-  return take(found->second, word, later);
+  return take(found->second, signed_record, later);
 }
 
-NameTable::Heard NameTable::hear_stored(const SwarmId& name, ByteView word, Time now) {
+NameTable::Heard NameTable::hear_stored(const SwarmId& name, ByteView signed_record, Time now) {
   const auto found = names_.find(name);
   if (found == names_.end()) return Heard::kNothing;
   std::optional<SignedRecord> later;
-  if (check(&found->second, name, word, later) == Heard::kFalse) return Heard::kFalse;
+  if (check(&found->second, name, signed_record, later) == Heard::kFalse) return Heard::kFalse;
   found->second.spoken_of = now;
-  return take(found->second, word, later);
+  return take(found->second, signed_record, later);
 }
 
 void NameTable::leave(const SwarmId& name, ConnectionId connection, const PeerId& follower) {
@@ -96,7 +99,7 @@ void NameTable::leave(const SwarmId& name, ConnectionId connection, const PeerId
   if (found == names_.end()) return;
   follower_count_ -= found->second.followers.erase(connection);
   found->second.shown.erase(follower);  // it may come back under another id
-  if (found->second.followers.empty() && found->second.word.empty()) erase(name);
+  if (found->second.followers.empty() && found->second.signed_record.empty()) erase(name);
 }
 
 void NameTable::erase(const SwarmId& name) {
@@ -131,7 +134,8 @@ void NameTable::report(const SwarmId& name, const PeerId& follower, const Follow
   const Serial serial = next_serial_++;
   all_reports_.emplace(serial, std::pair(name, follower));
   known.serials.insert(serial);
-  known.reports[follower] = {report.sealed, now, serial, source};
+  known.reports[follower] = {report.sealed, now, serial, source,
+                             report.shown ? report.shown->host : ""};
   if (report.shown) known.shown[follower] = *report.shown;
   if (report.is_first) known.first.insert(follower);
   if (source) {
@@ -142,6 +146,29 @@ void NameTable::report(const SwarmId& name, const PeerId& follower, const Follow
   }
   if (known.serials.size() > kMaxReportsOfName) erase_report(*known.serials.begin());
   if (all_reports_.size() > limits_.reports) erase_report(all_reports_.begin()->first);
+}
+
+NameTable::Retired NameTable::retire(const std::string& host) {
+  Retired retired;
+  for (auto next = all_reports_.begin(); next != all_reports_.end() && !host.empty();) {
+    const auto [serial, place] = *next++;
+    const Name& name = names_.at(place.first);
+    if (name.reports.at(place.second).host != host) continue;
+    const bool is_connected = name.shown.contains(place.second);
+    ++(is_connected ? retired.connected : retired.removed);
+    if (!is_connected) erase_report(serial);
+  }
+  return retired;
+}
+
+bool NameTable::restore(ByteView signed_record, Time now) {
+  const auto record = SignedRecord::decode(signed_record);
+  if (!record || !record->is_genuine() || names_.contains(record->swarm()) || !free_space(now))
+    return false;
+  Name& name = names_[record->swarm()];
+  name.spoken_of = now;
+  take(name, signed_record, *record);
+  return true;
 }
 
 Reports NameTable::reports(const ReportsRequest& request, Time now) const {
@@ -174,7 +201,7 @@ Reports NameTable::reports(const ReportsRequest& request, Time now) const {
 
 // Names that nobody follows go when their time is over; where that is not enough, the one that was
 // spoken of longest ago.
-bool NameTable::make_room(Time now) {
+bool NameTable::free_space(Time now) {
   if (names_.size() < kMaxNames) return true;
   std::vector<SwarmId> over;
   for (const auto& [id, name] : names_)
@@ -217,10 +244,10 @@ std::vector<NameView> NameTable::views(std::size_t most) const {
   return views;
 }
 
-const Bytes& NameTable::word(const SwarmId& name) const {
+const Bytes& NameTable::signed_record(const SwarmId& name) const {
   static const Bytes kNone;
   const auto found = names_.find(name);
-  return found == names_.end() ? kNone : found->second.word;
+  return found == names_.end() ? kNone : found->second.signed_record;
 }
 
 const std::set<ConnectionId>& NameTable::followers(const SwarmId& name) const {

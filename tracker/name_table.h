@@ -1,8 +1,8 @@
-// NameTable: the last word of each name that an owner was told of (crypto/signed_record.h), and who
-// is connected to hear of the next.
+// NameTable: the latest record of each name that an owner was told of (crypto/signed_record.h), and
+// who is connected to hear of the next.
 //
-// Who follows a name says its word with every announce, so that an owner that has forgotten it, or
-// never heard it, has it from the first follower that comes.
+// Who follows a name sends its record with every announce, so that an owner that has forgotten it,
+// or never heard it, has it from the first follower that comes.
 #pragma once
 
 #include <cstddef>
@@ -29,7 +29,7 @@ inline constexpr std::size_t kMaxNames = 10'000;
 inline constexpr std::size_t kMaxNamesOfAddress = 1000;
 // Of a name that nobody follows, since somebody last spoke of it.
 inline constexpr Duration kNameLife = std::chrono::hours(24 * 30);
-// Reports of a name; TableLimits has the totals. The oldest make room, since a restarted follower
+// Reports of a name; TableLimits has the totals. The oldest free space, since a restarted follower
 // leaves its report behind, and a running one repeats it with each announce.
 inline constexpr std::size_t kMaxReportsOfName = 20'000;
 inline constexpr Duration kReportLife = std::chrono::hours(24);
@@ -58,7 +58,7 @@ class NameTable {
  public:
   enum class Heard {
     kNothing,  // nothing that is not known, or older
-    kNews,     // it is the last word now
+    kNews,     // it is the latest record now
     kFalse,    // nobody who may speak for the name has said it
     kFull,     // there are too many names that somebody follows, or of this address
   };
@@ -66,12 +66,13 @@ class NameTable {
   explicit NameTable(const TableLimits& limits = {}, Time now = {})
       : limits_(limits), started_(now) {}
 
-  // The connection follows the name from now on. `word`: the last that it knows; empty: none.
-  // `founder`: whose name it is to count as where nobody follows it yet; nothing: nobody's.
-  Heard hear(const SwarmId& name, ByteView word, ConnectionId from,
+  // The connection follows the name from now on. `signed_record`: the last that it knows; empty:
+  // none. `founder`: whose name it is to count as where nobody follows it yet; nothing: nobody's.
+  Heard hear(const SwarmId& name, ByteView signed_record, ConnectionId from,
              const std::optional<IpAddress>& founder, Time now);
-  // The same of a word that nobody who is connected has said. Of a name that is not known: nothing.
-  Heard hear_stored(const SwarmId& name, ByteView word, Time now);
+  // The same of a record that nobody who is connected has said. Of a name that is not known:
+  // nothing.
+  Heard hear_stored(const SwarmId& name, ByteView signed_record, Time now);
   void leave(const SwarmId& name, ConnectionId connection, const PeerId& follower);
 
   // How a follower stands: the last that it said, also when it has gone.
@@ -81,8 +82,19 @@ class NameTable {
   // Of those that were heard within kReportLife.
   Reports reports(const ReportsRequest& request, Time now) const;
 
+  struct Retired {
+    std::uint32_t removed = 0, connected = 0;
+  };
+  // Removes the reports of the followers on this host that are no longer connected.
+  Retired retire(const std::string& host);
+
+  // Adds a name from an earlier run. False if the record is invalid, or the name is known.
+  bool restore(ByteView signed_record, Time now);
+  // Rises with each new signed record.
+  std::uint64_t changes() const { return changes_; }
+
   // Empty: none.
-  const Bytes& word(const SwarmId& name) const;
+  const Bytes& signed_record(const SwarmId& name) const;
   const std::set<ConnectionId>& followers(const SwarmId& name) const;
   std::size_t size() const { return names_.size(); }
   bool contains(const SwarmId& name) const { return names_.contains(name); }
@@ -98,25 +110,26 @@ class NameTable {
     Time heard;
     Serial serial = 0;
     std::optional<IpAddress> source;
+    std::string host;
   };
   struct Name {
-    Bytes word;
+    Bytes signed_record;
     std::pair<std::uint64_t, std::uint64_t> rank;
     std::set<ConnectionId> followers;
     std::map<PeerId, StoredReport> reports;
     std::set<Serial> serials;
-    std::set<PeerId> first;  // whose reports are of the first step: all who wait ask for these
+    std::set<PeerId> first;  // whose reports are of the canary stage: all who wait ask for these
     std::map<PeerId, ShownFollower> shown;  // of those that are connected
     Time spoken_of;
     std::optional<IpAddress> founder;
   };
 
-  // Sets `later` where the word is later than the one that is known, and genuine. kFalse: it is
+  // Sets `later` where the record is later than the one that is known, and genuine. kFalse: it is
   // not.
-  Heard check(const Name* known, const SwarmId& name, ByteView word,
+  Heard check(const Name* known, const SwarmId& name, ByteView signed_record,
               std::optional<SignedRecord>& later) const;
-  static Heard take(Name& name, ByteView word, const std::optional<SignedRecord>& later);
-  bool make_room(Time now);
+  Heard take(Name& name, ByteView signed_record, const std::optional<SignedRecord>& later);
+  bool free_space(Time now);
   void erase(const SwarmId& name);
   void erase_report(Serial serial);
 
@@ -128,6 +141,7 @@ class NameTable {
   std::map<Serial, std::pair<SwarmId, PeerId>> all_reports_;
   absl::flat_hash_map<IpAddress, std::set<Serial>> reports_of_;  // by source
   Serial next_serial_ = 0;
+  std::uint64_t changes_ = 0;
 };
 
 }  // namespace p2p::tracker

@@ -191,7 +191,8 @@ void Owner::on_announce(ConnectionId id, Connection& connection, const Announce&
 
 void Owner::tell_followers(const SwarmId& name, std::optional<ConnectionId> but) {
   for (const ConnectionId follower : names_.followers(name))
-    if (follower != but) send(follower, Handout{name, Duration::zero(), {}, names_.word(name)});
+    if (follower != but)
+      send(follower, Handout{name, Duration::zero(), {}, names_.signed_record(name)});
 }
 
 // It fetches nothing, and is in no peer table.
@@ -226,7 +227,7 @@ std::optional<Bytes> Owner::hear_word(ConnectionId id, const Connection& connect
     case NameTable::Heard::kNothing:
       break;
   }
-  const Bytes& last = names_.word(name);
+  const Bytes& last = names_.signed_record(name);
   return last == *announce.word ? Bytes() : last;
 }
 

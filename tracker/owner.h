@@ -283,6 +283,14 @@ class Owner {
   void on_timeout(Time now);
   std::optional<OwnerAction> poll_action();
 
+  bool restore_name(ByteView signed_record) { return names_.restore(signed_record, now_); }
+  NameTable::Retired retire_followers(const std::string& host) { return names_.retire(host); }
+  // Of an open connection; otherwise empty.
+  std::string address_of(ConnectionId id) const {
+    const auto found = connections_.find(id);
+    return found == connections_.end() ? "" : found->second.observed.to_string();
+  }
+
   // For the daemon's log, its metrics and tests.
   const PeerTable& table() const { return table_; }
   const NameTable& names() const { return names_; }

@@ -148,7 +148,8 @@ void Owner::on_stored_word(const SwarmId& name, ByteView word, Time now) {
       return tell_followers(name);
     case NameTable::Heard::kNothing:
       // An older one, or none: another owner may have written later than this one has heard.
-      if (const Bytes& last = names_.word(name); !last.empty() && !std::ranges::equal(last, word))
+      if (const Bytes& last = names_.signed_record(name);
+          !last.empty() && !std::ranges::equal(last, word))
         actions_.push_back(StoreWord{name, last});
       return;
     case NameTable::Heard::kFalse:

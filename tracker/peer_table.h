@@ -18,6 +18,7 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "absl/container/flat_hash_set.h"
+#include "base/backoff.h"
 #include "base/endpoint.h"
 #include "base/id.h"
 #include "base/limits.h"
@@ -225,7 +226,7 @@ class PeerTable {
     Groups groups;
     std::vector<Slot> gateways;  // in order of appointment
     Time change_at = Time::min();
-    Duration term = kFirstGatewayTerm;
+    Backoff term{kFirstGatewayTerm, kLastGatewayTerm};
   };
   using ZoneKey = std::pair<std::uint32_t, std::string>;
 

@@ -63,8 +63,7 @@ bool PeerTable::appoint(const SwarmId& swarm, const PeerId& peer, bool starving,
   Zone& zone = zones_[entry.zone];
   if (zone.gateways.size() >= kGateways) {
     if (!starving || now < zone.change_at) return false;
-    zone.change_at = now + zone.term;
-    zone.term = std::min(2 * zone.term, kLastGatewayTerm);
+    zone.change_at = now + zone.term.next();
     dismiss(zone.gateways.front());
   }
   zone.gateways.push_back(slot);

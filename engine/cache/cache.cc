@@ -1,9 +1,7 @@
 #include "engine/cache/cache.h"
 
-#include <utility>
-
+#include "engine/background_jobs.h"
 #include "net/log.h"
-#include "node/download.h"
 #include "storage/walk.h"
 
 namespace p2p::engine {
@@ -37,68 +35,62 @@ void Cache::change(std::function<Status(const Catalog&)> apply, OnDone done) {
       lifetime_.guard([&loop = loop_, deliver] { loop.post(deliver); }));
 }
 
-std::filesystem::path Cache::data_of(const Holding& holding) const {
-  return catalog_->data_of(holding);
+std::filesystem::path Cache::data_of(const EntryRecord& record) const {
+  return catalog_->data_of(record);
 }
 
 // Pending changes come first: an entry that was just removed may still be on the disk.
-void Cache::look(const Holding& holding, std::function<void(Found)> done) {
-  change(nullptr, [this, holding, done = std::move(done)](const Status&) {
-    auto found = std::make_shared<Found>();
-    loop_.work(
-        data_of(holding), net::Loop::Job::kShort,
-        [catalog = catalog_, holding, found] { *found = catalog->look(holding); },
-        [found, done] { done(std::move(*found)); });
+void Cache::look(const EntryRecord& record, std::function<void(Found)> done) {
+  change(nullptr, [this, record, done = std::move(done)](const Status&) {
+    run_job(
+        loop_, data_of(record), net::Loop::Job::kShort,
+        [catalog = catalog_, record] { return catalog->look(record); }, done);
   });
 }
 
 // A new entry does not wait for pending changes: an image has many small blobs.
-void Cache::configure(net::DownloadConfig& config, const Holding& holding, bool is_new,
-                      Stage::Turn turn) {
-  config.output = data_of(holding);
-  if (!holding.blob) config.salvage = catalog_->damaged_of(holding.content);
-  config.prepare = [catalog = catalog_, threads = threads_, id = holding.content, is_new, turn] {
+OpenStore Cache::opener(const EntryRecord& record, Resume resume) const {
+  return [catalog = catalog_, threads = threads_, record, resume](
+             const auto& manifest, StoreOptions options) -> Result<std::unique_ptr<Store>> {
     // An eviction may wait for an abandoned download, which must then not wait for the eviction.
+    const std::stop_token& stop = options.resume_job.stop;
     const Time deadline = net::Loop::now() + kPendingChangesTimeout;
-    for (bool is_done = is_new; !is_done && !turn.expired() && net::Loop::now() < deadline;)
+    for (bool is_done = resume == Resume::kNothing;
+         !is_done && !stop.stop_requested() && net::Loop::now() < deadline;)
       is_done = threads->finish(std::chrono::milliseconds(20));
-    if (turn.expired()) return Status(Error{ErrorCode::kInterrupted, "interrupted"});
-    return catalog->make_place(id);
+    if (stop.stop_requested()) return Error{ErrorCode::kInterrupted, "interrupted"};
+    P2P_TRY(catalog->make_place(record.content));
+    options.trusts_journal = resume == Resume::kTrust;
+    if (!record.is_blob()) options.salvage = catalog->damaged_of(record.content);
+    return Store::open(manifest, record.content, catalog->data_of(record), options);
   };
 }
 
 void Cache::seal(const CacheEntry& entry, std::optional<std::vector<FileStamp>> as_checked,
                  OnSealed done) {
-  auto sealed = std::make_shared<Result<std::unique_ptr<FileSet>>>(nullptr);
-  loop_.work(
-      data_of(entry.holding), net::Loop::Job::kShort,
-      [catalog = catalog_, holding = entry.holding, manifest = entry.manifest, sealed,
-       as_checked = std::move(as_checked)] {
-        *sealed = catalog->seal(holding, manifest, as_checked);
-      },
-      [sealed, done = std::move(done)] { done(std::move(*sealed)); });
+  const auto job = [catalog = catalog_, record = entry.record, manifest = entry.manifest,
+                    as_checked = std::move(as_checked)] {
+    return catalog->seal(record, manifest, as_checked);
+  };
+  run_job(loop_, data_of(entry.record), net::Loop::Job::kShort, job, std::move(done));
 }
 
 void Cache::check_stamps(const CacheEntry& entry, std::function<void(bool)> done) {
-  auto same = std::make_shared<bool>(false);
-  const std::filesystem::path path = data_of(entry.holding);
-  loop_.work(
-      path, net::Loop::Job::kShort,
-      [catalog = catalog_, id = entry.holding.content, path, manifest = entry.manifest,
-       mode = read_mode(entry.holding.tree), same] {
-        const auto files = FileSet::open(manifest, path, mode);
-        *same = files && catalog->is_unchanged(id, **files);
-      },
-      [same, done = std::move(done)] { done(*same); });
+  const auto job = [catalog = catalog_, record = entry.record, manifest = entry.manifest] {
+    const auto files =
+        FileSet::open(manifest, catalog->data_of(record), read_mode(record.tree()), record.parts());
+    return files && catalog->is_unchanged(record.content, **files);
+  };
+  run_job(loop_, data_of(entry.record), net::Loop::Job::kShort, job, std::move(done));
 }
 
 void Cache::save(const CacheEntry& entry, OnDone done) {
   // A blob always needs its record, which names its manifest.
-  if (entry.is_unknown || (!keeps_records_ && !entry.holding.blob))
+  if (entry.is_unknown || (!keeps_records_ && !entry.record.is_blob()))
     return change(nullptr, std::move(done));
-  Holding holding = entry.holding;
-  if (!keeps_records_) holding.psk = Secret::random();
-  change([holding](const Catalog& catalog) { return catalog.save(holding); }, std::move(done));
+  EntryRecord record = entry.record;
+  if (!keeps_records_) record.psk = Secret::random();
+  change([record](const Catalog& catalog) { return catalog.save(record); }, std::move(done));
 }
 
 void Cache::save_clock() {
@@ -109,16 +101,16 @@ void Cache::save_clock() {
 }
 
 void Cache::reopen(const CacheEntry& entry, std::function<void(Found)> done) {
-  change([holding = entry.holding, manifest = entry.manifest](const Catalog& catalog) {
-    if (!holding.blob && catalog.reopen(holding.content, *manifest)) return Status();
-    return catalog.set_aside_damaged(holding.content);
+  change([record = entry.record, manifest = entry.manifest](const Catalog& catalog) {
+    if (!record.is_blob() && catalog.reopen(record.content, *manifest)) return Status();
+    return catalog.set_aside_damaged(record.content);
   });
-  look(entry.holding, std::move(done));
+  look(entry.record, std::move(done));
 }
 
 void Cache::set_aside_damaged(CacheEntry& entry) {
   entry.has_damaged = true;
-  change([id = entry.holding.content](const Catalog& catalog) {
+  change([id = entry.record.content](const Catalog& catalog) {
     return catalog.set_aside_damaged(id);
   });
 }
@@ -126,18 +118,18 @@ void Cache::set_aside_damaged(CacheEntry& entry) {
 void Cache::remove_damaged(CacheEntry& entry) {
   if (!std::exchange(entry.has_damaged, false)) return;
   change(
-      [id = entry.holding.content](const Catalog& catalog) { return catalog.remove_damaged(id); });
-  empty_removed(entry.holding.stored_bytes());
+      [id = entry.record.content](const Catalog& catalog) { return catalog.remove_damaged(id); });
+  empty_removed(entry.record.stored_bytes());
 }
 
 void Cache::remove_data(const CacheEntry& entry) {
   const std::uint64_t bytes = disk_bytes(entry);
-  change([id = entry.holding.content](const Catalog& catalog) { return catalog.remove_data(id); });
+  change([id = entry.record.content](const Catalog& catalog) { return catalog.remove_data(id); });
   empty_removed(bytes);
 }
 
 void Cache::remove(const CacheEntry& entry, OnDone done) {
-  const ContentId id = entry.holding.content;
+  const ContentId id = entry.record.content;
   const std::uint64_t bytes = disk_bytes(entry);
   removing_.insert(id);
   change([id](const Catalog& catalog) { return catalog.remove(id); },
@@ -149,13 +141,13 @@ void Cache::remove(const CacheEntry& entry, OnDone done) {
 }
 
 void Cache::empty_removed(std::uint64_t bytes) {
-  room_to_come_->begin(bytes);
+  removals_->begin(bytes);
   threads_->remove(
-      [catalog = catalog_, room = room_to_come_] {
+      [catalog = catalog_, removals = removals_] {
         const Status done =
-            catalog->empty_removed([&](std::uint64_t freed) { room->freed(freed); });
+            catalog->empty_removed([&](std::uint64_t freed) { removals->freed(freed); });
         if (!done) net::log_error(done.error().message);
-        room->end();
+        removals->end();
       },
       [] {});
 }
@@ -164,41 +156,28 @@ void Cache::evict_chunks(CacheEntry& entry, const Bitfield& chunks,
                          std::function<void()> wait_until_closed) {
   const std::uint64_t bytes = bytes_of_chunks(entry.manifest->layout(), chunks);
   entry.partial_bytes -= std::min(bytes, entry.partial_bytes);
-  room_to_come_->begin(bytes);
+  removals_->begin(bytes);
   threads_->remove(
-      [manifest = entry.manifest, id = entry.holding.content, path = data_of(entry.holding), chunks,
-       bytes, room = room_to_come_, wait = std::move(wait_until_closed)] {
+      [manifest = entry.manifest, id = entry.record.content, path = data_of(entry.record), chunks,
+       bytes, removals = removals_, wait = std::move(wait_until_closed)] {
         wait();
         StoreOptions options;
         options.checks_space = false;
         const auto store = Store::open(manifest, id, path, options);
         const Status evicted = store ? (*store)->evict(chunks) : store.error();
         if (!evicted) net::log_warn("cannot evict chunks: " + evicted.error().message);
-        room->freed(bytes);
-        room->end();
+        removals->freed(bytes);
+        removals->end();
       },
       [] {});
 }
 
 std::uint64_t Cache::disk_bytes(const CacheEntry& entry) const {
-  const Holding& holding = entry.holding;
-  if (!holding.in_store()) return 0;
-  const std::uint64_t damaged = entry.has_damaged ? holding.stored_bytes() : 0;
+  const EntryRecord& record = entry.record;
+  if (!record.in_store()) return 0;
+  const std::uint64_t damaged = entry.has_damaged ? record.stored_bytes() : 0;
   if (!entry.is_complete() && !entry.is_unknown) return damaged + entry.partial_bytes;
-  // Hard-linked copies keep the files on the disk.
-  const bool is_shared = entry.manifest && catalog_->is_linked(holding, *entry.manifest);
-  return damaged + (is_shared ? 0 : holding.stored_bytes());
-}
-
-std::optional<std::uint64_t> Cache::free_bytes() const {
-  const auto space = disk();
-  return space ? std::optional(space->free_bytes) : std::nullopt;
-}
-
-std::optional<DiskSpace> Cache::disk() const {
-  auto space = disk_space_at(catalog_->folder());
-  if (space) space->free_bytes += room_to_come_->bytes();
-  return space;
+  return damaged + (entry.is_linked ? 0 : record.stored_bytes());
 }
 
 }  // namespace p2p::engine

@@ -2,17 +2,102 @@
 // the order of the calls. The Evictor decides what stays.
 #pragma once
 
+#include <algorithm>
+#include <cstdint>
+#include <functional>
+#include <mutex>
+#include <optional>
 #include <set>
+#include <utility>
 
-#include "engine/cache/room_to_come.h"
-#include "engine/cache/store_clock.h"
-#include "engine/cache/store_threads.h"
-#include "engine/lifetime.h"
+#include "base/time.h"
 #include "engine/storage.h"
+#include "net/disk_thread.h"
+#include "net/lifetime.h"
 #include "net/loop.h"
-#include "os/disk_space.h"
 
 namespace p2p::engine {
+
+// PendingRemovals: counts the bytes that removals will free on the store's disk, and those that
+// they have freed. Trees are removed file by file, which may take minutes. Thread-safe.
+class PendingRemovals {
+ public:
+  // `bytes` is an estimate.
+  void begin(std::uint64_t bytes) {
+    const std::lock_guard lock(mutex_);
+    ++running_;
+    totals_.expected += bytes;
+  }
+  void freed(std::uint64_t bytes) {
+    const std::lock_guard lock(mutex_);
+    totals_.freed = std::min(totals_.freed + bytes, totals_.expected);
+  }
+  // After the last removal nothing is pending, whatever the estimates were.
+  void end() {
+    const std::lock_guard lock(mutex_);
+    if (--running_ == 0) totals_.freed = totals_.expected;
+  }
+
+  // Both only grow.
+  struct Totals {
+    std::uint64_t expected = 0, freed = 0;
+  };
+  Totals totals() const {
+    const std::lock_guard lock(mutex_);
+    return totals_;
+  }
+
+ private:
+  mutable std::mutex mutex_;
+  Totals totals_;
+  std::uint64_t running_ = 0;
+};
+
+// StoreClock: the total time that agents have run with a store. Idle entries are evicted by this
+// clock, since the machine's may be set to any year. It stands still while no agent runs.
+class StoreClock {
+ public:
+  // `before`: the saved seconds; 0 if they are lost.
+  StoreClock(std::int64_t before, Time now)
+      : before_(std::max<std::int64_t>(before, 0)), start_(now) {}
+
+  std::int64_t seconds(Time now) const {
+    return before_ + std::chrono::duration_cast<std::chrono::seconds>(now - start_).count();
+  }
+  // An unknown time of use counts as now. So does one ahead of a clock that lost its last minutes.
+  std::int64_t idle_seconds(std::optional<std::int64_t> used_at, Time now) const {
+    return std::max<std::int64_t>(seconds(now) - used_at.value_or(INT64_MAX), 0);
+  }
+
+ private:
+  std::int64_t before_;
+  Time start_;
+};
+
+// StoreThreads: the threads that write to a store. Small changes run in order. Removed trees are
+// emptied on a second thread, since that may take minutes.
+class StoreThreads {
+ public:
+  // A job owns all that it uses: a disk that hangs leaves it behind. `then` follows it on its
+  // thread, unless this is gone.
+  void change(std::function<void()> job, std::function<void()> then) {
+    changes_.post(std::move(job), std::move(then));
+  }
+  // After all changes that were posted so far.
+  void remove(std::function<void()> job, std::function<void()> then) {
+    changes_.post(
+        [] {}, [this, job = std::move(job), then = std::move(then)] { removal_.post(job, then); });
+  }
+  // Waits for all jobs; false after `time`. Must not be called on one of these threads.
+  bool finish(Duration time) {
+    const auto until = std::chrono::steady_clock::now() + time;
+    return changes_.finish(until) && removal_.finish(until);
+  }
+
+ private:
+  net::DiskThread removal_;
+  net::DiskThread changes_;  // ends first: it posts to the other
+};
 
 // A download waits this long for pending changes of the cache, whose disk may hang.
 inline constexpr Duration kPendingChangesTimeout = std::chrono::minutes(10);
@@ -27,10 +112,9 @@ class Cache : public Storage {
   // Waits for pending changes.
   ~Cache() override;
 
-  std::filesystem::path data_of(const Holding& holding) const override;
-  void look(const Holding& holding, std::function<void(Found)> done) override;
-  void configure(net::DownloadConfig& config, const Holding& holding, bool is_new,
-                 Stage::Turn turn) override;
+  std::filesystem::path data_of(const EntryRecord& record) const override;
+  void look(const EntryRecord& record, std::function<void(Found)> done) override;
+  OpenStore opener(const EntryRecord& record, Resume resume) const override;
   void seal(const CacheEntry& entry, std::optional<std::vector<FileStamp>> as_checked,
             OnSealed done) override;
   void check_stamps(const CacheEntry& entry, std::function<void(bool)> done) override;
@@ -53,10 +137,7 @@ class Cache : public Storage {
 
   // The space that removing the entry frees.
   std::uint64_t disk_bytes(const CacheEntry& entry) const;
-  // Includes what pending removals will free. Nothing if the file system does not say.
-  std::optional<std::uint64_t> free_bytes() const;
-  std::optional<DiskSpace> disk() const;
-
+  std::shared_ptr<const PendingRemovals> pending_removals() const { return removals_; }
   const StoreClock& clock() const { return clock_; }
   void save_clock();
 
@@ -68,9 +149,9 @@ class Cache : public Storage {
   const bool keeps_records_;
   const StoreClock clock_;
   std::multiset<ContentId> removing_;
-  const std::shared_ptr<RoomToCome> room_to_come_ = std::make_shared<RoomToCome>();
+  const std::shared_ptr<PendingRemovals> removals_ = std::make_shared<PendingRemovals>();
   const std::shared_ptr<StoreThreads> threads_ = std::make_shared<StoreThreads>();
-  Lifetime lifetime_;
+  net::Lifetime lifetime_;
 };
 
 }  // namespace p2p::engine

@@ -7,7 +7,6 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstdio>
-#include <optional>
 #include <utility>
 
 #include "absl/strings/numbers.h"
@@ -27,7 +26,7 @@ namespace fs = std::filesystem;
 
 constexpr const char* kContents = "contents";
 constexpr const char* kRemoved = "removed";
-constexpr const char* kHolding = "holding";
+constexpr const char* kRecord = "holding";
 constexpr const char* kManifest = "manifest";
 constexpr const char* kFiles = "files";
 constexpr const char* kProofs = "proofs";
@@ -38,9 +37,8 @@ constexpr const char* kClock = "clock";
 constexpr const char* kNames = "names";
 constexpr std::uint64_t kMaxNamesBytes = 4 * 1024 * 1024;
 constexpr std::uint64_t kMaxClockBytes = 64;
-// Of an holding, and of a record of files: a million of them, and all the chunks' hashes.
-constexpr std::uint64_t kMaxHoldingBytes = 2 * 1024 * 1024;  // has the escaped exclude patterns
-constexpr std::uint64_t kMaxRecordBytes = 256 * 1024 * 1024;
+constexpr std::uint64_t kMaxRecordBytes = 2 * 1024 * 1024;    // has the escaped exclude patterns
+constexpr std::uint64_t kMaxHashesBytes = 256 * 1024 * 1024;  // a million files, and all chunks
 
 // A record of files is of a content: its key.
 Digest key_of(const ContentId& content) { return *Digest::from_bytes(content.view()); }
@@ -105,7 +103,8 @@ Result<Catalog> Catalog::open(const fs::path& folder) {
   P2P_TRY(make_folder(folder, 0750));
   auto lock = lock_file(folder / "lock");
   if (!lock && lock.error().code == ErrorCode::kExists)
-    return Error{ErrorCode::kExists, "another agent is using the store " + folder.string()};
+    return Error{ErrorCode::kExists, "another agent is using the store " + folder.string(),
+                 Cause::kInUse};
   P2P_ASSIGN(catalog.lock_, std::move(lock));
   P2P_TRY(make_folder(folder / kContents, 0755));
   P2P_TRY(make_folder(folder / kRemoved, 0700));
@@ -123,7 +122,7 @@ std::vector<Left> Catalog::load(bool expects_records) const {
   for (fs::directory_iterator each(folder_ / kContents, failure), end; !failure && each != end;
        each.increment(failure))
     if (const auto id = id_of_hex<ContentId>(each->path().filename().string())) {
-      if (std::error_code none; !expects_records && !fs::exists(each->path() / kHolding, none))
+      if (std::error_code none; !expects_records && !fs::exists(each->path() / kRecord, none))
         continue;
       auto left = load_one(*id);
       if (left) all.push_back(*std::move(left));
@@ -132,32 +131,32 @@ std::vector<Left> Catalog::load(bool expects_records) const {
     net::log_error(
         absl::StrCat("cannot read ", (folder_ / kContents).string(), ": ", failure.message()));
   std::sort(all.begin(), all.end(),
-            [](const Left& a, const Left& b) { return a.holding.content < b.holding.content; });
+            [](const Left& a, const Left& b) { return a.record.content < b.record.content; });
   return all;
 }
 
 std::optional<Left> Catalog::load_one(const ContentId& id) const {
   const fs::path folder = folder_of(id);
   std::error_code failure;
-  const auto text = read_whole_file(folder / kHolding, kMaxHoldingBytes);
-  if (auto holding = text ? decode_holding(*text, id) : Result<Holding>(text.error()))
-    return Left{*std::move(holding), std::nullopt};
-  const bool has_record = fs::exists(folder / kHolding, failure) || failure;
+  const auto text = read_whole_file(folder / kRecord, kMaxRecordBytes);
+  if (auto record = text ? decode_record(*text, id) : Result<EntryRecord>(text.error()))
+    return Left{*std::move(record), std::nullopt};
+  const bool has_record = fs::exists(folder / kRecord, failure) || failure;
   const bool has_data =
       fs::exists(folder / kData, failure) || fs::exists(folder / kPartial, failure);
   if (!has_record && !has_data) {  // an agent died while it began, or removed, it
     if (const Status removed = remove(id); !removed) net::log_warn(removed.error().message);
     return std::nullopt;
   }
-  Left left{salvage_holding(text ? *text : "", id), std::nullopt};
-  Holding& holding = left.holding;
-  if (!text) holding.pinned = has_record;
-  left.problem = text ? decode_holding(*text, id).error() : text.error();
+  Left left{salvage_record(text ? *text : "", id), std::nullopt};
+  EntryRecord& record = left.record;
+  if (!text && !has_record) record.pins.clear();
+  left.problem = text ? decode_record(*text, id).error() : text.error();
   if (!text && !has_record) left.problem->message = "its record is missing";
-  const auto held = load_manifest(holding);
+  const auto held = load_manifest(record);
   if (held) {
-    holding.name = held->manifest->name;
-    holding.bytes = held->manifest->layout().total_bytes;
+    record.name = held->manifest->name;
+    record.bytes = held->manifest->layout().total_bytes;
   }
   net::log_warn(absl::StrCat("content ", id.short_hex(), " in ", folder.string(),
                              " is not served: ", left.problem->message,
@@ -184,21 +183,21 @@ Status Catalog::save_names(const std::string& text) const {
   return write_private_file(folder_ / kNames, text, Replace::kYes);
 }
 
-Found Catalog::look(const Holding& holding) const {
-  const ContentId& id = holding.content;
+Found Catalog::look(const EntryRecord& record) const {
+  const ContentId& id = record.content;
   Found found;
   std::error_code failure;
   found.has_damaged = fs::exists(damaged_of(id), failure);
-  if (auto held = load_manifest(holding))
+  if (auto held = load_manifest(record))
     found.held = *std::move(held);
   else
     found.problem = std::move(held).error();
   if (found.held.manifest) {
-    auto files = open_files(holding, found.held.manifest);
+    auto files = open_files(record, found.held.manifest);
     // What is known to be complete is trusted until it is read. Else an agent may have died just
     // before it was known: it is complete where nothing has changed since.
     const bool trusted =
-        files && (holding.state == Holding::State::kComplete || is_unchanged(id, **files));
+        files && (record.state == EntryRecord::State::kComplete || is_unchanged(id, **files));
     if (trusted) {
       found.files = *std::move(files);
       found.has_data = true;
@@ -206,8 +205,8 @@ Found Catalog::look(const Holding& holding) const {
     }
     if (!files) found.problem = std::move(files).error();
   }
-  found.has_data = fs::exists(data_of(holding), failure);
-  if (!found.has_data && holding.in_store())
+  found.has_data = fs::exists(data_of(record), failure);
+  if (!found.has_data && record.in_store())
     found.partial_bytes = disk_bytes_of(folder_of(id) / kPartial);
   return found;
 }
@@ -221,10 +220,10 @@ Status Catalog::make_place(const ContentId& content) const {
   return make_folder(folder_of(content), 0700);
 }
 
-Status Catalog::save(const Holding& holding) const {
-  const fs::path folder = folder_of(holding.content);
-  P2P_TRY(make_place(holding.content));
-  return write_private_file(folder / kHolding, encode_holding(holding), Replace::kYes);
+Status Catalog::save(const EntryRecord& record) const {
+  const fs::path folder = folder_of(record.content);
+  P2P_TRY(make_place(record.content));
+  return write_private_file(folder / kRecord, encode_record(record), Replace::kYes);
 }
 
 fs::path Catalog::manifest_path(const ContentId& content) const {
@@ -245,14 +244,14 @@ Result<Held> Catalog::load_manifest(const ContentId& content) const {
   return read_manifest(content, content);
 }
 
-Result<Held> Catalog::load_manifest(const Holding& holding) const {
-  const ContentId& content = holding.content;
-  if (!holding.blob) return read_manifest(content, content);
-  if (!holding.blob->manifest)
+Result<Held> Catalog::load_manifest(const EntryRecord& record) const {
+  const ContentId& content = record.content;
+  if (!record.is_blob()) return read_manifest(content, content);
+  if (!record.blob()->manifest)
     return Error{ErrorCode::kIo, "this file was never fetched completely"};
-  P2P_ASSIGN(Held held, read_manifest(content, *holding.blob->manifest));
+  P2P_ASSIGN(Held held, read_manifest(content, *record.blob()->manifest));
   P2P_ASSIGN(const std::string text,
-             read_whole_file(folder_of(content) / kProofs, kMaxRecordBytes));
+             read_whole_file(folder_of(content) / kProofs, kMaxHashesBytes));
   P2P_ASSIGN(held.proofs,
              ChunkProofs::decode(bytes_of(text), content, held.manifest->chunk_hashes));
   return held;
@@ -277,62 +276,63 @@ Result<Held> Catalog::read_manifest(const ContentId& content, const ContentId& m
 }
 
 Result<std::unique_ptr<FileSet>> Catalog::seal(
-    const Holding& holding, std::shared_ptr<const Manifest> manifest,
+    const EntryRecord& record, std::shared_ptr<const Manifest> manifest,
     const std::optional<std::vector<FileStamp>>& as_checked) const {
   // Without it nobody could read what is sealed here after a restart.
-  if (!load_manifest(holding)) P2P_TRY(save_manifest(holding.content, encode_manifest(*manifest)));
-  if (holding.in_store()) P2P_TRY(make_read_only(*manifest, folder_of(holding.content), kData));
-  P2P_ASSIGN(auto files, FileSet::open(manifest, data_of(holding), read_mode(holding.tree)));
+  if (!load_manifest(record)) P2P_TRY(save_manifest(record.content, encode_manifest(*manifest)));
+  if (record.in_store()) P2P_TRY(make_read_only(*manifest, folder_of(record.content), kData));
+  P2P_ASSIGN(auto files,
+             FileSet::open(manifest, data_of(record), read_mode(record.tree()), record.parts()));
   P2P_ASSIGN(std::vector<FileStamp> stamps, files->take_stamps());
   if (as_checked && *as_checked != stamps)
-    return Error{ErrorCode::kCorrupt, data_of(holding).string() + " changed during verification"};
+    return Error{ErrorCode::kCorrupt, data_of(record).string() + " changed during verification"};
   // The record only saves hashing, so a full disk does not keep intact data from being served.
   const Status saved =
-      save_record(holding.content, {manifest->chunk_bytes, stamps, manifest->chunk_hashes});
+      save_hashes(record.content, {manifest->chunk_bytes, stamps, manifest->chunk_hashes});
   if (!saved && saved.error().code != ErrorCode::kDiskFull) return saved.error();
   files->expect_stamps(std::move(stamps));
   return files;
 }
 
 bool Catalog::is_unchanged(const ContentId& content, const FileSet& files) const {
-  const auto then = load_record(content);
+  const auto then = load_hashes(content);
   const auto now = files.take_stamps();
   return then && now && then->stamps == *now;
 }
 
-bool Catalog::is_linked(const Holding& holding, const Manifest& manifest) const {
+bool Catalog::is_linked(const ContentId& content, const Manifest& manifest) const {
   const auto first =
       std::find_if(manifest.entries.begin(), manifest.entries.end(),
                    [](const auto& each) { return each.is_file() && each.size_bytes; });
   if (first == manifest.entries.end()) return false;
-  fs::path path = data_of(holding);
+  fs::path path = folder_of(content) / kData;
   if (manifest.root == Manifest::Root::kFolder) path /= first->path;
   struct stat status {};
   return lstat(path.c_str(), &status) == 0 && status.st_nlink > 1;
 }
 
-Status Catalog::save_record(const ContentId& content, const HashRecord& record) const {
+Status Catalog::save_hashes(const ContentId& content, const HashRecord& record) const {
   const Bytes bytes = encode_hash_record(record, key_of(content));
   return write_private_file(folder_of(content) / kFiles, std::string(text_of(bytes)),
                             Replace::kYes);
 }
 
-Result<HashRecord> Catalog::load_record(const ContentId& content) const {
-  P2P_ASSIGN(const std::string text, read_whole_file(folder_of(content) / kFiles, kMaxRecordBytes));
+Result<HashRecord> Catalog::load_hashes(const ContentId& content) const {
+  P2P_ASSIGN(const std::string text, read_whole_file(folder_of(content) / kFiles, kMaxHashesBytes));
   return decode_hash_record(bytes_of(text), key_of(content));
 }
 
 Result<std::unique_ptr<FileSet>> Catalog::open_files(
-    const Holding& holding, std::shared_ptr<const Manifest> manifest) const {
+    const EntryRecord& record, std::shared_ptr<const Manifest> manifest) const {
   const auto files = std::count_if(manifest->entries.begin(), manifest->entries.end(),
                                    [](const auto& each) { return each.is_file(); });
-  P2P_ASSIGN(auto opened,
-             FileSet::open(std::move(manifest), data_of(holding), read_mode(holding.tree)));
-  auto record = load_record(holding.content);
-  if (record && record->stamps.size() == static_cast<std::size_t>(files)) {
-    opened->expect_stamps(std::move(record->stamps));
+  P2P_ASSIGN(auto opened, FileSet::open(std::move(manifest), data_of(record),
+                                        read_mode(record.tree()), record.parts()));
+  auto hashes = load_hashes(record.content);
+  if (hashes && hashes->stamps.size() == static_cast<std::size_t>(files)) {
+    opened->expect_stamps(std::move(hashes->stamps));
   } else {
-    net::log_warn(absl::StrCat("cannot read the saved hashes of ", data_of(holding).string(),
+    net::log_warn(absl::StrCat("cannot read the saved hashes of ", data_of(record).string(),
                                "; they will be recomputed as needed"));
     opened->expect_anything();
   }
@@ -411,8 +411,8 @@ fs::path Catalog::damaged_of(const ContentId& content) const {
   return folder_of(content) / kDamaged;
 }
 
-fs::path Catalog::data_of(const Holding& holding) const {
-  return holding.in_store() ? folder_of(holding.content) / kData : fs::path(holding.source);
+fs::path Catalog::data_of(const EntryRecord& record) const {
+  return record.in_store() ? folder_of(record.content) / kData : fs::path(record.source());
 }
 
 }  // namespace p2p::engine

@@ -1,10 +1,10 @@
 // Catalog: an agent's store folder.
 //
-//   lock              held (flock) by the agent that runs; the kernel lets go of it when that dies
-//   clock             engine/cache/store_clock.h, in seconds, as text
+//   lock              held (flock) by the agent that runs; the kernel releases it when that dies
+//   clock             engine/cache/cache.h, in seconds, as text
 //   names             what origins said of names, a JSON object a line (agent/store_blobs.h)
 //   contents/ID/      one content, ID in hex; mode 0700 if it is an archive with private files
-//     holding         engine/cache/holding.h
+//     holding         engine/cache/entry_record.h
 //     manifest        encoded, as its peers have it
 //     proofs          of a blob: who vouches for its chunks (content/chunk_proofs.h)
 //     files           what its files looked like when they were verified (storage/hash_record.h):
@@ -23,14 +23,14 @@
 
 #include "content/chunk_proofs.h"
 #include "content/manifest.h"
-#include "engine/cache/holding.h"
+#include "engine/cache/entry_record.h"
 #include "os/rooted.h"
 #include "storage/file_set.h"
 #include "storage/hash_record.h"
 
 namespace p2p::engine {
 
-// What of a content is on disk beside its holding.
+// The data that is stored on disk beside an entry's record.
 struct Held {
   Bytes encoded_manifest;
   std::shared_ptr<const Manifest> manifest;
@@ -39,8 +39,8 @@ struct Held {
 
 // One content as the last agent left it.
 struct Left {
-  Holding holding;
-  // Why its record cannot be used: it cannot be read, or is of another version. Then `holding` is
+  EntryRecord record;
+  // Why its record cannot be used: it cannot be read, or is of another version. Then `record` is
   // what could be made out, pinned where even that is not known.
   std::optional<Error> problem;
 };
@@ -76,35 +76,35 @@ class Catalog {
 
   // Looks at all that is there of the content. May take long, and for ever where its source lies on
   // a disk that does not answer.
-  Found look(const Holding& holding) const;
+  Found look(const EntryRecord& record) const;
 
   // The folder of a content that is new.
   Status make_place(const ContentId& content) const;
   // Makes the content's folder where it is missing. On disk when it returns.
-  Status save(const Holding& holding) const;
+  Status save(const EntryRecord& record) const;
   Status save_manifest(const ContentId& content, ByteView encoded) const;
   // kMalformed where it is not the content's.
   Result<Held> load_manifest(const ContentId& content) const;
   // The same where it may be a blob.
-  Result<Held> load_manifest(const Holding& holding) const;
+  Result<Held> load_manifest(const EntryRecord& record) const;
   Status save_proofs(const ContentId& content, const ChunkProofs& proofs) const;
 
   // What the files at data_of() look like now is to be trusted from now on: the files. Those in the
   // store are made read-only, and the manifest is written where it is not there. `as_checked`: what
   // they looked like before they were hashed; kCorrupt where somebody has changed them since.
   Result<std::unique_ptr<FileSet>> seal(
-      const Holding& holding, std::shared_ptr<const Manifest> manifest,
+      const EntryRecord& record, std::shared_ptr<const Manifest> manifest,
       const std::optional<std::vector<FileStamp>>& as_checked = std::nullopt) const;
   // Do the files look as they did when they were sealed last?
   bool is_unchanged(const ContentId& content, const FileSet& files) const;
   // As seal(), with what a scan has found.
-  Status save_record(const ContentId& content, const HashRecord& record) const;
-  Result<HashRecord> load_record(const ContentId& content) const;
+  Status save_hashes(const ContentId& content, const HashRecord& record) const;
+  Result<HashRecord> load_hashes(const ContentId& content) const;
   // Do its files in the store have other names beside? As far as the first of them says. Copies
   // that were made by hard links share them.
-  bool is_linked(const Holding& holding, const Manifest& manifest) const;
+  bool is_linked(const ContentId& content, const Manifest& manifest) const;
   // The files. Those that do not look as they did are hashed as they are read.
-  Result<std::unique_ptr<FileSet>> open_files(const Holding& holding,
+  Result<std::unique_ptr<FileSet>> open_files(const EntryRecord& record,
                                               std::shared_ptr<const Manifest> manifest) const;
 
   // Out of the way at once; empty_removed() frees the space, in the background.
@@ -122,7 +122,7 @@ class Catalog {
   Status empty_removed(const OnFreed& on_freed = nullptr) const;
 
   // Where its data is when it is complete: in the store, or where its source lies.
-  std::filesystem::path data_of(const Holding& holding) const;
+  std::filesystem::path data_of(const EntryRecord& record) const;
   std::filesystem::path damaged_of(const ContentId& content) const;
   std::filesystem::path manifest_path(const ContentId& content) const;
   const std::filesystem::path& folder() const { return folder_; }

@@ -14,6 +14,7 @@ inline constexpr const char* kDefaultMinFree = "20%";
 struct DiskReserve {
   std::uint64_t bytes = 0;
   double percent = 0;
+  bool is_default = false;  // not set by the user; see EntryRecord::predates_reserve
 
   // "20%", "50GiB" or "0". Errors: kUsage.
   static Result<DiskReserve> parse(const std::string& text);

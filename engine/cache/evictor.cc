@@ -13,7 +13,7 @@
 namespace p2p::engine {
 namespace {
 
-// Each reservation examines all entries, so spare room is reserved in large steps.
+// Each reservation examines all entries, so spare space is reserved in large steps.
 constexpr std::uint64_t kGrowthBytes = 64 * 1024 * 1024;
 // On-demand reads leave an eighth of their disk space free, and at most this much.
 constexpr std::uint64_t kMaxDiskMargin = 256 * 1024 * 1024;
@@ -22,8 +22,8 @@ constexpr std::uint64_t kReserveToSparedRatio = 5;
 
 std::uint64_t minus(std::uint64_t a, std::uint64_t b) { return a - std::min(a, b); }
 
-Version version_of(const Holding& holding) {
-  return {holding.content, holding.name, holding.bytes, holding.added};
+Version version_of(const EntryRecord& record) {
+  return {record.content, record.name, record.bytes, record.added};
 }
 
 std::uint64_t evictable_bytes(Transfer& transfer) {
@@ -31,10 +31,110 @@ std::uint64_t evictable_bytes(Transfer& transfer) {
   return chunks == 0 ? 0 : chunks * transfer.entry().manifest->chunk_bytes;
 }
 
+// A seeded path reserves space while it is copied into the store.
+bool is_growing(const Transfer& transfer) {
+  const CacheEntry& entry = transfer.entry();
+  return entry.record.in_store() ? transfer.step() == Step::kFetching : entry.reserved_bytes > 0;
+}
+
+Shortage reserve_shortage(const DiskSpace& disk, const DiskReserve& min_free,
+                          std::uint64_t incoming) {
+  const std::uint64_t reserve = min_free.bytes_on(disk.total_bytes);
+  if (reserve == 0) return {};
+  // The incoming data is the most recent of all.
+  return {minus(reserve + incoming, disk.free_bytes),
+          minus(reserve / kReserveToSparedRatio, incoming),
+          absl::StrCat(" to keep ", format_bytes(reserve), " of the disk free (--min-free)")};
+}
+
 }  // namespace
 
-Evictor::Evictor(Contents& contents, Cache& cache, CacheLimits limits, Reclaim reclaim)
-    : contents_(contents), cache_(cache), limits_(limits), reclaim_(std::move(reclaim)) {}
+Evictor::Evictor(net::Loop& loop, Contents& contents, Cache& cache, CacheLimits limits,
+                 Reclaim reclaim)
+    : contents_(contents),
+      cache_(cache),
+      limits_(limits),
+      reclaim_(std::move(reclaim)),
+      measured_{disk_space_at(cache.catalog()->folder())},
+      inbox_(loop) {}
+
+void Evictor::measure(std::uint64_t needed_bytes, std::function<void()> then) {
+  std::map<ContentId, std::shared_ptr<const Manifest>> stored;
+  for (const auto& [id, transfer] : contents_.all())
+    if (const CacheEntry& entry = transfer->entry();
+        entry.record.in_store() && entry.is_complete() && entry.manifest)
+      stored.emplace(id, entry.manifest);
+  auto deliver = inbox_.sender<Measurement>([this, then = std::move(then)](const Measurement& now) {
+    measured_ = {now.disk, now.freed_bytes};
+    for (const auto& [id, transfer] : contents_.all())
+      transfer->entry().is_linked = now.linked.contains(id);
+    if (then) then();
+  });
+  thread_.post(
+      [catalog = cache_.catalog(), removals = cache_.pending_removals(), reclaim = reclaim_,
+       min_free = limits_.min_free, incoming = incoming_bytes(), needed_bytes,
+       stored = std::move(stored), deliver = std::move(deliver)] {
+        Measurement now;
+        const auto probe = [&] {
+          now.disk = disk_space_at(catalog->folder());
+          now.freed_bytes = removals->totals().freed;
+          return now.disk && reclaim;
+        };
+        if (probe() && needed_bytes > now.disk->free_bytes)
+          reclaim({needed_bytes - now.disk->free_bytes});
+        if (reclaim && probe())
+          if (const Shortage lack = reserve_shortage(*now.disk, min_free, incoming);
+              lack.bytes > 0) {
+            reclaim(lack);
+            probe();
+          }
+        for (const auto& [id, manifest] : stored)
+          if (catalog->is_linked(id, *manifest)) now.linked.insert(id);
+        deliver(now);
+      },
+      [] {});
+}
+
+std::optional<DiskSpace> Evictor::disk() const {
+  auto space = measured_.disk;
+  if (space)
+    space->free_bytes += cache_.pending_removals()->totals().expected - measured_.freed_bytes;
+  return space;
+}
+
+StoreSpace Evictor::space() const {
+  std::uint64_t pinned = 0, usable = 0;
+  for (const auto& [id, transfer] : contents_.all()) {
+    if (transfer->entry().record.is_pinned() && !transfer->is_replica())
+      pinned += transfer->entry().counted_bytes();
+    else
+      usable += cache_.disk_bytes(transfer->entry());
+  }
+  const std::uint64_t allowed =
+      limits_.max_bytes == 0 ? UINT64_MAX : minus(limits_.max_bytes, pinned);
+  const auto measured = disk();
+  if (!measured) return {.capacity = allowed, .roomy_capacity = allowed};
+  const std::uint64_t reserve = limits_.min_free.bytes_on(measured->total_bytes);
+  usable += measured->free_bytes;
+  return {measured->free_bytes, reserve, std::min(allowed, usable),
+          std::min(allowed, minus(usable, reserve))};
+}
+
+std::optional<std::uint64_t> Evictor::free_bytes() const {
+  return measured_.disk ? std::optional(disk()->free_bytes) : std::nullopt;
+}
+
+std::uint64_t Evictor::incoming_bytes() const {
+  std::uint64_t bytes = 0;
+  for (const auto& [id, transfer] : contents_.all())
+    if (const CacheEntry& entry = transfer->entry(); is_growing(*transfer))
+      bytes += minus(std::max(entry.reserved_bytes, entry.read_bytes), entry.partial_bytes);
+  return bytes;
+}
+
+std::uint64_t Evictor::read_margin(const CacheEntry& entry) const {
+  return std::min(kMaxDiskMargin, (free_bytes().value_or(0) + entry.partial_bytes) / 8);
+}
 
 std::set<ContentId> Evictor::borrowed() const {
   std::set<ContentId> ids;
@@ -49,15 +149,15 @@ std::vector<Kept> Evictor::kept(View view, const CacheEntry* except) const {
   std::vector<Kept> all;
   for (const auto& [id, transfer] : contents_.all()) {
     const CacheEntry& entry = transfer->entry();
-    if (!entry.holding.in_store() || &entry == except) continue;
+    if ((!entry.record.in_store() && !is_growing(*transfer)) || &entry == except) continue;
     Kept one{id, entry.counted_bytes(), view == View::kSizes ? 0 : cache_.disk_bytes(entry)};
-    one.idle_seconds = cache_.clock().idle_seconds(entry.holding.used_at, now);
-    one.last_used = entry.holding.last_used;
+    one.idle_seconds = cache_.clock().idle_seconds(entry.record.used_at, now);
+    one.last_used = entry.record.last_used;
     one.touched = entry.touched;
-    one.pinned = entry.holding.pinned;
-    one.in_use = transfer->is_in_use() || lent.contains(id);
-    one.growing = view != View::kSizes && transfer->step() == Step::kFetching;
-    one.is_blob = entry.holding.blob.has_value();
+    one.pinned = entry.record.is_pinned();
+    one.in_use = transfer->is_in_use() || is_growing(*transfer) || lent.contains(id);
+    one.growing = view != View::kSizes && is_growing(*transfer);
+    one.is_blob = entry.record.is_blob();
     all.push_back(one);
   }
   return all;
@@ -65,47 +165,42 @@ std::vector<Kept> Evictor::kept(View view, const CacheEntry* except) const {
 
 RetentionLimits Evictor::retention() const {
   std::size_t seeded = 0;
-  for (const auto& [id, transfer] : contents_.all())
-    seeded += !transfer->entry().holding.in_store();
+  for (const auto& [id, transfer] : contents_.all()) seeded += !transfer->entry().record.in_store();
   return {limits_.max_bytes, limits_.max_idle_seconds, kMaxContents - seeded, kMaxBlobs};
 }
 
-Room Evictor::room_for(const CacheEntry& entry, std::uint64_t bytes) const {
-  Room room;
-  room.bytes = bytes + (entry.has_damaged ? entry.holding.stored_bytes() : 0);
-  room.missing_bytes = minus(bytes, entry.partial_bytes);
-  ++(entry.holding.blob ? room.blobs : room.contents);
-  room.free_bytes = cache_.free_bytes();
-  if (reclaim_ && room.free_bytes && *room.free_bytes < room.missing_bytes) {
-    reclaim_({room.missing_bytes - *room.free_bytes});
-    room.free_bytes = cache_.free_bytes();
-  }
-  return room;
+SpaceNeed Evictor::need_for(const CacheEntry& entry, std::uint64_t bytes) const {
+  SpaceNeed need;
+  need.bytes = bytes + (entry.has_damaged ? entry.record.stored_bytes() : 0);
+  need.missing_bytes = minus(bytes, entry.partial_bytes);
+  ++(entry.record.is_blob() ? need.blobs : need.contents);
+  need.free_bytes = free_bytes();
+  return need;
 }
 
 Status Evictor::reserve(CacheEntry& entry, std::uint64_t bytes) {
   if (bytes <= entry.reserved_bytes && bytes > 0) return {};
-  std::uint64_t spare = entry.has_damaged ? entry.holding.stored_bytes() : 0;
+  std::uint64_t spare = entry.has_damaged ? entry.record.stored_bytes() : 0;
   for (const auto& [id, transfer] : contents_.all()) {
     if (&transfer->entry() == &entry) continue;
     transfer->limit_reads(0);  // its readers reserve again
     spare += evictable_bytes(*transfer);
   }
-  Room at_best = room_for(entry, bytes);
+  SpaceNeed at_best = need_for(entry, bytes);
   at_best.bytes = minus(at_best.bytes, spare);
   at_best.missing_bytes = minus(at_best.missing_bytes, spare);
-  if (!make_room(kept(View::kDiskAtBest, &entry), retention(), at_best))
-    return no_room(entry, bytes);
+  if (!free_space(kept(View::kDiskAtBest, &entry), retention(), at_best))
+    return no_space(entry, bytes);
   do {
     if (const auto victims =
-            make_room(kept(View::kDisk, &entry), retention(), room_for(entry, bytes))) {
-      evict(*victims, " to free space for " + entry.holding.name);
-      keep_reserve(minus(bytes, entry.partial_bytes), &entry);
+            free_space(kept(View::kDisk, &entry), retention(), need_for(entry, bytes))) {
+      evict(*victims, " to free space for " + entry.record.name);
       entry.reserved_bytes = bytes;
+      keep_reserve();
       return {};
     }
   } while (give_up_more(entry));
-  return no_room(entry, bytes);
+  return no_space(entry, bytes);
 }
 
 // A damaged copy shares more with the content than an older version does, so it stays longer.
@@ -123,22 +218,22 @@ bool Evictor::give_up_more(CacheEntry& entry) {
 
 Status Evictor::grow(CacheEntry& entry, std::uint64_t taken, std::uint64_t wanted) {
   const std::uint64_t chunk_bytes = entry.manifest->chunk_bytes;
-  const std::uint64_t margin =
-      std::min(kMaxDiskMargin, (cache_.free_bytes().value_or(0) + entry.partial_bytes) / 8);
+  const std::uint64_t margin = read_margin(entry);
   const std::vector<Kept> others = kept(View::kDisk, &entry);
-  Room room = room_for(entry, std::min(taken + wanted, entry.holding.stored_bytes()) + margin);
+  SpaceNeed need = need_for(entry, 0);
   for (std::uint64_t chunks = std::max(wanted, kGrowthBytes) / chunk_bytes; chunks > 0;
        chunks /= 2) {
-    room.bytes = std::min(taken + chunks * chunk_bytes, entry.holding.stored_bytes());
-    room.missing_bytes = minus(room.bytes, entry.partial_bytes) + margin;
-    const auto victims = make_room(others, retention(), room);
+    need.bytes = std::min(taken + chunks * chunk_bytes, entry.record.stored_bytes());
+    need.missing_bytes = minus(need.bytes, entry.partial_bytes) + margin;
+    const auto victims = free_space(others, retention(), need);
     if (!victims || (!victims->empty() && chunks * chunk_bytes > wanted)) continue;
-    evict(*victims, " to free space for " + entry.holding.name);
-    keep_reserve(minus(room.bytes, entry.partial_bytes), &entry);
-    entry.read_bytes = std::max(entry.read_bytes, room.bytes);
+    evict(*victims, " to free space for " + entry.record.name);
+    entry.read_bytes = std::max(entry.read_bytes, need.bytes);
+    keep_reserve();
     return {};
   }
-  // Other readers give up half of their unused room. Taking all of it would make them take it back.
+  // Other readers give up half of their unused space. Taking all of it would make them take it
+  // back.
   for (const auto& [id, transfer] : contents_.all()) {
     const CacheEntry& other = transfer->entry();
     const std::uint64_t unused = minus(other.read_bytes, other.partial_bytes);
@@ -147,8 +242,8 @@ Status Evictor::grow(CacheEntry& entry, std::uint64_t taken, std::uint64_t wante
     transfer->limit_reads(other.partial_bytes + unused / 2);
     return grow(entry, taken, wanted);
   }
-  Error full = no_room(entry, taken + chunk_bytes);
-  if (entry.holding.pinned)
+  Error full = no_space(entry, taken + chunk_bytes);
+  if (entry.record.is_pinned())
     full.message = absl::StrCat("the store is full, and no chunk of ", entry.title(),
                                 " can be evicted while it is pinned; run `p2p unpin`");
   return full;
@@ -166,9 +261,9 @@ bool Evictor::evict_chunks(const CacheEntry* except) {
   return largest != nullptr && largest->evict_chunks();
 }
 
-Error Evictor::no_room(const CacheEntry& entry, std::uint64_t bytes) const {
+Error Evictor::no_space(const CacheEntry& entry, std::uint64_t bytes) const {
   const std::string what =
-      absl::StrCat(entry.holding.name, ", which needs ", format_bytes(bytes), ": ");
+      absl::StrCat(entry.record.name, ", which needs ", format_bytes(bytes), ": ");
   std::uint64_t fixed = 0;
   for (const Kept& each : kept(View::kSizes, &entry))
     if (each.pinned || each.in_use) fixed += each.bytes;
@@ -184,7 +279,7 @@ Error Evictor::no_room(const CacheEntry& entry, std::uint64_t bytes) const {
                          format_bytes(allowed),
                          " limit is pinned or in use (including replicas). Unpin or remove "
                          "contents, or raise the agent's --max-size")};
-  const std::string free = format_bytes(cache_.free_bytes().value_or(0));
+  const std::string free = format_bytes(free_bytes().value_or(0));
   if (reclaim_)
     return {ErrorCode::kDiskFull,
             absl::StrCat("no space on the cache's disk for ", what, free,
@@ -197,19 +292,19 @@ Error Evictor::no_room(const CacheEntry& entry, std::uint64_t bytes) const {
 
 Status Evictor::admit(bool is_blob) {
   const std::size_t most = is_blob ? kMaxBlobs : kMaxContents;
-  const auto has_room = [&] {
+  const auto has_space = [&] {
     std::size_t count = 0;
     for (const auto& [id, transfer] : contents_.all())
-      count += transfer->entry().holding.blob.has_value() == is_blob;
+      count += transfer->entry().record.is_blob() == is_blob;
     return count < most;
   };
-  if (has_room()) return {};
-  Room room;
-  ++(is_blob ? room.blobs : room.contents);
+  if (has_space()) return {};
+  SpaceNeed need;
+  ++(is_blob ? need.blobs : need.contents);
   if (const auto victims =
-          make_room(kept(View::kSizes), {0, 0, retention().max_contents, kMaxBlobs}, room))
+          free_space(kept(View::kSizes), {0, 0, retention().max_contents, kMaxBlobs}, need))
     evict(*victims, " to stay within the limit on the number of contents");
-  if (has_room()) return {};
+  if (has_space()) return {};
   return Error{ErrorCode::kLimit, absl::StrCat("the agent has reached its limit of ", most,
                                                is_blob ? " image blobs" : " contents",
                                                ", all pinned or in use; unpin or remove some")};
@@ -218,54 +313,38 @@ Status Evictor::admit(bool is_blob) {
 void Evictor::enforce_limits() {
   evict(to_remove(kept(View::kSizes), retention()), "");
   if (limits_.max_bytes > 0 && contents_.stored_bytes() > limits_.max_bytes) evict_chunks();
-  if (std::exchange(is_probing_disk_, true)) return;
-  // The first look at the disk is on the cache's thread, so a disk that hangs does not stop the
-  // loop.
-  cache_.change(
-      [](const Catalog& catalog) {
-        disk_space_at(catalog.folder());
-        return Status();
-      },
-      lifetime_.guard([this](const Status&) {
-        is_probing_disk_ = false;
-        check_reserve();
-      }));
+  if (!std::exchange(is_checking_reserve_, true)) measure(0, [this] { check_reserve(); });
 }
 
-bool Evictor::make_room_for_copy(std::uint64_t device, std::uint64_t bytes) {
-  const auto disk = cache_.disk();
-  if (!disk || disk->device != device || bytes > disk->total_bytes) return false;
+bool Evictor::make_space_for_copy(std::uint64_t device, std::uint64_t bytes) {
+  const auto space = disk();
+  if (!space || space->device != device || bytes > space->total_bytes) return false;
   const auto victims =
-      make_room(kept(View::kDisk), {}, {.missing_bytes = bytes, .free_bytes = disk->free_bytes});
+      free_space(kept(View::kDisk), {}, {.missing_bytes = bytes, .free_bytes = space->free_bytes});
   if (!victims) return false;
   evict(*victims, " to free space for a copy on the same disk");
   keep_reserve(bytes);
   return true;
 }
 
-Shortage Evictor::keep_reserve(std::uint64_t incoming, const CacheEntry* entry) {
-  const auto disk = cache_.disk();
-  const std::uint64_t reserve = disk ? limits_.min_free.bytes_on(disk->total_bytes) : 0;
-  if (reserve == 0) return {};
-  for (const auto& [id, transfer] : contents_.all())
-    if (const CacheEntry& other = transfer->entry();
-        &other != entry && transfer->step() == Step::kFetching)
-      incoming += minus(std::max(other.reserved_bytes, other.read_bytes), other.partial_bytes);
-  // The incoming data is the most recent of all.
-  Shortage shortage{
-      minus(reserve + incoming, disk->free_bytes), minus(reserve / kReserveToSparedRatio, incoming),
-      absl::StrCat(" to keep ", format_bytes(reserve), " of the disk free (--min-free)")};
+Shortage Evictor::keep_reserve(std::uint64_t more_bytes) {
+  if (!measured_.disk) return {};
+  const std::uint64_t incoming = incoming_bytes() + more_bytes;
+  const Shortage shortage = reserve_shortage(*disk(), limits_.min_free, incoming);
   if (shortage.bytes == 0) return shortage;
-  if (reclaim_) reclaim_(shortage);
-  const auto lacking = [&] { return minus(reserve + incoming, cache_.free_bytes().value_or(0)); };
-  evict(to_restore_reserve(kept(View::kDisk, entry), lacking(), *shortage.spared_bytes),
-        shortage.reason);
-  shortage.bytes = lacking();
-  return shortage;
+  if (reclaim_ && !is_checking_reserve_) measure(0, nullptr);
+  std::vector<Kept> entries = kept(View::kDisk);
+  if (limits_.min_free.is_default)
+    std::erase_if(entries, [this](const Kept& each) {
+      return contents_.get(each.content)->entry().record.predates_reserve;
+    });
+  evict(to_restore_reserve(entries, shortage.bytes, *shortage.spared_bytes), shortage.reason);
+  return reserve_shortage(*disk(), limits_.min_free, incoming);
 }
 
 void Evictor::check_reserve() {
-  const Shortage shortage = keep_reserve(0);
+  const Shortage shortage = keep_reserve();
+  is_checking_reserve_ = false;
   const bool is_short = shortage.bytes > 0;
   std::uint64_t on_demand = 0;
   if (is_short)
@@ -274,12 +353,14 @@ void Evictor::check_reserve() {
   if (on_demand > shortage.bytes + shortage.spared_bytes.value_or(0) && evict_chunks())
     return net::log_info("evicting chunks of an on-demand mount" + shortage.reason);
   if (std::exchange(is_below_reserve_, is_short) == is_short) return;
-  const std::string disk = "the disk of " + cache_.catalog()->folder().string();
-  if (!is_short) return net::log_info(disk + " has enough free space (--min-free) again");
-  net::log_warn(absl::StrCat(
-      disk, " is ", format_bytes(shortage.bytes),
-      " short of its reserve, so unpinned contents are evicted at most ", kRecentSeconds / 60,
-      " minutes after their last use. Free some space, or lower --min-free"));
+  const std::string name = "the disk of " + cache_.catalog()->folder().string();
+  if (!is_short) return net::log_info(name + " has enough free space (--min-free) again");
+  net::log_warn(
+      absl::StrCat(name, " is ", format_bytes(shortage.bytes),
+                   " short of its reserve, so unpinned contents are evicted at most ",
+                   kRecentSeconds / 60, " minutes after their last use",
+                   limits_.min_free.is_default ? ", unless a version before 0.3.0 stored them" : "",
+                   ". Free some space, or lower --min-free"));
 }
 
 void Evictor::evict_unused() {
@@ -291,31 +372,30 @@ void Evictor::evict(const std::vector<ContentId>& ids, const std::string& reason
   for (const ContentId& id : ids) {
     net::log_info(
         absl::StrCat("evicting ", contents_.get(id)->entry().title(), " from the store", reason));
-    contents_.remove(id);
+    if (!contents_.get(id)->use_spare_path()) contents_.remove(id);
   }
 }
 
 void Evictor::borrow_older(CacheEntry& entry) {
   std::vector<Version> complete;
   for (const auto& [id, transfer] : contents_.all())
-    if (const CacheEntry& other = transfer->entry();
-        other.holding.in_store() && other.is_complete())
-      complete.push_back(version_of(other.holding));
-  entry.borrowed = older_versions(version_of(entry.holding), std::move(complete));
+    if (const CacheEntry& other = transfer->entry(); other.record.in_store() && other.is_complete())
+      complete.push_back(version_of(other.record));
+  entry.borrowed = older_versions(version_of(entry.record), std::move(complete));
 }
 
-std::function<Result<std::unique_ptr<OldContents>>()> Evictor::older_versions_of(
-    const CacheEntry& entry) const {
+OlderVersions Evictor::older_versions_of(const CacheEntry& entry) const {
   std::vector<std::filesystem::path> paths;
   for (const ContentId& id : entry.borrowed) {
+    if (contents_.get(id) == nullptr) continue;
     const CacheEntry& older = contents_.get(id)->entry();
-    paths.push_back(cache_.data_of(older.holding));
+    paths.push_back(cache_.data_of(older.record));
     net::log_info(
         absl::StrCat("searching ", older.title(), " for data shared with ", entry.title()));
   }
   if (paths.empty()) return nullptr;
   // They need not be intact: each chunk that is made of them is verified.
-  return [paths]() -> Result<std::unique_ptr<OldContents>> {
+  return [paths]() -> Result<std::vector<OldSource>> {
     std::vector<OldSource> sources;
     Error failure;
     for (const std::filesystem::path& path : paths) {
@@ -325,7 +405,7 @@ std::function<Result<std::unique_ptr<OldContents>>()> Evictor::older_versions_of
         failure = source.error();
     }
     if (sources.empty()) return failure;
-    return std::make_unique<OldContents>(std::move(sources));
+    return sources;
   };
 }
 

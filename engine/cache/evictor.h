@@ -1,9 +1,12 @@
 // Evictor: keeps the cache within its limits and its disk. The policy itself is in retention.h.
 //
-// For want of room it gives up, in this order: unused entries, the least recently used first; older
-// versions and damaged copies that downloads reuse; chunks of on-demand mounts. Pinned entries
-// stay, and nothing is evicted for a request that would not fit anyway. The disk reserve only
-// causes evictions: no request is refused for it.
+// For want of space it gives up, in this order: unused entries, the least recently used first;
+// older versions and damaged copies that downloads reuse; chunks of on-demand mounts. Pinned
+// entries stay, and nothing is evicted for a request that would not fit anyway. The disk reserve
+// only causes evictions: no request is refused for it.
+//
+// Only measure() touches the disk, on a thread of its own. The other methods use its last result,
+// so call it before a decision about space.
 #pragma once
 
 #include <functional>
@@ -12,8 +15,10 @@
 #include "engine/cache/disk_reserve.h"
 #include "engine/cache/retention.h"
 #include "engine/cache_entry.h"
-#include "engine/lifetime.h"
-#include "storage/old_contents.h"
+#include "engine/request.h"
+#include "net/disk_thread.h"
+#include "net/inbox.h"
+#include "os/disk_space.h"
 
 namespace p2p::engine {
 
@@ -29,6 +34,14 @@ struct CacheLimits {
   std::uint64_t max_bytes = 0;
   std::int64_t max_idle_seconds = 0;
   DiskReserve min_free = {};
+  std::int64_t scrub_seconds = 0;  // see Scrubber
+};
+
+// UINT64_MAX: unknown, or no limit.
+struct StoreSpace {
+  std::uint64_t free_bytes = UINT64_MAX, reserve_bytes = 0;  // of the disk
+  // The size of all replicas that the store could have, with and without using the reserve.
+  std::uint64_t capacity = UINT64_MAX, roomy_capacity = UINT64_MAX;
 };
 
 struct Shortage {
@@ -38,57 +51,73 @@ struct Shortage {
   std::optional<std::uint64_t> spared_bytes = std::nullopt;
   std::string reason = {};  // ends the log line of each eviction
 };
-// Frees space on the cache's disk outside the cache, if it can.
+// Frees space on the cache's disk outside the cache, if it can. Runs on a worker thread.
 using Reclaim = std::function<void(const Shortage&)>;
 
 class Evictor {
  public:
   // `reclaim` may be null.
-  Evictor(Contents& contents, Cache& cache, CacheLimits limits, Reclaim reclaim);
+  Evictor(net::Loop& loop, Contents& contents, Cache& cache, CacheLimits limits, Reclaim reclaim);
 
   const CacheLimits& limits() const { return limits_; }
   void set_limits(const CacheLimits& limits) { limits_ = limits; }
 
-  // Makes room for the entry to have `bytes` in all. Errors: kLimit, kDiskFull.
+  // Measures the disk, after reclaiming what `needed_bytes` and the reserve lack. `then` runs on
+  // the loop, unless the disk hangs or this is gone.
+  void measure(std::uint64_t needed_bytes, std::function<void()> then);
+  // With what removals will free. Nothing if the file system reports no size.
+  std::optional<DiskSpace> disk() const;
+  StoreSpace space() const;
+  // On-demand reads of the entry leave this much of the disk free.
+  std::uint64_t read_margin(const CacheEntry& entry) const;
+
+  // Frees space for the entry to have `bytes` in all. Errors: kLimit, kDiskFull.
   Status reserve(CacheEntry& entry, std::uint64_t bytes);
   // For on-demand reads: reserves about `wanted` bytes beyond `taken`, and at least one chunk.
   // Evicts only unused entries, and leaves some of the disk free.
   Status grow(CacheEntry& entry, std::uint64_t taken, std::uint64_t wanted);
   // Evicts chunks of the on-demand entry that has the most. False if none has any.
   bool evict_chunks(const CacheEntry* except = nullptr);
-  // Makes room for one more entry. Errors: kLimit.
+  // Frees space for one more entry. Errors: kLimit.
   Status admit(bool is_blob);
-  // Makes room for a copy outside the cache. False if it goes to another device or cannot fit.
-  bool make_room_for_copy(std::uint64_t device, std::uint64_t bytes);
+  // Frees space for a copy outside the cache. False if it goes to another device or cannot fit.
+  bool make_space_for_copy(std::uint64_t device, std::uint64_t bytes);
   void enforce_limits();
   void evict_unused();
 
-  // Guesses older versions of the entry by name. They stay in the cache while room permits.
+  // Guesses older versions of the entry by name. They stay in the cache while space permits.
   void borrow_older(CacheEntry& entry);
   // Opens these on a worker thread. Null if there are none.
-  std::function<Result<std::unique_ptr<OldContents>>()> older_versions_of(
-      const CacheEntry& entry) const;
+  OlderVersions older_versions_of(const CacheEntry& entry) const;
   std::set<ContentId> borrowed() const;
 
  private:
   enum class View { kSizes, kDisk, kDiskAtBest };
   std::vector<Kept> kept(View view, const CacheEntry* except = nullptr) const;
   RetentionLimits retention() const;
-  Room room_for(const CacheEntry& entry, std::uint64_t bytes) const;
-  // `incoming` bytes are about to be written, for `entry` if that is not null. Returns what the
-  // reserve still lacks.
-  Shortage keep_reserve(std::uint64_t incoming, const CacheEntry* entry = nullptr);
+  SpaceNeed need_for(const CacheEntry& entry, std::uint64_t bytes) const;
+  std::optional<std::uint64_t> free_bytes() const;
+  std::uint64_t incoming_bytes() const;
+  // Returns what the reserve still lacks once all reserved space and `more_bytes` are written.
+  Shortage keep_reserve(std::uint64_t more_bytes = 0);
   void check_reserve();
   bool give_up_more(CacheEntry& entry);
-  Error no_room(const CacheEntry& entry, std::uint64_t bytes) const;
+  Error no_space(const CacheEntry& entry, std::uint64_t bytes) const;
   void evict(const std::vector<ContentId>& ids, const std::string& reason);
 
   Contents& contents_;
   Cache& cache_;
   CacheLimits limits_;
   const Reclaim reclaim_;
-  bool is_probing_disk_ = false, is_below_reserve_ = false;
-  Lifetime lifetime_;
+  struct Measurement {
+    std::optional<DiskSpace> disk;
+    std::uint64_t freed_bytes = 0;  // by removals until then
+    std::set<ContentId> linked = {};
+  };
+  Measurement measured_;
+  bool is_checking_reserve_ = false, is_below_reserve_ = false;
+  net::Inbox inbox_;
+  net::DiskThread thread_;
 };
 
 }  // namespace p2p::engine

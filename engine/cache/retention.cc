@@ -20,12 +20,12 @@ std::vector<Kept> candidates_of(const std::vector<Kept>& kept) {
 
 // How far the store is from its limits, and the disk from being full.
 struct Balance {
-  Balance(const std::vector<Kept>& kept, const Room& room)
-      : bytes(room.bytes),
-        contents(room.contents),
-        blobs(room.blobs),
-        needed(room.missing_bytes),
-        free_bytes(room.free_bytes) {
+  Balance(const std::vector<Kept>& kept, const SpaceNeed& need)
+      : bytes(need.bytes),
+        contents(need.contents),
+        blobs(need.blobs),
+        needed(need.missing_bytes),
+        free_bytes(need.free_bytes) {
     for (const Kept& one : kept) {
       bytes += one.bytes;
       ++(one.is_blob ? blobs : contents);
@@ -74,9 +74,10 @@ std::vector<ContentId> to_remove(const std::vector<Kept>& kept, const RetentionL
   return removed;
 }
 
-std::optional<std::vector<ContentId>> make_room(const std::vector<Kept>& kept,
-                                                const RetentionLimits& limits, const Room& room) {
-  Balance balance(kept, room);
+std::optional<std::vector<ContentId>> free_space(const std::vector<Kept>& kept,
+                                                 const RetentionLimits& limits,
+                                                 const SpaceNeed& need) {
+  Balance balance(kept, need);
   std::vector<ContentId> removed;
   for (const Kept& one : candidates_of(kept)) {
     if (!balance.gains_by(one, limits)) continue;

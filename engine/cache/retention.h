@@ -1,6 +1,5 @@
-// Which contents an agent's store lets go of. A policy without clock or disk: what there is goes
-// in, what is to be removed comes out. Never what is pinned or in use; of the others those go first
-// that nobody has used for longest.
+// The eviction policy of a store, without clock or disk. Entries that are pinned or in use stay. Of
+// the others, the least recently used are evicted first.
 #pragma once
 
 #include <cstdint>
@@ -33,7 +32,7 @@ struct RetentionLimits {
 };
 
 // For what is to come.
-struct Room {
+struct SpaceNeed {
   std::uint64_t bytes = 0;          // as the store's limit counts it
   std::uint64_t missing_bytes = 0;  // that are not on the disk yet
   std::size_t contents = 0;
@@ -44,10 +43,11 @@ struct Room {
 // What goes now: all that is idle for too long, then as much as is needed to be within the limits.
 std::vector<ContentId> to_remove(const std::vector<Kept>& kept, const RetentionLimits& limits);
 
-// What has to go so that there is room, also for what is being fetched already. Where there is none
-// whatever goes, nothing is to go: std::nullopt.
-std::optional<std::vector<ContentId>> make_room(const std::vector<Kept>& kept,
-                                                const RetentionLimits& limits, const Room& room);
+// Returns the entries to evict to make space, counting running downloads too. Returns
+// std::nullopt if no eviction would free enough.
+std::optional<std::vector<ContentId>> free_space(const std::vector<Kept>& kept,
+                                                 const RetentionLimits& limits,
+                                                 const SpaceNeed& need);
 
 // An entry counts as recently used for this long.
 inline constexpr std::int64_t kRecentSeconds = 600;

@@ -1,6 +1,4 @@
 add_library(p2p_images_setup STATIC
-  hosts_policy.cc
-  podman_policy.cc
   runtime_containerd.cc
   runtime_docker.cc
   runtime_files.cc

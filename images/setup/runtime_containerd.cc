@@ -6,9 +6,7 @@
 #include <set>
 
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
-#include "images/setup/hosts_policy.h"
 #include "images/setup/runtime_parts.h"
 
 namespace p2p::images::setup {
@@ -31,6 +29,7 @@ struct ConfigFile {
   TomlText toml;
   std::string plugin;
   KeyPath registry() const { return {"plugins", plugin, "registry"}; }
+  KeyPath registry_key(const char* name) const { return {"plugins", plugin, "registry", name}; }
 };
 
 struct Config {
@@ -104,8 +103,7 @@ Result<Config> read_config(RuntimeFiles& files, const fs::path& main_file) {
   for (std::size_t i = 0; i < config.files.size(); ++i) {
     const ConfigFile& file = config.files[i];
     if (!file.toml.at({"plugins", file.plugin}).is_null()) config.deciding = i;
-    KeyPath key = file.registry();
-    key.push_back("config_path");
+    const KeyPath key = file.registry_key("config_path");
     if (const std::string value = file.toml.text_at(key); !value.empty())
       config.config_path = value;
   }
@@ -130,12 +128,10 @@ Status check_for_conflicts(const Config& config) {
                      config.default_root().string(), "/REGISTRY/hosts.toml and retry")};
   };
   for (const ConfigFile& file : config.files) {
-    KeyPath mirrors = file.registry();
-    mirrors.push_back("mirrors");
+    const KeyPath mirrors = file.registry_key("mirrors");
     if (const nlohmann::json& each = file.toml.at(mirrors); each.is_object() && !each.empty())
       return conflict(file, file.toml.line_of(mirrors), "registry.mirrors");
-    KeyPath configs = file.registry();
-    configs.push_back("configs");
+    KeyPath configs = file.registry_key("configs");
     if (file.toml.at(configs).is_object())
       for (const auto& [registry, settings] : file.toml.at(configs).items())
         if (settings.is_object() && settings.contains("tls")) {
@@ -172,8 +168,7 @@ Status set_config_path(RuntimeFiles& files, const Config& config, const std::str
 
   const TomlText& toml = config.decides().toml;
   const KeyPath section = config.decides().registry();
-  KeyPath key = section;
-  key.push_back("config_path");
+  const KeyPath key = config.decides().registry_key("config_path");
   const std::string line = "config_path = " + toml_quoted(value);
   const std::string header =
       absl::StrCat("[plugins.", toml_quoted(config.decides().plugin), ".registry]");
@@ -339,8 +334,7 @@ Result<std::vector<fs::path>> prepare_roots(RuntimeFiles& files, const Config& c
                                        "nerdctl and `ctr --hosts-dir` will use the mirror"));
   if (config.config_path.empty()) return enable_hosts(files, config, setup, notes);
   // Whether the settings of other files count depends on containerd's version.
-  KeyPath key = config.decides().registry();
-  key.push_back("config_path");
+  const KeyPath key = config.decides().registry_key("config_path");
   if (!is_disabled(config) && !config.decides().toml.text_at(key).empty())
     P2P_TRY(check_for_conflicts({{config.decides()}, 0, config.config_path}));
   const std::vector<fs::path> roots = roots_of(config);
@@ -436,8 +430,7 @@ void add_facts(const Config& config, ContainerdFacts& facts) {
     if (const std::string text = file.toml.with(0, 0, {});
         text.find(kSetupMark) != text.npos || text.find(kReplacedMark) != text.npos)
       facts.edited_files.push_back(file.path);
-    KeyPath key = file.registry();
-    key.push_back("configs");
+    KeyPath key = file.registry_key("configs");
     if (const nlohmann::json& configs = file.toml.at(key); configs.is_object())
       for (const auto& [registry, settings] : configs.items())
         if (settings.is_object() && settings.contains("auth"))

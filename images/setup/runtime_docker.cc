@@ -4,8 +4,6 @@
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_split.h"
-#include "images/setup/hosts_policy.h"
 #include "images/setup/runtime_parts.h"
 
 namespace p2p::images::setup {

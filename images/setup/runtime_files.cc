@@ -198,7 +198,8 @@ Result<fs::path> RuntimeFiles::place_of(const fs::path& path) const {
   const fs::path place = fs::weakly_canonical(shown(path), failure);
   if (failure)
     return Error{ErrorCode::kIo,
-                 absl::StrCat("cannot find ", shown(path).string(), ": ", failure.message())};
+                 absl::StrCat("cannot find ", shown(path).string(), ": ", failure.message()),
+                 cause_of_errno(failure.value())};
   const fs::path root = fs::weakly_canonical(root_, failure);
   const auto [end, unused] = std::mismatch(root.begin(), root.end(), place.begin(), place.end());
   if (end != root.end() && !end->empty())
@@ -363,8 +364,8 @@ Status RuntimeFiles::write(std::vector<std::string>& backups) const {
   }();
   if (!ready) {
     drop(prepared, made);
-    return Error{ready.error().code,
-                 absl::StrCat(ready.error().message, "; no configuration was changed")};
+    return ready.error().reworded(
+        absl::StrCat(ready.error().message, "; no configuration was changed"));
   }
   std::string done;
   for (Prepared& each : prepared) {
@@ -373,8 +374,8 @@ Status RuntimeFiles::write(std::vector<std::string>& backups) const {
     if (!applied) {
       const Error& error = applied.error();
       drop(prepared, made);
-      return Error{error.code, done.empty() ? error.message + "; no configuration was changed"
-                                            : error.message + "; already changed:" + done};
+      return error.reworded(done.empty() ? error.message + "; no configuration was changed"
+                                         : error.message + "; already changed:" + done);
     }
   }
   return {};

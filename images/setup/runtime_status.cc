@@ -12,7 +12,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
-#include "images/address.h"
+#include "images/name.h"
 #include "images/setup/runtime_parts.h"
 #include "os/private_file.h"
 

@@ -5,6 +5,7 @@
 #include "agent/store_blobs.h"
 #include "content/blob.h"
 #include "crypto/sha256.h"
+#include "engine/http_body.h"
 #include "tests/engine/hosts.h"
 #include "tests/http/client.h"
 
@@ -27,17 +28,17 @@ class Origin {
  public:
   explicit Origin(std::string text)
       : text_(std::move(text)),
-        server_([this](const net::HttpRequest& request, net::HttpReply reply) {
+        server_([this](const http::HttpRequest& request, http::HttpReply reply) {
           ++requests;
-          const net::HttpRange range =
-              net::parse_range(net::range_of(request, "\"tag\""), text_.size());
-          net::HttpHeaders headers = {{"ETag", "\"tag\""}};
-          if (range.kind != net::HttpRange::Kind::kPart) {
+          const http::HttpRange range =
+              http::parse_range(http::range_of(request, "\"tag\""), text_.size());
+          http::HttpHeaders headers = {{"ETag", "\"tag\""}};
+          if (range.kind != http::HttpRange::Kind::kPart) {
             sent += text_.size();
             return reply.send(200, "application/octet-stream", text_, headers);
           }
           sent += range.length;
-          headers.emplace_back("Content-Range", net::content_range(range, text_.size()));
+          headers.emplace_back("Content-Range", http::content_range(range, text_.size()));
           reply.send(206, "application/octet-stream", text_.substr(range.first, range.length),
                      headers);
         }) {}
@@ -71,10 +72,10 @@ struct Reader {
       Bytes block(100'000);
       for (;;) {
         std::atomic<bool> woken = false;
-        const net::HttpPull pull = body->read(block, [&woken] { woken = true; });
-        if (pull.what == net::HttpPull::What::kLater)
+        const http::HttpPull pull = body->read(block, [&woken] { woken = true; });
+        if (pull.what == http::HttpPull::What::kLater)
           while (!woken) std::this_thread::sleep_for(std::chrono::milliseconds(1));
-        if (pull.what == net::HttpPull::What::kEnd || pull.what == net::HttpPull::What::kFailed)
+        if (pull.what == http::HttpPull::What::kEnd || pull.what == http::HttpPull::What::kFailed)
           break;
         text.append(reinterpret_cast<const char*>(block.data()), pull.bytes);
       }
@@ -110,7 +111,7 @@ class Cluster {
  private:
   std::deque<OnDisk> disks_;
   Host first_;
-  std::optional<net::Node> tracker_;
+  std::optional<node::Node> tracker_;
 
  public:
   std::deque<Host> hosts;
@@ -136,8 +137,8 @@ TEST_CASE("a blob is read from its origin, kept, and served after a restart with
     host.run_until([&] { return reader.done.load(); });
     CHECK(reader.text == text);
     CHECK(origin.sent == text.size());
-    host.run_until([&] { return host.agent().context().counters.fetched == 1; });
-    host.run_until([&] { return host.agent().report()[0].holding.state == State::kComplete; });
+    host.run_until([&] { return host.agent().counters().fetched == 1; });
+    host.run_until([&] { return host.agent().report()[0].record.state == State::kComplete; });
   }
   Host host(disk);
   StoreBlobs blobs(host.loop(), host.agent());
@@ -177,8 +178,7 @@ TEST_CASE("of several hosts one reads the blob, and those who come later need no
   CHECK(readers[1].text == text);
   CHECK(origin->sent <= text.size() + 2 * kMinChunkBytes);
   cluster.run_until([&] {
-    return hosts[0].agent().context().counters.fetched == 1 &&
-           hosts[1].agent().context().counters.fetched == 1;
+    return hosts[0].agent().counters().fetched == 1 && hosts[1].agent().counters().fetched == 1;
   });
   origin.reset();
   std::optional<std::uint64_t> found;
@@ -210,7 +210,7 @@ TEST_CASE("who reads another file from its origin keeps nobody from the right on
   cluster.run_until([&] { return lying.requests > 0; });
   const auto has_it = [&](std::size_t i) {
     const auto all = cluster.hosts[i].agent().report();
-    return !all.empty() && all[0].holding.state == State::kComplete;
+    return !all.empty() && all[0].record.state == State::kComplete;
   };
   for (std::size_t i : {1, 2})
     cluster.blobs[i].open(order_of(text, honest.url()), [](const auto&) {});
@@ -235,7 +235,7 @@ TEST_CASE("what is not the file that was wanted is not kept") {
   Host host(disk);
   StoreBlobs blobs(host.loop(), host.agent());
   blobs.open(order, [](const Result<std::shared_ptr<engine::Reader>>&) {});
-  host.run_until([&] { return host.agent().context().counters.failed == 1; });
+  host.run_until([&] { return host.agent().counters().failed == 1; });
   CHECK(host.agent().report().empty());
   host.run_until([&] { return fs::is_empty(disk.store() / "contents"); });
 }

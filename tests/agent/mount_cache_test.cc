@@ -2,6 +2,7 @@
 
 #include <catch2/catch.hpp>
 
+#include "engine/durable_handle.h"
 #include "os/private_file.h"
 #include "tests/engine/hosts.h"
 
@@ -69,7 +70,17 @@ TEST_CASE_METHOD(Offline, "a mount cache that version 0.1.0 still uses is left a
   put_old_layout();
   const auto in_use = Store::open(release.manifest, release.id(), store / "data", {});
   REQUIRE(in_use.has_value());
-  CHECK(cache.find_engine().error().code == ErrorCode::kExists);
+  CHECK(cache.find_engine().value() == nullptr);  // the loop does not wait
+  std::optional<Error> failure;
+  const auto handle =
+      engine::open_durable(loop, [this] { return cache.find_engine(); }, {.source = release.link()},
+                           {.on_failed = [&](const Error& why) {
+                             failure = why;
+                             loop.stop();
+                           }});
+  loop.run();
+  CHECK(failure.value().code == ErrorCode::kExists);
+  CHECK(failure.value().cause == Cause::kInUse);
   CHECK(fs::exists(store / "manifest"));
   CHECK(fs::exists(store / ".data.p2p-partial"));
 }

@@ -5,7 +5,6 @@
 #include <catch2/catch.hpp>
 #include <deque>
 
-#include "agent/older_channel.h"
 #include "base/random.h"
 #include "net/line_client.h"
 #include "tests/content/memory_content.h"

@@ -39,7 +39,7 @@ TEST_CASE("what every agent understands is asked at once") {
   CHECK_FALSE(asked);
 }
 
-TEST_CASE("what an agent would pass over is not asked of it, and the person hears why") {
+TEST_CASE("what an agent would skip is not asked of it, and the person hears why") {
   for (const auto& [request, unknown] :
        {std::pair{json{{"op", "gc"}, {"dry_run", true}}, "dry_run"},
         {json{{"op", "dance"}}, "dance"}}) {

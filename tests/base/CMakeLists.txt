@@ -1,5 +1,6 @@
 p2p_test(
   base
+  backoff_test.cc
   canonical_msgpack_test.cc
   endpoint_test.cc
   msgpack_codec_test.cc

@@ -1,13 +1,15 @@
 # The fixed seeds of docs/chaos.md. Sanitized binaries need several times the CPU for a step.
 set(chaos ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/run.py --binary $<TARGET_FILE:p2p>)
 if(P2P_SANITIZE)
-  set(size --steps 600 --jobs 4)
+  set(size --steps 3000 --jobs 6)
+  set(timeout 3600)
 else()
   set(size --jobs 16)
+  set(timeout 1200)
 endif()
 
 add_test(NAME "chaos: fixed seeds" COMMAND ${chaos} --seed 1 ${size} --shrink 60)
-set_tests_properties("chaos: fixed seeds" PROPERTIES LABELS chaos TIMEOUT 1200 PROCESSORS 2)
+set_tests_properties("chaos: fixed seeds" PROPERTIES LABELS chaos TIMEOUT ${timeout} PROCESSORS ${P2P_CORE} COST 1000)
 
 # Reports the steps that the fixed seeds have to leave out on this machine.
 add_test(NAME "chaos: mounts, full disks and released hosts" COMMAND ${chaos} --check-machine)

@@ -1,5 +1,6 @@
 """Test data. A tree maps relative paths to bytes; a single file has the path ""."""
 
+import base64
 import functools
 import hashlib
 import os
@@ -16,6 +17,10 @@ def noise(label, size=2 * CHUNK + 1000):
 
 def sha256(data):
     return hashlib.sha256(data).hexdigest()
+
+
+def content_id(link):
+    return base64.urlsafe_b64decode(link.removeprefix("p2p://")[:43] + "=").hex()
 
 
 def program(version):

@@ -17,6 +17,7 @@ DISK_BYTES = 32 << 20
 SHORT_PATIENCE, SHORT_WAIT = 0.3, 1
 # The shortest of p2p's fixed timeouts. A failure that took longer may be due to the machine's load, and is retried.
 SHORTEST_TIMEOUT = 2
+GRACE = 3  # --replica-grace, in seconds
 
 Response = collections.namedtuple("Response", "status body")  # the body is None unless the response was complete
 
@@ -45,13 +46,18 @@ class Host:
 
     @property
     def released(self):
-        """Also true if the tested binary is a released one."""
+        """Whether it runs version 0.1.0, also as the tested binary."""
         return "--trust-peers" not in self.binary["agent_flags"]
 
     @property
     def basic(self):
         """The first release has no URLs, mirrors, parts, mounts or names."""
         return "--images" not in self.binary["agent_flags"]
+
+    @property
+    def keeps_references(self):
+        """Whether it has the commands that came with guarantee 6: drain, hosts, and verify without a path."""
+        return "--scrub-interval" in self.binary["agent_flags"]
 
     def mount_disk(self):
         subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "none", self.disk], check=True)
@@ -60,7 +66,7 @@ class Host:
         options = {"--store": self.store, "--socket": self.socket, "--listen": self.listen, "--http": self.http, "--images": self.mirror,
                    "--registry": f"r.test={self.origin.url}", "--hub": self.origin.url, **self.agent_options}
         if self.world.key_flags:
-            options |= {"--replica-space": "1MiB" if "--max-size" in options else "8MiB", "--replica-grace": "3s"}
+            options = {"--replica-space": "1MiB" if "--max-size" in options else "8MiB", "--replica-grace": f"{GRACE}s", **options}
         if self.world.members:
             options["--gossip"] = self.gossip
         return ["--log-format", "json", "agent", *self.world.discovery_flags, *self.world.key_flags,

@@ -5,7 +5,8 @@ import os
 
 from data import read_tree, summary
 from steps.fetch import collect_fetch
-from verdict import BYTES, DAEMONS, DESTROYS, SILENT, Violation
+from steps.replicas import intact_on
+from verdict import BYTES, DAEMONS, DESTROYS, KEPT, SILENT, Violation, eventually
 
 # Far above the needs of a few small contents. VmHWM is in KiB.
 USAGE_LIMITS = {"VmHWM": 400 * 1024, "Threads": 200, "files": 500}
@@ -48,6 +49,19 @@ def followers_run_published_releases(world):
                 host.check(False, BYTES, "a follower's current release was never published", f"{release} has {summary(found)}")
 
 
+def references_have_copies(world):
+    for kept in world.model.all_kept():
+        # The disks are read one after another, so a single pass can miss a copy that moves.
+        if kept.wanted and not eventually(lambda: intact_on(world, kept), 0.2):
+            detail = f"{kept.name} ({kept.id}) has the requests {kept.requests}"
+            kept.forget()
+            raise Violation(KEPT, f"the last intact copy of a requested content is gone after {world.step}", detail)
+        for host, owner in kept.pins:
+            if host not in intact_on(world, kept):
+                kept.forget()
+                raise Violation(KEPT, "a pin has ended without its owner", f"{kept.id} on {host.name}, pinned by {owner}")
+
+
 def logs_are_json(world):
     for daemon in world.services.values():
         for line in daemon.process.new_lines():
@@ -57,4 +71,5 @@ def logs_are_json(world):
                 daemon.host.check(False, SILENT, "--log-format json wrote a plain line", line)
 
 
-INVARIANTS = (daemons_run_within_limits, finished_fetches_are_right, user_files_are_unchanged, followers_run_published_releases, logs_are_json)
+INVARIANTS = (daemons_run_within_limits, finished_fetches_are_right, user_files_are_unchanged, followers_run_published_releases,
+              references_have_copies, logs_are_json)

@@ -44,16 +44,24 @@ class Machine:
         no_namespaces = why_not(*self._prefix, "true")
         if not self._supports("network isolation", no_namespaces):
             self._prefix = []
+        tested = describe(binary)
         self._abilities = {
             "tmpfs": self._supports("full disks", no_namespaces or why_not(*self._prefix, "mount", "-t", "tmpfs", "none", scratch)),
             "fuse": self._supports("mounts", no_namespaces or why_not(*self._prefix, sys.executable, "-Bc", FUSE_PROBE, ROOT / "tests/e2e")),
-            "binaries": {"tested": describe(binary), **dict(self._released(scratch))},
+            "faketime": self._faketime(tested),
+            "binaries": {"tested": tested, **dict(self._released(scratch))},
         }
 
     def _supports(self, feature, obstacle):
         if obstacle:
             self.skipped.append(f"{feature}: {obstacle}")
         return not obstacle
+
+    def _faketime(self, binary):
+        library = next(pathlib.Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
+        # A sanitizer's runtime must be the first library, so only the other builds test clocks.
+        if self._supports("wrong clocks", not library and "there is no libfaketime") and not binary["sanitized"]:
+            return str(library)
 
     def _released(self, scratch):
         folder = pathlib.Path(os.environ.get("P2P_RELEASED", ROOT.parent / "shared/release"))

@@ -1,14 +1,15 @@
 """What the test knows from the steps so far, and so which operations must succeed. It never asks p2p."""
 
-import base64
 import math
 import time
 
-from data import SEEDED_BY
+from data import SEEDED_BY, content_id
 from e2e import DISK_FULL, LIMIT
+from references import Kept
 
 # Seconds in which every running process has read a changed key file, even on a loaded machine.
 KEY_DELAY = 15
+KEPT_ITEMS = ("kept-1", "kept-2")
 
 
 class Model:
@@ -31,7 +32,11 @@ class Model:
         self.keys_changed = -math.inf
         self.once_open = set()  # items, and "name", from before the cluster got its key
 
-        self.kept = {}  # link -> tree, of contents that only replicas hold
+        self.kept = {item: Kept(item) for item in KEPT_ITEMS}  # contents that only replicas hold
+        self.shared_pins = {}  # host -> the Kept that only a pin on that host holds
+        self.drained = set()  # hosts
+        self.wrong_clocks = set()  # processes of trackers
+        self.has_lost_host = False
 
         self.name_link = None
         self.releases = []  # the tree of every attempt to publish
@@ -39,15 +44,42 @@ class Model:
         self.damaged_releases = set()  # installed folders that the test has damaged through a hard link
 
     def content_id(self, item):
-        return base64.urlsafe_b64decode(self.links[item].removeprefix("p2p://")[:43] + "=").hex()
+        return content_id(self.links[item])
 
     def forget(self, host, item):
         self.seeded.discard((host, item))
         self.pinned.discard((host, item))
 
     def note_outage(self, daemon):
-        if self.world.members or daemon in self.world.owners.values():
+        """A tracker keeps names on disk. Members do too, but a record's owners change with the membership."""
+        if self.world.members or daemon in self.world.owners.values() and not daemon.host.keeps_references:
             self.name_known = False
+
+    def all_kept(self):
+        return [*self.kept.values(), *self.shared_pins.values()]
+
+    def forget_names(self):
+        self.name_known = False
+        for kept in self.kept.values():
+            kept.name_links.clear()
+
+    def lose_host(self, host):
+        for pairs in (self.seeded, self.pinned, self.damaged, self.bad_records):
+            pairs -= {pair for pair in pairs if pair[0] is host}
+        for kept in self.all_kept():
+            kept.lose_host(host)
+        self.drained.discard(host)
+        self.has_lost_host = True
+        self.name_known &= host.name != "a"  # its store may hold the only copy of the newest release
+        if self.world.members:
+            self.forget_names()  # it may have been the last owner of a record
+
+    def note_wrong_clock(self, tracker):
+        self.wrong_clocks.add(tracker.process)
+        self.forget_names()  # records expire by the tracker's clock
+
+    def has_wrong_clock(self, tracker):
+        return tracker.state != "down" and tracker.process in self.wrong_clocks
 
     def note_step(self):
         for host, mount in self.world.mounts.items():
@@ -64,7 +96,26 @@ class Model:
         return time.monotonic() > self.keys_changed + KEY_DELAY
 
     def discovery_works(self):
-        return all(daemon.up for daemon in (self.world.services if self.world.members else self.world.owners).values())
+        daemons = self.world.services if self.world.members else self.world.owners
+        return all(daemon.up and not self.has_wrong_clock(daemon) for daemon in daemons.values())
+
+    def is_calm(self):
+        """The cluster has a key, and no fault is active."""
+        return (bool(self.world.key_flags) and self.keys_settled() and self.discovery_works() and
+                all(host.agent.up and not host.full for host in self.world.hosts.values()))
+
+    def is_healthy(self):
+        """Two holders and a planner work, and no fault can make them back off."""
+        return (self.is_calm() and not (self.rotated or self.disturbed or self.drained or self.has_lost_host) and
+                all(map(self.has_room, self.world.hosts.values())))
+
+    def is_current(self):
+        """No holder or planner runs a released version, which does not give guarantee 6. Version 0.1.0 is neither."""
+        return all(daemon.host.tested or daemon.host.released for daemon in self.world.services.values())
+
+    def takers(self):
+        """The hosts that can take a replica."""
+        return {host for host in self.world.hosts.values() if not host.released and host not in self.drained and self.can_receive(host)}
 
     def has_room(self, host):
         """Pins, mounts, followers and running fetches can use up a small store."""

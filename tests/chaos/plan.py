@@ -3,13 +3,13 @@
 import collections
 import random
 
-RELEASES = ("1cb07e5", "95243c0")
+RELEASES = ("1cb07e5", "95243c0", "724bd89")
 YES_NO = ("no", "yes")
 RARELY = ("no", "no", "no", "yes")
 SETUP = {
     "discovery": ("tracker", "trackers", "members"),
     "trust": ("key", "key", "key", "none", "none", "peers"),
-    "released": ("none", "none", "none", *RELEASES),  # the version of host c and of the second tracker
+    "released": ("none", "none", "none", "none", *RELEASES),  # the version of host c and of the second tracker
     "store": ("unlimited", "unlimited", "small"),
 }
 # Chance that an argument repeats its previous value. Most faults show only when several steps touch the same host and data.

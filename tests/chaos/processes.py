@@ -15,6 +15,8 @@ from verdict import DEADLINE, LIVENESS, check, eventually
 
 # Protects the machine from a daemon that allocates whatever a remote size says.
 DATA_LIMIT = 2 << 30
+# After SIGTERM an agent may take so many seconds to hand over its replicas.
+HANDOVER = 25
 
 
 class Process:
@@ -105,7 +107,7 @@ class Daemon:
             self.state = "down"
             self.process.popen.send_signal(number)
             self.process.popen.send_signal(signal.SIGCONT)
-            self.host.check(not self.process.finish(DEADLINE).killed, LIVENESS, "a daemon does not stop", self.process)
+            self.host.check(not self.process.finish(HANDOVER + DEADLINE).killed, LIVENESS, "a daemon does not stop", self.process)
             self.host.check_no_crash(self.process, number)
 
     def pause(self):

@@ -17,6 +17,7 @@ class World:
     def __init__(self, job, setup):
         self.folder = pathlib.Path.cwd()
         self.binaries, self.has_fuse, self.has_tmpfs = job["binaries"], job["fuse"], job["tmpfs"]
+        self.faketime = job["faketime"]
         self.setup = setup if setup["released"] in self.binaries else {**setup, "released": "none"}
         self.members = setup["discovery"] == "members"
         self.processes = Processes(self.folder / "output", job.get("trace"))
@@ -30,6 +31,7 @@ class World:
         everyone = {name: Host(self, name, older if name in ("c", "t2") else "tested") for name in names}
         self.hosts = {name: everyone[name] for name in HOSTS}
         self.outsider = Host(self, "outsider")  # has no agent and no current key
+        self.ci = Host(self, "ci")  # has the key, and no agent
         self.owners = {name: self._owner(host) for name, host in everyone.items() if name in OWNERS}
         self.discovery_flags = [f"--join={each.host.gossip}" if self.members else f"--tracker={each.host.listen}" for each in self.owners.values()]
         self.services = {**self.owners, **{name: host.agent for name, host in self.hosts.items()}}
@@ -72,6 +74,10 @@ class World:
 
     def new_address(self):
         return f"127.0.0.1:{free_port()}"
+
+    def new_host(self):
+        """A machine that remembers nothing."""
+        return Host(self, self.new_path(self.folder).name)
 
     def new_path(self, folder):
         self._paths += 1

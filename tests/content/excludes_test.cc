@@ -1,9 +1,8 @@
 // Ignore files, and the patterns that p2p suggests. tests/e2e/tree_test.py compares with git.
-#include "content/excludes.h"
-
 #include <catch2/catch.hpp>
 
 #include "base/random.h"
+#include "content/name_pattern.h"
 
 using namespace p2p;
 

@@ -22,23 +22,23 @@ struct Publisher {
 
 }  // namespace
 
-TEST_CASE("the word of a name is read by holders of its link, and comes back as it was") {
+TEST_CASE("the record of a name is read by holders of its link, and comes back as it was") {
   const Publisher publisher;
-  const SignedRecord word = publisher.say(7, "version 7");
-  CHECK(word.is_genuine());
-  CHECK(word.swarm() == publisher.name.swarm());
-  const auto read = SignedRecord::decode(word.encode());
+  const SignedRecord signed_record = publisher.say(7, "version 7");
+  CHECK(signed_record.is_genuine());
+  CHECK(signed_record.swarm() == publisher.name.swarm());
+  const auto read = SignedRecord::decode(signed_record.encode());
   REQUIRE(read);
-  CHECK(*read == word);
+  CHECK(*read == signed_record);
   const auto text = read->read(publisher.secret);
   REQUIRE(text);
   CHECK(text_of(*text) == "version 7");
   CHECK_FALSE(read->read(Secret::random()));
 }
 
-TEST_CASE("nobody else can say or change a word") {
+TEST_CASE("nobody else can say or change a record") {
   const Publisher publisher;
-  const SignedRecord word = publisher.say(7, "version 7");
+  const SignedRecord signed_record = publisher.say(7, "version 7");
   SECTION("with a key that the root has not appointed") {
     const Signer thief = Signer::random();
     const Appointment own = Appointment::make(thief, thief.id(), 9);
@@ -46,39 +46,39 @@ TEST_CASE("nobody else can say or change a word") {
     forged.root = publisher.root.id();
     CHECK_FALSE(
         SignedRecord::sign(forged, thief, publisher.name, 8, publisher.secret, {}).is_genuine());
-    // Under a root of its own it is a word of another name.
+    // Under a root of its own it is a record of another name.
     const SignedRecord other =
         SignedRecord::sign(own, thief, publisher.name, 8, publisher.secret, {});
     CHECK(other.is_genuine());
     CHECK(other.swarm() != publisher.name.swarm());
   }
   SECTION("by another number, serial, label or text") {
-    SignedRecord changed = word;
+    SignedRecord changed = signed_record;
     ++changed.number;
     CHECK_FALSE(changed.is_genuine());
-    changed = word;
+    changed = signed_record;
     ++changed.appointment.serial;
     CHECK_FALSE(changed.is_genuine());
-    changed = word;
+    changed = signed_record;
     ++changed.label.bytes[0];
     CHECK_FALSE(changed.is_genuine());
-    changed = word;
+    changed = signed_record;
     ++changed.sealed.back();
     CHECK_FALSE(changed.is_genuine());
   }
   SECTION("by any change of its bytes") {
     Random random(4);
-    const Bytes good = word.encode();
+    const Bytes good = signed_record.encode();
     for (int i = 0; i < 300; ++i) {
       Bytes bytes = good;
       bytes[random.below(bytes.size())] ^= static_cast<std::uint8_t>(1 + random.below(255));
       const auto read = SignedRecord::decode(bytes);
-      CHECK_FALSE((read && read->is_genuine() && read->swarm() == word.swarm()));
+      CHECK_FALSE((read && read->is_genuine() && read->swarm() == signed_record.swarm()));
     }
   }
 }
 
-TEST_CASE("a later appointment beats every word of the key before") {
+TEST_CASE("a later appointment beats every record of the key before") {
   Publisher publisher;
   const SignedRecord stolen = publisher.say(UINT64_MAX, "mine");
   publisher.signer = Signer::random();

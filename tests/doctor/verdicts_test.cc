@@ -192,8 +192,9 @@ TEST_CASE("two key files fit if they have any key in common") {
   CHECK(verdict(judge_key(facts), "key") == "unknown no_permission");
 }
 
-TEST_CASE("what the agent can evict counts as room") {
-  DiskFacts facts{.is_store = true, .free_bytes = kMinDiskRoomBytes - 1, .reserve_bytes = 2 * kGiB};
+TEST_CASE("what the agent can evict counts as space") {
+  DiskFacts facts{
+      .is_store = true, .free_bytes = kMinDiskSpaceBytes - 1, .reserve_bytes = 2 * kGiB};
   CHECK(verdict(judge_disk(facts)) == "problem full");
   facts.evictable_bytes = kGiB;
   CHECK(verdict(judge_disk(facts)) == "warning below_reserve");
@@ -220,6 +221,16 @@ TEST_CASE("what a host does not use is no problem") {
   runtimes.runtimes.push_back({"containerd", true, true, "restart it"});
   CHECK(verdict(judge_runtimes(runtimes), "runtime") ==
         "warning not_set_up, problem needs_restart");
+}
+
+TEST_CASE("the rate limit of a request is named as the bottleneck") {
+  FetchFacts facts = fetch_from_peer();
+  facts.last.limits = {.down = 10'000'000};
+  CHECK(judge_fetch(facts, {}).cause == "down_limit");
+  facts.last.limits = {.down = 50'000'000, .peer_down = 10'000'000};
+  CHECK(judge_fetch(facts, {}).cause == "peer_down_limit");
+  facts.last.limits = {.down = 50'000'000};
+  CHECK(judge_fetch(facts, {}).cause == "peers");
 }
 
 TEST_CASE("a rate limit is the bottleneck only if the wire is at it") {

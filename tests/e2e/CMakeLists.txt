@@ -9,6 +9,7 @@ set(topics
   content
   deploy
   docs
+  event_loop
   exit_code
   follow
   gossip
@@ -60,9 +61,9 @@ if(NOT P2P_SANITIZE)
   list(APPEND topics package portability) # of the binary that is shipped
 endif()
 
-# `tests` is a file or MODULE.CLASS. Further arguments are test properties.
+# `tests` is a file or MODULE.CLASS. Further arguments are test properties. By their cost they start before the short tests.
 function(add_e2e_test name tests)
-  p2p_python_test("e2e: ${name}" ${tests} LABELS e2e ${ARGN})
+  p2p_python_test("e2e: ${name}" ${tests} LABELS e2e COST 100 ${ARGN})
 endfunction()
 
 # One entry for each test class of a long file.
@@ -77,14 +78,19 @@ foreach(topic IN LISTS topics)
 endforeach()
 add_e2e_classes(doctor Healthy Broken Sources Bottlenecks Firewall Beside1cb07e5 Beside95243c0)
 add_library(slow_disk MODULE slow_disk.cc)
+add_library(loop_watch MODULE loop_watch.cc)
+# They are preloaded into the shell of a --then command too, which has no sanitizer runtime.
+set_target_properties(slow_disk loop_watch PROPERTIES COMPILE_OPTIONS -O1 LINK_OPTIONS "")
 add_e2e_classes(rollout Pipeline OpenCluster)
 add_e2e_classes(archive Privileges Releases Beside95243c0)
 add_e2e_classes(update RandomTrees Kills)
 add_e2e_classes(damage Contents Blobs)
 add_e2e_classes(web_origin Ranges Requests)
-add_e2e_classes(replicas Commands Origins Faults Gossip Beside95243c0)
+add_e2e_classes(replicas Commands Origins Faults Gossip Beside95243c0 Beside724bd89)
+add_e2e_classes(retention References Seeds Purges Drain Damage ControlState HostsAndDoctor Beside724bd89)
 add_e2e_classes(replicas_images Public Private)
-add_e2e_classes(access Rotation KeyFile Closing Beside1cb07e5 Beside95243c0)
-add_e2e_classes(matrix Path Stdout Store Detached Mount Http Follow)
-add_e2e_classes(engine Commands Parts Resume OriginDown Mounts AsRoot)
-add_e2e_classes(released Beside1cb07e5 Agents1cb07e5 Beside95243c0 Agents95243c0 Names95243c0 Stored Stored95243c0)
+add_e2e_classes(access Rotation KeyFile Closing Beside1cb07e5 Beside95243c0 Beside724bd89)
+add_e2e_classes(matrix Path Stdout Store Detached Mount Http Follow Options)
+add_e2e_classes(engine Commands Limits LimitsWithASmallStore Parts Resume OriginDown Mounts AsRoot)
+add_e2e_classes(released Beside1cb07e5 Agents1cb07e5 Beside95243c0 Agents95243c0 Names95243c0 Stored Stored95243c0
+                Beside724bd89 Agents724bd89 Names724bd89 Stored724bd89)

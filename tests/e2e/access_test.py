@@ -331,5 +331,9 @@ class Beside95243c0(Beside1cb07e5):
     commit = "95243c0"
 
 
+class Beside724bd89(Beside1cb07e5):
+    commit = "724bd89"
+
+
 if __name__ == "__main__":
     unittest.main()

@@ -28,7 +28,8 @@ class Addresses(EndToEnd):
         return done.stdout + done.stderr
 
     def seeders(self, interfaces):
-        said = self.run_host(interfaces + "timeout -s INT 1 $P2P seed f 2>&1 || true")
+        said = self.run_host(interfaces + ": >said; $P2P seed f >said 2>&1 & "
+                             "while kill -0 $! && ! grep -q seeding said; do sleep 0.05; done; cat said")
         return re.findall(r"s=([0-9.]+):", said), said
 
     def test_of_many_networks_the_one_that_leads_to_others_is_named(self):

@@ -14,6 +14,7 @@ import urllib.request
 
 from harness import (DEADLINE, EXISTS, INTERRUPTED, LIMIT, MALFORMED, OK, UNREACHABLE, USAGE, EndToEnd, Process,
                      Proxy, flip_bytes)
+from hosts import wait_until
 
 
 class Agents(EndToEnd):
@@ -115,6 +116,119 @@ class Names(Agents):
         self.assertEqual(waits[0]["waits_for"], "looking for peers")
         self.assertIn("is unreachable", waits[-1]["because"])
         self.assertLess(waits[-1]["gives_up_in_seconds"], 5)
+
+
+class SeveralPaths(Agents):
+    """Only the agents have the cluster key."""
+
+    def setUp(self):
+        super().setUp()
+        self.assertEqual(self.run_p2p("keygen", "-o", "cluster.key").wait(), OK)
+        self.key = ("--cluster-key", "cluster.key")
+        self.paths = [self.random_file("src/one/a.bin", 300_000), self.random_file("src/two/tree/b.bin", 70_000).parent]
+        self.random_file("src/one/unrelated", 10)
+        self.expected = self.folder / "expected"
+        shutil.copytree(self.paths[1], self.expected / "tree")
+        shutil.copy(self.paths[0], self.expected)
+
+    def assert_closed_and_served(self, link):
+        self.assertNotIn("#", link)
+        self.agent("host", *self.key)
+        self.assert_fetched(self.fetch_by("host", link, "-o", "got"), self.expected, self.folder / "got")
+
+    def test_the_agent_takes_them_over_and_serves_them_after_a_restart(self):
+        flags = (*self.key, "--advertise", "127.0.0.1")
+        seeder = self.agent("seeder", *flags)
+        self.seeded(*self.paths, "--name", "both")
+        self.assertEqual(seeder.stop(), OK)
+        self.agent("seeder", *flags)
+        self.assertEqual(self.contents("seeder")["both"]["problem"], "")
+        self.assertEqual(self.ask("seeder", "status", "--json").json_lines()[0]["stored_bytes"], 0)
+        self.assert_closed_and_served(self.ask("seeder", "link", "both").first_line())
+        os.utime(self.paths[0], (1, 1))  # makes the agent verify the files
+        self.assert_fetched(self.fetch_by("seeder", "both", "-o", "own"), self.expected, self.folder / "own")
+        self.paths[0].unlink()
+        self.assertIn("src/one/a.bin", self.contents("seeder")["both"]["problem"])
+
+    def test_only_the_same_paths_replace_a_content(self):
+        self.agent("seeder", *self.key)
+        first, second, third = (self.random_file(f"flat/{name}", 1000) for name in "abc")
+        self.seeded(first.parent)
+        self.seeded(first, second, "--name", "ab")
+        self.seeded(first, third, "--name", "ac")
+        self.assertEqual(set(self.contents("seeder")), {"flat", "ab", "ac"})
+        self.assertEqual(self.fetch_by("seeder", "ac", "-o", "got").wait(), OK)
+        self.assertEqual(sorted(os.listdir(self.folder / "got")), ["a", "c"])
+        third.write_bytes(b"changed")
+        self.seeded(first, third, "--name", "ac2")
+        self.assertEqual(set(self.contents("seeder")), {"flat", "ab", "ac2"})
+
+    def test_without_the_flag_the_command_stays_and_the_seeding_ends_with_it(self):
+        self.agent("seeder", *self.key)
+        seed = self.start("seed", *self.paths, "--json", env={"P2P_AGENT": "seeder.sock"})
+        self.assert_closed_and_served(json.loads(seed.first_line())["link"])
+        seed.wait_line(seed.out, lambda line: json.loads(line)["event"] == "fetched")
+        seed.wait_line(seed.out, lambda line: json.loads(line).get("bytes_sent", 0) >= 370_000)
+        self.assertEqual(seed.stop(), OK, seed.error_text())
+        wait_until(lambda: not self.contents("seeder"), "the agent to stop seeding")
+
+    def test_a_command_that_stays_leaves_a_lasting_seed_of_the_same_content_alone(self):
+        self.agent("seeder", *self.key)
+        self.seeded(self.expected)
+        before = self.contents("seeder")["expected"]
+        job = shutil.copytree(self.expected, self.folder / "job")
+        seed = self.start("seed", *job.iterdir(), "--name", "expected", env={"P2P_AGENT": "seeder.sock"})
+        link = seed.first_line()
+        self.assertEqual(seed.stop(), OK, seed.error_text())
+        shutil.rmtree(job)
+        self.assertEqual(self.contents("seeder")["expected"]["source"], before["source"])
+        self.assert_closed_and_served(link)
+
+    def test_a_command_that_stays_leaves_a_detached_fetch_of_the_same_content_alone(self):
+        self.agent("seeder", *self.key)
+        gone, link = self.seed(*self.paths, "--name", "both", "--no-agent", *self.key)
+        gone.stop()
+        self.assertEqual(self.ask("seeder", "fetch", link, "--detach").wait(), OK)
+        seed = self.start("seed", *self.paths, "--name", "both", env={"P2P_AGENT": "seeder.sock", "XDG_STATE_HOME": str(self.folder / "job")})
+        self.assert_fetched(self.fetch(seed.first_line(), "got"), self.expected, self.folder / "got")
+        self.assertIn("running without the agent", seed.error_text())
+        self.assertEqual(seed.stop(), OK, seed.error_text())
+        self.assertEqual([entry["state"] for entry in self.contents("seeder").values()], ["wanted"])
+
+    def test_a_command_that_stays_fails_when_the_agent_stops(self):
+        seeder = self.agent("seeder", *self.key)
+        seed = self.start("seed", *self.paths, env={"P2P_AGENT": "seeder.sock"})
+        seed.wait_line(seed.err, lambda line: "through the agent" in line)
+        seeder.stop()
+        self.assertEqual(seed.wait(), UNREACHABLE, seed.error_text())
+
+    def test_without_a_key_or_an_agent_the_command_serves_them_by_the_same_link_each_time(self):
+        self.agent("seeder")
+        links = set()
+        for socket_path in ("seeder.sock", "dead.sock"):
+            seed = self.start("seed", *self.paths, env={"P2P_AGENT": socket_path})
+            links.add(seed.first_line())
+            self.assertEqual(self.contents("seeder"), {})
+            self.assertEqual(seed.stop(), OK, seed.error_text())
+        self.assertEqual(len(links), 1)
+
+    def test_too_many_for_the_agent_are_refused_or_served_by_the_command(self):
+        self.agent("seeder", *self.key)
+        paths = [self.random_file(f"many/{number:0250}", 1).relative_to(self.folder) for number in range(2200)]
+        refused = self.ask("seeder", "seed", *paths)
+        self.assertEqual(refused.wait(), LIMIT, refused.error_text())
+        seed = self.start("seed", *paths, env={"P2P_AGENT": "seeder.sock"})
+        self.assert_fetched(self.fetch(seed.first_line(), "got"), self.folder / "many", self.folder / "got")
+        self.assertIn("running without the agent", seed.error_text())
+        self.assertEqual(self.contents("seeder"), {})
+
+    def test_replicas_are_made_through_the_agent(self):
+        flags = (*self.key, "--tracker", self.tracker(*self.key)[1], "--replica-space", "10MiB")
+        self.agent("seeder", *flags)
+        seed = self.run_p2p("seed", *self.paths, "--copies", "1", env={"P2P_AGENT": "seeder.sock"})
+        self.assertEqual(seed.wait(), OK, seed.error_text())
+        shutil.rmtree(self.folder / "src")
+        self.assert_closed_and_served(seed.first_line())
 
 
 class Store(Agents):
@@ -498,7 +612,7 @@ class Commands(Agents):
         self.env["P2P_AGENT"] = str(self.folder / "host.sock")
         source = self.random_file("file", 100_000)
         seeder = self.start("seed", source, "--listen", "127.0.0.1:0")
-        self.assert_fetched(self.run_p2p("fetch", seeder.first_line(), "-o", "copy", "--up-limit", "1GB/s"), source,
+        self.assert_fetched(self.run_p2p("fetch", seeder.first_line(), "-o", "copy", "--listen", "127.0.0.1:0"), source,
                             self.folder / "copy")
         self.assertFalse(self.contents("host"))
 

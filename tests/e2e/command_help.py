@@ -19,8 +19,14 @@ class Command:
     commands: list
 
 
+_texts = {}  # by command; the whole tree takes some forty processes
+
+
 def command_help(env, words=()):
-    text = subprocess.run([BINARY, *words, "--help"], env={**env, "COLUMNS": "10000"}, capture_output=True, text=True, check=True).stdout
+    if words not in _texts:
+        _texts[words] = subprocess.run([BINARY, *words, "--help"], env={**env, "COLUMNS": "10000"}, capture_output=True, text=True,
+                                       check=True).stdout
+    text = _texts[words]
     sections = dict(re.findall(r"^(\S.*):\n((?:  .*\n)+)", text, re.M))
     outer, arguments, _ = (sections.pop(title, "") for title in ("Global flags", "Arguments", "Example"))
     own = "".join(sections.values())

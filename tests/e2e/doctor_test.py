@@ -327,8 +327,8 @@ class Sources(Doctor):
 class Bottlenecks(Doctor):
     """Each fetch would take minutes. A stall of the machine can distort one measurement, so there are up to three."""
 
-    def assert_bottleneck(self, source, cause, status="info"):
-        self.host.start("fetch", source, "--store-only", "--stall-timeout", "0")
+    def assert_bottleneck(self, source, cause, status="info", flags=()):
+        self.host.start("fetch", source, "--store-only", "--stall-timeout", "0", *flags)
         wait_until(lambda: any(each["activity"] == "fetching" for each in self.host.listed().values()), "the fetch runs")
         reports = []
         while len(reports) < 3 and (not reports or reports[-1].of("fetch") != [(status, cause)]):
@@ -339,6 +339,11 @@ class Bottlenecks(Doctor):
     def test_the_download_limit(self):
         self.host.start_agent("--down-limit", "200KB/s", "--peer-down-limit", "10MB/s")
         self.assertIn("--down-limit of 200", self.assert_bottleneck(self.serve(size=16 * MIB), "down_limit").text)
+
+    def test_the_download_limit_of_a_request(self):
+        self.host.start_agent()
+        report = self.assert_bottleneck(self.serve(size=16 * MIB), "down_limit", flags=("--down-limit", "200KB/s"))
+        self.assertIn("a request's --down-limit of 200", report.text)
 
     def test_the_limit_for_each_peer(self):
         self.host.start_agent("--down-limit", "10MB/s", "--peer-down-limit", "200KB/s")

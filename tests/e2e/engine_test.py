@@ -6,10 +6,12 @@ import os
 import random
 import signal
 import subprocess
+import time
 import unittest
 
-from harness import BINARY, CORRUPT, DEADLINE, OK, UNREACHABLE, USAGE, flip_bytes, free_port
-from hosts import COPIES_WITH_READERS, IN_FLIGHT, MIB, Host, Hosts, digest, files_in, http_get, needs_fuse, samples, wait_mounted, wait_until
+from harness import BINARY, CORRUPT, DEADLINE, LIMIT, OK, UNREACHABLE, USAGE, flip_bytes, free_port
+from hosts import (COPIES_WITH_READERS, IN_FLIGHT, MIB, NO_FUSE, Host, Hosts, digest, files_in, http_get, needs_fuse, samples, wait_mounted,
+                   wait_release, wait_until)
 
 NOBODY = 65534
 
@@ -77,7 +79,7 @@ class Commands(Scenario):
     def test_a_network_flag_bypasses_the_agent_and_the_command_says_so(self):
         self.serve_folder()
         self.host.start_agent()
-        for flag, value in (("--down-limit", "1GB/s"), ("--up-limit", "1GB/s"), ("--listen", "127.0.0.1:0")):
+        for flag, value in (("--gossip", "127.0.0.1:0"), ("--listen", "127.0.0.1:0")):
             target = self.folder / f"got{flag}"
             self.assertRegex(self.host.run("fetch", self.link, "-o", target, flag, value).error_text(), f"(?=.*{flag}).*agent")
             self.assert_files(self.source, target)
@@ -86,8 +88,101 @@ class Commands(Scenario):
     def test_a_network_flag_is_refused_with_an_explicit_agent(self):
         self.serve_folder()
         self.host.start_agent()
-        refused = self.host.start("fetch", self.link, "-o", self.got, "--down-limit", "1GB/s", "--agent", self.host.env["P2P_AGENT"])
-        self.assert_refused(refused, (USAGE, "(?=.*--down-limit).*agent"))
+        refused = self.host.start("fetch", self.link, "-o", self.got, "--listen", "127.0.0.1:0", "--agent", self.host.env["P2P_AGENT"])
+        self.assert_refused(refused, (USAGE, "(?=.*--listen).*agent"))
+
+
+class Limits(Scenario):
+    """At SLOW the folder takes longer than any test may."""
+
+    SLOW = ("--down-limit", "20kB/s")
+
+    def setUp(self):
+        super().setUp()
+        self.serve_folder(2 * MIB)
+
+    def assert_slow(self):
+        wait_until(lambda: self.host.listed().get("data", {}).get("bytes"), "the download has begun")
+        time.sleep(1.5)
+        self.assertLess(self.host.listed()["data"]["bytes_verified"], MIB)
+
+    def test_a_limit_does_not_hold_up_another_fetch_of_the_content(self):
+        self.host.start_agent().start("fetch", self.link, "--store-only", *self.SLOW)
+        self.assert_slow()
+        self.host.start("fetch", self.link, "--store-only", "--down-limit", "30kB/s")
+        self.assert_slow()
+        self.assert_fetched(self.host.start("fetch", self.link, "-o", self.got), self.source, self.got)
+
+    def test_a_limit_leaves_other_contents_alone(self):
+        self.host.start_agent().start("fetch", self.link, "--store-only", *self.SLOW)
+        self.assert_slow()
+        other = self.random_file("source/other.bin", 5 * MIB)
+        self.host.run("fetch", self.serve_link(other)[1], "-o", self.got)
+        self.assert_files(other, self.got)
+
+    def test_a_request_cannot_raise_the_agents_limit(self):
+        self.host.start_agent(*self.SLOW).start("fetch", self.link, "--store-only", "--down-limit", "1GB/s")
+        self.assert_slow()
+
+    def test_a_shared_variable_limits_a_request(self):
+        self.host.start_agent().env["P2P_DOWN_LIMIT"] = self.SLOW[1]
+        self.host.start("fetch", self.link, "-o", self.got)
+        self.assert_slow()
+
+    def test_a_detached_fetch_keeps_its_limit_across_a_restart(self):
+        self.host.start_agent().run("fetch", self.link, "--detach", *self.SLOW)
+        self.assert_slow()
+        self.host.agent.stop()
+        self.host.restart_agent()
+        self.assert_slow()
+
+    def test_a_content_that_the_store_cannot_hold_is_fetched_without_the_agent(self):
+        self.host.start_agent("--max-size", "1MiB").run("fetch", self.link, "-o", self.got, "--down-limit", "1GB/s")
+        self.assert_files(self.source, self.got)
+
+
+class LimitsWithASmallStore(Hosts):
+    """Released versions ran a command with a rate limit in its own process, whatever the agent's store could hold."""
+
+    def test_a_limited_deploy_uses_its_own_key_if_the_agent_has_another(self):
+        self.start_cluster(key=True)
+        source = self.random_folder("data", MIB)
+        link = self.publisher.start_agent(*self.network_flags).run("seed", source).first_line()
+        self.publisher.run("keygen", "-o", "other.key")
+        host = Host(self, "host").start_agent("--cluster-key", "other.key")
+        (host.folder / "p2p").mkdir()
+        (host.folder / "p2p/agent.sock").symlink_to(host.env.pop("P2P_AGENT"))
+        host.env.update(P2P_CLUSTER_KEY=str(self.key_flags[1]), XDG_RUNTIME_DIR=str(host.folder))
+        del host.env["P2P_LISTEN"]
+        host.run("deploy", "deployed", "release", link, "--down-limit", "1GB/s")
+        self.assert_same(source, (self.folder / "deployed/current").resolve())
+
+    def test_commands_with_the_key_fall_back_to_their_own_process(self):
+        self.start_cluster(key=True)
+        source, limit = self.random_folder("data", MIB), ("--down-limit", "1GB/s")
+        self.publisher.start_agent(*self.network_flags).run("keygen", "--publisher", "-o", "publisher.key")
+        link = self.publisher.run("seed", source).first_line()
+        name = self.publisher.run("publish", "app", source, "--key", "publisher.key").first_line()
+        host = Host(self, "host").start_agent(*self.network_flags, "--max-size", "1MiB")
+        self.assertEqual(host.start("deploy", "keyless", "release", link, *limit).wait(), LIMIT)
+        # With P2P_AGENT, fetch and deploy would not read the shared variable.
+        (host.folder / "p2p").mkdir()
+        (host.folder / "p2p/agent.sock").symlink_to(host.env.pop("P2P_AGENT"))
+        host.env.update(P2P_CLUSTER_KEY=str(self.key_flags[1]), XDG_RUNTIME_DIR=str(host.folder))
+        del host.env["P2P_LISTEN"]
+        self.assertIn("no space", host.run("fetch", link, "-o", "fetched", *limit).error_text())
+        host.run("deploy", "deployed", "release", link, *limit)
+        follower = host.follow(name, "followed", *limit)
+        wait_release(follower, 1)
+        self.assertEqual(follower.stop(), OK)
+        for copy in ("fetched", "deployed/current", "followed/current"):
+            self.assert_same(source, (self.folder / copy).resolve())
+        with self.subTest("mount"):
+            if NO_FUSE:
+                self.skipTest(NO_FUSE)
+            (self.folder / "mounted").mkdir()
+            host.mount(link, self.folder / "mounted", *limit)
+            self.assert_same(source, self.folder / "mounted")
 
 
 class Parts(Scenario):
@@ -101,6 +196,14 @@ class Parts(Scenario):
             self.host.restart_agent()
             data, errors = fetch.communicate(timeout=DEADLINE)
         self.assertEqual((fetch.returncode, digest(data)), (OK, digest((self.source / "a.bin").read_bytes())), errors)
+
+    def test_a_stored_part_is_served_by_http_again_after_a_pause(self):
+        self.serve_folder()
+        self.host.start_agent().run("fetch", self.link, "--store-only", "--only", "a.bin")
+        for _ in range(2):
+            status, body = http_get(self.host.http, f"/content/{self.host.listed()['data']['id']}/a.bin")
+            self.assertEqual((status, digest(body)), (200, digest((self.source / "a.bin").read_bytes())))
+            wait_until(lambda: not self.host.listed()["data"]["in_use"], "the reader has left")
 
     def test_files_that_the_target_has_are_not_fetched_again(self):
         self.serve_folder()

@@ -1,7 +1,7 @@
 """Runs the real p2p binary over loopback. Waiting is always for a line, an exit or a byte, never for a while."""
 
-import collections
 import contextlib
+import hashlib
 import json
 import os
 import pathlib
@@ -141,17 +141,19 @@ def memory_folder():
     return None
 
 
-_given_ports = collections.deque(maxlen=1000)  # perhaps not bound yet
-
-
 def free_port():
-    """One that nobody has. Below those that the system gives to connections of tests that run meanwhile."""
+    """A port below the ephemeral range that is unused, and that no other running test was given."""
     while True:
         port = random.randrange(15_000, 32_000)
-        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
-            if port not in _given_ports:
-                _given_ports.append(port)
-                return port
+        claim = socket.socket(socket.AF_UNIX)
+        try:
+            claim.bind(f"\0p2p-test-port-{port}")
+            socket.create_server(("127.0.0.1", port)).close()
+        except OSError:
+            claim.close()
+            continue
+        claim.detach()  # open until this process ends
+        return port
 
 
 class EndToEnd(unittest.TestCase):
@@ -164,6 +166,8 @@ class EndToEnd(unittest.TestCase):
         self.addCleanup(shutil.rmtree, self.folder, True)
         self.env = {key: value for key, value in os.environ.items() if not key.startswith("P2P_")}
         self.env["XDG_STATE_HOME"] = str(self.folder / "state")
+        # Segment boundaries, and so the bytes that a fetch reuses, depend on the data. It is the same in every run.
+        self._noise = random.Random(self.id())
 
     def start(self, *arguments, env=None, binary=None, **options):
         """`options` are those of subprocess.Popen."""
@@ -207,7 +211,7 @@ class EndToEnd(unittest.TestCase):
     def random_file(self, name, size):
         path = self.folder / name
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_bytes(os.urandom(size))
+        path.write_bytes(hashlib.shake_128(self._noise.randbytes(16)).digest(size))
         return path
 
 

@@ -5,6 +5,7 @@ import json
 import os
 import pathlib
 import re
+import socket
 import subprocess
 import unittest
 
@@ -16,8 +17,8 @@ from replicas_images_test import APP, Registry
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 # `keys` only groups its subcommands.
 WITHOUT_JSON = {"agent", "completion", "keys"}
-# The keys below this one are those of the agent's protocol.
-OPAQUE = "understands"
+# The keys below these are those of the agent's protocol, and owners.
+OPAQUE = {"understands", "pins"}
 
 
 @functools.cache
@@ -39,7 +40,7 @@ def documented(name):
 
 def keys_in(value):
     if isinstance(value, dict):
-        return set(value).union(*(keys_in(inner) for key, inner in value.items() if key != OPAQUE))
+        return set(value).union(*(keys_in(inner) for key, inner in value.items() if key not in OPAQUE))
     return set().union(*map(keys_in, value)) if isinstance(value, list) else set()
 
 
@@ -100,7 +101,7 @@ class Json(Hosts):
         self.assertEqual(self.result("verify", self.link, "copy"), [{"path": "copy", "matches": True, "differences": [], "bad_chunks": []}])
         (self.folder / "copy/a.bin").write_bytes(b"changed")
         [verdict] = self.result("verify", self.link, "copy", code=CORRUPT)
-        self.assertEqual((verdict["matches"], verdict["bad_chunks"][0][0]), (False, 0))
+        self.assertEqual((verdict["matches"], verdict["cause"], verdict["bad_chunks"][0][0]), (False, "corrupt", 0))
         self.assertIn("a.bin", "".join(verdict["differences"]))
         self.result("fetch", self.link, "-o", "copy", "--update", "--dry-run")
         self.result("fetch", self.link, "-o", "copy", "--update")
@@ -134,6 +135,9 @@ class Json(Hosts):
     def check_agent(self):
         self.result("replicate", self.link, "--copies", "1", "--wait")
         self.assertTrue(self.result("replicas")[0]["hosts"])
+        self.assertEqual(self.result("hosts")[0]["state"], "up")
+        self.assertFalse(self.result("drain", "--undo")[-1]["draining"])
+        self.assertFalse(self.result("verify", self.link)[0]["repaired"])
         self.assertEqual(self.result("images fetch", APP)[-1]["event"], "done")
         for name in ("images", "status", "list"):
             self.result(name)
@@ -155,20 +159,38 @@ class Json(Hosts):
     def test_no_command_lacks_the_flag(self):
         self.assertEqual({name for name, command in commands().items() if "--json" not in command.flags + command.global_flags}, WITHOUT_JSON)
 
-    def assert_error(self, process, code):
+    def assert_error(self, process, code, cause):
         self.assertEqual(process.wait(), code, process.error_text())
         [event] = process.json_lines()
         self.assertEqual(set(event), documented("errors"))
-        self.assertEqual((event["event"], event["exit_code"]), ("error", code))
+        self.assertEqual((event["event"], event["exit_code"], event["cause"]), ("error", code, cause))
         self.assertIn(event["message"], process.error_text())
 
     def test_every_failure_is_the_same_event(self):
         for name in set(commands()) - WITHOUT_JSON:
             with self.subTest(name):
-                self.assert_error(self.start(*name.split(), "--json", "--typo"), USAGE)
-        for command in (("list",), ("status",), ("gc",), ("pin", "x"), ("images",), ("images", "fetch", "x"), ("replicas",)):
+                self.assert_error(self.start(*name.split(), "--json", "--typo"), USAGE, "usage")
+        for command in (("list",), ("status",), ("gc",), ("pin", "x"), ("images",), ("images", "fetch", "x"), ("replicas",), ("hosts",), ("drain",)):
             with self.subTest(command):
-                self.assert_error(self.start(*command, "--json", "--agent", "none.sock"), UNREACHABLE)
+                self.assert_error(self.start(*command, "--json", "--agent", "none.sock"), UNREACHABLE, "no_agent")
+
+    def test_the_cause_tells_failures_with_one_exit_code_apart(self):
+        self.host.start_agent()
+        self.assert_error(self.host.start("pin", "absent", "--json"), USAGE, "not_found")
+        self.assert_error(self.host.start("images", "--json"), USAGE, "unsupported")
+        self.assert_error(self.start("keys", "list", "absent.key", "--json"), USAGE, "not_found")
+        with socket.create_server(("127.0.0.1", 0)) as taken:
+            self.assert_error(self.start("tracker", "--listen", f"127.0.0.1:{taken.getsockname()[1]}", "--json"), FAILED, "in_use")
+
+    def test_the_documented_causes_are_those_of_the_code(self):
+        def found(pattern, path):
+            return re.findall(pattern, (ROOT / path).read_text(), re.S)
+
+        names = dict(found(r'\{Cause::(\w+), "(\w+)"\}', "base/result.cc"))
+        values = re.findall(r"^  (k\w+),", found(r"enum class Cause \{(.*?)\};", "base/result.h")[0], re.M)
+        self.assertEqual({"kUnknown", *names}, set(values))
+        fallbacks = set(found(r'\{k\w+, "(\w+)",', "base/exit_code.h")) - {"ok"}
+        self.assertEqual(documented("causes"), fallbacks | set(names.values()))
 
     def test_names_that_are_not_utf8_give_valid_json(self):
         name = os.fsdecode(b"caf\xe9\n\x1b\x9b")

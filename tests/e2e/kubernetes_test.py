@@ -1,21 +1,26 @@
 """The Helm chart, the plain manifests and the image, without a cluster. `./dev lab kubernetes` runs them on one."""
 
 import base64
+import http.server
 import json
 import os
 import pathlib
 import re
 import shutil
+import signal
 import socket
+import ssl
 import stat
 import subprocess
 import sys
+import threading
+import time
 import unittest
 
 import yaml
 
 from command_help import all_commands, command_help
-from harness import BINARY, OK, REFUSED, EndToEnd, free_port
+from harness import BINARY, DEADLINE, FAILED, OK, REFUSED, UNREACHABLE, EndToEnd, free_port
 from http_test import get
 from mount_test import what_is_missing
 
@@ -32,6 +37,7 @@ sys.path.append(str(ROOT / "tools/kubernetes"))
 import image  # noqa: E402
 import oci  # noqa: E402
 
+ALERT_TESTS = pathlib.Path(__file__).with_name("alerts_test.yaml")
 CERTIFICATE = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
 EVERYTHING = {
     "registries": ["a.example", "b.example:5000=http://10.0.0.5:5000"], "caCertificates": CERTIFICATE, "imagePullSecrets": [{"name": "login"}],
@@ -39,7 +45,8 @@ EVERYTHING = {
     "agent": {"extraArgs": ["--up-limit", "500MB/s"], "extraEnv": [{"name": "A", "value": "b: c"}], "seLinuxOptions": {"type": "spc_t"},
               "resources": {"limits": {"cpu": "2", "example.com/nic": "1"}},
               "nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": []}},
-    "tracker": {"count": 3, "external": ["t.example:7000"], "extraArgs": ["--handshakes-per-second", 200], "tolerations": [{"operator": "Exists"}]},
+    "tracker": {"count": 3, "external": ["t.example:7000"], "extraArgs": ["--handshakes-per-second", 200], "tolerations": [{"operator": "Exists"}],
+                "persistence": {"enabled": True, "size": "2Gi", "storageClass": "fast"}},
     "monitoring": {"serviceMonitor": True, "alerts": True, "dashboard": True, "labels": {"release": "prometheus"}}}
 NOTHING = {"zoneLabel": "", "trustNodeCertificates": False, "mirror": {"enabled": False}, "grants": {"enabled": False},
            "containerd": {"setup": False}, "store": {"keepOnUninstall": True, "replicaSpace": 0},
@@ -96,7 +103,8 @@ class Kubernetes(EndToEnd):
     def stub(self, program, script):
         self.write(f"bin/{program}", f"#!/bin/sh\n{script}\n").chmod(0o755)
 
-    def start_container(self, pod, name, pod_name="pod", **variables):
+    def start_container(self, pod, name, pod_name="pod", hook=None, **variables):
+        """Starts the container's command, or that of its lifecycle hook."""
         container = next(each for each in containers_of(pod) if each["name"] == name)
         volumes = {each["name"]: f"node{each['hostPath']['path']}" if "hostPath" in each else
                    f"secrets/{each['secret']['secretName']}" if "secret" in each else f"{pod_name}/{each['name']}" for each in pod["volumes"]}
@@ -118,11 +126,15 @@ class Kubernetes(EndToEnd):
                 variables[each["name"]] = {"status.hostIP": self.node_address, "spec.nodeName": "n1"}[each["valueFrom"]["fieldRef"]["fieldPath"]]
             else:
                 variables[each["name"]] = local(each["value"])
+        if hook:
+            container = container["lifecycle"][hook]["exec"]
         program, *arguments = container.get("command", [BINARY])
         return self.start(*arguments, *map(local, container.get("args", [])), env=variables, binary=program)
 
     def start_tracker(self):
-        self.start_container(pod_named(manifest("tracker.yaml"), "p2p-tracker"), "tracker").first_line()
+        tracker = self.start_container(pod_named(manifest("tracker.yaml"), "p2p-tracker"), "tracker", "tracker")
+        tracker.first_line()
+        return tracker
 
     def start_agent(self):
         pod = pod_named(manifest("agent.yaml"), "p2p-agent")
@@ -130,6 +142,7 @@ class Kubernetes(EndToEnd):
         self.assertEqual(self.start_container(pod, "certificates").wait(), OK)
         agent = self.start_container(pod, "agent")
         agent.wait_line(agent.err, lambda line: "an agent with" in line)
+        return agent
 
     def on_agent(self, *arguments):
         process = self.run_p2p(*arguments, "--agent", self.folder / "node/run/p2p/agent.sock")
@@ -186,7 +199,7 @@ class Manifests(Kubernetes):
     def test_the_alerts_are_those_of_the_manual_and_all_metrics_exist(self):
         rules = [rule["expr"] for rule in yaml.safe_load((CHART / "files/alerts.yaml").read_text())["groups"][0]["rules"]]
         manual = (ROOT / "docs/monitoring.md").read_text()
-        self.assertEqual({re.sub(r'(?<=_fds)\{job="p2p"\}', "", rule) for rule in rules}, set(re.findall(r"`([^`\n]+ (?:==|>) [^`\n]+)`", manual)))
+        self.assertEqual({re.sub(r'(?<=_fds)\{job="p2p"\}', "", rule) for rule in rules}, set(re.findall(r"`([^`\n]+ (?:==|>|<) [^`\n]+)`", manual)))
         queries = [target["expr"] for panel in json.loads((CHART / "files/dashboard.json").read_text())["panels"] for target in panel["targets"]]
         self.start_tracker()
         self.start_agent()
@@ -201,6 +214,23 @@ class Manifests(Kubernetes):
         queries = self.write("queries.yaml", json.dumps({"groups": [{"name": "dashboard", "rules": rules}]}))
         check = self.start("check", "rules", "--lint=none", CHART / "files/alerts.yaml", queries, binary="promtool")
         self.assertEqual(check.wait(), OK, check.error_text())
+
+    @needs("promtool")
+    def test_each_alert_fires_when_it_should_and_not_otherwise(self):
+        check = self.start("test", "rules", ALERT_TESTS, binary="promtool")
+        self.assertEqual(check.wait(), OK, f"{check.out}\n{check.error_text()}")
+        tested = {(case["alertname"], bool(case["exp_alerts"])) for test in yaml.safe_load(ALERT_TESTS.read_text())["tests"]
+                  for case in test["alert_rule_test"]}
+        rules = yaml.safe_load((CHART / "files/alerts.yaml").read_text())["groups"][0]["rules"]
+        self.assertEqual(tested, {(rule["alert"], fires) for rule in rules for fires in (True, False)})
+
+    def test_the_requests_survive_a_restart_of_the_trackers_container(self):
+        tracker, agent = self.start_tracker(), self.start_agent()
+        self.on_agent("seed", self.random_file("model", 1000), "--copies", 1)
+        self.assertEqual(tracker.stop(), OK)
+        agent.stop(signal.SIGKILL)
+        self.start_tracker()
+        self.assertIn("\np2p_replica_requests 1\n", get(self.ports[9090], "/metrics")[1])
 
 
 class Models(Kubernetes):
@@ -291,6 +321,153 @@ class Scripts(Kubernetes):
             self.assertEqual((self.folder / "pod/config/agent.toml").read_text(), expected)
 
 
+class MockServer(http.server.ThreadingHTTPServer):
+    """Responds to a GET of `path` with `response`, a status and a body."""
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            server = self.server
+            status, body = server.response if (self.path, self.headers["Authorization"]) == server.expected else (400, "")
+            self.send_response(status)
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body.encode())
+            server.requests.release()
+
+        def log_message(self, *_):
+            pass
+
+    def __init__(self, test, port, path, authorization=None, tls=None):
+        super().__init__(("127.0.0.1", port), self.Handler)
+        self.expected, self.response, self.requests = (path, authorization), (503, ""), threading.Semaphore(0)
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_side=True)
+        threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
+        test.addCleanup(self.server_close)
+        test.addCleanup(self.shutdown)
+
+    def await_requests(self, count):
+        while self.requests.acquire(blocking=False):
+            pass
+        for _ in range(count):
+            assert self.requests.acquire(timeout=DEADLINE), "no request came"
+
+
+@needs("curl", "jq", "openssl")
+class Drain(Kubernetes):
+    """The agent's lifecycle hooks, with a mock of the API server."""
+
+    CORDONED = {"spec": {"unschedulable": True}}
+    IN_SERVICE = {"spec": {"taints": [{"key": "nvidia.com/gpu", "effect": "NoSchedule"}]},
+                  "status": {"conditions": [{"type": "Ready", "status": "True", "reason": "KubeletReady"}]}}
+    DRAIN = "drain --quiet --timeout 240s"
+
+    def setUp(self):
+        super().setUp()
+        certificate = self.write("pod/credentials/token", "token").with_name("ca.crt")
+        subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=api", "-addext", "subjectAltName=IP:127.0.0.1",
+                        "-keyout", self.folder / "api.key", "-out", certificate], check=True, capture_output=True)
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(certificate, self.folder / "api.key")
+        self.api = MockServer(self, 0, "/api/v1/nodes/n1", "Bearer token", tls)
+        self.env.update(KUBERNETES_SERVICE_HOST="127.0.0.1", KUBERNETES_SERVICE_PORT=str(self.api.server_port),
+                        P2P_AGENT=str(self.folder / "node/run/p2p/agent.sock"))
+        self.marker = self.folder / "node/var/lib/p2p/state/drained-by-hook"
+        self.addCleanup(self.marker.unlink, missing_ok=True)  # ends the background loop
+        self.stub("sleep", "exec /bin/sleep 0.1")
+
+    def set_node(self, node):
+        self.api.response = (node, "") if isinstance(node, int) else (200, json.dumps(node))
+
+    def hook(self, name):
+        return self.start_container(pod_named(manifest("agent.yaml"), "p2p-agent"), "agent", hook=name).wait()
+
+    def mock_agent(self, metrics="p2p_agent_draining 0", exit_code=OK):
+        self.agent = MockServer(self, self.ports[7948], "/metrics")
+        self.agent.response = (200, f"# TYPE p2p_agent_draining gauge\n{metrics}\n")
+        (self.folder / "bin/p2p").unlink()
+        self.stub("p2p", f'echo "$*" >>calls; exit {exit_code}')
+        self.write("calls", "")
+
+    def calls(self):
+        lines = (self.folder / "calls").read_text().splitlines()
+        self.write("calls", "")
+        return lines
+
+    def await_undo(self):
+        deadline = time.monotonic() + DEADLINE
+        while self.marker.exists():
+            self.assertLess(time.monotonic(), deadline, "the drain was not undone")
+            time.sleep(0.05)
+
+    def test_only_a_node_that_is_going_away_is_drained(self):
+        def not_ready(message):
+            return {"status": {"conditions": [{"type": "Ready", "status": "False", "reason": "KubeletNotReady", "message": message}]}}
+
+        self.mock_agent()
+        leaving = [self.CORDONED, 404, {"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}}, not_ready("[PLEG, node is shutting down]"),
+                   *({"spec": {"taints": [{"key": "a"}, {"key": key}]}} for key in ("ToBeDeletedByClusterAutoscaler", "karpenter.sh/disrupted"))]
+        staying = [{}, self.IN_SERVICE, not_ready("container runtime is down"),
+                   {"spec": {"taints": [{"key": "DeletionCandidateOfClusterAutoscaler"}]}}]
+        for nodes, expected in ((staying, (OK, [], False)), ([403, 500], (FAILED, [], False)), (leaving, (OK, [self.DRAIN], True))):
+            for node in nodes:
+                with self.subTest(node=node):
+                    self.set_node(node)
+                    self.assertEqual((self.hook("preStop"), self.calls(), self.marker.exists()), expected)
+
+    def test_a_drain_that_timed_out_is_undone_once_the_agent_is_up_and_the_node_in_service(self):
+        self.mock_agent(exit_code=UNREACHABLE)
+        self.set_node(self.CORDONED)
+        self.assertEqual((self.hook("preStop"), self.calls()), (UNREACHABLE, [self.DRAIN]))
+        self.stub("p2p", 'echo "$*" >>calls')
+        self.agent.response = (503, "")
+        self.assertEqual(self.hook("postStart"), OK)
+        self.agent.await_requests(2)
+        self.agent.response = (200, "p2p_agent_draining 1\n")
+        for node in (self.CORDONED, 500):
+            self.set_node(node)
+            self.api.await_requests(3)
+            self.assertEqual(self.calls(), [])
+        self.set_node(self.IN_SERVICE)
+        self.await_undo()
+        self.assertEqual(self.calls(), ["drain --undo"])
+
+    def test_the_drain_of_an_operator_is_awaited_and_not_undone(self):
+        self.mock_agent("p2p_agent_draining 1")
+        self.set_node(self.CORDONED)
+        self.assertEqual((self.hook("preStop"), self.calls(), self.marker.exists()), (OK, [self.DRAIN], False))
+        self.set_node(self.IN_SERVICE)
+        self.assertEqual((self.hook("postStart"), self.calls()), (OK, []))
+
+    def test_an_agent_that_cannot_drain_or_does_not_respond_just_stops(self):
+        self.mock_agent("p2p_agent_peers 0")
+        self.set_node(self.CORDONED)
+        for response in (self.agent.response, (503, "")):
+            self.agent.response = response
+            self.assertEqual((self.hook("preStop"), self.calls(), self.marker.exists()), (OK, [], False))
+
+    def test_a_real_agent_hands_over_its_replica_and_returns_to_service(self):
+        self.start_tracker()
+        agent = self.start_agent()
+        key = ("--cluster-key", self.secrets / "p2p-cluster/cluster.key", "--tracker", f"127.0.0.1:{self.ports[7000]}")
+        seeder = self.run_p2p("seed", self.random_file("model", 1000), "--copies", 1, "--no-agent", *key)
+        self.assertEqual(seeder.wait(), OK, seeder.error_text())
+        port = free_port()
+        other = self.start("agent", "--store", "other", "--socket", "other.sock", "--listen", "127.0.0.1:0", "--replica-space", "1MiB",
+                           "--metrics", f"127.0.0.1:{port}", *key)
+        other.wait_line(other.err, lambda line: "an agent with" in line)
+        self.set_node(self.CORDONED)
+        self.assertEqual(self.hook("preStop"), OK)
+        self.assertIn('\np2p_agent_replicas{state="complete"} 1\n', get(port, "/metrics")[1])
+        self.assertEqual(agent.stop(), OK)
+        self.assertEqual(self.hook("postStart"), OK)
+        self.start_agent()
+        self.assertIn("\np2p_agent_draining 1\n", get(self.ports[7948], "/metrics")[1])
+        self.set_node(self.IN_SERVICE)
+        self.await_undo()
+        self.assertIn("\np2p_agent_draining 0\n", get(self.ports[7948], "/metrics")[1])
+
+
 @needs("helm")
 class Chart(Kubernetes):
     def helm(self, values, *flags):
@@ -346,6 +523,35 @@ class Chart(Kubernetes):
         for store, expected in (({"maxSize": "10GiB"}, "2GiB"), ({"maxSize": "1Gi", "replicaSpace": "1024MiB", "minFree": "5GB"}, "1024MiB")):
             self.assertEqual(value_of("--replica-space", pod_named(self.render({"store": store}), "p2p-agent")), expected)
 
+    def test_the_drain_brings_its_permission_and_its_grace_period(self):
+        for values, seconds in (({}, 285), ({"agent": {"drain": {"timeoutSeconds": 600}}}, 645), ({"zoneLabel": ""}, 30),
+                                ({"zoneLabel": "", "agent": {"drain": {"enabled": True}}}, 285), ({"agent": {"drain": {"enabled": False}}}, 30)):
+            with self.subTest(**values):
+                documents, drains = self.render(values), seconds > 30
+                pod = pod_named(documents, "p2p-agent")
+                agent, = pod["containers"]
+                self.assertEqual(pod["terminationGracePeriodSeconds"], seconds)
+                self.assertEqual(["lifecycle" in agent, "credentials" in str(agent["volumeMounts"])], [drains] * 2)
+                reads_nodes = drains or "zoneLabel" not in values
+                self.assertEqual(["ClusterRole" in {each["kind"] for each in documents}, "credentials" in str(pod["volumes"])], [reads_nodes] * 2)
+
+    def test_each_tracker_can_have_a_claim_and_stays_a_deployment(self):
+        for keep in (False, True):
+            documents = self.render({"tracker": {"persistence": {"enabled": True}}, "store": {"keepOnUninstall": keep}})
+            found = {(each["kind"], each["metadata"]["name"]): each for each in documents}
+            for name in ("p2p-tracker", "p2p-tracker-2"):
+                deployment, claim = found["Deployment", name], found["PersistentVolumeClaim", name]
+                self.assertIn({"name": "state", "persistentVolumeClaim": {"claimName": name}}, pod_of(deployment)["volumes"])
+                self.assertEqual(deployment["spec"]["strategy"], {"rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1}})
+                self.assertEqual("helm.sh/resource-policy" in claim["metadata"].get("annotations", {}), keep)
+                self.assertNotIn("storageClassName", claim["spec"])
+
+    def test_values_that_version_0_2_lacks_have_their_defaults_after_reuse_values(self):
+        for tracker in ({}, {"persistence": {"enabled": True}}):
+            values = {"clusterKey": {"existingSecret": "mine"}, "tracker": tracker}
+            missing = "tracker.persistence.size" if tracker else "tracker.persistence"
+            self.assertEqual(self.render(values, f"--set=agent.drain=null,{missing}=null"), self.render(values))
+
     def test_bad_values_are_refused_by_name(self):
         for values, expected in (({"image": ""}, "--set image="), ({"registry": []}, "registry"), ({"store": {"path": "/"}}, "path"),
                                  ({"registries": ["https://a.example"]}, "without a scheme"), ({"store": {"maxSize": "much"}}, "maxSize"),
@@ -356,6 +562,8 @@ class Chart(Kubernetes):
                                  ({"store": {"path": "/var/lib"}}, "only p2p uses"), ({"store": {"minFree": "120%"}}, "below 100"),
                                  ({"store": {"maxIdle": "long"}}, "not a duration"), ({"containerd": {"hostsDir": "hosts"}}, "absolute path"),
                                  ({"registries": ["*"]}, "no wildcard"), ({"agent": {"ports": {"grants": 7947}}}, "are both 7947"),
+                                 ({"agent": {"drain": {"timeoutSeconds": 0}}}, "timeoutSeconds"),
+                                 ({"tracker": {"persistence": {"size": "1GiB"}}}, "not a Kubernetes quantity"),
                                  ({"agent": {"resources": {"limit": {}}}}, "limit"),
                                  ({"tracker": {"resources": {"limits": {"memroy": 1}}}}, "memroy"),
                                  ({"caCertificates": CERTIFICATE + "-----BEGIN PRIVATE KEY-----"}, "private key")):

@@ -21,7 +21,7 @@ class Cell(typing.NamedTuple):
     interruption: str = ""  # the signal for the process that downloads
     older: bool = False  # --from, or for follow the previous release
     part: str = ""
-    extra: str = ""  # limit, zone, folder (as the content), or a key of EXTRA_FLAGS in matrix_test.py
+    extra: str = ""  # limit, zone, ownlimit (always of the command), folder (as the content), or a key of EXTRA_FLAGS in matrix_test.py
 
     @property
     def name(self):
@@ -47,7 +47,7 @@ class Cell(typing.NamedTuple):
     @property
     def applies(self):
         """A listed content is complete, so it has no download to interrupt or observe. `follow` selects no files."""
-        watches_download = self.interruption or self.extra in ("limit", "zone")
+        watches_download = self.interruption or self.extra in ("limit", "ownlimit", "zone")
         return not (self.is_listed and watches_download) and not (self.output == "follow" and self.part)
 
     @property
@@ -103,6 +103,8 @@ def table():
     for option in ({"interruption": "kill"}, {"older": True}, {"part": "only"}, {"extra": "limit"}, {"extra": "zone"}):
         rows = cross(("link", "sha256"), ("path", "stdout", "mount"), BOTH, **option) + cross(("name",), ("follow",), BOTH, **option)
         cells += rows + cross(("link",), ("store", "detached"), (True,), **option)
+    cells += cross(("link", "sha256"), ("path", "stdout", "mount", "store"), (True,), (True,), extra="ownlimit")
+    cells += [Cell("link", "detached", True, True, extra="ownlimit"), Cell("name", "follow", True, True, extra="ownlimit")]
     cells += list(pairwise(working(cross(SOURCES, OUTPUTS, BOTH, BOTH, INTERRUPTIONS, BOTH, PARTS)), working(cells)))
     cells += cross(SOURCES, ("mount",), BOTH, extra="ondemand")
     cells += cross(("link", "url"), ("stdout",), BOTH, part="except")

@@ -3,16 +3,19 @@
 A test is named after its cell: python3 -m unittest matrix_test.py -k link_mount_agent_key
 """
 
+import itertools
 import json
+import os
 import re
 import signal
 import time
 import unittest
 
-from harness import OK
+from harness import OK, UNREACHABLE, free_port
 from hosts import (CHUNK, COPIES_WITH_READERS, IN_FLIGHT, MIB, SAMPLE_STEP, Host, Hosts, digest, http_get, needs_fuse, samples, wait_mounted,
                    wait_release, wait_until)
 from matrix_cells import TABLE
+from web_origin_test import LARGE, Origin
 
 SIGNALS = {"term": signal.SIGTERM, "kill": signal.SIGKILL}
 SELECTED = {"": ("a.bin", "b.bin", "deep/c.bin"), "only": ("b.bin",), "except": ("a.bin", "deep/c.bin")}
@@ -48,7 +51,7 @@ class Output(Hosts):
             wait_until(lambda: ZONE in self.zones_at_tracker(), "the tracker shows the zone", command)
             self.relay.release()
         self.check(command)
-        if cell.extra == "limit":  # a lower bound, which a slow machine cannot break
+        if cell.extra in ("limit", "ownlimit"):  # a lower bound, which a slow machine cannot break
             self.assertGreater(time.monotonic() - self.relay.first_data_time, 0.6 * LIMITED_SECONDS, "the limit was ignored")
         self.check_wire()
         if cell.agent:
@@ -78,9 +81,11 @@ class Output(Hosts):
         cell = self.cell
         self.host = Host(self, "host")
         self.target = self.host.folder / "got"
-        self.settings = {"limit": ("--down-limit", f"{int(self.needed_bytes / LIMITED_SECONDS)}B/s"), "zone": ("--zone", ZONE)}.get(cell.extra, ())
+        limit = ("--down-limit", f"{int(self.needed_bytes / LIMITED_SECONDS)}B/s")
+        self.own_limit = limit if cell.extra == "ownlimit" else ()
+        self.settings = {"limit": limit, "zone": ("--zone", ZONE)}.get(cell.extra, ())
         self.part_flags = (f"--{cell.part}", "b.bin") if cell.part else ()
-        self.flags = [*self.part_flags, *(("--from", self.older) if cell.older else ()), *EXTRA_FLAGS.get(cell.extra, ())]
+        self.flags = [*self.part_flags, *(("--from", self.older) if cell.older else ()), *EXTRA_FLAGS.get(cell.extra, ()), *self.own_limit]
         if cell.agent:
             self.host.start_agent(*self.network_flags, *self.settings)
         elif cell.lacks_agent:
@@ -278,8 +283,8 @@ class Follow(Output):
         return command
 
     def launch(self):
-        flags = () if self.cell.agent else (*self.key_flags, *self.settings)
-        if "--down-limit" in flags:  # deployed followers get their limits from the environment
+        flags = self.own_limit if self.cell.agent else (*self.key_flags, *self.settings)
+        if not self.cell.agent and "--down-limit" in flags:  # deployed followers get their limits from the environment
             flags, self.host.env["P2P_DOWN_LIMIT"] = self.key_flags, self.settings[1]
         return self.host.follow(self.source[0], self.target, *flags)
 
@@ -293,6 +298,89 @@ class Follow(Output):
         wait_release(command, 2 if self.cell.older else 1)
         self.assert_files(self.content, self.target / "current")
         self.assertEqual(command.stop(), OK, command.error_text())
+
+
+class Options(Hosts):
+    """The effect of each option of a request, on both engines, for a link and for a URL. Only an agent has the cluster key."""
+
+    def run_option(self, effect, source, engine):
+        self.start_cluster(key=True)
+        self.host, self.is_url = Host(self, "host"), source == "url"
+        self.flags = () if engine == "agent" else self.network_flags
+        if engine == "agent":
+            self.host.start_agent(*self.network_flags)
+        self.content, self.got = self.random_file("source.bin", MIB), self.folder / "got"
+        self.relay, link = (self.serve_url(self.content), None) if self.is_url else self.serve_link(self.content)
+        self.source = (self.relay.url, "--sha256", self.relay.sha256) if self.is_url else (link,)
+        self.rate = f"{int(MIB / LIMITED_SECONDS)}B/s"
+        effect(self)
+
+    def fetch(self, *flags, **options):
+        return self.host.start("fetch", *self.source, *self.flags, *flags, **options)
+
+    def assert_completes(self, command):
+        self.assert_fetched(command, self.content, self.got)
+        self.assertNotIn("without the agent", command.error_text())
+
+    def limits_download(self, flag):
+        self.assert_completes(self.fetch("-o", self.got, flag, self.rate))
+        self.assertGreater(time.monotonic() - self.relay.first_data_time, 0.6 * LIMITED_SECONDS)
+
+    def limits_upload(self, flag):
+        """A pipe that nobody reads keeps the request open, while another host fetches from this one."""
+        reading, writing = os.pipe()
+        self.addCleanup(os.close, reading)
+        holder = self.fetch("-o", "-", flag, self.rate, stdout=writing)
+        os.close(writing)
+        holder.wait_line(holder.err, lambda line: line.startswith("fetched"))
+        self.relay.close()
+        if not self.is_url:
+            self.stop_seeder()
+        other = Host(self, "other").run("fetch", *self.source, "-o", self.got, "--json", *self.network_flags)
+        self.assert_files(self.content, self.got)
+        self.assertGreater(other.json_lines()[-1]["seconds"], 0.6 * LIMITED_SECONDS)
+        self.assertNotIn("without the agent", holder.error_text())
+
+    def effect_down_limit(self):
+        self.limits_download("--down-limit")
+
+    def effect_peer_down_limit(self):
+        self.limits_download("--peer-down-limit")
+
+    def effect_up_limit(self):
+        self.limits_upload("--up-limit")
+
+    def effect_peer_up_limit(self):
+        self.limits_upload("--peer-up-limit")
+
+    def effect_stall_timeout(self):
+        """The host's default is far longer for a link, and shorter for a URL."""
+        if self.is_url:
+            self.source = (f"http://127.0.0.1:{free_port()}/file",)
+        else:
+            self.stop_seeder()
+        began = time.monotonic()
+        command = self.fetch("-o", self.got, "--stall-timeout", "3s")
+        self.assertEqual(command.wait(), UNREACHABLE, command.error_text())
+        self.assertTrue(2.5 < time.monotonic() - began < 25, command.error_text())
+
+    def effect_origin_connections(self):
+        if self.is_url:
+            origin = Origin(LARGE, lambda request: False, 6e6, 0)
+            self.addCleanup(origin.server_close)
+            self.addCleanup(origin.shutdown)
+            self.content.write_bytes(origin.data)
+            self.source = (origin.url,)
+        command = self.fetch("-o", self.got, "--origin-connections", 2)
+        self.assert_completes(command)
+        self.assertNotIn("warning", command.error_text())
+        if self.is_url:
+            self.assertLessEqual(origin.peak, 3)  # the server may not have noticed a closed connection yet
+
+
+for name, *choices in itertools.product([name for name in vars(Options) if name.startswith("effect_")], ("link", "url"), ("agent", "direct")):
+    setattr(Options, "_".join(("test", name.removeprefix("effect_"), *choices)),
+            lambda self, case=(getattr(Options, name), *choices): self.run_option(*case))
 
 
 if __name__ == "__main__":

@@ -108,6 +108,16 @@ class Registries(Scenario):
         self.assertEqual(self.get(strict, "manifests/v1").status, 503)
         self.assertEqual(self.get(strict, f"manifests/sha256:{sha256(manifest)}").body, manifest)
 
+    def test_an_outage_is_one_whatever_the_name_of_the_image(self):
+        host = self.agent("a")
+        manifest, blobs = self.upstream.push(repository="kube-proxy")
+        files = {"manifests/v1": manifest, **{f"blobs/sha256:{sha256(blob)}": blob for blob in blobs}}
+        for after_pull in (self.upstream.close, lambda: None):
+            for path, data in files.items():
+                self.assertTrue(request(host.mirror, f"/v2/kube-proxy/{path}?ns=r.test").body == data, path)
+            self.wait_stored(host)
+            after_pull()
+
 
 class Hubs(Scenario):
     def setUp(self):

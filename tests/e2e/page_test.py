@@ -3,6 +3,7 @@
 import json
 import os
 import pathlib
+import signal
 import unittest
 import urllib.request
 
@@ -11,6 +12,8 @@ from harness import OK, EndToEnd, Proxy, free_port
 
 # Where pictures of the page go, for a person to look at; none by default.
 SHOTS = os.environ.get("P2P_PAGE_SHOTS")
+
+TRICKLE = 50_000  # bytes per second
 
 PAINTED = """
 const canvas = document.getElementById('picture');
@@ -48,6 +51,16 @@ window.fetch = async (path) => ({ ok: true, status: 200, json: async () => path 
   ? { swarm_count: 5000, peers: 1e6, complete: 5e5, swarms: Array.from({ length: 200 }, (_, i) => summary(i)) }
   : { ...summary(64), members: Array.from({ length: 200 }, (_, i) => member(i)) } });
 """
+
+# Replaces the API by the responses of a map from path to JSON.
+CANNED = "window.fetch = async (path) => ({{ ok: true, status: 200, json: async () => ({})[path] }});"
+CELLS = "return [...document.querySelectorAll(`#${arguments[0]} tbody tr`)].map((row) => [...row.children].map((cell) => cell.innerText))"
+MARKUP = "<img src=x onerror=alert(1)>"
+
+
+def host(name, address, **fields):
+    return {"name": name, "address": address, "zone": "rack-1", "version": "0.3.0", "state": "up", "last_seen_seconds": 0,
+            "free_bytes": 80 << 30, "space_bytes": 20 << 30, "used_bytes": 3 << 30, "replicas": 12, "problem": "", **fields}
 
 
 class PageTest(EndToEnd):
@@ -90,10 +103,11 @@ class PageTest(EndToEnd):
         self.assertLessEqual(self.browser.run("return document.documentElement.scrollWidth"), width)
 
     def slow_swarm(self, fetchers, megabytes=24):
-        """A seeder that gives 1.2 MB/s to each who asks, and so many fetchers of its content."""
+        """A seeder behind self.proxy, and so many fetchers of its content. They need minutes until the test raises the rate."""
         address = self.tracker_with_page("--cluster-key", self.key)
         source = self.random_file("ubuntu-24.04-server.iso", megabytes << 20)
-        seeder, link = self.seed_behind(Proxy(bytes_per_second=1_200_000), source, "--tracker", address,
+        self.proxy = Proxy(bytes_per_second=TRICKLE)
+        seeder, link = self.seed_behind(self.proxy, source, "--tracker", address,
                                         "--cluster-key", self.key, "--chunk-size", "64KiB")
         return source, link, [self.fetch(link, self.folder / f"copy{i}", "--cluster-key", self.key, "--zone",
                                          f"rack-{i % 2}") for i in range(fetchers)]
@@ -104,13 +118,15 @@ class PageTest(EndToEnd):
         self.open()
         self.browser.wait_until("return document.querySelectorAll('#swarms tbody tr').length === 1")
         self.browser.wait_until("return document.body.innerText.includes('ubuntu-24.04-server.iso')")
-        self.browser.wait_until("return /\\d MB\\/s/.test(document.querySelector('#swarms tbody').innerText)")
+        self.browser.wait_until("return /\\d [kM]B\\/s/.test(document.querySelector('#swarms tbody').innerText)")
         self.shot("list-desktop")
         self.browser.run("document.querySelector('#swarms tbody a').click()")
         self.browser.wait_until("return document.querySelectorAll('#members tbody tr').length === 4")
         self.browser.wait_until("return document.getElementById('facts').innerText.includes('24.0 MiB')")
         before = self.browser.run(PAINTED)
+        self.proxy.bytes_per_second = 1_200_000
         self.browser.wait_until("return parseInt(document.querySelector('#facts dd').innerText) >= 40")
+        self.proxy.bytes_per_second = TRICKLE
         self.shot("swarm-desktop-mid")
         self.assertIn("seeding", self.browser.text())
         self.browser.set_scheme("dark")
@@ -123,6 +139,7 @@ class PageTest(EndToEnd):
         self.assert_fits(360)
         self.shot("swarm-phone-mid")
         self.browser.set_size(1280, 900)
+        self.proxy.bytes_per_second = 100_000_000
         for i, fetch in enumerate(fetches):
             self.assert_fetched(fetch, source, self.folder / f"copy{i}")
         self.browser.wait_until("return document.querySelector('#facts dd').innerText === '100 %'")
@@ -149,10 +166,79 @@ class PageTest(EndToEnd):
         self.open()
         self.browser.wait_until("return document.body.innerText.includes('1 content, none with too few copies')")
         agents[0].stop()
-        self.browser.wait_until("return /<b>app[^]*1 of 2[^]*is down/.test(document.getElementById('short').innerText)")
+        self.browser.wait_until("return /<b>app[^]*operator[^]*1 of 2[^]*is down/.test(document.getElementById('short').innerText)")
         self.shot("replicas")
         self.browser.set_size(360, 740, phone=True)
         self.assert_fits(360)
+        self.assert_no_trouble()
+
+    def test_an_agent_is_listed_and_names_its_peer(self):
+        flags = ("--tracker", self.tracker_with_page("--cluster-key", self.key), "--cluster-key", self.key)
+        address = f"127.0.0.1:{free_port()}"
+        agent = self.start("agent", "--store", "store", "--socket", "agent.sock", "--listen", address, *flags, "--replica-space", "1MiB",
+                           "--zone", "rack-7")
+        agent.wait_line(agent.err, lambda line: "an agent with" in line)
+        seeder = self.run_p2p("seed", self.random_file("app", 1000), "--copies", 1, "--no-agent", *flags)
+        self.assertEqual(seeder.wait(), OK, seeder.error_text())
+        name = self.api("replicas")["agents"][0]["name"]
+        self.browser.set_size(1280, 900)
+        self.open()
+        row, = self.browser.wait_until(CELLS, "hosts")
+        self.assertEqual(row[:4], [f"{name}\n{address}", "rack-7", self.run_p2p("--version").first_line().split()[1], "up"])
+        self.assertRegex(" | ".join(row[4:8]), r"^(now|\d+ s ago) \| [\d.]+ .iB \| .*B of 1.00 MiB \| 1$")
+        self.browser.wait_until("return document.querySelector('#swarms tbody a')")
+        self.browser.run("document.querySelector('#swarms tbody a').click()")
+        self.browser.wait_until("return document.getElementById('members').innerText.includes(arguments[0])", f"{name}\n{address}")
+        self.browser.run("location.hash = ''")
+        agent.stop(signal.SIGKILL)
+        self.browser.wait_until("return document.querySelector('#hosts tbody tr').children[3].innerText === 'down'")
+        self.assert_no_trouble()
+
+    def open_canned(self, agents, short=(), endpoints=()):
+        """Opens the list, or with `endpoints` a swarm of these peers."""
+        swarm = {"id": 64 * "0", "name": "app", "bytes": 0, "chunks": 0, "peers": len(endpoints), "seeders": 0, "fetchers": 0, "finished": 0,
+                 "completion": None, "curve": [],
+                 "members": [{"id": each, "endpoint": each, "complete": True, "percent": 100, "columns": ""} for each in endpoints]}
+        self.tracker_with_page()
+        self.browser.run_first(CANNED.format(json.dumps({
+            "api/swarms": {"swarm_count": 0, "peers": 0, "complete": 0, "swarms": []}, "api/names": {}, f"api/swarms/{swarm['id']}": swarm,
+            "api/replicas": {"requests": len(short), "short_count": len(short), "short": short, "used_bytes": 0, "space_bytes": 0,
+                             "hosts": len(agents), "agents": agents[:2000], "agent_count": len(agents)}})))
+        self.browser.set_size(1280, 900)
+        self.open(f"#{swarm['id']}" if endpoints else "")
+
+    def test_hosts_and_owners_are_shown_as_text_and_fit(self):
+        request = {"id": 64 * "a", "name": "app", "bytes": 5, "complete": 1, "wanted": 2, "state": "pending", "reason": "web-1 is down"}
+        owners = ["operator", f"name {MARKUP} (1a2b3c4d), release 3"]
+        self.open_canned([host(MARKUP, "10.0.0.1:7947", zone=MARKUP, version=MARKUP, problem=MARKUP + 60 * "x"),
+                          host("old", "[fd00::2]:7947", zone="", version="", state="down", last_seen_seconds=3 * 86400, free_bytes=None,
+                               space_bytes=0, used_bytes=0, replicas=0),
+                          *(host(f"web-{i}", f"10.1.{i >> 8}.{i & 255}:7947") for i in range(2998))],
+                         short=[{**request, "owner": owner} for owner in owners])
+        rows = self.browser.wait_until(CELLS, "hosts")
+        self.assertEqual(rows[:2], [
+            [f"{MARKUP}\n10.0.0.1:7947", MARKUP, MARKUP, "up", "now", "80.0 GiB", "3.00 GiB of 20.0 GiB", "12", MARKUP + 60 * "x"],
+            ["old\n[fd00::2]:7947", "\u2013", "\u2013", "down", "3 days ago", "\u2013", "\u2013", "0", ""]])
+        self.assertIn(f"3,000 agents. The table has {len(rows)} of them", self.browser.text())
+        self.assertEqual([row[1] for row in self.browser.run(CELLS, "short")], owners)
+        self.assertEqual(self.browser.run("return document.images.length"), 0)
+        self.shot("hosts-desktop")
+        for width in (700, 360):
+            self.browser.set_size(width, 740, phone=True)
+            self.assert_fits(width)
+        self.shot("hosts-phone")
+        self.assert_no_trouble()
+
+    def test_a_peer_is_named_only_if_its_address_is_that_of_one_live_host(self):
+        expected = {"10.0.0.1:7947": MARKUP, "10.0.0.1:40001": MARKUP, "10.0.0.1": MARKUP, "[fd00::2]:40001": "six", "fd00::2": "six",
+                    "10.0.0.3:7948": "nat-2", "10.0.0.3:40001": "", "10.0.0.4:7947": "new", "10.0.0.5:7947": "", "10.0.0.10:7947": ""}
+        self.open_canned([host(MARKUP, "10.0.0.1:7947"), host("six", "[fd00::2]:7947"),
+                          *(host(f"nat-{i}", f"10.0.0.3:{7946 + i}") for i in (1, 2, 3)),
+                          host("new", "10.0.0.4:7947"), host("old", "10.0.0.4:7947", state="down"),
+                          host("gone", "10.0.0.5:7947", state="retired")], endpoints=list(expected))
+        self.assertEqual([row[0] for row in self.browser.wait_until(CELLS, "members")],
+                         [f"{name}\n{endpoint}".strip() for endpoint, name in expected.items()])
+        self.shot("named-peers")
         self.assert_no_trouble()
 
     def test_many_swarms_fit_and_one_that_is_gone_is_said_to_be(self):
@@ -183,7 +269,8 @@ class PageTest(EndToEnd):
         self.assertIn("800 more peers are not shown", self.browser.text())
         self.assertIn("behind", self.browser.text())
         self.shot("crowd-swarm-desktop")
-        self.assertLess(self.browser.run("const begin = performance.now(); draw(); return performance.now() - begin"), 500)
+        milliseconds = "const begin = performance.now(); draw(); return performance.now() - begin"
+        self.browser.wait_until(f"return (() => {{{milliseconds}}})() < 500")  # a busy machine delays single attempts
         self.browser.set_size(360, 740, phone=True)
         self.assert_fits(360)
         self.assert_no_trouble()

@@ -350,11 +350,29 @@ class Agents:
         with self.by(OLD):
             self.host.start_agent()
 
-    def test_lookup_works_beside_an_old_agent(self):
+    def test_a_limit_that_an_old_agent_cannot_honour_is_kept_without_it(self):
         self.beside_old_agent()
-        lookup = self.host.run("lookup", self.link, "--json")
-        self.assertTrue(lookup.json_lines()[0]["answered"])
-        self.assertIn("too old for this query", lookup.error_text())
+        fetch = self.host.run("fetch", self.link, "-o", self.got, "--down-limit", "3MiB/s")
+        self.assertGreater(time.monotonic() - self.relay.first_data_time, 0.6)
+        self.assertIn("without the agent: --down-limit", fetch.error_text())
+        self.assert_files(self.source, self.got)
+        self.assert_refused(self.host.start("fetch", self.link, "--store-only", "--down-limit", "3MiB/s"), (USAGE, "--down-limit"))
+        named = self.host.start("fetch", self.link, "-o", "other", "--down-limit", "3MiB/s", "--agent", self.host.env["P2P_AGENT"])
+        self.assert_refused(named, (USAGE, "--down-limit"))
+        self.host.env["P2P_DOWN_LIMIT"] = "3MiB/s"
+        self.assertIn("P2P_DOWN_LIMIT: the agent's own setting applies", self.host.run("fetch", self.link, "--store-only").error_text())
+
+    def test_several_paths_are_seeded_beside_an_old_agent(self):
+        self.host.run("keygen", "-o", "cluster.key")
+        with self.by(OLD):
+            self.host.start_agent("--cluster-key", self.folder / "cluster.key")
+        paths = [self.random_file(f"both/{name}", 1000) for name in "ab"]
+        seed = self.host.start("seed", *paths)
+        self.assert_fetched(self.fetch(seed.first_line(), self.got), self.folder / "both", self.got)
+        self.assertIn("running without the agent", seed.error_text())
+        refused = self.host.start("seed", *paths, "--agent", self.host.env["P2P_AGENT"])
+        self.assertEqual(refused.wait(), USAGE, refused.error_text())
+        self.assertEqual(self.host.listed(), {})
 
     def test_a_part_is_fetched_beside_an_old_agent(self):
         self.beside_old_agent()
@@ -369,12 +387,6 @@ class Agents:
         for number, source in enumerate((self.link, self.host.listed()["data"]["id"][:12])):
             self.host.run("fetch", source, "--only", "b.bin", "-o", f"got{number}")
             self.assert_files(self.source, self.folder / f"got{number}", ["b.bin"])
-
-    def test_a_part_for_the_store_of_an_old_agent_is_refused(self):
-        self.beside_old_agent()
-        for flag in ("--store-only", "--detach"):
-            self.assert_refused(self.host.start("fetch", self.link, "--only", "b.bin", flag), (USAGE, "agent"))
-        self.assertEqual(self.host.listed(), {})
 
     def test_an_older_version_is_reused_beside_an_old_agent(self):
         self.beside_old_agent()
@@ -468,6 +480,22 @@ class Agents:
             self.assert_files(self.source, self.got)
 
 
+class AgentsWithoutQueries:
+    """Tests for the agents of version 0.1.0."""
+
+    def test_lookup_works_beside_an_old_agent(self):
+        self.beside_old_agent()
+        lookup = self.host.run("lookup", self.link, "--json")
+        self.assertTrue(lookup.json_lines()[0]["answered"])
+        self.assertIn("too old for this query", lookup.error_text())
+
+    def test_a_part_for_the_store_of_an_old_agent_is_refused(self):
+        self.beside_old_agent()
+        for flag in ("--store-only", "--detach"):
+            self.assert_refused(self.host.start("fetch", self.link, "--only", "b.bin", flag), (USAGE, "agent"))
+        self.assertEqual(self.host.listed(), {})
+
+
 class Beside1cb07e5(Beside, Versions):
     commit = "1cb07e5"
 
@@ -488,7 +516,7 @@ class Beside1cb07e5(Beside, Versions):
         self.assertEqual(ids[0][0], ids[1][0])
 
 
-class Agents1cb07e5(Agents, Versions):
+class Agents1cb07e5(Agents, AgentsWithoutQueries, Versions):
     commit = "1cb07e5"
 
 
@@ -530,9 +558,7 @@ class Beside95243c0(Beside, Versions):
         self.assert_copies(relay, source, least=2 / 3, most=0.75)
 
 
-class Agents95243c0(Agents, Versions):
-    commit = "95243c0"
-
+class AgentsWithUrls(Agents):
     @both_ways
     def test_a_url_is_fetched_and_kept_by_an_agent_of_the_other_version(self, first, second):
         source = self.random_file("source.bin", MIB)
@@ -558,9 +584,11 @@ class Agents95243c0(Agents, Versions):
         self.assert_files(source, self.got)
 
 
-class Names95243c0(Versions):
+class Agents95243c0(AgentsWithUrls, AgentsWithoutQueries, Versions):
     commit = "95243c0"
 
+
+class Names:
     def publish(self, version, number):
         with self.by(version):
             return self.serve_name(self.random_folder(f"build-{number}", 100_000))[1]
@@ -629,6 +657,27 @@ class Names95243c0(Versions):
         for host, follower in followers.items():
             self.assert_current(follower, 2, host=host)
 
+    def test_an_old_follower_uses_a_new_agent(self):
+        self.start_cluster()
+        self.host.start_agent(*self.network_flags)
+        self.assert_current(self.follow(OLD, self.publish(NEW, 1)), 1)
+        self.assertEqual([(entry["state"], entry["pinned"]) for entry in self.host.listed().values()], [("complete", True)])
+
+    @both_ways
+    def test_a_publisher_seeds_through_an_agent_of_the_other_version(self, serving, publishing):
+        self.start_cluster()
+        source = self.random_folder("build-1", 100_000)
+        with self.by(serving):
+            self.publisher.start_agent(*self.network_flags)
+        with self.by(publishing):
+            self.publisher.run("keygen", "--publisher", "-o", "publisher.key")
+            link = self.publisher.run("publish", "app", source, "--key", "publisher.key", *self.tracker_flags).first_line()
+        self.assert_current(self.follow(NEW, link), 1)
+
+
+class Names95243c0(Names, Versions):
+    commit = "95243c0"
+
     def test_an_old_follower_skips_a_failed_canary_and_gets_its_fix(self):
         self.start_cluster()
         link = self.publish(NEW, 1)
@@ -648,22 +697,53 @@ class Names95243c0(Versions):
         self.assert_current(old, 3)
         self.assertNotIn("release 2 of app is current", old.error_text())
 
-    def test_an_old_follower_uses_a_new_agent(self):
-        self.start_cluster()
-        self.host.start_agent(*self.network_flags)
-        self.assert_current(self.follow(OLD, self.publish(NEW, 1)), 1)
-        self.assertEqual([(entry["state"], entry["pinned"]) for entry in self.host.listed().values()], [("complete", True)])
+
+class Beside724bd89(Beside95243c0):
+    commit = "724bd89"
+
+
+class Agents724bd89(AgentsWithUrls, Versions):
+    commit = "724bd89"
 
     @both_ways
-    def test_a_publisher_seeds_through_an_agent_of_the_other_version(self, serving, publishing):
-        self.start_cluster()
-        source = self.random_folder("build-1", 100_000)
-        with self.by(serving):
-            self.publisher.start_agent(*self.network_flags)
-        with self.by(publishing):
-            self.publisher.run("keygen", "--publisher", "-o", "publisher.key")
-            link = self.publisher.run("publish", "app", source, "--key", "publisher.key", *self.tracker_flags).first_line()
-        self.assert_current(self.follow(NEW, link), 1)
+    def test_an_unfinished_url_is_resumed_by_an_agent_of_the_other_version(self, first, second):
+        source = self.random_file("source.bin", 10 * MIB)
+        origin = self.serve_url(source, hold_at=9 * MIB)
+        command = ("fetch", origin.url, "--sha256", origin.sha256, "-o", self.got)
+        with self.by(first):
+            fetcher = self.host.start_agent().start(*command)
+        wait_until(lambda: self.host.bytes_on_disk(samples(source)) >= 8 * MIB, "most of the file is stored", fetcher)
+        self.host.agent.stop()
+        self.assertNotEqual(fetcher.stop(), OK)
+        origin.reset()
+        with self.by(second):
+            self.host.restart_agent().run(*command)
+        self.assert_files(source, self.got)
+        self.assert_copies(origin, source, most=1.25)
+
+    @both_ways
+    def test_an_archive_and_its_grant_outlive_a_change_of_version(self, first, second):
+        self.start_cluster(key=True)
+        source, grants = self.random_folder("source/data", MIB), f"127.0.0.1:{free_port()}"
+        os.utime(source / "a.bin", (1000, 1000))
+        with self.by(first):
+            seeder, link = self.seed(source, "--archive", "--no-agent", *self.network_flags)
+            self.host.start_agent(*self.network_flags, "--grants", grants).run("fetch", link, "--store-only")
+            grant = self.host.run("grant", "data").first_line()
+        seeder.stop()
+        self.host.agent.stop()
+        with self.by(second):
+            self.host.restart_agent()
+        pod = Host(self, "pod")
+        del pod.env["P2P_NO_AGENT"]
+        with self.by(first):
+            pod.run("fetch", grant, "--agent", f"tcp://{grants}", "-o", self.got)
+        self.assert_files(source, self.got)
+        self.assertEqual((self.got / "a.bin").stat().st_mtime, 1000)
+
+
+class Names724bd89(Names, Versions):
+    commit = "724bd89"
 
 
 class Archive(Versions):
@@ -729,9 +809,11 @@ class Stored(Archive):
 class Stored95243c0(Archive):
     """The formats that 95243c0 added."""
 
+    stored_by = "95243c0"
+
     def setUp(self):
         super().setUp()
-        self.unpack(ROOT / "tests/released/95243c0.tar.xz")
+        self.unpack(ROOT / f"tests/released/{self.stored_by}.tar.xz")
         self.start_cluster()
 
     def link_without_peers(self, name):
@@ -808,6 +890,12 @@ class Stored95243c0(Archive):
         self.publish("--back")
         wait_release(follower, 3)
         self.assert_same(self.sources / contents.RELEASES[0], (into / "current").resolve())
+
+
+class Stored724bd89(Stored95243c0):
+    """Its mount cache is a store, and its follower keeps `.rollout` and `.records`."""
+
+    stored_by = "724bd89"
 
 
 if __name__ == "__main__":

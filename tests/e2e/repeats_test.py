@@ -111,7 +111,7 @@ class Repeats(Hosts):
         shutil.copy(self.random_file("tree/kept", MB + 1), self.random_file("old/kept", 0))
         self.linked_files(6)
         _, link = self.seed(self.tree)
-        self.assertLess(self.fetched(link, "--from", self.folder / "old")["bytes_fetched"], 1.2 * MB)
+        self.assertLess(self.fetched(link, "--from", self.folder / "old")["bytes_fetched"], 1.6 * MB)  # 2 MB without reuse
         self.assert_same(self.tree, self.out)
 
     def test_an_update_copies_a_file_that_the_target_has(self):

@@ -10,7 +10,7 @@ from harness import CORRUPT, INTERRUPTED, LIMIT, OK, REFUSED, UNREACHABLE, USAGE
 from hosts import MIB, Host, files_in, http_get, wait_until
 from object_store_test import ObjectStore
 from object_stores import S3, Hub
-from released_test import OLD, Versions, free_gossip_port
+from released_test import OLD, Versions, both_ways, free_gossip_port
 
 SHORT_GRACE = ("--replica-grace", "2s")
 
@@ -326,10 +326,10 @@ class Faults(Cluster):
         full, roomy = self.holder("--max-size", "1MiB", "--zone", "a", space="1MiB"), self.holder("--zone", "b")
         roomy_link = roomy.run("seed", self.random_file("pinned", MIB - 1000)).first_line()
         full.run("fetch", roomy_link, "--store-only", "--pin")
+        self.assert_refused(self.ci("seed", self.source, "--copies", 2), (LIMIT, "no space"))
         spare = self.holder("--zone", "b")
         self.ci_run("seed", self.source, "--copies", 2)
         self.assertEqual(self.holders([full, roomy, spare]), [roomy, spare])
-        self.assertIn("no space", next(each["problem"] for each in self.rows()["app"]["hosts"] if each["state"] == "failed"))
 
     def test_a_host_is_drained_only_when_its_copies_are_elsewhere(self):
         config = self.folder / "agent.toml"
@@ -413,6 +413,30 @@ class Beside95243c0(Versions, Cluster):
         new = Host(self, "new").start_agent(*self.network_flags, "--gossip", addresses[-1], "--replica-space", "20MiB")
         self.ci_run("seed", self.source, "--copies", 1)
         self.assertEqual(self.holders([new]), [new])
+
+
+class Beside724bd89(Versions, Cluster):
+    commit = "724bd89"
+
+    @both_ways
+    def test_replicas_of_a_link_and_a_prefix_outlive_a_change_of_version(self, first, second):
+        self.publisher.env["AWS_ENDPOINT_URL"] = self.own(S3({f"data/{name}": data for name, data in self.files.items()})).url
+        self.publisher.env |= {"AWS_ACCESS_KEY_ID": "ann", "AWS_SECRET_ACCESS_KEY": S3.secret_of("ann"), "AWS_SESSION_TOKEN": S3.token_of("ann")}
+        with self.by(first):
+            self.start_tracker()
+            self.wait_reporting(self.host.start_agent(*self.network_flags, "--replica-space", "20MiB"))
+        with self.by(second):
+            link = self.ci_run("seed", self.source, "--copies", 1).first_line()
+            self.ci_run("replicate", "s3://bucket/data/", "--copies", 1)
+        self.tracker_process.stop()
+        self.host.agent.stop()
+        with self.by(second):
+            self.start_tracker()
+            self.host.restart_agent()
+        wait_until(lambda: [row["state"] for row in self.rows().values()] == ["ok"] * 2, "both requests are known again")
+        self.ci_run("fetch", link, "-o", self.got)
+        self.assert_files(self.source, self.got)
+        self.assertEqual([(entry["state"], entry["replica"]) for entry in self.host.listed().values()], [("complete", True)] * 2)
 
 
 if __name__ == "__main__":

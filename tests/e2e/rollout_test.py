@@ -65,6 +65,7 @@ class Pipeline(Rollouts):
         self.assert_ends(bad, FAILED, "canary stage: 1 of 2 hosts", "failed: its check failed", "> bad")
         done = bad.json_lines()[-1]
         self.assertEqual((done["outcome"], [host["output"] for host in done["failed_hosts"]]), ("failed", ["bad"]))
+        self.assertEqual(done["cause"], "rollout_failed")
         wait_until(lambda: self.runs("a", "b") == ["good"] * 2, "the canary has rolled back")
         self.assert_ends(self.publisher.start("releases", link, "--wait", *self.key_flags), FAILED)
 

@@ -1,5 +1,6 @@
 """p2p destroys nothing that it was not asked to replace: targets, copies out of the store, and the disk's free space."""
 
+import json
 import os
 import shutil
 import signal
@@ -162,6 +163,30 @@ class Reserve(Cluster):
         (self.folder / "agent.toml").write_text('[agent]\nmin-free = "10MiB"\n')
         self.check_limits_until("evicting b")
         self.assertEqual(set(self.host.listed()), {"c"})
+
+    def test_the_default_reserve_spares_entries_of_a_version_without_one(self):
+        self.random_file("disk/other", 13 * MIB)
+        self.host.env["P2P_MIN_FREE"] = "0"
+        self.start_agent()
+        self.store("abcd", 1)
+        self.host.agent.stop()
+        for record in self.host.store.glob("contents/*/holding"):
+            record.write_text(json.dumps({key: value for key, value in json.loads(record.read_text()).items() if key != "reserve"}))
+        del self.host.env["P2P_MIN_FREE"]
+        for _ in range(2):  # the second agent reads the records that the first has saved
+            self.start_agent()
+            self.host.run("fetch", "a", "--store-only")
+            self.store("ef", 1)
+            self.check_limits_until("short of its reserve")
+            self.assertEqual(set(self.host.listed()), set("abcdf"))
+            self.host.run("rm", "f")
+            self.host.agent.stop()
+        self.start_agent()
+        self.store("g", 3)
+        self.assertEqual(len(set("bcd") - set(self.host.listed())), 1, "the download needs the space of one")
+        (self.folder / "agent.toml").write_text('[agent]\nmin-free = "20%"\n')
+        self.check_limits_until("evicting a")
+        self.assertEqual(set(self.host.listed()), {"g"})
 
     def test_the_newest_content_stays_on_a_disk_that_is_always_too_full(self):
         self.random_file("disk/other", 17 * MIB)

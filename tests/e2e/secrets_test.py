@@ -111,7 +111,7 @@ class Secrets(EndToEnd):
     def test_a_key_in_place_of_a_path_is_called_that(self):
         publish = ["publish", "app", "../data", "--tracker", "127.0.0.1:1"]
         for case in (([*publish, "--key", (self.folder / "publisher.key").read_text()],),
-                     (["seed", "../data"], {"P2P_CLUSTER_KEY": KEY + "\n"}),
+                     (["seed", "../data", "--cluster-key", KEY + "\n"],),
                      (["tracker"], {}, f'[tracker]\ncluster-key = "{KEY}"\n'),
                      (["keys", "list", KEY],),
                      (["keygen", "--publisher", "-o", "new.key", "--root", SECRETS["root key"]],)):

@@ -97,6 +97,22 @@ class Units(EndToEnd):
             exposure = float(re.search(r"Overall exposure level for \S+: ([\d.]+)", result.stdout).group(1))
             self.assertLessEqual(exposure, MOST_EXPOSURE, service)
 
+    def test_the_tracker_keeps_its_state_in_the_folder_that_its_unit_may_write(self):
+        unit = self.unit("tracker").read_text()
+        home, folder = (re.search(rf"^{key}=(.+)$", unit, re.M)[1] for key in ("Environment=XDG_STATE_HOME", "StateDirectory"))
+        state = self.folder / "var/lib" / folder
+        state.mkdir(parents=True)
+        self.assertEqual(self.run_p2p("keygen", "-o", "key").wait(), OK)
+        tracker = self.start("tracker", "--listen", f"127.0.0.1:{free_port()}", "--cluster-key", "key",
+                             env={"XDG_STATE_HOME": f"{self.folder}{home}"})
+        flags = ("--tracker", tracker.first_line(), "--cluster-key", "key")
+        agent = self.start("agent", "--store", "store", "--socket", "sock", "--listen", "127.0.0.1:0", "--replica-space", "1MiB", *flags)
+        agent.wait_line(agent.err, lambda line: "an agent with" in line)
+        seeder = self.run_p2p("seed", self.random_file("app", 1000), "--copies", 1, "--no-agent", *flags)
+        self.assertEqual(seeder.wait(), OK, seeder.error_text())
+        self.assertEqual(tracker.stop(), OK)
+        self.assertEqual(len(list(state.glob("trackers/*/replicas"))), 1)
+
     def test_a_unit_runs_its_command_with_its_configuration(self):
         for service in SERVICES:
             text = (DEPLOY / f"systemd/p2p-{service}.service").read_text()

@@ -176,6 +176,46 @@ class Variables(Settings):
         self.assert_refused(self.host.start("fetch", self.link), (USAGE, "P2P_FETCH_RELEASE"))
 
 
+class KeyText(Settings):
+    def test_every_command_takes_the_text_of_the_key_from_its_variable(self):
+        text = self.key_flags[1].read_text()
+        self.host.env["P2P_CLUSTER_KEY"] = text
+        commands = [self.host.run(*arguments) for arguments in (
+            ("fetch", self.link, "-o", "got"), ("inspect", self.link), ("verify", self.link, "got"), ("lookup", self.link),
+            ("grant", self.link), ("replicas", *self.tracker_flags))]
+        for arguments in (("tracker",), ("seed", "got"), ("node", "--gossip", "127.0.0.1:0")):
+            commands.append(self.host.start(*arguments))
+            commands[-1].first_line()
+        commands += [self.host.start_agent().agent, self.host.run("fetch", self.link, "--store-only")]
+        for command in commands:
+            self.assertNotIn(text.split()[-1], f"{command.out}{command.err}")
+
+    def test_a_damaged_key_is_refused_and_not_shown(self):
+        key = self.key_flags[1].read_text().split()[-1]
+        for text in (f"{key}\n{key[:30]}", key[:-1], key[:-1].lower()):
+            self.host.env["P2P_CLUSTER_KEY"] = text
+            refused = self.host.start("fetch", self.link)
+            self.assert_refused(refused, (USAGE, "P2P_CLUSTER_KEY is not a cluster key"))
+            self.assertNotIn(text[:30], refused.error_text())
+
+
+class Home(Settings):
+    def test_a_tilde_is_the_home_folder_wherever_a_path_is_set(self):
+        home = self.folder / "home"
+        home.mkdir()
+        (home / "key").write_text(self.key_flags[1].read_text())
+        (home / "p2p.toml").write_text('[fetch]\noutput = "~/by-file"\n')
+        self.host.env |= {"HOME": str(home), "P2P_CLUSTER_KEY": "~/key"}
+        self.host.run("fetch", self.link, "--config=~/p2p.toml")
+        self.host.run("fetch", self.link, "--output=~/by-flag", "--from=~/by-file")
+        self.host.run("fetch", self.link, "-o", "~other")
+        for copy in (home / "by-file", home / "by-flag", self.folder / "~other"):
+            self.assert_files(self.source, copy)
+        self.host.env["HOME"] = ""
+        self.assert_refused(self.host.start("fetch", self.link), (USAGE, "P2P_CLUSTER_KEY.*HOME is not set"))
+        self.assertFalse((self.folder / "~").exists())
+
+
 class JsonLog(Settings):
     def levels(self, text):
         return {json.loads(line)["level"] for line in text.splitlines()}

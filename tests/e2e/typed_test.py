@@ -257,10 +257,10 @@ class OneEnvironment(Typed):
         result = self.run_p2p("fetch", seeded.out[0], "-o", "got", "--json", env=host)
         self.assert_fetched(result, source, self.folder / "got")
         self.assertIn("which the agent seeds", result.error_text())
-        # The agent has no such limit, so it cannot be meant for it.
-        alone = self.run_p2p("fetch", seeded.out[0], "-o", "alone", env=host | {"P2P_LISTEN": "", "P2P_DOWN_LIMIT": "100MB/s"})
+        # The agent has no such setting, so it cannot be meant for it.
+        alone = self.run_p2p("fetch", seeded.out[0], "-o", "alone", env=host | {"P2P_LISTEN": "", "P2P_GOSSIP": "127.0.0.1:0"})
         self.assert_fetched(alone, source, self.folder / "alone")
-        self.assertIn("running without the agent: P2P_DOWN_LIMIT is set", alone.error_text())
+        self.assertIn("running without the agent: P2P_GOSSIP is set", alone.error_text())
 
     def test_the_name_for_one_command_counts_more(self):
         env = {"P2P_LISTEN": "127.0.0.1:1", "P2P_TRACKER_LISTEN": "127.0.0.1:0"}

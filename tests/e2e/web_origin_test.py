@@ -11,7 +11,7 @@ import time
 import unittest
 
 from agent_test import Agents
-from harness import CORRUPT, DEADLINE, OK, REFUSED, UNREACHABLE, free_port
+from harness import CORRUPT, DEADLINE, OK, REFUSED, UNREACHABLE, USAGE, free_port
 
 MIB = 1 << 20
 LARGE = 24 * MIB  # files from 16 MiB on are split
@@ -201,6 +201,23 @@ class Ranges(WebOrigin):
 
 
 class Requests(WebOrigin):
+    def test_an_outage_in_the_middle_of_a_file_is_waited_for(self):
+        """The long Retry-After makes the reader give up at once, which otherwise takes most of a minute."""
+        def break_off(request):
+            if request.span() == (0, 1) or not faults:
+                return False
+            request.close_connection = True
+            if faults.pop(0) == "busy":
+                return request.respond(503, {"Retry-After": 600})
+            return request.respond(200, {"ETag": '"one"', "Content-Length": MIB}, origin.data[:MIB // 2])
+
+        faults = ["cut", "busy"]
+        origin = self.origin(MIB, break_off)
+        fetch = self.run_p2p("fetch", origin.url, "-o", "got", "--no-agent", "--stall-timeout", "5m")
+        self.assertEqual(fetch.wait(), OK, fetch.error_text())
+        self.assertIn("cannot read a file from its origin", fetch.error_text())
+        self.assertEqual((self.folder / "got").read_bytes(), origin.data)
+
     def test_a_busy_server_is_retried_after_its_retry_after(self):
         times = []
 
@@ -251,6 +268,34 @@ class Requests(WebOrigin):
         stored = b"".join(each.read_bytes() for each in (self.folder / "host.store").rglob("*") if each.is_file())
         for secret in ("s3cr3t", "bWU6czNjcjN0"):
             self.assertNotIn(secret, self.agents["host"].error_text() + stored.decode("latin-1"))
+
+    def test_netrc_logins_go_only_to_named_hosts_and_never_with_a_presigned_url(self):
+        def quirk(request):
+            if request.path == "/moved":
+                return request.respond(302 if request.headers["Authorization"] else 401, {"Location": "/file?sv=1&sig=a"})
+            return request.headers["Authorization"] and request.respond(403 if request.path == "/denied" else 400)
+
+        origin = self.origin(1000, quirk)
+        (self.folder / "default").write_text("default login anonymous password me@example.org\n")
+        (self.folder / "named").write_text("machine 127.0.0.1 login me password s3cr3t\n")
+        named = {"NETRC": "named"}
+        for engine in self.engines():
+            self.assert_file(origin, *engine, env={"NETRC": "default"})
+            self.assert_file(origin, *engine, url=origin.url + "?X-Amz-Signature=a", env=named)
+            self.assert_file(origin, *engine, url=origin.url.replace("/file", "/moved"), env=named)
+            self.assertIn("login from netrc was sent", self.fetched(origin.url, *engine, code=USAGE, env=named))
+            self.assertIn("login from netrc was sent", self.fetched(origin.url.replace("/file", "/denied"), *engine, code=REFUSED, env=named))
+
+    def test_a_failure_has_the_same_cause_with_and_without_an_agent(self):
+        origin = self.origin(0, lambda request: request.respond(int(request.path[1:])))
+        failures = {origin.url.replace("file", str(status)): expected for status, expected in
+                    {404: (USAGE, "not_found"), 400: (USAGE, "usage"), 403: (REFUSED, "access_denied"), 503: (UNREACHABLE, "server_busy")}.items()}
+        failures[f"http://127.0.0.1:{free_port()}/proxy"] = (UNREACHABLE, "connection_refused")
+        self.agent("host")
+        for engine in (["--no-agent", "-o", "copy"], ["--agent", "host.sock", "--store-only"]):
+            for url, expected in failures.items():
+                event = self.run_p2p("fetch", url, "--json", "--stall-timeout", "0.2", *engine).json_lines()[-1]
+                self.assertEqual((event["exit_code"], event["cause"]), expected, (engine, event))
 
     def test_a_refusal_gives_the_reason_and_fitting_advice(self):
         body = b"<Error><Code>AccessDenied</Code><Message>Request has expired: s3cr3t/t0ken</Message></Error>"

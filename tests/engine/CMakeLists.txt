@@ -2,14 +2,18 @@ p2p_test(engine
   catalog_test.cc
   clock_test.cc
   disk_reserve_test.cc
+  download_test.cc
   durable_handle_test.cc
   engine_random_test.cc
-  holding_test.cc
+  entry_record_test.cc
+  fetch_wait_test.cc
   local_engine_test.cc
   older_test.cc
+  rate_history_test.cc
   read_ahead_test.cc
   reader_test.cc
   retention_test.cc
   selection_random_test.cc
   selection_test.cc
+  stall_detector_test.cc
 )

@@ -6,7 +6,7 @@
 #include <fstream>
 
 #include "crypto/digest.h"
-#include "engine/cache/room_to_come.h"
+#include "engine/cache/cache.h"
 #include "storage/scan.h"
 #include "tests/support/temp_folder.h"
 
@@ -32,24 +32,24 @@ struct Stored {
     REQUIRE(scan.has_value());
     manifest = scan->manifest;
     encoded = encode_manifest(*manifest);
-    holding.content = content_id_of(encoded);
-    holding.state = Holding::State::kComplete;
-    holding.psk = Secret::random();
-    holding.bytes = manifest->layout().total_bytes;
-    REQUIRE(catalog.save(holding).has_value());
-    REQUIRE(catalog.save_manifest(holding.content, encoded).has_value());
-    fs::copy(folder / "source", catalog.data_of(holding), fs::copy_options::recursive);
-    REQUIRE(catalog.seal(holding, manifest).has_value());
+    record.content = content_id_of(encoded);
+    record.state = EntryRecord::State::kComplete;
+    record.psk = Secret::random();
+    record.bytes = manifest->layout().total_bytes;
+    REQUIRE(catalog.save(record).has_value());
+    REQUIRE(catalog.save_manifest(record.content, encoded).has_value());
+    fs::copy(folder / "source", catalog.data_of(record), fs::copy_options::recursive);
+    REQUIRE(catalog.seal(record, manifest).has_value());
   }
   Bytes read(const Catalog& catalog) const {
-    auto files = catalog.open_files(holding, manifest);
+    auto files = catalog.open_files(record, manifest);
     REQUIRE(files.has_value());
     Bytes bytes(manifest->layout().length_of(0));
     return (*files)->read(0, 0, bytes) ? bytes : Bytes();
   }
   std::shared_ptr<const Manifest> manifest;
   Bytes encoded;
-  Holding holding;
+  EntryRecord record;
 };
 
 }  // namespace
@@ -68,11 +68,11 @@ TEST_CASE(
   const auto all = catalog->load();
   REQUIRE(all.size() == 1);
   CHECK_FALSE(all[0].problem.has_value());
-  CHECK(encode_holding(all[0].holding) == encode_holding(stored->holding));
-  const auto held = catalog->load_manifest(stored->holding.content);
+  CHECK(encode_record(all[0].record) == encode_record(stored->record));
+  const auto held = catalog->load_manifest(stored->record.content);
   REQUIRE(held.has_value());
   CHECK(held->encoded_manifest == stored->encoded);
-  CHECK(stored->read(*catalog).size() == stored->holding.bytes);
+  CHECK(stored->read(*catalog).size() == stored->record.bytes);
 }
 
 TEST_CASE("the files of a store are read-only, and may be run where the content says so") {
@@ -81,9 +81,9 @@ TEST_CASE("the files of a store are read-only, and may be run where the content 
   REQUIRE(catalog.has_value());
   const Stored stored(*catalog, folder.path(), "text");
   struct stat status {};
-  REQUIRE(stat((catalog->data_of(stored.holding) / "a").c_str(), &status) == 0);
+  REQUIRE(stat((catalog->data_of(stored.record) / "a").c_str(), &status) == 0);
   CHECK((status.st_mode & 0777) == 0444);
-  REQUIRE(stat((catalog->data_of(stored.holding) / "b/tool").c_str(), &status) == 0);
+  REQUIRE(stat((catalog->data_of(stored.record) / "b/tool").c_str(), &status) == 0);
   CHECK((status.st_mode & 0777) == 0555);
 }
 
@@ -92,7 +92,7 @@ TEST_CASE("a stored file that was changed since is not read") {
   const auto catalog = Catalog::open(folder.path() / "store");
   REQUIRE(catalog.has_value());
   const Stored stored(*catalog, folder.path(), "text");
-  const fs::path file = catalog->data_of(stored.holding) / "a";
+  const fs::path file = catalog->data_of(stored.record) / "a";
   chmod(file.c_str(), 0644);
   write(file, "tex!");
   CHECK(stored.read(*catalog).empty());
@@ -112,7 +112,7 @@ TEST_CASE("a record that is damaged, of another version or lost leaves its conte
   const auto catalog = Catalog::open(folder.path() / "store");
   REQUIRE(catalog.has_value());
   const Stored stored(*catalog, folder.path(), "text");
-  const ContentId id = stored.holding.content;
+  const ContentId id = stored.record.content;
   const fs::path contents = folder.path() / "store/contents",
                  record = contents / id.hex() / "holding";
   write(contents / "not-an-id" / "holding", "{}");
@@ -123,10 +123,10 @@ TEST_CASE("a record that is damaged, of another version or lost leaves its conte
     const auto all = catalog->load();
     REQUIRE(all.size() == 1);
     CHECK(all[0].problem.has_value());
-    CHECK(all[0].holding.content == id);
-    CHECK(all[0].holding.name == "source");
-    CHECK(all[0].holding.bytes == stored.holding.bytes);
-    CHECK(all[0].holding.pinned == (text.find("pinned") == text.npos));
+    CHECK(all[0].record.content == id);
+    CHECK(all[0].record.name == "source");
+    CHECK(all[0].record.bytes == stored.record.bytes);
+    CHECK(all[0].record.is_pinned() == (text.find("pinned") == text.npos));
     CHECK(fs::exists(record));
   }
   fs::remove(record);
@@ -138,7 +138,7 @@ TEST_CASE("a folder with neither record nor data, as a death leaves it, is remov
   const auto catalog = Catalog::open(folder.path() / "store");
   REQUIRE(catalog.has_value());
   const Stored stored(*catalog, folder.path(), "text");
-  const fs::path place = folder.path() / "store/contents" / stored.holding.content.hex();
+  const fs::path place = folder.path() / "store/contents" / stored.record.content.hex();
   fs::remove(place / "holding");
   fs::remove_all(place / "data");
   CHECK(catalog->load().empty());
@@ -151,8 +151,8 @@ TEST_CASE(
   const auto catalog = Catalog::open(folder.path() / "store");
   REQUIRE(catalog.has_value());
   const Stored stored(*catalog, folder.path(), "text");
-  Holding before = stored.holding;
-  before.state = Holding::State::kWanted;
+  EntryRecord before = stored.record;
+  before.state = EntryRecord::State::kWanted;
   CHECK(catalog->look(before).files != nullptr);
   const fs::path file = catalog->data_of(before) / "a";
   chmod(file.c_str(), 0644);
@@ -178,29 +178,29 @@ TEST_CASE("a damaged manifest is refused, and without the record of its files th
   const auto catalog = Catalog::open(folder.path() / "store");
   REQUIRE(catalog.has_value());
   const Stored stored(*catalog, folder.path(), "text");
-  const fs::path place = folder.path() / "store/contents" / stored.holding.content.hex();
+  const fs::path place = folder.path() / "store/contents" / stored.record.content.hex();
   fs::resize_file(place / "files", fs::file_size(place / "files") - 1);
-  CHECK(stored.read(*catalog).size() == stored.holding.bytes);
-  const fs::path file = catalog->data_of(stored.holding) / "a";
+  CHECK(stored.read(*catalog).size() == stored.record.bytes);
+  const fs::path file = catalog->data_of(stored.record) / "a";
   chmod(file.c_str(), 0644);
   write(file, "tex!");
   CHECK(stored.read(*catalog).empty());
   fs::resize_file(place / "manifest", fs::file_size(place / "manifest") - 1);
-  CHECK_FALSE(catalog->load_manifest(stored.holding.content).has_value());
+  CHECK_FALSE(catalog->load_manifest(stored.record.content).has_value());
 }
 
 TEST_CASE(
-    "what is removed is gone at once, also twice, and its room when the removed are emptied") {
+    "what is removed is gone at once, also twice, and its space when the removed are emptied") {
   const p2p::test::TempFolder folder;
   const auto catalog = Catalog::open(folder.path() / "store");
   REQUIRE(catalog.has_value());
   const Stored stored(*catalog, folder.path(), "text");
   for (int i = 0; i < 2; ++i) {
-    REQUIRE(catalog->save(stored.holding).has_value());
-    REQUIRE(catalog->remove(stored.holding.content).has_value());
+    REQUIRE(catalog->save(stored.record).has_value());
+    REQUIRE(catalog->remove(stored.record.content).has_value());
     CHECK(catalog->load().empty());
   }
-  CHECK(catalog->remove(stored.holding.content).has_value());  // nothing there
+  CHECK(catalog->remove(stored.record.content).has_value());  // nothing there
   CHECK_FALSE(fs::is_empty(folder.path() / "store/removed"));
   REQUIRE(catalog->empty_removed().has_value());
   CHECK(fs::is_empty(folder.path() / "store/removed"));
@@ -211,8 +211,8 @@ TEST_CASE("damaged data is set aside, in place of what was, and removed alone") 
   const auto catalog = Catalog::open(folder / "store");
   REQUIRE(catalog.has_value());
   const Stored stored(*catalog, folder.path(), "text");
-  const ContentId id = stored.holding.content;
-  const fs::path data = catalog->data_of(stored.holding), damaged = catalog->damaged_of(id);
+  const ContentId id = stored.record.content;
+  const fs::path data = catalog->data_of(stored.record), damaged = catalog->damaged_of(id);
   CHECK(catalog->set_aside_damaged(id).has_value());
   CHECK_FALSE(fs::exists(data));
   CHECK(fs::exists(damaged / "b" / "tool"));
@@ -237,14 +237,14 @@ TEST_CASE("what was changed while it was checked is not sealed") {
   REQUIRE(catalog.has_value());
   const Stored stored(*catalog, folder.path(), "text");
   const auto files =
-      FileSet::open(stored.manifest, catalog->data_of(stored.holding), FileSet::Mode::kRead);
+      FileSet::open(stored.manifest, catalog->data_of(stored.record), FileSet::Mode::kRead);
   REQUIRE(files.has_value());
   const auto before = (*files)->take_stamps();
   REQUIRE(before.has_value());
-  CHECK(catalog->seal(stored.holding, stored.manifest, *before).has_value());
-  const fs::path file = catalog->data_of(stored.holding) / "a";
+  CHECK(catalog->seal(stored.record, stored.manifest, *before).has_value());
+  const fs::path file = catalog->data_of(stored.record) / "a";
   fs::last_write_time(file, fs::last_write_time(file) + std::chrono::seconds(1));
-  const auto sealed = catalog->seal(stored.holding, stored.manifest, *before);
+  const auto sealed = catalog->seal(stored.record, stored.manifest, *before);
   REQUIRE_FALSE(sealed.has_value());
   CHECK(sealed.error().code == ErrorCode::kCorrupt);
 }
@@ -260,16 +260,16 @@ TEST_CASE("a content is closed to other users until its manifest shows no privat
   Manifest manifest = *Stored(*catalog, folder.path(), "text").manifest;
   manifest.archive = {{{0644}, {04755}}, {0, 1}, {{0755}, {is_private ? 0750U : 0755U}}};
   const Bytes encoded = encode_manifest(manifest);
-  Holding holding;
-  holding.content = content_id_of(encoded);
-  const fs::path data = catalog->data_of(holding), place = data.parent_path();
+  EntryRecord record;
+  record.content = content_id_of(encoded);
+  const fs::path data = catalog->data_of(record), place = data.parent_path();
 
-  REQUIRE(catalog->make_place(holding.content).has_value());
+  REQUIRE(catalog->make_place(record.content).has_value());
   CHECK(mode_of(place) == 0700);
-  REQUIRE(catalog->save_manifest(holding.content, encoded).has_value());
+  REQUIRE(catalog->save_manifest(record.content, encoded).has_value());
   CHECK(mode_of(place) == (is_private ? 0700 : mode_of(place.parent_path())));
   fs::copy(folder.path() / "source", data, fs::copy_options::recursive);
-  REQUIRE(catalog->seal(holding, std::make_shared<const Manifest>(manifest)).has_value());
+  REQUIRE(catalog->seal(record, std::make_shared<const Manifest>(manifest)).has_value());
   CHECK(mode_of(data / "a") == 0444);
   CHECK(fs::status(data / "b/tool").permissions() == fs::perms(is_private ? 0500 : 0555));
 }
@@ -279,41 +279,42 @@ TEST_CASE("what is sealed has its manifest on the disk, or is not sealed") {
   const auto catalog = Catalog::open(folder.path() / "store");
   REQUIRE(catalog.has_value());
   const Stored stored(*catalog, folder.path(), "text");
-  const fs::path manifest = catalog->manifest_path(stored.holding.content);
+  const fs::path manifest = catalog->manifest_path(stored.record.content);
   fs::remove(manifest);
-  REQUIRE(catalog->seal(stored.holding, stored.manifest).has_value());
-  CHECK(catalog->load_manifest(stored.holding.content).has_value());
+  REQUIRE(catalog->seal(stored.record, stored.manifest).has_value());
+  CHECK(catalog->load_manifest(stored.record.content).has_value());
   fs::remove(manifest);
   write(manifest / "in-the-way", "");
-  CHECK_FALSE(catalog->seal(stored.holding, stored.manifest).has_value());
+  CHECK_FALSE(catalog->seal(stored.record, stored.manifest).has_value());
 }
 
 TEST_CASE(
-    "emptying what was removed tells how much room each file gives back, and links give none") {
+    "emptying what was removed tells how much space each file gives back, and links give none") {
   const p2p::test::TempFolder folder;
   const auto catalog = Catalog::open(folder.path() / "store");
   REQUIRE(catalog.has_value());
   const Stored stored(*catalog, folder.path(), std::string(200'000, 'x'));
-  fs::create_hard_link(catalog->data_of(stored.holding) / "b/tool", folder.path() / "copy");
-  REQUIRE(catalog->remove_data(stored.holding.content).has_value());
+  fs::create_hard_link(catalog->data_of(stored.record) / "b/tool", folder.path() / "copy");
+  REQUIRE(catalog->remove_data(stored.record.content).has_value());
   std::vector<std::uint64_t> freed;
   REQUIRE(catalog->empty_removed([&](std::uint64_t bytes) { freed.push_back(bytes); }).has_value());
   REQUIRE(freed.size() == 1);
   CHECK(freed[0] >= 200'000);
 }
 
-TEST_CASE("room to come is what removals have not freed yet, and nothing when all have ended") {
-  RoomToCome room;
-  room.begin(100);
-  room.begin(50);
-  room.freed(30);
-  CHECK(room.bytes() == 120);
-  room.end();
-  CHECK(room.bytes() == 120);
-  room.freed(1000);
-  CHECK(room.bytes() == 0);
-  room.begin(7);
-  room.end();
-  room.end();
-  CHECK(room.bytes() == 0);
+TEST_CASE("pending bytes are those that removals have not freed yet, and 0 when all have ended") {
+  PendingRemovals removals;
+  const auto pending = [&] { return removals.totals().expected - removals.totals().freed; };
+  removals.begin(100);
+  removals.begin(50);
+  removals.freed(30);
+  CHECK(pending() == 120);
+  removals.end();
+  CHECK(pending() == 120);
+  removals.freed(1000);
+  CHECK(pending() == 0);
+  removals.begin(7);
+  removals.end();
+  removals.end();
+  CHECK(pending() == 0);
 }

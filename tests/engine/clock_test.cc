@@ -1,7 +1,7 @@
 #include <catch2/catch.hpp>
 
-#include "engine/cache/store_clock.h"
-#include "engine/stage.h"
+#include "engine/cache/cache.h"
+#include "engine/transfer.h"
 
 using namespace p2p;
 using namespace p2p::engine;

@@ -41,6 +41,15 @@ struct FakeEngine : Engine {
     return std::make_unique<FakeHandle>(
         opened.emplace_back(Opened{std::move(request), std::move(events)}));
   }
+  std::unique_ptr<SeedHandle> seed(SeedRequest, SeedEvents) override {
+    FAIL("unexpected call");
+    return nullptr;
+  }
+  void list(OnListed) override { FAIL("unexpected call"); }
+  void set_pinned(const std::string&, const PinChange&, OnChanged) override {
+    FAIL("unexpected call");
+  }
+  void remove(const std::string&, OnChanged) override { FAIL("unexpected call"); }
   void stop(Duration, std::function<void()>) override {}
 
   Opened& start(Demand demand, Duration timeout = Duration::zero()) {

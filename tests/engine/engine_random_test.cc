@@ -85,7 +85,7 @@ class Life {
                              Release(folder_.path(), "thing" + std::to_string(i), kReleaseBytes)))
                          .
                          operator*();
-      seeder_->seeder().seed({thing.release.source, thing.release.link()},
+      seeder_->seeder().seed({{thing.release.source}, thing.release.link()},
                              [&](Result<Link> link) { thing.link = *std::move(link); });
       run_until([&] { return thing.link.has_value(); });
     }
@@ -144,7 +144,7 @@ class Life {
     const int number = ++requests_;
     const int asked = thing.is_here.asked();
     Events events;
-    events.on_complete = [=, this, &thing](const net::FetchProgress& done) {
+    events.on_complete = [=, this, &thing](const engine::FetchProgress& done) {
       waiting_.erase(number);
       if (thing.is_here.asked() != asked) return;
       const bool is_good = bytes_of_file(done.path) == bytes_of_file(thing.release.source);
@@ -175,7 +175,7 @@ class Life {
   void pin(Thing& thing, bool pinned) {
     const auto done = thing.is_pinned.ask();
     ++unanswered_;
-    host_->set_pinned(thing.release.id(), pinned, [=, this, &thing](const Status& saved) {
+    host_->set_pinned(thing.release.id(), {pinned}, [=, this, &thing](const Status& saved) {
       --unanswered_;
       if (saved && thing.scans == 0) done(pinned);  // a seed that ends later pins it
     });
@@ -205,7 +205,7 @@ class Life {
     thing.is_seeded = true;
     ++thing.scans;
     ++unanswered_;
-    host_->seeder().seed({mine(thing)}, [=, this, &thing](Result<Link> link) {
+    host_->seeder().seed({{mine(thing)}}, [=, this, &thing](Result<Link> link) {
       --unanswered_;
       --thing.scans;
       if (thing.is_here.asked() != asked) return;
@@ -218,7 +218,7 @@ class Life {
   // could say whose bytes they are.
   void change(Thing& thing) {
     for (const ContentReport& report : host_->report())
-      if (report.holding.content == thing.release.id() && report.activity == Activity::kFetching)
+      if (report.record.content == thing.release.id() && report.activity == Activity::kFetching)
         return;
     thing.is_here.doubt();
     const fs::path stored = folder_ / store() / "contents" / thing.release.id().hex() / "data";
@@ -274,17 +274,18 @@ class Life {
   }
 
   void check() {
-    std::map<ContentId, Holding> there;
+    std::map<ContentId, EntryRecord> there;
     for (const ContentReport& report : host_->report())
-      there.emplace(report.holding.content, report.holding);
+      there.emplace(report.record.content, report.record);
     for (const auto& thing : things_) {
       const auto found = there.find(thing->release.id());
-      INFO("life " << life_ << ", " << thing->release.holding.name);
+      INFO("life " << life_ << ", " << thing->release.record.name);
       if (thing->is_here.known() == false) CHECK(found == there.end());
       if (thing->is_here.known() != true) continue;
       REQUIRE(found != there.end());
       CHECK(found->second.state == State::kComplete);
-      if (const auto& pinned = thing->is_pinned.known()) CHECK(found->second.pinned == *pinned);
+      if (const auto& pinned = thing->is_pinned.known())
+        CHECK(found->second.is_pinned() == *pinned);
     }
   }
 

@@ -10,6 +10,7 @@
 #include <thread>
 
 #include "base/random.h"
+#include "base/units.h"
 #include "crypto/digest.h"
 #include "engine/local_engine.h"
 #include "engine/network.h"
@@ -21,10 +22,8 @@
 namespace p2p::engine::test {
 
 namespace fs = std::filesystem;
-using State = Holding::State;
+using State = EntryRecord::State;
 using p2p::test::TempFolder;
-
-inline constexpr std::uint64_t kMiB = 1024 * 1024;
 
 // A file of random bytes, and what an agent remembers of it. Nobody seeds it.
 // With `files`, a folder of that many equal parts, named "0" to "9".
@@ -47,19 +46,19 @@ struct Release {
     REQUIRE(scan.has_value());
     manifest = scan->manifest;
     encoded = encode_manifest(*manifest);
-    holding.content = content_id_of(encoded);
-    holding.psk = Secret::random();
-    holding.name = name;
-    holding.bytes = bytes;
+    record.content = content_id_of(encoded);
+    record.psk = Secret::random();
+    record.name = name;
+    record.bytes = bytes;
   }
-  const ContentId& id() const { return holding.content; }
-  Link link() const { return {id(), {}, {}, holding.psk, {}}; }
+  const ContentId& id() const { return record.content; }
+  Link link() const { return {id(), {}, {}, record.psk, {}}; }
 
   fs::path source;
   std::string text;
   std::shared_ptr<const Manifest> manifest;
   Bytes encoded;
-  Holding holding;
+  EntryRecord record;
 };
 
 // The store's folder, while no agent has it.
@@ -72,13 +71,13 @@ class OnDisk {
   void put(Release& release, State state, bool with_data = true) const {
     auto catalog = Catalog::open(store());
     REQUIRE(catalog.has_value());
-    release.holding.state = state;
-    REQUIRE(catalog->save(release.holding).has_value());
+    release.record.state = state;
+    REQUIRE(catalog->save(release.record).has_value());
     REQUIRE(catalog->save_manifest(release.id(), release.encoded).has_value());
     if (!with_data) return;
     fs::copy_file(release.source, place_of(release) / "data");
     if (state == State::kComplete)
-      REQUIRE(catalog->seal(release.holding, release.manifest).has_value());
+      REQUIRE(catalog->seal(release.record, release.manifest).has_value());
   }
   // Of a content that nobody wants now: who asks for it knows at once how large it is.
   void put_manifest(Release& release) const { put(release, State::kPartial, false); }
@@ -137,7 +136,7 @@ struct Tracked {
                   is_open = true;
                 },
             .on_complete =
-                [this](const net::FetchProgress& progress) {
+                [this](const engine::FetchProgress& progress) {
                   CHECK_FALSE(has_ended());
                   done = progress;
                 },
@@ -152,7 +151,7 @@ struct Tracked {
     run_until(loop, [this] { return is_open || failure; });
     if (failure) FAIL(failure->message);
   }
-  net::FetchProgress require_complete(net::Loop& loop) const {
+  engine::FetchProgress require_complete(net::Loop& loop) const {
     run_until(loop, [this] { return has_ended(); });
     if (failure) FAIL(failure->message);
     return *done;
@@ -171,7 +170,7 @@ struct Tracked {
   }
 
   bool is_open = false;
-  std::optional<net::FetchProgress> done;
+  std::optional<engine::FetchProgress> done;
   std::optional<Error> failure;
   std::unique_ptr<Handle> handle;
 };
@@ -203,14 +202,14 @@ class Host {
   // Returns the link that names this host.
   Link seed(const Release& release) {
     std::optional<Result<Link>> link;
-    agent_.seeder().seed({release.source, release.link(), {}, kMinChunkBytes},
+    agent_.seeder().seed({{release.source}, release.link(), {}, kMinChunkBytes},
                          [&](Result<Link> made) { link = std::move(made); });
     run_until([&] { return link.has_value(); });
     REQUIRE(link->has_value());
     return **link;
   }
   std::uint64_t received_bytes() const { return agent_.network().node().payload().received; }
-  // Chunks that were in flight when an entry lost its reserved room exceed the limit until it is
+  // Chunks that were in flight when an entry lost its reserved space exceed the limit until it is
   // next enforced.
   void check_limit(std::uint64_t max_bytes) {
     CHECK(stored_bytes() <= 2 * max_bytes);
@@ -219,11 +218,17 @@ class Host {
       return stored_bytes() <= max_bytes;
     });
   }
-  std::uint64_t stored_bytes() const { return agent_.contents().stored_bytes(); }
+  std::uint64_t stored_bytes() const { return agent_.stored_bytes(); }
   void run_until_is(const Release& release, Activity activity) {
     run_until([&] {
       const auto report = report_of(release);
       return report && report->activity == activity;
+    });
+  }
+  void run_until_reserved(const Release& release) {
+    run_until([&] {
+      const CacheEntry* const entry = agent_.entry(release.id());
+      return entry != nullptr && entry->reserved_bytes > 0;
     });
   }
   // It was looked at, and nobody fetches it from here.
@@ -243,7 +248,7 @@ class Host {
   }
   std::optional<ContentReport> report_of(const Release& release) const {
     for (ContentReport& report : agent_.report())
-      if (report.holding.content == release.id()) return std::move(report);
+      if (report.record.content == release.id()) return std::move(report);
     return std::nullopt;
   }
   void run_until(const std::function<bool()>& done) { test::run_until(loop_, done); }

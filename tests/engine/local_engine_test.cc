@@ -59,7 +59,7 @@ TEST_CASE("data that somebody removed leaves nothing that counts as damaged") {
   host.run_until_served(release);
   fs::remove(disk.place_of(release) / "data");
   host.want(release);
-  host.run_until_is(release, Activity::kFetching);
+  host.run_until_reserved(release);
   CHECK(host.stored_bytes() == 2 * kMiB);
 }
 
@@ -69,12 +69,12 @@ TEST_CASE("a content whose manifest is on the disk already has its name and coun
   disk.put_manifest(release);
   Host host(disk);
   host.want(release);
-  host.run_until_is(release, Activity::kFetching);
-  CHECK(host.report_of(release)->holding.name == "thing");
+  host.run_until_reserved(release);
+  CHECK(host.report_of(release)->record.name == "thing");
   CHECK(host.stored_bytes() == 2 * kMiB);
 }
 
-TEST_CASE("what one fetch has borrowed makes room for another") {
+TEST_CASE("what one fetch has borrowed frees space for another") {
   const OnDisk disk;
   Release old = disk.release("thing-1", 2 * kMiB), next = disk.release("thing-2", 2 * kMiB);
   Release other = disk.release("else", 2 * kMiB);
@@ -82,15 +82,15 @@ TEST_CASE("what one fetch has borrowed makes room for another") {
   disk.put(next, State::kWanted, false);
   disk.put_manifest(other);
   Host host(disk, 5 * kMiB);
-  host.run_until_is(next, Activity::kFetching);
+  host.run_until_reserved(next);
   REQUIRE(host.report_of(old)->in_use);
   host.want(other);
-  host.run_until_is(other, Activity::kFetching);
+  host.run_until_reserved(other);
   CHECK_FALSE(host.report_of(old).has_value());
   CHECK(host.report_of(next)->activity == Activity::kFetching);
 }
 
-TEST_CASE("what one fetch has borrowed stays where another has no room without it either") {
+TEST_CASE("what one fetch has borrowed stays where another has no space without it either") {
   const OnDisk disk;
   Release old = disk.release("thing-1", 2 * kMiB), next = disk.release("thing-2", 2 * kMiB);
   Release other = disk.release("else", 4 * kMiB);
@@ -98,13 +98,46 @@ TEST_CASE("what one fetch has borrowed stays where another has no room without i
   disk.put(next, State::kWanted, false);
   disk.put_manifest(other);
   Host host(disk, 5 * kMiB);
-  host.run_until_is(next, Activity::kFetching);
+  host.run_until_reserved(next);
   host.want(other);
   host.run_until([&] { return !host.report_of(other)->problem.empty(); });
-  CHECK(host.report_of(other)->problem_kind == Problem::Kind::kNoRoom);
+  CHECK(host.report_of(other)->problem_kind == Problem::Kind::kNoSpace);
   CHECK(host.report_of(other)->activity == Activity::kIdle);
   CHECK(host.report_of(old)->in_use);
   CHECK(host.report_of(next)->activity == Activity::kFetching);
+}
+
+TEST_CASE("requests that arrive together do not count against each other") {
+  const OnDisk disk;
+  std::vector<Release> releases;
+  for (const char* name : {"a", "b", "c", "d"})
+    disk.put_manifest(releases.emplace_back(disk.release(name, 2 * kMiB)));
+  Host host(disk, 5 * kMiB);
+  host.run_until(
+      [&] { return std::ranges::none_of(host.agent().report(), &ContentReport::in_use); });
+  for (const Release& release : releases) host.want(release);
+  const auto count = [&](Problem::Kind kind) {
+    return std::ranges::count(host.agent().report(), kind, &ContentReport::problem_kind);
+  };
+  host.run_until([&] { return count(Problem::Kind::kNoSpace) >= 2; });
+  CHECK(count(Problem::Kind::kNone) == 2);
+  CHECK(host.stored_bytes() == 4 * kMiB);
+}
+
+TEST_CASE("a fetch by a new link does not wait for a detached fetch by the old one") {
+  const OnDisk disk, seeder_disk;
+  const Release release = disk.release("thing", kMiB);
+  Host host(disk), seeder(seeder_disk, 0, &host);
+  const Link link = seeder.seed(release);
+  Link old_link = release.link();
+  old_link.secret = Secret::random();
+  host.agent().open({.source = old_link, .detach = true}, {});
+  // While this one waits, the swarm cannot change.
+  Tracked old_fetch(host.agent(), {.source = old_link});
+  host.run_until_is(release, Activity::kFetching);
+  const Tracked fetch(host.agent(), {.source = link});
+  old_fetch.handle.reset();
+  CHECK(fetch.require_complete(host.loop()).bytes_verified == kMiB);
 }
 
 TEST_CASE("what was borrowed is given back as soon as nothing was found in it") {
@@ -121,7 +154,7 @@ TEST_CASE("what was borrowed is given back as soon as nothing was found in it") 
   CHECK(host.report_of(next)->activity == Activity::kFetching);
 }
 
-TEST_CASE("for want of room the older version goes first, then what is damaged") {
+TEST_CASE("for want of space the older version goes first, then what is damaged") {
   for (const std::uint64_t most : {7, 5, 3}) {
     const OnDisk disk;
     Release old = disk.release("thing-1", 2 * kMiB), next = disk.release("thing-2", 2 * kMiB);
@@ -132,7 +165,7 @@ TEST_CASE("for want of room the older version goes first, then what is damaged")
     std::filesystem::resize_file(disk.place_of(next) / "damaged", kMiB);
     {
       Host host(disk, most * kMiB);
-      host.run_until_is(next, Activity::kFetching);
+      host.run_until_reserved(next);
       CHECK(host.report_of(old).has_value() == (most == 7));
       CHECK(host.report_of(next)->activity == Activity::kFetching);
       CHECK(host.stored_bytes() == (most - 1) * kMiB);
@@ -149,7 +182,7 @@ TEST_CASE("who is told of progress may release any order of the content") {
   std::vector<std::unique_ptr<Handle>> handles(3);
   int told = 0;
   Events events;
-  events.on_progress = [&](const net::FetchProgress&) {
+  events.on_progress = [&](const engine::FetchProgress&) {
     ++told;
     handles.clear();
   };
@@ -184,7 +217,7 @@ TEST_CASE("whoever asks for a content, or seeds it, while it is checked and seal
   std::size_t seeded = 0;
   host.run_until([&] {  // at each step of it
     requests.emplace_back(host.agent(), Request{release.link()});
-    host.agent().seeder().seed({release.source},
+    host.agent().seeder().seed({{release.source}},
                                [&](const Result<Link>& link) { seeded += link.has_value(); });
     return host.report_of(release)->activity == Activity::kServing;
   });
@@ -201,19 +234,20 @@ TEST_CASE("what was answered is on the disk, whatever else is being written") {
   const auto on_disk = [&](const Release& one) {
     std::ifstream file(disk.place_of(one) / "holding");
     const std::string text(std::istreambuf_iterator<char>(file), {});
-    return decode_holding(text, one.id());
+    return decode_record(text, one.id());
   };
-  CHECK(host.answer_to([&](auto done) { host.agent().set_pinned(release.id(), true, done); }));
-  CHECK(on_disk(release)->pinned);
+  CHECK(host.answer_to([&](auto done) { host.agent().set_pinned(release.id(), {true}, done); }));
+  CHECK(on_disk(release)->is_pinned());
   host.run_until_is(release, Activity::kServing);
   // A pin that comes while the content is sealed does not bring its old state back.
-  CHECK(host.answer_to([&](auto done) { host.agent().set_pinned(release.id(), false, done); }));
-  CHECK_FALSE(on_disk(release)->pinned);
+  CHECK(host.answer_to([&](auto done) { host.agent().set_pinned(release.id(), {false}, done); }));
+  CHECK_FALSE(on_disk(release)->is_pinned());
   CHECK(on_disk(release)->state == State::kComplete);
   CHECK(host.answer_to([&](auto done) { host.agent().remove(other.id(), done); }));
   CHECK_FALSE(fs::exists(disk.place_of(other)));
   CHECK_FALSE(host.answer_to([&](auto done) { host.agent().remove(other.id(), done); }));
-  CHECK_FALSE(host.answer_to([&](auto done) { host.agent().set_pinned(other.id(), true, done); }));
+  CHECK_FALSE(
+      host.answer_to([&](auto done) { host.agent().set_pinned(other.id(), {true}, done); }));
 }
 
 TEST_CASE("no clock of the machine makes a content old, and the time that agents ran does") {
@@ -221,10 +255,10 @@ TEST_CASE("no clock of the machine makes a content old, and the time that agents
   constexpr std::int64_t kDay = 24 * 3600;
   Release old = disk.release("old", kMiB), odd = disk.release("odd", kMiB);
   Release released = disk.release("released", kMiB);
-  old.holding.used_at = 0;
-  odd.holding.used_at = 29 * kDay;
-  odd.holding.last_used = -5;         // used in 1969
-  released.holding.last_used = kDay;  // as an older version has it, without the store's clock
+  old.record.used_at = 0;
+  odd.record.used_at = 29 * kDay;
+  odd.record.last_used = -5;         // used in 1969
+  released.record.last_used = kDay;  // as an older version has it, without the store's clock
   for (Release* const each : {&old, &odd, &released}) disk.put(*each, State::kComplete);
   REQUIRE(Catalog::open(disk.store())->save_clock(31 * kDay).has_value());
   Host host(disk);
@@ -237,7 +271,7 @@ TEST_CASE("no clock of the machine makes a content old, and the time that agents
   CHECK(host.report_of(released).has_value());
 }
 
-TEST_CASE("nothing goes for a fetch that does not fit, and that takes no room of others") {
+TEST_CASE("nothing goes for a fetch that does not fit, and that takes no space of others") {
   const OnDisk disk;
   Release small = disk.release("small", kMiB), large = disk.release("large", 4 * kMiB);
   disk.put(small, State::kComplete);
@@ -246,7 +280,7 @@ TEST_CASE("nothing goes for a fetch that does not fit, and that takes no room of
   host.run_until_served(small);
   CHECK(Tracked(host.agent(), {large.link()}).require_failure(host.loop()).code ==
         ErrorCode::kLimit);
-  CHECK(host.report_of(large)->problem_kind == Problem::Kind::kNoRoom);
+  CHECK(host.report_of(large)->problem_kind == Problem::Kind::kNoSpace);
   CHECK(host.stored_bytes() == kMiB);
   host.agent().set_limits({3 * kMiB});  // tidies up
   CHECK(host.report_of(small).has_value());
@@ -262,15 +296,15 @@ TEST_CASE("a content whose record is of another version is counted, listed and c
   Host host(disk);
   CHECK(host.stored_bytes() == 3 * kMiB);
   CHECK(host.report_of(release)->problem_kind == Problem::Kind::kUnreadable);
-  CHECK(host.report_of(release)->holding.name == "thing");
+  CHECK(host.report_of(release)->record.name == "thing");
   CHECK_FALSE(host.agent().link_of(release.id()).has_value());
   CHECK_FALSE(
-      host.answer_to([&](auto done) { host.agent().set_pinned(release.id(), true, done); }));
+      host.answer_to([&](auto done) { host.agent().set_pinned(release.id(), {true}, done); }));
   CHECK(host.answer_to([&](auto done) { host.agent().remove(gone.id(), done); }));
   host.want(release);
   host.run_until_is(release, Activity::kServing);
   CHECK(host.report_of(release)->problem.empty());
-  CHECK(host.report_of(release)->holding.state == State::kComplete);
+  CHECK(host.report_of(release)->record.state == State::kComplete);
 }
 
 TEST_CASE("a seeded path that is gone is said to be, and served again when it is back") {
@@ -280,7 +314,7 @@ TEST_CASE("a seeded path that is gone is said to be, and served again when it is
   bool seeded = false;
   {
     Host host(disk);
-    host.agent().seeder().seed({release.source},
+    host.agent().seeder().seed({{release.source}},
                                [&](const Result<Link>& link) { seeded = link.has_value(); });
     host.run_until([&] { return seeded; });
   }
@@ -307,7 +341,65 @@ TEST_CASE("what is removed and wanted again at once is not taken for what lies t
   host.want(release);
   host.run_until_is(release, Activity::kFetching);
   CHECK(removed);
-  CHECK(host.report_of(release)->holding.state == State::kWanted);
+  CHECK(host.report_of(release)->record.state == State::kWanted);
+}
+
+TEST_CASE(
+    "a copy of a seeded path into the store holds its space, and leaves nothing if it fails") {
+  const OnDisk disk;
+  const Release release = disk.release("thing", 2 * kMiB);
+  Host host(disk);
+  host.seed(release);
+  std::optional<Status> copied;
+  // Posted tasks run in order, so `action` comes after the reservation and before the copy ends.
+  const auto copy_and = [&](const std::function<void()>& action) {
+    host.agent().seeder().copy_to_cache(release.id(), [&](const Status& done) { copied = done; });
+    const std::function<void()> poll = [&] {
+      if (host.stored_bytes() == 0 && !copied) return host.loop().post(poll);
+      CHECK(host.stored_bytes() == 2 * kMiB);
+      CHECK_FALSE(host.agent().entry(release.id())->record.in_store());
+      action();
+    };
+    host.loop().post(poll);
+    host.run_until([&] { return copied.has_value(); });
+  };
+  SECTION("undisturbed") {
+    copy_and([] {});
+    CHECK(copied->has_value());
+    CHECK(host.report_of(release)->record.in_store());
+    CHECK(host.stored_bytes() == 2 * kMiB);
+    return;
+  }
+  SECTION("removed meanwhile") {
+    copy_and([&] { host.agent().remove(release.id(), nullptr); });
+    REQUIRE_FALSE(copied->has_value());
+    CHECK(copied->error().cause == Cause::kNotFound);
+    CHECK_FALSE(fs::exists(disk.place_of(release)));
+  }
+  SECTION("stopped meanwhile") {
+    copy_and([&] { host.agent().stop(Duration::zero(), [] {}); });
+    REQUIRE_FALSE(copied->has_value());
+    CHECK(copied->error().code == ErrorCode::kInterrupted);
+  }
+  SECTION("changed since it was seeded") {
+    std::ofstream(release.source) << std::string(2 * kMiB, 'x');
+    copy_and([] {});
+    REQUIRE_FALSE(copied->has_value());
+    CHECK(copied->error().code == ErrorCode::kCorrupt);
+  }
+  CHECK(host.stored_bytes() == 0);
+  CHECK_FALSE(fs::exists(disk.place_of(release) / "data"));
+}
+
+TEST_CASE("an agent deletes a copy of a seeded path that it had not recorded when it died") {
+  const OnDisk disk;
+  const Release release = disk.release("thing", kMiB);
+  Host{disk}.seed(release);
+  fs::copy_file(release.source, disk.place_of(release) / "data");
+  Host host(disk);
+  host.run_until([&] { return !fs::exists(disk.place_of(release) / "data"); });
+  host.run_until_served(release);
+  CHECK(fs::exists(release.source));
 }
 
 TEST_CASE("an agent that stops gives up what it hashes") {
@@ -317,10 +409,9 @@ TEST_CASE("an agent that stops gives up what it hashes") {
   fs::resize_file(large, 1'000'000 * kMiB);  // a hole: longer to hash than the test may take
   Host host(disk);
   SeedRequest order;
-  order.path = large;
+  order.paths = {large};
   std::optional<Result<Link>> answer;
-  host.agent().seeder().seed(std::move(order),
-                             [&](Result<Link> link) { answer = std::move(link); });
+  host.agent().seeder().seed(order, [&](Result<Link> link) { answer = std::move(link); });
   bool is_stopped = false;
   host.agent().stop(Duration::zero(), [&] { is_stopped = true; });
   host.run_until([&] { return is_stopped && answer.has_value(); });
@@ -334,34 +425,33 @@ TEST_CASE("what is seeded and lies in the store already stays there, as its path
   Host host(disk);
   host.run_until_served(release);
   SeedRequest order;
-  order.path = release.source;
+  order.paths = {release.source};
   order.chunk_bytes = kMinChunkBytes;
   std::optional<Result<Link>> answer;
-  host.agent().seeder().seed(std::move(order),
-                             [&](Result<Link> link) { answer = std::move(link); });
+  host.agent().seeder().seed(order, [&](Result<Link> link) { answer = std::move(link); });
   host.run_until([&] { return answer.has_value(); });
   REQUIRE(answer->has_value());
   CHECK((*answer)->content == release.id());
-  CHECK(host.report_of(release)->holding.in_store());
-  CHECK(host.report_of(release)->holding.pinned);
+  CHECK(host.report_of(release)->record.in_store());
+  CHECK(host.report_of(release)->record.is_pinned());
 }
 
 TEST_CASE("contents of an older version's store are idle from their first start on, not each") {
   const OnDisk disk;
   Release release = disk.release("thing", 2 * kMiB);
-  REQUIRE_FALSE(release.holding.used_at.has_value());
+  REQUIRE_FALSE(release.record.used_at.has_value());
   disk.put(release, State::kComplete);
   { Host host(disk); }
   const auto catalog = Catalog::open(disk.store());
   REQUIRE(catalog.has_value());
-  CHECK(catalog->load().at(0).holding.used_at.has_value());
+  CHECK(catalog->load().at(0).record.used_at.has_value());
 }
 
 TEST_CASE("a link may name the swarm of a note, before or after that is offered") {
   const OnDisk disk, seeder_disk;
   Release release = disk.release("thing", 1000);
   Host host(disk), seeder(seeder_disk, 0, &host);
-  release.holding.psk = host.agent().network().public_psk();
+  release.record.psk = host.agent().network().public_psk();
   const Link link = seeder.seed(release);
   host.agent().notes().offer(release.id(), Bytes(1));
   const Tracked fetch(host.agent(), {.source = link});

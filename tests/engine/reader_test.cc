@@ -217,6 +217,47 @@ TEST_CASE("read_present() stops at the first missing chunk") {
   CHECK(some.reads->read_present(kChunk, out).value() == 0);
 }
 
+TEST_CASE(
+    "a blocking read keeps its place after a timeout, and is cancelled when it is destroyed") {
+  Fixture test;
+  Bytes out(10), abandoned(10, 7);
+  BlockingRead read(*test.reads, kChunk, out);
+  CHECK_FALSE(BlockingRead(*test.reads, 2 * kChunk, abandoned).wait(1ms, {}).has_value());
+  CHECK_FALSE(read.wait(1ms, {}).has_value());
+  CHECK_FALSE(read.ended().stop_requested());
+  Bitfield awaited(kChunks);
+  test.reads->mark_awaited(awaited);
+  CHECK(awaited.test(1));
+  CHECK_FALSE(awaited.test(2));
+  test.come(2);
+  test.come(1);
+  CHECK(read.wait(kLong, {}).value().has_value());
+  CHECK(read.ended().stop_requested());
+  CHECK(out[9] == byte_at(kChunk + 9));
+  CHECK(abandoned == Bytes(10, 7));
+}
+
+TEST_CASE("a blocking read can be stopped while the disk hangs") {
+  struct Hung : ChunkReader {
+    Status read(ChunkIndex, std::uint32_t, MutableBytes) const override {
+      stop.request_stop();
+      released.wait();
+      return {};
+    }
+    mutable std::stop_source stop;
+    std::future<void> released;
+  };
+  Fixture test;
+  std::promise<void> release;
+  const auto disk = std::make_shared<Hung>();
+  disk->released = release.get_future();
+  test.reads->resume(disk, Bitfield(kChunks, true));
+  Bytes out(10);
+  CHECK(read_blocking(*test.reads, 0, out, disk->stop.get_token()).error().code ==
+        ErrorCode::kInterrupted);
+  release.set_value();
+}
+
 TEST_CASE("A delayed read gets priority by the time of its first poll") {
   Time now;
   const auto reader = std::make_shared<Reader>(

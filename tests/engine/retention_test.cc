@@ -24,7 +24,7 @@ Kept kept(std::uint8_t number, std::uint64_t bytes, std::int64_t idle_seconds) {
   return one;
 }
 
-Room room_of(std::uint64_t bytes) { return {bytes, bytes, 1, {}}; }
+SpaceNeed need_of(std::uint64_t bytes) { return {bytes, bytes, 1, {}}; }
 
 using Removed = std::optional<std::vector<ContentId>>;
 const Removed kNothing = std::vector<ContentId>();
@@ -36,46 +36,46 @@ TEST_CASE("what was used longest ago goes first, and no more than is needed") {
   const RetentionLimits limits{30, 0, 0};
   CHECK(to_remove(all, limits).empty());
   CHECK(to_remove(all, {15, 0, 0}) == std::vector{id(2), id(3)});
-  CHECK(make_room(all, limits, room_of(5)) == Removed({id(2)}));
-  CHECK(make_room(all, limits, room_of(15)) == Removed({id(2), id(3)}));
+  CHECK(free_space(all, limits, need_of(5)) == Removed({id(2)}));
+  CHECK(free_space(all, limits, need_of(15)) == Removed({id(2), id(3)}));
 }
 
 TEST_CASE("of those that are idle as long the machine's clock says which was used first") {
   std::vector<Kept> all = {kept(1, 10, 0), kept(2, 10, 0)};
   all[0].last_used = 2000;
   all[1].last_used = 1000;
-  CHECK(make_room(all, {20, 0, 0}, room_of(5)) == Removed({id(2)}));
+  CHECK(free_space(all, {20, 0, 0}, need_of(5)) == Removed({id(2)}));
 }
 
 TEST_CASE("nothing goes for what does not fit anyway") {
   std::vector<Kept> all = {kept(1, 10, 100), kept(2, 10, 300), kept(3, 10, 200)};
-  CHECK(make_room(all, {30, 0, 0}, room_of(31)) == std::nullopt);
+  CHECK(free_space(all, {30, 0, 0}, need_of(31)) == std::nullopt);
   all[0].pinned = true;
-  CHECK(make_room(all, {30, 0, 0}, room_of(21)) == std::nullopt);
-  CHECK(make_room(all, {}, {100, 100, 1, 79}) == std::nullopt);
-  CHECK(make_room(all, {}, {100, 100, 1, 80}) == Removed({id(2), id(3)}));
+  CHECK(free_space(all, {30, 0, 0}, need_of(21)) == std::nullopt);
+  CHECK(free_space(all, {}, {100, 100, 1, 79}) == std::nullopt);
+  CHECK(free_space(all, {}, {100, 100, 1, 80}) == Removed({id(2), id(3)}));
 }
 
-TEST_CASE("what is on the disk already needs no room of it") {
+TEST_CASE("what is on the disk already needs no space of it") {
   const std::vector<Kept> all = {kept(1, 10, 100)};
-  CHECK(make_room(all, {}, {100, 5, 1, 5}) == kNothing);
-  CHECK(make_room(all, {}, {100, 6, 1, 5}) == Removed({id(1)}));
+  CHECK(free_space(all, {}, {100, 5, 1, 5}) == kNothing);
+  CHECK(free_space(all, {}, {100, 6, 1, 5}) == Removed({id(1)}));
 }
 
-TEST_CASE("what is being fetched gets the room that it lacks still") {
+TEST_CASE("what is being fetched gets the space that it lacks still") {
   std::vector<Kept> all = {kept(1, 10, 100), kept(2, 50, 0)};
   all[1].disk_bytes = 20;
   all[1].in_use = all[1].growing = true;
-  CHECK(make_room(all, {}, {5, 5, 1, 35}) == kNothing);
-  CHECK(make_room(all, {}, {5, 5, 1, 34}) == Removed({id(1)}));
-  CHECK(make_room(all, {}, {5, 5, 1, 24}) == std::nullopt);
+  CHECK(free_space(all, {}, {5, 5, 1, 35}) == kNothing);
+  CHECK(free_space(all, {}, {5, 5, 1, 34}) == Removed({id(1)}));
+  CHECK(free_space(all, {}, {5, 5, 1, 24}) == std::nullopt);
 }
 
 TEST_CASE("what would leave its bytes on the disk does not go for the disk's sake") {
   std::vector<Kept> all = {kept(1, 10, 300), kept(2, 10, 200)};
   all[0].disk_bytes = 0;
-  CHECK(make_room(all, {}, {5, 5, 1, 0}) == Removed({id(2)}));
-  CHECK(make_room(all, {20, 0, 0}, {5, 5, 1, 10}) == Removed({id(1)}));
+  CHECK(free_space(all, {}, {5, 5, 1, 0}) == Removed({id(2)}));
+  CHECK(free_space(all, {20, 0, 0}, {5, 5, 1, 10}) == Removed({id(1)}));
 }
 
 TEST_CASE("what is pinned or in use stays, whatever the limits say") {
@@ -95,15 +95,15 @@ TEST_CASE("what nobody used for the time allowed goes, and at that very second")
 TEST_CASE("no more contents stay than may be") {
   const std::vector<Kept> all = {kept(1, 0, 1), kept(2, 0, 3), kept(3, 0, 2)};
   CHECK(to_remove(all, {0, 0, 3}).empty());
-  CHECK(make_room(all, {0, 0, 3}, room_of(0)) == Removed({id(2)}));
+  CHECK(free_space(all, {0, 0, 3}, need_of(0)) == Removed({id(2)}));
 }
 
 TEST_CASE("without limits everything stays") {
   CHECK(to_remove({kept(1, UINT64_MAX / 2, INT64_MAX)}, {}).empty());
-  CHECK(make_room({kept(1, UINT64_MAX / 2, INT64_MAX)}, {}, room_of(1'000'000)) == kNothing);
+  CHECK(free_space({kept(1, UINT64_MAX / 2, INT64_MAX)}, {}, need_of(1'000'000)) == kNothing);
 }
 
-TEST_CASE("of a thousand random stores each has room where it can, and loses nothing where not") {
+TEST_CASE("of a thousand random stores each has space where it can, and loses nothing where not") {
   Random random(7);
   for (int round = 0; round < 1000; ++round) {
     std::vector<Kept> all;
@@ -114,14 +114,14 @@ TEST_CASE("of a thousand random stores each has room where it can, and loses not
       all.back().in_use = random.below(4) == 0;
     }
     const RetentionLimits limits{1 + random.below(600), 0, 0};
-    const Room room{random.below(100), random.below(100), 1, random.below(100)};
-    std::uint64_t fixed = room.bytes, loose = 0;
+    const SpaceNeed need{random.below(100), random.below(100), 1, random.below(100)};
+    std::uint64_t fixed = need.bytes, loose = 0;
     for (const Kept& one : all) (one.pinned || one.in_use ? fixed : loose) += one.bytes;
-    const bool can = fixed <= limits.max_bytes && room.missing_bytes <= *room.free_bytes + loose;
-    const auto removed = make_room(all, limits, room);
+    const bool can = fixed <= limits.max_bytes && need.missing_bytes <= *need.free_bytes + loose;
+    const auto removed = free_space(all, limits, need);
     REQUIRE(removed.has_value() == can);
     if (!can) continue;
-    std::uint64_t left = room.bytes, freed = 0;
+    std::uint64_t left = need.bytes, freed = 0;
     std::int64_t longest_left = -1, shortest_gone = INT64_MAX;
     for (const Kept& one : all) {
       const bool gone = std::find(removed->begin(), removed->end(), one.content) != removed->end();
@@ -132,7 +132,7 @@ TEST_CASE("of a thousand random stores each has room where it can, and loses not
       if (!gone && may_go && one.bytes > 0) longest_left = std::max(longest_left, one.idle_seconds);
     }
     CHECK(left <= limits.max_bytes);
-    CHECK(room.missing_bytes <= *room.free_bytes + freed);
+    CHECK(need.missing_bytes <= *need.free_bytes + freed);
     CHECK(longest_left <= shortest_gone);
   }
 }

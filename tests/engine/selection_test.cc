@@ -43,7 +43,7 @@ TEST_CASE_METHOD(Seeded, "a part, a reader and a whole fetch download each chunk
   const Tracked first(engine(), part("2"));
   CHECK(first.require_complete(loop).bytes_total == kFile);
   CHECK(host->received_bytes() == kFile);
-  CHECK(host->report_of(release)->holding.state == State::kPartial);
+  CHECK(host->report_of(release)->record.state == State::kPartial);
 
   const Tracked reader(engine(), on_demand(link));
   scan(reader, 20, 21);
@@ -88,10 +88,10 @@ TEST_CASE_METHOD(Seeded, "detached parts are fetched after a restart, and nothin
   host.reset();
   seeder.seed(release);
   host.emplace(disk, 0, &seeder);
-  CHECK(host->report_of(release)->holding.detached_parts.size() == 2);
+  CHECK(host->report_of(release)->record.detached_parts.size() == 2);
   run_until_unused();
-  CHECK(host->report_of(release)->holding.detached_parts.empty());
-  CHECK(host->report_of(release)->holding.state == State::kPartial);
+  CHECK(host->report_of(release)->record.detached_parts.empty());
+  CHECK(host->report_of(release)->record.state == State::kPartial);
   CHECK(host->received_bytes() == 2 * kFile);
   Tracked(engine(), part("[16]")).require_complete(loop);
   CHECK(host->received_bytes() == 2 * kFile);
@@ -111,7 +111,7 @@ TEST_CASE_METHOD(Seeded,
   CHECK(Tracked(engine(), detached('c', kMaxDetachedPatternBytes / 4)).require_failure(loop).code ==
         ErrorCode::kLimit);
   host.emplace(disk, 0, &seeder);
-  CHECK(host->report_of(release)->holding.detached_parts.size() == 1);
+  CHECK(host->report_of(release)->record.detached_parts.size() == 1);
 }
 
 TEST_CASE_METHOD(Seeded, "an on-demand reader of more than the cache holds evicts chunks") {
@@ -144,7 +144,7 @@ TEST_CASE_METHOD(Seeded, "a request that does not fit fails alone beside a reade
   CHECK(host->report_of(release)->bytes_verified >= kChunk);  // nothing was evicted for them
   scan(reader, 30, 31);
   CHECK_FALSE(reader.has_ended());
-  CHECK(host->report_of(release)->holding.state == State::kPartial);
+  CHECK(host->report_of(release)->record.state == State::kPartial);
 }
 
 TEST_CASE_METHOD(Seeded, "a fetch takes its room from the chunks of an on-demand reader") {

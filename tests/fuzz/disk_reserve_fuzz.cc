@@ -1,5 +1,4 @@
 // The value of --min-free.
-// Built from: engine/cache/disk_reserve.cc p2p_base
 #include <cstddef>
 #include <cstdint>
 #include <string>

@@ -1,19 +1,21 @@
 // A fetch request that the agent accepts can be encoded again, and means the same then.
 //
 // Input: the request's line.
-// Built from: agent/caller_json.cc agent/fetch_json.cc p2p_content p2p_origin
 #include <cstddef>
 #include <cstdint>
 #include <nlohmann/json.hpp>
 
 #include "agent/fetch_json.h"
 #include "base/check.h"
+#include "base/json_depth.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   using namespace p2p;
+  if (is_nested_too_deeply(text_of(ByteView(data, size)))) return 0;
   Result<engine::Request> request = Error{};
   try {
-    const auto json = nlohmann::json::parse(data, data + size);
+    auto json = nlohmann::json::parse(data, data + size);
+    agent::clamp_fractions(json);
     request = agent::request_of(json);
     if (json.contains("older")) (void)agent::older_layouts_of(json);
   } catch (const nlohmann::json::exception&) {

@@ -160,7 +160,8 @@ class Driver {
       auto* sent = std::get_if<SendPacket>(&*action);
       if (!sent) continue;
       const Bytes bytes = encode_packet(sent->packet);
-      P2P_CHECK(bytes.size() == encoded_bytes(sent->packet) && bytes.size() <= kMaxPacketBytes);
+      P2P_CHECK(bytes.size() == encoded_bytes(sent->packet) &&
+                bytes.size() <= gossip::kMaxPacketBytes);
       P2P_CHECK(decode_packet(bytes).has_value() && sent->where.is_dialable());
       P2P_CHECK(sent->to.has_value() != std::holds_alternative<Greet>(sent->packet));
       check_proven(*sent);

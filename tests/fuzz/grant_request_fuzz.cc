@@ -1,7 +1,6 @@
 // A request at the grant port is refused, or only reads the granted content from the agent's peers.
 //
 // Input: the request's line. The link "GRANT" stands for a valid grant.
-// Built from: agent/caller_json.cc agent/fetch_json.cc agent/grant.cc p2p_content p2p_origin
 #include <cstddef>
 #include <cstdint>
 #include <nlohmann/json.hpp>
@@ -17,6 +16,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   static const std::string kGrant = agent::make_grant(Link(), kKeys)->to_string();
   if (is_nested_too_deeply(text_of(ByteView(data, size)))) return 0;
   auto json = nlohmann::json::parse(data, data + size, nullptr, false);
+  agent::clamp_fractions(json);
   const bool has_grant = json.contains("link") && json["link"] == "GRANT";
   if (has_grant) json["link"] = kGrant;
   const auto granted = agent::granted_request(json, kKeys);

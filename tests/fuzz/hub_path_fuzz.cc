@@ -1,5 +1,4 @@
 // The paths that clients ask a hub mirror for.
-// Built from: images/hub_path.cc p2p_crypto
 #include <cstddef>
 #include <cstdint>
 #include <string>

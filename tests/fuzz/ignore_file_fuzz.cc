@@ -4,7 +4,7 @@
 #include <cstdint>
 
 #include "base/check.h"
-#include "content/excludes.h"
+#include "content/name_pattern.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   const std::string_view text(reinterpret_cast<const char*>(data), size);

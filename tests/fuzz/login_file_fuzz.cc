@@ -1,5 +1,4 @@
 // The login files of container tools, and the output of their credential helpers.
-// Built from: images/login_file.cc images/name.cc p2p_crypto
 #include <cstddef>
 #include <cstdint>
 #include <string>

@@ -1,5 +1,4 @@
 // The text that a fetch from an origin parses: URLs, netrc, the AWS files, credentials, listings.
-// Built from: p2p_origin
 #include <cstddef>
 #include <cstdint>
 #include <string>
@@ -8,10 +7,10 @@
 #include "base/percent_decoding.h"
 #include "origin/aws_config.h"
 #include "origin/aws_providers.h"
-#include "origin/hub_format.h"
-#include "origin/netrc.h"
-#include "origin/s3_format.h"
-#include "origin/url_parts.h"
+#include "origin/caller.h"
+#include "origin/hub_listing.h"
+#include "origin/s3_listing.h"
+#include "origin/url.h"
 #include "origin/xml.h"
 
 namespace {

@@ -7,7 +7,7 @@
 
 #include "base/check.h"
 #include "content/checked_record.h"
-#include "storage/proof_journal.h"
+#include "storage/journal.h"
 
 namespace {
 

@@ -2,7 +2,6 @@
 // and the client ends each read once, with its length or an error.
 //
 // Input: the bytes that each end receives.
-// Built from: agent/read_channel.cc p2p_net
 #include <sys/socket.h>
 
 #include <algorithm>
@@ -81,6 +80,8 @@ std::uintmax_t task_links() { return std::filesystem::hard_link_count("/proc/sel
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   const ByteView input(data, std::min(size, kMaxInputBytes));
+  // The thread sanitizer starts a permanent thread of its own along with the first one.
+  std::thread([] {}).join();
   const std::uintmax_t before = task_links();
   feed_server(input);
   feed_client(input);

@@ -7,7 +7,6 @@
 
 #include "base/check.h"
 #include "replica/holder.h"
-#include "replica/holder_file.h"
 #include "replica/lister.h"
 #include "replica/planner.h"
 #include "replica/requester.h"
@@ -51,6 +50,9 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
     while (const auto action = holder.poll_action())
       if (std::holds_alternative<Save>(*action)) holder.on_saved({}, clock.now);
   }
-  P2P_CHECK(decode_holder_file(encode_holder_file(holder.stored())).has_value());
+  HolderState stored = holder.stored();
+  P2P_CHECK(decode_holder_file(encode_holder_file(stored.requests)).has_value());
+  P2P_CHECK(decode_holder_extras(encode_holder_extras(stored), stored).has_value());
+  P2P_CHECK(decode_planner_file(encode_planner_file({{}, planner.requests()})).has_value());
   return 0;
 }

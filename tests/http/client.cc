@@ -101,9 +101,9 @@ HttpAnswer ask(const Endpoint& server, std::string_view target, std::string_view
   return answer;
 }
 
-HttpFixture::HttpFixture(net::HttpServer::Handler handler, net::HttpLimits limits) {
-  auto started = net::HttpServer::start(loop_, *Endpoint::parse("127.0.0.1:0"), std::move(handler),
-                                        std::move(limits));
+HttpFixture::HttpFixture(http::HttpServer::Handler handler, http::HttpLimits limits) {
+  auto started = http::HttpServer::start(loop_, *Endpoint::parse("127.0.0.1:0"), std::move(handler),
+                                         std::move(limits));
   REQUIRE(started);
   server_ = std::move(*started);
   thread_ = std::thread([this] { loop_.run(); });

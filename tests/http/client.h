@@ -48,7 +48,7 @@ HttpAnswer ask(const Endpoint& server, std::string_view target, std::string_view
 // A server on a loop that runs on a thread of its own.
 class HttpFixture {
  public:
-  explicit HttpFixture(net::HttpServer::Handler handler, net::HttpLimits limits = {});
+  explicit HttpFixture(http::HttpServer::Handler handler, http::HttpLimits limits = {});
   ~HttpFixture();
   const Endpoint& at() const { return server_->local(); }
   // Runs it on the loop, and waits for it.
@@ -57,7 +57,7 @@ class HttpFixture {
 
  private:
   net::Loop loop_;
-  std::unique_ptr<net::HttpServer> server_;
+  std::unique_ptr<http::HttpServer> server_;
   std::thread thread_;
 };
 

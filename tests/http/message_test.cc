@@ -6,6 +6,7 @@
 
 #include "base/random.h"
 
+using namespace p2p::http;
 using namespace p2p::net;
 
 namespace {

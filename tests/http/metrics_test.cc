@@ -3,6 +3,7 @@
 #include <catch2/catch.hpp>
 #include <limits>
 
+using namespace p2p::http;
 using namespace p2p::net;
 
 TEST_CASE("a family is its help, its type and its samples") {

@@ -14,6 +14,7 @@
 #include "tests/http/client.h"
 
 using namespace p2p;
+using namespace p2p::http;
 using namespace p2p::net;
 using namespace p2p::test;
 using namespace std::chrono_literals;

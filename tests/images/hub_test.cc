@@ -23,18 +23,18 @@ class ScriptedHub {
   // `tells`: it sends large files itself, and does not redirect to where they lie.
   explicit ScriptedHub(bool tells)
       : tells_(tells),
-        store_([](const net::HttpRequest& request, net::HttpReply reply) {
+        store_([](const http::HttpRequest& request, http::HttpReply reply) {
           if (request.has("authorization")) return reply.text(400, "credentials are not for me");
           reply.send(200, "application/octet-stream", kLarge, {{"ETag", "\"md5\""}});
         }),
-        server_([this](const net::HttpRequest& request,
-                       net::HttpReply reply) { answer(request, std::move(reply)); },
+        server_([this](const http::HttpRequest& request,
+                       http::HttpReply reply) { answer(request, std::move(reply)); },
                 {.body_bytes = kMaxMirrorBodyBytes}) {}
   std::atomic<int> failure = 0;  // the status of all responses to anonymous callers
   std::string url() const { return "http://" + server_.at().to_string(); }
 
  private:
-  void answer(const net::HttpRequest& request, net::HttpReply reply) {
+  void answer(const http::HttpRequest& request, http::HttpReply reply) {
     if (failure != 0 && !request.has("authorization"))
       return reply.text(failure, "not now", {{"Retry-After", "200"}});
     if (request.post) return reply.send(200, "text/plain", request.raw_path + request.body);
@@ -47,7 +47,7 @@ class ScriptedHub {
       path.replace(0, 11, "/org/model");
     }
     const std::string revision = "/org/model/resolve/main/";
-    const net::HttpHeaders commit = {{"X-Repo-Commit", kCommit}};
+    const http::HttpHeaders commit = {{"X-Repo-Commit", kCommit}};
     if (path == revision + "config.json")
       return reply.send(200, "application/json", kSmall,
                         {{"ETag", "\"git-oid\""}, {"X-Repo-Commit", kCommit}});
@@ -57,7 +57,7 @@ class ScriptedHub {
       return reply.text(302, "there",
                         {{"Location", "http://" + store_.at().to_string() + "/large"}});
     if (path == revision + "model.bin" || path == revision + "huge.bin") {
-      net::HttpHeaders headers = {
+      http::HttpHeaders headers = {
           {"X-Repo-Commit", kCommit},
           {"X-Linked-Size",
            std::to_string(path.ends_with("huge.bin") ? kMaxPlainHubFileBytes + 1 : kLarge.size())},

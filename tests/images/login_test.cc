@@ -2,9 +2,11 @@
 #include <random>
 #include <string>
 
-#include "images/login_tokens.h"
+#include "images/logins.h"
 
-namespace p2p::images {
+using namespace p2p;
+using namespace p2p::images;
+
 namespace {
 
 // "ann:1" and "bob:2".
@@ -89,5 +91,3 @@ TEST_CASE("a login goes to the token server on any host, but never from https to
     CHECK(token_request(login, challenge("http://auth.test/t"), registry, "app").error().code ==
           ErrorCode::kRefused);
 }
-
-}  // namespace p2p::images

@@ -2,6 +2,7 @@
 
 #include "crypto/sha256.h"
 #include "tests/content/memory_content.h"
+#include "tests/origin/whole_response.h"
 
 namespace p2p::test {
 namespace {
@@ -53,7 +54,7 @@ void MemoryBlobs::open(engine::BlobSource order, OnOpen done) {
     return loop_.post([done] { done(Error{ErrorCode::kUnreachable, "no peer has it"}); });
   ++reads_;
   threads_.emplace_back([this, order, done] {
-    auto got = client_->get(order.origin, kMaxBytes);
+    auto got = get_whole(*client_, order.origin, kMaxBytes);
     loop_.post([this, order, done, got = std::move(got)] {
       if (!got) return done(got.error());
       const std::string text(text_of(got->body));

@@ -164,7 +164,7 @@ TEST_CASE("a slow manifest is requested once, and stored") {
   World world;
   const auto image = image_of("slow");
   world.registry.push("app", "v1", image);
-  world.registry.set_quirk([](const net::HttpRequest& request, net::HttpReply&) {
+  world.registry.set_quirk([](const http::HttpRequest& request, http::HttpReply&) {
     if (!request.head) std::this_thread::sleep_for(kSwarmManifestTime * 5 / 4);
     return false;
   });
@@ -221,7 +221,7 @@ TEST_CASE("a password is exchanged for a token, but only at the registry's own h
   CHECK(world.host.ask(blob_path(image.layers[0]), login).body == image.layers[0]);
   CHECK(world.host.ask("/v2/app/tags/list" + kNs, login).status == 200);
   CHECK(world.host.ask(blob_path(image.layers[0])).status == 401);
-  world.registry.set_quirk([&](const net::HttpRequest&, net::HttpReply& reply) {
+  world.registry.set_quirk([&](const http::HttpRequest&, http::HttpReply& reply) {
     reply.text(401, "log in",
                {{"WWW-Authenticate", "Bearer realm=\"" + elsewhere.url() + "/token\""}});
     return true;
@@ -252,7 +252,7 @@ TEST_CASE("while a registry fails, a tag gives its last image, and missing layer
   CHECK(world.host.ask(blob_path(image.layers[1])).body == image.layers[1]);
   CHECK(world.host.ask(blob_path(image.layers[0])).status == 503);
   CHECK(world.host.ask("/v2/app/manifests/other" + kNs).status == 503);
-  CHECK(world.host.refusals(Refusal::kAway) == 2);
+  CHECK(world.host.refusals(Refusal::kOutage) == 2);
   CHECK(world.host.counts().remembered == 1);
 }
 
@@ -263,7 +263,7 @@ TEST_CASE("neither a rate limit nor a single error gives an old image") {
   const std::string path = "/v2/app/manifests/v1" + kNs;
   CHECK(world.host.ask(path).status == 200);
   world.registry.push("app", "v1", image_of("new"));
-  world.registry.set_quirk([](const net::HttpRequest& request, net::HttpReply& reply) {
+  world.registry.set_quirk([](const http::HttpRequest& request, http::HttpReply& reply) {
     if (request.header("authorization") != "Bearer anybodys-token") return false;
     reply.text(429, "slow down");
     return true;
@@ -271,7 +271,7 @@ TEST_CASE("neither a rate limit nor a single error gives an old image") {
   CHECK(world.host.ask(path).status == 401);
   CHECK(world.host.ask(path, "Authorization: Bearer users-token\r\n").body ==
         image_of("new").manifest());
-  world.registry.set_quirk([count = 0](const net::HttpRequest&, net::HttpReply& reply) mutable {
+  world.registry.set_quirk([count = 0](const http::HttpRequest&, http::HttpReply& reply) mutable {
     if (count == 0) reply.text(503, "once");
     return count++ == 0;
   });
@@ -328,7 +328,7 @@ TEST_CASE("a silent registry sends the runtime on, and its moved tag counts once
 TEST_CASE("a registry that responds to a ping is waited for") {
   World world;
   std::future<void> late;
-  world.registry.set_quirk([&](const net::HttpRequest& request, net::HttpReply& reply) {
+  world.registry.set_quirk([&](const http::HttpRequest& request, http::HttpReply& reply) {
     if (request.path == "/v2/" || late.valid()) return false;
     late = std::async(std::launch::async, [reply = std::move(reply)]() mutable {
       std::this_thread::sleep_for(kSilenceTime + std::chrono::milliseconds(500));
@@ -368,7 +368,7 @@ TEST_CASE("a registry may refuse HEAD, and its token may expire between requests
   world.registry.set("app", Access::kToken);
   const auto image = image_of("one");
   world.registry.push("app", "v1", image);
-  world.registry.set_quirk([](const net::HttpRequest& request, net::HttpReply& reply) {
+  world.registry.set_quirk([](const http::HttpRequest& request, http::HttpReply& reply) {
     if (request.head) reply.text(401, "GET only");
     return request.head;
   });
@@ -399,8 +399,8 @@ TEST_CASE("a layer gets a status line only when its bytes come") {
   const auto image = image_of("one");
   world.registry.push("app", "v1", image);
   CHECK(world.host.ask("/v2/app/manifests/v1" + kNs).status == 200);
-  const auto respond = [&](int status, const net::HttpHeaders& headers) {
-    world.registry.set_quirk([=](const net::HttpRequest&, net::HttpReply& reply) {
+  const auto respond = [&](int status, const http::HttpHeaders& headers) {
+    world.registry.set_quirk([=](const http::HttpRequest&, http::HttpReply& reply) {
       reply.text(status, "no", headers);
       return true;
     });
@@ -438,15 +438,15 @@ TEST_CASE("a forwarded layer of unknown length is checked too") {
   World world;
   const std::string layer = long_layer();
   const bool is_wrong = GENERATE(false, true);
-  struct Body : net::HttpBody {
+  struct Body : http::HttpBody {
     std::string left;
-    net::HttpPull read(MutableBytes out, const std::function<void()>&) override {
+    http::HttpPull read(MutableBytes out, const std::function<void()>&) override {
       const std::size_t count = left.copy(reinterpret_cast<char*>(out.data()), out.size());
       left.erase(0, count);
-      return count > 0 ? net::HttpPull::of(count) : net::HttpPull{net::HttpPull::What::kEnd};
+      return count > 0 ? http::HttpPull::of(count) : http::HttpPull{http::HttpPull::What::kEnd};
     }
   };
-  world.registry.set_quirk([=](const net::HttpRequest&, net::HttpReply& reply) {
+  world.registry.set_quirk([=](const http::HttpRequest&, http::HttpReply& reply) {
     const auto body = std::make_shared<Body>();
     body->left = is_wrong ? "x" + layer.substr(1) : layer;
     reply.stream(200, {}, std::nullopt, body);

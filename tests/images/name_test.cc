@@ -4,7 +4,6 @@
 
 #include "base/random.h"
 #include "crypto/sha256.h"
-#include "images/address.h"
 
 using namespace p2p;
 using namespace p2p::images;

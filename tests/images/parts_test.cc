@@ -4,10 +4,10 @@
 
 #include "base/limits.h"
 #include "base/random.h"
-#include "images/challenge.h"
 #include "images/image_manifest.h"
 #include "images/recent.h"
 #include "images/route.h"
+#include "images/tokens.h"
 #include "tests/images/scripted_registry.h"
 
 using namespace p2p;

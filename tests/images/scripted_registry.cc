@@ -51,7 +51,7 @@ void ScriptedRegistry::hang() {
 }
 
 void ScriptedRegistry::go() {
-  std::vector<net::HttpReply> waiting;
+  std::vector<http::HttpReply> waiting;
   const std::lock_guard lock(mutex_);
   hangs_ = false;
   waiting.swap(waiting_);
@@ -89,14 +89,14 @@ std::size_t ScriptedRegistry::count(std::string_view start) const {
 }
 
 // Gives a token to everybody; one that opens closed repositories to those who log in.
-void ScriptedRegistry::token(const net::HttpRequest& request, net::HttpReply reply) {
+void ScriptedRegistry::token(const http::HttpRequest& request, http::HttpReply reply) {
   const bool is_user = request.header("authorization") == kPassword;
   reply.send(
       200, "application/json",
       is_user ? R"({"token":"users-token"})" : R"({"access_token":")" + anybodys_token_ + "\"}");
 }
 
-void ScriptedRegistry::answer(const net::HttpRequest& request, net::HttpReply reply) {
+void ScriptedRegistry::answer(const http::HttpRequest& request, http::HttpReply reply) {
   const std::lock_guard lock(mutex_);
   const std::string authorization(request.header("authorization"));
   requests_.push_back((request.head ? "HEAD " : "GET ") + request.path +
@@ -130,7 +130,7 @@ void ScriptedRegistry::answer(const net::HttpRequest& request, net::HttpReply re
   }
   const auto manifest = manifests_.find(key);
   if (manifest == manifests_.end()) return reply.text(404, "no such manifest");
-  net::HttpHeaders headers;
+  http::HttpHeaders headers;
   if (!hides_digests_)
     headers.emplace_back("Docker-Content-Digest", digest_of(manifest->second.text));
   reply.send(200, manifest->second.type, manifest->second.text, std::move(headers));

@@ -30,7 +30,7 @@ class ScriptedRegistry {
   static constexpr char kUsersToken[] = "Bearer users-token";
 
   ScriptedRegistry()
-      : server_([this](const net::HttpRequest& request, net::HttpReply reply) {
+      : server_([this](const http::HttpRequest& request, http::HttpReply reply) {
           answer(request, std::move(reply));
         }) {}
   ~ScriptedRegistry() { go(); }
@@ -47,7 +47,7 @@ class ScriptedRegistry {
   void go();
   void fail_with(int status);  // 0: no more
   // It sees each request first, and returns true if it has responded.
-  using Quirk = std::function<bool(const net::HttpRequest&, net::HttpReply&)>;
+  using Quirk = std::function<bool(const http::HttpRequest&, http::HttpReply&)>;
   void set_quirk(Quirk quirk);
   void expire_tokens();  // the anonymous ones
   void hide_digests();   // in answers to HEAD
@@ -59,15 +59,15 @@ class ScriptedRegistry {
   struct Manifest {
     std::string text, type;
   };
-  void answer(const net::HttpRequest& request, net::HttpReply reply);
-  void token(const net::HttpRequest& request, net::HttpReply reply);
+  void answer(const http::HttpRequest& request, http::HttpReply reply);
+  void token(const http::HttpRequest& request, http::HttpReply reply);
 
   mutable std::mutex mutex_;
   std::map<std::string, Access> access_;
   std::map<std::string, Manifest> manifests_;  // by "REPOSITORY/TAG" and "REPOSITORY/DIGEST"
   std::map<std::string, std::string> blobs_;   // by "REPOSITORY/DIGEST"
   std::vector<std::string> requests_;
-  std::vector<net::HttpReply> waiting_;
+  std::vector<http::HttpReply> waiting_;
   bool hangs_ = false, hides_digests_ = false;
   int failure_ = 0;
   Quirk quirk_;

@@ -14,9 +14,9 @@ using mount::Standing;
 namespace {
 
 Result<std::filesystem::path> ready(const std::filesystem::path& folder) {
-  bool mended = false;
-  auto place = make_ready(folder, mended);
-  CHECK_FALSE(mended);
+  bool was_repaired = false;
+  auto place = make_ready(folder, was_repaired);
+  CHECK_FALSE(was_repaired);
   return place;
 }
 

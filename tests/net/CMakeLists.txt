@@ -13,15 +13,15 @@ p2p_test(net
   loop_test.cc
   name_lookups_test.cc
   outbox_test.cc
-  packing_test.cc
-  parcels_test.cc
+  compression_test.cc
+  fragments_test.cc
   path_watch_test.cc
   placed_read_test.cc
   reassembly_test.cc
   service_health_test.cc
   slow_peer_test.cc
-  strand_count_test.cc
-  strands_test.cc
+  parallel_count_test.cc
+  parallel_connections_test.cc
   terminal_text_test.cc
   text_width_test.cc
   throttle_test.cc

@@ -5,7 +5,9 @@
 
 #include "absl/strings/str_join.h"
 
-namespace p2p::net {
+using namespace p2p;
+using namespace p2p::net;
+
 namespace {
 
 HostAddress plain(const char* text) { return {*IpAddress::parse(text)}; }
@@ -44,5 +46,3 @@ TEST_CASE("loopback stands alone") {
   CHECK_FALSE(host_addresses().empty());
   CHECK(main_address() == host_addresses().front());
 }
-
-}  // namespace p2p::net

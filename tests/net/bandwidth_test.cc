@@ -194,7 +194,11 @@ void check_changes(Side side) {
 
 TEST_CASE("a process sends and receives no faster than its limit, and no slower") {
   const Side side = GENERATE(Side::kSender, Side::kReceiver);
+#ifdef __SANITIZE_THREAD__  // too slow for the higher rate on a shared core
+  const std::uint64_t limit = GENERATE(1'000'000u, 4'000'000u);
+#else
   const std::uint64_t limit = GENERATE(1'000'000u, 20'000'000u);
+#endif
   CAPTURE(side, limit);
   Line line(1, side, process_limit(side, limit));
   line.send_chunks();

@@ -41,6 +41,20 @@ TEST_CASE("a timer fires once, not before its deadline, and a new deadline repla
   CHECK(Loop::now() - start >= std::chrono::milliseconds(20));
 }
 
+TEST_CASE("a SIGTERM that a stopped loop has caught reaches the next loop") {
+  {
+    Loop stopped;
+    stopped.on_termination([](int) { FAIL("the loop does not run"); });
+    REQUIRE(raise(SIGTERM) == 0);
+  }
+  Loop loop;
+  int caught = 0;
+  loop.on_termination([&](int signal) { caught = signal; });
+  loop.post([&] { loop.stop(); });
+  loop.run();
+  CHECK(caught == SIGTERM);
+}
+
 TEST_CASE("a job runs elsewhere and ends on the loop") {
   Loop loop;
   std::thread::id job_thread, done_thread;

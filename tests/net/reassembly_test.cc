@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "net/lane.h"
-#include "net/strands.h"
+#include "net/parallel_connections.h"
 #include "os/rooted.h"
 
 using namespace p2p;
@@ -13,15 +13,16 @@ using namespace p2p::net;
 
 namespace {
 
-class Reassembly : public StrandUser {
+class Reassembly : public ParallelUser {
  public:
-  virtual ~Reassembly() { strands.close(); }
+  virtual ~Reassembly() { parallel_connections.close(); }
 
   // The sender's end of a new parallel connection.
   Fd connect() {
     int ends[2];
     REQUIRE(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, ends) == 0);
-    strands.add(StrandHello::parse(StrandKey(secret).hello(connections++)), ends[0]);
+    parallel_connections.add(ParallelHello::parse(ParallelKey(secret).hello(connections++)),
+                             ends[0]);
     return Fd(ends[1]);
   }
 
@@ -37,21 +38,21 @@ class Reassembly : public StrandUser {
   }
 
   static Bytes fragments(std::uint64_t first, std::size_t count, std::size_t length) {
-    Bytes wire(count * (kParcelHeadBytes + length));
+    Bytes wire(count * (kFragmentHeadBytes + length));
     for (std::size_t i = 0; i < count; ++i)
-      put_parcel_head(&wire[i * (kParcelHeadBytes + length)], first + i, length);
+      put_fragment_head(&wire[i * (kFragmentHeadBytes + length)], first + i, length);
     return wire;
   }
 
-  void on_strand_free() override {}
-  void on_parcels(std::size_t bytes) override { received += bytes; }
+  void on_parallel_free() override {}
+  void on_fragments(std::size_t bytes) override { received += bytes; }
   void on_held_back() override {}
-  void on_strand_ended() override {}
-  void on_strand_lost(Error why) override { FAIL_CHECK(why.message); }
+  void on_parallel_ended() override {}
+  void on_parallel_lost(Error why) override { FAIL_CHECK(why.message); }
 
   static LaneConfig config() {
     LaneConfig config;
-    config.strands = std::make_shared<StrandPool>(Strands::kMost);
+    config.parallel_connections = std::make_shared<ParallelPool>(ParallelConnections::kMost);
     return config;
   }
 
@@ -59,7 +60,7 @@ class Reassembly : public StrandUser {
   Loop loop;
   EventQueue events{[] {}};
   Lane lane{config(), events, &loop};
-  Strands strands{lane, secret, {}, *this};
+  ParallelConnections parallel_connections{lane, secret, {}, *this};
   std::uint8_t connections = 0;
   std::size_t received = 0;
 };
@@ -72,23 +73,24 @@ TEST_CASE_METHOD(Reassembly, "one-byte fragments count with their bookkeeping") 
   const Fd early = connect(), late = connect();
   const Bytes wire = fragments(1, kCount, 1);
   const ByteView rest = feed(early, wire);
-  CHECK(received / (kParcelHeadBytes + 1) * kHeapBytesOfEach <= Strands::kMostHeldBytes);
+  CHECK(received / (kFragmentHeadBytes + 1) * kHeapBytesOfEach <=
+        ParallelConnections::kMostHeldBytes);
 
   feed(late, fragments(0, 1, 1));
   std::size_t taken = 0;
-  while (strands.take()) ++taken;
+  while (parallel_connections.take()) ++taken;
   feed(early, rest);
-  while (strands.take()) ++taken;
+  while (parallel_connections.take()) ++taken;
   CHECK(taken == kCount + 1);
-  CHECK(lane.strands()->hold(StrandPool::kMostHeldBytes));
-  CHECK_FALSE(lane.strands()->hold(1));
+  CHECK(lane.parallel_connections()->hold(ParallelPool::kMostHeldBytes));
+  CHECK_FALSE(lane.parallel_connections()->hold(1));
 }
 
 TEST_CASE_METHOD(Reassembly, "only one fragment may exceed the cap by claiming to be the next") {
-  Bytes unfinished = fragments(0, 1, kMaxParcelBytes);
+  Bytes unfinished = fragments(0, 1, kMaxFragmentBytes);
   unfinished.pop_back();
   std::vector<Fd> sockets(8);
   for (Fd& socket : sockets) feed(socket = connect(), unfinished);
   CHECK(received >= unfinished.size());
-  CHECK(received <= Strands::kMostHeldBytes + kMaxParcelBytes);
+  CHECK(received <= ParallelConnections::kMostHeldBytes + kMaxFragmentBytes);
 }

@@ -1,6 +1,6 @@
-#include "net/text_width.h"
-
 #include <catch2/catch.hpp>
+
+#include "net/terminal_text.h"
 
 using namespace p2p::net;
 

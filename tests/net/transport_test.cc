@@ -60,11 +60,12 @@ TEST_CASE("both ends of a connection open, know each other's key and exchange me
   Pair pair;
   REQUIRE(pair.server.listen(kAnyPort).has_value());
   const ConnectionId id = pair.client.dial(pair.server.local(), pair.psk);
-  pair.run_until(
-      [&] { return find<Opened>(pair.server_events) && find<Opened>(pair.client_events); });
-  CHECK(find<Opened>(pair.client_events)->peer == pair.server.self());
-  CHECK(find<Opened>(pair.server_events)->peer == pair.client.self());
-  CHECK(find<Opened>(pair.server_events)->remote.address.is_loopback());
+  pair.run_until([&] {
+    return find<net::Opened>(pair.server_events) && find<net::Opened>(pair.client_events);
+  });
+  CHECK(find<net::Opened>(pair.client_events)->peer == pair.server.self());
+  CHECK(find<net::Opened>(pair.server_events)->peer == pair.client.self());
+  CHECK(find<net::Opened>(pair.server_events)->remote.address.is_loopback());
   pair.client.send(id, peer::Message(peer::Request{5}));
   pair.run_until([&] { return find<Received>(pair.server_events) != nullptr; });
   CHECK(find<Received>(pair.server_events)->message ==
@@ -79,7 +80,7 @@ TEST_CASE("a dial with the wrong secret ends as refused, and is counted") {
   pair.run_until([&] { return find<Closed>(pair.client_events) != nullptr; });
   CHECK(find<Closed>(pair.client_events)->why.code == ErrorCode::kRefused);
   pair.run_until([&] { return find<Closed>(pair.server_events) != nullptr; });
-  CHECK(find<Opened>(pair.server_events) == nullptr);
+  CHECK(find<net::Opened>(pair.server_events) == nullptr);
   CHECK(find<KeyRefused>(pair.server_events) == nullptr);
   CHECK(pair.server.turned_away().by_key == 1);
 }
@@ -95,11 +96,11 @@ TEST_CASE("the accepted secrets may change while it listens, who is connected st
                      [&](const Event& event) { pair.note(pair.server_events, event); });
     REQUIRE(server.listen(kAnyPort).has_value());
     const ConnectionId old = pair.client.dial(server.local(), pair.psk);
-    pair.run_until([&] { return find<Opened>(pair.client_events) != nullptr; });
+    pair.run_until([&] { return find<net::Opened>(pair.client_events) != nullptr; });
     server.set_accepted_psks({fresh});
     pair.client_events.clear();
     pair.client.dial(server.local(), fresh);
-    pair.run_until([&] { return find<Opened>(pair.client_events) != nullptr; });
+    pair.run_until([&] { return find<net::Opened>(pair.client_events) != nullptr; });
     pair.client_events.clear();
     pair.client.dial(server.local(), pair.psk);
     pair.run_until([&] { return find<Closed>(pair.client_events) != nullptr; });
@@ -121,10 +122,11 @@ TEST_CASE("a dial falls back to another cluster key, and ends when either side r
     server.set_cluster_keys({pair.psk});
     pair.client.set_cluster_keys({fresh, pair.psk});
     const ConnectionId id = pair.client.dial(server.local(), fresh);
-    pair.run_until(
-        [&] { return find<Opened>(pair.client_events) && find<Opened>(pair.server_events); });
+    pair.run_until([&] {
+      return find<net::Opened>(pair.client_events) && find<net::Opened>(pair.server_events);
+    });
     CHECK(find<Closed>(pair.client_events) == nullptr);
-    CHECK((find<Opened>(pair.client_events)->psk == pair.psk));
+    CHECK((find<net::Opened>(pair.client_events)->psk == pair.psk));
     (at_server ? server : pair.client).set_cluster_keys({fresh});
     pair.client.send(id, peer::Message(peer::Request{5}));
     pair.run_until([&] { return find<Closed>(pair.client_events) != nullptr; });
@@ -142,7 +144,7 @@ TEST_CASE("a handshake that completes after its cluster key was removed opens no
   pair.client.dial(server.local(), pair.psk);
   server.set_cluster_keys({Secret::random()});
   pair.run_until([&] { return find<Closed>(pair.server_events) != nullptr; });
-  CHECK(find<Opened>(pair.server_events) == nullptr);
+  CHECK(find<net::Opened>(pair.server_events) == nullptr);
 }
 
 TEST_CASE("a dial to a port where nobody listens ends as unreachable and names the address") {
@@ -172,7 +174,7 @@ TEST_CASE("who is gone before the listener comes to it was not turned away") {
   REQUIRE(setsockopt(gone, SOL_SOCKET, SO_LINGER, &reset, sizeof reset) == 0);
   close(gone);
   pair.client.dial(pair.server.local(), pair.psk);  // accepted after it
-  pair.run_until([&] { return find<Opened>(pair.server_events) != nullptr; });
+  pair.run_until([&] { return find<net::Opened>(pair.server_events) != nullptr; });
   CHECK(pair.server.turned_away().full == 0);
 }
 
@@ -198,7 +200,7 @@ TEST_CASE("what was sent before a close arrives before the other side sees it") 
   Pair pair;
   REQUIRE(pair.server.listen(kAnyPort).has_value());
   const ConnectionId id = pair.client.dial(pair.server.local(), pair.psk);
-  pair.run_until([&] { return find<Opened>(pair.client_events) != nullptr; });
+  pair.run_until([&] { return find<net::Opened>(pair.client_events) != nullptr; });
   pair.client.send(id, peer::Message(peer::Bye{peer::ByeReason::kStopping, "done"}));
   pair.client.close(id);
   pair.run_until(
@@ -215,7 +217,8 @@ TEST_CASE("a burst is held against the queue's limit only where the other side d
                     [&](const Event& event) { pair.note(pair.server_events, event); });
   REQUIRE(tracker.listen(kAnyPort).has_value());
   pair.client.dial(tracker.local(), pair.psk);
-  pair.run_until([&] { return find<Opened>(pair.server_events) && !pair.client_events.empty(); });
+  pair.run_until(
+      [&] { return find<net::Opened>(pair.server_events) && !pair.client_events.empty(); });
   tracker::Handout handout;
   handout.peers.resize(kMaxPeersInMessage, {*Endpoint::parse("192.0.2.1:7000")});
   const WireMessage message = tracker::Message(handout);
@@ -232,7 +235,7 @@ TEST_CASE("a flood of messages arrives whole, pause after pause") {
   Pair pair;
   REQUIRE(pair.server.listen(kAnyPort).has_value());
   const ConnectionId id = pair.client.dial(pair.server.local(), pair.psk);
-  pair.run_until([&] { return find<Opened>(pair.server_events) != nullptr; });
+  pair.run_until([&] { return find<net::Opened>(pair.server_events) != nullptr; });
   // Before Join a connection may hold little in either direction.
   pair.client.send(id, peer::Message(peer::Join{}));
   pair.server.send(pair.server_events.front().connection, peer::Message(peer::Join{}));
@@ -256,7 +259,7 @@ TEST_CASE("large messages arrive whole, read after read, among small ones") {
     said.push_back(peer::ManifestPart{5 * size, i * size, std::move(data)});
     said.push_back(peer::Request{i});
   }
-  pair.run_until([&] { return find<Opened>(pair.server_events) != nullptr; });
+  pair.run_until([&] { return find<net::Opened>(pair.server_events) != nullptr; });
   pair.server.send(pair.server_events.front().connection, peer::Message(peer::Join{}));
   pair.run_until([&] { return find<Received>(pair.client_events) != nullptr; });
   for (const peer::Message& message : said) pair.client.send(id, message);
@@ -317,14 +320,15 @@ struct Joined : Pair {
     REQUIRE(server.listen(kAnyPort).has_value());
     for (std::size_t i = 0; i < 2; ++i) {
       at_client.push_back(client.dial(server.local(), psk));
-      run_until([&] { return count<Opened>(server_events) == i + 1; });
+      run_until([&] { return count<net::Opened>(server_events) == i + 1; });
       for (const Event& event : server_events)
-        if (std::holds_alternative<Opened>(event.what)) last_opened = event.connection;
+        if (std::holds_alternative<net::Opened>(event.what)) last_opened = event.connection;
       at_server.push_back(last_opened);
       client.send(at_client[i], peer::Message(peer::Join{}));
     }
-    run_until(
-        [&] { return count<Received>(server_events) == 2 && count<Opened>(client_events) == 2; });
+    run_until([&] {
+      return count<Received>(server_events) == 2 && count<net::Opened>(client_events) == 2;
+    });
   }
   // The client asks for the chunk, and the server sends it.
   void transfer(std::size_t connection, ChunkIndex chunk) {

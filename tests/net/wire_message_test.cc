@@ -58,15 +58,15 @@ TEST_CASE("only so many messages are passed over without one that is known") {
 }
 
 TEST_CASE("messages about strands come back as they were, and have one spelling") {
-  for (const net::StrandMessage& message :
-       {net::StrandMessage(net::MoreStrands{1}), net::StrandMessage(net::MoreStrands{16}),
-        net::StrandMessage(net::InParcels{})}) {
+  for (const net::ParallelMessage& message :
+       {net::ParallelMessage(net::MoreConnections{1}),
+        net::ParallelMessage(net::MoreConnections{16}), net::ParallelMessage(net::InFragments{})}) {
     const Bytes body = net::encode_wire(message);
     const auto read = net::decode_wire(body);
     REQUIRE(read.has_value());
     CHECK(*read == net::WireMessage(message));
   }
-  CHECK(net::encode_wire(net::StrandMessage(net::MoreStrands{4})) == Bytes{3, 0x92, 1, 4});
+  CHECK(net::encode_wire(net::ParallelMessage(net::MoreConnections{4})) == Bytes{3, 0x92, 1, 4});
   // Too many, a long spelling, too few elements, one byte too many.
   for (const Bytes& body : {Bytes{3, 0x92, 1, 17}, Bytes{3, 0x92, 1, 0xcc, 4}, Bytes{3, 0x91, 1},
                             Bytes{3, 0x92, 1, 4, 0}, Bytes{3, 0x90}})

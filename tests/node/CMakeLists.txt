@@ -1,18 +1,15 @@
 p2p_test(node
   connect_back_test.cc
   descriptor_plan_test.cc
-  download_test.cc
   fetch_test.cc
-  fetch_wait_test.cc
   gossip_service_test.cc
   hostile_peer_test.cc
   later_version_test.cc
   link_owners_test.cc
   member_test.cc
   node_test.cc
-  outline_cache_test.cc
+  segment_index_cache_test.cc
   owner_connections_test.cc
-  rate_history_test.cc
   reuse_fetch_test.cc
   stuck_disk_test.cc
   swarm_report_test.cc

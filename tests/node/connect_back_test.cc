@@ -56,8 +56,8 @@ TEST_CASE("an owner refuses connect-backs beyond its limit") {
   HostileListener silent;
   const tracker::Message request = tracker::ConnectBack{{}, silent.where().port};
   std::vector<Socket> dials;
-  dials.reserve(net::kMaxConnectBacks);
-  for (std::size_t i = 0; i < net::kMaxConnectBacks; ++i) {
+  dials.reserve(node::kMaxConnectBacks);
+  for (std::size_t i = 0; i < node::kMaxConnectBacks; ++i) {
     HostilePeer requester(owner.where(), content.secret);
     REQUIRE(requester.say(request));
     dials.push_back(silent.accept());

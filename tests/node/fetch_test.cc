@@ -18,9 +18,6 @@ struct Trap {
   HostileListener listener;
 
   Link link() const { return content.link({listener.where()}); }
-  Link link_with(const Seeder& honest) const {
-    return content.link({listener.where(), honest.where()});
-  }
   FetchConfig impatient(const Link& link) const {
     FetchConfig config = Fetcher::config(content, link);
     config.timeout = std::chrono::milliseconds(300);
@@ -161,8 +158,10 @@ TEST_CASE(
 TEST_CASE("who promises and never sends does not stop an honest seeder") {
   Trap trap;
   const Seeder honest(trap.content);
-  Fetcher fetcher(Fetcher::config(trap.content, trap.link_with(honest)));
+  Fetcher fetcher(Fetcher::config(trap.content, trap.link()));
   HostilePeer idle = trap.admit();
+  idle.expect<peer::Request>();
+  trap.say(idle, peer::Peers{{honest.where()}});
   trap.check_complete(fetcher);
 }
 
@@ -256,7 +255,7 @@ TEST_CASE(
     "who gives, rejects and gives a chunk again in one breath does not keep a fetch from it") {
   Trap trap;
   const Seeder honest(trap.content);
-  Fetcher fetcher(Fetcher::config(trap.content, trap.link_with(honest)));
+  Fetcher fetcher(Fetcher::config(trap.content, trap.link()));
   HostilePeer peer = trap.admit();
   const auto any = [&] {
     while (peer.expect<peer::Request>().chunk != peer::kAnyChunk) {
@@ -264,6 +263,8 @@ TEST_CASE(
   };
   any();
   any();
+  // Only now: the honest seeder could finish the fetch before this peer is asked for anything.
+  trap.say(peer, peer::Peers{{honest.where()}});
   Bytes breath;
   for (const peer::Message& message :
        {peer::Message(peer::Give{7, 0}), peer::Message(peer::Reject{7, peer::RejectReason::kBusy}),
@@ -397,7 +398,7 @@ TEST_CASE("a fetch that is interrupted when all is verified ends as done") {
   config.lingers = true;
   Fetcher* running = nullptr;
   engine::Events handlers;
-  handlers.on_complete = [&](const net::FetchProgress&) { running->interrupt(); };
+  handlers.on_complete = [&](const engine::FetchProgress&) { running->interrupt(); };
   std::atomic<bool> ready = false;
   handlers.on_open = [&] {
     while (!ready) std::this_thread::yield();

@@ -38,12 +38,12 @@ class Service {
     return member && gossip::is_live(member->status) && table.live() == 2;
   }
   std::vector<HostPort> where() const { return {{"127.0.0.1", gossip_.local().port}}; }
-  net::GossipService& service() { return gossip_; }
+  node::GossipService& service() { return gossip_; }
 
  private:
-  static net::GossipConfig config(const Secret& key, std::vector<HostPort> join,
-                                  std::function<gossip::MemberKey()> renew) {
-    net::GossipConfig config;
+  static node::GossipConfig config(const Secret& key, std::vector<HostPort> join,
+                                   std::function<gossip::MemberKey()> renew) {
+    node::GossipConfig config;
     config.listen = *Endpoint::parse("127.0.0.1:0");
     config.join = std::move(join);
     config.keys = Keyring::of({key}).value();
@@ -52,7 +52,7 @@ class Service {
     return config;
   }
 
-  net::GossipService gossip_;
+  node::GossipService gossip_;
 };
 
 // Says with the cluster's key that the member has begun anew, elsewhere.

@@ -9,7 +9,6 @@
 #include "base/random.h"
 #include "crypto/digest.h"
 #include "engine/local_engine.h"
-#include "engine/seed.h"
 #include "net/log.h"
 #include "storage/scan.h"
 #include "tests/support/temp_folder.h"
@@ -67,16 +66,32 @@ class Seeder {
  public:
   explicit Seeder(const Content& content, Endpoint listen = any_port(),
                   net::ConnectionTimeouts timeouts = {},
-                  std::optional<net::GossipConfig> gossip = {})
-      : seed_(loop_, config(content, listen, timeouts, std::move(gossip))) {
-    auto link = seed_.start();
-    REQUIRE(link.has_value());
-    members_ = link->members;
+                  std::optional<node::GossipConfig> gossip = {})
+      : engine_(loop_, config(listen, timeouts, std::move(gossip))) {
+    REQUIRE(engine_.start().has_value());
+    engine::SeedRequest request{{content.source}, Link()};
+    request.link->secret = content.secret;
+    request.scan = std::make_shared<Scan>();
+    request.scan->manifest = content.manifest;
+    auto files = FileSet::open(content.manifest, content.source, FileSet::Mode::kRead);
+    REQUIRE(files.has_value());
+    request.scan->files = std::move(*files);
+    Result<engine::Seeded> seeded = Error{};
+    engine::SeedEvents events;
+    events.on_seeded = [&](const Result<engine::Seeded>& outcome) {
+      seeded = outcome;
+      loop_.stop();
+    };
+    auto handle = engine_.seed(std::move(request), std::move(events));
+    loop_.run();
+    handle.reset();
+    REQUIRE(seeded.has_value());
+    members_ = seeded->link.members;
+    where_ = Endpoint{listen.address, seeded->link.seeders.front().port};
     thread_ = std::thread([this] { loop_.run(); });
-    where_ = Endpoint{listen.address, link->seeders.front().port};
   }
   ~Seeder() {
-    loop_.post([this] { seed_.stop(); });
+    loop_.post([this] { engine_.stop(Duration::zero(), [this] { loop_.stop(); }); });
     thread_.join();
   }
   const Endpoint& where() const { return where_; }
@@ -84,25 +99,20 @@ class Seeder {
   const std::vector<HostPort>& members() const { return members_; }
 
  private:
-  static engine::SeedConfig config(const Content& content, const Endpoint& listen,
-                                   const net::ConnectionTimeouts& timeouts,
-                                   std::optional<net::GossipConfig> gossip) {
-    engine::SeedConfig config;
+  static engine::EngineConfig config(const Endpoint& listen,
+                                     const net::ConnectionTimeouts& timeouts,
+                                     std::optional<node::GossipConfig> gossip) {
+    engine::EngineConfig config;
     if (gossip) config.network.cluster_keys = gossip->keys;
     config.network.gossip = std::move(gossip);
-    config.path = content.source;
-    config.scan.manifest = content.manifest;
-    auto files = FileSet::open(content.manifest, content.source, FileSet::Mode::kRead);
-    REQUIRE(files.has_value());
-    config.scan.files = std::move(*files);
-    config.link.secret = content.secret;
+    config.network.answers_announces = true;
     config.network.listen = listen;
     config.network.timeouts = timeouts;
     return config;
   }
 
   net::Loop loop_;
-  engine::Seed seed_;
+  engine::LocalEngine engine_;
   Endpoint where_;
   std::vector<HostPort> members_;
   std::thread thread_;
@@ -124,7 +134,7 @@ class DirectFetch {
     std::optional<Status> outcome;
     const auto stop = [&] { engine.stop(Duration::zero(), [this] { loop_.stop(); }); };
     engine::Events events = events_;
-    events.on_complete = [&](const net::FetchProgress& done) {
+    events.on_complete = [&](const engine::FetchProgress& done) {
       outcome = Status();
       if (events_.on_complete) events_.on_complete(done);
       if (!config_.lingers) stop();

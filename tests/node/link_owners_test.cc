@@ -25,14 +25,14 @@ std::vector<HostPort> some_trackers(std::size_t count) {
 
 std::vector<HostPort> ranked(const SwarmId& swarm, const std::vector<HostPort>& trackers) {
   std::vector<HostPort> order;
-  for (const net::OwnerAddress& owner : net::rank_trackers(swarm, trackers, open_tracker_key()))
+  for (const node::OwnerAddress& owner : node::rank_trackers(swarm, trackers, open_tracker_key()))
     order.push_back(owner.where);
   return order;
 }
 
 std::set<HostPort> best_two(const SwarmId& swarm, const std::vector<HostPort>& trackers) {
   const std::vector<HostPort> order = ranked(swarm, trackers);
-  return {order.begin(), order.begin() + net::kTrackerSpread};
+  return {order.begin(), order.begin() + node::kTrackerSpread};
 }
 
 }  // namespace
@@ -59,9 +59,9 @@ TEST_CASE("a tracker that is named twice, in two spellings, is one") {
   const std::vector<HostPort> trackers = {
       {"Tracker.Example.", 7000}, {"tracker.example", 7000}, {"tracker.example", 7001}};
   CHECK(ranked(swarm_number(1), trackers).size() == 2);
-  CHECK(net::new_trackers({}, trackers) ==
+  CHECK(node::new_trackers({}, trackers) ==
         std::vector<HostPort>{{"Tracker.Example.", 7000}, {"tracker.example", 7001}});
-  CHECK(net::new_trackers({{"TRACKER.example", 7001}}, trackers) ==
+  CHECK(node::new_trackers({{"TRACKER.example", 7001}}, trackers) ==
         std::vector<HostPort>{{"Tracker.Example.", 7000}});
 }
 

@@ -9,8 +9,8 @@ using namespace std::chrono_literals;
 
 namespace {
 
-net::GossipConfig member_of(const Secret& key, std::vector<HostPort> join = {}) {
-  net::GossipConfig config;
+node::GossipConfig member_of(const Secret& key, std::vector<HostPort> join = {}) {
+  node::GossipConfig config;
   config.listen = any_port();
   config.join = std::move(join);
   config.keys = Keyring::of({key}).value();
@@ -21,7 +21,7 @@ net::GossipConfig member_of(const Secret& key, std::vector<HostPort> join = {}) 
 // A member alone, on a loop of its own that `done` ends.
 class Member {
  public:
-  Member(net::GossipConfig config, std::function<bool(const net::GossipService&)> done)
+  Member(node::GossipConfig config, std::function<bool(const node::GossipService&)> done)
       : done_(std::move(done)),
         gossip_(loop_, std::move(config), KeyPair::random().public_key, Random(random_seed()),
                 {[this] { look(); }, {}, {}}),
@@ -44,8 +44,8 @@ class Member {
   }
 
   net::Loop loop_;
-  std::function<bool(const net::GossipService&)> done_;
-  net::GossipService gossip_;
+  std::function<bool(const node::GossipService&)> done_;
+  node::GossipService gossip_;
   net::Timer deadline_, look_;
 };
 
@@ -102,7 +102,7 @@ TEST_CASE("who has another cluster's key is not answered") {
   const Seeder seeder(content, any_port(), {}, member_of(Secret::random()));
   const Secret other_key = Secret::random();
   // It greets more than once, and anything that came would be counted.
-  CHECK(Member(member_of(other_key, seeder.members()), [](const net::GossipService& gossip) {
+  CHECK(Member(member_of(other_key, seeder.members()), [](const node::GossipService& gossip) {
           return gossip.counts().sent > 1 && gossip.counts().received == 0;
         }).run());
 }
@@ -111,13 +111,13 @@ TEST_CASE("one who looks on sees all members and is none") {
   const Content content(1 << 16);
   const Secret key = Secret::random();
   const Seeder seeder(content, any_port(), {}, member_of(key));
-  net::GossipConfig looking = member_of(key, seeder.members());
+  node::GossipConfig looking = member_of(key, seeder.members());
   looking.observer = true;
-  CHECK(Member(std::move(looking), [](const net::GossipService& gossip) {
+  CHECK(Member(std::move(looking), [](const node::GossipService& gossip) {
           return gossip.membership().in_step() && gossip.membership().table().live() == 1;
         }).run());
   // The seeder has not heard of a member since.
-  CHECK(Member(member_of(key, seeder.members()), [](const net::GossipService& gossip) {
+  CHECK(Member(member_of(key, seeder.members()), [](const node::GossipService& gossip) {
           return gossip.membership().table().live() == 2;
         }).run());
 }

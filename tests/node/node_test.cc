@@ -15,7 +15,7 @@ namespace {
 class Host {
  public:
   explicit Host(const std::vector<const Content*>& contents) {
-    node_ = std::make_unique<net::Node>(loop_, net::TransportConfig{});
+    node_ = std::make_unique<node::Node>(loop_, net::TransportConfig{});
     REQUIRE(node_->transport().listen(any_port()).has_value());
     where_ = node_->transport().local();
     for (const Content* content : contents) serve(*content);
@@ -39,12 +39,12 @@ class Host {
 
  private:
   void serve(const Content& content) {
-    net::SessionConfig session;
+    node::SessionConfig session;
     session.content = content.id;
     session.swarm = content.swarm;
     session.psk = content.secret;
     session.listen_port = where_.port;
-    net::SessionHandlers handlers;
+    node::SessionHandlers handlers;
     handlers.on_manifest = [](const Bytes&) {};
     handlers.on_completed = [] {};
     handlers.on_store_failed = handlers.on_source_failed = [](const Error&) {};
@@ -60,7 +60,7 @@ class Host {
   }
 
   net::Loop loop_;
-  std::unique_ptr<net::Node> node_;
+  std::unique_ptr<node::Node> node_;
   Endpoint where_;
   std::thread thread_;
 };

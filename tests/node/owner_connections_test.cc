@@ -11,6 +11,7 @@
 
 using namespace p2p;
 using namespace p2p::net;
+using namespace p2p::node;
 
 namespace {
 

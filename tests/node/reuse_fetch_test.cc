@@ -3,7 +3,6 @@
 #include <map>
 #include <mutex>
 
-#include "node/download.h"
 #include "tests/content/memory_content.h"
 #include "tests/net/hostile_peer.h"
 #include "tests/node/honest_side.h"
@@ -52,13 +51,15 @@ FetchConfig config_with(const Content& content, const Seeder& seeder, std::strin
 
 struct Outcome {
   Status status;
-  net::FetchProgress progress;
+  engine::FetchProgress progress;
 };
 
 Outcome fetched(FetchConfig config) {
   Outcome outcome;
   engine::Events handlers;
-  handlers.on_complete = [&](const net::FetchProgress& progress) { outcome.progress = progress; };
+  handlers.on_complete = [&](const engine::FetchProgress& progress) {
+    outcome.progress = progress;
+  };
   outcome.status = Fetcher(std::move(config), std::move(handlers)).wait();
   INFO((outcome.status ? "" : outcome.status.error().message));
   REQUIRE(outcome.status.has_value());
@@ -146,7 +147,7 @@ TEST_CASE("when a fetch has ended nothing of its older version is held any more"
   };
   bool ended = false, still_held = true;
   engine::Events handlers;
-  handlers.on_complete = [&](const net::FetchProgress& progress) {
+  handlers.on_complete = [&](const engine::FetchProgress& progress) {
     ended = progress.bytes_older > 0;
     still_held = !held.expired();
   };
@@ -212,77 +213,4 @@ TEST_CASE("where nobody has an outline the older version is not read to its end"
   serving.join();  // It asserts too, and Catch2's assertions are not thread-safe.
   CHECK(status == std::future_status::ready);
   CHECK_FALSE(fetcher.wait().has_value());
-}
-
-namespace {
-
-struct OptionalOutcome {
-  net::FetchProgress progress;
-  std::uint64_t outline_bytes = 0;
-};
-
-// As an agent fetches by itself, beside these.
-OptionalOutcome fetched_beside(const Content& content, const Seeder& seeder,
-                               std::vector<std::shared_ptr<MemoryContent>> olders) {
-  net::Loop loop;
-  net::Node node(loop, net::TransportConfig{});
-  REQUIRE(node.transport().listen(any_port()).has_value());
-  OptionalOutcome outcome;
-  Status status;
-  std::unique_ptr<net::Download> download;
-  net::DownloadHandlers handlers;
-  handlers.on_end = [&](const Status& ended) {
-    status = ended;
-    outcome = {download->progress(), download->swarm().session().outline_bytes()};
-    loop.stop();
-  };
-  net::DownloadConfig config{content.link({seeder.where()}), content.secret, open_tracker_key()};
-  config.output = content.folder / "got";
-  config.overwrite = true;
-  download = std::make_unique<net::Download>(node, std::move(config), std::move(handlers));
-  download->start();
-  download->search_older(
-      [olders] {
-        std::vector<OldSource> sources;
-        for (const auto& older : olders) sources.push_back({older->layout(), older});
-        return Result(std::make_unique<OldContents>(std::move(sources)));
-      },
-      net::OldSearch::Need::kOptional);
-  loop.run();
-  download.reset();
-  INFO((status ? "" : status.error().message));
-  REQUIRE(status.has_value());
-  CHECK(read_file(content.folder / "got") == content.bytes);
-  return outcome;
-}
-
-}  // namespace
-
-TEST_CASE("of several optional older versions one that cannot be read costs not the others") {
-  const Content content(kSize);
-  const Seeder seeder(content);
-  const auto broken = std::make_shared<MemoryContent>(older_text(content));
-  broken->fail();
-  const auto sound = std::make_shared<MemoryContent>(older_text(content));
-  const OptionalOutcome outcome = fetched_beside(content, seeder, {broken, sound});
-  CHECK(outcome.progress.bytes_fetched < 40'000);
-  CHECK(fetched_beside(content, seeder, {broken}).progress.bytes_fetched == kSize);
-}
-
-TEST_CASE("an optional older version that shares nothing is not looked at any closer") {
-  const Content content(kSize), other(kSize + 8);
-  const Seeder seeder(content);
-  const auto outcome = fetched_beside(
-      content, seeder, {std::make_shared<MemoryContent>(std::string(text_of(other.bytes)))});
-  CHECK(outcome.progress.bytes_fetched == kSize);
-  CHECK(outcome.outline_bytes > 0);
-  CHECK(outcome.outline_bytes < kSize / 1000);  // the outline, and no details
-}
-
-TEST_CASE("an optional older version that was shifted and edited is used to the last segment") {
-  const Content content(kSize);
-  const Seeder seeder(content);
-  const auto outcome =
-      fetched_beside(content, seeder, {std::make_shared<MemoryContent>(older_text(content))});
-  CHECK(outcome.progress.bytes_fetched < 40'000);
 }

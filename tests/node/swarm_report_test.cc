@@ -1,9 +1,10 @@
-#include "node/swarm_report.h"
-
 #include <catch2/catch.hpp>
+
+#include "node/swarm/hosted_swarm.h"
 
 using namespace p2p;
 using namespace p2p::net;
+using namespace p2p::node;
 using namespace std::chrono_literals;
 
 TEST_CASE("columns say how much of each run of chunks is there") {

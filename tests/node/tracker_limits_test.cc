@@ -1,10 +1,11 @@
 // What one address may do at a tracker, and what the flag makes of it.
 #include <catch2/catch.hpp>
 
-#include "node/tracker_daemon.h"
+#include "node/server/tracker_daemon.h"
 
 using namespace p2p;
 using namespace p2p::net;
+using namespace p2p::node;
 
 namespace {
 

@@ -7,7 +7,6 @@
 #include "origin/aws_config.h"
 #include "origin/aws_providers.h"
 #include "origin/caller.h"
-#include "origin/renewing_credentials.h"
 #include "tests/origin/results.h"
 #include "tests/origin/scripted_server.h"
 #include "tests/origin/test_home.h"

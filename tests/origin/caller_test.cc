@@ -8,8 +8,7 @@
 #include "base/percent_decoding.h"
 #include "base/random.h"
 #include "origin/environment.h"
-#include "origin/netrc.h"
-#include "origin/url_parts.h"
+#include "origin/url.h"
 #include "tests/origin/results.h"
 #include "tests/origin/test_home.h"
 
@@ -83,12 +82,21 @@ TEST_CASE("netrc gives the login for the host of the URL only") {
   CHECK(login(kUrl, {.headers = {"authorization: x"}}).empty());
   CHECK(login(kUrl, {.is_anonymous = true}).empty());
   home.set("NETRC", home.write("other", "default login d password e"));
+  CHECK(login(kUrl).empty());
+  home.set("NETRC",
+           home.write("named", "default login x\nmachine files.example login d password e"));
   CHECK(login(kUrl) == "Basic " + absl::Base64Escape("d:e"));
-  home.set("NETRC", home.write("large", std::string(kMaxSettingsBytes, ' ') + "default login d"));
+  CHECK_FALSE(login("https://files.example/sig?design=1#&sig=1").empty());
+  for (const char* query :
+       {"X-Amz-Signature=a", "AWSAccessKeyId=a&Signature=b", "X-Goog-Signature=a",
+        "GoogleAccessId=a&Signature=b", "sv=1&sig=a", "Policy=a&Signature=b&Key-Pair-Id=c"})
+    CHECK(login(std::string("https://files.example/a?") + query).empty());
+  home.set("NETRC", home.write("large", std::string(kMaxSettingsBytes, ' ') +
+                                            "machine files.example login d"));
   CHECK(login(kUrl).empty());
 }
 
-TEST_CASE("netrc has comments, macros, quotes and a default") {
+TEST_CASE("netrc has comments, macros, quotes and a default, which is ignored") {
   const auto find = [](const char* text) {
     return find_netrc_login(text, "h", "").value_or(NetrcLogin{"none"});
   };
@@ -99,7 +107,8 @@ TEST_CASE("netrc has comments, macros, quotes and a default") {
   CHECK(find("machine h login u account password password \"a \\\"b\\t\"") ==
         NetrcLogin{"u", "a \"b\t"});
   CHECK(find("machine h login u\nmachine g password p") == NetrcLogin{"u", ""});
-  CHECK(find("machine g login x\ndefault login u password p") == NetrcLogin{"u", "p"});
+  CHECK(find("machine g login x\ndefault login u password p") == NetrcLogin{"none"});
+  CHECK(find("machine h login u\ndefault password p") == NetrcLogin{"u", ""});
   CHECK(find("machine h login u password \"open\n") == NetrcLogin{"none"});
 }
 

@@ -12,6 +12,7 @@
 #include "absl/strings/str_cat.h"
 #include "origin/headers.h"
 #include "tests/origin/scripted_server.h"
+#include "tests/origin/whole_response.h"
 #include "tests/support/skip.h"
 
 using namespace p2p;
@@ -27,14 +28,14 @@ namespace {
 
 constexpr std::size_t kEnough = 1 << 20;
 
-std::string text(const Result<Client::Whole>& got) {
+std::string text(const Result<test::WholeResponse>& got) {
   INFO((got ? std::string() : got.error().message));
   REQUIRE(got);
   return std::string(text_of(got->body));
 }
 
 // The error of a request that must fail.
-Error error_of(const Result<Client::Whole>& got) {
+Error error_of(const Result<test::WholeResponse>& got) {
   REQUIRE_FALSE(got);
   UNSCOPED_INFO(got.error().message);
   return got.error();
@@ -77,7 +78,7 @@ TEST_CASE("an answer has its status, headers and body, and a connection is used 
   Client client;
   for (int i = 0; i < 50; ++i) {
     const std::string path = absl::StrCat("/a%20b?i=", i);
-    const auto got = client.get({.url = server.url(path)}, kEnough);
+    const auto got = test::get_whole(client, {.url = server.url(path)}, kEnough);
     CHECK(text(got) == path);
     CHECK(got->answer.status == 404);
     CHECK(got->answer.header("etag") == "\"1\"");
@@ -95,7 +96,8 @@ TEST_CASE("an answer has its status, headers and body, and a connection is used 
 TEST_CASE("a connection that the server closed meanwhile is replaced") {
   ScriptedServer server([](const Asked&) { return Reply{answer("hello"), Reply::kCut}; });
   Client client;
-  for (int i = 0; i < 5; ++i) CHECK(text(client.get({.url = server.url()}, kEnough)) == "hello");
+  for (int i = 0; i < 5; ++i)
+    CHECK(text(test::get_whole(client, {.url = server.url()}, kEnough)) == "hello");
   CHECK(server.connections() == 5);
 }
 
@@ -111,7 +113,7 @@ TEST_CASE("threads ask at once, and each has its own answer") {
       threads.emplace_back([&, t] {
         for (int i = 0; i < kEach; ++i) {
           const std::string path = absl::StrCat("/", t, "/", i);
-          const auto got = client.get({.url = server.url(path)}, kEnough);
+          const auto got = test::get_whole(client, {.url = server.url(path)}, kEnough);
           if (got && text_of(got->body) == path) ++right;
         }
       });
@@ -126,10 +128,10 @@ TEST_CASE("a HEAD has no body, and says how long the file is") {
                                           : answer("a body")};
   });
   Client client;
-  const auto got = client.get({.url = server.url(), .head = true}, kEnough);
+  const auto got = test::get_whole(client, {.url = server.url(), .head = true}, kEnough);
   CHECK(text(got).empty());
   CHECK(got->answer.file_bytes == 12345);
-  CHECK(text(client.get({.url = server.url()}, kEnough)) == "a body");
+  CHECK(text(test::get_whole(client, {.url = server.url()}, kEnough)) == "a body");
   CHECK(server.connections() == 1);
 }
 
@@ -140,13 +142,13 @@ TEST_CASE("a range is asked for, and an answer says where it begins") {
     return Reply{answer("world", "Content-Range: bytes 6-10/11\r\n", "206 Partial Content")};
   });
   Client client;
-  auto got = client.get({.url = server.url(), .first_byte = 6}, kEnough);
+  auto got = test::get_whole(client, {.url = server.url(), .first_byte = 6}, kEnough);
   CHECK(text(got) == "world");
   CHECK(server.asked()[0].header("Range") == "bytes=6-");
   CHECK(got->answer.first_byte == 6);
   CHECK(got->answer.file_bytes == 11);
   knows_ranges = false;
-  got = client.get({.url = server.url(), .first_byte = 6}, kEnough);
+  got = test::get_whole(client, {.url = server.url(), .first_byte = 6}, kEnough);
   CHECK(text(got) == "hello world");
   CHECK(got->answer.first_byte == 0);
   CHECK(got->answer.file_bytes == 11);
@@ -176,7 +178,7 @@ TEST_CASE("credentials stay with the host that they were given for") {
     authorization = "Basic dXNlcjpwQHNz";
   }
   Client client;
-  const auto got = client.get({.url = url, .headers = sent}, kEnough);
+  const auto got = test::get_whole(client, {.url = url, .headers = sent}, kEnough);
   CHECK(text(got) == "end");
   REQUIRE(first.asked().size() == 3);
   for (const Asked& asked : first.asked()) {
@@ -202,12 +204,12 @@ TEST_CASE("redirects end: after some, and where they lead out of HTTP") {
   std::string target = "/again";
   ScriptedServer server([&](const Asked&) { return redirect(target); });
   Client client;
-  Error error = error_of(client.get({.url = server.url("/x?secret")}, kEnough));
+  Error error = error_of(test::get_whole(client, {.url = server.url("/x?secret")}, kEnough));
   CHECK(error.code == ErrorCode::kLimit);
   CHECK(server.asked().size() == kMaxRedirects + 1);
   for (const char* elsewhere : {"file:///etc/passwd", "ftp://127.0.0.1/x", "http://", "gopher:x"}) {
     target = elsewhere;
-    error = error_of(client.get({.url = server.url()}, kEnough));
+    error = error_of(test::get_whole(client, {.url = server.url()}, kEnough));
     CHECK(error.code == ErrorCode::kMalformed);
   }
 }
@@ -218,8 +220,8 @@ TEST_CASE("an answer that only looks like a redirect is an answer") {
     return Reply{answer("nowhere", "", "302 Found")};
   });
   Client client;
-  CHECK(text(client.get({.url = server.url()}, kEnough)) == "nowhere");
-  const auto got = client.get({.url = server.url("/304")}, kEnough);
+  CHECK(text(test::get_whole(client, {.url = server.url()}, kEnough)) == "nowhere");
+  const auto got = test::get_whole(client, {.url = server.url("/304")}, kEnough);
   CHECK(text(got).empty());
   CHECK(got->answer.status == 304);
 }
@@ -232,8 +234,8 @@ TEST_CASE("no message has credentials, or what follows '?'") {
   SECTION("after a redirect") { url = server.url("/y?hunter2"); }
   SECTION("no URL") { url = "user:hunter2@[host/x?hunter2"; }
   SECTION("another scheme") { url = "s3://user:hunter2@host/x?hunter2"; }
-  const Error error =
-      error_of(client.get({.url = url, .headers = {{"Authorization", "Bearer hunter2"}}}, kEnough));
+  const Error error = error_of(test::get_whole(
+      client, {.url = url, .headers = {{"Authorization", "Bearer hunter2"}}}, kEnough));
   CHECK_FALSE(contains(error, "hunter2"));
   CHECK_FALSE(contains(error, "user"));
 }
@@ -243,21 +245,21 @@ TEST_CASE("what cannot be asked for is refused before anything is sent") {
   for (const char* url : {"", "x", "host/path", "ftp://127.0.0.1/", "file:///etc/passwd", "http://",
                           "http://127.0.0.1:99999/", "http://127.0.0.1/a\r\nb: c"}) {
     CAPTURE(url);
-    CHECK(error_of(client.get({.url = url}, kEnough)).code == ErrorCode::kUsage);
+    CHECK(error_of(test::get_whole(client, {.url = url}, kEnough)).code == ErrorCode::kUsage);
   }
   ScriptedServer server(hello);
   const Headers wrong = {{"A", "b\r\nC: d"}, {"A\nB", "c"}, {"", "x"}, {"A: b", "c"}, {"A", "\n"}};
   for (const auto& header : wrong) {
     CAPTURE(header.first, header.second);
-    CHECK(error_of(client.get({.url = server.url(), .headers = {header}}, kEnough)).code ==
-          ErrorCode::kUsage);
+    CHECK(error_of(test::get_whole(client, {.url = server.url(), .headers = {header}}, kEnough))
+              .code == ErrorCode::kUsage);
   }
   CHECK(server.asked().empty());
 }
 
 TEST_CASE("without libcurl an error says what to install, and nothing else breaks") {
   Client client({.libraries = {"libcurl-that-is-not-there.so.4"}});
-  const Error error = error_of(client.get({.url = "http://127.0.0.1:1/"}, kEnough));
+  const Error error = error_of(test::get_whole(client, {.url = "http://127.0.0.1:1/"}, kEnough));
   CHECK(error.code == ErrorCode::kUsage);
   CHECK(contains(error, "install the package libcurl4"));
 }
@@ -265,7 +267,7 @@ TEST_CASE("without libcurl an error says what to install, and nothing else break
 TEST_CASE("the variant of libcurl with GnuTLS does as well") {
   ScriptedServer server(hello);
   Client client({.libraries = {"libcurl-gnutls.so.4"}});
-  const auto got = client.get({.url = server.url()}, kEnough);
+  const auto got = test::get_whole(client, {.url = server.url()}, kEnough);
   if (!got && got.error().code == ErrorCode::kUsage)
     return p2p::test::skip("this machine has no libcurl-gnutls.so.4 (package libcurl3-gnutls)");
   CHECK(text(got) == "hello");
@@ -277,24 +279,26 @@ TEST_CASE("lengths that lie: a body that is shorter is an error, what is too muc
   Client client;
   SECTION("shorter") {
     reply = "HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhello";
-    CHECK(error_of(client.get({.url = server.url()}, kEnough)).code == ErrorCode::kUnreachable);
+    CHECK(error_of(test::get_whole(client, {.url = server.url()}, kEnough)).code ==
+          ErrorCode::kUnreachable);
   }
   SECTION("shorter, in chunks") {
     reply = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n";
-    CHECK(error_of(client.get({.url = server.url()}, kEnough)).code == ErrorCode::kUnreachable);
+    CHECK(error_of(test::get_whole(client, {.url = server.url()}, kEnough)).code ==
+          ErrorCode::kUnreachable);
   }
   SECTION("longer") {
     reply = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello world";
-    CHECK(text(client.get({.url = server.url()}, kEnough)) == "hello");
-    CHECK(text(client.get({.url = server.url()}, kEnough)) == "hello");
+    CHECK(text(test::get_whole(client, {.url = server.url()}, kEnough)) == "hello");
+    CHECK(text(test::get_whole(client, {.url = server.url()}, kEnough)) == "hello");
   }
   SECTION("two lengths") {
     reply = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nContent-Length: 6\r\n\r\nhello!";
-    CHECK_FALSE(client.get({.url = server.url()}, kEnough));
+    CHECK_FALSE(test::get_whole(client, {.url = server.url()}, kEnough));
   }
   SECTION("none: the end is where the connection ends") {
     reply = "HTTP/1.0 200 OK\r\n\r\nhello";
-    const auto got = client.get({.url = server.url()}, kEnough);
+    const auto got = test::get_whole(client, {.url = server.url()}, kEnough);
     CHECK(text(got) == "hello");
     CHECK_FALSE(got->answer.file_bytes);
   }
@@ -318,9 +322,9 @@ TEST_CASE("what has no end is ended") {
     reply = {"", Reply::kCut, "SSH-2.0-OpenSSH_9.2 "};
     wanted = ErrorCode::kMalformed;
   }
-  CHECK(error_of(client.get({.url = server.url()}, kEnough)).code == wanted);
+  CHECK(error_of(test::get_whole(client, {.url = server.url()}, kEnough)).code == wanted);
   reply = {answer("hello")};
-  CHECK(text(client.get({.url = server.url()}, kEnough)) == "hello");
+  CHECK(text(test::get_whole(client, {.url = server.url()}, kEnough)) == "hello");
 }
 
 TEST_CASE("a redirect with an endless body is followed") {
@@ -329,7 +333,7 @@ TEST_CASE("a redirect with an endless body is followed") {
     return Reply{"HTTP/1.1 307 X\r\nLocation: /end\r\n\r\n", Reply::kCut, std::string(9999, 'x')};
   });
   Client client;
-  CHECK(text(client.get({.url = server.url()}, kEnough)) == "end");
+  CHECK(text(test::get_whole(client, {.url = server.url()}, kEnough)) == "end");
 }
 
 TEST_CASE("the receiver's own error ends a request, and is what it returns") {
@@ -375,7 +379,7 @@ TEST_CASE("a request is stopped at once, whatever it is doing") {
     check(server.url());
   }
   SECTION("connecting") {
-    // Nobody accepts, and there is room for one connection: those after it are not answered.
+    // Nobody accepts, and there is space for one connection: those after it are not answered.
     const int listener = socket(AF_INET, SOCK_STREAM, 0);
     sockaddr_in address{.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
     socklen_t size = sizeof address;
@@ -388,7 +392,7 @@ TEST_CASE("a request is stopped at once, whatever it is doing") {
     const std::string url = absl::StrCat("http://127.0.0.1:", ntohs(address.sin_port), "/");
     check(url);
     Client hasty({.connect_time = 100ms});
-    CHECK(error_of(hasty.get({.url = url}, kEnough)).code == ErrorCode::kUnreachable);
+    CHECK(error_of(test::get_whole(hasty, {.url = url}, kEnough)).code == ErrorCode::kUnreachable);
     close(waiting);
     close(listener);
   }
@@ -407,7 +411,7 @@ TEST_CASE("a server without a word is left, a receiver that takes its time is wa
     if (asked.target() == "/slow") return Reply{answer(std::string(100'000, 'x'))};
     return Reply{"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhello", Reply::kHang};
   });
-  const Error error = error_of(client.get({.url = server.url()}, kEnough));
+  const Error error = error_of(test::get_whole(client, {.url = server.url()}, kEnough));
   CHECK(error.code == ErrorCode::kUnreachable);
   CHECK(contains(error, "0.2 seconds"));
   std::uint64_t bytes = 0;
@@ -435,20 +439,20 @@ TEST_CASE("proxies come from the environment, and their passwords are in no mess
   const Variable for_http("http_proxy", address), for_https("https_proxy", address);
   const Request request{.url = "http://a.test/x", .headers = {{"Authorization", "secret"}}};
   Client client;
-  CHECK(text(client.get(request, kEnough)) == "by proxy");
+  CHECK(text(test::get_whole(client, request, kEnough)) == "by proxy");
   REQUIRE(proxy.asked().size() == 1);
   CHECK(proxy.asked()[0].target() == "http://a.test/x");
   CHECK(proxy.asked()[0].header("Proxy-Authorization") == "Basic dXNlcjpodW50ZXIy");
 
   SECTION("no_proxy") {
     const Variable none("no_proxy", "127.0.0.1");
-    CHECK(text(client.get({.url = origin.url()}, kEnough)) == "hello");
+    CHECK(text(test::get_whole(client, {.url = origin.url()}, kEnough)) == "hello");
     CHECK(proxy.asked().size() == 1);
   }
   SECTION("a tunnel: the origin's credentials are not for the proxy") {
     Request closed = request;
     closed.url = "https://a.test/x";
-    const Error error = error_of(client.get(closed, kEnough));
+    const Error error = error_of(test::get_whole(client, closed, kEnough));
     CHECK(error.code == ErrorCode::kUnreachable);
     CHECK(contains(error, "403"));
     CHECK_FALSE(contains(error, "hunter2"));
@@ -458,8 +462,15 @@ TEST_CASE("proxies come from the environment, and their passwords are in no mess
   }
   SECTION("one that makes no sense") {
     const Variable wrong("http_proxy", "nonsense://user:hunter2@127.0.0.1:1");
-    const Error error = error_of(client.get(request, kEnough));
+    const Error error = error_of(test::get_whole(client, request, kEnough));
     CHECK_FALSE(contains(error, "hunter2"));
     CHECK(contains(error, "proxy"));
+    CHECK(error.cause == Cause::kProxy);
   }
+}
+
+TEST_CASE("a refused connection has that cause, whatever words its URL has") {
+  const std::string url = ScriptedServer(hello).url() + "/kube-proxy/Resolving";
+  CHECK(error_of(test::get_whole(Client(), {.url = url}, kEnough)).cause ==
+        Cause::kConnectionRefused);
 }

@@ -5,7 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/random.h"
-#include "origin/shown_url.h"
+#include "origin/url.h"
 
 using namespace p2p;
 using namespace p2p::origin;

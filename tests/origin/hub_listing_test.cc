@@ -1,10 +1,11 @@
+#include "origin/hub_listing.h"
+
 #include <catch2/catch.hpp>
 
 #include "absl/strings/str_cat.h"
 #include "base/random.h"
-#include "origin/hub_format.h"
 #include "origin/listing.h"
-#include "origin/url_parts.h"
+#include "origin/url.h"
 #include "tests/origin/results.h"
 #include "tests/origin/scripted_server.h"
 

@@ -13,6 +13,7 @@
 #include "origin/read_file.h"
 #include "tests/origin/certificate.h"
 #include "tests/origin/scripted_server.h"
+#include "tests/origin/whole_response.h"
 #include "tests/support/skip.h"
 
 using namespace p2p;
@@ -76,14 +77,14 @@ TEST_CASE("nginx: a file is read by TLS and ranges, and a change of it is seen")
 
   Client client({.ca_file = nginx.ca_file()});
   const Request request{.url = nginx.url()};
-  const Patience patience{.tries = 10, .first_pause = 20ms};  // until it listens
+  const RetryLimits retries{.tries = 10, .first_pause = 20ms};  // until it listens
   std::string got;
   const auto keep = [&](ByteView bytes) -> Status {
     got += text_of(bytes);
     return {};
   };
   FileState state;
-  const Status whole = read_file(client, request, state, 0, keep, {}, patience);
+  const Status whole = read_file(client, request, state, 0, keep, {}, retries);
   INFO((whole ? "" : whole.error().message));
   REQUIRE(whole);
   CHECK(got == file);
@@ -91,16 +92,16 @@ TEST_CASE("nginx: a file is read by TLS and ranges, and a change of it is seen")
   CHECK_FALSE(state.etag.empty());
 
   got.clear();
-  REQUIRE(read_file(client, request, state, 4'000'000, keep, {}, patience));
+  REQUIRE(read_file(client, request, state, 4'000'000, keep, {}, retries));
   CHECK(got == file.substr(4'000'000));
-  const auto part = client.get({.url = nginx.url(), .first_byte = 4'999'999}, 1);
+  const auto part = test::get_whole(client, {.url = nginx.url(), .first_byte = 4'999'999}, 1);
   REQUIRE(part);
   CHECK(part->answer.status == 206);
   CHECK(part->answer.first_byte == 4'999'999);
   CHECK(part->answer.file_bytes == file.size());
 
   nginx.write(file + "more");
-  const Status changed = read_file(client, request, state, 4'000'000, keep, {}, patience);
+  const Status changed = read_file(client, request, state, 4'000'000, keep, {}, retries);
   REQUIRE_FALSE(changed);
   CHECK(changed.error().code == ErrorCode::kCorrupt);
 }

@@ -64,7 +64,7 @@ struct File {
 };
 
 constexpr std::size_t kTries = 4;
-constexpr Patience kHasty{
+constexpr RetryLimits kHasty{
     .tries = kTries, .first_pause = 1ms, .longest_pause = 4ms, .longest_retry_after = 1s};
 
 struct Read {

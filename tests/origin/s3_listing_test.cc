@@ -1,3 +1,5 @@
+#include "origin/s3_listing.h"
+
 #include <atomic>
 #include <catch2/catch.hpp>
 
@@ -5,12 +7,11 @@
 #include "absl/strings/str_replace.h"
 #include "base/limits.h"
 #include "base/random.h"
+#include "origin/aws_providers.h"
 #include "origin/aws_signature.h"
 #include "origin/document.h"
 #include "origin/listing.h"
-#include "origin/renewing_credentials.h"
 #include "origin/s3_bucket.h"
-#include "origin/s3_format.h"
 #include "tests/origin/results.h"
 #include "tests/origin/scripted_server.h"
 
@@ -180,7 +181,7 @@ TEST_CASE("a prefix is listed page by page, through throttling and a broken conn
   });
   const Listing listing = value_of(
       list("s3://bucket/p q/", server,
-           {.patience = 60s, .keeps = [](const Object& each) { return each.path != "skip"; }}));
+           {.timeout = 60s, .keeps = [](const Object& each) { return each.path != "skip"; }}));
   CHECK(paths_of(listing) == std::vector<std::string>{"d/", "d/a b+%", "e+%41&", "../x"});
   CHECK((listing.is_folder && listing.has_access_by_object));
   CHECK(listing.name == "p q");

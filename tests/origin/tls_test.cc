@@ -8,6 +8,7 @@
 #include "origin/client.h"
 #include "tests/origin/certificate.h"
 #include "tests/origin/scripted_server.h"
+#include "tests/origin/whole_response.h"
 
 using namespace p2p;
 using namespace p2p::origin;
@@ -22,7 +23,7 @@ namespace {
 
 constexpr std::size_t kEnough = 1 << 20;
 
-ErrorCode code_of(const Result<Client::Whole>& got) {
+ErrorCode code_of(const Result<test::WholeResponse>& got) {
   REQUIRE_FALSE(got);
   UNSCOPED_INFO(got.error().message);
   return got.error().code;
@@ -35,7 +36,7 @@ TEST_CASE("TLS: a server is read from only if its certificate is trusted") {
   ScriptedServer server([](const Asked&) { return Reply{answer("hello")}; }, certificate.context());
   Client trusting({.ca_file = certificate.file()});
   for (int i = 0; i < 3; ++i) {
-    const auto got = trusting.get({.url = server.url()}, kEnough);
+    const auto got = test::get_whole(trusting, {.url = server.url()}, kEnough);
     INFO((got ? "" : got.error().message));
     REQUIRE(got);
     CHECK(text_of(got->body) == "hello");
@@ -43,20 +44,20 @@ TEST_CASE("TLS: a server is read from only if its certificate is trusted") {
   CHECK(server.connections() == 1);
 
   Client by_system;
-  CHECK(code_of(by_system.get({.url = server.url()}, kEnough)) == ErrorCode::kRefused);
+  CHECK(code_of(test::get_whole(by_system, {.url = server.url()}, kEnough)) == ErrorCode::kRefused);
   const Certificate another;
   Client wrong({.ca_file = another.file()});
-  CHECK(code_of(wrong.get({.url = server.url()}, kEnough)) == ErrorCode::kRefused);
+  CHECK(code_of(test::get_whole(wrong, {.url = server.url()}, kEnough)) == ErrorCode::kRefused);
   Client missing({.ca_file = certificate.file().string() + ".none"});
-  CHECK(code_of(missing.get({.url = server.url()}, kEnough)) == ErrorCode::kUsage);
+  CHECK(code_of(test::get_whole(missing, {.url = server.url()}, kEnough)) == ErrorCode::kUsage);
   REQUIRE(setenv("SSL_CERT_FILE", std::string(certificate.file()).c_str(), 1) == 0);
   Client by_environment;
   unsetenv("SSL_CERT_FILE");
-  CHECK(by_environment.get({.url = server.url()}, kEnough));
+  CHECK(test::get_whole(by_environment, {.url = server.url()}, kEnough));
   // The certificate is for an address, not for a name.
   std::string by_name = server.url();
   by_name.replace(by_name.find("127.0.0.1"), 9, "localhost");
-  CHECK(code_of(trusting.get({.url = by_name}, kEnough)) == ErrorCode::kRefused);
+  CHECK(code_of(test::get_whole(trusting, {.url = by_name}, kEnough)) == ErrorCode::kRefused);
   CHECK(server.asked().size() == 4);
 }
 
@@ -73,16 +74,16 @@ TEST_CASE("TLS: redirects lead to it, and never away from it") {
   const Headers secret = {{"Authorization", "secret"}};
 
   target = closed.url("/file");
-  const auto got = client.get({.url = open.url(), .headers = secret}, kEnough);
+  const auto got = test::get_whole(client, {.url = open.url(), .headers = secret}, kEnough);
   REQUIRE(got);
   CHECK(text_of(got->body) == "hello");
   CHECK_FALSE(closed.asked().back().has("Authorization"));
 
-  CHECK(code_of(client.get({.url = closed.url("/away"), .headers = secret}, kEnough)) ==
-        ErrorCode::kRefused);
+  CHECK(code_of(test::get_whole(client, {.url = closed.url("/away"), .headers = secret},
+                                kEnough)) == ErrorCode::kRefused);
   CHECK(open.asked().size() == 1);
   target = closed.url("/away");
-  CHECK(code_of(client.get({.url = open.url()}, kEnough)) == ErrorCode::kRefused);
+  CHECK(code_of(test::get_whole(client, {.url = open.url()}, kEnough)) == ErrorCode::kRefused);
   CHECK(open.asked().size() == 2);
 }
 
@@ -91,7 +92,7 @@ TEST_CASE("TLS: a server without it breaks the connection, and is no danger") {
   Client client({.connect_time = std::chrono::milliseconds(300)});
   std::string url = open.url();
   url.insert(4, "s");
-  CHECK(code_of(client.get({.url = url}, kEnough)) == ErrorCode::kUnreachable);
+  CHECK(code_of(test::get_whole(client, {.url = url}, kEnough)) == ErrorCode::kUnreachable);
 }
 
 TEST_CASE("TLS: libcurl's OpenSSL stays usable for threads that outlive main()") {
@@ -104,7 +105,7 @@ TEST_CASE("TLS: libcurl's OpenSSL stays usable for threads that outlive main()")
       OptionalLibrary({"libcurl.so.4"}).find(init, "OPENSSL_init_crypto");
       _exit(init != nullptr && init(0, nullptr) == 1 ? 0 : 1);
     });
-    (void)Client().get({.url = "no URL"}, kEnough);  // loads libcurl
+    (void)test::get_whole(Client(), {.url = "no URL"}, kEnough);  // loads libcurl
     std::exit(2);
   }
   int status = -1;

@@ -5,7 +5,9 @@
 #include <memory>
 #include <set>
 
-namespace p2p::peer {
+using namespace p2p;
+using namespace p2p::peer;
+
 namespace {
 
 constexpr std::uint32_t kBudgetFlows = 4;
@@ -209,5 +211,3 @@ TEST_CASE("LinkProbe: the scale stays within its limits") {
   for (int i = 0; i < 1000; ++i) probe.on_transferred(kMinChunkBytes, 1, false, now += kBudgetTurn);
   CHECK(probe.scale() == 1);
 }
-
-}  // namespace p2p::peer

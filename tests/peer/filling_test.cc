@@ -5,7 +5,9 @@
 
 using namespace std::chrono_literals;
 
-namespace p2p::peer {
+using namespace p2p;
+using namespace p2p::peer;
+
 namespace {
 
 PeerId id_of(ConnectionId connection) {
@@ -97,5 +99,3 @@ TEST_CASE("What is nowhere is what neither this side nor a neighbour has") {
   probe.join(2, Bitfield(5, true));
   CHECK(probe.swarm.next_nowhere(0) == std::nullopt);
 }
-
-}  // namespace p2p::peer

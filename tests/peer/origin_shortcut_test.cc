@@ -1,6 +1,6 @@
-#include "peer/origin_shortcut.h"
-
 #include <catch2/catch.hpp>
+
+#include "peer/origin_fallback.h"
 
 using namespace p2p;
 using namespace p2p::peer;

@@ -10,7 +10,9 @@
 
 using namespace std::chrono_literals;
 
-namespace p2p::peer {
+using namespace p2p;
+using namespace p2p::peer;
+
 namespace {
 
 constexpr Duration kDelay = 5ms;
@@ -247,5 +249,3 @@ TEST_CASE("a source that is gone leaves no timeout in the past") {
   turn.on_timeout(due);
   CHECK(turn.next_timeout() > due);
 }
-
-}  // namespace p2p::peer

@@ -7,7 +7,9 @@
 
 using namespace std::chrono_literals;
 
-namespace p2p::peer {
+using namespace p2p;
+using namespace p2p::peer;
+
 namespace {
 
 // One word for each action.
@@ -154,5 +156,3 @@ TEST_CASE("Held chunks do not cross the network, and released ones only by their
     CHECK(world.swarm(fetchers[i]).stats().received_bytes - before[i] <=
           (count == 1 ? kNeeded : 2 * kNeeded));
 }
-
-}  // namespace p2p::peer

@@ -5,7 +5,9 @@
 
 #include "tests/peer/swarm_parts.h"
 
-namespace p2p::peer {
+using namespace p2p;
+using namespace p2p::peer;
+
 namespace {
 
 // Its holder is asked by name.
@@ -74,7 +76,7 @@ TEST_CASE_METHOD(OneDownload,
   CHECK(content.sent_to<Urgency>(old).empty());
 }
 
-TEST_CASE("Requester: requests that queue at the seeder leave room for other neighbours") {
+TEST_CASE("Requester: requests that queue at the seeder leave space for other neighbours") {
   Scheduler scheduler;
   SwarmParts content(scheduler, 1, Bitfield(100), {.first_window_chunks = 4});
   Neighbour& seeder = content.join(1, Bitfield(100, true));
@@ -144,5 +146,3 @@ TEST_CASE_METHOD(OneDownload, "Requester: a late request is repeated, and on a b
   CHECK(content.sent_to<Request>(second) == std::vector{Request{5}});
   CHECK(content.sent_to<Cancel>(late).size() == (is_busy ? 1 : 0));
 }
-
-}  // namespace p2p::peer

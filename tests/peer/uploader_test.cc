@@ -4,7 +4,9 @@
 
 #include "tests/peer/swarm_parts.h"
 
-namespace p2p::peer {
+using namespace p2p;
+using namespace p2p::peer;
+
 namespace {
 
 // A host that seeds a small and a large content to peers 1 and 2.
@@ -127,5 +129,3 @@ TEST_CASE("Uploader: background requests of one content get fewer slots, but som
   CHECK(background.uploads.got >= 8);
   CHECK(background.uploads.got <= 10);
 }
-
-}  // namespace p2p::peer

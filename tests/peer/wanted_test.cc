@@ -6,7 +6,9 @@
 
 using namespace std::chrono_literals;
 
-namespace p2p::peer {
+using namespace p2p;
+using namespace p2p::peer;
+
 namespace {
 
 constexpr ChunkIndex kChunks = 64;
@@ -194,5 +196,3 @@ TEST_CASE("What was asked for makes way for a chunk that somebody waits for") {
   probe.drain();
   CHECK(probe.said<Cancel>(1).size() == 3);
 }
-
-}  // namespace p2p::peer

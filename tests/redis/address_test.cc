@@ -1,9 +1,9 @@
-#include "redis/address.h"
+#include "node/server/redis/address.h"
 
 #include <catch2/catch.hpp>
 
 using namespace p2p;
-using net::StoreAddress;
+using redis::StoreAddress;
 
 namespace {
 
@@ -55,7 +55,7 @@ TEST_CASE("no store's URL") {
     INFO(url);
     CHECK_FALSE(StoreAddress::parse(url).has_value());
   }
-  const std::string longest(net::kMaxStorePasswordBytes, 'x');
+  const std::string longest(redis::kMaxStorePasswordBytes, 'x');
   CHECK(StoreAddress::parse("redis://:" + longest + "@h:1").has_value());
   CHECK_FALSE(StoreAddress::parse("redis://:" + longest + "x@h:1").has_value());
 }

@@ -2,12 +2,13 @@
 #include <catch2/catch.hpp>
 #include <optional>
 
-#include "redis/connection.h"
-#include "redis/read_queue.h"
-#include "redis/word_store.h"
+#include "node/server/redis/connection.h"
+#include "node/server/redis/read_queue.h"
+#include "node/server/redis/record_store.h"
 
 using namespace p2p;
 using namespace p2p::net;
+using namespace p2p::redis;
 
 TEST_CASE("a connection whose backlog passes the cap is lost, but not within the call") {
   Loop loop;
@@ -31,15 +32,15 @@ TEST_CASE("names that come and go do not pile up while the server is silent") {
   const auto silent =
       std::make_shared<RedisConnection>(loop, StoreAddress(), RedisConnection::Handlers());
   silent->close();
-  WordStore store(owner, 0, [] {});
+  RecordStore store(owner, 0, [] {});
   store.begin(silent, silent);
-  for (std::uint64_t i = 0; i < kMaxWordsToRead + 2 * kMaxWordsRead; ++i) {
+  for (std::uint64_t i = 0; i < kMaxRecordsToRead + 2 * kMaxRecordsRead; ++i) {
     SwarmId name;
     put_u64(name.bytes.data(), i);
     store.read(name);
   }
   CHECK(store.waiting() > 0);
-  CHECK(store.waiting() <= kMaxWordsToRead);
+  CHECK(store.waiting() <= kMaxRecordsToRead);
 }
 
 TEST_CASE("a read queue has each id once, in order of arrival") {

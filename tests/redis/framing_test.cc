@@ -1,13 +1,13 @@
-#include "redis/framing.h"
+#include "node/server/redis/framing.h"
 
 #include <catch2/catch.hpp>
 #include <string>
 #include <vector>
 
-using p2p::net::kMaxRedisLineBytes;
-using p2p::net::kMaxRedisReplyBytes;
-using p2p::net::kMaxRedisReplyValues;
-using p2p::net::RedisFraming;
+using p2p::redis::kMaxRedisLineBytes;
+using p2p::redis::kMaxRedisReplyBytes;
+using p2p::redis::kMaxRedisReplyValues;
+using p2p::redis::RedisFraming;
 using State = RedisFraming::State;
 
 namespace {

@@ -1,10 +1,9 @@
-#include "release/canary.h"
-
 #include <catch2/catch.hpp>
 
 #include "base/random.h"
 #include "release/fleet_view.h"
-#include "release/host_memory.h"
+#include "release/host_report.h"
+#include "release/release_list.h"
 #include "tests/release/rollout_fixtures.h"
 #include "tracker/messages.h"
 

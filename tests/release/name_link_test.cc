@@ -48,7 +48,7 @@ TEST_CASE("what is no link of a name is refused, and says why") {
   }
 }
 
-TEST_CASE("a list of releases keeps the last that there is room for") {
+TEST_CASE("a list of releases keeps the last that there is space for") {
   ReleaseList list{1'700'000'000, {}};
   for (std::uint64_t i = 1; i <= 20; ++i) {
     Release release;

@@ -30,14 +30,14 @@ class NameCluster {
     return loop_.run_until(net::Loop::now() + 30s, [&] { return was_done |= done(); }).value();
   }
 
-  net::Node& add_member(std::vector<HostPort> join = {}) {
-    net::TransportConfig transport = net::short_messages();
+  node::Node& add_member(std::vector<HostPort> join = {}) {
+    net::TransportConfig transport = node::short_messages();
     transport.keys = KeyPair::random();
     transport.accepted_psks = {open_tracker_key()};
-    net::Node& node = members_.emplace_back(loop(), std::move(transport));
+    node::Node& node = members_.emplace_back(loop(), std::move(transport));
     REQUIRE(node.transport().listen(loopback()));
     node.answer_announces({});
-    net::GossipConfig gossip;
+    node::GossipConfig gossip;
     gossip.listen = loopback();
     gossip.join = std::move(join);
     gossip.keys = Keyring::of({open_tracker_key()}).value();
@@ -51,7 +51,7 @@ class NameCluster {
   }
 
   // Like a publisher that knows of no other member, and then exits.
-  SignedRecord publish_at(net::Node& member, std::uint64_t number) {
+  SignedRecord publish_at(node::Node& member, std::uint64_t number) {
     ReleaseList releases;
     releases.add({});
     const SignedRecord record = SignedRecord::sign(Appointment::make(root_, root_.id(), 1), root_,
@@ -65,18 +65,18 @@ class NameCluster {
 
   // Whether all members have met, the owners have the record, and no handover is under way.
   bool has_settled_on(const SignedRecord& record) {
-    return std::ranges::all_of(members_, [&](net::Node& member) {
+    return std::ranges::all_of(members_, [&](node::Node& member) {
       const gossip::Membership& membership = member.gossip()->membership();
       const auto is_self = [&](const auto& owner) { return owner->id == membership.self().id; };
       const tracker::NameTable& names = member.owner_service()->owner().names();
       return membership.table().live() == members_.size() && names.follower_count() == 0 &&
              (std::ranges::none_of(gossip::owners_of(membership.table(), key().swarm()), is_self) ||
-              names.word(key().swarm()) == record.encode());
+              names.signed_record(key().swarm()) == record.encode());
     });
   }
 
   std::size_t connected_members() {
-    return std::ranges::count_if(members_, [](net::Node& member) {
+    return std::ranges::count_if(members_, [](node::Node& member) {
       return member.owner_service()->owner().names().follower_count() > 0;
     });
   }
@@ -87,7 +87,7 @@ class NameCluster {
   net::SteppedLoop loop_;
   Signer root_ = Signer::random();
   Secret secret_ = Secret::random();
-  std::deque<net::Node> members_;
+  std::deque<node::Node> members_;
 };
 
 // A member that lists `others` and whose view never matches an observer's, as under churn.
@@ -128,7 +128,7 @@ class RestlessMember {
 TEST_CASE("members hand a record to the owners that its publisher did not know") {
   init_crypto();
   NameCluster cluster;
-  net::Node& first = cluster.add_member();
+  node::Node& first = cluster.add_member();
   const HostPort seed = host_port_of(first.gossip()->local());
   const SignedRecord one = cluster.publish_at(first, 1);
   for (const int joining : {1, 6}) {
@@ -148,7 +148,7 @@ TEST_CASE("members hand a record to the owners that its publisher did not know")
 TEST_CASE("a member hands a new record to the owners though no member comes or goes") {
   init_crypto();
   NameCluster cluster;
-  net::Node& first = cluster.add_member();
+  node::Node& first = cluster.add_member();
   for (int i = 0; i < 4; ++i) cluster.add_member({host_port_of(first.gossip()->local())});
   for (const std::uint64_t number : {1, 2}) {
     const SignedRecord record = cluster.publish_at(first, number);

@@ -22,7 +22,7 @@ from harness import free_port  # noqa: E402
 from hosts import Host, Hosts, files_in, http_get, wait_release, wait_until  # noqa: E402
 from wire import Relay  # noqa: E402
 
-UNFINISHED_BYTES = 450_000  # that an unfinished fetch has received
+UNFINISHED_SHARE = 0.45  # that an unfinished fetch has received
 
 
 class Maker(Hosts):
@@ -83,12 +83,14 @@ class Maker(Hosts):
         relay = Relay(port)
         self.addCleanup(relay.close)
         seeder, link = self.seed_kept(contents.UNFINISHED, "--advertise", relay.address, listen=f"127.0.0.1:{port}")
-        relay.hold_at(UNFINISHED_BYTES)
+        self.said("fetch", link, "-o", "whole", "--json", "--no-agent")
+        unfinished_bytes = int(relay.sent * UNFINISHED_SHARE)  # later versions compress
+        relay.hold_at(relay.sent + unfinished_bytes)
         self.said("fetch", link, "--store-only", "--detach", "--json", "--agent", "agent.sock")
         wait_until(lambda: list(self.kept.rglob("journal")), "the agent has written a journal")
         agent.stop()
         relay.reset()
-        relay.hold_at(relay.sent + UNFINISHED_BYTES)
+        relay.hold_at(relay.sent + unfinished_bytes)
         fetcher = self.fetch(link, self.kept / contents.UNFINISHED, "--no-agent")
         wait_until(lambda: len(list(self.kept.rglob("journal"))) == 2, "the fetch has written a journal")
         fetcher.stop()

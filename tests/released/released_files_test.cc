@@ -47,13 +47,13 @@ std::vector<fs::path> stored() {
 }
 
 // The records of a store's contents, by name.
-std::map<std::string, engine::Holding> holdings_of(const fs::path& store) {
-  std::map<std::string, engine::Holding> found;
+std::map<std::string, engine::EntryRecord> records_of(const fs::path& store) {
+  std::map<std::string, engine::EntryRecord> found;
   for (const auto& entry : fs::directory_iterator(store / "contents")) {
     const auto id = id_of<ContentId>(entry.path().filename().string());
-    const auto holding = engine::decode_holding(read_file(entry.path() / "holding"), id);
-    REQUIRE(holding.has_value());
-    found.emplace(holding->name, *holding);
+    const auto record = engine::decode_record(read_file(entry.path() / "holding"), id);
+    REQUIRE(record.has_value());
+    found.emplace(record->name, *record);
   }
   return found;
 }
@@ -61,7 +61,7 @@ std::map<std::string, engine::Holding> holdings_of(const fs::path& store) {
 }  // namespace
 
 TEST_CASE("a store's records, manifests and hashes are read") {
-  using State = engine::Holding::State;
+  using State = engine::EntryRecord::State;
   for (const fs::path& folder : stored()) {
     CAPTURE(folder);
     const TempFolder copy;
@@ -69,24 +69,24 @@ TEST_CASE("a store's records, manifests and hashes are read") {
              fs::copy_options::recursive | fs::copy_options::copy_symlinks);
     const auto catalog = engine::Catalog::open(copy.path() / "store");
     REQUIRE(catalog.has_value());
-    const auto contents = holdings_of(folder / "store");
+    const auto contents = records_of(folder / "store");
     REQUIRE(contents.size() == 3);
-    CHECK(contents.at("tree").pinned);
-    CHECK_FALSE(contents.at("small.txt").pinned);
+    CHECK(contents.at("tree").is_pinned());
+    CHECK_FALSE(contents.at("small.txt").is_pinned());
     CHECK(contents.at("unfinished.txt").state == State::kWanted);
-    for (const auto& [name, holding] : contents) {
+    for (const auto& [name, record] : contents) {
       CAPTURE(name);
-      CHECK(holding.has_link_secret);
-      CHECK(holding.seeders.size() == 1);
-      CHECK(holding.added > 0);
-      const auto held = catalog->load_manifest(holding.content);
+      CHECK(record.has_link_secret);
+      CHECK(record.seeders.size() == 1);
+      CHECK(record.added > 0);
+      const auto held = catalog->load_manifest(record.content);
       REQUIRE(held.has_value());
       CHECK(held->manifest->name == name);
-      if (holding.state != State::kComplete) continue;
-      const auto record = catalog->load_record(holding.content);
-      REQUIRE(record.has_value());
-      CHECK(record->chunk_hashes == held->manifest->chunk_hashes);
-      CHECK(record->stamps.front().mtime_ns > 0);
+      if (record.state != State::kComplete) continue;
+      const auto hashes = catalog->load_hashes(record.content);
+      REQUIRE(hashes.has_value());
+      CHECK(hashes->chunk_hashes == held->manifest->chunk_hashes);
+      CHECK(hashes->stamps.front().mtime_ns > 0);
     }
   }
 }

@@ -1,6 +1,6 @@
 #include <catch2/catch.hpp>
 
-#include "replica/holder_file.h"
+#include "replica/holder.h"
 #include "replica/stream.h"
 #include "tests/replica/samples.h"
 
@@ -36,9 +36,22 @@ Message random_replica_message(Random& random) {
       Order{request, Verdict::kRelease, true, count()},
       Submit{request, true},
       Query{Query::Kind::kByText, request->id, text},
-      Tally{request, count(), count(), count(), count(), count(), Shortage::kNoRoom, text},
+      Tally{request, count(), count(), count(), count(), count(), Shortage::kNoSpace, text},
       Location{{text, text, "zone"}, CopyState::kComplete, true, text},
-      Overview{count(), random.next(), random.next(), count(), true, true}};
+      Overview{count(), random.next(), random.next(), count(), true, true, true, text, count(),
+               count()},
+      Pong{count(), count(), Role::kStopping, {count(), count(), text}},
+      Query{Query::Kind::kById, {}, text, Query::Extra::kRetire, text},
+      Health{random.next(), random.next(), random.next(), text},
+      HostRow{{text, text, "zone"},
+              "0.3.0",
+              HostRow::State::kRetired,
+              count(),
+              random.next(),
+              count(),
+              count(),
+              count(),
+              text}};
   return all[random.below(all.size())];
 }
 
@@ -89,7 +102,38 @@ TEST_CASE("a truncated replica message is refused, and a changed one has one enc
 TEST_CASE("messages and fields of a later version are skipped") {
   CHECK_FALSE(decode(Bytes{0x92, 99, 7}).value().has_value());
   CHECK(std::get<Pong>(**decode(Bytes{0x93, 5, 12, 0xc3})).hosts == 12);
-  CHECK(encode(Pong{12}) == Bytes{0x92, 5, 12});
+  CHECK(encode(Pong{12}) == Bytes{0x97, 5, 12, 0, 0, 0, 0, 0xa0});
+  CHECK(std::get<Pong>(**decode(Bytes{0x98, 5, 12, 7, 0, 0, 0, 0xa0, 0xc3})).unix_ms == 7);
+}
+
+TEST_CASE("a request is the same without its owner, which version 0.2 drops") {
+  Request plain = content_request(1, 2);
+  plain.id = request_id(*plain.content(), "key");
+  Request owned = plain;
+  owned.owner = "name prod, release 3";
+  CHECK(Request::decode(owned.encode())->owner == owned.owner);
+  CHECK((owned == plain && !owned.supersedes(plain) && !plain.supersedes(owned)));
+  CHECK(plain.owner_text() == "a name");
+  CHECK(content_request(1, 2).owner_text() == "operator");
+  owned.owner.assign(kMaxOwnerBytes + 1, 'x');
+  CHECK_FALSE(Request::decode(owned.encode()));
+}
+
+TEST_CASE("the planner's file and the holder's extras come back, and any damage is noticed") {
+  Request request = content_request(1, 3);
+  request.expires = 99;
+  const Bytes planner = encode_planner_file({{1, 2, 3, 4}, {shared(request)}});
+  CHECK(*decode_planner_file(planner)->requests.at(0) == request);
+  const Bytes extras = encode_holder_extras({{{shared(request), true, 7}}, true});
+  HolderState state{{{shared(request)}}};
+  REQUIRE(decode_holder_extras(extras, state));
+  CHECK((state.is_draining && state.requests[0].expires_at_uptime == 7));
+  for (const Bytes& file : {planner, extras})
+    for (std::size_t i = 0; i < file.size(); ++i) {
+      Bytes damaged = file;
+      damaged[i] ^= 1;
+      REQUIRE_FALSE((decode_planner_file(damaged) || decode_holder_extras(damaged, state)));
+    }
 }
 
 TEST_CASE("a request outside its limits, or without a way to its data, is refused") {

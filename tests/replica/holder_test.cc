@@ -57,6 +57,7 @@ TEST_CASE("a holder reports nothing before it is on disk") {
     test.act();
     CHECK(test.reports() == std::vector{CopyState::kFailed});
     test.holder.on_timeout(Time() + kFirstCopyRetry);
+    test.act();
     CHECK(test.reports() == std::vector{CopyState::kNone});
   }
   SECTION("the disk hangs") {
@@ -85,6 +86,66 @@ TEST_CASE("a holder keeps a copy until every planner has released it") {
   CHECK(test.holder.footprint().requests() == 1);
   test.holder.on_timeout(Time() + 1min);
   CHECK(test.holder.footprint().requests() == 0);
+}
+
+TEST_CASE("no failure makes a holder drop a copy that was complete") {
+  TestHolder test;
+  const Request request = content_request(1, 1);
+  test.order(request, Verdict::kKeep);
+  test.act();
+  test.holder.on_complete(request.id);
+  SECTION("a newer version cannot be saved") {
+    test.disk = Error{ErrorCode::kDiskFull, "full"};
+    test.order(content_request(1, 2, 100, 2), Verdict::kKeep);
+    test.act();
+    test.holder.on_complete(request.id);
+    CHECK(test.reports() == std::vector{CopyState::kComplete});
+  }
+  SECTION("its repair finds no source") {
+    test.holder.on_damaged(request.id);
+    test.holder.on_failed(request.id, {ErrorCode::kUnreachable, "no peer"}, {});
+    CHECK(test.act().empty());
+    CHECK(test.reports() == std::vector{CopyState::kNoSource});
+    test.holder.on_timeout(Time() + kFirstCopyRetry);
+    CHECK(test.act().size() == 1);
+  }
+  CHECK(test.holder.stored().requests.at(0).is_held);
+}
+
+TEST_CASE("a holder rehashes a few copies at a time") {
+  TestHolder test;
+  for (std::size_t i = 0; i <= kChecksAtOnce; ++i) {
+    test.order(content_request(i, 1), Verdict::kKeep);
+    test.act();
+    test.holder.on_complete(content_request(i, 1).id);
+  }
+  for (std::size_t i = 0; i <= kChecksAtOnce; ++i)
+    test.holder.on_message(1, Order{shared(content_request(i, 1)), Verdict::kKeep, false, 1, true},
+                           {});
+  CHECK(test.act().size() == kChecksAtOnce);
+}
+
+TEST_CASE("a holder reports an expiry only when its clock and its uptime agree") {
+  TestHolder test;
+  Request request = content_request(1, 1, 100, 1'000'000);
+  request.expires = 2000;
+  const auto has_expired = [&](HostClock clock) {
+    test.holder.set_clock(clock);
+    test.order(request, Verdict::kNone);
+    test.act();
+    return std::get<Report>(test.holder.poll(1).value()).has_expired;
+  };
+  SECTION("it has heard of the request in time") {
+    CHECK_FALSE(has_expired({1900, 0}));
+    CHECK_FALSE(has_expired({9999, 99}));
+    CHECK_FALSE(has_expired({1999, 100}));
+    CHECK(has_expired({2000, 100}));
+  }
+  SECTION("its clock was ahead from the start") {
+    CHECK_FALSE(has_expired({9999, 0}));
+    CHECK_FALSE(has_expired({9999, 999}));
+    CHECK(has_expired({9999, 1000}));
+  }
 }
 
 TEST_CASE("a late order does not revive a withdrawn request") {
@@ -127,7 +188,7 @@ TEST_CASE("a holder remembers only the latest withdrawals") {
   for (std::uint64_t i = 0; i <= kMaxWithdrawals; ++i)
     test.order(content_request(i, 1, 0, i).withdrawn(), Verdict::kNone);
   test.act();
-  const auto stored = test.holder.stored();
+  const auto stored = test.holder.stored().requests;
   CHECK(stored.size() == kMaxWithdrawals);
   CHECK(std::ranges::none_of(stored,
                              [](const auto& each) { return each.request->name == "content0"; }));

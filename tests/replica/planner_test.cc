@@ -41,8 +41,10 @@ struct TestPlanner {
       while (planner.next_timeout() <= clock.now) planner.on_timeout(clock);
       for (const SessionId session : planner.take_ready())
         while (const auto message = planner.poll(session))
-          if (const auto* order = std::get_if<Order>(&*message); order && order->verdict == verdict)
-            ordered.insert(session);
+          if (const auto* order = std::get_if<Order>(&*message)) {
+            if (order->verdict == verdict) ordered.insert(session);
+            if (order->verifies) verifying.insert(session);
+          }
     } while (clock.now < until);
     return ordered;
   }
@@ -62,7 +64,7 @@ struct TestPlanner {
 
   Clock clock{{}, 1'000'000};
   Planner planner{clock};
-  Sessions up;
+  Sessions up, verifying;
 };
 
 }  // namespace
@@ -70,8 +72,8 @@ struct TestPlanner {
 TEST_CASE(
     "a copy is replaced after the grace time, and released only when the new one is complete") {
   TestPlanner test;
-  for (SessionId host = 1; host <= 3; ++host) test.join(host, hello(host));
-  const RequestPtr request = shared(content_request(1, 2));
+  for (SessionId host = 1; host <= 4; ++host) test.join(host, hello(host));
+  const RequestPtr request = shared(content_request(1, 3));
   const SessionId victim = *test.place(request).begin();
   test.leave(victim);
   CHECK(test.run(kDefaultGrace - 1s).empty());
@@ -93,7 +95,100 @@ TEST_CASE("a copy moves to a new zone, and the old one stays meanwhile") {
   CHECK(test.run(1s) == Sessions{4});
   CHECK(test.run(1min, Verdict::kRelease).empty());
   test.send(4, Report{request, CopyState::kComplete});
+  CHECK(test.run(1s, Verdict::kRelease).empty());
+  REQUIRE(test.verifying.size() == 2);
+  for (const SessionId host : Sessions(test.verifying)) {
+    CHECK(test.run(1s, Verdict::kRelease).empty());
+    test.send(host, Report{request, CopyState::kComplete, "", false, true});
+  }
   CHECK(test.run(1s, Verdict::kRelease).size() == 1);
+}
+
+TEST_CASE("the grace time shrinks as copies go") {
+  TestPlanner test;
+  for (SessionId host = 1; host <= 9; ++host) test.join(host, hello(host));
+  const auto [copies, lost, grace] =
+      GENERATE(table<std::uint32_t, std::size_t, Duration>({{4, 1, kDefaultGrace},
+                                                            {4, 2, kDefaultGrace / 2},
+                                                            {4, 3, 0s},
+                                                            {3, 2, 0s},
+                                                            {2, 1, kQuickRestart}}));
+  Sessions holders = test.place(shared(content_request(1, copies)));
+  for (std::size_t i = 0; i < lost; ++i) test.leave(holders.extract(holders.begin()).value());
+  if (grace > 0s) CHECK(test.run(grace - 1s).empty());
+  CHECK(test.run(2s).size() == lost);
+}
+
+TEST_CASE("hosts that move on to other planners cause no repair") {
+  TestPlanner test;
+  for (SessionId host = 1; host <= 9; ++host) test.join(host, hello(host));
+  Sessions holders = test.place(shared(content_request(1, 3)));
+  holders.erase(holders.begin());
+  for (const SessionId host : holders) {
+    test.planner.on_closed(host, test.clock, true);
+    test.up.erase(host);
+  }
+  CHECK(test.run(kDefaultGrace - 1s).empty());
+}
+
+TEST_CASE("a stopping host hands over only a last copy, and has the only other one rehashed") {
+  TestPlanner test;
+  for (SessionId host = 1; host <= 5; ++host) test.join(host, hello(host));
+  const std::uint32_t copies = GENERATE(1, 2, 3);
+  const SessionId holder = *test.place(shared(content_request(1, copies))).begin();
+  Hello stopping = hello(holder);
+  stopping.role = Role::kStopping;
+  test.send(holder, stopping);
+  const Sessions ordered = test.run(1s);
+  CHECK(test.verifying.size() == (copies == 2 ? 1 : 0));
+  CHECK(ordered.size() - test.verifying.size() == (copies == 1 ? 1 : 0));
+}
+
+TEST_CASE("a copy goes to a host that keeps its disk reserve, or else to one where it fits") {
+  TestPlanner test;
+  for (SessionId host = 1; host <= 9; ++host) {
+    test.join(host, hello(host));
+    test.send(host, Health{0, host >= 8 ? 1000u : 0u, host == 9 ? 1000u : 0u});
+  }
+  CHECK(test.place(shared(content_request(1, 1))) == Sessions{9});
+  CHECK(test.place(shared(content_request(2, 2))) == Sessions{8, 9});
+}
+
+TEST_CASE("the requests of two owners share their copies") {
+  TestPlanner test;
+  for (SessionId host = 1; host <= 2; ++host) test.join(host, hello(host));
+  Request request = content_request(1, 2);
+  test.place(shared(request));
+  for (SessionId host = 3; host <= 30; ++host) test.join(host, hello(host));
+  request.id = request_id(*request.content(), "prod");
+  CHECK(test.place(shared(request)) == Sessions{1, 2});
+}
+
+TEST_CASE("a purge goes to each host that connects, until any owner asks for the content again") {
+  TestPlanner test;
+  Request request = content_request(1, 1), purge = request.withdrawn();
+  purge.purges = true;
+  test.send(TestPlanner::kCommand, Submit{shared(purge)});
+  Hello cache = hello(1, "", 0);
+  cache.role = Role::kCache;
+  test.join(1, cache);
+  CHECK(test.run(1s, Verdict::kNone) == Sessions{1});
+  request.id = request_id(*request.content(), "prod");
+  test.send(TestPlanner::kCommand, Submit{shared(request)});
+  CHECK_FALSE(test.tally(purge.id)->request->purges);
+}
+
+TEST_CASE("a planner lists a limited number of hosts that are gone, for a limited time") {
+  TestPlanner test;
+  for (SessionId host = 0; host <= kMaxGoneHosts; ++host) {
+    test.join(host, hello(host));
+    test.leave(host);
+  }
+  test.run(kDefaultGrace + 1s);
+  CHECK(test.planner.hosts().size() == kMaxGoneHosts);
+  test.clock.now += kGoneHostLife;
+  test.planner.on_timeout(test.clock);
+  CHECK(test.planner.hosts().empty());
 }
 
 TEST_CASE("clones are different hosts, and a restarted host is the same") {

@@ -33,6 +33,7 @@ inline RequestPtr shared(Request request) {
 inline Hello hello(std::uint64_t number, std::string zone = "", std::uint64_t space = 1000) {
   Hello made{
       {}, number, {"host" + std::to_string(number), "10.0.0.1:7947", std::move(zone)}, space};
+  made.version = "test";
   put_u64(made.host.bytes.data(), number);
   return made;
 }

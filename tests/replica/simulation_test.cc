@@ -2,6 +2,7 @@
 
 #include "base/units.h"
 #include "tests/replica/samples.h"
+#include "tools/sim/replica_lifecycle.h"
 #include "tools/sim/replica_scenarios.h"
 #include "tools/sim/replica_world.h"
 
@@ -38,7 +39,7 @@ TEST_CASE("a job that is killed before its first copy leaves no request") {
   job.world.run_for(2 * kLease);
   kill();
   CHECK(job.requests() == 1);
-  job.world.run_for(kLease);
+  job.world.run_for(kLease + ping_interval(kDefaultGrace));
   CHECK(job.requests() == 0);
 }
 
@@ -73,6 +74,15 @@ TEST_CASE("random histories of requests and faults end with the right copies") {
   for (std::uint64_t seed = 1; seed <= 100; ++seed) {
     CAPTURE(seed);
     checked += run_replica_history(seed);
+  }
+  CHECK(checked > 100);
+}
+
+TEST_CASE("in the life of a fleet, no content with a reference is lost") {
+  std::size_t checked = 0;
+  for (std::uint64_t seed = 1; seed <= 100; ++seed) {
+    CAPTURE(seed);
+    checked += run_replica_lifecycle(seed);
   }
   CHECK(checked > 100);
 }

@@ -15,7 +15,7 @@ from pathlib import Path
 # What each room may include of the others (itself always). tracker, gossip and peer are siblings:
 # node/ composes them. tests/ may include everything.
 CORES = {"tracker", "gossip", "peer"}
-SHELLS = {"net", "http", "redis", "node"}
+SHELLS = {"net", "http", "node"}
 DATA = {"base", "crypto", "os", "content", "storage"}
 BELOW_ENGINE = DATA | CORES | SHELLS | {"origin"}
 ROOMS = {
@@ -29,7 +29,6 @@ ROOMS = {
     "peer": {"base", "crypto", "content"},
     "net": DATA | {"tracker", "peer"},
     "http": {"base", "os", "content", "net"},
-    "redis": {"base", "crypto", "tracker", "net", "http"},
     "origin": {"base", "crypto", "os"},
     "mount": {"base", "crypto", "os", "content"},
     "node": BELOW_ENGINE,
@@ -46,9 +45,9 @@ ROOMS = {
 # Libraries that one room hides from the others: header, then where it may be included. Tests may
 # include any of them.
 LIBRARIES = [
-    (re.compile(r"node/download\.h"), re.compile(r"engine/|node/download\.cc"), "only the engine drives a Download"),
+    (re.compile(r"engine/download/download\.h"), re.compile(r"engine/"), "only the engine drives a Download"),
     (re.compile(r"uv\.h|uv/"), re.compile(r"net/"), "libuv belongs to net/"),
-    (re.compile(r"hiredis"), re.compile(r"redis/\w+\.cc"), "hiredis belongs to the sources of redis/"),
+    (re.compile(r"hiredis"), re.compile(r"node/server/redis/\w+\.cc"), "hiredis belongs to the sources of node/server/redis/"),
     (re.compile(r"ev(ent2?|http)(\.h|/)"), re.compile(r"http/\w+\.cc"), "libevent belongs to the sources of http/"),
     (re.compile(r"curl/"), re.compile(r"origin/\w+\.cc"), "libcurl belongs to the sources of origin/"),
     (re.compile(r"expat"), re.compile(r"origin/xml\.cc"), "Expat belongs to origin/xml.cc"),
@@ -94,6 +93,23 @@ REMOVE_ALL = re.compile(r"\b(fs|filesystem)::remove_all\b")
 # Catch2 counts a test that ends after one of these as passed.
 SILENT_SKIP = re.compile(r"\b(WARN|SUCCEED)\s*\(")
 
+# An Error's message has paths and URLs, and its wording may change. A match may span lines.
+MESSAGE = r"(?:\.|->)message\b(?!\()"
+OPERAND = r"(?:[\w.*]|->|\(\))*"
+MESSAGE_TEST = re.compile(
+    rf"{MESSAGE}\s*(?:[=!]=|\.(?:r?find\w*|starts_with|ends_with|contains|compare)\()"
+    rf"|[=!]=\s*{OPERAND}{MESSAGE}"
+    rf"|\b(?:StrContains|StartsWith|EndsWith|EqualsIgnoreCase|regex_search|regex_match|strstr|strcmp)\w*\(\s*{OPERAND}{MESSAGE}"
+)
+# Logging a repeated failure only once does not depend on its wording.
+REPEAT_TEST = re.compile(rf"std::exchange\([^,;]+,\s*({OPERAND}{MESSAGE})\)\s*!=\s*\1")
+
+# Commands use the typed clients of the agent's operations.
+AGENT_REQUEST = re.compile(r'[{\[]\s*"op"')
+# Services use the queries of LocalEngine.
+ENGINE_INTERNAL = re.compile(r'\bengine::(Transfer|Context|Contents)\b|"engine/(transfer|context|contents)\.h"')
+SECOND_SEEDER = re.compile(r"\b(engine::Seed|class Seed|TransientSeed|seed_through)\b")
+
 INCLUDE = re.compile(r'\s*#\s*include\s*([<"])([^>"]+)[>"]')
 
 
@@ -119,6 +135,12 @@ def check_source_line(path, line):
         yield "remove_all crosses mount points: use remove_tree() of os/remove_tree.h"
     if path.startswith("tests/") and SILENT_SKIP.search(line):
         yield "WARN and SUCCEED count as a pass: use skip() of tests/support/skip.h, or INFO"
+    if path.startswith("tools/p2p/") and AGENT_REQUEST.search(line):
+        yield "a command builds no request for the agent: use the operation's typed client"
+    if not path.startswith(("engine/", "tests/engine/")) and ENGINE_INTERNAL.search(line):
+        yield "this is private to engine/: use a query of LocalEngine"
+    if SECOND_SEEDER.search(line):
+        yield "seed by Engine::seed()"
     if OTHER_NOUN.search(line):
         yield "the noun is chunk, never piece"
     if path.split("/", 1)[0] in CLOCKLESS and CLOCK.search(line):
@@ -130,6 +152,10 @@ def check_file(path, text):
     for number, line in enumerate(text.splitlines(), 1):
         for problem in check_source_line(path, line):
             yield number, problem
+    if not path.startswith("tests/"):
+        code = REPEAT_TEST.sub(lambda found: "\n" * found[0].count("\n"), text)
+        for found in MESSAGE_TEST.finditer(code):
+            yield code.count("\n", 0, found.start()) + 1, "an error's message is for people: test its code or its cause"
 
 
 def check_tree(root):
@@ -145,8 +171,16 @@ def check_tree(root):
 
 # path, text, and a part of the message that must appear (None: allowed).
 SELF_TESTS = [
-    ("tools/a.cc", '#include "node/download.h"\n', "only the engine"),
-    ("engine/a.cc", '#include "node/download.h"\n', None),
+    ("tools/p2p/a.cc", 'agent.ask({{"op", "gc"}});\n', "typed client"),
+    ("tools/p2p/a.cc", 'request["op"] = "gc";\n', "typed client"),
+    ("agent/a.cc", 'agent.ask({{"op", "gc"}});\n', None),
+    ("doctor/a.cc", "const engine::Transfer* transfer;\n", "private to engine/"),
+    ("agent/a.cc", '#include "engine/context.h"\n', "private to engine/"),
+    ("tests/engine/a.cc", '#include "engine/transfer.h"\n', None),
+    ("tools/p2p/a.cc", "engine::Seed seeder;\n", "Engine::seed()"),
+    ("tools/p2p/a.cc", "engine::SeedRequest request;\n", None),
+    ("tools/a.cc", '#include "engine/download/download.h"\n', "only the engine"),
+    ("engine/a.cc", '#include "engine/download/download.h"\n', None),
     ("base/a.h", '#include "base/b.h"\n#include <vector>\n', None),
     ("base/a.h", '#include "absl/strings/escaping.h"\n', None),
     ("base/a.h", '#include "crypto/keys.h"\n', "base/ may not include crypto/keys.h"),
@@ -161,16 +195,16 @@ SELF_TESTS = [
     ("net/a.cc", '#include "http/server.h"\n', "net/ may not include http/"),
     ("net/a.cc", '#include "gossip/membership.h"\n', "net/ may not include gossip/"),
     ("http/a.cc", '#include "node/node.h"\n', "http/ may not include node/"),
-    ("node/a.cc", '#include "redis/store.h"\n#include "gossip/membership.h"\n', None),
+    ("node/a.cc", '#include "node/server/redis/store.h"\n#include "gossip/membership.h"\n', None),
     ("node/a.cc", "#include <hiredis/hiredis.h>\n", "hiredis"),
     ("net/a.cc", '#include "loop.h"\n', "no path from the root"),
     ("net/a.cc", '#include "tests/support/a.h"\n', "net/ may not include tests/"),
     ("tests/net/a.cc", '#include "tools/p2p/commands.h"\n#include <uv.h>\n', None),
     ("peer/a.cc", "#include <uv.h>\n", "libuv"),
     ("tools/a.cc", "#include <uv.h>\n", "libuv"),
-    ("redis/store.cc", "#include <hiredis/hiredis.h>\n", None),
+    ("node/server/redis/store.cc", "#include <hiredis/hiredis.h>\n", None),
     ("net/a.cc", "#include <hiredis/hiredis.h>\n", "hiredis"),
-    ("redis/store.h", "#include <hiredis/hiredis.h>\n", "hiredis"),
+    ("node/server/redis/store.h", "#include <hiredis/hiredis.h>\n", "hiredis"),
     ("http/core.cc", "#include <event2/http.h>\n", None),
     ("http/core.h", "#include <event2/http.h>\n", "libevent"),
     ("net/loop.cc", "#include <event2/event.h>\n", "libevent"),
@@ -203,6 +237,13 @@ SELF_TESTS = [
     ("tests/a.cc", 'if (!root) WARN("needs root");\n', "count as a pass"),
     ("tests/a.cc", 'SUCCEED("needs root");\n', "count as a pass"),
     ("tests/a.cc", 'if (!root) return skip("needs root");\n', None),
+    ("images/a.cc", 'absl::StrContains(\n    opened.error().message, "proxy")', "its cause"),
+    ("agent/a.cc", "if (why.message == kLost) return;", "its cause"),
+    ("agent/a.cc", "if (kLost != why->message) return;", "its cause"),
+    ("engine/a.cc", "error.message.find(text)", "its cause"),
+    ("tools/a.cc", "error.message.ends_with('.')", "its cause"),
+    ("engine/a.cc", "if (std::exchange(last_, why.message) != why.message) log(why.message);", None),
+    ("tests/a.cc", 'CHECK(error.message == "a");', None),
     ("peer/a.h", "int first_piece;\n", "never piece"),
     ("peer/a.h", "// Pieces are here.\n", "never piece"),
     ("peer/a.cc", "auto now = std::chrono::steady_clock::now();\n", "no clock"),

@@ -13,7 +13,9 @@
 #include "tools/sim/scenario.h"
 #include "tools/sim/world.h"
 
-namespace p2p::sim {
+using namespace p2p;
+using namespace p2p::sim;
+
 namespace {
 
 // Four peers fetch four contents of 1 MB at 1 MB/s, so the bound is 4 s.
@@ -198,4 +200,3 @@ TEST_CASE("random scenarios combine every kind of load with faults") {
 }
 
 }  // namespace
-}  // namespace p2p::sim

@@ -23,7 +23,7 @@ TEST_CASE("all hosts that follow a name hear of a release, whatever is lost on t
   SECTION("at two trackers") {}
   SECTION("at members that have places for a third of them each") {
     config.owners = 6;
-    config.by_lot = true;
+    config.at_random = true;
     config.places = 100;
   }
   FollowWorld world(config, [](std::size_t, const Release&) { return true; });
@@ -43,7 +43,7 @@ TEST_CASE(
   const bool by_members = GENERATE(false, true);
   if (by_members) {
     config.owners = 6;
-    config.by_lot = true;
+    config.at_random = true;
   }
   std::uint64_t bad = 0;
   FollowWorld world(config,

@@ -61,7 +61,7 @@ TEST_CASE("an empty volume is filled, and keeps its folder") {
   }, after{};
   REQUIRE(stat((temp / "volume").c_str(), &before) == 0);
   const auto store = open_store(sample, temp / "volume");
-  // On the volume, where the room is.
+  // On the volume, where the space is.
   CHECK(is_there(temp / "volume/.volume.p2p-partial"));
   CHECK_FALSE(is_there(partial_of(temp / "volume")));
   write_missing(*store, sample);

@@ -194,17 +194,17 @@ TEST_CASE("ranges that a partial chunk may not have") {
 
 TEST_CASE("an older version that is missing or no content is refused, with its path") {
   const TempFolder temp;
-  const Error missing = error_of(OldContents::open({temp / "nothing"}));
+  const Error missing = error_of(OldContents::source_at(temp / "nothing"));
   CHECK(missing.code == ErrorCode::kUsage);
   CHECK(missing.message.find((temp / "nothing").string()) != std::string::npos);
   write_file(temp / "tree" / "file", "x");
   REQUIRE(mkfifo((temp / "tree" / "fifo").c_str(), 0600) == 0);
-  const Error fifo = error_of(OldContents::open({temp / "tree" / "fifo"}));
+  const Error fifo = error_of(OldContents::source_at(temp / "tree" / "fifo"));
   CHECK(fifo.code == ErrorCode::kIo);
   CHECK(fifo.message.find("fifo") != std::string::npos);
   // What no content can hold does not keep the rest from being of use.
   write_file(temp / "tree" / "new\nline", "x");
-  CHECK(OldContents::open({temp / "tree"}).has_value());
+  CHECK(OldContents::source_at(temp / "tree").has_value());
 }
 
 TEST_CASE("a folder is an old version of an archive that holds its files") {
@@ -212,10 +212,10 @@ TEST_CASE("a folder is an old version of an archive that holds its files") {
   const std::string a = random_text(200'000, 9), b = random_text(300'001, 10);
   write_file(temp / "tree" / "a", a);
   write_file(temp / "tree" / "b", b);
-  auto old = OldContents::open({temp / "tree"});
+  auto old = OldContents::source_at(temp / "tree");
   REQUIRE(old.has_value());
   const MemoryContent archive("head" + b + "head" + a);
-  const auto plan = plan_of(archive, std::move(*old));
+  const auto plan = plan_of(archive, std::make_shared<OldContents>(std::vector{*old}));
   CHECK(archive.bytes().size() - plan->known_bytes() < 10'000);
   check_fills(*plan, archive);
 }

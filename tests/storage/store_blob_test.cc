@@ -3,7 +3,6 @@
 
 #include "content/blob.h"
 #include "storage/journal.h"
-#include "storage/proof_journal.h"
 #include "tests/storage/disk_support.h"
 #include "tests/support/failing_syncs.h"
 

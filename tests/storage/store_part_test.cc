@@ -1,7 +1,7 @@
 // Downloads of a part of a content, and what is added to them later.
 #include <catch2/catch.hpp>
 
-#include "content/part_check.h"
+#include "content/part.h"
 #include "storage/part_record.h"
 #include "storage/store.h"
 #include "tests/storage/disk_support.h"

@@ -105,7 +105,7 @@ TEST_CASE("a configuration is read in the encodings that editors write") {
   for (const char c : std::string("[agent]\r\nzone = \"B?ro\"\r\n"))
     wide += {c == '?' ? '\xfc' : c, '\0'};
   CHECK(parse_config(wide)->settings == expected);
-  // In Latin-1 a note is passed over, and a path keeps its bytes.
+  // In Latin-1 a note is skipped, and a path keeps its bytes.
   CHECK(values_in("zone = \"rack#17\" # B\xfcro") == Values{"rack#17"});
   CHECK(values_in("store = \"/srv/B\xfcro\"") == Values{"/srv/B\xfcro"});
   CHECK_FALSE(parse_config(std::string("zone = \"a\0b\"", 12)).has_value());

@@ -35,7 +35,7 @@ std::set<PeerId> reporters(const NameTable& names, const SwarmId& name, bool onl
 
 }  // namespace
 
-TEST_CASE("the last word of a name stays, whoever says an older or a false one") {
+TEST_CASE("the latest record of a name stays, whoever says an older or a false one") {
   const Publisher publisher;
   const SwarmId name = publisher.name.swarm();
   NameTable names;
@@ -44,20 +44,21 @@ TEST_CASE("the last word of a name stays, whoever says an older or a false one")
   CHECK(names.hear(name, second, 2, {}, Time()) == NameTable::Heard::kNews);
   CHECK(names.hear(name, third, 1, {}, Time()) == NameTable::Heard::kNews);
   CHECK(names.hear(name, second, 2, {}, Time()) == NameTable::Heard::kNothing);
-  CHECK(names.word(name) == third);
+  CHECK(names.signed_record(name) == third);
   CHECK(names.hear(name, later_key, 2, {}, Time()) == NameTable::Heard::kNews);
   CHECK(names.hear(name, Publisher().say(9), 3, {}, Time()) == NameTable::Heard::kFalse);
   Bytes harmed = publisher.say(9, 3);
   harmed.back() ^= 1;
   CHECK(names.hear(name, harmed, 3, {}, Time()) == NameTable::Heard::kFalse);
-  CHECK(names.word(name) == later_key);
+  CHECK(names.signed_record(name) == later_key);
   CHECK(names.followers(name) == std::set<ConnectionId>{1, 2});
   names.leave(name, 1, peer_id(1));
   names.leave(name, 2, peer_id(2));
-  CHECK(names.word(name) == later_key);
+  CHECK(names.signed_record(name) == later_key);
 }
 
-TEST_CASE("a name that nobody follows makes room for another, one that somebody follows does not") {
+TEST_CASE(
+    "a name that nobody follows frees space for another, one that somebody follows does not") {
   NameTable names;
   const auto id = [](std::size_t number) {
     SwarmId swarm;
@@ -73,7 +74,7 @@ TEST_CASE("a name that nobody follows makes room for another, one that somebody 
         NameTable::Heard::kNews);
   names.leave(publisher.name.swarm(), 1, peer_id(1));
   CHECK(names.hear(id(5), {}, 5, {}, Time()) == NameTable::Heard::kNothing);
-  CHECK(names.word(publisher.name.swarm()).empty());
+  CHECK(names.signed_record(publisher.name.swarm()).empty());
   CHECK(names.size() == kMaxNames);
 }
 
@@ -93,7 +94,7 @@ TEST_CASE("one address is the first to follow so many names, and others follow t
   CHECK_FALSE(names.contains(name));
 }
 
-TEST_CASE("reports are told in order, those of the first step also alone") {
+TEST_CASE("reports are told in order, those of the canary stage also alone") {
   const SwarmId name = Publisher().name.swarm();
   NameTable names;
   names.hear(name, {}, 1, {}, Time());
@@ -117,15 +118,15 @@ TEST_CASE("reports are told in order, those of the first step also alone") {
   }
 }
 
-TEST_CASE("followers of a name hear of its next word at once, and a newcomer of the last") {
+TEST_CASE("followers of a name hear of its next record at once, and a newcomer of the last") {
   const Publisher publisher;
   const SwarmId name = publisher.name.swarm();
   Owner owner({}, Random(1), Time());
-  const auto announce = [&](ConnectionId from, Bytes word) {
+  const auto announce = [&](ConnectionId from, Bytes signed_record) {
     Announce message;
     message.swarm = name;
     message.event = Event::kStarted;
-    message.word = std::move(word);
+    message.word = std::move(signed_record);
     owner.on_message(from, message, Time());
     std::map<ConnectionId, Bytes> told;
     while (const auto action = owner.poll_action())
@@ -146,7 +147,7 @@ TEST_CASE("followers of a name hear of its next word at once, and a newcomer of 
   CHECK(announce(4, publisher.say(3)).size() == 3);
 }
 
-TEST_CASE("a word from the store counts as any other, for names that are known here alone") {
+TEST_CASE("a record from the store counts as any other, for names that are known here alone") {
   const Publisher publisher;
   const SwarmId name = publisher.name.swarm();
   NameTable names;
@@ -157,21 +158,22 @@ TEST_CASE("a word from the store counts as any other, for names that are known h
   CHECK(names.hear_stored(name, Publisher().say(9), Time()) == NameTable::Heard::kFalse);
   CHECK(names.hear_stored(name, second, Time()) == NameTable::Heard::kNews);
   CHECK(names.hear_stored(name, first, Time()) == NameTable::Heard::kNothing);
-  CHECK(names.word(name) == second);
+  CHECK(names.signed_record(name) == second);
 }
 
-TEST_CASE("owners that share a store read a name with its first follower, and mend older words") {
+TEST_CASE(
+    "owners that share a store read a name with its first follower, and repair older records") {
   const Publisher publisher;
   const SwarmId name = publisher.name.swarm();
   OwnerConfig config;
   config.share = true;
   Owner owner(config, Random(1), Time());
-  const auto announce = [&](ConnectionId id, const Bytes& word) {
+  const auto announce = [&](ConnectionId id, const Bytes& signed_record) {
     owner.on_connected(id, peer_id(id), *IpAddress::parse("192.0.2.1"), Time());
     Announce message;
     message.swarm = name;
     message.event = Event::kStarted;
-    message.word = word;
+    message.word = signed_record;
     owner.on_message(id, message, Time());
   };
   // What is asked of the store, written to it, and told to followers unasked.
@@ -211,7 +213,7 @@ TEST_CASE("the reports of one address are capped over all names, and displace on
   CHECK(reporters(names, swarm_id(0)).size() == 1);
 }
 
-TEST_CASE("at the cap of all reports, the one that was heard longest ago makes room") {
+TEST_CASE("at the cap of all reports, the one that was heard longest ago frees space") {
   NameTable names(TableLimits{.reports = 3});
   for (std::uint64_t name : {1, 2}) names.hear(swarm_id(name), {}, 1, {}, Time());
   const auto report = [&](std::uint64_t name, std::uint32_t follower) {

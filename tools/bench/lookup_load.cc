@@ -73,11 +73,11 @@ class SimPeer {
         born_(net::Loop::now()),
         transport_(loop, config(), [this](const net::Event& event) { on_event(event); }),
         connections_(loop, transport_, Random(random_seed()), transport_.max_connections()),
-        client_(loop, connections_, net::rank_trackers(swarm, trackers, open_tracker_key()),
+        client_(loop, connections_, node::rank_trackers(swarm, trackers, open_tracker_key()),
                 announcer(swarm, port), Random(random_seed()),
                 [this](const auto& found) { found_ |= !found.empty(); }) {
     client_.set_wanted(kWant, false);
-    for (const net::OwnerAddress& owner : net::rank_trackers(swarm, trackers, open_tracker_key()))
+    for (const node::OwnerAddress& owner : node::rank_trackers(swarm, trackers, open_tracker_key()))
       ranked_.push_back(*Endpoint::parse(owner.where.to_string()));
   }
 
@@ -133,7 +133,7 @@ class SimPeer {
   static tracker::AnnouncerConfig announcer(const SwarmId& swarm, std::uint16_t port) {
     tracker::AnnouncerConfig config;
     config.swarm = swarm;
-    config.spread = net::kTrackerSpread;
+    config.spread = node::kTrackerSpread;
     config.listen_port = port;
     return config;
   }
@@ -172,8 +172,8 @@ class SimPeer {
   Time born_, asked_at_;
   std::vector<Endpoint> ranked_;
   net::Transport transport_;
-  net::OwnerConnections connections_;
-  net::AnnounceClient client_;
+  node::OwnerConnections connections_;
+  node::AnnounceClient client_;
   std::map<net::ConnectionId, Connection> open_;
   std::set<net::ConnectionId> asked_;  // by the lookup, and may still name somebody
   std::optional<Duration> answered_;
@@ -248,7 +248,7 @@ class LookupLoad {
       const auto place = std::find(endpoints_.begin(), endpoints_.end(), tracker);
       if (!up_[static_cast<std::size_t>(place - endpoints_.begin())]) continue;
       if (!peer.announced_at(tracker)) return false;
-      if (++best == net::kTrackerSpread) return true;
+      if (++best == node::kTrackerSpread) return true;
     }
     return true;
   }

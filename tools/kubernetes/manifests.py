@@ -11,7 +11,7 @@ from typing import NamedTuple
 DEPLOY = pathlib.Path(__file__).resolve().parents[1] / "deploy"
 CHART = DEPLOY / "helm/p2p"
 # One tracker, and a key that the operator makes, as in earlier releases.
-VALUES = ("image=registry.example/p2p:0.2.0", "tracker.count=1", "clusterKey.existingSecret=p2p-cluster")
+VALUES = ("image=registry.example/p2p:0.3.0", "tracker.count=1", "clusterKey.existingSecret=p2p-cluster")
 NO_PRIORITY = ("priorityClass.create=false", "priorityClass.name=")  # the class is in agent.yaml, which may be applied later
 
 
@@ -23,7 +23,7 @@ class Manifest(NamedTuple):
 
 MANIFESTS = {
     "tracker.yaml": Manifest(("tracker.yaml",), """\
-The tracker. It stores nothing, so it may move and restart. Before you apply it, once:
+The tracker. It may move and restart: to keep its state meanwhile, replace the emptyDir `state` by a volume. Before you apply it, once:
 
   p2p keygen -o cluster.key
   kubectl create namespace p2p

@@ -10,7 +10,6 @@
 
 #include "absl/strings/str_cat.h"
 #include "agent/control.h"
-#include "agent/copy_room.h"
 #include "agent/fetch_service.h"
 #include "agent/grant_service.h"
 #include "agent/http.h"
@@ -22,7 +21,7 @@
 #include "base/version.h"
 #include "doctor/agent_checks.h"
 #include "engine/network.h"
-#include "images/mirror_service.h"
+#include "images/mirror.h"
 #include "net/log.h"
 #include "node/node.h"
 #include "os/key_file.h"
@@ -31,7 +30,7 @@
 #include "os/service_notify.h"
 #include "os/state_folder.h"
 #include "release/agent_names.h"
-#include "replica/agent_replicas.h"
+#include "replica/holder_service.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/gossip_options.h"
@@ -57,7 +56,7 @@ struct AgentDaemonOptions : NetworkOptions {
   std::string store, socket, max_size, http, metrics, grants;
   std::string min_free = engine::kDefaultMinFree;
   std::vector<std::string> http_hosts;
-  double max_idle_seconds = 0;
+  double max_idle_seconds = 0, scrub_seconds = engine::kDefaultScrubSeconds;
   std::string replica_space;
   double replica_grace_seconds = to_seconds(replica::kDefaultGrace);
   ImagesOptions images;
@@ -66,7 +65,9 @@ struct AgentDaemonOptions : NetworkOptions {
 Result<engine::CacheLimits> policy_of(const AgentDaemonOptions& options) {
   engine::CacheLimits policy;
   policy.max_idle_seconds = static_cast<std::int64_t>(options.max_idle_seconds);
+  policy.scrub_seconds = static_cast<std::int64_t>(options.scrub_seconds);
   P2P_ASSIGN(policy.min_free, engine::DiskReserve::parse(options.min_free));
+  policy.min_free.is_default = origin_of("--min-free").empty();
   if (options.max_size.empty()) return policy;
   auto bytes = parse_size(options.max_size);
   if (!bytes) return Error{ErrorCode::kUsage, "--max-size: " + bytes.error().message};
@@ -121,7 +122,7 @@ Result<std::filesystem::path> store_of(const AgentDaemonOptions& options) {
     return std::filesystem::path(folder) / "store";
   const auto state = make_state_folder("agent");
   if (!state)
-    return Error{state.error().code, state.error().message + "; choose a folder with --store"};
+    return state.error().reworded(state.error().message + "; choose a folder with --store");
   return *state / "store";
 }
 
@@ -249,7 +250,6 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
   holder.grace = from_seconds(options.replica_grace_seconds);
   replica::AgentReplicas replicas(agent, control, std::move(holder));
   agent::serve_fetches(control, agent);
-  agent::serve_copy_room(control, agent);
   agent::serve_store(control, agent);
   agent::serve_grant_requests(control, agent);
   const std::filesystem::path socket =
@@ -273,7 +273,7 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
       control, agent,
       {kProgramVersion, std::filesystem::absolute(origins().config_file, ignored),
        images ? images->local().to_string() : "", fixed_settings_of_file(options), options.grants});
-  const auto more_metrics = [&](net::MetricsText& text) {
+  const auto more_metrics = [&](http::MetricsText& text) {
     replicas.add_metrics(text);
     if (images) images->add_metrics(text);
   };
@@ -305,8 +305,10 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
   on_interrupt(loop, [&] {
     notify_service(ServiceState::kStopping);
     net::log_info("stopping; waiting for peers that are still downloading from this host");
-    replicas.stop();
-    agent.stop(kDrainTime, [&] { loop.stop(); });
+    replicas.stop([&, deadline = net::Loop::now() + replica::kStopTimeout] {
+      agent.stop(std::clamp(deadline - net::Loop::now(), Duration::zero(), kDrainTime),
+                 [&] { loop.stop(); });
+    });
   });
   net::log_info(absl::StrCat("started an agent with ",
                              counted(agent.report().size(), "content", "contents"), " in ",
@@ -347,7 +349,7 @@ Result<AgentConfig> check_config(const std::string& file) {
 
 Result<AgentConfig> read_agent_config(const std::string& file) {
   Result<AgentConfig> config = check_config(file);
-  if (!config) config = Error{config.error().code, with_origin(config.error().message)};
+  if (!config) config = config.error().reworded(with_origin(config.error().message));
   P2P_TRY(parse_command_line_again());
   return config;
 }
@@ -395,6 +397,12 @@ void add_agent(CommandSpec& app, Run& run) {
       ->group(FlagGroup::kStore);
   add_flag_option(*command, "--max-idle", options->max_idle_seconds,
                   "Evict contents that were not used for this long, like 30d; never by default")
+      ->transform(read_idle_time)
+      ->type_name("TIME")
+      ->group(FlagGroup::kStore);
+  add_flag_option(
+      *command, "--scrub-interval", options->scrub_seconds,
+      "Rehash and repair replicas and pinned contents this often; 30d by default, 0 for never")
       ->transform(read_idle_time)
       ->type_name("TIME")
       ->group(FlagGroup::kStore);

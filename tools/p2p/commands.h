@@ -36,6 +36,8 @@ void add_follow(CommandSpec& app, Run& run);
 void add_releases(CommandSpec& app, Run& run);
 void add_replicate(CommandSpec& app, Run& run);
 void add_replicas(CommandSpec& app, Run& run);
+void add_drain(CommandSpec& app, Run& run);
+void add_hosts(CommandSpec& app, Run& run);
 void add_deploy(CommandSpec& app, Run& run);
 void add_mount(CommandSpec& app, Run& run);
 void add_umount(CommandSpec& app, Run& run);

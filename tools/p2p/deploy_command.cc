@@ -8,7 +8,6 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "agent/fetch_json.h"
-#include "base/exit_code.h"
 #include "base/hex_id.h"
 #include "net/log.h"
 #include "tools/p2p/deploy_options.h"
@@ -91,26 +90,25 @@ class DeployRun {
                     chosen.error().message);
     release::Backend backend = chosen ? *std::move(chosen) : release::Backend();
     if (must_fetch && options_.pin && !backend.uses_agent)
-      return Error{ErrorCode::kUnreachable, "--pin needs an agent; start one, or omit --pin"};
+      return Error{ErrorCode::kUnreachable, "--pin needs an agent; start one, or omit --pin",
+                   Cause::kNoAgent};
     if (!named.link && (must_fetch || backend.uses_agent)) {  // a repair needs the link too
       const auto found = link_or_content(named.id.hex(), options_.agent);
       if (!found && must_fetch) return found.error();
       if (found) named.link = *found;
     }
     const Link link = named.link.value_or(Link{named.id});
-    backend.engine = [&]() -> Result<engine::Engine*> {
-      P2P_ASSIGN(engine_, make_engine(loop_, options_, backend.engine_agent(), link.members));
-      return engine_.get();
-    };
+    engines_.connect(backend, link.members);
     may_linger_ = !backend.uses_agent;
     if (!may_linger_) warn_of_no_effect("--linger", "with an agent, which keeps seeding");
-    deployment_.emplace(loop_, folder_, backend, std::move(how), events());
+    deployment_.emplace(loop_, thread_, folder_, backend, std::move(how), events());
     deployment_->install(link);
     return run();
   }
 
   Status roll_back(const ContentId& bad) {
-    deployment_.emplace(loop_, folder_, release::Backend(), options_.for_deployment(), events());
+    deployment_.emplace(loop_, thread_, folder_, release::Backend(), options_.for_deployment(),
+                        events());
     deployment_->roll_back(bad);
     return run();
   }
@@ -127,7 +125,7 @@ class DeployRun {
     events.on_progress = [this](const auto& progress) { line_.on_progress(progress); };
     events.on_waiting = [this](const auto& wait) { line_.on_waiting(wait); };
     events.on_fetched = [this](std::unique_ptr<engine::Handle> handle,
-                               const net::FetchProgress& done) {
+                               const engine::FetchProgress& done) {
       fetched_ = std::move(handle);
       show_fetched(done);
     };
@@ -135,7 +133,7 @@ class DeployRun {
     return events;
   }
 
-  void show_fetched(const net::FetchProgress& done) {
+  void show_fetched(const engine::FetchProgress& done) {
     line_.wipe();
     if (options_.json) {
       nlohmann::json totals = agent::progress_json(done);
@@ -176,7 +174,7 @@ class DeployRun {
   void end(Duration drain) {
     line_.wipe();
     deployment_.reset();
-    engine_ ? engine_->stop(drain, [this] { loop_.stop(); }) : loop_.stop();
+    engines_.stop(drain, [this] { loop_.stop(); });
     fetched_.reset();
   }
 
@@ -184,7 +182,8 @@ class DeployRun {
   release::ReleasesFolder folder_;
   FetchLine line_;
   net::Loop loop_;
-  std::unique_ptr<engine::Engine> engine_;
+  release::FolderThread thread_{loop_};
+  BackendEngines engines_{loop_, options_};
   std::unique_ptr<engine::Handle> fetched_;
   std::optional<release::Deployment> deployment_;
   bool may_linger_ = false;

@@ -7,6 +7,7 @@
 #include "net/log.h"
 #include "net/stepped_loop.h"
 #include "os/child_process.h"
+#include "tools/p2p/engine_choice.h"
 #include "tools/p2p/flag_warnings.h"
 
 namespace p2p::cli {
@@ -24,19 +25,31 @@ Result<release::Backend> try_backend(const InstallOptions& options) {
   if (!options.agent.never && !agent_listens(options.agent) && is_agent_unit_enabled())
     return Error{ErrorCode::kUnreachable,
                  "p2p-agent is enabled but not responding; see `systemctl status p2p-agent`, or "
-                 "pass --no-agent"};
+                 "pass --no-agent",
+                 Cause::kNoAgent};
   release::Backend backend;
-  P2P_ASSIGN(backend.agent, choose_agent(options));
+  P2P_ASSIGN(backend.agent, choose_agent(options, AgentUse::kIfRunning, LimitScope::kRequest));
   engine::Request request;
   request.older = engine::older_at({options.older.begin(), options.older.end()});
   if (backend.agent && request.older && !agent::AgentEngine::supports(*backend.agent, request)) {
     net::log_info("running without the agent: it is too old for --from");
     backend.agent.reset();
   }
+  // Released versions ran a command with a rate limit in its own process, and so with its own key.
+  if (backend.agent && !options.limits.given_flags().empty() && !demands_agent(options.agent))
+    if (const auto key = read_cluster_key(options.cluster_key);
+        key && *key &&
+        std::ranges::count(backend.agent->status().value("cluster_keys", nlohmann::json()),
+                           nlohmann::json(hint_text(key_hint_of(**key)))) == 0) {
+      net::log_info("running without the agent: it lacks this command's cluster key");
+      backend.agent.reset();
+    }
   backend.uses_agent = backend.agent.has_value();
   if (!backend.uses_agent) warn_of_no_effect("--copy", "without an agent");
   if (backend.uses_agent) {
     P2P_ASSIGN(backend.trackers, parse_trackers(options.trackers));
+    P2P_ASSIGN(backend.limits, request_limits(options));
+    backend.has_cluster_key = !options.cluster_key.empty();
   } else if (auto bypassed = require_agent(options.agent)) {
     backend.agent = *std::move(bypassed);
   }
@@ -71,15 +84,7 @@ void add_install_options(CommandSpec& command, InstallOptions& options,
                   "Reuse data from this file or folder, besides the latest releases")
       ->type_name("PATH")
       ->group(FlagGroup::kWriting);
-  command
-      .add_enum("--copy", options.copy,
-                "How to copy a release out of the agent's store, as in `p2p fetch`",
-                {{"auto", CopyMode::kAuto},
-                 {"clone", CopyMode::kClone},
-                 {"copy", CopyMode::kCopy},
-                 {"link", CopyMode::kLink}})
-      ->from_environment()
-      ->group(FlagGroup::kWriting);
+  add_copy_option(command, options.copy);
   for (auto flag = std::next(command.flags.begin(), own_flags); flag != command.flags.end(); ++flag)
     flag->inherits("fetch");
   command
@@ -88,6 +93,22 @@ void add_install_options(CommandSpec& command, InstallOptions& options,
           "Restore an archive's owners, setuid and setgid bits, capabilities and ACLs; needs root")
       ->envname(own_prefix + "SAME_OWNER")
       ->group(FlagGroup::kWriting);
+}
+
+void BackendEngines::connect(release::Backend& backend, const std::vector<HostPort>& members) {
+  const auto finder = [&](const std::optional<agent::Client>& agent) {
+    return [this, agent, members]() -> Result<engine::Engine*> {
+      std::unique_ptr<engine::Engine>& engine = agent ? remote_ : local_;
+      if (!engine) {
+        P2P_ASSIGN(engine, make_engine(loop_, options_, agent, members));
+      }
+      return engine.get();
+    };
+  };
+  backend.engine = finder(backend.engine_agent());
+  if (backend.uses_agent && !options_.limits.given_flags().empty() &&
+      !demands_agent(options_.agent))
+    backend.own_engine = finder(std::nullopt);
 }
 
 Result<release::Backend> choose_backend(const InstallOptions& options, Time deadline) {

@@ -1,7 +1,6 @@
 // The flags that `follow` and `deploy` share, and their choice of an agent.
 #pragma once
 
-#include <optional>
 #include <string>
 #include <vector>
 
@@ -30,5 +29,21 @@ void add_install_options(CommandSpec& command, InstallOptions& options,
 // As choose_agent(), but waits until `deadline` for an agent that is named or whose systemd unit is
 // enabled: after a boot it may still be starting. The caller sets the engine.
 Result<release::Backend> choose_backend(const InstallOptions& options, Time deadline);
+
+// The engines of a Backend, each started at its first use.
+class BackendEngines {
+ public:
+  BackendEngines(net::Loop& loop, const InstallOptions& options) : loop_(loop), options_(options) {}
+
+  void connect(release::Backend& backend, const std::vector<HostPort>& members);
+  void stop(Duration drain, std::function<void()> done) {
+    local_ ? local_->stop(drain, std::move(done)) : loop_.post(std::move(done));
+  }
+
+ private:
+  net::Loop& loop_;
+  const InstallOptions& options_;
+  std::unique_ptr<engine::Engine> remote_, local_;
+};
 
 }  // namespace p2p::cli

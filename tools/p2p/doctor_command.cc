@@ -9,25 +9,26 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
+#include "agent/call.h"
 #include "agent/socket_path.h"
-#include "base/exit_code.h"
 #include "base/version.h"
 #include "doctor/agent_checks.h"
-#include "doctor/fetch_meter.h"
 #include "doctor/host_probes.h"
-#include "images/address.h"
+#include "doctor/replica_verdicts.h"
+#include "images/image_service.h"
+#include "images/name.h"
 #include "images/setup/runtime_setup.h"
 #include "net/log.h"
 #include "node/node.h"
 #include "origin/url.h"
 #include "os/key_file.h"
-#include "tools/p2p/agent_answer.h"
 #include "tools/p2p/agent_command.h"
 #include "tools/p2p/doctor_source.h"
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/pod.h"
+#include "tools/p2p/replica_call.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {
@@ -44,6 +45,8 @@ constexpr const char* kUsualMirror = "127.0.0.1:7949";
 // connect-back and the measurement of fetches.
 constexpr int kDoctorSteps = 4;
 constexpr Duration kDoctorSlack = std::chrono::seconds(10);
+// The check of the trackers reports one that is slower.
+constexpr Duration kPlannerTimeout = std::chrono::seconds(2);
 
 struct DoctorOptions : NetworkOptions {
   SourceOptions source;
@@ -110,7 +113,7 @@ class Checkup {
   template <typename T>
   std::shared_ptr<std::future<Result<T>>> launch(std::function<Result<T>()> work) {
     auto result = std::make_shared<std::future<Result<T>>>(std::async([work = std::move(work)] {
-      Result<T> done = read_answers(work);
+      Result<T> done = agent::read_answers(work);
       // A loop of this check has taken the signal.
       if (!done && done.error().code == ErrorCode::kInterrupted) std::_Exit(kInterrupted);
       return done;
@@ -166,15 +169,15 @@ Result<FoundAgent> examine_agent(const std::string& named, bool is_expected) {
     return found;
   }
   P2P_ASSIGN(found.client, agent::Client::at(facts.socket));
-  const nlohmann::json request = {{"op", doctor::kDoctorOp}, {"check", "about"}};
-  facts.state = found.client->understands(request) ? kRunning : kOlder;
+  const auto about = doctor::agent_info(*found.client);
+  facts.state = !about && about.error().cause == Cause::kUnsupported ? kOlder : kRunning;
   if (facts.state == kOlder) return found;
-  P2P_ASSIGN(const nlohmann::json about, found.client->ask(request));
-  facts.version = about.at("version");
+  if (!about) return about.error();
+  facts.version = about->version;
   facts.own_version = kProgramVersion;
   facts.is_stopping = found.client->status().value("stopping", false);
-  found.config_file = about.at("config");
-  found.settings = about.value("settings", found.settings);
+  found.config_file = about->config_file;
+  found.settings = about->settings;
   return found;
 }
 
@@ -224,7 +227,7 @@ Status set_up_network(DoctorContext& context, bool listens) {
   P2P_ASSIGN(network.join, parse_join(options.gossip.join, {}));
   if (!listens) return {};
   P2P_ASSIGN(network.advertised, parse_advertised(options.advertised));
-  P2P_ASSIGN(network.listen, options.listen.empty() ? net::default_listen_endpoint()
+  P2P_ASSIGN(network.listen, options.listen.empty() ? node::default_listen_endpoint()
                                                     : parse_listen(options.listen));
   return {};
 }
@@ -240,16 +243,14 @@ Result<Findings> check_runtimes(const DoctorContext& context,
   std::vector<std::string> registries;
   for (const images::RegistryAddress& registry : images::public_registries())
     registries.push_back(registry.name);
-  // An agent without a mirror does not serve this op.
-  if (const auto images = agent ? agent->ask({{"op", "images"}}) : Error{}) {
+  if (const auto status = agent ? images::mirror_status(*agent) : Error{}) {
     facts.has_mirror = true;
-    P2P_ASSIGN(Endpoint listen, Endpoint::parse(images->at("mirror").get<std::string>()));
+    P2P_ASSIGN(Endpoint listen, Endpoint::parse(status->address));
     if (listen.address.is_any()) listen.address = *IpAddress::parse("127.0.0.1");
     mirror = listen.to_string();
-    registries =
-        images->value("registry_urls", images->at("registries").get<std::vector<std::string>>());
-    auto unasked = images->at("registries").get<std::vector<std::string>>();
-    for (const nlohmann::json& service : images->value("services", nlohmann::json::array())) {
+    registries = status->registry_urls;
+    auto unasked = status->registries;
+    for (const nlohmann::json& service : status->json.value("services", nlohmann::json::array())) {
       const std::string address = service.at("address");
       std::erase(unasked, address);
       if (service.at("state") != "down") continue;
@@ -259,7 +260,7 @@ Result<Findings> check_runtimes(const DoctorContext& context,
                         " failed: ", service.at("problem").get<std::string>()),
            "check that it is up, and the agent's DNS, proxy variables and certificates"});
     }
-    if (images->contains("services") && !unasked.empty())
+    if (status->json.contains("services") && !unasked.empty())
       findings.push_back({"registry", Level::kUnknown, "not_asked", "",
                           "not asked yet by this agent: " + absl::StrJoin(unasked, ", "),
                           "to test a registry, pull an image from it on this host"});
@@ -282,10 +283,28 @@ void start_own_http_check(Checkup& checkup, Duration timeout, bool reads_url, do
   });
 }
 
+// Finds nothing in a cluster that cannot have replicas.
+Result<Findings> check_replicas(const DoctorContext& context) {
+  if (!check_can_replicate(context.options, context.agent, false, replica::kHostsOp))
+    return Findings();
+  const auto listing = run_hosts_query(
+      {.with_requests = true,
+       .timeout_seconds = to_seconds(std::min(context.network.timeout, kPlannerTimeout))},
+      context.options, context.agent);
+  if (listing) return doctor::judge_replicas(listing->requests, listing->hosts, listing->cluster);
+  if (listing.error().code == ErrorCode::kInterrupted) return listing.error();
+  if (!context.agent) return Findings();
+  P2P_ASSIGN(const nlohmann::json own, replica::holder_status(*context.agent));
+  if (own.at("planners") != 0 || (own.at("space_bytes") == 0 && own.at("used_bytes") == 0))
+    return Findings();
+  return Findings{doctor::judge_no_planner(listing.error().message)};
+}
+
 void start_host_checks(Checkup& checkup, const DoctorContext& context) {
   const Duration timeout = context.network.timeout;
   checkup.start(
       "fuse", [] { return doctor::judge_fuse(doctor::probe_fuse()); }, timeout);
+  checkup.start("replicas", [&context] { return check_replicas(context); });
   if (context.agent) {
     checkup.start("tracker", [&context] { return context.findings_of("network"); });
     checkup.start("libcurl", [&context] { return context.findings_of("http"); });
@@ -435,7 +454,8 @@ Result<int> run_doctor(const DoctorOptions& options) {
   DoctorContext context{options};
   context.network.timeout = from_seconds(options.timeout_seconds);
   Checkup checkup(context.network.timeout);
-  const auto findings = read_answers([&] { return examine(options, checkup, context, source); });
+  const auto findings =
+      agent::read_answers([&] { return examine(options, checkup, context, source); });
   if (findings && options.json)
     for (const Finding& finding : *findings) print_json(finding);
   else if (findings)

@@ -2,16 +2,13 @@
 
 #include <algorithm>
 
-#include "absl/strings/match.h"
-#include "absl/strings/str_cat.h"
 #include "content/zeros.h"
 #include "doctor/agent_checks.h"
 #include "doctor/host_probes.h"
-#include "engine/trust.h"
+#include "engine/access.h"
 #include "engine/url_blob.h"
-#include "engine/url_listing.h"
+#include "engine/url_resolver.h"
 #include "origin/document.h"
-#include "origin/shown_url.h"
 #include "origin/url.h"
 #include "tools/p2p/names.h"
 
@@ -23,21 +20,19 @@ using doctor::Findings;
 using doctor::Level;
 
 // The errors of origin/ and release/ say what to do, so this only adds the next step.
-Finding source_failure(const char* check, const std::string& subject, const Error& error) {
+Finding source_failure(const char* check, const std::string& subject, const Error& error,
+                       bool has_release = false) {
   const bool is_origin = std::string_view(check) == "origin";
   Finding finding{check, Level::kProblem, "error", subject, error.message};
-  if (error.code == ErrorCode::kRefused &&
-      absl::StrContains(error.message, "certificate verification")) {
+  if (error.code == ErrorCode::kRefused && error.cause == Cause::kCertificate) {
     finding.cause = "denied";
     finding.advice = "`curl -v URL` shows the server's certificate, and its dates";
-  } else if (is_origin && error.code == ErrorCode::kUnreachable &&
-             !origin::is_connection_failure(error)) {
+  } else if (is_origin && error.cause == Cause::kServerBusy) {
     finding.cause = "busy";
     finding.advice =
         "the server responds, but is overloaded or limits requests; a fetch retries for "
         "--stall-timeout";
-  } else if (error.code == ErrorCode::kUsage &&
-             absl::StrContains(error.message, "`p2p releases`")) {
+  } else if (has_release && error.cause == Cause::kNotFound) {
     finding.cause = "invalid";
     finding.advice = "pass a --release that exists, or none for the last good one";
   } else if (error.code == ErrorCode::kRefused) {
@@ -194,11 +189,9 @@ Result<Findings> check_swarm(const DoctorContext& context, const DoctorSource& s
 }  // namespace
 
 Result<nlohmann::json> DoctorContext::ask(const char* check, nlohmann::json request) const {
-  request["op"] = doctor::kDoctorOp;
-  request["check"] = check;
   request["timeout"] = to_seconds(network.timeout);
   request["trackers"] = options.trackers;
-  return agent->ask(request);
+  return doctor::run_check(*agent, check, std::move(request));
 }
 
 Result<Findings> DoctorContext::findings_of(const char* check, nlohmann::json request) const {
@@ -221,7 +214,7 @@ Result<DoctorSource> resolve_for_doctor(const DoctorContext& context, const Sour
   if (resolved.error().code == ErrorCode::kInterrupted) return resolved.error();
   found.findings.push_back(source_failure(is_url ? "origin" : "source",
                                           is_url ? origin::shown_url(source.text) : "",
-                                          resolved.error()));
+                                          resolved.error(), source.release != 0));
   return found;
 }
 

@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "agent/job.h"
 #include "engine/local_engine.h"
 #include "tools/p2p/network_options.h"
 
@@ -25,30 +26,7 @@ struct SourceOptions {
 void add_source_options(CommandSpec& command, SourceOptions& options,
                         const std::string& variable_prefix);
 
-// A request, and who works on it.
-struct Job {
-  engine::Request request;
-  std::optional<agent::Client> agent;  // nothing: this process
-  // The command must not fail because of the agent: earlier releases ran it without one, or it
-  // reads a URL.
-  bool may_bypass_agent = false;
-  bool is_blob = false;  // its bytes are checked only when all are there
-  Time planned = net::Loop::now();
-  // While a URL is retried: the job as it was at its first failure.
-  std::shared_ptr<const Job> first_attempt = nullptr;
-  unsigned retries = 0;
-
-  std::vector<HostPort> members() const;
-  // Leaves the work to this process, and logs the reason.
-  void bypass_agent(const std::string& reason);
-  // After a failure before any output: bypasses the agent, if this process may do better.
-  bool retry_without_agent(const Error& failure);
-  // After a failure before any output: prepares another attempt, without the agent or after a
-  // pause, or returns the error to report. Blocks.
-  Status retry(const Error& failure);
-  // Adds what only the command knows to an engine's error.
-  Error explain(Error failure) const;
-};
+using agent::Job;
 
 // Resolves the source into `request`, and chooses the engine. Blocks.
 Result<Job> plan_job(const SourceOptions& source, engine::Request request,
@@ -74,6 +52,11 @@ struct FoundManifest {
 };
 // Blocks until it is found, or until Ctrl-C.
 Result<FoundManifest> fetch_manifest(Job job, const NetworkOptions& options);
+
+// Opens a request, and runs the loop until it fails or `on_open` calls `end`. Stops the engine.
+using EndRequest = std::function<void(const Status&)>;
+Status run_request(net::Loop& loop, engine::Engine& engine, engine::Request request,
+                   const std::function<void(engine::Handle&, const EndRequest& end)>& on_open);
 
 // Calls `handler` at the first SIGINT or SIGTERM. The second ends the process at once, whatever
 // hangs: the stores are sound after any death.

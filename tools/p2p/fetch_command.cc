@@ -60,7 +60,7 @@ void print_at_once(const nlohmann::json& json) {
   (void)flush_answer();
 }
 
-nlohmann::json to_json(const char* event, const net::FetchProgress& progress) {
+nlohmann::json to_json(const char* event, const engine::FetchProgress& progress) {
   nlohmann::json json = agent::progress_json(progress);
   json["event"] = event;
   return json;
@@ -175,19 +175,19 @@ class FetchRun {
     if (is_complete_) linger();
   }
 
-  void on_progress(const net::FetchProgress& progress) {
+  void on_progress(const engine::FetchProgress& progress) {
     if (!options_.json) return line_.on_progress(progress);
     if (is_due(next_progress_)) print_at_once(to_json("progress", progress));
   }
 
-  void on_waiting(const net::FetchWait& wait) {
+  void on_waiting(const engine::FetchWait& wait) {
     if (!options_.json) return line_.on_waiting(wait);
     nlohmann::json json = agent::wait_json(wait);
     json["event"] = "waiting";
     if (is_due(next_waiting_)) print_at_once(json);
   }
 
-  void on_complete(net::FetchProgress done) {
+  void on_complete(engine::FetchProgress done) {
     is_complete_ = true;
     if (options_.detach) {
       if (options_.json) print_json({{"event", "detached"}, {"id", handle_->content().hex()}});
@@ -311,8 +311,9 @@ Result<engine::Request> fetch_request(const FetchOptions& options) {
 
 Result<int> fetch(const FetchOptions& options) {
   P2P_ASSIGN(const engine::Request request, fetch_request(options));
-  AgentUse use = request.reads || request.older || !request.part.empty() ? AgentUse::kIfCompatible
-                                                                         : AgentUse::kIfRunning;
+  const bool is_plain = !request.reads && !request.older && request.part.empty() &&
+                        (options.limits.given_flags().empty() || demands_agent(options.agent));
+  AgentUse use = is_plain ? AgentUse::kIfRunning : AgentUse::kIfCompatible;
   if (options.store_only || options.detach || options.pin) use = AgentUse::kRequired;
   P2P_ASSIGN(Job job, plan_job(options.source, request, options, use));
   if (request.target && !job.agent) warn_of_no_effect("--copy", "without an agent");
@@ -329,7 +330,7 @@ Result<int> fetch(const FetchOptions& options) {
     if (fetched) return kOk;
     if (names_grant_port(options.agent) && !request.reads && !was_interrupted)
       P2P_TRY(await_agent_restart(job, options.agent, fetched.error()));
-    else if (was_open)
+    else if (was_open || was_interrupted)
       return job.explain(fetched.error());
     else
       P2P_TRY(job.retry(fetched.error()));
@@ -386,16 +387,7 @@ void add_fetch(CommandSpec& app, Run& run) {
   command->add_flag("--pin", options->pin, "Protect the content from eviction until `p2p unpin`")
       ->envname("P2P_PIN")
       ->group(FlagGroup::kAgent);
-  command
-      ->add_enum("--copy", options->copy,
-                 "How to copy out of the agent's store: clone (reflinks), link (read-only hard "
-                 "links), copy, or auto: a clone if the file system can, else a copy",
-                 {{"auto", CopyMode::kAuto},
-                  {"clone", CopyMode::kClone},
-                  {"copy", CopyMode::kCopy},
-                  {"link", CopyMode::kLink}})
-      ->from_environment()
-      ->group(FlagGroup::kWriting);
+  add_copy_option(*command, options->copy);
   command
       ->add_flag("--overwrite", options->overwrite,
                  "Replace an existing target; only a folder replaces a folder")

@@ -11,7 +11,6 @@
 #include "net/log.h"
 #include "net/loop.h"
 #include "net/terminal_text.h"
-#include "net/text_width.h"
 #include "tools/p2p/table_text.h"
 
 namespace p2p::cli {
@@ -27,7 +26,7 @@ constexpr std::size_t kLogColumns = 1000;
 // "100.0 %", "  1.05 MB/s" and "  59 s left".
 constexpr std::size_t kWidestShare = 7, kWidestRate = 11, kWidestTime = 11;
 
-std::string share_of(const net::FetchProgress& progress) {
+std::string share_of(const engine::FetchProgress& progress) {
   const double whole = static_cast<double>(progress.bytes_total);
   const double percent =
       progress.bytes_total == 0 ? 100 : 100 * static_cast<double>(progress.bytes_verified) / whole;
@@ -36,14 +35,14 @@ std::string share_of(const net::FetchProgress& progress) {
 
 }  // namespace
 
-void FetchLine::on_progress(const net::FetchProgress& progress) {
+void FetchLine::on_progress(const engine::FetchProgress& progress) {
   share_ = share_of(progress);
   const bool waits = progress.rate <= 0 && net::Loop::now() < waits_until_;
   if (!waits) told_.clear();
   line_.draw(waits ? wait_ : progress_text(progress, line_.columns()));
 }
 
-void FetchLine::on_waiting(const net::FetchWait& wait) {
+void FetchLine::on_waiting(const engine::FetchWait& wait) {
   const Time now = net::Loop::now();
   if (now >= waits_until_) waits_since_ = now;
   waits_until_ = now + kWaitShown;
@@ -56,18 +55,19 @@ void FetchLine::on_waiting(const net::FetchWait& wait) {
   line_.draw(wait_);
 }
 
-std::string wait_text(const net::FetchWait& wait, const std::string& share, std::size_t columns) {
+std::string wait_text(const engine::FetchWait& wait, const std::string& share,
+                      std::size_t columns) {
   const std::string before = share.empty() ? "" : share + "  ";
   const std::size_t left = columns - std::min(columns, net::text_width(before));
   const std::string text = wait.text(left);
   return net::text_width(text) <= left ? before + text : wait.text(columns);
 }
 
-std::string progress_text(const net::FetchProgress& progress, std::size_t columns) {
+std::string progress_text(const engine::FetchProgress& progress, std::size_t columns) {
   const std::uint64_t left = progress.bytes_total - progress.bytes_verified;
   const std::string share = share_of(progress), rate = "  " + format_rate(progress.rate);
   const std::string of_all = " of " + format_bytes(progress.bytes_total);
-  const std::string peers = "  " + counted(progress.peers, "peer", "peers");
+  const std::string peers = "  " + counted(progress.peers, "peer");
   std::string time;
   if (progress.rate > 0)
     time =
@@ -92,7 +92,7 @@ std::string progress_text(const net::FetchProgress& progress, std::size_t column
 }
 
 std::string part_text(std::size_t entries, std::size_t of, std::uint64_t bytes) {
-  return absl::StrCat(entries, " of ", counted(of, "file", "files"), ", ", format_bytes(bytes));
+  return absl::StrCat(entries, " of ", counted(of, "file"), ", ", format_bytes(bytes));
 }
 
 std::string update_text(const UpdateCounts& counts) {
@@ -104,7 +104,7 @@ std::string update_text(const UpdateCounts& counts) {
   return absl::StrJoin(changes, ", ");
 }
 
-std::string done_text(const net::FetchProgress& progress) {
+std::string done_text(const engine::FetchProgress& progress) {
   const std::uint64_t came = progress.bytes_fetched + progress.bytes_origin;
   if (progress.updated == UpdateCounts()) return progress.path.string() + " is up to date";
   if (progress.updated)
@@ -130,7 +130,7 @@ std::string done_text(const net::FetchProgress& progress) {
   if (format_bytes(came) != format_bytes(part ? part->bytes : progress.bytes_total))
     absl::StrAppend(&text, "; downloaded ", format_bytes(came));
   absl::StrAppend(&text, " (", format_rate(static_cast<double>(came) / seconds), ") from ",
-                  net::sources_text(progress));
+                  engine::sources_text(progress));
   const std::uint64_t resumed =
       progress.bytes_reused -
       std::min(progress.bytes_reused, progress.bytes_older + progress.bytes_zero);

@@ -3,14 +3,11 @@
 
 #include <memory>
 #include <nlohmann/json.hpp>
-#include <optional>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "base/exit_code.h"
 #include "os/service_notify.h"
 #include "release/follower.h"
-#include "tools/p2p/agent_answer.h"
 #include "tools/p2p/deploy_options.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/flag_warnings.h"
@@ -56,9 +53,10 @@ InstallOptions deciding_options(InstallOptions options) {
 // A report is repeated, but printed only if it has changed.
 std::function<void(const HostReport&)> report_printer() {
   return [last = nlohmann::json()](const HostReport& report) mutable {
-    const nlohmann::json event = {
+    nlohmann::json event = {
         {"event", "state"},    {"release", report.number},   {"state", state_text(report)},
         {"runs", report.runs}, {"canary", report.is_canary}, {"why", report.why}};
+    if (event["state"] == "failed") event["cause"] = json_cause(kRolloutFailed);
     if (std::exchange(last, event) != event) print_json_event(event);
   };
 }
@@ -81,14 +79,13 @@ Result<int> follow(const FollowOptions& options) {
   config.backend = *std::move(backend);
   const auto agent = config.backend.engine_agent();
   if (agent && config.zone.empty()) {
-    P2P_ASSIGN(config.zone,
-               read_answers([&] { return parse_zone(agent->status().value("zone", "")); }));
+    P2P_ASSIGN(config.zone, parse_zone(agent->status().value("zone", "")));
   }
   P2P_ASSIGN(config.open_session, name_sessions(options, agent));
   config.deploy = options.for_deployment();
   config.deploy.command_options = {follower_child(), from_seconds(options.then_timeout_seconds),
                                    release::CommandOptions::Output::kCopy};
-  config.deploy.restores = config.deploy.unpins_for_room = true;
+  config.deploy.restores = config.deploy.unpins_for_space = true;
   config.check = options.check;
   config.check_interval = from_seconds(options.check_interval_seconds);
   config.rolls_back = options.rolls_back;
@@ -96,13 +93,14 @@ Result<int> follow(const FollowOptions& options) {
   if (options.json) config.on_report = report_printer();
 
   net::Loop loop;
-  P2P_ASSIGN(const auto engine, make_engine(loop, options, agent, link.members));
-  config.backend.engine = [&] { return engine.get(); };
+  BackendEngines engines(loop, options);
+  engines.connect(config.backend, link.members);
+  P2P_TRY(config.backend.engine());
   release::Follower follower(loop, std::move(folder), std::move(config));
   net::Timer exit_timer(loop, [&] { loop.stop(); });
   on_interrupt(loop, [&] {
     const Time has_left = net::Loop::now() + follower.stop();
-    engine->stop({}, [&exit_timer, has_left] { exit_timer.arm(has_left); });
+    engines.stop({}, [&exit_timer, has_left] { exit_timer.arm(has_left); });
   });
   loop.run();
   return kOk;

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "net/log.h"
 #include "node/member_state.h"
 #include "node/node.h"
 #include "node/observer.h"
@@ -13,14 +14,14 @@
 namespace p2p::cli {
 namespace {
 
-Result<net::GossipConfig> config_of(const std::vector<std::string>& join,
-                                    const std::vector<HostPort>& of_link, const Keyring& keys) {
-  net::GossipConfig config;
+Result<node::GossipConfig> config_of(const std::vector<std::string>& join,
+                                     const std::vector<HostPort>& of_link, const Keyring& keys) {
+  node::GossipConfig config;
   P2P_ASSIGN(config.join, parse_join(join, of_link));
   config.keys = keys;
   config.is_closed = !config.keys.empty();
   if (!config.is_closed) config.keys = Keyring::of({open_tracker_key()}).value();
-  config.listen = net::default_listen_endpoint();
+  config.listen = node::default_listen_endpoint();
   return config;
 }
 
@@ -64,33 +65,36 @@ Result<std::optional<Membership>> membership_of(const GossipOptions& options,
   Membership membership;
   P2P_ASSIGN(const Keyring keys, read_cluster_keys(cluster_key));
   P2P_ASSIGN(membership.config, config_of(options.join, of_link, keys));
-  net::GossipConfig& config = membership.config;
+  node::GossipConfig& config = membership.config;
   if (!options.gossip.empty()) {
     P2P_ASSIGN(config.listen, parse_place("--gossip", options.gossip));
   }
   if (advertised) config.advertised = Endpoint{*advertised, config.listen.port};
-  P2P_ASSIGN(const net::MemberState state, net::open_member_state(config.listen.port));
+  const auto kept = node::open_member_state(config.listen.port);
+  if (!kept)
+    net::log_warn(kept.error().message + "; joining with a new identity that is not saved");
+  const node::MemberState state = kept ? *kept : node::passing_member();
   membership.identity = state.identity;
   config.epoch = state.epoch;
   config.known = state.known;
   if (!state.known_file.empty()) {
     config.keep = [file = state.known_file](const std::vector<Endpoint>& members) {
-      net::keep_known(file, members);
+      node::keep_known(file, members);
     };
     config.renew = [file = state.identity_file] {
-      const net::MemberState renewed = net::renewed_member(file);
+      const node::MemberState renewed = node::renewed_member(file);
       return gossip::MemberKey{renewed.identity.public_key, renewed.epoch};
     };
   }
   return std::optional(std::move(membership));
 }
 
-Result<net::GossipConfig> observer_of(const std::vector<std::string>& join,
-                                      const std::vector<HostPort>& of_link, const Keyring& keys) {
+Result<node::GossipConfig> observer_of(const std::vector<std::string>& join,
+                                       const std::vector<HostPort>& of_link, const Keyring& keys) {
   P2P_ASSIGN(std::vector<HostPort> members, parse_join(join, of_link));
   if (members.empty())
     return Error{ErrorCode::kUsage, "--join is required: the HOST:PORT of a cluster member"};
-  return net::observer_config(keys, std::move(members), {});
+  return node::observer_config(keys, std::move(members), {});
 }
 
 }  // namespace p2p::cli

@@ -25,7 +25,7 @@ Result<std::vector<HostPort>> parse_join(const std::vector<std::string>& texts,
 void add_gossip_options(CommandSpec& command, GossipOptions& options);
 
 struct Membership {
-  net::GossipConfig config;
+  node::GossipConfig config;
   KeyPair identity;
 };
 
@@ -39,7 +39,7 @@ Result<std::optional<Membership>> membership_of(const GossipOptions& options,
 
 // The same for who only looks on; an empty ring for an open cluster.
 // kUsage where nobody is named.
-Result<net::GossipConfig> observer_of(const std::vector<std::string>& join,
-                                      const std::vector<HostPort>& of_link, const Keyring& keys);
+Result<node::GossipConfig> observer_of(const std::vector<std::string>& join,
+                                       const std::vector<HostPort>& of_link, const Keyring& keys);
 
 }  // namespace p2p::cli

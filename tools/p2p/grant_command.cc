@@ -2,9 +2,8 @@
 #include <nlohmann/json.hpp>
 
 #include "agent/grant.h"
-#include "base/exit_code.h"
+#include "agent/grant_service.h"
 #include "os/key_file.h"
-#include "tools/p2p/agent_answer.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/network_options.h"
@@ -25,10 +24,10 @@ Result<Link> grant_of(const Link& link, const GrantOptions& options) {
     return agent::make_grant(link, keys);
   }
   if (options.agent.socket.empty() && !agent_listens(options.agent))
-    return Error{ErrorCode::kUsage, "no agent runs on this host; pass --cluster-key FILE"};
+    return Error{ErrorCode::kUsage, "no agent runs on this host; pass --cluster-key FILE",
+                 Cause::kNoAgent};
   P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
-  P2P_ASSIGN(const auto response, agent.ask({{"op", "grant"}, {"link", link.to_string()}}));
-  return read_answers([&] { return Link::parse(response.at("grant").get<std::string>()); });
+  return agent::request_grant(agent, link);
 }
 
 Result<int> print_grant(const GrantOptions& options) {

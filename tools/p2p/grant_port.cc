@@ -1,7 +1,5 @@
 #include "tools/p2p/grant_port.h"
 
-#include <nlohmann/json.hpp>
-
 #include "absl/strings/str_cat.h"
 #include "net/log.h"
 #include "origin/url.h"
@@ -22,11 +20,13 @@ Status check_granted_flags(const SourceOptions& source, const engine::Request& r
         std::pair(request.older != nullptr, "--from")})
     if (is_given)
       return Error{ErrorCode::kUsage,
-                   absl::StrCat(flag, " needs the agent's own socket, not its grant port")};
+                   absl::StrCat(flag, " needs the agent's own socket, not its grant port"),
+                   Cause::kUnsupported};
   if (origin::is_url(source.text))
     return Error{ErrorCode::kUsage,
                  "the agent's grant port takes no URLs; seed the files, and pass the link that "
-                 "`p2p grant` prints"};
+                 "`p2p grant` prints",
+                 Cause::kUnsupported};
   for (const char* flag :
        {"--tracker", "--cluster-key", "--listen", "--gossip", "--join", "--zone", "--up-limit",
         "--down-limit", "--peer-up-limit", "--peer-down-limit", "--copy", "--release", "--sha256"})

@@ -1,78 +1,90 @@
 #include "tools/p2p/image_replication.h"
 
+#include <nlohmann/json.hpp>
+#include <set>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "images/address.h"
+#include "absl/strings/str_split.h"
+#include "agent/store_client.h"
+#include "base/units.h"
+#include "images/image_manifest.h"
 #include "images/image_service.h"
-#include "tools/p2p/image_request.h"
-#include "tools/p2p/origin_replication.h"
+#include "images/logins.h"
 
 namespace p2p::cli {
 namespace {
 
-// Runs the op "images_hold" in the agent, or in this process.
-class ImageRead : public OriginRead {
- public:
-  ImageRead(const nlohmann::json& request, const std::optional<agent::Client>& agent,
-            const ReadContext& context)
-      : image_(request.at("image").get<std::string>()), on_read_(context.on_read) {
-    tell_ = [this, &loop = context.loop](const Result<nlohmann::json>& event) {
-      loop.post(lifetime_.guard([this, event] { on_event(event); }));
-    };
-    if (context.local != nullptr)
-      session_ = service_.emplace(*context.local).hold(request, tell_);
-    else if (auto started = agent->start(context.loop, request, tell_))
-      connection_ = *std::move(started);
-    else
-      tell_(started.error());
-  }
-
-  void interrupt() override { tell_(Error{ErrorCode::kInterrupted, "interrupted"}); }
-
- private:
-  void on_event(const Result<nlohmann::json>& event) {
-    if (event && event->at("event") == "progress")
-      return line_.draw(image_progress_text(image_, *event));
-    line_.wipe();
-    const auto on_read = on_read_;  // it may destroy this
-    if (!event) return on_read(event);
-    on_read(nlohmann::json{{"stored", event->at("stored")}, {"resolved", event->at("resolved")}});
-  }
-
-  const std::string image_;
-  const decltype(ReadContext::on_read) on_read_;
-  ProgressLine line_;
-  agent::Tell tell_;
-  std::optional<images::ImageService> service_;
-  std::unique_ptr<agent::Session> session_;
-  std::unique_ptr<agent::Connection> connection_;
-  engine::Lifetime lifetime_;
-};
+std::function<void()> read_image(const images::ImagePull& request, const ReadContext& context) {
+  const auto line = std::make_shared<ProgressLine>();
+  const auto on_progress = [line, image = request.image](const nlohmann::json& event) {
+    line->draw(image_progress_text(image, event));
+  };
+  const auto on_held = [line, context](const Result<images::HeldImage>& held) {
+    line->wipe();
+    if (!held) return context.on_read(held.error());
+    context.order.stored = held->contents;
+    context.order.image_resolved = held->resolved;
+    context.on_read({});
+  };
+  const std::shared_ptr call = images::hold_image(context.callee, request, on_progress, on_held);
+  return [call] { call->interrupt(); };
+}
 
 // The layers in a store have the name of their image, and do not count.
 Result<bool> names_a_content(const agent::Client& agent, const std::string& text) {
-  P2P_ASSIGN(const nlohmann::json listed, agent.ask({{"op", "list"}}));
-  for (const nlohmann::json& entry : listed.at("contents")) {
-    if (entry.at("name") != text && entry.at("source") != text) continue;
-    const auto found = agent.ask({{"op", "find"}, {"id", entry.at("id")}});
-    if (found && !found->at("blob").get<bool>()) return true;
+  P2P_ASSIGN(const auto listed, agent::list_contents(agent));
+  for (const engine::ListedContent& entry : listed) {
+    if (entry.name != text && entry.source != text) continue;
+    if (const auto found = agent::find_content(agent, entry.id); found && !found->is_blob)
+      return true;
   }
   return false;
 }
 
 // Each choice of platforms is a request of its own.
-nlohmann::json named_for_image(nlohmann::json request, const images::ImageName& image,
-                               const std::vector<std::string>& platforms) {
-  std::string name = image.to_string();
-  for (const std::string& platform : platforms) absl::StrAppend(&name, " --platform ", platform);
-  request["key"] = name;
-  request["name"] = name;
-  request["image"] = true;
-  return request;
+replica::ReplicateOrder named_for_image(replica::ReplicateOrder order,
+                                        const images::ImageName& image,
+                                        const std::vector<std::string>& platforms) {
+  order.name = image.to_string();
+  for (const std::string& platform : platforms)
+    absl::StrAppend(&order.name, " --platform ", platform);
+  order.key = order.name;
+  order.image_resolved = 0;
+  return order;
 }
 
 }  // namespace
+
+void add_platform_option(CommandSpec& command, std::vector<std::string>& platforms,
+                         std::string_view variable) {
+  command
+      .add_option("--platform", platforms,
+                  "For an image: the platform, like linux/arm64, or all; this host's by default")
+      ->envname(variable)
+      ->type_name("PLATFORM")
+      ->group(FlagGroup::kSelection);
+}
+
+Result<std::vector<std::string>> platform_names(const std::vector<std::string>& values) {
+  std::set<std::string> names;
+  bool has_all = false;
+  for (const std::string& value : values)
+    for (const absl::string_view text : absl::StrSplit(value, ',')) {
+      has_all |= text == images::kAllPlatforms;
+      const auto platform = images::parse_platform(std::string(text));
+      if (!platform) return Error{ErrorCode::kUsage, "--platform: " + platform.error().message};
+      names.insert(platform->to_string());
+    }
+  if (has_all) names = {images::kAllPlatforms};
+  return std::vector<std::string>(names.begin(), names.end());
+}
+
+std::string image_progress_text(const std::string& image, const nlohmann::json& event) {
+  const auto number = [&](const char* key) { return event.at(key).get<std::uint64_t>(); };
+  return absl::StrCat(image, "  ", number("blobs"), " of ", number("blobs_total"), " blobs  ",
+                      format_bytes(number("bytes")), " of ", format_bytes(number("bytes_total")));
+}
 
 Result<std::optional<images::ImageName>> image_named(const std::string& text,
                                                      const ImageChoice& choice,
@@ -91,36 +103,34 @@ Result<std::optional<images::ImageName>> image_named(const std::string& text,
 Result<nlohmann::json> replicate_image(const images::ImageName& image, const ImageChoice& choice,
                                        const NetworkOptions& options,
                                        const std::optional<agent::Client>& agent,
-                                       nlohmann::json request, const TimeLimit& limit,
+                                       replica::ReplicateOrder order, const TimeLimit& limit,
                                        const OnReplicaEvent& on_event) {
   P2P_ASSIGN(const std::vector<std::string> platforms, platform_names(choice.platforms));
-  nlohmann::json hold = {
-      {"op", images::kImagesHoldOp}, {"image", image.to_string()}, {"platforms", platforms}};
+  images::ImagePull hold{image.to_string(), platforms};
   for (const std::string& text : choice.registries) {
     const auto registry = images::parse_registry_address(text);
     if (!registry) return Error{ErrorCode::kUsage, "--registry: " + registry.error().message};
-    if (registry->name == image.registry) hold["registry"] = text;
+    if (registry->name == image.registry) hold.registry = text;
   }
-  if (agent) P2P_TRY(agent->understands(hold));
-  add_login(hold, image, limit.deadline());
+  if (agent) P2P_TRY(images::check_can_hold(*agent, hold));
+  hold.login = images::find_login(image, limit.deadline());
   if (limit.has_passed()) return limit.timed_out("the credential helper is still running");
-  return replicate_origin(options, agent, named_for_image(std::move(request), image, platforms),
-                          limit, on_event, [&](const ReadContext& context) {
-                            return std::make_unique<ImageRead>(hold, agent, context);
-                          });
+  return replicate_origin(options, agent, named_for_image(std::move(order), image, platforms),
+                          limit, on_event,
+                          [&](const ReadContext& context) { return read_image(hold, context); });
 }
 
 Result<nlohmann::json> withdraw_image(const std::string& text, const images::ImageName& image,
                                       const ImageChoice& choice, const NetworkOptions& options,
                                       const std::optional<agent::Client>& agent,
-                                      nlohmann::json request) {
+                                      replica::ReplicateOrder order) {
   P2P_ASSIGN(const std::vector<std::string> platforms, platform_names(choice.platforms));
-  auto done = call_replicas(named_for_image(request, image, platforms), options, agent);
+  auto done = run_order(named_for_image(order, image, platforms), options, agent);
   if (!done || done->at("was_requested") == true || !platforms.empty() || text == image.to_string())
     return done;
   // The request of a content that this host does not have may be named like "build:42".
-  request["text"] = text;
-  auto by_name = call_replicas(std::move(request), options, agent);
+  order.text = text;
+  auto by_name = run_order(std::move(order), options, agent);
   return !by_name && by_name.error().code == ErrorCode::kUsage ? done : by_name;
 }
 

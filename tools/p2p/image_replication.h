@@ -1,15 +1,24 @@
-// The part of `p2p replicate` for images.
+// The requests for an image that `p2p images fetch` and `p2p replicate` send to an agent.
 #pragma once
 
+#include <nlohmann/json_fwd.hpp>
 #include <optional>
 #include <string>
 #include <vector>
 
 #include "images/name.h"
+#include "tools/p2p/commands.h"
+#include "tools/p2p/origin_replication.h"
 #include "tools/p2p/replica_call.h"
-#include "tools/p2p/time_limit.h"
 
 namespace p2p::cli {
+
+void add_platform_option(CommandSpec& command, std::vector<std::string>& platforms,
+                         std::string_view variable);
+// The values of --platform in one spelling and order. Empty if there is none.
+Result<std::vector<std::string>> platform_names(const std::vector<std::string>& values);
+
+std::string image_progress_text(const std::string& image, const nlohmann::json& event);
 
 // The values of --platform and --registry.
 struct ImageChoice {
@@ -21,16 +30,16 @@ Result<std::optional<images::ImageName>> image_named(const std::string& text,
                                                      const ImageChoice& choice,
                                                      const std::optional<agent::Client>& agent);
 
-// Both block. `request` is the op "replicate" without its data.
+// Both block. `order` has no data yet.
 Result<nlohmann::json> replicate_image(const images::ImageName& image, const ImageChoice& choice,
                                        const NetworkOptions& options,
                                        const std::optional<agent::Client>& agent,
-                                       nlohmann::json request, const TimeLimit& limit,
+                                       replica::ReplicateOrder order, const TimeLimit& limit,
                                        const OnReplicaEvent& on_event);
 // `text` is the image as it was typed.
 Result<nlohmann::json> withdraw_image(const std::string& text, const images::ImageName& image,
                                       const ImageChoice& choice, const NetworkOptions& options,
                                       const std::optional<agent::Client>& agent,
-                                      nlohmann::json request);
+                                      replica::ReplicateOrder order);
 
 }  // namespace p2p::cli

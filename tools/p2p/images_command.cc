@@ -4,15 +4,14 @@
 
 #include "absl/strings/str_cat.h"
 #include "agent/json_line.h"
-#include "base/exit_code.h"
 #include "base/units.h"
 #include "engine/report.h"
 #include "images/image_service.h"
+#include "images/logins.h"
 #include "images/setup/runtime_setup.h"
 #include "net/terminal_text.h"
-#include "tools/p2p/agent_answer.h"
 #include "tools/p2p/commands.h"
-#include "tools/p2p/image_request.h"
+#include "tools/p2p/image_replication.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/network_options.h"
 #include "tools/p2p/pod.h"
@@ -70,47 +69,36 @@ std::string downloads_line(const nlohmann::json& status) {
 
 Result<int> show_images(const ImagesCommandOptions& options) {
   P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
-  auto response = agent.ask({{"op", "images"}});
-  // Only an agent with a mirror serves this request.
-  if (!response && response.error().code == ErrorCode::kUsage &&
-      agent.understands({{"op", "images"}}))
-    return Error{ErrorCode::kUsage,
-                 "this host's agent has no mirror; start it with --images ADDR:PORT"};
-  P2P_ASSIGN(nlohmann::json answer, std::move(response));
-  return read_answers([&]() -> Result<int> {
-    const auto registries = answer.at("registries").get<std::vector<std::string>>();
-    const std::string mirror = answer.at("mirror");
-    P2P_ASSIGN(
-        const images::setup::MirrorSetup setup,
-        images::setup::parse_mirror_setup(mirror, answer.value("registry_urls", registries)));
-    const std::vector<images::setup::RuntimeStatus> runtimes =
-        images::setup::runtime_status("/", setup);
-    if (options.json) {
-      answer.erase("event");
-      for (const images::setup::RuntimeStatus& runtime : runtimes)
-        answer["runtimes"].push_back({{"runtime", std::string(name_of(runtime.runtime))},
-                                      {"set_up", runtime.is_set_up},
-                                      {"status", runtime.sentence}});
-      print_json(answer);
-      return kOk;
-    }
-    print(absl::StrCat("mirror     ", mirror, ", for ", registries.size(),
-                       registries.size() == 1 ? " registry\n" : " registries\n"));
+  P2P_ASSIGN(images::MirrorStatus mirror, images::mirror_status(agent));
+  nlohmann::json& answer = mirror.json;
+  P2P_ASSIGN(const auto setup,
+             images::setup::parse_mirror_setup(mirror.address, mirror.registry_urls));
+  const std::vector<images::setup::RuntimeStatus> runtimes =
+      images::setup::runtime_status("/", setup);
+  if (options.json) {
     for (const images::setup::RuntimeStatus& runtime : runtimes)
-      print(absl::StrCat(std::string(name_of(runtime.runtime)), ": ", runtime.sentence, "\n"));
-    if (runtimes.empty() && is_in_pod())
-      print(absl::StrCat("runtime    the node's is not visible from this pod; ", kPodRuntimeAdvice,
-                         "\n"));
-    else if (runtimes.empty())
-      print("runtime    no containerd, Podman, CRI-O or Docker is visible from here\n");
-    print(absl::StrCat("requests   ", agent::json_line(answer.at("requests")), ", ",
-                       answer.value("forwarded", std::uint64_t{0}), " forwarded past the store; ",
-                       format_bytes(answer.at("bytes").get<std::uint64_t>()), " sent\n"));
-    print(downloads_line(agent.status()));
-    print(service_lines(answer));
-    print_images(answer.at("images"));
+      answer["runtimes"].push_back({{"runtime", std::string(name_of(runtime.runtime))},
+                                    {"set_up", runtime.is_set_up},
+                                    {"status", runtime.sentence}});
+    print_json(answer);
     return kOk;
-  });
+  }
+  print(absl::StrCat("mirror     ", mirror.address, ", for ",
+                     counted(mirror.registries.size(), "registry", "registries"), "\n"));
+  for (const images::setup::RuntimeStatus& runtime : runtimes)
+    print(absl::StrCat(std::string(name_of(runtime.runtime)), ": ", runtime.sentence, "\n"));
+  if (runtimes.empty() && is_in_pod())
+    print(absl::StrCat("runtime    the node's is not visible from this pod; ", kPodRuntimeAdvice,
+                       "\n"));
+  else if (runtimes.empty())
+    print("runtime    no containerd, Podman, CRI-O or Docker is visible from here\n");
+  print(absl::StrCat("requests   ", agent::json_line(answer.at("requests")), ", ",
+                     answer.value("forwarded", std::uint64_t{0}), " forwarded past the store; ",
+                     format_bytes(answer.at("bytes").get<std::uint64_t>()), " sent\n"));
+  print(downloads_line(agent.status()));
+  print(service_lines(answer));
+  print_images(answer.at("images"));
+  return kOk;
 }
 
 Result<int> fetch_image(const ImagesCommandOptions& options) {
@@ -121,24 +109,19 @@ Result<int> fetch_image(const ImagesCommandOptions& options) {
     line.draw(image_progress_text(options.image, answer));
   };
   P2P_ASSIGN(const images::ImageName image, images::parse_image_name(options.image));
-  P2P_ASSIGN(const std::vector<std::string> platforms, platform_names(options.platforms));
-  nlohmann::json request = {{"op", images::kImagesFetchOp}, {"image", options.image}};
-  if (!platforms.empty()) request["platforms"] = platforms;
-  // An older agent still gets a public image.
-  if (agent.understands({{"op", images::kImagesFetchOp}, {"login", nullptr}}))
-    add_login(request, image);
-  P2P_ASSIGN(const nlohmann::json answer, agent.ask(request, show_progress));
+  images::ImagePull request{options.image, {}};
+  P2P_ASSIGN(request.platforms, platform_names(options.platforms));
+  if (images::takes_logins(agent)) request.login = images::find_login(image, kNever);
+  P2P_ASSIGN(const nlohmann::json answer, images::fetch_image(agent, request, show_progress));
   line.wipe();
-  return read_answers([&]() -> Result<int> {
-    if (options.json)
-      print_json(answer);
-    else
-      print(absl::StrCat("fetched ", answer.at("image").get<std::string>(), ": ",
-                         format_bytes(answer.at("bytes").get<std::uint64_t>()), " in ",
-                         counted(answer.at("blobs"), "blob", "blobs"), ", ",
-                         answer.at("digest").get<std::string>(), "\n"));
-    return kOk;
-  });
+  if (options.json)
+    print_json(answer);
+  else
+    print(absl::StrCat("fetched ", answer.at("image").get<std::string>(), ": ",
+                       format_bytes(answer.at("bytes").get<std::uint64_t>()), " in ",
+                       counted(answer.at("blobs"), "blob", "blobs"), ", ",
+                       answer.at("digest").get<std::string>(), "\n"));
+  return kOk;
 }
 
 }  // namespace

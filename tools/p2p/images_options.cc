@@ -40,7 +40,7 @@ Result<std::optional<images::MirrorConfig>> mirror_config(const ImagesOptions& o
   if (!options.registries.empty()) config.registries.clear();
   for (const std::string& text : options.registries) {
     auto registry = images::parse_registry_address(text);
-    if (!registry) return Error{registry.error().code, "--registry: " + registry.error().message};
+    if (!registry) return registry.error().prefixed("--registry: ");
     config.registries.push_back(*std::move(registry));
   }
   if (!options.hub.empty()) {

@@ -1,5 +1,6 @@
 #include "tools/p2p/json_output.h"
 
+#include <algorithm>
 #include <nlohmann/json.hpp>
 
 #include "agent/json_line.h"
@@ -19,9 +20,17 @@ void print_json_event(const nlohmann::json& event) {
   print_or_warn(agent::json_line(event) + "\n");
 }
 
-void print_json_error(int exit_code, const std::string& message) {
+std::string_view json_cause(ExitCode code, Cause cause) {
+  if (cause != Cause::kUnknown) return cause_name(cause);
+  return std::ranges::find(kExitMeanings, code, &ExitMeaning::code)->name;
+}
+
+void print_json_error(ExitCode code, const std::string& message, Cause cause) {
   if (!origins().prints_json) return;
-  print_json({{"event", "error"}, {"exit_code", exit_code}, {"message", redact_secrets(message)}});
+  print_json({{"event", "error"},
+              {"exit_code", static_cast<int>(code)},
+              {"cause", json_cause(code, cause)},
+              {"message", redact_secrets(message)}});
 }
 
 }  // namespace p2p::cli

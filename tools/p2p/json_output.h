@@ -5,6 +5,7 @@
 #include <string>
 #include <string_view>
 
+#include "base/exit_code.h"
 #include "tools/p2p/parser/command_spec.h"
 
 namespace p2p::cli {
@@ -22,6 +23,8 @@ void print_json(const nlohmann::json& object);
 // As print_or_warn(), for a command that goes on running.
 void print_json_event(const nlohmann::json& event);
 // Prints the event "error" if the command runs with --json.
-void print_json_error(int exit_code, const std::string& message);
+void print_json_error(ExitCode code, const std::string& message, Cause cause = Cause::kUnknown);
+// The value of a failure's key "cause". Without a Cause, it is the name of the exit code.
+std::string_view json_cause(ExitCode code, Cause cause = Cause::kUnknown);
 
 }  // namespace p2p::cli

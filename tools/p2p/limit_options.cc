@@ -1,5 +1,6 @@
 #include "tools/p2p/limit_options.h"
 
+#include <array>
 #include <cmath>
 
 #include "absl/strings/str_cat.h"
@@ -7,6 +8,23 @@
 
 namespace p2p::cli {
 namespace {
+
+struct LimitFlag {
+  const char* name;
+  std::string LimitOptions::*text;
+  std::uint64_t net::BandwidthLimits::*rate;
+  const char* help;
+};
+constexpr std::array<LimitFlag, 4> kLimitFlags = {{
+    {"--up-limit", &LimitOptions::up, &net::BandwidthLimits::up,
+     "Total upload bandwidth limit, like 10MB/s or 80Mbit/s; 0 for none"},
+    {"--down-limit", &LimitOptions::down, &net::BandwidthLimits::down,
+     "Total download bandwidth limit"},
+    {"--peer-up-limit", &LimitOptions::peer_up, &net::BandwidthLimits::peer_up,
+     "Upload bandwidth limit per peer"},
+    {"--peer-down-limit", &LimitOptions::peer_down, &net::BandwidthLimits::peer_down,
+     "Download bandwidth limit per peer"},
+}};
 
 Result<std::uint64_t> parse_limit(const std::string& flag, const std::string& text) {
   if (text.empty()) return std::uint64_t{0};
@@ -24,36 +42,23 @@ Result<std::uint64_t> parse_limit(const std::string& flag, const std::string& te
 
 std::vector<std::string> LimitOptions::given_flags() const {
   std::vector<std::string> flags;
-  if (!up.empty()) flags.push_back("--up-limit");
-  if (!down.empty()) flags.push_back("--down-limit");
-  if (!peer_up.empty()) flags.push_back("--peer-up-limit");
-  if (!peer_down.empty()) flags.push_back("--peer-down-limit");
+  for (const LimitFlag& flag : kLimitFlags)
+    if (!(this->*flag.text).empty()) flags.emplace_back(flag.name);
   return flags;
 }
 
 void add_limit_options(CommandSpec& command, LimitOptions& options) {
-  add_flag_option(command, "--up-limit", options.up,
-                  "Total upload bandwidth limit, like 10MB/s or 80Mbit/s; 0 for none")
-      ->type_name("RATE")
-      ->group(FlagGroup::kLimits);
-  add_flag_option(command, "--down-limit", options.down, "Total download bandwidth limit")
-      ->type_name("RATE")
-      ->group(FlagGroup::kLimits);
-  add_flag_option(command, "--peer-up-limit", options.peer_up, "Upload bandwidth limit per peer")
-      ->type_name("RATE")
-      ->group(FlagGroup::kLimits);
-  add_flag_option(command, "--peer-down-limit", options.peer_down,
-                  "Download bandwidth limit per peer")
-      ->type_name("RATE")
-      ->group(FlagGroup::kLimits);
+  for (const LimitFlag& flag : kLimitFlags)
+    add_flag_option(command, flag.name, options.*flag.text, flag.help)
+        ->type_name("RATE")
+        ->group(FlagGroup::kLimits);
 }
 
 Result<net::BandwidthLimits> parse_limits(const LimitOptions& options) {
   net::BandwidthLimits limits;
-  P2P_ASSIGN(limits.up, parse_limit("--up-limit", options.up));
-  P2P_ASSIGN(limits.down, parse_limit("--down-limit", options.down));
-  P2P_ASSIGN(limits.peer_up, parse_limit("--peer-up-limit", options.peer_up));
-  P2P_ASSIGN(limits.peer_down, parse_limit("--peer-down-limit", options.peer_down));
+  for (const LimitFlag& flag : kLimitFlags) {
+    P2P_ASSIGN(limits.*flag.rate, parse_limit(flag.name, options.*flag.text));
+  }
   return limits;
 }
 

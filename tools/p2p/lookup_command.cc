@@ -37,7 +37,8 @@ void print_owners_and_peers(const nlohmann::json& result) {
 }
 
 Result<int> lookup(const QueryOptions& options) {
-  return query(options, {{"op", "lookup"}}, [&](const nlohmann::json& result) -> Result<int> {
+  const agent::ClusterQuery request{agent::ClusterQuery::Kind::kLookup};
+  return query(options, request, [&](const nlohmann::json& result) -> Result<int> {
     if (!options.json) print_owners_and_peers(result);
     if (result.at("responded").get<bool>()) return kOk;
     return Error{ErrorCode::kUnreachable, result.at("rows").empty()

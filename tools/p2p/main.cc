@@ -5,6 +5,7 @@
 #include <sstream>
 #include <string>
 
+#include "agent/call.h"
 #include "base/exit_code.h"
 #include "crypto/keys.h"
 #include "net/log.h"
@@ -70,6 +71,7 @@ void build(CommandSpec& app, Globals& globals, Run& run) {
   app.start_command_group("Replicas and images");
   add_replicate(app, run);
   add_replicas(app, run);
+  add_drain(app, run);
   add_images(app, run);
   app.start_command_group("This host's agent");
   add_store_commands(app, run);
@@ -80,6 +82,7 @@ void build(CommandSpec& app, Globals& globals, Run& run) {
   add_node(app, run);
   app.start_command_group("Diagnostics");
   add_doctor(app, run);
+  add_hosts(app, run);
   add_lookup(app, run);
   add_members(app, run);
   add_reachability(app, run);
@@ -111,7 +114,7 @@ int run_command_line() {
     return kUsage;
   }
   const auto asked = read_command_line(program.app, typed, kFlagChecks);
-  if (!asked) print_json_error(kUsage, asked.error().message);
+  if (!asked) print_json_error(kUsage, asked.error().message, asked.error().cause);
   if (!asked && origins().logs_json) {
     net::set_log_format(net::LogFormat::kJson);
     net::log_error(asked.error().message);
@@ -132,7 +135,8 @@ int run_command_line() {
   if (globals.verbose) net::set_log_level(net::LogLevel::kDebug);
   if (globals.quiet) net::set_log_level(net::LogLevel::kWarn);
   for (const std::string& warning : origins().warnings) net::log_warn(warning);
-  return program.run();
+  const auto code = agent::read_answers([&] { return Result<int>(program.run()); });
+  return code ? *code : fail(code.error());
 }
 
 }  // namespace

@@ -18,7 +18,7 @@ struct MembersOptions : QueryOptions {
 };
 
 Result<int> members(const MembersOptions& options) {
-  const nlohmann::json request = {{"op", "members"}, {"statuses", options.statuses}};
+  const agent::ClusterQuery request{agent::ClusterQuery::Kind::kMembers, options.statuses};
   return query(options, request, [&](const nlohmann::json& result) -> Result<int> {
     if (options.json) return kOk;
     std::vector<std::vector<std::string>> rows = {{"ID", "ADDRESS", "SERVICE", "STATUS", "SINCE"}};

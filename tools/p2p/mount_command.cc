@@ -5,7 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "agent/mount_cache.h"
-#include "base/exit_code.h"
+#include "agent/store_client.h"
 #include "engine/durable_handle.h"
 #include "mount/mount_point.h"
 #include "mount/tree.h"
@@ -18,7 +18,6 @@
 #include "tools/p2p/fetch_progress.h"
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/json_output.h"
-#include "tools/p2p/parser/command_line.h"
 
 namespace p2p::cli {
 namespace {
@@ -66,7 +65,9 @@ class MountRun {
     const auto find = [this] { return cache_ ? cache_->find_engine() : agent_.get(); };
     handle_ = engine::open_durable(loop_, find, job_.request, events());
     on_interrupt(loop_, [this] {
-      end(was_mounted_ ? Status() : Error{ErrorCode::kInterrupted, "interrupted"});
+      if (!was_mounted_)
+        outcome_ = Error{ErrorCode::kInterrupted, "interrupted"};  // prevents a retry
+      end(outcome_);
     });
     loop_.run();
     return outcome_;
@@ -160,7 +161,7 @@ Status prefer_own_cache(const MountCommandOptions& options, Job& job) {
   std::error_code ignored;
   if (const auto kept = *folder / link->content.hex();
       std::filesystem::exists(kept, ignored) &&
-      !job.agent->ask({{"op", "find"}, {"id", link->content.hex()}}))
+      !agent::find_content(*job.agent, link->content.hex()))
     job.bypass_agent("an earlier mount cached this content in " + kept.string());
   return {};
 }

@@ -1,20 +1,13 @@
 #include "tools/p2p/names.h"
 
-#include <sys/mman.h>
-#include <unistd.h>
-
-#include <cerrno>
 #include <memory>
 #include <utility>
 
-#include "absl/strings/str_cat.h"
-#include "base/redact.h"
 #include "net/key_file_watch.h"
 #include "net/log.h"
 #include "os/key_file.h"
 #include "release/agent_names.h"
 #include "release/name_client.h"
-#include "tools/p2p/parser/command_line.h"
 
 namespace p2p::cli {
 namespace {
@@ -54,24 +47,6 @@ Result<NameLink> read_name_link(const std::string& argument) {
   if (link || is_meant_as_name_link(text)) return link;
   return Error{link.error().code,
                link.error().message + ". Pass the whole link that `p2p publish` prints"};
-}
-
-bool is_key_in_variable(const std::string& flag, const std::string& value) {
-  std::error_code ignored;
-  return origin_of(flag).starts_with("P2P_") && is_key_text(value) &&
-         !std::filesystem::exists(value, ignored);
-}
-
-Result<Fd> expose_cluster_key(std::string& cluster_key) {
-  if (!is_key_in_variable("--cluster-key", cluster_key)) return Fd();
-  if (const auto keys = Keyring::parse(cluster_key); !keys)
-    return Error{ErrorCode::kUsage, absl::StrCat(origin_of("--cluster-key"),
-                                                 " is not a cluster key: ", keys.error().message)};
-  Fd file(memfd_create("cluster-key", MFD_CLOEXEC));
-  if (!file || write(file.get(), cluster_key.data(), cluster_key.size()) != std::ssize(cluster_key))
-    return system_error("store", origin_of("--cluster-key"), errno);
-  cluster_key = absl::StrCat("/proc/self/fd/", file.get());
-  return file;
 }
 
 Result<release::OpenSession> name_sessions(const NetworkOptions& options,

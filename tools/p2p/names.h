@@ -6,7 +6,6 @@
 #include <optional>
 #include <string>
 
-#include "os/rooted.h"
 #include "release/name_owners.h"
 #include "tools/p2p/network_options.h"
 
@@ -14,13 +13,6 @@ namespace p2p::cli {
 
 // "-" reads it from stdin, which keeps its secret out of the process list.
 Result<NameLink> read_name_link(const std::string& argument);
-
-// Whether the flag's value came from a variable that holds a key's text, as CI systems provide
-// secrets, in place of a path.
-bool is_key_in_variable(const std::string& flag, const std::string& value);
-// If that is so for --cluster-key, replaces the text by the path of a file in memory, which exists
-// while the result is open.
-Result<Fd> expose_cluster_key(std::string& cluster_key);
 
 // The sessions follow changes of the cluster key.
 Result<release::OpenSession> name_sessions(const NetworkOptions& options,

@@ -1,15 +1,15 @@
 #include "tools/p2p/network_options.h"
 
 #include <algorithm>
-#include <nlohmann/json.hpp>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "agent/job.h"
 #include "agent/socket_path.h"
+#include "agent/store_client.h"
 #include "net/log.h"
 #include "node/node.h"
 #include "os/key_file.h"
-#include "tools/p2p/agent_answer.h"
 #include "tools/p2p/parser/command_line.h"
 
 namespace p2p::cli {
@@ -21,31 +21,21 @@ using Flags = std::vector<std::string>;
 bool is_host_wide(const std::string& flag) { return origins().host_wide.contains(flag); }
 
 // The given flags that configure a process, and so cannot be part of a request to the agent.
-Flags process_flags(const NetworkOptions& options) {
+Flags process_flags(const NetworkOptions& options, LimitScope scope) {
   Flags flags;
   if (!options.advertised.empty()) flags.emplace_back("--advertise");
   if (!options.listen.empty()) flags.emplace_back("--listen");
   if (!options.gossip.gossip.empty()) flags.emplace_back("--gossip");
   if (!options.gossip.join.empty()) flags.emplace_back("--join");
   if (!options.cluster_key.empty()) flags.emplace_back("--cluster-key");
-  const Flags limits = options.limits.given_flags();
-  flags.insert(flags.end(), limits.begin(), limits.end());
+  if (scope == LimitScope::kProcess)
+    std::ranges::copy(options.limits.given_flags(), std::back_inserter(flags));
   return flags;
 }
 
-// The given flags that the agent's own settings would override.
-Flags overridden_flags(const NetworkOptions& options, const agent::Client& agent) {
-  Flags flags;
-  if (!options.zone.empty() && options.zone != agent.status().value("zone", ""))
-    flags.emplace_back("--zone");
-  for (const char* flag : {"--threads", "--origin-connections"})
-    if (!origin_of(flag).empty() && !is_host_wide(flag)) flags.emplace_back(flag);
-  const Flags settings = agent.status().value("settings", Flags());
-  if (options.trusts_peers && !is_host_wide("--trust-peers") &&
-      std::ranges::count(settings, "trust-peers") + std::ranges::count(settings, "cluster-key") ==
-          0)
-    flags.emplace_back("--trust-peers");
-  return flags;
+void warn_of_agents_setting(const std::string& flag) {
+  net::log_warn(
+      with_origin(flag + ": the agent's own setting applies; change it there, or pass --no-agent"));
 }
 
 Result<MaybeAgent> connect(const AgentOptions& options) {
@@ -87,35 +77,6 @@ Result<MaybeAgent> bypass(const std::string& flag, const AgentOptions& options, 
                     own_name("agent", shared_name(flag)));
   net::log_info(text);
   return MaybeAgent();
-}
-
-Result<MaybeAgent> choose(const NetworkOptions& options, AgentUse use) {
-  const Flags flags = process_flags(options);
-  for (const std::string& flag : flags)
-    if (!is_host_wide(flag)) return bypass(flag, options.agent, use);
-  if (!flags.empty() && !agent_listens(options.agent))
-    return bypass(flags.front(), options.agent, use);
-  if (use == AgentUse::kIfCompatible && !demands_agent(options.agent) &&
-      !agent_listens(options.agent)) {
-    if (!options.agent.never && !options.agent.socket.empty())
-      net::log_info("running without the agent: nothing listens at " + options.agent.socket);
-    return MaybeAgent();
-  }
-
-  P2P_ASSIGN(MaybeAgent agent, connect(options.agent));
-  if (!agent && use == AgentUse::kRequired) return agent::no_agent_error();
-  if (!agent) return agent;
-  // The first release does not report its settings.
-  const Flags settings = agent->status().value("settings", Flags());
-  for (const std::string& flag : flags)
-    if (std::find(settings.begin(), settings.end(), flag.substr(2)) == settings.end())
-      return bypass(flag, options.agent, use);
-  for (const std::string& flag : overridden_flags(options, *agent)) {
-    if (use == AgentUse::kIfCompatible) return bypass(flag, options.agent, use);
-    net::log_warn(with_origin(absl::StrCat(
-        flag, ": the agent's own setting applies; change it there, or pass --no-agent")));
-  }
-  return agent;
 }
 
 }  // namespace
@@ -200,8 +161,74 @@ void add_origin_options(CommandSpec& command, NetworkOptions& options) {
       ->group(FlagGroup::kOrigin);
 }
 
-Result<std::optional<agent::Client>> choose_agent(const NetworkOptions& options, AgentUse use) {
-  return read_answers([&] { return choose(options, use); });
+void add_copy_option(CommandSpec& command, CopyMode& mode) {
+  command
+      .add_enum("--copy", mode,
+                "How to copy out of the agent's store: clone (reflinks), link (read-only hard "
+                "links), copy, or auto: a clone if the file system can, else a copy",
+                {{"auto", CopyMode::kAuto},
+                 {"clone", CopyMode::kClone},
+                 {"copy", CopyMode::kCopy},
+                 {"link", CopyMode::kLink}})
+      ->from_environment()
+      ->group(FlagGroup::kWriting);
+}
+
+Result<MaybeAgent> choose_agent(const NetworkOptions& options, AgentUse use, LimitScope scope) {
+  const Flags flags = process_flags(options, scope), limits = options.limits.given_flags();
+  for (const std::string& flag : flags)
+    if (!is_host_wide(flag) || !agent_listens(options.agent))
+      return bypass(flag, options.agent, use);
+  // Earlier releases ran a command that has its own limits without the agent.
+  const bool is_optional =
+      use == AgentUse::kIfCompatible ||
+      (use == AgentUse::kIfRunning && !std::ranges::all_of(limits, is_host_wide));
+  if (is_optional && !demands_agent(options.agent) && !agent_listens(options.agent)) {
+    if (!options.agent.never && !options.agent.socket.empty())
+      net::log_info("running without the agent: nothing listens at " + options.agent.socket);
+    return MaybeAgent();
+  }
+
+  P2P_ASSIGN(MaybeAgent agent, connect(options.agent));
+  if (!agent && use == AgentUse::kRequired) return agent::no_agent_error();
+  if (!agent) return agent;
+  // The first release does not report its settings.
+  const Flags settings = agent->status().value("settings", Flags());
+  const auto agent_has = [&](const std::string& flag) {
+    return std::ranges::count(settings, flag.substr(2)) > 0;
+  };
+  const auto is_own = [](const char* flag) {
+    return !origin_of(flag).empty() && !is_host_wide(flag);
+  };
+  if (!agent::takes_limits(*agent)) {
+    if (scope == LimitScope::kRequest && !std::ranges::all_of(limits, is_host_wide))
+      net::log_info("the agent is too old to apply a command's rate limit; upgrade it");
+    scope = LimitScope::kProcess;
+  }
+  for (const std::string& flag : process_flags(options, scope)) {
+    if (is_host_wide(flag) && agent_has(flag)) continue;
+    // Earlier releases used a named or required agent in spite of such a variable.
+    if (!is_host_wide(flag) || std::ranges::count(flags, flag) > 0 ||
+        (use != AgentUse::kRequired && options.agent.socket.empty()))
+      return bypass(flag, options.agent, use);
+    warn_of_agents_setting(flag);
+  }
+  if (scope == LimitScope::kProcess && is_own("--origin-connections"))
+    warn_of_agents_setting("--origin-connections");
+  if (!options.zone.empty() && options.zone != agent->status().value("zone", ""))
+    warn_of_agents_setting("--zone");
+  if (is_own("--threads")) warn_of_agents_setting("--threads");
+  if (options.trusts_peers && is_own("--trust-peers") && !agent_has("--trust-peers") &&
+      !agent_has("--cluster-key"))
+    warn_of_agents_setting("--trust-peers");
+  return agent;
+}
+
+Result<net::BandwidthLimits> request_limits(const NetworkOptions& options) {
+  P2P_ASSIGN(net::BandwidthLimits limits, parse_limits(options.limits));
+  if (!origin_of("--origin-connections").empty())
+    limits.origin_connections = options.origin_connections;
+  return limits;
 }
 
 Result<agent::Client> require_agent(const AgentOptions& options) {
@@ -221,7 +248,7 @@ Result<engine::NetworkConfig> network_config(const NetworkOptions& options,
   config.trusts_peers = options.trusts_peers;
   config.origin_connections = options.origin_connections;
   config.threads = options.threads;
-  config.listen = net::default_listen_endpoint();
+  config.listen = node::default_listen_endpoint();
   if (!options.listen.empty()) {
     P2P_ASSIGN(config.listen, parse_listen(options.listen));
   }
@@ -242,12 +269,11 @@ Result<Link> link_or_content(const std::string& text, const AgentOptions& option
   if (link || text == "-" || names_link_file(text) || text.starts_with("p2p:")) return link;
   const auto agent = require_agent(options);
   if (!agent) return link;
-  const auto response = agent->ask({{"op", "link"}, {"id", text}});
-  if (!response)
-    return Error{link.error().code, text.find("://") != std::string::npos
-                                        ? link.error().message
-                                        : "not a p2p:// link, and " + response.error().message};
-  return read_answers([&] { return Link::parse(response->at("link").get<std::string>()); });
+  auto stored = agent::link_of(*agent, text);
+  if (stored) return stored;
+  if (text.find("://") != std::string::npos) return link;
+  return Error{link.error().code, "not a p2p:// link, and " + stored.error().message,
+               stored.error().cause};
 }
 
 }  // namespace p2p::cli

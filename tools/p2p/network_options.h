@@ -7,6 +7,7 @@
 
 #include "agent/client.h"
 #include "engine/network_config.h"
+#include "storage/store.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/limit_options.h"
@@ -41,6 +42,7 @@ void add_network_options(CommandSpec& command, NetworkOptions& options,
                          WithZone with_zone = WithZone::kYes);
 // --trust-peers and --origin-connections, for commands that read URLs or images.
 void add_origin_options(CommandSpec& command, NetworkOptions& options);
+void add_copy_option(CommandSpec& command, CopyMode& mode);
 
 // Whether --agent was typed. P2P_AGENT and the configuration file only say where the socket is.
 bool demands_agent(const AgentOptions& options);
@@ -48,21 +50,22 @@ bool demands_agent(const AgentOptions& options);
 bool agent_listens(const AgentOptions& options);
 
 enum class AgentUse {
-  // The agent's zone and threads apply, with a warning if the flags ask for others.
   kIfRunning,
-  // The same, but the result is an agent or an error.
-  kRequired,
-  // Every flag keeps its effect: another --zone, or --threads, bypasses the agent too. A dead
-  // socket
-  // is an error only if --agent was typed. For commands that earlier releases ran without an agent.
+  kRequired,  // the result is an agent or an error
+  // The command must not fail because of the agent, since earlier releases ran it without one. A
+  // dead socket is an error only if --agent was typed.
   kIfCompatible,
 };
+// A command that seeds has no request that would last as long as its limits must.
+enum class LimitScope { kProcess, kRequest };
 
-// Returns nothing if the command is to work in its own process; if an agent runs all the same, logs
-// the flag that is the reason. A host-wide variable such as P2P_LISTEN is no reason if the agent
-// has a value for that flag. The caller passes `trackers` on in its request.
+// Applies the rule in docs/reference.md. Returns nothing if the command is to work in its own
+// process, and logs the reason if an agent runs. The caller passes `trackers` on in its request,
+// and with LimitScope::kRequest also request_limits().
 Result<std::optional<agent::Client>> choose_agent(const NetworkOptions& options,
-                                                  AgentUse use = AgentUse::kIfRunning);
+                                                  AgentUse use = AgentUse::kIfRunning,
+                                                  LimitScope scope = LimitScope::kProcess);
+Result<net::BandwidthLimits> request_limits(const NetworkOptions& options);
 // For commands without network flags.
 Result<agent::Client> require_agent(const AgentOptions& options);
 

@@ -5,8 +5,9 @@
 #include "base/exit_code.h"
 #include "net/key_file_watch.h"
 #include "net/log.h"
-#include "node/table_daemon.h"
+#include "node/server/table_daemon.h"
 #include "os/startup_pages.h"
+#include "os/state_folder.h"
 #include "replica/planner_service.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/gossip_options.h"
@@ -34,9 +35,9 @@ Result<int> run_node(const NodeOptions& options) {
     advertised = *address;
   }
   GossipOptions gossip = options.gossip;
-  if (gossip.gossip.empty()) gossip.gossip = net::default_listen_endpoint().to_string();
+  if (gossip.gossip.empty()) gossip.gossip = node::default_listen_endpoint().to_string();
   P2P_ASSIGN(auto membership, membership_of(gossip, {}, options.cluster_key, advertised));
-  net::TableDaemonConfig config;
+  node::TableDaemonConfig config;
   config.gossip = std::move(membership.value().config);
   config.identity = membership.value().identity;
   config.listen = config.gossip.listen;
@@ -45,9 +46,13 @@ Result<int> run_node(const NodeOptions& options) {
     P2P_ASSIGN(config.listen, parse_listen(options.listen));
   }
   const bool open = !config.gossip.is_closed;
-  net::TableDaemon daemon(loop, std::move(config));
+  const std::uint16_t port = config.gossip.listen.port;
+  node::TableDaemon daemon(loop, std::move(config));
   keys.set_on_change([&](const Keyring& ring) { daemon.set_cluster_keys(ring); });
   P2P_ASSIGN(const Endpoint local, daemon.start());
+  if (const auto state = state_folder(); port != 0)
+    daemon.node().owner_service()->keep_state(
+        state ? Result<std::filesystem::path>(*state / "members" / std::to_string(port)) : state);
   std::optional<replica::PlannerService> planner;
   if (!open) planner.emplace(daemon.node());
   print_listening(local, options.json);

@@ -115,7 +115,7 @@ FlagSpec::Validator seconds_from(double least) {
 
 int fail(const Error& error) {
   const std::string message = with_origin(error.message);
-  print_json_error(exit_code_of(error.code), message);
+  print_json_error(exit_code_of(error.code), message, error.cause);
   if (net::log_format() == net::LogFormat::kJson)
     net::log_error(message);
   else
@@ -136,7 +136,7 @@ Result<Endpoint> parse_place(const std::string& flag, const std::string& given) 
   const std::string host = text.substr(0, colon);
   if (colon != text.npos && (host.empty() || host == "*")) {
     const auto port = HostPort::parse("0.0.0.0" + text.substr(colon));
-    if (port) return Endpoint{net::default_listen_endpoint().address, port->port};
+    if (port) return Endpoint{node::default_listen_endpoint().address, port->port};
   }
   const bool is_local = absl::EqualsIgnoreCase(host, "localhost");
   auto place = Endpoint::parse(is_local ? "127.0.0.1" + text.substr(host.size()) : text);
@@ -210,7 +210,8 @@ Result<Link> read_link(const std::string& argument) {
 Result<std::string> read_short_file(const std::string& flag, const std::string& path) {
   std::ifstream file(path);
   if (!file)
-    return Error{ErrorCode::kUsage, flag + ": cannot read " + path + ": " + std::strerror(errno)};
+    return Error{ErrorCode::kUsage, flag + ": cannot read " + path + ": " + std::strerror(errno),
+                 cause_of_errno(errno)};
   std::string text(kMaxShortFileBytes + 1, '\0');
   file.read(text.data(), static_cast<std::streamsize>(text.size()));
   text.resize(static_cast<std::size_t>(file.gcount()));

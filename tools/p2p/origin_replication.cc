@@ -9,7 +9,7 @@ namespace p2p::cli {
 
 Result<nlohmann::json> replicate_origin(const NetworkOptions& options,
                                         const std::optional<agent::Client>& agent,
-                                        nlohmann::json request, const TimeLimit& limit,
+                                        replica::ReplicateOrder order, const TimeLimit& limit,
                                         const OnReplicaEvent& on_event,
                                         const StartRead& start_read) {
   std::unique_ptr<TemporaryFolder> folder;
@@ -18,7 +18,6 @@ Result<nlohmann::json> replicate_origin(const NetworkOptions& options,
   engine::LocalEngine* local = nullptr;
   if (agent) {
     P2P_ASSIGN(engine, make_engine(loop, options, agent, {}));
-    request["trackers"] = options.trackers;
   } else {
     P2P_ASSIGN(folder, TemporaryFolder::make("replicate"));
     engine::EngineConfig config;
@@ -26,33 +25,32 @@ Result<nlohmann::json> replicate_origin(const NetworkOptions& options,
     P2P_ASSIGN(auto started, start_local_engine(loop, options, {}, std::move(config)));
     local = started.get();
     engine = std::move(started);
-    request["wait"] = true;  // the data goes with this process
+    order.wait = true;  // the data goes with this process
   }
-  std::unique_ptr<OriginRead> read;
-  std::unique_ptr<ReplicaCall> call;
+  order.trackers = options.trackers;
+  const agent::Callee callee{loop, agent, local};
+  std::function<void()> interrupt_read;
+  std::unique_ptr<agent::Call> call;
   Result<nlohmann::json> result = Error{};
   const auto end = [&](const Result<nlohmann::json>& last) {
     result = last;
     call.reset();
-    read.reset();
+    interrupt_read = nullptr;
     engine->stop({}, [&] { loop.stop(); });
   };
-  const auto on_read = [&](const Result<nlohmann::json>& data) {
-    if (!data) return end(data);
-    request.update(*data);
-    request["timeout"] = to_seconds(limit.left());
-    call = local != nullptr ? std::make_unique<ReplicaCall>(*local, request, on_event, end)
-                            : std::make_unique<ReplicaCall>(loop, *agent, request, on_event, end);
+  const auto on_read = [&](const Status& read) {
+    if (!read) return end(read.error());
+    order.timeout_seconds = to_seconds(limit.left());
+    call = replica::start_order(callee, order, {on_event, end});
   };
-  read = start_read({loop, *engine, local, on_read});
+  interrupt_read = start_read({callee, *engine, order, on_read});
   net::Timer timeout(loop, [&] {
-    if (read && !call)
-      end(limit.timed_out(request.at("name").get<std::string>() + " is still downloading"));
+    if (interrupt_read && !call) end(limit.timed_out(order.name + " is still downloading"));
   });
   timeout.arm(limit.deadline());
   on_interrupt(loop, [&] {
     if (call) return call->interrupt();
-    if (read) read->interrupt();
+    if (interrupt_read) interrupt_read();
   });
   loop.run();
   return result;

@@ -2,36 +2,59 @@
 // result.
 #pragma once
 
+#include <algorithm>
 #include <functional>
-#include <memory>
+#include <string>
 
+#include "base/result.h"
+#include "base/units.h"
+#include "engine/engine.h"
+#include "net/loop.h"
 #include "tools/p2p/replica_call.h"
-#include "tools/p2p/time_limit.h"
 
 namespace p2p::cli {
 
-// Holds the data in the store until it is destroyed.
-class OriginRead {
+// TimeLimit: a command's --timeout, which its steps share.
+class TimeLimit {
  public:
-  virtual ~OriginRead() = default;
-  // Makes a read that is not complete fail.
-  virtual void interrupt() = 0;
+  // Counts from now. 0: no limit.
+  explicit TimeLimit(double seconds = 0)
+      : total_(from_seconds(seconds)),
+        deadline_(seconds > 0 ? net::Loop::now() + total_ : kNever) {}
+
+  Time deadline() const { return deadline_; }
+  bool has_passed() const { return net::Loop::now() >= deadline_; }
+  // Zero only if there is no limit.
+  Duration left() const {
+    if (deadline_ == kNever) return Duration::zero();
+    return std::max<Duration>(deadline_ - net::Loop::now(), std::chrono::milliseconds(1));
+  }
+  Error timed_out(const std::string& state) const {
+    return {ErrorCode::kUnreachable, "timed out after " + format_duration(total_) + ": " + state,
+            Cause::kTimeout};
+  }
+
+ private:
+  Duration total_;
+  Time deadline_;
 };
 
 struct ReadContext {
-  net::Loop& loop;
+  agent::Callee callee;
   engine::Engine& engine;
-  engine::LocalEngine* local;  // the same engine; null if it is the agent's
-  // Gets the keys that describe the data in the op "replicate", or an error. An error may also come
-  // later, and destroys the read. It must not be called while the read is being started.
-  std::function<void(const Result<nlohmann::json>&)> on_read;
+  // A read completes the order with its data, and then calls this; never while it is being started.
+  // An error may also come later, and destroys the read.
+  replica::ReplicateOrder& order;
+  std::function<void(const Status&)> on_read;
 };
-using StartRead = std::function<std::unique_ptr<OriginRead>(const ReadContext&)>;
+// Returns a function that makes the read fail unless it is complete. The data stays in the store as
+// long as that function exists.
+using StartRead = std::function<std::function<void()>(const ReadContext&)>;
 
 // Blocks until the op is done, or until Ctrl-C.
 Result<nlohmann::json> replicate_origin(const NetworkOptions& options,
                                         const std::optional<agent::Client>& agent,
-                                        nlohmann::json request, const TimeLimit& limit,
+                                        replica::ReplicateOrder order, const TimeLimit& limit,
                                         const OnReplicaEvent& on_event,
                                         const StartRead& start_read);
 

@@ -7,7 +7,6 @@
 #include <csignal>
 #include <cstdio>
 #include <cstring>
-#include <string>
 
 #include "absl/strings/str_cat.h"
 #include "base/bytes.h"
@@ -15,7 +14,6 @@
 #include "net/loop.h"
 #include "os/rooted.h"
 #include "tools/p2p/progress_line.h"
-#include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {
 namespace {

@@ -7,7 +7,6 @@
 #include <cstdlib>
 #include <exception>
 #include <new>
-#include <string>
 #include <system_error>
 
 #include "absl/strings/str_cat.h"
@@ -15,6 +14,7 @@
 #include "base/exit_code.h"
 #include "base/version.h"
 #include "net/log.h"
+#include "tools/p2p/json_output.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {
@@ -24,10 +24,11 @@ Error error_of(const std::exception_ptr& exception) {
   try {
     std::rethrow_exception(exception);
   } catch (const std::bad_alloc&) {
-    return {ErrorCode::kIo, "out of memory"};
+    return {ErrorCode::kIo, "out of memory", Cause::kOutOfResources};
   } catch (const std::system_error& error) {
     const bool full = error.code() == std::errc::no_space_on_device;
-    return {full ? ErrorCode::kDiskFull : ErrorCode::kIo, error.what()};
+    return {full ? ErrorCode::kDiskFull : ErrorCode::kIo, error.what(),
+            cause_of_errno(error.code().value())};
   } catch (const std::exception& error) {
     return {ErrorCode::kIo, absl::StrCat(error.what(), " (this is a bug in p2p ", kProgramVersion,
                                          "; please report it with the command line)")};
@@ -41,6 +42,8 @@ Error error_of(const std::exception_ptr& exception) {
   P2P_CHECK(exception != nullptr);  // else something else is wrong: a bug
   const Error error = error_of(exception);
   net::log_error("fatal error: " + error.message);
+  print_json_error(exit_code_of(error.code), error.message, error.cause);
+  (void)flush_answer();
   std::_Exit(exit_code_of(error.code));
 } catch (const std::bad_alloc&) {
   // The log needs memory too.

@@ -9,7 +9,6 @@
 #include "net/log.h"
 #include "net/loop.h"
 #include "net/terminal_text.h"
-#include "net/text_width.h"
 
 namespace p2p::cli {
 namespace {

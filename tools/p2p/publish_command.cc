@@ -4,21 +4,20 @@
 #include <memory>
 #include <nlohmann/json.hpp>
 #include <optional>
-#include <set>
 #include <utility>
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
-#include "base/exit_code.h"
+#include "agent/store_client.h"
 #include "os/state_folder.h"
 #include "release/publisher.h"
 #include "storage/walk.h"
-#include "tools/p2p/agent_answer.h"
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/names.h"
 #include "tools/p2p/parser/command_line.h"
+#include "tools/p2p/publish_references.h"
 #include "tools/p2p/publish_run.h"
 #include "tools/p2p/seed_command.h"
 
@@ -88,7 +87,7 @@ Result<std::optional<CanaryStage>> canary_stage(const PublishOptions& options) {
   return std::optional(stage);
 }
 
-// The name that seed() gives the content; empty if a record has no room for it.
+// The name that seed() gives the content; empty if a record has no space for it.
 std::string name_of(const SeedOptions& seed) {
   std::error_code failure;
   std::filesystem::path path = std::filesystem::absolute(seed.paths.front(), failure);
@@ -155,8 +154,7 @@ Result<release::Publisher> open_publisher(const PublishOptions& options,
              is_key_in_variable("--key", options.key)
                  ? release::PublisherKey::parse(with_line_breaks(options.key), origin_of("--key"))
                  : release::PublisherKey::read(options.key));
-  P2P_ASSIGN(const NameLink link,
-             read_answers([&] { return link_to_publish(options, key, agent); }));
+  P2P_ASSIGN(const NameLink link, link_to_publish(options, key, agent));
   P2P_ASSIGN(auto owners,
              name_owners(link, options.seed, agent, from_seconds(options.timeout_seconds)));
   const auto records = make_state_folder("names");
@@ -177,59 +175,20 @@ Result<int> run_without_seeding(release::Publisher& publisher, PublishPlan plan)
   return result;
 }
 
-// The contents whose link would change if the agent forgot them.
-Result<std::set<std::string>> contents_of_agent(const agent::Client& agent) {
-  std::set<std::string> ids;
-  P2P_ASSIGN(const nlohmann::json answer, agent.ask({{"op", "list"}}));
-  for (const nlohmann::json& entry : answer.at("contents"))
-    ids.insert(entry.at("id").get<std::string>());
-  return ids;
-}
-
-// The next build usually overwrites the path, and this release must then still be fetchable.
-Status keep_in_store(const agent::Client& agent, const ContentId& content,
-                     const std::string& path) {
-  Result<nlohmann::json> kept = agent.ask({{"op", "copy_in"}, {"id", content.hex()}});
-  if (kept) kept = agent.ask({{"op", "pin"}, {"id", content.hex()}});
-  if (kept)
-    net::log_info("the agent seeds a copy of " + path + " from its store");
-  else if (kept.error().code == ErrorCode::kInterrupted)
-    return kept.error();
-  else
-    net::log_warn(absl::StrCat(
-        "the agent seeds ", path,
-        " in place, so changing it breaks the release; copying it to the store failed: ",
-        kept.error().message));
-  return {};
-}
-
-std::set<ContentId> needed_contents(const ReleaseList& list) {
-  std::set<ContentId> contents;
-  for (const Release& one : list.releases)
-    if (list.is_needed(one)) contents.insert(one.content);
-  return contents;
-}
-
-// An error means that the agent does not have the content.
-void unpin_unneeded(const agent::Client& agent, const ReleaseList& before,
-                    const ReleaseList& after) {
-  const std::set<ContentId> needed = needed_contents(after);
-  for (const ContentId& content : needed_contents(before))
-    if (!needed.contains(content))
-      static_cast<void>(agent.ask({{"op", "unpin"}, {"id", content.hex()}}));
-}
-
 Result<int> seed_and_publish(const PublishOptions& options,
                              const std::optional<agent::Client>& agent,
-                             release::Publisher& publisher, PublishPlan plan) {
+                             release::Publisher& publisher, NameReferences& references,
+                             PublishPlan plan) {
   SeedOptions seeding = options.seed;
+  references.claim(seeding.copies);
+  seeding.is_pinned_by_caller = agent && agent::knows_owners(*agent);
   const bool is_piped = seeding.paths.front() == "-";
   // Keeps seed() from choosing, and logging the reason, a second time.
   seeding.agent.never |= !agent && !is_piped;
-  std::set<std::string> held;
+  std::vector<engine::ListedContent> held;  // their links would change if the agent forgot them
   if (agent && std::ranges::any_of(publisher.releases().releases,
                                    [](const Release& one) { return one.secret.has_value(); })) {
-    P2P_ASSIGN(held, read_answers([&] { return contents_of_agent(*agent); }));
+    P2P_ASSIGN(held, agent::list_contents(*agent));
   }
   Release& next = plan.change.release;
   next.has_copies = wants_replicas(options);
@@ -241,15 +200,17 @@ Result<int> seed_and_publish(const PublishOptions& options,
   seeding.on_link = [&](const Link& content) -> Status {
     const Release* const listed = publisher.releases().find_content(content.content);
     if (listed != nullptr && listed->secret && content.secret && listed->secret != content.secret &&
-        !listed_link && !is_piped && !held.contains(content.content.hex())) {
+        !listed_link && !is_piped &&
+        std::ranges::count(held, content.content.hex(), &engine::ListedContent::id) == 0) {
       listed_link = listed->link(publisher.link());
       return Error{};
     }
     next.content = content.content;
     next.secret = content.secret;
     next.content_name = name_of(options.seed);
-    return agent && !next.has_copies ? keep_in_store(*agent, content.content, seeding.paths.front())
-                                     : Status();
+    // The replicas of an earlier release of these bytes are withdrawn with the last such release.
+    next.has_copies |= listed != nullptr && listed->has_copies;
+    return references.keep_next(content.content, seeding.paths.front());
   };
   std::optional<Result<int>> result;
   seeding.beside = [&](net::Loop& loop) {
@@ -259,36 +220,20 @@ Result<int> seed_and_publish(const PublishOptions& options,
   Result<int> seeded = seed(seeding);
   // Hosts serve these bytes under the secret of their earlier release, so this one must share it.
   if (listed_link) {
-    if (agent) P2P_TRY(agent->ask({{"op", "rm"}, {"id", listed_link->content.hex()}}));
+    if (agent)
+      if (const auto removed = agent::remove_content(*agent, listed_link->content.hex());
+          !removed && removed.error().cause != Cause::kNotFound)
+        return removed.error();
     seeding.link = listed_link->to_string();
     seeded = seed(seeding);
   }
-  if (!seeded && next.has_copies)
-    return Error{seeded.error().code, "nothing was published: " + seeded.error().message};
+  if (!seeded && wants_replicas(options)) return seeded.error().prefixed("nothing was published: ");
   if (!seeded) return seeded;
   return result ? *result : run_without_seeding(publisher, std::move(plan));
 }
 
-void withdraw_dropped(const PublishOptions& options, const std::optional<agent::Client>& agent,
-                      const release::Publisher& publisher, const ReleaseList& before) {
-  for (const Release& release : before.releases) {
-    if (!release.has_copies || &release != before.find_content(release.content) ||
-        publisher.releases().find_content(release.content) != nullptr)
-      continue;
-    const Link link = release.link(publisher.link());
-    nlohmann::json request = copies_request({"0"});
-    request["link"] = link.to_string();
-    if (const auto done = call_replicas(request, options.seed, agent, link.members); done)
-      net::log_info(absl::StrCat("withdrew the replicas of release ", release.number,
-                                 ", which is no longer listed"));
-    else
-      net::log_warn(absl::StrCat("cannot withdraw the replicas of release ", release.number, ": ",
-                                 done.error().message, "; run `p2p replicate ",
-                                 release.content.short_hex(), " --copies 0`"));
-  }
-}
-
-Result<int> publish(PublishOptions options) {
+Result<int> publish(const PublishOptions& given) {
+  PublishOptions options = given;
   P2P_TRY(check(options));
   if (!options.seed.paths.empty()) P2P_TRY(prepare_seed(options.seed));
   using enum ListChange::Kind;
@@ -301,16 +246,15 @@ Result<int> publish(PublishOptions options) {
                                        : kPublish;
   plan.change.release.note = options.note;
   P2P_ASSIGN(plan.change.release.canary, canary_stage(options));
-  P2P_ASSIGN(const Fd cluster_key, expose_cluster_key(options.seed.cluster_key));
   P2P_ASSIGN(const auto agent, agent_for_publish(options));
   P2P_ASSIGN(release::Publisher publisher, open_publisher(options, agent));
   const bool has_path = !options.seed.paths.empty();
   if (has_path) P2P_TRY(check_path(options.seed.paths.front(), options.seed.tree));
-  const ReleaseList before = publisher.releases();
-  Result<int> result = has_path ? seed_and_publish(options, agent, publisher, std::move(plan))
-                                : run_without_seeding(publisher, std::move(plan));
-  if (agent) unpin_unneeded(*agent, before, publisher.releases());
-  withdraw_dropped(options, agent, publisher, before);
+  NameReferences references(publisher.link(), publisher.releases(), options.seed, agent);
+  Result<int> result =
+      has_path ? seed_and_publish(options, agent, publisher, references, std::move(plan))
+               : run_without_seeding(publisher, std::move(plan));
+  references.update(publisher.releases());
   return result;
 }
 
@@ -366,12 +310,7 @@ void add_publish(CommandSpec& app, Run& run) {
       "  p2p publish app ./build --key publisher.key --tracker tracker.example:7000\n"
       "  p2p publish app ./build --key publisher.key --copies 3 --canary 5% --wait\n"
       "  p2p publish app --key publisher.key --rollback");
-  command->callback([options, &run] {
-    run = [options] {
-      const Result<int> result = publish(*options);
-      return result ? *result : fail(result.error());
-    };
-  });
+  command->callback([options, &run] { run = body_of(options, publish); });
 }
 
 }  // namespace p2p::cli

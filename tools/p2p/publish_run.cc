@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "base/exit_code.h"
 #include "net/log.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/standard_streams.h"
@@ -19,10 +18,9 @@ void tell_canaries(const CanaryStage& stage) {
   if (stage.needs_volunteer())
     tell("no host follows the name yet; one of the first to do so will be the canary");
   else if (stage.canaries > 0)
-    tell(absl::StrCat("canary stage: ", stage.canaries, " of ",
-                      counted(stage.hosts, "host", "hosts")));
+    tell(absl::StrCat("canary stage: ", stage.canaries, " of ", counted(stage.hosts, "host")));
   else if (stage.hosts > 0 && stage.zone.empty())
-    tell(absl::StrCat("canary stage: a random share of ", counted(stage.hosts, "host", "hosts"),
+    tell(absl::StrCat("canary stage: a random share of ", counted(stage.hosts, "host"),
                       "; the number may vary, because of followers with an older version of p2p"));
   else
     net::log_warn(absl::StrCat(

@@ -5,8 +5,8 @@
 #include <memory>
 #include <optional>
 
+#include "release/name_poller.h"
 #include "release/publisher.h"
-#include "release/rollout_watch.h"
 #include "tools/p2p/rollout_wait.h"
 
 namespace p2p::cli {

@@ -6,6 +6,7 @@
 #include <nlohmann/json_fwd.hpp>
 #include <string>
 
+#include "agent/queries.h"
 #include "tools/p2p/network_options.h"
 
 namespace p2p::cli {
@@ -23,7 +24,7 @@ void add_cluster_options(CommandSpec& command, QueryOptions& options);
 
 // Completes the request from the options, and runs it in the agent or in this process. Prints the
 // warnings, and with --json the rows. `show` prints the rest and returns the exit code.
-Result<int> query(const QueryOptions& options, const nlohmann::json& request,
+Result<int> query(const QueryOptions& options, agent::ClusterQuery request,
                   const std::function<Result<int>(const nlohmann::json& result)>& show);
 
 // Shortens a member's id for a table. Returns other text unchanged.

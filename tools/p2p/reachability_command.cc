@@ -23,7 +23,8 @@ void print_silent_members(const nlohmann::json& silent, std::size_t pinged) {
 }
 
 Result<int> reachability(const QueryOptions& options) {
-  return query(options, {{"op", "reachability"}}, [&](const nlohmann::json& result) -> Result<int> {
+  const agent::ClusterQuery request{agent::ClusterQuery::Kind::kReachability};
+  return query(options, request, [&](const nlohmann::json& result) -> Result<int> {
     if (!options.json) print_silent_members(result.at("rows"), result.at("pinged"));
     return result.at("rows").empty() ? kOk : kFailed;
   });

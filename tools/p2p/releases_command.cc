@@ -7,9 +7,8 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/time/time.h"
-#include "base/exit_code.h"
 #include "net/log.h"
-#include "release/rollout_watch.h"
+#include "release/name_poller.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/json_output.h"
@@ -100,7 +99,6 @@ Result<int> list_releases(ReleasesOptions options) {
   P2P_ASSIGN(NameLink link, read_name_link(options.link));
   P2P_ASSIGN(const auto trackers, parse_trackers(options.trackers));
   add_addresses(link.trackers, trackers);
-  P2P_ASSIGN(const Fd cluster_key, expose_cluster_key(options.cluster_key));
   P2P_ASSIGN(const auto agent, choose_agent(options, AgentUse::kIfCompatible));
   P2P_ASSIGN(auto owners, name_owners(link, options, agent, from_seconds(options.timeout_seconds)));
   if (options.wait.wait) return wait_for_rollout(options, owners);

@@ -6,13 +6,10 @@
 #include "absl/strings/str_cat.h"
 #include "base/units.h"
 #include "net/log.h"
-#include "os/key_file.h"
 #include "replica/request.h"
-#include "replica/request_service.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/parser/variables.h"
-#include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {
 namespace {
@@ -39,6 +36,26 @@ std::string copies_text(const nlohmann::json& event) {
   return absl::StrCat(event.at("name").get<std::string>(), ": ",
                       event.at("complete").get<std::uint32_t>(), " of ", wanted,
                       wanted == 1 ? " copy" : " copies");
+}
+
+void log_withdrawal(const nlohmann::json& event) {
+  const std::string name = event.at("name"), reason = event.at("reason");
+  const bool is_purged = event.at("purged");
+  const nlohmann::json others = event.value("other_owners", nlohmann::json::array());
+  net::log_info(
+      (event.at("was_requested") ? "withdrew the request for " + name
+       : name.empty()            ? "no replicas were requested"
+       : others.empty()          ? name + " has no replica request"
+                                 : name + " has no replica request of the operator") +
+      (is_purged ? "; agents will evict the replicas that are neither pinned nor in use" : ""));
+  for (const nlohmann::json& other : others) {
+    const std::string owner = other.at("owner"), id = other.at("id");
+    is_purged ? net::log_warn("also withdrew its replicas for " + owner)
+              : net::log_info(absl::StrCat("its replicas for ", owner, " stay; `p2p replicate ",
+                                           id.substr(0, kRequestIdDigits),
+                                           " --copies 0` withdraws those"));
+  }
+  if (is_purged && !reason.empty()) net::log_warn(reason);
 }
 
 }  // namespace
@@ -68,26 +85,32 @@ void add_copies_time_options(CommandSpec& command, CopiesOptions& options) {
       ->group(FlagGroup::kReplicas);
 }
 
-nlohmann::json copies_request(const CopiesOptions& options) {
-  nlohmann::json request = {{"op", replica::kReplicateOp},
-                            {"seconds", options.lifetime_seconds},
-                            {"timeout", options.timeout_seconds}};
-  if (options.copies == "all")
-    request["all"] = true;
-  else
-    request["copies"] = std::stoul(options.copies);
-  return request;
+replica::ReplicateOrder copies_order(const CopiesOptions& options) {
+  return {.copies = options.copies == "all"
+                        ? replica::kAllHosts
+                        : static_cast<std::uint32_t>(std::stoul(options.copies)),
+          .lifetime_seconds = options.lifetime_seconds,
+          .timeout_seconds = options.timeout_seconds,
+          .owner = options.owner,
+          .owner_key = options.owner_key};
+}
+
+void add_planner_options(CommandSpec& command, NetworkOptions& options) {
+  add_list_option(command, "--tracker", options.trackers, "A tracker of the cluster")
+      ->type_name("HOST:PORT");
+  add_list_option(command, "--join", options.gossip.join, "A gossip member of the cluster")
+      ->type_name("HOST:PORT");
+  add_file_option(command, "--cluster-key", options.cluster_key,
+                  "Cluster key file, made by `p2p keygen`");
+  add_agent_options(command, options.agent, true);
 }
 
 Status check_can_replicate(const NetworkOptions& options, const std::optional<agent::Client>& agent,
-                           bool link_names_owners) {
+                           bool link_names_owners, const char* op) {
   bool has_owners = link_names_owners || !options.trackers.empty();
   if (agent) {
-    P2P_TRY(agent->understands({{"op", replica::kReplicateOp}}));
+    P2P_TRY(replica::check_agent(*agent, op));
     const nlohmann::json& status = agent->status();
-    if (status.value("cluster_keys", nlohmann::json::array()).empty())
-      return Error{ErrorCode::kUsage,
-                   "replicas need a cluster key, and this host's agent has no --cluster-key"};
     has_owners |= status.contains("gossip") || !status.value("trackers", nlohmann::json()).empty();
   } else if (options.cluster_key.empty()) {
     return Error{ErrorCode::kUsage,
@@ -98,71 +121,55 @@ Status check_can_replicate(const NetworkOptions& options, const std::optional<ag
                "replicas need a tracker or a gossip member; pass --tracker or --join"};
 }
 
-ReplicaCall::ReplicaCall(engine::LocalEngine& engine, const nlohmann::json& request,
-                         OnReplicaEvent on_event, OnEnd on_end)
-    : on_event_(std::move(on_event)),
-      on_end_(std::move(on_end)),
-      is_change_(request.at("op") == replica::kReplicateOp),
-      tell_(receiver(engine.context().loop)) {
-  const auto service = is_change_ ? replica::replicate_service : replica::replicas_service;
-  session_ = service(engine)(request, tell_);
-}
-
-ReplicaCall::ReplicaCall(net::Loop& loop, const agent::Client& agent, const nlohmann::json& request,
-                         OnReplicaEvent on_event, OnEnd on_end)
-    : on_event_(std::move(on_event)),
-      on_end_(std::move(on_end)),
-      is_change_(request.at("op") == replica::kReplicateOp),
-      tell_(receiver(loop)) {
-  auto started = agent.start(loop, request, tell_);
-  if (started)
-    connection_ = *std::move(started);
-  else
-    tell_(started.error());
-}
-
-agent::Tell ReplicaCall::receiver(net::Loop& loop) {
-  return [this, &loop](const Result<nlohmann::json>& event) {
-    loop.post(lifetime_.guard([this, event] {
-      if (!on_end_) return;
-      if (!event || event->at("event") == "done") return std::exchange(on_end_, nullptr)(event);
-      if (on_event_) on_event_(*event);
-    }));
-  };
-}
-
-void ReplicaCall::interrupt() {
-  const nlohmann::json message = {{"interrupt", true}};
-  if (is_change_ && connection_) return connection_->send(message);
-  if (is_change_ && session_ && session_->on_message(message)) return;
-  tell_(Error{ErrorCode::kInterrupted, "interrupted"});
-}
-
-Result<nlohmann::json> call_replicas(nlohmann::json request, const NetworkOptions& options,
-                                     const std::optional<agent::Client>& agent,
-                                     const std::vector<HostPort>& members,
-                                     const OnReplicaEvent& on_event) {
+Result<nlohmann::json> run_call(const StartCall& start, const NetworkOptions& options,
+                                const std::optional<agent::Client>& agent,
+                                const std::vector<HostPort>& members,
+                                const OnReplicaEvent& on_event) {
   net::Loop loop;
   std::unique_ptr<engine::LocalEngine> local;
-  std::unique_ptr<ReplicaCall> call;
+  std::unique_ptr<agent::Call> call;
   Result<nlohmann::json> result = Error{};
   const auto on_end = [&](const Result<nlohmann::json>& last) {
     result = last;
     call.reset();
     local ? local->stop({}, [&] { loop.stop(); }) : loop.stop();
   };
-  if (agent) {
-    request["trackers"] = options.trackers;
-    call = std::make_unique<ReplicaCall>(loop, *agent, request, on_event, on_end);
-  } else {
+  if (!agent) {
     P2P_ASSIGN(local, start_observer(loop, options, members));
-    call = std::make_unique<ReplicaCall>(*local, request, on_event, on_end);
   }
+  call = start({loop, agent, local.get()}, {on_event, on_end});
   on_interrupt(loop, [&] {
     if (call) call->interrupt();
   });
   loop.run();
   return result;
+}
+
+Result<nlohmann::json> run_order(replica::ReplicateOrder order, const NetworkOptions& options,
+                                 const std::optional<agent::Client>& agent,
+                                 const OnReplicaEvent& on_event) {
+  order.trackers = options.trackers;
+  const auto start = [&](const agent::Callee& callee, agent::CallHandlers handlers) {
+    return replica::start_order(callee, order, std::move(handlers));
+  };
+  return run_call(start, options, agent, order.link.value_or(Link()).members, on_event);
+}
+
+Result<HostListing> run_hosts_query(replica::HostsQuery query, const NetworkOptions& options,
+                                    const std::optional<agent::Client>& agent) {
+  P2P_TRY(check_can_replicate(options, agent, false, replica::kHostsOp));
+  query.trackers = options.trackers;
+  HostListing listing;
+  const auto start = [&](const agent::Callee& callee, agent::CallHandlers handlers) {
+    return replica::list_hosts(callee, query, std::move(handlers));
+  };
+  const auto on_event = [&](const nlohmann::json& event) {
+    (event.at("event") == "host" ? listing.hosts : listing.requests)
+        .emplace_back(event)
+        .erase("event");
+  };
+  P2P_ASSIGN(listing.cluster, run_call(start, options, agent, {}, on_event));
+  return listing;
 }
 
 void CopiesProgress::on_progress(const nlohmann::json& event) {
@@ -183,14 +190,8 @@ void CopiesProgress::on_progress(const nlohmann::json& event) {
 void CopiesProgress::on_done(const nlohmann::json& event) {
   line_.wipe();
   if (json_) return print_json_event(event);
-  const std::string name = event.at("name"), state = event.at("state");
-  if (state == "withdrawn")
-    return net::log_info(
-        (event.at("was_requested") ? "withdrew the request for " + name
-         : name.empty()            ? "no replicas were requested"
-                                   : name + " has no replica request") +
-        (event.at("purged") ? "; agents will evict the replicas that are neither pinned nor in use"
-                            : ""));
+  const std::string state = event.at("state");
+  if (state == "withdrawn") return log_withdrawal(event);
   if (event.at("complete") >= event.at("wanted")) return net::log_info(copies_text(event));
   net::log_info(copies_text(event) + " so far; replication continues, see `p2p replicas`");
 }

@@ -5,12 +5,9 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "agent/json_line.h"
-#include "base/exit_code.h"
 #include "base/units.h"
 #include "net/log.h"
 #include "net/terminal_text.h"
-#include "replica/request_service.h"
-#include "tools/p2p/agent_answer.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/replica_call.h"
 #include "tools/p2p/standard_streams.h"
@@ -20,7 +17,6 @@ namespace p2p::cli {
 namespace {
 
 constexpr std::size_t kShownHolders = 4;
-constexpr std::size_t kRequestIdDigits = 12;
 
 struct ReplicasOptions : NetworkOptions {
   bool json = false;
@@ -62,12 +58,13 @@ std::vector<std::string> request_row(const nlohmann::json& row, std::int64_t now
       expires == 0
           ? "never"
           : "in " + format_duration(std::chrono::seconds(std::max<std::int64_t>(expires - now, 0))),
+      row.value("owner", "operator"),
       holders_text(row.at("hosts"))};
 }
 
 void print_requests(const std::vector<nlohmann::json>& requests, const nlohmann::json& cluster) {
   std::vector<std::vector<std::string>> rows = {
-      {"ID", "NAME", "SIZE", "COPIES", "STATE", "EXPIRES", "HOSTS"}};
+      {"ID", "NAME", "SIZE", "COPIES", "STATE", "EXPIRES", "OWNER", "HOSTS"}};
   for (const nlohmann::json& row : requests) rows.push_back(request_row(row, cluster.at("time")));
   print(table_text(rows));
   for (const nlohmann::json& row : requests)
@@ -84,9 +81,12 @@ Result<int> list_replicas(const ReplicasOptions& options) {
   P2P_ASSIGN(const auto agent, choose_agent(options));
   P2P_TRY(check_can_replicate(options, agent));
   std::vector<nlohmann::json> requests;
+  const auto start = [&](const agent::Callee& callee, agent::CallHandlers handlers) {
+    return replica::list_requests(callee, options.trackers, std::move(handlers));
+  };
   P2P_ASSIGN(const nlohmann::json cluster,
-             call_replicas({{"op", replica::kReplicasOp}}, options, agent, {},
-                           [&](const nlohmann::json& row) { requests.push_back(row); }));
+             run_call(start, options, agent, {},
+                      [&](const nlohmann::json& row) { requests.push_back(row); }));
   if (!cluster.at("settled"))
     net::log_warn(
         "the tracker or member has just started, and some agents may not have reported yet");
@@ -109,21 +109,10 @@ void add_replicas(CommandSpec& app, Run& run) {
   auto options = std::make_shared<ReplicasOptions>();
   CommandSpec* command =
       app.add_subcommand("replicas", "Show where the replicas are, and which are missing");
-  add_list_option(*command, "--tracker", options->trackers, "A tracker of the cluster")
-      ->type_name("HOST:PORT");
-  add_list_option(*command, "--join", options->gossip.join, "A gossip member of the cluster")
-      ->type_name("HOST:PORT");
-  add_file_option(*command, "--cluster-key", options->cluster_key,
-                  "Cluster key file, made by `p2p keygen`");
-  add_agent_options(*command, options->agent, true);
+  add_planner_options(*command, *options);
   add_json_flag(*command, options->json, kJsonLinesHelp)->envname("P2P_JSON");
   command->footer("Example:\n  p2p replicas");
-  command->callback([options, &run] {
-    run = [options] {
-      const Result<int> result = read_answers([&] { return list_replicas(*options); });
-      return result ? *result : fail(result.error());
-    };
-  });
+  command->callback([options, &run] { run = body_of(options, list_replicas); });
 }
 
 }  // namespace p2p::cli

@@ -3,15 +3,11 @@
 #include <memory>
 
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_join.h"
-#include "base/exit_code.h"
-#include "origin/shown_url.h"
+#include "agent/store_client.h"
 #include "origin/url.h"
-#include "tools/p2p/agent_answer.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/fetch_progress.h"
 #include "tools/p2p/image_replication.h"
-#include "tools/p2p/image_request.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/origin_replication.h"
 
@@ -30,7 +26,7 @@ struct ReplicateOptions : NetworkOptions {
   bool withdraws() const { return copies.copies == "0"; }
 };
 
-Result<nlohmann::json> replicate_request(const ReplicateOptions& options) {
+Result<replica::ReplicateOrder> order_of(const ReplicateOptions& options) {
   if (options.copies.copies.empty())
     return Error{ErrorCode::kUsage,
                  "--copies is required: a number, all, or 0 to withdraw the request"};
@@ -39,11 +35,11 @@ Result<nlohmann::json> replicate_request(const ReplicateOptions& options) {
   if (options.withdraws() && (!options.only_zone.empty() || options.copies.lifetime_seconds > 0))
     return Error{ErrorCode::kUsage,
                  "--copies 0 withdraws the whole request, and takes no --zone or --for"};
-  nlohmann::json request = copies_request(options.copies);
-  P2P_ASSIGN(request["zone"], parse_zone(options.only_zone));
-  request["purge"] = options.purge;
-  request["wait"] = options.wait;
-  return request;
+  replica::ReplicateOrder order = copies_order(options.copies);
+  P2P_ASSIGN(order.zone, parse_zone(options.only_zone));
+  order.purge = options.purge;
+  order.wait = options.wait;
+  return order;
 }
 
 std::string with_patterns(std::string name, const PartPatterns& part) {
@@ -52,39 +48,39 @@ std::string with_patterns(std::string name, const PartPatterns& part) {
   return name;
 }
 
-class UrlRead : public OriginRead {
- public:
-  UrlRead(const engine::Request& request, const ReadContext& context) {
-    engine::Events events;
-    events.on_progress = [this](const auto& progress) { line_.on_progress(progress); };
-    events.on_waiting = [this](const auto& wait) { line_.on_waiting(wait); };
-    events.on_complete = [this, on_read = context.on_read](const auto&) {
-      line_.wipe();
-      on_read(nlohmann::json{{"stored", nlohmann::json::array({handle_->content().hex()})}});
-    };
-    events.on_failed = context.on_read;
-    handle_ = context.engine.open(request, std::move(events));
-  }
-  void interrupt() override { handle_->interrupt(); }
+std::function<void()> read_url(const engine::Request& request, const ReadContext& context) {
+  struct Read {
+    FetchLine line;
+    std::unique_ptr<engine::Handle> handle;
+  };
+  const auto owner = std::make_shared<Read>();
+  Read* const read = owner.get();  // events end with its handle
+  engine::Events events;
+  events.on_progress = [read](const auto& progress) { read->line.on_progress(progress); };
+  events.on_waiting = [read](const auto& wait) { read->line.on_waiting(wait); };
+  events.on_complete = [read, context](const auto&) {
+    read->line.wipe();
+    context.order.stored = {read->handle->content()};
+    context.on_read({});
+  };
+  events.on_failed = context.on_read;
+  read->handle = context.engine.open(request, std::move(events));
+  return [owner] { owner->handle->interrupt(); };
+}
 
- private:
-  FetchLine line_;
-  std::unique_ptr<engine::Handle> handle_;
-};
-
-Result<nlohmann::json> replicate_url(const ReplicateOptions& options, nlohmann::json request,
+Result<nlohmann::json> replicate_url(const ReplicateOptions& options, replica::ReplicateOrder order,
                                      const OnReplicaEvent& on_event) {
   const std::string& url = options.source.text;
   const bool is_web = origin::scheme_of(url) == origin::Scheme::kWeb;
   // Presigned URLs of one object have the same key. Other parameters count, but may be secret too.
   const std::string key = is_web ? origin::without_credentials(url) : url;
   const char* const query = key.find('?') == std::string::npos ? "" : "?...";
-  request["key"] = with_patterns(key, options.part);
-  request["name"] = with_patterns(is_web ? origin::shown_url(url) + query : url, options.part);
+  order.key = with_patterns(key, options.part);
+  order.name = with_patterns(is_web ? origin::shown_url(url) + query : url, options.part);
   if (options.withdraws()) {
     P2P_ASSIGN(const auto agent, choose_agent(options));
     P2P_TRY(check_can_replicate(options, agent));
-    return call_replicas(request, options, agent);
+    return run_order(order, options, agent);
   }
   engine::Request wanted;
   wanted.part = options.part;
@@ -92,12 +88,13 @@ Result<nlohmann::json> replicate_url(const ReplicateOptions& options, nlohmann::
   P2P_ASSIGN(const Job job, plan_job(options.source, wanted, options, AgentUse::kIfRunning));
   P2P_TRY(check_can_replicate(options, job.agent));
   return replicate_origin(
-      options, job.agent, std::move(request), options.limit, on_event,
-      [&](const ReadContext& context) { return std::make_unique<UrlRead>(job.request, context); });
+      options, job.agent, std::move(order), options.limit, on_event,
+      [&](const ReadContext& context) { return read_url(job.request, context); });
 }
 
 // This host needs only the manifest, for the name and the size.
-Result<nlohmann::json> replicate_link(const ReplicateOptions& options, nlohmann::json request,
+Result<nlohmann::json> replicate_link(const ReplicateOptions& options,
+                                      replica::ReplicateOrder order,
                                       const OnReplicaEvent& on_event) {
   const TimeLimit& limit = options.limit;
   const auto failure = [&](const Error& why) {
@@ -115,41 +112,42 @@ Result<nlohmann::json> replicate_link(const ReplicateOptions& options, nlohmann:
   Job& job = *planned;
   const Link& link = std::get<Link>(job.request.source);
   P2P_TRY(check_can_replicate(options, job.agent, !link.trackers.empty() || !link.members.empty()));
-  request["link"] = link.to_string();
+  order.link = link;
   if (!options.withdraws()) {
     job.request.timeout = next_timeout();
     const auto found = fetch_manifest(job, options);
     if (!found) return failure(found.error());
-    request["name"] = found->manifest->name;
-    request["bytes"] = found->manifest->layout().total_bytes;
+    order.name = found->manifest->name;
+    order.bytes = found->manifest->layout().total_bytes;
   }
-  request["timeout"] = to_seconds(limit.left());
-  return call_replicas(request, options, job.agent, link.members, on_event);
+  order.timeout_seconds = to_seconds(limit.left());
+  return run_order(order, options, job.agent, on_event);
 }
 
 // An image, or a name or id of a content of this host's agent or of an existing request.
-Result<nlohmann::json> replicate_named(const ReplicateOptions& options, nlohmann::json request,
+Result<nlohmann::json> replicate_named(const ReplicateOptions& options,
+                                       replica::ReplicateOrder order,
                                        const OnReplicaEvent& on_event) {
   P2P_ASSIGN(const auto agent, choose_agent(options));
   P2P_TRY(check_can_replicate(options, agent));
   P2P_ASSIGN(const auto image, image_named(options.source.text, options.image, agent));
   if (image && options.withdraws())
-    return withdraw_image(options.source.text, *image, options.image, options, agent, request);
+    return withdraw_image(options.source.text, *image, options.image, options, agent, order);
   if (image)
-    return replicate_image(*image, options.image, options, agent, request, options.limit, on_event);
-  request["text"] = options.source.text;
+    return replicate_image(*image, options.image, options, agent, order, options.limit, on_event);
+  order.text = options.source.text;
   if (agent && !options.withdraws())
-    if (const auto found = agent->ask({{"op", "find"}, {"id", options.source.text}})) {
-      request["stored"] = {found->at("id")};
-      request.erase("text");
+    if (const auto found = agent::find_content(*agent, options.source.text)) {
+      order.stored = {found->id};
+      order.text.clear();
     }
-  return call_replicas(request, options, agent, {}, on_event);
+  return run_order(order, options, agent, on_event);
 }
 
 Result<int> replicate(const ReplicateOptions& given) {
   ReplicateOptions options = given;
   options.limit = TimeLimit(given.copies.timeout_seconds);
-  P2P_ASSIGN(const nlohmann::json request, replicate_request(options));
+  P2P_ASSIGN(const auto order, order_of(options));
   P2P_ASSIGN(options.source.text, read_link_text(given.source.text));
   const std::string& text = options.source.text;
   const bool is_url = origin::is_url(text);
@@ -164,7 +162,7 @@ Result<int> replicate(const ReplicateOptions& given) {
     return Error{ErrorCode::kUsage, "--platform applies only to images"};
   const auto run = is_url ? replicate_url : is_link ? replicate_link : replicate_named;
   CopiesProgress progress(options.json);
-  P2P_ASSIGN(const nlohmann::json done, run(options, request, [&](const nlohmann::json& event) {
+  P2P_ASSIGN(const nlohmann::json done, run(options, order, [&](const nlohmann::json& event) {
                progress.on_progress(event);
              }));
   progress.on_done(done);
@@ -194,7 +192,8 @@ void add_replicate(CommandSpec& app, Run& run) {
   add_copies_time_options(*command, options->copies);
   command
       ->add_flag("--purge", options->purge,
-                 "With --copies 0: also evict the replicas, unless they are pinned or in use")
+                 "With --copies 0: also withdraw the requests of releases, and evict the content "
+                 "from every agent once it is neither pinned nor in use")
       ->envname("P2P_REPLICATE_PURGE")
       ->group(FlagGroup::kReplicas);
   add_source_options(*command, options->source, "P2P_REPLICATE_");
@@ -224,12 +223,7 @@ void add_replicate(CommandSpec& app, Run& run) {
       "  p2p replicate s3://models/llama/ --copies all --zone gpu --wait\n"
       "  p2p replicate ghcr.io/org/app:v1 --copies all --platform linux/arm64\n"
       "  p2p replicate debian:12 --copies 0 --purge");
-  command->callback([options, &run] {
-    run = [options] {
-      const Result<int> result = read_answers([&] { return replicate(*options); });
-      return result ? *result : fail(result.error());
-    };
-  });
+  command->callback([options, &run] { run = body_of(options, replicate); });
 }
 
 }  // namespace p2p::cli

@@ -145,6 +145,7 @@ int RolloutDisplay::finish() {
                   {"failed_hosts", hosts_json(last_.failed)},
                   {"pending_hosts", hosts_json(last_.pending)},
                   {"down_hosts", hosts_json(last_.down)}});
+    if (ending.code != kOk) event["cause"] = json_cause(ending.code);
     print_json_event(event);
   }
   name_hosts(last_.failed);

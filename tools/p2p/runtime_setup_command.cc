@@ -10,7 +10,7 @@
 #include "base/endpoint.h"
 #include "base/exit_code.h"
 #include "base/redact.h"
-#include "images/address.h"
+#include "images/name.h"
 #include "images/setup/runtime_setup.h"
 #include "net/log.h"
 #include "tools/p2p/json_output.h"
@@ -74,7 +74,8 @@ Result<std::vector<Runtime>> chosen_runtimes(const SetupOptions& options) {
   if (runtimes.empty())
     return Error{ErrorCode::kUsage,
                  absl::StrCat("found no containerd, Podman, CRI-O or Docker in ", options.root,
-                              "; install one, or pass --containerd, --podman or --docker")};
+                              "; install one, or pass --containerd, --podman or --docker"),
+                 Cause::kNotFound};
   return runtimes;
 }
 
@@ -159,6 +160,7 @@ Result<int> set_up(const SetupOptions& options) {
                   error.message);
     nlohmann::json json = setup_json(options, {});
     json["ok"] = false;
+    json["cause"] = json_cause(exit_code_of(error.code), error.cause);
     json["error"] = redact_secrets(error.message);
     if (options.json) print_json(json);
     return kOk;

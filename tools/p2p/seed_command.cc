@@ -6,19 +6,19 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "agent/agent_engine.h"
 #include "base/exit_code.h"
 #include "base/units.h"
 #include "content/pasted_link.h"
 #include "crypto/digest.h"
 #include "engine/kept_hashes.h"
-#include "engine/seed.h"
-#include "engine/tree_json.h"
+#include "engine/network.h"
 #include "net/key_file_watch.h"
 #include "net/log.h"
 #include "os/rooted.h"
 #include "storage/scan.h"
 #include "storage/seed_state.h"
-#include "tools/p2p/agent_answer.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/flag_warnings.h"
@@ -32,6 +32,7 @@
 #include "tools/p2p/seed_progress.h"
 #include "tools/p2p/service_text.h"
 #include "tools/p2p/standard_streams.h"
+#include "tools/p2p/table_text.h"
 
 namespace p2p::cli {
 namespace {
@@ -79,210 +80,210 @@ Result<Scan> source_of_link(const SeedOptions& options, const Link& link) {
 
 bool wants_copies(const SeedOptions& options) { return !options.copies.copies.empty(); }
 
-nlohmann::json request_for_copies(const SeedOptions& options, const Link& link) {
-  nlohmann::json request = copies_request(options.copies);
-  request["stored"] = {link.content.hex()};
-  for (const HostPort& tracker : options.trackers.empty() ? link.trackers : std::vector<HostPort>())
-    request["trackers"].push_back(tracker.to_string());
-  request["wait"] = true;
+Result<engine::SeedRequest> seed_request(const SeedOptions& options, const ScanOptions& how) {
+  engine::SeedRequest request{
+      {}, {}, {}, how.chunk_bytes, options.name, options.tree, options.rehash};
+  for (const std::string& given : options.paths) {
+    std::error_code failure;
+    request.paths.push_back(std::filesystem::absolute(given, failure));
+    if (failure) return system_error("find", given, failure.value());
+  }
+  if (!options.link.empty()) {
+    P2P_ASSIGN(request.link, read_link(options.link));
+  }
   return request;
 }
 
-// Serves until the copies are complete.
-Result<int> serve_for_copies(const SeedOptions& options, net::Loop& loop, engine::Seed& seeder,
-                             const Link& link) {
-  CopiesProgress progress(options.json);
-  Result<nlohmann::json> result = Error{};
-  std::unique_ptr<ReplicaCall> call;
-  call = std::make_unique<ReplicaCall>(
-      seeder.engine(), request_for_copies(options, link),
-      [&](const nlohmann::json& event) { progress.on_progress(event); },
-      [&](const Result<nlohmann::json>& last) {
-        result = last;
-        call.reset();
-        seeder.stop();
-      });
-  on_interrupt(loop, [&] {
-    if (call) call->interrupt();
-  });
-  loop.run();
-  if (!result) return result.error();
-  progress.on_done(*result);
-  return kOk;
-}
-
-// Prints the link and serves until a signal, or until the copies are complete. `started` gets the
-// port once it is known.
-Result<int> serve(const SeedOptions& options, engine::SeedConfig config,
-                  const std::function<void(std::uint16_t)>& started) {
-  const std::shared_ptr<const Manifest> manifest = config.scan.manifest;
-  config.path = options.paths.front();
-  config.tree = options.tree;
-  net::Loop loop;
-  net::KeyFileWatch keys(loop, options.cluster_key);
-  SeedProgress shown(loop, options.output());
-  config.on_fetcher_gone = [&](const net::Fetcher& fetcher, bool complete) {
-    if (!wants_copies(options)) shown.on_fetcher_gone(fetcher, complete);
-  };
-  const Keyring keys_before_scan = config.network.cluster_keys;
-  engine::Seed seeder(loop, std::move(config));
-  P2P_ASSIGN(const Link link, seeder.start());
-  keys.set_on_change([&](const Keyring& ring) { seeder.set_cluster_keys(ring); });
-  keys.catch_up(keys_before_scan);
-  started(seeder.port());
-  // Nobody could fetch by a link that nobody has; who gives --link has one.
-  if (options.on_link) {
-    if (!wants_copies(options)) P2P_TRY(options.on_link(link));
-  } else if (options.link.empty()) {
-    print(link_line(link, options.output()));
-    P2P_TRY(flush_answer());
-  } else {
-    print_or_warn(link_line(link, options.output()));
+// Hashes the paths into `request` before it listens, since the same content gets the same secret
+// and port as last time, and so the same link. One more seeder of a link remembers nothing.
+Result<std::unique_ptr<engine::LocalEngine>> start_seeder(net::Loop& loop,
+                                                          const SeedOptions& options,
+                                                          engine::SeedRequest& request) {
+  engine::EngineConfig config;
+  engine::NetworkConfig& network = config.network;
+  P2P_ASSIGN(network, network_config(options, request.link.value_or(Link()).members));
+  network.answers_announces = true;
+  if (request.link && network.cluster_keys.empty())
+    P2P_TRY(peer_secret(*request.link, std::nullopt));
+  P2P_ASSIGN(Scan scanned, request.link ? source_of_link(options, *request.link) : scan(options));
+  scanned.notes.clear();  // scan() has reported them
+  request.scan = std::make_shared<Scan>(std::move(scanned));
+  const Manifest& manifest = *request.scan->manifest;
+  const bool any_port = network.listen->port == 0;
+  std::optional<SeedState> state;
+  if (!request.link) {
+    if (options.paths.size() > 1)
+      net::log_info(absl::StrCat("these ", options.paths.size(),
+                                 " paths are seeded as one folder, ", manifest.name));
+    request.link.emplace().content = content_id_of(encode_manifest(manifest));
+    P2P_ASSIGN(state, load_seed_state(request.link->content));
+    if (network.cluster_keys.empty()) request.link->secret = state->secret;
+    if (any_port) network.preferred_port = state->port;
   }
-  if (wants_copies(options)) {
-    P2P_TRY(serve_for_copies(options, loop, seeder, link));
-    if (options.on_link) P2P_TRY(options.on_link(link));
-    return kOk;
-  }
-  const std::shared_ptr<void> beside = options.beside ? options.beside(loop) : nullptr;
-  shown.start(seeder);
-  loop.on_termination([&](int signal) { shown.on_signal(signal); });
-  const Layout layout = manifest->layout();
-  shown.say(absl::StrCat("seeding ", manifest->name, ": ", format_bytes(layout.total_bytes), " in ",
-                         layout.chunk_count(), layout.chunk_count() == 1 ? " chunk" : " chunks",
-                         "; stop with Ctrl-C"));
-  loop.run();
-  return kOk;
+  auto local = std::make_unique<engine::LocalEngine>(loop, std::move(config));
+  P2P_TRY(local->start());
+  if (!state) return local;
+  if (any_port && state->port == 0) state->port = local->network().node().transport().local().port;
+  if (Status saved = save_seed_state(request.link->content, *state); !saved)
+    net::log_warn("cannot save the seed's state, so the link will change next time: " +
+                  saved.error().message);
+  return local;
 }
 
-// One more seeder of a link: its secret and addresses are the link's, and nothing needs to be
-// remembered.
-Result<int> seed_link(const SeedOptions& options) {
-  engine::SeedConfig config;
-  P2P_ASSIGN(config.link, read_link(options.link));
-  P2P_ASSIGN(config.network, network_config(options, config.link.members));
-  if (config.network.cluster_keys.empty()) P2P_TRY(peer_secret(config.link, std::nullopt));
-  P2P_ASSIGN(config.scan, source_of_link(options, config.link));
-  return serve(options, std::move(config), [](std::uint16_t) {});
-}
-
-// A content of this host's own: the same secret and port as last time make the same link.
-Result<int> seed_path(const SeedOptions& options) {
-  engine::SeedConfig config;
-  P2P_ASSIGN(config.network, network_config(options, {}));
-  P2P_ASSIGN(config.scan, scan(options));
-  if (options.paths.size() > 1)
-    net::log_info(absl::StrCat("these ", options.paths.size(), " paths are seeded as one folder, ",
-                               config.scan.manifest->name));
-  const ContentId content = content_id_of(encode_manifest(*config.scan.manifest));
-  P2P_ASSIGN(SeedState state, load_seed_state(content));
-  if (config.network.cluster_keys.empty()) config.link.secret = state.secret;
-  const bool any_port = config.network.listen->port == 0;
-  if (any_port) config.network.preferred_port = state.port;
-  return serve(options, std::move(config), [&](std::uint16_t port) {
-    if (any_port && state.port == 0) state.port = port;
-    if (Status saved = save_seed_state(content, state); !saved)
-      net::log_warn("cannot save the seed's state, so the link will change next time: " +
-                    saved.error().message);
-  });
-}
-
-// The agent seeds a path for as long as this lives, so the path may be deleted after the command.
-class TransientSeed {
+// One run of the command, on the agent's engine or its own.
+class SeedRun {
  public:
-  // As Client::ask().
-  Result<nlohmann::json> start(const agent::Client& agent, nlohmann::json request,
-                               const std::function<void(const nlohmann::json&)>& on_progress) {
-    request["transient"] = true;
-    P2P_TRY(agent.understands(request));
-    const auto on_event = [this, on_progress](const Result<nlohmann::json>& event) {
-      if (event && event->at("event") == "progress") return on_progress(*event);
-      answer_ = event;
+  // `stays`: the seeding ends with this process, although an agent does it.
+  SeedRun(const SeedOptions& options, std::optional<agent::Client> agent, bool stays)
+      : options_(options), callee_{loop_, std::move(agent)}, stays_(stays || !callee_.agent) {}
+
+  // Returns once peers can fetch the content.
+  Status start() {
+    ProgressLine line;
+    P2P_ASSIGN(const ScanOptions how, scan_options(line, options_.chunk_size));
+    P2P_ASSIGN(engine::SeedRequest request, seed_request(options_, how));
+    const WalkOptions walk{options_.name, true, options_.tree};
+    P2P_TRY(callee_.agent ? use_agent(request) : use_own_engine(request));
+    engine::SeedEvents events{how.job.progress, how.on_refused,
+                              [](const std::string& note) { net::log_warn(note); }};
+    events.on_seeded = [this](const Result<engine::Seeded>& outcome) {
+      // The request for copies reports a later failure itself.
+      if (seeded_ && wants_copies(options_)) return;
+      seeded_ = outcome;
       loop_.stop();
     };
-    P2P_ASSIGN(connection_, agent.start(loop_, request, on_event));
-    loop_.on_termination([this](int) { loop_.stop(); });
+    events.on_fetcher_gone = [this](const node::Fetcher& fetcher, bool complete) {
+      if (shown_) shown_->on_fetcher_gone(fetcher, complete);
+    };
+    handle_ = engine_->seed(request, std::move(events));
+    loop_.on_termination([this](int signal) { on_signal_(signal); });
     loop_.run();
-    return answer_;
+    if (seeded_) return {};
+    if (!callee_.agent || seeded_.error().code != ErrorCode::kIo ||
+        !walk_paths(request.paths, walk))
+      return seeded_.error();
+    return Error{ErrorCode::kIo,
+                 absl::StrCat("this user can read ", absl::StrJoin(options_.paths, ", "),
+                              ", but the agent cannot seed it. Give the agent's user read access, "
+                              "or pass --no-agent with the cluster's --tracker and --cluster-key. "
+                              "The agent's error: ",
+                              seeded_.error().message),
+                 seeded_.error().cause};
+  }
+
+  // Prints the link. Returns when the seeding has ended, or the agent or replicas have taken over.
+  Result<int> finish() {
+    const Link link = seeded_->link;
+    if (!options_.on_link) P2P_TRY(print_link(link));
+    if (wants_copies(options_)) P2P_TRY(replicate(link));
+    if (options_.on_link) P2P_TRY(options_.on_link(link));
+    if (callee_.agent) warn_of_failing_services(*callee_.agent, link);
+    if (wants_copies(options_)) return kOk;
+    if (stays_) return serve();
+    const std::string paths = absl::StrJoin(options_.paths, ", ");
+    if (!options_.on_link)
+      net::log_info(seeded_->in_store
+                        ? "the agent has " + paths +
+                              " in its store already, and seeds it from there; it is pinned until "
+                              "`p2p unpin` or `p2p rm`"
+                        : "the agent seeds " + paths + " in place, until `p2p rm`");
+    return kOk;
   }
 
  private:
-  net::Loop loop_;
-  std::unique_ptr<agent::Connection> connection_;
-  Result<nlohmann::json> answer_ = Error{ErrorCode::kInterrupted, "interrupted"};
-};
+  Status use_agent(engine::SeedRequest& request) {
+    P2P_ASSIGN(request.trackers, parse_trackers(options_.trackers));
+    request.is_transient = stays_ || wants_copies(options_) || options_.is_pinned_by_caller;
+    // The agent may be able to read more than this user, and somebody else may have made the
+    // symlinks.
+    if (options_.tree.dereference)
+      P2P_TRY(walk_paths(request.paths, {options_.name, true, options_.tree, tell}));
+    engine_ = std::make_unique<agent::AgentEngine>(loop_, *callee_.agent);
+    summary_ = absl::StrJoin(options_.paths, ", ") + " through the agent";
+    return {};
+  }
 
-// Without --copies, the agent goes on when the command has ended.
-Result<int> seed_through(const agent::Client& agent, const SeedOptions& options) {
-  std::error_code failure;
-  const std::string& given = options.paths.front();
-  const std::filesystem::path path = std::filesystem::absolute(given, failure);
-  if (failure) return system_error("find", given, failure.value());
-  nlohmann::json request = {{"op", "seed"},
-                            {"path", path.string()},
-                            {"trackers", options.trackers},
-                            {"rehash", options.rehash}};
-  P2P_ASSIGN(const auto trackers, parse_trackers(options.trackers));
-  if (!options.name.empty()) request["name"] = options.name;
-  if (!options.link.empty()) {
-    P2P_ASSIGN(const Link link, read_link(options.link));
-    request["link"] = link.to_string();
+  Status use_own_engine(engine::SeedRequest& request) {
+    keys_.emplace(loop_, options_.cluster_key);  // before the file is read
+    P2P_ASSIGN(auto local, start_seeder(loop_, options_, request));
+    callee_.local = local.get();
+    engine_ = std::move(local);
+    keys_->set_on_change(
+        [this](const Keyring& ring) { callee_.local->network().set_cluster_keys(ring); });
+    const Manifest& manifest = *request.scan->manifest;
+    summary_ = absl::StrCat(manifest.name, ": ", format_bytes(manifest.layout().total_bytes),
+                            " in ", counted(manifest.layout().chunk_count(), "chunk", "chunks"));
+    return {};
   }
-  ProgressLine line;
-  P2P_ASSIGN(const ScanOptions how, scan_options(line, options.chunk_size));
-  if (how.chunk_bytes) request["chunk_bytes"] = *how.chunk_bytes;
-  engine::put_tree_options(request, options.tree);
-  P2P_TRY(agent.understands(request));
-  if (agent.understands({{"op", "seed"}, {"tell_refused", true}})) request["tell_refused"] = true;
-  // The agent may be able to read more than this user, and somebody else may have made the
-  // symlinks.
-  if (options.tree.dereference)
-    P2P_TRY(walk_paths({path}, {options.name, true, options.tree, how.on_refused}));
-  const auto show_progress = [&](const nlohmann::json& event) {
-    if (event.contains("refused"))
-      tell(event.at("refused").get<std::string>());
-    else if (how.job.progress)
-      how.job.progress(event.value("bytes_hashed", std::uint64_t{0}),
-                       event.value("bytes_total", std::uint64_t{0}));
-  };
-  std::optional<TransientSeed> transient;
-  const Result<nlohmann::json> response =
-      wants_copies(options) ? transient.emplace().start(agent, request, show_progress)
-                            : agent.ask(request, show_progress);
-  line.wipe();
-  if (!response && response.error().code == ErrorCode::kIo &&
-      walk_paths({path}, {options.name, true, options.tree}))
-    return Error{
-        ErrorCode::kIo,
-        absl::StrCat(
-            "this user can read ", given,
-            ", but the agent cannot seed it. Give the agent's user read access, or pass --no-agent "
-            "with the cluster's --tracker and --cluster-key. The agent's error: ",
-            response.error().message)};
-  P2P_ASSIGN(const nlohmann::json answer, response);
-  for (const auto& note : answer.value("notes", std::vector<std::string>())) net::log_warn(note);
-  P2P_ASSIGN(const Link link, Link::parse(answer.at("link").get<std::string>()));
-  if (!options.on_link) print(link_line(link, options.output()));
-  if (wants_copies(options)) {
-    P2P_TRY(flush_answer());
-    CopiesProgress progress(options.json);
-    P2P_ASSIGN(const nlohmann::json done,
-               call_replicas(request_for_copies(options, link), options, agent, {},
-                             [&](const nlohmann::json& event) { progress.on_progress(event); }));
-    progress.on_done(done);
+
+  // Seeding is useless if nobody gets the link, unless it was given with --link.
+  Status print_link(const Link& link) const {
+    const std::string line = link_line(link, options_.output());
+    if (stays_ && !options_.link.empty()) {
+      print_or_warn(line);
+      return {};
+    }
+    print(line);
+    return flush_answer();
   }
-  if (options.on_link) P2P_TRY(options.on_link(link));
-  warn_of_failing_services(agent, link);
-  if (wants_copies(options) || options.on_link) return kOk;
-  // Agents of older versions do not say it.
-  if (answer.value("in_store", false))
-    net::log_info("the agent has " + given +
-                  " in its store already, and seeds it from there; it is pinned until `p2p unpin` "
-                  "or `p2p rm`");
-  else
-    net::log_info("the agent seeds " + given + " in place, until `p2p rm`");
-  return kOk;
-}
+
+  // Says good-bye to the peers, and then stops the loop. A second call stops it at once.
+  void stop() {
+    if (callee_.local != nullptr && callee_.local->stopping()) return loop_.stop();
+    engine_->stop(Duration::zero(), [this] { loop_.stop(); });
+  }
+
+  Status replicate(const Link& link) {
+    replica::ReplicateOrder order = copies_order(options_.copies);
+    order.stored = {link.content};
+    order.wait = true;
+    order.trackers = options_.trackers;
+    if (order.trackers.empty() && !callee_.agent)
+      for (const HostPort& tracker : link.trackers) order.trackers.push_back(tracker.to_string());
+    CopiesProgress progress(options_.json);
+    Result<nlohmann::json> result = Error{};
+    std::unique_ptr<agent::Call> call;
+    const auto on_end = [&](const Result<nlohmann::json>& last) {
+      result = last;
+      call.reset();
+      stop();
+    };
+    call = replica::start_order(callee_, order,
+                                {std::bind_front(&CopiesProgress::on_progress, &progress), on_end});
+    on_signal_ = [&, seen = false](int) mutable {
+      if (std::exchange(seen, true)) std::_Exit(kInterrupted);
+      if (call) call->interrupt();
+    };
+    loop_.run();
+    if (!result) return result.error();
+    progress.on_done(*result);
+    return {};
+  }
+
+  Result<int> serve() {
+    const std::shared_ptr<void> beside = options_.beside ? options_.beside(loop_) : nullptr;
+    shown_.emplace(loop_, options_.output(), *handle_, [this] { stop(); });
+    on_signal_ = [this](int signal) { shown_->on_signal(signal); };
+    shown_->say("seeding " + summary_ + "; stop with Ctrl-C");
+    loop_.run();
+    if (seeded_) return kOk;
+    // The agent was interrupted, not this command.
+    if (seeded_.error().code != ErrorCode::kInterrupted) return seeded_.error();
+    return Error{ErrorCode::kUnreachable, seeded_.error().message, Cause::kConnectionLost};
+  }
+
+  const SeedOptions& options_;
+  net::Loop loop_;
+  agent::Callee callee_;
+  const bool stays_;
+  std::optional<net::KeyFileWatch> keys_;
+  std::optional<SeedProgress> shown_;
+  std::unique_ptr<engine::Engine> engine_;
+  std::unique_ptr<engine::SeedHandle> handle_;
+  Result<engine::Seeded> seeded_ = Error{ErrorCode::kInterrupted, "interrupted"};
+  std::string summary_;
+  std::function<void(int)> on_signal_ = [this](int) { loop_.stop(); };
+};
 
 // P2P_LINK says what to fetch. Where that is what lies at the path, this is one more seeder of it,
 // as with --link.
@@ -295,30 +296,57 @@ std::string link_of_environment(const SeedOptions& options) {
   return same ? text : "";
 }
 
-// Why no agent can do it, whatever the flags say. Empty: one can.
-const char* own_source(const SeedOptions& options) {
-  if (options.is_piped) return "an agent cannot seed stdin";
-  if (options.paths.size() > 1) return "an agent cannot seed several paths as one content";
-  return "";
+void warn_of_bypass(const std::string& reason) {
+  net::log_warn("running without the agent, and without its cluster key and trackers: " + reason);
+}
+
+// Released versions seed several paths in the foreground, with the same link each time, and
+// scripts rely on both. An agent without a cluster key would make a new secret for each run.
+Result<std::optional<agent::Client>> agent_for_seed(const SeedOptions& options, bool stays) {
+  const std::optional<agent::Client> none;
+  if (options.is_piped) {
+    const std::string why = "an agent cannot seed stdin";
+    if (demands_agent(options.agent))
+      return Error{ErrorCode::kUsage,
+                   why + "; pass --no-agent, or put the data in one file or folder"};
+    if (agent_listens(options.agent)) warn_of_bypass(why);
+    return none;
+  }
+  const bool is_optional = options.paths.size() > 1 && !demands_agent(options.agent);
+  P2P_ASSIGN(auto agent,
+             choose_agent(options, is_optional ? AgentUse::kIfCompatible : AgentUse::kIfRunning));
+  if (!agent || !stays || !agent->status().value("cluster_keys", nlohmann::json()).empty())
+    return agent;
+  warn_of_bypass("to hand several paths over to it, pass --agent " + agent->socket().string());
+  return none;
 }
 
 Result<int> seed_what_is_there(const SeedOptions& given) {
   SeedOptions options = given;
   if (options.link.empty()) options.link = link_of_environment(options);
-  if (const std::string why = own_source(options); !why.empty()) {
-    if (demands_agent(options.agent))
-      return Error{ErrorCode::kUsage,
-                   why + "; pass --no-agent, or put the data in one file or folder"};
-    if (agent_listens(options.agent))
-      net::log_warn("running without the agent, and without its cluster key and trackers: " + why);
-  } else {
-    P2P_ASSIGN(const auto agent, choose_agent(options));
-    if (agent && wants_copies(options)) P2P_TRY(check_can_replicate(options, agent));
-    if (agent) return read_answers([&] { return seed_through(*agent, options); });
-  }
+  const bool stays =
+      options.paths.size() > 1 && !demands_agent(options.agent) && !wants_copies(options);
+  P2P_ASSIGN(const auto agent, agent_for_seed(options, stays));
   if (wants_copies(options))
-    P2P_TRY(check_can_replicate(options, std::nullopt, !options.link.empty()));
-  return options.link.empty() ? seed_path(options) : seed_link(options);
+    P2P_TRY(check_can_replicate(options, agent, !agent && !options.link.empty()));
+  auto run = std::make_unique<SeedRun>(options, agent, stays);
+  Status started = run->start();
+  if (!started && agent && stays && started.error().code != ErrorCode::kInterrupted &&
+      walk_paths({options.paths.begin(), options.paths.end()},
+                 {options.name, true, options.tree})) {
+    warn_of_bypass(started.error().message);
+    run = std::make_unique<SeedRun>(options, std::nullopt, stays);
+    started = run->start();
+  }
+  return started ? run->finish() : started.error();
+}
+
+Result<int> run_seed(const SeedOptions& given) {
+  if (!wants_copies(given))
+    for (const char* flag : {"--for", "--timeout"}) warn_of_no_effect(flag, "without --copies");
+  SeedOptions options = given;
+  P2P_TRY(prepare_seed(options));
+  return seed(options);
 }
 
 }  // namespace
@@ -405,15 +433,7 @@ void add_seed(CommandSpec& app, Run& run) {
       "  p2p seed *.iso --name images\n"
       "  p2p seed app --archive --exclude .git --exclude-from app/.gitignore\n"
       "  p2p seed ./release --tracker tracker.example:7000 --advertise 10.0.0.5");
-  command->callback([options, &run] {
-    run = [options] {
-      if (!wants_copies(*options))
-        for (const char* flag : {"--for", "--timeout"}) warn_of_no_effect(flag, "without --copies");
-      const Status prepared = prepare_seed(*options);
-      const Result<int> result = prepared ? seed(*options) : prepared.error();
-      return result ? *result : fail(result.error());
-    };
-  });
+  command->callback([options, &run] { run = body_of(options, run_seed); });
 }
 
 }  // namespace p2p::cli

@@ -26,6 +26,7 @@ struct SeedOptions : NetworkOptions {
   CopiesOptions copies;   // if given, seeding ends once agents have them on disk
   // In place of printing the link: it is called once others can fetch by it, and the copies exist.
   std::function<Status(const Link&)> on_link = nullptr;
+  bool is_pinned_by_caller = false;  // in `on_link`; the agent's seeding then ends with that pin
   // After that, where this process goes on seeding: what it returns lives as long.
   std::function<std::shared_ptr<void>(net::Loop&)> beside = nullptr;
 };

@@ -11,7 +11,7 @@
 #include "agent/json_line.h"
 #include "base/units.h"
 #include "net/log.h"
-#include "net/text_width.h"
+#include "net/terminal_text.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/standard_streams.h"
 
@@ -24,12 +24,12 @@ constexpr Duration kLogInterval = std::chrono::seconds(5);
 // Of those who fetch, or have fetched, as many as a person wants to read.
 constexpr std::size_t kShown = 5;
 
-double percent(const net::Fetcher& fetcher) {
+double percent(const node::Fetcher& fetcher) {
   // Who lacks something has not all of it.
   return std::min(99.0, static_cast<double>(static_cast<int>(100 * fetcher.share)));
 }
 
-std::string fetcher_text(const net::Fetcher& fetcher) {
+std::string fetcher_text(const node::Fetcher& fetcher) {
   return absl::StrFormat("%s %.0f %%", fetcher.address, percent(fetcher));
 }
 
@@ -42,15 +42,15 @@ std::string list_of(const std::vector<std::string>& texts, std::size_t shown) {
   return list;
 }
 
-std::vector<std::string> texts_of(const std::vector<net::Fetcher>& fetchers) {
+std::vector<std::string> texts_of(const std::vector<node::Fetcher>& fetchers) {
   std::vector<std::string> texts;
   texts.reserve(fetchers.size());
-  for (const net::Fetcher& fetcher : fetchers) texts.push_back(fetcher_text(fetcher));
+  for (const node::Fetcher& fetcher : fetchers) texts.push_back(fetcher_text(fetcher));
   return texts;
 }
 
-// As many of those who fetch are named as there is room for.
-std::string line_of(const std::vector<net::Fetcher>& fetchers, double rate, std::size_t done,
+// As many of those who fetch are named as there is space for.
+std::string line_of(const std::vector<node::Fetcher>& fetchers, double rate, std::size_t done,
                     std::size_t columns) {
   const std::string are_done = done == 0 ? "" : absl::StrCat("  ", done, " done");
   if (fetchers.empty())
@@ -67,11 +67,13 @@ std::string line_of(const std::vector<net::Fetcher>& fetchers, double rate, std:
 
 }  // namespace
 
-SeedProgress::SeedProgress(net::Loop& loop, SeedOutput output)
-    : output_(output), sent_(net::Loop::now()), timer_(loop, [this] { tick(); }) {}
-
-void SeedProgress::start(engine::Seed& seeder) {
-  seeder_ = &seeder;
+SeedProgress::SeedProgress(net::Loop& loop, SeedOutput output, engine::SeedHandle& seeder,
+                           std::function<void()> stop)
+    : output_(output),
+      seeder_(seeder),
+      stop_(std::move(stop)),
+      sent_(net::Loop::now()),
+      timer_(loop, [this] { tick(); }) {
   timer_.arm(net::Loop::now() + kLookInterval);
 }
 
@@ -80,7 +82,7 @@ void SeedProgress::say(const std::string& text) const {
   if (net::logs(net::LogLevel::kInfo)) tell(text);
 }
 
-void SeedProgress::on_fetcher_gone(const net::Fetcher& fetcher, bool complete) {
+void SeedProgress::on_fetcher_gone(const node::Fetcher& fetcher, bool complete) {
   done_ += complete;
   if (output_ == SeedOutput::kJson) {
     nlohmann::json line = {{"event", complete ? "fetched" : "left"},
@@ -96,25 +98,26 @@ void SeedProgress::on_fetcher_gone(const net::Fetcher& fetcher, bool complete) {
 void SeedProgress::tick() {
   const Time now = net::Loop::now();
   timer_.arm(now + kLookInterval);
-  sent_.on_total(seeder_->sent_bytes(), now);
-  const std::vector<net::Fetcher> fetchers = seeder_->fetchers();
-  if (output_ == SeedOutput::kJson) return print_progress(fetchers);
+  const engine::Uploads uploads = seeder_.uploads();
+  if (is_ending_ && uploads.fetchers.empty()) return stop();
+  sent_.on_total(uploads.sent_bytes, now);
+  if (output_ == SeedOutput::kJson) return print_progress(uploads);
   if (!line_.enabled()) {
     if (now >= next_log_) log_complete();
     return;
   }
-  line_.draw(line_of(fetchers, sent_.now(), done_, line_.columns()));
+  line_.draw(line_of(uploads.fetchers, sent_.now(), done_, line_.columns()));
 }
 
 // Where nothing has changed there is nothing to tell.
-void SeedProgress::print_progress(const std::vector<net::Fetcher>& fetchers) {
+void SeedProgress::print_progress(const engine::Uploads& uploads) {
   nlohmann::json each = nlohmann::json::array();
-  for (const net::Fetcher& fetcher : fetchers)
+  for (const node::Fetcher& fetcher : uploads.fetchers)
     each.push_back({{"address", fetcher.address}, {"percent", percent(fetcher)}});
   std::string text = agent::json_line({{"event", "progress"},
                                        {"fetchers", std::move(each)},
                                        {"done", done_},
-                                       {"bytes_sent", seeder_->sent_bytes()},
+                                       {"bytes_sent", uploads.sent_bytes},
                                        {"bytes_per_second", sent_.now()}});
   if (text == last_json_) return;
   print_or_warn(text + "\n");
@@ -135,7 +138,7 @@ void SeedProgress::log_complete() {
 
 void SeedProgress::on_signal(int number) {
   log_complete();
-  const std::vector<net::Fetcher> fetchers = seeder_->fetchers();
+  const std::vector<node::Fetcher> fetchers = seeder_.uploads().fetchers;
   const bool asked_before = std::exchange(is_ending_, true);
   if (fetchers.empty() || asked_before) return stop();
   const std::string who =
@@ -146,13 +149,13 @@ void SeedProgress::on_signal(int number) {
     return stop();
   }
   net::log_info(absl::StrCat(who, "; seeding stops after that, or press Ctrl-C again to stop now"));
-  seeder_->stop_when_done();
+  seeder_.stop_announcing();
 }
 
 void SeedProgress::stop() {
   timer_.arm(kNever);
   line_.wipe();
-  seeder_->stop();
+  stop_();
 }
 
 std::string link_line(const Link& link, SeedOutput output) {

@@ -3,13 +3,13 @@
 // it, and for a program JSON.
 #pragma once
 
-#include <cstdint>
+#include <functional>
 #include <string>
 #include <vector>
 
 #include "content/link.h"
+#include "engine/download/rate_history.h"
 #include "engine/seed.h"
-#include "node/rate_history.h"
 #include "tools/p2p/progress_line.h"
 
 namespace p2p::cli {
@@ -18,27 +18,27 @@ enum class SeedOutput { kText, kJson };
 
 class SeedProgress {
  public:
-  SeedProgress(net::Loop& loop, SeedOutput output);
+  // `stop` ends the seeding, and is called again for each further signal.
+  SeedProgress(net::Loop& loop, SeedOutput output, engine::SeedHandle& seeder,
+               std::function<void()> stop);
 
   // To a person at a terminal as it is, else as a line of the log.
   void say(const std::string& text) const;
-  // To be called by the seeder: see engine::SeedConfig.
-  void on_fetcher_gone(const net::Fetcher& fetcher, bool complete);
-  // The seeder serves now, and must outlive the calls that follow.
-  void start(engine::Seed& seeder);
+  void on_fetcher_gone(const node::Fetcher& fetcher, bool complete);
   // Ends the seeder. On a terminal it goes on for those who fetch, until the person says it again.
   void on_signal(int number);
 
  private:
   void tick();
-  void print_progress(const std::vector<net::Fetcher>& fetchers);
+  void print_progress(const engine::Uploads& uploads);
   void log_complete();
   void stop();
 
   SeedOutput output_;
-  engine::Seed* seeder_ = nullptr;
+  engine::SeedHandle& seeder_;
+  std::function<void()> stop_;
   ProgressLine line_;
-  net::RateHistory sent_;
+  engine::RateHistory sent_;
   std::size_t done_ = 0;  // who got all of it here
   // The addresses of those who are done, since the last line in the log.
   std::vector<std::string> to_log_, parts_to_log_;

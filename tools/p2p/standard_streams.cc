@@ -7,7 +7,6 @@
 #include <cerrno>
 #include <cstdio>
 #include <cstring>
-#include <optional>
 
 #include "absl/strings/str_cat.h"
 #include "base/redact.h"

@@ -1,16 +1,19 @@
 // p2p list, pin, unpin, rm, gc, link and status: what the agent of this host has.
+#include <algorithm>
 #include <memory>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
 #include "agent/json_line.h"
+#include "agent/store_client.h"
 #include "base/exit_code.h"
 #include "base/units.h"
 #include "content/pasted_link.h"
+#include "images/image_service.h"
 #include "net/log.h"
 #include "net/terminal_text.h"
-#include "tools/p2p/agent_answer.h"
+#include "replica/request_service.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/limit_options.h"
@@ -28,47 +31,56 @@ struct StoreOptions {
   bool json = false;
 };
 
+using Contents = std::vector<engine::ListedContent>;
+
 // Where two states meet, what a person wants to know first.
-std::string shown_state(const nlohmann::json& content) {
-  const std::string activity = content.at("activity");
-  if (activity == "fetching") {
-    const auto total = content.at("bytes").get<double>();
-    if (total <= 0) return "searching";
-    return absl::StrFormat("%.0f %%", 100 * content.at("bytes_verified").get<double>() / total);
-  }
-  if (activity == "checking") return activity;
-  // Agents of older versions do not say of which kind a problem is.
-  const std::string kind = content.value("problem_kind", "damaged");
+std::string shown_state(const engine::ListedContent& content) {
+  if (content.activity == "fetching")
+    return content.bytes == 0
+               ? "searching"
+               : absl::StrFormat("%.0f %%", 100 * static_cast<double>(content.bytes_verified) /
+                                                static_cast<double>(content.bytes));
+  if (content.activity == "checking") return content.activity;
   // Of a fetch that ended the state says enough.
-  if (!content.at("problem").get<std::string>().empty() && kind != "not-fetched") return kind;
-  return content.at("state");
+  if (content.problem.empty() || content.problem_kind == "not-fetched") return content.state;
+  // Agents of older versions do not say of which kind a problem is.
+  return content.problem_kind.empty() ? "damaged" : content.problem_kind;
 }
 
-std::string used_ago(const nlohmann::json& content) {
-  const auto seconds = content.at("idle_seconds").get<std::int64_t>();
+std::string used_ago(std::int64_t seconds) {
   return seconds < 1 ? "now" : format_duration(std::chrono::seconds(seconds)) + " ago";
 }
 
-void print_contents(const nlohmann::json& contents) {
+// Agents of version 0.2 do not report owners.
+std::string kept_text(const engine::ListedContent& content) {
+  std::vector<std::string> reasons;
+  if (content.owners.empty() && content.pinned) reasons.emplace_back("pinned");
+  if (content.owners.empty() && content.replica) reasons.emplace_back("replica");
+  if (content.owners.empty() && !content.source.empty()) reasons = {"at " + content.source};
+  for (const std::string& owner : content.owners)
+    reasons.push_back(owner == engine::kOperator || owner == engine::kLegacyOwner ? "pinned"
+                      : owner == "replica for operator"                           ? "replica"
+                      : owner == "seed of " + content.source ? "at " + content.source
+                                                             : owner);
+  reasons.erase(std::unique(reasons.begin(), reasons.end()), reasons.end());
+  return absl::StrJoin(reasons, "; ");
+}
+
+void print_contents(const Contents& contents) {
   std::vector<std::vector<std::string>> rows = {
       {"ID", "NAME", "SIZE", "STATE", "KEPT", "USED", "PEERS"}};
-  for (const nlohmann::json& content : contents) {
-    const std::string source = content.at("source");
-    const std::string name = content.at("name");
-    std::string kept = content.at("pinned").get<bool>() ? "pinned" : "";
-    if (content.value("replica", false)) kept += kept.empty() ? "replica" : ", replica";
-    if (!source.empty()) kept = "at " + source;
-    if (kept.empty()) kept = content.at("in_use").get<bool>() ? "in use" : "-";
-    rows.push_back({content.at("id").get<std::string>().substr(0, 12), name.empty() ? "-" : name,
-                    format_bytes(content.at("bytes").get<std::uint64_t>()), shown_state(content),
-                    kept, used_ago(content),
-                    absl::StrCat(content.at("peers").get<std::uint64_t>())});
+  for (const engine::ListedContent& content : contents) {
+    std::string kept = kept_text(content);
+    if (kept.empty()) kept = content.in_use ? "in use" : "-";
+    rows.push_back({content.id.substr(0, 12), content.name.empty() ? "-" : content.name,
+                    format_bytes(content.bytes), shown_state(content), kept,
+                    used_ago(content.idle_seconds), absl::StrCat(content.peers)});
   }
   print(table_text(rows));
-  for (const nlohmann::json& content : contents)
-    if (const std::string problem = content.at("problem"); !problem.empty())
-      print(absl::StrCat(content.at("id").get<std::string>().substr(0, 12), ": ",
-                         net::terminal_text(problem), "\n"));
+  for (const engine::ListedContent& content : contents)
+    if (!content.problem.empty())
+      print(
+          absl::StrCat(content.id.substr(0, 12), ": ", net::terminal_text(content.problem), "\n"));
 }
 
 // Empty for an open cluster, and for an agent of an older version.
@@ -76,24 +88,24 @@ std::vector<std::string> key_names(const nlohmann::json& status) {
   return status.value("cluster_keys", std::vector<std::string>());
 }
 
-void print_open_contents(const nlohmann::json& contents) {
-  for (const nlohmann::json& content : contents)
-    if (content.value("open", false))
-      print(absl::StrCat(content.at("id").get<std::string>().substr(0, 12),
+void print_open_contents(const Contents& contents) {
+  for (const engine::ListedContent& content : contents)
+    if (content.open)
+      print(absl::StrCat(content.id.substr(0, 12),
                          ": open: its link works without the cluster key. To require the key, seed "
                          "it again, or fetch it by the link without '#' and the secret\n"));
 }
 
 Result<int> list_contents(const StoreOptions& options) {
   P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
-  P2P_ASSIGN(const nlohmann::json answer, agent.ask({{"op", "list"}}));
-  const nlohmann::json& contents = answer.at("contents");
-  if (!options.json) {
-    print_contents(contents);
-    if (!key_names(agent.status()).empty()) print_open_contents(contents);
+  if (options.json) {
+    P2P_ASSIGN(const nlohmann::json rows, agent::list_contents_json(agent));
+    for (const nlohmann::json& row : rows) print_json(row);
     return kOk;
   }
-  for (const nlohmann::json& content : contents) print_json(content);
+  P2P_ASSIGN(const Contents contents, agent::list_contents(agent));
+  print_contents(contents);
+  if (!key_names(agent.status()).empty()) print_open_contents(contents);
   return kOk;
 }
 
@@ -106,19 +118,17 @@ std::string replicas_line(const nlohmann::json& replicas) {
                       " being fetched, ", number("failed"),
                       " failed: ", format_bytes(number("used_bytes")), " of ",
                       format_bytes(number("space_bytes")),
+                      replicas.value("draining", false) ? "; drained until `p2p drain --undo`" : "",
                       problem.empty() ? "" : "; " + net::terminal_text(problem), "\n");
 }
 
 Result<int> show_status(const StoreOptions& options) {
   P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
   nlohmann::json answer = agent.status();
-  // An agent without a mirror refuses this request.
-  if (const auto mirror = agent.ask({{"op", "images"}}); mirror && mirror->contains("services"))
-    for (const nlohmann::json& row : mirror->at("services")) answer["services"].push_back(row);
-  if (auto replicas = agent.ask({{"op", "replica_status"}})) {
-    replicas->erase("event");
-    answer["replicas"] = *replicas;
-  }
+  if (const auto mirror = images::mirror_status(agent))
+    for (const nlohmann::json& row : mirror->json.value("services", nlohmann::json::array()))
+      answer["services"].push_back(row);
+  if (const auto replicas = replica::holder_status(agent)) answer["replicas"] = *replicas;
   answer.erase("event");
   if (options.json) {
     print_json(answer);
@@ -169,55 +179,64 @@ std::string id_of(const std::string& text) {
 
 // Sends one request for each content. An error is reported and does not stop the others; the first
 // gives the exit code.
-Result<int> for_each(const StoreOptions& options, const std::string& op,
-                     const std::function<void(const nlohmann::json&)>& done) {
+Result<int> for_each(
+    const StoreOptions& options,
+    const std::function<Status(const agent::Client&, const std::string& content)>& request) {
   P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
   int code = kOk;
   for (const std::string& content : options.contents) {
-    const auto answer = agent.ask({{"op", op}, {"id", id_of(content)}});
-    if (answer) {
-      done(*answer);
-    } else if (answer.error().code == ErrorCode::kInterrupted) {
-      return answer.error();
-    } else {
-      const int failed = fail(answer.error());
-      if (code == kOk) code = failed;
-    }
+    const Status done = request(agent, id_of(content));
+    if (done) continue;
+    if (done.error().code == ErrorCode::kInterrupted) return done.error();
+    const int failed = fail(done.error());
+    if (code == kOk) code = failed;
   }
   return code;
 }
 
-void print_new_state(const StoreOptions& options, const nlohmann::json& answer, const char* key,
-                     bool value) {
-  if (options.json) print_json({{"id", answer.value("id", "")}, {key, value}});
+// Seeded paths are the operator's too.
+void print_change(const engine::Changed& changed, const char* key, bool value) {
+  nlohmann::json json = {{"id", changed.id}, {key, value}};
+  for (const std::string& owner : changed.owners)
+    if (!owner.starts_with(engine::kOperator) && !owner.starts_with("seed of "))
+      json["other_owners"].push_back(owner);
+  print_json(json);
 }
 
+template <bool kPinned>
 Result<int> pin_contents(const StoreOptions& options) {
-  return for_each(options, "pin",
-                  [&](const auto& answer) { print_new_state(options, answer, "pinned", true); });
-}
-Result<int> unpin_contents(const StoreOptions& options) {
-  return for_each(options, "unpin",
-                  [&](const auto& answer) { print_new_state(options, answer, "pinned", false); });
-}
-Result<int> remove_contents(const StoreOptions& options) {
-  return for_each(options, "rm", [&](const nlohmann::json& answer) {
-    if (const std::string pinned = answer.value("pinned_content", ""); !pinned.empty())
-      net::log_warn("removed " + pinned + ", which was pinned");
-    print_new_state(options, answer, "removed", true);
+  return for_each(options, [&](const agent::Client& agent, const std::string& content) -> Status {
+    P2P_ASSIGN(const engine::Changed changed, agent::set_pinned(agent, content, {kPinned}));
+    if (!kPinned && !changed.owners.empty())
+      net::log_info(absl::StrCat(content, " is still kept: ", absl::StrJoin(changed.owners, "; ")));
+    if (options.json) print_change(changed, "pinned", kPinned);
+    return {};
   });
 }
+
+Result<int> remove_contents(const StoreOptions& options) {
+  return for_each(options, [&](const agent::Client& agent, const std::string& content) -> Status {
+    P2P_ASSIGN(const engine::Changed changed, agent::remove_content(agent, content));
+    if (!changed.pinned_title.empty())
+      net::log_warn("removed " + changed.pinned_title + ", which was pinned" +
+                    (changed.owners.empty() ? "" : " for " + absl::StrJoin(changed.owners, "; ")));
+    if (options.json) print_change(changed, "removed", true);
+    return {};
+  });
+}
+
 Result<int> print_links(const StoreOptions& options) {
-  return for_each(options, "link", [&](const nlohmann::json& answer) {
-    const std::string link = answer.at("link");
-    options.json ? print_json({{"id", id_of(link)}, {"link", link}}) : print(link + "\n");
+  return for_each(options, [&](const agent::Client& agent, const std::string& content) -> Status {
+    P2P_ASSIGN(const Link link, agent::link_of(agent, content));
+    const std::string text = link.to_string();
+    options.json ? print_json({{"id", link.content.hex()}, {"link", text}}) : print(text + "\n");
+    return {};
   });
 }
 
 Result<int> collect_garbage(const StoreOptions& options) {
   P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
-  P2P_ASSIGN(const nlohmann::json answer, agent.ask({{"op", "gc"}}));
-  const auto bytes = answer.at("bytes").get<std::uint64_t>();
+  P2P_ASSIGN(const std::uint64_t bytes, agent::remove_unused(agent));
   options.json ? print_json({{"bytes", bytes}}) : print("removed " + format_bytes(bytes) + "\n");
   return kOk;
 }
@@ -231,12 +250,7 @@ std::pair<CommandSpec*, std::shared_ptr<StoreOptions>> add(CommandSpec& app, Run
   CommandSpec* command = app.add_subcommand(name, help);
   add_agent_options(*command, options->agent, false);
   add_json_flag(*command, options->json, kJsonLinesHelp);
-  command->callback([options, &run, body] {
-    run = [options, body] {
-      const Result<int> result = read_answers([&] { return body(*options); });
-      return result ? *result : fail(result.error());
-    };
-  });
+  command->callback([options, &run, body] { run = body_of(options, body); });
   return {command, options};
 }
 
@@ -263,8 +277,9 @@ void add_store_commands(CommandSpec& app, Run& run) {
   }
   add_for_contents(app, run, "link", "Print the link of a content in the agent's store",
                    print_links);
-  add_for_contents(app, run, "pin", "Protect a content from eviction", pin_contents);
-  add_for_contents(app, run, "unpin", "Allow the agent to evict a content", unpin_contents);
+  add_for_contents(app, run, "pin", "Protect a content from eviction", pin_contents<true>);
+  add_for_contents(app, run, "unpin", "Remove your pin, so that the agent may evict a content",
+                   pin_contents<false>);
   add_for_contents(app, run, "rm", "Remove a content from the agent's store", remove_contents);
   const auto [command, options] =
       add(app, run, "gc", "Evict all contents that are neither pinned nor in use", collect_garbage);

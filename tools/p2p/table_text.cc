@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "net/terminal_text.h"
-#include "net/text_width.h"
 
 namespace p2p::cli {
 
@@ -25,10 +24,6 @@ std::string table_text(std::vector<std::vector<std::string>> rows) {
     text += '\n';
   }
   return text;
-}
-
-std::string counted(std::size_t count, const char* one, const char* many) {
-  return std::to_string(count) + " " + (count == 1 ? one : many);
 }
 
 }  // namespace p2p::cli

@@ -4,13 +4,12 @@
 #include <string>
 #include <vector>
 
+#include "base/counted.h"
+
 namespace p2p::cli {
 
 // Columns as wide as their widest cell, two blanks apart, each row with a newline. The first row is
 // the head. Every row has as many cells.
 std::string table_text(std::vector<std::vector<std::string>> rows);
-
-// "1 entry", "2 entries".
-std::string counted(std::size_t count, const char* one, const char* many);
 
 }  // namespace p2p::cli

@@ -5,16 +5,19 @@
 #include <optional>
 #include <system_error>
 
+#include "absl/strings/str_cat.h"
 #include "base/exit_code.h"
 #include "crypto/keyring.h"
+#include "http/metrics.h"
 #include "net/address.h"
 #include "net/key_file_watch.h"
 #include "net/log.h"
-#include "node/tracker_daemon.h"
+#include "node/server/redis/address.h"
+#include "node/server/tracker_daemon.h"
 #include "os/key_file.h"
 #include "os/private_file.h"
 #include "os/service_notify.h"
-#include "redis/address.h"
+#include "os/state_folder.h"
 #include "release/publisher_key.h"
 #include "replica/planner_service.h"
 #include "tools/p2p/commands.h"
@@ -33,13 +36,13 @@ struct TrackerOptions {
   bool json = false;
 };
 
-Result<std::optional<net::StoreAddress>> store_of(const TrackerOptions& options) {
+Result<std::optional<redis::StoreAddress>> store_of(const TrackerOptions& options) {
   const std::string& file = options.store_password_file;
   if (options.store.empty()) {
     if (!file.empty()) return Error{ErrorCode::kUsage, "--store-password-file: needs --store"};
-    return std::optional<net::StoreAddress>();
+    return std::optional<redis::StoreAddress>();
   }
-  P2P_ASSIGN(net::StoreAddress store, net::StoreAddress::parse(options.store));
+  P2P_ASSIGN(redis::StoreAddress store, redis::StoreAddress::parse(options.store));
   if (!file.empty()) {
     if (!store.password.empty())
       return Error{ErrorCode::kUsage,
@@ -48,9 +51,10 @@ Result<std::optional<net::StoreAddress>> store_of(const TrackerOptions& options)
     if (std::error_code failure; !std::filesystem::exists(std::filesystem::status(file, failure)))
       return Error{ErrorCode::kUsage,
                    "--store-password-file: cannot read the file: " + failure.message() +
-                       "; pass a file's path, not the password"};
+                       "; pass a file's path, not the password",
+                   cause_of_errno(failure.value())};
     P2P_ASSIGN(store.password, read_short_file("--store-password-file", file));
-    if (store.password.empty() || store.password.size() > net::kMaxStorePasswordBytes)
+    if (store.password.empty() || store.password.size() > redis::kMaxStorePasswordBytes)
       return Error{ErrorCode::kUsage, "--store-password-file: " + file + " holds no password"};
   }
   if (!store.user.empty() && store.password.empty())
@@ -59,21 +63,27 @@ Result<std::optional<net::StoreAddress>> store_of(const TrackerOptions& options)
   return std::optional(std::move(store));
 }
 
-Result<std::optional<net::TrackerHttpConfig>> http_of(const TrackerOptions& options) {
+Result<std::optional<node::TrackerHttpConfig>> http_of(const TrackerOptions& options) {
   if (options.http.empty() && options.metrics.empty()) {
     if (!options.http_hosts.empty())
       return Error{ErrorCode::kUsage, "--http-host: needs --http or --metrics"};
-    return std::optional<net::TrackerHttpConfig>();
+    return std::optional<node::TrackerHttpConfig>();
   }
   P2P_ASSIGN(const HttpAddresses where, parse_http_addresses(options.http, options.metrics));
-  net::TrackerHttpConfig config{where.all, where.metrics, {}};
+  node::TrackerHttpConfig config{where.all, where.metrics, {}};
   config.limits.host_names = options.http_hosts;
   return std::optional(std::move(config));
 }
 
+Result<std::filesystem::path> state_folder_of(const Endpoint& listen) {
+  P2P_ASSIGN(const std::filesystem::path folder, state_folder());
+  return folder / "trackers" /
+         absl::StrCat(listen.address.is_any() ? "" : listen.address.to_string() + "-", listen.port);
+}
+
 Result<int> track(const TrackerOptions& options) {
-  net::TrackerDaemonConfig config;
-  config.listen = net::default_listen_endpoint();
+  node::TrackerDaemonConfig config;
+  config.listen = node::default_listen_endpoint();
   if (!options.listen.empty()) {
     P2P_ASSIGN(config.listen, parse_listen(options.listen));
   }
@@ -84,9 +94,16 @@ Result<int> track(const TrackerOptions& options) {
   net::KeyFileWatch keys(loop, options.cluster_key);
   P2P_ASSIGN(config.cluster_keys, read_cluster_keys(options.cluster_key));
   const bool open = config.cluster_keys.empty();
-  net::TrackerDaemon daemon(loop, config);
+  if (config.http && !open)
+    config.http->more_metrics = [&](http::MetricsText& text) {
+      http::add_key_file_metric(text, keys.problem());
+    };
+  node::TrackerDaemon daemon(loop, config);
   keys.set_on_change([&](const Keyring& ring) { daemon.set_cluster_keys(ring); });
   P2P_ASSIGN(const Endpoint local, daemon.start());
+  // Nobody would find a tracker again at another random port.
+  if (config.listen.port != 0)
+    daemon.node().owner_service()->keep_state(state_folder_of(config.listen));
   std::optional<replica::PlannerService> planner;
   if (!open) planner.emplace(daemon.node());
   // Nothing else is changed without a restart; and it must not end the tracker.
@@ -99,7 +116,7 @@ Result<int> track(const TrackerOptions& options) {
     notify_service(ServiceState::kStopping);
     daemon.stop();
   });
-  const Endpoint shown = net::reachable_endpoints(local).front();
+  const Endpoint shown = node::reachable_endpoints(local).front();
   print_listening(shown, options.json);
   net::log_info("tracking on " + local.to_string() +
                 (open ? ", open to all" : ", cluster key required") + "; stop with Ctrl-C");
@@ -170,7 +187,7 @@ void add_tracker(CommandSpec& app, Run& run) {
                   "many. Raise it for a site behind NAT: the limits on announces, peers and "
                   "contents grow in proportion. 0 turns these limits off")
       ->show_default()
-      ->range(0u, net::kMaxHandshakesPerSecond);
+      ->range(0u, node::kMaxHandshakesPerSecond);
   add_flag_option(*command, "--http", options->http,
                   "Serve the status page, /metrics, /healthz and /readyz here, without "
                   "authentication. Off by default")

@@ -6,7 +6,7 @@
 #include <fstream>
 
 #include "absl/strings/str_cat.h"
-#include "content/excludes.h"
+#include "content/name_pattern.h"
 #include "net/log.h"
 #include "tools/p2p/flag_warnings.h"
 
@@ -19,7 +19,8 @@ Result<std::vector<std::string>> read_ignore_file(const std::string& path) {
   if (file) file.read(text.data(), static_cast<std::streamsize>(text.size()));
   if (!file.is_open() || file.bad())
     return Error{ErrorCode::kUsage,
-                 absl::StrCat("--exclude-from: cannot read ", path, ": ", std::strerror(errno))};
+                 absl::StrCat("--exclude-from: cannot read ", path, ": ", std::strerror(errno)),
+                 cause_of_errno(errno)};
   text.resize(static_cast<std::size_t>(file.gcount()));
   auto patterns = parse_ignore_file(text);
   if (patterns) return patterns;

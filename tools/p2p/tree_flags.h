@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "base/result.h"
-#include "content/tree_options.h"
+#include "content/excludes.h"
 #include "tools/p2p/parser/command_spec.h"
 
 namespace p2p::cli {

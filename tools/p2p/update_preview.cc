@@ -41,33 +41,13 @@ Status decide_by_reading(const std::shared_ptr<UpdatePlan>& plan, Job job,
     job.request.demand = engine::Demand::kOnRead;
   net::Loop loop;
   P2P_ASSIGN(const auto engine, make_engine(loop, options, job.agent, job.members()));
-  std::unique_ptr<engine::Handle> handle;
-  std::optional<Status> outcome;
-  const auto end = [&](const Status& how) {
-    if (outcome) return;
-    outcome = how;
-    handle.reset();
-    engine->stop({}, [&] { loop.stop(); });
-  };
-  engine::BackgroundJobs jobs([&](std::function<void()> work, std::function<void()> done) {
-    loop.work(".", net::Loop::Job::kLong, std::move(work), std::move(done));
-  });
-  engine::Events events;
-  events.on_failed = end;
-  events.on_open = [&] {
-    if (handle->manifest()->entries != plan->manifest().entries)
+  return run_request(loop, *engine, job.request, [&](auto& handle, const EndRequest& end) {
+    if (handle.manifest()->entries != plan->manifest().entries)
       return end(Error{ErrorCode::kCorrupt, "the source has changed; run the command again"});
-    jobs.run<bool>(
-        [plan, bytes = handle->bytes()]() -> Result<bool> {
-          P2P_TRY(plan->decide(FetchedChunks(bytes, plan->manifest().layout())));
-          return true;
-        },
-        [&](const Result<bool>& decided) { end(decided ? Status() : decided.error()); });
-  };
-  handle = engine->open(job.request, std::move(events));
-  on_interrupt(loop, [&] { end(Error{ErrorCode::kInterrupted, "interrupted"}); });
-  loop.run();
-  return *outcome;
+    const FetchedChunks chunks(handle.bytes(), plan->manifest().layout());
+    engine::run_job(
+        loop, ".", net::Loop::Job::kLong, [plan, chunks] { return plan->decide(chunks); }, end);
+  });
 }
 
 Result<std::shared_ptr<const Manifest>> manifest_for_preview(const Job& job,

@@ -4,11 +4,12 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "base/exit_code.h"
+#include "agent/store_client.h"
 #include "base/units.h"
 #include "content/part.h"
-#include "content/part_check.h"
+#include "content/pasted_link.h"
 #include "crypto/digest.h"
+#include "net/terminal_text.h"
 #include "storage/differences.h"
 #include "storage/part_record.h"
 #include "storage/scan.h"
@@ -26,7 +27,8 @@ namespace p2p::cli {
 namespace {
 
 struct VerifyOptions : SubjectOptions {
-  std::string path;
+  std::vector<std::string> paths;  // at most one
+  const std::string& path() const { return paths.front(); }
   TreeFlags tree_flags;
   bool same_owner = false, json = false;
 };
@@ -38,7 +40,7 @@ Result<std::vector<std::string>> differences_at(const VerifyOptions& options, Tr
                                                 const Manifest& expected, const Part& part) {
   tree.archive = expected.archive.has_value();
   if (!tree.archive) warn_of_no_effect("--same-owner", "on a content seeded without --archive");
-  P2P_ASSIGN(const Listing found, list_path(options.path, tree));
+  P2P_ASSIGN(const Listing found, list_path(options.path(), tree));
   return list_differences(expected, part, *found.manifest,
                           options.same_owner ? Restore::kAll : Restore::kUnprivileged);
 }
@@ -67,8 +69,10 @@ void print_bad_chunks(const ChunkRanges& ranges) {
 int print_verdict_json(const std::string& path, const std::vector<std::string>& differences,
                        const ChunkRanges& bad) {
   const bool matches = differences.empty() && bad.empty();
-  print_json(
-      {{"path", path}, {"matches", matches}, {"differences", differences}, {"bad_chunks", bad}});
+  nlohmann::json verdict = {
+      {"path", path}, {"matches", matches}, {"differences", differences}, {"bad_chunks", bad}};
+  if (!matches) verdict["cause"] = json_cause(kCorrupt);
+  print_json(verdict);
   return matches ? kOk : kCorrupt;
 }
 
@@ -78,8 +82,8 @@ std::string what_differs(std::size_t entries, const Bitfield& good) {
   std::string text;
   if (entries > 0) text = counted(entries, "entry differs", "entries differ");
   if (bad > 0)
-    absl::StrAppend(&text, text.empty() ? "" : ", and ", bad, " of ",
-                    counted(good.size(), "chunk", "chunks"), bad == 1 ? " differs" : " differ");
+    absl::StrAppend(&text, text.empty() ? "" : ", and ", bad, " of ", counted(good.size(), "chunk"),
+                    bad == 1 ? " differs" : " differ");
   else if (good.size() > 0)
     text += "; all chunks match";
   return text;
@@ -88,7 +92,7 @@ std::string what_differs(std::size_t entries, const Bitfield& good) {
 // `what`: all that was checked.
 int tell_verdict(const VerifyOptions& options, const std::vector<std::string>& differences,
                  const Bitfield& good, const std::string& what) {
-  const std::string& path = options.path;
+  const std::string& path = options.path();
   if (options.json) return print_verdict_json(path, differences, bad_ranges(good));
   for (std::size_t i = 0; i < differences.size() && i < kShownDifferences; ++i)
     print(differences[i] + "\n");
@@ -112,7 +116,7 @@ Result<int> verify_part(const Subject& subject, const PartRecord& record, const 
   const std::shared_ptr<const Manifest>& content = fetched.manifest;
   const Part part = record.part_of(*content);
   P2P_ASSIGN(auto differences, differences_at(options, tree, *content, part));
-  P2P_ASSIGN(const auto files, FileSet::open(content, options.path, read_mode(tree)));
+  P2P_ASSIGN(const auto files, FileSet::open(content, options.path(), read_mode(tree)));
   const Bitfield whole = whole_chunks(*content, part);
   P2P_ASSIGN(Bitfield good, check_chunks(*content, *files, whole, how.job));
   line.wipe();
@@ -136,7 +140,7 @@ Result<int> verify_whole(const Subject& subject, const TreeOptions& tree,
   P2P_ASSIGN(ScanOptions how, scan_options(line, ""));
   how.tree = tree;
   how.expected = subject.link.content;
-  const Result<Scan> scanned = scan_path(options.path, how);
+  const Result<Scan> scanned = scan_path(options.path(), how);
   line.wipe();
   // A path with the link's id needs no peer.
   std::shared_ptr<const Manifest> expected = scanned ? scanned->manifest : nullptr;
@@ -150,8 +154,8 @@ Result<int> verify_whole(const Subject& subject, const TreeOptions& tree,
     const std::string difference = found.root == Manifest::Root::kFolder
                                        ? "it is a folder, but the content is a file"
                                        : "it is a file, but the content is a folder";
-    if (options.json) return print_verdict_json(options.path, {difference}, {});
-    print(absl::StrCat(options.path, " does not match: ", difference, "\n"));
+    if (options.json) return print_verdict_json(options.path(), {difference}, {});
+    print(absl::StrCat(options.path(), " does not match: ", difference, "\n"));
     return kCorrupt;
   }
   P2P_ASSIGN(const auto differences,
@@ -162,20 +166,45 @@ Result<int> verify_whole(const Subject& subject, const TreeOptions& tree,
     for (ChunkIndex i = 0; i < count; ++i)
       if (found.chunk_hashes[i] == expected->chunk_hashes[i]) good.set(i);
   } else {
-    P2P_ASSIGN(const auto files, FileSet::open(expected, options.path, read_mode(tree)));
+    P2P_ASSIGN(const auto files, FileSet::open(expected, options.path(), read_mode(tree)));
     P2P_ASSIGN(good, check_chunks(*expected, *files, Bitfield(count, true), how.job));
   }
   line.wipe();
-  return tell_verdict(options, differences, good,
-                      absl::StrCat(counted(count, "chunk", "chunks"), ", ",
-                                   format_bytes(expected->layout().total_bytes),
-                                   expected->archive ? ", and their metadata" : ""));
+  return tell_verdict(
+      options, differences, good,
+      absl::StrCat(counted(count, "chunk"), ", ", format_bytes(expected->layout().total_bytes),
+                   expected->archive ? ", and their metadata" : ""));
+}
+
+Result<int> verify_in_store(const VerifyOptions& options) {
+  const auto agent = options.agent.never ? Error{ErrorCode::kUsage, "--no-agent was given"}
+                                         : require_agent(options.agent);
+  if (!agent && !agent_listens(options.agent))
+    return Error{ErrorCode::kUsage,
+                 "PATH is required, unless this host's agent is to verify its own copy"};
+  P2P_TRY(agent);
+  P2P_ASSIGN(const std::string text, read_link_text(options.subject));
+  const auto link = parse_pasted_link(text);
+  P2P_ASSIGN(
+      const agent::Verified done,
+      agent::verify_stored(*agent, link ? link->content.hex() : text, options.timeout_seconds));
+  if (options.json)
+    print_json({{"name", done.name},
+                {"bytes", done.bytes},
+                {"matches", true},
+                {"repaired", done.was_repaired}});
+  else
+    print(absl::StrCat("the agent's copy of ", net::terminal_text(done.name),
+                       done.was_repaired ? " was corrupt, and is repaired: " : " matches: ",
+                       format_bytes(done.bytes), "\n"));
+  return kOk;
 }
 
 Result<int> verify(const VerifyOptions& options) {
-  P2P_ASSIGN(const TreeOptions tree, read_tree_flags(options.tree_flags, {options.path}));
+  if (options.paths.empty()) return verify_in_store(options);
+  P2P_ASSIGN(const TreeOptions tree, read_tree_flags(options.tree_flags, {options.path()}));
   P2P_ASSIGN(const Subject subject, subject_of(options));
-  const auto record = PartRecord::find(options.path);
+  const auto record = PartRecord::find(options.path());
   return record && record->content == subject.link.content
              ? verify_part(subject, *record, tree, options)
              : verify_whole(subject, tree, options);
@@ -185,11 +214,17 @@ Result<int> verify(const VerifyOptions& options) {
 
 void add_verify(CommandSpec& app, Run& run) {
   auto options = std::make_shared<VerifyOptions>();
-  CommandSpec* command = app.add_subcommand("verify", "Check a file or folder against a link");
-  command->add_option("LINK", options->subject, "The link, or - to read it from stdin")
+  CommandSpec* command =
+      app.add_subcommand("verify", "Check a file, a folder or the agent's copy against a link");
+  command
+      ->add_option("LINK", options->subject,
+                   "The link, a name or id from `p2p list`, or - to read it from stdin")
       ->required()
       ->envname("P2P_LINK");
-  command->add_option("PATH", options->path, "The copy to check")->required();
+  command
+      ->add_option("PATH", options->paths,
+                   "The copy to check. Without it, the agent rehashes and repairs its own")
+      ->at_most_one();
   command->add_flag("--same-owner", options->same_owner,
                     "For an archive: also check owners, setuid bits, capabilities and ACLs");
   add_json_flag(*command, options->json);
@@ -197,10 +232,11 @@ void add_verify(CommandSpec& app, Run& run) {
   add_file_option(*command, "--cluster-key", options->cluster_key,
                   "Cluster key file, made by `p2p keygen`")
       ->group(FlagGroup::kNetwork);
-  add_stall_timeout_option(*command, options->timeout_seconds,
-                           "How long to look for a peer that has the manifest");
+  add_stall_timeout_option(
+      *command, options->timeout_seconds,
+      "How long to look for a peer that has the manifest, or the data for a repair");
   add_agent_options(*command, options->agent, true);
-  command->footer("Example:\n  p2p verify 'p2p://...#...' /srv/big.iso");
+  command->footer("Example:\n  p2p verify 'p2p://...#...' /srv/big.iso\n  p2p verify big.iso");
   command->callback([options, &run] { run = body_of(options, verify); });
 }
 

@@ -2,7 +2,6 @@
 #include <memory>
 #include <nlohmann/json.hpp>
 
-#include "base/exit_code.h"
 #include "base/version.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/json_output.h"

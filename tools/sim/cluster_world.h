@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
 #include <queue>
 #include <stdexcept>
@@ -167,7 +168,7 @@ class ClusterWorld {
     Endpoint endpoint;
     gossip::Incarnation incarnation = 0;
   };
-  absl::flat_hash_map<PeerId, Invented> invented_;
+  std::map<PeerId, Invented> invented_;  // ordered, so that a seed repeats its run
   std::size_t up_ = 0, wrongly_dead_ = 0;
   bool parted_ = false;
   Time whole_since_{};

@@ -11,7 +11,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-// As net::kTrackerSpread and net::kMaxMemberConnections, which are the shell's.
+// As node::kTrackerSpread and node::kMaxMemberConnections, which are the shell's.
 constexpr std::size_t kTrackers = 2;
 constexpr std::size_t kPlacesOfMember = 10'000;
 
@@ -53,7 +53,7 @@ Figures news_at_members(const ClusterScenario& scenario) {
   FollowConfig config = follow_config_of(scenario);
   config.owners = 2 * gossip::kOwners;
   config.spread = gossip::kOwnersOfOne;
-  config.by_lot = true;
+  config.at_random = true;
   config.places = kPlacesOfMember;
   return news(config);
 }

@@ -56,8 +56,8 @@ void FollowWorld::add_host(std::size_t spread, bool follows) {
   tracker::AnnouncerConfig config;
   config.swarm = name_.swarm();
   config.spread = spread;
-  const std::uint64_t lot = config_.by_lot && follows ? random_.next() : 0;
-  for (const std::size_t owner : gossip::order_by_lot(config_.owners, lot))
+  const std::uint64_t order_seed = config_.at_random && follows ? random_.next() : 0;
+  for (const std::size_t owner : gossip::order_by_lot(config_.owners, order_seed))
     config.owners.push_back(static_cast<tracker::OwnerNumber>(owner));
   host.announcer = std::make_unique<tracker::Announcer>(
       config, random_.fork(absl::StrCat("host ", number)), now_);
@@ -113,16 +113,16 @@ std::uint64_t FollowWorld::publish(std::optional<CanaryStage> canary) {
   return releases_.newest()->number;
 }
 
-void FollowWorld::say(Host& host, SignedRecord word) {
-  host.word = std::move(word);
+void FollowWorld::say(Host& host, SignedRecord signed_record) {
+  host.signed_record = std::move(signed_record);
   host.heard = now_;
-  host.announcer->set_word(host.word->encode(), now_);
+  host.announcer->set_word(host.signed_record->encode(), now_);
 }
 
 std::vector<Duration> FollowWorld::heard_after() const {
   std::vector<Duration> after;
   for (const Host& host : hosts_)
-    if (host.core && host.word && host.word->number == releases_.newest()->number)
+    if (host.core && host.signed_record && host.signed_record->number == releases_.newest()->number)
       after.push_back(host.heard - said_);
   std::ranges::sort(after);
   return after;
@@ -250,11 +250,12 @@ void FollowWorld::drain_host(std::size_t number) {
       to_owner(number, send->owner, send->message);
     } else if (const auto* heard = std::get_if<tracker::HeardWord>(&*action)) {
       if (!heard->word || heard->word->empty()) continue;
-      auto word = SignedRecord::decode(*heard->word);
-      if (!word || !word->is_genuine() || (host.word && word->rank() <= host.word->rank()))
+      auto signed_record = SignedRecord::decode(*heard->word);
+      if (!signed_record || !signed_record->is_genuine() ||
+          (host.signed_record && signed_record->rank() <= host.signed_record->rank()))
         continue;
-      const auto releases = ReleaseList::of(*word, secret_);
-      say(host, *std::move(word));
+      const auto releases = ReleaseList::of(*signed_record, secret_);
+      say(host, *std::move(signed_record));
       if (host.core && releases) host.core->on_releases(*releases, now_);
     }
   }
@@ -294,7 +295,8 @@ void FollowWorld::act(std::size_t number, const RolloutAction& action) {
   } else if (const auto* sent = std::get_if<SendReport>(&action)) {
     HostReport report = sent->report;
     report.name = absl::StrCat("host-", number);
-    if (config_.by_lot) host.announcer->set_spread(sent->to_all_owners ? 0 : config_.spread, now_);
+    if (config_.at_random)
+      host.announcer->set_spread(sent->to_all_owners ? 0 : config_.spread, now_);
     host.announcer->set_report({sent->is_polled, report.seal(host.signer, secret_), {}}, now_);
     // What that makes the announcer do.
     at(now_, [this, number] { drain_host(number); });

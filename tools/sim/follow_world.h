@@ -1,6 +1,7 @@
-// FollowWorld: hosts that follow a name, and the owners that keep its word (tracker/name_table.h),
-// each the product's own core, in virtual time. An owner does one thing after another, and what it
-// sends waits for its link; a lost packet is sent again after the time that TCP takes for that.
+// FollowWorld: hosts that follow a name, and the owners that keep its record
+// (tracker/name_table.h), each the product's own core, in virtual time. An owner does one thing
+// after another, and what it sends waits for its link; a lost packet is sent again after the time
+// that TCP takes for that.
 #pragma once
 
 #include <cstdint>
@@ -30,7 +31,7 @@ struct FollowConfig {
   Duration latency = std::chrono::milliseconds(10);  // one way
   double bytes_per_second = 125e6;                   // of an owner's link
   Duration work = std::chrono::microseconds(50);     // of an owner for each message, in or out
-  bool by_lot = false;  // each host takes the owners in an order of its own (gossip/ownership.h)
+  bool at_random = false;  // each host takes the owners in an order of its own (gossip/ownership.h)
   Duration fetch = std::chrono::seconds(1);  // of a release
 };
 
@@ -45,7 +46,7 @@ class FollowWorld {
   void run_for(Duration duration);
 
   Time now() const { return now_; }
-  // After the word was said, for each host that has heard the last one.
+  // After the record was said, for each host that has heard the last one.
   std::vector<Duration> heard_after() const;
   // Hosts on which this release was ever made current, whether it then ran or not.
   std::size_t switched_to(std::uint64_t release) const;
@@ -65,7 +66,7 @@ class FollowWorld {
     std::vector<tracker::ConnectionId> connections;  // by owner; 0: none
     std::vector<std::size_t> told;                   // reports, since it asked, by owner
     bool polls_canaries = true;
-    std::optional<SignedRecord> word;
+    std::optional<SignedRecord> signed_record;
     Time heard{}, wake = kNever;
     std::uint64_t brings = 0;  // what ended counts only if it is the last that was begun
     std::vector<std::uint64_t> switched;
@@ -86,7 +87,7 @@ class FollowWorld {
   void at(Time when, std::function<void()> what);
   Duration travel();
   void add_host(std::size_t spread, bool follows);
-  void say(Host& host, SignedRecord word);
+  void say(Host& host, SignedRecord signed_record);
   void connect(std::size_t host, std::size_t owner);
   void disconnect(std::size_t host, std::size_t owner);
   void to_owner(std::size_t host, std::size_t owner, const tracker::Message& message);

@@ -4,6 +4,7 @@
 #include <string>
 
 #include "absl/strings/numbers.h"
+#include "tools/sim/replica_lifecycle.h"
 #include "tools/sim/replica_scenarios.h"
 #include "tools/sim/replica_world.h"
 
@@ -13,7 +14,8 @@ using namespace p2p::sim;
 
 constexpr char kUsage[] =
     "usage: p2p-replica-sim churn [AGENTS [CONTENTS [SEED]]]   a tenth replaced, then a zone lost\n"
-    "       p2p-replica-sim random [RUNS [SEED]]               one run prints its steps\n";
+    "       p2p-replica-sim random [RUNS [SEED]]               one run prints its steps\n"
+    "       p2p-replica-sim life [RUNS [SEED]]                 the same for the life of a fleet\n";
 
 int churn(std::uint64_t agents, std::uint64_t contents, std::uint64_t seed) {
   const ChurnFigures figures = run_replica_churn(seed, agents, contents);
@@ -28,11 +30,11 @@ int churn(std::uint64_t agents, std::uint64_t contents, std::uint64_t seed) {
   return figures.lost > 0 ? 1 : 0;
 }
 
-int histories(std::uint64_t runs, std::uint64_t first) {
+int histories(std::size_t (*run)(std::uint64_t, bool), std::uint64_t runs, std::uint64_t first) {
   std::size_t checked = 0, violations = 0;
   for (std::uint64_t seed = first; seed < first + runs; ++seed) {
     try {
-      checked += run_replica_history(seed, runs == 1);
+      checked += run(seed, runs == 1);
     } catch (const ReplicaViolation& violation) {
       ++violations;
       std::printf("seed %" PRIu64 ": %s\n", seed, violation.what());
@@ -48,8 +50,9 @@ int histories(std::uint64_t runs, std::uint64_t first) {
 int main(int argc, char** argv) {
   const std::string what = argc > 1 ? argv[1] : "";
   std::vector<std::uint64_t> numbers = {1000, 5000, 1};
-  if (what == "random") numbers = {2000, 1};
-  bool is_valid = (what == "churn" || what == "random") && argc - 2 <= std::ssize(numbers);
+  if (what != "churn") numbers = {2000, 1};
+  bool is_valid =
+      (what == "churn" || what == "random" || what == "life") && argc - 2 <= std::ssize(numbers);
   for (int i = 2; is_valid && i < argc; ++i)
     is_valid = absl::SimpleAtoi(argv[i], &numbers[static_cast<std::size_t>(i - 2)]);
   if (!is_valid || (what == "churn" && (numbers[0] < 20 || numbers[1] == 0))) {
@@ -58,7 +61,8 @@ int main(int argc, char** argv) {
   }
   try {
     return what == "churn" ? churn(numbers[0], numbers[1], numbers[2])
-                           : histories(numbers[0], numbers[1]);
+                           : histories(what == "life" ? run_replica_lifecycle : run_replica_history,
+                                       numbers[0], numbers[1]);
   } catch (const ReplicaViolation& violation) {
     std::printf("violation: %s\n", violation.what());
     return 1;

@@ -178,10 +178,10 @@ class History {
     if (draw < 25) return request();
     if (draw < 40) return step("stop agent", [&] { world_.stop_agent(agent); });
     if (draw < 60) return step("start agent", [&] { world_.start_agent(agent); });
-    if (draw < 66) return step("stop planner", [&] { world_.stop_planner(planner); });
+    if (draw < 66) return step("stop planner", [&] { world_.wipe_planner(planner); });
     if (draw < 78) return step("start planner", [&] { world_.start_planner(planner); });
     if (draw < 85) return step("cut", [&] { world_.cut(agent, planner); });
-    if (draw < 88) return step("mend links", [&] { world_.mend_links(); });
+    if (draw < 88) return step("mend links", [&] { world_.repair_links(); });
     if (draw < 91) return step("restart all", [&] { restart_all(); });
     if (draw < 94) return add_agent();
     if (draw < 97)
@@ -221,7 +221,7 @@ class History {
   void restart_all() {
     for (std::size_t agent = 0; agent < world_.agents().size(); ++agent) world_.stop_agent(agent);
     for (std::size_t planner = 0; planner < world_.planner_count(); ++planner) {
-      world_.stop_planner(planner);
+      world_.wipe_planner(planner);
       world_.start_planner(planner);
     }
     for (std::size_t agent = 0; agent < world_.agents().size(); ++agent) {
@@ -232,7 +232,7 @@ class History {
 
   void heal() {
     trace("heal");
-    world_.mend_links();
+    world_.repair_links();
     for (std::size_t planner = 0; planner < world_.planner_count(); ++planner)
       world_.start_planner(planner);
     for (std::size_t agent = 0; agent < world_.agents().size(); ++agent) {

@@ -38,9 +38,14 @@ void ReplicaWorld::run_for(Duration time) {
   now_ = until;
 }
 
-Clock ReplicaWorld::clock() const {
-  const auto elapsed = std::chrono::duration_cast<milliseconds>(now_.time_since_epoch());
+Clock ReplicaWorld::clock(Duration error) const {
+  const auto elapsed = std::chrono::duration_cast<milliseconds>(now_.time_since_epoch() + error);
   return {now_, kFirstUnixMs + static_cast<std::uint64_t>(elapsed.count())};
+}
+
+HostClock ReplicaWorld::clock_of(const Agent& agent) const {
+  return {clock(agent.clock_error).unix_time(),
+          std::chrono::floor<seconds>(agent.uptime + (now_ - agent.started)).count()};
 }
 
 // ---- faults ----
@@ -58,7 +63,9 @@ void ReplicaWorld::start_agent(std::size_t index) {
   Hello hello{
       {}, random_.next(), {"host" + std::to_string(index), "", agent.zone}, agent.space, grace_};
   put_u64(hello.host.bytes.data(), index);
-  agent.holder = std::make_unique<Holder>(hello, agent.file, now_);
+  hello.version = "sim";
+  agent.started = now_;
+  agent.holder = std::make_unique<Holder>(hello, agent.file, now_, clock_of(agent));
   // A copy that was complete but not yet in the file is cache now, and the other way round.
   for (const RequestId& id : std::set(agent.held)) set_held(index, id, false);
   const std::uint64_t id = spawn({agent.holder.get(), index, nullptr}, milliseconds(10));
@@ -71,6 +78,7 @@ void ReplicaWorld::stop_agent(std::size_t index) {
   if (!agents_[index].holder) return;
   end(std::exchange(process_of_[index], 0));
   agents_[index].holder.reset();
+  agents_[index].uptime += now_ - agents_[index].started;
 }
 
 void ReplicaWorld::wipe_agent(std::size_t index, bool for_good) {
@@ -78,23 +86,81 @@ void ReplicaWorld::wipe_agent(std::size_t index, bool for_good) {
   Agent& agent = agents_[index];
   for (const RequestId& id : std::set(agent.held)) set_held(index, id, false);
   for (const ContentId& content : std::exchange(agent.data, {})) stored_at_[content].erase(index);
-  agent.file.clear();
+  agent.rotten.clear();
+  agent.file = {};
   agent.is_destroyed = for_good;
 }
 
 void ReplicaWorld::set_space(std::size_t index, std::uint64_t space) {
   agents_[index].space = space;
+  control(index, [space](Holder& holder) { holder.set_space(space); });
+}
+
+void ReplicaWorld::control(std::size_t index, const std::function<void(Holder&)>& call) {
   if (!agents_[index].holder) return;
-  agents_[index].holder->set_space(space);
+  call(*agents_[index].holder);
   drain_process(process_of_[index]);
 }
 
+void ReplicaWorld::erase_data(std::size_t index, const ContentId& content) {
+  agents_[index].data.erase(content);
+  agents_[index].rotten.erase(content);
+  stored_at_[content].erase(index);
+}
+
+bool ReplicaWorld::is_replica(std::size_t index, const ContentId& content) const {
+  return agents_[index].holder->footprint().requests_for(content) > 0;
+}
+
+void ReplicaWorld::scrub(std::size_t index) {
+  control(index, [&](Holder& holder) {
+    for (const ContentId& content : std::set(agents_[index].rotten)) {
+      erase_data(index, content);
+      for (const StoredRequest& each : holder.stored().requests) {
+        if (each.request->content() != content) continue;
+        set_held(index, each.request->id, false);
+        holder.on_damaged(each.request->id);
+      }
+    }
+  });
+}
+
+void ReplicaWorld::cache(std::size_t index, const ContentId& content) {
+  agents_[index].data.insert(content);
+  stored_at_[content].insert(index);
+}
+
+void ReplicaWorld::collect_garbage(std::size_t index) {
+  if (!agents_[index].holder) return;
+  for (const ContentId& content : std::set(agents_[index].data))
+    if (!is_replica(index, content)) erase_data(index, content);
+}
+
+void ReplicaWorld::retire(std::size_t agent) {
+  const Query query{.text = "host" + std::to_string(agent), .extra = Query::Extra::kRetire};
+  for (std::size_t index = 0; index < planners_.size(); ++index) {
+    if (!planners_[index].core) continue;
+    const SessionId session = next_number_++;
+    static_cast<void>(planners_[index].core->on_message(session, query, clock_of(index)));
+    planners_[index].core->on_closed(session, clock_of(index));
+    drain_planner(index);
+  }
+}
+
 void ReplicaWorld::start_planner(std::size_t index) {
-  if (!planners_[index].core) planners_[index] = {std::make_unique<Planner>(clock())};
+  PlannerHost& planner = planners_[index];
+  if (!planner.core) planner.core = std::make_unique<Planner>(clock_of(index), planner.file);
+}
+
+void ReplicaWorld::wipe_planner(std::size_t index) {
+  stop_planner(index);
+  planners_[index].file.clear();
 }
 
 void ReplicaWorld::stop_planner(std::size_t index) {
-  planners_[index] = {};
+  PlannerHost& planner = planners_[index];
+  if (planner.core) planner.file = std::exchange(planner.core, nullptr)->requests();
+  planner.timer = kNever;
   for (const auto& [id, session] : std::map(sessions_))
     if (session.planner == index)
       close(id, from_seconds(random_.unit() * to_seconds(kLongestBackoff)));
@@ -110,7 +176,7 @@ void ReplicaWorld::cut(std::size_t agent, std::size_t planner) {
   after(ping_interval(grace_) + kAckTimeout, [this, id] { close(id, seconds(1)); });
 }
 
-void ReplicaWorld::mend_links() { cuts_.clear(); }
+void ReplicaWorld::repair_links() { cuts_.clear(); }
 
 // ---- processes and sessions ----
 
@@ -149,7 +215,7 @@ void ReplicaWorld::close(SessionId id, Duration reconnect) {
   if (!closed) return;
   const Session session = closed.mapped();
   if (const auto& planner = planners_[session.planner].core; planner && !session.is_cut) {
-    planner->on_closed(id, clock());
+    planner->on_closed(id, clock_of(session.planner));
     after({}, [this, index = session.planner] { drain_planner(index); });
   }
   const auto process = processes_.find(session.process);
@@ -171,7 +237,7 @@ void ReplicaWorld::drain_process(std::uint64_t id) {
             [this, planner = index, from = session, sent = *std::move(message)] {
               const auto open = sessions_.find(from);
               if (open == sessions_.end() || open->second.is_cut) return;
-              if (!planners_[planner].core->on_message(from, sent, clock()))
+              if (!planners_[planner].core->on_message(from, sent, clock_of(planner)))
                 close(from, milliseconds(500));
               drain_planner(planner);
             });
@@ -190,8 +256,10 @@ void ReplicaWorld::drain_process(std::uint64_t id) {
 void ReplicaWorld::drain_planner(std::size_t index) {
   PlannerHost& planner = planners_[index];
   if (!planner.core) return;
-  for (const SessionId session : planner.core->take_ready())
-    while (auto message = planner.core->poll(session)) {
+  for (auto ready = planner.core->take_ready(); !ready.empty();
+       ready.merge(planner.core->take_ready()))
+    for (const SessionId session = ready.extract(ready.begin()).value();
+         auto message = planner.core->poll(session);) {
       const auto open = sessions_.find(session);
       if (open == sessions_.end()) continue;
       after(open->second.latency, [this, session, sent = *std::move(message)] {
@@ -209,7 +277,7 @@ void ReplicaWorld::drain_planner(std::size_t index) {
   after(due - now_, [this, index, due] {
     if (planners_[index].timer != due) return;
     planners_[index].timer = kNever;
-    planners_[index].core->on_timeout(clock());
+    planners_[index].core->on_timeout(clock_of(index));
     drain_planner(index);
   });
 }
@@ -239,27 +307,33 @@ void ReplicaWorld::drain_holder(std::uint64_t id) {
   Process& process = processes_.at(id);
   const std::size_t index = *process.agent;
   Holder& holder = *agents_[index].holder;
+  holder.set_clock(clock_of(agents_[index]));
   while (const auto action = holder.poll_action()) {
     if (const auto* start = std::get_if<StartCopy>(&*action)) {
+      if (start->verifies &&
+          agents_[index].rotten.contains(start->request->items.front().content)) {
+        after({}, [this, index] { scrub(index); });
+        continue;
+      }
       start_download(id, start->request);
     } else if (const auto* drop = std::get_if<DropCopy>(&*action)) {
       end_download(process, drop->id);
       const bool was_held = agents_[index].held.contains(drop->id);
       set_held(index, drop->id, false);
       if (!was_held || !on_release) continue;
-      for (const StoredRequest& each : holder.stored())
+      for (const StoredRequest& each : holder.stored().requests)
         if (each.request->id == drop->id && !each.request->is_withdrawn())
           on_release(index, *each.request);
     } else if (const auto* purge = std::get_if<Purge>(&*action)) {
-      for (const Item& item : purge->request->items) {
-        agents_[index].data.erase(item.content);
-        stored_at_[item.content].erase(index);
-      }
+      for (const Item& item : purge->request->items)
+        if (!is_replica(index, item.content)) erase_data(index, item.content);
     } else {
       after(kDiskTime, [this, id, index, stored = holder.stored()] {
         if (!processes_.contains(id)) return;
-        agents_[index].file = stored;
-        agents_[index].holder->on_saved({}, now_);
+        Agent& agent = agents_[index];
+        if (!agent.is_disk_full) agent.file = stored;
+        agent.holder->on_saved(agent.is_disk_full ? Error{ErrorCode::kDiskFull, "full"} : Status(),
+                               now_);
         drain_process(id);
       });
     }
@@ -290,11 +364,10 @@ void ReplicaWorld::start_download(std::uint64_t id, const RequestPtr& request) {
     end_download(found->second, key);
     if (!has_source(content)) {
       agents_[index].holder->on_failed(key, {ErrorCode::kUnreachable, "no peer has it"}, now_);
+    } else if (agents_[index].is_disk_full) {
+      agents_[index].holder->on_failed(key, {ErrorCode::kDiskFull, "full"}, now_);
     } else {
-      if (download.has_source) {
-        agents_[index].data.insert(content);
-        stored_at_[content].insert(index);
-      }
+      if (download.has_source) cache(index, content);
       start_download(id, download.request);
     }
     drain_process(id);
@@ -310,7 +383,9 @@ void ReplicaWorld::end_download(Process& process, const RequestId& id) {
 
 bool ReplicaWorld::has_source(const ContentId& content) const {
   const auto stored = stored_at_.find(content);
-  const auto is_up = [&](std::size_t agent) { return agents_[agent].holder != nullptr; };
+  const auto is_up = [&](std::size_t agent) {
+    return agents_[agent].holder && !agents_[agent].rotten.contains(content);
+  };
   return seeded_.contains(content) ||
          (stored != stored_at_.end() && std::ranges::any_of(stored->second, is_up));
 }

@@ -33,11 +33,14 @@ class ReplicaWorld {
   struct Agent {
     std::string zone;
     std::uint64_t space = 0;
-    std::set<ContentId> data = {};  // complete, as a replica or as cache
-    std::vector<replica::StoredRequest> file = {};
+    std::set<ContentId> data = {};    // complete, as a replica or as cache
+    std::set<ContentId> rotten = {};  // of `data`; nobody knows until it is rehashed
+    replica::HolderState file = {};
     std::set<replica::RequestId> held = {};             // complete replicas
     std::unique_ptr<replica::Holder> holder = nullptr;  // null while it is down
-    bool is_destroyed = false;
+    bool is_destroyed = false, is_disk_full = false;
+    Duration clock_error = {}, uptime = {};  // the latter until `started`
+    Time started = {};
   };
 
   ReplicaWorld(std::uint64_t seed, std::size_t planners, Duration grace);
@@ -49,11 +52,28 @@ class ReplicaWorld {
   // Stops it and erases its disk. Unless `for_good`, it may be started again.
   void wipe_agent(std::size_t agent, bool for_good);
   void set_space(std::size_t agent, std::uint64_t space);
+  // Calls the agent's holder, if it is up.
+  void control(std::size_t agent, const std::function<void(replica::Holder&)>& call);
+  // A full disk fails all writes.
+  void fill_disk(std::size_t agent, bool is_full) { agents_[agent].is_disk_full = is_full; }
+  void rot(std::size_t agent, const ContentId& content) { agents_[agent].rotten.insert(content); }
+  void scrub(std::size_t agent);
+  // Adds a content to the agent's cache, as a fetch does.
+  void cache(std::size_t agent, const ContentId& content);
+  // Evicts all data that is no replica.
+  void collect_garbage(std::size_t agent);
+  void set_agent_clock(std::size_t agent, Duration error) { agents_[agent].clock_error = error; }
+  void set_planner_clock(std::size_t planner, Duration error) {
+    planners_[planner].clock_error = error;
+  }
+  // Stops it and erases its control state.
+  void wipe_planner(std::size_t planner);
+  void retire(std::size_t agent);
   void stop_planner(std::size_t planner);
   void start_planner(std::size_t planner);
   // While a link is cut, neither side hears anything, not even that the connection has closed.
   void cut(std::size_t agent, std::size_t planner);
-  void mend_links();
+  void repair_links();
 
   // Runs a requester, which serves the data until it ends. Returns a function that kills it.
   std::function<void()> request(const replica::Change& change,
@@ -98,6 +118,8 @@ class ReplicaWorld {
   struct PlannerHost {
     std::unique_ptr<replica::Planner> core;
     Time timer = kNever;
+    std::vector<replica::RequestPtr> file = {};
+    Duration clock_error = {};
   };
   struct Session {
     std::uint64_t process;
@@ -107,7 +129,13 @@ class ReplicaWorld {
   };
 
   void after(Duration delay, std::function<void()> run);
-  replica::Clock clock() const;
+  replica::Clock clock(Duration error) const;
+  replica::Clock clock_of(std::size_t planner) const {
+    return clock(planners_[planner].clock_error);
+  }
+  replica::HostClock clock_of(const Agent& agent) const;
+  void erase_data(std::size_t agent, const ContentId& content);
+  bool is_replica(std::size_t agent, const ContentId& content) const;
   std::uint64_t spawn(Process process, Duration first_connect);
   void end(std::uint64_t id);
   void connect(std::uint64_t id, std::size_t planner, Duration delay);

@@ -267,7 +267,7 @@ std::string RolloutChecker::why_unsettled(const ReleaseList& list) const {
         !is_good && (host.rolls_back || (host.started > facts.written && !newest->canary));
     if (newest->canary && newest->canary->needs_volunteer() && canaries == 0 && !is_promoted)
       return "no host has volunteered as the canary";
-    // A host does not go back because the history was lost.
+    // A host does not roll back because the history was lost.
     if (runs == nullptr && good != nullptr &&
         std::ranges::any_of(releases_,
                             [&](const auto& entry) {

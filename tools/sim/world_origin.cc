@@ -1,5 +1,6 @@
-// A content that lies at an HTTP origin: one peer reads it from there, as node/blob_fetch.cc does.
-// What stands for the seeder's host is the origin, which runs nothing of ours.
+// A content that lies at an HTTP origin: one peer reads it from there, as
+// engine/download/blob_fetch.cc does. What stands for the seeder's host is the origin, which runs
+// nothing of ours.
 #include "tools/sim/world.h"
 
 namespace p2p::sim {

@@ -1,5 +1,5 @@
 // Connections between hosts, and what is said on them before, beside and after the swarm's own
-// messages: as node/swarm_session.cc does it.
+// messages: as node/swarm/swarm_session.cc does it.
 #include <algorithm>
 #include <utility>
 

@@ -1,7 +1,8 @@
 """Importing this package registers all steps. It also has the fixed steps that open and close each scenario."""
 
 from data import ITEMS
-from steps import access, busy, disk, fetch, hostile, messages, mounts, names, objects, outages, replicas, store, targets, web  # noqa: F401
+from steps import (access, busy, disk, fetch, fleet, hostile, messages, mounts, names, objects, outages, owners, replicas, scrub,  # noqa: F401
+                   store, targets, web)
 
 OPENING = [f"seed item={item}" for item in ITEMS]
 
@@ -11,9 +12,11 @@ def closing(world):
     yield "repair_origin"
     yield from (f"free_disk host={host}" for host in world.hosts)
     yield from (f"recover service={service}" for service in world.services)
+    yield from (f"correct_clock service={service}" for service in world.owners)
+    yield from (f"undo_drain host={host}" for host in world.hosts)
     yield "enlarge_store"
     yield from OPENING
-    yield "await_replicas"
+    yield from ("evict_unreferenced", "check_references", "await_replicas")
     yield "publish"
     for host in world.hosts:
         yield from (f"{name} host={host}" for name in ("await_fetch", "await_release", "read_mount", "list_store", "download", "pull", "get_model"))

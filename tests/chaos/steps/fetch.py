@@ -95,6 +95,19 @@ def await_fetch(world, host):
     host.check(not (must and process.killed), LIVENESS, "a waiting fetch does not finish once it has a source", process)
 
 
+@step(4, host=HOSTS, item=ITEMS, limit=("--down-limit", "--peer-down-limit", "--up-limit", "--peer-up-limit"), rate=("1MB/s", "400kB/s"))
+def fetch_with_options(world, host, item, limit, rate):
+    """The agent honours the options, also in a download that it shares with another request."""
+    require(host.tested and not host.released)
+    target = world.new_path(host.folder)
+    arguments = [*fetch_arguments(world, host, item, "agent"), "-o", target, limit, rate, "--origin-connections", "2"]
+    process = host.transfer(*arguments, must=world.model.must_get(host, item))
+    check_target(host, process, target, [CONTENTS[item]], "a link with request options")
+    remove(target)
+    ignored = "own setting applies" in process.err or f"{limit} is set" in process.err
+    host.check(not ignored, SILENT, "the agent does not take the options of a request", process)
+
+
 @step(3, host=HOSTS, item=FOLDERS, via=VIA, typo=RARELY)
 def fetch_part(world, host, item, via, typo):
     require(host.tested)

@@ -62,6 +62,7 @@ spec:
         app.kubernetes.io/name: p2p-agent
         app.kubernetes.io/part-of: p2p
       annotations:
+        cluster-autoscaler.kubernetes.io/enable-ds-eviction: "true"
         prometheus.io/port: "7948"
         prometheus.io/scrape: "true"
         kubectl.kubernetes.io/default-container: agent
@@ -76,10 +77,11 @@ spec:
       priorityClassName: "p2p"
       serviceAccountName: p2p-agent
       dnsPolicy: ClusterFirstWithHostNet
-      terminationGracePeriodSeconds: 30 # the agent finishes uploads for up to 10 s
+      # The preStop hook, if there is one, and 25 s in which the agent hands over last copies and finishes uploads.
+      terminationGracePeriodSeconds: 285
       initContainers:
         - name: owner
-          image: "registry.example/p2p:0.2.0"
+          image: "registry.example/p2p:0.3.0"
           imagePullPolicy: IfNotPresent
           command: [sh, -c, "chown 10001:10001 /var/lib/p2p /run/p2p && chmod 750 /var/lib/p2p"]
           resources:
@@ -94,7 +96,7 @@ spec:
             - {name: state, mountPath: /var/lib/p2p}
             - {name: socket, mountPath: /run/p2p}
         - name: zone
-          image: "registry.example/p2p:0.2.0"
+          image: "registry.example/p2p:0.3.0"
           imagePullPolicy: IfNotPresent
           command:
             - sh
@@ -139,7 +141,7 @@ spec:
             - {name: credentials, mountPath: /credentials, readOnly: true}
             - {name: config, mountPath: /config}
         - name: certificates
-          image: "registry.example/p2p:0.2.0"
+          image: "registry.example/p2p:0.3.0"
           imagePullPolicy: IfNotPresent
           command:
             - sh
@@ -169,7 +171,7 @@ spec:
             - {name: etc, mountPath: /host/etc, readOnly: true}
       containers:
         - name: agent
-          image: "registry.example/p2p:0.2.0"
+          image: "registry.example/p2p:0.3.0"
           imagePullPolicy: IfNotPresent
           args: [
             agent, --store, /var/lib/p2p/store, --socket, /run/p2p/agent.sock,
@@ -185,22 +187,116 @@ spec:
             - {name: NODE_ADDRESS, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
             - {name: XDG_STATE_HOME, value: /var/lib/p2p/state}
             - {name: SSL_CERT_FILE, value: /config/ca.crt}
+            - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: CREDENTIALS, value: /credentials}
+            - {name: METRICS_PORT, value: "7948"}
+            - {name: DRAIN_TIMEOUT, value: "240"}
             - name: no_proxy
               value: "localhost,127.0.0.1,::1,$(NODE_ADDRESS),.svc,.cluster.local"
           ports:
             - {name: peers, containerPort: 7947, hostPort: 7947}
             - {name: metrics, containerPort: 7948, hostPort: 7948}
             - {name: grants, containerPort: 7950, hostPort: 7950}
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - sh
+                  - -c
+                  - |
+                    # Prints a resource of the Kubernetes API. The token goes through a pipe, so that no process list shows it.
+                    api() {
+                      host=$KUBERNETES_SERVICE_HOST
+                      case $host in *:*) host="[$host]" ;; esac
+                      printf 'Authorization: Bearer %s' "$(cat "$CREDENTIALS/token")" |
+                        curl -fsS --max-time 5 --noproxy '*' --cacert "$CREDENTIALS/ca.crt" -H @- "https://$host:$KUBERNETES_SERVICE_PORT$1"
+                    }
+                    # Exists while a drain is the preStop hook's. A drain that an operator has started is not undone.
+                    marker=$XDG_STATE_HOME/drained-by-hook
+
+                    # Prints "leaving" or "staying". Fails if the node cannot be read.
+                    node_state() {
+                      node=$(api "/api/v1/nodes/$NODE_NAME" 2>&1) || case $node in
+                        *"error: 404"*) echo leaving && return ;;
+                        *) echo "cannot read the node $NODE_NAME: $node" >&2 && return 1 ;;
+                      esac
+                      printf '%s' "$node" | jq -er 'if .spec.unschedulable or .metadata.deletionTimestamp
+                        or any(.spec.taints[]?.key; IN("ToBeDeletedByClusterAutoscaler", "karpenter.sh/disrupted"))
+                        or any(.status.conditions[]?; .type == "Ready" and ("\(.reason) \(.message)" | contains("node is shutting down")))
+                        then "leaving" else "staying" end'
+                    }
+
+                    # Prints 1 if the agent is draining, 0 if not, and nothing if it cannot drain, as in version 0.2. Fails if it does not respond.
+                    draining() {
+                      host=$NODE_ADDRESS
+                      case $host in *:*) host="[$host]" ;; esac
+                      metrics=$(curl -fs --max-time 5 --noproxy '*' "http://$host:$METRICS_PORT/metrics") || return
+                      printf '%s' "$metrics" | jq -Rr 'select(startswith("p2p_agent_draining ")) | split(" ")[1]'
+                    }
+                    # Moves the replicas to other nodes if this one is going away. A failure becomes an event of the pod, which stops all the same.
+                    was_draining=$(draining) && [ -n "$was_draining" ] || exit 0
+                    state=$(node_state) || exit 1
+                    [ "$state" = leaving ] || exit 0
+                    [ "$was_draining" = 1 ] || { mkdir -p "$XDG_STATE_HOME" && touch "$marker"; }
+                    exec p2p drain --quiet --timeout "${DRAIN_TIMEOUT}s"
+                  - sh
+            postStart:
+              exec:
+                command:
+                  - sh
+                  - -c
+                  - |
+                    # Prints a resource of the Kubernetes API. The token goes through a pipe, so that no process list shows it.
+                    api() {
+                      host=$KUBERNETES_SERVICE_HOST
+                      case $host in *:*) host="[$host]" ;; esac
+                      printf 'Authorization: Bearer %s' "$(cat "$CREDENTIALS/token")" |
+                        curl -fsS --max-time 5 --noproxy '*' --cacert "$CREDENTIALS/ca.crt" -H @- "https://$host:$KUBERNETES_SERVICE_PORT$1"
+                    }
+                    # Exists while a drain is the preStop hook's. A drain that an operator has started is not undone.
+                    marker=$XDG_STATE_HOME/drained-by-hook
+
+                    # Prints "leaving" or "staying". Fails if the node cannot be read.
+                    node_state() {
+                      node=$(api "/api/v1/nodes/$NODE_NAME" 2>&1) || case $node in
+                        *"error: 404"*) echo leaving && return ;;
+                        *) echo "cannot read the node $NODE_NAME: $node" >&2 && return 1 ;;
+                      esac
+                      printf '%s' "$node" | jq -er 'if .spec.unschedulable or .metadata.deletionTimestamp
+                        or any(.spec.taints[]?.key; IN("ToBeDeletedByClusterAutoscaler", "karpenter.sh/disrupted"))
+                        or any(.status.conditions[]?; .type == "Ready" and ("\(.reason) \(.message)" | contains("node is shutting down")))
+                        then "leaving" else "staying" end'
+                    }
+
+                    # Prints 1 if the agent is draining, 0 if not, and nothing if it cannot drain, as in version 0.2. Fails if it does not respond.
+                    draining() {
+                      host=$NODE_ADDRESS
+                      case $host in *:*) host="[$host]" ;; esac
+                      metrics=$(curl -fs --max-time 5 --noproxy '*' "http://$host:$METRICS_PORT/metrics") || return
+                      printf '%s' "$metrics" | jq -Rr 'select(startswith("p2p_agent_draining ")) | split(" ")[1]'
+                    }
+                    # Undoes the preStop hook's drain once the node is back in service: the DaemonSet also replaces a pod on a node that is still leaving.
+                    # The loop runs in the background, because a postStart hook blocks the container's probes, and kills the container if it fails.
+                    while [ -e "$marker" ]; do
+                      if is_draining=$(draining); then
+                        [ -n "$is_draining" ] || break # the marker stays for a later version
+                        [ "$(node_state)" = staying ] && p2p drain --undo && rm -f "$marker" && break
+                      fi
+                      sleep 10
+                    done </dev/null >/dev/null 2>&1 &
+                  - sh
           startupProbe: # a large store on a slow disk may take minutes to open
             httpGet: {path: /healthz, port: metrics}
             periodSeconds: 2
             failureThreshold: 300
+            terminationGracePeriodSeconds: 30 # a hung agent does not get the time for a drain
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
           livenessProbe:
             httpGet: {path: /healthz, port: metrics}
             periodSeconds: 10
             failureThreshold: 6
+            terminationGracePeriodSeconds: 30
           resources: {"limits":{"memory":"512Mi"},"requests":{"cpu":"100m","memory":"64Mi"}}
           securityContext:
             runAsNonRoot: true
@@ -214,6 +310,7 @@ spec:
             - {name: socket, mountPath: /run/p2p}
             - {name: key, mountPath: /etc/p2p, readOnly: true}
             - {name: config, mountPath: /config, readOnly: true}
+            - {name: credentials, mountPath: /credentials, readOnly: true}
       volumes:
         - name: state
           hostPath: {path: "/var/lib/p2p", type: DirectoryOrCreate}

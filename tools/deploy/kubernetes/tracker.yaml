@@ -1,6 +1,6 @@
 # Generated from the Helm chart by `./dev manifests`; see docs/kubernetes.md.
 #
-# The tracker. It stores nothing, so it may move and restart. Before you apply it, once:
+# The tracker. It may move and restart: to keep its state meanwhile, replace the emptyDir `state` by a volume. Before you apply it, once:
 #
 #   p2p keygen -o cluster.key
 #   kubectl create namespace p2p
@@ -52,11 +52,11 @@ spec:
                 labelSelector:
                   matchLabels: {app.kubernetes.io/part-of: p2p, app.kubernetes.io/component: tracker}
       securityContext:
-        fsGroup: 10001 # for the key
+        fsGroup: 10001 # for the key and the state
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: tracker
-          image: "registry.example/p2p:0.2.0"
+          image: "registry.example/p2p:0.3.0"
           imagePullPolicy: IfNotPresent
           args: [
             tracker, --listen, ":7000", --metrics, ":9090", --http, "127.0.0.1:9091",
@@ -87,5 +87,5 @@ spec:
       volumes:
         - name: key
           secret: {secretName: "p2p-cluster", defaultMode: 0440}
-        - name: state
+        - name: state # replica requests and names
           emptyDir: {}

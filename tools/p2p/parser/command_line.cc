@@ -1,14 +1,16 @@
 #include "tools/p2p/parser/command_line.h"
 
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
 #include <algorithm>
 #include <cerrno>
 #include <cstdlib>
 #include <cstring>
 #include <filesystem>
 #include <fstream>
-#include <map>
 #include <optional>
-#include <set>
 #include <utility>
 
 #include "absl/strings/ascii.h"
@@ -19,10 +21,11 @@
 #include "absl/strings/str_split.h"
 #include "base/redact.h"
 #include "content/pasted_link.h"
+#include "crypto/keyring.h"
+#include "os/rooted.h"
 #include "tools/p2p/parser/config_text.h"
 #include "tools/p2p/parser/help_text.h"
 #include "tools/p2p/parser/usage_errors.h"
-#include "tools/p2p/parser/variables.h"
 
 namespace p2p::cli {
 namespace {
@@ -138,9 +141,10 @@ Result<std::string> read_file(const std::string& path, const std::string& named_
   const int failure = std::filesystem::is_directory(path, ignored) ? EISDIR : errno;
   // A file that is read in part would leave out what stands further down: a tracker's key.
   if (!file.is_open() || file.bad() || (file.fail() && !file.eof()) || failure == EISDIR)
-    return usage_error(
-        absl::StrCat(named_by, ": cannot read ", path, ": ",
-                     failure == 0 ? "cannot open the file" : std::strerror(failure)));
+    return Error{ErrorCode::kUsage,
+                 absl::StrCat(named_by, ": cannot read ", path, ": ",
+                              failure == 0 ? "cannot open the file" : std::strerror(failure)),
+                 cause_of_errno(failure)};
   text.resize(static_cast<std::size_t>(file.gcount()));
   if (text.size() > kMaxConfigBytes)
     return usage_error(
@@ -158,6 +162,8 @@ Result<std::optional<ConfigFile>> read_config(const Words& typed_paths) {
     file.named_by = "P2P_CONFIG";
     if (file.path.empty()) return std::optional<ConfigFile>();
   }
+  if (const std::string why = expand_home(file.path); !why.empty())
+    return usage_error(absl::StrCat(file.named_by, ": ", why));
   P2P_ASSIGN(const std::string text, read_file(file.path, file.named_by));
   // Word by word, because "#word" is a comment here and not the end of a link.
   for (const auto word : absl::StrSplit(text, absl::ByAnyChar(" \t\r\n\"'"), absl::SkipEmpty()))
@@ -296,9 +302,13 @@ struct UnsetFlag {
 
 // `p2p verify PATH` with a link in the environment: the word that was typed is not the link.
 bool lacks_an_argument(const Parser& typed, const CommandSpec& command) {
-  return std::any_of(command.flags.begin(), command.flags.end(), [&](const FlagSpec& flag) {
-    return flag.is_positional() && flag.is_required && typed.values(flag).empty();
-  });
+  bool follows_variable = false;
+  for (const FlagSpec& flag : command.flags) {
+    if (!flag.is_positional()) continue;
+    if ((flag.is_required || follows_variable) && typed.values(flag).empty()) return true;
+    follows_variable |= !flag.variable.empty();
+  }
+  return false;
 }
 
 // The flags of the chosen commands for which no value was typed.
@@ -404,13 +414,26 @@ void fill_from_environment(Parser& parser, const std::vector<UnsetFlag>& unset,
     }
 }
 
-// An empty path would silently leave the cluster open.
-Status check_key(const Parser& parser, const CommandSpec& command) {
+// Rejects an empty path, which would silently leave the cluster open. Replaces a key's text by the
+// path of a file in memory, which stays the same when a daemon reads its flags again.
+Status settle_key(const Parser& parser, const CommandSpec& command) {
   const FlagSpec* key = command.find_flag("--cluster-key");
-  if (!key || parser.values(*key).empty() || !parser.values(*key).back().empty()) return {};
-  return usage_error(
-      with_origin("--cluster-key: the value is empty. Give the key file's path, or omit the flag "
-                  "for an open cluster."));
+  if (!key || parser.values(*key).empty()) return {};
+  std::string& value = *std::get<std::string*>(key->target);
+  if (parser.values(*key).back().empty())
+    return usage_error(
+        with_origin("--cluster-key: the value is empty. Give the key file's path, or omit the flag "
+                    "for an open cluster."));
+  if (!is_key_in_variable(key->name, value)) return {};
+  if (const auto keys = Keyring::parse(value); !keys)
+    return usage_error(
+        absl::StrCat(origin_of(key->name), " is not a cluster key: ", keys.error().message));
+  static const Fd file(memfd_create("cluster-key", MFD_CLOEXEC));
+  if (!file || fchmod(file.get(), S_IRUSR | S_IWUSR) != 0 ||
+      pwrite(file.get(), value.data(), value.size(), 0) != std::ssize(value))
+    return system_error("store", origin_of(key->name), errno);
+  value = absl::StrCat("/proc/self/fd/", file.get());
+  return {};
 }
 
 // Does not rely on the parser, which stops at the first mistake.
@@ -479,7 +502,7 @@ Result<std::string> read(const CommandSpec& app, const Words& words, const FlagC
   last_read().origins.prints_json = has_json_flag(typed, parser, chosen);
   if (const Parser::Outcome second = parser.parse(); second.kind != Parser::Outcome::kParsed)
     return usage_error(with_origin(value_error(parser, chosen, second.text).message));
-  P2P_TRY(check_key(parser, *chosen.back()));
+  P2P_TRY(settle_key(parser, *chosen.back()));
   last_read().origins.command = chosen.back()->name;
   for (const CommandSpec* command : chosen)
     for (const FlagSpec& flag : command->flags)
@@ -505,6 +528,16 @@ std::string origin_of(const std::string& flag) {
   const auto place = last_read().places.find(flag);
   if (place != last_read().places.end()) return place->second;
   return last_read().typed.contains(flag) ? flag : "";
+}
+
+bool is_key_in_variable(const std::string& flag, const std::string& value) {
+  std::error_code ignored;
+  // A key that was pasted with an error must not be shown as the name of a missing file.
+  constexpr std::size_t kLongestBareName = 31;
+  const bool may_be_key =
+      value.size() > kLongestBareName && value.find_first_of("./") == value.npos;
+  return origin_of(flag).starts_with("P2P_") && (may_be_key || is_key_text(value)) &&
+         !std::filesystem::exists(value, ignored);
 }
 
 std::string with_origin(const std::string& message) {

@@ -46,6 +46,10 @@ const Origins& origins();
 // "line 3 of FILE". Empty if the flag was not given.
 std::string origin_of(const std::string& flag);
 
+// Whether the flag's value came from a variable that holds a key's text, as CI systems provide
+// secrets, in place of a path. For --cluster-key, commands get a path all the same.
+bool is_key_in_variable(const std::string& flag, const std::string& value);
+
 // An error names a flag first: "--listen: ...". Where its value was not typed, the same with the
 // line or the variable that it came from.
 std::string with_origin(const std::string& message);

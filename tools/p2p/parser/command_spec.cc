@@ -95,6 +95,14 @@ bool FlagSpec::takes_value() const {
   return !is_builtin() && !std::holds_alternative<bool*>(target);
 }
 
+// By the placeholder: FILE, or PATH in LINK-OR-PATH.
+ValueKind FlagSpec::value_kind() const {
+  const std::string& value = placeholder.empty() ? name : placeholder;
+  const std::string last = value.substr(value.rfind('-') + 1);
+  if (last == "FILE" || last == "PATH" || last == "SOCKET") return ValueKind::kFile;
+  return last == "FOLDER" ? ValueKind::kFolder : ValueKind::kText;
+}
+
 bool FlagSpec::repeats() const {
   return std::holds_alternative<std::vector<std::string>*>(target) && !is_single;
 }

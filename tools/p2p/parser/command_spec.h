@@ -33,6 +33,8 @@ enum class FlagGroup {
   kAgent,
 };
 
+enum class ValueKind { kText, kFile, kFolder };
+
 // A flag or a positional argument. The setters return `this`, so that calls can be chained.
 struct FlagSpec {
   struct Help {};
@@ -64,7 +66,8 @@ struct FlagSpec {
   // in the file, then its variable (P2P_FETCH_ZONE). Both override the shared variable.
   FlagSpec* inherits(std::string_view command);
   FlagSpec* group(FlagGroup section);
-  // The placeholder in --help. Completions offer paths for FILE, PATH, SOCKET and FOLDER.
+  // The placeholder in --help. FILE, PATH, SOCKET and FOLDER mark a path: completions offer paths,
+  // and a leading ~/ is the home folder.
   FlagSpec* type_name(std::string_view text);
   FlagSpec* required();
   // Shows the target's present value in --help. A double is a time in seconds.
@@ -81,6 +84,7 @@ struct FlagSpec {
   bool is_integer() const;
   bool takes_value() const;
   bool repeats() const;
+  ValueKind value_kind() const;
 
   std::string name;        // "--output", or "LINK"
   std::string short_name;  // "-o", or empty

@@ -1,6 +1,7 @@
 #include "tools/p2p/parser/command_tree.h"
 
 #include <algorithm>
+#include <array>
 #include <map>
 
 #include "absl/strings/str_join.h"
@@ -13,46 +14,22 @@ namespace {
 
 constexpr std::size_t kMaxUngroupedFlags = 10;
 
-const char* title_of(FlagGroup group) {
-  switch (group) {
-    case FlagGroup::kCommon:
-      return "Common flags";
-    case FlagGroup::kSelection:
-      return "Selecting files";
-    case FlagGroup::kWriting:
-      return "Writing files";
-    case FlagGroup::kUpdate:
-      return "Updating a copy";
-    case FlagGroup::kRollout:
-      return "Rollout";
-    case FlagGroup::kHealth:
-      return "Health checks";
-    case FlagGroup::kStore:
-      return "Storage and eviction";
-    case FlagGroup::kReplicas:
-      return "Replicas";
-    case FlagGroup::kOrigin:
-      return "URLs and registries";
-    case FlagGroup::kMirror:
-      return "Registry mirror";
-    case FlagGroup::kHttp:
-      return "HTTP and metrics";
-    case FlagGroup::kNetwork:
-      return "Network";
-    case FlagGroup::kLimits:
-      return "Rate limits and threads";
-    case FlagGroup::kAgent:
-      return "Agent";
-  }
-  return "";
-}
-
-// By the placeholder: FILE, or PATH in LINK-OR-PATH.
-ValueKind kind_of_value(const std::string& value) {
-  const std::string last = value.substr(value.rfind('-') + 1);
-  if (last == "FILE" || last == "PATH" || last == "SOCKET") return ValueKind::kFile;
-  return last == "FOLDER" ? ValueKind::kFolder : ValueKind::kText;
-}
+// In the order of FlagGroup.
+constexpr std::array kGroupTitles = {"Common flags",
+                                     "Selecting files",
+                                     "Writing files",
+                                     "Updating a copy",
+                                     "Rollout",
+                                     "Health checks",
+                                     "Storage and eviction",
+                                     "Replicas",
+                                     "URLs and registries",
+                                     "Registry mirror",
+                                     "HTTP and metrics",
+                                     "Network",
+                                     "Rate limits and threads",
+                                     "Agent"};
+static_assert(kGroupTitles.size() == static_cast<std::size_t>(FlagGroup::kAgent) + 1);
 
 std::string placeholder_of(const FlagSpec& flag, const std::vector<std::string>& choices) {
   if (flag.is_positional()) return flag.name;
@@ -75,7 +52,7 @@ Parameter describe_option(const std::string& command, const FlagSpec& flag) {
   if (!flag.variable.empty()) parameter.variables.push_back(flag.variable);
   parameter.group = flag.in_group;
   parameter.fallback = flag.default_text;
-  parameter.kind = kind_of_value(flag.placeholder.empty() ? parameter.value : flag.placeholder);
+  parameter.kind = flag.value_kind();
   parameter.required = flag.is_required;
   parameter.repeats = flag.repeats();
   return parameter;
@@ -111,7 +88,8 @@ std::vector<FlagSection> flag_sections(const Command& command) {
   for (Parameter& flag : flags) groups[flag.group].push_back(std::move(flag));
   std::vector<FlagSection> sections;
   sections.reserve(groups.size());
-  for (auto& [group, members] : groups) sections.push_back({title_of(group), std::move(members)});
+  for (auto& [group, members] : groups)
+    sections.push_back({kGroupTitles.at(static_cast<std::size_t>(group)), std::move(members)});
   return sections;
 }
 

@@ -9,8 +9,6 @@
 
 namespace p2p::cli {
 
-enum class ValueKind { kText, kFile, kFolder };
-
 // A flag, or an argument that is known by its place.
 struct Parameter {
   std::vector<std::string> names;  // "-o", "--output"; none for one known by its place

@@ -16,8 +16,6 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_join.h"
-#include "absl/strings/str_replace.h"
 #include "base/plain_text.h"
 #include "tools/p2p/parser/parser.h"
 
@@ -283,7 +281,7 @@ Result<ConfigText> parse_config(std::string_view bytes) {
     const std::string_view words = statement.text;
     if (statement.is_open && open == 0) open = statement.line;
     if (words.empty() || words[0] == '#') continue;
-    // The released reader passed over what is so short, too. Text copied from a page in Markdown
+    // The released reader skipped what is so short, too. Text copied from a page in Markdown
     // may have its fence.
     if (words[0] == ';' || words.size() < 3 || words.starts_with("```")) {
       config.odd_lines.push_back(statement.line);

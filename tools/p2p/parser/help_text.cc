@@ -20,7 +20,7 @@ namespace {
 
 // The columns at which descriptions start.
 constexpr std::size_t kFlagTextColumn = 30, kCommandTextColumn = 16, kNarrowTextColumn = 8;
-// With less room than this beside their names, descriptions go below them.
+// With less space than this beside their names, descriptions go below them.
 constexpr std::size_t kMinTextColumns = 36;
 
 class HelpWriter {

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "absl/strings/str_replace.h"
+#include "tools/p2p/parser/variables.h"
 
 namespace p2p::cli {
 namespace {
@@ -52,6 +53,7 @@ CLI::Option* make_option(CLI::App& app, const FlagSpec& flag) {
   CLI::Option* option = std::visit(OptionMaker{app, flag, std::move(names)}, flag.target);
   option->required(flag.is_required);
   if (flag.validator) option->transform(CLI::Validator(flag.validator, ""));
+  if (flag.value_kind() != ValueKind::kText) option->transform(CLI::Validator(expand_home, ""));
   if (flag.splits_at_commas) option->delimiter(',');
   if (flag.is_single) option->expected(0, 1);
   if (!flag.is_positional()) option->allow_extra_args(false);

@@ -4,7 +4,6 @@
 #include <filesystem>
 #include <map>
 #include <numeric>
-#include <utility>
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"

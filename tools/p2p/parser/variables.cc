@@ -21,17 +21,14 @@ bool is_one_of(const std::string& flag, std::initializer_list<const char*> flags
 }
 
 // Flags of a fetch or seed that an agent does not take from a command.
-bool is_for_own_process(const std::string& flag) {
-  return is_one_of(flag, {"--listen", "--gossip", "--join", "--cluster-key", "--advertise",
-                          "--up-limit", "--down-limit", "--peer-up-limit", "--peer-down-limit"});
+bool is_for_own_process(const std::string& command, const std::string& flag) {
+  return is_one_of(command, {"fetch", "seed", "deploy"}) &&
+         (is_one_of(flag, {"--listen", "--gossip", "--join", "--cluster-key", "--advertise"}) ||
+          (command == "seed" && flag.ends_with("-limit")));
 }
 
 bool is_for_agent(const std::string& flag) {
   return is_one_of(flag, {"--store-only", "--detach", "--pin"});
-}
-
-bool is_client(const std::string& command) {
-  return command == "fetch" || command == "seed" || command == "deploy";
 }
 
 bool needs_agent(const GivenFlags& given) {
@@ -59,7 +56,7 @@ bool makes_sense(const std::string& command, const std::string& flag, const std:
     return !given("--http").empty() || !given("--metrics").empty();
   if (command == "fetch" && (is_for_agent(flag) || flag == "--json"))
     return given("--output") != "-";
-  return !is_client(command) || !is_for_own_process(flag) || !needs_agent(given);
+  return !is_for_own_process(command, flag) || !needs_agent(given);
 }
 
 }  // namespace
@@ -76,8 +73,16 @@ std::string variable(const std::string& name) {
   return text.find_first_not_of(" \t\r\n") == text.npos ? "" : text;
 }
 
+std::string expand_home(std::string& path) {
+  if (path != "~" && !path.starts_with("~/")) return "";
+  const std::string home = variable("HOME");
+  if (home.empty()) return "HOME is not set, so ~ has no meaning; write the full path";
+  path.replace(0, 1, home);
+  return "";
+}
+
 int dependency_of(const std::string& command, const std::string& flag) {
-  if (is_client(command) && is_for_own_process(flag)) return 2;
+  if (is_for_own_process(command, flag)) return 2;
   const bool second =
       is_for_agent(flag) || is_one_of(flag, {"--json", "--http-host", "--store-password-file",
                                              "--release", "--sha256", "--registry", "--root"});

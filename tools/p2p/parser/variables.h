@@ -13,6 +13,9 @@ namespace p2p::cli {
 // Empty where it is not set, or set to nothing but blanks.
 std::string variable(const std::string& name);
 
+// Replaces a leading ~/ by the home folder. Returns an error message, or "".
+std::string expand_home(std::string& path);
+
 // P2P_CHUNK_SIZE for --chunk-size.
 std::string shared_name(const std::string& flag);
 

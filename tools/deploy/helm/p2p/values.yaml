@@ -1,4 +1,4 @@
-# The image that `./dev image` or the Containerfile builds, such as registry.example/p2p:0.2.0. Required.
+# The image that `./dev image` or the Containerfile builds, such as registry.example/p2p:0.3.0. Required.
 image: ""
 imagePullPolicy: IfNotPresent
 imagePullSecrets: [] # such as [{name: pull-secret}]
@@ -29,9 +29,9 @@ store:
   maxIdle: 30d
   minFree: 20%
   replicaSpace: "" # the part of maxSize that `p2p replicate` may fill, such as 50GiB, or 0. Empty: a fifth
-  keepOnUninstall: false # false: `helm uninstall` deletes the stores, including seeded models
+  keepOnUninstall: false # false: `helm uninstall` deletes the stores, including seeded models, and the trackers' volumes
 
-# The node label that holds the agent's zone. Empty: no zones, and no permission to read nodes.
+# The node label that holds the agent's zone. Empty: no zones, and no permission to read nodes unless agent.drain.enabled is true.
 zoneLabel: topology.kubernetes.io/zone
 
 mirror:
@@ -58,6 +58,10 @@ agent:
     requests: {cpu: 100m, memory: 64Mi}
     limits: {memory: 512Mi}
   maxUnavailable: 10%
+  # A pod that stops on a node that is cordoned, being removed or shutting down first moves its replicas to other nodes.
+  drain:
+    enabled: auto # true, false, or auto: unless zoneLabel is empty, since it needs the same permission to read nodes
+    timeoutSeconds: 240 # the pod's grace period is 45 s longer
   podAnnotations: {}
   # These also apply to the pods that set up containerd and restore the nodes.
   nodeSelector: {kubernetes.io/os: linux}
@@ -68,6 +72,11 @@ agent:
 tracker:
   count: 2 # each has a Deployment and a Service of its own
   external: [] # more trackers, as HOST:PORT
+  # Replica requests and names are in an emptyDir, which ends with the pod. This gives each tracker a PersistentVolumeClaim instead.
+  persistence:
+    enabled: false
+    size: 1Gi
+    storageClass: "" # empty: the cluster's default
   extraArgs: []
   resources:
     requests: {cpu: 100m, memory: 64Mi}

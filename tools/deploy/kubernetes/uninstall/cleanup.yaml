@@ -30,7 +30,7 @@ spec:
       terminationGracePeriodSeconds: 1
       initContainers:
         - name: containerd
-          image: "registry.example/p2p:0.2.0"
+          image: "registry.example/p2p:0.3.0"
           imagePullPolicy: IfNotPresent
           args: ["images","setup","--undo","--root","/host","--containerd"]
           resources:
@@ -44,7 +44,7 @@ spec:
           volumeMounts:
             - {name: containerd-0, mountPath: "/host/etc/containerd"}
         - name: store
-          image: "registry.example/p2p:0.2.0"
+          image: "registry.example/p2p:0.3.0"
           imagePullPolicy: IfNotPresent
           command: [rm, -rf, --one-file-system, /var/lib/p2p/store, /var/lib/p2p/state]
           resources:
@@ -59,7 +59,7 @@ spec:
             - {name: state, mountPath: /var/lib/p2p}
       containers:
         - name: done
-          image: "registry.example/p2p:0.2.0"
+          image: "registry.example/p2p:0.3.0"
           imagePullPolicy: IfNotPresent
           command: [sleep, infinity]
           ports: # these keep the pod off a node until its p2p-agent and p2p-containerd have ended

@@ -36,6 +36,42 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "{{ $value }} contents have no copy on any host that is up."}
+      - alert: P2pNoPlanner
+        expr: p2p_agent_replica_planners == 0 and p2p_agent_replica_space_bytes > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} reaches no planner, so it takes no part in repairs. `p2p status` there says why."}
+      - alert: P2pTrackerClockSkew
+        # The scrape's timestamp is the reference: it shows which tracker is wrong, whenever each one is scraped.
+        expr: abs(p2p_tracker_time_seconds - timestamp(p2p_tracker_time_seconds)) > 30
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "The clocks of the tracker at {{ $labels.instance }} and of Prometheus differ by {{ $value | humanizeDuration }}."}
+      - alert: P2pDiskBelowReserve
+        expr: p2p_agent_disk_free_bytes < p2p_agent_disk_reserve_bytes
+        for: 30m
+        labels: {severity: warning}
+        annotations: {summary: "The store's disk on {{ $labels.instance }} has {{ $value | humanize1024 }}B free, less than --min-free."}
+      - alert: P2pDiskAlmostFull
+        expr: p2p_agent_disk_free_bytes < 2^30
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "The store's disk on {{ $labels.instance }} has only {{ $value | humanize1024 }}B free."}
+      - alert: P2pKeyFileInvalid
+        expr: p2p_key_file_invalid == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The cluster key file of {{ $labels.instance }} is invalid. Repair it before the next restart."}
+      - alert: P2pControlStateFailing
+        expr: p2p_state_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The control state of {{ $labels.instance }} is unwritable or was corrupt. Its log says which."}
+      - alert: P2pAgentLeftDrained
+        expr: p2p_agent_draining == 1
+        for: 6h
+        labels: {severity: info}
+        annotations: {summary: "{{ $labels.instance }} has taken no replicas for six hours. If it stays, run `p2p drain --undo` there."}
       - alert: P2pConnectionsRefused
         expr: increase(p2p_connections_turned_away_total[10m]) > 0
         labels: {severity: warning}

@@ -81,6 +81,10 @@ resources:
   limits: {memory: 128Mi}
 {{- end }}
 
+{{- define "p2p.withoutDirectives" -}}
+{{ regexReplaceAll "(?m)^# shellcheck .*\n" . "" }}
+{{- end }}
+
 {{/* A command that runs the given scripts of files/. The container's args become their arguments. */}}
 {{- define "p2p.script" -}}
 command:
@@ -88,7 +92,7 @@ command:
   - -c
   - |
     {{- range rest . }}
-    {{- (first $).Files.Get (print "files/" .) | trimPrefix "# shellcheck shell=sh\n" | trim | nindent 4 }}
+    {{- (first $).Files.Get (print "files/" .) | include "p2p.withoutDirectives" | trim | nindent 4 }}
     {{- end }}
   - sh
 {{- end }}

@@ -11,6 +11,15 @@
 {{- end }}
 {{- if not $trackers }}{{ fail "agents need a tracker: set tracker.count or tracker.external" }}{{ end }}
 {{- $annotations := dict "prometheus.io/scrape" "true" "prometheus.io/port" (toString $ports.metrics) }}
+{{- /* After `helm upgrade --reuse-values` from version 0.2, agent.drain is missing. */}}
+{{- $drain := .Values.agent.drain | default dict }}
+{{- $drainSeconds := int ($drain.timeoutSeconds | default 240) }}
+{{- $drains := dig "enabled" "auto" $drain }}
+{{- if eq (toString $drains) "auto" }}{{ $drains = not (empty .Values.zoneLabel) }}{{ end }}
+{{- $readsNode := or .Values.zoneLabel $drains }}
+{{- if $drains }}
+{{- $_ := set $annotations "cluster-autoscaler.kubernetes.io/enable-ds-eviction" "true" }}
+{{- end }}
 {{- with .Values.caCertificates }}
 {{- $_ := set $annotations "checksum/ca-certificates" (sha256sum .) }}
 {{- end }}
@@ -40,7 +49,8 @@ spec:
       {{- end }}
       serviceAccountName: p2p-agent
       dnsPolicy: ClusterFirstWithHostNet
-      terminationGracePeriodSeconds: 30 # the agent finishes uploads for up to 10 s
+      # The preStop hook, if there is one, and 25 s in which the agent hands over last copies and finishes uploads.
+      terminationGracePeriodSeconds: {{ $drains | ternary (add $drainSeconds 45) 30 }}
       initContainers:
         - name: owner
           {{- include "p2p.image" . | nindent 10 }}
@@ -108,6 +118,12 @@ spec:
             - {name: NODE_ADDRESS, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
             - {name: XDG_STATE_HOME, value: /var/lib/p2p/state}
             - {name: SSL_CERT_FILE, value: /config/ca.crt}
+            {{- if $drains }}
+            - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: CREDENTIALS, value: /credentials}
+            - {name: METRICS_PORT, value: {{ quote $ports.metrics }}}
+            - {name: DRAIN_TIMEOUT, value: {{ quote $drainSeconds }}}
+            {{- end }}
             {{- with .Values.proxy.https }}
             - {name: https_proxy, value: {{ quote . }}}
             {{- end }}
@@ -125,16 +141,27 @@ spec:
             {{- if .Values.grants.enabled }}
             - {name: grants, containerPort: {{ $ports.grants }}, hostPort: {{ $ports.grants }}}
             {{- end }}
+          {{- if $drains }}
+          lifecycle:
+            preStop:
+              exec:
+                {{- include "p2p.script" (list . "api.sh" "node.sh" "pre-stop.sh") | nindent 16 }}
+            postStart:
+              exec:
+                {{- include "p2p.script" (list . "api.sh" "node.sh" "post-start.sh") | nindent 16 }}
+          {{- end }}
           startupProbe: # a large store on a slow disk may take minutes to open
             httpGet: {path: /healthz, port: metrics}
             periodSeconds: 2
             failureThreshold: 300
+            terminationGracePeriodSeconds: 30 # a hung agent does not get the time for a drain
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
           livenessProbe:
             httpGet: {path: /healthz, port: metrics}
             periodSeconds: 10
             failureThreshold: 6
+            terminationGracePeriodSeconds: 30
           resources: {{ toJson .Values.agent.resources }}
           {{- include "p2p.unprivileged" . | nindent 10 }}
           volumeMounts:
@@ -142,6 +169,9 @@ spec:
             - {name: socket, mountPath: /run/p2p}
             - {name: key, mountPath: /etc/p2p, readOnly: true}
             - {name: config, mountPath: /config, readOnly: true}
+            {{- if $drains }}
+            - {name: credentials, mountPath: /credentials, readOnly: true}
+            {{- end }}
       volumes:
         - name: state
           hostPath: {path: {{ quote $store.path }}, type: DirectoryOrCreate}
@@ -151,7 +181,7 @@ spec:
           secret: {secretName: {{ include "p2p.keySecret" . }}, defaultMode: 0440}
         - name: config
           emptyDir: {}
-        {{- if .Values.zoneLabel }}
+        {{- if $readsNode }}
         {{- include "p2p.credentialsVolume" . | nindent 8 }}
         {{- end }}
         {{- if .Values.trustNodeCertificates }}
@@ -167,7 +197,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   {{- include "p2p.metadata" (list . "p2p-agent") | nindent 2 }}
-{{- if .Values.zoneLabel }}
+{{- if $readsNode }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

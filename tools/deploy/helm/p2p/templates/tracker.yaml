@@ -1,3 +1,5 @@
+{{- /* After `helm upgrade --reuse-values` from version 0.2, tracker.persistence is missing. */}}
+{{- $persistence := .Values.tracker.persistence | default dict }}
 {{- range $name := include "p2p.trackers" . | fromJsonArray }}
 {{- $namespace := $.Release.Namespace }}
 ---
@@ -7,6 +9,11 @@ metadata:
   {{- include "p2p.metadata" (list $ $name) | nindent 2 }}
 spec:
   replicas: 1 # pods behind one Service would each know only some of the agents
+  {{- if $persistence.enabled }}
+  # The old pod has to release the volume first. Server-side apply cannot switch an existing Deployment to Recreate.
+  strategy:
+    rollingUpdate: {maxSurge: 0, maxUnavailable: 1}
+  {{- end }}
   selector:
     matchLabels: {app.kubernetes.io/name: {{ $name }}}
   template:
@@ -34,7 +41,10 @@ spec:
                 labelSelector:
                   matchLabels: {app.kubernetes.io/part-of: p2p, app.kubernetes.io/component: tracker}
       securityContext:
-        fsGroup: 10001 # for the key
+        fsGroup: 10001 # for the key and the state
+        {{- if $persistence.enabled }}
+        fsGroupChangePolicy: OnRootMismatch # keeps the modes of the tracker's files
+        {{- end }}
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: tracker
@@ -65,8 +75,29 @@ spec:
       volumes:
         - name: key
           secret: {secretName: {{ include "p2p.keySecret" $ }}, defaultMode: 0440}
-        - name: state
+        - name: state # replica requests and names
+          {{- if $persistence.enabled }}
+          persistentVolumeClaim: {claimName: {{ $name }}}
+          {{- else }}
           emptyDir: {}
+          {{- end }}
+{{- if $persistence.enabled }}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  {{- include "p2p.metadata" (list $ $name) | nindent 2 }}
+  {{- if $.Values.store.keepOnUninstall }}
+  annotations: {helm.sh/resource-policy: keep}
+  {{- end }}
+spec:
+  accessModes: [ReadWriteOnce]
+  {{- with $persistence.storageClass }}
+  storageClassName: {{ quote . }}
+  {{- end }}
+  resources:
+    requests: {storage: {{ $persistence.size | default "1Gi" | quote }}}
+{{- end }}
 ---
 apiVersion: v1
 kind: Service

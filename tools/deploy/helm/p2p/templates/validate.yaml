@@ -37,6 +37,12 @@
 {{- if not (contains "-----BEGIN CERTIFICATE-----" .) }}{{ fail "caCertificates must be PEM text; pass a file by --set-file caCertificates=FILE" }}{{ end }}
 {{- end }}
 
+{{- with (.Values.tracker.persistence | default dict).size }}
+{{- if not (regexMatch "^[1-9][0-9]*[MGT]i?$" (toString .)) }}
+{{- fail (printf "tracker.persistence.size: %q is not a Kubernetes quantity; write it like 500Mi or 1Gi" (toString .)) }}
+{{- end }}
+{{- end }}
+
 {{- $users := dict }}
 {{- range $name, $port := .Values.agent.ports }}
 {{- with get $users (toString $port) }}{{ fail (printf "agent.ports.%s and agent.ports.%s are both %v; give each its own port" . $name $port) }}{{ end }}

@@ -1,0 +1,47 @@
+#include "agent/call.h"
+
+#include <utility>
+
+namespace p2p::agent {
+
+Call::Call(const Callee& callee, const nlohmann::json& request, CallHandlers handlers,
+           Service (*own_service)(engine::LocalEngine&), OnInterrupt on_interrupt)
+    : handlers_(std::move(handlers)),
+      on_interrupt_(on_interrupt),
+      tell_(lifetime_.guard([this, &loop = callee.loop](const Result<nlohmann::json>& event) {
+        loop.post(lifetime_.guard([this, event] { deliver(event); }));
+      })) {
+  if (!callee.agent) {
+    service_ = own_service(*callee.local);
+    Started own = service_(request, tell_);
+    session_ = std::move(own.session);
+    if (!own.status) tell_(own.status.error());
+  } else if (auto started = callee.agent->start(callee.loop, request, tell_)) {
+    connection_ = *std::move(started);
+  } else {
+    tell_(started.error());
+  }
+}
+
+void Call::deliver(const Result<nlohmann::json>& event) {
+  if (!handlers_.on_end) return;
+  if (!event || event->value("event", "done") == "done")
+    return std::exchange(handlers_.on_end, nullptr)(event);
+  // The copy outlives this call, which the handler may destroy.
+  const Status read = read_answers([&, on_event = handlers_.on_event] {
+    if (on_event) on_event(*event);
+    return Status();
+  });
+  if (!read) deliver(read.error());
+}
+
+void Call::interrupt() {
+  if (on_interrupt_ == OnInterrupt::kForward) {
+    const nlohmann::json message = {{"interrupt", true}};
+    if (connection_) return connection_->send(message);
+    if (session_ && session_->on_message(message)) return;
+  }
+  tell_(Error{ErrorCode::kInterrupted, "interrupted"});
+}
+
+}  // namespace p2p::agent

@@ -1,0 +1,58 @@
+// Call: one op of the agent's protocol in progress, in the agent or on this process's own engine.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <nlohmann/json.hpp>
+#include <optional>
+
+#include "agent/client.h"
+#include "agent/service.h"
+#include "net/lifetime.h"
+
+namespace p2p::engine {
+class LocalEngine;
+}
+
+namespace p2p::agent {
+
+struct Callee {
+  net::Loop& loop;
+  std::optional<Client> agent;
+  engine::LocalEngine* local = nullptr;  // used if there is no agent
+};
+
+// Both run on the loop, never within a call of a Call, and may destroy it.
+struct CallHandlers {
+  std::function<void(const nlohmann::json&)> on_event;  // may be null
+  // Gets the event "done" or an error, which may be a JSON exception of `on_event`.
+  std::function<void(const Result<nlohmann::json>&)> on_end;
+};
+
+// Destroying it cancels the op.
+class Call {
+ public:
+  // kForward: the op takes the line {"interrupt": true}, and ends when it has cleaned up.
+  enum class OnInterrupt { kFail, kForward };
+
+  // `own_service` is used if there is no agent.
+  Call(const Callee& callee, const nlohmann::json& request, CallHandlers handlers,
+       Service (*own_service)(engine::LocalEngine&) = nullptr,
+       OnInterrupt on_interrupt = OnInterrupt::kFail);
+
+  // `on_end` follows.
+  void interrupt();
+
+ private:
+  void deliver(const Result<nlohmann::json>& event);
+
+  net::Lifetime lifetime_;
+  CallHandlers handlers_;
+  const OnInterrupt on_interrupt_;
+  const Tell tell_;
+  Service service_;
+  std::unique_ptr<Session> session_;
+  std::unique_ptr<Connection> connection_;
+};
+
+}  // namespace p2p::agent

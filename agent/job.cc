@@ -1,0 +1,104 @@
+#include "agent/job.h"
+
+#include <algorithm>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
+#include "net/log.h"
+#include "net/stepped_loop.h"
+#include "origin/document.h"
+#include "origin/environment.h"
+#include "origin/url.h"
+
+namespace p2p::agent {
+namespace {
+
+// The pause before an unreachable origin is retried grows by a second, up to this.
+constexpr Duration kLongestOriginPause = std::chrono::seconds(10);
+
+}  // namespace
+
+bool takes_limits(const Client& client) {
+  return client.understands({{"op", "fetch"}, {"limits", nullptr}}).has_value();
+}
+
+std::vector<HostPort> Job::members() const {
+  const auto* const link = std::get_if<Link>(&request.source);
+  return link != nullptr ? link->members : std::vector<HostPort>();
+}
+
+void Job::bypass_agent(const std::string& reason) {
+  if (retries == 0) net::log_info("running without the agent: " + reason);
+  agent.reset();
+  request.trackers.clear();  // they are part of this process's network
+}
+
+bool Job::retry_without_agent(const Error& failure) {
+  const auto* const link = std::get_if<Link>(&request.source);
+  const bool is_url = std::holds_alternative<engine::UrlSource>(request.source);
+  if (!agent || !may_bypass_agent ||
+      !(is_url || (link != nullptr && (link->secret || has_cluster_key))))
+    return false;
+  const bool has_no_space =
+      failure.code == ErrorCode::kLimit || failure.code == ErrorCode::kDiskFull;
+  // The agent's key may not fit the link's tracker. It lacks this process's proxy, and an older one
+  // also its netrc login and certificates.
+  const bool has_other_access = !is_url || origin::has_proxy_variable() ||
+                                !agent->understands({{"op", "fetch"}, {"caller", nullptr}});
+  const bool has_no_access = (failure.code == ErrorCode::kRefused && has_other_access) ||
+                             (failure.code == ErrorCode::kUnreachable && is_url);
+  if (!has_no_space && !has_no_access) return false;
+  // The agent may have waited for a busy server already.
+  if (is_url && has_no_access && request.timeout > Duration::zero())
+    request.timeout =
+        std::max<Duration>(request.timeout - (net::Loop::now() - planned),
+                           std::min<Duration>(request.timeout, std::chrono::seconds(1)));
+  // If the origin is down, this process is about to report the same error.
+  failure.code == ErrorCode::kUnreachable ? net::log_debug(failure.message)
+                                          : net::log_warn(failure.message);
+  bypass_agent(has_no_space ? "its store has no space for this content"
+                            : "it cannot reach the source");
+  return true;
+}
+
+Status Job::retry(const Error& failure) {
+  const auto* const url = std::get_if<engine::UrlSource>(&request.source);
+  // An engine in this process has already waited for an object store.
+  const bool waits = url != nullptr &&
+                     (agent || origin::scheme_of(url->url) == origin::Scheme::kWeb) &&
+                     origin::is_connection_failure(failure) && waits_for_origin;
+  if (waits && !first_attempt) first_attempt = std::make_shared<const Job>(*this);
+  if (retry_without_agent(failure)) return {};
+  if (!waits) return explain(failure);
+  const Duration timeout = first_attempt->request.timeout;
+  const Time deadline = timeout > Duration::zero() ? planned + timeout : kNever;
+  const Duration pause = std::min<Duration>(std::chrono::seconds(retries + 1), kLongestOriginPause);
+  const Time next = std::min(net::Loop::now() + pause, deadline);
+  if (net::Loop::now() >= deadline) return failure;
+  if (retries++ == 0) net::log_warn(failure.message + "; retrying until --stall-timeout expires");
+  P2P_TRY(net::SteppedLoop().run_until(next, [] { return false; }));
+  // The agent goes first again, since it caches the file and shares it.
+  agent = first_attempt->agent;
+  request = first_attempt->request;
+  return {};
+}
+
+Error Job::explain(Error failure) const {
+  if (const auto* const url = std::get_if<engine::UrlSource>(&request.source)) {
+    if (failure.code == ErrorCode::kCorrupt && failure.cause != Cause::kSourceChanged)
+      failure.message = origin::shown_url(url->url) + ": " + failure.message;
+    if (origin::is_connection_failure(failure) && !waits_for_origin)
+      failure.message += ". To wait for the server, pass --stall-timeout, like 5m";
+  }
+  const auto* const link = std::get_if<Link>(&request.source);
+  if (link != nullptr && !agent && link->secret && link->seeders.empty() &&
+      link->trackers.empty() && link->members.empty() &&
+      (failure.code == ErrorCode::kUnreachable || failure.code == ErrorCode::kUsage)) {
+    failure.message =
+        absl::StrCat(absl::StripSuffix(failure.message, "."),
+                     ". If the link is from `p2p grant`, pass --agent tcp://HOST:PORT");
+  }
+  return failure;
+}
+
+}  // namespace p2p::agent

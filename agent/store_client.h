@@ -1,0 +1,59 @@
+// The clients of agent/store_service.h. The ops that every engine has are methods of AgentEngine.
+// The functions here block, and fail with kInterrupted after SIGINT or SIGTERM.
+#pragma once
+
+#include <string>
+
+#include "agent/agent_engine.h"
+
+namespace p2p::engine {
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ListedContent, id, swarm, name, source, state,
+                                                activity, access, problem, problem_kind, bytes,
+                                                bytes_verified, bytes_older, peers, added,
+                                                last_used, idle_seconds, bytes_per_second, open,
+                                                pinned, in_use, replica, owners, pins)
+}  // namespace p2p::engine
+
+namespace p2p::node {
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Fetcher, address, share, of_part)
+}  // namespace p2p::node
+
+namespace p2p::agent {
+
+Result<std::vector<engine::ListedContent>> list_contents(const Client& agent);
+// The same with exactly the keys of the agent's version, for --json.
+Result<nlohmann::json> list_contents_json(const Client& agent);
+
+// False for an agent before 0.3.0, which has one pin for all owners.
+bool knows_owners(const Client& agent);
+
+// In these `content` is a name or an id prefix, as `p2p list` shows them.
+Result<engine::Changed> set_pinned(const Client& agent, const std::string& content,
+                                   const engine::PinChange& change);
+Result<engine::Changed> remove_content(const Client& agent, const std::string& content);
+struct FoundContent {
+  ContentId id;
+  bool is_blob = false;
+};
+Result<FoundContent> find_content(const Client& agent, const std::string& content);
+Result<Link> link_of(const Client& agent, const std::string& content);
+
+struct Verified {
+  std::string name;
+  std::uint64_t bytes = 0;
+  bool was_repaired = false;
+};
+// Has the agent rehash a stored content, and repair it from peers. kCorrupt if it stays corrupt.
+Result<Verified> verify_stored(const Client& agent, const std::string& content,
+                               double timeout_seconds);
+
+// Has the agent copy a seeded path into its store, and serve that copy.
+Status copy_to_store(const Client& agent, const ContentId& id);
+// True if the store is on that device, and `bytes` will be free there once the evictions have
+// finished. Blocks; for any thread.
+bool request_space(const Client& client, std::uint64_t device, std::uint64_t bytes);
+
+// Returns the evicted bytes.
+Result<std::uint64_t> remove_unused(const Client& agent);
+
+}  // namespace p2p::agent

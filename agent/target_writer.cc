@@ -1,0 +1,190 @@
+#include "agent/target_writer.h"
+
+#include <utility>
+
+#include "engine/background_jobs.h"
+#include "engine/unmatched_patterns.h"
+#include "storage/place.h"
+#include "storage/update_plan.h"
+
+namespace p2p::agent {
+namespace {
+
+// When a read of the copy is cut off, the inner handle gets this long to report why.
+constexpr Duration kReasonTimeout = std::chrono::seconds(2);
+
+class TargetWriter final : public engine::ProxyHandle {
+ public:
+  TargetWriter(net::Loop& loop, CopySource source, engine::Request request, engine::Events events)
+      : ProxyHandle(loop, std::move(request), std::move(events)), source_(std::move(source)) {
+    check(start());
+  }
+  ~TargetWriter() override { close(); }
+
+  std::shared_ptr<ByteSource> bytes() override { return inner_ ? inner_->bytes() : nullptr; }
+
+  void interrupt() override {
+    stop_.request_stop();
+    if (inner_) inner_->interrupt();
+    if (!is_copying_) ProxyHandle::interrupt();
+  }
+
+ private:
+  Status start() {
+    P2P_TRY(check_request(request_));
+    P2P_TRY(check_target(*request_.target, nullptr));
+    const auto* const link = std::get_if<Link>(&request_.source);
+    if (link == nullptr || request_.pin) return fetch();
+    content_ = link->content;
+    if (!request_.part.empty()) request_.present = parts_at(*request_.target, content_);
+    if (!request_.target->placement.updates || !source_.takes_chunk_ranges) return fetch();
+    if (!request_.known_manifest) return request_manifest();
+    P2P_ASSIGN(Manifest known, decode_manifest(*request_.known_manifest));
+    compare_target(std::make_shared<const Manifest>(std::move(known)));
+    return {};
+  }
+
+  Status request_manifest() {
+    engine::Request request{request_.source, request_.trackers};
+    request.demand = engine::Demand::kManifest;
+    request.timeout = request_.timeout;
+    engine::Events events;
+    events.on_open = [this] { compare_target(std::exchange(inner_, nullptr)->manifest()); };
+    events.on_waiting = events_.on_waiting;
+    events.on_failed = [this](const Error& why) { check(why); };
+    inner_ = source_.open(request, std::move(events));
+    return {};
+  }
+
+  void compare_target(const std::shared_ptr<const Manifest>& manifest) {
+    jobs_.run<std::shared_ptr<Store>>(
+        [job = CopyOut{content_, manifest, *request_.target, request_.part},
+         stop = stop_.get_token()]() -> Result<std::shared_ptr<Store>> {
+          if (!Store::is_updated(intended_place(job.target.output, *job.manifest),
+                                 job.target.placement))
+            return std::shared_ptr<Store>();
+          return open_target(job, stop);
+        },
+        [this, manifest](Result<std::shared_ptr<Store>> store) {
+          if (!store) return check(store.error());
+          store_ = *std::move(store);
+          check(store_ ? fetch_missing(manifest) : fetch());
+        });
+  }
+
+  Status fetch_missing(const std::shared_ptr<const Manifest>& manifest) {
+    const Bitfield missing = missing_at_target(*store_, *manifest);
+    if (missing.none()) {
+      manifest_ = manifest;
+      P2P_ASSIGN(part_, selected_part(*manifest, request_));
+      emit(events_.on_open);
+      engine::FetchProgress done{manifest->name, manifest->root == Manifest::Root::kFolder};
+      done.bytes_verified = done.bytes_reused = done.bytes_total = manifest->layout().total_bytes;
+      return copy(done);
+    }
+    for (ChunkIndex first = missing.next_set(0); first < missing.size();
+         first = missing.next_set(request_.chunk_ranges.back().second))
+      request_.chunk_ranges.emplace_back(first, missing.next_clear(first));
+    const UpdatePlan* const update = store_->update();
+    if (const auto open = update != nullptr && !request_.older
+                              ? update->older_version(bytes_of_chunks(manifest->layout(), missing))
+                              : nullptr)
+      request_.older = [open]() -> Result<std::vector<OldSource>> {
+        auto older = open();
+        return older ? std::vector{*std::move(older)} : std::vector<OldSource>();
+      };
+    return fetch();
+  }
+
+  Status fetch() {
+    engine::Events events = events_;
+    events.on_open = [this] {
+      describe_as(*inner_);
+      if (const auto handler = std::exchange(events_.on_open, nullptr)) handler();
+    };
+    events.on_progress = [this](const engine::FetchProgress& now) {
+      if (std::exchange(checks_target_, false)) check(check_target(*request_.target, &now));
+      if (const auto handler = events_.on_progress) handler(now);
+    };
+    events.on_complete = [this](const engine::FetchProgress& done) {
+      content_ = inner_->content();
+      check(copy(done));
+    };
+    events.on_failed = [this](const Error& why) {
+      lost_ = why;
+      if (!is_copying_) check(why);  // a copy from the cache's files can finish alone
+    };
+    inner_ = source_.open(request_, std::move(events));
+    return {};
+  }
+
+  Status copy(const engine::FetchProgress& fetched) {
+    CopyOut job{content_, manifest_, *request_.target, request_.part, fetched.path};
+    if (request_.is_content_selected()) job.part = {};
+    if (inner_) P2P_TRY(inner_->locate(job));
+    job.store = std::exchange(store_, nullptr);
+    is_copying_ = true;
+    jobs_.run<engine::FetchProgress>(
+        [job, done = fetched, stop = stop_.get_token()]() mutable -> Result<engine::FetchProgress> {
+          P2P_TRY(copy_out(job, stop, done));
+          return done;
+        },
+        [this](Result<engine::FetchProgress> done) { check(on_copied(std::move(done))); });
+    return {};
+  }
+
+  Status on_copied(Result<engine::FetchProgress> done) {
+    is_copying_ = false;
+    if (done) {
+      done->elapsed = net::Loop::now() - began_;
+      emit(events_.on_complete, *done);
+    }
+    if (lost_) return *lost_;
+    if (done) return {};
+    if (done.error().code == ErrorCode::kUsage && !request_.present.empty()) {
+      // The copy has read outside the selection, so the target lacks files that its record lists.
+      request_.present.clear();
+      return fetch();
+    }
+    if (done.error().code != ErrorCode::kInterrupted || stop_.stop_requested()) return done.error();
+    cut_off_timer_.arm(net::Loop::now() + kReasonTimeout);
+    return {};
+  }
+
+  void close() override {
+    stop_.request_stop();
+    jobs_.end();
+    inner_.reset();
+    if (const auto store = std::exchange(store_, nullptr)) (void)store->discard();  // it is empty
+  }
+
+  const CopySource source_;
+  const Time began_ = net::Loop::now();
+  std::unique_ptr<CachedHandle> inner_;
+  std::shared_ptr<Store> store_;                    // of an update, until the copy begins
+  bool checks_target_ = source_.reports_is_folder;  // at the first progress report
+  bool is_copying_ = false;
+  std::optional<Error> lost_;
+  net::Timer cut_off_timer_{loop_, [this] { check(source_.lost); }};
+  std::stop_source stop_;
+  engine::BackgroundJobs jobs_{loop_};
+};
+
+}  // namespace
+
+std::unique_ptr<engine::Handle> open_target_writer(net::Loop& loop, CopySource source,
+                                                   engine::Request request, engine::Events events) {
+  return std::make_unique<TargetWriter>(loop, std::move(source), std::move(request),
+                                        std::move(events));
+}
+
+Result<std::optional<Part>> selected_part(const Manifest& manifest,
+                                          const engine::Request& request) {
+  if (request.part.empty()) return std::optional<Part>();
+  if (request.is_content_selected()) return std::optional(whole_part(manifest));
+  P2P_ASSIGN(Part part, choose_part(manifest, request.part));
+  engine::warn_of_unmatched_patterns(manifest, request);
+  return std::optional(std::move(part));
+}
+
+}  // namespace p2p::agent

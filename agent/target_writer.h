@@ -1,0 +1,35 @@
+// TargetWriter: a handle that copies another handle's content from a cache to the request's target.
+// For an update it compares the target first, and requests only the chunks that are missing there.
+#pragma once
+
+#include <functional>
+#include <memory>
+
+#include "agent/copy_out.h"
+#include "engine/proxy_handle.h"
+
+namespace p2p::agent {
+
+// A handle whose content stays in a cache, whatever the request's target.
+class CachedHandle : public engine::ProxyHandle {
+ public:
+  using ProxyHandle::ProxyHandle;
+  // Tells a copy how to reach the data, after on_complete.
+  virtual Status locate(CopyOut& job) const = 0;
+};
+
+// The cache that a TargetWriter copies from.
+struct CopySource {
+  std::function<std::unique_ptr<CachedHandle>(engine::Request, engine::Events)> open;
+  Error lost;  // reported if a read of the copy is cut off
+  bool takes_chunk_ranges = true;
+  bool reports_is_folder = true;
+};
+
+std::unique_ptr<engine::Handle> open_target_writer(net::Loop& loop, CopySource source,
+                                                   engine::Request request, engine::Events events);
+
+// The files that a request selects; nothing without patterns. Warns of patterns that match no file.
+Result<std::optional<Part>> selected_part(const Manifest& manifest, const engine::Request& request);
+
+}  // namespace p2p::agent

@@ -1,0 +1,72 @@
+#include "base/result.h"
+
+#include <cerrno>
+
+namespace p2p {
+namespace {
+
+constexpr std::pair<Cause, std::string_view> kCauseNames[] = {
+    {Cause::kNotFound, "not_found"},
+    {Cause::kInUse, "in_use"},
+    {Cause::kPermissionDenied, "permission_denied"},
+    {Cause::kReadOnly, "read_only"},
+    {Cause::kOutOfResources, "out_of_resources"},
+    {Cause::kUnsupported, "unsupported"},
+    {Cause::kNoAgent, "no_agent"},
+    {Cause::kTimeout, "timeout"},
+    {Cause::kDns, "dns"},
+    {Cause::kConnectionRefused, "connection_refused"},
+    {Cause::kConnectionLost, "connection_lost"},
+    {Cause::kProxy, "proxy"},
+    {Cause::kCertificate, "certificate"},
+    {Cause::kServerBusy, "server_busy"},
+    {Cause::kSourceChanged, "source_changed"},
+};
+
+}  // namespace
+
+std::string_view cause_name(Cause cause) {
+  for (const auto& [known, name] : kCauseNames)
+    if (known == cause) return name;
+  return {};
+}
+
+Cause parse_cause(std::string_view name) {
+  for (const auto& [cause, known] : kCauseNames)
+    if (known == name) return cause;
+  return Cause::kUnknown;
+}
+
+Cause cause_of_errno(int number) {
+  switch (number) {
+    case ENOENT:
+      return Cause::kNotFound;
+    case EBUSY:
+    case ETXTBSY:
+    case EADDRINUSE:
+      return Cause::kInUse;
+    case EACCES:
+    case EPERM:
+      return Cause::kPermissionDenied;
+    case EROFS:
+      return Cause::kReadOnly;
+    case EMFILE:
+    case ENFILE:
+    case ENOMEM:
+      return Cause::kOutOfResources;
+    case ENOSYS:
+    case EOPNOTSUPP:
+      return Cause::kUnsupported;
+    case ETIMEDOUT:
+      return Cause::kTimeout;
+    case ECONNREFUSED:
+      return Cause::kConnectionRefused;
+    case ECONNRESET:
+    case EPIPE:
+      return Cause::kConnectionLost;
+    default:
+      return Cause::kUnknown;
+  }
+}
+
+}  // namespace p2p

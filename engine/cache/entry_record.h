@@ -1,0 +1,109 @@
+// EntryRecord: the saved state of one cache entry.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <variant>
+#include <vector>
+
+#include "base/endpoint.h"
+#include "base/id.h"
+#include "base/result.h"
+#include "content/blob.h"
+#include "content/excludes.h"
+#include "content/link.h"
+#include "content/part.h"
+#include "crypto/keys.h"
+#include "net/bandwidth.h"
+#include "storage/file_set.h"
+
+namespace p2p::engine {
+
+// The content of a link, whose data is in the store.
+struct StoredContent {};
+
+// See content/blob.h; the entry's id is its blob_id(). Versions without blobs do not serve it.
+struct StoredBlob {
+  Sha256 digest;
+  BlobKind kind = BlobKind::kOpen;
+  std::optional<ContentId> manifest = std::nullopt;  // the id of its manifest, once it is complete
+};
+
+// The content of a link, served from a path of this host.
+struct SeededPath {
+  std::string path;
+  TreeOptions tree = {};
+  // Set for several paths, whose common folder is `path`. Versions that ignore it look for each
+  // file under its name in that folder.
+  FileSet::Parts parts = {};
+};
+
+// A content may move between the store and a seeded path. It never becomes a blob, nor the reverse.
+using EntryKind = std::variant<StoredContent, StoredBlob, SeededPath>;
+
+// The owner of the pins of `p2p pin`, `--pin` and `seed`.
+inline constexpr char kOperator[] = "operator";
+// Earlier versions name no owner. Their pins count as the operator's, but may be a follower's.
+inline constexpr char kLegacyOwner[] = "operator (before 0.3.0)";
+// By owner, with the release of a name that the content is, or 0.
+using Pins = std::map<std::string, std::uint64_t>;
+
+struct EntryRecord {
+  // kWanted: to be fetched, also after a restart. kPartial: given up, or never finished; what was
+  // verified is kept. kComplete: all of it is here and was verified.
+  enum class State { kWanted, kPartial, kComplete };
+
+  ContentId content;
+  State state = State::kWanted;
+  // Whom the content is closed by: the secret of its link, or the first cluster key. A saved
+  // cluster key is only for released versions: follow_keys() replaces it.
+  Secret psk;
+  bool has_link_secret = true;                       // else psk is the cluster's
+  std::vector<HostPort> trackers, seeders, members;  // of its link
+  std::string name;              // of the content; empty until its manifest is here
+  std::uint64_t bytes = 0;       // of the whole content; 0 until then
+  std::uint64_t hole_bytes = 0;  // of these, in chunks of zeros that the store keeps as holes
+  Pins pins;
+  std::int64_t added = 0, last_used = 0;  // seconds since 1970, as the machine's clock had it
+  // By the store's own clock (engine/cache/cache.h). Older versions do not write it.
+  std::optional<std::int64_t> used_at;
+  std::int64_t verified_at = 0;  // when all its data was last hashed, by the same clock
+  EntryKind kind;
+  // Other paths that were seeded with this content. The first takes over when `kind` has no data.
+  std::vector<SeededPath> spare_paths;
+  // Selections of a kPartial entry that are fetched without a client, also after a restart.
+  std::vector<PartPatterns> detached_parts;
+  net::BandwidthLimits detached_limits;
+  // Stored by a version that may have kept no disk reserve, so the default reserve never evicts it.
+  bool predates_reserve = false;
+  bool is_transient = false;  // removed with its last handle and its last pin
+
+  bool is_pinned() const { return !pins.empty(); }
+  bool in_store() const { return !std::holds_alternative<SeededPath>(kind); }
+  bool is_blob() const { return blob() != nullptr; }
+  const StoredBlob* blob() const { return std::get_if<StoredBlob>(&kind); }
+  // These three are empty unless it is a SeededPath.
+  std::string source() const { return in_store() ? "" : std::get<SeededPath>(kind).path; }
+  TreeOptions tree() const { return in_store() ? TreeOptions() : std::get<SeededPath>(kind).tree; }
+  FileSet::Parts parts() const {
+    return in_store() ? FileSet::Parts() : std::get<SeededPath>(kind).parts;
+  }
+  std::uint64_t stored_bytes() const { return bytes - hole_bytes; }
+};
+
+// The owners of its pins and seeded paths, for people.
+std::vector<std::string> owners_of(const EntryRecord& record);
+
+std::string_view state_name(EntryRecord::State state);
+
+// JSON that includes the secret. Readers skip unknown fields, so new ones need no new version.
+std::string encode_record(const EntryRecord& record);
+// Errors: kMalformed.
+Result<EntryRecord> decode_record(std::string_view text, const ContentId& content);
+// Recovers the name, size, path and pin of a record that decode_record() refuses. The result is
+// kPartial, has no secret, and is pinned if in doubt.
+EntryRecord salvage_record(std::string_view text, const ContentId& content);
+
+}  // namespace p2p::engine

@@ -1,0 +1,85 @@
+#include "engine/cache/scrubber.h"
+
+#include <linux/ioprio.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include <condition_variable>
+#include <mutex>
+#include <thread>
+
+#include "engine/cache/cache.h"
+#include "net/log.h"
+#include "storage/scan.h"
+
+namespace p2p::engine {
+namespace {
+
+constexpr Duration kScrubRetry = std::chrono::minutes(1);
+
+Status scrub(const std::shared_ptr<const Manifest>& manifest, const std::filesystem::path& path,
+             const std::stop_token& stop) {
+  // This affects only the calling thread, and those that it starts. Some I/O schedulers ignore it.
+  syscall(SYS_ioprio_set, IOPRIO_WHO_PROCESS, 0, IOPRIO_PRIO_VALUE(IOPRIO_CLASS_IDLE, 0));
+  const auto pace = [&, began = std::chrono::steady_clock::now()](std::uint64_t done,
+                                                                  std::uint64_t) {
+    std::mutex mutex;
+    std::unique_lock lock(mutex);
+    std::condition_variable_any().wait_until(
+        lock, stop, began + from_seconds(static_cast<double>(done) / kScrubBytesPerSecond),
+        [] { return false; });
+  };
+  P2P_TRY(open_checked_source(manifest, path, {1, pace, stop}));
+  return {};
+}
+
+}  // namespace
+
+void Scrubber::tick(std::int64_t interval_seconds) {
+  interval_seconds_ = interval_seconds;
+  const Time now = net::Loop::now();
+  if (interval_seconds == 0 || now < next_ || context_.is_stopping()) return;
+  const std::int64_t due = context_.cache->clock().seconds(now) - interval_seconds;
+  const CacheEntry* oldest = nullptr;
+  for (const auto& [id, transfer] : contents_.all()) {
+    const CacheEntry& entry = transfer->entry();
+    if (entry.record.verified_at <= due && entry.record.in_store() && transfer->is_kept() &&
+        transfer->step() == Step::kServing &&
+        (oldest == nullptr || entry.record.verified_at < oldest->record.verified_at))
+      oldest = &entry;
+  }
+  if (oldest == nullptr) return;
+  next_ = kNever;
+  thread_.post(
+      [manifest = oldest->manifest, path = context_.cache->data_of(oldest->record),
+       stop = stop_.get_token(), loop_thread = std::this_thread::get_id(),
+       deliver = inbox_.sender<Status>(
+           std::bind_front(&Scrubber::on_scrubbed, this, oldest->record.content))] {
+        // Without a thread to spare, a DiskThread runs the job in place.
+        deliver(std::this_thread::get_id() != loop_thread
+                    ? scrub(manifest, path, stop)
+                    : Error{ErrorCode::kIo, "no thread is available", Cause::kOutOfResources});
+      },
+      [] {});
+}
+
+void Scrubber::on_scrubbed(const ContentId& id, const Status& outcome) {
+  next_ = net::Loop::now();
+  if (!outcome && outcome.error().cause == Cause::kOutOfResources) {
+    next_ += kScrubRetry;
+    return;
+  }
+  if (Transfer* const transfer = contents_.get(id);
+      transfer != nullptr && transfer->entry().record.in_store()) {
+    transfer->entry().record.verified_at = context_.cache->clock().seconds(net::Loop::now());
+    transfer->entry().is_dirty = true;
+    if (!outcome) {
+      net::log_warn("scrubbing " + transfer->entry().title() +
+                    " failed: " + outcome.error().message);
+      transfer->verify();
+    }
+  }
+  tick(interval_seconds_);
+}
+
+}  // namespace p2p::engine

@@ -1,0 +1,31 @@
+// BlobAttempts: sets up the successive downloads of one blob. Peers sign the chunks that they read
+// from the origin, so after a wrong SHA-256 the next download leaves out the likeliest culprit.
+#pragma once
+
+#include <memory>
+
+#include "engine/consumers.h"
+#include "engine/context.h"
+#include "engine/download/blob_fetch.h"
+
+namespace p2p::engine {
+
+// The last download uses only the origin.
+inline constexpr unsigned kMaxBlobAttempts = 3;
+
+class BlobAttempts {
+ public:
+  // Null unless the entry is a blob. kCorrupt if no request says how to check it.
+  Result<std::unique_ptr<BlobFetch>> next(Context& context, const CacheEntry& entry,
+                                          const Consumers& consumers) const;
+  // `failed` had the wrong digest. Excludes a signer, unless that cannot help.
+  bool may_retry(const BlobFetch& failed, const std::string& name, const Error& why);
+  // Gives the entry the hashes and proofs of a finished download, and saves them.
+  void on_complete(const BlobFetch& finished, CacheEntry& entry, Cache& cache);
+  void reset() { refused_.clear(); }
+
+ private:
+  RefusedSigners refused_;
+};
+
+}  // namespace p2p::engine

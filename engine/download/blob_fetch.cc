@@ -1,0 +1,179 @@
+#include "engine/download/blob_fetch.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "net/log.h"
+
+namespace p2p::engine {
+namespace {
+
+// What neighbours have is left out of what is read, as of so long ago at most.
+constexpr Duration kRescanInterval = std::chrono::milliseconds(100);
+
+Duration random_part(Duration whole) { return whole * Secret::random().view()[0] / 256; }
+
+}  // namespace
+
+BlobFetch::BlobFetch(net::Loop& loop, BlobConfig config, const ContentId& content)
+    : loop_(loop),
+      config_(std::move(config)),
+      layout_(config_.manifest->layout()),
+      proofs_(std::make_shared<ChunkProofs>(content, layout_.chunk_count(), config_.refused)),
+      check_(std::make_shared<BlobCheck>(config_.listing, config_.awaits_check)),
+      shortcut_(random_part(peer::kShortcutJitter)) {}
+
+void BlobFetch::start(node::SwarmSession& session, const std::filesystem::path& target,
+                      const net::ContentIo& io) {
+  session_ = &session;
+  writer_ = io.writer;
+  hash_.emplace(loop_, target, layout_, io.reader, check_);
+  if (has_origin()) fallback_.emplace(net::Loop::now(), random_part(peer::kStallJitter));
+  update_reader();
+}
+
+void BlobFetch::on_turn(bool reads) {
+  turn_ = reads;
+  update_reader();
+}
+
+void BlobFetch::tick(Time now) {
+  if (!fallback_) return;
+  const bool was_bypassing = bypasses_peers();
+  fallback_->update({peer_chunks_, reading(), !session_->swarm().next_nowhere(0),
+                     session_->swarm().is_deferred()},
+                    now);
+  if (bypasses_peers() && !was_bypassing && !failure_)
+    net::log_warn(absl::StrCat("peers are not delivering ", config_.shown_name,
+                               "; reading it from its origin"));
+  update_shortcut(now);
+  update_reader();
+  if (reader_) reader_->tick(now);
+}
+
+void BlobFetch::set_urgent(const std::vector<ChunkIndex>& chunks, bool is_waiting) {
+  if (urgent_ == chunks && is_waiting_ == is_waiting) return;
+  urgent_ = chunks;
+  is_waiting_ = is_waiting;
+  update_shortcut(net::Loop::now());
+  if (reading_ == Reading::kUrgent) {
+    update_reader();
+    if (reader_) reader_->set_wanted(wanted());
+  }
+  if (reader_) reader_->set_urgent(urgent_);
+}
+
+// Programs can read at random places only if they need not wait for the check of the whole.
+void BlobFetch::update_shortcut(Time now) {
+  if (!fallback_ || config_.awaits_check) return;
+  if (!is_waiting_ || urgent_.empty()) return shortcut_.update(std::nullopt, now);
+  const peer::Swarm& swarm = session_->swarm();
+  const ChunkIndex chunk = urgent_.front();
+  shortcut_.update(
+      peer::OriginShortcut::Wait{layout_.offset_of(chunk), swarm.next_nowhere(chunk) == chunk,
+                                 layout_.offset_of(swarm.next_nowhere(0).value_or(0))},
+      now);
+}
+
+bool BlobFetch::bypasses_peers() const {
+  return fallback_->is_active() || (config_.origin_only && !failure_);
+}
+
+// The chunks to read from the origin.
+Bitfield BlobFetch::wanted() const {
+  const peer::Swarm& swarm = session_->swarm();
+  Bitfield chunks(layout_.chunk_count());
+  if (bypasses_peers()) {
+    for (ChunkIndex i = swarm.have().next_clear(0); i < chunks.size();
+         i = swarm.have().next_clear(i + 1))
+      chunks.set(i);
+    return chunks;
+  }
+  if (reading_ == Reading::kUrgent) {
+    if (!is_waiting_ || urgent_.empty()) return chunks;
+    const auto add = [&](ChunkIndex chunk) {
+      if (swarm.next_nowhere(chunk) == chunk) chunks.set(chunk);
+    };
+    std::ranges::for_each(urgent_, add);
+    const std::uint64_t end = std::min(
+        layout_.offset_of(urgent_.front()) + peer::kShortcutReadAhead, layout_.total_bytes);
+    for (ChunkIndex chunk = urgent_.front(); layout_.offset_of(chunk) < end; ++chunk) add(chunk);
+    return chunks;
+  }
+  for (auto chunk = swarm.next_nowhere(0); chunk; chunk = swarm.next_nowhere(*chunk + 1)) {
+    chunks.set(*chunk);
+    if (*chunk + 1 == chunks.size()) break;
+  }
+  return chunks;
+}
+
+void BlobFetch::update_reader() {
+  const Reading reading = !fallback_                           ? Reading::kNothing
+                          : turn_ || bypasses_peers()          ? Reading::kRest
+                          : shortcut_.is_active() && !failure_ ? Reading::kUrgent
+                                                               : Reading::kNothing;
+  if (std::exchange(reading_, reading) != reading) reader_.reset();
+  if (reader_ || reading == Reading::kNothing) return;
+  Bitfield chunks = wanted();
+  if (chunks.none()) return;
+  OriginReader::Handlers handlers;
+  handlers.on_chunk = [this](ChunkIndex chunk) { on_read(chunk); };
+  handlers.on_end = [this](const Status& read) { on_end(read); };
+  reader_ = std::make_unique<OriginReader>(
+      loop_,
+      OriginReader::Config{config_.origin, config_.listing, layout_, writer_, proofs_,
+                           session_->bandwidth(), received_bytes_},
+      std::move(chunks), std::move(handlers));
+  reader_->set_urgent(urgent_);
+}
+
+void BlobFetch::on_read(ChunkIndex chunk) {
+  origin_bytes_ += layout_.length_of(chunk);
+  failure_.reset();
+  session_->on_chunk_read(chunk);
+}
+
+void BlobFetch::on_chunk(ChunkIndex chunk) {
+  peer_chunks_ += !proofs_->find(chunk)->is_own;
+  const Time now = net::Loop::now();
+  if (now < next_look_) return;
+  next_look_ = now + kRescanInterval;
+  hash_->advance(session_->swarm().have());
+  if (reader_) reader_->set_wanted(wanted());
+}
+
+// The next tick starts another reader if neighbours have left with chunks that were skipped.
+void BlobFetch::on_end(const Status& read) {
+  reader_.reset();
+  if (read) return;
+  failure_ = read.error();
+  net::log_warn(absl::StrCat("cannot read a file from its origin: ", read.error().message));
+  fallback_->on_origin_failed(net::Loop::now());
+  if (std::exchange(turn_, false)) session_->on_reading_failed();
+}
+
+bool BlobFetch::is_resumable() const {
+  // Without a digest, the chunks belong to an ETag that the origin has replaced.
+  const bool is_outdated =
+      failure_ && failure_->code == ErrorCode::kCorrupt &&
+      std::ranges::none_of(config_.listing->objects, &origin::Object::has_digest);
+  return config_.resumes && !is_mismatch() && !is_outdated;
+}
+
+void BlobFetch::stop() {
+  fallback_.reset();
+  reader_.reset();
+}
+
+void BlobFetch::check(std::function<void(const Status&)> done) {
+  stop();
+  hash_->finish([this, done = std::move(done)](const Status& read) {
+    if (!read) return done(read);
+    digest_ = check_->sha256();
+    is_mismatch_ = !check_->outcome();
+    done(check_->outcome());
+  });
+}
+
+}  // namespace p2p::engine

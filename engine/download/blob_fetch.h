@@ -1,0 +1,105 @@
+// BlobFetch: what a download of a blob does beside its swarm: reads from the origin when it is this
+// host's turn, and checks the whole against its digests.
+#pragma once
+
+#include <atomic>
+#include <functional>
+#include <memory>
+#include <optional>
+
+#include "engine/download/blob_check.h"
+#include "engine/download/origin_reader.h"
+#include "node/swarm/swarm_session.h"
+#include "peer/origin_fallback.h"
+#include "storage/store.h"
+
+namespace p2p::engine {
+
+struct BlobConfig {
+  // Its objects, with their digests or else the versions that the origin must serve.
+  std::shared_ptr<const origin::Listing> listing;
+  std::shared_ptr<const Manifest> manifest;      // without hashes
+  std::string shown_name = {};                   // to those who may know names
+  std::shared_ptr<OriginHost> origin = nullptr;  // null: only peers are asked
+  RefusedSigners refused = {};
+  // The content id identifies the bytes, by a SHA-256 or a strong ETag, so a partial download is
+  // kept and resumed.
+  bool resumes = true;
+  // Reads all chunks from the origin at once. The caller must request none from peers.
+  bool origin_only = false;
+  // False if check() cannot fail, so that readers need not wait for it.
+  bool awaits_check = true;
+};
+
+class BlobFetch {
+ public:
+  BlobFetch(net::Loop& loop, BlobConfig config, const ContentId& content);
+
+  const Manifest& manifest() const { return *config_.manifest; }
+  const std::shared_ptr<ChunkProofs>& proofs() const { return proofs_; }
+  // When the session's swarm has started.
+  void start(node::SwarmSession& session, const std::filesystem::path& target,
+             const net::ContentIo& io);
+  // As in SessionHandlers.
+  void on_turn(bool reads);
+  void on_chunk(ChunkIndex chunk);
+  // Chunks that reads wait for or come to next, the most urgent first.
+  void set_urgent(const std::vector<ChunkIndex>& chunks, bool is_waiting);
+  // Call it several times a second.
+  void tick(Time now);
+  // Nothing more is read from the origin.
+  void stop();
+  // All chunks are here: kCorrupt where they are not the file that was wanted.
+  void check(std::function<void(const Status&)> done);
+  // What it turned out to be, after check().
+  const std::optional<Sha256>& digest() const { return digest_; }
+
+  // check() found another digest than the expected one.
+  bool is_mismatch() const { return is_mismatch_; }
+  bool awaits_check() const { return config_.awaits_check; }
+  // Whether a later download can use the chunks stored so far.
+  bool is_resumable() const;
+
+  bool has_origin() const { return config_.origin != nullptr; }
+  bool is_origin_only() const { return config_.origin_only; }
+  bool reading() const { return reader_ != nullptr; }
+  // Of what was read so far.
+  std::uint64_t origin_bytes() const { return origin_bytes_; }
+  // Also counts incomplete and skipped chunks, which can take minutes under a low rate limit.
+  std::uint64_t received_bytes() const { return *received_bytes_; }
+  // Why the origin gave nothing when it was last asked.
+  const std::optional<Error>& failure() const { return failure_; }
+
+ private:
+  enum class Reading { kNothing, kUrgent, kRest };
+  void update_shortcut(Time now);
+  void update_reader();
+  void on_read(ChunkIndex chunk);
+  void on_end(const Status& read);
+  bool bypasses_peers() const;
+  Bitfield wanted() const;
+
+  net::Loop& loop_;
+  const BlobConfig config_;
+  const Layout layout_;
+  const std::shared_ptr<ChunkProofs> proofs_;
+  const std::shared_ptr<std::atomic<std::uint64_t>> received_bytes_ =
+      std::make_shared<std::atomic<std::uint64_t>>(0);
+  node::SwarmSession* session_ = nullptr;
+  std::shared_ptr<ChunkWriter> writer_;
+  std::optional<peer::OriginFallback> fallback_;  // from start() to stop(), if there is an origin
+  std::uint64_t peer_chunks_ = 0;
+  const std::shared_ptr<BlobCheck> check_;
+  std::optional<PrefixHash> hash_;
+  std::vector<ChunkIndex> urgent_;
+  peer::OriginShortcut shortcut_;
+  Reading reading_ = Reading::kNothing;
+  std::unique_ptr<OriginReader> reader_;
+  bool turn_ = false, is_waiting_ = false, is_mismatch_ = false;
+  std::uint64_t origin_bytes_ = 0;
+  std::optional<Error> failure_;
+  std::optional<Sha256> digest_;
+  Time next_look_ = Time::min();
+};
+
+}  // namespace p2p::engine

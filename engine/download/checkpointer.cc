@@ -1,0 +1,148 @@
+#include "engine/download/checkpointer.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "content/verified_chunks.h"
+#include "engine/network.h"
+#include "net/log.h"
+
+namespace p2p::engine {
+namespace {
+
+// Counts the writes that are in progress.
+class CountingWriter : public ChunkWriter {
+ public:
+  CountingWriter(std::shared_ptr<ChunkWriter> writer, std::shared_ptr<std::atomic<unsigned>> writes)
+      : writer_(std::move(writer)), writes_(std::move(writes)) {}
+  Status write_chunk(ChunkIndex chunk, ByteView bytes) override {
+    ++*writes_;
+    Status written = writer_->write_chunk(chunk, bytes);
+    --*writes_;
+    return written;
+  }
+
+ private:
+  const std::shared_ptr<ChunkWriter> writer_;
+  const std::shared_ptr<std::atomic<unsigned>> writes_;
+};
+
+}  // namespace
+
+Checkpointer::Checkpointer(Context& context, std::filesystem::path where, OpenStore open_store,
+                           OnDamage on_damage, OnDone on_end)
+    : context_(context),
+      where_(std::move(where)),
+      open_store_(std::move(open_store)),
+      on_damage_(std::move(on_damage)),
+      on_end_(std::move(on_end)) {}
+
+void Checkpointer::open(const CacheEntry& entry, StoreOptions options,
+                        std::function<void()> on_open) {
+  // A weak pointer to the store would expire before its destructor has released the lock.
+  struct Owner {
+    std::shared_ptr<const void> token;  // outlives the store
+    Result<std::unique_ptr<Store>> store = Error{ErrorCode::kInterrupted, "interrupted"};
+  };
+  auto wait = context_.network.wait_until_closed(entry.record.content);
+  const auto opened = std::make_shared<Owner>();
+  opened->token = context_.network.store_token(entry.record.content);
+  options.resume_job.stop = stop_opening_.get_token();
+  wanted_ = options.selected;
+  state_ = State::kOpening;
+  run(
+      net::Loop::Job::kOpen,
+      [opened, options, wait = std::move(wait), open = open_store_, manifest = entry.manifest] {
+        wait();
+        if (!options.resume_job.stop.stop_requested()) opened->store = open(manifest, options);
+      },
+      [this, opened, manifest = entry.manifest, on_open = std::move(on_open)] {
+        if (!opened->store) return on_end_(opened->store.error());
+        store_ = {opened, opened->store->get()};
+        where_ = store_->target();
+        if (const Part* const part = store_->part()) wanted_ = part->chunks(*manifest);
+        synced_ = Bitfield(store_->resumed().size());
+        state_ = State::kOpen;
+        on_open();
+      });
+}
+
+void Checkpointer::connect(net::ContentIo& io) {
+  io.encoded_manifest = std::move(encoded_manifest_);
+  io.reader = store_;
+  io.writer = store_;
+  if (on_damage_) {
+    const auto hash_of = [manifest = io.manifest, proofs = io.proofs](ChunkIndex chunk) {
+      return proofs ? proofs->find(chunk).value_or(ProvenChunk()).digest
+                    : manifest->chunk_hashes[chunk];
+    };
+    const auto verified = std::make_shared<VerifiedChunks>(
+        VerifiedChunks::Config{io.layout, hash_of, store_, store_, on_damage_});
+    io.reader = verified;
+    io.writer = verified;
+  }
+  io.writer = std::make_shared<CountingWriter>(io.writer, writes_);
+}
+
+void Checkpointer::checkpoint(const Bitfield& have, bool is_urgent) {
+  if (state_ == State::kOpen && (is_urgent || net::Loop::now() >= next_checkpoint_) &&
+      have.count() != synced_.count())
+    sync(have, false);
+}
+
+bool Checkpointer::leaves_partial(const Bitfield& have) const {
+  return wanted_.size() > 0 && store_->part() == nullptr && !have.all();
+}
+
+void Checkpointer::commit(const Bitfield& have) {
+  is_partial_ = leaves_partial(have);
+  if (state_ == State::kOpen) return sync(have, true);
+  state_ = State::kCommitQueued;
+  to_commit_ = have;
+}
+
+void Checkpointer::sync(const Bitfield& have, bool commits) {
+  state_ = commits ? State::kCommitting : State::kCheckpointing;
+  const auto written = std::make_shared<Status>();
+  run(
+      net::Loop::Job::kShort,
+      [store = store_, have, written, is_whole = commits && !is_partial_] {
+        *written = is_whole ? store->commit() : store->checkpoint(have);
+      },
+      [this, written, have, began = net::Loop::now()] {
+        if (!*written) return on_end_(*written);
+        synced_ = have;
+        if (state_ == State::kCommitQueued) return sync(to_commit_, true);
+        if (state_ == State::kCommitting) {
+          for (const std::string& note : store_->notes()) net::log_warn(note);
+          return on_end_({});
+        }
+        state_ = State::kOpen;
+        // Checkpoints take at most a fifth of a slow disk's time.
+        const Time now = net::Loop::now();
+        next_checkpoint_ = now + std::max(kCheckpointInterval, (now - began) * 4);
+      });
+}
+
+void Checkpointer::run(net::Loop::Job kind, std::function<void()> job, std::function<void()> done) {
+  ++jobs_;
+  context_.loop.work(
+      where_, kind, std::move(job),
+      lifetime_.guard([this, done = std::move(done), running = context_.network.disk_job_token()] {
+        --jobs_;
+        if (!is_closed()) return done();
+        if (jobs_ == 0) close(false, std::move(on_closed_));
+      }));
+}
+
+void Checkpointer::close(bool discards, std::function<void()> on_closed) {
+  stop_opening_.request_stop();
+  if (discards && store_)
+    run(
+        net::Loop::Job::kShort, [store = store_] { (void)store->discard(); }, nullptr);
+  state_ = jobs_ == 0 ? State::kClosed : State::kClosing;
+  if (jobs_ == 0) return on_closed();
+  on_closed_ = std::move(on_closed);
+}
+
+}  // namespace p2p::engine

@@ -1,0 +1,90 @@
+// Checkpointer: the store of one download, and all its jobs on worker threads.
+//
+// The order of calls is open(), checkpoint() any number of times, and commit(). close() may come at
+// any point, and is the last.
+#pragma once
+
+#include <atomic>
+#include <functional>
+#include <memory>
+#include <stop_token>
+
+#include "engine/context.h"
+#include "engine/storage.h"
+#include "net/events.h"
+#include "net/lifetime.h"
+
+namespace p2p::engine {
+
+inline constexpr Duration kCheckpointInterval = std::chrono::seconds(2);
+
+class Checkpointer {
+ public:
+  enum class State {
+    kNew,
+    kOpening,
+    kOpen,
+    kCheckpointing,
+    kCommitQueued,  // behind a checkpoint
+    kCommitting,
+    kClosing,  // jobs are still running
+    kClosed,
+  };
+  using OnDamage = std::function<void(const Error&)>;
+
+  // `where` is a path on the store's disk. With `on_damage`, all reads are verified; see
+  // VerifiedChunks. `on_end` gets the first failure, or the success of the commit.
+  Checkpointer(Context& context, std::filesystem::path where, OpenStore open_store,
+               OnDamage on_damage, OnDone on_end);
+
+  State state() const { return state_; }
+  bool is_closed() const { return state_ >= State::kClosing; }
+  void open(const CacheEntry& entry, StoreOptions options, std::function<void()> on_open);
+  // Null until it is open.
+  const std::shared_ptr<Store>& store() const { return store_; }
+  const std::filesystem::path& path() const { return where_; }
+  // The chunks to fetch, from on_open on. Of size 0: all.
+  const Bitfield& wanted() const { return wanted_; }
+  void set_encoded_manifest(Bytes encoded) { encoded_manifest_ = std::move(encoded); }
+  // Gives `io` the store's reader and writer, and the encoded manifest. Once.
+  void connect(net::ContentIo& io);
+  // A thread is writing a chunk right now.
+  bool is_writing() const { return *writes_ > 0; }
+
+  // Journals `have`, unless a checkpoint is running. Unless `is_urgent`, only when one is due.
+  void checkpoint(const Bitfield& have, bool is_urgent);
+  // The chunks that survive a crash.
+  const Bitfield& synced() const { return synced_; }
+  // Whether commit() ends with a checkpoint, since only a selection of the content is stored.
+  bool leaves_partial(const Bitfield& have) const;
+  void commit(const Bitfield& have);
+  // The commit has begun, and leaves_partial() was true.
+  bool is_partial() const { return is_partial_; }
+
+  // `job` must own all that it uses. `done` is skipped after close().
+  void run(net::Loop::Job kind, std::function<void()> job, std::function<void()> done);
+  // `on_closed` follows the last job, or comes within the call.
+  void close(bool discards, std::function<void()> on_closed);
+
+ private:
+  void sync(const Bitfield& have, bool commits);
+
+  Context& context_;
+  std::filesystem::path where_;
+  const OpenStore open_store_;
+  const OnDamage on_damage_;
+  const OnDone on_end_;
+  std::function<void()> on_closed_;
+  State state_ = State::kNew;
+  Bytes encoded_manifest_;
+  std::shared_ptr<Store> store_;
+  const std::shared_ptr<std::atomic<unsigned>> writes_ = std::make_shared<std::atomic<unsigned>>(0);
+  Bitfield wanted_, synced_, to_commit_;
+  bool is_partial_ = false;
+  Time next_checkpoint_ = net::Loop::now() + kCheckpointInterval;
+  unsigned jobs_ = 0;
+  std::stop_source stop_opening_;
+  net::Lifetime lifetime_;
+};
+
+}  // namespace p2p::engine

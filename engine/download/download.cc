@@ -1,0 +1,587 @@
+#include "engine/download/download.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "base/units.h"
+#include "engine/access.h"
+#include "engine/cache/cache.h"
+#include "engine/cache/evictor.h"
+#include "engine/network.h"
+#include "net/log.h"
+#include "storage/update_plan.h"
+
+namespace p2p::engine {
+namespace {
+
+using DiskState = Checkpointer::State;
+
+constexpr Duration kProgressInterval = std::chrono::milliseconds(100);
+// Beside on-demand readers, a part is fetched through a sliding window of this many chunks.
+constexpr std::size_t kPartWindow = 256;
+
+bool offers_origin(const Consumer& consumer) {
+  const auto* const blob = std::get_if<BlobSource>(&consumer.request.source);
+  return blob != nullptr && !blob->origin.url.empty();
+}
+
+bool offers_older(const Consumer& consumer) {
+  return consumer.is_waiting() && consumer.request.older;
+}
+
+// Readers that stream a content wait most of the time, so only a mount counts as blocked.
+peer::Priority priority_of(const Consumers& consumers, const Reader::Need& need) {
+  if (need.is_pressing) return peer::Priority::kBlocked;
+  const auto is_foreground = [](const Consumer& each) {
+    return each.is_waiting() && each.request.demand == Demand::kNow && !each.request.detach &&
+           !each.request.is_background;
+  };
+  const bool is_awaited = need.is_blocked || !need.chunks.empty() || consumers.any(is_foreground);
+  return is_awaited ? peer::Priority::kNormal : peer::Priority::kBackground;
+}
+
+// Empty if it must be fetched.
+Bytes known_manifest(const CacheEntry& entry, const Consumers& consumers, const BlobFetch* blob) {
+  if (blob != nullptr) return encode_manifest(blob->manifest());
+  if (entry.manifest) return encode_manifest(*entry.manifest);
+  for (const auto& consumer : consumers.all())
+    if (consumer->request.known_manifest) return *consumer->request.known_manifest;
+  return {};
+}
+
+}  // namespace
+
+Download::Download(Context& context, const Storage& storage, CacheEntry& entry,
+                   Consumers& consumers, std::unique_ptr<BlobFetch> blob, Resume resume,
+                   Checkpointer::OnDamage on_damage, OnEnd on_end)
+    : context_(context),
+      entry_(entry),
+      consumers_(consumers),
+      on_end_(std::move(on_end)),
+      blob_(std::move(blob)),
+      disk_(context, storage.data_of(entry.record), storage.opener(entry.record, resume),
+            std::move(on_damage), [this](const Status& status) { end(status); }),
+      reservation_(context, entry, consumers,
+                   [this](Consumer& consumer, const Error& why) { give_up(consumer, why); }),
+      stalls_(context.network.config().stall_timeout, net::Loop::now()),
+      meter_(net::Loop::now()),
+      tick_timer_(context.loop, [this] { tick(); }),
+      first_late_consumer_(consumers.next_number()),
+      has_unfinished_(consumers.any(&Consumer::wants_files)) {
+  node::Node& node = context.network.node();
+  node::SessionConfig session = context.network.session_config(entry.record);
+  if (blob_) session.may_read_origin = blob_->has_origin();
+  swarm_ = &node.host(std::move(session), session_handlers());
+  node.announce(*swarm_, context.network.owners_of(entry.record));
+  for (const HostPort& seeder : entry.record.seeders)
+    context.loop.resolve(seeder, lifetime_.guard([this](Result<std::vector<Endpoint>> found) {
+      if (found && !disk_.is_closed()) swarm_->session().add_candidates(*found, true);
+    }));
+  if (const auto offering = consumers.all(offers_older); !offering.empty()) {
+    older_from_ = offering.back();
+    search_older(older_from_->request.older, OldSearch::Need::kRequired);
+  }
+  tick_timer_.arm(net::Loop::now() + kProgressInterval);
+  if (Bytes manifest = known_manifest(entry, consumers, blob_.get()); !manifest.empty()) {
+    swarm_->session().set_manifest_known();
+    on_manifest(std::move(manifest));
+  }
+}
+
+Download::~Download() {
+  lifetime_.end();
+  end(Error{ErrorCode::kInterrupted, "cancelled: the content is no longer needed"});
+  entry_.borrowed.clear();
+  context_.network.node().drop(swarm_->id());
+}
+
+node::SessionHandlers Download::session_handlers() {
+  node::SessionHandlers handlers;
+  handlers.on_manifest = [this](Bytes encoded) { on_manifest(std::move(encoded)); };
+  handlers.on_completed = [this] { finish(); };
+  handlers.on_chunk = [this](ChunkIndex chunk) { on_chunk(chunk); };
+  if (blob_) handlers.on_turn = [this](bool reads) { blob_->on_turn(reads); };
+  handlers.on_store_failed = [this](const Error& why) { end(why); };
+  handlers.on_source_failed = [this](const Error& why) {
+    // A peer may still request a chunk that the commit of a part has dropped.
+    const bool is_expected = phase_ == Phase::kFinishing && disk_.store()->part() != nullptr;
+    is_expected ? net::log_debug(why.message) : net::log_warn(why.message);
+  };
+  handlers.on_problem = [this](const std::string& who, peer::Problem problem, ChunkIndex chunk) {
+    const std::string text = node::problem_text(who, problem, chunk);
+    net::log_warn(problem == peer::Problem::kCorruptChunk ? text + "; banning this peer" : text);
+    if (problem != peer::Problem::kStuck && problem != peer::Problem::kUnreadable)
+      stalls_.on_corrupt(text, observe().verified_chunks);
+  };
+  return handlers;
+}
+
+void Download::search_older(OlderVersions older, OldSearch::Need need) {
+  older_ = std::make_shared<OldSearch>(
+      [this](std::function<void()> job, std::function<void()> done) {
+        disk_.run(
+            net::Loop::Job::kSearch, [search = older_, job = std::move(job)] { job(); },
+            std::move(done));
+      },
+      std::move(older), need);
+  older_->start([this](const Error& why) { end(why); });
+}
+
+// ---- from the manifest to the transfer ----
+
+void Download::on_manifest(Bytes encoded) {
+  if (disk_.is_closed()) return;
+  auto decoded = decode_manifest(encoded);
+  if (!decoded)
+    return end(Error{ErrorCode::kMalformed,
+                     "the content has an invalid manifest: " + decoded.error().message});
+  EntryRecord& record = entry_.record;
+  // A new entry may find the manifest of one that is still being removed.
+  const bool is_saved = blob_ || (entry_.manifest && !record.name.empty());
+  entry_.manifest = std::make_shared<const Manifest>(*std::move(decoded));
+  phase_ = Phase::kOpening;
+  meter_.on_manifest(*entry_.manifest);
+  reservation_.on_manifest();
+  if (!is_saved) {
+    record.name = entry_.manifest->name;
+    record.bytes = meter_.layout().total_bytes;
+  }
+  if (!is_saved && context_.cache) {
+    context_.cache->save(entry_, nullptr);
+    context_.cache->change([id = record.content, encoded](const Catalog& catalog) {
+      return catalog.save_manifest(id, encoded);
+    });
+  }
+  disk_.set_encoded_manifest(std::move(encoded));
+  // The search reads the older versions whole. That does not pay for a part, and would stall a
+  // mount.
+  const auto is_no_plain_fetch = [](const Consumer& each) {
+    return !each.is_guest() && (each.request.demand != Demand::kNow || !each.request.is_whole());
+  };
+  if (context_.evictor != nullptr && !older_ && !blob_ && !consumers_.any(is_no_plain_fetch))
+    context_.evictor->borrow_older(entry_);
+  update();
+  consumers_.notify_change();
+}
+
+void Download::open_store() {
+  // The reservation may have evicted the borrowed versions.
+  if (context_.evictor != nullptr)
+    if (OlderVersions older = context_.evictor->older_versions_of(entry_))
+      search_older(std::move(older), OldSearch::Need::kOptional);
+  if (older_) older_->on_manifest(entry_.manifest, swarm_->session());
+  const Selection& selection = reservation_.selection();
+  if (context_.cache && !selection.whole && !selection.on_read) {
+    selected_ = Bitfield(meter_.layout().chunk_count());
+    selected_ |= selection.chunks;
+  }
+  StoreOptions options;
+  if (!selected_.all()) options.selected = selected_;
+  options.resumes = !blob_ || blob_->is_resumable();
+  if (blob_ && options.resumes) options.proofs = blob_->proofs();
+  options.checks_space = context_.evictor == nullptr && has_unfinished_;
+  disk_.open(entry_, std::move(options), [this] { on_store_open(); });
+}
+
+void Download::on_store_open() {
+  const Store& store = *disk_.store();
+  const Bitfield& wanted = disk_.wanted();
+  meter_.on_open(store, wanted);
+  const FetchProgress found = progress();
+  if (const std::uint64_t resumed = found.bytes_reused - found.bytes_zero;
+      resumed > 0 && store.update() == nullptr && !consumers_.any(&Consumer::is_open))
+    net::log_info(absl::StrCat("resuming: ", format_bytes(resumed), " of ",
+                               format_bytes(found.bytes_total), " already on disk and verified"));
+  Bitfield settled = store.resumed();  // stored or not wanted
+  for (ChunkIndex i = wanted.next_clear(0); i < wanted.size(); i = wanted.next_clear(i + 1))
+    settled.set(i);
+  if (const UpdatePlan* const plan = store.update(); plan != nullptr && !older_ && !blob_) {
+    const Layout& layout = meter_.layout();
+    if (auto open = plan->older_version(layout.total_bytes - bytes_of_chunks(layout, settled))) {
+      search_older(
+          [open]() -> Result<std::vector<OldSource>> {
+            P2P_ASSIGN(OldSource source, open());
+            return std::vector{std::move(source)};
+          },
+          OldSearch::Need::kOptional);
+      older_->on_manifest(entry_.manifest, swarm_->session());
+    }
+  }
+  if (older_ && settled.all()) older_->stop();
+  if (!older_ || settled.all()) {
+    meter_.on_transfer(0, net::Loop::now());
+    return start_transfer(store.resumed(), nullptr);
+  }
+  older_->compose(disk_.store(), settled, [this](Result<OldSearch::Found> reused) {
+    if (!reused) return end(reused.error());
+    Bitfield have = disk_.store()->resumed();
+    have |= reused->composed;
+    meter_.on_transfer(reused->composed_bytes, net::Loop::now());
+    start_transfer(std::move(have), std::move(reused->plan));
+  });
+}
+
+void Download::start_transfer(Bitfield have, std::shared_ptr<const ReusePlan> reuse) {
+  node::SwarmSession& session = swarm_->session();
+  if (!reuse) entry_.borrowed.clear();
+  const auto io =
+      std::make_shared<net::ContentIo>(net::ContentIo{entry_.manifest, meter_.layout()});
+  io->reuse = std::move(reuse);
+  if (blob_) io->proofs = blob_->proofs();
+  disk_.connect(*io);
+  if (!blob_)
+    repeats_ = RepeatFill::begin(
+        session, io, have, disk_.wanted(),
+        [this](std::function<void()> job, std::function<void()> done) {
+          disk_.run(net::Loop::Job::kSearch, std::move(job), std::move(done));
+        },
+        [this](const Error& why) { end(why); });
+  Assurance assurance{context_.cache != nullptr, nullptr,
+                      context_.mismatches.count(entry_.record.content)};
+  if (blob_ && blob_->awaits_check())
+    assurance.is_trusted = [proofs = io->proofs, trusts_peers = accepts_claims(
+                                                     context_.network.config())](ChunkIndex chunk) {
+      return trusts_peers || proofs->find(chunk).value_or(ProvenChunk()).is_own;
+    };
+  consumers_.resume(io->reader, have, std::move(assurance));
+  if (const Part* const part = disk_.store()->part())
+    for (const auto& consumer : consumers_.all()) consumer->part = *part;
+  reservation_.on_open();
+  update();
+  consumers_.notify_change();
+  if (disk_.is_closed()) return;
+  phase_ = Phase::kTransfer;
+  session.start(io, std::move(have), disk_.wanted());
+  if (blob_) blob_->start(session, disk_.path(), *io);
+  if (repeats_) repeats_->tick(net::Loop::now());
+  if (session.swarm().is_done()) finish();
+}
+
+void Download::on_chunk(ChunkIndex chunk) {
+  if (!consumers_.have().test(chunk)) {
+    entry_.partial_bytes += meter_.layout().length_of(chunk);
+    consumers_.add_chunk(chunk);
+    const Selection& selection = reservation_.selection();
+    const bool slides = !selection.whole && selected_.size() == 0 && selection.chunks.size() > 0;
+    if (slides && consumers_.have().count() % (kPartWindow / 4) == 0) consumers_.notify_need();
+  }
+  if (blob_) blob_->on_chunk(chunk);
+  if (repeats_) repeats_->on_chunk(chunk);
+}
+
+// ---- the consumers ----
+
+void Download::update() {
+  if (was_cancelled_) return;
+  if (phase_ != Phase::kManifest) reservation_.update();
+  const bool is_running = disk_.state() != DiskState::kClosed;
+  // Cancelling a fetch stops its download, also for the HTTP clients that read along.
+  if (has_unfinished_ && is_running && !consumers_.any(std::not_fn(&Consumer::is_guest)))
+    consumers_.fail(
+        {ErrorCode::kUnreachable, "the fetch of this content ended before it was complete"});
+  if (!consumers_.any()) {
+    if (is_running) cancel({ErrorCode::kInterrupted, "cancelled: no request needs it any more"});
+    return;
+  }
+  if (phase_ == Phase::kOpening && disk_.state() == DiskState::kNew && !reservation_.is_measuring())
+    open_store();
+  if (was_cancelled_ || !consumers_.is_readable()) return;
+  has_unfinished_ = consumers_.any(&Consumer::wants_files);
+  for (const auto& consumer : consumers_.all(&Consumer::is_admitted)) consumers_.open(*consumer);
+  complete_parts();
+  steer();
+}
+
+bool Download::needs_restart() const {
+  if (was_cancelled_ || !consumers_.is_readable() || consumers_.have().all() || !context_.cache)
+    return false;
+  const auto brings_source = [this](const Consumer& each) {
+    const bool is_late = each.number >= first_late_consumer_;
+    // After a failure of the origin, a later request may have a fresh token or another URL.
+    if (blob_ && offers_origin(each)) return !blob_->has_origin() || (is_late && blob_->failure());
+    return is_late && offers_older(each);
+  };
+  if (consumers_.any(brings_source)) return true;
+  if (selected_.size() == 0) return false;
+  const Selection& selection = reservation_.selection();
+  if (selection.whole || selection.on_read) return true;
+  Bitfield covered = selected_;
+  unite(covered, consumers_.have());
+  return selection.chunks.size() > 0 && selection.chunks.has_any_not_in(covered);
+}
+
+void Download::steer() {
+  if (was_cancelled_ || !consumers_.is_readable()) return;
+  if (disk_.state() == DiskState::kClosed) {
+    if (disk_.is_partial() && !reservation_.is_measuring() && !needs_restart() &&
+        consumers_.need(false).is_blocked)
+      consumers_.fail_reads({ErrorCode::kUsage, "read outside the selected files"}, true);
+    return;
+  }
+  const Bitfield& parts = reservation_.selection().chunks;
+  const bool on_demand =
+      !reservation_.selection().whole && (selected_.size() == 0 || parts.size() == 0);
+  Reader::Need need = consumers_.need(on_demand);
+  if (on_demand) need.chunks.resize(reservation_.fit(need));
+  if (on_demand && parts.size() > 0) {
+    const std::size_t most = need.chunks.size() + kPartWindow;
+    for (ChunkIndex chunk = parts.next_set_not_in(consumers_.have(), 0);
+         chunk < parts.size() && need.chunks.size() < most;
+         chunk = parts.next_set_not_in(consumers_.have(), chunk + 1))
+      need.chunks.push_back(chunk);
+  }
+  node::SwarmSession& session = swarm_->session();
+  session.set_priority(priority_of(consumers_, need));
+  const bool only = on_demand || need.is_pressing;
+  if (blob_) blob_->set_urgent(need.chunks, only);
+  if (blob_ && blob_->is_origin_only()) return session.set_reading({}, true);
+  session.set_reading(need.chunks, only);
+  if (repeats_) repeats_->set_reading(std::move(need.chunks), only);
+}
+
+void Download::tick() {
+  const Time now = net::Loop::now();
+  const node::SwarmSession& session = swarm_->session();
+  meter_.on_received(session.received_bytes() + (blob_ ? blob_->received_bytes() : 0), now);
+  swarm_->refresh(context_.network.node().owner_service());
+  if (blob_) blob_->tick(now);
+  if (repeats_) repeats_->tick(now);
+  stalls_.observe(observe(), now);
+  if (!stalls_.is_hopeful())
+    stalls_.set_search(PeerSearch::of(*swarm_, entry_.record, context_.network));
+  if (blob_ && blob_->failure() && needs_restart()) consumers_.notify_change();
+  for (const auto& consumer : consumers_.all())
+    if (!disk_.is_closed()) apply_timeout(*consumer);
+  if (disk_.is_closed()) return;
+  tick_timer_.arm(now + kProgressInterval);
+  if (phase_ == Phase::kManifest) return;
+  report_progress();
+  complete_parts();
+  steer();
+  if (phase_ == Phase::kTransfer) disk_.checkpoint(session.swarm().have(), false);
+}
+
+StallDetector::Observation Download::observe() const {
+  const node::SwarmSession& session = swarm_->session();
+  StallDetector::Observation seen{phase_, session.received_bytes() + session.manifest_bytes()};
+  if (phase_ == Phase::kTransfer && repeats_ && repeats_->is_composing())
+    seen.phase = Phase::kCopying;
+  seen.peers = session.neighbours();
+  seen.has_source =
+      session.running() ? session.swarm().has_useful_neighbour() : session.has_informed_neighbour();
+  if (session.running()) {
+    seen.verified_chunks = session.swarm().have().count();
+    seen.is_queued = session.swarm().is_deferred();
+  }
+  seen.is_refused = std::ranges::any_of(swarm_->announcers(), &node::AnnounceClient::any_refused);
+  if (!blob_) return seen;
+  seen.received_bytes += blob_->received_bytes();
+  seen.reads_origin = blob_->reading();
+  seen.has_source |= seen.reads_origin;
+  seen.awaits_origin = blob_->has_origin() && !blob_->failure() && !seen.reads_origin;
+  seen.origin_failure = blob_->failure();
+  return seen;
+}
+
+void Download::apply_timeout(Consumer& consumer) {
+  if (consumer.is_guest() && !entry_.is_repairing && consumers_.any(&Consumer::wants_files)) return;
+  const Duration timeout = consumer.request.timeout;
+  const bool may_fail =
+      consumer.is_waiting() && (consumer.request.demand == Demand::kNow || !consumer.is_open());
+  if (may_fail) {
+    const bool is_resumable = keeps_data() && (context_.cache || consumer.request.target);
+    if (const auto why = stalls_.verdict(timeout, consumer.since, is_resumable))
+      return give_up(consumer, *why);
+  } else if (consumer.reader() && consumers_.is_readable()) {
+    consumer.reader()->review([&](ChunkIndex chunk, Time& since) {
+      const bool is_offered = blob_ || swarm_->session().swarm().next_nowhere(chunk) != chunk;
+      return stalls_.read_verdict(is_offered, timeout, since);
+    });
+  }
+  if ((!may_fail && !consumer.wants_files()) || meter_.rate() > 0) return;
+  if (const auto wait = stalls_.waiting(may_fail ? timeout : Duration::zero(), consumer.since))
+    consumer.report(*wait);
+}
+
+void Download::report_progress() {
+  const FetchProgress total = progress();
+  for (const auto& consumer : consumers_.all(&Consumer::is_waiting)) {
+    FetchProgress own = total;
+    if (const auto& chunks = consumer->chunks) {
+      own.part = {consumer->part->entries, consumer->part->chosen.size(), consumer->part->bytes};
+      own.bytes_total = bytes_of_chunks(meter_.layout(), *chunks);
+      const std::uint64_t missing = reservation_.missing_bytes({false, false, *chunks});
+      own.bytes_verified = consumers_.is_readable() ? own.bytes_total - missing : 0;
+      own.bytes_reused = std::min(own.bytes_reused, own.bytes_total);
+      own.bytes_older = std::min(own.bytes_older, own.bytes_reused);
+    }
+    // A request that an ended download satisfies has fetched nothing.
+    if (!disk_.is_closed() || consumer->is_open()) consumer->report(std::move(own));
+  }
+}
+
+// With all chunks here, parts complete when the content is sealed.
+void Download::complete_parts() {
+  if (!consumers_.is_readable() || consumers_.have().all()) return;
+  for (const auto& consumer : consumers_.all(&Consumer::wants_files)) {
+    if (!consumer->chunks || !consumer->is_open()) continue;
+    if (consumer->chunks->has_any_not_in(disk_.synced())) {
+      if (phase_ == Phase::kTransfer && !consumer->chunks->has_any_not_in(consumers_.have()))
+        disk_.checkpoint(swarm_->session().swarm().have(), true);
+      continue;
+    }
+    consumer->complete({});
+    has_unfinished_ = consumers_.any(&Consumer::wants_files);
+    consumers_.notify_change();
+  }
+}
+
+// ---- the end ----
+
+bool Download::keeps_data() const {
+  if (!disk_.store()) return false;
+  return !blob_ || (blob_->is_resumable() &&
+                    (!disk_.store()->resumed().none() || observe().verified_chunks > 0));
+}
+
+void Download::interrupt(Consumer& consumer) {
+  give_up(consumer, {ErrorCode::kInterrupted,
+                     keeps_data() && (context_.cache || consumer.request.target)
+                         ? "interrupted; verified data is kept, run the same command to resume"
+                         : "interrupted"});
+}
+
+// The last consumer hears of its failure only when the download has stopped writing.
+void Download::give_up(Consumer& consumer, const Error& why) {
+  if (consumers_.all().size() > 1 || disk_.state() == DiskState::kClosed) {
+    consumer.fail(why);
+    consumers_.notify_change();
+  } else if (cancel(why)) {
+    has_unfinished_ = true;
+    consumer.pending_failure = why;
+  } else if (why.code == ErrorCode::kInterrupted) {
+    net::log_info("the download is complete; exiting once it is in place");
+  } else {
+    consumer.fail(why);
+  }
+}
+
+bool Download::cancel(const Error& why) {
+  if (disk_.state() == DiskState::kCommitQueued || disk_.state() == DiskState::kCommitting)
+    return false;
+  was_cancelled_ = true;
+  end(why);
+  return true;
+}
+
+void Download::fail_consumers(const Error& why) {
+  consumers_.fail(why, [&](const Consumer& each) {
+    if (was_cancelled_) return each.pending_failure.has_value();
+    if (consumers_.is_readable()) return each.wants_files();
+    return !older_from_ || &each == older_from_.get();
+  });
+}
+
+void Download::finish() {
+  if (phase_ == Phase::kFinishing || disk_.is_closed()) return;
+  phase_ = Phase::kFinishing;
+  const auto commit = [this] {
+    node::SwarmSession& session = swarm_->session();
+    // Chunks that also hold unselected files cannot be served once those are gone.
+    if (disk_.store()->part() != nullptr) session.drop_chunks(disk_.store()->dropped());
+    swarm_->refresh(context_.network.node().owner_service());
+    disk_.commit(session.swarm().have());
+  };
+  if (!blob_ || disk_.leaves_partial(swarm_->session().swarm().have())) return commit();
+  blob_->check([this, commit](const Status& checked) {
+    if (disk_.is_closed()) return;
+    if (!checked) return end(checked);
+    // The repair of a URL without a digest may bring another file than its readers have seen.
+    if (entry_.proofs && entry_.proofs->digests() != blob_->proofs()->digests())
+      consumers_.fail(
+          {ErrorCode::kCorrupt,
+           "the stored copy was corrupt, and the file has since changed on the server; run the "
+           "command again"},
+          [](const Consumer& each) { return each.reader() && each.reader()->was_checked(); });
+    consumers_.set_checked();
+    commit();
+  });
+}
+
+void Download::end(const Status& status) {
+  if (disk_.is_closed()) return;
+  tick_timer_.arm(kNever);
+  if (older_) older_->stop();
+  if (blob_) blob_->stop();
+  if (repeats_) repeats_->stop();
+  if (status) meter_.on_commit(*disk_.store());
+  const auto notify = [this, status] {
+    using Kind = Outcome::Kind;
+    Outcome outcome{Kind::kFailed, {}, keeps_data(), meter_.resumed_bytes() > 0};
+    if (status) {
+      outcome.kind = disk_.is_partial() ? Kind::kPart : Kind::kComplete;
+      report_progress();
+    } else {
+      outcome.error = status.error();
+      if (was_cancelled_) outcome.kind = has_unfinished_ ? Kind::kCancelled : Kind::kDismissed;
+    }
+    OnEnd{on_end_}(outcome);
+  };
+  disk_.close(blob_ && !status && !keeps_data(), [this, notify] {
+    // The content may be served for long, and needs the older versions no more.
+    if (older_) older_->close();
+    if (const auto* const io = swarm_->session().content(); io != nullptr && io->reuse)
+      io->reuse->let_go();
+    entry_.borrowed.clear();
+    context_.loop.post(lifetime_.guard(notify));
+  });
+}
+
+// ---- reports ----
+
+FetchProgress Download::progress() const {
+  FetchProgress now = meter_.progress(swarm_->session(), net::Loop::now());
+  now.path = disk_.path();
+  // The commit of a part drops chunks again.
+  if (phase_ == Phase::kFinishing) now.bytes_verified = now.bytes_total;
+  if (repeats_) now.bytes_repeated += repeats_->composed_bytes();
+  if (blob_) {
+    now.bytes_origin = blob_->origin_bytes();
+    now.sha256 = blob_->digest();
+  }
+  return now;
+}
+
+FetchSample Download::sample() const {
+  const node::SwarmSession& session = swarm_->session();
+  const StallDetector::Observation seen = observe();
+  FetchSample sample;
+  sample.is_local_work = seen.phase != Phase::kManifest && seen.phase != Phase::kTransfer;
+  sample.is_writing = disk_.is_writing();
+  sample.has_source = stalls_.is_hopeful() || seen.awaits_origin;
+  sample.is_queued = seen.is_queued;
+  sample.limits = consumers_.limits();
+  if (!sample.has_source) {
+    const PeerSearch search = PeerSearch::of(*swarm_, entry_.record, context_.network);
+    sample.search = search.text();
+    sample.unreadable_peer = search.unreadable;
+  }
+  if (blob_) {
+    sample.is_blob = true;
+    sample.reads_origin = blob_->reading();
+    sample.origin_bytes = blob_->received_bytes();
+    if (blob_->failure()) sample.origin_failure = blob_->failure()->message;
+  }
+  if (!session.running()) return sample;
+  const FetchProgress now = progress();
+  sample.bytes_verified = now.bytes_verified;
+  sample.bytes_total = now.bytes_total;
+  sample.chunk_bytes = entry_.manifest->chunk_bytes;
+  sample.peer_bytes = session.received_bytes();
+  sample.peers = session.peer_samples();
+  sample.awaits_reads = session.awaits_reads() && !(blob_ && blob_->is_origin_only());
+  return sample;
+}
+
+}  // namespace p2p::engine

@@ -1,0 +1,429 @@
+#include "engine/download/origin_reader.h"
+
+#include <algorithm>
+#include <cstring>
+#include <map>
+#include <mutex>
+#include <optional>
+#include <thread>
+#include <utility>
+
+#include "base/units.h"
+#include "crypto/digest.h"
+#include "net/log.h"
+#include "origin/read_file.h"
+#include "origin/retry.h"
+#include "peer/origin_ranges.h"
+#include "peer/origin_window.h"
+
+namespace p2p::engine {
+namespace {
+
+// A range lasts about this long: long against a round trip, and short against the whole.
+constexpr double kRangeSeconds = 1;
+constexpr std::uint64_t kMinRangeBytes = kMiB, kMaxRangeBytes = 64 * kMiB;
+// A second connection cuts the first one's response, whose bytes in flight are lost.
+constexpr std::uint64_t kMinSplitBytes = 16 * kMiB;
+// Connections beyond the window, for chunks that a read waits for.
+constexpr unsigned kUrgentConnections = 2;
+// From this share of --down-limit on, the limit is the bottleneck.
+constexpr double kLimitedShare = 0.7;
+constexpr Duration kReconnectPause = std::chrono::milliseconds(100);
+// The first connection waits this long for another one's response, before it leaves the rest to it.
+constexpr Duration kFirstRangeTimeout = std::chrono::seconds(3);
+constexpr Duration kFirstRangePoll = std::chrono::milliseconds(10);
+constexpr std::size_t kMaxKeptRedirects = 64;
+// Servers behind one name may each have an ETag of their own. A file counts as replaced only after
+// this many responses in a row have had another one.
+constexpr unsigned kMaxOtherEtags = 16;
+
+std::vector<std::uint64_t> sizes_of(const origin::Listing& listing) {
+  std::vector<std::uint64_t> sizes(listing.objects.size());
+  std::ranges::transform(listing.objects, sizes.begin(), &origin::Object::bytes);
+  return sizes;
+}
+
+}  // namespace
+
+struct OriginReader::Job : std::enable_shared_from_this<Job> {
+  struct Lease {
+    peer::OriginRanges::Range range;
+    bool is_open_ended = false;  // its request goes to the object's end, and the range grows
+  };
+
+  Job(net::Loop& its_loop, OriginReader& its_reader, Config its_config)
+      : config(std::move(its_config)),
+        throttle(config.bandwidth),
+        loop(its_loop),
+        reader(&its_reader),
+        ranges(config.layout, sizes_of(*config.listing)),
+        window(throttle.limit() > 0 ? 1 : config.listing->first_connections, net::Loop::now()),
+        has_ranges(config.listing->has_ranges) {
+    // Without a version to hold them to, two responses might be of different files.
+    const auto lacks_version = [](const origin::Object& each) {
+      return each.bytes() > 0 && each.state.lacks_digest && each.state.etag.empty();
+    };
+    if (std::ranges::any_of(config.listing->objects, lacks_version)) ranges.read_in_order();
+  }
+
+  // These need the mutex.
+  void tell(std::function<void(OriginReader&)> what) {
+    if (reader == nullptr) return;
+    loop.post([job = shared_from_this(), what = std::move(what)] {
+      if (job->reader != nullptr) what(*job->reader);  // it is cleared on this thread
+    });
+  }
+  std::uint64_t range_bytes() const {
+    const auto by_time = static_cast<std::uint64_t>(window.rate() * kRangeSeconds);
+    return std::clamp(std::min(by_time, ranges.unleased_bytes() / 2) / window.size(),
+                      kMinRangeBytes, kMaxRangeBytes);
+  }
+  std::optional<Lease> lease() {
+    const auto range = ranges.take(range_bytes());
+    if (!range) return std::nullopt;
+    return Lease{*range, ranges.is_in_order() || (window.size() == 1 && connections <= 1)};
+  }
+
+  const Config config;
+  const std::thread::id loop_thread = std::this_thread::get_id();
+  net::BlockingThrottle throttle;
+  std::stop_source stop;
+  net::Loop& loop;
+
+  std::mutex mutex;
+  // All below is guarded by the mutex.
+  OriginReader* reader;  // null once it is gone
+  peer::OriginRanges ranges;
+  peer::OriginWindow window;
+  bool has_ranges;                // by what the origin says
+  bool has_served_range = false;  // that begins within an object
+  unsigned connections = 0, other_etags = 0;
+  std::map<ChunkIndex, std::unique_ptr<std::uint8_t[]>> buffers;
+  // By object. Further ranges go there directly, since hubs and registries limit their requests.
+  std::map<std::size_t, std::string> redirects;
+  bool keeps_redirects = true;
+  Time next_connection = Time::min(), next_request = Time::min();
+};
+
+// Reads one range after another, on a thread of its own.
+class OriginReader::Connection {
+ public:
+  Connection(std::shared_ptr<Job> job, const Job::Lease& lease)
+      : job_(std::move(job)), config_(job_->config), stop_(job_->stop.get_token()), lease_(lease) {}
+
+  void run();
+
+ private:
+  // Why this connection has ended its own request.
+  enum class Cut { kNone, kRangeEnded, kYielded, kStoreFailed };
+
+  Status read_range();
+  origin::Request make_request();
+  Status on_answer(const origin::Answer& answer);
+  Status on_retry(std::optional<Duration> retry_after);
+  Status count(ByteView bytes);
+  Status on_bytes(ByteView bytes);
+  bool await_slice();
+  Status end_slice();
+  Status store(ChunkIndex chunk, ByteView bytes);
+  Status cut(Cut why) {
+    cut_ = why;
+    return Error{ErrorCode::kInterrupted, "interrupted"};
+  }
+  // These need the job's mutex.
+  bool begin_slice();
+  bool can_recover(const Error& failure);
+  const origin::Object& object() const { return config_.listing->objects[lease_.range.object]; }
+
+  const std::shared_ptr<Job> job_;
+  const Config& config_;
+  const std::stop_token stop_;
+  Job::Lease lease_;
+  // The state of the current request. Offsets are those of the blob.
+  std::uint64_t start_ = 0, position_ = 0, request_end_ = 0;
+  Time requested_;
+  bool is_redirected_ = false;
+  Cut cut_ = Cut::kNone;
+  // A slice is the part of the range within one chunk.
+  std::uint64_t slice_first_ = 0, slice_end_ = 0;
+  std::uint8_t* buffer_ = nullptr;  // of its chunk; null if the slice is skipped
+};
+
+void OriginReader::Connection::run() {
+  for (;;) {
+    Status outcome = std::this_thread::get_id() == job_->loop_thread
+                         ? Error{ErrorCode::kIo, "cannot start a thread to read from the origin"}
+                         : read_range();
+    const std::lock_guard lock(job_->mutex);
+    if (!outcome && cut_ != Cut::kStoreFailed &&
+        (cut_ != Cut::kNone || can_recover(outcome.error())))
+      outcome = {};
+    const bool goes_on = outcome && cut_ != Cut::kYielded && !stop_.stop_requested() &&
+                         job_->connections <= job_->window.size();
+    if (const auto next = goes_on ? job_->lease() : std::nullopt) {
+      lease_ = *next;
+      continue;
+    }
+    --job_->connections;
+    return job_->tell([outcome](OriginReader& reader) { reader.on_connection_end(outcome); });
+  }
+}
+
+bool OriginReader::Connection::can_recover(const Error& failure) {
+  const bool has_advanced = position_ > lease_.range.first;
+  if (is_redirected_) {
+    // The presigned target has expired, or is valid only once.
+    job_->redirects.erase(lease_.range.object);
+    job_->keeps_redirects &= has_advanced;
+    return true;
+  }
+  if (failure.code == ErrorCode::kCorrupt) {
+    const origin::FileState& state = object().state;
+    if (!state.lacks_digest && has_advanced) return true;  // the digest decides in the end
+    if (!state.etag.empty() && !config_.listing->is_folder && job_->connections == 1) {
+      job_->ranges.read_in_order();
+      job_->other_etags = has_advanced ? 0 : job_->other_etags + 1;
+      return job_->other_etags < kMaxOtherEtags;
+    }
+  }
+  if (config_.listing->is_folder || job_->connections == 1) return false;
+  net::log_debug(failure.message + "; reading the file over one connection");
+  job_->ranges.read_in_order();
+  cut_ = Cut::kYielded;
+  return true;
+}
+
+origin::Request OriginReader::Connection::make_request() {
+  origin::Request request = config_.listing->request_for(object());
+  const std::lock_guard lock(job_->mutex);
+  const std::size_t index = lease_.range.object;
+  start_ = job_->ranges.start_of(index);
+  request_end_ = lease_.is_open_ended ? job_->ranges.end_of(index) : lease_.range.end;
+  if (request_end_ < job_->ranges.end_of(index)) request.end_byte = request_end_ - start_;
+  const auto target = job_->redirects.find(index);
+  is_redirected_ = target != job_->redirects.end();
+  if (is_redirected_) {
+    request.url = target->second;
+    request.authorizer = nullptr;
+    std::erase_if(request.headers,
+                  [](const auto& header) { return !origin::goes_anywhere(header.first); });
+  }
+  requested_ = std::max(net::Loop::now(), job_->next_request);
+  return request;
+}
+
+Status OriginReader::Connection::read_range() {
+  cut_ = Cut::kNone;
+  position_ = slice_first_ = slice_end_ = lease_.range.first;
+  const origin::Request request = make_request();
+  origin::pause_for(requested_ - net::Loop::now(), stop_);
+  const origin::Listing& listing = *config_.listing;
+  const auto take = [this](ByteView bytes) -> Status {
+    P2P_TRY(count(bytes));
+    return on_bytes(bytes);
+  };
+  origin::ReadHooks hooks{listing.started ? listing.started->take() : nullptr,
+                          [this](const auto& answer) { return on_answer(answer); },
+                          [this](ByteView bytes) { return count(bytes); },
+                          [this](auto retry_after) { return on_retry(retry_after); }};
+  if (position_ > 0) hooks.started.reset();
+  origin::FileState state = object().state;
+  const Status read = origin::read_file(*config_.host->client, request, state, position_ - start_,
+                                        take, stop_, {}, std::move(hooks));
+  const Status stored = end_slice();
+  const std::lock_guard lock(job_->mutex);
+  job_->ranges.give_back(position_, lease_.range.end);
+  return stored ? read : stored;
+}
+
+Status OriginReader::Connection::on_answer(const origin::Answer& answer) {
+  const std::lock_guard lock(job_->mutex);
+  job_->window.on_response(net::Loop::now() - requested_);
+  if (!answer.redirected_to.empty() && job_->keeps_redirects && !is_redirected_ &&
+      !job_->ranges.is_in_order()) {
+    if (job_->redirects.size() == kMaxKeptRedirects) job_->redirects.erase(job_->redirects.begin());
+    job_->redirects[lease_.range.object] = answer.redirected_to;
+  }
+  const std::uint64_t repeated = position_ - start_ - answer.first_byte;
+  if (repeated == 0) {
+    job_->has_served_range |= answer.first_byte > 0;
+    job_->has_ranges |= answer.status == 206 || answer.header("accept-ranges") == "bytes";
+    return {};
+  }
+  const bool was_in_order = job_->ranges.is_in_order();
+  job_->ranges.read_in_order();
+  return was_in_order || (lease_.is_open_ended && job_->connections == 1) ? Status()
+                                                                          : cut(Cut::kYielded);
+}
+
+// The last connection retries with backoff. The others leave their ranges to it.
+Status OriginReader::Connection::on_retry(std::optional<Duration> retry_after) {
+  const std::lock_guard lock(job_->mutex);
+  const Time now = requested_ = net::Loop::now();
+  job_->window.on_busy();
+  job_->next_request = std::max(job_->next_request, now + retry_after.value_or(Duration::zero()));
+  job_->next_connection = std::max(job_->next_request, now + kReconnectPause);
+  if (is_redirected_) return Error{ErrorCode::kUnreachable, "the redirect target failed"};
+  return job_->connections == 1 ? Status() : cut(Cut::kYielded);
+}
+
+Status OriginReader::Connection::count(ByteView bytes) {
+  *config_.received_bytes += bytes.size();
+  // A local file was throttled when it was downloaded.
+  if (!config_.listing->request.local_file && !job_->throttle.receive(bytes.size(), stop_))
+    return Error{ErrorCode::kInterrupted, "interrupted"};
+  const std::lock_guard lock(job_->mutex);
+  job_->window.on_bytes(bytes.size());
+  return {};
+}
+
+// False if the rest of the response is of no use.
+bool OriginReader::Connection::begin_slice() {
+  peer::OriginRanges& ranges = job_->ranges;
+  if (lease_.is_open_ended)
+    ranges.extend(lease_.range, position_ + std::max(job_->range_bytes(), peer::kMaxOriginGap));
+  if (position_ == lease_.range.end || !ranges.is_worth_reading(position_, request_end_))
+    return false;
+  const auto chunk = static_cast<ChunkIndex>(position_ / config_.layout.chunk_bytes);
+  slice_end_ = std::min(lease_.range.end, config_.layout.offset_of(chunk + 1));
+  buffer_ = nullptr;
+  if (!ranges.begin_slice(chunk)) return true;
+  auto& buffer = job_->buffers[chunk];
+  if (!buffer)
+    buffer = std::make_unique_for_overwrite<std::uint8_t[]>(config_.layout.length_of(chunk));
+  buffer_ = buffer.get();
+  return true;
+}
+
+// A response that works is not given up for a range that the origin may yet refuse.
+bool OriginReader::Connection::await_slice() {
+  for (Duration waited{}; waited < kFirstRangeTimeout; waited += kFirstRangePoll) {
+    std::unique_lock lock(job_->mutex);
+    if (begin_slice()) return true;
+    if (job_->has_served_range || job_->connections == 1 || position_ < lease_.range.end) break;
+    lock.unlock();
+    if (!origin::pause_for(kFirstRangePoll, stop_)) break;
+  }
+  return false;
+}
+
+Status OriginReader::Connection::on_bytes(ByteView bytes) {
+  while (position_ < request_end_) {
+    if (position_ == slice_end_ && !await_slice()) return cut(Cut::kRangeEnded);
+    if (bytes.empty()) break;
+    const auto taken = std::min<std::size_t>(bytes.size(), slice_end_ - position_);
+    if (buffer_ != nullptr)
+      std::memcpy(buffer_ + position_ % config_.layout.chunk_bytes, bytes.data(), taken);
+    bytes = bytes.subspan(taken);
+    position_ += taken;
+    if (position_ == slice_end_) P2P_TRY(end_slice());
+  }
+  return {};
+}
+
+Status OriginReader::Connection::end_slice() {
+  const std::uint64_t first = std::exchange(slice_first_, position_);
+  if (first == position_) return {};
+  const auto chunk = static_cast<ChunkIndex>(first / config_.layout.chunk_bytes);
+  std::unique_lock lock(job_->mutex);
+  if (buffer_ == nullptr) job_->ranges.give_back(first, position_);
+  if (buffer_ == nullptr || !job_->ranges.deliver(chunk, position_ - first)) return {};
+  const auto whole = job_->buffers.extract(chunk);
+  lock.unlock();
+  Status stored = store(chunk, ByteView(whole.mapped().get(), config_.layout.length_of(chunk)));
+  if (!stored) cut_ = Cut::kStoreFailed;
+  return stored;
+}
+
+Status OriginReader::Connection::store(ChunkIndex chunk, ByteView bytes) {
+  // If a peer has just sent other bytes for this chunk, the final check decides.
+  if (stop_.stop_requested() || !config_.proofs->vouch(chunk, chunk_digest(bytes))) return {};
+  P2P_TRY(config_.writer->write_chunk(chunk, bytes));
+  const std::lock_guard lock(job_->mutex);
+  job_->tell([chunk](OriginReader& reader) { std::function(reader.handlers_.on_chunk)(chunk); });
+  return {};
+}
+
+OriginReader::OriginReader(net::Loop& loop, Config config, Bitfield wanted, Handlers handlers)
+    : handlers_(std::move(handlers)),
+      job_(std::make_shared<Job>(loop, *this, std::move(config))),
+      threads_(job_->config.host->connections) {
+  ++job_->config.host->readers;
+  job_->ranges.set_wanted(std::move(wanted));
+  tick(net::Loop::now());
+}
+
+OriginReader::~OriginReader() {
+  --job_->config.host->readers;
+  job_->stop.request_stop();
+  const std::lock_guard lock(job_->mutex);
+  job_->reader = nullptr;
+}
+
+unsigned OriginReader::limit() const {
+  const OriginHost& host = *job_->config.host;
+  const auto by_memory =
+      static_cast<unsigned>(kMaxOriginBufferBytes / job_->config.layout.chunk_bytes);
+  const unsigned free = host.connections - std::min(host.connections, host.forwarded->load());
+  const unsigned share = std::max(std::min(free, by_memory) / host.readers, 1U);
+  return static_cast<unsigned>(
+      net::lower_limit(share, job_->config.bandwidth->limits().origin_connections));
+}
+
+void OriginReader::tick(Time now) {
+  const auto rate_limit = static_cast<double>(job_->throttle.limit());
+  {
+    const std::lock_guard lock(job_->mutex);
+    const peer::OriginWindow& window = job_->window;
+    const bool can_split =
+        job_->has_ranges && (window.size() > 1 || job_->ranges.unleased_bytes() >= kMinSplitBytes);
+    const bool can_grow = job_->connections >= window.size() && job_->ranges.has_work() &&
+                          (can_split || job_->config.listing->is_folder) &&
+                          (rate_limit == 0 || window.rate() < kLimitedShare * rate_limit);
+    job_->window.update({limit(), can_grow}, now);
+  }
+  open_connections();
+}
+
+void OriginReader::open_connections() {
+  for (;;) {
+    std::unique_lock lock(job_->mutex);
+    const bool is_serial = job_->ranges.is_in_order() && !job_->config.listing->is_folder;
+    const bool is_urgent = job_->has_ranges && job_->ranges.has_urgent_work();
+    const unsigned most =
+        is_serial ? 1
+                  : std::min(job_->window.size() + (is_urgent ? kUrgentConnections : 0), limit());
+    if (job_->connections >= most ||
+        (job_->connections > 0 && net::Loop::now() < job_->next_connection))
+      return;
+    ++job_->connections;
+    const auto lease = job_->lease();
+    if (!lease) {
+      // Behind the chunks that are still on their way to the loop.
+      if (--job_->connections == 0)
+        job_->tell([](OriginReader& reader) { std::function(reader.handlers_.on_end)({}); });
+      return;
+    }
+    lock.unlock();
+    threads_.post([job = job_, first = *lease] { Connection(job, first).run(); }, [] {});
+  }
+}
+
+void OriginReader::on_connection_end(const Status& outcome) {
+  outcome ? open_connections() : std::function(handlers_.on_end)(outcome);
+}
+
+void OriginReader::set_wanted(Bitfield wanted) {
+  const std::lock_guard lock(job_->mutex);
+  job_->ranges.set_wanted(std::move(wanted));
+}
+
+void OriginReader::set_urgent(std::vector<ChunkIndex> chunks) {
+  {
+    const std::lock_guard lock(job_->mutex);
+    job_->ranges.set_urgent(std::move(chunks));
+  }
+  open_connections();
+}
+
+}  // namespace p2p::engine

@@ -1,0 +1,75 @@
+// OriginReader: reads the wanted chunks of a blob from its origin, signs them and stores them.
+//
+// It begins with one plain GET, as any client would. Further connections read ranges of the same
+// version while they raise the rate. If the origin rejects them, the first connection does the
+// rest.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <vector>
+
+#include "content/bitfield.h"
+#include "content/chunk_proofs.h"
+#include "content/chunk_reader.h"
+#include "net/bandwidth.h"
+#include "net/disk_thread.h"
+#include "net/loop.h"
+#include "origin/listing.h"
+
+namespace p2p::engine {
+
+// Each connection fills one chunk in memory. This bounds those of a host together.
+inline constexpr std::uint64_t kMaxOriginBufferBytes = 64 * 1024 * 1024;
+
+// The state that the readers of one process share. Used on the loop only, but for `forwarded`.
+struct OriginHost {
+  std::shared_ptr<origin::Client> client;
+  unsigned connections = 1;  // divided among the readers, but each gets at least one
+  unsigned readers = 0;
+  // Files that a mirror streams past the store. Each takes one of the connections.
+  std::shared_ptr<std::atomic<unsigned>> forwarded = std::make_shared<std::atomic<unsigned>>();
+};
+
+class OriginReader {
+ public:
+  struct Config {
+    std::shared_ptr<OriginHost> host;
+    std::shared_ptr<const origin::Listing> listing;
+    Layout layout;
+    std::shared_ptr<ChunkWriter> writer;
+    std::shared_ptr<ChunkProofs> proofs;
+    std::shared_ptr<net::Bandwidth> bandwidth;                   // whose download limits apply
+    std::shared_ptr<std::atomic<std::uint64_t>> received_bytes;  // counts bytes as they arrive
+  };
+  struct Handlers {
+    std::function<void(ChunkIndex)> on_chunk;  // it is on disk
+    // All wanted chunks were read, or the origin or the disk has failed.
+    std::function<void(const Status&)> on_end;
+  };
+  // Starts at once. Handlers are called on the loop, never within a call, and may destroy this.
+  OriginReader(net::Loop& loop, Config config, Bitfield wanted, Handlers handlers);
+  ~OriginReader();
+
+  // The chunks that are neither here nor at a neighbour.
+  void set_wanted(Bitfield wanted);
+  // Chunks that reads wait for, the most urgent first.
+  void set_urgent(std::vector<ChunkIndex> chunks);
+  // Call it several times a second.
+  void tick(Time now);
+
+ private:
+  struct Job;
+  class Connection;
+  unsigned limit() const;
+  void open_connections();
+  void on_connection_end(const Status& outcome);
+
+  const Handlers handlers_;
+  const std::shared_ptr<Job> job_;  // shared with the connections' threads
+  net::DiskThread threads_;
+};
+
+}  // namespace p2p::engine

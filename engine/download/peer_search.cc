@@ -1,0 +1,136 @@
+#include "engine/download/peer_search.h"
+
+#include <algorithm>
+#include <set>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "base/counted.h"
+#include "engine/network.h"
+
+namespace p2p::engine {
+namespace {
+
+// Maximum number of failed addresses in a message.
+constexpr std::size_t kShownFailures = 8;
+
+// One is named, more are counted.
+std::string who(const std::vector<std::string>& each, const std::string& role) {
+  return each.size() == 1 ? role + " " + each.front() : counted(each.size(), role);
+}
+
+std::string unreachable(const std::vector<std::string>& each, const std::string& role) {
+  return who(each, role) + (each.size() == 1 ? " is" : " are") + " unreachable";
+}
+
+}  // namespace
+
+PeerSearch PeerSearch::of(const node::HostedSwarm& swarm, const EntryRecord& record,
+                          const Network& network) {
+  const node::SwarmSession& session = swarm.session();
+  std::vector<HostPort> trackers = network.config().trackers;
+  trackers.insert(trackers.end(), record.trackers.begin(), record.trackers.end());
+  PeerSearch found;
+  found.trackers = trackers.size();
+  found.peers = session.neighbours();
+  found.have_all_failed = true;
+  found.has_met_peer = session.ever_joined();
+  found.has_link_secret = record.has_link_secret;
+  std::set<HostPort> seen;  // a seeder is asked for other peers too
+  std::set<std::string> failures;
+  for (const node::AnnounceClient& announcer : swarm.announcers()) {
+    found.have_all_failed &= announcer.all_failed();
+    found.knows_peers |= announcer.names_peers();
+    for (const std::string& text : announcer.failures())
+      if (!text.empty()) failures.insert(text);
+    for (const auto& [where, answered, failed, refused] : announcer.standings()) {
+      if (!seen.insert(where).second) continue;
+      const std::string text = where.to_string();
+      const bool is_tracker = std::ranges::count(trackers, where) > 0;
+      if (refused && !answered) {
+        found.refusing.push_back(text);
+        found.is_refused_by_tracker |= is_tracker;
+      } else if (std::ranges::count(record.seeders, where) > 0) {
+        if (!answered) (failed ? found.silent_seeders : found.called_seeders).push_back(text);
+      } else if (is_tracker) {
+        (answered ? found.asked : failed ? found.silent : found.called).push_back(text);
+      } else {
+        found.asked_members += answered;
+      }
+    }
+  }
+  for (const auto& [endpoint, text] : session.failures()) {
+    found.silent_peers += !seen.contains({endpoint.address.to_string(), endpoint.port});
+    failures.insert(text);
+  }
+  if (const auto* const gossip = network.node().gossip()) found.is_alone = gossip->is_alone();
+  if (found.is_alone) failures.insert("no cluster member is responding");
+  found.unreadable = session.unreadable_peer();
+  if (!found.unreadable.empty())
+    failures.insert(node::problem_text(found.unreadable, peer::Problem::kUnreadable, 0));
+  found.failures.assign(failures.begin(), failures.end());
+  return found;
+}
+
+std::string PeerSearch::text() const {
+  std::vector<std::string> parts;
+  if (!unreadable.empty()) parts.push_back(unreadable + " cannot read its files");
+  if (!asked.empty()) parts.push_back("queried " + absl::StrJoin(asked, " and "));
+  if (asked_members > 0) parts.push_back("queried " + counted(asked_members, "cluster member"));
+  if (is_alone) parts.push_back("no cluster member is responding");
+  if (!silent.empty()) parts.push_back(unreachable(silent, "tracker"));
+  if (!called.empty()) parts.push_back("querying " + absl::StrJoin(called, " and "));
+  if (!silent_seeders.empty()) parts.push_back(unreachable(silent_seeders, "seeder"));
+  if (!called_seeders.empty()) parts.push_back("connecting to " + who(called_seeders, "seeder"));
+  if (!refusing.empty()) parts.push_back(absl::StrJoin(refusing, " and ") + " rejected the key");
+  if (silent_peers > 0)
+    parts.push_back(counted(silent_peers, "peer is", "peers are") + " unreachable");
+  return absl::StrJoin(parts, ", ");
+}
+
+std::string PeerSearch::outcome() const {
+  if (failures.empty()) {
+    if (peers > 0) return counted(peers, "peer") + " connected, but no data is arriving";
+    return asked.empty() && asked_members == 0 ? "no tracker or peer responded"
+                                               : text() + ", and found no peer";
+  }
+  // A rejected key matters more than a host that is down.
+  std::vector<std::string> shown = failures;
+  std::stable_partition(shown.begin(), shown.end(), [this](const std::string& line) {
+    return std::ranges::any_of(refusing,
+                               [&](const auto& host) { return absl::StrContains(line, host); });
+  });
+  shown.resize(std::min(shown.size(), kShownFailures));
+  const std::size_t more = failures.size() - shown.size();
+  return absl::StrCat(absl::StrJoin(shown, "; "),
+                      more ? absl::StrCat("; and ", more, " more") : "");
+}
+
+std::string PeerSearch::advice() const {
+  if (!unreadable.empty())
+    return absl::StrCat("Check the log of ", unreadable,
+                        ", and that its seeded files are still in place.");
+  if (knows_peers && !has_met_peer && !have_all_failed)
+    return "Check that the seeder is running. If it is, neither host can connect to the other: "
+           "open the port of one of them in the firewall, or seed from a third host that both can "
+           "reach.";
+  if (trackers > 0 && have_all_failed)
+    return absl::StrCat(
+        trackers == 1 ? "Check that the tracker is" : "Check that at least one tracker is",
+        " running and reachable from this host.");
+  if (trackers == 0 && is_alone)
+    return "Pass --join with the address of a running member, and check that this host can reach "
+           "its gossip port by UDP.";
+  return "Check that the seeder is running and reachable from this host.";
+}
+
+// A tracker's refusal already says what to do; that of a seeder or member does not.
+const char* PeerSearch::key_advice() const {
+  if (is_refused_by_tracker) return "";
+  return has_link_secret ? ". Check that the link is complete, including the part after '#', "
+                           "and that --cluster-key matches the seeder's"
+                         : ". Check that the --cluster-key file has the cluster's current key";
+}
+
+}  // namespace p2p::engine

@@ -1,0 +1,40 @@
+// PeerSearch: the hosts that a download has asked for peers, and the results, for its messages.
+#pragma once
+
+#include <string>
+#include <vector>
+
+namespace p2p::node {
+class HostedSwarm;
+}
+
+namespace p2p::engine {
+
+class Network;
+struct EntryRecord;
+
+struct PeerSearch {
+  static PeerSearch of(const node::HostedSwarm& swarm, const EntryRecord& record,
+                       const Network& network);
+
+  // One line for a progress display.
+  std::string text() const;
+  // For an error: the failures, or else that nothing was found.
+  std::string outcome() const;
+  // Advice for the user after a timeout, and after a rejected key.
+  std::string advice() const;
+  const char* key_advice() const;
+
+  // Trackers, and seeders of the link, by address. Members and other peers are only counted.
+  std::vector<std::string> asked, silent, called, silent_seeders, called_seeders;
+  std::vector<std::string> refusing;  // trackers and seeders with another key
+  std::vector<std::string> failures;
+  std::string unreadable;  // a connected peer that cannot read its files
+  std::size_t trackers = 0, peers = 0, silent_peers = 0, asked_members = 0;
+  bool is_alone = false;         // no other cluster member responds
+  bool have_all_failed = false;  // of the trackers, members and seeders
+  bool knows_peers = false, has_met_peer = false;
+  bool is_refused_by_tracker = false, has_link_secret = false;
+};
+
+}  // namespace p2p::engine

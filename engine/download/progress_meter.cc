@@ -1,0 +1,53 @@
+#include "engine/download/progress_meter.h"
+
+#include <algorithm>
+
+namespace p2p::engine {
+
+void ProgressMeter::on_manifest(const Manifest& manifest) {
+  layout_ = manifest.layout();
+  entries_ = manifest.entries.size();
+  fixed_.name = manifest.name;
+  fixed_.is_folder = manifest.root == Manifest::Root::kFolder;
+  fixed_.bytes_total = layout_.total_bytes;
+}
+
+void ProgressMeter::on_open(const Store& store, const Bitfield& wanted) {
+  if (wanted.size() > 0) fixed_.bytes_total = bytes_of_chunks(layout_, wanted);
+  if (const Part* const part = store.part()) fixed_.part = {part->entries, entries_, part->bytes};
+  const Bitfield& have = store.resumed();
+  for (ChunkIndex i = have.next_set(0); i < have.size(); i = have.next_set(i + 1))
+    (wanted.size() > 0 && !wanted.test(i) ? unwanted_bytes_
+     : store.zeros().test(i)              ? fixed_.bytes_zero
+                                          : fixed_.bytes_reused) += layout_.length_of(i);
+}
+
+void ProgressMeter::on_transfer(std::uint64_t older_bytes, Time now) {
+  fixed_.bytes_older = older_bytes;
+  transfer_started_ = now;
+}
+
+FetchProgress ProgressMeter::progress(const node::SwarmSession& session, Time now) const {
+  FetchProgress progress = fixed_;
+  progress.bytes_older += session.known_bytes();
+  progress.bytes_reused += progress.bytes_zero + progress.bytes_older;
+  progress.bytes_repeated = session.repeated_bytes();
+  progress.bytes_fetched = session.received_bytes();
+  if (session.running()) {
+    const Bitfield& have = session.swarm().have();
+    progress.bytes_verified = std::uint64_t{have.count()} * layout_.chunk_bytes - unwanted_bytes_;
+    // The last chunk may be shorter than the others.
+    if (have.size() > 0 && have.test(have.size() - 1))
+      progress.bytes_verified -= layout_.chunk_bytes - layout_.length_of(have.size() - 1);
+  }
+  progress.rate = rates_.now();
+  progress.peers = session.neighbours();
+  progress.peers_met = session.peers_met();
+  progress.elapsed = now - started_;
+  if (const double seconds = to_seconds(now - transfer_started_); rates_.best() > 0 && seconds > 0)
+    progress.share_of_limit =
+        std::min(1.0, static_cast<double>(progress.bytes_fetched) / seconds / rates_.best());
+  return progress;
+}
+
+}  // namespace p2p::engine

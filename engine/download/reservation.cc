@@ -1,0 +1,134 @@
+#include "engine/download/reservation.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "content/zeros.h"
+#include "engine/cache/cache.h"
+#include "engine/cache/evictor.h"
+
+namespace p2p::engine {
+namespace {
+
+// After the cache refused space for read-ahead, it is not asked again for this long.
+constexpr Duration kGrowthRetry = std::chrono::milliseconds(500);
+
+bool lacks_space(const Consumer& consumer) { return consumer.wants_files() && !consumer.has_space; }
+
+}  // namespace
+
+Reservation::Reservation(Context& context, CacheEntry& entry, Consumers& consumers, Refuse refuse)
+    : context_(context), entry_(entry), consumers_(consumers), refuse_(std::move(refuse)) {
+  for (const auto& consumer : consumers.all()) consumer->has_space = false;
+}
+
+Reservation::~Reservation() { entry_.reserved_bytes = entry_.read_bytes = 0; }
+
+void Reservation::on_manifest() {
+  layout_ = entry_.manifest->layout();
+  zeros_ = zero_chunks(*entry_.manifest);
+  entry_.record.hole_bytes = bytes_of_chunks(layout_, zeros_);
+}
+
+void Reservation::update() {
+  consumers_.apply_manifest(context_.cache != nullptr);
+  if (context_.evictor == nullptr || !consumers_.any(lacks_space)) return admit();
+  if (std::exchange(is_admitting_, true)) return;
+  context_.evictor->measure(missing_bytes(consumers_.selection()), lifetime_.guard([this] {
+    is_admitting_ = false;
+    consumers_.apply_manifest(true);
+    admit();
+    consumers_.notify_change();
+  }));
+}
+
+void Reservation::on_open() {
+  entry_.partial_bytes = stored_bytes_of(consumers_.have());
+  // The exact need of a part is known only now.
+  for (const auto& consumer : consumers_.all())
+    if (consumer->chunks) consumer->has_space = false;
+  consumers_.apply_manifest(context_.cache != nullptr);
+  admit();
+}
+
+void Reservation::admit() {
+  for (const auto& consumer : consumers_.all(lacks_space)) {
+    consumer->has_space = true;
+    if (context_.evictor == nullptr) continue;
+    const std::uint64_t bytes = bytes_for(consumers_.selection(&Consumer::has_space));
+    const Status reserved = context_.evictor->reserve(entry_, bytes);
+    if (reserved) continue;
+    consumer->has_space = false;
+    // A refused request leaves no pin, which would keep a mount from evicting chunks.
+    const auto pins = [](const Consumer& each) { return each.request.pin; };
+    if (consumer->has_pinned && consumers_.all(pins).size() == 1) {
+      entry_.record.pins.erase(kOperator);
+      context_.cache->save(entry_, nullptr);
+      refuse_(*consumer, reserved.error());
+      continue;
+    }
+    // Readers of the same content may have filled the cache.
+    const std::uint64_t spare = consumers_.evictable().size() * std::uint64_t{layout_.chunk_bytes};
+    const bool would_fit =
+        spare > 0 && context_.evictor->reserve(entry_, bytes - std::min(bytes, spare));
+    would_fit ? evict_chunks(reserved.error()) : refuse_(*consumer, reserved.error());
+  }
+  selection_ = consumers_.selection(&Consumer::is_admitted);
+  entry_.reserved_bytes = std::min(entry_.reserved_bytes, bytes_for(selection_));
+}
+
+// The size of the entry once the selection is stored.
+std::uint64_t Reservation::bytes_for(const Selection& selection) const {
+  if (selection.whole) return entry_.record.stored_bytes();
+  if (selection.chunks.size() == 0) return entry_.partial_bytes;
+  Bitfield chunks = selection.chunks;
+  if (consumers_.is_readable()) unite(chunks, consumers_.have());
+  return std::max(entry_.partial_bytes, stored_bytes_of(std::move(chunks)));
+}
+
+std::uint64_t Reservation::missing_bytes(const Selection& selection) const {
+  return std::max(bytes_for(selection), entry_.partial_bytes) - entry_.partial_bytes;
+}
+
+std::uint64_t Reservation::stored_bytes_of(Bitfield chunks) const {
+  return bytes_of_chunks(layout_, chunks -= zeros_);
+}
+
+std::size_t Reservation::fitting(std::size_t wanted) const {
+  if (entry_.read_bytes >= entry_.record.stored_bytes()) return wanted;
+  const std::uint64_t taken = bytes_for(selection_);
+  return std::min<std::size_t>(wanted,
+                               (std::max(entry_.read_bytes, taken) - taken) / layout_.chunk_bytes);
+}
+
+std::size_t Reservation::fit(const Reader::Need& need) {
+  const std::size_t wanted = need.chunks.size();
+  if (context_.evictor == nullptr || wanted == 0) return wanted;
+  const std::size_t fits = fitting(wanted);
+  const bool is_stuck = need.is_blocked && fits == 0 && !is_evicting_;
+  if (fits == wanted || next_growth_ == kNever || (!is_stuck && net::Loop::now() < next_growth_))
+    return fits;
+  next_growth_ = kNever;
+  const std::uint64_t bytes = std::uint64_t{wanted} * layout_.chunk_bytes;
+  context_.evictor->measure(
+      missing_bytes(selection_) + bytes + context_.evictor->read_margin(entry_),
+      lifetime_.guard([this, wanted, bytes, is_blocked = need.is_blocked] {
+        const Status grown = context_.evictor->grow(entry_, bytes_for(selection_), bytes);
+        next_growth_ = fitting(wanted) < wanted ? net::Loop::now() + kGrowthRetry : Time::min();
+        if (!grown && is_blocked && fitting(wanted) == 0) return evict_chunks(grown.error());
+        consumers_.notify_need();
+      }));
+  return fits;
+}
+
+// Posted, since the chunks may be our own, and evicting those destroys this download.
+void Reservation::evict_chunks(const Error& no_space) {
+  if (std::exchange(is_evicting_, true)) return;
+  context_.loop.post(lifetime_.guard([this, no_space] {
+    is_evicting_ = false;
+    if (!context_.evictor->evict_chunks()) consumers_.fail_reads(no_space);
+  }));
+  consumers_.notify_change();
+}
+
+}  // namespace p2p::engine

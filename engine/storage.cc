@@ -1,0 +1,78 @@
+#include "engine/storage.h"
+
+#include "os/temp_folder.h"
+#include "storage/place.h"
+
+namespace p2p::engine {
+namespace {
+
+class InPlace : public Storage {
+ public:
+  InPlace(net::Loop& loop, const Request& request, std::unique_ptr<TemporaryFolder> temporary)
+      : loop_(loop),
+        target_(request.target.value_or(Target())),
+        part_(request.is_content_selected() ? PartPatterns() : request.part),
+        temporary_(std::move(temporary)) {
+    if (temporary_) target_ = {temporary_->path() / "content", false, CopyMode::kAuto, Placement()};
+  }
+
+  std::filesystem::path data_of(const EntryRecord& record) const override {
+    return record.in_store() ? target_.output.value_or(".")
+                             : std::filesystem::path(record.source());
+  }
+
+  // The download finds an unfinished fetch beside the target itself.
+  void look(const EntryRecord&, std::function<void(Found)> done) override {
+    loop_.post([done = std::move(done)] { done({}); });
+  }
+
+  OpenStore opener(const EntryRecord& record, Resume) const override {
+    return [target = target_, part = part_, id = record.content](
+               const auto& manifest, StoreOptions options) -> Result<std::unique_ptr<Store>> {
+      options.overwrite = target.overwrite;
+      options.placement = target.placement;
+      options.trusts_journal = false;
+      if (!part.empty()) options.part = part;
+      P2P_ASSIGN(const auto path, place_of(target.output, *manifest));
+      return Store::open(manifest, id, path, options);
+    };
+  }
+  void seal(const CacheEntry&, std::optional<std::vector<FileStamp>>, OnSealed done) override {
+    loop_.post([done = std::move(done)] { done(std::unique_ptr<FileSet>()); });
+  }
+
+  // The files belong to the user. Chunks that change are noticed when they are read.
+  void check_stamps(const CacheEntry&, std::function<void(bool)> done) override {
+    loop_.post([done = std::move(done)] { done(true); });
+  }
+
+  void save(const CacheEntry&, OnDone done) override {
+    if (done) loop_.post([done = std::move(done)] { done({}); });
+  }
+
+  Error explain(Error error) const override {
+    return temporary_ ? temporary_->without_path(std::move(error)) : error;
+  }
+
+ private:
+  net::Loop& loop_;
+  Target target_;
+  const PartPatterns part_;
+  const std::unique_ptr<TemporaryFolder> temporary_;
+};
+
+}  // namespace
+
+Result<std::shared_ptr<Storage>> in_place_storage(net::Loop& loop, const Request& request) {
+  std::unique_ptr<TemporaryFolder> temporary;
+  if (!request.target && request.demand != Demand::kManifest) {
+    P2P_ASSIGN(temporary, TemporaryFolder::make("fetch"));
+  }
+  return std::shared_ptr<Storage>(std::make_shared<InPlace>(loop, request, std::move(temporary)));
+}
+
+std::shared_ptr<Storage> in_place_storage(net::Loop& loop) {
+  return std::make_shared<InPlace>(loop, Request(), nullptr);
+}
+
+}  // namespace p2p::engine

@@ -1,0 +1,222 @@
+#include "node/swarm/hosted_swarm.h"
+
+#include <algorithm>
+
+#include "gossip/ownership.h"
+#include "node/node.h"
+
+namespace p2p::node {
+namespace {
+
+constexpr Duration kMaxSpan = 3 * tracker::kReportInterval;
+
+std::uint64_t rate(std::uint64_t bytes, Duration span) {
+  return std::min(static_cast<std::uint64_t>(static_cast<double>(bytes) / to_seconds(span)),
+                  tracker::kMaxReportedRate);
+}
+
+std::uint16_t permille_of(const Bitfield& have) {
+  if (have.size() == 0) return tracker::kFullPermille;
+  return static_cast<std::uint16_t>(std::uint64_t{have.count()} * tracker::kFullPermille /
+                                    have.size());
+}
+
+}  // namespace
+
+HostedSwarm::HostedSwarm(net::Loop& loop, net::Transport& transport, OwnerConnections& owners,
+                         SessionScheduler& scheduler, SessionConfig config,
+                         SessionHandlers handlers, Random random)
+    : loop_(loop),
+      transport_(transport),
+      owners_(owners),
+      id_(config.swarm),
+      listen_port_(config.listen_port),
+      advertised_(config.advertised),
+      zone_(config.book.zone),
+      random_(random),
+      session_(loop, transport, scheduler, std::move(config), std::move(handlers),
+               random.fork("session")) {}
+
+void HostedSwarm::announce(const LinkOwners& owners, GossipService* gossip) {
+  announced_at_ = owners;
+  gossip_ = gossip;
+  for (const Secret& psk : session_.psks()) add_listing(psk);
+}
+
+void HostedSwarm::on_keys_changed() {
+  own_entry_.reset();
+  if (!announced_at_) return;
+  std::vector<Secret> unlisted = session_.psks();
+  for (auto listing = listings_.begin(); listing != listings_.end();) {
+    if (std::erase(unlisted, listing->psk) > 0) {
+      for (AnnounceClient* const client : listing->trackers) client->set_psk(owner_psk(*listing));
+      ++listing;
+      continue;
+    }
+    for (AnnounceClient* const client : listing->clients) {
+      client->stop();
+      announcers_.remove_if([client](const AnnounceClient& each) { return &each == client; });
+    }
+    listing = listings_.erase(listing);
+  }
+  rank_members();
+  for (const Secret& psk : unlisted) add_listing(psk);
+}
+
+// Each cluster key has its own connection to a tracker or member. So removing one key does not
+// interrupt the announces under another, and the limit of swarms on a connection is not halved.
+Secret HostedSwarm::owner_psk(const Listing& listing) const {
+  const net::ClusterKeys& keys = transport_.cluster_keys();
+  if (keys.is_current(listing.psk)) return listing.psk;
+  return keys.equivalents(announced_at_->tracker_psk).front();
+}
+
+void HostedSwarm::add_listing(const Secret& psk) {
+  const LinkOwners& owners = *announced_at_;
+  Listing& listing = listings_.emplace_back(Listing{psk, {}, {}, {}});
+  const SwarmId id = session_.id_under(psk);
+  for (const std::vector<HostPort>& trackers :
+       {owners.trackers, new_trackers(owners.trackers, owners.more_trackers)})
+    if (!trackers.empty())
+      listing.trackers.push_back(
+          &add_client(listing, rank_trackers(id, trackers, owner_psk(listing)), kTrackerSpread));
+  std::vector<OwnerAddress> seeders;
+  seeders.reserve(owners.seeders.size());
+  for (const HostPort& seeder : owners.seeders) seeders.push_back({seeder, psk});
+  if (!seeders.empty()) add_client(listing, seeders, 0);
+  if (gossip_ == nullptr) return;
+  listing.members.emplace(*gossip_, id, add_client(listing, {}, gossip::kOwners));
+  listing.members->rank(owner_psk(listing));
+}
+
+AnnounceClient& HostedSwarm::add_client(Listing& listing, const std::vector<OwnerAddress>& ranked,
+                                        std::size_t spread) {
+  tracker::AnnouncerConfig config;
+  config.swarm = session_.id_under(listing.psk);
+  config.spread = spread;
+  config.listen_port = listen_port_;
+  config.zone = zone_;
+  config.advertised = advertised_;
+  AnnounceClient& added = announcers_.emplace_back(
+      loop_, owners_, ranked, std::move(config),
+      random_.fork("announcer " + std::to_string(announcers_.size())),
+      [this](const std::vector<tracker::PeerRecord>& found) { add_candidates(found); });
+  added.set_on_report([this](bool trusted) { return report(trusted); });
+  added.set_on_news([this] { tell_whether_alone(); });
+  listing.clients.push_back(&added);
+  return added;
+}
+
+PayloadBytes HostedSwarm::payload() const {
+  return {session_.received_bytes(), session_.running() ? session_.swarm().stats().sent_bytes : 0};
+}
+
+tracker::Report HostedSwarm::report(bool with_name) {
+  const net::ContentIo* content = session_.content();
+  if (!session_.running() || content == nullptr) return {};
+  const peer::Swarm& swarm = session_.swarm();
+  tracker::Report report =
+      report_.make(swarm.have(), content->layout.total_bytes, session_.received_bytes(),
+                   swarm.stats().sent_bytes, net::Loop::now());
+  const std::string& name = session_.is_blob() ? session_.shown_name() : content->manifest->name;
+  if (with_name && name.size() <= tracker::kMaxReportNameBytes) report.name = name;
+  return report;
+}
+
+void HostedSwarm::rank_members() {
+  if (!announced_at_) return;
+  for (Listing& listing : listings_)
+    if (listing.members) listing.members->rank(owner_psk(listing));
+}
+
+void HostedSwarm::refresh(OwnerService* own_table) {
+  const bool starving = session_.hunger() == peer::Hunger::kStarved;
+  for (AnnounceClient& announcer : announcers_) {
+    if (session_.running())
+      announcer.set_progress(permille_of(session_.swarm().have()), session_.swarm().complete());
+    announcer.set_wanted(session_.wanted(), starving);
+  }
+  if (own_table) tell_own_table(*own_table);
+}
+
+void HostedSwarm::tell_own_table(OwnerService& table) {
+  const bool complete = session_.running() && session_.swarm().complete();
+  // In steps of a percent, as owners tell it.
+  const std::uint16_t have = session_.running() ? permille_of(session_.swarm().have()) : 0;
+  if (own_entry_ == std::pair(complete, have / 10)) return;
+  own_entry_ = {complete, have / 10};
+  if (own_endpoints_.empty())
+    own_endpoints_ = advertised_.empty() ? reachable_endpoints(transport_.local()) : advertised_;
+  for (const Secret& psk : session_.psks())
+    table.set_self(session_.id_under(psk), own_endpoints_, complete, zone_, have);
+}
+
+void HostedSwarm::tell_whether_alone() {
+  if (!session_.is_blob()) return;
+  for (const AnnounceClient& announcer : announcers_)
+    if (!announcer.knows_nobody().value_or(false)) return;
+  session_.on_alone();
+}
+
+void HostedSwarm::stop() {
+  stop_announcing();
+  session_.stop();
+}
+
+void HostedSwarm::stop_announcing() {
+  announced_at_.reset();
+  for (AnnounceClient& announcer : announcers_) announcer.stop();
+}
+
+void HostedSwarm::add_candidates(const std::vector<tracker::PeerRecord>& found) {
+  std::vector<Endpoint> near, far, local, seekers;
+  for (const tracker::PeerRecord& peer : found) {
+    if (peer.local) {
+      local.push_back(peer.endpoint);
+      continue;
+    }
+    (peer.far ? far : near).push_back(peer.endpoint);
+    if (!peer.complete) seekers.push_back(peer.endpoint);
+  }
+  if (!local.empty()) session_.add_local_candidates(local);
+  session_.add_candidates(near, false);
+  session_.add_far_candidates(far);
+  session_.add_seekers(seekers);
+}
+
+Bytes columns_of(const Bitfield& have) {
+  const std::uint64_t chunks = have.size();
+  const std::uint64_t columns = tracker::column_count(have.size());
+  if (have.all()) return Bytes(columns, tracker::kFullColumn);
+  Bytes shares;
+  ChunkIndex next = have.next_set(0);
+  for (std::uint64_t column = 0; column < columns; ++column) {
+    const std::uint64_t first = column * chunks / columns, end = (column + 1) * chunks / columns;
+    std::uint64_t held = 0;
+    for (; next < end; next = have.next_set(next + 1)) ++held;
+    shares.push_back(static_cast<std::uint8_t>(held * tracker::kFullColumn / (end - first)));
+  }
+  return shares;
+}
+
+tracker::Report SwarmReport::make(const Bitfield& have, std::uint64_t total_bytes,
+                                  std::uint64_t received, std::uint64_t sent, Time now) {
+  const bool fresh = at_ != Time::min() && now - at_ <= kMaxSpan;
+  if (fresh && now - at_ >= tracker::kMinReportGap) {
+    down_rate_ = rate(received - received_, now - at_);
+    up_rate_ = rate(sent - sent_, now - at_);
+  } else if (!fresh) {
+    down_rate_ = up_rate_ = 0;
+  }
+  if (!fresh || now - at_ >= tracker::kMinReportGap) at_ = now, received_ = received, sent_ = sent;
+  tracker::Report report;
+  report.bytes = std::min(total_bytes, tracker::kMaxReportedBytes);
+  report.chunks = have.size();
+  report.have_chunks = have.count();
+  report.down_rate = down_rate_;
+  report.up_rate = up_rate_;
+  report.columns = columns_of(have);
+  return report;
+}
+
+}  // namespace p2p::node

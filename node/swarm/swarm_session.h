@@ -1,0 +1,288 @@
+// SwarmSession: one content's life among its peers. Composes the peer book, the manifest fetch and
+// the swarm core with the transport; decides nothing itself.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <memory>
+#include <optional>
+#include <set>
+#include <stop_token>
+#include <string>
+#include <vector>
+
+#include "net/loop.h"
+#include "net/transport.h"
+#include "node/swarm/outline_service.h"
+#include "node/swarm/session_scheduler.h"
+#include "peer/manifest_fetch.h"
+#include "peer/origin_turn.h"
+#include "peer/outline_fetch.h"
+#include "peer/peer_book.h"
+#include "peer/repeats_exchange.h"
+#include "peer/swarm.h"
+
+namespace p2p::node {
+
+struct SessionConfig {
+  ContentId content;
+  SwarmId swarm;                  // under `psk`
+  Secret psk;                     // a cluster key stands for all cluster keys, as they change
+  std::uint16_t listen_port = 0;  // 0: we do not listen
+  // How others reach this host, for those who are announced to; empty: as it knows itself.
+  std::vector<Endpoint> advertised;
+  peer::PeerBookConfig book;  // `self` is filled in; its zone is what Join says
+  peer::SwarmConfig schedule;
+  // Of a blob: can this host read it from its origin? Nothing for all other contents.
+  std::optional<bool> may_read_origin = std::nullopt;
+  std::string shown_name = {};  // of a blob, to those who may know names
+};
+
+// A neighbour that lacks some of the content.
+struct Fetcher {
+  std::string address;   // without a port
+  double share = 0;      // of the chunks that it wants, that it has
+  bool of_part = false;  // it does not want all of them
+};
+
+struct PeerSample {
+  std::uint64_t connection = 0;
+  std::string address;
+  std::uint64_t bytes = 0;  // payload received on this connection
+  double share = 0;         // of the chunks that it wants, how many it has
+};
+
+struct SessionHandlers {
+  // The encoded manifest, checked against the content id and nothing else. Answered by start(),
+  // some time.
+  std::function<void(Bytes encoded)> on_manifest;
+  std::function<void()> on_completed;
+  // Where not null: a chunk is verified and on disk.
+  std::function<void(ChunkIndex)> on_chunk = nullptr;
+  // A chunk could not be written: the fetch cannot go on.
+  std::function<void(const Error&)> on_store_failed;
+  // `who` is the other side's address.
+  std::function<void(const std::string& who, peer::Problem problem, ChunkIndex chunk)> on_problem;
+  // A source of ours changed under us (kCorrupt), or cannot be read now. Not for each chunk.
+  std::function<void(const Error&)> on_source_failed;
+  // Of a blob: this host is to read it from its origin from now on; or no more. What it reads is
+  // told by on_chunk_read().
+  std::function<void(bool reads)> on_turn = nullptr;
+  // Where not null: a neighbour that lacked something has all of it now, or is gone before that.
+  std::function<void(const Fetcher&, bool complete)> on_fetcher_gone = nullptr;
+};
+
+// For who has an older version.
+struct OutlineHandlers {
+  std::function<void(std::optional<Outline>)> on_outline;  // nothing: nobody has it
+  // Of consecutive groups.
+  std::function<void(std::uint32_t first, std::vector<Segment> segments)> on_detail;
+  std::function<void()> on_details_done;
+};
+
+// Describes a problem that SessionHandlers::on_problem reported.
+std::string problem_text(const std::string& who, peer::Problem problem, ChunkIndex chunk);
+
+// To one who joins in another version of the protocol.
+peer::Bye other_version_bye();
+
+class SwarmSession {
+ public:
+  // Dials with the transport's psk of the config. Fetches the manifest unless start() is called
+  // right away.
+  SwarmSession(net::Loop& loop, net::Transport& transport, SessionScheduler& scheduler,
+               SessionConfig config, SessionHandlers handlers, Random random);
+  ~SwarmSession();
+
+  // The secrets that admit a peer now. The swarm has another id under each.
+  std::vector<Secret> psks() const { return transport_.cluster_keys().equivalents(config_.psk); }
+  SwarmId id_under(const Secret& psk) const;
+
+  void add_candidates(const std::vector<Endpoint>& endpoints, bool lasting);
+  // As Swarm::set_reading(); holds from start() on, also where it is called before.
+  void set_reading(std::vector<ChunkIndex> from, bool only = false);
+  // The same for Swarm::set_priority().
+  void set_priority(peer::Priority priority);
+  // For this content's traffic, in addition to the limits of the transport.
+  void set_limits(const net::BandwidthLimits& limits);
+  // For reads from its origin.
+  const std::shared_ptr<net::Bandwidth>& bandwidth() const { return bandwidth_; }
+  void add_far_candidates(const std::vector<Endpoint>& endpoints);
+  void add_local_candidates(const std::vector<Endpoint>& endpoints);
+  // Of owners: peers that lack chunks. They count while this side is complete.
+  void add_seekers(const std::vector<Endpoint>& endpoints);
+  // `wanted`: see Swarm().
+  void start(std::shared_ptr<const net::ContentIo> io, Bitfield have, Bitfield wanted = {});
+  // As Swarm::drop_chunks().
+  void drop_chunks(const Bitfield& chunks);
+
+  const std::string& shown_name() const { return config_.shown_name; }
+  // Of a blob: see peer::OriginTurn.
+  bool is_blob() const { return turn_.has_value(); }
+  void on_alone();
+  // A chunk from the origin is on disk, and vouched for.
+  void on_chunk_read(ChunkIndex chunk);
+  void on_reading_failed();
+
+  // At once, where the manifest need not be fetched: handlers.on_manifest is not called.
+  void set_manifest_known() { manifest_fetch_.set_known(); }
+  // Before start(), once: asks the neighbours for the segment index of the content; after it has
+  // come, for the segments of these groups of it.
+  void fetch_outline(std::uint64_t total_bytes, Duration time, OutlineHandlers handlers);
+  void want_details(std::shared_ptr<const Outline> outline,
+                    const std::vector<std::uint32_t>& groups);
+
+  // Before start(), once: asks the neighbours for the list of identical files, and holds the
+  // candidates back until it is overdue, or `on_list` has called hold().
+  void fetch_repeats(Bitfield candidates, Duration timeout,
+                     std::function<void(const RepeatList&)> on_list);
+  // As in Swarm.
+  void hold(Bitfield chunks, const std::vector<PartialChunk>& partial);
+  void release(ChunkIndex chunk, peer::ReleaseAs how);
+  // A held chunk is verified and on disk; or it did not fit, and is to be fetched.
+  void on_chunk_composed(ChunkIndex chunk, bool fits);
+
+  // Events of our own dials, and of connections that speak the swarm family.
+  bool owns(net::ConnectionId id) const { return dials_.contains(id) || neighbours_.contains(id); }
+  void on_opened(net::ConnectionId id, const net::Opened& opened);
+  void on_message(net::ConnectionId id, const net::Opened& from, const peer::Message& message);
+  void on_transfer(const net::Event& event);
+  void on_closed(net::ConnectionId id, const Error& why);
+
+  // Says Bye to everybody.
+  void stop();
+
+  bool running() const { return swarm_.has_value(); }
+  // What start() was given; null before.
+  const net::ContentIo* content() const { return io_.get(); }
+  const peer::Swarm& swarm() const { return *swarm_; }
+  std::size_t neighbours() const { return book_.neighbours(); }
+  // One that has the manifest: who has none says nothing of its chunks. Before start().
+  bool has_informed_neighbour() const;
+  std::size_t wanted() const { return book_.wanted(); }
+  // Those who have said what they have, the furthest first. Where on_fetcher_gone is told.
+  std::vector<Fetcher> fetchers() const;
+  // Starved without the manifest as well: those around may be waiting for it themselves.
+  peer::Hunger hunger() const { return swarm_ ? swarm_->hunger() : peer::Hunger::kStarved; }
+  // Payload bytes of chunks that came in so far; and of the manifest.
+  std::uint64_t received_bytes() const { return received_bytes_; }
+
+  // Returns a sample for each neighbour that has joined. Call it only after start().
+  std::vector<PeerSample> peer_samples() const;
+  // Only chunks that are read get requested, and no read is under way.
+  bool awaits_reads() const { return only_reading_ && reading_.empty(); }
+
+  std::uint64_t manifest_bytes() const { return manifest_bytes_; }
+  // Of segment indexes and details.
+  std::uint64_t outline_bytes() const { return outline_bytes_; }
+  // Of the chunks that came in, what was not sent since older contents had it.
+  std::uint64_t known_bytes() const { return known_bytes_; }
+  // The same for identical files.
+  std::uint64_t repeated_bytes() const { return repeated_bytes_; }
+
+  // The address of a neighbour that cannot read its files; empty if there is none.
+  std::string unreadable_peer() const {
+    return swarm_ && swarm_->has_unreadable_neighbour() ? unreadable_peer_ : "";
+  }
+  bool ever_joined() const { return !met_.empty(); }
+  // How many different peers were neighbours at some time.
+  std::size_t peers_met() const { return met_.size(); }
+  bool dialing() const { return !dials_.empty(); }
+  // The last failure of each address, for the person.
+  const std::map<Endpoint, std::string>& failures() const { return failures_; }
+
+ private:
+  struct Neighbour {
+    net::Opened opened;
+    std::optional<Endpoint> dialled;
+    bool joined = false;   // it has said Join, and was admitted
+    bool closing = false;  // we have said Bye
+    // What it has, until we have the manifest and can understand it. Nobody may say more to us
+    // before we have sent our own Chunks.
+    std::optional<peer::Chunks> early;
+    Time next_peers = Time::min();  // Peers before it are skipped
+    bool fetches = false;           // it lacks some of what it wants
+    peer::Swarm::Progress progress;
+    std::uint64_t received_bytes = 0;
+  };
+
+  peer::Join our_join(const net::Opened& to) const {
+    return {peer::kProtocolVersion, id_under(to.psk), config_.listen_port, config_.book.zone,
+            to.outbound && to.abilities.has(Ability::kSites) && book_.is_local(to.remote)};
+  }
+  void on_join(net::ConnectionId id, Neighbour& neighbour, const peer::Join& join);
+  void on_bye(net::ConnectionId id, Neighbour& neighbour, const peer::Bye& bye);
+  bool redial_with_next_key(net::ConnectionId id, const Neighbour& neighbour);
+  void give_up_dial(net::ConnectionId id, const Endpoint& where, bool for_good, Time now);
+  void on_early(net::ConnectionId id, Neighbour& neighbour, const peer::Message& message);
+  static Fetcher shown(const Neighbour& neighbour);
+  void note_share(net::ConnectionId id, Neighbour& neighbour);
+  void end_fetcher(Neighbour& neighbour, bool complete);
+  void enter_swarm(net::ConnectionId id, Neighbour& neighbour);
+  void say_bye(net::ConnectionId id, peer::Bye bye);
+  void send(net::ConnectionId id, peer::Message message) {
+    transport_.send(id, net::WireMessage(std::move(message)));
+  }
+  std::string who(net::ConnectionId id) const;
+
+  void drain();
+  bool drain_swarm();
+  bool drain_book();
+  bool drain_manifest();
+  bool drain_outline();
+  bool drain_repeats();
+  void find_repeats();
+  void pass_to_swarm(net::ConnectionId id, Neighbour& neighbour, const peer::Message& message);
+  void on_done();
+  bool drain_turn();
+  void look_for_missing(Time now);
+  void tell_unreadable(const Error& why);
+  void on_verdict(const net::Event& event, bool closing);
+  bool on_outline_message(net::ConnectionId id, const peer::Message& message);
+  void leave_cores(net::ConnectionId id, Time now);
+  void act(peer::SwarmAction action);
+
+  net::Loop& loop_;
+  net::Transport& transport_;
+  SessionScheduler& scheduler_;
+  const peer::SwarmTag tag_;
+  SessionConfig config_;
+  SessionHandlers handlers_;
+  Random random_;
+  peer::PeerBook book_;
+  peer::ManifestFetch manifest_fetch_;
+  OutlineService outlines_;
+  std::optional<peer::OutlineFetch> outline_fetch_;  // from fetch_outline() on
+  OutlineHandlers outline_handlers_;
+  peer::RepeatsExchange repeats_;
+  Bitfield repeat_candidates_;  // until start()
+  std::function<void(const RepeatList&)> on_repeats_;
+  std::uint64_t repeated_bytes_ = 0;
+  std::stop_source stop_finding_;
+  std::optional<peer::Swarm> swarm_;
+  std::optional<peer::OriginTurn> turn_;  // of a blob
+  bool is_alone_ = false;                 // the owners have said that the blob has no other peer
+  Time next_look_ = Time::min();          // for chunks that are nowhere
+  std::shared_ptr<const net::ContentIo> io_;
+  // See set_reading().
+  std::vector<ChunkIndex> reading_;
+  bool only_reading_ = false;
+  peer::Priority priority_ = peer::Priority::kNormal;
+  net::BandwidthLimits limits_;
+  const std::shared_ptr<net::Bandwidth> bandwidth_ =
+      std::make_shared<net::Bandwidth>(transport_.bandwidth());
+  net::Timer timer_;
+
+  std::map<net::ConnectionId, Endpoint> dials_;  // not opened yet
+  std::map<net::ConnectionId, Neighbour> neighbours_;
+  std::map<Endpoint, std::string> failures_;
+  std::string unreadable_peer_;
+  std::map<std::string, Time> unreadable_;  // what was told of sources, and when it was so last
+  std::uint64_t received_bytes_ = 0, manifest_bytes_ = 0, outline_bytes_ = 0, known_bytes_ = 0;
+  std::size_t unwritten_ = 0;  // whole chunks that wait for their verdict
+  std::set<PeerId> met_;
+  bool draining_ = false;
+  bool stopped_ = false;
+};
+
+}  // namespace p2p::node

@@ -1,0 +1,97 @@
+#include "replica/drain_service.h"
+
+#include <algorithm>
+#include <nlohmann/json.hpp>
+
+#include "absl/strings/str_cat.h"
+#include "base/counted.h"
+
+namespace p2p::replica {
+namespace {
+
+constexpr Duration kDrainCheckInterval = std::chrono::milliseconds(50);
+
+class DrainSession : public agent::Session {
+ public:
+  DrainSession(engine::LocalEngine& engine, HolderService& service, const nlohmann::json& request,
+               agent::Tell tell)
+      : engine_(engine),
+        service_(service),
+        drains_(!request.value("undo", false)),
+        tell_(std::move(tell)),
+        replicas_(drains_ ? service.holder().count(CopyState::kComplete) : 0),
+        timer_(engine.loop(), [this] { check(); }) {
+    if (const double seconds = request.value("timeout", 0.0); seconds > 0)
+      deadline_ = net::Loop::now() + from_seconds(std::min(seconds, 1e9));
+    service.set_draining(drains_);
+    timer_.arm(net::Loop::now());
+  }
+
+ private:
+  void check() {
+    const Holder& holder = service_.holder();
+    if (holder.is_draining() != drains_)
+      return tell_(Error{ErrorCode::kExists, "another `p2p drain` has reversed this one"});
+    if (holder.role() == Role::kStopping)
+      return tell_(Error{ErrorCode::kUnreachable, "the agent is stopping, and was not drained"});
+    Handover left = drains_ ? holder.handover().value_or(Handover()) : Handover();
+    if (left.remaining == 0 && !holder.has_unsaved_changes())
+      return tell_(nlohmann::json{{"event", "done"},
+                                  {"draining", drains_},
+                                  {"saved", service_.can_save()},
+                                  {"replicas", replicas_},
+                                  {"unreplicated", unreplicated()}});
+    if (left.moving == 0 && left.reason.empty() && holder.count(CopyState::kNoSource) > 0)
+      left.reason = "a copy is corrupt, and no other host has an intact one; see `p2p replicas`";
+    if (const std::string problem = service_.link_problem(); !problem.empty())
+      left.reason = problem;
+    if (net::Loop::now() >= deadline_)
+      return tell_(
+          Error{ErrorCode::kUnreachable,
+                absl::StrCat(
+                    "timed out with ", counted(left.remaining, "replica"), " left to hand over",
+                    left.reason.empty() ? "" : ": ", left.reason,
+                    ". Do not switch this host off; it goes on draining until `p2p drain --undo`"),
+                Cause::kTimeout});
+    const nlohmann::json event = {{"event", "progress"},
+                                  {"replicas", std::max<std::size_t>(replicas_, left.remaining)},
+                                  {"remaining", left.remaining},
+                                  {"moving", std::min(left.moving, left.remaining)},
+                                  {"reason", left.reason}};
+    if (left.remaining > 0 && std::exchange(last_event_, event) != event) tell_(event);
+    timer_.arm(net::Loop::now() + kDrainCheckInterval);
+  }
+
+  std::vector<std::string> unreplicated() const {
+    std::vector<std::string> titles;
+    for (const engine::ContentReport& report : engine_.report())
+      if (drains_ && !report.is_replica && !owners_of(report.record).empty())
+        titles.push_back(engine_.entry(report.record.content)->title());
+    return titles;
+  }
+
+  engine::LocalEngine& engine_;
+  HolderService& service_;
+  const bool drains_;
+  const agent::Tell tell_;
+  const std::size_t replicas_;
+  Time deadline_ = kNever;
+  nlohmann::json last_event_;
+  net::Timer timer_;
+};
+
+}  // namespace
+
+agent::Service drain_service(engine::LocalEngine& engine, HolderService& holder) {
+  return [&engine, &holder](const nlohmann::json& request, const agent::Tell& tell) {
+    return std::make_unique<DrainSession>(engine, holder, request, tell);
+  };
+}
+
+std::unique_ptr<agent::Call> start_drain(const agent::Callee& callee, bool undoes,
+                                         double timeout_seconds, agent::CallHandlers handlers) {
+  const nlohmann::json request = {{"op", kDrainOp}, {"undo", undoes}, {"timeout", timeout_seconds}};
+  return std::make_unique<agent::Call>(callee, request, std::move(handlers));
+}
+
+}  // namespace p2p::replica

@@ -1,0 +1,36 @@
+#include "storage/folders.h"
+
+#include <algorithm>
+#include <memory>
+#include <utility>
+
+namespace p2p {
+
+Result<std::filesystem::path> real_path(const std::filesystem::path& path) {
+  std::error_code failure;
+  std::filesystem::path real = std::filesystem::canonical(path, failure);
+  if (failure) return system_error("find", path, failure.value());
+  return real;
+}
+
+Result<std::vector<Listed>> list_folder(const Fd& folder, const std::filesystem::path& shown,
+                                        std::size_t most) {
+  P2P_ASSIGN(Fd copy, duplicate(folder, shown));
+  const std::unique_ptr<DIR, int (*)(DIR*)> listing(fdopendir(copy.get()), closedir);
+  if (!listing) return system_error("list the folder", shown, errno);
+  copy.release();
+  rewinddir(listing.get());  // the descriptors share their position
+  std::vector<Listed> names;
+  while (names.size() <= most) {
+    errno = 0;
+    const dirent* const entry = readdir(listing.get());
+    if (entry == nullptr && errno != 0) return system_error("list the folder", shown, errno);
+    if (entry == nullptr) break;
+    std::string name = entry->d_name;
+    if (name != "." && name != "..") names.push_back({std::move(name), entry->d_type});
+  }
+  std::ranges::sort(names, {}, &Listed::name);
+  return names;
+}
+
+}  // namespace p2p

@@ -1,0 +1,132 @@
+#include "tools/p2p/publish_references.h"
+
+#include <map>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "agent/store_client.h"
+#include "net/log.h"
+#include "replica/request.h"
+
+namespace p2p::cli {
+namespace {
+
+// By content id in hex, with the latest release of each.
+std::map<std::string, std::uint64_t> needed_contents(const ReleaseList& list) {
+  std::map<std::string, std::uint64_t> contents;
+  for (const Release& one : list.releases)
+    if (list.is_needed(one)) contents[one.content.hex()] = one.number;
+  return contents;
+}
+
+}  // namespace
+
+// Two publishers may use the same name, so the owner has a part of the name's id too.
+NameReferences::NameReferences(NameLink link, ReleaseList before, const NetworkOptions& options,
+                               std::optional<agent::Client> agent)
+    : link_(std::move(link)),
+      before_(std::move(before)),
+      options_(options),
+      agent_(std::move(agent)),
+      owner_(absl::StrCat("name ", link_.name, " (", link_.key().swarm().short_hex(), ")")) {}
+
+std::uint64_t NameReferences::next_number() const {
+  return before_.newest() != nullptr ? before_.newest()->number + 1 : 1;
+}
+
+void NameReferences::claim(CopiesOptions& copies) {
+  copies.owner = absl::StrCat(owner_, ", release ", next_number());
+  copies.owner_key = link_.key().swarm().hex();
+  copies_ = copies;
+}
+
+// The next build usually overwrites the path, and this release must then still be fetchable.
+Status NameReferences::keep_next(const ContentId& content, const std::string& path) {
+  next_ = content;
+  if (!agent_ || !copies_.copies.empty()) return {};
+  const Status copied = agent::copy_to_store(*agent_, content);
+  if (!copied && copied.error().code == ErrorCode::kInterrupted) return copied;
+  if (copied || agent::knows_owners(*agent_))
+    P2P_TRY(agent::set_pinned(*agent_, content.hex(), {true, owner_, next_number()}));
+  if (copied)
+    net::log_info("the agent seeds a copy of " + path + " from its store");
+  else
+    net::log_warn(absl::StrCat(
+        "the agent seeds ", path,
+        " in place, so changing it breaks the release; copying it to the store failed: ",
+        copied.error().message));
+  return {};
+}
+
+void NameReferences::update(const ReleaseList& after) const {
+  if (agent_) update_pins(after);
+  renumber(after);
+  withdraw_dropped(after);
+}
+
+// A concurrent publisher may have taken the number that claim() expected.
+void NameReferences::renumber(const ReleaseList& after) const {
+  const Release* const release =
+      next_ && !copies_.copies.empty() ? after.find_content(*next_) : nullptr;
+  if (release == nullptr || release->number <= next_number() ||
+      (agent_ && !agent::knows_owners(*agent_)))
+    return;
+  replica::ReplicateOrder order = copies_order(copies_);
+  order.text = replica::request_id(*next_, copies_.owner_key).hex();
+  order.owner = absl::StrCat(owner_, ", release ", release->number);
+  if (const auto done = run_order(order, options_, agent_); !done)
+    net::log_warn(absl::StrCat("`p2p replicas` shows a wrong number for release ", release->number,
+                               ": ", done.error().message));
+}
+
+// This also ends the pins of publishes that failed, and of releases that were replaced from other
+// hosts. A pin for a later number than `before_` has may be that of a publish that is running.
+void NameReferences::update_pins(const ReleaseList& after) const {
+  const auto contents = agent::list_contents(*agent_);
+  if (!contents) return net::log_warn("cannot unpin older releases: " + contents.error().message);
+  const auto needed = needed_contents(after), was_needed = needed_contents(before_);
+  for (const engine::ListedContent& content : *contents) {
+    const auto pin = content.pins.find(owner_);
+    const auto release = needed.find(content.id);
+    const bool has_pin = pin != content.pins.end();
+    std::optional<engine::PinChange> change;
+    if (release != needed.end() &&
+        (has_pin ? pin->second < release->second
+                 : next_ && content.id == next_->hex() && copies_.copies.empty()))
+      change = {true, owner_, release->second};
+    else if (release == needed.end() &&
+             (agent::knows_owners(*agent_) ? has_pin && pin->second < next_number()
+                                           : was_needed.contains(content.id)))
+      change = {false, owner_};
+    if (!change) continue;
+    if (const auto changed = agent::set_pinned(*agent_, content.id, *change); !changed)
+      net::log_warn(
+          absl::StrCat("cannot update the pin of ", content.name, ": ", changed.error().message));
+  }
+}
+
+void NameReferences::withdraw_dropped(const ReleaseList& after) const {
+  std::map<ContentId, const Release*> dropped;
+  for (const Release& release : before_.releases)
+    if (release.has_copies && after.find_content(release.content) == nullptr)
+      dropped[release.content] = &release;
+  for (const auto& [content, release] : dropped) {
+    const auto done = run_order(
+        {.link = release->link(link_), .owner = owner_, .owner_key = link_.key().swarm().hex()},
+        options_, agent_);
+    if (!done)
+      net::log_warn(absl::StrCat(
+          "cannot withdraw the replicas of release ", release->number, ": ", done.error().message,
+          "; find its request in `p2p replicas`, and run `p2p replicate ID --copies 0`"));
+    else if (done->at("was_requested"))
+      net::log_info(absl::StrCat("withdrew the replicas of release ", release->number,
+                                 ", which is no longer listed"));
+    else if (!done->value("other_owners", nlohmann::json()).empty())
+      net::log_info(absl::StrCat(
+          "release ", release->number,
+          " is no longer listed. If a version before 0.3.0 published it, `p2p replicate ",
+          content.short_hex(), " --copies 0` withdraws its replicas"));
+  }
+}
+
+}  // namespace p2p::cli
