@@ -365,9 +365,13 @@ void Seeder::copy_to_cache(const ContentId& id, OnDone done) {
   std::vector<OnDone>& callers = copies_[id];
   callers.push_back(std::move(done));
   if (callers.size() > 1) return;
-  context_.evictor->measure(contents_.get(id)->entry().record.bytes, lifetime_.guard([this, id] {
+  const auto begin = lifetime_.guard([this, id] {
     if (const Status begun = begin_copy(id); !begun) end_copy(id, begun);
-  }));
+  });
+  // A transient seed gets its link before the catalog has made the entry's folder.
+  context_.cache->change(
+      nullptr, lifetime_.guard([this, begin, bytes = contents_.get(id)->entry().record.bytes](
+                                   const Status&) { context_.evictor->measure(bytes, begin); }));
 }
 
 Status Seeder::begin_copy(const ContentId& id) {

@@ -1,9 +1,11 @@
 """A CI job ships releases: publish --wait, health checks, rollbacks, and keys in variables."""
 
 import json
+import os
 import signal
 import unittest
 
+from doctor_test import SLOW_DISK
 from harness import OK
 from hosts import Host, Hosts, wait_release, wait_until
 
@@ -106,7 +108,8 @@ class Pipeline(Rollouts):
         patient = self.follow(link, "a", "--then", "sleep 300")
         wait_until(lambda: [host["state"] for host in self.releases(link)[0]["hosts"]] == ["starting"], "it is shown")
         self.assertEqual(patient.stop(), OK)
-        self.follow(link, "b", "--then", "echo migrating; sleep 300", "--then-timeout", "1")
+        for name in "bc":
+            self.follow(link, name, "--then", "echo migrating; sleep 300", "--then-timeout", "1")
         wait_until(lambda: self.releases(link)[0]["state"] == "failed", "it has timed out")
         self.assert_ends(self.job("--confirm", "--wait"), FAILED, "its command timed out", "> migrating")
 
@@ -182,6 +185,12 @@ class OpenCluster(Rollouts):
         self.assertEqual([entry["pinned"] for entry in machine.run("list", "--json").json_lines()].count(True), 2)
         wait_release(self.follow(link, "a"), 1)
         self.assertEqual(self.runs("a"), ["good"])
+
+    def test_an_agent_with_a_slow_disk_copies_a_release_into_its_store(self):
+        machine = Host(self, "ci")
+        machine.env.update(LD_PRELOAD=str(SLOW_DISK), ASAN_OPTIONS=os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0")
+        self.publish(machine.start_agent(*self.tracker_flags), self.build("one"))
+        self.assertEqual(machine.listed()["one"]["source"], "")
 
     def test_concurrent_jobs_are_all_listed_at_two_trackers(self):
         self.tracker_flags += ("--tracker", self.tracker()[1])
