@@ -35,6 +35,10 @@ class DrainSession : public agent::Session {
     if (holder.role() == Role::kStopping)
       return tell_(Error{ErrorCode::kUnreachable, "the agent is stopping, and was not drained"});
     Handover left = drains_ ? holder.handover().value_or(Handover()) : Handover();
+    if (drains_ && left.remaining == 0 && service_.has_unknown_replicas())
+      left = {1, 0,
+              "the list of this host's replicas was corrupt, and the cluster may still be "
+              "reassigning them"};
     if (left.remaining == 0 && !holder.has_unsaved_changes())
       return tell_(nlohmann::json{{"event", "done"},
                                   {"draining", drains_},

@@ -119,9 +119,15 @@ void Holder::set_space(std::uint64_t space) {
 }
 
 void Holder::set_draining(bool is_draining) {
+  // Each drain needs fresh evidence. The Hello makes a planner verify the other copies again.
+  for (auto& [id, session] : sessions_) {
+    if (!is_draining || !session.pong || session.pong->unix_ms == 0) continue;
+    session.released.clear();
+    session.owes_hello = true;
+  }
+  next_ping_ = now_;
   if (std::exchange(is_draining_, is_draining) == is_draining) return;
   unsaved_.emplace();
-  next_ping_ = now_;
   update_hello();
 }
 

@@ -26,17 +26,26 @@ namespace {
 constexpr Duration kHolderTick = std::chrono::milliseconds(500);
 constexpr Duration kPlannerOutage = std::chrono::seconds(30);
 constexpr Duration kHandoverPoll = std::chrono::milliseconds(10);
+// After their grace period, the planners get this long to order the replicas of a lost list again.
+constexpr Duration kReassignTime = std::chrono::minutes(10);
 
-// Without the files the replicas are ordinary cache entries, until planners order them again.
+std::filesystem::path corrupt_file(const engine::Catalog& catalog,
+                                   const char* name = kHolderFileName) {
+  return catalog.folder() / absl::StrCat(name, ".corrupt");
+}
+
 HolderState load_state(const engine::Catalog& catalog) {
   HolderState state;
   const auto load = [&](const char* name, const std::function<Status(ByteView)>& decode) {
     const std::filesystem::path path = catalog.folder() / name;
     if (std::error_code failure; !std::filesystem::exists(path, failure) && !failure) return;
     const auto text = read_whole_file(path, kMaxHolderFileBytes);
-    if (const Status decoded = text ? decode(bytes_of(*text)) : text.error(); !decoded)
-      net::log_warn(absl::StrCat("ignoring ", path.string(), ": ", decoded.error().message,
-                                 ". The cluster will reassign the missing replicas"));
+    const Status decoded = text ? decode(bytes_of(*text)) : text.error();
+    if (decoded) return;
+    net::log_warn(absl::StrCat("ignoring ", path.string(), ": ", decoded.error().message,
+                               ". The cluster will reassign the missing replicas"));
+    std::error_code ignored;
+    std::filesystem::rename(path, corrupt_file(catalog, name), ignored);
   };
   load(kHolderFileName, [&](ByteView bytes) -> Status {
     P2P_ASSIGN(state.requests, decode_holder_file(bytes));
@@ -44,6 +53,17 @@ HolderState load_state(const engine::Catalog& catalog) {
   });
   load(kHolderExtrasName, [&](ByteView bytes) { return decode_holder_extras(bytes, state); });
   return state;
+}
+
+// Keeps all stored contents if the list of replicas was corrupt. Call it after load_state().
+std::vector<std::shared_ptr<void>> keep_unknown(engine::LocalEngine& agent) {
+  std::vector<std::shared_ptr<void>> marks;
+  if (std::error_code ignored;
+      std::filesystem::exists(corrupt_file(*agent.cache().catalog()), ignored))
+    for (const engine::ContentReport& report : agent.report())
+      if (report.record.in_store())
+        marks.push_back(agent.keep(report.record.content, "an unknown owner"));
+  return marks;
 }
 
 HostClock clock_of(const engine::LocalEngine& agent) {
@@ -103,6 +123,7 @@ HolderService::HolderService(engine::LocalEngine& agent, HolderConfig config)
       saved_extras_(encode_holder_extras({})),
       tick_timer_(agent.loop(), [this] { tick(); }),
       drain_timer_(agent.loop(), [this] { drain(); }) {
+  unknown_ = keep_unknown(agent_);
   drain();
   is_starting_ = false;
   if (holder_.is_draining()) {
@@ -252,6 +273,23 @@ void HolderService::report_health() {
     holder_.set_health(reported_ = health);
 }
 
+void HolderService::release_unknown(Time now) {
+  if (unknown_.empty()) return;
+  unknown_until_ =
+      links_->connected() == 0
+          ? kNever
+          : std::min(unknown_until_, now + std::max(config_.grace, kDefaultGrace) + kReassignTime);
+  if (now < unknown_until_) return;
+  unknown_.clear();
+  agent_.cache().change(
+      [](const engine::Catalog& catalog) {
+        std::error_code ignored;
+        std::filesystem::remove(corrupt_file(catalog), ignored);
+        return Status();
+      },
+      nullptr);
+}
+
 void HolderService::tick() {
   const Time now = net::Loop::now();
   const engine::NetworkConfig& network = agent_.network().config();
@@ -272,6 +310,7 @@ void HolderService::tick() {
   for (const auto& [id, copy] : copies_)
     if (!copy->is_intact()) holder_.on_damaged(id);
   check_next_files();
+  release_unknown(now);
   wake();
 }
 
@@ -323,7 +362,22 @@ AgentReplicas::AgentReplicas(engine::LocalEngine& agent, agent::Control& control
   const engine::Network& network = agent.network();
   if (network.config().gossip)
     network.node().owner_service()->keep_state(agent.cache().catalog()->folder() / "control");
-  if (network.config().cluster_keys.empty()) return;
+  if (network.config().cluster_keys.empty()) {
+    // A lost configuration must not make the replicas evictable.
+    const engine::Catalog& catalog = *agent.cache().catalog();
+    const HolderState state = load_state(catalog);
+    marks_ = keep_unknown(agent);
+    for (const StoredRequest& stored : state.requests)
+      for (const Item& item : stored.request->items)
+        if (stored.is_held)
+          marks_.push_back(agent.keep(item.content, stored.request->owner_text()));
+    if (!marks_.empty())
+      net::log_warn(
+          absl::StrCat("this store has replicas, which are kept, but need the --cluster-key to be "
+                       "served. If the host has left the cluster, remove ",
+                       (catalog.folder() / kHolderFileName).string(), "* and restart the agent"));
+    return;
+  }
   if (network.config().gossip) planner_.emplace(network.node());
   holder_.emplace(agent, std::move(config));
   control.serve(kDrainOp, drain_service(agent, *holder_));

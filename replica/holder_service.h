@@ -40,6 +40,8 @@ class HolderService {
   void set_draining(bool is_draining);
   const Holder& holder() const { return holder_; }
   bool can_save() const { return !saving_.is_down(); }
+  // The list of its replicas was corrupt, so any stored content may be a last copy.
+  bool has_unknown_replicas() const { return !unknown_.empty(); }
   // Why it is connected to no planner; empty if it is.
   std::string link_problem() const;
   // Call it before the agent stops. Copies that no other host has are handed over first, for at
@@ -58,6 +60,7 @@ class HolderService {
   void wake();
   void tick();
   void report_health();
+  void release_unknown(Time now);
   void await_handover(Time began, const std::function<void()>& done);
   void check_next_files();
 
@@ -65,6 +68,8 @@ class HolderService {
   const HolderConfig config_;
   Holder holder_;
   std::map<RequestId, std::unique_ptr<StoredCopy>> copies_;
+  std::vector<std::shared_ptr<void>> unknown_;
+  Time unknown_until_ = kNever;
   std::optional<PlannerLinks> links_;
   net::ServiceHealth health_{"replication"}, saving_{"saving the replica requests"};
   Health reported_;
@@ -79,7 +84,8 @@ class HolderService {
 };
 
 // All that an agent does for replication. It holds copies, plans if it is a gossip
-// member, and serves the socket ops. Without a cluster key it only refuses the ops.
+// member, and serves the socket ops. Without a cluster key it refuses the ops, and only keeps what
+// it has.
 class AgentReplicas {
  public:
   // Call it before the loop runs. The agent and `control` must outlive it.
@@ -93,6 +99,7 @@ class AgentReplicas {
  private:
   std::optional<PlannerService> planner_;
   std::optional<HolderService> holder_;
+  std::vector<std::shared_ptr<void>> marks_;  // of the stored replicas, without a cluster key
 };
 
 }  // namespace p2p::replica

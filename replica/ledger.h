@@ -18,6 +18,7 @@ struct Host {
   Health health = {};
   std::optional<SessionId> session = std::nullopt;
   Time heard = {};
+  Time probed = kNever;    // since then, a stopping host waits for a sign of life from it
   bool is_synced = false;  // it has reported all its requests in this session
   bool is_up = false;
   bool has_left = false;  // it has ended its session while running, so its copies are not lost

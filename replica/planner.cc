@@ -18,6 +18,10 @@ constexpr Duration kPauseGap = std::chrono::seconds(2);
 constexpr std::size_t kPlansAtOnce = 64;
 // A host's copy of a request for all hosts is released once this many others are verified.
 constexpr std::size_t kVerifiedOfAll = 3;
+// A stopping host waits for a response from one of the other holders, if they are no more than
+// this. One that is silent for the timeout is down.
+constexpr std::uint32_t kMaxProbedHolders = 4;
+constexpr Duration kProbeTimeout = std::chrono::seconds(5);
 
 Error violation(const std::string& what) {
   return {ErrorCode::kMalformed, "replica stream: " + what};
@@ -59,6 +63,7 @@ Status Planner::handle(SessionId id, Session& session, const Message& message) {
   if (!session.host) return violation("a message from an unknown host");
   Host& host = ledger_.hosts.at(*session.host);
   host.heard = clock_.now;
+  host.probed = kNever;
   if (const auto* report = std::get_if<Report>(&message)) {
     on_report(*session.host, *report);
   } else if (const auto* health = std::get_if<Health>(&message)) {
@@ -120,16 +125,22 @@ Pong Planner::pong_for(HostNumber number) {
   const auto is_checked = [](const auto& each) {
     return each.second.check == Copy::Check::kOrdered;
   };
+  const auto is_probed = [&](const auto& each) {
+    const Host& other = ledger_.hosts.at(each.first);
+    return each.second.state == CopyState::kComplete && other.stays() && other.probed != kNever;
+  };
   const auto is_busy = [&](const auto& each) {
     return ledger_.hosts.at(each.first).stays() &&
-           (each.second.state == CopyState::kFetching || is_checked(each));
+           (each.second.state == CopyState::kFetching || is_checked(each) || is_probed(each));
   };
   for (const RequestId& id : std::set(host.requests)) {
     Entry& entry = ledger_.entries.at(id);
     if (entry.copies.at(number).state != CopyState::kComplete) continue;
     plan_if_outdated(entry);
-    const bool may_be_last = entry.is_rescued || (Survivors(ledger_, entry).staying == 1 &&
-                                                  std::ranges::any_of(entry.copies, is_checked));
+    const std::uint32_t staying = Survivors(ledger_, entry).staying;
+    const bool may_be_last =
+        entry.is_rescued || (staying == 1 && std::ranges::any_of(entry.copies, is_checked)) ||
+        (staying > 0 && std::ranges::count_if(entry.copies, is_probed) >= staying);
     if (entry.request->is_withdrawn() ||
         (pong.role == Role::kStopping ? !may_be_last
                                       : entry.copies.at(number).verdict == Verdict::kRelease))
@@ -181,8 +192,14 @@ Status Planner::on_hello(SessionId id, Session& session, const Hello& hello) {
   set_session(host, id, hello);
   if (!host.is_synced) hosts_expected_ = std::max<std::size_t>(hosts_expected_, hello.known_hosts);
   host.heard = clock_.now;
+  host.probed = kNever;
   find_excess(host);
   set_up(*session.host, host.is_synced);
+  if (hello.role == Role::kDraining)
+    for (const RequestId& key : host.requests)
+      if (Copy& copy = ledger_.entries.at(key).copies.at(*session.host);
+          copy.verdict == Verdict::kRelease)
+        copy.verdict = Verdict::kNone;
   if (hello.role == Role::kStopping) check_last_copies(*session.host);
   return {};
 }
@@ -193,6 +210,13 @@ void Planner::check_last_copies(HostNumber stopping) {
   for (const RequestId& id : ledger_.hosts.at(stopping).requests) {
     Entry& entry = ledger_.entries.at(id);
     const Survivors survivors(ledger_, entry);
+    for (const auto& [number, copy] : entry.copies)
+      if (Host& other = ledger_.hosts.at(number);
+          survivors.stopping > 0 && survivors.staying <= kMaxProbedHolders &&
+          copy.state == CopyState::kComplete && other.stays() && other.probed == kNever) {
+        other.probed = clock_.now;
+        order(entry, number);
+      }
     if (survivors.staying != 1 || survivors.stopping == 0 || entry.request->bytes() > budget)
       continue;
     budget -= entry.request->bytes();
@@ -297,7 +321,9 @@ void Planner::check_hosts() {
     const HostNumber number = each->first;
     Host& host = (each++)->second;
     const Duration silence = clock_.now - host.heard;
-    if (silence > kMissedPings * ping_interval(host.hello.grace)) set_up(number, false);
+    if (silence > kMissedPings * ping_interval(host.hello.grace) ||
+        host.probed < clock_.now - kProbeTimeout)
+      set_up(number, false);
     if (silence > host.hello.grace) remove_host(number, HostRow::State::kDown);
   }
   std::erase_if(gone_,
@@ -499,7 +525,10 @@ void Planner::order_check(Entry& entry, HostNumber number) {
 void Planner::advance(Clock clock) {
   const Duration gap = clock.now - clock_.now;
   if (gap > kPauseGap)
-    for (auto& [number, host] : ledger_.hosts) host.heard += gap;
+    for (auto& [number, host] : ledger_.hosts) {
+      host.heard += gap;
+      if (host.probed != kNever) host.probed += gap;
+    }
   clock_ = {std::max(clock.now, clock_.now), clock.unix_ms};
 }
 

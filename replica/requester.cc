@@ -167,6 +167,10 @@ void Requester::decide(Time now) {
   if (!next->is_withdrawn()) {
     if (change_.is_only_source && (!previous_ || previous_->is_withdrawn())) leased_at_ = now;
     next->expires = expiry(best->overview);
+    // A concurrent command may restore this request after it has failed.
+    if (previous_ && !previous_->is_withdrawn() && next->expires != 0 &&
+        (previous_->expires == 0 || previous_->expires > next->expires))
+      earlier_expiry_ = std::exchange(next->expires, previous_->expires);
   }
   first_version_ = next->version;
   submit(*std::move(next));
@@ -277,9 +281,15 @@ void Requester::follow(const Answer& answer, Time now) {
   const bool has_own = tally.complete >= change_.request.copies;
   if (has_own || tally.shortage == Shortage::kNone || tally.shortage == Shortage::kPending) {
     short_since_ = kNever;
-    if (is_stored && (has_own || tally.shortage == Shortage::kNone || !change_.waits))
+    if (!is_stored || !(has_own || tally.shortage == Shortage::kNone || !change_.waits)) return;
+    if (earlier_expiry_ == 0 || *tally.request != *submitted_) {
       outcome_ = tally;
-    return;
+      return;
+    }
+    Request next = *submitted_;
+    ++next.version;
+    next.expires = std::exchange(earlier_expiry_, 0);
+    return submit(std::move(next));
   }
   short_since_ = std::min(short_since_, now);
   if (now - short_since_ < kShortageTime) return;

@@ -96,6 +96,7 @@ class Requester : public Client {
   Time next_query_, deadline_;
   Time settled_since_ = kNever, short_since_ = kNever;
   std::optional<Time> leased_at_;
+  std::int64_t earlier_expiry_ = 0;  // than that of `previous_`; it applies only after success
   std::optional<Result<Tally>> outcome_;
 };
 

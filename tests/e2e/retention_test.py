@@ -85,6 +85,15 @@ class References(Fleet):
         self.ci_run("replicate", row["id"][:12], "--copies", 0)
         self.assertEqual([row["owner"] for row in self.requests() if row["name"] == "app"], ["operator"])
 
+    def test_overlapping_commands_that_fail_set_no_expiry(self):
+        self.holder()
+        self.ci_run("seed", self.source, "--copies", 1)
+        expires = self.rows()["app"]["expires"]
+        first = self.ci("replicate", "app", "--copies", 2, "--wait", "--for", "1h")
+        wait_until(lambda: self.rows()["app"]["wanted"] == 2 or first.process.poll(), "the first request is made")
+        self.assertNotIn(OK, (self.ci("replicate", "app", "--copies", 3, "--wait", "--for", "1h").wait(), first.wait()))
+        self.assertEqual(self.rows()["app"]["expires"], expires)
+
     def test_concurrent_releases_show_their_own_numbers(self):
         self.holder()
         jobs = [self.ci("publish", "app", self.random_file(name, 10), "--copies", 1, "--key", "publisher.key", "--json") for name in "ab"]
@@ -197,6 +206,25 @@ class Drain(Fleet):
         first.run("drain", "--undo")
         self.ci_run("replicate", link, "--copies", 3, "--wait")
 
+    def test_each_drain_verifies_the_other_copies_again(self):
+        first = self.holder()
+        link = self.ci_run("seed", self.source, "--copies", 1).first_line()
+        second = self.holder()
+        first.run("drain")
+        rot(second)
+        first.run("drain")
+        first.agent.stop(signal.SIGKILL)
+        self.assert_fetchable(link)
+
+    def test_a_stopping_agent_does_not_count_on_silent_holders(self):
+        old = [self.holder() for _ in range(3)]
+        self.ci_run("seed", self.source, "--copies", 3)
+        spare = self.holder()
+        for host in old[1:]:
+            host.agent.process.send_signal(signal.SIGSTOP)
+        self.assertEqual(old[0].agent.stop(), OK)
+        self.assertEqual(self.holders([spare]), [spare])
+
     def test_a_stopping_agent_hands_over_only_the_last_copy(self):
         old = [self.holder() for _ in range(3)]
         link = self.ci_run("seed", self.source, "--copies", 3).first_line()
@@ -282,6 +310,20 @@ class Damage(Fleet):
         self.ci_run("seed", self.source, "--copies", 1)
         rot(host)
         self.assert_fetchable(self.ci_run("seed", self.source, "--copies", 1).first_line())
+
+    def test_replicas_outlast_a_lost_key_and_a_corrupt_list(self):
+        host = self.holder()
+        link = self.ci_run("seed", self.source, "--copies", 1).first_line()
+        for process in (self.tracker_process, host.agent):
+            process.stop(signal.SIGKILL)
+        host.start_agent().run("gc")
+        (host.store / "replicas").write_text("")
+        for _ in range(2):
+            host.agent.stop()
+            host.start_agent(*self.network_flags, "--replica-space", "20MiB").run("gc")
+        self.assert_refused(host.start("drain", "--timeout", 1), (UNREACHABLE, "Do not switch this host off"))
+        self.start_tracker()
+        self.assert_fetchable(link)
 
     def test_a_full_disk_drops_no_replica_and_gets_no_new_one(self):
         host = self.host()

@@ -194,3 +194,16 @@ TEST_CASE("a holder remembers only the latest withdrawals") {
                              [](const auto& each) { return each.request->name == "content0"; }));
   CHECK(test.reports().size() == kMaxWithdrawals);
 }
+
+TEST_CASE("a drained holder asks at once why a released copy is needed again") {
+  TestHolder test;
+  const Request request = content_request(1, 1);
+  test.order(request, Verdict::kKeep);
+  test.holder.on_complete(request.id);
+  test.holder.set_draining(true);
+  test.order(request, Verdict::kRelease);
+  test.holder.on_timeout({});
+  REQUIRE(test.holder.next_timeout() > Time());
+  test.order(request, Verdict::kKeep);
+  CHECK(test.holder.next_timeout() == Time());
+}

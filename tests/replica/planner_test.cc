@@ -135,13 +135,15 @@ TEST_CASE("a stopping host hands over only a last copy, and has the only other o
   TestPlanner test;
   for (SessionId host = 1; host <= 5; ++host) test.join(host, hello(host));
   const std::uint32_t copies = GENERATE(1, 2, 3);
-  const SessionId holder = *test.place(shared(content_request(1, copies))).begin();
+  const Sessions holders = test.place(shared(content_request(1, copies)));
+  const SessionId holder = *holders.begin();
   Hello stopping = hello(holder);
   stopping.role = Role::kStopping;
   test.send(holder, stopping);
   const Sessions ordered = test.run(1s);
   CHECK(test.verifying.size() == (copies == 2 ? 1 : 0));
-  CHECK(ordered.size() - test.verifying.size() == (copies == 1 ? 1 : 0));
+  CHECK(std::ranges::count_if(ordered, [&](SessionId host) { return !holders.contains(host); }) ==
+        (copies == 1 ? 1 : 0));
 }
 
 TEST_CASE("a copy goes to a host that keeps its disk reserve, or else to one where it fits") {
