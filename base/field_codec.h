@@ -2,6 +2,7 @@
 #pragma once
 
 #include <algorithm>
+#include <limits>
 #include <string_view>
 
 #include "base/bytes.h"
@@ -62,6 +63,12 @@ IdType read_id(CanonicalReader& reader, std::string_view field) {
   const auto id = IdType::from_bytes(reader.bin(IdType::kSize, field));
   if (!id) reader.fail(field, "not 32 bytes");
   return id.value_or(IdType{});
+}
+
+// Reads consecutive integers, each up to the maximum of its type.
+template <typename... Numbers>
+void read_numbers(CanonicalReader& reader, std::string_view field, Numbers&... numbers) {
+  ((numbers = static_cast<Numbers>(reader.uint(std::numeric_limits<Numbers>::max(), field))), ...);
 }
 
 }  // namespace p2p

@@ -7,5 +7,6 @@ add_library(p2p_doctor STATIC
   network_probes.cc
   network_verdicts.cc
   replica_verdicts.cc
+  rollout_verdicts.cc
 )
-target_link_libraries(p2p_doctor PUBLIC p2p_agent p2p_mount)
+target_link_libraries(p2p_doctor PUBLIC p2p_agent p2p_mount p2p_release_core)

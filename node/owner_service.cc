@@ -2,6 +2,7 @@
 
 #include "base/canonical_msgpack.h"
 #include "base/check.h"
+#include "base/field_codec.h"
 #include "content/checked_record.h"
 #include "http/metrics.h"
 #include "net/log.h"
@@ -11,15 +12,24 @@ namespace {
 
 constexpr RecordKind kNamesFile{"file of names", {'p', '2', 'p', 'n'}, 1, "not a file of names"};
 constexpr Digest kNamesSubject{};
+constexpr std::uint32_t kSavedNameElements = 4;
+// Those with the most hosts have metrics.
+constexpr std::size_t kMaxNamesWithMetrics = 1000;
 
-// A checked record around canonical msgpack: [signed record...].
+// A checked record around canonical msgpack: [[signed record, release, progress, outcome]...].
 Bytes encode_names(const tracker::NameTable& names) {
   std::vector<SwarmId> ids = names.all();
   std::erase_if(ids, [&](const SwarmId& id) { return names.signed_record(id).empty(); });
   Bytes body;
   CanonicalWriter writer(body, 1 + ids.size());
   writer.array(static_cast<std::uint32_t>(ids.size()));
-  for (const SwarmId& id : ids) writer.bin(names.signed_record(id));
+  for (const SwarmId& id : ids) {
+    writer.array(kSavedNameElements);
+    writer.bin(names.signed_record(id));
+    writer.uint(names.outcome(id).release);
+    writer.uint(names.outcome(id).progress);
+    writer.bin(names.outcome(id).sealed);
+  }
   writer.finish();
   return wrap_record(kNamesFile, kNamesSubject.view(), body);
 }
@@ -28,8 +38,15 @@ Status restore_names(ByteView encoded, tracker::Owner& owner) {
   P2P_ASSIGN(const ByteView body, unwrap_record(kNamesFile, kNamesSubject.view(), encoded));
   CanonicalReader reader(body);
   const std::uint32_t count = reader.array(tracker::kMaxNames, "names");
-  for (std::uint32_t i = 0; i < count && !reader.failed(); ++i)
-    if (!owner.restore_name(reader.bin(body.size(), "record"))) reader.fail("record", "invalid");
+  for (std::uint32_t i = 0; i < count && !reader.failed(); ++i) {
+    reader.tuple(kSavedNameElements, "name");
+    const ByteView record = reader.bin(body.size(), "record");
+    tracker::RolloutBoard::Outcome outcome;
+    read_numbers(reader, "outcome", outcome.release, outcome.progress);
+    const ByteView sealed = reader.bin(tracker::kMaxFollowerReportBytes, "outcome");
+    outcome.sealed.assign(sealed.begin(), sealed.end());
+    if (!owner.restore_name(record, std::move(outcome))) reader.fail("record", "invalid");
+  }
   return reader.finish("file of names");
 }
 
@@ -94,6 +111,23 @@ void OwnerService::add_metrics(http::MetricsText& metrics) const {
       .gauge("p2p_state_failing",
              "1 if the control state cannot be saved, or was corrupt at the start.")
       .sample(state_problem().empty() ? 0 : 1);
+  const auto views = owner_.names().views(kMaxNamesWithMetrics, net::Loop::now());
+  if (views.empty()) return;
+  const auto add = [&](const char* name, const char* help, const auto& value) {
+    metrics.gauge(name, help);
+    for (const tracker::NameView& view : views)
+      metrics.sample(static_cast<double>(std::invoke(value, view)),
+                     {{"name", view.shown_name}, {"id", view.name.short_hex()}});
+  };
+  using View = tracker::NameView;
+  add("p2p_rollout_release", "The number of the newest release.", &View::newest);
+  add("p2p_rollout_hosts", "Followers with a current report.", &View::hosts);
+  add("p2p_rollout_failed_hosts", "Followers on which the newest release fails.", &View::failed);
+  add("p2p_rollout_behind_hosts", "Followers that should run the newest release, and do not yet.",
+      &View::behind);
+  add("p2p_rollout_stalled_seconds",
+      "Time without progress in an open rollout, beyond its bake time.",
+      [](const View& view) { return to_seconds(view.stalled); });
 }
 
 void OwnerService::drain() {

@@ -1,12 +1,15 @@
 # Formats and decisions, without I/O: all that the simulator and the fuzz targets link.
 add_library(p2p_release_core STATIC
   fleet_view.cc
+  host_orders.cc
   host_report.cc
   name_link.cc
   publication.cc
   release_list.cc
   rollout.cc
   rollout_observer.cc
+  stage_watch.cc
+  switch_gate.cc
 )
 target_link_libraries(p2p_release_core PUBLIC p2p_content)
 
@@ -14,6 +17,7 @@ add_library(p2p_release STATIC
   agent_names.cc
   deployment.cc
   follower.cc
+  known_names.cc
   name_client.cc
   name_owners.cc
   name_poller.cc

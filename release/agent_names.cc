@@ -18,9 +18,21 @@
 
 namespace p2p {
 
-NLOHMANN_JSON_SERIALIZE_ENUM(FleetView::Scope, {{FleetView::Scope::kAll, "all"},
-                                                {FleetView::Scope::kSample, "sample"},
-                                                {FleetView::Scope::kCanaries, "canaries"}})
+NLOHMANN_JSON_SERIALIZE_ENUM(
+    FleetView::Scope, {{FleetView::Scope::kAll, "all"},
+                       {FleetView::Scope::kSample, "sample"},
+                       {FleetView::Scope::kCanaries, "canaries"},
+                       // An earlier agent would read all reports for a scope that it does not know.
+                       {FleetView::Scope::kStatus, "canaries"}})
+
+namespace tracker {
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Turn, state, host, release, serial)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(RolloutMark, turn, record, release, progress)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(RolloutStatus, followers, serial, taken, ahead, is_settled)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ShownRollout, stage, stages, bake_seconds, bake_left, has_failed,
+                                   is_forked, why)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Lease, age_ms, is_connected)
+}  // namespace tracker
 
 }  // namespace p2p
 
@@ -79,6 +91,8 @@ class Proxy : public NameSession {
                {"release", shown.release},
                {"state", shown.state},
                {"runs", shown.runs}};
+    if (report.mark) report_["mark"] = *report.mark;
+    if (shown.rollout) report_["rollout"] = *shown.rollout;
     if (connection_) connection_->send(report_);
   }
 
@@ -88,7 +102,8 @@ class Proxy : public NameSession {
   }
 
   void request_reports(FleetView::Scope scope) override {
-    poll_ = {{"do", "reports"}, {"scope", scope}};
+    poll_ = {
+        {"do", "reports"}, {"scope", scope}, {"only_status", scope == FleetView::Scope::kStatus}};
     if (connection_) connection_->send(poll_);
   }
 
@@ -121,12 +136,15 @@ class Proxy : public NameSession {
     const auto kind = event.at("event").get<std::string>();
     if (kind == "status") status_ = event.get<OwnerStatus>();
     if (kind == "record") on_record(from_base64(event.at("record")));
-    if (kind == "report" && events_.on_report) events_.on_report(from_base64(event.at("sealed")));
+    if ((kind == "report" || kind == "outcome") && events_.on_report)
+      events_.on_report(from_base64(event.at("sealed")),
+                        kind == "report" ? event.value("lease", tracker::Lease()) : ReportLease());
     if (kind != "reports_end") return;
     poll_ = nullptr;
     OwnersPoll poll{event.at("complete").get<bool>()};
     if (event.contains("uptime_ms"))
       poll.uptime = std::chrono::milliseconds(event.at("uptime_ms").get<std::uint32_t>());
+    if (event.contains("rollout")) poll.status = event.at("rollout").get<tracker::RolloutStatus>();
     if (events_.on_reports_end) events_.on_reports_end(poll);
   }
 
@@ -175,7 +193,9 @@ class Relay {
   Status on_message(const json& message) {
     const auto action = message.at("do").get<std::string>();
     if (action == "reports") {
-      client_.request_reports(message.at("scope").get<FleetView::Scope>());
+      client_.request_reports(message.value("only_status", false)
+                                  ? FleetView::Scope::kStatus
+                                  : message.at("scope").get<FleetView::Scope>());
       return {};
     }
     if (action == "publish") {
@@ -193,6 +213,9 @@ class Relay {
     if (const auto release = message.at("release").get<std::uint64_t>(); release != 0)
       report.shown = {name_, release, message.at("state").get<std::uint8_t>(),
                       message.at("runs").get<std::uint64_t>()};
+    if (message.contains("mark")) report.mark = message.at("mark").get<tracker::RolloutMark>();
+    if (report.shown && message.contains("rollout"))
+      report.shown->rollout = message.at("rollout").get<tracker::ShownRollout>();
     client_.report(std::move(report), message.value("all_owners", false));
     return {};
   }
@@ -213,8 +236,10 @@ class Relay {
       tell_(json{{"event", "record"}, {"record", to_base64(record.encode())}});
     };
     return {on_record,
-            [this](ByteView sealed) {
-              tell_(json{{"event", "report"}, {"sealed", to_base64(sealed)}});
+            [this](ByteView sealed, const ReportLease& lease) {
+              tell_(json{{"event", lease ? "report" : "outcome"},
+                         {"sealed", to_base64(sealed)},
+                         {"lease", lease.value_or(tracker::Lease())}});
             },
             [this](const OwnersPoll& poll) { end_reports(poll); }, on_record};
   }
@@ -222,6 +247,7 @@ class Relay {
   void end_reports(const OwnersPoll& poll) {
     send_status();
     json event = {{"event", "reports_end"}, {"complete", poll.is_complete}};
+    if (poll.status) event["rollout"] = *poll.status;
     if (poll.uptime)
       event["uptime_ms"] = std::min<std::int64_t>(
           std::chrono::floor<std::chrono::milliseconds>(*poll.uptime).count(), UINT32_MAX);

@@ -83,6 +83,11 @@ void Deployment::install(const Link& link) {
   fail_unless(on_disk(nullptr, [this, link] { return begin_install(link); }));
 }
 
+void Deployment::prefetch(const Link& link) {
+  is_prefetch_ = true;
+  install(link);
+}
+
 void Deployment::roll_back(const ContentId& bad) {
   options_.prune = false;
   if (!folder_.exists())
@@ -108,9 +113,10 @@ Status Deployment::on_disk(std::function<Status(ReleasesFolder&)> job,
 
 Status Deployment::begin_install(const Link& link) {
   if (!folder_.has(id_) && !has_part(folder_.path_of(id_), options_.part)) return fetch(link);
+  if (is_prefetch_) return on_staged();
   if (folder_.current() != id_)
     return verify([this, link](const Status& intact) {
-      return intact ? switch_current() : repair(link, intact.error());
+      return intact ? on_staged() : repair(link, intact.error());
     });
   if (!options_.command.empty() && folder_.is_command_pending()) return run_command();
   finish(Outcome::kUnchanged);
@@ -189,7 +195,7 @@ Status Deployment::fetch(const Link& link) {
         lifetime_.guard([this, progress] {
           auto handle = std::move(fetched_);
           if (events_.on_fetched) events_.on_fetched(std::move(handle), progress);
-          backend_.uses_agent ? pin() : fail_unless(switch_current());
+          backend_.uses_agent ? pin() : fail_unless(on_staged());
         }));
   };
   // A handle that was passed on may fail later, which is not a failure of the deployment.
@@ -209,7 +215,7 @@ Status Deployment::on_fetch_failed(const Link& link, const Error& why) {
     net::log_warn(failure.message + "; using the modified copy");
     std::error_code not_renamed;
     std::filesystem::rename(damaged_, folder_.path_of(id_), not_renamed);
-    return not_renamed ? failure : switch_current();
+    return not_renamed ? failure : on_staged();
   }
   if (why.code == ErrorCode::kLimit && backend_.uses_agent && options_.unpins_for_space)
     if (const Status freed = free_space(link, failure); freed || !backend_.own_engine) return freed;
@@ -249,8 +255,22 @@ void Deployment::pin() {
     if (!pinned)
       net::log_warn(
           absl::StrCat("cannot pin release ", id_.short_hex(), ": ", pinned.error().message));
-    fail_unless(switch_current());
+    fail_unless(on_staged());
   });
+}
+
+Status Deployment::on_staged() {
+  if (!is_prefetch_ && !events_.on_staged) return switch_current();
+  is_prefetch_ ? prune() : events_.on_staged();
+  return {};
+}
+
+void Deployment::resume() {
+  std::error_code ignored;
+  fail_unless(std::filesystem::exists(folder_.path_of(id_), ignored)
+                  ? switch_current()
+                  : Error{ErrorCode::kIo,
+                          folder_.path_of(id_).string() + " was removed before the switch"});
 }
 
 Status Deployment::switch_current() {
@@ -294,11 +314,12 @@ void Deployment::prune() {
     auto obsolete = folder_.obsolete();
     obsolete ? obsolete_.swap(*obsolete) : net::log_warn(obsolete.error().message);
   }
+  if (is_prefetch_) obsolete_.erase(id_);
   prune_next();
 }
 
 void Deployment::prune_next() {
-  if (obsolete_.empty()) return finish(Outcome::kSwitched);
+  if (obsolete_.empty()) return finish(is_prefetch_ ? Outcome::kUnchanged : Outcome::kSwitched);
   const ContentId id = obsolete_.extract(obsolete_.begin()).value();
   set_pinned(id, {false}, [this, id](const auto& unpinned) {
     if (unpinned && std::ranges::count(unpinned->owners, engine::kLegacyOwner) > 0)

@@ -1,6 +1,7 @@
 // Deployment: one change of a ReleasesFolder, made under its lock.
 //
 //   install     fetch or verify, pin, switch, run the command, remove old releases
+//   prefetch    fetch, pin, remove earlier prefetches
 //   roll back   verify, switch, run the command
 //
 // It may be destroyed or killed at any point; repeating the change completes it.
@@ -52,6 +53,8 @@ struct DeployEvents {
   // Passes on the handle of the completed fetch, which serves the release while it is held.
   std::function<void(std::unique_ptr<engine::Handle>, const engine::FetchProgress&)> on_fetched =
       nullptr;
+  // The release is on disk. If this is set, the switch waits for resume().
+  std::function<void()> on_staged = nullptr;
   // The release is current, and its command is about to run.
   std::function<void()> on_command = nullptr;
   std::function<void(const engine::FetchProgress&)> on_progress = nullptr;
@@ -66,9 +69,11 @@ class Deployment {
 
   // Call one of these, once. A release that the folder has is fetched only if it is damaged.
   void install(const Link& link);
+  void prefetch(const Link& link);
   // Changes nothing unless `bad` is current.
   void roll_back(const ContentId& bad);
 
+  void resume();
   void set_retained(std::vector<ContentId> contents) { options_.retain = std::move(contents); }
 
   // After on_done with an error: the switch happened, but the command did not succeed.
@@ -85,6 +90,7 @@ class Deployment {
   Status on_fetch_failed(const Link& link, const Error& why);
   Status free_space(const Link& link, const Error& why);
   void pin();
+  Status on_staged();
   Status switch_current();
   Status run_command();
   Status on_command_end(const CommandResult& result);
@@ -106,6 +112,7 @@ class Deployment {
   DeployEvents events_;
   const std::shared_ptr<Fd> lock_ = std::make_shared<Fd>();  // used only on `thread_`
   ContentId id_;
+  bool is_prefetch_ = false;
   std::filesystem::path damaged_;  // the release, while it is fetched again
   std::unique_ptr<engine::Handle> fetch_, fetched_;
   std::optional<agent::AgentEngine> agent_;

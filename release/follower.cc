@@ -1,5 +1,7 @@
 #include "release/follower.h"
 
+#include <sys/stat.h>
+
 #include <algorithm>
 #include <fstream>
 #include <utility>
@@ -38,15 +40,33 @@ std::uint32_t machine_of(const ReleasesFolder& folder) {
   return std::max(static_cast<std::uint32_t>(get_u64(hasher.finish().bytes.data())), 1u);
 }
 
-HostRollout make_rollout(const FollowedFolder& folder, const FollowerConfig& config) {
+// Only 95243c0 leaves a record with neither a memory nor the records of its releases.
+std::optional<Duration> legacy_uptime(const ReleasesFolder& folder) {
+  struct stat link {};
+  std::error_code ignored;
+  if (std::filesystem::exists(folder.records(), ignored) ||
+      lstat((folder.path() / "current").c_str(), &link) != 0)
+    return std::nullopt;
+  const std::int64_t seconds =
+      std::clamp<std::int64_t>(unix_time() - link.st_mtime - 1, 0, INT32_MAX);
+  return std::chrono::seconds(folder.is_command_pending() ? 0 : seconds);
+}
+
+HostRollout make_rollout(const FollowedFolder& folder, const FollowerConfig& config,
+                         bool has_record) {
   const auto stored = read_whole_file(folder.releases.path() / kMemoryFile, kMaxHostMemoryBytes);
   HostMemory memory =
       HostMemory::decode(stored ? bytes_of(*stored) : ByteView()).value_or(HostMemory());
+  // An operator removes the record to let the folder follow another name, or another history.
+  if (std::error_code ignored;
+      !std::filesystem::exists(folder.releases.path() / kRecordFile, ignored))
+    memory = {.run = memory.run};
   // The clock keeps the number rising even if the file was lost.
   memory.run = std::max(memory.run + 1, static_cast<std::uint64_t>(unix_time()));
   RolloutConfig rollout{{folder.host_key.id(), machine_of(folder.releases)}, config.zone};
   if (!config.check.empty()) rollout.check_interval = config.check_interval;
   rollout.rolls_back = config.rolls_back;
+  if (has_record && !stored) rollout.legacy_uptime = legacy_uptime(folder.releases);
   return {std::move(rollout), std::move(memory), folder.releases.current()};
 }
 
@@ -104,7 +124,7 @@ Follower::Follower(net::Loop& loop, FollowedFolder folder, FollowerConfig config
       folder_(std::move(folder)),
       config_(std::move(config)),
       newest_(load_record(folder_.releases.path() / kRecordFile, folder_.link)),
-      rollout_(make_rollout(folder_, config_)),
+      rollout_(make_rollout(folder_, config_, newest_.has_value())),
       lookup_health_("the lookup of " + folder_.link.name),
       rollout_timer_(loop,
                      [this] {
@@ -144,12 +164,12 @@ SessionEvents Follower::session_events() {
     if (record.rank() == newest_->record.rank() && record.sealed > newest_->record.sealed)
       take_record(record, releases);
   };
-  events.on_report = [this](ByteView sealed) {
+  events.on_report = [this](ByteView sealed, const ReportLease& lease) {
     if (const auto report = HostReport::open(sealed, folder_.link.secret))
-      rollout_.on_report(*report, net::Loop::now());
+      rollout_.on_report(*report, net::Loop::now(), lease);
   };
-  events.on_reports_end = [this](const OwnersPoll&) {
-    rollout_.on_reports_end(net::Loop::now());
+  events.on_reports_end = [this](const OwnersPoll& poll) {
+    rollout_.on_reports_end(poll, net::Loop::now());
     drain();
   };
   return events;
@@ -158,15 +178,13 @@ SessionEvents Follower::session_events() {
 void Follower::take_record(const SignedRecord& record, const ReleaseList& releases) {
   thread_.post(
       [file = folder_.releases.path() / kRecordFile, record] { save_record(file, record); });
-  const bool is_new_key =
-      newest_ && newest_->record.appointment.serial != record.appointment.serial;
   newest_ = {record, releases};
-  apply_record(is_new_key);
+  apply_record();
 }
 
-void Follower::apply_record(bool is_new_key) {
+void Follower::apply_record() {
   seeder_->update(*newest_);
-  rollout_.on_releases(newest_->releases, net::Loop::now(), is_new_key);
+  rollout_.on_releases(newest_->record.rank(), newest_->releases, net::Loop::now());
   drain();
 }
 
@@ -200,11 +218,37 @@ void Follower::act(const RetainReleases& action) {
 void Follower::act(const InstallRelease& action) {
   act(CancelInstall{});
   const ContentId id = action.release.content;
-  DeployOptions options = config_.deploy;
   is_on_trial_ = action.release.canary || config_.rolls_back || !config_.check.empty();
+  // Not P2P_RELEASE, which would change what a `p2p fetch` in the command gets.
+  auto& variables = config_.deploy.command_options.child.environment;
+  const std::optional<Installation>& previous = action.previous;
+  variables["P2P_RELEASE_NUMBER"] = absl::StrCat(action.release.number);
+  variables["P2P_RELEASE_PATH"] = folder_.releases.path_of(id).string();
+  variables["P2P_PREVIOUS_RELEASE_NUMBER"] =
+      previous && previous->number != 0 ? absl::StrCat(previous->number) : "";
+  variables["P2P_PREVIOUS_RELEASE_PATH"] =
+      previous ? folder_.releases.path_of(previous->content).string() : "";
+  start_deployment([this, id](const Result<Outcome>& outcome) { on_deployed(id, outcome); });
+  deployment_->install(action.release.link(folder_.link));
+}
+
+void Follower::act(const SwitchRelease&) { deployment_->resume(); }
+
+void Follower::act(const PrefetchRelease& action) {
+  start_deployment([this](const Result<Outcome>& outcome) {
+    if (!outcome) net::log_warn("cannot prefetch the next release: " + outcome.error().message);
+    rollout_.on_prefetched(outcome.has_value(), net::Loop::now());
+    deployment_.reset();
+    drain();
+  });
+  if (const auto current = folder_.releases.current()) deployment_->set_retained({*current});
+  deployment_->prefetch(action.release.link(folder_.link));
+}
+
+void Follower::start_deployment(std::function<void(const Result<Outcome>&)> on_done) {
+  DeployOptions options = config_.deploy;
   options.retain = retained();
-  DeployEvents events;
-  events.on_done = [this, id](const Result<Outcome>& outcome) { on_deployed(id, outcome); };
+  DeployEvents events{std::move(on_done)};
   events.on_invalidate = [this](const ContentId& content) { seeder_->close(content); };
   events.on_fetched = [this](std::unique_ptr<engine::Handle> handle,
                              const engine::FetchProgress& progress) {
@@ -213,14 +257,17 @@ void Follower::act(const InstallRelease& action) {
                                format_bytes(progress.bytes_fetched)));
     seeder_->adopt(std::move(handle), *newest_);
   };
-  // The deployment goes on after this call, so the actions are left to the timer.
+  // The deployment goes on after these calls, so the actions are left to the timer.
+  events.on_staged = [this] {
+    rollout_.on_staged(net::Loop::now());
+    rollout_timer_.arm(net::Loop::now());
+  };
   events.on_command = [this] {
     rollout_.on_switched(net::Loop::now());
     rollout_timer_.arm(net::Loop::now());
   };
   deployment_.emplace(loop_, thread_, folder_.releases, config_.backend, std::move(options),
                       std::move(events));
-  deployment_->install(action.release.link(folder_.link));
 }
 
 void Follower::on_deployed(const ContentId& id, const Result<Outcome>& outcome) {
@@ -238,7 +285,10 @@ void Follower::on_deployed(const ContentId& id, const Result<Outcome>& outcome) 
   drain();
 }
 
-void Follower::act(const PollReports& action) { session_->request_reports(action.scope); }
+// It must not overtake the report with a claim.
+void Follower::act(const PollReports& action) {
+  thread_.post([] {}, lifetime_.guard([this, action] { session_->request_reports(action.scope); }));
+}
 
 void Follower::act(const RunCheck&) {
   CommandOptions options = config_.deploy.command_options;
@@ -277,8 +327,10 @@ void Follower::act(const SendReport& action) {
   tracker::FollowerReport sent{action.is_polled,
                                report.seal(folder_.host_key, folder_.link.secret)};
   if (report.number != 0)
-    sent.shown = {folder_.link.name, report.number, static_cast<std::uint8_t>(report.state),
-                  report.runs};
+    sent.shown = {
+        folder_.link.name, report.number, static_cast<std::uint8_t>(report.state), report.runs, "",
+        action.shown};
+  sent.mark = action.mark;
   const auto send = [this, sent, action] { session_->report(sent, action.to_all_owners); };
   // A report follows the saved memory that it depends on. The last one cannot wait for that.
   seeder_ ? thread_.post([] {}, lifetime_.guard(send)) : send();
@@ -305,6 +357,8 @@ void Follower::act(const RolloutNews& news) {
       return net::log_warn("rolling back to " + release);
     case RolloutNews::Kind::kWaiting:
       return net::log_info("waiting for the canaries: " + news.why);
+    case RolloutNews::Kind::kQueued:
+      return net::log_info(absl::StrCat(release, " is on this host, and ", news.why));
     case RolloutNews::Kind::kStaying:
       return net::log_warn("keeping the current release: " + news.why);
   }

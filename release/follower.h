@@ -60,9 +60,11 @@ class Follower {
  private:
   SessionEvents session_events();
   void take_record(const SignedRecord& record, const ReleaseList& releases);
-  void apply_record(bool is_new_key = false);
+  void apply_record();
   void drain();
   void act(const InstallRelease& action);
+  void act(const SwitchRelease& action);
+  void act(const PrefetchRelease& action);
   void act(const PollReports& action);
   void act(const CancelInstall& action);
   void act(const RetainReleases& action);
@@ -70,6 +72,7 @@ class Follower {
   void act(const SaveMemory& action);
   void act(const SendReport& action);
   void act(const RolloutNews& action);
+  void start_deployment(std::function<void(const Result<Outcome>&)> on_done);
   std::vector<ContentId> retained() const;
   void on_checked(const CommandResult& result);
   void on_deployed(const ContentId& id, const Result<Outcome>& outcome);

@@ -12,6 +12,7 @@
 #include "crypto/keys.h"
 #include "crypto/signature.h"
 #include "tracker/follower_state.h"
+#include "tracker/messages.h"
 
 namespace p2p {
 
@@ -22,6 +23,24 @@ inline constexpr std::size_t kMaxOutputBytes = 200;
 
 // Tells releases with the same number apart, which concurrent publishers can produce. 0: none.
 using ReleaseTag = std::uint32_t;
+using RecordRank = std::pair<std::uint64_t, std::uint64_t>;  // as SignedRecord::rank()
+
+// Canary stages count from 0. A promoted release is in the last stage, that of all hosts.
+inline constexpr std::uint8_t kMaxCanaryStages = 16;
+inline constexpr std::uint8_t kFleetStage = kMaxCanaryStages;
+inline constexpr std::uint8_t kRolloutComplete = kFleetStage + 1;
+
+// How far the rollout of a release has come. It only ever rises, so the highest one is right.
+struct StageOutcome {
+  ReleaseTag attempt = 0;  // Release::attempt()
+  std::uint8_t stage = 0;  // all earlier stages have passed
+  // If not 0, the stage has failed, unless this many of its hosts are healthy. So a failure
+  // outlasts the hosts that reported it, and ends only by their recovery.
+  std::uint16_t needed = 0;
+
+  std::uint32_t progress() const { return std::uint32_t{stage} << 16 | needed; }
+  bool operator==(const StageOutcome&) const = default;
+};
 
 struct HostId {
   SignerId key;
@@ -29,7 +48,8 @@ struct HostId {
   std::uint32_t machine = 0;
 
   // Names the host in a list of canaries, and orders hosts for the draw.
-  std::uint32_t rank() const;
+  std::uint32_t rank() const { return static_cast<std::uint32_t>(hash()); }
+  std::uint64_t hash() const;
   auto operator<=>(const HostId&) const = default;
 };
 
@@ -61,6 +81,13 @@ struct HostReport {
   bool has_stopped = false;   // the follower's last report
   std::string output = {};    // kFailed: the end of the command's or check's output
 
+  // Only version 0.3 and later send these.
+  std::optional<StageOutcome> outcome = {};
+  std::uint8_t stage = 0;    // in which this host is a canary
+  bool is_newcomer = false;  // it was not healthy before, so its failure may be its own
+  bool is_forked = false;    // the name's history lacks its release
+  bool is_failing = false;   // on the earlier release that it runs
+
   bool is_legacy() const { return host.machine == 0; }
 
   // The key in `host` is taken from `key`. Texts over their limits are truncated.
@@ -73,13 +100,28 @@ struct HostReport {
   bool operator==(const HostReport&) const = default;
 };
 
+// How a report was read from an owner. Without a lease it is the owner's stored outcome, and says
+// nothing about its host.
+using ReportLease = std::optional<tracker::Lease>;
+
 // As text_of(report.state), or "starting" or "stopped".
 const char* state_text(const HostReport& report);
 
+inline constexpr std::size_t kMaxHostMemoryBytes = 1024;
+inline constexpr std::size_t kMaxRememberedFailures = 16;
+
+// The signed order on which a host has installed a content.
+struct Installation {
+  ContentId content;
+  std::uint64_t number = 0;  // 0: not known
+  std::uint32_t nonce = 0;
+  std::int64_t time = 0;
+  RecordRank record = {};
+  bool operator==(const Installation&) const = default;
+};
+
 // HostMemory: what a follower knows about rollouts that no signed record says. It is kept on disk,
 // so the outcome of a canary stage survives the publisher, the canaries and the trackers.
-inline constexpr std::size_t kMaxHostMemoryBytes = 1024;
-
 struct HostMemory {
   std::uint32_t machine = 0;  // a clone is no canary because its original is one
   std::uint64_t run = 0;      // rises with each start of the follower
@@ -92,9 +134,17 @@ struct HostMemory {
   std::vector<ReleaseTag> rejected = {};  // their command or check failed here; newest last
   std::string why = {}, output = {};      // of the last such failure
 
-  // The last good release that this host has run. It outlasts the loss of the name's history.
-  std::optional<ContentId> last_good = std::nullopt;
-  std::int64_t last_good_time = 0;  // when it was published
+  // The last good release before the installed one. It outlasts the loss of the name's history.
+  std::optional<Installation> last_good = {};
+  std::optional<Installation> installed = {}, previous = {};
+  // The nonces, or else tags, of releases that have failed, each with its Release::promotions then;
+  // newest last.
+  std::vector<std::pair<std::uint32_t, std::uint32_t>> failed = {};
+  StageOutcome outcome = {};  // of the newest release
+  std::uint8_t canary_stage = 0;
+  tracker::Turn::State turn = tracker::Turn::State::kNone;  // never kWaiting
+  ReleaseTag turn_attempt = 0;
+  bool is_newcomer = false;
 
   Bytes encode() const;
   static std::optional<HostMemory> decode(ByteView bytes);

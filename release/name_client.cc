@@ -200,11 +200,13 @@ void NameClient::publish(const SignedRecord& record) {
 }
 
 void NameClient::report(tracker::FollowerReport report, bool to_all_owners) {
-  if (table_client_)
-    table_client_->set_spread(to_all_owners || uses_all_owners_ ? 0 : gossip::kOwnersOfOne);
   if (keys_.empty()) report.shown.reset();
   if (report.shown) report.shown->host = host_name().substr(0, tracker::kMaxShownNameBytes);
-  for (node::AnnounceClient& client : clients_) client.set_report(report);
+  for (node::AnnounceClient& client : clients_) {
+    client.set_report(report);
+    const std::size_t few = &client == table_client_ ? gossip::kOwnersOfOne : node::kTrackerSpread;
+    if (request_.follows) client.set_spread(to_all_owners || uses_all_owners_ ? 0 : few);
+  }
 }
 
 void NameClient::request_reports(FleetView::Scope scope) {
@@ -231,9 +233,7 @@ void NameClient::begin_poll() {
   if (connected.empty() || (waits && may_wait))
     return poll_timer_.arm(now + (request_.follows ? kPollRetry : kConnectionPoll));
   poll_timer_.arm(now + kOwnerTimeout);
-  for (const HostPort& owner : connected)
-    ask(owner,
-        readings_[owner] = {request_.follows ? Reading::Step::kReports : Reading::Step::kUptime});
+  for (const HostPort& owner : connected) ask(owner, readings_[owner] = {});
 }
 
 void NameClient::ask(const HostPort& owner, const Reading& reading) {
@@ -258,39 +258,50 @@ void NameClient::on_reports(const HostPort& owner, const tracker::Reports& repor
   if (found == readings_.end() || found->second.step == Reading::Step::kDone) return;
   poll_timer_.arm(net::Loop::now() + kOwnerTimeout);
   Reading& reading = found->second;
-  if (std::exchange(reading.step, Reading::Step::kReports) == Reading::Step::kUptime) {
-    reading.uptime = tracker::uptime_in(reports);
-    return ask(owner, reading);
-  }
-  reading.received += reports.reports.size();
-  const std::size_t most =
-      scope_ == FleetView::Scope::kAll ? tracker::kMaxReportsOfName : kMaxJudgedHosts;
-  if (reports.reports.size() == tracker::kReportsInMessage && reading.received < most) {
-    reading.after = reports.reports.back().follower;
-    ask(owner, reading);
+  const bool is_first = reading.step == Reading::Step::kUptime;
+  const std::optional<Duration> uptime = tracker::uptime_in(reports);
+  // This responds to a request that a later poll has replaced.
+  if (is_first ? !uptime && reports.status : uptime.has_value()) return;
+  bool has_more = scope_ != FleetView::Scope::kStatus;
+  if (is_first) {
+    reading.uptime = uptime;
+    reading.status = reports.status;
   } else {
-    reading.step = Reading::Step::kDone;
+    reading.received += reports.reports.size();
+    const std::size_t most =
+        scope_ == FleetView::Scope::kAll ? tracker::kMaxReportsOfName : kMaxJudgedHosts;
+    has_more = reports.reports.size() == tracker::kReportsInMessage && reading.received < most;
+    if (has_more) reading.after = reports.reports.back().follower;
   }
+  reading.step = has_more ? Reading::Step::kReports : Reading::Step::kDone;
+  if (has_more) ask(owner, reading);
+  if (events_.on_report && !reports.outcome.empty())
+    events_.on_report(reports.outcome, std::nullopt);
   for (const tracker::Reports::Entry& entry : reports.reports)
-    if (events_.on_report) events_.on_report(entry.sealed);
+    if (events_.on_report && !is_first) events_.on_report(entry.sealed, entry.lease);
   const auto is_done = [](const auto& entry) { return entry.second.step == Reading::Step::kDone; };
   if (!readings_.empty() && std::ranges::all_of(readings_, is_done)) end_poll();
 }
 
 void NameClient::end_poll() {
   OwnersPoll poll{true, Duration::max()};
-  bool is_acknowledged = false;
+  bool is_acknowledged = false, misses_live_owner = false;
   const auto readings = std::exchange(readings_, {});
   for (const node::AnnounceClient& client : clients_)
     for (const auto& owner : client.standings()) {
       const auto reading = readings.find(owner.where);
       if (reading == readings.end() || reading->second.step != Reading::Step::kDone) {
         poll.is_complete = false;
+        misses_live_owner |=
+            client.is_announced_at(owner.where) ? reading != readings.end() : !owner.failed;
         continue;
       }
       is_acknowledged |= responses_.contains(owner.where);
       poll.uptime = std::min(poll.uptime, reading->second.uptime);  // unknown is the least
+      if (reading->second.status) poll.merge(*reading->second.status);
     }
+  // That owner may be the only one that knows of another host's turn.
+  if (poll.status && misses_live_owner) poll.status->serial = 0;
   poll_timer_.arm(is_acknowledged ? kNever : net::Loop::now() + kPollRetry);
   if (is_acknowledged && events_.on_reports_end) events_.on_reports_end(poll);
 }

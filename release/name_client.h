@@ -42,6 +42,7 @@ class NameClient : public NameSession {
     PeerId after = {};
     std::size_t received = 0;
     std::optional<Duration> uptime = std::nullopt;
+    std::optional<tracker::RolloutStatus> status = std::nullopt;
   };
 
   Secret psk() const;

@@ -68,12 +68,12 @@ Result<OpenSession> NameOwners::sessions() {
 // The reports of a large fleet take a while, so all are read only where that matters.
 Result<NameState> NameOwners::read(bool wants_reports) {
   NameState state;
-  FleetView fleet;
+  FleetView& fleet = state.fleet;
   bool has_all = false;
   SessionEvents events;
-  events.on_report = [&](ByteView sealed) {
+  events.on_report = [&](ByteView sealed, const ReportLease& lease) {
     if (const auto report = HostReport::open(sealed, link_.secret))
-      fleet.add(*report, net::Loop::now());
+      fleet.add(*report, net::Loop::now(), lease);
   };
   events.on_reports_end = [&](const OwnersPoll&) { has_all = true; };
   P2P_ASSIGN(const auto session, synchronize(state, std::move(events)));
@@ -89,13 +89,12 @@ Result<NameState> NameOwners::read(bool wants_reports) {
     P2P_TRY(poll(FleetView::Scope::kCanaries));
     fleet.apply_passes(state.releases, net::Loop::now());
   }
-  P2P_TRY(
-      poll(wants_reports || is_undecided() ? FleetView::Scope::kAll : FleetView::Scope::kSample));
+  const auto scope =
+      wants_reports || is_undecided() ? FleetView::Scope::kAll : FleetView::Scope::kSample;
+  fleet = FleetView(scope);
+  P2P_TRY(poll(scope));
   session->stop();
   state.releases = fleet.assess(state.releases, net::Loop::now(), unix_time());
-  state.hosts.reserve(fleet.hosts().size());
-  for (const auto& [id, host] : fleet.hosts()) state.hosts.push_back(host.report);
-  std::ranges::sort(state.hosts, {}, &HostReport::name);
   return state;
 }
 
@@ -107,6 +106,7 @@ Result<Link> NameOwners::resolve(std::uint64_t number) {
   if (newest == nullptr)
     return Error{ErrorCode::kUsage, "nothing has been published as " + link_.name + " yet",
                  Cause::kNotFound};
+  if (number == kNewestRelease) number = newest->number;
   const Release* release = number == 0 ? state.releases.last_good() : state.releases.find(number);
   // The only promoted release is better than none, even while hosts report failures.
   if (release == nullptr && number == 0 &&
@@ -121,8 +121,9 @@ Result<Link> NameOwners::resolve(std::uint64_t number) {
   if (release == nullptr && number == 0)
     return Error{
         ErrorCode::kUsage,
-        absl::StrCat(state_of(*newest), ", and no release is promoted; `p2p fetch --release ",
-                     newest->number, "` fetches it anyway"),
+        absl::StrCat(
+            state_of(*newest),
+            ", and no release is promoted; `p2p fetch --release newest` fetches it anyway"),
         Cause::kNotFound};
   if (release == nullptr)
     return Error{ErrorCode::kUsage,
@@ -132,7 +133,8 @@ Result<Link> NameOwners::resolve(std::uint64_t number) {
   if (release->state != ReleaseState::kPromoted)
     net::log_warn(state_of(*release));
   else if (number == 0 && release != newest)
-    net::log_warn(state_of(*newest) + "; using the last good release");
+    net::log_warn(state_of(*newest) +
+                  "; using the last good release. To get the newest, pass --release newest");
   warn_if_stale(link_, state.releases);
   net::log_info(absl::StrCat(link_.name, " release ", release->number,
                              release->note.empty() ? "" : ": ", release->note));

@@ -12,10 +12,13 @@
 
 namespace p2p::release {
 
+// In place of a release number: the newest release, whatever its state.
+inline constexpr std::uint64_t kNewestRelease = std::uint64_t{1} << 53;
+
 struct NameState {
   std::optional<VerifiedRecord> record;  // none if nothing was published
   ReleaseList releases;                  // in the states that the reports imply
-  std::vector<HostReport> hosts;         // sorted by host name
+  FleetView fleet{FleetView::Scope::kAll};
 };
 
 class NameOwners {

@@ -34,10 +34,10 @@ void NamePoller::open() {
     events_.on_record({record, releases});
   };
   events.on_rival = events.on_record;
-  events.on_report = [this](ByteView sealed) {
+  events.on_report = [this](ByteView sealed, const ReportLease& lease) {
     deadline_ = net::Loop::now() + timeout_;
     if (const auto report = HostReport::open(sealed, request_.link.secret))
-      events_.on_report(*report);
+      events_.on_report(*report, lease);
   };
   // A session's own events must not destroy it.
   events.on_reports_end = [this](const OwnersPoll& poll) {
@@ -93,7 +93,9 @@ RolloutWatch::RolloutWatch(net::Loop& loop, OpenSession open, const NameLink& li
                  if (heard.record == poller_.known())
                    observer_.on_releases(heard.releases, net::Loop::now());
                },
-               [this](const HostReport& report) { observer_.on_report(report, net::Loop::now()); },
+               [this](const HostReport& report, const ReportLease& lease) {
+                 observer_.on_report(report, net::Loop::now(), lease);
+               },
                [this](const Result<OwnersPoll>& poll) { on_poll_end(poll); }}),
       timer_(loop, [this] { poller_.poll(FleetView::Scope::kAll); }) {
   timer_.arm(net::Loop::now());

@@ -16,7 +16,7 @@ namespace p2p::release {
 struct PollerEvents {
   // Every verified record that differs from the known one, whatever its rank.
   std::function<void(const VerifiedRecord&)> on_record;
-  std::function<void(const HostReport&)> on_report;
+  std::function<void(const HostReport&, const ReportLease&)> on_report;
   // kUnreachable if no owner has responded for the timeout. It may destroy the poller.
   std::function<void(const Result<OwnersPoll>&)> on_poll_end;
 };

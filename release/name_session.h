@@ -39,7 +39,8 @@ struct SessionRequest {
 struct SessionEvents {
   // A verified record that is newer than all before it.
   std::function<void(const SignedRecord&, const ReleaseList&)> on_record = nullptr;
-  std::function<void(ByteView sealed)> on_report = nullptr;  // for HostReport::open()
+  std::function<void(ByteView sealed, const ReportLease&)> on_report =
+      nullptr;  // for HostReport::open()
   std::function<void(const OwnersPoll&)> on_reports_end = nullptr;
   // A verified record that is not newer, and not the known one. Concurrent publishers cause these.
   std::function<void(const SignedRecord&, const ReleaseList&)> on_rival = nullptr;
@@ -63,8 +64,8 @@ class NameSession {
  public:
   virtual ~NameSession() = default;
 
-  // Replaces this host's report at the owners. `shown` is sent only under a cluster key. Among
-  // members, a follower uses only a few owners unless `to_all_owners` is set.
+  // Replaces this host's report at the owners. `shown` is sent only under a cluster key. A
+  // follower uses only a few owners unless `to_all_owners` is set.
   virtual void report(tracker::FollowerReport report, bool to_all_owners) = 0;
   // Sends a record, which becomes the known one, to all owners.
   virtual void publish(const SignedRecord& record) = 0;

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
+#include "base/counted.h"
 #include "base/units.h"
 
 namespace p2p {
@@ -16,9 +17,19 @@ constexpr Duration kPollTimePerHost = std::chrono::milliseconds(2);
 // Time for a handshake and an announce.
 constexpr Duration kConnectTime = std::chrono::milliseconds(250);
 constexpr std::size_t kMaxMergedRecords = 64;
+// A thief of the key may have used up the release numbers. Starting over ignores those from here
+// on.
+constexpr std::uint64_t kMaxPlausibleRelease = std::uint64_t{1} << 31;
 
 Error nothing_published(const std::string& name) {
   return {ErrorCode::kUsage, "nothing has been published as " + name + " yet", Cause::kNotFound};
+}
+
+Error not_listed(const std::string& name, std::uint64_t number) {
+  return {ErrorCode::kUsage,
+          absl::StrCat("release ", number, " of ", name,
+                       " was not found; `p2p releases` lists the available releases"),
+          Cause::kNotFound};
 }
 
 Error lost_race(const std::string& name) {
@@ -44,7 +55,7 @@ std::int64_t Publication::unix_ms() const {
 }
 
 bool Publication::adds_release() const {
-  return change_.kind == Kind::kPublish || change_.kind == Kind::kRollBack;
+  return change_.kind == Kind::kPublish || (change_.kind == Kind::kRollBack && !is_repeated_);
 }
 
 void Publication::on_record(Rank rank, const ReleaseList& releases) {
@@ -77,6 +88,7 @@ void Publication::on_timeout(Time now) {
 
 void Publication::on_poll_end(const OwnersPoll& poll, Time now) {
   now_ = now;
+  if (step_ != Step::kCommit) fleet_.end_poll();
   if (step_ == Step::kRead)
     after_read(poll);
   else if (step_ == Step::kRollCall)
@@ -117,17 +129,24 @@ void Publication::after_read(const OwnersPoll& poll) {
     poll_at_ = now_ + std::min(wait, full_poll_interval(fleet_, kSettlePoll));
     return;
   }
-  if (!rank_ && has_announced_wait_)
+  if (!rank_ && has_announced_wait_ && !config_.has_own_record)
     actions_.push_back(PublicationNotice{absl::StrCat(
         "no earlier release of ", config_.name, " was found, so a publish begins a new history")});
   base_ = top_;
   owners_are_steady_ = rank_ && rank_->first == config_.serial && poll.is_complete && poll.uptime &&
                        std::chrono::milliseconds(unix_ms() - top_.confirmed_ms) < *poll.uptime;
   if (change_.kind == Kind::kNone) return finish(Published{top_, {}});
-  if (const Status prepared = prepare(); !prepared) return finish(prepared.error());
-  const bool has_hosts = std::ranges::any_of(fleet_.hosts(), [](const auto& entry) {
-    return !entry.second.report.is_legacy() && !entry.second.report.has_stopped;
-  });
+  if (const auto fork = find_fork()) {
+    forked_at_ = std::min(forked_at_, now_);
+    if (now_ - forked_at_ >= kForkTimeout) return finish(*fork);
+    poll_at_ = now_ + full_poll_interval(fleet_, kReadBackDelay);
+    return;
+  }
+  if (const Status prepared = prepare(poll); !prepared) return finish(prepared.error());
+  if (change_.is_dry_run)
+    return finish(Published{top_, change_.release, is_repeated_, may_be_on_hosts()});
+  const bool has_hosts = std::ranges::any_of(
+      fleet_.hosts(), [&](const auto& entry) { return may_respond(entry.second); });
   if (!adds_release() || !change_.release.canary || !has_hosts) return begin_commit();
   step_ = Step::kRollCall;
   roll_call_at_ = now_;
@@ -135,36 +154,169 @@ void Publication::after_read(const OwnersPoll& poll) {
   poll_at_ = now_ + full_poll_interval(fleet_, kRollCallPoll);
 }
 
+// Followers of 95243c0 keep earlier releases without serving them. And if a release has taken all
+// hosts down, the rollback must be in place before they return.
+bool Publication::may_be_on_hosts() const {
+  bool are_all_down = !fleet_.hosts().empty();
+  for (const auto& [id, host] : fleet_.hosts()) {
+    if (!fleet_.is_live(host, now_)) continue;
+    are_all_down = false;
+    const Release* const runs = top_.find(host.report.runs);
+    if ((runs != nullptr && runs->content == change_.release.content) ||
+        (host.report.is_legacy() && adds_release()))
+      return true;
+  }
+  return are_all_down && adds_release();
+}
+
+// An order that names its release is right whatever the history lacks.
+std::optional<Error> Publication::find_fork() const {
+  if (!adds_release() || change_.starts_over || change_.target != 0) return std::nullopt;
+  for (const auto& [id, host] : fleet_.hosts())
+    if (host.report.is_forked && fleet_.is_live(host, now_))
+      return Error{ErrorCode::kExists,
+                   absl::StrCat("nothing was published: the history of ", config_.name,
+                                " has forked, and lacks the release that ", host.report.name,
+                                " runs. See `p2p releases`. To move all hosts to a new release, "
+                                "publish it with --start-over")};
+  return std::nullopt;
+}
+
 // Fixes what the change refers to, so that a retry on top of another publisher's record means the
 // same.
-Status Publication::prepare() {
+Status Publication::prepare(const OwnersPoll& poll) {
+  Release& release = change_.release;
+  const bool has_plan = adds_release() || change_.kind == Kind::kPromote;
+  if (has_plan && !poll.status &&
+      (release.max_unavailable > 0 || change_.unavailable_permille > 0 ||
+       !change_.wave_permilles.empty()))
+    return Error{ErrorCode::kRefused,
+                 "--max-unavailable and several canary stages need p2p 0.3.0 on the trackers or "
+                 "members, and on the agents; upgrade them first",
+                 Cause::kUnsupported};
   const ReleaseList list = merged();
   const Release* const newest = list.newest();
+  if (has_plan) set_limit();
   if (adds_release()) {
-    change_.release.time = unix_ms() / 1000;
-    change_.release.nonce = static_cast<std::uint32_t>(1 + random_.below(UINT32_MAX));
-    if (newest != nullptr && fleet_.has_failed(*newest, now_, true)) failed_ = *newest;
-    return change_.kind == Kind::kRollBack ? prepare_roll_back(list) : Status();
+    release.time = unix_ms() / 1000;
+    release.nonce = static_cast<std::uint32_t>(1 + random_.below(UINT32_MAX));
+    if (change_.kind == Kind::kRollBack) return prepare_roll_back(list);
+    if (newest != nullptr && fleet_.has_failed(*newest, now_, FleetView::Pending::kReplaced))
+      failed_ = {*newest};
+    return {};
   }
   if (newest == nullptr) return nothing_published(config_.name);
-  if (change_.kind != Kind::kOutcome) change_.release = *newest;
+  if (change_.kind == Kind::kPromote) return prepare_promotion(list);
+  if (change_.kind == Kind::kConfirm) release = *newest;
+  return {};
+}
+
+void Publication::set_limit() {
+  Release& release = change_.release;
+  std::size_t older = 0;
+  for (const auto& [id, host] : fleet_.hosts()) {
+    if (!fleet_.is_live(host, now_)) continue;
+    ++release.hosts;
+    older += !host.report.outcome;
+  }
+  if (change_.unavailable_permille > 0)
+    release.max_unavailable = std::max(release.hosts * change_.unavailable_permille / 1000, 1u);
+  if (older > 0 && !change_.is_dry_run &&
+      (release.max_unavailable > 0 || !change_.wave_permilles.empty()))
+    actions_.push_back(
+        PublicationNotice{absl::StrCat("followers before p2p 0.3.0 ignore --max-unavailable, and "
+                                       "join no canary stage but the first; upgrade those on ",
+                                       counted(older, "host"))});
+}
+
+Status Publication::prepare_promotion(const ReleaseList& list) {
+  const Release* const subject = change_.target == 0 ? list.newest() : list.find(change_.target);
+  if (subject == nullptr) return not_listed(config_.name, change_.target);
+  if (change_.release.content != ContentId() && change_.release.content != subject->content)
+    return lost_race(config_.name);
+  const bool is_promoted = subject->state == ReleaseState::kPromoted;
+  if (subject != list.newest() && !is_promoted)
+    return Error{ErrorCode::kExists, absl::StrCat("release ", subject->number, " of ", config_.name,
+                                                  " cannot be promoted, since release ",
+                                                  list.newest()->number, " has replaced it")};
+  const std::uint32_t limit = change_.release.max_unavailable > 0 ? change_.release.max_unavailable
+                                                                  : subject->max_unavailable;
+  // A retry must not undo a failure that came after the promotion.
+  const bool is_retry =
+      change_.target != 0 && subject->promotions > 0 && limit == subject->max_unavailable;
+  if (is_retry && fleet_.has_failed(*subject, now_))
+    return Error{ErrorCode::kExists,
+                 absl::StrCat("release ", subject->number, " of ", config_.name,
+                              " was promoted, and has failed since. To override that too, pass "
+                              "--promote without a number")};
+  change_.release = *subject;
+  is_repeated_ = is_retry || subject != list.newest();
+  if (is_repeated_) return {};
+  ++change_.release.promotions;
+  change_.release.max_unavailable = limit;
   return {};
 }
 
 Status Publication::prepare_roll_back(const ReleaseList& list) {
   const Release* const newest = list.newest();
-  const Release* good = list.last_good();
-  if (good != nullptr && good == newest) good = list.last_good(newest->content);
+  const Release* good = change_.target == 0 ? list.last_good() : list.find(change_.target);
+  if (change_.target == 0 && good != nullptr && good == newest)
+    good = list.last_good(newest->content);
+  if (change_.target != 0 && newest != nullptr) {
+    const bool has_failed = fleet_.has_failed(*newest, now_);
+    const bool is_there =
+        newest->restores == change_.target || (good != nullptr && good->content == newest->content);
+    is_repeated_ =
+        is_there && (newest->state == ReleaseState::kPromoted ||
+                     (newest->canary && change_.release.canary && newest->restores != 0));
+    if (is_repeated_ && has_failed)
+      return Error{
+          ErrorCode::kExists,
+          absl::StrCat(
+              "the content of release ", change_.target, " is that of the newest release of ",
+              config_.name,
+              ", which has failed; roll back to another one, or pass --promote to try it again")};
+    if (is_repeated_) {
+      change_.release = *newest;
+      return {};
+    }
+    // This may be the late retry of a job, which must not undo a fix.
+    for (auto one = list.releases.rbegin(); one != list.releases.rend() && !has_failed; ++one)
+      if (one->restores == change_.target && one->state == ReleaseState::kPromoted)
+        return Error{ErrorCode::kExists,
+                     absl::StrCat(config_.name, " was rolled back to release ", change_.target,
+                                  " already, and release ", newest->number,
+                                  " was published since. To roll that back too, pass --rollback ",
+                                  one->number)};
+    if (good == nullptr) return not_listed(config_.name, change_.target);
+  }
   if (good == nullptr)
     return Error{ErrorCode::kUsage, "there is no release of " + config_.name + " to roll back to",
                  Cause::kNotFound};
-  if (good->secret && !newest->secret)
+  if (good->state != ReleaseState::kPromoted)
+    return Error{
+        ErrorCode::kUsage,
+        absl::StrCat("cannot roll back to release ", good->number, " of ", config_.name, ", which ",
+                     good->state == ReleaseState::kFailed ? "has failed or was rolled back"
+                                                          : "was never promoted",
+                     "; to run it anyway, publish its files again")};
+  if (good->secret && !newest->secret && !change_.is_dry_run)
     actions_.push_back(PublicationNotice{absl::StrCat(
         "release ", good->number,
         " is from before the cluster had a key. Hosts that lack it can fetch it only where it is "
         "still open; publish its folder again to protect it with the key")});
-  failed_ = *newest;
+  for (const Release& one : list.releases)
+    if (&one == newest ||
+        (one.state == ReleaseState::kPromoted && one.content != good->content &&
+         (one.number > good->number ||
+          (one.content == newest->content && newest->state == ReleaseState::kPromoted))))
+      failed_.push_back(one);
   Release& release = change_.release;
+  release.restores = good->number;
+  // Concurrent commands that give the same order add one release.
+  if (!release.canary)
+    release.nonce = std::max(
+        static_cast<std::uint32_t>(mixed(mixed(newest->tag() ^ newest->nonce) + good->tag())), 1u);
   release.content = good->content;
   release.secret = good->secret;
   release.content_name = good->content_name;
@@ -179,15 +331,23 @@ Status Publication::prepare_roll_back(const ReleaseList& list) {
 
 // ---- roll call ----
 
-// Followers of 95243c0 do not respond, and count as alive.
+// A canary of an earlier attempt may just be restarting.
+bool Publication::may_respond(const FleetView::Host& host) const {
+  const HostReport& report = host.report;
+  return !report.is_legacy() &&
+         (fleet_.is_live(host, now_) ||
+          (report.last_canary != 0 && !report.has_stopped && now_ - host.heard < kHostSilence));
+}
+
+// Followers of 95243c0 do not respond, so their lease has to do.
 bool Publication::has_responded(const FleetView::Host& host) const {
-  return host.report.is_legacy() || (host.heard > roll_call_at_ && !host.report.has_stopped);
+  return fleet_.is_live(host, now_) && (host.report.is_legacy() || host.heard > roll_call_at_);
 }
 
 void Publication::continue_roll_call() {
   std::size_t responded = 0, missing = 0, missing_canaries = 0;
   for (const auto& [id, host] : fleet_.hosts()) {
-    if (host.report.is_legacy() || host.report.has_stopped) continue;
+    if (!may_respond(host)) continue;
     ++(has_responded(host) ? responded : missing);
     missing_canaries += !has_responded(host) && host.report.last_canary != 0;
   }
@@ -219,7 +379,7 @@ void Publication::begin_commit() {
     const Release* const previous = list.newest();
     // A host that fails on a good release would fail any stage.
     const auto is_sick = [&](const HostReport& host) {
-      return previous != nullptr && previous == list.last_good() && !failed_ &&
+      return previous != nullptr && previous == list.last_good() && failed_.empty() &&
              is_about(host, *previous) && host.state == FollowerState::kFailed;
     };
     if (change_.release.canary->zone.empty() && !std::ranges::all_of(live, is_sick))
@@ -227,6 +387,9 @@ void Publication::begin_commit() {
     change_.release.canary->draw(
         live, change_.release.content,
         previous && previous->canary ? previous->canary->listed : std::vector<std::uint32_t>());
+    // The first release of a name that nobody follows has no hosts to protect.
+    if (!live.empty() || previous != nullptr)
+      change_.release.canary->draw_waves(live, change_.release.content, change_.wave_permilles);
   }
   auto list = changed(merged());
   if (!list) return finish(list.error());
@@ -236,7 +399,11 @@ void Publication::begin_commit() {
 // The highest record, with what concurrent publishers have added, and the passes that hosts report.
 ReleaseList Publication::merged() const {
   ReleaseList list = top_;
+  for (const ReleaseList& other : others_)
+    if (list.origin && other.origin > list.origin && other.origin > base_.origin) list = other;
   for (const ReleaseList& other : others_) {
+    if (other.origin.value_or(base_.origin.value_or(Rank())) < list.origin)
+      continue;  // it was dropped
     // Releases up to the last common one that the base lacks were dropped from it for space.
     std::uint64_t last_common = 0;
     for (const Release& release : other.releases)
@@ -246,7 +413,12 @@ ReleaseList Publication::merged() const {
       const Release* const listed = list.find_same(release);
       const Release* const before = base_.find_same(release);
       if (listed == nullptr) {
-        if (before == nullptr && release.number > last_common) list.add(release);
+        // So were those in the gaps of the highest record, if it is far ahead of the base.
+        const bool is_in_gap = top_.newest() != nullptr && release.number < top_.newest()->number &&
+                               top_.find(release.number) == nullptr;
+        if (before == nullptr && release.number > last_common && !is_in_gap) list.add(release);
+      } else if (list.origin && other.origin && release.promotions != listed->promotions) {
+        if (release.promotions > listed->promotions && listed == list.newest()) list.force(release);
       } else if (before != nullptr ? before->state != release.state
                                    : listed->state != ReleaseState::kFailed) {
         if (release.state == ReleaseState::kFailed)
@@ -263,34 +435,54 @@ ReleaseList Publication::merged() const {
 Result<ReleaseList> Publication::changed(ReleaseList list) const {
   const Release* const subject = list.find_same(change_.release);
   if (adds_release()) {
-    if (const Release* failed = failed_ ? list.find_same(*failed_) : nullptr)
-      list.apply(failed->tag(), ReleaseEvent::kFailed);
-    if (subject == nullptr) list.add(change_.release);
+    for (const Release& one : failed_)
+      if (const Release* failed = list.find_same(one))
+        list.apply(failed->tag(), ReleaseEvent::kFailed);
+    if (subject != nullptr) return list;
+    if (list.origin > base_.origin.value_or(Rank())) return lost_race(config_.name);
+    Release added = change_.release;
+    if (change_.starts_over) {
+      if (const Release* last = list.newest();
+          last != nullptr && last->number < kMaxPlausibleRelease)
+        added.number = last->number + 1;
+      list = {0, {}, next_rank()};
+    }
+    list.add(std::move(added));
   } else if (change_.kind == Kind::kPromote) {
-    if (subject == nullptr ||
-        (subject != list.newest() && subject->state != ReleaseState::kPromoted))
+    if (subject != nullptr && subject == list.newest() &&
+        subject->promotions < change_.release.promotions) {
+      Release forced = change_.release;
+      forced.apply(ReleaseEvent::kForced);
+      list.force(forced);
+    }
+    if (subject == nullptr || subject->state != ReleaseState::kPromoted)
       return lost_race(config_.name);
-    list.apply(subject->tag(), ReleaseEvent::kForced);
-  } else if (change_.kind == Kind::kOutcome && subject != nullptr) {
+  } else if (change_.kind == Kind::kOutcome && subject != nullptr &&
+             subject->promotions == change_.release.promotions) {
     list.apply(subject->tag(), change_.outcome);
   }
   return list;
 }
 
+// An owner rejects a second record with the same number, so the next number makes the write a
+// compare-and-swap. If a later record may have been lost, the clock gives a number above it.
+Publication::Rank Publication::next_rank() const {
+  const bool continues = rank_ && rank_->first == config_.serial;
+  const std::uint64_t by_clock =
+      owners_are_steady_ ? 0 : static_cast<std::uint64_t>(unix_ms() / 1000);
+  return {config_.serial, std::max(continues ? rank_->second + 1 : 0, by_clock)};
+}
+
 void Publication::write(ReleaseList list) {
   list.confirmed_ms = unix_ms();
+  if (!list.origin) list.origin.emplace();
   list.shrink_to_fit();
-  // An owner rejects a second record with the same number, so the next number makes the write a
-  // compare-and-swap. If a later record may have been lost, the clock gives a number above it.
-  std::uint64_t number = rank_ ? rank_->second + 1 : 0;
-  if (!owners_are_steady_)
-    number = std::max(number, static_cast<std::uint64_t>(list.confirmed_ms / 1000));
   if (others_.size() < kMaxMergedRecords) others_.push_back(list);
-  rank_ = {config_.serial, number};
+  rank_ = next_rank();
   top_ = list;
   is_split_ = has_backed_off_ = false;
   poll_at_ = now_ + kReadBackDelay;
-  actions_.push_back(WriteRecord{number, std::move(list)});
+  actions_.push_back(WriteRecord{rank_->second, std::move(list)});
 }
 
 void Publication::after_read_back() {
@@ -299,8 +491,9 @@ void Publication::after_read_back() {
   ReleaseList wanted = outcome ? *outcome : merged();
   if (!is_split_ && wanted.releases == top_.releases) {
     if (!outcome) return finish(outcome.error());
-    Published published{top_, {}};
+    Published published{top_, {}, is_repeated_};
     if (const Release* release = top_.find_same(change_.release)) published.release = *release;
+    if (is_repeated_ && !published.release) return finish(lost_race(config_.name));
     return finish(std::move(published));
   }
   // Publishers that retry at the same moment would collide again.

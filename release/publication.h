@@ -1,6 +1,7 @@
 // Publication: makes one change to the release list of a name. It does no I/O.
 //
-//   read        poll the owners. After their restart, wait until the hosts can have come back
+//   read        poll the owners. After their restart, wait until the hosts can have come back.
+//               Fail if a host runs a release that the history lacks
 //   roll call   for a canary stage: sign the list again, and see which hosts respond
 //   commit      sign the changed list, and read it back until all owners agree
 //
@@ -30,19 +31,35 @@ inline constexpr int kMaxCommitAttempts = 10;
 // responded, or while a canary of an earlier attempt is missing.
 inline constexpr Duration kRollCallTimeout = std::chrono::seconds(3);
 inline constexpr Duration kLongRollCallTimeout = std::chrono::seconds(8);
+// Concurrent publishers fork the history until they have merged, which takes less than this.
+inline constexpr Duration kForkTimeout = std::chrono::seconds(5);
 
 struct ListChange {
   enum class Kind {
     kNone,      // only reads
     kPublish,   // adds `release`
-    kRollBack,  // adds the last good release again, with the note and stage of `release`
-    kPromote,   // forces the newest release
+    kRollBack,  // adds an earlier release again, with the note and stage of `release`
+    kPromote,   // forces the newest release, which must have the content of `release`, if set
     kConfirm,   // signs the list again
     kOutcome,   // applies `outcome` to `release`
   };
   Kind kind = Kind::kNone;
   Release release = {};
   ReleaseEvent outcome = ReleaseEvent::kPassed;
+  // Of kRollBack and kPromote. 0: the last good release, or the newest.
+  std::uint64_t target = 0;
+  bool starts_over = false;  // kPublish: drops the history, also on hosts that have another one
+  // Shares of the live hosts: of the canary stages after the first, and in place of
+  // Release::max_unavailable.
+  std::vector<std::uint16_t> wave_permilles = {};
+  std::uint16_t unavailable_permille = 0;
+  bool is_dry_run = false;  // ends before the first write, with the release that would be published
+
+  // Whether hosts would act on the earlier releases, so that a stale list could mislead them.
+  bool depends_on_history() const {
+    return kind == Kind::kRollBack || kind == Kind::kPromote ||
+           (kind == Kind::kPublish && release.canary && !starts_over);
+  }
 };
 
 struct PublicationConfig {
@@ -54,11 +71,15 @@ struct PublicationConfig {
   std::int64_t epoch_unix_ms = 0;
   // When this command first reached the owners, if that was in an earlier Publication.
   std::optional<Time> watching_since = std::nullopt;
+  bool has_own_record = false;  // this machine has published under the name before
 };
 
 struct Published {
   ReleaseList releases;
   std::optional<Release> release;  // that the change was about, as it is listed now
+  bool is_repeated = false;        // the history had this order already
+  // Of a dry run: followers may have the content on disk, even if no peer serves it.
+  bool may_be_on_hosts = false;
 };
 
 // Respond with on_report() for each report, then on_poll_end().
@@ -81,13 +102,15 @@ using PublicationAction = std::variant<PollOwners, WriteRecord, PublicationNotic
 
 class Publication {
  public:
-  using Rank = std::pair<std::uint64_t, std::uint64_t>;  // as SignedRecord::rank()
+  using Rank = RecordRank;
 
   Publication(PublicationConfig config, ListChange change, Random random, Time now);
 
   // Every record that an owner has sent, whatever its rank. The same one may come again.
   void on_record(Rank rank, const ReleaseList& releases);
-  void on_report(const HostReport& report, Time now) { fleet_.add(report, now); }
+  void on_report(const HostReport& report, Time now, const ReportLease& lease = tracker::Lease()) {
+    fleet_.add(report, now, lease);
+  }
   void on_poll_end(const OwnersPoll& poll, Time now);
 
   Time next_timeout() const { return poll_at_; }
@@ -100,8 +123,13 @@ class Publication {
   std::int64_t unix_ms() const;
   Duration time_to_settle(const OwnersPoll& poll) const;
   void after_read(const OwnersPoll& poll);
-  Status prepare();
+  bool may_be_on_hosts() const;
+  std::optional<Error> find_fork() const;
+  Status prepare(const OwnersPoll& poll);
+  Status prepare_promotion(const ReleaseList& list);
+  void set_limit();
   Status prepare_roll_back(const ReleaseList& list);
+  bool may_respond(const FleetView::Host& host) const;
   bool has_responded(const FleetView::Host& host) const;
   void continue_roll_call();
   void begin_commit();
@@ -109,6 +137,7 @@ class Publication {
   ReleaseList merged() const;
   Result<ReleaseList> changed(ReleaseList list) const;
   bool adds_release() const;
+  Rank next_rank() const;
   void write(ReleaseList list);
   void finish(Result<Published> result);
 
@@ -127,8 +156,10 @@ class Publication {
   ReleaseList base_;       // the list at the end of the step kRead
   std::optional<Rank> base_rank_;
   std::vector<ReleaseList> others_;  // of at least its rank
-  std::optional<Release> failed_;    // the release that this change marks as failed
-  bool owners_are_steady_ = false;   // all have been up since before the base was signed
+  std::vector<Release> failed_;      // the releases that this change marks as failed
+  bool is_repeated_ = false;
+  Time forked_at_ = kNever;
+  bool owners_are_steady_ = false;  // all have been up since before the base was signed
   int attempts_ = 0;
   bool has_backed_off_ = false;
   std::deque<PublicationAction> actions_;

@@ -4,8 +4,10 @@
 #include <utility>
 #include <variant>
 
+#include "absl/strings/str_cat.h"
 #include "net/lifetime.h"
 #include "net/log.h"
+#include "release/known_names.h"
 #include "release/name_poller.h"
 
 namespace p2p::release {
@@ -28,8 +30,9 @@ class Publisher::Job {
 
  private:
   PublicationConfig config() const {
-    return {publisher_.link_.name, publisher_.key_.appointment().serial, net::Loop::now(),
-            unix_time_ms(), publisher_.watching_since_};
+    return {publisher_.link_.name,      publisher_.key_.appointment().serial,
+            net::Loop::now(),           unix_time_ms(),
+            publisher_.watching_since_, publisher_.has_own_record_};
   }
 
   SessionRequest request() const {
@@ -40,7 +43,9 @@ class Publisher::Job {
 
   PollerEvents events() {
     return {[this](const VerifiedRecord& record) { on_record(record); },
-            [this](const HostReport& report) { core_.on_report(report, net::Loop::now()); },
+            [this](const HostReport& report, const ReportLease& lease) {
+              core_.on_report(report, net::Loop::now(), lease);
+            },
             [this](const Result<OwnersPoll>& poll) {
               if (!poll) return finish(poll.error());
               if (!publisher_.watching_since_) publisher_.watching_since_ = net::Loop::now();
@@ -49,12 +54,8 @@ class Publisher::Job {
             }};
   }
 
-  // An earlier key may have been stolen, so only the list that this machine signed is kept.
   void on_record(const VerifiedRecord& record) {
-    const bool is_of_earlier_key =
-        record.record.appointment.serial < publisher_.key_.appointment().serial;
-    core_.on_record(record.record.rank(),
-                    is_of_earlier_key ? publisher_.own_releases_ : record.releases);
+    core_.on_record(record.record.rank(), record.releases);
   }
 
   void drain() {
@@ -86,7 +87,8 @@ class Publisher::Job {
     for (const std::string& owner : poller_.status().lagging)
       net::log_warn(owner + " has not received the release yet; followers will pass it on");
     loop_.work(
-        [file = publisher_.record_file_, record = *poller_.known()] {
+        [file = publisher_.record_file_, record = *poller_.known(), link = publisher_.link_] {
+          remember_name(link);
           if (file) save_record(*file, record);
         },
         done);
@@ -109,21 +111,52 @@ Publisher::Publisher(PublisherKey key, NameLink link, OpenSession sessions, Dura
       timeout_(timeout) {}
 
 Result<Publisher> Publisher::open(PublisherKey key, NameOwners owners,
-                                  const std::optional<std::filesystem::path>& records) {
+                                  const std::optional<std::filesystem::path>& records,
+                                  ListChange change) {
   P2P_ASSIGN(OpenSession sessions, owners.sessions());
   Publisher publisher(std::move(key), owners.link(), std::move(sessions), owners.timeout());
+  const auto run = [&](const ListChange& step) -> Result<Published> {
+    std::optional<Result<Published>> ended;
+    const auto job = publisher.start(owners.loop().loop(), step,
+                                     [&](const Result<Published>& result) { ended = result; });
+    P2P_TRY(owners.loop().run_until(kNever, [&] { return ended.has_value(); }));
+    return *std::move(ended);
+  };
+  const std::string& name = owners.link().name;
+  std::optional<VerifiedRecord> own;
   if (records) {
     publisher.record_file_ = *records / (owners.link().key().swarm().hex() + ".word");
-    publisher.record_ = load_record(*publisher.record_file_, owners.link());
-    if (publisher.record_) publisher.own_releases_ = publisher.record_->releases;
+    own = load_record(*publisher.record_file_, owners.link());
   }
-  std::optional<Status> read;
-  auto job = publisher.start(owners.loop().loop(), {}, [&](const Result<Published>& result) {
-    read = result ? Status() : result.error();
-  });
-  P2P_TRY(owners.loop().run_until(kNever, [&] { return read.has_value(); }));
-  job.reset();
-  P2P_TRY(*read);
+  publisher.has_own_record_ = own.has_value();
+  // A session sends its record to the owners, so they are first read without this machine's.
+  if (own && !change.starts_over) {
+    P2P_TRY(run({}));
+    if (!publisher.record_ && !change.depends_on_history())
+      net::log_warn(absl::StrCat("no tracker, member or running host has the history of ", name,
+                                 "; continuing from this machine's copy. Hosts that return with a "
+                                 "later release will keep it, and report a fork"));
+    else if (!publisher.record_)
+      return Error{
+          ErrorCode::kUnreachable,
+          absl::StrCat(
+              "nothing was published: no tracker, member or running host has the history of ", name,
+              ", and this machine's copy may be stale. Wait for a host to return, run `p2p "
+              "publish ",
+              name, " --confirm` on the machine that published last, or publish with --start-over"),
+          Cause::kNotFound};
+  }
+  publisher.record_ = own;
+  change.is_dry_run = true;
+  P2P_ASSIGN(publisher.plan_, run(change));
+  if (const auto& found = publisher.record_;
+      found && !change.starts_over &&
+      found->record.appointment.serial < publisher.key_.appointment().serial &&
+      (!own || own->record != found->record))
+    net::log_warn(absl::StrCat(
+        "the history of ", name,
+        " continues with releases that another machine has signed with the previous key. "
+        "If that key was stolen, publish with --start-over to drop them"));
   return publisher;
 }
 

@@ -17,12 +17,16 @@ class Publisher {
   using OnDone = std::function<void(const Result<Published>&)>;
 
   // Reads the name's list from its owners and from `records`, the folder in which this machine
-  // keeps what it has signed. Blocks. kRefused if the root has appointed a newer key.
+  // keeps what it has signed. Blocks. Fails if `change` cannot be made; with kRefused if the root
+  // has appointed a newer key.
   static Result<Publisher> open(PublisherKey key, NameOwners owners,
-                                const std::optional<std::filesystem::path>& records);
+                                const std::optional<std::filesystem::path>& records,
+                                ListChange change);
 
   const NameLink& link() const { return link_; }
   const OpenSession& sessions() const { return sessions_; }
+  // The result of a dry run of the change.
+  const Published& plan() const { return plan_; }
   // As of open(), or of the last change.
   const ReleaseList& releases() const { return releases_; }
   const std::optional<VerifiedRecord>& record() const { return record_; }
@@ -40,7 +44,8 @@ class Publisher {
   OpenSession sessions_;
   Duration timeout_;
   std::optional<std::filesystem::path> record_file_;
-  ReleaseList own_releases_;  // that this machine signed last
+  bool has_own_record_ = false;
+  Published plan_;
   std::optional<VerifiedRecord> record_;
   ReleaseList releases_;
   std::optional<Time> watching_since_;

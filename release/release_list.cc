@@ -40,6 +40,9 @@ constexpr std::uint32_t kStageElements = 3;
 constexpr std::uint32_t kRolloutElements = 3;
 constexpr std::uint32_t kStateElements = 3;
 constexpr std::uint32_t kSelectionElements = 4;
+// Appended by version 0.3.
+constexpr std::uint32_t kOrderStateElements = 4;
+constexpr std::uint32_t kOrderRolloutElements = 4;
 constexpr std::uint64_t kMaxTime = std::uint64_t{1} << 40;
 constexpr std::int64_t kMsPerSecond = 1000;
 constexpr std::uint32_t kEndlessBake = UINT32_MAX;
@@ -52,8 +55,11 @@ const Release* find_last(const std::vector<Release>& releases, Predicate predica
 
 // Followers of 95243c0 take a release without a stage as promoted. So failed and superseded
 // releases get a stage that has no hosts, and that never passes if the release is the newest.
+// Versions before 0.3 would skip the waves, so for them the first stage never passes.
 CanaryStage stage_on_wire(const Release& release, bool is_newest) {
-  if (release.canary) return *release.canary;
+  if (const auto& stage = release.canary)
+    return {stage->permille, stage->zone,
+            stage->waves.empty() ? stage->bake_seconds : kEndlessBake};
   return {0, "", release.state == ReleaseState::kFailed && !is_newest ? 0 : kEndlessBake};
 }
 
@@ -71,14 +77,19 @@ std::int64_t time_offset(const Release& release, bool is_newest) {
 }
 
 void write_rollout(CanonicalWriter& writer, const ReleaseList& list) {
-  writer.array(kRolloutElements);
+  const bool has_orders = list.origin.has_value();
+  writer.array(kRolloutElements + has_orders * kOrderRolloutElements);
   writer.uint(static_cast<std::uint64_t>(list.confirmed_ms % kMsPerSecond));
   writer.array(static_cast<std::uint32_t>(list.releases.size()));
   for (const Release& release : list.releases) {
-    writer.array(kStateElements);
+    writer.array(kStateElements + has_orders * kOrderStateElements);
     writer.uint(static_cast<std::uint8_t>(release.state));
     writer.uint(release.nonce);
     writer.boolean(release.has_copies);
+    if (!has_orders) continue;
+    for (const std::uint32_t value : {release.promotions, release.hosts, release.max_unavailable})
+      writer.uint(value);
+    writer.uint(release.restores);
   }
   const Release* newest = list.newest();
   const CanaryStage stage = newest && newest->canary ? *newest->canary : CanaryStage();
@@ -87,6 +98,16 @@ void write_rollout(CanonicalWriter& writer, const ReleaseList& list) {
   for (const std::uint32_t rank : stage.listed) writer.uint(rank);
   for (const std::uint32_t value : {stage.rank_limit, stage.canaries, stage.hosts})
     writer.uint(value);
+  if (!has_orders) return;
+  writer.uint(list.origin->first);
+  writer.uint(list.origin->second);
+  writer.uint(stage.bake_seconds);
+  writer.array(static_cast<std::uint32_t>(stage.waves.size()));
+  for (const CanaryStage::Wave& wave : stage.waves) {
+    writer.array(2);
+    writer.uint(wave.rank_limit);
+    writer.uint(wave.hosts);
+  }
 }
 
 // Returns the number of elements beyond the known ones.
@@ -109,14 +130,19 @@ void read_selection(CanonicalReader& reader, CanaryStage& stage) {
 
 void read_rollout(CanonicalReader& reader, ReleaseList& list) {
   const std::uint32_t unknown = open_array(reader, kRolloutElements, "rollout");
+  const bool has_orders = unknown >= kOrderRolloutElements;
   list.confirmed_ms += static_cast<std::int64_t>(reader.uint(kMsPerSecond - 1, "milliseconds"));
   reader.tuple(static_cast<std::uint32_t>(list.releases.size()), "states");
   for (Release& release : list.releases) {
-    const std::uint32_t more = open_array(reader, kStateElements, "state");
+    const std::uint32_t more =
+        open_array(reader, kStateElements + has_orders * kOrderStateElements, "state");
     release.state = static_cast<ReleaseState>(
         reader.uint(static_cast<std::uint8_t>(ReleaseState::kSuperseded), "state"));
     release.nonce = static_cast<std::uint32_t>(reader.uint(UINT32_MAX, "nonce"));
     release.has_copies = reader.boolean("copies");
+    if (has_orders)
+      read_numbers(reader, "state", release.promotions, release.hosts, release.max_unavailable,
+                   release.restores);
     reader.skip(more, "state");
     if (release.canary.has_value() == (release.state == ReleaseState::kPromoted) ||
         (release.state == ReleaseState::kCanary && &release != list.newest()))
@@ -124,8 +150,18 @@ void read_rollout(CanonicalReader& reader, ReleaseList& list) {
   }
   CanaryStage unused;
   const bool has_stage = !list.releases.empty() && list.releases.back().canary;
-  read_selection(reader, has_stage ? *list.releases.back().canary : unused);
-  reader.skip(unknown, "rollout");
+  CanaryStage& stage = has_stage ? *list.releases.back().canary : unused;
+  read_selection(reader, stage);
+  if (has_orders) {
+    RecordRank& origin = list.origin.emplace();
+    read_numbers(reader, "rollout", origin.first, origin.second, stage.bake_seconds);
+    stage.waves.resize(reader.array(kMaxCanaryStages - 1, "waves"));
+    for (CanaryStage::Wave& wave : stage.waves) {
+      reader.tuple(2, "wave");
+      read_numbers(reader, "wave", wave.rank_limit, wave.hosts);
+    }
+  }
+  reader.skip(unknown - has_orders * kOrderRolloutElements, "rollout");
 }
 
 void read_release(CanonicalReader& reader, Release& release) {
@@ -171,7 +207,8 @@ void CanaryStage::draw(const std::vector<HostReport>& live, const ContentId& con
   for (const HostReport& host : live) {
     const bool is_previous = std::ranges::count(previous, host.host.rank()) > 0;
     if (!host.is_legacy())
-      order.emplace_back(is_previous ? 0 : UINT32_MAX - host.last_canary, host.host.rank());
+      order.emplace_back(is_previous ? 0 : UINT32_MAX - 2 * host.last_canary - !host.is_newcomer,
+                         host.host.rank());
   }
   if (order.empty()) {
     if (!live.empty())
@@ -189,6 +226,32 @@ void CanaryStage::draw(const std::vector<HostReport>& live, const ContentId& con
   // Ranks never change, so this selection is sticky too.
   std::ranges::sort(order, {}, &std::pair<std::uint32_t, std::uint32_t>::second);
   rank_limit = canaries < order.size() ? order[canaries].second : UINT32_MAX;
+}
+
+std::uint8_t CanaryStage::stage_of(const HostId& host, const ContentId& content,
+                                   const std::string& host_zone) const {
+  if (includes(host, content, host_zone)) return 0;
+  for (std::uint8_t stage = 1; stage < stages(); ++stage)
+    if (host.rank() < waves[stage - 1].rank_limit) return stage;
+  return kFleetStage;
+}
+
+void CanaryStage::draw_waves(const std::vector<HostReport>& live, const ContentId& content,
+                             const std::vector<std::uint16_t>& permilles) {
+  std::vector<std::uint32_t> ranks;
+  for (const HostReport& host : live)
+    if (host.outcome && !includes(host.host, content, host.zone == zone_hash(zone) ? zone : ""))
+      ranks.push_back(host.host.rank());
+  std::ranges::sort(ranks);
+  std::size_t taken = 0;
+  for (const std::uint16_t share : permilles) {
+    if (live.empty()) waves.push_back({UINT32_MAX / 1000 * share, 0});
+    const std::size_t wanted = std::max<std::size_t>(share_of(live.size(), share), canaries);
+    const std::size_t end = std::min(wanted - canaries, ranks.size());
+    if (end <= taken) continue;
+    waves.push_back({ranks[end - 1] + 1, static_cast<std::uint32_t>(end - taken)});
+    taken = end;
+  }
 }
 
 void Release::apply(ReleaseEvent event) {
@@ -233,15 +296,25 @@ bool ReleaseList::is_needed(const Release& listed) const {
 void ReleaseList::apply(ReleaseTag tag, ReleaseEvent event) {
   const auto found = std::ranges::find(releases, tag, &Release::tag);
   if (found == releases.end()) return;
-  if (event == ReleaseEvent::kFailed && found->state == ReleaseState::kPromoted)
+  if (event == ReleaseEvent::kFailed && found->state == ReleaseState::kPromoted &&
+      found->max_unavailable == 0)
     for (auto earlier = releases.begin(); earlier != found; ++earlier)
       if (earlier->content == found->content) earlier->apply(event);
   found->apply(event);
 }
 
+void ReleaseList::force(const Release& promoted) {
+  Release& release = releases.back();
+  release.apply(promoted.state == ReleaseState::kFailed ? ReleaseEvent::kFailed
+                                                        : ReleaseEvent::kForced);
+  release.promotions = promoted.promotions;
+  release.max_unavailable = promoted.max_unavailable;
+}
+
 void ReleaseList::add(Release release) {
   if (!releases.empty()) releases.back().apply(ReleaseEvent::kReplaced);
-  release.number = releases.empty() ? 1 : releases.back().number + 1;
+  release.number =
+      releases.empty() ? std::max<std::uint64_t>(release.number, 1) : releases.back().number + 1;
   if (const Release* same = find_content(release.content)) release.has_copies |= same->has_copies;
   if (release.canary) release.state = ReleaseState::kCanary;
   releases.push_back(std::move(release));
@@ -264,11 +337,7 @@ void ReleaseList::shrink_to_fit() {
   }
 }
 
-// Canonical msgpack: [confirmed, [[number, time, content, secret or empty, note, content name]...],
-// rollout]. A release that is not promoted also has [permille, zone, seconds]. `rollout` is
-// [milliseconds of confirmed, [[state, nonce, copies]...], [[canary...], rank limit, canaries,
-// hosts]], and is missing from lists of 95243c0. Later versions may append elements to all but the
-// stage.
+// docs/protocol.md specifies the encoding, under "Names".
 Bytes ReleaseList::encode() const {
   Bytes bytes;
   CanonicalWriter writer(bytes, kUsualListBytes);
@@ -300,6 +369,7 @@ Bytes ReleaseList::encode() const {
 Result<ReleaseList> ReleaseList::decode(ByteView bytes) {
   CanonicalReader reader(bytes);
   ReleaseList list;
+  list.origin.reset();
   const std::uint32_t more = open_array(reader, kListElements, "releases");
   list.confirmed_ms = static_cast<std::int64_t>(reader.uint(kMaxTime, "confirmed")) * kMsPerSecond;
   list.releases.resize(reader.array(kMaxReleases, "releases"));

@@ -33,16 +33,35 @@ struct CanaryStage {
   std::uint32_t rank_limit = 0;            // hosts with a lower rank are canaries too
   std::uint32_t canaries = 0, hosts = 0;   // how many were alive at the draw
 
+  // A further canary stage: the hosts below the rank that no earlier stage has.
+  struct Wave {
+    std::uint32_t rank_limit = 0, hosts = 0;
+    bool operator==(const Wave&) const = default;
+  };
+  std::vector<Wave> waves = {};
+
+  std::uint8_t stages() const { return static_cast<std::uint8_t>(1 + waves.size()); }
+  std::uint32_t drawn(std::uint8_t stage) const {
+    return stage == 0 ? canaries : waves[stage - 1].hosts;
+  }
+  // kFleetStage for a host that is no canary.
+  std::uint8_t stage_of(const HostId& host, const ContentId& content,
+                        const std::string& host_zone) const;
+
   // No host was alive at the draw, so the first host that finds no canary takes that role.
   // Followers of 95243c0 draw by `permille`.
   bool needs_volunteer() const { return zone.empty() && hosts == 0 && canaries == 1; }
   bool includes(const HostId& host, const ContentId& content, const std::string& host_zone) const;
   // Turns the requested zone, or the share in `permille`, into a selection among the `live` hosts.
   // A share has at least one host, and prefers those that earlier attempts may have broken:
-  // those that `previous` lists, then the latest canaries. Followers of 95243c0 cannot be named,
-  // so they are drawn only if there are no others.
+  // those that `previous` lists, then the latest canaries, and newcomers last. Followers of 95243c0
+  // cannot be named, so they are drawn only if there are no others.
   void draw(const std::vector<HostReport>& live, const ContentId& content,
             const std::vector<std::uint32_t>& previous);
+  // After draw(): adds a wave for each of the rising shares, which include the earlier stages. A
+  // share that adds no live host is skipped.
+  void draw_waves(const std::vector<HostReport>& live, const ContentId& content,
+                  const std::vector<std::uint16_t>& permilles);
   bool operator==(const CanaryStage&) const = default;
 };
 
@@ -116,9 +135,17 @@ struct Release {
   // Identifies the command that published it, whatever number it gets. 0 from 95243c0.
   std::uint32_t nonce = 0;
   bool has_copies = false;  // a publisher has requested replicas of the content
+  // A publisher before version 0.3 resets the following fields.
+  std::uint32_t promotions = 0;       // by an operator; each overrides the failures before it
+  std::uint32_t hosts = 0;            // that were alive when it was published
+  std::uint32_t max_unavailable = 0;  // 0: no limit
+  std::uint64_t restores = 0;         // the release that a rollback has published again
 
   void apply(ReleaseEvent event);
   ReleaseTag tag() const;
+  // Names the release from one promotion to the next.
+  ReleaseTag attempt() const { return tag() + promotions; }
+  bool has_waves() const { return max_unavailable > 0 || (canary && !canary->waves.empty()); }
   bool is_same_as(const Release& other) const;
   Link link(const NameLink& name) const {
     return {content, name.trackers, {}, secret, name.members};
@@ -129,6 +156,9 @@ struct Release {
 struct ReleaseList {
   std::int64_t confirmed_ms = 0;  // when the publisher last signed the list; Unix time
   std::vector<Release> releases;
+  // The record with which an operator has last started the history over. None if a version before
+  // 0.3 has signed the list.
+  std::optional<RecordRank> origin = RecordRank();
 
   // These return null if there is no such release.
   const Release* newest() const { return releases.empty() ? nullptr : &releases.back(); }
@@ -142,10 +172,13 @@ struct ReleaseList {
   bool is_needed(const Release& listed) const;
 
   // Applies the event to the release with this tag, if it is listed. If a promoted release fails,
-  // so do the earlier ones with the same content.
+  // so do the earlier ones with the same content, unless a limit has halted it after a few hosts.
   void apply(ReleaseTag tag, ReleaseEvent event);
-  // Appends the release with the next number. Drops the oldest ones that no longer fit, but not the
-  // last two good ones: the later of them may still turn out to be bad.
+  // Gives the newest release the state and the limit that it has after an operator's promotion.
+  void force(const Release& promoted);
+  // Appends the release with the next number, or to an empty list with its own. Drops the oldest
+  // ones that no longer fit, but not the last two good ones: the later of them may still turn out
+  // to be bad.
   void add(Release release);
 
   Bytes encode() const;

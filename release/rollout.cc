@@ -1,21 +1,31 @@
 #include "release/rollout.h"
 
 #include <algorithm>
+#include <tuple>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
 
 namespace p2p {
+namespace {
 
-Duration canary_poll_interval(const CanaryStage& stage) {
-  const Duration wait = Duration(std::chrono::seconds(stage.bake_seconds)) / kCanaryPolls;
-  return std::clamp(wait, kMinCanaryPoll, kMaxCanaryPoll);
-}
+using TurnState = tracker::Turn::State;
 
-HostRollout::HostRollout(RolloutConfig config, HostMemory memory, std::optional<ContentId> current)
-    : config_(std::move(config)), memory_(std::move(memory)), current_(current) {
-  if (std::exchange(memory_.machine, config_.host.machine) != config_.host.machine)
-    memory_.canary_tag = 0;
+// Unlike Release::attempt(), it stays when concurrent publishers renumber the release.
+std::uint32_t turn_id(const Release& release) { return release.nonce + release.promotions; }
+
+}  // namespace
+
+HostRollout::HostRollout(RolloutConfig config, HostMemory stored, std::optional<ContentId> current)
+    : config_(std::move(config)), orders_(std::move(stored), config_.rolls_back) {
+  HostMemory& memory = orders_.memory();
+  if (const std::uint32_t before = std::exchange(memory.machine, config_.host.machine);
+      before != memory.machine) {
+    memory.canary_number = memory.canary_tag = 0;
+    memory.turn = TurnState::kNone;
+    memory.is_newcomer = before != 0 || !current;
+  }
+  orders_.set_current(current);
   // A host that has no release yet reports too, so that it can be drawn for the first one.
   report();
 }
@@ -29,206 +39,228 @@ void HostRollout::advance(Time now) {
 // ---- which release ----
 
 bool HostRollout::is_canary() const {
-  return releases_.newest() != nullptr && releases_.newest()->tag() == memory_.canary_tag;
+  return watch_ && orders_.newest()->tag() == orders_.memory().canary_tag;
 }
 
-bool HostRollout::is_baking() const { return is_canary() && releases_.newest()->canary; }
-
-bool HostRollout::has_rejected(const Release& release) const {
-  return std::ranges::count(memory_.rejected, release.tag()) > 0;
+bool HostRollout::is_baking() const {
+  return is_canary() && orders_.newest()->canary &&
+         orders_.memory().canary_stage == watch_->outcome().stage;
 }
 
 bool HostRollout::is_target(const Release& release) const {
   return target_ && target_->tag() == release.tag();
 }
 
-// This host's own last good release, if the record has lost it and it is later than `good`.
-const Release* HostRollout::or_lost_release(const Release* good) const {
-  if (releases_.releases.empty() || releases_.releases.front().number != 0) return good;
-  const Release& lost = releases_.releases.front();
-  return good == nullptr || lost.time > good->time ? &lost : good;
+void HostRollout::become_canary(std::uint8_t stage) {
+  HostMemory& memory = orders_.memory();
+  if (stage == 0) memory.canary_number = orders_.newest()->number;
+  memory.canary_tag = orders_.newest()->tag();
+  memory.canary_stage = stage;
 }
 
-const Release* HostRollout::rollback_target(const Release& from) const {
-  const auto& all = releases_.releases;
-  const auto found = std::find_if(all.rbegin(), all.rend(), [&](const Release& one) {
-    return one.state == ReleaseState::kPromoted && one.content != from.content &&
-           !has_rejected(one);
-  });
-  return or_lost_release(found == all.rend() ? nullptr : &*found);
+// A follower of 95243c0 that was no canary has installed the release only after its stage passed.
+void HostRollout::adopt_legacy_folder() {
+  const Release& newest = *orders_.newest();
+  if (!newest.canary || orders_.current() != newest.content ||
+      std::ranges::count(orders_.releases().releases, newest.content, &Release::content) > 1)
+    config_.legacy_uptime.reset();
+  else if (newest.canary->includes({config_.host.key, 0}, newest.content, config_.zone))
+    become_canary(0);
+  else
+    orders_.on_passed(newest.tag());
 }
 
-const Release* HostRollout::choose_target() const {
-  const Release* const newest = releases_.newest();
-  const bool is_suspect = vetting_ != Vetting::kDone && newest->state == ReleaseState::kPromoted;
-  if (is_suspect && vetting_ == Vetting::kPending) return target_ ? &*target_ : nullptr;
-  const Release* const good =
-      or_lost_release(is_suspect ? releases_.last_good(newest->content) : releases_.last_good());
-  const Release* const own = current_ ? releases_.find_content(*current_) : nullptr;
-  const Release* chosen = good;
-  if (is_baking()) {
-    chosen = newest;
-  } else if (own != nullptr && own->state != ReleaseState::kPromoted &&
-             (good == nullptr || own->number > good->number)) {
-    // The host is ahead of the last good release. It is not downgraded unless it was asked to, or
-    // unless it was a canary, and another release or other hosts have taken that place.
-    const bool was_replaced =
-        own->number <= memory_.canary_number && (own != newest || !is_canary());
-    const bool leaves = was_replaced || (config_.rolls_back && own->state != ReleaseState::kCanary);
-    if (!leaves || good == nullptr) chosen = own;
-  }
-  if (chosen == nullptr || !config_.rolls_back || !has_rejected(*chosen)) return chosen;
-  const Release* const earlier = rollback_target(*chosen);
-  return earlier != nullptr ? earlier : chosen;
-}
-
-// A publisher that met no host may have continued from an old record, or from none. This host's own
-// last good release is then listed as release 0, so that it is not downgraded and can roll back.
-void HostRollout::adopt(const ReleaseList& releases, bool is_new_key) {
-  const Release* const good = or_lost_release(releases_.last_good());
-  if (is_new_key) {
-    memory_.last_good.reset();
-  } else if (good != nullptr && current_ == good->content && !has_rejected(*good) &&
-             current_ != releases.newest()->content) {
-    memory_.last_good = current_;
-    memory_.last_good_time = good->time;
-  }
-  releases_ = releases;
-  releases_.apply(memory_.passed, ReleaseEvent::kPassed);
-  const Release* const earlier = releases_.last_good(releases.newest()->content);
-  if (!memory_.last_good || releases_.find_content(*memory_.last_good) != nullptr ||
-      (earlier != nullptr && earlier->time >= memory_.last_good_time))
-    return;
-  Release& lost = *releases_.releases.emplace(releases_.releases.begin());
-  lost.content = *memory_.last_good;
-  lost.time = memory_.last_good_time;
-  if (current_ == lost.content && or_lost_release(releases_.last_good()) == &lost)
-    actions_.push_back(RolloutNews{RolloutNews::Kind::kStaying, lost,
-                                   "it runs a later good release than the name's history lists"});
-}
-
-void HostRollout::become_canary() {
-  memory_.canary_number = releases_.newest()->number;
-  memory_.canary_tag = releases_.newest()->tag();
-}
-
-void HostRollout::note_role() {
-  const Release& newest = *releases_.newest();
-  if (newest.canary && newest.canary->includes(config_.host, newest.content, config_.zone)) {
-    become_canary();
-  } else if (memory_.canary_number > newest.number) {
-    memory_.canary_number = 0;  // the name's history has begun anew
-  }
-}
-
-void HostRollout::on_releases(const ReleaseList& releases, Time now, bool is_new_key) {
+void HostRollout::on_releases(RecordRank rank, const ReleaseList& releases, Time now) {
   advance(now);
-  const Release* const newest = releases.newest();
   // Every record gets a new report, which tells a publisher that this host is alive.
-  if (newest == nullptr) return report();
-  const bool is_first = releases_.newest() == nullptr;
-  if (is_first || releases_.newest()->tag() != newest->tag()) {
-    actions_.push_back(RolloutNews{RolloutNews::Kind::kNewRelease, *newest});
-    fleet_ = FleetView(FleetView::Scope::kCanaries);
-    wait_reason_.clear();
-    poll_at_ = vetting_ends_at_ = volunteer_at_ = stage_failed_at_ = kNever;
-    vetting_ = is_first && current_ != newest->content ? Vetting::kPending : Vetting::kDone;
-  } else if (newest->state == ReleaseState::kPromoted &&
-             (is_unsigned_ || releases_.newest()->state != ReleaseState::kPromoted)) {
-    // An operator may have promoted it because a failure was a false alarm.
-    const bool has_failed = std::erase(memory_.rejected, newest->tag()) > 0;
-    if (is_target(*newest) && (has_failed || phase_ == Phase::kFailed)) target_.reset();
+  heartbeat_at_ = now;
+  const Release* const listed = releases.newest();
+  if (listed == nullptr) return report();
+  HostMemory& memory = orders_.memory();
+  const bool is_new = !watch_ || orders_.newest()->tag() != listed->tag();
+  if (is_new) actions_.push_back(RolloutNews{RolloutNews::Kind::kNewRelease, *listed});
+  // The publisher of the next release may not have heard of the failure.
+  if (is_new && watch_ && watch_->is_halted() && memory.outcome.needed > 0)
+    orders_.on_failed(*orders_.newest());
+  // An operator has promoted it, so a failure was a false alarm.
+  const bool is_forced =
+      listed->state == ReleaseState::kPromoted &&
+      (releases.origin
+           ? listed->promotions > 0 && memory.outcome.attempt != listed->attempt()
+           : !is_new && (is_unsigned_ || orders_.newest()->state != ReleaseState::kPromoted));
+  if (is_forced) {
+    const bool has_failed = std::erase(memory.rejected, listed->tag()) > 0;
+    if (is_target(*listed) && (has_failed || phase_ == Phase::kFailed)) target_.reset();
   }
-  adopt(releases, is_new_key);
-  note_role();
-  is_unsigned_ = newest->canary && !releases_.newest()->canary;
-  fleet_size_ = newest->canary ? newest->canary->hosts : 0;
-  schedule_poll(is_first);
-  follow_target();
-  if (newest->state == ReleaseState::kFailed && !is_target(*newest)) {
-    wait_reason_ = "the release has failed";
-    if (current_ != newest->content)
-      actions_.push_back(RolloutNews{RolloutNews::Kind::kStaying, *newest, wait_reason_});
+  orders_.adopt(rank, releases);
+  // A host that fails on a good release says nothing about the next one, and must not halt it.
+  if (const Release* own = is_new && target_ ? orders_.releases().find_same(*target_) : nullptr;
+      own != nullptr && own->state == ReleaseState::kPromoted && phase_ == Phase::kFailed &&
+      orders_.current() == own->content) {
+    memory.is_newcomer = true;
+    if (memory.turn != TurnState::kNone) memory.turn = TurnState::kFailed;
   }
+  is_unsigned_ = listed->canary.has_value();
+  if (!watch_ && config_.legacy_uptime) adopt_legacy_folder();
+  const Release& newest = *orders_.newest();
+  if (watch_ && watch_->outcome().attempt == newest.attempt()) {
+    watch_->update(newest, now);
+  } else {
+    const bool is_late = (!watch_ || watch_->is_vetting()) && orders_.current() != newest.content &&
+                         orders_.releases().last_good(newest.content) != nullptr;
+    watch_.emplace(config_.host, newest, memory.outcome, is_late, memory.canary_number != 0, now);
+    polled_ = FleetView::Scope::kStatus;
+    prefetch_at_ = now;
+    prefetch_retry_.reset();
+  }
+  reconsider();
+}
+
+void HostRollout::reconsider() {
+  HostMemory& memory = orders_.memory();
+  memory.outcome = watch_->outcome();
+  for (const Release& release : orders_.releases().releases)
+    if (next_state(release.state, ReleaseEvent::kPassed) != release.state &&
+        watch_->has_passed(release))
+      orders_.on_passed(release.tag());
+  const Release& newest = *orders_.newest();
+  const Release* const good = orders_.releases().last_good();
+  if (!orders_.is_forked() && (memory.canary_number > newest.number ||
+                               (good != nullptr && good->number >= memory.canary_number)))
+    memory.canary_number = 0;
+  if (newest.canary && !is_canary() && !orders_.is_forked()) {
+    const std::uint8_t stage = newest.canary->stage_of(config_.host, newest.content, config_.zone);
+    if (stage <= memory.outcome.stage || watch_->needs_volunteer())
+      become_canary(std::min(stage, memory.outcome.stage));
+  }
+
+  follow_orders();
+
+  std::string reason = watch_->text();
+  auto kind = watch_->has_failed() ? RolloutNews::Kind::kStaying : RolloutNews::Kind::kWaiting;
+  if (orders_.is_forked()) {
+    kind = RolloutNews::Kind::kStaying;
+    reason = absl::StrCat("the name's history has forked, and lacks this host's release ",
+                          memory.installed->number);
+  } else if (gate_.serial() != 0) {
+    kind = RolloutNews::Kind::kQueued;
+    reason = gate_.why();
+  } else if (is_target(newest) || orders_.has_rejected(newest)) {
+    reason.clear();
+  }
+  if (std::exchange(wait_reason_, reason) != reason && !reason.empty())
+    actions_.push_back(RolloutNews{kind, newest, reason});
   report();
 }
 
-void HostRollout::schedule_poll(bool is_first) {
-  const Release& newest = *releases_.newest();
-  if (is_canary() || releases_.last_good(newest.content) == nullptr) vetting_ = Vetting::kDone;
-  if (newest.canary) {
-    // All hosts learn of a release at once, so their polls are staggered.
-    const Duration offset =
-        canary_poll_interval(*newest.canary) * (config_.host.rank() % 256) / 256;
-    if (poll_at_ == kNever)
-      poll_at_ = now_ + kFirstCanaryPoll + (is_first ? Duration::zero() : offset);
-    if (!newest.canary->needs_volunteer() || volunteer_at_ != kNever) return;
-    // A canary of an earlier attempt is quicker than all others.
-    const Duration delay = kMaxVolunteerDelay * (64 + config_.host.rank() % 256) / 320;
-    volunteer_at_ = now_ + (memory_.canary_number != 0 ? Duration::zero() : delay);
-    poll_at_ = std::min(poll_at_, volunteer_at_);
-  } else if (vetting_ == Vetting::kDone || newest.state != ReleaseState::kPromoted) {
-    vetting_ = Vetting::kDone;
-    poll_at_ = vetting_ends_at_ = kNever;
-    wait_reason_.clear();
-  } else if (vetting_ == Vetting::kPending && vetting_ends_at_ == kNever) {
-    poll_at_ = now_;
-    vetting_ends_at_ = now_ + kVettingTimeout;
-  }
+void HostRollout::follow_orders() {
+  using enum HostOrders::Newest;
+  const Release& newest = *orders_.newest();
+  const bool is_due = newest.canary ? is_canary() : newest.state == ReleaseState::kPromoted;
+  if (is_due && watch_->is_vetting()) return;
+  // A host that has the bytes risks nothing, and any release is better than none.
+  const bool has_choice = orders_.current() ? orders_.current() != newest.content
+                                            : orders_.fallback(newest).has_value();
+  const bool is_starting = target_ && phase_ == Phase::kStarting;
+  const bool is_halted = watch_->is_halted() && has_choice && !(is_starting && is_target(newest));
+  const auto chosen = orders_.choose(!is_due ? kNotDue : is_halted ? kHalted : kDue);
+  // Otherwise all hosts that are just starting a release would skip the queue for the next one.
+  if (is_starting && chosen && !is_target(*chosen) && chosen->max_unavailable > 0 &&
+      now_ < switched_at_ + kHostSilence)
+    return;
+  set_target(chosen);
+  pass_gate();
 }
 
-void HostRollout::end_vetting(bool has_failed) {
-  const Vetting before = std::exchange(vetting_, has_failed ? Vetting::kFailed : Vetting::kDone);
-  vetting_ends_at_ = kNever;
-  if (vetting_ == before) return;
-  if (has_failed) {
-    wait_reason_ = "the newest release fails on most hosts";
-    actions_.push_back(RolloutNews{RolloutNews::Kind::kStaying, *releases_.newest(), wait_reason_});
+void HostRollout::set_target(const std::optional<Release>& chosen) {
+  std::vector<ContentId> contents;
+  if (chosen) {
+    if (const Release* good = orders_.releases().last_good(chosen->content))
+      contents.push_back(good->content);
+    if (const auto earlier = orders_.fallback(*chosen)) contents.push_back(earlier->content);
+    // The history has started over, so only this host knows its last good release.
+    if (contents.empty() && orders_.current()) contents.push_back(*orders_.current());
+    if (std::exchange(retained_, contents) != contents)
+      actions_.push_back(RetainReleases{contents});
   }
-  schedule_poll(false);
-  follow_target();
-  report();
-}
-
-void HostRollout::follow_target() {
-  if (const Release* good = releases_.last_good(); good && good->number >= memory_.canary_number)
-    memory_.canary_number = 0;
-  const Release* const chosen = choose_target();
-  if (chosen != nullptr ? is_target(*chosen) : !target_) return retain();
-  save_memory();
+  const bool is_same = chosen ? is_target(*chosen) : !target_;
+  const std::optional<Release> before = std::exchange(target_, chosen);
+  if (is_same) return;
+  if (before && chosen && chosen->number < before->number && orders_.current() == before->content)
+    actions_.push_back(RolloutNews{RolloutNews::Kind::kRollingBack, *chosen});
+  if (before) config_.legacy_uptime.reset();
   retry_.reset();
   all_failed_checks_ = 0;
   retry_at_ = check_at_ = kNever;
   phase_ = Phase::kFetching;
   healthy_from_.reset();
-  if (chosen == nullptr) {
-    target_.reset();
-    actions_.emplace_back(CancelInstall{});
-    return;
-  }
-  if (target_ && chosen->number < target_->number && current_ == target_->content)
-    actions_.push_back(RolloutNews{RolloutNews::Kind::kRollingBack, *chosen});
-  target_ = *chosen;
-  retain();
-  actions_.push_back(InstallRelease{*target_});
+  install();
 }
 
-void HostRollout::retain() {
+void HostRollout::install() {
+  gate_.leave();
+  prefetch_at_ = now_;
+  if (!target_) return actions_.push_back(CancelInstall{});
+  const HostMemory& memory = orders_.memory();
+  const bool is_installed = memory.installed && memory.installed->content == target_->content;
+  if (is_installed && orders_.current() == target_->content) orders_.on_switch(*target_);
+  if (is_installed && memory.turn == TurnState::kSwitching && !orders_.has_rolled_back())
+    orders_.memory().turn_attempt = turn_id(*target_);
+  save_memory();
+  actions_.push_back(InstallRelease{*target_, is_installed ? memory.previous : memory.installed});
+}
+
+bool HostRollout::may_prefetch() const {
+  const Release* const newest = orders_.newest();
+  return newest != nullptr && newest->canary && newest->has_waves() && !is_canary() &&
+         (!target_ || phase_ == Phase::kHealthy) && orders_.current() != newest->content &&
+         !watch_->is_halted() && !orders_.is_forked();
+}
+
+void HostRollout::on_prefetched(bool has_succeeded, Time now) {
+  if (!has_succeeded) prefetch_at_ = now + prefetch_retry_.next();
+}
+
+void HostRollout::on_staged(Time now) {
+  advance(now);
   if (!target_) return;
-  std::vector<ContentId> contents;
-  for (const Release* good : {releases_.last_good(target_->content), rollback_target(*target_)})
-    if (good != nullptr) contents.push_back(good->content);
-  if (std::exchange(retained_, contents) != contents)
-    actions_.push_back(RetainReleases{std::move(contents)});
+  phase_ = Phase::kFetching;
+  gate_.enter(turn_limit(), now);
+  reconsider();
+}
+
+// A host that serves nothing, rolls back, or is still down from its last turn takes nothing away by
+// its switch. So the hosts that a release has broken are the first to get the next one.
+std::uint32_t HostRollout::turn_limit() const {
+  const bool is_down = !is_serving() || orders_.memory().turn == TurnState::kSwitching;
+  return is_down || orders_.is_rollback(*target_) ? 0 : target_->max_unavailable;
+}
+
+void HostRollout::pass_gate() {
+  if (gate_.state() == SwitchGate::State::kIdle) return;
+  if (gate_.limit() != turn_limit()) gate_.enter(turn_limit(), now_);
+  const bool is_rollback = orders_.is_rollback(*target_);
+  if (gate_.state() != SwitchGate::State::kOpen && !is_rollback) return;
+  HostMemory& memory = orders_.memory();
+  orders_.on_switch(*target_);
+  if (!is_rollback && is_serving()) {
+    memory.turn = TurnState::kSwitching;
+    memory.turn_attempt = turn_id(*target_);
+  }
+  gate_.leave();
+  phase_ = Phase::kStarting;
+  switched_at_ = now_;
+  save_memory();
+  actions_.emplace_back(SwitchRelease{});
 }
 
 bool HostRollout::on_current_lost(Time now) {
   advance(now);
-  if (releases_.newest() == nullptr || !std::exchange(current_, std::nullopt)) return false;
+  if (!watch_ || !orders_.current()) return false;
+  orders_.set_current(std::nullopt);
   target_.reset();
   retry_at_ = check_at_ = kNever;
-  follow_target();
-  report();
+  reconsider();
   return true;
 }
 
@@ -237,16 +269,17 @@ bool HostRollout::on_current_lost(Time now) {
 void HostRollout::on_switched(Time now) {
   advance(now);
   if (!target_) return;
-  current_ = target_->content;
-  if (phase_ != Phase::kFetching) return;
-  phase_ = Phase::kStarting;
+  orders_.on_switch(*target_);
+  orders_.set_current(target_->content);
+  if (phase_ == Phase::kFetching) phase_ = Phase::kStarting;
   report();
 }
 
 void HostRollout::on_installed(const std::optional<Failure>& failure, bool is_current, Time now) {
   advance(now);
   if (!target_) return;
-  if (is_current) current_ = target_->content;
+  if (is_current) orders_.on_switch(*target_);
+  orders_.set_current(is_current ? target_->content : orders_.current());
   failed_checks_ = 0;
   if (failure) {
     retry_at_ = now + retry_.current();
@@ -257,17 +290,16 @@ void HostRollout::on_installed(const std::optional<Failure>& failure, bool is_cu
   } else {
     become_healthy();
   }
-  report();
+  reconsider();
 }
 
 void HostRollout::on_checked(const std::optional<Failure>& failure, Time now) {
   advance(now);
   if (!target_ || !config_.check_interval) return;
-  const Phase before = phase_;
-  const bool was_baked = is_baking() && healthy_from_ && healthy_until_ >= bake_end();
   check_at_ = now + *config_.check_interval;
   if (failure) {
     healthy_from_.reset();
+    config_.legacy_uptime.reset();
     failure_ = *failure;
     ++all_failed_checks_;
     if (++failed_checks_ == kFailedChecks) fail(*failure, true, std::nullopt);
@@ -276,124 +308,117 @@ void HostRollout::on_checked(const std::optional<Failure>& failure, Time now) {
     become_healthy();
     if (bake_end() > now) check_at_ = std::min(check_at_, bake_end());
   }
-  const bool is_baked = is_baking() && healthy_from_ && healthy_until_ >= bake_end();
-  if (phase_ != before || is_baked != was_baked) report();
-  save_memory();
+  reconsider();
 }
 
 void HostRollout::become_healthy() {
-  if (!healthy_from_) healthy_from_ = now_;
+  HostMemory& memory = orders_.memory();
+  const bool was_baked = healthy_until_ >= bake_end();
+  if (!healthy_from_)
+    healthy_from_ = now_ - std::exchange(config_.legacy_uptime, {}).value_or(Duration());
   healthy_until_ = now_;
-  std::erase(memory_.rejected, target_->tag());
-  const Release* const listed = releases_.find(target_->number);
-  if (now_ - *healthy_from_ >= kProbation && listed && listed->state == ReleaseState::kPromoted)
-    memory_.proven = target_->tag();
+  if (!was_baked && now_ >= bake_end()) {
+    heartbeat_at_ = now_;
+    watch_->poll_soon(now_);
+  }
+  memory.is_newcomer = false;
+  std::erase(memory.rejected, target_->tag());
+  // A host that has rolled back keeps its turn, or the release would go through the whole fleet.
+  if (memory.turn != TurnState::kNone)
+    memory.turn = memory.turn_attempt == turn_id(*target_) ? TurnState::kNone : TurnState::kFailed;
+  if (now_ - *healthy_from_ >= kProbation && target_->state == ReleaseState::kPromoted)
+    memory.proven = target_->tag();
   if (std::exchange(phase_, Phase::kHealthy) != Phase::kHealthy)
     actions_.push_back(RolloutNews{RolloutNews::Kind::kHealthy, *target_});
 }
 
 void HostRollout::fail(const Failure& failure, bool blames_release, std::optional<Duration> retry) {
-  phase_ = Phase::kFailed;
+  HostMemory& memory = orders_.memory();
+  if (std::exchange(phase_, Phase::kFailed) != Phase::kFailed) watch_->poll_soon(now_);
   failure_ = failure;
   healthy_from_.reset();
   // If the release that a host has fallen back on fails too, the cause is probably elsewhere.
-  if (blames_release && is_target(*releases_.newest()) && memory_.proven != target_->tag()) {
-    if (!has_rejected(*target_)) memory_.rejected.push_back(target_->tag());
-    if (memory_.rejected.size() > kMaxReleases) memory_.rejected.erase(memory_.rejected.begin());
-    memory_.why = failure.why;
-    memory_.output = failure.output;
+  if (blames_release && (!orders_.has_rolled_back() || is_target(*orders_.newest())) &&
+      memory.proven != target_->tag()) {
+    orders_.reject(*target_);
+    memory.why = failure.why;
+    memory.output = failure.output;
+    if (!memory.is_newcomer) {
+      memory.turn = TurnState::kSwitching;
+      memory.turn_attempt = turn_id(*target_);
+    }
+    if (config_.rolls_back && orders_.fallback(*target_)) retry.reset();
   }
-  const Release* const next = choose_target();
-  if (next == nullptr || !is_target(*next)) retry.reset();
   // The output of a command is in the log already, but that of a check is not.
   const bool quotes = failed_checks_ > 0 && !failure.output.empty();
   actions_.push_back(RolloutNews{RolloutNews::Kind::kFailed, *target_,
                                  quotes ? failure.why + ": " + failure.output : failure.why, retry,
-                                 current_ == target_->content});
-  follow_target();
-}
-
-std::uint32_t HostRollout::healthy_seconds() const {
-  if (!healthy_from_) return 0;
-  const Time until = config_.check_interval ? healthy_until_ : now_;
-  return static_cast<std::uint32_t>(
-      std::chrono::floor<std::chrono::seconds>(until - *healthy_from_).count());
+                                 orders_.current() == target_->content});
 }
 
 Time HostRollout::bake_end() const {
-  if (!is_baking() || !healthy_from_) return kNever;
-  return *healthy_from_ + std::chrono::seconds(releases_.newest()->canary->bake_seconds);
-}
-
-// ---- the canary stage ----
-
-void HostRollout::on_report(const HostReport& report, Time now) {
-  if (poll_at_ != kNever && report.host != config_.host) fleet_.add(report, now);
-}
-
-void HostRollout::on_reports_end(Time now) {
-  advance(now);
-  if (poll_at_ == kNever) return;
-  if (!releases_.newest()->canary) {
-    // Before the sample is requested, this ends an earlier poll for canaries.
-    if (poll_at_ > now) end_vetting(fleet_.has_failed(*releases_.newest(), now));
-    return;
-  }
-  fleet_.apply_passes(releases_, now);
-  const Release& newest = *releases_.newest();
-  if (!newest.canary) {
-    memory_.passed = newest.tag();
-    is_unsigned_ = true;
-    schedule_poll(false);
-    follow_target();
-    return report();
-  }
-  const CanaryTally tally = fleet_.tally(newest, now);
-  stage_failed_at_ = tally.has_failed() ? std::min(stage_failed_at_, now) : kNever;
-  if (!tally.has_failed())
-    poll_at_ = std::min(poll_at_, now + canary_poll_interval(*newest.canary));
-  if (is_canary()) return;
-  if (tally.reported == 0 && now >= volunteer_at_) {
-    become_canary();
-    follow_target();
-    return report();
-  }
-  if (std::exchange(wait_reason_, tally.text()) == tally.text()) return;
-  actions_.push_back(
-      RolloutNews{tally.has_failed() ? RolloutNews::Kind::kStaying : RolloutNews::Kind::kWaiting,
-                  newest, wait_reason_});
-  report();
+  if (!is_baking() || !healthy_from_ || !is_target(*orders_.newest())) return kNever;
+  return *healthy_from_ + std::chrono::seconds(orders_.newest()->canary->bake_seconds);
 }
 
 // ---- reports ----
 
+void HostRollout::on_report(const HostReport& report, Time now, const ReportLease& lease) {
+  if (watch_) watch_->on_report(report, now, lease);
+}
+
+void HostRollout::on_reports_end(const OwnersPoll& poll, Time now) {
+  advance(now);
+  if (!watch_) return;
+  const bool has_reports =
+      std::exchange(polled_, FleetView::Scope::kStatus) != FleetView::Scope::kStatus;
+  watch_->on_poll_end(poll, has_reports, sent_.report,
+                      orders_.memory().proven == orders_.newest()->tag(), now);
+  gate_.on_poll_end(poll, now);
+  reconsider();
+}
+
 HostReport HostRollout::own_report() const {
+  const HostMemory& memory = orders_.memory();
   HostReport own{config_.host, "", 0, FollowerState::kWaiting};
   own.zone = zone_hash(config_.zone);
-  own.passed = memory_.passed;
-  const Release* const newest = releases_.newest();
+  own.passed = memory.passed;
+  own.outcome = memory.outcome;
+  own.is_newcomer = memory.is_newcomer;
+  const Release* const newest = orders_.newest();
   if (newest == nullptr) return own;
   own.number = newest->number;
   own.release = newest->tag();
+  own.is_forked = orders_.is_forked();
   own.is_canary = is_canary();
-  if (memory_.canary_tag != 0) own.last_canary = static_cast<std::uint32_t>(memory_.canary_number);
-  if (const Release* runs = current_ ? releases_.find_content(*current_) : nullptr)
+  if (own.is_canary) own.stage = memory.canary_stage;
+  if (memory.canary_tag != 0) own.last_canary = static_cast<std::uint32_t>(memory.canary_number);
+  if (const Release* runs =
+          orders_.current() ? orders_.releases().find_content(*orders_.current()) : nullptr)
     own.runs = runs->number;
 
   const bool is_running_it = is_target(*newest);
-  if (is_running_it ? phase_ == Phase::kFailed : has_rejected(*newest)) {
+  own.is_failing = !is_running_it && target_ && orders_.current() == target_->content &&
+                   (phase_ == Phase::kFailed ||
+                    (phase_ == Phase::kStarting && memory.turn == TurnState::kSwitching &&
+                     now_ > switched_at_ + kHostSilence));
+  if (is_running_it ? phase_ == Phase::kFailed : orders_.has_rejected(*newest)) {
     own.state = FollowerState::kFailed;
-    own.has_rejected = has_rejected(*newest);
-    own.why = is_running_it ? failure_.why : memory_.why;
-    own.output = is_running_it ? failure_.output : memory_.output;
-  } else if (!is_running_it) {
+    own.has_rejected = orders_.has_rejected(*newest);
+    own.why = is_running_it ? failure_.why : memory.why;
+    own.output = is_running_it ? failure_.output : memory.output;
+  } else if (!is_running_it || gate_.state() == SwitchGate::State::kWaiting) {
     own.why = wait_reason_;
   } else if (phase_ == Phase::kHealthy && (healthy_from_ || !is_baking())) {
     own.state = FollowerState::kCurrent;
-    own.healthy_seconds = healthy_seconds();
+    if (healthy_from_)
+      own.healthy_seconds =
+          static_cast<std::uint32_t>((healthy_until_ - *healthy_from_) / std::chrono::seconds(1));
   } else {
     own.state = FollowerState::kFetching;
-    own.is_starting = phase_ != Phase::kFetching;
+    own.is_starting =
+        phase_ != Phase::kFetching || gate_.state() != SwitchGate::State::kIdle ||
+        (memory.turn == TurnState::kSwitching && orders_.current() == newest->content);
   }
   if (is_running_it && is_baking() && phase_ != Phase::kFailed &&
       all_failed_checks_ >= kFailedChecks) {
@@ -404,70 +429,115 @@ HostReport HostRollout::own_report() const {
   return own;
 }
 
+SendReport HostRollout::describe() const {
+  const HostMemory& memory = orders_.memory();
+  SendReport action{own_report()};
+  const HostReport& own = action.report;
+  tracker::Turn& turn = action.mark.turn = {memory.turn, config_.host.hash(), memory.turn_attempt};
+  if (!watch_) return action;
+  // A broken host that is not in the canary stage must not block it.
+  if (turn.state == TurnState::kSwitching && own.is_failing && orders_.newest()->canary)
+    turn.state = TurnState::kFailed;
+  if (gate_.state() != SwitchGate::State::kIdle && is_serving())
+    turn = {
+        gate_.state() == SwitchGate::State::kWaiting ? TurnState::kWaiting : TurnState::kSwitching,
+        turn.host, turn_id(*target_), gate_.serial()};
+  action.mark = {turn, orders_.rank().second, memory.outcome.attempt, memory.outcome.progress()};
+
+  const Release& newest = *orders_.newest();
+  const bool is_current = own.state == FollowerState::kCurrent;
+  // Healthy hosts of earlier waves would crowd the open one out of the sample.
+  action.is_polled = newest.canary ? own.is_canary && (is_baking() || !is_current)
+                                   : is_unsigned_ && (own.is_canary || is_current);
+  // Under a limit, an owner that the host has left would go on counting its turn.
+  action.to_all_owners =
+      (action.is_polled && (own.is_canary || config_.host.rank() % std::max(newest.hosts, 1u) <
+                                                 kWitnessesAtAllOwners)) ||
+      newest.max_unavailable > 0 || (target_ && target_->max_unavailable > 0);
+
+  tracker::ShownRollout& shown = action.shown;
+  if (const auto& plan = newest.canary) {
+    shown = {static_cast<std::uint8_t>(memory.outcome.stage + 1), plan->stages(),
+             plan->bake_seconds};
+    if (is_baking() && own.state != FollowerState::kFailed)
+      shown.bake_left = plan->bake_seconds - std::min(own.healthy_seconds, plan->bake_seconds);
+  }
+  shown.has_failed = watch_->has_failed();
+  shown.is_forked = own.is_forked;
+  if (own.state == FollowerState::kFailed || own.is_forked)
+    shown.why = own.why.substr(0, tracker::kMaxShownWhyBytes);
+  else if (own.is_failing)
+    shown.why = absl::StrCat("it is not healthy on release ", target_->number);
+  return action;
+}
+
 void HostRollout::report(bool has_stopped) {
   save_memory();
-  SendReport action{own_report()};
+  SendReport action = describe();
   HostReport& own = action.report;
-  own.sequence = {memory_.run, ++reports_sent_};
+  const auto essence = [](const SendReport& of) {
+    const HostReport& one = of.report;
+    return std::tie(one.state, one.runs, one.is_starting, one.is_canary, one.is_newcomer,
+                    one.is_failing, one.passed, of.mark, of.shown.has_failed);
+  };
+  const bool has_new_reason =
+      own.state != FollowerState::kCurrent && !own.is_starting && own.why != sent_.report.why;
+  if (!has_stopped && now_ < heartbeat_at_ && essence(action) == essence(sent_) && !has_new_reason)
+    return;
+  own.sequence = {orders_.memory().run, sent_.report.sequence.second + 1};
   own.has_stopped = has_stopped;
   // Followers of 95243c0 would go on counting a stopped canary as healthy.
   if (has_stopped && is_baking() && own.state == FollowerState::kCurrent && now_ < bake_end())
     own.state = FollowerState::kFetching;
-  const bool is_witness = is_unsigned_ && own.state == FollowerState::kCurrent;
-  action.is_polled = is_witness || (own.is_canary && (is_baking() || is_unsigned_));
-  action.to_all_owners =
-      action.is_polled &&
-      (own.is_canary || config_.host.rank() % std::max(fleet_size_, 1u) < kWitnessesAtAllOwners);
 
-  heartbeat_at_ = kNever;
-  if (is_baking()) {
-    fleet_.add(own, now_);
-    heartbeat_at_ = now_ + kCanaryHeartbeat;
-    if (bake_end() > now_) heartbeat_at_ = std::min(heartbeat_at_, bake_end());
-  } else if (own.state == FollowerState::kFetching) {
-    heartbeat_at_ = now_ + kInstallHeartbeat;
-  }
+  const bool is_installing = target_ && phase_ == Phase::kFetching;
+  heartbeat_at_ = now_ + (is_baking() || phase_ == Phase::kStarting ? kCanaryHeartbeat
+                          : is_installing                           ? kInstallHeartbeat
+                                                                    : kIdleHeartbeat);
+  if (bake_end() > now_) heartbeat_at_ = std::min(heartbeat_at_, bake_end());
+  sent_ = action;
   actions_.push_back(std::move(action));
 }
 
 void HostRollout::save_memory() {
-  if (memory_ == saved_memory_) return;
-  saved_memory_ = memory_;
-  actions_.push_back(SaveMemory{memory_});
+  if (orders_.memory() == saved_memory_) return;
+  saved_memory_ = orders_.memory();
+  actions_.push_back(SaveMemory{saved_memory_});
 }
 
 void HostRollout::stop(Time now) {
   advance(now);
+  gate_.leave();
   report(true);
-  retry_at_ = poll_at_ = check_at_ = heartbeat_at_ = vetting_ends_at_ = kNever;
 }
 
 Time HostRollout::next_timeout() const {
-  return std::min({retry_at_, poll_at_, check_at_, heartbeat_at_, vetting_ends_at_});
+  return std::min({retry_at_, check_at_, heartbeat_at_, gate_.next_timeout(),
+                   watch_ ? watch_->next_timeout() : kNever,
+                   may_prefetch() ? prefetch_at_ : kNever});
 }
 
 void HostRollout::on_timeout(Time now) {
   advance(now);
-  if (now >= heartbeat_at_) report();
+  if (!watch_) return report();
+  if (target_ && phase_ == Phase::kHealthy && !config_.check_interval) become_healthy();
   if (now >= retry_at_) {
     retry_at_ = kNever;
-    actions_.push_back(InstallRelease{*target_});
+    install();
   }
   if (now >= check_at_) {
     check_at_ = kNever;
     actions_.emplace_back(RunCheck{});
   }
-  if (now >= vetting_ends_at_) end_vetting(false);
-  if (now < poll_at_) return;
-  if (const std::optional<CanaryStage>& stage = releases_.newest()->canary) {
-    const Duration failed_for = now - std::min(stage_failed_at_, now);
-    poll_at_ = now + std::clamp(failed_for / 2, canary_poll_interval(*stage), kFailedCanaryPoll);
-    if (volunteer_at_ > now) poll_at_ = std::min(poll_at_, volunteer_at_);
-    actions_.emplace_back(PollReports{FleetView::Scope::kCanaries});
-  } else {
-    poll_at_ = now + kMaxCanaryPoll;
-    fleet_ = FleetView(FleetView::Scope::kSample);
-    actions_.emplace_back(PollReports{FleetView::Scope::kSample});
+  const bool polls_turn = gate_.on_timeout(now);
+  const auto scope = watch_->on_timeout(now);
+  reconsider();
+  // A poll replaces the one before it, and every poll includes the status.
+  if (scope) polled_ = *scope;
+  if (scope || polls_turn) actions_.emplace_back(PollReports{polled_});
+  if (now >= prefetch_at_ && may_prefetch()) {
+    prefetch_at_ = kNever;
+    actions_.push_back(PrefetchRelease{*orders_.newest()});
   }
 }
 

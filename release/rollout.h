@@ -2,14 +2,15 @@
 // what the host reports. It does no I/O.
 //
 //   1. Call on_releases() for each signed record, including a stored one at startup.
-//   2. InstallRelease replaces any installation or check in progress. Respond with on_switched() if
-//      `current` changes, and with on_installed().
-//   3. RunCheck: respond with on_checked().
-//   4. PollReports: respond with on_report() for each report, then on_reports_end().
+//   2. InstallRelease replaces any installation, prefetch or check in progress. If `current` has to
+//      change, call on_staged() once the release is on disk, and wait for SwitchRelease. Then call
+//      on_switched() if a command runs, and on_installed().
+//   3. PrefetchRelease: respond with on_prefetched().
+//   4. RunCheck: respond with on_checked().
+//   5. PollReports: respond with on_report() for each report, then on_reports_end().
 //
-// A host that is not a canary waits for the canary stage to pass (release/fleet_view.h). Meanwhile
-// it installs the last good release, if it is behind that. A host that starts behind a promoted
-// release first asks how the others have fared, and keeps away from it while it fails on most.
+// HostOrders chooses the release, StageWatch says how far its rollout has come, and SwitchGate when
+// this host may switch.
 #pragma once
 
 #include <cstdint>
@@ -21,29 +22,20 @@
 
 #include "base/backoff.h"
 #include "base/time.h"
-#include "release/fleet_view.h"
-#include "release/host_report.h"
+#include "release/host_orders.h"
+#include "release/stage_watch.h"
+#include "release/switch_gate.h"
 
 namespace p2p {
 
 // Exponential backoff after a failed installation.
 inline constexpr Duration kFirstReleaseRetry = std::chrono::seconds(5);
 inline constexpr Duration kLastReleaseRetry = std::chrono::minutes(5);
-// A host polls kCanaryPolls times per bake time. The first poll after startup comes early, because
-// the stage may have begun long ago.
-inline constexpr Duration kFirstCanaryPoll = std::chrono::milliseconds(200);
-inline constexpr int kCanaryPolls = 4;
-inline constexpr Duration kMinCanaryPoll = std::chrono::seconds(1);
-inline constexpr Duration kMaxCanaryPoll = std::chrono::minutes(1);
-// A failed stage can last for days, so the polls back off to this interval.
-inline constexpr Duration kFailedCanaryPoll = std::chrono::minutes(5);
-// A starting host that gets no reports within this time installs the promoted release.
-inline constexpr Duration kVettingTimeout = std::chrono::seconds(3);
-// A host volunteers as the canary after a delay up to this, so that it usually is the only one.
-inline constexpr Duration kMaxVolunteerDelay = std::chrono::seconds(6);
-// Canaries, and hosts that are installing, renew their report at these intervals.
+// Canaries and starting hosts, hosts that are installing, and all others renew their report at
+// these intervals.
 inline constexpr Duration kCanaryHeartbeat = std::chrono::seconds(3);
 inline constexpr Duration kInstallHeartbeat = std::chrono::seconds(15);
+inline constexpr Duration kIdleHeartbeat = std::chrono::seconds(30);
 // A canary whose heartbeat is this late was frozen, and begins the bake time again.
 inline constexpr Duration kMaxHeartbeatDelay = std::chrono::seconds(5);
 // This many failed checks in a row fail the host. Each one restarts the bake time.
@@ -54,13 +46,14 @@ inline constexpr Duration kProbation = std::chrono::minutes(10);
 // About this many hosts report a passed stage to all owners, and not only to their own.
 inline constexpr std::uint32_t kWitnessesAtAllOwners = 64;
 
-Duration canary_poll_interval(const CanaryStage& stage);
-
 struct RolloutConfig {
   HostId host;
   std::string zone = {};
   std::optional<Duration> check_interval = std::nullopt;  // none: the host has no health check
   bool rolls_back = false;  // leave a release whose command or check fails here
+  // Set at the first start after an upgrade from 95243c0, which stored no outcomes: for how long
+  // the current release has been running.
+  std::optional<Duration> legacy_uptime = std::nullopt;
 };
 
 struct Failure {
@@ -69,6 +62,11 @@ struct Failure {
 };
 
 struct InstallRelease {
+  Release release;
+  std::optional<Installation> previous;  // the release before it on this host
+};
+struct SwitchRelease {};
+struct PrefetchRelease {
   Release release;
 };
 // A rollback may need these, so they must not be pruned, also by an installation in progress.
@@ -88,39 +86,43 @@ struct SendReport {
   HostReport report;       // without `name` and `since`
   bool is_polled = false;  // waiting hosts are to read it
   bool to_all_owners = false;
+  tracker::RolloutMark mark = {};
+  tracker::ShownRollout shown = {};
 };
 // An event that the follower logs.
 struct RolloutNews {
-  enum class Kind { kNewRelease, kHealthy, kFailed, kRollingBack, kWaiting, kStaying };
+  enum class Kind { kNewRelease, kHealthy, kFailed, kRollingBack, kWaiting, kQueued, kStaying };
   Kind kind;
   Release release;
   std::string why = {};
   std::optional<Duration> retry = std::nullopt;  // kFailed: delay until the next attempt
   bool is_current = false;                       // kFailed: the switch happened
 };
-using RolloutAction = std::variant<InstallRelease, RetainReleases, CancelInstall, RunCheck,
-                                   PollReports, SaveMemory, SendReport, RolloutNews>;
+using RolloutAction =
+    std::variant<InstallRelease, SwitchRelease, PrefetchRelease, RetainReleases, CancelInstall,
+                 RunCheck, PollReports, SaveMemory, SendReport, RolloutNews>;
 
 class HostRollout {
  public:
-  // `current`: the content that is installed at startup. `memory.run` must be higher than in any
+  // `current`: the content that is installed at startup. `stored.run` must be higher than in any
   // earlier run.
-  HostRollout(RolloutConfig config, HostMemory memory, std::optional<ContentId> current);
+  HostRollout(RolloutConfig config, HostMemory stored, std::optional<ContentId> current);
 
-  // `is_new_key`: the earlier key may have been stolen, so its releases are forgotten.
-  void on_releases(const ReleaseList& releases, Time now, bool is_new_key = false);
+  void on_releases(RecordRank rank, const ReleaseList& releases, Time now);
+  void on_prefetched(bool has_succeeded, Time now);
+  void on_staged(Time now);
   // The release is current, and its command is running.
   void on_switched(Time now);
   // `is_current`: the switch happened, even if its command failed.
   void on_installed(const std::optional<Failure>& failure, bool is_current, Time now);
   void on_checked(const std::optional<Failure>& failure, Time now);
   // The content that is current after a cancelled installation.
-  void set_current(const ContentId& content) { current_ = content; }
+  void set_current(const ContentId& content) { orders_.set_current(content); }
   // The current release was deleted. False if none was known to be installed.
   bool on_current_lost(Time now);
-  void on_report(const HostReport& report, Time now);
-  void on_reports_end(Time now);
-  // Sends the last report.
+  void on_report(const HostReport& report, Time now, const ReportLease& lease = tracker::Lease());
+  void on_reports_end(const OwnersPoll& poll, Time now);
+  // Sends the last report. Call nothing but poll_action() afterwards.
   void stop(Time now);
 
   Time next_timeout() const;
@@ -130,58 +132,55 @@ class HostRollout {
  private:
   enum class Phase { kFetching, kStarting, kHealthy, kFailed };
 
-  enum class Vetting { kDone, kPending, kFailed };
-
   void advance(Time now);
   bool is_canary() const;
   bool is_baking() const;
-  bool has_rejected(const Release& release) const;
   bool is_target(const Release& release) const;
-  const Release* or_lost_release(const Release* good) const;
-  const Release* rollback_target(const Release& from) const;
-  const Release* choose_target() const;
-  void follow_target();
-  void retain();
+  void adopt_legacy_folder();
+  void become_canary(std::uint8_t stage);
+  // Acts on any change of the orders, the stage or the gate.
+  void reconsider();
+  void follow_orders();
+  void set_target(const std::optional<Release>& chosen);
+  void install();
+  bool may_prefetch() const;
+  bool is_serving() const { return orders_.current() && !orders_.memory().is_newcomer; }
+  std::uint32_t turn_limit() const;
+  void pass_gate();
   void become_healthy();
   void fail(const Failure& failure, bool blames_release, std::optional<Duration> retry);
-  void adopt(const ReleaseList& releases, bool is_new_key);
-  void note_role();
-  void become_canary();
-  void schedule_poll(bool is_first);
-  void end_vetting(bool has_failed);
-  void save_memory();
-  std::uint32_t healthy_seconds() const;
   Time bake_end() const;
   HostReport own_report() const;
+  SendReport describe() const;
+  // Sends a report if it differs from the last one, or if a heartbeat is due.
   void report(bool has_stopped = false);
+  void save_memory();
 
   RolloutConfig config_;
-  HostMemory memory_, saved_memory_;
-  std::optional<ContentId> current_;
+  HostOrders orders_;
+  HostMemory saved_memory_;
+  std::optional<StageWatch> watch_;  // once there is a release
+  SwitchGate gate_;
   Time now_{};
-  ReleaseList releases_;      // with the passes that this host knows
-  bool is_unsigned_ = false;  // the newest release has passed, but its record does not say so
-  Vetting vetting_ = Vetting::kDone;  // of the newest release, once it is promoted
-  std::uint32_t fleet_size_ = 0;
-  FleetView fleet_{FleetView::Scope::kCanaries};
+  bool is_unsigned_ = false;  // the record has the newest release in a canary stage
   std::string wait_reason_;
-  std::uint32_t reports_sent_ = 0;
+  SendReport sent_;
+  FleetView::Scope polled_ = FleetView::Scope::kStatus;  // by the poll that is under way
 
   // The state of the target.
   std::optional<Release> target_;
   std::vector<ContentId> retained_;
   Phase phase_ = Phase::kFetching;
   Failure failure_;
+  Time switched_at_ = Time::min();
   // The first and the last evidence of health without interruption.
   std::optional<Time> healthy_from_;
   Time healthy_until_{};
   int failed_checks_ = 0;  // in a row
   int all_failed_checks_ = 0;
-  Backoff retry_{kFirstReleaseRetry, kLastReleaseRetry};
+  Backoff retry_{kFirstReleaseRetry, kLastReleaseRetry}, prefetch_retry_ = retry_;
 
-  Time vetting_ends_at_ = kNever, volunteer_at_ = kNever;
-  Time stage_failed_at_ = kNever;  // while the canaries' reports say so
-  Time retry_at_ = kNever, poll_at_ = kNever, check_at_ = kNever, heartbeat_at_ = kNever;
+  Time retry_at_ = kNever, prefetch_at_ = kNever, check_at_ = kNever, heartbeat_at_{};
   std::deque<RolloutAction> actions_;
 };
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -9,8 +10,6 @@
 
 namespace p2p {
 
-// A canary or an installing host that has not renewed its report for this long is down.
-inline constexpr Duration kHostSilence = std::chrono::seconds(45);
 // Time for a live host to react to a signed record.
 inline constexpr Duration kReactionTime = std::chrono::seconds(10);
 
@@ -27,7 +26,8 @@ struct RolloutProgress {
   // In the canary stage: its length, and how much of it the running canaries have completed.
   std::optional<std::uint32_t> bake_seconds;
   std::uint32_t healthy_seconds = 0;
-  std::string text;  // a summary for the log
+  unsigned stage = 0, stages = 0;  // of canaries; from 1
+  std::string text;                // a summary for the log
 };
 
 class RolloutObserver {
@@ -36,22 +36,25 @@ class RolloutObserver {
   RolloutObserver(ReleaseList releases, Release release, Time now);
 
   void on_releases(const ReleaseList& releases, Time now);
-  void on_report(const HostReport& report, Time now) { fleet_.add(report, now); }
+  void on_report(const HostReport& report, Time now, const ReportLease& lease = tracker::Lease()) {
+    fleet_.add(report, now, lease);
+  }
   RolloutProgress on_poll_end(const OwnersPoll& poll, Time now, std::int64_t unix_time);
   const FleetView& fleet() const { return fleet_; }
 
  private:
-  bool is_down(const FleetView::Host& host, const Release& release, Time now) const;
-  void sort_hosts(RolloutProgress& progress, Time now) const;
-  void judge_canaries(RolloutProgress& progress, Time now) const;
+  bool is_unresponsive(const FleetView::Host& host, Time now) const;
+  void sort_hosts(RolloutProgress& progress, Time now);
+  void judge_canaries(RolloutProgress& progress, Time now);
   void judge_fleet(RolloutProgress& progress, Time now) const;
 
   ReleaseList releases_;
   Release release_;
   FleetView fleet_;
   Time started_;
-  // A host's silence counts from here: it could not be heard while an owner was unreachable.
-  Time listening_since_, last_poll_;
+  Time last_poll_;
+  Time staffed_at_;  // when enough canaries were last alive, or could not be heard
+  std::set<HostId> seen_alive_;
   Time settled_at_;                  // when the hosts of a restarted owner are back
   std::optional<Time> promoted_at_;  // when waiting hosts can have learnt of the promotion
 };

@@ -56,6 +56,7 @@ add_executable(p2p
   p2p/publish_references.cc
   p2p/publish_run.cc
   p2p/releases_command.cc
+  p2p/rollout_plan.cc
   p2p/rollout_wait.cc
   p2p/query_options.cc
   p2p/reachability_command.cc

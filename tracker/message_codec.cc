@@ -34,6 +34,9 @@ constexpr std::uint32_t kConnectBackElements = 3;
 constexpr std::uint32_t kConnectBackResultElements = 5;
 constexpr std::uint32_t kPairElements = 2;
 constexpr std::uint32_t kShownReportElements = 6;
+constexpr std::uint32_t kShownRolloutElements = 7;
+constexpr std::uint32_t kMarkElements = 7;
+constexpr std::uint32_t kStatusElements = 7;
 constexpr std::uint32_t kPeerElements = 3;
 constexpr std::uint32_t kPeerElementsWithShare = 2;
 
@@ -47,10 +50,45 @@ void write_head(CanonicalWriter& writer, std::uint32_t elements, std::uint64_t n
   writer.bin(swarm.view());
 }
 
+void write(CanonicalWriter& writer, const FollowerReport& report) {
+  const auto& shown = report.shown;
+  writer.array(!shown ? kPairElements
+                      : kShownReportElements + (shown->rollout ? 2 : !shown->host.empty()));
+  writer.boolean(report.is_first);
+  writer.bin(report.sealed);
+  if (!shown) return;
+  writer.str(shown->name);
+  writer.uint(shown->release);
+  writer.uint(shown->state);
+  writer.uint(shown->runs);
+  if (shown->rollout || !shown->host.empty()) writer.str(shown->host);
+  if (!shown->rollout) return;
+  const ShownRollout& rollout = *shown->rollout;
+  writer.array(kShownRolloutElements);
+  writer.uint(rollout.stage);
+  writer.uint(rollout.stages);
+  writer.uint(rollout.bake_seconds);
+  writer.uint(rollout.bake_left);
+  writer.boolean(rollout.has_failed);
+  writer.boolean(rollout.is_forked);
+  writer.str(rollout.why);
+}
+
+void write(CanonicalWriter& writer, const RolloutMark& mark) {
+  writer.array(kMarkElements);
+  writer.uint(static_cast<std::uint8_t>(mark.turn.state));
+  writer.uint(mark.turn.host);
+  writer.uint(mark.turn.release);
+  writer.uint(mark.turn.serial);
+  writer.uint(mark.record);
+  writer.uint(mark.release);
+  writer.uint(mark.progress);
+}
+
 void write(CanonicalWriter& writer, const Announce& announce) {
   write_head(writer,
              kAnnounceElements + announce.local.has_value() + announce.word.has_value() +
-                 announce.report.has_value(),
+                 announce.report.has_value() + (announce.report && announce.report->mark),
              kAnnounce, announce.swarm);
   writer.uint(static_cast<std::uint8_t>(announce.event));
   writer.uint(announce.port);
@@ -67,16 +105,8 @@ void write(CanonicalWriter& writer, const Announce& announce) {
   }
   if (announce.word) writer.bin(*announce.word);
   if (!announce.report) return;
-  const auto& shown = announce.report->shown;
-  writer.array(shown ? kShownReportElements + !shown->host.empty() : kPairElements);
-  writer.boolean(announce.report->is_first);
-  writer.bin(announce.report->sealed);
-  if (!shown) return;
-  writer.str(shown->name);
-  writer.uint(shown->release);
-  writer.uint(shown->state);
-  writer.uint(shown->runs);
-  if (!shown->host.empty()) writer.str(shown->host);
+  write(writer, *announce.report);
+  if (announce.report->mark) write(writer, *announce.report->mark);
 }
 
 void write(CanonicalWriter& writer, const Lookup& lookup) {
@@ -132,13 +162,26 @@ void write(CanonicalWriter& writer, const ReportsRequest& request) {
 }
 
 void write(CanonicalWriter& writer, const Reports& reports) {
-  write_head(writer, kReportsElements, kReports, reports.swarm);
+  write_head(writer, kReportsElements + reports.status.has_value(), kReports, reports.swarm);
   writer.array(static_cast<std::uint32_t>(reports.reports.size()));
   for (const Reports::Entry& entry : reports.reports) {
     writer.array(kPairElements);
     writer.bin(entry.follower.view());
     writer.bin(entry.sealed);
   }
+  if (!reports.status) return;
+  writer.array(kStatusElements);
+  writer.array(static_cast<std::uint32_t>(reports.reports.size()));
+  for (const Reports::Entry& entry : reports.reports) {
+    writer.array(kPairElements);
+    writer.uint(entry.lease.age_ms);
+    writer.boolean(entry.lease.is_connected);
+  }
+  const RolloutStatus& status = *reports.status;
+  for (const std::uint32_t value : {status.followers, status.serial, status.taken, status.ahead})
+    writer.uint(value);
+  writer.boolean(status.is_settled);
+  writer.bin(reports.outcome);
 }
 
 void write(CanonicalWriter& writer, const ReplicaFrame& frame) {
@@ -312,6 +355,45 @@ Report read_report(CanonicalReader& reader) {
   return report;
 }
 
+// Takes a copy of the reader, to look ahead. Any other appended element is skipped.
+bool is_at_tuple(CanonicalReader reader, std::uint32_t elements) {
+  return reader.at_short_array() && reader.array(kMaxMessageElements, "tuple") == elements;
+}
+
+ShownRollout read_shown_rollout(CanonicalReader& reader) {
+  ShownRollout shown;
+  reader.tuple(kShownRolloutElements, "rollout");
+  read_numbers(reader, "rollout", shown.stage, shown.stages, shown.bake_seconds, shown.bake_left);
+  shown.has_failed = reader.boolean("failed");
+  shown.is_forked = reader.boolean("forked");
+  shown.why = reader.str(kMaxShownWhyBytes, "why");
+  return shown;
+}
+
+RolloutMark read_mark(CanonicalReader& reader) {
+  RolloutMark mark;
+  reader.tuple(kMarkElements, "mark");
+  mark.turn.state = static_cast<Turn::State>(
+      reader.uint(static_cast<std::uint8_t>(Turn::State::kFailed), "turn"));
+  read_numbers(reader, "mark", mark.turn.host, mark.turn.release, mark.turn.serial, mark.record,
+               mark.release, mark.progress);
+  return mark;
+}
+
+void read_status(CanonicalReader& reader, Reports& reports) {
+  reader.tuple(kStatusElements, "status");
+  reader.tuple(static_cast<std::uint32_t>(reports.reports.size()), "leases");
+  for (Reports::Entry& entry : reports.reports) {
+    reader.tuple(kPairElements, "lease");
+    read_numbers(reader, "age", entry.lease.age_ms);
+    entry.lease.is_connected = reader.boolean("connected");
+  }
+  RolloutStatus& status = reports.status.emplace();
+  read_numbers(reader, "status", status.followers, status.serial, status.taken, status.ahead);
+  status.is_settled = reader.boolean("settled");
+  reports.outcome = read_follower_report(reader);
+}
+
 FollowerReport read_report_of_follower(CanonicalReader& reader) {
   const std::uint32_t elements = reader.array(kMaxMessageElements, "report");
   if (elements < kPairElements) reader.fail("report", "too few elements");
@@ -329,8 +411,10 @@ FollowerReport read_report_of_follower(CanonicalReader& reader) {
   shown.runs = reader.uint(UINT64_MAX, "runs");
   const bool has_host = elements > kShownReportElements;
   if (has_host) shown.host = reader.str(kMaxShownNameBytes, "host");
+  const bool has_rollout = elements > kShownReportElements + 1;
+  if (has_rollout) shown.rollout = read_shown_rollout(reader);
   report.shown = std::move(shown);
-  reader.skip(elements - kShownReportElements - has_host, "report");
+  reader.skip(elements - kShownReportElements - has_host - has_rollout, "report");
   return report;
 }
 
@@ -352,8 +436,11 @@ Message read_message(CanonicalReader& reader) {
     if constexpr (requires { message.report; })
       if (more > 0) {
         message.report = read_report_of_follower(reader);
-        --more;
+        if (--more > 0 && is_at_tuple(reader, kMarkElements))
+          message.report->mark = read_mark(reader), --more;
       }
+    if constexpr (requires { message.status; })
+      if (more > 0 && is_at_tuple(reader, kStatusElements)) read_status(reader, message), --more;
     if (more > 0) reader.skip(more, "message");
     return message;
   };
@@ -389,10 +476,20 @@ Message read_message(CanonicalReader& reader) {
 }  // namespace
 
 Bytes encode(const Message& message, Bytes head) {
+  const std::size_t start = head.size();
   CanonicalWriter writer(head, kUsualMessageBytes);
   std::visit([&writer](const auto& value) { write(writer, value); }, message);
   writer.finish();
-  return head;
+  const auto* const announce = std::get_if<Announce>(&message);
+  if (head.size() - start <= kMaxTrackerMessageBytes || announce == nullptr || !announce->report ||
+      !announce->report->shown)
+    return head;
+  // A full record and a full report leave too little space for the fields of the tracker's page.
+  Announce shorter = *announce;
+  auto& shown = shorter.report->shown;
+  shown->rollout ? shown->rollout.reset() : shown.reset();
+  head.resize(start);
+  return encode(shorter, std::move(head));
 }
 
 Result<Message> decode(ByteView bytes) {

@@ -41,6 +41,7 @@ inline constexpr std::size_t kMaxReportNameBytes = 255;
 // Of the followers of a name.
 inline constexpr std::size_t kMaxFollowerReportBytes = 400;
 inline constexpr std::size_t kMaxShownNameBytes = 64;
+inline constexpr std::size_t kMaxShownWhyBytes = 100;
 inline constexpr std::size_t kReportsInMessage = 4;
 inline constexpr std::size_t kMaxReplicaFrameBytes = 1920;
 inline constexpr std::uint64_t kMaxReportedBytes = std::uint64_t{kMaxChunks} * kMaxChunkBytes;
@@ -50,6 +51,17 @@ inline constexpr std::size_t kMaxTrackerMessageBytes = 2048;
 
 enum class Event : std::uint8_t { kNone = 0, kStarted = 1, kCompleted = 2, kStopped = 3 };
 
+// The rollout of the newest release, as one follower sees it.
+struct ShownRollout {
+  std::uint8_t stage = 0, stages = 0;  // the open canary stage, from 1; 0: there is none
+  std::uint32_t bake_seconds = 0;
+  std::uint32_t bake_left = 0;  // on this host; 0 unless it is in the open stage
+  bool has_failed = false;      // the release, not this host
+  bool is_forked = false;
+  std::string why = {};  // this host has failed, or is forked
+  bool operator==(const ShownRollout&) const = default;
+};
+
 // Of a follower, for people who look at the tracker's page.
 struct ShownFollower {
   std::string name;           // that it follows; printable ASCII
@@ -57,7 +69,42 @@ struct ShownFollower {
   std::uint8_t state = 0;     // tracker/follower_state.h; later versions may know others
   std::uint64_t runs = 0;     // the release that is current there
   std::string host = {};      // its host name, for `p2p drain HOST`; empty before version 0.3
+  std::optional<ShownRollout> rollout = {};  // none before version 0.3
   bool operator==(const ShownFollower&) const = default;
+};
+
+// A host has a turn from just before its switch until it is healthy.
+struct Turn {
+  enum class State : std::uint8_t { kNone = 0, kWaiting = 1, kSwitching = 2, kFailed = 3 };
+  State state = State::kNone;
+  std::uint64_t host = 0;  // stays the same when the follower restarts
+  std::uint32_t release = 0;
+  std::uint32_t serial = 0;  // identifies a request for a turn; 0: there is none
+  bool operator==(const Turn&) const = default;
+};
+
+// The part of a report that is for the owner's RolloutBoard.
+struct RolloutMark {
+  Turn turn;
+  std::uint64_t record = 0;  // the number of the signed record that the report is based on
+  std::uint32_t release = 0;
+  std::uint32_t progress = 0;  // orders the outcomes of `release`; 0: there is none yet
+  bool operator==(const RolloutMark&) const = default;
+};
+
+struct RolloutStatus {
+  std::uint32_t followers = 0;
+  std::uint32_t serial = 0;            // of the asker's Turn, as the owner has it
+  std::uint32_t taken = 0, ahead = 0;  // other hosts that have a turn, and that wait before it
+  bool is_settled = false;             // all running followers have had the time to connect
+  bool operator==(const RolloutStatus&) const = default;
+};
+
+// An owner's evidence that a report is current.
+struct Lease {
+  std::uint32_t age_ms = 0;  // since the report first arrived
+  bool is_connected = true;
+  bool operator==(const Lease&) const = default;
 };
 
 // What a follower of a name tells of itself, sealed for others who have the name's link.
@@ -66,6 +113,7 @@ struct FollowerReport {
   Bytes sealed;
   // Only for an owner that is met under the cluster key.
   std::optional<ShownFollower> shown = {};
+  std::optional<RolloutMark> mark = {};  // none before version 0.3
   bool operator==(const FollowerReport&) const = default;
 };
 
@@ -166,10 +214,14 @@ struct Reports {
   struct Entry {
     PeerId follower;
     Bytes sealed;
+    Lease lease = {};  // sent only with `status`
     bool operator==(const Entry&) const = default;
   };
   SwarmId swarm;
   std::vector<Entry> reports;
+  // None before version 0.3. These two have values only beside the uptime (tracker/name_table.h).
+  std::optional<RolloutStatus> status = {};
+  Bytes outcome = {};  // a sealed report, or empty
   bool operator==(const Reports&) const = default;
 };
 
@@ -211,7 +263,8 @@ using Message = std::variant<Announce, Lookup, Handout, Refusal, Watch, Report, 
 // Canonical msgpack, an array whose first element is the message's number:
 //
 //   Announce  [1, swarm, event, port, complete, have_permille, want, [endpoint...],
-//             zone, starving, [local], word, [is_first, sealed, name, release, state, runs]]
+//             zone, starving, [local], word,
+//             [is_first, sealed, name, release, state, runs, host, [shown rollout]], [mark]]
 //   Lookup    [2, swarm, want]
 //   Handout   [3, swarm, interval_ms,
 //             [[endpoint, complete, far, local] or [endpoint, have_percent]...], word]
@@ -219,7 +272,7 @@ using Message = std::variant<Announce, Lookup, Handout, Refusal, Watch, Report, 
 //   Watch     [5, swarm, lease_ms]
 //   Report    [6, swarm, name, bytes, chunks, have_chunks, down_rate, up_rate, columns]
 //   ReportsRequest  [7, swarm, after, only_first]
-//   Reports   [8, swarm, [[follower, sealed]...]]
+//   Reports   [8, swarm, [[follower, sealed]...], [[[lease]...], status..., outcome]]
 //   ReplicaFrame  [9, stream, acked, closes, data]
 //   ConnectBack   [10, token, port]
 //   ConnectBackResult  [11, token, endpoint, reached, clock]

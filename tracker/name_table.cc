@@ -4,6 +4,7 @@
 #include <tuple>
 
 #include "base/rate_limiter.h"
+#include "tracker/follower_state.h"
 
 namespace p2p::tracker {
 namespace {
@@ -21,6 +22,52 @@ void keep_most_used_releases(NameView& view) {
   std::ranges::sort(by_hosts);
   by_hosts.resize(by_hosts.size() - kMaxShownReleases);
   for (const auto& [hosts, release] : by_hosts) view.releases.erase(release);
+}
+
+bool has_moved(const ShownFollower& from, const ShownFollower& to) {
+  return from.release != to.release || from.runs != to.runs ||
+         (from.rollout && to.rollout && from.rollout->stage != to.rollout->stage);
+}
+
+bool is_forked(const ShownFollower& host) { return host.rollout && host.rollout->is_forked; }
+
+// Hosts learn of a passed stage one after another, so the furthest view counts.
+void merge_rollout(std::optional<ShownRollout>& merged, const ShownRollout& one) {
+  const auto progress = [](const ShownRollout& of) { return of.stage == 0 ? UINT8_MAX : of.stage; };
+  if (!merged || progress(one) > progress(*merged)) merged = one;
+  if (one.stage != merged->stage) return;
+  merged->bake_left = std::max(merged->bake_left, one.bake_left);
+  merged->has_failed |= one.has_failed;
+}
+
+void add_problem(NameView& view, const ShownFollower& host, const std::string& why) {
+  if (view.problems.size() < kMaxShownProblems) view.problems.push_back({host.host, why});
+}
+
+void describe_rollout(NameView& view, const std::vector<const ShownFollower*>& hosts,
+                      Duration still) {
+  for (const ShownFollower* host : hosts)
+    if (host->rollout && host->release == view.newest && !is_forked(*host))
+      merge_rollout(view.rollout, *host->rollout);
+  const ShownRollout rollout = view.rollout.value_or(ShownRollout());
+  bool is_open = rollout.stage > 0;
+  for (const ShownFollower* host : hosts) {
+    const auto state = static_cast<FollowerState>(host->state);
+    const bool has_problem =
+        state == FollowerState::kFailed || (host->rollout && !host->rollout->why.empty());
+    if (has_problem) add_problem(view, *host, host->rollout ? host->rollout->why : "failed");
+    const bool is_due = rollout.stage == 0 && !rollout.has_failed;
+    if (is_forked(*host) || host->release != view.newest)
+      ++view.behind;
+    else if (has_problem)
+      ++view.failed;
+    else if (is_due && state == FollowerState::kFetching)
+      ++view.behind;
+    else
+      is_open |= view.rollout && state == FollowerState::kWaiting;
+  }
+  if (is_open)
+    view.stalled = std::max<Duration>(still - std::chrono::seconds(rollout.bake_seconds), {});
 }
 
 }  // namespace
@@ -78,6 +125,7 @@ NameTable::Heard NameTable::hear(const SwarmId& name, ByteView signed_record, Co
     if (!free_space(now)) return Heard::kFull;
     found = names_.try_emplace(name).first;
     found->second.founder = founder;
+    found->second.moved = now;
     if (founder) ++names_of_[*founder];
   }
   found->second.spoken_of = now;
@@ -98,7 +146,11 @@ void NameTable::leave(const SwarmId& name, ConnectionId connection, const PeerId
   const auto found = names_.find(name);
   if (found == names_.end()) return;
   follower_count_ -= found->second.followers.erase(connection);
-  found->second.shown.erase(follower);  // it may come back under another id
+  // A broken connection may close long after the follower has opened another.
+  if (const auto report = found->second.reports.find(follower);
+      report != found->second.reports.end() &&
+      report->second.connection.value_or(connection) == connection)
+    found->second.board.disconnect(follower);
   if (found->second.followers.empty() && found->second.signed_record.empty()) erase(name);
 }
 
@@ -110,7 +162,7 @@ void NameTable::erase(const SwarmId& name) {
   names_.erase(found);
 }
 
-void NameTable::erase_report(Serial serial) {
+void NameTable::erase_report(Serial serial, bool is_replaced) {
   const auto [id, follower] = all_reports_.extract(serial).mapped();
   Name& name = names_.at(id);
   if (const auto& source = name.reports.at(follower).source) {
@@ -121,22 +173,28 @@ void NameTable::erase_report(Serial serial) {
   name.serials.erase(serial);
   name.reports.erase(follower);
   name.first.erase(follower);
-  name.shown.erase(follower);
+  if (!is_replaced) name.board.erase(follower);
 }
 
 void NameTable::report(const SwarmId& name, const PeerId& follower, const FollowerReport& report,
-                       const std::optional<IpAddress>& source, Time now) {
+                       const std::optional<IpAddress>& source, Time now,
+                       std::optional<ConnectionId> from) {
   const auto found = names_.find(name);
   if (found == names_.end()) return;
   Name& known = found->second;
-  if (const auto old = known.reports.find(follower); old != known.reports.end())
-    erase_report(old->second.serial);
+  Time changed = now;
+  if (const auto old = known.reports.find(follower); old != known.reports.end()) {
+    // An agent repeats the last report of a follower that hangs.
+    if (old->second.sealed == report.sealed) changed = old->second.changed;
+    if (old->second.shown && report.shown && has_moved(*old->second.shown, *report.shown))
+      known.moved = now;
+    erase_report(old->second.serial, true);
+  }
+  changes_ += known.board.on_report(follower, report, known.rank.second, changed, now);
   const Serial serial = next_serial_++;
   all_reports_.emplace(serial, std::pair(name, follower));
   known.serials.insert(serial);
-  known.reports[follower] = {report.sealed, now, serial, source,
-                             report.shown ? report.shown->host : ""};
-  if (report.shown) known.shown[follower] = *report.shown;
+  known.reports[follower] = {report.sealed, now, changed, serial, source, from, report.shown};
   if (report.is_first) known.first.insert(follower);
   if (source) {
     std::set<Serial>& own = reports_of_[*source];
@@ -153,40 +211,49 @@ NameTable::Retired NameTable::retire(const std::string& host) {
   for (auto next = all_reports_.begin(); next != all_reports_.end() && !host.empty();) {
     const auto [serial, place] = *next++;
     const Name& name = names_.at(place.first);
-    if (name.reports.at(place.second).host != host) continue;
-    const bool is_connected = name.shown.contains(place.second);
+    if (const auto& shown = name.reports.at(place.second).shown; !shown || shown->host != host)
+      continue;
+    const bool is_connected = name.board.is_connected(place.second);
     ++(is_connected ? retired.connected : retired.removed);
     if (!is_connected) erase_report(serial);
   }
   return retired;
 }
 
-bool NameTable::restore(ByteView signed_record, Time now) {
+bool NameTable::restore(ByteView signed_record, RolloutBoard::Outcome outcome, Time now) {
   const auto record = SignedRecord::decode(signed_record);
   if (!record || !record->is_genuine() || names_.contains(record->swarm()) || !free_space(now))
     return false;
   Name& name = names_[record->swarm()];
-  name.spoken_of = now;
+  name.spoken_of = name.moved = now;
+  name.board.restore(std::move(outcome));
   take(name, signed_record, *record);
   return true;
 }
 
-Reports NameTable::reports(const ReportsRequest& request, Time now) const {
-  Reports answer{request.swarm, {}};
+Reports NameTable::reports(const ReportsRequest& request, Time now, const PeerId& asker) const {
+  Reports answer{request.swarm, {}, RolloutStatus()};
+  const auto found = names_.find(request.swarm);
   if (request.after == uptime_cursor()) {
     Bytes uptime(sizeof(std::uint64_t));
     put_u64(uptime.data(),
             static_cast<std::uint64_t>(
                 std::chrono::floor<std::chrono::milliseconds>(now - started_).count()));
     answer.reports.push_back({request.after, std::move(uptime)});
+    if (found == names_.end()) return answer;
+    answer.status = found->second.board.status(asker, now);
+    answer.outcome = found->second.board.outcome().sealed;
     return answer;
   }
-  const auto found = names_.find(request.swarm);
   if (found == names_.end()) return answer;
   const Name& name = found->second;
   const auto add = [&](const PeerId& follower) {
     const StoredReport& stored = name.reports.at(follower);
-    if (now - stored.heard <= kReportLife) answer.reports.push_back({follower, stored.sealed});
+    const auto age =
+        std::chrono::floor<std::chrono::milliseconds>(std::min(now - stored.changed, kReportLife));
+    const Lease lease{static_cast<std::uint32_t>(age.count()), name.board.is_connected(follower)};
+    if (now - stored.heard <= kReportLife)
+      answer.reports.push_back({follower, stored.sealed, lease});
     return answer.reports.size() < kReportsInMessage;
   };
   if (request.only_first) {
@@ -225,18 +292,44 @@ std::vector<SwarmId> NameTable::all() const {
   return all;
 }
 
-std::vector<NameView> NameTable::views(std::size_t most) const {
-  std::vector<NameView> views;
-  for (const auto& [id, name] : names_) {
-    if (name.shown.empty()) continue;
-    NameView view{id, name.shown.begin()->second.name, name.shown.size(), {}};
-    for (const auto& [follower, shown] : name.shown) {
-      ++view.releases[shown.release].states[shown.state];
-      if (shown.runs > 0 && shown.runs != shown.release) ++view.releases[shown.runs].others;
-    }
-    keep_most_used_releases(view);
-    views.push_back(std::move(view));
+NameView NameTable::view_of(const SwarmId& id, const Name& name, Time now) {
+  NameView view{id, "", 0, {}};
+  std::vector<const ShownFollower*> live, lost;
+  for (const auto& [follower, stored] : name.reports) {
+    if (!stored.shown) continue;
+    const ShownFollower& shown = *stored.shown;
+    const Duration silence = now - stored.changed;
+    const bool was_starting = shown.state == static_cast<std::uint8_t>(FollowerState::kFetching) &&
+                              name.board.has_turn(follower);
+    if (was_starting && silence > kHostSilence && silence <= kReportLife) lost.push_back(&shown);
+    // Earlier versions do not renew their reports.
+    else if (name.board.is_connected(follower) && (!shown.rollout || silence <= kReportLease))
+      live.push_back(&shown);
+    else
+      continue;
+    view.shown_name = shown.name;
+    view.newest = std::max(view.newest, shown.release);
   }
+  view.hosts = live.size();
+  for (const ShownFollower* shown : live) {
+    ++view.releases[shown->release].states[shown->state];
+    if (shown->runs > 0 && shown->runs != shown->release) ++view.releases[shown->runs].others;
+  }
+  keep_most_used_releases(view);
+  describe_rollout(view, live, now - name.moved);
+  for (const ShownFollower* shown : lost) {
+    if (shown->release != view.newest) continue;
+    ++view.failed;
+    add_problem(view, *shown, "it stopped responding while it started the release");
+  }
+  return view;
+}
+
+std::vector<NameView> NameTable::views(std::size_t most, Time now) const {
+  std::vector<NameView> views;
+  for (const auto& [id, name] : names_)
+    if (NameView view = view_of(id, name, now); view.hosts + view.failed > 0)
+      views.push_back(std::move(view));
   std::ranges::sort(views, [](const NameView& a, const NameView& b) {
     return std::tuple(b.hosts, a.shown_name, a.name) < std::tuple(a.hosts, b.shown_name, b.name);
   });

@@ -21,6 +21,7 @@
 #include "crypto/signed_record.h"
 #include "tracker/messages.h"
 #include "tracker/peer_table.h"
+#include "tracker/rollout_board.h"
 
 namespace p2p::tracker {
 
@@ -35,6 +36,7 @@ inline constexpr std::size_t kMaxReportsOfName = 20'000;
 inline constexpr Duration kReportLife = std::chrono::hours(24);
 // Followers may claim any release number. A NameView has those with the most hosts.
 inline constexpr std::size_t kMaxShownReleases = 64;
+inline constexpr std::size_t kMaxShownProblems = 20;
 
 // How the followers of a name stand, as far as they tell a tracker that holds the cluster's key.
 struct NameView {
@@ -47,6 +49,16 @@ struct NameView {
     std::size_t others = 0;  // that run it, and are to have another
   };
   std::map<std::uint64_t, Hosts> releases;
+
+  // The rest is about the newest release.
+  std::uint64_t newest = 0;
+  std::optional<ShownRollout> rollout = {};  // merged from those of its hosts
+  std::size_t failed = 0, behind = 0;
+  Duration stalled{};  // for how long no host has moved on, beyond the bake time
+  struct Problem {
+    std::string host, why;
+  };
+  std::vector<Problem> problems = {};  // of hosts that have failed or are forked
 };
 
 // A ReportsRequest after this id asks how long the owner has been running. An owner of version
@@ -78,9 +90,11 @@ class NameTable {
   // How a follower stands: the last that it said, also when it has gone.
   // `source`: the network whose limit it counts against, if any.
   void report(const SwarmId& name, const PeerId& follower, const FollowerReport& report,
-              const std::optional<IpAddress>& source, Time now);
+              const std::optional<IpAddress>& source, Time now,
+              std::optional<ConnectionId> from = {});
+  void on_publisher(const SwarmId& name) { names_.at(name).board.on_publisher(); }
   // Of those that were heard within kReportLife.
-  Reports reports(const ReportsRequest& request, Time now) const;
+  Reports reports(const ReportsRequest& request, Time now, const PeerId& asker = {}) const;
 
   struct Retired {
     std::uint32_t removed = 0, connected = 0;
@@ -89,8 +103,11 @@ class NameTable {
   Retired retire(const std::string& host);
 
   // Adds a name from an earlier run. False if the record is invalid, or the name is known.
-  bool restore(ByteView signed_record, Time now);
-  // Rises with each new signed record.
+  bool restore(ByteView signed_record, RolloutBoard::Outcome outcome, Time now);
+  const RolloutBoard::Outcome& outcome(const SwarmId& name) const {
+    return names_.at(name).board.outcome();
+  }
+  // Rises with each new signed record or outcome.
   std::uint64_t changes() const { return changes_; }
 
   // Empty: none.
@@ -101,16 +118,17 @@ class NameTable {
   std::vector<SwarmId> all() const;
   std::size_t follower_count() const { return follower_count_; }
   // Up to `most` of those whose followers tell what they are called, those with most of them first.
-  std::vector<NameView> views(std::size_t most) const;
+  std::vector<NameView> views(std::size_t most, Time now = {}) const;
 
  private:
   using Serial = std::uint64_t;  // of a report, in order of arrival
   struct StoredReport {
     Bytes sealed;
-    Time heard;
+    Time heard, changed;
     Serial serial = 0;
     std::optional<IpAddress> source;
-    std::string host;
+    std::optional<ConnectionId> connection;
+    std::optional<ShownFollower> shown;
   };
   struct Name {
     Bytes signed_record;
@@ -119,8 +137,8 @@ class NameTable {
     std::map<PeerId, StoredReport> reports;
     std::set<Serial> serials;
     std::set<PeerId> first;  // whose reports are of the canary stage: all who wait ask for these
-    std::map<PeerId, ShownFollower> shown;  // of those that are connected
-    Time spoken_of;
+    RolloutBoard board;
+    Time spoken_of, moved;  // `moved`: a host has last changed its release or stage
     std::optional<IpAddress> founder;
   };
 
@@ -131,7 +149,8 @@ class NameTable {
   Heard take(Name& name, ByteView signed_record, const std::optional<SignedRecord>& later);
   bool free_space(Time now);
   void erase(const SwarmId& name);
-  void erase_report(Serial serial);
+  void erase_report(Serial serial, bool is_replaced = false);
+  static NameView view_of(const SwarmId& id, const Name& name, Time now);
 
   TableLimits limits_;
   Time started_;

@@ -123,7 +123,7 @@ void Owner::on_message(ConnectionId connection, const Message& message, Time now
   } else if (const auto* report = std::get_if<Report>(&message)) {
     on_report(connection, found->second, *report);
   } else if (const auto* request = std::get_if<ReportsRequest>(&message)) {
-    send(connection, names_.reports(*request, now_));
+    send(connection, names_.reports(*request, now_, found->second.peer));
   } else if (const auto* frame = std::get_if<ReplicaFrame>(&message)) {
     if (keeps_replicas_)
       note_use(found->second, config_.min_interval);
@@ -204,7 +204,7 @@ void Owner::on_follower(ConnectionId id, Connection& connection, const Announce&
   note_swarm(connection, announce.swarm);
   if (announce.report)
     names_.report(announce.swarm, connection.peer, *announce.report,
-                  founder_at(connection.observed), now_);
+                  founder_at(connection.observed), now_, id);
   note_use(connection, interval);
   send(id, Handout{announce.swarm, interval, {}, std::move(word)});
 }
@@ -213,6 +213,8 @@ std::optional<Bytes> Owner::hear_word(ConnectionId id, const Connection& connect
                                       const Announce& announce) {
   const SwarmId& name = announce.swarm;
   if (config_.share && names_.followers(name).empty()) actions_.push_back(StoreReadWord{name});
+  // A publisher reads before it writes, and sends no report.
+  const bool is_publisher = !announce.report && names_.followers(name).contains(id);
   switch (names_.hear(name, *announce.word, id, founder_at(connection.observed), now_)) {
     case NameTable::Heard::kFalse:
       refuse(id, name, "the record is not signed by this name's publisher");
@@ -221,6 +223,7 @@ std::optional<Bytes> Owner::hear_word(ConnectionId id, const Connection& connect
       refuse(id, name, "too many names are followed here");
       return std::nullopt;
     case NameTable::Heard::kNews:
+      if (is_publisher) names_.on_publisher(name);
       tell_followers(name, id);
       if (config_.share) actions_.push_back(StoreWord{name, *announce.word});
       return Bytes();

@@ -283,7 +283,9 @@ class Owner {
   void on_timeout(Time now);
   std::optional<OwnerAction> poll_action();
 
-  bool restore_name(ByteView signed_record) { return names_.restore(signed_record, now_); }
+  bool restore_name(ByteView signed_record, RolloutBoard::Outcome outcome) {
+    return names_.restore(signed_record, std::move(outcome), now_);
+  }
   NameTable::Retired retire_followers(const std::string& host) { return names_.retire(host); }
   // Of an open connection; otherwise empty.
   std::string address_of(ConnectionId id) const {

@@ -108,6 +108,10 @@ std::optional<SwarmView> view_of(const Owner& owner, const SwarmId& swarm, Time 
   take_content(view);
   mark_slow(view);
   view.limit = limit_of(view);
+  view.lacks_source = summary->complete == 0 && view.reporting > 0 &&
+                      std::ranges::none_of(view.peers, [](const PeerView& peer) {
+                        return peer.report && peer.report->down_rate > 0;
+                      });
   return view;
 }
 

@@ -47,6 +47,7 @@ struct SwarmView {
   // may carry more. Only where all of the swarm report.
   std::optional<double> limit;
   std::vector<PeerView> peers;  // in order of their endpoints, seeders first
+  bool lacks_source = false;    // no peer is complete, and none receives data
 };
 
 // Nothing where nobody is in the swarm.

@@ -60,7 +60,7 @@ void write_swarm(net::JsonWriter& json, const SwarmView& view, const SwarmHistor
   json.field("fetchers", past.fetchers(summary));
   json.field("finished", past.finished(summary));
   json.field("fetching", summary.fetchers - summary.finished);
-  json.field("reporting", view.reporting);
+  json.field("reporting", view.reporting).field("no_source", view.lacks_source);
   json.key("completion");
   const std::optional<double> completion = past.completion(summary);
   completion ? json.value(rounded(*completion, 1000)) : json.null();
@@ -68,6 +68,22 @@ void write_swarm(net::JsonWriter& json, const SwarmView& view, const SwarmHistor
   json.key("limit");
   view.limit ? json.value(std::round(*view.limit)) : json.null();
   write_curve(json, past, completion, summary, points);
+}
+
+void write_rollout(net::JsonWriter& json, const tracker::NameView& view) {
+  json.key("rollout").begin_object().field("release", view.newest);
+  if (const auto& rollout = view.rollout) {
+    json.field("state", rollout->has_failed  ? "failed"
+                        : rollout->stage > 0 ? "canary"
+                                             : "promoted");
+    json.field("stage", unsigned{rollout->stage}).field("stages", unsigned{rollout->stages});
+    json.field("bake_left_seconds", rollout->bake_left);
+  }
+  json.field("failed", view.failed).field("behind", view.behind);
+  json.field("stalled_seconds", std::round(to_seconds(view.stalled))).key("problems").begin_array();
+  for (const auto& [host, why] : view.problems)
+    json.begin_object().field("host", host).field("why", why).end_object();
+  json.end_array().end_object();
 }
 
 void write_peer(net::JsonWriter& json, const PeerView& peer) {
@@ -97,7 +113,7 @@ void TrackerApi::sample() {
   const Time now = net::Loop::now();
   const tracker::Owner& owner = node_.owner_service()->owner();
   histories_.sample(owner.table(), now);
-  names_ = owner.names().views(kMaxShownNames);
+  names_ = owner.names().views(kMaxShownNames, now);
   name_histories_.add(names_, now);
   timer_.arm(now + tracker::kFirstHistorySpacing);
 }
@@ -147,6 +163,7 @@ std::string TrackerApi::names() const {
   json.begin_object().key("names").begin_array();
   for (const tracker::NameView& view : names_) {
     json.begin_object().field("id", view.name.hex()).field("name", view.shown_name);
+    write_rollout(json, view);
     json.field("hosts", view.hosts).key("releases").begin_array();
     for (const auto& [release, hosts] : view.releases) {
       json.begin_object().field("number", release);

@@ -232,6 +232,48 @@ tests:
             exp_annotations: {summary: "The tracker at a refuses connections. Raise --handshakes-per-second."}
       - {alertname: P2pConnectionsRefused, eval_time: 20m, exp_alerts: []}
 
+  - name: a follower fails
+    interval: 1m
+    input_series:
+      - {series: 'p2p_rollout_failed_hosts{instance="a", name="app", id="ab"}', values: 2x5 0x5}
+      - {series: 'p2p_rollout_failed_hosts{instance="b", name="app", id="ab"}', values: 2x5 0x5}
+    alert_rule_test:
+      - {alertname: P2pFollowerFailed, eval_time: 4m, exp_alerts: []}
+      - alertname: P2pFollowerFailed
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, name: app, id: ab}
+            exp_annotations: {summary: "The newest release of app fails on 2 of its hosts. `p2p releases` says why."}
+      - {alertname: P2pFollowerFailed, eval_time: 6m, exp_alerts: []}
+
+  - name: a rollout is stuck
+    interval: 1m
+    input_series:
+      - {series: 'p2p_rollout_stalled_seconds{instance="a", name="app", id="ab"}', values: 0+60x21 0x5}
+      - {series: 'p2p_rollout_stalled_seconds{instance="b", name="app", id="ab"}', values: 0+60x21 0x5}
+    alert_rule_test:
+      - {alertname: P2pRolloutStuck, eval_time: 20m, exp_alerts: []}
+      - alertname: P2pRolloutStuck
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: {severity: warning, name: app, id: ab}
+            exp_annotations: {summary: "The rollout of app has made no progress for 20 minutes. The tracker's page shows its stage."}
+      - {alertname: P2pRolloutStuck, eval_time: 22m, exp_alerts: []}
+
+  - name: a host is left behind
+    interval: 1m
+    input_series:
+      - {series: 'p2p_rollout_behind_hosts{instance="a", name="app", id="ab"}', values: 1x20 0x5}
+      - {series: 'p2p_rollout_behind_hosts{instance="b", name="app", id="ab"}', values: 1x20 0x5}
+    alert_rule_test:
+      - {alertname: P2pHostLeftBehind, eval_time: 19m, exp_alerts: []}
+      - alertname: P2pHostLeftBehind
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, name: app, id: ab}
+            exp_annotations: {summary: "The newest release of app has not reached 1 of its hosts. `p2p releases` lists them."}
+      - {alertname: P2pHostLeftBehind, eval_time: 21m, exp_alerts: []}
+
   - name: a registry is down
     interval: 1m
     input_series:

@@ -156,7 +156,7 @@ class Hosts(EndToEnd):
     def _callTestMethod(self, method):
         try:
             method()
-        except (AssertionError, OSError) as error:
+        except (AssertionError, LookupError, OSError, ValueError) as error:
             logs = [f"$ {' '.join(each.process.args)}\n{each.error_text()[-2000:]}" for each in self.processes if each.error_text()]
             raise AssertionError("\n\n".join([str(error), *logs])) from error
 

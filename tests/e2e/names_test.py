@@ -132,12 +132,11 @@ class Names(EndToEnd):
         self.publish("bad", env={"XDG_STATE_HOME": str(self.folder / "elsewhere")})
         self.wait_current("bad")
         self.key("next.key", "--root", "publisher.key.root")
-        self.publish("two", "--note", "safe again", key="next.key")
+        self.publish("two", "--note", "safe again", "--start-over", key="next.key")
         self.wait_current("two")
         notes = [json.loads(release)["note"] for release in self.ask("releases", link, "--json")[1]]
-        self.assertEqual(notes, ["", "safe again"])
-        self.assertEqual(self.again("--back", key="next.key")[0], OK)
-        self.wait_current("one")
+        self.assertEqual(notes, ["safe again"])
+        self.assertIn("to roll back to", self.again("--back", key="next.key")[2])
         follower.stop()
 
     def test_a_release_that_cannot_be_had_leaves_what_was_current(self):

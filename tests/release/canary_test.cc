@@ -115,6 +115,56 @@ TEST_CASE("a promoted release has failed when it fails on most hosts") {
   CHECK(fleet.assess(list, {}, 0).last_good()->number == 1);
 }
 
+TEST_CASE("an expired report counts only if its host was starting the release") {
+  const ReleaseList list = list_of("pp");
+  const Time later = Time() + kReportLease + 1s;
+  const bool was_starting = GENERATE(false, true), is_connected = GENERATE(false, true);
+  FleetView fleet;
+  for (std::uint32_t host : {1, 2}) {
+    HostReport report =
+        report_on(*list.newest(), host, was_starting ? State::kFetching : State::kFailed);
+    report.is_starting = was_starting;
+    fleet.add(report, {}, tracker::Lease{0, is_connected});
+  }
+  fleet.add(report_on(*list.newest(), 3, State::kCurrent), later);
+  CHECK(fleet.has_failed(*list.newest(), later) == was_starting);
+  fleet.add_outcome({list.newest()->attempt(), kRolloutComplete});
+  CHECK_FALSE(fleet.has_failed(*list.newest(), later));
+}
+
+TEST_CASE("a recorded failure outlasts its hosts, and ends by recovery or promotion") {
+  ReleaseList list = list_of("pp");
+  FleetView fleet;
+  fleet.add_outcome({list.newest()->attempt(), kFleetStage, 2});
+  fleet.add(report_on(*list.newest(), 1, State::kCurrent), {});
+  CHECK(newest_state(fleet, list) == ReleaseState::kFailed);
+  SECTION("recovery") { fleet.add(report_on(*list.newest(), 2, State::kCurrent), {}); }
+  SECTION("promotion") { ++list.releases.back().promotions; }
+  CHECK(newest_state(fleet, list) == ReleaseState::kPromoted);
+}
+
+TEST_CASE("waves have their cumulative shares, and the largest plan fits into a record") {
+  std::vector<HostReport> fleet = fleet_of(200);
+  for (HostReport& host : fleet) host.outcome.emplace();
+  CanaryStage plan{50, "", kBakeSeconds};
+  plan.draw(fleet, content(1), {});
+  plan.draw_waves(fleet, content(1), {51, 250, 500});
+  std::map<int, int> sizes;
+  for (const HostReport& host : fleet) ++sizes[plan.stage_of(host.host, content(1), "")];
+  CHECK(sizes == std::map<int, int>{{0, 10}, {1, 40}, {2, 50}, {kFleetStage, 100}});
+
+  plan.listed.assign(kMaxListedCanaries, UINT32_MAX);
+  plan.waves.assign(kMaxCanaryStages - 1, {UINT32_MAX, kMaxKnownHosts});
+  ReleaseList list{0, {}, RecordRank{UINT64_MAX, UINT64_MAX}};
+  for (std::uint8_t number : {1, 2, 3})
+    list.add({UINT32_MAX, INT32_MAX, content(number), Secret::random(),
+              std::string(kMaxNoteBytes, 'n'), std::string(kMaxContentNameBytes, 'n'),
+              number == 3 ? std::optional(plan) : std::nullopt, ReleaseState::kPromoted, UINT32_MAX,
+              true, UINT32_MAX, UINT32_MAX, UINT32_MAX, UINT64_MAX});
+  CHECK(ReleaseList::decode(list.encode()).value() == list);
+  CHECK(list.releases.size() == 3);
+}
+
 TEST_CASE("a view has a limited number of hosts, and keeps updating those") {
   const ReleaseList list = list_of("c");
   FleetView fleet;
@@ -142,6 +192,7 @@ TEST_CASE("a host's report is read by holders of the name's link, and is its own
   given.sequence = {given.since, UINT32_MAX};
   given.host.machine = given.passed = given.healthy_seconds = given.zone = given.last_canary =
       UINT32_MAX;
+  given.outcome = {UINT32_MAX, kFleetStage, UINT16_MAX};
   const Bytes largest = given.seal(key, secret);
   CHECK(largest.size() <= tracker::kMaxFollowerReportBytes);
   CHECK(HostReport::open(largest, secret)->why.size() == kMaxWhyBytes);
@@ -149,7 +200,20 @@ TEST_CASE("a host's report is read by holders of the name's link, and is its own
 }
 
 TEST_CASE("damaged reports and memories are refused, or are read again as they were written") {
-  const HostMemory memory{1, 2, 3, 4, 5, 6, {7, 8}, "why", "output", content(9)};
+  const HostMemory memory{1,
+                          2,
+                          3,
+                          4,
+                          5,
+                          6,
+                          {7, 8},
+                          "why",
+                          "output",
+                          Installation{content(9)},
+                          Installation{content(3), 4, 5, 6, {7, 8}},
+                          {},
+                          {{1, 2}},
+                          {3, 4, 5}};
   CHECK(HostMemory::decode(memory.encode()) == memory);
   const Bytes samples[] = {memory.encode(),
                            report_on(*list_of("c").newest(), 1, State::kFailed).encode()};

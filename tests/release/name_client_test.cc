@@ -107,7 +107,7 @@ TEST_CASE("no more reports are read from a tracker than a name can have") {
   LyingTracker liar(loop, NameKey::of(publisher.root.id(), "app", publisher.secret).swarm());
   std::size_t reports = 0;
   release::SessionEvents events;
-  events.on_report = [&](ByteView) {
+  events.on_report = [&](ByteView, const ReportLease&) {
     if (++reports > tracker::kMaxReportsOfName) loop.stop();
   };
   events.on_reports_end = [&](const OwnersPoll&) { loop.stop(); };

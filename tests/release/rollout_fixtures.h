@@ -41,6 +41,7 @@ inline HostReport report_on(const Release& release, std::uint32_t host, Follower
   report.why = state == FollowerState::kFailed ? "its command failed" : "";
   report.has_rejected = state == FollowerState::kFailed;
   report.sequence = {1, ++counter};
+  report.outcome = {release.attempt()};
   report.release = release.tag();
   report.is_canary = release.canary && state != FollowerState::kWaiting;
   report.healthy_seconds = healthy_seconds;

@@ -28,17 +28,16 @@ struct Host {
       if (const auto* retain = std::get_if<RetainReleases>(&*action)) retained = retain->contents;
       if (const auto* report = std::get_if<SendReport>(&*action)) sent = *report;
       if (const auto* save = std::get_if<SaveMemory>(&*action)) memory = save->memory;
-      if (const auto* poll = std::get_if<PollReports>(&*action);
-          poll && poll->scope == FleetView::Scope::kSample && sample) {
+      if (const auto* poll = std::get_if<PollReports>(&*action); poll && sample) {
         for (const HostReport& report : *sample) core.on_report(report, now);
-        core.on_reports_end(now);
+        core.on_reports_end({}, now);
       }
       if (std::holds_alternative<RunCheck>(*action)) core.on_checked(check_result, now);
     }
     return number;
   }
   std::uint64_t take(const ReleaseList& list) {
-    core.on_releases(list, now);
+    core.on_releases({1, ++records}, list, now);
     const std::uint64_t number = installs();
     return std::max(number, wait(0s));
   }
@@ -58,14 +57,13 @@ struct Host {
     return number;
   }
   std::uint64_t hear(const HostReport& report) {
-    core.on_report(report, now);
-    core.on_reports_end(now);
-    const std::uint64_t number = installs();
-    return std::max(number, wait(0s));
+    sample = {report};
+    return wait(std::chrono::seconds(kBakeSeconds / kCanaryPolls));
   }
 
   HostRollout core;
   Time now{};
+  std::uint64_t records = 0;
   SendReport sent;
   HostMemory memory;
   ContentId installing;
@@ -91,7 +89,7 @@ TEST_CASE("a host installs each release, and tries again with growing waits") {
   }
   CHECK(host.finish() == 0);
   CHECK(host.sent.report.state == FollowerState::kCurrent);
-  CHECK(host.core.next_timeout() == kNever);
+  CHECK(host.wait(1h) == 0);
   CHECK(host.take(list_of("pp")) == 0);
   CHECK(host.take(list_of("ppp")) == 3);
 }
@@ -158,7 +156,7 @@ TEST_CASE("a host rolls back if asked to, also after a restart, but not after th
   CHECK(host.sent.report.state == FollowerState::kFailed);
 }
 
-TEST_CASE("a waiting host runs the last good release, and only a replaced canary is downgraded") {
+TEST_CASE("a waiting host runs the last good release, and no host is downgraded") {
   Host fresh, behind("", content(1)), ahead("", content(3)), canary("canary", content(2));
   for (Host* host : {&fresh, &behind}) CHECK(host->take(list_of("ppcc")) == 2);
   CHECK(ahead.take(list_of("ppcc")) == 3);
@@ -168,7 +166,7 @@ TEST_CASE("a waiting host runs the last good release, and only a replaced canary
   canary.finish();
   ReleaseList elsewhere = list_of("ppcc");
   elsewhere.releases.back().canary->zone = "rack-2";
-  CHECK(canary.take(elsewhere) == 2);
+  CHECK(canary.take(elsewhere) == 0);
   CHECK(canary.sent.report.last_canary == 3);
 }
 
@@ -193,6 +191,7 @@ TEST_CASE("a canary that has rolled back tries again when the release is promote
   CHECK(canary.finish(Failure{"its command failed"}) == 1);
   canary.finish();
   list.apply(list.newest()->tag(), ReleaseEvent::kForced);
+  ++list.releases.back().promotions;
   CHECK(canary.take(list) == 2);
   CHECK(canary.sent.report.state == FollowerState::kFetching);
 }
@@ -201,7 +200,7 @@ TEST_CASE("a host rolls back one step, to its own last good release if the histo
   Host host("", content(2), {}, true);
   host.take(list_of("pp"));
   host.finish();
-  ReleaseList anew;
+  ReleaseList anew{0, {}, RecordRank{1, 2}};
   anew.add({0, 9, content(9)});
   const bool is_lost = GENERATE(false, true);
   host.take(is_lost ? anew : list_of("ppp"));
@@ -226,6 +225,11 @@ TEST_CASE("a host is not downgraded by a record that continues an older history"
   CHECK(restarted.installing == content(3));
   fork.apply(fork.newest()->tag(), ReleaseEvent::kForced);
   restarted.take(fork);
+  CHECK(restarted.installing == content(3));
+  CHECK(restarted.sent.report.is_forked);
+  SECTION("the operator starts over") { fork.origin = {1, 3}; }
+  SECTION("an earlier version has published it later") { fork.origin.reset(); }
+  restarted.take(fork);
   CHECK(restarted.installing == content(9));
 }
 
@@ -234,16 +238,18 @@ TEST_CASE("if no host was there for the draw, one that finds no canary volunteer
   CanaryStage& stage = list.releases.back().canary.emplace(CanaryStage{10, "", kBakeSeconds});
   stage.draw({}, content(1), {});
   Host first, second("rack-2");
-  for (Host* host : {&first, &second})
-    CHECK(host->take(list) + host->wait(kMaxVolunteerDelay) == 0);
+  for (Host* host : {&first, &second}) CHECK(host->take(list) == 0);
   CHECK(first.hear(second.sent.report) == 1);
   CHECK(second.hear(first.sent.report) == 0);
 }
 
-TEST_CASE("a clone of a canary is no canary, and returns to the last good release") {
+TEST_CASE("a clone of a canary is no canary, and keeps its release") {
   Host canary("canary", content(1));
   canary.take(list_of("pc"));
-  CHECK(Host("", content(2), canary.memory).take(list_of("pc")) == 1);
+  canary.finish();
+  Host clone("", content(2), canary.memory);
+  CHECK(clone.take(list_of("pc")) == 2);
+  CHECK_FALSE(clone.sent.report.is_canary);
 }
 
 TEST_CASE("a host whose release was deleted reports that, and does not skip the canary stage") {
@@ -255,4 +261,25 @@ TEST_CASE("a host whose release was deleted reports that, and does not skip the 
   CHECK(waiting.installs() == 1);
   CHECK(waiting.sent.report.runs == 0);
   CHECK_FALSE(waiting.core.on_current_lost({}));
+}
+
+TEST_CASE("a stale record does not revive a release that the host knows to have failed") {
+  Host host("", content(1));
+  host.take(list_of("pf"));
+  Host restarted("", content(1), host.memory);
+  CHECK(restarted.take(list_of("ppc")) == 1);
+}
+
+TEST_CASE("another host steps in for a wave whose hosts are gone") {
+  ReleaseList list = list_of("pc");
+  list.releases.back().canary->waves = {{0, 1}};
+  Host canary("canary", content(1)), other("", content(1));
+  for (Host* host : {&canary, &other}) {
+    host->take(list);
+    host->finish();
+  }
+  canary.wait(61s);
+  CHECK(other.hear(canary.sent.report) + other.wait(kHostSilence) == 0);
+  CHECK(other.wait(30s) == 2);
+  CHECK(other.sent.report.stage == 1);
 }

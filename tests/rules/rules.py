@@ -37,7 +37,7 @@ ROOMS = {
     "release": BELOW_ENGINE | {"engine", "agent"},
     "replica": BELOW_ENGINE | {"engine", "agent"},
     "images": {"base", "crypto", "os", "content", "net", "http", "origin", "engine", "agent"},
-    "doctor": BELOW_ENGINE | {"engine", "mount", "agent"},
+    "doctor": BELOW_ENGINE | {"engine", "mount", "agent", "release"},
     "tools": BELOW_ENGINE | {"engine", "mount", "agent", "release", "replica", "images", "doctor"},
     "tests": BELOW_ENGINE | {"engine", "mount", "agent", "release", "replica", "images", "doctor", "tools"},
 }

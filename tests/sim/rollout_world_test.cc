@@ -7,15 +7,24 @@
 using namespace p2p;
 using namespace p2p::sim;
 
-TEST_CASE("random rollout histories keep the five invariants") {
+TEST_CASE("random rollout histories keep the invariants") {
   RolloutCounts counts;
   for (std::uint64_t seed = 1; seed <= 500; ++seed) {
     CAPTURE(seed);
     CHECK_NOTHROW(run_rollout_history(seed, counts));
   }
-  for (const std::uint64_t count :
-       {counts.rewrites, counts.passed_stages, counts.rolled_out, counts.failed_rollouts})
+  for (const std::uint64_t count : {counts.rewrites, counts.passed_stages, counts.rolled_out,
+                                    counts.failed_rollouts, counts.limited_switches})
     CHECK(count > 20);
+}
+
+TEST_CASE("rare rollout histories keep the invariants") {
+  const std::uint64_t seed = GENERATE(701,      // a canary stage follows a halted release
+                                      204347,   // concurrent publishers overflow the list
+                                      416066,   // a lost release comes again, with other canaries
+                                      488492);  // a release kills hosts, and is then renumbered
+  RolloutCounts counts;
+  CHECK_NOTHROW(run_rollout_history(seed, counts));
 }
 
 TEST_CASE("the rollout checker notices an early switch, a lost release and a host left behind") {
@@ -31,4 +40,14 @@ TEST_CASE("the rollout checker notices an early switch, a lost release and a hos
                     Catch::StartsWith("invariant 3"));
   CHECK_THROWS_WITH(checker.check_history(first), Catch::StartsWith("invariant 4"));
   CHECK(checker.why_unsettled(first) == "host 0 does not run release 1");
+}
+
+TEST_CASE(
+    "the rollout model notices a downgrade, an exceeded limit and a success without evidence") {
+  RolloutModel model;
+  model.orders = {{1, {1, 0, 1}}, {2, {2, 5, 6, false, 1}}};
+  model.hosts = {{0, {.order = 2, .is_unavailable = true}}, {1, {.order = 1}}};
+  CHECK_THROWS_WITH(model.check_switch(0, 1, false), Catch::Contains("older order"));
+  CHECK_THROWS_WITH(model.check_switch(1, 2, false), Catch::Contains("--max-unavailable"));
+  CHECK_THROWS_WITH(model.check_rolled_out(2, 1, 10), Catch::Contains("evidence"));
 }

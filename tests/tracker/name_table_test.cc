@@ -267,3 +267,52 @@ TEST_CASE("followers are capped for an address and in all, over all connections"
   owner.on_message(2, announce_of(kSwarm, Event::kStopped, 0, 0), Time());
   CHECK(follows(5));
 }
+
+TEST_CASE("a host keeps its turn when it goes, until it returns or is retired") {
+  NameTable names;
+  names.hear(kSwarm, {}, 9, {}, Time());
+  const auto report = [&](std::uint64_t follower, const Turn& turn) {
+    names.report(kSwarm, peer_id(follower),
+                 {false, Bytes(1), ShownFollower{"app", 1, 0, 0, "web"}, RolloutMark{turn}}, {},
+                 Time(), follower);
+  };
+  const auto status = [&](Time now = {}) {
+    return *names.reports({kSwarm, uptime_cursor()}, now, peer_id(2)).status;
+  };
+  report(1, {Turn::State::kSwitching, 100, 7});
+  report(2, {Turn::State::kWaiting, 200, 7, 1});
+  names.leave(kSwarm, 1, peer_id(1));
+  CHECK(status() == RolloutStatus{1, 1, 1, 0, false});
+  CHECK(status(Time() + kReconnectTime).is_settled);
+  SECTION("it returns") { report(3, {Turn::State::kNone, 100}); }
+  SECTION("it is retired") { names.retire("web"); }
+  SECTION("a fix is published") { report(2, {Turn::State::kWaiting, 200, 8, 2}); }
+  CHECK(status().taken == 0);
+}
+
+TEST_CASE("rollout fields survive the wire, and those for the page give way in a full announce") {
+  const Reports reports{
+      kSwarm, {{peer_id(1), Bytes(3), {5, false}}}, RolloutStatus{1, 2, 3, 4, true}, Bytes(7)};
+  CHECK(decode(encode(reports)).value() == Message(reports));
+  const std::string name(kMaxShownNameBytes, 'n');
+  Announce announce{.swarm = kSwarm, .word = Bytes()};
+  announce.report = {
+      true, Bytes(kMaxFollowerReportBytes),
+      ShownFollower{name, 1, 2, 3, name, ShownRollout{1, 2, 3, 4, true, true, "why"}},
+      RolloutMark{{Turn::State::kFailed, UINT64_MAX, UINT32_MAX, UINT32_MAX},
+                  UINT64_MAX,
+                  UINT32_MAX,
+                  UINT32_MAX}};
+  CHECK(decode(encode(announce)).value() == Message(announce));
+  announce.word = Bytes(kMaxSignedRecordBytes);
+  CHECK(std::get<Announce>(decode(encode(announce)).value()).report->mark == announce.report->mark);
+
+  Random random(5);
+  announce.word = Bytes();
+  announce.report->sealed.resize(1);
+  for (int i = 0; i < 4000; ++i) {
+    Bytes bytes = encode(i % 2 == 0 ? Message(reports) : Message(announce));
+    bytes[random.below(bytes.size())] = static_cast<std::uint8_t>(random.next());
+    if (const auto read = decode(bytes)) CHECK(decode(encode(*read)).value() == *read);
+  }
+}

@@ -22,6 +22,7 @@
 #include "node/node.h"
 #include "origin/url.h"
 #include "os/key_file.h"
+#include "release/known_names.h"
 #include "tools/p2p/agent_command.h"
 #include "tools/p2p/doctor_source.h"
 #include "tools/p2p/flag_warnings.h"
@@ -47,6 +48,8 @@ constexpr int kDoctorSteps = 4;
 constexpr Duration kDoctorSlack = std::chrono::seconds(10);
 // The check of the trackers reports one that is slower.
 constexpr Duration kPlannerTimeout = std::chrono::seconds(2);
+// Without a source, the rollouts of this many names are checked: those that were used last.
+constexpr std::size_t kMaxCheckedNames = 16;
 
 struct DoctorOptions : NetworkOptions {
   SourceOptions source;
@@ -335,6 +338,15 @@ DoctorSource start_source_checks(Checkup& checkup, const DoctorContext& context,
   return **source;
 }
 
+void start_rollout_checks(Checkup& checkup, const DoctorContext& context,
+                          const std::string& source) {
+  std::vector<NameLink> names;
+  if (source.empty()) names = release::known_names();
+  if (const auto name = NameLink::parse(source)) names = {*name};
+  for (std::size_t i = 0; i < std::min(names.size(), kMaxCheckedNames); ++i)
+    checkup.start("rollout", [&context, name = names[i]] { return check_rollout(context, name); });
+}
+
 // Also reads the key into the context.
 void check_key(Checkup& checkup, DoctorContext& context, bool is_agents_file, bool may_be_closed) {
   const std::string file = context.options.cluster_key;
@@ -417,6 +429,7 @@ Result<Findings> examine(const DoctorOptions& options, Checkup& checkup, DoctorC
   check_key(checkup, context, options.cluster_key.empty(), !is_alone && !config.config);
 
   start_host_checks(checkup, context);
+  start_rollout_checks(checkup, context, source.text);
   checkup.start(
       "runtime",
       [&context, client = agent.client, root = options.root] {
@@ -503,7 +516,8 @@ void add_doctor(CommandSpec& app, Run& run) {
       "  p2p doctor                  check this host and its running fetches\n"
       "  p2p doctor 'p2p://...#...'  also check who has this content\n\n"
       "Checks the agent, the key, trackers and members, whether peers can connect to this host, "
-      "disk space, libcurl, FUSE and the container runtime. For each fetch of the agent it names "
+      "disk space, libcurl, FUSE, the container runtime and rollouts. For each fetch of the agent "
+      "it names "
       "the bottleneck. It uses the agent's settings, changes nothing and stores no data. To check "
       "the flags of a fetch that runs without the agent, pass the same ones and --no-agent.\n\n"
       "Exit codes: 0: no problem was found, though there may be warnings; 1: a problem was found.");

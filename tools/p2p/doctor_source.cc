@@ -5,11 +5,14 @@
 #include "content/zeros.h"
 #include "doctor/agent_checks.h"
 #include "doctor/host_probes.h"
+#include "doctor/rollout_verdicts.h"
 #include "engine/access.h"
 #include "engine/url_blob.h"
 #include "engine/url_resolver.h"
+#include "net/log.h"
 #include "origin/document.h"
 #include "origin/url.h"
+#include "os/key_file.h"
 #include "tools/p2p/names.h"
 
 namespace p2p::cli {
@@ -238,6 +241,44 @@ Result<Findings> check_source(const DoctorContext& context, const DoctorSource& 
     findings.push_back(doctor::judge_space(context.own_disk(), *bytes, 0));
   }
   return findings;
+}
+
+Status check_fetchable(const Link& link, const NetworkOptions& options,
+                       const std::optional<agent::Client>& agent, Duration timeout) {
+  constexpr Duration kRetry = std::chrono::seconds(1), kResponseTimeout = std::chrono::seconds(5);
+  DoctorContext context{options};
+  if (agent && doctor::agent_info(*agent)) context.agent = agent;
+  context.network.timeout = kResponseTimeout;
+  if (!agent) {
+    P2P_ASSIGN(context.network.keys, read_cluster_keys(options.cluster_key));
+  } else if (!context.agent) {
+    // An agent of version 0.1 has the key, but cannot probe a swarm.
+    net::log_warn("the agent is too old to check whether the release can be fetched");
+    return {};
+  }
+  // The hosts of a tracker that has just restarted need a moment.
+  for (const Time deadline = net::Loop::now() + timeout;;) {
+    P2P_ASSIGN(const Findings findings, agent::read_answers([&] {
+                 return check_source(context, {{}, link.content.hex(), link});
+               }));
+    const auto lack = std::ranges::find_if(findings, [](const Finding& finding) {
+      return finding.check == "peers" &&
+             (finding.level == Level::kProblem || finding.cause == "incomplete");
+    });
+    if (lack == findings.end()) return {};
+    if (net::Loop::now() >= deadline) return Error{ErrorCode::kUnreachable, lack->message};
+    P2P_TRY(net::SteppedLoop().run_until(net::Loop::now() + kRetry, [] { return false; }));
+  }
+}
+
+Result<Findings> check_rollout(const DoctorContext& context, const NameLink& name) {
+  auto owners = name_owners(name, context.options, context.agent, context.network.timeout);
+  const auto state = owners ? owners->query() : owners.error();
+  if (state)
+    return doctor::judge_rollout(name.name, state->releases, state->fleet, net::Loop::now(),
+                                 release::unix_time());
+  if (state.error().code == ErrorCode::kInterrupted) return state.error();
+  return Findings{{"rollout", Level::kUnknown, "unreachable", name.name, state.error().message}};
 }
 
 }  // namespace p2p::cli

@@ -8,6 +8,7 @@
 
 #include "doctor/host_verdicts.h"
 #include "doctor/network_probes.h"
+#include "release/name_link.h"
 #include "tools/p2p/engine_choice.h"
 
 namespace p2p::cli {
@@ -39,5 +40,11 @@ struct DoctorSource {
 Result<DoctorSource> resolve_for_doctor(const DoctorContext& context, const SourceOptions& source);
 // Checks which peers have the source, and whether it fits on this host.
 Result<doctor::Findings> check_source(const DoctorContext& context, const DoctorSource& source);
+// For other commands: kUnreachable unless a peer has all of the content and sends a sample of it
+// within the timeout.
+Status check_fetchable(const Link& link, const NetworkOptions& options,
+                       const std::optional<agent::Client>& agent, Duration timeout);
+// Checks the followers of a name.
+Result<doctor::Findings> check_rollout(const DoctorContext& context, const NameLink& name);
 
 }  // namespace p2p::cli

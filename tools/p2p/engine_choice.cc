@@ -102,10 +102,17 @@ void add_source_options(CommandSpec& command, SourceOptions& options,
       ->group(FlagGroup::kOrigin);
   command
       .add_option("--release", options.release,
-                  "For the link of a name: use this release instead of the last good one")
+                  "For the link of a name: use this release instead of the last good one; `newest` "
+                  "also gets one in its canary stage")
       ->envname(variable_prefix + "RELEASE")
       ->type_name("N")
-      ->range(1, std::uint64_t{1} << 53);
+      ->transform([](std::string& text) {
+        if (text == "newest") text = absl::StrCat(release::kNewestRelease);
+        return text.find_first_of("123456789") != std::string::npos
+                   ? ""
+                   : "expected a release number from 1, or newest";
+      })
+      ->range(1, release::kNewestRelease);
   command
       .add_option(
           "--header", options.headers,

@@ -36,13 +36,15 @@ std::string why_ineffective(const std::string& command, const std::string& flag,
   if (is_among(flag, {"--verbose", "--quiet", "--config", "--log-format", "--json"})) return "";
   if (flag == "--agent" && has("--no-agent")) return "with --no-agent";
   if (command == "publish") {
-    if (is_among(flag, {"--canary", "--bake-time", "--note"}) && has("--confirm"))
+    if (is_among(flag, {"--canary", "--bake-time", "--max-unavailable", "--note"}) &&
+        has("--confirm"))
       return "with --confirm, which adds no release";
     if (flag == "--bake-time" && !has("--canary"))
       return "without --canary: all hosts get the release at once";
-    if (!has("PATH") && (flag.ends_with("-limit") ||
-                         is_among(flag, {"--chunk-size", "--rehash", "--listen", "--advertise",
-                                         "--gossip", "--zone", "--threads"})))
+    if ((!has("PATH") || has("--rollback") || has("--promote")) &&
+        (flag.ends_with("-limit") ||
+         is_among(flag, {"--chunk-size", "--rehash", "--listen", "--advertise", "--gossip",
+                         "--zone", "--threads"})))
       return "without a PATH to seed";
   } else if (command == "fetch") {
     if (flag == "--linger" && has("--detach")) return "with --detach";
@@ -84,7 +86,9 @@ std::string unrelated_to_source(const std::string& flag, const std::string& valu
   }
   unsigned number = 0;
   if (source == "-" || names_link_file(source))
-    return absl::SimpleAtoi(value, &number) && number > 0 ? "" : "it is not a release number";
+    return value == "newest" || (absl::SimpleAtoi(value, &number) && number > 0)
+               ? ""
+               : "it is not a release number";
   return !origin::is_url(source) && is_meant_as_name_link(source)
              ? ""
              : "the source is not the link of a name";

@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "os/service_notify.h"
 #include "release/follower.h"
+#include "release/known_names.h"
 #include "tools/p2p/deploy_options.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/flag_warnings.h"
@@ -73,6 +74,7 @@ Result<int> follow(const FollowOptions& options) {
   P2P_ASSIGN(config.zone, parse_zone(options.zone));
   P2P_ASSIGN(config.trackers, parse_trackers(options.trackers));
   P2P_ASSIGN(auto folder, release::FollowedFolder::claim(options.into, link));
+  release::remember_name(link);
   auto backend = choose_backend(deciding_options(options), kNever);
   if (!backend)
     return backend.error().code == ErrorCode::kInterrupted ? Result<int>(kOk) : backend.error();
@@ -159,7 +161,10 @@ void add_follow(CommandSpec& app, Run& run) {
     for (const char* serving : {"--advertise", "--up-limit", "--peer-up-limit", "--tracker"})
       if (flag.name == serving) flag.inherits("seed");
   command->footer(
-      "Example:\n  p2p follow 'p2p://app@...#...' --into /srv/app --then 'systemctl restart app'");
+      "Example:\n  p2p follow 'p2p://app@...#...' --into /srv/app --then 'systemctl restart "
+      "app'\n\n"
+      "The commands of --then and --check get P2P_RELEASE_NUMBER, P2P_RELEASE_PATH, "
+      "P2P_PREVIOUS_RELEASE_NUMBER and P2P_PREVIOUS_RELEASE_PATH.");
   command->callback([options, &run] { run = body_of(options, follow); });
 }
 

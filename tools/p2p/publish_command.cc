@@ -13,12 +13,14 @@
 #include "os/state_folder.h"
 #include "release/publisher.h"
 #include "storage/walk.h"
+#include "tools/p2p/doctor_source.h"
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/names.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/publish_references.h"
 #include "tools/p2p/publish_run.h"
+#include "tools/p2p/rollout_plan.h"
 #include "tools/p2p/seed_command.h"
 
 namespace p2p::cli {
@@ -26,11 +28,10 @@ namespace {
 
 struct PublishOptions {
   std::string name, key, note;
-  std::optional<std::string> canary;
-  double bake_seconds = 300;
+  RolloutOptions rollout;
   SeedOptions seed;
   double timeout_seconds = 10;
-  bool rollback = false, confirm = false, promote = false;
+  bool rollback = false, confirm = false, promote = false, start_over = false;
   WaitOptions wait;
 };
 
@@ -48,8 +49,12 @@ Status check(const PublishOptions& options) {
       !options.seed.paths.empty() + options.rollback + options.confirm + options.promote;
   if (ways != 1)
     return Error{ErrorCode::kUsage,
-                 "give exactly one of PATH, --rollback (to the last good release), --promote (past "
+                 "give exactly one of PATH, --rollback [N] (to release N, or the last good one), "
+                 "--promote [N] (past "
                  "the canary stage) and --confirm (to sign the current release again)"};
+  if (options.start_over && options.seed.paths.empty())
+    return Error{ErrorCode::kUsage,
+                 "--start-over needs the PATH of the first release of the new history"};
   if (options.seed.paths.empty()) {
     warn_of_no_effect("--copies", "without a PATH to seed");
     warn_of_unused_tree_flags("without a PATH to seed");
@@ -65,26 +70,15 @@ Status check(const PublishOptions& options) {
   return {};
 }
 
-// "5%", or a zone.
-Result<std::optional<CanaryStage>> canary_stage(const PublishOptions& options) {
-  if (!options.canary) return std::optional<CanaryStage>();
-  const std::string& text = *options.canary;
-  if (text.find_first_not_of("0123456789.") == std::string::npos)
-    return Error{ErrorCode::kUsage,
-                 "--canary takes a percentage like 30%, or a zone, not '" + text + "'"};
-  CanaryStage stage;
-  stage.bake_seconds = static_cast<std::uint32_t>(options.bake_seconds);
-  double percent = 0;
-  if (text.back() != '%') {
-    P2P_ASSIGN(stage.zone, parse_zone(text));
-    return std::optional(stage);
-  }
-  const std::string number = text.substr(0, text.size() - 1);
-  if (!absl::SimpleAtod(number, &percent) || !(percent >= 0.1 && percent <= 100))
-    return Error{ErrorCode::kUsage,
-                 "--canary takes a percentage from 0.1% to 100%, or a zone, not '" + text + "'"};
-  stage.permille = static_cast<std::uint16_t>(10 * percent);
-  return std::optional(stage);
+// The number after --rollback or --promote arrives in the place of PATH. 0: there is none.
+std::uint64_t take_release_number(PublishOptions& options) {
+  std::uint64_t number = 0;
+  std::vector<std::string>& paths = options.seed.paths;
+  if (!(options.rollback || options.promote) || paths.empty() ||
+      !absl::SimpleAtoi(paths.front(), &number) || number == 0)
+    return 0;
+  paths.clear();
+  return number;
 }
 
 // The name that seed() gives the content; empty if a record has no space for it.
@@ -149,7 +143,8 @@ std::string with_line_breaks(const std::string& key) {
 }
 
 Result<release::Publisher> open_publisher(const PublishOptions& options,
-                                          const std::optional<agent::Client>& agent) {
+                                          const std::optional<agent::Client>& agent,
+                                          const ListChange& change) {
   P2P_ASSIGN(const auto key,
              is_key_in_variable("--key", options.key)
                  ? release::PublisherKey::parse(with_line_breaks(options.key), origin_of("--key"))
@@ -159,7 +154,30 @@ Result<release::Publisher> open_publisher(const PublishOptions& options,
              name_owners(link, options.seed, agent, from_seconds(options.timeout_seconds)));
   const auto records = make_state_folder("names");
   return release::Publisher::open(key, std::move(owners),
-                                  records ? std::optional(*records) : std::nullopt);
+                                  records ? std::optional(*records) : std::nullopt, change);
+}
+
+// Binds a rollback or a promotion to the release that was checked.
+Status check_target(const PublishOptions& options, const std::optional<agent::Client>& agent,
+                    const release::Publisher& publisher, ListChange& change) {
+  const Published& plan = publisher.plan();
+  if (plan.is_repeated) return {};
+  const Release& release = *plan.release;
+  change.release.content = release.content;
+  if (options.rollback) change.target = release.restores;
+  const Status found =
+      check_fetchable(release.link(publisher.link()), options.seed, agent,
+                      from_seconds(plan.may_be_on_hosts ? 0 : options.timeout_seconds));
+  if (found || found.error().code != ErrorCode::kUnreachable) return found;
+  const std::string problem =
+      absl::StrCat("release ", options.rollback ? release.restores : release.number, " of ",
+                   options.name, " cannot be fetched from here: ", found.error().message);
+  if (!plan.may_be_on_hosts)
+    return found.error().reworded(
+        absl::StrCat("nothing was published, since ", problem,
+                     ". Start a host that has it, or publish its files again"));
+  net::log_warn(problem + "; going on, since followers may have it on their disks");
+  return {};
 }
 
 Error not_published() {
@@ -234,6 +252,7 @@ Result<int> seed_and_publish(const PublishOptions& options,
 
 Result<int> publish(const PublishOptions& given) {
   PublishOptions options = given;
+  const std::uint64_t target = take_release_number(options);
   P2P_TRY(check(options));
   if (!options.seed.paths.empty()) P2P_TRY(prepare_seed(options.seed));
   using enum ListChange::Kind;
@@ -245,9 +264,13 @@ Result<int> publish(const PublishOptions& given) {
                      : options.confirm ? kConfirm
                                        : kPublish;
   plan.change.release.note = options.note;
-  P2P_ASSIGN(plan.change.release.canary, canary_stage(options));
+  plan.change.target = target;
+  plan.change.starts_over = options.start_over;
+  P2P_TRY(plan_rollout(options.rollout, plan.change));
   P2P_ASSIGN(const auto agent, agent_for_publish(options));
-  P2P_ASSIGN(release::Publisher publisher, open_publisher(options, agent));
+  P2P_ASSIGN(release::Publisher publisher, open_publisher(options, agent, plan.change));
+  if (options.rollback || options.promote)
+    P2P_TRY(check_target(options, agent, publisher, plan.change));
   const bool has_path = !options.seed.paths.empty();
   if (has_path) P2P_TRY(check_path(options.seed.paths.front(), options.seed.tree));
   NameReferences references(publisher.link(), publisher.releases(), options.seed, agent);
@@ -265,38 +288,35 @@ void add_publish(CommandSpec& app, Run& run) {
   CommandSpec* command =
       app.add_subcommand("publish", "Publish a release under a name, and print the name's link");
   command->add_option("NAME", options->name, "The name that hosts follow, like app")->required();
-  command->add_option("PATH", options->seed.paths, "The file or folder to release")->at_most_one();
+  command
+      ->add_option("PATH", options->seed.paths,
+                   "The file or folder to release; after --rollback or --promote, a release number")
+      ->at_most_one();
   add_file_option(*command, "--key", options->key,
                   "Signing key file, made by `p2p keygen --publisher`. Its variable, like that of "
                   "--cluster-key, may hold the key's text instead");
   add_flag_option(*command, "--note", options->note, "A one-line release note");
-  add_flag_option(
-      *command, "--canary", options->canary,
-      "Release to canaries first: a percentage of the hosts, like 5%, or a zone. The other hosts "
-      "follow when 90% of the canaries are healthy; the rollout stops if more than 10% fail")
-      ->type_name("PERCENT|ZONE")
-      ->formerly("--first")
-      ->group(FlagGroup::kRollout);
-  add_flag_option(*command, "--bake-time", options->bake_seconds,
-                  "How long the canaries must be healthy before the other hosts follow")
-      ->transform(seconds_from(0))
-      ->show_default()
-      ->type_name("TIME")
-      ->formerly("--well-for")
-      ->group(FlagGroup::kRollout);
+  add_rollout_options(*command, options->rollout);
   command
       ->add_flag("--rollback", options->rollback,
-                 "Roll back to the last good release. Each run goes one release further back, so a "
-                 "CI job should retry only the wait, with `p2p releases --wait`")
+                 "`--rollback N` rolls back to release N, and is safe to retry. Without N, each "
+                 "run goes one good release further back")
       ->formerly("--back")
-      ->group(FlagGroup::kRollout);
+      ->group(FlagGroup::kRollout)
+      ->takes_number = true;
   command
       ->add_flag("--confirm", options->confirm,
                  "Sign the current release again, so that hosts do not warn that it is stale")
       ->group(FlagGroup::kRollout);
   command
       ->add_flag("--promote", options->promote,
-                 "End the canary stage now, and release to all hosts")
+                 "End the canary stages now, and release to all hosts. `--promote N` does so only "
+                 "for release N, and is safe to retry")
+      ->group(FlagGroup::kRollout)
+      ->takes_number = true;
+  command
+      ->add_flag("--start-over", options->start_over,
+                 "Drop all earlier releases, after the history has forked or the key was stolen")
       ->group(FlagGroup::kRollout);
   add_copies_option(*command, options->seed.copies,
                     "Replicate to this many agents before publishing, and do not keep seeding");
@@ -309,7 +329,7 @@ void add_publish(CommandSpec& app, Run& run) {
       "Example:\n"
       "  p2p publish app ./build --key publisher.key --tracker tracker.example:7000\n"
       "  p2p publish app ./build --key publisher.key --copies 3 --canary 5% --wait\n"
-      "  p2p publish app --key publisher.key --rollback");
+      "  p2p publish app --key publisher.key --rollback 7");
   command->callback([options, &run] { run = body_of(options, publish); });
 }
 

@@ -26,6 +26,10 @@ void tell_canaries(const CanaryStage& stage) {
     net::log_warn(absl::StrCat(
         "no host", stage.zone.empty() ? "" : " in zone " + stage.zone,
         " follows the name yet; the release waits for a canary, or for `p2p publish --promote`"));
+  std::uint32_t hosts = stage.canaries;
+  for (std::uint8_t wave = 1; wave < stage.stages() && stage.hosts > 0; ++wave)
+    tell(absl::StrCat("canary stage ", wave + 1, ": ", hosts += stage.drawn(wave), " of ",
+                      counted(stage.hosts, "host")));
 }
 
 }  // namespace
@@ -45,7 +49,8 @@ void PublishRun::on_published(const Result<Published>& published) {
   job_.reset();
   if (!published) return end(published.error());
   const Release release = published->release.value_or(*published->releases.newest());
-  if (const Status printed = print_published(release); !printed) return end(printed.error());
+  if (const Status printed = print_published(release, published->is_repeated); !printed)
+    return end(printed.error());
   if (plan_.wait.wait) {
     result_ = Error{ErrorCode::kInterrupted,
                     "interrupted; the release is published, and its rollout continues"};
@@ -59,10 +64,13 @@ void PublishRun::on_published(const Result<Published>& published) {
   if (release.canary) watch(release);
 }
 
-Status PublishRun::print_published(const Release& release) const {
+Status PublishRun::print_published(const Release& release, bool is_repeated) const {
   const NameLink& link = publisher_.link();
   const ListChange::Kind kind = plan_.change.kind;
   if (release.canary && kind != ListChange::Kind::kConfirm) tell_canaries(*release.canary);
+  if (release.max_unavailable > 0 && kind != ListChange::Kind::kConfirm)
+    tell(absl::StrCat("at most ", counted(release.max_unavailable, "host"),
+                      " will be unavailable at a time"));
   if (plan_.wait.json) {
     print_json({{"event", "published"},
                 {"link", link.to_string()},
@@ -76,6 +84,11 @@ Status PublishRun::print_published(const Release& release) const {
   const std::uint64_t newest = publisher_.releases().newest()->number;
   if (kind == ListChange::Kind::kPromote)
     tell(absl::StrCat("release ", release.number, " of ", link.name, " is promoted"));
+  else if (is_repeated)
+    tell(absl::StrCat("nothing to roll back: release ", release.number, " of ", link.name,
+                      release.number == plan_.change.target
+                          ? " is the newest"
+                          : absl::StrCat(" has the content of release ", plan_.change.target)));
   else if (release.number == newest)
     tell(absl::StrCat(kind == ListChange::Kind::kConfirm ? "confirmed" : "published", " release ",
                       release.number, " of ", link.name, release.note.empty() ? "" : ": ",

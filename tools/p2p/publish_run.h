@@ -25,7 +25,7 @@ class PublishRun {
 
  private:
   void on_published(const Result<Published>& published);
-  Status print_published(const Release& release) const;
+  Status print_published(const Release& release, bool is_repeated) const;
   void watch(const Release& release);
   void on_progress(const RolloutProgress& progress);
   void sign_outcome();

@@ -8,6 +8,8 @@
 #include "absl/strings/str_join.h"
 #include "absl/time/time.h"
 #include "net/log.h"
+#include "net/terminal_text.h"
+#include "release/known_names.h"
 #include "release/name_poller.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/flag_warnings.h"
@@ -32,17 +34,42 @@ std::string date_of(std::int64_t time) {
   return absl::FormatTime("%Y-%m-%d %H:%M", absl::FromUnixSeconds(time), absl::LocalTimeZone());
 }
 
-nlohmann::json json_of(const Release& release, const release::NameState& state) {
+struct ListedHost : HostReport {
+  bool is_down = false;  // its report has expired, though its follower was not stopped
+  bool has_failed = false;
+};
+
+std::vector<ListedHost> hosts_by_name(const release::NameState& state) {
+  const Time now = net::Loop::now();
+  std::vector<ListedHost> hosts;
+  if (state.releases.newest() == nullptr) return hosts;
+  for (const auto& [id, host] : state.fleet.hosts()) {
+    const bool is_live = state.fleet.is_live(host, now);
+    if (state.fleet.standing(host, *state.record->releases.newest(), now) == HostStanding::kLost)
+      hosts.push_back({as_lost(host.report), false, true});
+    else
+      hosts.push_back({host.report, !is_live && !host.report.has_stopped,
+                       is_live && host.report.state == FollowerState::kFailed});
+  }
+  std::ranges::sort(hosts, {}, &HostReport::name);
+  return hosts;
+}
+
+nlohmann::json json_of(const Release& release, const release::NameState& state,
+                       const std::vector<ListedHost>& all) {
   nlohmann::json hosts = nlohmann::json::array();
-  for (const HostReport& host : state.hosts)
+  for (const ListedHost& host : all)
     if (is_about(host, release))
       hosts.push_back({{"host", host.name},
-                       {"state", host.is_starting ? state_text(host) : text_of(host.state)},
+                       {"state", host.is_down       ? "down"
+                                 : host.is_starting ? state_text(host)
+                                                    : text_of(host.state)},
                        {"since", host.since},
                        {"runs", host.runs},
                        {"why", host.why},
                        {"output", host.output},
                        {"canary", host.is_canary},
+                       {"forked", host.is_forked},
                        {"stopped", host.has_stopped}});
   return {{"number", release.number},
           {"time", release.time},
@@ -51,17 +78,22 @@ nlohmann::json json_of(const Release& release, const release::NameState& state) 
           {"current", &release == state.releases.newest()},
           {"state", text_of(release.state)},
           {"last_good", &release == state.releases.last_good()},
+          {"stage", release.canary ? state.fleet.outcome(release).stage + 1 : 0},
+          {"stages", release.canary ? release.canary->stages() : 0},
+          {"max_unavailable", release.max_unavailable},
           {"hosts", std::move(hosts)}};
 }
 
 // "18 current, 1 failed": the hosts that report on the release, or still run it.
-std::string hosts_text(const Release& release, const release::NameState& state) {
+std::string hosts_text(const Release& release, const std::vector<ListedHost>& hosts) {
   std::map<std::string, std::size_t> counts;
-  for (const HostReport& host : state.hosts) {
+  for (const ListedHost& host : hosts) {
     if (is_about(host, release))
-      ++counts[state_text(host)];
-    else if (host.runs == release.number && !host.has_stopped)
-      ++counts[text_of(HostReport::State::kCurrent)];
+      ++counts[host.is_down                           ? "down"
+               : host.has_stopped && !host.has_failed ? "stopped"
+                                                      : state_text(host)];
+    else if (host.runs == release.number && !host.has_stopped && !host.is_down)
+      ++counts[text_of(host.is_failing ? FollowerState::kFailed : FollowerState::kCurrent)];
   }
   return absl::StrJoin(counts, ", ", [](std::string* text, const auto& one) {
     absl::StrAppend(text, one.second, " ", one.first);
@@ -96,7 +128,9 @@ Result<int> wait_for_rollout(const ReleasesOptions& options, release::NameOwners
 }
 
 Result<int> list_releases(ReleasesOptions options) {
-  P2P_ASSIGN(NameLink link, read_name_link(options.link));
+  P2P_ASSIGN(NameLink link, options.link != "-" && NameLink::check_name(options.link)
+                                ? release::find_known_name(options.link)
+                                : read_name_link(options.link));
   P2P_ASSIGN(const auto trackers, parse_trackers(options.trackers));
   add_addresses(link.trackers, trackers);
   P2P_ASSIGN(const auto agent, choose_agent(options, AgentUse::kIfCompatible));
@@ -105,8 +139,9 @@ Result<int> list_releases(ReleasesOptions options) {
   warn_of_no_effect("--timeout", "without --wait");
   P2P_ASSIGN(const release::NameState state, owners.query());
   const std::vector<Release>& releases = state.releases.releases;
+  const std::vector<ListedHost> hosts = hosts_by_name(state);
   if (options.wait.json) {
-    for (const Release& release : releases) print_json(json_of(release, state));
+    for (const Release& release : releases) print_json(json_of(release, state, hosts));
     return kOk;
   }
   if (releases.empty()) {
@@ -120,19 +155,25 @@ Result<int> list_releases(ReleasesOptions options) {
     rows.push_back(
         {absl::StrCat(release.number, &release == state.releases.last_good() ? " current" : ""),
          text_of(release.state), date_of(release.time), release.content.hex().substr(0, 12),
-         hosts_text(release, state), release.note});
+         hosts_text(release, hosts), release.note});
   print(table_text(rows));
   std::size_t shown = 0;
-  for (const HostReport& host : state.hosts)
-    if (host.state == HostReport::State::kFailed && ++shown <= kShownFailures)
-      print(absl::StrCat(host.name, ": release ", host.number, " failed, ", host.why,
-                         host.output.empty() ? "" : ": ",
-                         host.output.substr(host.output.rfind('\n') + 1), "\n"));
-  const auto waiting = std::ranges::find_if(state.hosts, [](const HostReport& host) {
-    return host.state == HostReport::State::kWaiting && !host.why.empty() && !host.has_stopped;
-  });
-  if (waiting != state.hosts.end() && releases.back().canary)
-    print(absl::StrCat("release ", waiting->number, ": ", waiting->why, "\n"));
+  const auto print_line = [](const auto&... parts) {
+    print(net::terminal_text(absl::StrCat(parts...)) + "\n");
+  };
+  for (const ListedHost& host : hosts) {
+    if (host.has_failed && ++shown <= kShownFailures)
+      print_line(host.name, ": release ", host.number, " failed, ", host.why,
+                 host.output.empty() ? "" : ": ", host.output.substr(host.output.rfind('\n') + 1));
+    if (host.is_forked && !host.is_down && !host.has_stopped && ++shown <= kShownFailures)
+      print_line(host.name, ": ", host.why);
+  }
+  if (const Release& newest = releases.back(); newest.canary)
+    print_line("release ", newest.number, ": ", state.fleet.tally(newest, net::Loop::now()).text());
+  else if (newest.state == ReleaseState::kFailed)
+    print_line("release ", newest.number,
+               " is halted: publish a fix, roll back, or resume it with `p2p publish ", link.name,
+               " --promote`");
   release::warn_if_stale(link, state.releases);
   return kOk;
 }
@@ -145,7 +186,8 @@ void add_releases(CommandSpec& app, Run& run) {
       app.add_subcommand("releases", "List a name's releases and the state of its hosts");
   command
       ->add_option("NAME-LINK", options->link,
-                   "The link that `p2p publish` prints, or - to read it from stdin")
+                   "The link that `p2p publish` prints, - to read it from stdin, or the plain name "
+                   "if this user publishes or follows it here")
       ->required();
   // P2P_TRACKER must not change what existing scripts list.
   command
@@ -161,7 +203,7 @@ void add_releases(CommandSpec& app, Run& run) {
   add_json_flag(*command, options->wait.json, kJsonLinesHelp)->envname("P2P_JSON");
   add_agent_options(*command, options->agent, true);
   command->footer(
-      "Example:\n  p2p releases 'p2p://app@...#...'\n\n"
+      "Example:\n  p2p releases app\n  p2p releases 'p2p://app@...#...'\n\n"
       "Under RELEASE, 'current' marks the last good release, which `fetch` gets. Under HOSTS, it "
       "counts the hosts that run the release. In --json, the key 'current' marks the newest "
       "release.");

@@ -60,8 +60,10 @@ nlohmann::json progress_event(const char* event, const RolloutProgress& progress
                          {"pending", progress.pending.size()},
                          {"down", progress.down.size()}};
   if (progress.bake_seconds)
-    json.update(
-        {{"bake_seconds", *progress.bake_seconds}, {"healthy_seconds", progress.healthy_seconds}});
+    json.update({{"bake_seconds", *progress.bake_seconds},
+                 {"healthy_seconds", progress.healthy_seconds},
+                 {"stage", progress.stage},
+                 {"stages", progress.stages}});
   return json;
 }
 
@@ -70,7 +72,8 @@ void name_hosts(const std::vector<HostReport>& hosts) {
     const HostReport& host = hosts[i];
     net::log_warn(host.state == FollowerState::kFailed
                       ? absl::StrCat(host.name, " failed: ", host.why)
-                      : absl::StrCat(host.name, " is ", state_text(host)));
+                      : absl::StrCat(host.name, " is ", state_text(host),
+                                     host.why.empty() ? "" : ": ", host.why));
     for (const absl::string_view line : absl::StrSplit(host.output, '\n', absl::SkipWhitespace()))
       net::log_warn(absl::StrCat(host.name, "> ", line));
   }
@@ -84,7 +87,10 @@ Time WaitOptions::deadline(Time start, const Release& release) const {
   if (timeout_seconds)
     return *timeout_seconds == 0 ? kNever : start + from_seconds(*timeout_seconds);
   return start + kDefaultRolloutTimeout +
-         std::chrono::seconds(release.canary ? release.canary->bake_seconds : 0);
+         std::chrono::seconds(std::min<std::uint64_t>(
+             release.canary ? std::uint64_t{release.canary->bake_seconds} * release.canary->stages()
+                            : 0,
+             UINT32_MAX));
 }
 
 void add_wait_options(CommandSpec& command, WaitOptions& options, const std::string& prefix) {
@@ -162,12 +168,18 @@ int RolloutDisplay::finish() {
   if (!last_.down.empty())
     absl::StrAppend(&text, "; ", last_.down.size(), " more stopped or down, such as ",
                     last_.down.front().name);
-  if (ending.code == kRolloutFailed && last_.release.state == ReleaseState::kPromoted)
+  if (ending.code == kRolloutFailed && last_.release.state == ReleaseState::kPromoted &&
+      last_.current >= last_.failed.size())
     absl::StrAppend(&text, ". It stays promoted, because at least half of the hosts are healthy");
-  if (ending.code == kRolloutFailed && last_.last_good != 0)
+  if (std::ranges::any_of(last_.failed, &HostReport::is_forked))
+    absl::StrAppend(&text, ". To end the fork, publish a release with --start-over");
+  else if (ending.code == kRolloutFailed && !last_.failed.empty() && last_.current > 0 &&
+           std::ranges::all_of(last_.failed, &HostReport::is_newcomer))
+    absl::StrAppend(&text, ". The failed hosts were not healthy before it either");
+  else if (ending.code == kRolloutFailed && last_.last_good != 0)
     absl::StrAppend(&text, ". Publish a fix, or roll all hosts back to release ", last_.last_good,
-                    " with `p2p publish ", name_,
-                    " --rollback` and the same key and tracker flags");
+                    " with `p2p publish ", name_, " --rollback ", last_.last_good,
+                    "` and the same key and tracker flags");
   ending.code == kOk ? net::log_info(text) : net::log_error(text);
   return ending.code;
 }

@@ -5,7 +5,7 @@ target_link_libraries(p2p_sim PUBLIC p2p_gossip p2p_peer p2p_release_core p2p_tr
 p2p_unity(p2p_sim)
 p2p_compile_alone(world.cc world_owners.cc)
 add_library(p2p_rollout_sim STATIC rollout_checker.cc rollout_world.cc)
-target_link_libraries(p2p_rollout_sim PUBLIC p2p_release_core)
+target_link_libraries(p2p_rollout_sim PUBLIC p2p_release_core p2p_tracker)
 p2p_unity(p2p_rollout_sim)
 add_executable(p2p-rollout-sim rollout_main.cc)
 target_link_libraries(p2p-rollout-sim PRIVATE p2p_rollout_sim)

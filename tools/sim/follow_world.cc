@@ -97,6 +97,7 @@ std::uint64_t FollowWorld::publish(std::optional<CanaryStage> canary) {
   for (std::uint8_t& byte : release.content.bytes)
     byte = static_cast<std::uint8_t>(random_.below(256));
   release.canary = std::move(canary);
+  release.hosts = static_cast<std::uint32_t>(config_.hosts);
   if (release.canary) {
     std::vector<HostReport> live;
     for (const Host& host : hosts_)
@@ -210,14 +211,14 @@ void FollowWorld::hear(std::size_t number, const tracker::Reports& reports, std:
   Host& host = hosts_[number];
   for (const tracker::Reports::Entry& entry : reports.reports)
     if (const auto report = HostReport::open(entry.sealed, secret_))
-      host.core->on_report(*report, now_);
+      host.core->on_report(*report, now_, entry.lease);
   host.told[owner] += reports.reports.size();
   if (reports.reports.size() == tracker::kReportsInMessage && host.told[owner] < kMaxJudgedHosts)
     to_owner(number, owner,
              tracker::ReportsRequest{name_.swarm(), reports.reports.back().follower,
                                      host.polls_canaries});
   else
-    host.core->on_reports_end(now_);
+    host.core->on_reports_end({}, now_);
 }
 
 void FollowWorld::drain_owner(std::size_t number) {
@@ -256,7 +257,8 @@ void FollowWorld::drain_host(std::size_t number) {
         continue;
       const auto releases = ReleaseList::of(*signed_record, secret_);
       say(host, *std::move(signed_record));
-      if (host.core && releases) host.core->on_releases(*releases, now_);
+      if (host.core && releases)
+        host.core->on_releases(host.signed_record->rank(), *releases, now_);
     }
   }
   if (host.core)

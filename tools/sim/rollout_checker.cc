@@ -12,9 +12,6 @@ constexpr Duration kReportDelay = std::chrono::seconds(1);
 
 }  // namespace
 
-RolloutViolation::RolloutViolation(int number, const std::string& what)
-    : std::runtime_error(absl::StrCat("invariant ", number, ": ", what)), invariant(number) {}
-
 // ---- 1: no host outside the canary set runs a release before its time ----
 
 bool RolloutChecker::is_canary(const Facts& facts, std::size_t host) const {
@@ -26,11 +23,27 @@ bool RolloutChecker::is_canary(const Facts& facts, std::size_t host) const {
 }
 
 bool RolloutChecker::is_for_all(const Facts& facts) const {
+  // A canary that has left is not waited for.
+  const auto staying = static_cast<std::size_t>(std::ranges::count_if(
+      facts.canaries, [&](std::size_t host) { return hosts_[host].steady_since < facts.written; }));
   return !facts.release.canary || facts.is_forced ||
-         (!facts.baked.empty() && facts.baked.size() * 10 >= facts.steady_canaries * 9);
+         (!facts.baked.empty() && facts.baked.size() * 10 >= staying * 9);
+}
+
+// Each stage before the host's own takes the bake time. A volunteer waits for the missing hosts.
+Time RolloutChecker::wave_time(const Facts& facts, std::size_t host) const {
+  const auto& plan = facts.release.canary;
+  const bool has_head_start =
+      std::ranges::count(hosts_, facts.release.content, &HostFacts::cloned_with) > 0;
+  if (!plan || facts.is_forced || has_head_start) return facts.written;
+  const int stage = std::min(
+      plan->stage_of(hosts_[host].id, facts.release.content, hosts_[host].zone), plan->stages());
+  const Duration bake = std::chrono::seconds(plan->bake_seconds);
+  return facts.written + std::min(stage * bake, bake + kHostSilence);
 }
 
 void RolloutChecker::credit_health(std::size_t host, Time now) {
+  if (is_suspended_) return;
   const HostFacts& one = hosts_[host];
   if (one.healthy_since == kNever) return;
   // Concurrent publishers may give the same bytes the same number, and hosts take those for one.
@@ -42,13 +55,14 @@ void RolloutChecker::credit_health(std::size_t host, Time now) {
 }
 
 void RolloutChecker::on_switch(std::size_t host, const Release& release, Time now) {
-  if (release.canary && releases_.at(release.nonce).written > series_began_)
+  if (is_suspended_) return;
+  if (release.canary && is_canary(releases_.at(release.nonce), host) &&
+      releases_.at(release.nonce).written > series_began_)
     affected_.try_emplace(host, now);
   for (std::size_t other = 0; other < hosts_.size(); ++other) credit_health(other, now);
   for (const auto& [nonce, facts] : releases_)
-    if ((nonce == release.nonce || facts.release.tag() == release.tag() ||
-         (release.number == 0 && facts.release.content == release.content)) &&
-        (is_for_all(facts) || is_canary(facts, host)))
+    if ((nonce == release.nonce || facts.release.tag() == release.tag()) &&
+        (is_canary(facts, host) || (is_for_all(facts) && now >= wave_time(facts, host))))
       return;
   throw RolloutViolation(1, absl::StrCat("host ", host, " runs release ", release.number,
                                          ", whose canaries have not been healthy for long enough"));
@@ -115,8 +129,12 @@ void RolloutChecker::check_roll_back(const CommandFacts& command, const ReleaseL
 
 void RolloutChecker::on_prune(std::size_t host, const ContentId& content,
                               const ReleaseList& known) {
+  if (is_suspended_) return;
   ReleaseList list = known;
   list.apply(hosts_[host].memory.passed, ReleaseEvent::kPassed);
+  for (const auto& failure : hosts_[host].memory.failed)
+    for (Release& one : list.releases)
+      if (one.nonce == failure.first) one.apply(ReleaseEvent::kFailed);
   if (list.last_good() != nullptr && list.last_good()->content == content &&
       quality_of(content) == Quality::kGood)
     throw RolloutViolation(3, absl::StrCat("host ", host, " prunes the last good release"));
@@ -124,6 +142,7 @@ void RolloutChecker::on_prune(std::size_t host, const ContentId& content,
 
 void RolloutChecker::on_write(const CommandFacts& command, const ReleaseList& before,
                               const ReleaseList& list, Time now) {
+  if (is_suspended_) return;
   for (std::size_t host = 0; host < hosts_.size(); ++host) credit_health(host, now);
   for (const Release& one : list.releases) {
     // A release may pass its stage and fail on the other hosts before any record says so.
@@ -150,6 +169,7 @@ void RolloutChecker::on_write(const CommandFacts& command, const ReleaseList& be
     for (const Release& one : list.releases)
       if (one.state == ReleaseState::kPromoted && (&one == added || &one == list.last_good())) {
         releases_.at(one.nonce).is_forced = true;
+        releases_.at(one.nonce).forced_at = now;
         releases_.at(one.nonce).failed_everywhere = false;
       }
   if (added != nullptr && !releases_.contains(added->nonce)) {
@@ -159,13 +179,16 @@ void RolloutChecker::on_write(const CommandFacts& command, const ReleaseList& be
                           releases_.at(replaced->nonce).written < command.started - kReportDelay;
     if (command.kind == ListChange::Kind::kRollBack) {
       for (auto& [nonce, facts] : releases_)
-        facts.may_be_failed |= !is_alone || facts.release.content == replaced->content;
-      if (is_alone) check_roll_back(command, before, *added);
+        facts.may_be_failed |=
+            !is_alone || command.names_target || facts.release.content == replaced->content;
+      if (is_alone && !command.names_target) check_roll_back(command, before, *added);
     }
-    if (is_alone && quality_of(replaced->content) == Quality::kFails) {
+    // --promote overrides the failures before it.
+    if (is_alone && quality_of(replaced->content) == Quality::kFails &&
+        releases_.at(replaced->nonce).forced_at < command.started - kReportDelay) {
       const auto has_failed = [&](const HostFacts& host) {
         return std::max(host.steady_since, host.failed_since) < command.started - kReportDelay &&
-               host.running == replaced->nonce;
+               host.running == replaced->nonce && !host.memory.is_newcomer;
       };
       releases_.at(replaced->nonce).failed_everywhere = std::ranges::any_of(hosts_, has_failed);
     }
@@ -174,7 +197,7 @@ void RolloutChecker::on_write(const CommandFacts& command, const ReleaseList& be
   for (const Release& one : list.releases) {
     const Facts& facts = releases_.at(one.nonce);
     if (one.state == ReleaseState::kFailed && !facts.release.canary && !facts.may_be_failed &&
-        quality_of(one.content) == Quality::kGood && !had_data_outage_ &&
+        quality_of(one.content) == Quality::kGood && !had_cause_to_fail_ &&
         std::ranges::none_of(releases_, [&](const auto& other) {
           return other.second.may_be_failed && other.second.release.content == one.content;
         }))
@@ -187,7 +210,7 @@ void RolloutChecker::on_write(const CommandFacts& command, const ReleaseList& be
       list.find_same(*good) == nullptr &&
       (list.last_good() == nullptr || list.last_good()->number < good->number) &&
       quality_of(good->content) == Quality::kGood && !releases_.at(good->nonce).may_be_failed &&
-      !had_data_outage_)
+      !had_cause_to_fail_)
     throw RolloutViolation(3, absl::StrCat("the last good release ", good->number, " is dropped"));
 }
 
@@ -195,15 +218,22 @@ void RolloutChecker::on_new_release(const CommandFacts& command, const ReleaseLi
                                     Time now) {
   const Release& added = *list.newest();
   Facts& facts = releases_[added.nonce] = {added, now, releases_.size()};
+  facts.may_be_failed = added.max_unavailable > 0;  // if it is replaced before any host is healthy
   for (std::size_t host = 0; host < hosts_.size(); ++host)
-    facts.steady_canaries +=
-        is_canary(facts, host) && hosts_[host].steady_since < command.started - kReportDelay;
+    if (is_canary(facts, host) && hosts_[host].steady_since < command.started - kReportDelay &&
+        !hosts_[host].memory.is_newcomer)
+      facts.canaries.insert(host);
+  // Hosts take the same bytes under the same number for one release.
+  for (auto& [nonce, other] : releases_)
+    if (nonce != added.nonce && other.release.tag() == added.tag())
+      other.is_forced = facts.is_forced = true;
   if (added.canary) check_share(command, added);
 }
 
 // ---- 4: a publish that reports success is in the history ----
 
 void RolloutChecker::on_success(const CommandFacts& command, const Published& published) {
+  if (is_suspended_) return;
   if (command.kind != ListChange::Kind::kPublish && command.kind != ListChange::Kind::kRollBack)
     return;
   if (!published.release) throw RolloutViolation(4, "a publish has succeeded without a release");
@@ -218,6 +248,7 @@ void RolloutChecker::on_fault(const std::vector<const ReleaseList*>& reachable) 
 }
 
 void RolloutChecker::check_history(const ReleaseList& list) const {
+  if (is_suspended_) return;
   for (const auto& [nonce, facts] : releases_) {
     const bool has_aged_out =
         list.releases.size() == kMaxReleases && releases_.size() - facts.order > kMaxReleases / 2;
@@ -231,6 +262,7 @@ void RolloutChecker::check_history(const ReleaseList& list) const {
 // ---- 5: hosts reach the release that they should run ----
 
 void RolloutChecker::on_rolled_out(const Release& release, Time since) {
+  if (is_suspended_) return;
   std::size_t steady = 0, behind = 0;
   for (const HostFacts& host : hosts_) {
     if (host.steady_since >= since - kReportDelay) continue;
@@ -245,7 +277,7 @@ void RolloutChecker::on_rolled_out(const Release& release, Time since) {
 
 std::string RolloutChecker::why_unsettled(const ReleaseList& list) const {
   const Release* const newest = list.newest();
-  if (newest == nullptr) return "";
+  if (newest == nullptr || is_suspended_) return "";
   const Facts& facts = releases_.at(newest->nonce);
   std::size_t canaries = 0, live_canaries = 0;
   bool is_promoted = newest->state == ReleaseState::kPromoted;
@@ -256,32 +288,25 @@ std::string RolloutChecker::why_unsettled(const ReleaseList& list) const {
         newest->canary && hosts_[host].is_up() && hosts_[host].memory.passed == newest->tag();
   }
   const bool is_good = quality_of(newest->content) == Quality::kGood;
-  const bool is_due = is_promoted || (newest->canary && canaries > 0 && live_canaries == canaries);
+  const bool is_due = is_promoted || (newest->canary && newest->canary->waves.empty() &&
+                                      canaries > 0 && live_canaries == canaries);
   const Release* const good = list.last_good();
   for (std::size_t number = 0; number < hosts_.size(); ++number) {
     const HostFacts& host = hosts_[number];
-    if (!host.is_up()) continue;
+    if (!host.is_up() || host.is_forked) continue;
     const Release* const runs = host.current ? list.find_content(*host.current) : nullptr;
-    // A host that has started since may have seen the release fail on the others.
-    const bool may_leave =
-        !is_good && (host.rolls_back || (host.started > facts.written && !newest->canary));
+    // The release may have failed on other hosts, or those may hold all turns.
+    const bool may_leave = !is_good || had_cause_to_fail_;
     if (newest->canary && newest->canary->needs_volunteer() && canaries == 0 && !is_promoted)
       return "no host has volunteered as the canary";
-    // A host does not roll back because the history was lost.
-    if (runs == nullptr && good != nullptr &&
-        std::ranges::any_of(releases_,
-                            [&](const auto& entry) {
-                              return entry.second.release.content == host.current &&
-                                     entry.second.release.time > good->time &&
-                                     is_for_all(entry.second);
-                            }) &&
-        !(newest->canary && is_canary(facts, number)) && !(is_good && is_due && newest->canary))
-      continue;
     const bool must_run = (is_good && is_due) || newest->state == ReleaseState::kPromoted ||
                           (newest->canary && is_canary(facts, number));
     if (must_run && !may_leave && runs != newest)
       return absl::StrCat("host ", number, " does not run release ", newest->number);
-    if (good == nullptr || quality_of(good->content) != Quality::kGood) continue;
+    if (good == nullptr || quality_of(good->content) != Quality::kGood || had_cause_to_fail_ ||
+        newest->has_waves())
+      continue;
+    if (runs == nullptr && host.current) continue;
     if (runs == nullptr || runs->number < good->number)
       return absl::StrCat("host ", number, " is behind the last good release ", good->number);
     if (host.rolls_back && quality_of(runs->content) == Quality::kFails)

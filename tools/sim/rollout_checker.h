@@ -6,19 +6,14 @@
 #include <map>
 #include <optional>
 #include <set>
-#include <stdexcept>
 #include <string>
 #include <vector>
 
 #include "release/publication.h"
 #include "release/rollout.h"
+#include "tools/sim/rollout_model.h"
 
 namespace p2p::sim {
-
-struct RolloutViolation : std::runtime_error {
-  RolloutViolation(int number, const std::string& what);
-  int invariant;
-};
 
 // How a content behaves on every host. It is the last byte of the content's id.
 enum class Quality : std::uint8_t {
@@ -26,6 +21,7 @@ enum class Quality : std::uint8_t {
   kFails,     // its command fails
   kDegrades,  // its health check fails after a while
   kKills,     // it takes the host down after a while
+  kPanics,    // it takes most hosts down while it starts
 };
 inline Quality quality_of(const ContentId& id) { return static_cast<Quality>(id.bytes.back()); }
 
@@ -37,13 +33,14 @@ struct HostFacts {
   Time down_since = kNever;
   // Since when it has been up and connected to all running owners.
   Time steady_since = kNever;
-  std::optional<ContentId> current = {};
+  std::optional<ContentId> current = {}, cloned_with = {};
   std::vector<ContentId> kept = {};
   std::set<ContentId> ever_run = {};
   std::set<std::uint32_t> volunteered = {};  // nonces
   std::uint32_t running = 0;  // the nonce of the release that it was last told to install
   Time healthy_since = kNever, failed_since = kNever;
   HostMemory memory = {};
+  bool is_forked = false, is_broken = false;  // `is_broken`: every release fails on it
 
   bool is_up() const { return down_since == kNever; }
 };
@@ -52,6 +49,7 @@ struct CommandFacts {
   ListChange::Kind kind = ListChange::Kind::kNone;
   std::uint16_t permille = 0;  // as requested
   Time started;
+  bool names_target = false;
 };
 
 class RolloutChecker {
@@ -70,7 +68,11 @@ class RolloutChecker {
   void on_prune(std::size_t host, const ContentId& content, const ReleaseList& known);
   // Every release that is in none of `reachable` is lost through no fault of a publisher.
   void on_fault(const std::vector<const ReleaseList*>& reachable);
-  void on_data_outage() { had_data_outage_ = true; }
+  // Hosts could not fetch, or one went down while it started a release.
+  void on_cause_to_fail() { had_cause_to_fail_ = true; }
+  // The invariants assume one history, and this version on all sides.
+  void suspend() { is_suspended_ = true; }
+  bool is_suspended() const { return is_suspended_; }
 
   // Why the hosts are not yet as they should be under the final record; empty if they are.
   std::string why_unsettled(const ReleaseList& list) const;
@@ -81,14 +83,16 @@ class RolloutChecker {
     Release release;  // as first written
     Time written;
     std::size_t order = 0;
-    std::size_t steady_canaries = 0;
+    std::set<std::size_t> canaries = {};  // that were connected at the draw
     std::set<std::size_t> baked = {};
     bool is_forced = false, has_succeeded = false, may_be_lost = false;
+    Time forced_at = Time::min();
     bool failed_everywhere = false, may_be_failed = false;
   };
 
   bool is_canary(const Facts& facts, std::size_t host) const;
   bool is_for_all(const Facts& facts) const;
+  Time wave_time(const Facts& facts, std::size_t host) const;
   bool is_known_promoted(const Release& release, Time steady_by) const;
   void on_new_release(const CommandFacts& command, const ReleaseList& list, Time now);
   void check_share(const CommandFacts& command, const Release& added);
@@ -97,7 +101,7 @@ class RolloutChecker {
 
   const std::vector<HostFacts>& hosts_;
   std::map<std::uint32_t, Facts> releases_;  // by nonce
-  bool had_data_outage_ = false;
+  bool had_cause_to_fail_ = false, is_suspended_ = false;
   // The attempts since the last good release.
   std::set<std::uint32_t> ever_promoted_;
   Time series_began_ = Time::min();

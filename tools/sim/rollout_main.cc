@@ -9,7 +9,7 @@
 
 namespace {
 
-constexpr std::uint64_t kMaxShownViolations = 20;
+constexpr std::uint64_t kMaxShownViolations = 50;
 constexpr const char* kUsage =
     "usage: p2p-rollout-sim [--runs 100000] [--seed 1] [--trace]\n"
     "Runs random histories, with the seeds from --seed on. --trace runs one, and prints its "
@@ -49,6 +49,8 @@ int main(int argc, char** argv) {
             << counts.rewrites << " wrote again after a conflict\n"
             << counts.faults << " faults, " << counts.switches << " switches, "
             << counts.passed_stages << " times a host saw a canary stage pass\n"
+            << counts.limited_switches << " switches under --max-unavailable, " << counts.forks
+            << " forks seen, " << counts.upgrades << " upgrades\n"
             << "--wait: " << counts.rolled_out << " rolled out, " << counts.failed_rollouts
             << " failed\n";
   return violations == 0 ? 0 : 1;

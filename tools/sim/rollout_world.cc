@@ -19,6 +19,24 @@ constexpr std::size_t kMaxOwners = 2;
 constexpr std::int64_t kStartUnixMs = 1'700'000'000'000;
 constexpr Duration kSettleLimit = 20min;
 
+// An owner closes the connection of a host that has lost power after this time.
+constexpr Duration kHalfOpenTime = 150s;
+
+enum class Version { k95243c0, k724bd89, kNew };
+
+ReleaseList as_version(ReleaseList list, Version version) {
+  if (version != Version::kNew) list.origin.reset();
+  return ReleaseList::decode(list.encode()).value();
+}
+
+PeerId peer_of(std::size_t client) {
+  PeerId id;
+  put_u64(id.bytes.data(), client);
+  return id;
+}
+
+std::uint64_t model_content(const ContentId& id) { return get_u64(id.bytes.data()); }
+
 class RolloutWorld {
  public:
   RolloutWorld(std::uint64_t seed, RolloutCounts& counts, std::ostream* trace)
@@ -28,12 +46,13 @@ class RolloutWorld {
 
  private:
   struct Record {
-    std::uint64_t number = 0;
+    RecordRank number;
     std::uint64_t bytes = 0;  // stands for the sealed text, which breaks ties
     ReleaseList list;
   };
   using RecordPtr = std::shared_ptr<const Record>;
   using ReportPtr = std::shared_ptr<const SendReport>;
+  using OnReport = std::function<void(const HostReport&, const ReportLease&)>;
 
   // One run of a follower or of a command.
   struct Client {
@@ -46,11 +65,19 @@ class RolloutWorld {
     ReportPtr report;
     std::function<void(const RecordPtr&)> on_record;
     Time wake = kNever;
+    std::uint64_t polls = 0;
+  };
+  struct StoredReport {
+    ReportPtr report;
+    Time changed;
+    bool is_polled = false;
   };
   struct Owner {
     Time up_since = Time() - 1h;  // kNever: down
     RecordPtr record;
-    std::map<std::size_t, std::pair<ReportPtr, bool>> reports;  // by client; whether it is polled
+    ReportPtr outcome = nullptr;
+    std::map<std::size_t, StoredReport> reports = {};  // by client
+    tracker::RolloutBoard board = {};
   };
   struct Host {
     std::size_t client = 0;
@@ -62,6 +89,10 @@ class RolloutWorld {
     bool is_command_pending = false;
     std::uint64_t turn = 0;  // of the installation or check that counts
     Time switched_at{};
+    Time partition_until = Time::min();
+    Release staged;
+    Version version = Version::kNew;
+    std::optional<Duration> legacy_uptime;
   };
   struct Command {
     std::size_t client = 0;
@@ -70,6 +101,14 @@ class RolloutWorld {
     std::optional<Publication> core;
     std::optional<RolloutObserver> observer;
     int writes = 0;
+    std::size_t machine = 0;
+    std::uint64_t serial = 1;
+  };
+  // Of a publisher.
+  struct Machine {
+    RecordPtr record;
+    std::int64_t clock_ahead_ms = 0;
+    Version version = Version::kNew;
   };
   struct Event {
     Time at;
@@ -89,6 +128,7 @@ class RolloutWorld {
   Duration up_to(Duration most) { return from_seconds(to_seconds(most) * random_.unit()); }
   // Short times are as likely as long ones, so that races occur.
   Duration any_time(Duration most) { return up_to(most / (1 << (2 * random_.below(5)))); }
+  double seconds() const { return to_seconds(now_ - Time()); }
   std::int64_t unix_ms() const {
     return kStartUnixMs + std::chrono::floor<std::chrono::milliseconds>(now_ - Time()).count();
   }
@@ -124,23 +164,29 @@ class RolloutWorld {
   void send(std::size_t client, std::size_t owner, std::function<void()> on_arrival);
   void connect(std::size_t client, std::size_t owner);
   void reconnect_later(std::size_t client, std::size_t owner);
-  void disconnect(std::size_t client, std::size_t owner);
+  void disconnect(std::size_t client, std::size_t owner, bool is_silent = false);
+  void store(std::size_t client, std::size_t owner, const ReportPtr& report);
+  void stop_owner(std::size_t owner, bool loses_disk);
   void announce(std::size_t client);
-  void announce(std::size_t client, std::size_t owner);
+  void announce(std::size_t client, std::size_t owner, bool is_subscribed);
   void tell(std::size_t client, std::size_t owner);
-  void poll(std::size_t client, FleetView::Scope scope,
-            const std::function<void(const HostReport&)>& on_report,
+  void poll(std::size_t client, FleetView::Scope scope, const OnReport& on_report,
             const std::function<void(const std::optional<OwnersPoll>&)>& on_end);
   void update_facts();
 
   // ---- hosts ----
 
-  void add_host();
+  void add_host(bool is_broken = false);
+  void upgrade(std::size_t host);
+  void take_record(std::size_t host);
+  void send_report(std::size_t host, SendReport action);
+  void run_command(std::size_t host);
+  void set_health(std::size_t host, bool is_healthy);
   void start_host(std::size_t host);
   void stop_host(std::size_t host, bool is_orderly, std::optional<Duration> restart_after);
   void drain(std::size_t host);
   void install(std::size_t host, const InstallRelease& action);
-  void switch_to(std::size_t host, const InstallRelease& action);
+  void switch_to(std::size_t host, const Release& release);
   void check(std::size_t host);
   void end_health(std::size_t host);
   // Runs `what` unless the host has stopped or turned to something else by then.
@@ -156,8 +202,11 @@ class RolloutWorld {
   void end(Command& command, const Result<Published>& result);
   void observe(Command& command);
   void connect_command(const Command& command);
-  void kill(std::size_t client);
+  void kill(std::size_t client, bool is_silent = false);
   void inject_fault();
+  void inject_fleet_event();
+  void settle();
+  void publish_fix();
 
   Random random_;
   RolloutCounts& counts_;
@@ -171,6 +220,12 @@ class RolloutWorld {
   std::vector<HostFacts> facts_;
   std::deque<Command> commands_;
   RolloutChecker checker_{facts_};
+  RolloutModel model_;
+  std::array<Machine, 3> machines_;
+  std::uint64_t key_serial_ = 1;
+  bool had_disk_loss_ = false;
+  bool is_mixed_ = random_.chance(0.15);  // some followers and publishers have earlier versions
+  double waves_share_ = random_.chance(0.5) ? 0.5 : 0;
   std::vector<ContentId> contents_;
   std::uint16_t usual_permille_ = static_cast<std::uint16_t>(100 * (1 + random_.below(5)));
   double bad_share_ = random_.unit(), staged_share_ = 0.4 + 0.6 * random_.unit();
@@ -200,7 +255,7 @@ void RolloutWorld::connect(std::size_t client, std::size_t owner) {
   if (one.is_cut_off || owners_[owner].up_since == kNever) return reconnect_later(client, owner);
   one.connections[owner] = ++serial_;
   one.retry[owner] = tracker::kFirstRetry;
-  announce(client, owner);
+  announce(client, owner, false);
   if (one.host) update_facts();
 }
 
@@ -212,29 +267,64 @@ void RolloutWorld::reconnect_later(std::size_t client, std::size_t owner) {
   retry = std::min(2 * retry, tracker::kLastRetry);
 }
 
-void RolloutWorld::disconnect(std::size_t client, std::size_t owner) {
-  if (std::exchange(clients_[client].connections[owner], 0) != 0 && clients_[client].is_alive)
-    reconnect_later(client, owner);
+void RolloutWorld::disconnect(std::size_t client, std::size_t owner, bool is_silent) {
+  if (std::exchange(clients_[client].connections[owner], 0) == 0) return;
+  after(is_silent ? kHalfOpenTime : 0s, [this, client, owner] {
+    if (clients_[client].connections[owner] == 0) owners_[owner].board.disconnect(peer_of(client));
+  });
+  if (clients_[client].is_alive) reconnect_later(client, owner);
+}
+
+void RolloutWorld::store(std::size_t client, std::size_t owner, const ReportPtr& report) {
+  Owner& one = owners_[owner];
+  StoredReport& stored = one.reports[client];
+  stored = {report, stored.report == report ? stored.changed : now_, report->is_polled};
+  if (one.board.on_report(peer_of(client), {.mark = report->mark},
+                          one.record ? one.record->number.second : 0, stored.changed, now_))
+    one.outcome = report;
+}
+
+void RolloutWorld::stop_owner(std::size_t owner, bool loses_disk) {
+  if (owners_[owner].up_since == kNever) return;
+  note("owner ", owner, " crashes", loses_disk ? " and loses its disk" : "");
+  const Owner before = std::exchange(owners_[owner], {kNever});
+  had_disk_loss_ |= loses_disk;
+  if (!loses_disk) {
+    owners_[owner] = {kNever, before.record, before.outcome};
+    owners_[owner].board.restore(before.board.outcome());
+  }
+  for (std::size_t client = 0; client < clients_.size(); ++client) disconnect(client, owner);
+  for (std::size_t host = 0; host < hosts_.size(); ++host)
+    model_.hosts[host].is_hidden |=
+        !facts_[host].is_up() || clients_[hosts_[host].client].is_cut_off;
+  after(any_time(60s), [this, owner] {
+    note("owner ", owner, " starts");
+    owners_[owner].up_since = now_;
+    update_facts();
+  });
+  update_facts();
 }
 
 void RolloutWorld::announce(std::size_t client) {
-  for (std::size_t owner = 0; owner < owners_.size(); ++owner) announce(client, owner);
+  for (std::size_t owner = 0; owner < owners_.size(); ++owner) announce(client, owner, true);
 }
 
 // As tracker::NameTable does.
-void RolloutWorld::announce(std::size_t client, std::size_t owner) {
+void RolloutWorld::announce(std::size_t client, std::size_t owner, bool is_subscribed) {
   send(client, owner,
-       [this, client, owner, record = clients_[client].known, report = clients_[client].report] {
+       [this, client, owner, is_subscribed, record = clients_[client].known,
+        report = clients_[client].report] {
          Owner& one = owners_[owner];
          if (record && (!one.record || record->number > one.record->number)) {
            one.record = record;
-           for (auto& entry : one.reports) entry.second.second = false;
+           for (auto& entry : one.reports) entry.second.is_polled = false;
+           if (!report && is_subscribed) one.board.on_publisher();
            for (std::size_t other = 0; other < clients_.size(); ++other)
              if (other != client) tell(other, owner);
          } else if (one.record != record) {
            tell(client, owner);
          }
-         if (report) one.reports[client] = {report, report->is_polled};
+         if (report) store(client, owner, report);
        });
 }
 
@@ -252,39 +342,45 @@ void RolloutWorld::tell(std::size_t client, std::size_t owner) {
 }
 
 // `on_end` gets nothing if no owner has responded.
-void RolloutWorld::poll(std::size_t client, FleetView::Scope scope,
-                        const std::function<void(const HostReport&)>& on_report,
+void RolloutWorld::poll(std::size_t client, FleetView::Scope scope, const OnReport& on_report,
                         const std::function<void(const std::optional<OwnersPoll>&)>& on_end) {
+  using Reports = std::vector<std::pair<ReportPtr, ReportLease>>;
   struct Round {
-    std::vector<ReportPtr> reports;
+    Reports reports;
     std::size_t responses = 0;
-    Duration uptime = Duration::max();
+    OwnersPoll end{false, Duration::max()};
   };
   const auto round = std::make_shared<Round>();
   for (std::size_t owner = 0; owner < owners_.size(); ++owner)
     send(client, owner, [this, client, owner, scope, round] {
-      std::vector<ReportPtr> reports;
-      for (const auto& [from, entry] : owners_[owner].reports)
-        if (entry.second || scope != FleetView::Scope::kCanaries) reports.push_back(entry.first);
-      send(client, owner,
-           [round, reports = std::move(reports), uptime = now_ - owners_[owner].up_since] {
-             round->reports.insert(round->reports.end(), reports.begin(), reports.end());
-             round->uptime = std::min(round->uptime, uptime);
-             ++round->responses;
-           });
+      using enum FleetView::Scope;
+      const Owner& one = owners_[owner];
+      if (one.outcome) round->reports.emplace_back(one.outcome, std::nullopt);
+      for (const auto& [from, stored] : one.reports)
+        if (scope != kStatus && (stored.is_polled || scope != kCanaries))
+          round->reports.emplace_back(
+              stored.report,
+              tracker::Lease{static_cast<std::uint32_t>((now_ - stored.changed) / 1ms),
+                             one.board.is_connected(peer_of(from))});
+      round->end.uptime = std::min(*round->end.uptime, now_ - one.up_since);
+      round->end.merge(one.board.status(peer_of(client), now_));
+      send(client, owner, [round] { ++round->responses; });
     });
-  after(2 * clients_[client].latency + 1us, [this, client, round, on_report, on_end] {
-    if (!clients_[client].is_alive) return;
-    for (const ReportPtr& report : round->reports) on_report(report->report);
-    if (round->responses == 0) return on_end(std::nullopt);
-    on_end(OwnersPoll{round->responses == owners_.size(), round->uptime});
-  });
+  after(2 * clients_[client].latency + 1us,
+        [this, client, round, on_report, on_end, number = ++clients_[client].polls] {
+          if (!clients_[client].is_alive || clients_[client].polls != number) return;
+          if (round->responses == 0) return on_end(std::nullopt);
+          for (const auto& [report, lease] : round->reports) on_report(report->report, lease);
+          round->end.is_complete = round->responses == owners_.size();
+          on_end(round->end);
+        });
 }
 
 void RolloutWorld::update_facts() {
   std::vector<const ReleaseList*> reachable;
   // A blind command sees only the first owner.
-  if (owners_[0].record) reachable.push_back(&owners_[0].record->list);
+  if (owners_[0].record && owners_[0].up_since != kNever)
+    reachable.push_back(&owners_[0].record->list);
   for (std::size_t host = 0; host < hosts_.size(); ++host) {
     const Client& client = clients_[hosts_[host].client];
     bool is_steady = client.is_alive && owners_[0].up_since != kNever;
@@ -292,7 +388,8 @@ void RolloutWorld::update_facts() {
       is_steady &= client.connections[owner] != 0 || owners_[owner].up_since == kNever;
     Time& since = facts_[host].steady_since;
     since = is_steady ? std::min(since, now_) : kNever;
-    if (client.is_alive && !client.is_cut_off && client.known)
+    if (client.is_alive && !client.is_cut_off && client.known &&
+        client.known == hosts_[host].record)
       reachable.push_back(&client.known->list);
   }
   checker_.on_fault(reachable);
@@ -300,7 +397,7 @@ void RolloutWorld::update_facts() {
 
 // ---- hosts ----
 
-void RolloutWorld::add_host() {
+void RolloutWorld::add_host(bool is_broken) {
   Host& host = hosts_.emplace_back();
   HostFacts facts{{{}, static_cast<std::uint32_t>(hosts_.size())},
                   random_.chance(0.3) ? "first" : ""};
@@ -308,24 +405,63 @@ void RolloutWorld::add_host() {
   facts.rolls_back = random_.chance(0.3);
   host.keep = 1 + random_.below(3);
   if (random_.chance(0.3)) host.check_interval = 5s;
-  if (!facts_.empty() && random_.chance(0.3)) {  // a clone of another host's disk
+  facts.is_broken = is_broken;
+  if (is_mixed_) host.version = static_cast<Version>(random_.below(3));
+  if (!facts_.empty() && !is_mixed_ && random_.chance(0.3)) {  // a clone of another host's disk
     const std::size_t original = random_.below(facts_.size());
     facts.id.key = facts_[original].id.key;
     facts.memory = facts_[original].memory;
-    facts.current = facts_[original].current;
+    facts.current = facts.cloned_with = facts_[original].current;
     facts.kept = facts_[original].kept;
     facts.ever_run = facts_[original].ever_run;
     host.record = hosts_[original].record;
+    model_.hosts[facts_.size()] = {.order = model_.hosts[original].order,
+                                   .failed_here = model_.hosts[original].failed_here};
     host.is_command_pending = hosts_[original].is_command_pending;
   }
   facts_.push_back(std::move(facts));
   start_host(hosts_.size() - 1);
 }
 
+void RolloutWorld::upgrade(std::size_t number) {
+  Host& host = hosts_[number];
+  if (host.version == Version::kNew || !facts_[number].is_up()) return;
+  note("host ", number, " is upgraded");
+  ++counts_.upgrades;
+  stop_host(number, true, any_time(5s));
+  HostMemory& memory = facts_[number].memory;
+  memory = {memory.machine, memory.run,    memory.canary_number, memory.canary_tag,
+            memory.passed,  memory.proven, memory.rejected};
+  // The model's order may have been dropped from the list, and these versions do not record it.
+  if (!facts_[number].current || host.record->list.find_content(*facts_[number].current) == nullptr)
+    model_.hosts[number].order = 0;
+  model_.hosts[number].told_failed.clear();
+  if (std::exchange(host.version, Version::kNew) != Version::k95243c0) return;
+  memory = {};
+  if (host.record) host.legacy_uptime = now_ - host.switched_at;
+}
+
+void RolloutWorld::take_record(std::size_t number) {
+  Host& host = hosts_[number];
+  const ReleaseList& list = host.record->list;
+  for (const Release& release : list.releases) {
+    if (release.state == ReleaseState::kFailed)
+      model_.hosts[number].told_failed.insert(release.nonce);
+    // In a record of an earlier version, this looks like a promotion.
+    else if (!list.origin && &release == list.newest())
+      model_.hosts[number].told_failed.erase(release.nonce);
+  }
+  host.core->on_releases(host.record->number,
+                         host.version == Version::kNew ? list : as_version(list, host.version),
+                         now_);
+}
+
 void RolloutWorld::start_host(std::size_t number) {
   Host& host = hosts_[number];
   HostFacts& facts = facts_[number];
-  note("host ", number, " starts, zone '", facts.zone, "', rollback ", facts.rolls_back);
+  note("host ", number, " starts, zone '", facts.zone, "', rollback ", facts.rolls_back,
+       ", version ", static_cast<int>(host.version), facts.is_broken ? ", broken" : "");
+  model_.hosts[number].was_killed = false;
   facts.started = now_;
   facts.down_since = kNever;
   host.client = add_client();
@@ -341,14 +477,19 @@ void RolloutWorld::start_host(std::size_t number) {
       return;
     if (!one.record || one.record->list.releases.empty()) facts_[number].started = now_;
     one.record = record;
-    one.core->on_releases(record->list, now_);
+    take_record(number);
     drain(number);
   };
   HostMemory memory = *HostMemory::decode(facts.memory.encode());
   ++memory.run;
-  host.core.emplace(RolloutConfig{facts.id, facts.zone, host.check_interval, facts.rolls_back},
-                    std::move(memory), facts.current);
-  if (host.record) host.core->on_releases(host.record->list, now_);
+  host.core.emplace(
+      RolloutConfig{{facts.id.key, host.version == Version::k95243c0 ? 0 : facts.id.machine},
+                    facts.zone,
+                    host.check_interval,
+                    facts.rolls_back,
+                    std::exchange(host.legacy_uptime, {})},
+      std::move(memory), facts.current);
+  if (host.record) take_record(number);
   drain(number);
   for (std::size_t owner = 0; owner < owners_.size(); ++owner) connect(host.client, owner);
 }
@@ -363,13 +504,25 @@ void RolloutWorld::stop_host(std::size_t number, bool is_orderly,
     drain(number);
     for (std::size_t owner = 0; owner < owners_.size(); ++owner)
       if (const Client& client = clients_[host.client]; client.connections[owner] != 0)
-        owners_[owner].reports[host.client] = {client.report, client.report->is_polled};
+        store(host.client, owner, client.report);
   }
+  const HostReport& last = clients_[host.client].report->report;
+  if ((last.state != FollowerState::kCurrent || last.is_canary || now_ - host.switched_at < 5s ||
+       std::ranges::any_of(
+           commands_,
+           [&](const Command& one) { return one.waits && clients_[one.client].is_alive; })) &&
+      !facts_[number].is_broken)
+    checker_.on_cause_to_fail();
+  model_.hosts[number].is_hidden |= facts_[number].steady_since > host.switched_at - 2s ||
+                                    std::ranges::any_of(owners_, [&](const Owner& one) {
+                                      return one.up_since > host.switched_at - 2s;
+                                    });
   end_health(number);
   ++host.turn;
   facts_[number].down_since = now_;
-  kill(host.client);
-  if (restart_after) after(*restart_after, [this, number] { start_host(number); });
+  kill(host.client, !is_orderly && host.version == Version::kNew && random_.chance(0.5));
+  if (restart_after && !facts_[number].is_broken)
+    after(*restart_after, [this, number] { start_host(number); });
 }
 
 void RolloutWorld::host_after(std::size_t host, Duration delay, const std::function<void()>& what) {
@@ -383,6 +536,44 @@ void RolloutWorld::host_after(std::size_t host, Duration delay, const std::funct
 void RolloutWorld::end_health(std::size_t host) {
   checker_.credit_health(host, now_);
   facts_[host].healthy_since = facts_[host].failed_since = kNever;
+  for (auto& [content, until] : model_.hosts[host].healthy_until)
+    until = std::min(until, seconds());
+}
+
+void RolloutWorld::set_health(std::size_t host, bool is_healthy) {
+  RolloutModel::Host& model = model_.hosts[host];
+  const std::uint64_t content = model_content(*facts_[host].current);
+  model.is_down = !is_healthy ||
+                  (model.is_down && hosts_[host].check_interval && hosts_[host].is_command_pending);
+  if (!is_healthy) {
+    model.failed_here.insert(content);
+    return;
+  }
+  model.healthy_until[content] = RolloutModel::kUnknown;
+  model.is_unavailable = false;
+}
+
+void RolloutWorld::send_report(std::size_t number, SendReport action) {
+  const Host& host = hosts_[number];
+  HostReport& report = action.report;
+  if (trace_ != nullptr)
+    note("host ", number, " reports ", report.number, " ", state_text(report), ", stage ",
+         +report.outcome->stage, ", needed ", report.outcome->needed, ", turn ",
+         static_cast<int>(action.mark.turn.state), " ", report.why);
+  if (report.state == FollowerState::kFetching) facts_[number].failed_since = kNever;
+  counts_.forks += !std::exchange(facts_[number].is_forked, report.is_forked) && report.is_forked;
+  const ReportPtr& last = clients_[host.client].report;
+  report.since = last && last->report.state == report.state && last->report.number == report.number
+                     ? last->report.since
+                     : unix_ms() / 1000;
+  if (host.version != Version::kNew) {
+    action.mark = {};
+    report.outcome.reset();
+    report.is_newcomer = report.is_forked = false;
+    report = *HostReport::decode(report.encode());
+  }
+  clients_[host.client].report = std::make_shared<const SendReport>(std::move(action));
+  announce(host.client);
 }
 
 void RolloutWorld::drain(std::size_t number) {
@@ -390,6 +581,9 @@ void RolloutWorld::drain(std::size_t number) {
   while (auto action = host.core->poll_action()) {
     if (const auto* installation = std::get_if<InstallRelease>(&*action)) {
       install(number, *installation);
+    } else if (std::holds_alternative<SwitchRelease>(*action)) {
+      switch_to(number, host.staged);
+      run_command(number);
     } else if (const auto* retain = std::get_if<RetainReleases>(&*action)) {
       host.retained = retain->contents;
     } else if (std::holds_alternative<CancelInstall>(*action)) {
@@ -403,19 +597,20 @@ void RolloutWorld::drain(std::size_t number) {
       }
       facts_[number].memory = save->memory;
       if (const Release* newest = host.record ? host.record->list.newest() : nullptr;
-          newest != nullptr && newest->tag() == save->memory.canary_tag)
+          newest != nullptr && newest->tag() == save->memory.canary_tag &&
+          save->memory.canary_stage == 0)
         facts_[number].volunteered.insert(newest->nonce);
     } else if (auto* report = std::get_if<SendReport>(&*action)) {
-      if (report->report.state == FollowerState::kFetching) facts_[number].failed_since = kNever;
-      clients_[host.client].report = std::make_shared<const SendReport>(std::move(*report));
-      announce(host.client);
+      send_report(number, std::move(*report));
     } else if (const auto* request = std::get_if<PollReports>(&*action)) {
       poll(
           host.client, request->scope,
-          [this, &host](const HostReport& one) { host.core->on_report(one, now_); },
+          [this, &host](const HostReport& one, const ReportLease& lease) {
+            host.core->on_report(one, now_, lease);
+          },
           [this, number](const std::optional<OwnersPoll>& end) {
             if (!end) return;
-            hosts_[number].core->on_reports_end(now_);
+            hosts_[number].core->on_reports_end(*end, now_);
             drain(number);
           });
     }
@@ -429,6 +624,12 @@ void RolloutWorld::drain(std::size_t number) {
 // As release::Deployment does.
 void RolloutWorld::install(std::size_t number, const InstallRelease& action) {
   ++hosts_[number].turn;
+  // A host that is down anyway gives up its turn, to queue for the next release.
+  if (RolloutModel::Host& model = model_.hosts[number];
+      model.order != action.release.nonce && facts_[number].current)
+    model.is_hidden |= model.failed_here.contains(model_content(*facts_[number].current)) ||
+                       action.release.max_unavailable == 0 ||
+                       hosts_[number].switched_at <= facts_[number].started;
   if (std::exchange(facts_[number].running, action.release.nonce) != action.release.nonce)
     facts_[number].failed_since = kNever;
   host_after(number, any_time(5s), [this, number, action] {
@@ -436,33 +637,63 @@ void RolloutWorld::install(std::size_t number, const InstallRelease& action) {
     const ContentId& content = action.release.content;
     if (now_ < data_outage_until_ && std::ranges::count(facts_[number].kept, content) == 0)
       return host.core->on_installed(Failure{"no peer"}, false, now_);
-    if (facts_[number].current != content) switch_to(number, action);
-    if (host.is_command_pending) host.core->on_switched(now_);
-    host_after(number, host.is_command_pending ? any_time(3s) : 0s, [this, number, content] {
-      HostFacts& facts = facts_[number];
-      if (quality_of(content) == Quality::kFails) {
-        facts.failed_since = std::min(facts.failed_since, now_);
-        return hosts_[number].core->on_installed(Failure{"failed"}, true, now_);
-      }
-      hosts_[number].is_command_pending = false;
-      facts.healthy_since = std::min(facts.healthy_since, now_);
-      hosts_[number].core->on_installed(std::nullopt, true, now_);
-      if (quality_of(content) != Quality::kKills) return;
-      host_after(number, up_to(20s), [this, number] {
-        if (has_faults_) stop_host(number, false, any_time(100s));
-      });
+    host.staged = action.release;
+    facts_[number].current != content ? host.core->on_staged(now_) : run_command(number);
+  });
+}
+
+void RolloutWorld::run_command(std::size_t number) {
+  Host& host = hosts_[number];
+  const Quality quality = quality_of(*facts_[number].current);
+  if (host.is_command_pending) host.core->on_switched(now_);
+  host_after(number, host.is_command_pending ? any_time(8s) : 0s, [this, number, quality] {
+    HostFacts& facts = facts_[number];
+    if (quality == Quality::kPanics && has_faults_ && number % 4 != 0 && !facts.is_broken &&
+        hosts_[number].is_command_pending) {
+      model_.hosts[number].was_killed =
+          model_.hosts[number].is_unavailable && !facts.memory.is_newcomer;
+      return stop_host(number, false,
+                       random_.chance(0.5) ? std::optional(up_to(100s)) : std::nullopt);
+    }
+    const bool fails = quality == Quality::kFails || facts.is_broken;
+    set_health(number, !fails);
+    if (fails) {
+      // Nobody can tell a broken machine from a bad release if it is drawn, or if no host was
+      // healthy.
+      const bool is_first = hosts_[number].staged.number == 1 || hosts_[number].staged.hosts == 0;
+      if (facts.is_broken && (is_first || hosts_[number].staged.canary))
+        checker_.on_cause_to_fail();
+      facts.failed_since = std::min(facts.failed_since, now_);
+      return hosts_[number].core->on_installed(Failure{"failed"}, true, now_);
+    }
+    hosts_[number].is_command_pending = false;
+    facts.healthy_since = std::min(facts.healthy_since, now_);
+    hosts_[number].core->on_installed(std::nullopt, true, now_);
+    if (quality != Quality::kKills) return;
+    host_after(number, up_to(20s), [this, number] {
+      if (has_faults_) stop_host(number, false, any_time(100s));
     });
   });
 }
 
-void RolloutWorld::switch_to(std::size_t number, const InstallRelease& action) {
+void RolloutWorld::switch_to(std::size_t number, const Release& release) {
   Host& host = hosts_[number];
   HostFacts& facts = facts_[number];
-  note("host ", number, " switches to release ", action.release.number);
+  note("host ", number, " switches to release ", release.number, ":",
+       release.content.hex().substr(0, 3));
   ++counts_.switches;
-  checker_.on_switch(number, action.release, now_);
+  counts_.limited_switches += release.max_unavailable > 0;
+  RolloutModel::Host& model = model_.hosts[number];
+  model.is_hidden = now_ < host.partition_until || model.is_down || facts.memory.is_newcomer;
+  if (host.version == Version::kNew) model_.check_switch(number, release.nonce, facts.rolls_back);
+  model.is_unavailable =
+      facts.current && host.version == Version::kNew &&
+      !(facts.rolls_back && model.failed_here.contains(model_content(*facts.current)));
+  model.order = release.nonce;
+  model.is_down = true;
+  checker_.on_switch(number, release, now_);
   end_health(number);
-  std::erase(facts.kept, action.release.content);
+  std::erase(facts.kept, release.content);
   for (auto old = facts.kept.begin(); old != facts.kept.end() && facts.kept.size() >= host.keep;) {
     if (std::ranges::count(host.retained, *old) > 0) {
       ++old;
@@ -471,9 +702,9 @@ void RolloutWorld::switch_to(std::size_t number, const InstallRelease& action) {
     checker_.on_prune(number, *old, host.record->list);
     old = facts.kept.erase(old);
   }
-  facts.kept.push_back(action.release.content);
-  facts.current = action.release.content;
-  facts.ever_run.insert(action.release.content);
+  facts.kept.push_back(release.content);
+  facts.current = release.content;
+  facts.ever_run.insert(release.content);
   host.is_command_pending = true;
   host.switched_at = now_;
 }
@@ -484,6 +715,7 @@ void RolloutWorld::check(std::size_t number) {
     const bool fails =
         quality_of(*facts.current) == Quality::kDegrades && now_ - hosts_[number].switched_at > 7s;
     if (fails) end_health(number);
+    set_health(number, !fails);
     hosts_[number].core->on_checked(fails ? std::optional(Failure{"unwell"}) : std::nullopt, now_);
   });
 }
@@ -501,7 +733,7 @@ ListChange RolloutWorld::draw_change() {
       put_u64(content.bytes.data(), random_.next());
       if (contents_.size() > 1 && random_.chance(bad_share_))
         content.bytes.back() =
-            static_cast<std::uint8_t>(std::max<std::uint64_t>(random_.below(4), 1));
+            static_cast<std::uint8_t>(std::max<std::uint64_t>(random_.below(5), 1));
       change.release.content = content;
     } else {
       change.release.content = contents_[random_.below(contents_.size())];
@@ -511,38 +743,58 @@ ListChange RolloutWorld::draw_change() {
     const auto bake = static_cast<std::uint32_t>(random_.below(4) * 8);
     change.release.canary = random_.chance(0.15) ? CanaryStage{0, "first", bake}
                                                  : CanaryStage{usual_permille_, "", bake};
+    if (random_.chance(waves_share_)) change.wave_permilles = {600, 800};
   }
+  if (change.kind != kPromote && random_.chance(waves_share_))
+    change.release.max_unavailable = static_cast<std::uint32_t>(1 + random_.below(3));
+  if (const RecordPtr& seen = owners_[0].record;
+      seen && seen->list.newest() != nullptr &&
+      (change.kind == kPromote || change.kind == kRollBack) && random_.chance(0.5))
+    change.target = seen->list.newest()->number -
+                    random_.below(std::min<std::uint64_t>(seen->list.newest()->number, 3));
+  change.starts_over = change.kind == kPublish && random_.chance(0.01);
   return change;
 }
 
-// Every command runs on a fresh machine.
+// The first machine is a fresh one each time. The others keep the record that they signed last.
 void RolloutWorld::start_command(ListChange change) {
   ++counts_.commands;
   Command& command = commands_.emplace_back();
   command.client = add_client();
   command.facts = {change.kind,
-                   change.release.canary ? change.release.canary->permille : std::uint16_t{0},
-                   now_};
-  command.waits = random_.chance(0.3);
-  command.is_blind = owners_.size() > 1 && random_.chance(0.1);
+                   change.release.canary ? change.release.canary->permille : std::uint16_t{0}, now_,
+                   change.target != 0};
+  command.machine = has_faults_ ? random_.below(machines_.size()) : 0;
+  command.serial = key_serial_;
+  clients_[command.client].known = machines_[command.machine].record;
+  if (machines_[command.machine].version != Version::kNew) {
+    change = {change.kind, change.release};
+    change.release.max_unavailable = 0;
+  }
+  if (change.starts_over) checker_.suspend();
+  command.waits = has_faults_ && random_.chance(0.3);
+  command.is_blind = has_faults_ && owners_.size() > 1 && random_.chance(0.1);
   note("command ", command.client, " of kind ", static_cast<int>(change.kind), " begins, quality ",
-       change.release.content.bytes.back(), command.is_blind ? ", blind" : "");
+       change.release.content.bytes.back(), command.is_blind ? ", blind" : "", ", machine ",
+       command.machine, ", target ", change.target, change.starts_over ? ", starting over" : "");
   clients_[command.client].on_record = [this, &command](const RecordPtr& record) {
     if (command.observer && record == clients_[command.client].known)
       command.observer->on_releases(record->list, now_);
-    if (command.core) command.core->on_record({1, record->number}, record->list);
+    if (command.core) command.core->on_record(record->number, record->list);
   };
   begin(command, std::move(change));
   // Either the machine is lost, or its --timeout ends the command.
-  after(random_.chance(0.1) ? any_time(10s) : 90s, [this, &command] { kill(command.client); });
+  after(has_faults_ && random_.chance(0.1) ? any_time(10s) : 90s,
+        [this, &command] { kill(command.client); });
 }
 
 void RolloutWorld::begin(Command& command, ListChange change) {
   command.writes = 0;
-  command.core.emplace(PublicationConfig{"app", 1, now_, unix_ms()}, std::move(change),
-                       Random(random_.next()), now_);
+  command.core.emplace(PublicationConfig{"app", command.serial, now_,
+                                         unix_ms() + machines_[command.machine].clock_ahead_ms},
+                       std::move(change), Random(random_.next()), now_);
   if (const RecordPtr& known = clients_[command.client].known)
-    command.core->on_record({1, known->number}, known->list);
+    command.core->on_record(known->number, known->list);
   drain(command);
 }
 
@@ -557,7 +809,9 @@ void RolloutWorld::drain(Command& command) {
       connect_command(command);
       poll(
           command.client, request->scope,
-          [this, &command](const HostReport& one) { command.core->on_report(one, now_); },
+          [this, &command](const HostReport& one, const ReportLease& lease) {
+            command.core->on_report(one, now_, lease);
+          },
           [this, &command](const std::optional<OwnersPoll>& poll_end) {
             if (!poll_end) return end(command, Error{ErrorCode::kUnreachable, "no owner"});
             command.core->on_poll_end(*poll_end, now_);
@@ -578,18 +832,34 @@ void RolloutWorld::drain(Command& command) {
 void RolloutWorld::write(Command& command, const WriteRecord& action) {
   Client& client = clients_[command.client];
   const auto record = std::make_shared<const Record>(
-      Record{action.number, random_.next(), ReleaseList::decode(action.releases.encode()).value()});
+      Record{{command.serial, action.number},
+             random_.next(),
+             as_version(action.releases, machines_[command.machine].version)});
+  for (const Release& one : record->list.releases) {
+    const auto [order, is_new] = model_.orders.try_emplace(one.nonce);
+    if (is_new)
+      order->second = {.content = model_content(one.content),
+                       .began = to_seconds(command.facts.started - Time())};
+    // Earlier versions drop the limit, and concurrent rollbacks may differ in it.
+    order->second.max_unavailable =
+        is_new || order->second.max_unavailable == one.max_unavailable ? one.max_unavailable : 0;
+    order->second.is_forced |=
+        command.facts.kind == ListChange::Kind::kPromote && &one == record->list.newest();
+  }
   if (trace_ != nullptr) {
     std::string text;
     for (const Release& one : record->list.releases)
       absl::StrAppend(&text, " ", one.number, ":", one.content.hex().substr(0, 3), "/",
-                      one.content.bytes.back(), ":", text_of(one.state));
+                      one.content.bytes.back(), ":", text_of(one.state),
+                      one.max_unavailable > 0 ? absl::StrCat("<=", one.max_unavailable) : "");
     const Release* const newest = record->list.newest();
     for (std::size_t host = 0; newest != nullptr && newest->canary && host < facts_.size(); ++host)
       if (newest->canary->includes(facts_[host].id, newest->content, facts_[host].zone))
         absl::StrAppend(&text, " host", host, "/", newest->canary->bake_seconds, "s");
-    note("command ", command.client, " writes ", action.number, text);
+    note("command ", command.client, " writes ", command.serial, "/", action.number, text);
   }
+  // A lost record from a clock that was ahead displaces this one when a host brings it back.
+  if (had_disk_loss_ && machines_[1].clock_ahead_ms > 0) checker_.suspend();
   counts_.rewrites += ++command.writes > 2;
   checker_.on_write(command.facts, client.known ? client.known->list : ReleaseList(), record->list,
                     now_);
@@ -601,6 +871,12 @@ void RolloutWorld::end(Command& command, const Result<Published>& result) {
   note("command ", command.client, " ends: ", result ? "success" : result.error().message);
   counts_.failed_commands += !result;
   command.core.reset();
+  if (result && command.machine != 0)
+    machines_[command.machine].record = clients_[command.client].known;
+  if (result && result->release && command.facts.kind != ListChange::Kind::kOutcome) {
+    double& succeeded = model_.orders[result->release->nonce].succeeded;
+    succeeded = std::min(succeeded, seconds());
+  }
   if (result) checker_.on_success(command.facts, *result);
   if (!result || !result->release || !command.waits) return kill(command.client);
   command.facts.kind = ListChange::Kind::kOutcome;
@@ -614,7 +890,9 @@ void RolloutWorld::observe(Command& command) {
   connect_command(command);
   poll(
       command.client, FleetView::Scope::kAll,
-      [this, &command](const HostReport& one) { command.observer->on_report(one, now_); },
+      [this, &command](const HostReport& one, const ReportLease& lease) {
+        command.observer->on_report(one, now_, lease);
+      },
       [this, &command](const std::optional<OwnersPoll>& poll_end) {
         using enum RolloutProgress::Outcome;
         RolloutProgress progress;
@@ -623,8 +901,10 @@ void RolloutWorld::observe(Command& command) {
         counts_.rolled_out += progress.outcome == kRolledOut;
         counts_.failed_rollouts += progress.outcome == kFailed;
         if (!command.waits) note("command ", command.client, " has waited: ", progress.text);
-        if (progress.outcome == kRolledOut)
+        if (progress.outcome == kRolledOut) {
+          model_.check_rolled_out(progress.release.nonce, progress.current, seconds());
           checker_.on_rolled_out(progress.release, command.facts.started);
+        }
         if (progress.unsigned_event)
           return begin(command,
                        {ListChange::Kind::kOutcome, progress.release, *progress.unsigned_event});
@@ -635,9 +915,9 @@ void RolloutWorld::observe(Command& command) {
 
 // ---- faults ----
 
-void RolloutWorld::kill(std::size_t client) {
+void RolloutWorld::kill(std::size_t client, bool is_silent) {
   clients_[client].is_alive = false;
-  for (std::size_t owner = 0; owner < owners_.size(); ++owner) disconnect(client, owner);
+  for (std::size_t owner = 0; owner < owners_.size(); ++owner) disconnect(client, owner, is_silent);
   if (clients_[client].host) update_facts();
 }
 
@@ -655,43 +935,119 @@ void RolloutWorld::inject_fault() {
     clients_[client].is_cut_off = true;
     for (std::size_t owner = 0; owner < owners_.size(); ++owner) disconnect(client, owner);
     update_facts();
-    after(any_time(60s), [this, client] { clients_[client].is_cut_off = false; });
+    const Duration length = any_time(60s);
+    hosts_[host].partition_until =
+        std::max(hosts_[host].partition_until, now_ + length + kReconnectTime);
+    model_.hosts[host].is_hidden = true;
+    checker_.on_cause_to_fail();
+    after(length, [this, client] { clients_[client].is_cut_off = false; });
   } else if (kind == 6) {
     note("no release can be fetched");
-    checker_.on_data_outage();
+    checker_.on_cause_to_fail();
     data_outage_until_ = now_ + any_time(40s);
   } else {
-    const std::size_t first = random_.below(owners_.size());
-    for (std::size_t owner = kind == 7 ? 0 : first;
-         owner < (kind == 7 ? owners_.size() : first + 1); ++owner) {
-      if (owners_[owner].up_since == kNever) continue;
-      note("owner ", owner, " crashes");
-      owners_[owner] = {kNever};
-      for (std::size_t client = 0; client < clients_.size(); ++client) disconnect(client, owner);
-      after(any_time(60s), [this, owner] {
-        note("owner ", owner, " starts");
-        owners_[owner].up_since = now_;
-        update_facts();
-      });
+    const std::size_t one = random_.below(owners_.size());
+    const bool loses_disk = random_.chance(0.3);
+    for (std::size_t owner = 0; owner < owners_.size(); ++owner)
+      if (kind == 7 || owner == one) stop_owner(owner, loses_disk);
+  }
+}
+
+void RolloutWorld::inject_fleet_event() {
+  ++counts_.faults;
+  const std::size_t host = random_.below(hosts_.size());
+  switch (random_.below(is_mixed_ ? 10 : 5)) {
+    case 0:
+      stop_host(host, true, std::nullopt);
+      return add_host();
+    case 1:
+      note("an autoscaler tries broken machines");
+      for (std::uint64_t count = 1 + random_.below(3); count > 0; --count) {
+        add_host(true);
+        after(up_to(20s), [this, added = hosts_.size() - 1] {
+          stop_host(added, random_.chance(0.5), std::nullopt);
+        });
+      }
+      return;
+    case 2: {
+      note("the power fails");
+      const bool loses_disks = random_.chance(0.3);
+      for (const Command& command : commands_) kill(command.client);
+      for (std::size_t each = 0; each < hosts_.size(); ++each) stop_host(each, false, up_to(100s));
+      for (std::size_t owner = 0; owner < owners_.size(); ++owner) stop_owner(owner, loses_disks);
+      return;
     }
-    update_facts();
+    case 3:
+      note("the publisher key is replaced");
+      ++key_serial_;
+      // The new key overrules a command that still runs with the old one.
+      for (const Command& command : commands_)
+        if (clients_[command.client].is_alive) checker_.suspend();
+      return;
+    case 4:
+      note("the clock of machine 1 is a year ahead");
+      machines_[1].clock_ahead_ms = 365 * 24h / 1ms;
+      return;
+    default:
+      return upgrade(host);
   }
 }
 
 void RolloutWorld::run() {
+  if (is_mixed_) {
+    machines_[2].version = Version::k724bd89;
+    checker_.suspend();
+  }
   for (std::uint64_t hosts = 1 + random_.below(8); hosts > 0; --hosts) add_host();
   const double fault_share = random_.unit() * 0.6;
   for (std::uint64_t steps = 4 + random_.below(14); steps > 0; --steps) {
     run_for(random_.chance(0.3) ? up_to(40s) : any_time(20s));
-    random_.chance(fault_share) ? inject_fault() : start_command(draw_change());
+    if (!random_.chance(fault_share))
+      start_command(draw_change());
+    else
+      random_.chance(0.6) ? inject_fault() : inject_fleet_event();
   }
   has_faults_ = false;
+  settle();
+  publish_fix();
+}
+
+// Whatever has happened, an operator can bring all hosts to a good release, one at a time.
+void RolloutWorld::publish_fix() {
+  checker_.suspend();
+  ListChange change{ListChange::Kind::kPublish};
+  put_u64(change.release.content.bytes.data(), random_.next());
+  change.release.max_unavailable = random_.chance(waves_share_);
+  start_command(change);
+  for (const Time limit = now_ + kSettleLimit;;) {
+    run_for(5s);
+    std::optional<std::size_t> behind;
+    bool is_forked = false;
+    for (std::size_t host = 0; host < hosts_.size(); ++host) {
+      if (!facts_[host].is_up() || facts_[host].current == change.release.content ||
+          hosts_[host].version != Version::kNew)
+        continue;
+      behind = host;
+      is_forked |= facts_[host].is_forked || hosts_[host].record == nullptr ||
+                   hosts_[host].record->list.find_content(change.release.content) == nullptr;
+    }
+    if (!behind) return;
+    if (now_ > limit)
+      throw RolloutViolation(5, absl::StrCat("host ", *behind, " does not get the fix"));
+    change.starts_over = true;
+    if (is_forked && !clients_[commands_.back().client].is_alive) start_command(change);
+  }
+}
+
+void RolloutWorld::settle() {
   const Time limit = now_ + kSettleLimit;
   for (std::string why;;) {
     run_for(10s);
     const bool is_quiet =
         std::ranges::none_of(commands_,
                              [&](const Command& one) { return clients_[one.client].is_alive; }) &&
+        std::ranges::none_of(facts_,
+                             [](const HostFacts& one) { return one.is_broken && one.is_up(); }) &&
         std::ranges::none_of(owners_, [](const Owner& one) { return one.up_since == kNever; });
     if (!is_quiet) continue;
     RecordPtr last = owners_[0].record;

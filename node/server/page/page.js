@@ -8,6 +8,7 @@ const kColumns = 64;
 const kMaxLeft = 200; // peers that have left and are still drawn
 const kMaxHosts = 200; // rows of the host table
 const kHostNamesMaxAge = 10000; // a swarm's view reloads the host list less often, since it can be large
+const kShownStall = 60; // seconds without progress, from which a rollout is flagged
 const kLabelWidth = 150; // of a picture's line, where there is room for it
 
 const element = (id) => document.getElementById(id);
@@ -254,7 +255,8 @@ function fillSwarmRow(row, swarm) {
   canvas.setAttribute('aria-label', swarm.completion === null ? 'no fetches yet' : `${percentText(swarm.completion)} fetched`);
   drawCurve(canvas, swarm.curve, false);
   setText(peers, swarm.peers.toLocaleString('en'));
-  setText(rate, swarm.fetching && swarm.reporting ? rateText(swarm.down) : '\u2013');
+  rate.classList.toggle('slow', swarm.no_source);
+  setText(rate, swarm.no_source ? 'no source' : swarm.fetching && swarm.reporting ? rateText(swarm.down) : '\u2013');
   setText(limit, limitText(swarm) || '\u2013');
   // On a phone what is not known takes no room.
   curve.classList.toggle('none', swarm.curve.length === 0);
@@ -384,6 +386,7 @@ const kStates = ['current', 'fetching', 'waiting', 'failed'];
 
 function makeNameRow() {
   const row = makeTitledRow();
+  cell(row, '', 'wide rollout');
   cell(row, '', 'wide');
   const canvas = make('canvas');
   canvas.setAttribute('role', 'img');
@@ -424,8 +427,30 @@ function drawReleases(canvas, curve, releases) {
   context.globalAlpha = 1;
 }
 
+// Each line is a text, and whether it is a warning.
+function rolloutLines(rollout) {
+  const stage = rollout.stage ? `canary stage ${rollout.stage} of ${rollout.stages}` : '';
+  const state = { canary: ` is in ${stage}`, promoted: ' is promoted', failed: ` has failed${stage && ` in ${stage}`}` };
+  const lines = [[`release ${rollout.release}${state[rollout.state] || ''}`, rollout.state === 'failed']];
+  if (rollout.state === 'canary' && rollout.bake_left_seconds) lines.push([`${timeText(rollout.bake_left_seconds)} of bake time left`, false]);
+  if (rollout.stalled_seconds >= kShownStall) lines.push([`no progress for ${timeText(rollout.stalled_seconds)}`, true]);
+  for (const { host, why } of rollout.problems) lines.push([`${host || 'a host with an older p2p'}: ${why}`, true]);
+  if (rollout.failed > rollout.problems.length) lines.push([`${rollout.failed} hosts have failed; p2p releases --json lists all`, true]);
+  return lines;
+}
+
+function fillRollout(of, rollout) {
+  const lines = rolloutLines(rollout);
+  syncRows(of, lines.map((_, i) => String(i)), () => make('div'));
+  lines.forEach(([text, warns], i) => {
+    setText(of.children[i], text);
+    of.children[i].classList.toggle('slow', warns);
+  });
+}
+
 function fillNameRow(row, name) {
-  const [head, lines, over] = row.children;
+  const [head, rollout, lines, over] = row.children;
+  fillRollout(rollout, name.rollout);
   setText(head.querySelector('span'), name.name);
   setText(head.querySelector('small'), count(name.hosts, 'host', 'hosts'));
   const past = name.curve.flatMap(([, hosts]) => hosts.map(([release]) => release));
@@ -463,6 +488,7 @@ function factsOf(swarm) {
   const facts = [['Fetched', swarm.completion === null ? 'no fetches yet' : percentText(swarm.completion)]];
   facts.push(['Complete', `${swarm.finished.toLocaleString('en')} of ${count(swarm.fetchers, 'fetcher', 'fetchers')}`]);
   facts.push(['Seeders', swarm.seeders.toLocaleString('en')]);
+  if (swarm.no_source) facts.push(['Problem', 'no source']);
   if (swarm.chunks) facts.push(['Size', bytesText(swarm.bytes)], ['Chunks', swarm.chunks.toLocaleString('en')]);
   if (swarm.reporting && swarm.fetching) {
     const part = swarm.reporting < swarm.peers ? ` from ${swarm.reporting} of ${swarm.peers}` : '';

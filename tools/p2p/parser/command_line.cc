@@ -15,6 +15,7 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
@@ -118,6 +119,28 @@ Words with_empty_values(const CommandSpec& app, const Words& words) {
     }
     all.push_back(empty ? flag : word);
     if (empty) all.emplace_back();
+  }
+  return all;
+}
+
+// The parser would take "--rollback=7" for true. Only "=0" and "=1" keep their meaning as a switch.
+Words with_separate_numbers(const CommandSpec& app, const Words& words) {
+  Words all;
+  for (const std::string& word : words) {
+    const std::pair<std::string, std::string> parts = absl::StrSplit(word, absl::MaxSplits('=', 1));
+    std::uint64_t number = 0;
+    const bool is_numbered = absl::SimpleAtoi(parts.second, &number) &&
+                             std::ranges::any_of(app.subcommands, [&](const CommandSpec& command) {
+                               const FlagSpec* const flag = command.find_flag(parts.first);
+                               return flag != nullptr && flag->takes_number;
+                             });
+    if (is_numbered && number == 1)
+      last_read().origins.warnings.push_back(
+          absl::StrCat(word, " means true; for the number 1, write `", parts.first, " 1`"));
+    if (is_numbered && number > 1)
+      all.insert(all.end(), {parts.first, parts.second});
+    else
+      all.push_back(word);
   }
   return all;
 }
@@ -517,7 +540,8 @@ Result<std::string> read(const CommandSpec& app, const Words& words, const FlagC
 Result<std::string> read_command_line(const CommandSpec& app, Words words,
                                       const FlagChecks& checks) {
   last_read() = LastRead();
-  words = with_whole_links(with_help_flag(app, with_empty_values(app, words)));
+  words = with_whole_links(
+      with_help_flag(app, with_empty_values(app, with_separate_numbers(app, words))));
   for (const std::string& word : words) remember_secrets(word);
   return read(app, words, checks);
 }

@@ -96,6 +96,8 @@ struct FlagSpec {
   Validator validator;
   std::vector<Choice> choices;
   std::optional<std::pair<std::uint64_t, std::uint64_t>> bounds;
+  // A switch that may be followed by a number, which the command gets as a positional argument.
+  bool takes_number = false;
   bool is_required = false, ignores_case = false, splits_at_commas = false, is_single = false;
 };
 

@@ -72,6 +72,20 @@ groups:
         for: 6h
         labels: {severity: info}
         annotations: {summary: "{{ $labels.instance }} has taken no replicas for six hours. If it stays, run `p2p drain --undo` there."}
+      - alert: P2pFollowerFailed
+        expr: max by (name, id) (p2p_rollout_failed_hosts) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The newest release of {{ $labels.name }} fails on {{ $value }} of its hosts. `p2p releases` says why."}
+      - alert: P2pRolloutStuck
+        expr: min by (name, id) (p2p_rollout_stalled_seconds) > 1200
+        labels: {severity: warning}
+        annotations: {summary: "The rollout of {{ $labels.name }} has made no progress for 20 minutes. The tracker's page shows its stage."}
+      - alert: P2pHostLeftBehind
+        expr: max by (name, id) (p2p_rollout_behind_hosts) > 0
+        for: 20m
+        labels: {severity: warning}
+        annotations: {summary: "The newest release of {{ $labels.name }} has not reached {{ $value }} of its hosts. `p2p releases` lists them."}
       - alert: P2pConnectionsRefused
         expr: increase(p2p_connections_turned_away_total[10m]) > 0
         labels: {severity: warning}
