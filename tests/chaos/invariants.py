@@ -13,7 +13,7 @@ USAGE_LIMITS = {"VmHWM": 400 * 1024, "Threads": 200, "files": 500}
 
 
 def daemons_run_within_limits(world):
-    for daemon in world.daemons():
+    for daemon in world.all_daemons():
         if daemon.state == "down":
             continue
         if daemon.process.code is not None:
@@ -62,6 +62,11 @@ def references_have_copies(world):
                 raise Violation(KEPT, "a pin has ended without its owner", f"{kept.id} on {host.name}, pinned by {owner}")
 
 
+def hosts_follow_orders(world):
+    if world.service:
+        world.service.read_log()
+
+
 def logs_are_json(world):
     for daemon in world.services.values():
         for line in daemon.process.new_lines():
@@ -72,4 +77,4 @@ def logs_are_json(world):
 
 
 INVARIANTS = (daemons_run_within_limits, finished_fetches_are_right, user_files_are_unchanged, followers_run_published_releases,
-              references_have_copies, logs_are_json)
+              references_have_copies, hosts_follow_orders, logs_are_json)

@@ -9,10 +9,11 @@ ACCESS = "guarantee 3 (access)"
 DAEMONS = "guarantee 4 (daemons survive)"
 SILENT = "guarantee 5 (says so)"
 KEPT = "guarantee 6 (keeps what was asked)"
+ORDERS = "guarantee 7 (moves only on a newer order)"
 LIVENESS = "liveness"
 EXIT_CODE = "unexpected exit code"
 TEST_ERROR = "error in the test"
-KINDS = (BYTES, DESTROYS, ACCESS, DAEMONS, SILENT, KEPT, LIVENESS, EXIT_CODE, TEST_ERROR)
+KINDS = (BYTES, DESTROYS, ACCESS, DAEMONS, SILENT, KEPT, ORDERS, LIVENESS, EXIT_CODE, TEST_ERROR)
 
 # Seconds for anything that must happen. Covers a 30 s announce interval after a 20 s reconnect delay, on a loaded machine.
 DEADLINE = float(os.environ.get("P2P_DEADLINE", 90))

@@ -37,6 +37,7 @@ class World:
         self.services = {**self.owners, **{name: host.agent for name, host in self.hosts.items()}}
         self.mounts, self.followers, self.fetches = {}, {}, {}  # by host
         self.liar = None
+        self.service = None  # steps/rollouts.py
         self.step = None  # the name of the running step
 
     def _owner(self, host):
@@ -86,5 +87,8 @@ class World:
     def daemons(self):
         return [*self.services.values(), *self.mounts.values(), *self.followers.values()]
 
+    def all_daemons(self):
+        return self.daemons() + (self.service.daemons() if self.service else [])
+
     def logs(self):
-        return "\n".join(f"[{daemon.host.name}, {daemon.state}] {daemon.process}" for daemon in self.daemons() if daemon.process)
+        return "\n".join(f"[{daemon.host.name}, {daemon.state}] {daemon.process}" for daemon in self.all_daemons() if daemon.process)

@@ -84,9 +84,9 @@ class Fleet:
             raise SystemExit(f"publish ended with exit code {process.wait()}: {self.log('publisher')[-500:]}")
         return self.version
 
-    def follow(self, host: str, environment: Mapping[str, str] = {}, flags: Sequence[str] = ()) -> None:
+    def follow(self, host: str, environment: Mapping[str, str] = {}, flags: Sequence[str] = (), then: str = "") -> None:
         into = self.folder / host / "srv"
-        self.start(host, "follow", self.link, "--into", into, "--then", f"{CHECK} {into}/current/number", *flags, environment=environment)
+        self.start(host, "follow", self.link, "--into", into, "--then", then or f"{CHECK} {into}/current/number", *flags, environment=environment)
 
     def states(self, version: int) -> list[str]:
         """What the hosts report about this version: "current", "failed", "waiting"..."""

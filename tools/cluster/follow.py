@@ -8,6 +8,7 @@ Each host is a network namespace behind a link of its own (fleet.py). One publis
   release   a new version of 48 MiB: when has the last host switched?
   absent    a host that was off for three versions is started again: when is it at the newest?
   steps     a bad version goes to a fifth of the hosts first: which have switched when these have failed?
+  waves     a version goes out with --max-unavailable 2, and the tracker is killed meanwhile: how many hosts are down at once?
   full      a host whose disk has no room for a version keeps what it has, and gets the version once there is room
   clock     a host whose clock is a year behind, and one whose clock is a year ahead, follow like the others
   words     somebody who can write to the trackers' store puts a forged, an old and a half-signed word there: who believes it?
@@ -20,6 +21,7 @@ needs Debian's faketime, `words` its redis-server; without them they are skipped
 from __future__ import annotations
 
 import argparse
+import itertools
 import os
 import pathlib
 import random
@@ -76,6 +78,34 @@ def steps(fleet: Fleet) -> str:
     if switched != canaries:
         raise SystemExit(f"steps: {switched} have the bad version, but the canaries are {canaries}")
     return f"{len(switched)} of {len(fleet.hosts)} hosts had a bad version, its canaries"
+
+
+def waves(fleet: Fleet) -> str:
+    log = fleet.folder / "switches"
+    for host in fleet.hosts:
+        fleet.end(host)
+        fleet.follow(host, then=f"echo 1 >>{log}; sleep 1; echo -1 >>{log}")
+    version = fleet.publish(SMALL_BYTES)
+    fleet.wait(lambda: fleet.states(version).count("current") == len(fleet.hosts), QUERY_INTERVAL_S)
+    results = []
+    for outage in (False, True):
+        log.write_text("")
+        version = fleet.publish(SMALL_BYTES, "--canary", "5%,25%", "--bake-time", "1", "--max-unavailable", "2")
+        began = time.monotonic()
+        fleet.wait(lambda: log.read_text().split().count("1") >= len(fleet.hosts) // 2)
+        fleet.end("publisher")
+        if outage:
+            fleet.end("tracker")
+            fleet.track()
+        fleet.wait(lambda: log.read_text().split().count("-1") == len(fleet.hosts))
+        most = max(itertools.accumulate(map(int, log.read_text().split())))
+        if most > 2 or not fleet.all_name(version):
+            raise SystemExit(f"waves: {most} hosts were between switch and healthy, or one lacks the version")
+        results.append(f"at most {most} of {len(fleet.hosts)} hosts between switch and healthy, {time.monotonic() - began:.1f} s in all")
+    for host in fleet.hosts:
+        fleet.end(host)
+        fleet.follow(host)
+    return "; with the tracker killed: ".join(results)
 
 
 def full(fleet: Fleet) -> str:
@@ -174,7 +204,7 @@ def kills(fleet: Fleet, count: int) -> str:
 
 
 def main() -> int:
-    trials = {"release": release, "absent": absent, "steps": steps, "full": full, "clock": clock, "words": words}
+    trials = {"release": release, "absent": absent, "steps": steps, "waves": waves, "full": full, "clock": clock, "words": words}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binary", default=os.environ.get("P2P_BINARY", ROOT / "build/release/bin/p2p"))
     parser.add_argument("--hosts", type=int, default=20)

@@ -1,8 +1,8 @@
 """Importing this package registers all steps. It also has the fixed steps that open and close each scenario."""
 
 from data import ITEMS
-from steps import (access, busy, disk, fetch, fleet, hostile, messages, mounts, names, objects, outages, owners, replicas, scrub,  # noqa: F401
-                   store, targets, web)
+from steps import (access, busy, disk, fetch, fleet, hostile, messages, mounts, names, objects, outages, owners, replicas, rollouts,  # noqa: F401
+                   scrub, store, targets, web)
 
 OPENING = [f"seed item={item}" for item in ITEMS]
 
@@ -18,6 +18,8 @@ def closing(world):
     yield from OPENING
     yield from ("evict_unreferenced", "check_references", "await_replicas")
     yield "publish"
+    if world.service:
+        yield "ship_fix"
     for host in world.hosts:
         yield from (f"{name} host={host}" for name in ("await_fetch", "await_release", "read_mount", "list_store", "download", "pull", "get_model"))
         yield from (f"{name} host={host}" for name in ("fetch_from_s3", "fetch_from_hub"))
