@@ -98,6 +98,25 @@ TEST_CASE("a wait fails on a silent canary, but not on the silence of its owners
   CHECK(progress.failed.at(0).why == "it has stopped responding");
 }
 
+TEST_CASE("a wait fails a release that kills most hosts after their healthy report") {
+  const ReleaseList list = list_of("pp");
+  RolloutObserver observer(list, *list.newest(), {});
+  const auto report = [&](std::uint32_t host, FollowerState state, Time now) {
+    HostReport one = report_on(*list.newest(), host, state);
+    one.runs = 2;
+    observer.on_report(one, now);
+  };
+  for (const std::uint32_t host : {1, 2}) report(host, FollowerState::kCurrent, {});
+  RolloutProgress progress;
+  for (Time now{}; progress.outcome == RolloutProgress::Outcome::kRunning; now += 1s) {
+    REQUIRE(now < Time() + 2 * kHostSilence);
+    report(3, now == Time() ? FollowerState::kFetching : FollowerState::kCurrent, now);
+    progress = observer.on_poll_end({true, 1h}, now, 0);
+  }
+  CHECK(progress.failed.size() == 2);
+  CHECK(progress.unsigned_event == ReleaseEvent::kFailed);
+}
+
 TEST_CASE("a wait ends without the hosts that are down, but not without any host") {
   const ReleaseList list = list_of("pp");
   RolloutObserver observer(list, *list.newest(), {});

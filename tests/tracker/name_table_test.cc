@@ -3,6 +3,7 @@
 #include <catch2/catch.hpp>
 
 #include "tests/tracker/support.h"
+#include "tracker/follower_state.h"
 #include "tracker/owner.h"
 
 using namespace p2p;
@@ -288,6 +289,18 @@ TEST_CASE("a host keeps its turn when it goes, until it returns or is retired") 
   SECTION("it is retired") { names.retire("web"); }
   SECTION("a fix is published") { report(2, {Turn::State::kWaiting, 200, 8, 2}); }
   CHECK(status().taken == 0);
+}
+
+TEST_CASE("a host that freezes in its turn is shown as failed, though its connection is open") {
+  NameTable names;
+  names.hear(kSwarm, {}, 9, {}, Time());
+  const ShownFollower shown{"app", 1, static_cast<std::uint8_t>(FollowerState::kFetching), 0,
+                            "web"};
+  names.report(kSwarm, peer_id(1),
+               {false, Bytes(1), shown, RolloutMark{{Turn::State::kSwitching, 100, 7}}}, {}, Time(),
+               1);
+  CHECK(names.views(1, Time() + kHostSilence).at(0).failed == 0);
+  CHECK(names.views(1, Time() + 2 * kHostSilence).at(0).failed == 1);
 }
 
 TEST_CASE("rollout fields survive the wire, and those for the page give way in a full announce") {
