@@ -3,10 +3,11 @@
 import json
 import os
 import signal
+import subprocess
 import unittest
 
 from doctor_test import SLOW_DISK
-from harness import OK
+from harness import DISK_FULL, OK
 from hosts import Host, Hosts, wait_release, wait_until
 
 FAILED, TIMED_OUT, SUPERSEDED = 10, 11, 12
@@ -185,6 +186,18 @@ class OpenCluster(Rollouts):
         self.assertEqual([entry["pinned"] for entry in machine.run("list", "--json").json_lines()].count(True), 2)
         wait_release(self.follow(link, "a"), 1)
         self.assertEqual(self.runs("a"), ["good"])
+
+    def test_a_publish_through_an_agent_with_a_full_disk_names_the_cause(self):
+        machine = Host(self, "ci")
+        machine.store.mkdir(parents=True, exist_ok=True)
+        if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "none", machine.store], capture_output=True).returncode:
+            self.skipTest("cannot mount a tmpfs")
+        self.addCleanup(subprocess.run, ["umount", "--lazy", machine.store])
+        machine.start_agent(*self.tracker_flags)
+        self.assertRaises(OSError, (machine.store / "filler").write_bytes, bytes(2 << 20))
+        # The agent drops the content before or after the command asks for a pin.
+        for job in [machine.start("publish", "app", self.build(text), "--key", "publisher.key") for text in "abcdefghijkl"]:
+            self.assert_ends(job, DISK_FULL, "No space left")
 
     def test_an_agent_with_a_slow_disk_copies_a_release_into_its_store(self):
         machine = Host(self, "ci")

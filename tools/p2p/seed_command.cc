@@ -176,7 +176,7 @@ class SeedRun {
     const Link link = seeded_->link;
     if (!options_.on_link) P2P_TRY(print_link(link));
     if (wants_copies(options_)) P2P_TRY(replicate(link));
-    if (options_.on_link) P2P_TRY(options_.on_link(link));
+    if (options_.on_link) P2P_TRY(hand_over(link));
     if (callee_.agent) warn_of_failing_services(*callee_.agent, link);
     if (wants_copies(options_)) return kOk;
     if (stays_) return serve();
@@ -225,6 +225,17 @@ class SeedRun {
     }
     print(line);
     return flush_answer();
+  }
+
+  // If the agent has dropped the content meanwhile, the seed's own failure has the reason.
+  Status hand_over(const Link& link) {
+    Status taken = options_.on_link(link);
+    if (taken || taken.error().code != ErrorCode::kUsage ||
+        taken.error().cause != Cause::kNotFound || !options_.is_pinned_by_caller ||
+        wants_copies(options_))
+      return taken;
+    loop_.run();
+    return seeded_ ? taken : seeded_.error();
   }
 
   // Says good-bye to the peers, and then stops the loop. A second call stops it at once.
