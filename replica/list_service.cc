@@ -23,11 +23,7 @@ class ListSession : public agent::Session {
   ListSession(node::Node& node, std::vector<HostPort> trackers, const Query& query,
               ContactWatch watch, agent::Tell tell)
       : tell_(std::move(tell)),
-        lister_(query,
-                query.extra == Query::Extra::kRetire ||
-                        (query.extra == Query::Extra::kHosts && query.kind == Query::Kind::kPage)
-                    ? kOthersConnectTime
-                    : Duration::zero()),
+        lister_(query, query.extra != Query::Extra::kNone ? kOthersConnectTime : Duration::zero()),
         // Any member may hold the reports of a name.
         links_(
             node, std::move(trackers), lister_, [this] { on_change(); },

@@ -72,6 +72,12 @@ void Lister::decide(Time now) {
   const bool has_all = std::ranges::all_of(
       sessions_, [&](const auto& each) { return finished_.contains(each.first); });
   const Duration waited = now - first_finished_;
+  // A member that is no longer a planner takes every host for dead, and may be the first to
+  // respond.
+  const auto& hosts = best->second.hosts;
+  if (query_.extra == Query::Extra::kHosts && !hosts.empty() && waited < kOtherPlannersTime &&
+      std::ranges::count(hosts, HostRow::State::kUp, &HostRow::state) == 0)
+    return;
   // A cluster without holders takes long to settle, and its other agents report at the same time.
   const bool is_final = best->second.overview.is_settled ||
                         (query_.extra != Query::Extra::kNone && best->second.overview.hosts == 0);
