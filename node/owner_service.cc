@@ -112,7 +112,6 @@ void OwnerService::add_metrics(http::MetricsText& metrics) const {
              "1 if the control state cannot be saved, or was corrupt at the start.")
       .sample(state_problem().empty() ? 0 : 1);
   const auto views = owner_.names().views(kMaxNamesWithMetrics, net::Loop::now());
-  if (views.empty()) return;
   const auto add = [&](const char* name, const char* help, const auto& value) {
     metrics.gauge(name, help);
     for (const tracker::NameView& view : views)
