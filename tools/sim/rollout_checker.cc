@@ -291,6 +291,11 @@ std::string RolloutChecker::why_unsettled(const ReleaseList& list) const {
   const bool is_due = is_promoted || (newest->canary && newest->canary->waves.empty() &&
                                       canaries > 0 && live_canaries == canaries);
   const Release* const good = list.last_good();
+  // Broken canaries count against the limit of the release before theirs.
+  const bool is_at_limit = good != nullptr && good->max_unavailable > 0 && !is_good &&
+                           std::ranges::count_if(hosts_, [&](const HostFacts& host) {
+                             return host.is_up() && host.current == newest->content;
+                           }) >= good->max_unavailable;
   for (std::size_t number = 0; number < hosts_.size(); ++number) {
     const HostFacts& host = hosts_[number];
     if (!host.is_up() || host.is_forked) continue;
@@ -307,7 +312,7 @@ std::string RolloutChecker::why_unsettled(const ReleaseList& list) const {
         newest->has_waves())
       continue;
     if (runs == nullptr && host.current) continue;
-    if (runs == nullptr || runs->number < good->number)
+    if (runs == nullptr || (runs->number < good->number && !is_at_limit))
       return absl::StrCat("host ", number, " is behind the last good release ", good->number);
     if (host.rolls_back && quality_of(runs->content) == Quality::kFails)
       return absl::StrCat("host ", number, " has not rolled back from release ", runs->number);
