@@ -33,7 +33,9 @@ Bytes key_hints_of(node::Node& node) {
 bool share_a_key(ByteView hints, ByteView others) {
   constexpr std::size_t kSize = sizeof(KeyHint);
   for (; hints.size() >= kSize; hints = hints.subspan(kSize))
-    if (!std::ranges::search(others, hints.first(kSize)).empty()) return true;
+    if (std::search(others.begin(), others.end(), hints.begin(), hints.begin() + kSize) !=
+        others.end())
+      return true;
   return false;
 }
 
