@@ -44,11 +44,10 @@ void HostOrders::adopt(RecordRank rank, const ReleaseList& releases) {
 void HostOrders::identify_current() {
   const Release* const good = releases_.last_good();
   const Release* listed = releases_.find_content(*current_);
-  // The same bytes may have been published again, for canaries only.
-  if (listed != nullptr && good != nullptr && listed->number > good->number &&
-      listed->number > memory_.canary_number)
-    for (const Release& one : releases_.releases)
-      if (one.content == current_ && one.state == ReleaseState::kPromoted) listed = &one;
+  // The same bytes may have been published again, for canaries only. If another good release lies
+  // between the two, the later is assumed, since a wrong guess must not downgrade the host.
+  if (good != nullptr && good->content == current_ && listed->number > memory_.canary_number)
+    listed = good;
   if (listed != nullptr)
     memory_.installed = installation_of(*listed);
   else if (memory_.last_good && memory_.last_good->content == current_)

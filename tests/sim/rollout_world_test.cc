@@ -19,10 +19,12 @@ TEST_CASE("random rollout histories keep the invariants") {
 }
 
 TEST_CASE("rare rollout histories keep the invariants") {
-  const std::uint64_t seed = GENERATE(701,      // a canary stage follows a halted release
-                                      204347,   // concurrent publishers overflow the list
-                                      416066,   // a lost release comes again, with other canaries
-                                      488492);  // a release kills hosts, and is then renumbered
+  const std::uint64_t seed =
+      GENERATE(701,      // a canary stage follows a halted release
+               204347,   // concurrent publishers overflow the list
+               416066,   // a lost release comes again, with other canaries
+               815731,   // an upgraded follower has bytes that are listed twice
+               488492);  // a release kills hosts, and is then renumbered
   RolloutCounts counts;
   CHECK_NOTHROW(run_rollout_history(seed, counts));
 }
