@@ -57,12 +57,11 @@ void describe_rollout(NameView& view, const std::vector<const ShownFollower*>& h
         state == FollowerState::kFailed || (host->rollout && !host->rollout->why.empty());
     if (has_problem) add_problem(view, *host, host->rollout ? host->rollout->why : "failed");
     const bool is_due = rollout.stage == 0 && !rollout.has_failed;
-    if (is_forked(*host) || host->release != view.newest)
+    if (is_forked(*host) || host->release != view.newest ||
+        (!has_problem && is_due && state == FollowerState::kFetching))
       ++view.behind;
     else if (has_problem)
       ++view.failed;
-    else if (is_due && state == FollowerState::kFetching)
-      ++view.behind;
     else
       is_open |= view.rollout && state == FollowerState::kWaiting;
   }

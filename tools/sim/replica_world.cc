@@ -262,7 +262,7 @@ void ReplicaWorld::drain_planner(std::size_t index) {
          auto message = planner.core->poll(session);) {
       const auto open = sessions_.find(session);
       if (open == sessions_.end()) continue;
-      after(open->second.latency, [this, session, sent = *std::move(message)] {
+      after(open->second.latency, [this, session, sent = std::move(*message)] {
         const auto still = sessions_.find(session);
         if (still == sessions_.end() || still->second.is_cut) return;
         const std::uint64_t id = still->second.process;
