@@ -68,7 +68,7 @@ class LocalEngine : public Engine {
   // Evicts the content now, or else once it is neither pinned nor in use, unless it is requested
   // again before. Replicas and seeded paths stay. Returns what keeps it, for people.
   std::vector<std::string> purge(const ContentId& id);
-  // Of its pins, seeded paths and replicas.
+  // Returns the owners of the pins, seeded paths and replicas of a content.
   std::vector<std::string> owners(const ContentId& id) const;
 
   // See Contents.

@@ -24,7 +24,7 @@ struct Challenge {
   bool operator==(const Challenge&) const = default;
 };
 
-// What cannot be read is skipped.
+// Malformed parts of the header are skipped.
 std::vector<Challenge> parse_challenges(std::string_view header);
 
 // Adds the scope for pulling the repository to a header that is one bearer challenge without any.

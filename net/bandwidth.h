@@ -81,7 +81,7 @@ enum class Flow { kUp, kDown };
 
 struct Bandwidth {
   Bandwidth() = default;
-  // Of one content, whose traffic also counts against the limits of the process.
+  // Limits one content, whose traffic also counts against the limits of the process.
   explicit Bandwidth(std::shared_ptr<Bandwidth> process)
       : up(&process->up), down(&process->down), process_(std::move(process)) {}
 

@@ -51,7 +51,7 @@ class Connection : public std::enable_shared_from_this<Connection>, private Para
   void close(Error why);
   // Applies changed limits. From now on those of `bandwidth`, unless that is null.
   void on_limits(std::shared_ptr<Bandwidth> bandwidth = nullptr);
-  // What had to wait for bandwidth may go on.
+  // Resumes the traffic that was waiting for bandwidth.
   void on_bandwidth(Flow flow);
   void on_drained();
   // Closes it where no frame was completed since it had read this many, and one has begun.

@@ -38,7 +38,7 @@ class FragmentReader {
   // The fragment whose end this is, if it is one's. An error: it is too long, or empty.
   Result<std::optional<Fragment>> on_read(std::size_t bytes);
 
-  // Of the fragment whose head has come and whose end has not.
+  // Returns the number of the fragment that is partly received.
   std::optional<std::uint64_t> number() const;
   std::size_t length() const { return length_; }
   bool begun() const { return have_ > 0 || length_ > 0; }

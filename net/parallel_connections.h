@@ -36,7 +36,7 @@ class Lane;
 
 class ParallelPool {
  public:
-  // Of fragments that wait for others before them. Who may hold no more reads no more, but for the
+  // This limits the fragments buffered out of order. At the limit, reading stops except for the
   // fragment that all wait for.
   static constexpr std::size_t kMostHeldBytes = 128 * 1024 * 1024;
 
@@ -95,7 +95,7 @@ class ParallelConnections {
  public:
   // Of a connection, whoever dialled it: more are not accepted.
   static constexpr std::size_t kMost = 32;
-  // Of data in one fragment. Sixteen such fragments that wait in the kernel last some tens of
+  // This limits the data in one fragment. Sixteen fragments queued in the kernel last tens of
   // milliseconds on the paths that need them.
   static constexpr std::size_t kPayloadBytes = 16 * 1024;
   // Fragments that wait for others before them.
