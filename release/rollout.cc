@@ -23,6 +23,8 @@ HostRollout::HostRollout(RolloutConfig config, HostMemory stored, std::optional<
       before != memory.machine) {
     memory.canary_number = memory.canary_tag = 0;
     memory.turn = TurnState::kNone;
+    // The machine that this disk was cloned from was never healthy, so it may have been the cause.
+    if (before != 0 && memory.is_newcomer) memory.rejected.clear();
     memory.is_newcomer = before != 0 || !current;
   }
   orders_.set_current(current);

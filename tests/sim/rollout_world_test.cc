@@ -24,6 +24,9 @@ TEST_CASE("rare rollout histories keep the invariants") {
                204347,   // concurrent publishers overflow the list
                416066,   // a lost release comes again, with other canaries
                815731,   // an upgraded follower has bytes that are listed twice
+               576018,   // a lost rollback is ordered again
+               877377,   // the same bytes are published at once with two limits
+               1045220,  // a host is cloned from a broken one
                488492);  // a release kills hosts, and is then renumbered
   RolloutCounts counts;
   CHECK_NOTHROW(run_rollout_history(seed, counts));

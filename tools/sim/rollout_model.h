@@ -26,6 +26,7 @@ class RolloutModel {
     double began = kUnknown, succeeded = kUnknown;  // its command
     bool is_forced = false;  // an operator has promoted it, which overrides its failures
     std::size_t max_unavailable = 0;
+    std::uint64_t number = 0;
   };
   struct Host {
     OrderId order = 0;

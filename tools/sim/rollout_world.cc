@@ -840,9 +840,19 @@ void RolloutWorld::write(Command& command, const WriteRecord& action) {
     if (is_new)
       order->second = {.content = model_content(one.content),
                        .began = to_seconds(command.facts.started - Time())};
+    // A rollback whose record was lost gets the same id when an operator orders it again.
+    if (command.facts.kind == ListChange::Kind::kRollBack && &one == record->list.newest() &&
+        client.known && client.known->list.find_same(one) == nullptr)
+      order->second.succeeded = RolloutModel::kUnknown;
     // Earlier versions drop the limit, and concurrent rollbacks may differ in it.
     order->second.max_unavailable =
         is_new || order->second.max_unavailable == one.max_unavailable ? one.max_unavailable : 0;
+    // Hosts take the same bytes under the same number for one release, with either limit.
+    order->second.number = one.number;
+    for (auto& [id, twin] : model_.orders)
+      if (twin.content == order->second.content && twin.number == one.number &&
+          twin.max_unavailable != order->second.max_unavailable)
+        twin.max_unavailable = order->second.max_unavailable = 0;
     order->second.is_forced |=
         command.facts.kind == ListChange::Kind::kPromote && &one == record->list.newest();
   }
