@@ -76,7 +76,8 @@ RolloutProgress RolloutObserver::on_poll_end(const OwnersPoll& poll, Time now,
   const std::optional<CanaryStage>& signed_stage = releases_.newest()->canary;
   if (release_.state == ReleaseState::kPromoted) {
     if (signed_stage) progress.unsigned_event = ReleaseEvent::kPassed;
-    if (!promoted_at_)
+    // Earlier versions cannot see waves pass, so only a signed record is sure to move them.
+    if (!promoted_at_ && (!signed_stage || signed_stage->waves.empty()))
       promoted_at_ = signed_stage ? now + canary_poll_interval(*signed_stage) : now;
   }
   sort_hosts(progress, now);

@@ -131,3 +131,21 @@ TEST_CASE("a wait ends without the hosts that are down, but not without any host
   observer.on_releases(list_of("ppp"), now);
   CHECK(observer.on_poll_end({true, 1h}, now, 0).outcome == RolloutProgress::Outcome::kSuperseded);
 }
+
+TEST_CASE("a wait goes on for a live follower of 0.2.0 that cannot see the waves pass") {
+  ReleaseList list = list_of("pc", 1);
+  list.releases.back().canary->waves.emplace_back();
+  const Release& release = *list.newest();
+  RolloutObserver observer(list, release, {});
+  HostReport old = report_on(release, 2, FollowerState::kWaiting);
+  old.outcome.reset();
+  for (Time now{}; now < Time() + 3 * kReactionTime; now += 1s) {
+    HostReport canary = report_on(release, 1, FollowerState::kCurrent, kBakeSeconds);
+    canary.passed = release.tag();
+    observer.on_report(canary, now);
+    observer.on_report(old, now);
+    const RolloutProgress progress = observer.on_poll_end({true, 1h}, now, 0);
+    REQUIRE(progress.release.state == ReleaseState::kPromoted);
+    REQUIRE(progress.outcome == RolloutProgress::Outcome::kRunning);
+  }
+}

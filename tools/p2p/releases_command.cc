@@ -172,8 +172,8 @@ Result<int> list_releases(ReleasesOptions options) {
     print_line("release ", newest.number, ": ", state.fleet.tally(newest, net::Loop::now()).text());
   else if (newest.state == ReleaseState::kFailed)
     print_line("release ", newest.number,
-               " is halted: publish a fix, roll back, or resume it with `p2p publish ", link.name,
-               " --promote`");
+               " is halted: publish a fix, roll back, or send it to all hosts with `p2p publish ",
+               link.name, " --promote ", newest.number, "`");
   release::warn_if_stale(link, state.releases);
   return kOk;
 }
