@@ -6,6 +6,7 @@ add_library(p2p_agent STATIC
   client.cc
   control.cc
   copy_out.cc
+  detached_urls.cc
   fetch_json.cc
   fetch_service.cc
   grant.cc

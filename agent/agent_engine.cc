@@ -46,6 +46,7 @@ nlohmann::json request_for(const Client& client, const engine::Request& request,
   nlohmann::json json = request_json(request, older);
   // A command chooses an agent that ignores limits only if it has said so; see choose_agent().
   if (!client.understands({{"op", "fetch"}, {"limits", nullptr}})) json.erase("limits");
+  if (!client.understands({{"op", "fetch"}, {"compare", nullptr}})) json.erase("compare");
   const auto* const url = std::get_if<engine::UrlSource>(&request.source);
   if (json.contains("caller") && !json.at("caller").contains("headers") &&
       origin::scheme_of(url->url) == origin::Scheme::kWeb &&
@@ -185,6 +186,19 @@ class RemoteHandle final : public CachedHandle {
   }
 
   Status on_supply_channel(OpenChannel channel) {
+    if (request_.compare) {
+      // The socket stays open until an error is reported, or the agent's error would come first.
+      const auto socket = std::make_shared<Fd>(std::move(channel.socket));
+      engine::run_job(
+          loop_, ".", net::Loop::Job::kSearch,
+          [socket, request = request_, stop = stop_.get_token()] {
+            return serve_comparison(*socket, request, stop);
+          },
+          [this, socket, stop = stop_.get_token()](const Status& served) {
+            if (!stop.stop_requested()) check(served);
+          });
+      return {};
+    }
     supply_.emplace(std::move(channel.socket), join_older(std::exchange(older_, {})));
     return {};
   }
@@ -253,6 +267,7 @@ class RemoteHandle final : public CachedHandle {
   }
 
   void close() override {
+    stop_.request_stop();
     jobs_.end();
     relay_.reset();
     connection_.reset();
@@ -274,6 +289,7 @@ class RemoteHandle final : public CachedHandle {
   Duration silence_{0};
   net::Timer channel_timer_{loop_, [this] { check_channel(); }};
   std::optional<CredentialRelay> relay_;
+  std::stop_source stop_;
   engine::BackgroundJobs jobs_{loop_};
 };
 

@@ -14,6 +14,8 @@
 //                      entry The connection is the handle. A detached fetch ends with "done"
 //                      instead.
 //                      pong, for each further line {"ping": true}
+//                      With "compare", the supply channel carries two greetings instead: the
+//                      agent's ObjectList, and the bitfield of the objects that the target has.
 //   read, supply       none: the connection becomes a read channel (agent/read_channel.h)
 //   seed               progress: bytes_hashed, or refused; done: link, notes, in_store
 //                      With "transient": "seeding" in place of "done"; the connection is the handle

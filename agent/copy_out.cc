@@ -15,6 +15,7 @@
 #include "content/bitfield.h"
 #include "content/chunk_reader.h"
 #include "crypto/digest.h"
+#include "engine/storage.h"
 #include "net/log.h"
 #include "net/loop.h"
 #include "os/disk_space.h"
@@ -117,6 +118,7 @@ Status copy_chunks(const CopyOut& job, const Bitfield& chunks, ChunkWriter& targ
 // A copy waits this long for the agent to delete what it has evicted.
 constexpr Duration kEvictionTimeout = std::chrono::minutes(2);
 constexpr Duration kEvictionPoll = std::chrono::milliseconds(100);
+constexpr int kUnlinkPolls = 10;
 
 const char* verb_of(CopyMode mode) {
   return mode == CopyMode::kClone ? "cloned" : mode == CopyMode::kLink ? "hard-linked" : "copied";
@@ -138,7 +140,8 @@ bool complete_hashes(CopyOut& job) {
 // Clears `data` if this user cannot read and verify the files there.
 CopyOut with_usable_files(CopyOut job) {
   if (access(job.data.c_str(), R_OK) == 0 && complete_hashes(job)) return job;
-  if (!job.store && (job.target.copy == CopyMode::kLink || job.target.copy == CopyMode::kClone))
+  if (!job.store && !(job.target.placement.updates && job.data.empty()) &&
+      (job.target.copy == CopyMode::kLink || job.target.copy == CopyMode::kClone))
     net::log_warn(absl::StrCat("--copy: the files cannot be ", verb_of(job.target.copy), ", since ",
                                job.data.empty() ? "the agent has only a part of the content"
                                                 : "this user cannot open the agent's store"));
@@ -209,8 +212,12 @@ Result<CopyMode> fill_target(const CopyOut& job, Store& store, const std::stop_t
   // A content that fits on the disk only once must still be fetchable. A write to this one copy
   // reaches nobody else: the store verifies what it hands out, and never writes to a linked file.
   if (copied.error().code != ErrorCode::kDiskFull || !is_auto || job.is_seeded ||
-      !share(CopyMode::kLink) || !is_only_linked_copy(job, store.part()))
+      !share(CopyMode::kLink))
     return copied.error();
+  // The agent may still be removing other versions that share these files.
+  for (int polls = 0; !is_only_linked_copy(job, store.part());
+       std::this_thread::sleep_for(kEvictionPoll))
+    if (++polls == kUnlinkPolls) return copied.error();
   net::log_warn(absl::StrCat("no space for a second copy of ", job.manifest->name, ": ",
                              store.target().string(),
                              " gets read-only hard links to the agent's store. `p2p rm ",
@@ -221,15 +228,12 @@ Result<CopyMode> fill_target(const CopyOut& job, Store& store, const std::stop_t
 }  // namespace
 
 Result<std::shared_ptr<Store>> open_target(const CopyOut& job, const std::stop_token& stop) {
-  P2P_ASSIGN(const std::filesystem::path path, place_of(job.target.output, *job.manifest));
   StoreOptions options;
-  options.overwrite = job.target.overwrite;
-  options.placement = job.target.placement;
   if (!job.part.empty()) options.part = job.part;
   options.resume_job.stop = stop;
   options.resumes = false;
   options.checks_space = false;  // clones and links need none
-  P2P_ASSIGN(auto store, Store::open(job.manifest, job.content, path, options));
+  P2P_ASSIGN(auto store, engine::open_target(job.target, job.manifest, job.content, options));
   return std::shared_ptr<Store>(std::move(store));
 }
 
@@ -256,7 +260,7 @@ Status copy_out(const CopyOut& job, const std::stop_token& stop, engine::FetchPr
         verb_of(*mode), " from ",
         job.is_seeded ? job.data.string() + ", which the agent seeds," : "the agent's store",
         " to ", progress.path.string()));
-  if (const Part* part = store->part())
+  if (const Part* part = store->part(); part != nullptr && !job.target.placement.url_copy)
     progress.part = {part->entries, part->chosen.size(), part->bytes};
   return {};
 }

@@ -74,6 +74,7 @@ nlohmann::json request_json(const engine::Request& request, const std::vector<La
     json["present"].push_back({{"only", part.only}, {"except", part.except}});
   if (!request.chunk_ranges.empty()) json["chunks"] = request.chunk_ranges;
   engine::put_limits(json, request.limits);
+  if (request.compare) json["compare"] = true;
   if (request.reads) json["reads"] = true;
   if (request.is_replica) json["replica"] = true;
   if (request.older) json["older"] = nlohmann::json::array();

@@ -4,6 +4,7 @@
 #include <nlohmann/json.hpp>
 
 #include "agent/caller_json.h"
+#include "agent/detached_urls.h"
 #include "agent/fetch_json.h"
 #include "agent/grant.h"
 #include "agent/read_channel.h"
@@ -33,7 +34,7 @@ class FetchSession : public Session {
     if (older_) older_->close();
   }
 
-  Status start(nlohmann::json json) {
+  Status start(nlohmann::json json, DetachedUrls* detached) {
     if (admit_) {
       untrusted_request_ = json;
       P2P_ASSIGN(json, admit_(untrusted_request_));
@@ -53,8 +54,16 @@ class FetchSession : public Session {
       credentials_->set_renewal(std::bind_front(
           inbox_.sender<std::string>([this](const std::string& event) { send(event.c_str(), {}); }),
           "expired"));
+    const bool is_url = std::holds_alternative<engine::UrlSource>(request_.source);
+    if (is_url && request_.detach && detached != nullptr)
+      return detached->add(request_, inbox_.sender<Result<ContentId>>([this](const auto& id) {
+        id ? send("done", {{"id", id->hex()}}) : tell_(id.error());
+      }));
+    compares_ = is_url && json.value("compare", false);
     if (json.contains("older")) {
       P2P_ASSIGN(older_layouts_, older_layouts_of(json));
+    }
+    if (json.contains("older") || compares_) {
       tell_(nlohmann::json{{"event", "supply"}, {"token", token_}});
     } else {
       open();
@@ -82,6 +91,13 @@ class FetchSession : public Session {
 
   void on_supply_channel(Fd socket) {
     if (handle_ || !send_greeting(socket, {})) return;
+    if (compares_) {
+      request_.compare = [channel = std::make_shared<Fd>(std::move(socket))](
+                             const ObjectList& objects, const std::stop_token& stop) {
+        return request_comparison(*channel, objects, stop);
+      };
+      return open();
+    }
     older_ = std::make_shared<ReadClient>(std::move(socket), kOlderReadTimeout);
     request_.older = [sources = split_older(older_, older_layouts_)] { return sources; };
     open();
@@ -150,7 +166,7 @@ class FetchSession : public Session {
   engine::Request request_;
   std::shared_ptr<RelayedCredentials> credentials_;
   net::Inbox inbox_{engine_.loop()};
-  bool tells_waiting_ = false, tells_open_ = false;
+  bool tells_waiting_ = false, tells_open_ = false, compares_ = false;
   Time next_progress_, next_waiting_;
   std::vector<Layout> older_layouts_;
   std::shared_ptr<ReadClient> older_;
@@ -162,11 +178,14 @@ class FetchSession : public Session {
 
 void serve_fetches(Control& control, engine::LocalEngine& engine, Admit admit) {
   const auto sessions = std::make_shared<FetchSessions>();
-  control.serve("fetch", [&engine, sessions, admit](const auto& request, Tell tell) -> Started {
-    auto session = std::make_unique<FetchSession>(engine, sessions, std::move(tell), admit);
-    P2P_TRY(session->start(request));
-    return session;
-  });
+  const auto detached =
+      engine.config().is_daemon && !admit ? std::make_shared<DetachedUrls>(engine) : nullptr;
+  control.serve(
+      "fetch", [&engine, sessions, detached, admit](const auto& request, Tell tell) -> Started {
+        auto session = std::make_unique<FetchSession>(engine, sessions, std::move(tell), admit);
+        P2P_TRY(session->start(request, detached.get()));
+        return session;
+      });
   const auto channel = [sessions](void (FetchSession::*accept)(Fd)) {
     return [sessions, accept](const nlohmann::json& request, Fd socket) {
       const auto found = sessions->find(request.at("token").get<std::string>());

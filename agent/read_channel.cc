@@ -111,6 +111,29 @@ Result<Bytes> receive_greeting(const Fd& socket, std::size_t max_bytes) {
   return greeting;
 }
 
+Result<Bitfield> request_comparison(const Fd& socket, const ObjectList& objects,
+                                    const std::stop_token& stop) {
+  const std::stop_callback on_stop(stop, [&] { shutdown(socket.get(), SHUT_RDWR); });
+  const auto count = static_cast<ChunkIndex>(objects.ids->size());
+  if (!send_greeting(socket, encode_object_list(objects))) return channel_ended();
+  P2P_ASSIGN(const Bytes response, receive_greeting(socket, Bitfield::wire_bytes(count)));
+  auto held = Bitfield::from_wire(response, count);
+  if (!held) return channel_ended();
+  return *std::move(held);
+}
+
+// If the channel ends, the request's own connection says why.
+Status serve_comparison(const Fd& socket, const engine::Request& request,
+                        const std::stop_token& stop) {
+  const std::stop_callback on_stop(stop, [&] { shutdown(socket.get(), SHUT_RDWR); });
+  const auto encoded = receive_greeting(socket, kMaxObjectListBytes);
+  if (!encoded) return {};
+  P2P_ASSIGN(const ObjectList objects, decode_object_list(*encoded));
+  P2P_ASSIGN(const Bitfield held, request.compare(objects, stop));
+  send_greeting(socket, held.to_wire());
+  return {};
+}
+
 struct ReadServer::State : std::enable_shared_from_this<State> {
   Fd socket;
   std::shared_ptr<ByteSource> source;

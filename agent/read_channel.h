@@ -14,6 +14,7 @@
 #include "base/limits.h"
 #include "base/time.h"
 #include "content/byte_source.h"
+#include "engine/request.h"
 #include "os/rooted.h"
 #include "storage/old_contents.h"
 
@@ -26,6 +27,12 @@ inline constexpr std::size_t kMaxPendingReads = 4096;
 // The agent opens each channel with u32 length and that many bytes. Both block.
 bool send_greeting(const Fd& socket, ByteView greeting);
 Result<Bytes> receive_greeting(const Fd& socket, std::size_t max_bytes);
+
+// The agent's and the command's end of Request::compare. Both block.
+Result<Bitfield> request_comparison(const Fd& socket, const ObjectList& objects,
+                                    const std::stop_token& stop);
+Status serve_comparison(const Fd& socket, const engine::Request& request,
+                        const std::stop_token& stop);
 
 class ReadServer {
  public:

@@ -36,7 +36,7 @@ Requests own_requests() {
   Requests requests = first_requests();
   requests["fetch"].insert({"tell_waiting", "url", "sha256", "tell_open", "id", "trackers", "only",
                             "except", "demand", "reads", "older", "local_copy", "present", "caller",
-                            "aws", "replica", "chunks", "limits"});
+                            "aws", "replica", "chunks", "limits", "compare"});
   requests["read"] = requests["supply"] = {"token"};
   requests["grant"] = {"link"};
   requests["find"] = requests["copy_in"] = {"id"};

@@ -3,7 +3,6 @@
 #include <utility>
 
 #include "engine/background_jobs.h"
-#include "engine/unmatched_patterns.h"
 #include "storage/place.h"
 #include "storage/update_plan.h"
 
@@ -34,9 +33,10 @@ class TargetWriter final : public engine::ProxyHandle {
     P2P_TRY(check_request(request_));
     P2P_TRY(check_target(*request_.target, nullptr));
     const auto* const link = std::get_if<Link>(&request_.source);
-    if (link == nullptr || request_.pin) return fetch();
+    if (link == nullptr) return fetch();
     content_ = link->content;
-    if (!request_.part.empty()) request_.present = parts_at(*request_.target, content_);
+    if (!request_.part.empty() && !request_.pin)
+      request_.present = parts_at(*request_.target, content_);
     if (!request_.target->placement.updates || !source_.takes_chunk_ranges) return fetch();
     if (!request_.known_manifest) return request_manifest();
     P2P_ASSIGN(Manifest known, decode_manifest(*request_.known_manifest));
@@ -74,7 +74,7 @@ class TargetWriter final : public engine::ProxyHandle {
 
   Status fetch_missing(const std::shared_ptr<const Manifest>& manifest) {
     const Bitfield missing = missing_at_target(*store_, *manifest);
-    if (missing.none()) {
+    if (missing.none() && !request_.pin) {
       manifest_ = manifest;
       P2P_ASSIGN(part_, selected_part(*manifest, request_));
       emit(events_.on_open);
@@ -82,13 +82,14 @@ class TargetWriter final : public engine::ProxyHandle {
       done.bytes_verified = done.bytes_reused = done.bytes_total = manifest->layout().total_bytes;
       return copy(done);
     }
-    for (ChunkIndex first = missing.next_set(0); first < missing.size();
+    for (ChunkIndex first = missing.next_set(0); first < missing.size() && !request_.pin;
          first = missing.next_set(request_.chunk_ranges.back().second))
       request_.chunk_ranges.emplace_back(first, missing.next_clear(first));
     const UpdatePlan* const update = store_->update();
-    if (const auto open = update != nullptr && !request_.older
-                              ? update->older_version(bytes_of_chunks(manifest->layout(), missing))
-                              : nullptr)
+    if (const auto open =
+            update != nullptr && !request_.older
+                ? update->older_version(bytes_of_chunks(manifest->layout(), missing), request_.pin)
+                : nullptr)
       request_.older = [open]() -> Result<std::vector<OldSource>> {
         auto older = open();
         return older ? std::vector{*std::move(older)} : std::vector<OldSource>();

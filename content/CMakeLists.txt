@@ -12,6 +12,7 @@ add_library(p2p_content STATIC
   manifest.cc
   manifest_codec.cc
   name_pattern.cc
+  object_list.cc
   outline.cc
   part.cc
   partial_chunk.cc
@@ -19,6 +20,7 @@ add_library(p2p_content STATIC
   path_rules.cc
   repeats.cc
   segments.cc
+  unmatched_patterns.cc
   verified_chunks.cc
   zeros.cc
 )

@@ -250,6 +250,10 @@ void check_disk(const LocalEngine& engine, const json& request, const agent::Tel
     else if (entry.record.in_store())
       facts->evictable_bytes += entry.is_complete() ? entry.counted_bytes() : entry.partial_bytes;
   }
+  // Entries may share files.
+  facts->fixed_bytes = std::min(facts->fixed_bytes, engine.stored_bytes());
+  facts->evictable_bytes =
+      std::min(facts->evictable_bytes, engine.stored_bytes() - facts->fixed_bytes);
   std::optional<std::uint64_t> bytes;
   if (request.contains("bytes")) bytes = request.at("bytes").get<std::uint64_t>();
   const std::filesystem::path folder = engine.cache().catalog()->folder();

@@ -6,6 +6,7 @@ add_library(p2p_engine STATIC
   cache/disk_reserve.cc
   cache/entry_record.cc
   cache/evictor.cc
+  cache/file_ledger.cc
   cache/older.cc
   cache/retention.cc
   cache/scrubber.cc
@@ -40,7 +41,6 @@ add_library(p2p_engine STATIC
   storage.cc
   stream.cc
   transfer.cc
-  unmatched_patterns.cc
   url_blob.cc
   url_resolver.cc
 )

@@ -76,6 +76,26 @@ bool is_same_swarm(const EntryRecord& one, const EntryRecord& other) {
   return one.psk == other.psk;
 }
 
+void allow_sharing(FileSource& source, const EntryRecord& stored, const EntryRecord& wanted,
+                   const Network& network) {
+  const auto is_public = [](const EntryRecord& record) {
+    return record.is_blob() && (record.blob()->is_public || record.blob()->kind == BlobKind::kOpen);
+  };
+  if (!stored.is_blob() || !wanted.is_blob()) {
+    source.by_bytes = !wanted.is_blob() && (!stored.is_blob() || is_public(stored));
+    return;
+  }
+  const auto location = [](const EntryRecord& record) {
+    return record.blob()->kind <= BlobKind::kClosed ? record.content.hex()
+                                                    : record.name.substr(0, record.name.find('@'));
+  };
+  source.by_bytes = is_public(stored) || location(stored) == location(wanted);
+  source.by_digest = is_public(stored) || !is_public(wanted);
+  source.by_version =
+      access_of(stored, network) == access_of(wanted, network) &&
+      (network.config().cluster_keys.empty() || !is_tainted(stored, network.config()));
+}
+
 bool accepts_claims(const NetworkConfig& network) {
   return network.trusts_peers || !network.cluster_keys.empty();
 }

@@ -12,6 +12,7 @@
 #include "engine/cache/entry_record.h"
 #include "engine/network_config.h"
 #include "engine/request.h"
+#include "storage/shared_files.h"
 
 namespace p2p::engine {
 
@@ -41,6 +42,11 @@ void set_access(EntryRecord& record, const BlobSource& blob, const Network& netw
 // Whether the link leads to the swarm that the record is in.
 bool is_same_swarm(const EntryRecord& record, const Link& link, const Network& network);
 bool is_same_swarm(const EntryRecord& one, const EntryRecord& other);
+
+// Sets how the files of `stored` may be found for `wanted`. A digest alone must not make a private
+// file public, and the claims of peers count only among the hosts that made them.
+void allow_sharing(FileSource& source, const EntryRecord& stored, const EntryRecord& wanted,
+                   const Network& network);
 
 bool accepts_claims(const NetworkConfig& network);
 

@@ -5,7 +5,6 @@
 
 #include "content/zeros.h"
 #include "crypto/digest.h"
-#include "engine/unmatched_patterns.h"
 
 namespace p2p::engine {
 namespace {

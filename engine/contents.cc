@@ -68,6 +68,10 @@ void Contents::load() {
       remove(entry.record.content);
     } else if (context_.is_daemon) {
       if (!entry.record.in_store()) context_.cache->remove_data(entry);  // of an unfinished copy
+      // At once, or an early request would evict entries for files that are counted twice.
+      if (entry.record.in_store() && entry.is_complete())
+        context_.cache->files().set(entry.record.content,
+                                    context_.cache->catalog()->load_index(entry.record));
       transfer.restore();
     }
   }
@@ -183,10 +187,48 @@ std::optional<std::uint64_t> Contents::bytes_of_blob(const Sha256& digest) const
   return is_intact || transfer->is_in_use() ? std::optional(entry.record.bytes) : std::nullopt;
 }
 
+std::optional<std::uint64_t> Contents::bytes_of_file(const Sha256& digest) const {
+  if (const auto bytes = bytes_of_blob(digest)) return bytes;
+  EntryRecord wanted;
+  wanted.kind = StoredBlob{digest};
+  const Digest key = FileId::of_digest(digest).key;
+  for (const FileSource& source : sources_for(wanted))
+    for (std::size_t i = 0; source.by_digest && i < source.index->size(); ++i)
+      if ((*source.index)[i].key == key) return source.manifest->entries[i].size_bytes;
+  return std::nullopt;
+}
+
+std::vector<FileSource> Contents::sources_for(const EntryRecord& record) const {
+  std::vector<const CacheEntry*> served;
+  for (const auto& [id, transfer] : transfers_)
+    if (context_.cache && id != record.content && transfer->step() == Step::kServing &&
+        transfer->entry().record.in_store())
+      served.push_back(&transfer->entry());
+  // Spares each layer of an image a look at all other layers.
+  if (record.is_blob() && record.blob()->kind <= BlobKind::kClosed && record.bytes > 0)
+    std::erase_if(served, [&](const CacheEntry* each) {
+      return each->manifest->entries.size() == 1 && each->record.bytes != record.bytes;
+    });
+  // Only an entry that was repaired has an intact copy of a corrupt file that several share.
+  const bool is_repair =
+      get(record.content) != nullptr && get(record.content)->entry().is_repairing;
+  std::ranges::sort(served, std::greater(), [&](const CacheEntry* each) {
+    return std::tuple(is_repair ? each->repairs : 0, each->record.added, each->touched);
+  });
+  std::vector<FileSource> sources;
+  for (const CacheEntry* const entry : served) {
+    const auto index = context_.cache->files().index_of(entry->record.content);
+    if (!index || index->size() != entry->manifest->entries.size()) continue;
+    sources.push_back({context_.cache->data_of(entry->record), entry->manifest, index});
+    allow_sharing(sources.back(), entry->record, record, context_.network);
+  }
+  return sources;
+}
+
 std::uint64_t Contents::stored_bytes() const {
   std::uint64_t bytes = 0;
   for (const auto& [id, transfer] : transfers_) bytes += transfer->entry().counted_bytes();
-  return bytes;
+  return bytes - std::min(bytes, context_.cache ? context_.cache->files().saved_bytes() : 0);
 }
 
 }  // namespace p2p::engine

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "engine/transfer.h"
+#include "storage/shared_files.h"
 
 namespace p2p::engine {
 
@@ -38,6 +39,11 @@ class Contents {
   Result<std::vector<ContentId>> find_all(const std::string& text) const;
   // The length of a public blob that is stored or being fetched.
   std::optional<std::uint64_t> bytes_of_blob(const Sha256& digest) const;
+  // The same for a public file in any entry.
+  std::optional<std::uint64_t> bytes_of_file(const Sha256& digest) const;
+  // The entries whose files an entry with this record may share, the newest first.
+  std::vector<FileSource> sources_for(const EntryRecord& record) const;
+  // Shared files count once.
   std::uint64_t stored_bytes() const;
 
  private:

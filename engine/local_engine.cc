@@ -333,10 +333,6 @@ const CacheEntry* LocalEngine::entry(const ContentId& id) const {
   return query<const CacheEntry*>(id, [](const Transfer& known) { return &known.entry(); });
 }
 
-bool LocalEngine::has_requests(const ContentId& id) const {
-  return query<bool>(id, [](Transfer& known) { return known.consumers().any(); });
-}
-
 void LocalEngine::check_files(const ContentId& id) { query<void>(id, &Transfer::check_files); }
 
 bool LocalEngine::is_needed_by_peers() const {

@@ -88,7 +88,6 @@ class LocalEngine : public Engine {
   }
   Result<Link> link_of(const ContentId& id) const;
   Step step(const ContentId& id) const { return query<Step>(id, &Transfer::step); }
-  bool has_requests(const ContentId& id) const;
   bool is_writing(const ContentId& id) const { return query<bool>(id, &Transfer::is_writing); }
   // Nothing unless data is being fetched, checked or sealed.
   std::optional<FetchSample> sample(const ContentId& id) const {

@@ -95,6 +95,7 @@ node::SessionConfig Network::session_config(const EntryRecord& record) const {
   if (record.is_blob()) {
     session.may_read_origin = false;
     session.shown_name = record.name;
+    session.edition = record.blob()->edition;
   }
   return session;
 }

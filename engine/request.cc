@@ -1,8 +1,23 @@
 #include "engine/request.h"
 
+#include "content/unmatched_patterns.h"
+#include "net/log.h"
 #include "origin/url.h"
+#include "origin/web.h"
+#include "storage/url_copy.h"
 
 namespace p2p::engine {
+
+namespace {
+
+bool has_credentials(const UrlSource& source) {
+  const origin::Caller caller = source.caller ? *source.caller : origin::Caller();
+  return caller.aws || !caller.headers.empty() ||
+         (origin::scheme_of(source.url) == origin::Scheme::kWeb &&
+          origin::may_have_credentials(source.url, caller));
+}
+
+}  // namespace
 
 OlderVersions older_at(std::vector<std::filesystem::path> paths) {
   if (paths.empty()) return nullptr;
@@ -14,6 +29,36 @@ OlderVersions older_at(std::vector<std::filesystem::path> paths) {
     }
     return sources;
   };
+}
+
+void track_objects(Request& request) {
+  const auto* const url = std::get_if<UrlSource>(&request.source);
+  if (url == nullptr || !request.target) return;
+  Placement& placement = request.target->placement;
+  if (origin::scheme_of(url->url) == origin::Scheme::kWeb && !(url->sha256 && placement.updates))
+    return;
+  placement.url_copy = std::make_shared<UrlCopy>(request.target->output, placement, request.part);
+  request.compare = [placement, name = url->url](const ObjectList& objects,
+                                                 const std::stop_token& stop) {
+    if (!placement.deletes)
+      for (const std::string& warning : UnmatchedPatterns({{}, objects.unmatched}).warnings(name))
+        net::log_warn(warning);
+    return placement.url_copy->compare(objects, stop);
+  };
+}
+
+void warn_of_unmatched_patterns(const Manifest& manifest, const PartPatterns& patterns) {
+  UnmatchedPatterns unmatched(patterns);
+  unmatched.add(manifest);
+  for (const std::string& warning : unmatched.warnings(manifest.name))
+    net::log_warn(warning + "; `p2p inspect LINK --files` lists its files");
+}
+
+void warn_of_unmatched_patterns(const Manifest& manifest, const Request& request) {
+  // With --delete, find_surplus() also looks for the patterns of --except in the target.
+  const bool deletes = request.target && request.target->placement.deletes;
+  warn_of_unmatched_patterns(manifest,
+                             deletes ? PartPatterns{request.part.only, {}} : request.part);
 }
 
 Status check_request(const Request& request, bool is_blob) {
@@ -33,18 +78,17 @@ Status check_request(const Request& request, bool is_blob) {
     return refuse("--only and --except need the URL that this content was fetched from");
   if (!request.part.empty() && origin::scheme_of(url->url) == origin::Scheme::kWeb)
     return refuse("--only and --except select files in a folder, but this URL is a single file");
-  if (!request.part.empty() && request.target && request.target->placement.deletes)
-    return refuse(
-        "--delete cannot be used with --only or --except for a URL: it would delete the files that "
-        "they exclude");
   if (request.older)
     return refuse(
         "--from needs a link: the chunk hashes of a file at a URL are not known in advance, so no "
         "older data can be matched");
-  if (request.detach)
+  if (request.detach && url == nullptr)
+    return refuse("--detach needs a link, or the URL that this content was fetched from");
+  if (request.detach && has_credentials(*url))
     return refuse(
-        "--detach needs a link: the agent does not store a URL and its credentials, so it could "
-        "not resume after a restart");
+        "--detach cannot be used with credentials, headers or a query, since the agent would have "
+        "to store them to resume after a restart; pass --no-sign-request for a public URL, or use "
+        "--store-only");
   if (request.demand == Demand::kOnRead)
     return refuse("--on-demand needs a link: a file at a URL can be verified only as a whole");
   return {};

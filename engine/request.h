@@ -11,6 +11,7 @@
 #include "base/time.h"
 #include "content/blob.h"
 #include "content/link.h"
+#include "content/object_list.h"
 #include "content/part.h"
 #include "net/bandwidth.h"
 #include "origin/client.h"
@@ -57,6 +58,10 @@ struct BlobSource {
   bool is_listing = false;                           // see BlobKind::kListing
   // False if the origin's word for each range is final, so that readers wait for no check.
   bool awaits_check = true;
+  FileIds ids = nullptr;  // of the objects of a resolved URL
+  // A hash of the objects' modification times, or 0. Version 0.2 leaves them out of `digest`, and
+  // this one does so while it can; see date_blob().
+  std::uint64_t edition = 0;
 
   BlobKind kind() const {
     if (is_listing) return BlobKind::kListing;
@@ -128,6 +133,10 @@ struct Request {
   std::vector<std::pair<ChunkIndex, ChunkIndex>> chunk_ranges = {};
   // The encoded manifest of a Link, if the caller has it. No peer is asked for it then.
   std::shared_ptr<const Bytes> known_manifest = nullptr;
+  // For a URL: returns the objects that the target has already. The content then has only the
+  // others, unless the request pins it or the cache has those objects too. Called once, on a worker
+  // thread.
+  std::function<Result<Bitfield>(const ObjectList&, const std::stop_token&)> compare = nullptr;
 
   bool is_whole() const { return part.empty() && chunk_ranges.empty(); }
   // The patterns of a URL select objects at its origin, and the content has only those.
@@ -135,6 +144,13 @@ struct Request {
     return std::holds_alternative<UrlSource>(source) || std::holds_alternative<BlobSource>(source);
   }
 };
+
+// If the source is a URL whose objects have versions, the target remembers them, and an update
+// fetches only those that differ.
+void track_objects(Request& request);
+
+void warn_of_unmatched_patterns(const Manifest& manifest, const PartPatterns& patterns);
+void warn_of_unmatched_patterns(const Manifest& manifest, const Request& request);
 
 // kUsage, with the reason, if the options do not combine. `is_blob`: the source has turned out to
 // be one.

@@ -92,7 +92,8 @@ Result<Scanned> scan_for(const SeedRequest& request, const ScanOptions& options)
 }
 
 Status copy_into(const Catalog& catalog, EntryRecord record,
-                 const std::shared_ptr<const Manifest>& manifest, const std::stop_token& stop) {
+                 const std::shared_ptr<const Manifest>& manifest,
+                 const std::vector<FileSource>& sources, const std::stop_token& stop) {
   StoreOptions options;
   options.overwrite = true;
   options.resume_job.stop = stop;
@@ -100,6 +101,9 @@ Status copy_into(const Catalog& catalog, EntryRecord record,
   options.salvage_dereferences = record.tree().dereference;
   options.salvage_parts = record.parts();
   record.kind = StoredContent();
+  options.keeps_links = true;
+  options.shared =
+      share_files({record.content, catalog.data_of(record), manifest, nullptr, sources}, stop);
   P2P_ASSIGN(const auto store,
              Store::open(manifest, record.content, catalog.data_of(record), options));
   if (!store->resumed().all()) {
@@ -383,8 +387,9 @@ Status Seeder::begin_copy(const ContentId& id) {
   P2P_TRY(context_.evictor->reserve(entry, entry.record.bytes));
   run_job(
       context_.loop, entry.record.source(), net::Loop::Job::kLong,
-      [catalog = context_.cache->catalog(), entry, stop = context_.stop.get_token()] {
-        return copy_into(*catalog, entry.record, entry.manifest, stop);
+      [catalog = context_.cache->catalog(), entry, sources = contents_.sources_for(entry.record),
+       stop = context_.stop.get_token()] {
+        return copy_into(*catalog, entry.record, entry.manifest, sources, stop);
       },
       lifetime_.guard(std::bind_front(&Seeder::on_copied, this, entry)));
   return {};
@@ -407,6 +412,7 @@ void Seeder::on_copied(const CacheEntry& source, Status outcome) {
     if (!std::exchange(entry->record.is_transient, false))
       entry->record.pins.try_emplace(kOperator);  // as the path would stay
     entry->record.verified_at = context_.cache->clock().seconds(net::Loop::now());
+    context_.cache->index(*entry, nullptr);
     transfer->save(end);
     return transfer->restore();
   }

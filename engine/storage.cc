@@ -1,7 +1,9 @@
 #include "engine/storage.h"
 
+#include "net/log.h"
 #include "os/temp_folder.h"
 #include "storage/place.h"
+#include "storage/update_plan.h"
 
 namespace p2p::engine {
 namespace {
@@ -29,12 +31,9 @@ class InPlace : public Storage {
   OpenStore opener(const EntryRecord& record, Resume) const override {
     return [target = target_, part = part_, id = record.content](
                const auto& manifest, StoreOptions options) -> Result<std::unique_ptr<Store>> {
-      options.overwrite = target.overwrite;
-      options.placement = target.placement;
       options.trusts_journal = false;
       if (!part.empty()) options.part = part;
-      P2P_ASSIGN(const auto path, place_of(target.output, *manifest));
-      return Store::open(manifest, id, path, options);
+      return open_target(target, manifest, id, std::move(options));
     };
   }
   void seal(const CacheEntry&, std::optional<std::vector<FileStamp>>, OnSealed done) override {
@@ -62,6 +61,19 @@ class InPlace : public Storage {
 };
 
 }  // namespace
+
+Result<std::unique_ptr<Store>> open_target(const Target& target,
+                                           const std::shared_ptr<const Manifest>& manifest,
+                                           const ContentId& id, StoreOptions options) {
+  options.overwrite = target.overwrite;
+  options.placement = target.placement;
+  P2P_TRY(check_unambiguous(target.output, *manifest, target.placement));
+  P2P_ASSIGN(const auto path, place_of(target.output, *manifest));
+  P2P_ASSIGN(auto store, Store::open(manifest, id, path, options));
+  if (const UpdatePlan* const plan = store->update())
+    for (const std::string& note : plan->notes()) net::log_warn(note);
+  return store;
+}
 
 Result<std::shared_ptr<Storage>> in_place_storage(net::Loop& loop, const Request& request) {
   std::unique_ptr<TemporaryFolder> temporary;

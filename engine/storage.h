@@ -54,6 +54,11 @@ class Storage {
   virtual Error explain(Error error) const { return error; }
 };
 
+// Opens the store that writes to a target, and logs the warnings of an update. Blocks.
+Result<std::unique_ptr<Store>> open_target(const Target& target,
+                                           const std::shared_ptr<const Manifest>& manifest,
+                                           const ContentId& id, StoreOptions options);
+
 // InPlace: the storage of an engine without a cache. Each byte is written once, beside the
 // request's target or in a temporary folder, and no record is kept.
 Result<std::shared_ptr<Storage>> in_place_storage(net::Loop& loop, const Request& request);

@@ -10,6 +10,7 @@
 #include "engine/background_jobs.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
+#include "engine/url_blob.h"
 #include "net/log.h"
 #include "storage/scan.h"
 
@@ -95,6 +96,13 @@ bool Transfer::adopt(const Request& request) {
     if (!blob->name.empty()) record.name = blob->name;
     if (swarm_ == nullptr && !entry_.is_complete()) record.bytes = blob->bytes;
     if (swarm_ == nullptr) set_access(record, *blob, context_.network);
+    if (auto& stored = std::get<StoredBlob>(record.kind); blob->ids) {
+      // The files of a replica, and those that version 0.2 has stored, have no keys yet.
+      if (stage_.is(Step::kServing) && context_.cache && blob->folder && stored.edition == 0)
+        context_.cache->index(entry_, blob->ids);
+      stored.edition = blob->edition;
+      stored.is_public |= !blob->is_closed;
+    }
   }
   if (entry_.is_complete() && !stage_.is(Step::kIdle)) return false;
 
@@ -330,6 +338,8 @@ void Transfer::on_looked(Found found) {
     record.bytes = entry_.manifest->layout().total_bytes;
   }
   if (found.files) {
+    if (!entry_.is_complete() || !context_.cache->files().index_of(record.content))
+      context_.cache->index(entry_, nullptr);
     if (std::exchange(record.state, State::kComplete) != State::kComplete) save();
     return serve(std::move(found.files));
   }
@@ -411,8 +421,10 @@ void Transfer::on_checked(Result<std::vector<FileStamp>> outcome) {
   // chunks. So on a full disk it stays where it is.
   const auto reopened = std::make_shared<Status>();
   context_.cache->change(
-      [reopened, id = entry_.record.content, manifest = entry_.manifest](const Catalog& catalog) {
-        *reopened = catalog.reopen(id, *manifest);
+      [reopened, id = entry_.record.content, manifest = entry_.manifest,
+       is_shared = context_.cache->files().shared_bytes(entry_.record.content) >
+                   0](const Catalog& catalog) {
+        *reopened = catalog.reopen(id, *manifest, is_shared);
         return Status();
       },
       net::guarded(stage_.begin(Step::kChecking), [this, reopened, repair,
@@ -503,8 +515,6 @@ bool Transfer::begin_repair() {
         link != nullptr && (record.has_link_secret || !link->secret))
       adopt(consumer->request);
   if (!consumers_.selection().whole) add_detached({});
-  if (record.is_blob() && context_.cache)
-    context_.cache->remove_damaged(entry_);  // nothing of it is reused
   save();
   return true;
 }
@@ -595,6 +605,9 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
   if (blob != nullptr && blob->is_mismatch()) {
     context_.mismatches.add(entry_.record.content);
     consumers_.close_unchecked_readers(why);  // a mirror's download goes on for the client's retry
+    if (!blob->awaits_check())
+      consumers_.fail(
+          why, [](const Consumer& each) { return each.reader() && each.reader()->was_read(); });
     // Resumed chunks may be the cause, and are discarded by now.
     if (!context_.is_stopping() && consumers_.any(awaits_result) &&
         (outcome.has_resumed || blob_attempts_.may_retry(*blob, entry_.record.name, why)))
@@ -668,6 +681,9 @@ void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> s
   if (context_.on_sealed) context_.on_sealed(entry_.record);
   entry_.problem = {};
   if (context_.cache) context_.cache->remove_damaged(entry_);
+  if (context_.cache)
+    context_.cache->index(entry_,
+                          download_ && download_->blob() ? download_->blob()->ids() : nullptr);
   // A swarm never offers a chunk again that it once found changed.
   if (*sealed && (is_suspect_ || !is_hosted_with_data() || !swarm_->session().swarm().complete())) {
     save();

@@ -1,9 +1,11 @@
 #include "engine/url_blob.h"
 
 #include <algorithm>
+#include <unordered_map>
 #include <utility>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "base/units.h"
@@ -11,6 +13,7 @@
 #include "crypto/digest.h"
 #include "crypto/sha256.h"
 #include "engine/cache/evictor.h"
+#include "origin/s3_checksums.h"
 #include "origin/url.h"
 #include "origin/web.h"
 
@@ -111,6 +114,35 @@ Result<Manifest> folder_manifest(const origin::Listing& listing, const BlobSourc
   return manifest;
 }
 
+FileId id_of(const origin::Listing& listing, const origin::Object& object) {
+  if (object.has_digest()) return FileId::of_digest(digest_of(object));
+  if (object.state.etag.empty()) return {};
+  const std::string version =
+      absl::StrCat(listing.location, origin::encode_path(object.path), "\n", object.state.etag,
+                   "\n", object.bytes(), "\n", object.modified);
+  return {FileId::key_of_version(version), origin::md5_of_etag(object.state.etag), object.modified};
+}
+
+// Some gateways give every file the same ETag.
+void identify_objects(const origin::Listing& listing, BlobSource& blob) {
+  const auto ids = std::make_shared<std::vector<FileId>>();
+  Hasher times;
+  bool has_times = false, has_hashes = true;
+  std::unordered_map<std::string_view, std::uint64_t> sizes;  // by ETag
+  for (const origin::Object& object : listing.objects) {
+    const FileId& id = ids->emplace_back(id_of(listing, object));
+    if (object.bytes() == 0 || id.modified == 0) continue;
+    has_times = true;
+    times.update(id.key.view());
+    has_hashes &=
+        id.checksum.kind != Checksum::Kind::kNone &&
+        sizes.try_emplace(object.state.etag, object.bytes()).first->second == object.bytes();
+  }
+  blob.ids = ids;
+  if (has_times) blob.edition = get_u64(times.finish().bytes.data()) | 1;
+  if (!has_hashes) date_blob(blob);
+}
+
 // Digests identify the objects wherever they lie. ETags do so only at their location.
 Sha256 digest_of_listing(const origin::Listing& listing, bool has_digests) {
   Hasher hasher = Hasher::derive("p2p 1 listing");
@@ -163,6 +195,10 @@ Result<BlobSource> blob_of(const UrlSource& source, origin::Listing listing) {
                                 kMaxBlobBytes, " bytes")};
     blob.bytes += object.bytes();
     object.state.lacks_digest = !object.has_digest();
+    // The servers of a CDN may differ in the time, so it counts only beside a gateway's
+    // placeholder.
+    if (scheme == origin::Scheme::kWeb && object.state.etag.starts_with('"' + std::string(32, '0')))
+      object.modified = origin::seconds_of_date(object.state.last_modified);
     if (object.has_digest()) object.state = {object.bytes()};
     if (listing.is_folder && object.bytes() == 0) continue;
     has_digests &= object.has_digest();
@@ -179,12 +215,36 @@ Result<BlobSource> blob_of(const UrlSource& source, origin::Listing listing) {
     blob.digest = digest_of_listing(listing, has_digests);
   else
     blob.digest = file->sha256.value_or(url_digest(listing.location, file->state.etag, blob.bytes));
+  identify_objects(listing, blob);
   blob.awaits_check = scheme != origin::Scheme::kS3 || has_digests || !blob.resumes;
   if (scheme != origin::Scheme::kWeb) listing.has_ranges = true;
   if (scheme == origin::Scheme::kS3 || listing.is_folder)
     listing.first_connections = origin::kObjectStoreConnections;
   blob.listing = std::make_shared<const origin::Listing>(std::move(listing));
   return blob;
+}
+
+void date_blob(BlobSource& blob) {
+  blob.digest = sha256_of(bytes_of(absl::StrCat(blob.digest.hex(), "\n", blob.edition)));
+}
+
+bool is_other_edition(const EntryRecord& stored, const BlobSource& blob) {
+  if (!stored.is_blob() || blob.edition == 0) return false;
+  if (stored.blob()->edition != 0) return stored.blob()->edition != blob.edition;
+  return std::ranges::any_of(*blob.ids,
+                             [&](const FileId& id) { return id.modified > stored.added; });
+}
+
+Checksum digest_of(const origin::Object& object) {
+  if (object.sha256)
+    return {Checksum::Kind::kSha256, std::string(p2p::text_of(object.sha256->view()))};
+  if (object.git_hash.empty()) return {};
+  return {Checksum::Kind::kGitHash, absl::HexStringToBytes(object.git_hash)};
+}
+
+FileIds ids_of(const BlobSource& blob) {
+  if (blob.ids || blob.is_url || blob.is_listing) return blob.ids;
+  return std::make_shared<std::vector<FileId>>(1, FileId::of_digest(blob.digest));
 }
 
 std::shared_ptr<const origin::Listing> listing_of(const BlobSource& blob) {

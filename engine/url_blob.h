@@ -23,6 +23,17 @@ BlobSource public_blob(const UrlSource& source, const std::string& url, std::uin
 // Hosts get the same blob for the same objects. kUsage if an object's name is no valid path.
 Result<BlobSource> blob_of(const UrlSource& source, origin::Listing listing);
 
+// Makes the objects' times part of the id. Version 0.2 does not share such a blob, so this is only
+// for ETags that do not look like hashes, or that were seen with other times.
+void date_blob(BlobSource& blob);
+// Whether the stored blob has the same ETags, but its objects were modified since.
+bool is_other_edition(const EntryRecord& stored, const BlobSource& blob);
+
+// The digest that the origin lists for the object, or kNone.
+Checksum digest_of(const origin::Object& object);
+// Null if only the chunk hashes of a peer can identify the files.
+FileIds ids_of(const BlobSource& blob);
+
 // The listing by which a download reads and checks the blob.
 std::shared_ptr<const origin::Listing> listing_of(const BlobSource& blob);
 

@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "base/units.h"
 #include "content/part.h"
+#include "content/unmatched_patterns.h"
 #include "engine/access.h"
 #include "engine/background_jobs.h"
 #include "engine/cache/cache.h"
@@ -13,7 +14,6 @@
 #include "engine/download/origin_reader.h"
 #include "engine/network.h"
 #include "engine/notes.h"
-#include "engine/unmatched_patterns.h"
 #include "engine/url_blob.h"
 #include "net/log.h"
 #include "origin/document.h"
@@ -45,6 +45,42 @@ bool has_spool_space(const std::filesystem::path& folder, std::uint64_t before, 
   if (bytes > (limit > 0 ? limit : kMaxBlobBytes)) return false;
   const auto disk = bytes / kMiB > before / kMiB ? disk_space_at(folder) : std::nullopt;
   return !disk || bytes <= disk->free_bytes;
+}
+
+struct Comparison {
+  Bitfield held;           // the objects that the target has
+  bool is_cached = false;  // the cache has all of those too
+};
+
+bool have_objects(const std::vector<FileSource>& sources, const FileIds& ids,
+                  const Bitfield& which) {
+  if (sources.empty()) return which.none();
+  std::set<Digest> missing;
+  for (ChunkIndex i = which.next_set(0); i < which.size(); i = which.next_set(i + 1))
+    missing.insert((*ids)[i].key);
+  for (const FileSource& source : sources)
+    for (std::size_t i = 0; i < source.index->size() && !missing.empty(); ++i)
+      if (const Digest& key = (*source.index)[i].key; source.offers(key)) missing.erase(key);
+  return missing.empty();
+}
+
+std::shared_ptr<const Manifest> manifest_of(const BlobSource& blob) {
+  return blob.folder ? blob.folder
+                     : std::make_shared<const Manifest>(blob_manifest(blob.bytes, blob.file_name));
+}
+
+// An update that needs no data may still delete files, and create empty ones.
+Result<FetchProgress> update_without_data(const std::shared_ptr<const Manifest>& manifest,
+                                          const ContentId& id,
+                                          const std::optional<Target>& target) {
+  FetchProgress done{manifest->name, manifest->root == Manifest::Root::kFolder};
+  done.bytes_verified = done.bytes_reused = done.bytes_total = manifest->layout().total_bytes;
+  if (!target) return done;
+  done.path = intended_place(target->output, *manifest);
+  P2P_ASSIGN(const auto store, open_target(*target, manifest, id, {}));
+  P2P_TRY(store->commit());
+  done.updated = store->updated();
+  return done;
 }
 
 Status apply_sha256(origin::Listing& listing, const UrlSource& source) {
@@ -94,11 +130,12 @@ Result<UrlListing> list_url(origin::Client& client, const UrlSource& source,
                                         source.url + " is a single file"};
   if (kept == 0)
     return Error{ErrorCode::kUsage, "--only and --except select nothing in " + source.url};
-  found.warnings = unmatched.warnings(source.url);
+  found.unmatched = unmatched.left();
   return found;
 }
 
-// The steps for one request: list, perhaps ask peers or spool, apply the trust rule, check access.
+// The steps for one request: list, perhaps ask peers or spool, apply the trust rule, compare with
+// the target, check access.
 class UrlResolver::Resolution {
  public:
   Resolution(UrlResolver& resolver, std::shared_ptr<Consumer> consumer, std::function<void()> done)
@@ -120,7 +157,7 @@ class UrlResolver::Resolution {
     // public entry.
     const bool is_public = has_digest_on_web() && !has_credentials();
     if (const auto bytes =
-            is_public ? resolver_.contents_.bytes_of_blob(*source_.sha256) : std::nullopt)
+            is_public ? resolver_.contents_.bytes_of_file(*source_.sha256) : std::nullopt)
       return end(public_blob(source_, source_.url, *bytes));
     // Peers are asked before a busy server is waited for.
     list(!has_digest_on_web() || !can_find_peers());
@@ -152,6 +189,7 @@ class UrlResolver::Resolution {
   void list(bool may_wait) {
     origin::ListOptions options = waiting_options();
     if (!may_wait) options.timeout = {};
+    options.checks_access = !request_.compare;
     jobs_.run<UrlListing>([client = context_.origins, source = source_, part = request_.part,
                            options] { return list_url(*client, source, part, options); },
                           [this, may_wait](Result<UrlListing> found) {
@@ -182,7 +220,9 @@ class UrlResolver::Resolution {
 
   void on_listed(UrlListing found) {
     failure_.clear();
-    for (const std::string& warning : found.warnings) consumer_->warn(warning);
+    if (request_.compare) unmatched_ = std::exchange(found.unmatched.except, {});
+    for (const std::string& warning : UnmatchedPatterns(found.unmatched).warnings(source_.url))
+      consumer_->warn(warning);
     listing_ = std::make_shared<origin::Listing>(std::move(found.listing));
     if (listing_->is_folder || listing_->objects.front().state.bytes) return make_blob();
     if (!source_.sha256 || listing_->needs_credentials) return spool();
@@ -227,26 +267,87 @@ class UrlResolver::Resolution {
   }
 
   void on_blob(BlobSource blob) {
+    if (is_delta_) blob.name += " (changed files)";
+    BlobSource dated = blob;
     const std::string why_alone = apply_trust(blob);
+    if (const Transfer* const same = stored(blob);
+        same != nullptr && is_other_edition(same->entry().record, blob)) {
+      date_blob(dated);
+      apply_trust(blob = std::move(dated));
+    }
     if (blob.is_alone && request_.is_replica)
       return end(Error{ErrorCode::kUsage,
                        absl::StrCat(blob.name, " cannot be shared with other hosts: ", why_alone)});
-    const bool is_from_origin =
-        (blob.is_alone || !can_find_peers()) &&
-        resolver_.contents_.get(blob_id(blob.digest, blob.kind())) == nullptr;
+    if (request_.compare && !is_delta_) return compare(blob);
+    check_access(blob, Bitfield(static_cast<ChunkIndex>(blob.ids->size())));
+  }
+
+  const Transfer* stored(const BlobSource& blob) const {
+    return resolver_.contents_.get(blob_id(blob.digest, blob.kind()));
+  }
+
+  void compare(const BlobSource& blob) {
+    activity_ = "comparing the target with ";
+    EntryRecord wanted;
+    wanted.kind = StoredBlob{.kind = blob.kind(), .is_public = !blob.is_closed};
+    set_access(wanted, blob, context_.network);
+    jobs_.run<Comparison>(
+        [compare = request_.compare, objects = ObjectList{manifest_of(blob), blob.ids, unmatched_},
+         sources = resolver_.contents_.sources_for(wanted),
+         stop = stop_.get_token()]() -> Result<Comparison> {
+          P2P_ASSIGN(const Bitfield held, compare(objects, stop));
+          return Comparison{held, have_objects(sources, objects.ids, held)};
+        },
+        [this, blob](const Result<Comparison>& found) {
+          found ? on_compared(blob, *found) : end(found.error());
+        });
+  }
+
+  // A whole version is worth its hard links, since new hosts can then get it from this one.
+  void on_compared(const BlobSource& blob, const Comparison& found) {
+    if (found.is_cached || (stored(blob) != nullptr && stored(blob)->entry().is_complete()))
+      return check_access(blob, found.held);
+    if (request_.pin) return check_access(blob, Bitfield(found.held.size()));
+    *listing_ = *blob.listing;
+    listing_->objects.clear();
+    for (ChunkIndex i = 0; i < found.held.size(); ++i)
+      if (!found.held.test(i)) listing_->objects.push_back(blob.listing->objects[i]);
+    is_delta_ = true;
+    if (std::ranges::any_of(listing_->objects, &origin::Object::bytes)) return make_blob();
+    const auto manifest = manifest_of(blob);
+    consumer_->content = blob_id(blob.digest, blob.kind());
+    jobs_.run<FetchProgress>(
+        std::bind_front(update_without_data, manifest, consumer_->content, request_.target),
+        [this, blob, manifest](const Result<FetchProgress>& done) {
+          if (!done) return end(done.error());
+          consumer_->open({}, manifest, [] {});
+          consumer_->report(*done);
+          consumer_->complete(done->path);
+          end(blob);
+        });
+  }
+
+  void check_access(BlobSource blob, const Bitfield& held) {
+    const bool is_from_origin = (blob.is_alone || !can_find_peers()) && stored(blob) == nullptr;
     // The server would send the file to each host that keeps its response open.
     if (!is_from_origin && blob.listing->started) blob.listing->started->take();
-    // An agent may go on with the credentials of a later caller.
-    if (is_from_origin && !context_.is_daemon) return end(blob);
-    if (!blob.listing->is_folder || !blob.listing->has_access_by_object) return end(blob);
+    std::vector<std::size_t> objects;
+    for (ChunkIndex i = 0; blob.listing->has_access_by_object && i < held.size(); ++i)
+      if (!held.test(i) && blob.listing->objects[i].bytes() > 0) objects.push_back(i);
+    // The download itself checks each object then. An agent may go on with the credentials of a
+    // later caller.
+    if (is_from_origin && !context_.is_daemon && !objects.empty())
+      objects.resize(request_.compare ? 1 : 0);
+    if (objects.empty() || request_.demand == Demand::kManifest) return end(blob);
     activity_ = "checking access to the objects of ";
     const auto most =
         net::lower_limit(context_.origin_host->connections, request_.limits.origin_connections);
     jobs_.run<BlobSource>(
-        [client = context_.origins, blob = std::move(blob), options = waiting_options(),
+        [client = context_.origins, blob = std::move(blob), objects, options = waiting_options(),
          connections =
              std::min(kMaxAccessChecks, static_cast<unsigned>(most))]() -> Result<BlobSource> {
-          P2P_TRY(origin::check_object_access(*client, *blob.listing, connections, options));
+          P2P_TRY(
+              origin::check_object_access(*client, *blob.listing, objects, connections, options));
           return blob;
         },
         [this](const Result<BlobSource>& allowed) { end(allowed); });
@@ -268,7 +369,7 @@ class UrlResolver::Resolution {
     }
     if (why.empty()) return why;
     isolate(blob);
-    if (can_find_peers() && !request_.is_replica)
+    if (can_find_peers() && !request_.is_replica && !is_delta_)
       net::log_info(absl::StrCat(blob.name, " is not shared with peers: ", why));
     return why;
   }
@@ -299,6 +400,8 @@ class UrlResolver::Resolution {
   const UrlSource source_;
   std::function<void()> done_;
   std::shared_ptr<origin::Listing> listing_;
+  std::vector<std::string> unmatched_;  // see ObjectList
+  bool is_delta_ = false;               // the listing has only the objects that the target lacks
   const std::shared_ptr<std::atomic<std::uint64_t>> spooled_ =
       std::make_shared<std::atomic<std::uint64_t>>(0);
   const char* activity_ = "looking up ";

@@ -17,7 +17,7 @@ namespace p2p::engine {
 // Lists the objects of a URL that a request selects. Calls block.
 struct UrlListing {
   origin::Listing listing;
-  std::vector<std::string> warnings;
+  PartPatterns unmatched;
 };
 
 Result<UrlListing> list_url(origin::Client& client, const UrlSource& source,
@@ -34,8 +34,8 @@ class UrlResolver {
   ~UrlResolver();
 
   // Replaces the consumer's UrlSource by a BlobSource and calls `done`, perhaps within the call, or
-  // fails the consumer. With a digest, the server is not needed for a file that the cache or a peer
-  // has.
+  // fails the consumer, or completes it if its target lacks no data. With a digest, the server is
+  // not needed for a file that the cache or a peer has.
   void resolve(const std::shared_ptr<Consumer>& consumer, std::function<void()> done);
 
  private:

@@ -34,6 +34,20 @@ Part part_of(const Bytes& encoded, std::uint32_t offset, std::size_t most) {
   return part;
 }
 
+// A blob's manifest was encoded before its download. It ends with the chunk hashes, by which the
+// holder of a replica finds the files that it has already.
+void fill_in_hashes(peer::ManifestPart& part, const ContentIo& io) {
+  const std::size_t first = io.encoded_manifest.size() - io.layout.chunk_count() * Digest::kSize;
+  const std::size_t end = part.offset + part.data.size();
+  for (std::size_t at = std::max<std::size_t>(first, part.offset), count = 0; at < end;
+       at += count) {
+    const std::size_t within = (at - first) % Digest::kSize;
+    count = std::min(Digest::kSize - within, end - at);
+    if (const auto proven = io.proofs->find(static_cast<ChunkIndex>((at - first) / Digest::kSize)))
+      std::copy_n(&proven->digest.bytes[within], count, &part.data[at - part.offset]);
+  }
+}
+
 }  // namespace
 
 void Connection::send(const WireMessage& message) {
@@ -52,8 +66,10 @@ void Connection::send(const WireMessage& message) {
 }
 
 void Connection::send_manifest_part(std::uint32_t offset) {
-  send(peer::Message(
-      part_of<peer::ManifestPart>(io_->encoded_manifest, offset, peer::kMaxManifestPartBytes)));
+  auto part =
+      part_of<peer::ManifestPart>(io_->encoded_manifest, offset, peer::kMaxManifestPartBytes);
+  if (io_->proofs && io_->manifest->root == Manifest::Root::kFolder) fill_in_hashes(part, *io_);
+  send(peer::Message(std::move(part)));
 }
 
 void Connection::send_outline_part(std::uint32_t offset, const Bytes& encoded) {

@@ -10,7 +10,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "base/percent_decoding.h"
-#include "crypto/git_hash.h"
+#include "crypto/checksum.h"
 #include "crypto/sha256.h"
 #include "origin/document.h"
 #include "origin/json_fields.h"

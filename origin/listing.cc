@@ -9,16 +9,21 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
+#include "absl/time/time.h"
 #include "origin/document.h"
 #include "origin/headers.h"
 #include "origin/retry.h"
+#include "origin/s3_checksums.h"
 #include "origin/url.h"
+#include "os/on_threads.h"
 
 namespace p2p::origin {
 namespace {
 
 // HEAD would not do: S3 allows it to a caller who lacks the object's KMS key.
-Status check_one_object(Client& client, const Request& request, const ListOptions& options) {
+Status check_one_object(Client& client, const Listing& listing, const Object& object,
+                        const ListOptions& options) {
+  const Request request = listing.request_for(object);
   constexpr char kAdvice[] = ". Use --except to skip this object";
   const auto probed = get_first_byte(client, request, options.timeout, options.stop);
   if (!probed) {
@@ -26,7 +31,12 @@ Status check_one_object(Client& client, const Request& request, const ListOption
     return why.code == ErrorCode::kRefused ? why.reworded(why.message + kAdvice) : why;
   }
   const Answer& answer = probed->answer;
-  if (is_file(answer)) return {};
+  if (is_file(answer)) {
+    if (!listing.checksums) return {};
+    P2P_TRY(listing.checksums->on_response(object, answer));
+    P2P_TRY(listing.checksums->find(client, request, object, options));
+    return {};
+  }
   return Error{error_code_for_status(answer.status),
                absl::StrCat("cannot read ", shown_url(request.url),
                             ": the server responded with status ", answer.status,
@@ -49,38 +59,35 @@ std::string encode_path(std::string_view path) {
   return encoded;
 }
 
+std::int64_t seconds_of_date(const std::string& date) {
+  absl::Time time;
+  if (!absl::ParseTime("%a, %d %b %E4Y %H:%M:%S GMT", date, &time, nullptr)) return 0;
+  return std::max<std::int64_t>(absl::ToUnixSeconds(time), 0);
+}
+
 Request Listing::request_for(const Object& object) const {
   Request one = request;
   one.url += encode_path(object.path);
   return one;
 }
 
-Status check_object_access(Client& client, const Listing& listing, unsigned connections,
+Status check_object_access(Client& client, const Listing& listing,
+                           const std::vector<std::size_t>& objects, unsigned connections,
                            const ListOptions& options) {
-  const std::size_t count = listing.objects.size();
+  const std::size_t count = objects.size();
   std::atomic<std::size_t> next = 0;
   std::mutex mutex;
   Status outcome;
   const auto check = [&] {
     for (std::size_t i = next++; i < count; i = next++) {
-      const Object& object = listing.objects[i];
-      if (object.bytes() == 0) continue;
-      Status allowed = check_one_object(client, listing.request_for(object), options);
+      Status allowed = check_one_object(client, listing, listing.objects[objects[i]], options);
       if (allowed) continue;
       next = count;
       const std::lock_guard lock(mutex);
       if (outcome) outcome = std::move(allowed);
     }
   };
-  std::vector<std::jthread> threads;
-  try {
-    while (threads.size() + 1 < std::min<std::size_t>(connections, count))
-      threads.emplace_back(check);
-  } catch (const std::system_error&) {
-    // The threads that have started do the work.
-  }
-  check();
-  threads.clear();
+  on_threads(connections, count, check);
   return outcome;
 }
 

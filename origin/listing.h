@@ -15,6 +15,7 @@
 
 namespace p2p::origin {
 
+class S3Checksums;
 class StartedRead;
 
 // Object stores limit each connection, and small objects take their time in round trips.
@@ -26,7 +27,8 @@ struct Object {
   std::string path;
   FileState state;  // always with the length
   std::optional<Sha256> sha256 = std::nullopt;
-  std::string git_hash = {};  // see crypto/git_hash.h
+  std::string git_hash = {};  // in hexadecimal
+  std::int64_t modified = 0;  // Unix time, if it is part of the version
 
   std::uint64_t bytes() const { return *state.bytes; }
   bool has_digest() const { return sha256 || !git_hash.empty(); }
@@ -45,6 +47,7 @@ struct Listing {
   std::shared_ptr<StartedRead> started = nullptr;  // of a single file; see origin/read_file.h
   bool has_ranges = false;                         // false if that is not known yet
   unsigned first_connections = 1;
+  std::shared_ptr<S3Checksums> checksums = nullptr;  // null for other origins
 
   Request request_for(const Object& object) const;
 };
@@ -52,11 +55,16 @@ struct Listing {
 // Percent-encodes all but '/' and the unreserved characters of RFC 3986.
 std::string encode_path(std::string_view path);
 
+// The Unix time of an HTTP date, or 0.
+std::int64_t seconds_of_date(const std::string& date);
+
 struct ListOptions {
   Duration timeout{};  // see open_with_retries()
   std::stop_token stop = {};
   // Called for each object of a folder. False leaves it out, and an error ends the listing.
   std::function<Result<bool>(const Object&)> keeps = nullptr;
+  // False: an S3 prefix is only listed, and the caller checks access to the objects that it needs.
+  bool checks_access = true;
 };
 
 // These block. On success the origin has let the caller read the single file, or one of the
@@ -67,8 +75,10 @@ Result<Listing> list_hub(Client& client, const std::string& url, const Caller& c
                          const ListOptions& options);
 
 // An object store may let a caller list objects that it may not read.
-// Asks the origin whether the caller may read each object, over this many connections. Blocks.
-Status check_object_access(Client& client, const Listing& listing, unsigned connections,
+// Asks the origin whether the caller may read these objects, and for their checksums, over this
+// many connections. Blocks.
+Status check_object_access(Client& client, const Listing& listing,
+                           const std::vector<std::size_t>& objects, unsigned connections,
                            const ListOptions& options);
 
 }  // namespace p2p::origin

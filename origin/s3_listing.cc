@@ -13,6 +13,7 @@
 #include "origin/aws_config.h"
 #include "origin/document.h"
 #include "origin/s3_bucket.h"
+#include "origin/s3_checksums.h"
 #include "origin/url.h"
 #include "origin/xml.h"
 
@@ -58,7 +59,8 @@ class S3Lister {
         {.state = {.bytes = answer.file_bytes,
                    .etag = normalize_s3_etag(answer.header("etag")),
                    .last_modified = std::string(answer.header("last-modified")),
-                   .lacks_digest = true}}};
+                   .lacks_digest = true},
+         .modified = seconds_of_date(std::string(answer.header("last-modified")))}};
   }
 
   Result<std::vector<Object>> list_prefix() {
@@ -80,7 +82,7 @@ class S3Lister {
     // The right to list does not include the right to read.
     const auto file = std::find_if(objects.begin(), objects.end(),
                                    [](const Object& each) { return !each.path.ends_with('/'); });
-    if (file != objects.end()) P2P_TRY(probe_key(url_.key + file->path));
+    if (options_.checks_access && file != objects.end()) P2P_TRY(probe_key(url_.key + file->path));
     return objects;
   }
 
@@ -224,6 +226,8 @@ Result<S3Page> parse_s3_page(std::string_view xml) {
     } else if (name == "/Contents") {
       is_complete = is_complete && object.state.bytes && !object.path.empty();
       if (object.state.etag.empty()) object.state.last_modified = http_date_of(modified);
+      if (absl::Time time; absl::ParseTime(absl::RFC3339_full, modified, &time, nullptr))
+        object.modified = std::max<std::int64_t>(absl::ToUnixSeconds(time), 0);
       object.state.lacks_digest = true;
       if (is_complete) page.objects.push_back(std::exchange(object, {}));
       modified.clear();
@@ -251,6 +255,12 @@ Result<Listing> list_s3(Client& client, const std::string& url, const Caller& ca
                   .is_folder = parsed.is_prefix(),
                   .needs_credentials = caller.aws != nullptr || !caller.headers.empty(),
                   .has_access_by_object = parsed.is_prefix()};
+  listing.checksums = std::make_shared<S3Checksums>();
+  static constexpr char kChecksumMode[] = "x-amz-checksum-mode";
+  if (std::ranges::none_of(caller.headers, [](const auto& each) {
+        return absl::EqualsIgnoreCase(each.first, kChecksumMode);
+      }))
+    listing.request.headers.emplace_back(kChecksumMode, "ENABLED");
   S3Lister lister(client, *bucket, parsed, options);
   P2P_ASSIGN(listing.objects, parsed.is_prefix() ? lister.list_prefix() : lister.list_object());
   return listing;

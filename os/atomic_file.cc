@@ -34,9 +34,7 @@ Status sync_folder(int base, const fs::path& relative, const fs::path& shown) {
   const Fd folder(openat(base, relative.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   // A folder without read permission cannot be synced, and some file systems sync no folders.
   if (!folder) return errno == EACCES ? Status() : system_error("open the folder", shown, errno);
-  if (fsync(folder.get()) != 0 && errno != EINVAL && errno != ENOSYS)
-    return system_error("sync", shown, errno);
-  return {};
+  return sync_fd(folder.get(), shown);
 }
 
 // Some file systems lack RENAME_NOREPLACE, and others lack hard links.

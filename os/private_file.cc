@@ -2,7 +2,9 @@
 
 #include <fcntl.h>
 #include <sys/file.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -53,14 +55,34 @@ Status make_folder(const std::filesystem::path& path, mode_t mode) {
   return {};
 }
 
+int try_lock(const Fd& file, Fd& stand_in) {
+  if (flock(file.get(), LOCK_EX | LOCK_NB) == 0) return 0;
+  struct stat status {};
+  if ((errno != ENOLCK && errno != EINVAL && errno != ENOSYS && errno != EOPNOTSUPP) ||
+      fstat(file.get(), &status) != 0)
+    return errno;
+  // The name of an abstract socket is released when its process dies (unix(7)).
+  sockaddr_un address{AF_UNIX, {}};
+  const std::string name =
+      "p2p-lock-" + std::to_string(status.st_dev) + "-" + std::to_string(status.st_ino);
+  name.copy(address.sun_path + 1, name.size());
+  stand_in = Fd(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  if (stand_in &&
+      bind(stand_in.get(), reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0)
+    return 0;
+  return errno == EADDRINUSE ? EWOULDBLOCK : errno;
+}
+
 Result<Fd> lock_file(const std::filesystem::path& path) {
   Fd file(::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600));
   if (!file) return system_error("open", path, errno);
-  if (flock(file.get(), LOCK_EX | LOCK_NB) == 0) return file;
-  if (errno == EWOULDBLOCK)
+  Fd stand_in;
+  const int failure = try_lock(file, stand_in);
+  if (failure == 0) return std::move(stand_in ? stand_in : file);
+  if (failure == EWOULDBLOCK)
     return Error{ErrorCode::kExists, path.string() + " is locked by another process",
                  Cause::kInUse};
-  return system_error("lock", path, errno);
+  return system_error("lock", path, failure);
 }
 
 Result<std::optional<Bytes>> read_small_file(const Fd& folder, const std::string& name,

@@ -31,6 +31,10 @@ Status make_folder(const std::filesystem::path& path, mode_t mode);
 // kernel lets go of it when the process dies. kExists where another process has it.
 Result<Fd> lock_file(const std::filesystem::path& path);
 
+// Locks an open file without waiting: 0, EWOULDBLOCK or another error number. If its file system
+// has no locks, `stand_in` holds one that excludes only the processes of this network namespace.
+int try_lock(const Fd& file, Fd& stand_in);
+
 // The same beneath a folder, with no symlink followed; `shown` is the folder's name in errors.
 // Nothing: not there, or no file, or too large to be ours. An error: it may be ours, and cannot be
 // read now.

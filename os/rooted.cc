@@ -391,8 +391,22 @@ Error read_error(int error_number, const fs::path& shown) {
   return Error{ErrorCode::kCorrupt, absl::StrCat(shown.string(), " is shorter than expected")};
 }
 
+bool is_refused_by_file_system(int error_number) {
+  return error_number == EPERM || error_number == EACCES || error_number == EOPNOTSUPP ||
+         error_number == ENOSYS;
+}
+
+Status sync_file_system(int fd, const fs::path& shown) {
+  if (syncfs(fd) == 0) return {};
+  if (errno != EINVAL && errno != ENOSYS && errno != EOPNOTSUPP)
+    return system_error("sync", shown, errno);
+  sync();
+  return {};
+}
+
 Status sync_fd(int fd, const fs::path& shown) {
-  if (fsync(fd) != 0) return system_error("sync", shown, errno);
+  if (fsync(fd) != 0 && errno != EINVAL && errno != ENOSYS && errno != EOPNOTSUPP)
+    return system_error("sync", shown, errno);
   return {};
 }
 

@@ -108,6 +108,11 @@ Status read_all(int fd, void* data, std::size_t bytes, off_t offset,
 
 Error read_error(int error_number, const std::filesystem::path& shown);
 
+// The file system lacks the call, or refuses it to everyone, as SMB shares and FUSE mounts may.
+bool is_refused_by_file_system(int error_number);
+
+// A file system that has no such call keeps its own promises, and counts as synced.
+Status sync_file_system(int fd, const std::filesystem::path& shown);
 Status sync_fd(int fd, const std::filesystem::path& shown);
 
 }  // namespace p2p

@@ -40,12 +40,13 @@ void write_head(MsgpackWriter& writer, std::uint32_t fields, std::uint64_t numbe
 }
 
 void write(MsgpackWriter& writer, std::uint64_t number, const Join& join) {
-  write_head(writer, 4 + join.local, number);
+  write_head(writer, join.edition != 0 ? 6 : 4 + join.local, number);
   writer.pack(join.version);
   write_bin(writer, join.swarm.view());
   writer.pack(join.port);
   write_str(writer, join.zone);
-  if (join.local) writer.pack(true);
+  if (join.local || join.edition != 0) writer.pack(join.local);
+  if (join.edition != 0) writer.pack(join.edition);
 }
 
 void write(MsgpackWriter& writer, std::uint64_t number, const ManifestRequest& request) {
@@ -259,6 +260,8 @@ Result<Message> read_fields(Fields fields, const Join*) {
   join.zone = std::string(zone);
   join.local =
       fields.size() > 4 && fields[4].type == msgpack::type::BOOLEAN && fields[4].via.boolean;
+  if (fields.size() > 5 && fields[5].type == msgpack::type::POSITIVE_INTEGER)
+    join.edition = fields[5].via.u64;
   return Message(std::move(join));
 }
 
@@ -508,7 +511,7 @@ Result<Message> read_message(const MsgpackValue& value) {
   P2P_ASSIGN(const std::uint64_t number, as_uint(elements[0], kLastNumber, "message number"));
   switch (number) {
     case 1:
-      return read_as<Join>(elements, elements.size() > 5 ? 5 : 4);
+      return read_as<Join>(elements, std::clamp<std::size_t>(elements.size() - 1, 4, 6));
     case 2:
       return read_as<ManifestRequest>(elements, 1);
     case 3:

@@ -11,6 +11,15 @@ OriginRanges::OriginRanges(Layout layout, const std::vector<std::uint64_t>& obje
   give_back(0, layout.total_bytes);
 }
 
+void OriginRanges::set_partial(const PartialChunk& partial) {
+  const std::uint64_t first = layout_.offset_of(partial.chunk);
+  Range whole{ends_.size() - 1, first, first};
+  extend(whole, first + 1);
+  for (const ByteRange& range : partial.missing)
+    give_back(first + range.offset, first + range.offset + range.bytes);
+  known_[partial.chunk] = whole.end - first - bytes_of_ranges(partial.missing);
+}
+
 ChunkIndex OriginRanges::chunk_at(std::uint64_t offset) const {
   return static_cast<ChunkIndex>(offset / layout_.chunk_bytes);
 }
@@ -99,7 +108,7 @@ bool OriginRanges::is_worth_reading(std::uint64_t position, std::uint64_t end) c
 }
 
 bool OriginRanges::begin_slice(ChunkIndex chunk) {
-  if (wanted_.test(chunk)) begun_.try_emplace(chunk, 0);
+  if (wanted_.test(chunk)) begun_.try_emplace(chunk, known_.contains(chunk) ? known_[chunk] : 0);
   return begun_.contains(chunk);
 }
 

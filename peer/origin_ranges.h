@@ -16,6 +16,7 @@
 
 #include "content/bitfield.h"
 #include "content/layout.h"
+#include "content/partial_chunk.h"
 
 namespace p2p::peer {
 
@@ -31,6 +32,8 @@ class OriginRanges {
 
   OriginRanges(Layout layout, const std::vector<std::uint64_t>& object_bytes);
 
+  // Only these ranges of the chunk are needed to complete it. Before the first take().
+  void set_partial(const PartialChunk& partial);
   void set_wanted(Bitfield wanted) { wanted_ = std::move(wanted); }
   // Chunks that readers wait for, the most urgent first. Only wanted ones count.
   void set_urgent(std::vector<ChunkIndex> urgent) { urgent_ = std::move(urgent); }
@@ -77,6 +80,7 @@ class OriginRanges {
   // Bytes that are neither leased nor delivered: the first byte of each interval, by its end.
   std::map<std::uint64_t, std::uint64_t> free_;
   std::uint64_t free_bytes_ = 0;
+  std::map<ChunkIndex, std::uint64_t> known_;  // the bytes of partial chunks that are not needed
   std::map<ChunkIndex, std::uint64_t> begun_;  // the delivered bytes of incomplete chunks
 };
 

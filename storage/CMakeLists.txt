@@ -1,5 +1,6 @@
 add_library(p2p_storage STATIC
   differences.cc
+  file_index.cc
   file_set.cc
   hash_cache.cc
   hash_record.cc
@@ -16,14 +17,17 @@ add_library(p2p_storage STATIC
   reuse_plan.cc
   scan.cc
   seed_state.cc
+  shared_files.cc
   staged_tree.cc
   store.cc
   store_copy.cc
   store_part.cc
   surplus.cc
   target_folders.cc
+  target_probe.cc
   update.cc
   update_plan.cc
+  url_copy.cc
   walk.cc
 )
 target_link_libraries(p2p_storage PUBLIC p2p_content p2p_os)

@@ -5,17 +5,21 @@
 
 #include <algorithm>
 #include <array>
+#include <atomic>
 #include <cerrno>
 #include <climits>
 #include <list>
 #include <mutex>
 #include <optional>
 #include <set>
+#include <shared_mutex>
 
 #include "absl/strings/str_cat.h"
 #include "base/check.h"
+#include "content/zeros.h"
 #include "crypto/digest.h"
 #include "os/on_threads.h"
+#include "storage/folders.h"
 #include "storage/holes.h"
 #include "storage/open_files.h"
 
@@ -139,6 +143,14 @@ struct FileSet::Impl {
   mutable std::map<std::size_t, Doubt> doubts;  // by file; guarded by doubts_mutex
   mutable std::mutex checking_mutex;            // one chunk at a time
 
+  std::vector<std::atomic<bool>> shared;  // by file; empty unless keep_shared() has found one
+  std::string spare;
+  std::mutex copying_mutex;                 // one copy at a time
+  mutable std::shared_mutex replace_mutex;  // no descriptor is opened while a file is replaced
+
+  bool is_shared(std::size_t file) const { return !shared.empty() && shared[file]; }
+  Status unshare(std::size_t file, bool keeps_bytes);
+  Result<bool> needs_write(const Span& span, const std::uint8_t* bytes);
   bool is_single() const { return manifest->root == Manifest::Root::kFile; }
   std::string path_of(std::size_t file) const {
     if (is_single()) return name;
@@ -196,7 +208,9 @@ Result<std::shared_ptr<const Fd>> FileSet::Impl::folder() const {
 }
 
 Opened FileSet::Impl::try_open(int folder, std::size_t file, bool create) const {
-  const int flags = mode == Mode::kRead ? O_RDONLY : create ? O_RDWR | O_CREAT : O_RDWR;
+  const int flags = mode == Mode::kRead || is_shared(file) ? O_RDONLY
+                    : create                               ? O_RDWR | O_CREAT
+                                                           : O_RDWR;
   const auto attempt = [&] {
     return mode == Mode::kFollow ? try_open_following(folder, path_of(file))
                                  : try_open_beneath(folder, path_of(file), flags, 0666);
@@ -233,6 +247,8 @@ Result<Fd> FileSet::Impl::open_file(std::size_t file, bool create) const {
 }
 
 Result<std::shared_ptr<const Fd>> FileSet::Impl::descriptor(std::size_t file, bool create) const {
+  std::shared_lock lock(replace_mutex, std::defer_lock);
+  if (!shared.empty()) lock.lock();
   if (auto found = open.find(file)) return found;
   // Meanwhile others open theirs, or the same.
   P2P_ASSIGN(Fd fd, open_file(file, create));
@@ -462,15 +478,74 @@ bool FileSet::is_hole(ChunkIndex chunk) const {
   return impl_->stamps.empty() || impl_->stamp_of_open(**fd) == impl_->stamps[first.file];
 }
 
+Status FileSet::keep_shared(std::string spare) {
+  impl_->spare = std::move(spare);
+  P2P_ASSIGN(const auto folder, impl_->folder());
+  Looker looker(folder->get());
+  for (std::size_t i = 0; i < impl_->files.size(); ++i) {
+    struct stat status {};
+    if (looker.look(impl_->path_of(i), status) != 0 || !S_ISREG(status.st_mode) ||
+        (status.st_nlink == 1 && (status.st_mode & S_IWUSR) != 0))
+      continue;
+    if (impl_->shared.empty()) impl_->shared = std::vector<std::atomic<bool>>(impl_->files.size());
+    impl_->shared[i] = true;
+    if (stamp_of(status).size_bytes != impl_->files[i].size) P2P_TRY(impl_->unshare(i, true));
+  }
+  return {};
+}
+
+bool FileSet::is_shared(std::size_t file) const { return impl_->is_shared(file); }
+
+Status FileSet::Impl::unshare(std::size_t file, bool keeps_bytes) {
+  const std::lock_guard copying(copying_mutex);
+  if (!shared[file]) return {};
+  P2P_ASSIGN(const auto above, folder());
+  const std::string path = path_of(file), leaf = name_part(path);
+  FolderCursor cursor(above->get());
+  const int parent = cursor.open(folder_part(path));
+  const Opened old = try_open(above->get(), file, false);
+  int failure = old.error_number;
+  unlinkat(above->get(), spare.c_str(), 0);
+  if (old.fd && keeps_bytes) failure = try_copy_file(old, above->get(), spare.c_str(), 0666);
+  const std::unique_lock replacing(replace_mutex);
+  if (failure == 0 && (keeps_bytes ? renameat(above->get(), spare.c_str(), parent, leaf.c_str())
+                                   : unlinkat(parent, leaf.c_str(), 0)) != 0)
+    failure = errno;
+  if (failure != 0) {
+    unlinkat(above->get(), spare.c_str(), 0);
+    return system_error("copy", shown_path(file), failure);
+  }
+  open.close(file);
+  shared[file] = false;
+  return {};
+}
+
+// False if a shared file has these bytes already. Null stands for zeros.
+Result<bool> FileSet::Impl::needs_write(const Span& span, const std::uint8_t* bytes) {
+  if (!is_shared(span.file)) return true;
+  Bytes there;
+  for (std::size_t at = 0; at < span.bytes; at += there.size()) {
+    there.resize(std::min<std::size_t>(span.bytes - at, layout.chunk_bytes));
+    if (read_plain({span.file, span.offset + at, there.size()}, there.data()) &&
+        (bytes == nullptr ? is_all_zeros(there)
+                          : std::equal(there.begin(), there.end(), bytes + at)))
+      continue;
+    P2P_TRY(unshare(span.file, span.bytes < files[span.file].size));
+    return true;
+  }
+  return false;
+}
+
 Status FileSet::write(ChunkIndex chunk, ByteView bytes) {
   P2P_CHECK(impl_->mode == Mode::kWrite && bytes.size() == impl_->layout.length_of(chunk));
   const std::uint8_t* from = bytes.data();
   for (const Span& span : impl_->spans(impl_->layout.offset_of(chunk), bytes.size())) {
+    const ByteView part(std::exchange(from, from + span.bytes), span.bytes);
+    P2P_ASSIGN(const bool is_needed, impl_->needs_write(span, part.data()));
+    if (!is_needed) continue;
     P2P_ASSIGN(const auto fd, impl_->descriptor(span.file, true));
-    if (const int failure = try_write_sparse(fd->get(), {from, span.bytes}, span.offset);
-        failure != 0)
+    if (const int failure = try_write_sparse(fd->get(), part, span.offset); failure != 0)
       return system_error("write", impl_->shown_path(span.file), failure);
-    from += span.bytes;
   }
   return {};
 }
@@ -482,6 +557,8 @@ Status FileSet::write_zeros(const Bitfield& chunks) {
     const std::uint64_t from = layout.offset_of(first);
     const std::uint64_t to = layout.offset_of(end - 1) + layout.length_of(end - 1);
     for (const Span& span : impl_->spans(from, to - from)) {
+      P2P_ASSIGN(const bool is_needed, impl_->needs_write(span, nullptr));
+      if (!is_needed) continue;
       P2P_ASSIGN(const auto fd, impl_->descriptor(span.file, true));
       if (const int failure = try_write_zeros(fd->get(), span.offset, span.bytes); failure != 0)
         return system_error("write", impl_->shown_path(span.file), failure);
@@ -528,6 +605,7 @@ Result<bool> FileSet::keep_only(const Bitfield& kept) {
     const auto first = static_cast<ChunkIndex>(impl_->files[i].start / impl_->layout.chunk_bytes);
     if (next_kept < first) next_kept = kept.next_set(first);
     if (next_kept - first < impl_->chunks_of(i)) {
+      if (is_shared(i)) continue;
       P2P_ASSIGN(const bool trimmed, impl_->trim_file(folder->get(), i, kept));
       if (!trimmed) return false;
       continue;
@@ -597,7 +675,7 @@ Status FileSet::Impl::look_at_file(int folder, std::size_t index, OnDisk& found)
       change(static_cast<ChunkIndex>(c));
   };
   Opened opened = try_open_beneath(folder, path_of(index), O_RDONLY, 0);
-  if (mode == Mode::kWrite && opened.fd && opened.status.st_nlink > 1) {
+  if (mode == Mode::kWrite && opened.fd && opened.status.st_nlink > 1 && !is_shared(index)) {
     // A copy by hard links was interrupted. What its other name stands for is not written to.
     P2P_TRY(unlink_beneath(folder, path_of(index), root));
     opened = {{}, ENOENT};

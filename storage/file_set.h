@@ -69,6 +69,11 @@ class FileSet : public ChunkReader {
   // the path. Thread-safe.
   Status write(ChunkIndex chunk, ByteView bytes);
 
+  // From now on the present files that are read-only or have a second name are never changed. A
+  // write of other bytes replaces such a file with a copy, which is made at `spare`, relative to
+  // the folder. Not while others read or write.
+  Status keep_shared(std::string spare);
+  bool is_shared(std::size_t file) const;
   // Makes these chunks holes, and their files long enough for them.
   Status write_zeros(const Bitfield& chunks);
 

@@ -88,6 +88,19 @@ Status HashCache::save_manifest(const ContentId& content, ByteView encoded) cons
   return write(folder_ / (content.hex() + ".manifest"), encoded);
 }
 
+FileIndex HashCache::load_index(const fs::path& target) const {
+  const auto key = key_of(target, 0);
+  const auto bytes = key ? read(folder_ / (key->hex() + ".index")) : std::nullopt;
+  if (!bytes) return {};
+  auto index = decode_file_index(*bytes, key->view());
+  return index ? *std::move(index) : FileIndex();
+}
+
+void HashCache::save_index(const fs::path& target, const FileIndex& index) const {
+  if (const auto key = key_of(target, 0))
+    (void)write(folder_ / (key->hex() + ".index"), encode_file_index(index, key->view()));
+}
+
 Status HashCache::write(const fs::path& path, ByteView bytes) const {
   if (bytes.size() > limits_.bytes) return {};
   P2P_TRY(make_folder(folder_, 0700));

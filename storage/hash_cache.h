@@ -8,6 +8,7 @@
 
 #include "base/id.h"
 #include "base/result.h"
+#include "storage/file_index.h"
 #include "storage/hash_record.h"
 
 namespace p2p {
@@ -37,6 +38,10 @@ class HashCache {
   // Encoded manifests share the folder and its limits. A damaged one is not returned.
   std::optional<Bytes> load_manifest(const ContentId& content) const;
   Status save_manifest(const ContentId& content, ByteView encoded) const;
+
+  // So do the indexes of copies of URLs. A missing one is empty.
+  FileIndex load_index(const std::filesystem::path& target) const;
+  void save_index(const std::filesystem::path& target, const FileIndex& index) const;
 
  private:
   std::optional<Bytes> read(const std::filesystem::path& path) const;

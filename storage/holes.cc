@@ -1,6 +1,8 @@
 #include "storage/holes.h"
 
 #include <fcntl.h>
+#include <linux/fs.h>
+#include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -86,6 +88,21 @@ int try_write_sparse(int fd, ByteView bytes, std::uint64_t offset) {
 int try_allocate(int fd, std::uint64_t size_bytes) {
   // The C library writes to each block where the file system cannot do it.
   return size_bytes == 0 ? 0 : posix_fallocate(fd, 0, static_cast<off_t>(size_bytes));
+}
+
+int try_copy_file(const Opened& file, int folder, const char* name, mode_t mode) {
+  constexpr off_t kBlockBytes = off_t{1024} * 1024;
+  const Fd copy(openat(folder, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode));
+  if (!copy) return errno;
+  const off_t end = ioctl(copy.get(), FICLONE, file.fd.get()) == 0 ? 0 : file.status.st_size;
+  Bytes block;
+  for (off_t at = 0; at < end; at += kBlockBytes) {
+    block.resize(static_cast<std::size_t>(std::min(end - at, kBlockBytes)));
+    if (try_read_all(file.fd.get(), block.data(), block.size(), at) != 0) return EIO;
+    if (const int failure = try_write_sparse(copy.get(), block, static_cast<std::uint64_t>(at)))
+      return failure;
+  }
+  return sync_fd(copy.get(), name) ? 0 : EIO;
 }
 
 }  // namespace p2p

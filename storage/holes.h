@@ -5,6 +5,7 @@
 #include <cstdint>
 
 #include "base/bytes.h"
+#include "os/rooted.h"
 
 namespace p2p {
 
@@ -21,5 +22,8 @@ int try_write_zeros(int fd, std::uint64_t offset, std::uint64_t bytes);
 
 // Gives each hole of the file disk space.
 int try_allocate(int fd, std::uint64_t size_bytes);
+
+// Makes a new, synced file with the same bytes: a clone if possible, else a sparse copy.
+int try_copy_file(const Opened& file, int folder, const char* name, mode_t mode);
 
 }  // namespace p2p

@@ -61,7 +61,7 @@ Error privilege_error(const std::string& what, const fs::path& shown, int error_
 Result<std::vector<Xattr>> read_xattrs(int fd, const fs::path& shown) {
   std::vector<Xattr> xattrs;
   ssize_t listed = flistxattr(fd, nullptr, 0);
-  if (listed == 0 || (listed < 0 && errno == ENOTSUP)) return xattrs;
+  if (listed == 0 || (listed < 0 && (errno == ENOTSUP || errno == ENOSYS))) return xattrs;
   std::vector<char> names(XATTR_LIST_MAX), value(XATTR_SIZE_MAX);
   listed = flistxattr(fd, names.data(), names.size());
   if (listed < 0) return system_error("list the extended attributes of", shown, errno);
@@ -93,7 +93,8 @@ Status write_xattrs(int fd, const Metadata& wanted, const Metadata& found, Resto
       const std::string what = absl::StrCat("set the attribute ", name, " of");
       if (!is_user) return privilege_error(what, shown, why);
       // ENOSPC also means that a value is larger than this file system allows (setxattr(2)).
-      if (why != ENOTSUP && why != E2BIG && why != ERANGE) return system_error(what, shown, why);
+      if (!is_refused_by_file_system(why) && why != E2BIG && why != ERANGE)
+        return system_error(what, shown, why);
       job.lacks_xattrs = true;
     }
   return {};
@@ -168,6 +169,14 @@ mode_t finished_mode(const Entry& entry, mode_t found) {
   return entry.kind == Entry::Kind::kExecutable ? mode | (mode & 0444) >> 2 : mode;
 }
 
+Status finish_mode(const Opened& file, const Entry& entry, RestoreJob& job, const fs::path& shown) {
+  const mode_t found = file.status.st_mode & 07777, wanted = finished_mode(entry, found);
+  if (found == wanted || fchmod(file.fd.get(), wanted) == 0) return {};
+  if (!is_refused_by_file_system(errno)) return system_error("set the mode of", shown, errno);
+  job.lacks_modes |= (wanted & ~found) != 0;
+  return {};
+}
+
 std::optional<Metadata> metadata_of_new_file(int folder) {
   const Fd probe(openat(folder, ".", O_TMPFILE | O_WRONLY | O_CLOEXEC, 0666));
   struct stat status {};
@@ -195,8 +204,8 @@ Status copy_permissions(const Metadata& model, const Entry& entry, const Opened&
   if (!has_group) mode &= ~mode_t{S_IRWXG} | (mode & S_IRWXO) << 3;
   if (fchmod(fd, finished_mode(entry, mode)) == 0) return {};
   // Some file systems, such as FAT, have one mode for all files.
-  return errno == EPERM || errno == ENOTSUP ? Status()
-                                            : system_error("set the mode of", shown, errno);
+  return is_refused_by_file_system(errno) ? Status()
+                                          : system_error("set the mode of", shown, errno);
 }
 
 void remove_acls(int folder) {

@@ -30,6 +30,7 @@ struct RestoreJob {
   Restore restore = Restore::kUnprivileged;
   bool keeps_access = false;
   bool lacks_xattrs = false;
+  bool lacks_modes = false;  // see finish_mode()
 };
 Status restore_metadata(int fd, const Metadata& archived, RestoreJob& job,
                         const std::filesystem::path& shown);
@@ -41,6 +42,9 @@ Status restore_symlink_metadata(int folder, const std::string& name, const Metad
 
 // An executable gets an execute bit for each read bit.
 mode_t finished_mode(const Entry& entry, mode_t found);
+// Sets that mode. If the file system refuses, it only notes a missing execute bit in `job`.
+Status finish_mode(const Opened& file, const Entry& entry, RestoreJob& job,
+                   const std::filesystem::path& shown);
 
 // Returns the metadata of a new file in the folder, or nothing without O_TMPFILE.
 std::optional<Metadata> metadata_of_new_file(int folder);

@@ -20,6 +20,7 @@ namespace fs = std::filesystem;
 constexpr const char* kLock = "lock";
 constexpr const char* kOwner = "content";
 constexpr const char* kReplacing = "replacing";
+constexpr const char* kEdition = "edition";
 constexpr const char* kProbe = "probe";
 constexpr const char* kFilling = "filling";
 constexpr std::string_view kSuffix = ".p2p-partial";
@@ -86,11 +87,11 @@ Status PartialFolder::lock(const fs::path& target) {
   Opened opened = try_open_beneath(folder_.get(), kLock, O_RDWR | O_CREAT, 0600);
   if (opened.error_number == ENOENT) return {};
   if (!opened.fd) return open_error(path_ / kLock, opened.error_number);
-  if (flock(opened.fd.get(), LOCK_EX | LOCK_NB) != 0)
-    return errno == EWOULDBLOCK
+  if (const int failure = try_lock(opened.fd, lock_stand_in_))
+    return failure == EWOULDBLOCK
                ? Error{ErrorCode::kExists, target.string() + " is being fetched by another process",
                        Cause::kInUse}
-               : system_error("lock", path_ / kLock, errno);
+               : system_error("lock", path_ / kLock, failure);
   lock_ = std::move(opened.fd);
   return {};
 }
@@ -125,17 +126,17 @@ Result<bool> PartialFolder::is_of(const ContentId& content) const {
 }
 
 // The data of a crashed commit is the old target, or a second name of the new one.
-Result<bool> PartialFolder::is_used_up() const {
+Result<bool> PartialFolder::is_used_up(bool keeps_links) const {
   P2P_ASSIGN(const auto note, read_small_file(folder_, kReplacing, kMaxNoteBytes, path_));
   struct stat data {};
   if (fstatat(folder_.get(), kData, &data, AT_SYMLINK_NOFOLLOW) != 0) return false;
-  if (S_ISREG(data.st_mode) && data.st_nlink > 1) return true;
+  if (S_ISREG(data.st_mode) && data.st_nlink > 1 && !keeps_links) return true;
   return note && text_of(*note) != std::to_string(data.st_ino);
 }
 
-Status PartialFolder::claim(const ContentId& content) {
+Status PartialFolder::claim(const ContentId& content, bool keeps_links) {
   P2P_ASSIGN(const bool ours, is_of(content));
-  P2P_ASSIGN(const bool used_up, is_used_up());
+  P2P_ASSIGN(const bool used_up, is_used_up(keeps_links));
   // The journal first, so that it never speaks of what is gone; the owner last.
   if (!ours || used_up) P2P_TRY(clear());
   for (const char* name : {kReplacing, kFilling})
@@ -143,6 +144,14 @@ Status PartialFolder::claim(const ContentId& content) {
   if (ours) return {};
   P2P_TRY(remove_tree_at(folder_.get(), kOwner, path_));
   return replace_small_file(folder_, kOwner, bytes_of(content.hex()), path_);
+}
+
+Status PartialFolder::claim_edition(std::uint64_t edition) {
+  P2P_ASSIGN(const auto noted, read_small_file(folder_, kEdition, kMaxNoteBytes, path_));
+  const std::string text = std::to_string(edition);
+  if (noted && text_of(*noted) == text) return {};
+  if (noted) P2P_TRY(clear());
+  return replace_small_file(folder_, kEdition, bytes_of(text), path_);
 }
 
 Bytes PartialFolder::read_journal() const {
@@ -218,7 +227,8 @@ Status PartialFolder::remove() {
   // The names that may be there, and nothing else: whoever waits for the lock makes it anew once it
   // is gone, and the folder is then theirs.
   // The data before the note on which it is: it may be an old target, half removed by a crash.
-  for (const std::string name : {kData, kOld, kJournal, kReplacing, kFilling, kProbe, kOwner})
+  for (const std::string name :
+       {kData, kOld, kJournal, kReplacing, kFilling, kProbe, kEdition, kOwner})
     for (const char* suffix : {"", ".new"})
       P2P_TRY(remove_tree_at(folder_.get(), name + suffix, path_));
   P2P_TRY(remove_tree_at(folder_.get(), kLock, path_));

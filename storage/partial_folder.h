@@ -4,6 +4,7 @@
 //
 //   lock       held (flock) by the process that fetches; the kernel lets go of it when that dies
 //   content    the hex id of the content that all this is of
+//   edition    of a blob from S3, in decimal
 //   data       the file or folder, as far as it has been fetched
 //   journal    storage/journal.h; for a blob, storage/journal.h
 //   data.new   is there from a failed sync on: nobody knows whether the disk has what the journal
@@ -46,9 +47,14 @@ class PartialFolder {
   const std::filesystem::path& path() const { return path_; }  // for errors
   std::filesystem::path data_path() const { return path_ / kData; }
   bool is_new() const { return is_new_; }
+  // False if the file system has no locks, so that another host may be writing here too.
+  bool is_exclusive() const { return !lock_stand_in_; }
 
   // Makes it the content's: what is of another is removed.
-  Status claim(const ContentId& content);
+  // `keeps_links`: in a store, a second name of the data is that of another entry.
+  Status claim(const ContentId& content, bool keeps_links = false);
+  // Removes the data of another edition of a blob; see engine::BlobSource.
+  Status claim_edition(std::uint64_t edition);
 
   // Nothing, where the journal is not there or cannot be read.
   Bytes read_journal() const;
@@ -84,12 +90,12 @@ class PartialFolder {
   Status refuse_foreign() const;
   bool is_named_still() const;
   Result<bool> is_of(const ContentId& content) const;
-  Result<bool> is_used_up() const;
+  Result<bool> is_used_up(bool keeps_links) const;
 
   int parent_ = -1;
   std::string name_;
   std::filesystem::path path_;
-  Fd folder_, lock_;
+  Fd folder_, lock_, lock_stand_in_;
   bool is_new_ = false;
 };
 

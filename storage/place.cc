@@ -11,6 +11,7 @@
 #include "os/mounts.h"
 #include "storage/folders.h"
 #include "storage/target_folders.h"
+#include "storage/url_copy.h"
 
 namespace p2p {
 namespace {
@@ -75,6 +76,40 @@ Result<fs::path> place_of(const std::optional<fs::path>& output, const Manifest&
     fs::create_directories(output->parent_path(), failure);
   if (failure) return system_error("create the folder", *output, failure.value());
   return intended_place(output, manifest);
+}
+
+Status check_unambiguous(const std::optional<fs::path>& output, const Manifest& manifest,
+                         const Placement& placement) {
+  if (!placement.deletes || !output || manifest.root != Manifest::Root::kFolder) return {};
+  if (placement.url_copy && placement.url_copy->objects().manifest) return {};  // it has checked
+  std::error_code ignored;
+  const fs::path outer = (fs::absolute(*output, ignored) / "").lexically_normal().parent_path(),
+                 inner = outer / manifest.name;
+  if (!fs::is_directory(inner, ignored) || fs::is_empty(inner, ignored)) return {};
+  const auto entries_at = [&](const fs::path& place) {
+    const Fd root = open_folder(place);
+    Looker looker(root.get());
+    struct stat status {};
+    return std::ranges::count_if(
+        manifest.entries, [&](const Entry& entry) { return looker.look(entry.path, status) == 0; });
+  };
+  const auto at_outer = entries_at(outer), at_inner = entries_at(inner);
+  const bool means_inner = intended_place(output, manifest) != *output;
+  const bool has_namesake = std::ranges::any_of(manifest.entries, [&](const Entry& entry) {
+    return entry.path.starts_with(manifest.name + "/");
+  });
+  const bool looks_like_package = has_namesake && outer.filename() == manifest.name &&
+                                  !fs::exists(inner / manifest.name, ignored);
+  if (means_inner ? at_outer <= at_inner && !looks_like_package : at_inner <= 2 * at_outer)
+    return {};
+  return Error{
+      ErrorCode::kUsage,
+      absl::StrCat("-o ", output->string(), " would delete files in ",
+                   (means_inner ? inner : outer).string(), ", but the copy of ", manifest.name,
+                   " seems to be ", (means_inner ? outer : inner).string(),
+                   "; nothing was changed. ",
+                   means_inner ? "Pass one of these two paths to -o, without a trailing '/'"
+                               : "Pass that path to -o, or run the command once without --delete")};
 }
 
 Result<Standing> look_at_target(int parent, const std::string& name, const fs::path& target,

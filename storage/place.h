@@ -2,6 +2,7 @@
 #pragma once
 
 #include <filesystem>
+#include <memory>
 #include <optional>
 #include <string>
 
@@ -11,6 +12,20 @@
 
 namespace p2p {
 
+class UrlCopy;
+
+// How a content is put at its target.
+struct Placement {
+  Restore restore = Restore::kNothing;
+  bool allocates = false;  // runs of zeros take disk space, instead of being holes
+  bool updates = false;    // an existing target is brought up to date; see storage/update.h
+  bool deletes = false;    // an update removes what the content does not have
+  bool rehashes =
+      false;  // an update reads the files that look as they did when it last hashed them
+  std::uint64_t max_deletes = UINT64_MAX;       // an update that would delete more changes nothing
+  std::shared_ptr<UrlCopy> url_copy = nullptr;  // set if the source is a URL
+};
+
 // What `fetch -o OUTPUT` means. The content goes into OUTPUT, under its own name, where that ends
 // in '/' (and is made, where there is none), "." or ".."; a single file also where OUTPUT is a
 // folder that is there. Else it becomes OUTPUT itself. Without an output: its own name.
@@ -19,6 +34,11 @@ Result<std::filesystem::path> place_of(const std::optional<std::filesystem::path
 // The same without making a folder.
 std::filesystem::path intended_place(const std::optional<std::filesystem::path>& output,
                                      const Manifest& manifest);
+
+// Users mistake `-o DIR` and `-o DIR/` for each other. kUsage if an update would delete in one of
+// the two places, while the content's files are at the other.
+Status check_unambiguous(const std::optional<std::filesystem::path>& output,
+                         const Manifest& manifest, const Placement& placement);
 
 enum class Standing {
   kFree,    // nothing is there, or what may be replaced

@@ -22,13 +22,17 @@
 #include "content/hash_chunks.h"
 #include "content/zeros.h"
 #include "crypto/digest.h"
+#include "os/disk_space.h"
 #include "os/mounts.h"
 #include "storage/holes.h"
 #include "storage/journal.h"
 #include "storage/partial_folder.h"
 #include "storage/place.h"
 #include "storage/seed_state.h"
+#include "storage/shared_files.h"
 #include "storage/store_impl.h"
+#include "storage/target_probe.h"
+#include "storage/url_copy.h"
 
 namespace p2p {
 namespace {
@@ -69,11 +73,30 @@ bool has_holes(const struct stat& status) {
   return status.st_blocks * kBlockBytes < status.st_size;
 }
 
+// An update stages its files inside the target, where a glob for the real names must not find them.
+std::shared_ptr<const Manifest> with_staged_names(const Manifest& manifest) {
+  auto staged = std::make_shared<Manifest>(manifest);
+  for (std::size_t i = 0; i < staged->entries.size(); ++i)
+    staged->entries[i].path = absl::StrCat(".", i, ".p2p-staged");
+  return staged;
+}
+
+// A plain fetch into a volume, and an update by version 0.2, stage under the real names.
+void rename_staged(const Manifest& manifest, const Manifest& staged, const Fd& data) {
+  FolderCursor cursor(data.get());
+  for (std::size_t i = 0; i < manifest.entries.size(); ++i)
+    if (const Entry& entry = manifest.entries[i]; entry.is_file())
+      renameat(cursor.open(folder_part(entry.path)), name_part(entry.path).c_str(), data.get(),
+               staged.entries[i].path.c_str());
+}
+
 // Of a target to which nothing is added.
 Status check_new_place(const fs::path& target, Manifest::Root root, bool overwrite) {
   P2P_ASSIGN(const Standing standing,
              look_at_target(AT_FDCWD, target.string(), target, root, overwrite));
-  if (standing != Standing::kVolume) return {};
+  if (std::error_code ignored; standing != Standing::kVolume)
+    return fs::is_directory(fs::symlink_status(target, ignored)) ? probe_replacement(target)
+                                                                 : Status();
   const Fd volume = open_folder(target);
   if (!volume) return system_error("open the folder", target, errno);
   const std::string partial = PartialFolder::name_for(target.filename().string());
@@ -98,8 +121,12 @@ Status Store::Impl::prepare() {
     P2P_TRY(TargetFolders({{"", &manifest->archive->folders.front()}}, parent.get(), target,
                           restore_job)
                 .prepare(false));
-  P2P_TRY(partial.claim(content));
+  P2P_TRY(partial.claim(content, options.keeps_links));
+  if (options.edition != 0) P2P_TRY(partial.claim_edition(options.edition));
   P2P_TRY(check_names());
+  P2P_TRY(probe_file_system(partial, *manifest,
+                            update ? entries_to_stage(*update) : chosen_entries(),
+                            restore_job.restore, target));
   if (restores()) remove_acls(partial.fd().get());
   // After a failed sync, hashing proves nothing about the disk, and a blob has no other evidence.
   if (!options.resumes || (options.proofs && partial.is_unsynced())) P2P_TRY(partial.clear());
@@ -109,7 +136,11 @@ Status Store::Impl::prepare() {
     proof_journal.emplace(std::move(file), partial.path() / PartialFolder::kJournal, content);
   }
   P2P_ASSIGN(const bool found, open_data());
-  if (found && manifest->archive) P2P_TRY(staged_tree().reopen());
+  if (found && staged_manifest != manifest) rename_staged(*manifest, *staged_manifest, data);
+  if (found && options.keeps_links)
+    P2P_TRY(files->keep_shared(absl::StrCat(is_folder() ? "../" : "", PartialFolder::kOld)));
+  else if (found && manifest->archive)
+    P2P_TRY(staged_tree().reopen());
   P2P_TRY(found ? find_resumed() : check_space(Bitfield(zeros.size())));
   return options.salvage.empty() ? Status() : salvage();
 }
@@ -170,8 +201,8 @@ Result<bool> Store::Impl::open_data() {
     if (found && !file.fd) return open_error(partial.data_path(), file.error_number);
     P2P_ASSIGN(root, duplicate(partial.fd(), partial.path()));
   }
-  files = FileSet::open_at(manifest, std::move(root), PartialFolder::kData, partial.data_path(),
-                           FileSet::Mode::kWrite);
+  files = FileSet::open_at(staged_manifest, std::move(root), PartialFolder::kData,
+                           partial.data_path(), FileSet::Mode::kWrite);
   return found;
 }
 
@@ -186,8 +217,7 @@ Status Store::Impl::check_owners() const {
 }
 
 // `stored`: the chunks that take space in the partial folder already.
-Status Store::Impl::check_space(Bitfield stored) const {
-  if (!options.checks_space) return {};
+std::uint64_t Store::Impl::missing_bytes(Bitfield stored) const {
   Bitfield lacking = part                          ? part->chunks(*manifest)
                      : options.selected.size() > 0 ? options.selected
                                                    : Bitfield(zeros.size(), true);
@@ -196,7 +226,12 @@ Status Store::Impl::check_space(Bitfield stored) const {
     lacking |= Part{entries_to_stage(*update)}.chunks(*manifest);
   }
   if (!options.placement.allocates) stored |= zeros;
-  const std::uint64_t missing = bytes_of_chunks(manifest->layout(), lacking -= stored);
+  return bytes_of_chunks(manifest->layout(), lacking -= stored);
+}
+
+Status Store::Impl::check_space(Bitfield stored) const {
+  if (!options.checks_space) return {};
+  const std::uint64_t missing = missing_bytes(std::move(stored));
   struct statvfs space {};
   // Where the file system does not say, the writes will tell.
   if (fstatvfs(partial.fd().get(), &space) != 0 || space.f_blocks == 0) return {};
@@ -212,6 +247,7 @@ Status Store::Impl::find_resumed() {
   const ChunkIndex count = manifest->layout().chunk_count();
   P2P_ASSIGN(const FileSet::OnDisk found, files->look_at_disk());
   P2P_TRY(check_space(found.any));
+  if (options.shared) P2P_TRY(adopt_shared(found));
   if (proof_journal) return resume_blob(found);
   Bitfield trusted(count);
   if (auto journal = decode_journal(partial.read_journal(), content, count))
@@ -235,10 +271,43 @@ Status Store::Impl::find_resumed() {
   return {};
 }
 
+Status Store::Impl::adopt_shared(const FileSet::OnDisk& found) {
+  for (ChunkIndex i = 0; i < resumed.size(); ++i) {
+    const Digest& hash = options.shared->hashes[i];
+    if (hash == Digest() || !found.whole.test(i)) continue;
+    if (proof_journal && options.proofs->vouch(i, hash))
+      P2P_TRY(proof_journal->write(i, *options.proofs->find(i)));
+    resumed.set(i);
+  }
+  return {};
+}
+
+// Without a lock, a fetch on another host may have replaced or removed the staged data.
+Status Store::Impl::verify_staged() {
+  const Error disturbed{
+      ErrorCode::kExists,
+      target.string() + " is being fetched by another process, and its file system has no locks",
+      Cause::kInUse};
+  const auto staged = FileSet::open(staged_manifest, partial.data_path(), FileSet::Mode::kRead);
+  Bitfield chunks = Part{chosen_entries()}.chunks(*manifest);
+  if (update) chunks -= update->present();
+  if ((chunks -= zeros).none()) return {};
+  bool is_intact = staged.has_value();
+  if (staged)
+    P2P_TRY(hash_chunks(
+        manifest->layout(), **staged, chunks, {}, [&](ChunkIndex i, const Result<Digest>& hash) {
+          const Digest known = options.proofs
+                                   ? options.proofs->find(i).value_or(ProvenChunk()).digest
+                                   : manifest->chunk_hashes[i];
+          return is_intact &= hash && (known == Digest() || *hash == known);
+        }));
+  return is_intact ? Status() : disturbed;
+}
+
 Status Store::Impl::resume_blob(const FileSet::OnDisk& found) {
   Bitfield recorded = found.whole;
   for (ChunkIndex i = recorded.next_set(0); i < recorded.size(); i = recorded.next_set(i + 1))
-    if (!proof_journal->read(i)) recorded.reset(i);
+    if (resumed.test(i) || !proof_journal->read(i)) recorded.reset(i);
   return hash_readable_chunks(
       manifest->layout(), *files, recorded, options.resume_job,
       [this](ChunkIndex chunk, const Digest& digest) {
@@ -261,7 +330,7 @@ Status Store::Impl::sync_data() {
 Status Store::Impl::try_sync_data() const {
   if (is_folder()) {
     // One call for the file system, however many thousand files have been written.
-    if (syncfs(partial.fd().get()) != 0) return system_error("sync", partial.path(), errno);
+    P2P_TRY(sync_file_system(partial.fd().get(), partial.path()));
     return syncfs_tells_errors() ? Status() : files->check_written();
   }
   const Opened file = try_open_beneath(partial.fd().get(), PartialFolder::kData, O_RDONLY, 0);
@@ -271,7 +340,7 @@ Status Store::Impl::try_sync_data() const {
 }
 
 // Most files have been made by their writes as they are to be, and need not be opened again.
-Status Store::Impl::finish_file(int root, Looker& looker, const Entry& entry) const {
+Status Store::Impl::finish_file(int root, Looker& looker, const Entry& entry) {
   struct stat status {};
   const bool finished = looker.look(entry.path, status) == 0 && S_ISREG(status.st_mode) &&
                         status.st_nlink == 1 &&
@@ -281,7 +350,7 @@ Status Store::Impl::finish_file(int root, Looker& looker, const Entry& entry) co
   return finished ? Status() : repair_file(root, entry);
 }
 
-Status Store::Impl::repair_file(int root, const Entry& entry) const {
+Status Store::Impl::repair_file(int root, const Entry& entry) {
   const fs::path shown = is_folder() ? partial.data_path() / entry.path : partial.data_path();
   // Files with content have been made by their writes; the others are made now.
   if (entry.size_bytes == 0 && is_folder())
@@ -301,10 +370,7 @@ Status Store::Impl::repair_file(int root, const Entry& entry) const {
   if (options.placement.allocates && has_holes(file.status))
     if (const int failure = try_allocate(file.fd.get(), entry.size_bytes); failure != 0)
       return system_error("allocate", shown, failure);
-  const mode_t wanted = finished_mode(entry, file.status.st_mode);
-  if ((file.status.st_mode & 07777) != wanted && fchmod(file.fd.get(), wanted) != 0)
-    return system_error("set the mode of", shown, errno);
-  return {};
+  return finish_mode(file, entry, restore_job, shown);
 }
 
 Status Store::Impl::finish_link(int root, const Entry& entry) const {
@@ -326,7 +392,7 @@ std::vector<bool> Store::Impl::chosen_entries() const {
 }
 
 StagedTree Store::Impl::staged_tree() {
-  return {*manifest, (is_folder() ? data : partial.fd()).get(),
+  return {*staged_manifest, (is_folder() ? data : partial.fd()).get(),
           is_folder() ? partial.data_path() : partial.path(), restore_job};
 }
 
@@ -339,22 +405,25 @@ Status Store::Impl::finish_entries(const std::vector<bool>& staged) {
   if (!is_folder()) {
     Entry single = manifest->entries.front();
     single.path = PartialFolder::kData;
-    return linked || !staged.front() ? Status() : repair_file(partial.fd().get(), single);
+    return linked || files->is_shared(0) || !staged.front()
+               ? Status()
+               : repair_file(partial.fd().get(), single);
   }
   const int root = data.get();
   if (part && !update) P2P_TRY(remove_others());
   Looker looker(root);
-  for (std::size_t i = 0; i < manifest->entries.size(); ++i) {
-    const Entry& entry = manifest->entries[i];
+  for (std::size_t i = 0, file = 0; i < manifest->entries.size(); ++i) {
+    const Entry& entry = staged_manifest->entries[i];
+    const bool is_own_file = entry.is_file() && !files->is_shared(file++) && !linked;
     if (!staged[i]) continue;
-    if (entry.is_file() && !linked) P2P_TRY(finish_file(root, looker, entry));
+    if (is_own_file) P2P_TRY(finish_file(root, looker, entry));
     if (entry.kind == Entry::Kind::kEmptyFolder)
       P2P_TRY(make_folders_beneath(root, entry.path, true, partial.data_path()));
   }
   // Links last: nothing is ever written where one could redirect it.
   for (std::size_t i = 0; i < manifest->entries.size(); ++i)
     if (manifest->entries[i].kind == Entry::Kind::kSymlink && staged[i])
-      P2P_TRY(finish_link(root, manifest->entries[i]));
+      P2P_TRY(finish_link(root, staged_manifest->entries[i]));
   return {};
 }
 
@@ -403,6 +472,7 @@ Status Store::Impl::restore_staged() {
 
 Status Store::Impl::finish_staging() {
   if (!is_finished) {
+    if (!partial.is_exclusive()) P2P_TRY(verify_staged());
     P2P_TRY(update ? stage_update() : finish_entries(chosen_entries()));
     if (part && !update) P2P_TRY(note_ends());
   }
@@ -410,8 +480,8 @@ Status Store::Impl::finish_staging() {
     // Files that are read-only or hard-linked cannot be opened for writing.
     P2P_ASSIGN(Fd root, duplicate(is_folder() ? data : partial.fd(), partial.path()));
     const std::unique_lock lock(files_mutex);
-    files = FileSet::open_at(manifest, std::move(root), PartialFolder::kData, partial.data_path(),
-                             FileSet::Mode::kRead);
+    files = FileSet::open_at(staged_manifest, std::move(root), PartialFolder::kData,
+                             partial.data_path(), FileSet::Mode::kRead);
     is_finished = true;
     // A file whose owner may not read it cannot be opened for its sync afterwards.
     if (!is_folder() && !update) P2P_TRY(sync_data());
@@ -432,7 +502,15 @@ bool Store::Impl::has_outdated_part_record() const {
   return old && (!part || old->content != content);
 }
 
+Status Store::Impl::record_placed(const std::vector<FileStamp>& verified,
+                                  const std::vector<FileStamp>& now) const {
+  if (const auto& copy = options.placement.url_copy) return copy->record(*manifest, verified, now);
+  save_placed_hashes(target, *manifest, verified, now);
+  return {};
+}
+
 Status Store::Impl::place_update() {
+  P2P_TRY(update->review_surplus());
   // A staged file that has been moved could be created again, with holes where the journal has
   // data.
   P2P_TRY(partial.remove_journal());
@@ -442,7 +520,7 @@ Status Store::Impl::place_update() {
   P2P_TRY(apply_update(*update, staged_tree(), *target_folders, restore_job));
   P2P_ASSIGN(auto stamps, present_files->take_stamps(&update->part().chosen));
   P2P_ASSIGN(verified, check_kept_files(*update, std::move(verified), stamps));
-  save_placed_hashes(target, *manifest, verified, stamps);
+  P2P_TRY(record_placed(verified, stamps));
   if (has_outdated_part_record()) {
     const bool is_inside = is_mount_point(AT_FDCWD, target);
     const fs::path folder = is_inside ? target : target.parent_path() / ".";
@@ -482,15 +560,40 @@ Status Store::Impl::open_update() {
   };
   if (is_folder() && !(is_mount_point(update->root().get()) && has_partial(target_name)))
     partial_name = kUpdateName;
-  if (update->lines().empty() && !has_outdated_part_record() && !has_partial(partial_name)) {
-    files = std::move(present_files);
-    placed = true;
-    return {};
-  }
+  if (update->lines().empty() && !has_outdated_part_record() && !has_partial(partial_name))
+    return end_unchanged();
+  if (is_folder()) staged_manifest = with_staged_names(*manifest);
   P2P_TRY(open_target_folders(update->root(), update->folders()));
   if (is_folder()) P2P_TRY(target_folders->open_for_change(""));
   P2P_ASSIGN(parent, duplicate(update->root(), target));
   return {};
+}
+
+Status Store::Impl::end_unchanged() {
+  if (options.placement.url_copy) {
+    P2P_ASSIGN(const auto now, present_files->take_stamps(&update->part().chosen));
+    P2P_ASSIGN(const auto verified,
+               check_kept_files(*update, std::vector<FileStamp>(now.size()), now));
+    P2P_TRY(record_placed(verified, now));
+  }
+  files = std::move(present_files);
+  placed = true;
+  return {};
+}
+
+// Deletions come last, unless the new files fit only in the space that they free.
+Status Store::Impl::free_space_for_update() {
+  constexpr std::uint64_t kRecordBytes = std::uint64_t{64} * 1024;  // of the partial folder
+  if (update->surplus().all.empty()) return {};
+  const auto disk = disk_space_at(target);
+  const std::uint64_t needed = missing_bytes(Bitfield(zeros.size()));
+  if (!disk || (needed + kRecordBytes <= disk->free_bytes && partial.fd()) ||
+      needed > disk->free_bytes + surplus_bytes(*update))
+    return {};
+  P2P_TRY(update->review_surplus());
+  P2P_TRY(delete_surplus(*update, *target_folders));
+  update->on_surplus_deleted();
+  return sync_file_system(parent.get(), target);  // some file systems free blocks lazily
 }
 
 Status Store::Impl::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) {
@@ -627,9 +730,9 @@ Status Store::Impl::place() {
                             : PartRecord::remove(parent, target_name, beside));
   P2P_TRY(move_into_place());
   if (!adds && part && !is_free) P2P_TRY(record.save(parent, target_name, beside));
-  if (options.placement.updates)
+  if (options.placement.updates || options.placement.url_copy)
     if (auto now = at_target->take_stamps(part ? &part->chosen : nullptr))
-      save_placed_hashes(target, *manifest, stamps, *std::move(now));
+      P2P_TRY(record_placed(stamps, *now));
   at_target->release_folder();
   files = std::move(at_target);
   proof_journal.reset();
@@ -671,7 +774,7 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
                                            const ContentId& content, const fs::path& target,
                                            const StoreOptions& options) {
   auto impl = std::make_unique<Impl>();
-  impl->manifest = std::move(manifest);
+  impl->staged_manifest = impl->manifest = std::move(manifest);
   impl->content = content;
   impl->options = options;
   impl->target = target;
@@ -687,7 +790,15 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
   if (impl->placed) return std::unique_ptr<Store>(new Store(std::move(impl)));
   fs::path parent = updates ? impl->update->shown_root() : impl->record_folder();
   if (parent.empty()) parent = ".";
-  P2P_ASSIGN(impl->partial, PartialFolder::open(impl->parent, parent, impl->partial_name, target));
+  const auto lock = [&]() -> Status {
+    P2P_ASSIGN(impl->partial,
+               PartialFolder::open(impl->parent, parent, impl->partial_name, target));
+    return {};
+  };
+  const Status locked = lock();
+  if (updates && (locked || locked.error().code == ErrorCode::kDiskFull))
+    P2P_TRY(impl->free_space_for_update());
+  if (!locked) P2P_TRY(locked.error().code == ErrorCode::kDiskFull ? lock() : locked);
   if (Status ready = impl->prepare(); !ready) {
     // Nothing is left of a fetch that never began; what went wrong is said already.
     if (impl->partial.is_new()) [[maybe_unused]]
@@ -703,12 +814,24 @@ const UpdatePlan* Store::update() const { return impl_->update.get(); }
 const MountPoint& Store::mount() const { return impl_->mount; }
 Status Store::discard() { return impl_->parent ? impl_->partial.remove() : Status(); }
 
+bool Store::contradicts_shared() const {
+  const auto& shared = impl_->options.shared;
+  for (std::size_t i = 0, file = 0; shared && i < shared->index.size(); ++i)
+    if (impl_->manifest->entries[i].is_file() && !impl_->files->is_shared(file++) &&
+        shared->has_exactly(i))
+      return true;
+  return false;
+}
+
 std::optional<UpdateCounts> Store::updated() const {
   return impl_->update ? std::optional(impl_->update->counts()) : std::nullopt;
 }
 
 std::vector<std::string> Store::notes() const {
-  auto notes = impl_->update ? impl_->update->notes() : std::vector<std::string>();
+  std::vector<std::string> notes;
+  if (impl_->restore_job.lacks_modes)
+    notes.push_back("the file system of " + impl_->target.string() +
+                    " refuses to change modes, so programs are not executable");
   if (impl_->restore_job.lacks_xattrs)
     notes.push_back("the file system of " + impl_->target.string() +
                     " cannot store the content's extended attributes; skipping them");

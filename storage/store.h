@@ -21,22 +21,14 @@
 #include "content/part.h"
 #include "storage/file_set.h"
 #include "storage/metadata.h"
+#include "storage/place.h"
 #include "storage/update_counts.h"
 
 namespace p2p {
 
 class ChunkProofs;
+struct SharedFiles;
 class UpdatePlan;
-
-// How a content is put at its target.
-struct Placement {
-  Restore restore = Restore::kNothing;
-  bool allocates = false;  // runs of zeros take disk space, instead of being holes
-  bool updates = false;    // an existing target is brought up to date; see storage/update.h
-  bool deletes = false;    // an update removes what the content does not have
-  bool rehashes =
-      false;  // an update reads the files that look as they did when it last hashed them
-};
 
 struct StoreOptions {
   bool overwrite = false;  // replace what is at the target, atomically, at commit()
@@ -61,6 +53,10 @@ struct StoreOptions {
   // folder.
   std::function<bool(const std::filesystem::path& folder)> tells_names_apart = nullptr;
   Placement placement = {};
+  // For an entry of a store: the files that share_files() has linked, now or earlier, stay linked.
+  bool keeps_links = false;
+  std::shared_ptr<const SharedFiles> shared = nullptr;  // its chunks are not hashed again
+  std::uint64_t edition = 0;                            // see PartialFolder::claim_edition()
 };
 
 // How the files of a copy come to be. kClone: they share their data until one is written to
@@ -92,6 +88,8 @@ class Store : public ChunkReader, public ChunkWriter {
   const Bitfield& resumed() const;
   // Chunks of zeros. They can be read at once, and commit() makes them holes.
   const Bitfield& zeros() const;
+  // Whether a chunk has had other bytes than a shared file that is known to be right.
+  bool contradicts_shared() const;
   // Null unless an existing target is updated. Not to be used while commit() runs.
   const UpdatePlan* update() const;
   // After commit(): what an update has changed, and warnings for the user.

@@ -17,6 +17,7 @@ namespace fs = std::filesystem;
 
 struct Store::Impl {
   std::shared_ptr<const Manifest> manifest;
+  std::shared_ptr<const Manifest> staged_manifest;  // with the paths in the partial folder
   ContentId content;
   StoreOptions options;
   fs::path target;  // as it was given
@@ -42,6 +43,10 @@ struct Store::Impl {
   bool restores() const { return manifest->archive && restore_job.restore != Restore::kNothing; }
   Status open_parent();
   Status open_update();
+  Status end_unchanged();
+  Status free_space_for_update();
+  Status record_placed(const std::vector<FileStamp>& verified,
+                       const std::vector<FileStamp>& now) const;
   Status stage_update();
   bool has_outdated_part_record() const;
   Status place_update();
@@ -80,6 +85,9 @@ struct Store::Impl {
   Status check_names() const;
   Result<bool> open_data();
   Status check_owners() const;
+  std::uint64_t missing_bytes(Bitfield stored) const;
+  Status adopt_shared(const FileSet::OnDisk& found);
+  Status verify_staged();
   Status check_space(Bitfield stored) const;
   Status find_resumed();
   Status salvage();
@@ -90,8 +98,8 @@ struct Store::Impl {
   Status finish_entries(const std::vector<bool>& staged);
   Status restore_staged();
   Status finish_staging();
-  Status finish_file(int root, Looker& looker, const Entry& entry) const;
-  Status repair_file(int root, const Entry& entry) const;
+  Status finish_file(int root, Looker& looker, const Entry& entry);
+  Status repair_file(int root, const Entry& entry);
   Status finish_link(int root, const Entry& entry) const;
   Status move_into_place();
   Status move_by_steps();

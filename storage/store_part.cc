@@ -137,7 +137,7 @@ Status Store::Impl::add_to_target() {
             (target / entry.path).string(),
             " was created during the fetch; move it away, and run the same command again")};
   }
-  if (syncfs(old_target.get()) != 0) return system_error("sync", target, errno);
+  P2P_TRY(sync_file_system(old_target.get(), target));
   return is_whole_now() ? PartRecord::remove(parent, target_name, folder) : Status();
 }
 

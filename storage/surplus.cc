@@ -7,8 +7,13 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
 #include "content/path_rules.h"
+#include "content/unmatched_patterns.h"
 #include "os/mounts.h"
+#include "os/private_file.h"
+#include "os/state_folder.h"
 #include "storage/folders.h"
 #include "storage/part_record.h"
 #include "storage/partial_folder.h"
@@ -19,7 +24,7 @@ namespace {
 
 struct Child {
   std::string name;
-  bool is_folder = false;
+  bool is_folder = false, may_be_link = false;
 };
 
 // A pattern that begins with the target's own path would protect nothing.
@@ -38,14 +43,57 @@ Status check_start(const std::string& pattern, const Fd& target,
   return {};
 }
 
+// Other flags take lists with commas.
+Status check_not_list(const std::string& pattern, const Surplus& surplus) {
+  const std::vector<std::string> names =
+      absl::StrSplit(pattern, absl::ByAnyChar(", {}"), absl::SkipEmpty());
+  auto listed = NamePatterns::parse(names);
+  if (!listed || pattern.find(',') == pattern.npos) return {};
+  for (const std::string& path : surplus.all)
+    if (!path.ends_with('/') && listed->match(path, false))
+      return Error{ErrorCode::kUsage,
+                   absl::StrCat("--except '", pattern, "' is one pattern, and would not protect ",
+                                path, " from --delete; repeat --except for each pattern")};
+  return {};
+}
+
+// By its shape, since it may be another user's, and its process need not be running.
+bool is_own_folder(const Fd& folder, const std::vector<Listed>& names) {
+  const auto has = [&](const std::string& name) {
+    return std::ranges::binary_search(names, name, {}, &Listed::name);
+  };
+  if ((has("lock") && has("contents") && has("removed")) || has(".follow-lock")) return true;
+  for (const auto& [name, magic] : {std::pair("replicas", "p2pq"), {"names", "p2pn"}})
+    if (std::string start(4, ' ');
+        has(name) &&
+        try_read_all(try_open_beneath(folder.get(), name, O_RDONLY, 0).fd.get(), start.data(), 4,
+                     0) == 0 &&
+        start == magic)
+      return true;
+  for (const auto& [name, suffix] :
+       {std::pair("seeds", ".json"), {"hashes", ".hashes"}, {"names", ".word"}}) {
+    if (!has(name)) continue;
+    if (const auto files =
+            list_folder(try_open_beneath(folder.get(), name, O_RDONLY | O_DIRECTORY, 0).fd, {}, 16))
+      for (const Listed& file : *files)
+        if (file.name.ends_with(suffix) &&
+            file.name.find_first_not_of("0123456789abcdef") == 2 * ContentId::kSize)
+          return true;
+  }
+  return false;
+}
+
 class SurplusSearch {
  public:
   SurplusSearch(const Manifest& manifest, PartFilter filter, NamePatterns excepted,
-                std::filesystem::path shown)
-      : manifest_(manifest),
+                const std::vector<std::string>& unseen, std::filesystem::path shown)
+      : unmatched({{}, unseen}),
+        manifest_(manifest),
         filter_(std::move(filter)),
         excepted_(std::move(excepted)),
-        shown_(std::move(shown)) {}
+        shown_(std::move(shown)) {
+    if (const auto state = state_folder()) stat(state->c_str(), &state_);
+  }
 
   // Returns whether everything in the folder goes. `prefix` is its path with a '/', or empty.
   Result<bool> search(const Fd& folder, const std::string& prefix, std::size_t depth) {
@@ -53,9 +101,18 @@ class SurplusSearch {
       return Error{ErrorCode::kLimit,
                    (shown_ / prefix).string() + " is nested too deeply for --delete; remove it"};
     P2P_ASSIGN(const std::vector<Listed> names, list_folder(folder, shown_ / prefix));
+    struct stat own {};
+    fstat(folder.get(), &own);
+    if ((own.st_dev == state_.st_dev && own.st_ino == state_.st_ino) ||
+        is_own_folder(folder, names)) {
+      found.notes.push_back((shown_ / prefix).string() +
+                            " holds the state of p2p, so nothing in it is deleted");
+      return false;
+    }
     bool is_emptied = true;
     for (const auto& [name, type] : names) {
-      Child child{name, type == DT_DIR};
+      Child child{name, type == DT_DIR,
+                  !excepted_.empty() && (type == DT_LNK || type == DT_UNKNOWN)};
       if (struct stat status{}; type == DT_UNKNOWN && fstatat(folder.get(), name.c_str(), &status,
                                                               AT_SYMLINK_NOFOLLOW) == 0)
         child.is_folder = S_ISDIR(status.st_mode);
@@ -66,10 +123,18 @@ class SurplusSearch {
   }
 
   Surplus found;
+  UnmatchedPatterns unmatched;
 
  private:
   Result<bool> visit(const Fd& folder, const Child& child, const std::string& path,
                      std::size_t depth) {
+    // `--except logs/` also means a symlink to a folder.
+    struct stat end {};
+    const bool leads_to_folder =
+        child.is_folder ||
+        (child.may_be_link && fstatat(folder.get(), child.name.c_str(), &end, 0) == 0 &&
+         S_ISDIR(end.st_mode));
+    unmatched.add(path, leads_to_folder);
     const Entry* const entry = entry_at(path);
     const bool is_content_folder =
         entry != nullptr ? entry->kind == Entry::Kind::kEmptyFolder : has_entry_below(path);
@@ -78,23 +143,22 @@ class SurplusSearch {
     if (path == kLostAndFound || PartialFolder::is_name_of_one(child.name) ||
         PartRecord::is_name_of_one(child.name))
       return false;
-    if (excepted_.match(path, child.is_folder)) return false;
+    if (excepted_.match(path, leads_to_folder)) return false;
     const bool is_selected = !is_content_folder && filter_.selects(path, child.is_folder);
     if (is_mount_point(folder.get(), child.name)) {
-      if (is_selected) found.mounts.push_back(path);
+      if (is_selected)
+        found.notes.push_back((shown_ / path).string() + " is a mount point, and is not deleted");
       return false;
     }
     if (is_selected && is_other_spelling(folder, child, path)) return false;
-    const std::size_t tops = found.tops.size();
     if (child.is_folder) {
-      P2P_ASSIGN(const Fd inner, open_beneath(folder.get(), child.name, O_RDONLY | O_DIRECTORY, 0,
-                                              shown_ / folder_part(path)));
-      P2P_ASSIGN(const bool is_emptied, search(inner, path + "/", depth + 1));
+      const Opened inner = try_open_beneath(folder.get(), child.name, O_RDONLY | O_DIRECTORY, 0);
+      if (is_missing_or_other(inner.error_number)) return false;
+      if (!inner.fd) return open_error(shown_ / path, inner.error_number);
+      P2P_ASSIGN(const bool is_emptied, search(inner.fd, path + "/", depth + 1));
       if (!is_emptied) return false;
     }
     if (!is_selected) return false;
-    found.tops.resize(tops);
-    found.tops.push_back(path);
     found.all.push_back(child.is_folder ? path + "/" : path);
     return true;
   }
@@ -139,18 +203,25 @@ class SurplusSearch {
   PartFilter filter_;
   NamePatterns excepted_;  // such a folder is not opened
   std::filesystem::path shown_;
+  struct stat state_ {};  // of this user's state folder
   std::vector<Spelling> spellings_;
 };
 
 }  // namespace
 
 Result<Surplus> find_surplus(const Manifest& manifest, const PartPatterns& patterns,
-                             const Fd& target, const std::filesystem::path& shown) {
+                             const std::vector<std::string>& unmatched, const Fd& target,
+                             const std::filesystem::path& shown) {
   P2P_ASSIGN(PartFilter filter, PartFilter::parse(patterns));
   P2P_ASSIGN(NamePatterns excepted, NamePatterns::parse(patterns.except));
   for (const std::string& pattern : patterns.except) P2P_TRY(check_start(pattern, target, shown));
-  SurplusSearch search(manifest, std::move(filter), std::move(excepted), shown);
+  SurplusSearch search(manifest, std::move(filter), std::move(excepted), unmatched, shown);
   P2P_TRY(search.search(target, "", 0));
+  search.unmatched.add(manifest);
+  for (const std::string& pattern : search.unmatched.left().except)
+    P2P_TRY(check_not_list(pattern, search.found));
+  for (const std::string& warning : search.unmatched.warnings("the source or in " + shown.string()))
+    search.found.notes.push_back(warning + ", so it protects nothing from --delete");
   return std::move(search.found);
 }
 

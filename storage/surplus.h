@@ -15,14 +15,16 @@ inline constexpr std::size_t kMaxSurplusDepth = 400;
 
 // Paths are relative to the target.
 struct Surplus {
-  std::vector<std::string> tops;    // each goes with all that is below it
-  std::vector<std::string> all;     // for the user; a folder's path ends in '/'
-  std::vector<std::string> mounts;  // would go, but are mount points
+  std::vector<std::string> all;    // a folder's path ends in '/', and follows those below it
+  std::vector<std::string> notes;  // for the user
 };
 
 // Finds the paths that the content lacks and the patterns select. Keeps mount points, the folders
-// above them, the lost+found at the top, and unfinished fetches. Follows no symlink.
+// above them, the lost+found at the top, and the stores, state folders and unfinished fetches of
+// p2p. Follows no symlink. `unmatched`: the patterns of --except that may match nothing in the
+// source.
 Result<Surplus> find_surplus(const Manifest& manifest, const PartPatterns& patterns,
-                             const Fd& target, const std::filesystem::path& shown);
+                             const std::vector<std::string>& unmatched, const Fd& target,
+                             const std::filesystem::path& shown);
 
 }  // namespace p2p

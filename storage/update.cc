@@ -28,17 +28,20 @@ void add_for_sync(std::set<std::string>& paths, std::string_view path) {
 // `paths` are files and folders beneath `root`.
 Status sync_paths(int root, const std::set<std::string>& paths,
                   const std::filesystem::path& shown) {
-  const auto sync_one = [&](const std::string& path) {
-    if (path.empty()) return fsync(root) == 0;
+  if (paths.size() > kMaxSingleSyncs) return sync_file_system(root, shown);
+  for (const std::string& path : paths) {
+    if (path.empty()) {
+      P2P_TRY(sync_fd(root, shown));
+      continue;
+    }
     Opened opened = try_open_beneath(root, path, O_RDONLY, 0);
     if (opened.error_number == EISDIR)
       opened = try_open_beneath(root, path, O_RDONLY | O_DIRECTORY, 0);
+    if (is_missing_or_other(opened.error_number)) continue;  // deleted with its folder
     // syncfs() does not report an error that fsync() has reported.
-    return opened.fd ? fsync(opened.fd.get()) == 0 : syncfs(root) == 0;
-  };
-  const bool is_synced =
-      paths.size() <= kMaxSingleSyncs ? std::ranges::all_of(paths, sync_one) : syncfs(root) == 0;
-  return is_synced ? Status() : system_error("sync", shown, errno);
+    P2P_TRY(opened.fd ? sync_fd(opened.fd.get(), shown) : sync_file_system(root, shown));
+  }
+  return {};
 }
 
 // Moves staged entries into the target.
@@ -50,18 +53,15 @@ class Mover {
   Status move(std::size_t entry) {
     const std::string &path = plan_.path_of(entry), name = name_part(path);
     const std::string from = staged_.path_of(entry);
+    const bool is_folder = S_ISDIR(plan_.found(entry).st_mode);
+    if (is_folder) P2P_TRY(delete_surplus(plan_, folders_, path + "/"));
     P2P_ASSIGN(const int folder, folders_.open_for_change(folder_part(path)));
     const int source = staging_.open(folder_part(from));
     if (source < 0) return system_error("move into place", plan_.shown_root() / path, errno);
     if (!restores_ && plan_.manifest().entries[entry].is_file())
       P2P_TRY(
           set_permissions(entry, folder, try_open_beneath(source, name_part(from), O_RDONLY, 0)));
-    if (S_ISDIR(plan_.found(entry).st_mode)) {
-      if (std::ranges::count(plan_.surplus().tops, path) > 0)
-        P2P_TRY(remove_tree_at(folder, name, plan_.shown_root() / folder_part(path)));
-      else
-        unlinkat(folder, name.c_str(), AT_REMOVEDIR);  // the rename fails if this does
-    }
+    if (is_folder) unlinkat(folder, name.c_str(), AT_REMOVEDIR);  // the rename fails if this does
     if (renameat(source, name_part(from).c_str(), folder, name.c_str()) == 0) return {};
     return system_error("move into place", plan_.shown_root() / path, errno);
   }
@@ -110,9 +110,7 @@ Status change_in_place(const UpdatePlan& plan, FolderCursor& cursor, std::size_t
   job.keeps_access = false;
   if (archive && job.restore != Restore::kNothing)
     return restore_metadata(file.fd.get(), archive->entries[index], job, shown);
-  return fchmod(file.fd.get(), finished_mode(entry, file.status.st_mode)) == 0
-             ? Status()
-             : system_error("set the mode of", shown, errno);
+  return finish_mode(file, entry, job, shown);
 }
 
 }  // namespace
@@ -150,6 +148,33 @@ Status sync_staged(const UpdatePlan& plan, const StagedTree& staged) {
   return sync_paths(staged.root(), files, plan.shown_root());
 }
 
+Status delete_surplus(const UpdatePlan& plan, TargetFolders& folders, std::string_view prefix) {
+  std::set<std::string> changed;
+  FolderCursor cursor(plan.root().get());
+  for (std::string_view path : plan.surplus().all) {
+    if (!path.starts_with(prefix)) continue;
+    const bool is_folder = path.ends_with('/');
+    path.remove_suffix(is_folder ? 1 : 0);
+    if (cursor.open(folder_part(path)) < 0 && is_missing_or_other(errno)) continue;
+    P2P_ASSIGN(const int folder, folders.open_for_change(folder_part(path)));
+    if (unlinkat(folder, name_part(path).c_str(), is_folder ? AT_REMOVEDIR : 0) != 0 &&
+        !is_missing_or_other(errno) && errno != ENOTEMPTY && errno != EEXIST)
+      return system_error("remove", plan.shown_root() / path, errno);
+    add_for_sync(changed, folder_part(path));
+  }
+  return sync_paths(plan.root().get(), changed, plan.shown_root());
+}
+
+std::uint64_t surplus_bytes(const UpdatePlan& plan) {
+  Looker looker(plan.root().get());
+  std::uint64_t bytes = 0;
+  for (const std::string& path : plan.surplus().all)
+    if (struct stat status{};
+        !path.ends_with('/') && looker.look(path, status) == 0 && status.st_nlink == 1)
+      bytes += static_cast<std::uint64_t>(status.st_blocks) * S_BLKSIZE;
+  return bytes;
+}
+
 Status apply_update(const UpdatePlan& plan, const StagedTree& staged, TargetFolders& folders,
                     RestoreJob& job) {
   const std::vector<Entry>& entries = plan.manifest().entries;
@@ -167,13 +192,7 @@ Status apply_update(const UpdatePlan& plan, const StagedTree& staged, TargetFold
     const bool is_in_inode = change == Change::kMetadata && entries[i].is_file();
     add_for_sync(changed, is_in_inode ? plan.path_of(i) : folder_part(plan.path_of(i)));
   }
-  for (const std::string& path : plan.surplus().tops) {
-    // A folder in a file's place has gone already, and the name is the file's now.
-    if (std::ranges::binary_search(entries, path, {}, &Entry::path)) continue;
-    P2P_ASSIGN(const int folder, folders.open_for_change(folder_part(path)));
-    P2P_TRY(remove_tree_at(folder, name_part(path), plan.shown_root() / folder_part(path)));
-    add_for_sync(changed, folder_part(path));
-  }
+  P2P_TRY(delete_surplus(plan, folders));
   return sync_paths(plan.root().get(), changed, plan.shown_root());
 }
 

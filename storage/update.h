@@ -17,6 +17,12 @@ Status finish_staged(const UpdatePlan& plan, StagedTree& staged);
 
 Status sync_staged(const UpdatePlan& plan, const StagedTree& staged);
 
+// Deletes the surplus whose paths begin with `prefix`, one name at a time: a folder that has got a
+// new file stays.
+Status delete_surplus(const UpdatePlan& plan, TargetFolders& folders, std::string_view prefix = {});
+// The disk space that this frees.
+std::uint64_t surplus_bytes(const UpdatePlan& plan);
+
 // Moves the staged files, which must be synced, changes metadata, deletes the surplus, and syncs
 // the folders. `folders` must be those of the plan; the caller calls its finish(). After a crash,
 // each file is the old or the new one. A file without archived metadata gets the permissions of the

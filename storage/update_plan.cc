@@ -16,6 +16,7 @@
 #include "storage/scan.h"
 #include "storage/seed_state.h"
 #include "storage/staged_tree.h"
+#include "storage/url_copy.h"
 
 namespace p2p {
 namespace {
@@ -52,8 +53,12 @@ Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manif
   plan->layout_ = content.layout();
   plan->placement_ = options.placement;
   plan->restores_ = content.archive && options.placement.restore != Restore::kNothing;
-  const PartPatterns patterns = options.part.value_or(PartPatterns());
-  P2P_ASSIGN(plan->part_, patterns.empty() ? whole_part(content) : choose_part(content, patterns));
+  const UrlCopy* const copy = options.placement.url_copy.get();
+  const PartPatterns& patterns = plan->patterns_ =
+      copy != nullptr ? copy->patterns() : options.part.value_or(PartPatterns());
+  P2P_ASSIGN(plan->part_, copy != nullptr    ? copy->missing_in(content)
+                          : patterns.empty() ? whole_part(content)
+                                             : choose_part(content, patterns));
   plan->first_names_ = first_chosen_names(content, plan->part_.chosen);
   std::uint64_t end = 0;
   for (const Entry& entry : content.entries) plan->ends_.push_back(end += entry.size_bytes);
@@ -62,14 +67,42 @@ Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manif
   P2P_TRY(plan->look_at_entries());
   P2P_TRY(plan->look_at_folders());
   if (options.placement.deletes && content.root == Manifest::Root::kFolder && plan->root_) {
-    P2P_ASSIGN(plan->surplus_, find_surplus(content, patterns, plan->root_, target));
+    P2P_ASSIGN(plan->surplus_, plan->search_surplus());
   }
+  if (const auto& all = plan->surplus_.all; all.size() > options.placement.max_deletes)
+    return Error{
+        ErrorCode::kLimit,
+        absl::StrCat("the update would delete ", all.size(), " of the files and folders in ",
+                     target.string(), ", such as ", all.front(), ", but --max-delete is ",
+                     options.placement.max_deletes, "; nothing was changed. --dry-run lists them")};
   P2P_TRY(plan->check_obstacles());
   P2P_TRY(plan->hash_files(options.resume_job));
   plan->mark_missing_chunks();
   if (plan->undecided_chunks().none()) plan->settle_links();
   P2P_TRY(plan->check_obstacles());
   return plan;
+}
+
+Result<Surplus> UpdatePlan::search_surplus() const {
+  if (!placement_.url_copy)
+    return find_surplus(*manifest_, patterns_, patterns_.except, root_, target_);
+  const ObjectList& objects = placement_.url_copy->objects();
+  return find_surplus(objects.manifest ? *objects.manifest : *manifest_, patterns_,
+                      objects.unmatched, root_, target_);
+}
+
+Status UpdatePlan::review_surplus() {
+  if (surplus_.all.empty()) return {};
+  P2P_ASSIGN(Surplus now, search_surplus());
+  std::vector<std::string> planned = std::exchange(surplus_.all, {});
+  std::ranges::sort(planned);
+  std::string_view last_new;
+  for (const std::string& path : now.all)
+    if (!std::ranges::binary_search(planned, path))
+      last_new = path;
+    else if (!path.ends_with('/') || !last_new.starts_with(path))
+      surplus_.all.push_back(path);
+  return check_obstacles();
 }
 
 const std::string& UpdatePlan::path_of(std::size_t entry) const {
@@ -338,8 +371,10 @@ Status UpdatePlan::check_obstacles() const {
                        " must change, but another file system is mounted there; unmount it",
                        name_.empty() ? ", or exclude it with --except" : "")};
     if (!S_ISDIR(found.status.st_mode)) continue;
-    if (std::error_code failure; fs::is_empty(shown_root_ / path, failure)) continue;
-    if (std::ranges::count(surplus_.tops, path) == 0)
+    if (std::error_code failure; fs::is_empty(shown_root_ / path, failure) ||
+                                 failure == std::errc::no_such_file_or_directory)
+      continue;
+    if (std::ranges::count(surplus_.all, path + "/") == 0)
       return Error{
           ErrorCode::kExists,
           absl::StrCat(
@@ -362,7 +397,7 @@ std::vector<UpdatePlan::Line> UpdatePlan::lines() const {
 }
 
 UpdateCounts UpdatePlan::counts() const {
-  UpdateCounts counts;
+  UpdateCounts counts{.deleted = deleted_};
   for (const Line& line : lines()) {
     counts.added += line.change == Change::kAdd ? 1 : 0;
     counts.replaced += line.change == Change::kReplace ? 1 : 0;
@@ -372,27 +407,25 @@ UpdateCounts UpdatePlan::counts() const {
   return counts;
 }
 
-std::vector<std::string> UpdatePlan::notes() const {
-  std::vector<std::string> notes(surplus_.mounts.size());
-  std::ranges::transform(surplus_.mounts, notes.begin(), [this](const std::string& mount) {
-    return (target_ / mount).string() + " is a mount point, and is not deleted";
-  });
-  return notes;
-}
-
-std::function<Result<OldSource>()> UpdatePlan::older_version(std::uint64_t missing_bytes) const {
-  if (!root_ || missing_bytes < std::max(kMinMissingBytes, layout_.total_bytes / kSearchedShare) ||
+std::function<Result<OldSource>()> UpdatePlan::older_version(std::uint64_t missing_bytes,
+                                                             bool with_kept) const {
+  if (!root_ ||
+      (!with_kept &&
+       missing_bytes < std::max(kMinMissingBytes, layout_.total_bytes / kSearchedShare)) ||
       std::ranges::all_of(entries_, [](const Found& each) { return each.status.st_mode == 0; }))
     return nullptr;
   std::vector<std::string> kept;  // sorted
-  for (std::size_t i = 0; i < entries_.size(); ++i)
+  for (std::size_t i = 0; !with_kept && i < entries_.size(); ++i)
     if (entries_[i].change == Change::kNone || entries_[i].change == Change::kMetadata)
       kept.push_back(manifest_->entries[i].path);
-  return [kept = std::move(kept), target = target_]() -> Result<OldSource> {
-    P2P_ASSIGN(const Listing listing, list_path(target));
+  return [kept = std::move(kept), target = target_,
+          patterns = name_.empty() ? patterns_ : PartPatterns()]() -> Result<OldSource> {
+    P2P_ASSIGN(const Listing listing, list_path(target, {patterns.except}));
+    P2P_ASSIGN(PartFilter filter, PartFilter::parse(patterns));
     auto others = std::make_shared<Manifest>(*listing.manifest);
-    std::erase_if(others->entries,
-                  [&](const Entry& entry) { return std::ranges::binary_search(kept, entry.path); });
+    std::erase_if(others->entries, [&](const Entry& entry) {
+      return std::ranges::binary_search(kept, entry.path) || !filter.selects(entry.path, false);
+    });
     P2P_ASSIGN(auto files, FileSet::open(others, target, FileSet::Mode::kRead));
     return OldSource{others->layout(), std::move(files)};
   };

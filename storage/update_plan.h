@@ -46,8 +46,9 @@ class UpdatePlan {
   Status decide(const ChunkReader& content);
 
   // The files that the update may replace or leave behind, as a source of moved or shifted data.
-  // Null if too little is missing to pay for a search.
-  std::function<Result<OldSource>()> older_version(std::uint64_t missing_bytes) const;
+  // Null if too little is missing to pay for a search. `with_kept` adds the files that stay.
+  std::function<Result<OldSource>()> older_version(std::uint64_t missing_bytes,
+                                                   bool with_kept = false) const;
 
   // The entry must be a file or symlink; lines() has the changes of folders.
   Change change_of(std::size_t entry) const { return entries_[entry].change; }
@@ -60,13 +61,19 @@ class UpdatePlan {
   // Without those that other file systems are mounted on.
   const std::vector<ContentFolder>& folders() const { return folders_; }
   const Surplus& surplus() const { return surplus_; }
+  // Takes from the surplus what has become protected, or holds new files, since make(). Errors: as
+  // there.
+  Status review_surplus();
+  // The caller has deleted the surplus. It still counts, but has no more lines.
+  void on_surplus_deleted() { deleted_ += std::exchange(surplus_.all, {}).size(); }
   // Sorted by path.
   std::vector<Line> lines() const;
   UpdateCounts counts() const;
-  // Warnings for the user.
-  std::vector<std::string> notes() const;
+  // Warnings for the user, to be shown before the download.
+  const std::vector<std::string>& notes() const { return surplus_.notes; }
 
   const Manifest& manifest() const { return *manifest_; }
+  const std::filesystem::path& target() const { return target_; }
   // The target, or the folder of a single file, and the path of an entry beneath it.
   const Fd& root() const { return root_; }
   const std::filesystem::path& shown_root() const { return shown_root_; }
@@ -88,6 +95,7 @@ class UpdatePlan {
   void mark_missing_chunks();
   bool has_bytes(std::size_t entry, std::uint64_t offset, ByteView bytes) const;
   void settle_links();
+  Result<Surplus> search_surplus() const;
   Status check_obstacles() const;
   bool is_mounted_over(std::string_view path) const;
   template <typename Each>
@@ -96,6 +104,7 @@ class UpdatePlan {
   std::shared_ptr<const Manifest> manifest_;
   Layout layout_;
   Placement placement_;
+  PartPatterns patterns_;
   bool restores_ = false;  // the archive's metadata counts
   std::filesystem::path target_, shown_root_;
   std::string name_;  // of a single file
@@ -109,6 +118,7 @@ class UpdatePlan {
   std::vector<ContentFolder> folders_;
   std::vector<Line> folder_lines_;
   Surplus surplus_;
+  std::size_t deleted_ = 0;
   Bitfield hashed_, present_;
   std::unique_ptr<FileSet> files_;
 };

@@ -455,7 +455,10 @@ Result<Walked> walk_paths(const std::vector<fs::path>& paths, const WalkOptions&
   if (!single && options.name.empty() && !walked.root.has_filename())
     return Error{ErrorCode::kUsage,
                  "these paths have no common parent folder to name the content after; pass --name"};
-  P2P_TRY(set_name(walked.manifest, walked.root, options));
+  // A link to a folder, such as `current`, stands for the folder's own name.
+  std::error_code ignored;
+  const bool is_file = single && !fs::is_directory(walked.root, ignored);
+  P2P_TRY(set_name(walked.manifest, is_file ? paths.front() : walked.root, options));
   P2P_ASSIGN(NamePatterns excludes, parse_excludes(options.tree.excludes));
   Walk walk(options, std::move(excludes));
   P2P_TRY(single ? walk.add_root(real.front(), walked.manifest)

@@ -49,17 +49,26 @@ void Cache::look(const EntryRecord& record, std::function<void(Found)> done) {
 }
 
 // A new entry does not wait for pending changes: an image has many small blobs.
+std::function<Status(const std::stop_token&)> Cache::preparer(const ContentId& id,
+                                                              Resume resume) const {
+  return
+      [catalog = catalog_, threads = threads_, id, resume](const std::stop_token& stop) -> Status {
+        // An eviction may wait for an abandoned download, which must then not wait for the
+        // eviction.
+        const Time deadline = net::Loop::now() + kPendingChangesTimeout;
+        for (bool is_done = resume == Resume::kNothing;
+             !is_done && !stop.stop_requested() && net::Loop::now() < deadline;)
+          is_done = threads->finish(std::chrono::milliseconds(20));
+        if (stop.stop_requested()) return Error{ErrorCode::kInterrupted, "interrupted"};
+        return catalog->make_place(id);
+      };
+}
+
 OpenStore Cache::opener(const EntryRecord& record, Resume resume) const {
-  return [catalog = catalog_, threads = threads_, record, resume](
+  return [catalog = catalog_, prepare = preparer(record.content, resume), record, resume](
              const auto& manifest, StoreOptions options) -> Result<std::unique_ptr<Store>> {
-    // An eviction may wait for an abandoned download, which must then not wait for the eviction.
-    const std::stop_token& stop = options.resume_job.stop;
-    const Time deadline = net::Loop::now() + kPendingChangesTimeout;
-    for (bool is_done = resume == Resume::kNothing;
-         !is_done && !stop.stop_requested() && net::Loop::now() < deadline;)
-      is_done = threads->finish(std::chrono::milliseconds(20));
-    if (stop.stop_requested()) return Error{ErrorCode::kInterrupted, "interrupted"};
-    P2P_TRY(catalog->make_place(record.content));
+    P2P_TRY(prepare(options.resume_job.stop));
+    options.keeps_links = true;
     options.trusts_journal = resume == Resume::kTrust;
     if (!record.is_blob()) options.salvage = catalog->damaged_of(record.content);
     return Store::open(manifest, record.content, catalog->data_of(record), options);
@@ -101,8 +110,10 @@ void Cache::save_clock() {
 }
 
 void Cache::reopen(const CacheEntry& entry, std::function<void(Found)> done) {
-  change([record = entry.record, manifest = entry.manifest](const Catalog& catalog) {
-    if (!record.is_blob() && catalog.reopen(record.content, *manifest)) return Status();
+  const bool is_shared = files_.shared_bytes(entry.record.content) > 0;
+  if (entry.record.is_blob()) forget_files(entry);
+  change([record = entry.record, manifest = entry.manifest, is_shared](const Catalog& catalog) {
+    if (!record.is_blob() && catalog.reopen(record.content, *manifest, is_shared)) return Status();
     return catalog.set_aside_damaged(record.content);
   });
   look(entry.record, std::move(done));
@@ -110,6 +121,7 @@ void Cache::reopen(const CacheEntry& entry, std::function<void(Found)> done) {
 
 void Cache::set_aside_damaged(CacheEntry& entry) {
   entry.has_damaged = true;
+  forget_files(entry);
   change([id = entry.record.content](const Catalog& catalog) {
     return catalog.set_aside_damaged(id);
   });
@@ -123,14 +135,14 @@ void Cache::remove_damaged(CacheEntry& entry) {
 }
 
 void Cache::remove_data(const CacheEntry& entry) {
-  const std::uint64_t bytes = disk_bytes(entry);
+  const std::uint64_t bytes = forget_files(entry);
   change([id = entry.record.content](const Catalog& catalog) { return catalog.remove_data(id); });
   empty_removed(bytes);
 }
 
 void Cache::remove(const CacheEntry& entry, OnDone done) {
   const ContentId id = entry.record.content;
-  const std::uint64_t bytes = disk_bytes(entry);
+  const std::uint64_t bytes = forget_files(entry);
   removing_.insert(id);
   change([id](const Catalog& catalog) { return catalog.remove(id); },
          [this, id, done = std::move(done)](const Status& removed) {
@@ -138,6 +150,26 @@ void Cache::remove(const CacheEntry& entry, OnDone done) {
            if (done) done(removed);
          });
   empty_removed(bytes);
+}
+
+void Cache::index(const CacheEntry& entry, FileIds ids) {
+  if (!keeps_records_ || !entry.record.in_store()) return;
+  const auto made = std::make_shared<std::shared_ptr<const FileIndex>>();
+  change(
+      [made, record = entry.record, manifest = entry.manifest,
+       ids = std::move(ids)](const Catalog& catalog) {
+        *made = catalog.update_index(record, *manifest, ids);
+        return Status();
+      },
+      [this, made, id = entry.record.content](const Status&) {
+        if (!is_removing(id)) files_.set(id, *made);
+      });
+}
+
+std::uint64_t Cache::forget_files(const CacheEntry& entry) {
+  const std::uint64_t shared = files_.shared_bytes(entry.record.content);
+  files_.set(entry.record.content, nullptr);
+  return std::max(disk_bytes(entry), shared) - shared;
 }
 
 void Cache::empty_removed(std::uint64_t bytes) {
@@ -163,6 +195,7 @@ void Cache::evict_chunks(CacheEntry& entry, const Bitfield& chunks,
         wait();
         StoreOptions options;
         options.checks_space = false;
+        options.keeps_links = true;
         const auto store = Store::open(manifest, id, path, options);
         const Status evicted = store ? (*store)->evict(chunks) : store.error();
         if (!evicted) net::log_warn("cannot evict chunks: " + evicted.error().message);

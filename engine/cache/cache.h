@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "base/time.h"
+#include "engine/cache/file_ledger.h"
 #include "engine/storage.h"
 #include "net/disk_thread.h"
 #include "net/lifetime.h"
@@ -135,7 +136,13 @@ class Cache : public Storage {
   void evict_chunks(CacheEntry& entry, const Bitfield& chunks,
                     std::function<void()> wait_until_closed);
 
-  // The space that removing the entry frees.
+  // Enters the sealed files in the ledger; see Catalog::update_index().
+  void index(const CacheEntry& entry, FileIds ids);
+  FileLedger& files() { return files_; }
+  // Returns a job that waits for pending changes, and makes the entry's folder.
+  std::function<Status(const std::stop_token&)> preparer(const ContentId& id, Resume resume) const;
+
+  // The space that removing the entry frees, if no other entry shares its files.
   std::uint64_t disk_bytes(const CacheEntry& entry) const;
   std::shared_ptr<const PendingRemovals> pending_removals() const { return removals_; }
   const StoreClock& clock() const { return clock_; }
@@ -143,12 +150,15 @@ class Cache : public Storage {
 
  private:
   void empty_removed(std::uint64_t bytes);
+  // Returns the space that is freed with the data.
+  std::uint64_t forget_files(const CacheEntry& entry);
 
   net::Loop& loop_;
   const std::shared_ptr<const Catalog> catalog_;
   const bool keeps_records_;
   const StoreClock clock_;
   std::multiset<ContentId> removing_;
+  FileLedger files_;
   const std::shared_ptr<PendingRemovals> removals_ = std::make_shared<PendingRemovals>();
   const std::shared_ptr<StoreThreads> threads_ = std::make_shared<StoreThreads>();
   net::Lifetime lifetime_;

@@ -15,8 +15,10 @@
 #include "base/limits.h"
 #include "crypto/digest.h"
 #include "net/log.h"
+#include "os/atomic_file.h"
 #include "os/private_file.h"
 #include "storage/partial_folder.h"
+#include "storage/shared_files.h"
 #include "storage/walk.h"
 
 namespace p2p::engine {
@@ -29,6 +31,7 @@ constexpr const char* kRemoved = "removed";
 constexpr const char* kRecord = "holding";
 constexpr const char* kManifest = "manifest";
 constexpr const char* kFiles = "files";
+constexpr const char* kIndex = "index";
 constexpr const char* kProofs = "proofs";
 constexpr const char* kData = "data";
 constexpr const char* kDamaged = "damaged";
@@ -42,6 +45,11 @@ constexpr std::uint64_t kMaxHashesBytes = 256 * 1024 * 1024;  // a million files
 
 // A record of files is of a content: its key.
 Digest key_of(const ContentId& content) { return *Digest::from_bytes(content.view()); }
+
+// The bytes of a URL may be others after a repair.
+ContentId subject_of_index(const EntryRecord& record) {
+  return record.is_blob() ? record.blob()->manifest.value_or(record.content) : record.content;
+}
 
 // Copies of a content may share its files with the store (hard links): nobody is to change them by
 // mistake. All may read them, so that a link is of use to others than its maker; but only the
@@ -59,9 +67,8 @@ Status make_read_only(const Manifest& manifest, const fs::path& parent, const st
     P2P_ASSIGN(const Fd file, open_beneath(root.get(), path, O_RDONLY, 0, shown));
     // A file with a second name is also a user's copy, and keeps the mode that the user gave it.
     if (struct stat status{}; fstat(file.get(), &status) == 0 && status.st_nlink > 1) continue;
-    const mode_t mode =
-        (entry.kind == p2p::Entry::Kind::kExecutable ? 0555 : 0444) & (is_private[i] ? 0700 : 0777);
-    if (fchmod(file.get(), mode) != 0) return system_error("set the mode of", shown / path, errno);
+    if (fchmod(file.get(), stored_mode(entry, is_private[i])) != 0)
+      return system_error("set the mode of", shown / path, errno);
   }
   return {};
 }
@@ -300,15 +307,34 @@ bool Catalog::is_unchanged(const ContentId& content, const FileSet& files) const
   return then && now && then->stamps == *now;
 }
 
-bool Catalog::is_linked(const ContentId& content, const Manifest& manifest) const {
-  const auto first =
-      std::find_if(manifest.entries.begin(), manifest.entries.end(),
-                   [](const auto& each) { return each.is_file() && each.size_bytes; });
-  if (first == manifest.entries.end()) return false;
-  fs::path path = folder_of(content) / kData;
-  if (manifest.root == Manifest::Root::kFolder) path /= first->path;
-  struct stat status {};
-  return lstat(path.c_str(), &status) == 0 && status.st_nlink > 1;
+std::shared_ptr<const FileIndex> Catalog::load_index(const EntryRecord& record) const {
+  const auto text = read_whole_file(folder_of(record.content) / kIndex, kMaxHashesBytes);
+  auto index =
+      text ? decode_file_index(bytes_of(*text), subject_of_index(record).view()) : text.error();
+  return index ? std::make_shared<const FileIndex>(*std::move(index)) : nullptr;
+}
+
+std::shared_ptr<const FileIndex> Catalog::update_index(const EntryRecord& record,
+                                                       const Manifest& manifest,
+                                                       FileIds ids) const {
+  const auto hashes = load_hashes(record.content);
+  if (!hashes) return nullptr;
+  FileIndex index = index_of_stored(manifest, hashes->stamps);
+  const auto old = load_index(record);
+  if (const StoredBlob* const blob = record.blob();
+      blob != nullptr && blob->kind <= BlobKind::kClosed)
+    ids = std::make_shared<std::vector<FileId>>(1, FileId::of_digest(blob->digest));
+  for (std::size_t i = 0; i < index.size(); ++i)
+    if (ids && ids->size() == index.size())
+      index[i].key = (*ids)[i].key;
+    else if (old && old->size() == index.size())
+      index[i].key = (*old)[i].key;
+  // It only saves downloads, and its checksum reveals the damage of a crash.
+  if (!old || *old != index)
+    (void)write_file_atomically(
+        folder_of(record.content) / kIndex,
+        p2p::text_of(encode_file_index(index, subject_of_index(record).view())), {.sync = false});
+  return std::make_shared<const FileIndex>(std::move(index));
 }
 
 Status Catalog::save_hashes(const ContentId& content, const HashRecord& record) const {
@@ -353,7 +379,7 @@ Status Catalog::remove_data(const ContentId& content) const {
   return move_away(folder_of(content) / kData, content);
 }
 
-Status Catalog::reopen(const ContentId& content, const Manifest& manifest) const {
+Status Catalog::reopen(const ContentId& content, const Manifest& manifest, bool is_shared) const {
   const fs::path path = folder_of(content);
   const Fd folder(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   if (!folder) return system_error("open the folder", path, errno);
@@ -363,6 +389,7 @@ Status Catalog::reopen(const ContentId& content, const Manifest& manifest) const
     const Opened file = try_open_beneath(folder.get(), name, O_RDONLY, 0);
     if (file.error_number == ENOENT) continue;
     if (!file.fd) return open_error(path / name, file.error_number);
+    if (file.status.st_nlink > 1 && is_shared) continue;
     if (file.status.st_nlink > 1) return Error{ErrorCode::kExists, name + " has a hard link"};
     if (fchmod(file.fd.get(), 0644) != 0)
       return system_error("set the mode of", path / name, errno);

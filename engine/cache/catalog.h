@@ -9,6 +9,7 @@
 //     proofs          of a blob: who vouches for its chunks (content/chunk_proofs.h)
 //     files           what its files looked like when they were verified (storage/hash_record.h):
 //                     as long as they look so, nothing is hashed again
+//     index           identifies its files, for sharing them (storage/file_index.h)
 //     damaged         hard-linked data that failed a check; the repair copies its intact chunks
 //     data            the file or folder; while it is fetched, the partial folder beside it
 //   removed/          what is being removed: out of contents/ by one rename, then tree by tree
@@ -25,6 +26,7 @@
 #include "content/manifest.h"
 #include "engine/cache/entry_record.h"
 #include "os/rooted.h"
+#include "storage/file_index.h"
 #include "storage/file_set.h"
 #include "storage/hash_record.h"
 
@@ -100,9 +102,11 @@ class Catalog {
   // As seal(), with what a scan has found.
   Status save_hashes(const ContentId& content, const HashRecord& record) const;
   Result<HashRecord> load_hashes(const ContentId& content) const;
-  // Do its files in the store have other names beside? As far as the first of them says. Copies
-  // that were made by hard links share them.
-  bool is_linked(const ContentId& content, const Manifest& manifest) const;
+  // Null if it is missing or corrupt.
+  std::shared_ptr<const FileIndex> load_index(const EntryRecord& record) const;
+  // Indexes the files as they were sealed. Without `ids`, they keep their keys.
+  std::shared_ptr<const FileIndex> update_index(const EntryRecord& record, const Manifest& manifest,
+                                                FileIds ids) const;
   // The files. Those that do not look as they did are hashed as they are read.
   Result<std::unique_ptr<FileSet>> open_files(const EntryRecord& record,
                                               std::shared_ptr<const Manifest> manifest) const;
@@ -115,8 +119,8 @@ class Catalog {
   // As remove(), of that alone.
   Status remove_damaged(const ContentId& content) const;
   // Turns the data back into an unfinished download, so that a repair needs no second copy. Fails
-  // if a file has a hard link, since that is also a user's copy.
-  Status reopen(const ContentId& content, const Manifest& manifest) const;
+  // if a file has a hard link, which may be a user's copy, unless `is_shared` with other entries.
+  Status reopen(const ContentId& content, const Manifest& manifest, bool is_shared) const;
   // As remove(), of all that is there of its data in the store.
   Status remove_data(const ContentId& content) const;
   Status empty_removed(const OnFreed& on_freed = nullptr) const;

@@ -75,8 +75,10 @@ std::optional<EntryRecord> record_of(const nlohmann::json& json) {
                                 blob->at("kind").get<std::string>());
     if (!digest || kind == std::end(kBlobKinds)) return std::nullopt;
     const std::string manifest = absl::HexStringToBytes(blob->at("manifest").get<std::string>());
-    record.kind = StoredBlob{*digest, static_cast<BlobKind>(kind - std::begin(kBlobKinds)),
-                             ContentId::from_bytes(bytes_of(manifest))};
+    record.kind =
+        StoredBlob{*digest, static_cast<BlobKind>(kind - std::begin(kBlobKinds)),
+                   ContentId::from_bytes(bytes_of(manifest)),
+                   blob->value("edition", std::uint64_t{0}), blob->value("public", false)};
   }
   return record;
 }
@@ -124,7 +126,9 @@ std::string encode_record(const EntryRecord& record) {
   if (const StoredBlob* const blob = record.blob())
     json["blob"] = {{"sha256", blob->digest.hex()},
                     {"kind", kBlobKinds[static_cast<std::size_t>(blob->kind)]},
-                    {"manifest", blob->manifest ? blob->manifest->hex() : ""}};
+                    {"manifest", blob->manifest ? blob->manifest->hex() : ""},
+                    {"edition", blob->edition},
+                    {"public", blob->is_public}};
   return json.dump(2, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
 }
 

@@ -29,6 +29,8 @@ struct StoredBlob {
   Sha256 digest;
   BlobKind kind = BlobKind::kOpen;
   std::optional<ContentId> manifest = std::nullopt;  // the id of its manifest, once it is complete
+  std::uint64_t edition = 0;                         // see BlobSource
+  bool is_public = false;                            // the origin has served it without credentials
 };
 
 // The content of a link, served from a path of this host.

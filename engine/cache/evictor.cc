@@ -37,6 +37,15 @@ bool is_growing(const Transfer& transfer) {
   return entry.record.in_store() ? transfer.step() == Step::kFetching : entry.reserved_bytes > 0;
 }
 
+bool shares_with_request(const Contents& contents, const FileLedger& files, const ContentId& id) {
+  const auto is_requested = [&](const ContentId& other) {
+    return contents.get(other) != nullptr && contents.get(other)->consumers().any();
+  };
+  return std::ranges::any_of(files.groups(), [&](const auto& group) {
+    return group.first.contains(id) && std::ranges::any_of(group.first, is_requested);
+  });
+}
+
 Shortage reserve_shortage(const DiskSpace& disk, const DiskReserve& min_free,
                           std::uint64_t incoming) {
   const std::uint64_t reserve = min_free.bytes_on(disk.total_bytes);
@@ -59,11 +68,21 @@ Evictor::Evictor(net::Loop& loop, Contents& contents, Cache& cache, CacheLimits 
       inbox_(loop) {}
 
 void Evictor::measure(std::uint64_t needed_bytes, std::function<void()> then) {
-  std::map<ContentId, std::shared_ptr<const Manifest>> stored;
-  for (const auto& [id, transfer] : contents_.all())
-    if (const CacheEntry& entry = transfer->entry();
-        entry.record.in_store() && entry.is_complete() && entry.manifest)
-      stored.emplace(id, entry.manifest);
+  // The first file of an entry tells whether a user's copy has hard links to it.
+  std::vector<std::tuple<ContentId, std::filesystem::path, std::size_t>> stored;
+  for (const auto& [id, transfer] : contents_.all()) {
+    const CacheEntry& entry = transfer->entry();
+    if (!entry.record.in_store() || !entry.is_complete() || !entry.manifest) continue;
+    const auto& files = entry.manifest->entries;
+    const auto first = std::ranges::find_if(files, &p2p::Entry::size_bytes);
+    if (first == files.end()) continue;
+    const auto index = cache_.files().index_of(id);
+    const auto number = static_cast<std::size_t>(first - files.begin());
+    const std::filesystem::path data = cache_.data_of(entry.record);
+    stored.emplace_back(
+        id, first->path.empty() ? data : data / first->path,
+        index && number < index->size() ? cache_.files().names_of((*index)[number]) : 1);
+  }
   auto deliver = inbox_.sender<Measurement>([this, then = std::move(then)](const Measurement& now) {
     measured_ = {now.disk, now.freed_bytes};
     for (const auto& [id, transfer] : contents_.all())
@@ -88,8 +107,9 @@ void Evictor::measure(std::uint64_t needed_bytes, std::function<void()> then) {
             reclaim(lack);
             probe();
           }
-        for (const auto& [id, manifest] : stored)
-          if (catalog->is_linked(id, *manifest)) now.linked.insert(id);
+        for (const auto& [id, path, names] : stored)
+          if (struct stat status{}; lstat(path.c_str(), &status) == 0 && status.st_nlink > names)
+            now.linked.insert(id);
         deliver(now);
       },
       [] {});
@@ -104,12 +124,11 @@ std::optional<DiskSpace> Evictor::disk() const {
 
 StoreSpace Evictor::space() const {
   std::uint64_t pinned = 0, usable = 0;
-  for (const auto& [id, transfer] : contents_.all()) {
-    if (transfer->entry().record.is_pinned() && !transfer->is_replica())
-      pinned += transfer->entry().counted_bytes();
+  for (const Kept& each : kept(View::kDisk))
+    if (each.pinned && !contents_.get(each.content)->is_replica())
+      pinned += each.bytes;
     else
-      usable += cache_.disk_bytes(transfer->entry());
-  }
+      usable += each.disk_bytes;
   const std::uint64_t allowed =
       limits_.max_bytes == 0 ? UINT64_MAX : minus(limits_.max_bytes, pinned);
   const auto measured = disk();
@@ -160,6 +179,7 @@ std::vector<Kept> Evictor::kept(View view, const CacheEntry* except) const {
     one.is_blob = entry.record.is_blob();
     all.push_back(one);
   }
+  count_shared_once(all, cache_.files().groups());
   return all;
 }
 
@@ -273,12 +293,15 @@ Error Evictor::no_space(const CacheEntry& entry, std::uint64_t bytes) const {
                                             "the store is limited to ", format_bytes(allowed),
                                             ". Raise the agent's --max-size, or fetch it with "
                                             "--no-agent; a mount fits with --on-demand")};
+  const std::uint64_t shared = cache_.files().shared_bytes(entry.record.content);
   if (allowed > 0 && fixed + bytes > allowed)
-    return {ErrorCode::kLimit,
-            absl::StrCat("no space in the store for ", what, format_bytes(fixed), " of the ",
-                         format_bytes(allowed),
-                         " limit is pinned or in use (including replicas). Unpin or remove "
-                         "contents, or raise the agent's --max-size")};
+    return {
+        ErrorCode::kLimit,
+        absl::StrCat("no space in the store for ", what, format_bytes(fixed), " of the ",
+                     format_bytes(allowed), " limit is pinned or in use (including replicas)",
+                     shared > 0 ? ", besides the " + format_bytes(shared) + " that it shares" : "",
+                     ". Unpin or remove "
+                     "contents, or raise the agent's --max-size")};
   const std::string free = format_bytes(free_bytes().value_or(0));
   if (reclaim_)
     return {ErrorCode::kDiskFull,
@@ -321,7 +344,14 @@ bool Evictor::make_space_for_copy(std::uint64_t device, std::uint64_t bytes) {
   if (!space || space->device != device || bytes > space->total_bytes) return false;
   const auto victims =
       free_space(kept(View::kDisk), {}, {.missing_bytes = bytes, .free_bytes = space->free_bytes});
-  if (!victims) return false;
+  if (!victims) {
+    // The copy may now take hard links instead, but only to files that have no other name.
+    for (const Kept& each : kept(View::kSizes))
+      if (!each.pinned && !each.in_use &&
+          shares_with_request(contents_, cache_.files(), each.content))
+        evict({each.content}, " for a copy on the same disk");
+    return false;
+  }
   evict(*victims, " to free space for a copy on the same disk");
   keep_reserve(bytes);
   return true;
@@ -380,8 +410,13 @@ void Evictor::borrow_older(CacheEntry& entry) {
   std::vector<Version> complete;
   for (const auto& [id, transfer] : contents_.all())
     if (const CacheEntry& other = transfer->entry(); other.record.in_store() && other.is_complete())
-      complete.push_back(version_of(other.record));
+      complete.emplace_back(version_of(other.record)).resembles =
+          other.manifest && !other.record.is_blob() && resembles(*entry.manifest, *other.manifest);
   entry.borrowed = older_versions(version_of(entry.record), std::move(complete));
+}
+
+std::vector<FileSource> Evictor::sources_for(const EntryRecord& record) const {
+  return contents_.sources_for(record);
 }
 
 OlderVersions Evictor::older_versions_of(const CacheEntry& entry) const {

@@ -19,6 +19,7 @@
 #include "net/disk_thread.h"
 #include "net/inbox.h"
 #include "os/disk_space.h"
+#include "storage/shared_files.h"
 
 namespace p2p::engine {
 
@@ -85,10 +86,12 @@ class Evictor {
   void enforce_limits();
   void evict_unused();
 
-  // Guesses older versions of the entry by name. They stay in the cache while space permits.
+  // Guesses older versions of the entry. They stay in the cache while space permits.
   void borrow_older(CacheEntry& entry);
   // Opens these on a worker thread. Null if there are none.
   OlderVersions older_versions_of(const CacheEntry& entry) const;
+  // The entries whose files this one may share.
+  std::vector<FileSource> sources_for(const EntryRecord& record) const;
   std::set<ContentId> borrowed() const;
 
  private:

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "absl/strings/ascii.h"
+#include "content/zeros.h"
 
 namespace p2p::engine {
 namespace {
@@ -21,8 +22,8 @@ std::size_t digits_at(std::string_view name, std::size_t at) {
 
 bool are_alike(const Version& a, const Version& b) {
   const auto [less, more] = std::minmax(a.bytes, b.bytes);
-  return more / kMaxOlderRatio <= less && stem_of(a.name) == stem_of(b.name) &&
-         part_of(a.name) == part_of(b.name);
+  return more / kMaxOlderRatio <= less && (b.resembles || (stem_of(a.name) == stem_of(b.name) &&
+                                                           part_of(a.name) == part_of(b.name)));
 }
 
 }  // namespace
@@ -50,6 +51,22 @@ std::string_view part_of(std::string_view name) {
     if (number > 0) return name.substr(at, kPart.size() + number);
   }
   return {};
+}
+
+bool resembles(const Manifest& wanted, const Manifest& other) {
+  constexpr std::size_t kSamples = 16;
+  std::size_t same_paths = 0;
+  for (std::size_t i = 0; i < kSamples && !wanted.chunk_hashes.empty(); ++i) {
+    const std::size_t chunk = i * wanted.chunk_hashes.size() / kSamples;
+    if (chunk < other.chunk_hashes.size() &&
+        wanted.chunk_hashes[chunk] == other.chunk_hashes[chunk] &&
+        other.chunk_hashes[chunk] != zero_chunk_digest(other.chunk_bytes))
+      return true;
+    const std::string& path = wanted.entries[i * wanted.entries.size() / kSamples].path;
+    if (!path.empty() && std::ranges::binary_search(other.entries, path, {}, &p2p::Entry::path))
+      ++same_paths;
+  }
+  return 2 * same_paths > kSamples;
 }
 
 std::vector<ContentId> older_versions(const Version& wanted, std::vector<Version> complete) {

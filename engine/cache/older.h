@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "base/id.h"
+#include "content/manifest.h"
 
 namespace p2p::engine {
 
@@ -24,6 +25,7 @@ struct Version {
   std::string name;
   std::uint64_t bytes = 0;
   std::int64_t added = 0;  // seconds since 1970
+  bool resembles = false;  // the wanted content, whatever their names
 };
 
 // What the names of all versions of a thing begin with: the letters before the first digit, in
@@ -35,6 +37,9 @@ std::string stem_of(std::string_view name);
 // ".part1" of "thing.part1.rar". Empty where it is a whole. Only equal parts are versions of one
 // another.
 std::string_view part_of(std::string_view name);
+
+// Whether a sample finds an equal chunk, or mostly equal paths.
+bool resembles(const Manifest& wanted, const Manifest& other);
 
 // Among those that are complete; the youngest first.
 std::vector<ContentId> older_versions(const Version& wanted, std::vector<Version> complete);

@@ -62,6 +62,32 @@ struct Balance {
 
 }  // namespace
 
+void count_shared_once(std::vector<Kept>& kept, const SharedBytes& shared) {
+  if (std::ranges::all_of(shared, [](const auto& group) { return group.first.size() < 2; })) return;
+  struct Place {
+    Kept* entry = nullptr;
+    std::size_t turn = SIZE_MAX;  // in the order of eviction
+  };
+  std::map<ContentId, Place> places;
+  for (Kept& one : kept) places[one.content] = {&one, kept.size() + (one.pinned ? 1 : 0)};
+  std::size_t turn = 0;
+  for (const Kept& one : candidates_of(kept)) places[one.content].turn = turn++;
+  std::set<Kept*> forerunners;
+  for (const auto& [holders, bytes] : shared) {
+    const ContentId last = *std::ranges::max_element(
+        holders, {}, [&](const ContentId& id) { return places[id].turn; });
+    for (const ContentId& id : holders) {
+      Kept* const one = places[id].entry;
+      if (id == last || one == nullptr) continue;
+      one->bytes -= std::min(one->bytes, bytes);
+      one->disk_bytes -= std::min(one->disk_bytes, bytes);
+      if (places[last].turn < turn) forerunners.insert(one);
+    }
+  }
+  // An entry that frees nothing is skipped, but these must go before the last one frees anything.
+  for (Kept* const one : forerunners) one->disk_bytes = std::max<std::uint64_t>(one->disk_bytes, 1);
+}
+
 std::vector<ContentId> to_remove(const std::vector<Kept>& kept, const RetentionLimits& limits) {
   Balance balance(kept, {});
   std::vector<ContentId> removed;

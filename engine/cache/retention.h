@@ -3,7 +3,9 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <optional>
+#include <set>
 #include <vector>
 
 #include "base/id.h"
@@ -23,6 +25,12 @@ struct Kept {
   bool is_blob = false;  // its number has a limit of its own
   Time touched = {};     // orders the uses within one second
 };
+
+// The bytes of the files that exactly these entries have.
+using SharedBytes = std::map<std::set<ContentId>, std::uint64_t>;
+// Counts each shared file only for the entry that is evicted last, since only that frees it. An
+// entry that is not in `kept` stays.
+void count_shared_once(std::vector<Kept>& kept, const SharedBytes& shared);
 
 struct RetentionLimits {
   std::uint64_t max_bytes = 0;        // of all contents together; 0: no limit

@@ -37,6 +37,8 @@ Result<std::unique_ptr<BlobFetch>> BlobAttempts::next(Context& context, const Ca
   source.bytes = record.bytes;
   BlobConfig config{listing_of(source), std::make_shared<const Manifest>(std::move(manifest)),
                     record.name};
+  config.ids = ids_of(source);
+  config.claimed = folder;
   config.refused = refused_;
   config.resumes = source.resumes;
   config.awaits_check = source.awaits_check;

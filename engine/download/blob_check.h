@@ -1,4 +1,4 @@
-// BlobCheck: compares a blob's bytes, in order, with the digests of its objects.
+// BlobCheck: compares a blob's bytes, in order, with the digests or checksums of its objects.
 #pragma once
 
 #include <cstddef>
@@ -10,22 +10,26 @@
 
 #include "content/bitfield.h"
 #include "content/chunk_reader.h"
-#include "crypto/git_hash.h"
 #include "crypto/sha256.h"
 #include "net/lifetime.h"
 #include "net/loop.h"
 #include "origin/listing.h"
+#include "origin/s3_checksums.h"
+#include "storage/shared_files.h"
 
 namespace p2p::engine {
 
 class BlobCheck {
  public:
-  // `finds_sha256`: also hashes a single file that has no digest.
-  BlobCheck(std::shared_ptr<const origin::Listing> listing, bool finds_sha256);
+  // `finds_sha256`: also hashes a single file that has no digest. `client` asks S3 for checksums,
+  // and may be null. So may `shared`, whose files were checked when they were first stored.
+  BlobCheck(std::shared_ptr<const origin::Listing> listing, bool finds_sha256,
+            std::shared_ptr<origin::Client> client, std::shared_ptr<const SharedFiles> shared);
 
-  // False if there is nothing to hash.
-  bool needs_bytes() const;
-  void update(ByteView bytes);
+  // Checks the bytes before `end`. After an error of the disk or the origin, it may be called
+  // again.
+  Status advance(const Layout& layout, const ChunkReader& reader, std::uint64_t end,
+                 const std::stop_token& stop);
 
   // These are valid after the last byte. kCorrupt names the first object that differs.
   const Status& outcome() const { return outcome_; }
@@ -33,15 +37,19 @@ class BlobCheck {
   const std::optional<Sha256>& sha256() const { return file_sha256_; }
 
  private:
-  void begin_object();
+  Status begin_object(const std::stop_token& stop);
   void end_object();
 
   const std::shared_ptr<const origin::Listing> listing_;
   const bool finds_sha256_;
+  const std::shared_ptr<origin::Client> client_;
+  const std::shared_ptr<const SharedFiles> shared_;
   std::size_t object_ = 0;
-  std::uint64_t left_ = 0;  // bytes of that object
-  std::optional<Sha256Hasher> sha256_;
-  std::optional<GitHasher> git_hash_;
+  std::uint64_t position_ = 0;
+  std::optional<std::uint64_t> object_end_;  // once the object is begun
+  Checksum expected_;
+  std::optional<ChecksumHasher> hasher_;
+  std::optional<Sha256Hasher> sha256_;  // if it is wanted, and not the expected kind
   std::optional<Sha256> file_sha256_;
   Status outcome_;
 };
@@ -53,6 +61,9 @@ class PrefixHash {
   // `where`: the path that `reader` reads.
   PrefixHash(net::Loop& loop, std::filesystem::path where, Layout layout,
              std::shared_ptr<const ChunkReader> reader, std::shared_ptr<BlobCheck> check);
+
+  PrefixHash(const PrefixHash&) = delete;
+  ~PrefixHash() { stop_.request_stop(); }
 
   // These chunks can be read.
   void advance(const Bitfield& have);
@@ -70,6 +81,7 @@ class PrefixHash {
   ChunkIndex ready_ = 0;          // chunks before it can be read
   bool running_ = false;
   std::function<void(const Status&)> done_;
+  std::stop_source stop_;
   net::Lifetime lifetime_;
 };
 

@@ -21,11 +21,13 @@ BlobFetch::BlobFetch(net::Loop& loop, BlobConfig config, const ContentId& conten
       config_(std::move(config)),
       layout_(config_.manifest->layout()),
       proofs_(std::make_shared<ChunkProofs>(content, layout_.chunk_count(), config_.refused)),
-      check_(std::make_shared<BlobCheck>(config_.listing, config_.awaits_check)),
       shortcut_(random_part(peer::kShortcutJitter)) {}
 
 void BlobFetch::start(node::SwarmSession& session, const std::filesystem::path& target,
-                      const net::ContentIo& io) {
+                      const net::ContentIo& io, std::shared_ptr<const SharedFiles> shared) {
+  check_ = std::make_shared<BlobCheck>(config_.listing, config_.awaits_check,
+                                       has_origin() ? config_.origin->client : nullptr, shared);
+  if (shared && shared->is_exact) reuse_ = io.reuse;
   session_ = &session;
   writer_ = io.writer;
   hash_.emplace(loop_, target, layout_, io.reader, check_);
@@ -123,13 +125,15 @@ void BlobFetch::update_reader() {
   reader_ = std::make_unique<OriginReader>(
       loop_,
       OriginReader::Config{config_.origin, config_.listing, layout_, writer_, proofs_,
-                           session_->bandwidth(), received_bytes_},
+                           session_->bandwidth(), received_bytes_, reuse_},
       std::move(chunks), std::move(handlers));
   reader_->set_urgent(urgent_);
 }
 
 void BlobFetch::on_read(ChunkIndex chunk) {
-  origin_bytes_ += layout_.length_of(chunk);
+  const PartialChunk* const partial = reuse_ ? reuse_->partial_of(chunk) : nullptr;
+  origin_bytes_ +=
+      partial != nullptr ? bytes_of_ranges(partial->missing) : layout_.length_of(chunk);
   failure_.reset();
   session_->on_chunk_read(chunk);
 }
@@ -166,8 +170,16 @@ void BlobFetch::stop() {
   reader_.reset();
 }
 
-void BlobFetch::check(std::function<void(const Status&)> done) {
+FileIds BlobFetch::ids() const {
+  if (!digest_ || !config_.listing->objects.front().git_hash.empty()) return config_.ids;
+  return std::make_shared<std::vector<FileId>>(1, FileId::of_digest(*digest_));
+}
+
+void BlobFetch::check(bool contradicts_shared, std::function<void(const Status&)> done) {
   stop();
+  is_mismatch_ = contradicts_shared;
+  if (is_mismatch_)
+    return done(Error{ErrorCode::kCorrupt, "the download differs from a file that the store has"});
   hash_->finish([this, done = std::move(done)](const Status& read) {
     if (!read) return done(read);
     digest_ = check_->sha256();

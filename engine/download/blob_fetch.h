@@ -27,8 +27,11 @@ struct BlobConfig {
   bool resumes = true;
   // Reads all chunks from the origin at once. The caller must request none from peers.
   bool origin_only = false;
-  // False if check() cannot fail, so that readers need not wait for it.
+  // False if readers need not wait for check(). They fail afterwards if it does.
   bool awaits_check = true;
+  FileIds ids = nullptr;
+  // Without ids: the manifest as a peer has it, whose chunk hashes find the files in the cache.
+  std::shared_ptr<const Manifest> claimed = nullptr;
 };
 
 class BlobFetch {
@@ -36,10 +39,13 @@ class BlobFetch {
   BlobFetch(net::Loop& loop, BlobConfig config, const ContentId& content);
 
   const Manifest& manifest() const { return *config_.manifest; }
+  const std::shared_ptr<const Manifest>& claimed() const { return config_.claimed; }
+  // After check(), that of a single file has its SHA-256.
+  FileIds ids() const;
   const std::shared_ptr<ChunkProofs>& proofs() const { return proofs_; }
   // When the session's swarm has started.
   void start(node::SwarmSession& session, const std::filesystem::path& target,
-             const net::ContentIo& io);
+             const net::ContentIo& io, std::shared_ptr<const SharedFiles> shared);
   // As in SessionHandlers.
   void on_turn(bool reads);
   void on_chunk(ChunkIndex chunk);
@@ -50,7 +56,7 @@ class BlobFetch {
   // Nothing more is read from the origin.
   void stop();
   // All chunks are here: kCorrupt where they are not the file that was wanted.
-  void check(std::function<void(const Status&)> done);
+  void check(bool contradicts_shared, std::function<void(const Status&)> done);
   // What it turned out to be, after check().
   const std::optional<Sha256>& digest() const { return digest_; }
 
@@ -89,7 +95,8 @@ class BlobFetch {
   std::shared_ptr<ChunkWriter> writer_;
   std::optional<peer::OriginFallback> fallback_;  // from start() to stop(), if there is an origin
   std::uint64_t peer_chunks_ = 0;
-  const std::shared_ptr<BlobCheck> check_;
+  std::shared_ptr<BlobCheck> check_;
+  std::shared_ptr<const ReusePlan> reuse_;  // reads the shared files
   std::optional<PrefixHash> hash_;
   std::vector<ChunkIndex> urgent_;
   peer::OriginShortcut shortcut_;

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "content/verified_chunks.h"
+#include "engine/cache/cache.h"
 #include "engine/network.h"
 #include "net/log.h"
 
@@ -37,6 +38,40 @@ Checkpointer::Checkpointer(Context& context, std::filesystem::path where, OpenSt
       on_damage_(std::move(on_damage)),
       on_end_(std::move(on_end)) {}
 
+void Checkpointer::share(CacheEntry& entry, SharingJob job, std::function<void()> done) {
+  auto wait = context_.network.wait_until_closed(job.content);
+  const auto token =
+      std::make_shared<std::shared_ptr<const void>>(context_.network.store_token(job.content));
+  job.prepare = [wait, prepare = context_.cache->preparer(job.content, Resume::kVerify)](
+                    const std::stop_token& stop) {
+    wait();
+    return prepare(stop);
+  };
+  const auto found = std::make_shared<std::shared_ptr<const SharedFiles>>();
+  state_ = State::kSharing;
+  run(
+      net::Loop::Job::kOpen,
+      [found, token, job = std::move(job), stop = stop_opening_.get_token()] {
+        *found = share_files(job, stop);
+        token->reset();
+      },
+      [this, found, &entry, done = std::move(done)] {
+        state_ = State::kNew;
+        shared_ = *found;
+        if (!shared_) return done();
+        std::uint64_t bytes = 0;
+        for (const IndexedFile& file : shared_->index) bytes += file.bytes;
+        entry.partial_bytes = std::max(entry.partial_bytes, bytes);
+        // A repair also keeps the links that it has.
+        const auto index = std::make_shared<FileIndex>(shared_->index);
+        const auto before = context_.cache->files().index_of(entry.record.content);
+        for (std::size_t i = 0; before && i < std::min(before->size(), index->size()); ++i)
+          if ((*index)[i].stamp == 0) (*index)[i] = (*before)[i];
+        context_.cache->files().set(entry.record.content, index);
+        done();
+      });
+}
+
 void Checkpointer::open(const CacheEntry& entry, StoreOptions options,
                         std::function<void()> on_open) {
   // A weak pointer to the store would expire before its destructor has released the lock.
@@ -48,6 +83,7 @@ void Checkpointer::open(const CacheEntry& entry, StoreOptions options,
   const auto opened = std::make_shared<Owner>();
   opened->token = context_.network.store_token(entry.record.content);
   options.resume_job.stop = stop_opening_.get_token();
+  options.shared = shared_;
   wanted_ = options.selected;
   state_ = State::kOpening;
   run(

@@ -1,7 +1,7 @@
 // Checkpointer: the store of one download, and all its jobs on worker threads.
 //
-// The order of calls is open(), checkpoint() any number of times, and commit(). close() may come at
-// any point, and is the last.
+// The order of calls is perhaps share(), then open(), checkpoint() any number of times, and
+// commit(). close() may come at any point, and is the last.
 #pragma once
 
 #include <atomic>
@@ -13,6 +13,7 @@
 #include "engine/storage.h"
 #include "net/events.h"
 #include "net/lifetime.h"
+#include "storage/shared_files.h"
 
 namespace p2p::engine {
 
@@ -22,6 +23,7 @@ class Checkpointer {
  public:
   enum class State {
     kNew,
+    kSharing,  // and then kNew again
     kOpening,
     kOpen,
     kCheckpointing,
@@ -39,6 +41,11 @@ class Checkpointer {
 
   State state() const { return state_; }
   bool is_closed() const { return state_ >= State::kClosing; }
+  // Links the files that other entries of the cache have, and counts them as stored.
+  void share(CacheEntry& entry, SharingJob job, std::function<void()> done);
+  // Null if nothing is shared.
+  const std::shared_ptr<const SharedFiles>& shared() const { return shared_; }
+
   void open(const CacheEntry& entry, StoreOptions options, std::function<void()> on_open);
   // Null until it is open.
   const std::shared_ptr<Store>& store() const { return store_; }
@@ -78,6 +85,7 @@ class Checkpointer {
   State state_ = State::kNew;
   Bytes encoded_manifest_;
   std::shared_ptr<Store> store_;
+  std::shared_ptr<const SharedFiles> shared_;
   const std::shared_ptr<std::atomic<unsigned>> writes_ = std::make_shared<std::atomic<unsigned>>(0);
   Bitfield wanted_, synced_, to_commit_;
   bool is_partial_ = false;

@@ -41,6 +41,15 @@ peer::Priority priority_of(const Consumers& consumers, const Reader::Need& need)
   return is_awaited ? peer::Priority::kNormal : peer::Priority::kBackground;
 }
 
+// The repair of a blob keeps its intact files.
+FileSource damaged_copy(const CacheEntry& entry, const Catalog& catalog, const FileIds& ids) {
+  const auto manifest = std::make_shared<Manifest>(*entry.manifest);
+  manifest->chunk_hashes = entry.proofs->digests();
+  const auto index = std::make_shared<FileIndex>(manifest->entries.size());
+  for (std::size_t i = 0; ids && i < index->size(); ++i) (*index)[i].key = (*ids)[i].key;
+  return {catalog.damaged_of(entry.record.content), manifest, index, true, true, true};
+}
+
 // Empty if it must be fetched.
 Bytes known_manifest(const CacheEntry& entry, const Consumers& consumers, const BlobFetch* blob) {
   if (blob != nullptr) return encode_manifest(blob->manifest());
@@ -161,8 +170,31 @@ void Download::on_manifest(Bytes encoded) {
   };
   if (context_.evictor != nullptr && !older_ && !blob_ && !consumers_.any(is_no_plain_fetch))
     context_.evictor->borrow_older(entry_);
+  if (context_.evictor != nullptr &&
+      (blob_ ? has_unfinished_ && blob_->is_resumable() : !consumers_.any(is_no_plain_fetch)))
+    share_files();
+  if (blob_ && context_.cache && disk_.state() != DiskState::kSharing)
+    context_.cache->remove_damaged(entry_);
   update();
   consumers_.notify_change();
+}
+
+// Before the reservation, which then needs space only for the other files.
+void Download::share_files() {
+  SharingJob job{entry_.record.content, disk_.path(), entry_.manifest,
+                 blob_ ? blob_->ids() : nullptr, context_.evictor->sources_for(entry_.record)};
+  if (blob_ && !job.ids) job.manifest = blob_->claimed();
+  if (blob_ && entry_.has_damaged && entry_.proofs && entry_.manifest->entries.size() > 1)
+    job.sources.insert(job.sources.begin(),
+                       damaged_copy(entry_, *context_.cache->catalog(), job.ids));
+  if (job.sources.empty() || !job.manifest || job.manifest->layout() != meter_.layout() ||
+      job.manifest->entries != entry_.manifest->entries)
+    return;
+  disk_.share(entry_, std::move(job), [this] {
+    if (blob_) context_.cache->remove_damaged(entry_);
+    update();
+    consumers_.notify_change();
+  });
 }
 
 void Download::open_store() {
@@ -180,6 +212,8 @@ void Download::open_store() {
   if (!selected_.all()) options.selected = selected_;
   options.resumes = !blob_ || blob_->is_resumable();
   if (blob_ && options.resumes) options.proofs = blob_->proofs();
+  // In a cache, each edition has an entry of its own.
+  if (blob_ && !context_.cache) options.edition = entry_.record.blob()->edition;
   options.checks_space = context_.evictor == nullptr && has_unfinished_;
   disk_.open(entry_, std::move(options), [this] { on_store_open(); });
 }
@@ -187,9 +221,9 @@ void Download::open_store() {
 void Download::on_store_open() {
   const Store& store = *disk_.store();
   const Bitfield& wanted = disk_.wanted();
-  meter_.on_open(store, wanted);
+  meter_.on_open(store, wanted, disk_.shared().get());
   const FetchProgress found = progress();
-  if (const std::uint64_t resumed = found.bytes_reused - found.bytes_zero;
+  if (const std::uint64_t resumed = found.bytes_reused - found.bytes_zero - found.bytes_older;
       resumed > 0 && store.update() == nullptr && !consumers_.any(&Consumer::is_open))
     net::log_info(absl::StrCat("resuming: ", format_bytes(resumed), " of ",
                                format_bytes(found.bytes_total), " already on disk and verified"));
@@ -225,6 +259,7 @@ void Download::on_store_open() {
 void Download::start_transfer(Bitfield have, std::shared_ptr<const ReusePlan> reuse) {
   node::SwarmSession& session = swarm_->session();
   if (!reuse) entry_.borrowed.clear();
+  if (!reuse && disk_.shared()) reuse = disk_.shared()->plan(*entry_.manifest, disk_.store());
   const auto io =
       std::make_shared<net::ContentIo>(net::ContentIo{entry_.manifest, meter_.layout()});
   io->reuse = std::move(reuse);
@@ -253,7 +288,7 @@ void Download::start_transfer(Bitfield have, std::shared_ptr<const ReusePlan> re
   if (disk_.is_closed()) return;
   phase_ = Phase::kTransfer;
   session.start(io, std::move(have), disk_.wanted());
-  if (blob_) blob_->start(session, disk_.path(), *io);
+  if (blob_) blob_->start(session, disk_.path(), *io, disk_.shared());
   if (repeats_) repeats_->tick(net::Loop::now());
   if (session.swarm().is_done()) finish();
 }
@@ -274,7 +309,7 @@ void Download::on_chunk(ChunkIndex chunk) {
 
 void Download::update() {
   if (was_cancelled_) return;
-  if (phase_ != Phase::kManifest) reservation_.update();
+  if (phase_ != Phase::kManifest && disk_.state() != DiskState::kSharing) reservation_.update();
   const bool is_running = disk_.state() != DiskState::kClosed;
   // Cancelling a fetch stops its download, also for the HTTP clients that read along.
   if (has_unfinished_ && is_running && !consumers_.any(std::not_fn(&Consumer::is_guest)))
@@ -417,7 +452,8 @@ void Download::report_progress() {
       own.bytes_older = std::min(own.bytes_older, own.bytes_reused);
     }
     // A request that an ended download satisfies has fetched nothing.
-    if (!disk_.is_closed() || consumer->is_open()) consumer->report(std::move(own));
+    if (!disk_.is_closed() || consumer->is_open() || consumer->request.target)
+      consumer->report(std::move(own));
   }
 }
 
@@ -494,7 +530,7 @@ void Download::finish() {
     disk_.commit(session.swarm().have());
   };
   if (!blob_ || disk_.leaves_partial(swarm_->session().swarm().have())) return commit();
-  blob_->check([this, commit](const Status& checked) {
+  blob_->check(disk_.store()->contradicts_shared(), [this, commit](const Status& checked) {
     if (disk_.is_closed()) return;
     if (!checked) return end(checked);
     // The repair of a URL without a digest may bring another file than its readers have seen.

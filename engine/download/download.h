@@ -69,6 +69,7 @@ class Download {
  private:
   node::SessionHandlers session_handlers();
   void on_manifest(Bytes encoded);
+  void share_files();
   void open_store();
   void on_store_open();
   void start_transfer(Bitfield have, std::shared_ptr<const ReusePlan> reuse);

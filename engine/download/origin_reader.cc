@@ -13,6 +13,7 @@
 #include "net/log.h"
 #include "origin/read_file.h"
 #include "origin/retry.h"
+#include "origin/s3_checksums.h"
 #include "peer/origin_ranges.h"
 #include "peer/origin_window.h"
 
@@ -59,6 +60,8 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
         ranges(config.layout, sizes_of(*config.listing)),
         window(throttle.limit() > 0 ? 1 : config.listing->first_connections, net::Loop::now()),
         has_ranges(config.listing->has_ranges) {
+    if (config.reuse)
+      for (const PartialChunk& partial : config.reuse->partial()) ranges.set_partial(partial);
     // Without a version to hold them to, two responses might be of different files.
     const auto lacks_version = [](const origin::Object& each) {
       return each.bytes() > 0 && each.state.lacks_digest && each.state.etag.empty();
@@ -125,7 +128,7 @@ class OriginReader::Connection {
   Status on_bytes(ByteView bytes);
   bool await_slice();
   Status end_slice();
-  Status store(ChunkIndex chunk, ByteView bytes);
+  Status store(ChunkIndex chunk, MutableBytes bytes);
   Status cut(Cut why) {
     cut_ = why;
     return Error{ErrorCode::kInterrupted, "interrupted"};
@@ -237,6 +240,8 @@ Status OriginReader::Connection::read_range() {
 }
 
 Status OriginReader::Connection::on_answer(const origin::Answer& answer) {
+  if (const auto& checksums = config_.listing->checksums; checksums && !object().has_digest())
+    P2P_TRY(checksums->on_response(object(), answer));
   const std::lock_guard lock(job_->mutex);
   job_->window.on_response(net::Loop::now() - requested_);
   if (!answer.redirected_to.empty() && job_->keeps_redirects && !is_redirected_ &&
@@ -330,12 +335,14 @@ Status OriginReader::Connection::end_slice() {
   if (buffer_ == nullptr || !job_->ranges.deliver(chunk, position_ - first)) return {};
   const auto whole = job_->buffers.extract(chunk);
   lock.unlock();
-  Status stored = store(chunk, ByteView(whole.mapped().get(), config_.layout.length_of(chunk)));
+  Status stored = store(chunk, MutableBytes(whole.mapped().get(), config_.layout.length_of(chunk)));
   if (!stored) cut_ = Cut::kStoreFailed;
   return stored;
 }
 
-Status OriginReader::Connection::store(ChunkIndex chunk, ByteView bytes) {
+Status OriginReader::Connection::store(ChunkIndex chunk, MutableBytes bytes) {
+  if (config_.reuse && config_.reuse->partial_of(chunk) != nullptr)
+    P2P_TRY(config_.reuse->fill(chunk, bytes));
   // If a peer has just sent other bytes for this chunk, the final check decides.
   if (stop_.stop_requested() || !config_.proofs->vouch(chunk, chunk_digest(bytes))) return {};
   P2P_TRY(config_.writer->write_chunk(chunk, bytes));

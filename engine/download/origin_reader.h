@@ -18,6 +18,7 @@
 #include "net/disk_thread.h"
 #include "net/loop.h"
 #include "origin/listing.h"
+#include "storage/reuse_plan.h"
 
 namespace p2p::engine {
 
@@ -43,6 +44,7 @@ class OriginReader {
     std::shared_ptr<ChunkProofs> proofs;
     std::shared_ptr<net::Bandwidth> bandwidth;                   // whose download limits apply
     std::shared_ptr<std::atomic<std::uint64_t>> received_bytes;  // counts bytes as they arrive
+    std::shared_ptr<const ReusePlan> reuse = nullptr;  // of a partial chunk, only the rest is read
   };
   struct Handlers {
     std::function<void(ChunkIndex)> on_chunk;  // it is on disk

@@ -12,18 +12,20 @@ void ProgressMeter::on_manifest(const Manifest& manifest) {
   fixed_.bytes_total = layout_.total_bytes;
 }
 
-void ProgressMeter::on_open(const Store& store, const Bitfield& wanted) {
+void ProgressMeter::on_open(const Store& store, const Bitfield& wanted, const SharedFiles* shared) {
   if (wanted.size() > 0) fixed_.bytes_total = bytes_of_chunks(layout_, wanted);
   if (const Part* const part = store.part()) fixed_.part = {part->entries, entries_, part->bytes};
   const Bitfield& have = store.resumed();
   for (ChunkIndex i = have.next_set(0); i < have.size(); i = have.next_set(i + 1))
-    (wanted.size() > 0 && !wanted.test(i) ? unwanted_bytes_
-     : store.zeros().test(i)              ? fixed_.bytes_zero
-                                          : fixed_.bytes_reused) += layout_.length_of(i);
+    (wanted.size() > 0 && !wanted.test(i)                 ? unwanted_bytes_
+     : store.zeros().test(i)                              ? fixed_.bytes_zero
+     : shared != nullptr && shared->hashes[i] != Digest() ? fixed_.bytes_older
+                                                          : fixed_.bytes_reused) +=
+        layout_.length_of(i);
 }
 
 void ProgressMeter::on_transfer(std::uint64_t older_bytes, Time now) {
-  fixed_.bytes_older = older_bytes;
+  fixed_.bytes_older += older_bytes;
   transfer_started_ = now;
 }
 

@@ -5,6 +5,7 @@
 #include "engine/download/rate_history.h"
 #include "engine/fetch_progress.h"
 #include "node/swarm/swarm_session.h"
+#include "storage/shared_files.h"
 #include "storage/store.h"
 
 namespace p2p::engine {
@@ -15,7 +16,7 @@ class ProgressMeter {
 
   void on_manifest(const Manifest& manifest);
   // `wanted` has size 0 if all chunks are.
-  void on_open(const Store& store, const Bitfield& wanted);
+  void on_open(const Store& store, const Bitfield& wanted, const SharedFiles* shared);
   // `older_bytes` were copied from older versions.
   void on_transfer(std::uint64_t older_bytes, Time now);
   void on_received(std::uint64_t total_bytes, Time now) { rates_.on_total(total_bytes, now); }

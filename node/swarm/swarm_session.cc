@@ -453,7 +453,8 @@ void SwarmSession::on_early(net::ConnectionId id, Neighbour& neighbour,
 void SwarmSession::on_join(net::ConnectionId id, Neighbour& neighbour, const peer::Join& join) {
   if (neighbour.joined) return say_bye(id, {peer::ByeReason::kViolation, "duplicate Join message"});
   if (join.version != peer::kProtocolVersion) return say_bye(id, other_version_bye());
-  if (join.swarm != id_under(neighbour.opened.psk))
+  if (join.swarm != id_under(neighbour.opened.psk) ||
+      (join.edition != 0 && config_.edition != 0 && join.edition != config_.edition))
     return say_bye(id, {peer::ByeReason::kNotServed, ""});
   if (!neighbour.dialled) send(id, our_join(neighbour.opened));
   std::optional<Endpoint> listens = neighbour.dialled;

@@ -36,6 +36,7 @@ struct SessionConfig {
   // Of a blob: can this host read it from its origin? Nothing for all other contents.
   std::optional<bool> may_read_origin = std::nullopt;
   std::string shown_name = {};  // of a blob, to those who may know names
+  std::uint64_t edition = 0;    // see peer::Join
 };
 
 // A neighbour that lacks some of the content.
@@ -207,8 +208,12 @@ class SwarmSession {
   };
 
   peer::Join our_join(const net::Opened& to) const {
-    return {peer::kProtocolVersion, id_under(to.psk), config_.listen_port, config_.book.zone,
-            to.outbound && to.abilities.has(Ability::kSites) && book_.is_local(to.remote)};
+    return {peer::kProtocolVersion,
+            id_under(to.psk),
+            config_.listen_port,
+            config_.book.zone,
+            to.outbound && to.abilities.has(Ability::kSites) && book_.is_local(to.remote),
+            config_.edition};
   }
   void on_join(net::ConnectionId id, Neighbour& neighbour, const peer::Join& join);
   void on_bye(net::ConnectionId id, Neighbour& neighbour, const peer::Bye& bye);

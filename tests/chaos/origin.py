@@ -73,12 +73,13 @@ class Origin:
     def current(self, item):
         return self.versions[item][-1]
 
-    def replace(self, item):
-        """Publishes a new version of the same length."""
+    def replace(self, item, tree=None):
+        """Publishes `tree`, or a new version of the same length."""
         number = len(self.versions[item])
-        data = program(f"{item[:12]} {number}") if item in TREES else noise(f"{item} {number} {self._forged}")
+        data = tree or (program(f"{item[:12]} {number}") if item in TREES else noise(f"{item} {number} {self._forged}"))
         self.versions[item].append(data)
         if item == "bucket":
+            self.s3.times |= {f"data/{name}": 1e9 + number for name, each in data.items() if self.s3.files.get(f"data/{name}") != each}
             self.s3.files = {f"data/{name}": each for name, each in data.items()}
         elif item in REPOSITORIES:
             self.hubs[item].push(data)

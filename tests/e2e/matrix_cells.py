@@ -57,7 +57,6 @@ class Cell(typing.NamedTuple):
         rules = (
             (self.is_url and self.part, USAGE, f"--(only|except).*{ABOUT_URL}"),
             (self.is_url and self.older, USAGE, f"(?=.*--from).*{ABOUT_URL}"),
-            (self.is_url and self.output == "detached", USAGE, f"(?=.*--detach).*{ABOUT_URL}"),
             (self.is_url and self.extra == "ondemand", USAGE, f"(?=.*--on-demand).*{ABOUT_URL}"),
             (self.older and self.output == "detached", USAGE, "(?=.*--detach).*--from"),
             (self.extra == "target", USAGE, "(?=.*--(store-only|detach)).*-o "),

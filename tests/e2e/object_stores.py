@@ -1,12 +1,14 @@
 """Mocks of S3, which checks signatures, and of a model hub."""
 
 import contextlib
+import email.utils
 import hashlib
 import hmac
 import http.server
 import json
 import re
 import threading
+import time
 from urllib.parse import parse_qsl, quote, quote_plus, unquote
 from xml.sax.saxutils import escape
 
@@ -19,6 +21,8 @@ BLOCK = 16384
 class Handler(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
+
+    stated = {}  # further headers of a file
 
     def handle(self):
         with contextlib.suppress(OSError):
@@ -33,8 +37,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
     do_HEAD = do_POST = do_GET
 
     def begin(self, status, length, headers):
-        self.send_response(status)
-        for name, value in {"Content-Length": length, **headers}.items():
+        self.send_response_only(status)
+        for name, value in {"Date": self.date_time_string(), "Content-Length": length, **headers}.items():
             self.send_header(name, value)
         self.end_headers()
 
@@ -44,7 +48,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             self.wfile.write(text.encode())
 
     def reply_file(self, data):
-        headers = {"ETag": etag_of(data), "Accept-Ranges": "bytes"}
+        headers = {"ETag": etag_of(data), "Accept-Ranges": "bytes", **self.stated}
         if self.headers.get("If-Match", headers["ETag"]) != headers["ETag"]:
             return self.reply(412)
         first, end, wanted = 0, len(data), re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))
@@ -117,6 +121,8 @@ class S3(Mock):
         self.denied = {}  # by key id, or None for anonymous callers: the objects that it may HEAD, but not GET
         self.expired = set()
         self.is_public = False
+        self.times, self.part_sizes = {}, {}  # by key
+        self.headers_of = lambda key: {}  # an ETag there is listed too
 
     @staticmethod
     def secret_of(key_id):
@@ -135,6 +141,13 @@ class S3(Mock):
             return request.reply(200, self._page(request.query))
         if key not in self.files:
             return request.reply(404, "<Error><Code>NoSuchKey</Code></Error>")
+        if "partNumber" in request.query:
+            *before, size = self.part_sizes[key][:int(request.query["partNumber"])]
+            return request.begin(206, size, {"Content-Range": f"bytes {sum(before)}-{sum(before) + size - 1}/{len(self.files[key])}"})
+        has_checksum = request.headers["x-amz-checksum-mode"] == "ENABLED" and "Range" not in request.headers
+        request.stated = {name: value for name, value in self.headers_of(key).items() if has_checksum or "checksum" not in name}
+        if key in self.times:
+            request.stated["Last-Modified"] = email.utils.formatdate(self.times[key], usegmt=True)
         request.reply_file(self.files[key])
 
     def _refusal(self, request, key):
@@ -164,11 +177,15 @@ class S3(Mock):
             code = hmac.digest(code, part.encode(), "sha256")
         return code.hex()
 
+    def _version(self, key):
+        modified = time.strftime("<LastModified>%FT%T.000Z</LastModified>", time.gmtime(self.times[key])) if key in self.times else ""
+        return f"<ETag>{escape(self.headers_of(key).get('ETag') or etag_of(self.files[key]))}</ETag>{modified}"
+
     def _page(self, query):
         keys = sorted(key for key in self.files if key.startswith(query["prefix"]))
         first = int(query.get("continuation-token", "+/=0")[3:])
         contents = "".join(f"<Contents><Key>{quote_plus(key, safe='/')}</Key><Size>{len(self.files[key])}</Size>"
-                           f"<ETag>{escape(etag_of(self.files[key]))}</ETag></Contents>" for key in keys[first:first + PAGE])
+                           f"{self._version(key)}</Contents>" for key in keys[first:first + PAGE])
         more = f"<IsTruncated>true</IsTruncated><NextContinuationToken>+/={first + PAGE}</NextContinuationToken>"
         return f"<ListBucketResult>{contents}{more if keys[first + PAGE:] else ''}<EncodingType>url</EncodingType></ListBucketResult>"
 
@@ -197,7 +214,7 @@ class Hub(Mock):
 
     def respond(self, request):
         api, files = "/api/models/org/model/", f"/org/model/resolve/{self.commit}/"
-        if request.decoded in (f"{api}revision/main", f"{api}revision/{self.commit}"):
+        if request.decoded in (api[:-1], f"{api}revision/main", f"{api}revision/{self.commit}"):
             return request.reply(200, json.dumps({"id": "org/model", "sha": self.commit, "private": False, "gated": bool(self.token) and "auto"}))
         if request.decoded == f"{api}tree/{self.commit}":
             end = int(request.query.get("cursor", 0)) + PAGE
@@ -211,8 +228,11 @@ class Hub(Mock):
             return request.reply(404, headers={"X-Error-Code": "EntryNotFound"})
         if self.token and request.headers["Authorization"] != f"Bearer {self.token}":
             return request.reply(401, headers={"X-Error-Code": "GatedRepo"})
+        request.stated = {"X-Repo-Commit": self.commit}
         if path.endswith(".bin"):
-            return request.reply(302, headers={"Location": f"{self.storage.url}/{quote(path)}?Signature=1"})
+            lfs = next(entry["lfs"] for entry in self.entries if entry["path"] == path)
+            request.stated |= {"X-Linked-Etag": f'"{lfs["oid"]}"', "X-Linked-Size": lfs["size"]}
+            return request.reply(302, headers={**request.stated, "Location": f"{self.storage.url}/{quote(path)}?Signature=1"})
         request.reply_file(self.files[path])
 
     def close(self):

@@ -7,6 +7,7 @@ p2p_test(engine
   engine_random_test.cc
   entry_record_test.cc
   fetch_wait_test.cc
+  file_ledger_test.cc
   local_engine_test.cc
   older_test.cc
   rate_history_test.cc

@@ -282,7 +282,8 @@ TEST_CASE("elements that a later version puts behind those of a message are pass
     bytes.insert(bytes.end(), value.begin(), value.end());
     return bytes;
   };
-  for (const Message& message : one_of_each()) {
+  for (Message message : one_of_each()) {
+    if (auto* join = std::get_if<Join>(&message)) join->edition = UINT64_MAX;  // its last element
     Bytes longer = encode(message);
     for (const Bytes& value : wrong) CHECK(refused(added(longer, value)));
     for (const Bytes& value : values) {

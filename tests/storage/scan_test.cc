@@ -86,7 +86,7 @@ TEST_CASE("the same source gives the same manifest, whatever the order on disk a
   }
 }
 
-TEST_CASE("a file becomes one entry with its name, a link given is what it points to") {
+TEST_CASE("a file becomes one entry with its name, or that of the link that was given") {
   const TempFolder temp;
   write_file(temp / "file", random_text(100'000, 1), true);
   fs::create_symlink("file", temp / "link");
@@ -95,7 +95,9 @@ TEST_CASE("a file becomes one entry with its name, a link given is what it point
   CHECK(manifest.name == "file");
   CHECK(manifest.entries.front().kind == Entry::Kind::kExecutable);
   CHECK(manifest.chunk_hashes.size() == 2);
-  CHECK(scanned(temp / "link") == manifest);
+  Manifest linked = manifest;
+  linked.name = "link";
+  CHECK(scanned(temp / "link") == linked);
 }
 
 TEST_CASE("empty files and folders become contents without chunks") {

@@ -10,7 +10,7 @@ import shutil
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 import network
 from comparison import Figures
@@ -51,18 +51,20 @@ class Load:
         return f"{self.hosts} host(s), {self.objects} object(s), {self.mib:g} MiB, links of {self.mbit:g} Mbit/s{cap}"
 
 
-def find_tools(folder: pathlib.Path) -> dict[str, str]:
-    """Paths of minio and s5cmd. Installs them into `folder` if they are neither there nor in PATH."""
+def find_tools(folder: pathlib.Path, more: Mapping[str, str] = {}) -> dict[str, str]:
+    """Paths of minio, s5cmd, and `more` programs, which map to their packages. Installs them into `folder` if they are neither there nor in PATH."""
+    packages = {"minio": "minio-server", "s5cmd": "s5cmd", **more}
+
     def found() -> dict[str, str]:
         search = os.pathsep.join([str(folder.resolve() / "bin"), os.environ.get("PATH", os.defpath)])
-        return {name: path for name in ("minio", "s5cmd") if (path := shutil.which(name, path=search))}
+        return {name: path for name in packages if (path := shutil.which(name, path=search))}
 
-    if len(found()) < 2 and shutil.which("micromamba"):
-        print(f"installing minio-server and s5cmd from conda-forge into {folder}", file=sys.stderr)
+    if len(found()) < len(packages) and shutil.which("micromamba"):
+        print(f"installing {', '.join(packages)} from conda-forge into {folder}", file=sys.stderr)
         action = "install" if (folder / "conda-meta").is_dir() else "create"
-        network.run("micromamba", action, "-y", "-q", "-p", str(folder.resolve()), "-c", "conda-forge", "minio-server", "s5cmd")
-    if len(found()) < 2:
-        raise network.CannotRun("it needs minio and s5cmd in PATH, or micromamba to install them")
+        network.run("micromamba", action, "-y", "-q", "-p", str(folder.resolve()), "-c", "conda-forge", *packages.values())
+    if len(found()) < len(packages):
+        raise network.CannotRun(f"it needs {', '.join(packages)} in PATH, or micromamba to install them")
     return found()
 
 

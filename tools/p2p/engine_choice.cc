@@ -196,7 +196,7 @@ Result<FoundManifest> fetch_manifest(Job job, const NetworkOptions& options) {
       P2P_ASSIGN(engine, start_observer(loop, options, job.members()));
     }
     const Status ended = run_request(loop, *engine, job.request, [&](auto& handle, auto& end) {
-      found = {handle.manifest(), handle.swarm()};
+      found = {handle.manifest(), handle.swarm(), handle.content()};
       end({});
     });
     if (ended) return found;

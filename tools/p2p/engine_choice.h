@@ -49,6 +49,7 @@ Result<std::unique_ptr<engine::LocalEngine>> start_observer(net::Loop& loop,
 struct FoundManifest {
   std::shared_ptr<const Manifest> manifest;
   std::optional<SwarmId> swarm;
+  ContentId content = {};
 };
 // Blocks until it is found, or until Ctrl-C.
 Result<FoundManifest> fetch_manifest(Job job, const NetworkOptions& options);

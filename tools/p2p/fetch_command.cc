@@ -19,6 +19,7 @@
 #include "origin/url.h"
 #include "storage/place.h"
 #include "storage/seed_state.h"
+#include "storage/url_copy.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/fetch_progress.h"
@@ -112,6 +113,14 @@ void keep_manifest(const engine::Handle& handle) {
     (void)cache->save_manifest(handle.content(), encode_manifest(*handle.manifest()));
 }
 
+// The engine may have fetched a content of the changed objects only.
+void count_unchanged(const Placement& placement, engine::FetchProgress& done) {
+  if (!placement.url_copy || !placement.url_copy->objects().manifest) return;
+  const std::uint64_t total = placement.url_copy->objects().manifest->layout().total_bytes;
+  done.bytes_reused += total - done.bytes_total;
+  done.bytes_verified = done.bytes_total = total;
+}
+
 // Shows a fetch, and ends when its output is complete.
 class FetchRun {
  public:
@@ -194,6 +203,7 @@ class FetchRun {
       return end({});
     }
     line_.wipe();
+    if (job_.request.target) count_unchanged(job_.request.target->placement, done);
     if (options_.json) {
       nlohmann::json json = to_json("done", done);
       json["peers"] = done.peers_met;
@@ -273,6 +283,8 @@ Status check_target_flags(const FetchOptions& options, bool has_target) {
         std::pair(placement.rehashes, "--rehash")})
     if (is_given && !placement.updates)
       return Error{ErrorCode::kUsage, absl::StrCat(flag, " needs --update")};
+  if (placement.max_deletes != UINT64_MAX && !placement.deletes)
+    return Error{ErrorCode::kUsage, "--max-delete needs --delete"};
   if (placement.updates && origin_of("--overwrite") == "--overwrite")
     return Error{ErrorCode::kUsage,
                  "--update and --overwrite cannot be combined: --update replaces changed files, "
@@ -318,6 +330,7 @@ Result<int> fetch(const FetchOptions& options) {
   P2P_ASSIGN(Job job, plan_job(options.source, request, options, use));
   if (request.target && !job.agent) warn_of_no_effect("--copy", "without an agent");
   if (options.placement.updates) job.request.known_manifest = kept_manifest(job.request.source);
+  track_objects(job.request);
   if (options.dry_run) {
     P2P_TRY(preview_update(std::move(job), options, options.json));
     return kOk;
@@ -400,6 +413,13 @@ void add_fetch(CommandSpec& app, Run& run) {
   command
       ->add_flag("--delete", options->placement.deletes,
                  "With --update: delete files that are not in the content")
+      ->group(FlagGroup::kUpdate);
+  command
+      ->add_option(
+          "--max-delete", options->placement.max_deletes,
+          "With --delete: fail, and change nothing, if more files and folders would be deleted")
+      ->type_name("N")
+      ->range(0, UINT32_MAX)
       ->group(FlagGroup::kUpdate);
   command->add_flag("--dry-run", options->dry_run, "With --update: only list what would change")
       ->group(FlagGroup::kUpdate);

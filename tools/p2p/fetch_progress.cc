@@ -106,7 +106,10 @@ std::string update_text(const UpdateCounts& counts) {
 
 std::string done_text(const engine::FetchProgress& progress) {
   const std::uint64_t came = progress.bytes_fetched + progress.bytes_origin;
-  if (progress.updated == UpdateCounts()) return progress.path.string() + " is up to date";
+  if (progress.updated == UpdateCounts())
+    return absl::StrCat(
+        progress.path.string(), " is up to date",
+        progress.bytes_origin == 0 ? "" : "; downloaded " + format_bytes(came) + " to compare");
   if (progress.updated)
     return absl::StrCat("updated ", progress.path.string(), " in ",
                         format_duration(progress.elapsed), ": ", update_text(*progress.updated),

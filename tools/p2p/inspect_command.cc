@@ -13,7 +13,6 @@
 #include "content/pasted_link.h"
 #include "content/peer_secret.h"
 #include "crypto/digest.h"
-#include "engine/unmatched_patterns.h"
 #include "net/log.h"
 #include "net/terminal_text.h"
 #include "origin/url.h"
@@ -212,6 +211,11 @@ Result<int> inspect_link(const InspectOptions& options) {
   warn_of_no_effect("--chunk-size", "on a link");
   warn_of_unused_tree_flags("on a link");
   P2P_ASSIGN(const Subject subject, subject_of(options));
+  if (is_listed_url(options.subject)) {
+    P2P_ASSIGN(const FoundManifest listed, fetch_manifest(subject.job, options));
+    P2P_TRY(print_manifest(*listed.manifest, listed.content, options));
+    return kOk;
+  }
   const Link& link = subject.link;
   if (!options.json) {
     for (const HostPort& tracker : link.trackers)
@@ -252,8 +256,9 @@ void add_inspect(CommandSpec& app, Run& run) {
   CommandSpec* command =
       app.add_subcommand("inspect", "Show what a link contains, or the id that a path would get");
   command
-      ->add_option("LINK-OR-PATH", options->subject,
-                   "A link, a file, a folder, or a name or id from `p2p list`")
+      ->add_option(
+          "LINK-OR-PATH", options->subject,
+          "A link, an s3:// or hf:// URL, a file, a folder, or a name or id from `p2p list`")
       ->required();
   add_flag_option(*command, "--chunk-size", options->chunk_size,
                   "For a path: the chunk size, as in `p2p seed`")

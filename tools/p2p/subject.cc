@@ -6,8 +6,12 @@
 
 namespace p2p::cli {
 
+bool is_listed_url(const std::string& text) {
+  return origin::is_url(text) && origin::scheme_of(text) != origin::Scheme::kWeb;
+}
+
 Result<Subject> subject_of(const SubjectOptions& options) {
-  if (origin::is_url(options.subject))
+  if (origin::is_url(options.subject) && !is_listed_url(options.subject))
     return Error{ErrorCode::kMalformed,
                  "not a p2p link: a file at a URL has no manifest; `p2p fetch --sha256` checks it"};
   engine::Request request;
@@ -15,6 +19,7 @@ Result<Subject> subject_of(const SubjectOptions& options) {
   request.timeout = from_seconds(options.timeout_seconds);
   P2P_ASSIGN(Job job,
              plan_job({options.subject}, std::move(request), options, AgentUse::kIfCompatible));
+  if (is_listed_url(options.subject)) return Subject{{}, std::move(job)};
   const auto* const given = std::get_if<Link>(&job.request.source);
   P2P_ASSIGN(Link link, given != nullptr ? Result<Link>(*given)
                                          : link_or_content(options.subject, options.agent));

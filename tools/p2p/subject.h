@@ -18,6 +18,10 @@ struct Subject {
   Job job;  // for fetch_manifest()
 };
 
+// S3 and hubs list their files, so their URLs have a manifest too.
+bool is_listed_url(const std::string& text);
+
+// The link is empty for such a URL.
 Result<Subject> subject_of(const SubjectOptions& options);
 
 }  // namespace p2p::cli

@@ -89,18 +89,29 @@ void warn_of_new_subfolder(const engine::Target& target, const Manifest& manifes
                                " itself, pass its name to -o without a trailing '/' or '.'"));
 }
 
-Status preview_update(Job job, const NetworkOptions& options, bool as_json) {
+Result<std::shared_ptr<UpdatePlan>> plan_update(Job job, const NetworkOptions& options) {
   const engine::Target target = *std::exchange(job.request.target, std::nullopt);
   job.request.older = nullptr;
   job.request.pin = false;
   P2P_ASSIGN(const auto manifest, manifest_for_preview(job, options));
   const std::filesystem::path path = intended_place(target.output, *manifest);
+  P2P_TRY(check_unambiguous(target.output, *manifest, target.placement));
   warn_of_new_subfolder(target, *manifest);
   StoreOptions how;
   how.placement = target.placement;
+  how.placement.max_deletes = UINT64_MAX;
   if (!job.request.is_content_selected()) how.part = job.request.part;
   P2P_ASSIGN(const std::shared_ptr<UpdatePlan> plan, UpdatePlan::make(manifest, path, how));
   if (!plan->undecided_chunks().none()) P2P_TRY(decide_by_reading(plan, std::move(job), options));
+  return plan;
+}
+
+Status preview_update(Job job, const NetworkOptions& options, bool as_json) {
+  const std::uint64_t max_deletes = job.request.target->placement.max_deletes;
+  P2P_ASSIGN(const auto plan, plan_update(std::move(job), options));
+  const std::filesystem::path& path = plan->target();
+  if (plan->surplus().all.size() > max_deletes)
+    net::log_warn("the update would fail, since it deletes more than --max-delete allows");
   for (const std::string& note : plan->notes()) net::log_warn(note);
   for (const UpdatePlan::Line& line : plan->lines()) print_change(line, as_json);
   const UpdateCounts counts = plan->counts();

@@ -1,6 +1,7 @@
 // p2p fetch --update --dry-run: lists what an update would change.
 #pragma once
 
+#include "storage/update_plan.h"
 #include "tools/p2p/engine_choice.h"
 
 namespace p2p::cli {
@@ -10,6 +11,8 @@ void warn_of_new_subfolder(const engine::Target& target, const Manifest& manifes
 
 // Writes nothing at the target. Fetches the chunks that tell a changed file from its unchanged
 // neighbours. Blocks.
+Result<std::shared_ptr<UpdatePlan>> plan_update(Job job, const NetworkOptions& options);
+// Prints that plan.
 Status preview_update(Job job, const NetworkOptions& options, bool as_json);
 
 }  // namespace p2p::cli

@@ -11,6 +11,7 @@
 #include "crypto/digest.h"
 #include "net/terminal_text.h"
 #include "storage/differences.h"
+#include "storage/folders.h"
 #include "storage/part_record.h"
 #include "storage/scan.h"
 #include "tools/p2p/commands.h"
@@ -22,6 +23,7 @@
 #include "tools/p2p/subject.h"
 #include "tools/p2p/table_text.h"
 #include "tools/p2p/tree_flags.h"
+#include "tools/p2p/update_preview.h"
 
 namespace p2p::cli {
 namespace {
@@ -176,6 +178,27 @@ Result<int> verify_whole(const Subject& subject, const TreeOptions& tree,
                    expected->archive ? ", and their metadata" : ""));
 }
 
+// Files that the origin's checksums do not confirm are downloaded and compared.
+Result<int> verify_url(Job job, const TreeOptions& tree, const VerifyOptions& options) {
+  P2P_ASSIGN(const std::filesystem::path path, real_path(options.path()));
+  job.request.demand = engine::Demand::kNow;
+  job.request.part.except = tree.excludes;
+  job.request.target = {.output = path,
+                        .placement = {.updates = true, .deletes = true, .rehashes = true}};
+  track_objects(job.request);
+  P2P_ASSIGN(const auto plan, plan_update(std::move(job), options));
+  std::vector<std::string> differences;
+  for (const UpdatePlan::Line& line : plan->lines())
+    if (line.change != Change::kMetadata)
+      differences.push_back((line.change == Change::kAdd      ? "missing: "
+                             : line.change == Change::kDelete ? "extra: "
+                                                              : "different: ") +
+                            net::terminal_text(line.path));
+  return tell_verdict(
+      options, differences, {},
+      (tree.excludes.empty() ? "all files of " : "the selected files of ") + options.subject);
+}
+
 Result<int> verify_in_store(const VerifyOptions& options) {
   const auto agent = options.agent.never ? Error{ErrorCode::kUsage, "--no-agent was given"}
                                          : require_agent(options.agent);
@@ -204,6 +227,7 @@ Result<int> verify(const VerifyOptions& options) {
   if (options.paths.empty()) return verify_in_store(options);
   P2P_ASSIGN(const TreeOptions tree, read_tree_flags(options.tree_flags, {options.path()}));
   P2P_ASSIGN(const Subject subject, subject_of(options));
+  if (is_listed_url(options.subject)) return verify_url(subject.job, tree, options);
   const auto record = PartRecord::find(options.path());
   return record && record->content == subject.link.content
              ? verify_part(subject, *record, tree, options)
@@ -218,7 +242,8 @@ void add_verify(CommandSpec& app, Run& run) {
       app.add_subcommand("verify", "Check a file, a folder or the agent's copy against a link");
   command
       ->add_option("LINK", options->subject,
-                   "The link, a name or id from `p2p list`, or - to read it from stdin")
+                   "The link, an s3:// or hf:// URL, a name or id from `p2p list`, or - to read it "
+                   "from stdin")
       ->required()
       ->envname("P2P_LINK");
   command

@@ -2,7 +2,7 @@
 
 from data import ITEMS
 from steps import (access, busy, disk, fetch, fleet, hostile, messages, mounts, names, objects, outages, owners, replicas, rollouts,  # noqa: F401
-                   scrub, store, targets, web)
+                   scrub, store, targets, updates, web)
 
 OPENING = [f"seed item={item}" for item in ITEMS]
 
@@ -22,5 +22,5 @@ def closing(world):
         yield "ship_fix"
     for host in world.hosts:
         yield from (f"{name} host={host}" for name in ("await_fetch", "await_release", "read_mount", "list_store", "download", "pull", "get_model"))
-        yield from (f"{name} host={host}" for name in ("fetch_from_s3", "fetch_from_hub"))
+        yield from (f"{name} host={host}" for name in ("fetch_from_s3", "fetch_from_hub", "update_from_url"))
         yield from (f"fetch host={host} item={item}" for item in ITEMS)

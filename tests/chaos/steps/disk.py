@@ -13,7 +13,7 @@ from plan import step
 from steps.store import entries
 from verdict import DESTROYS, check, eventually, require
 
-RECORDS = ("manifest", "holding", "files", "proofs", "journal")
+RECORDS = ("manifest", "holding", "files", "proofs", "index", "journal")
 HOW = ("flip", "flip", "truncate", "delete")
 PERCENT = DISK_BYTES // 100
 SPARED_BYTES = 4 * PERCENT  # recently used entries may take a fifth of the default reserve

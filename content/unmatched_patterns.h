@@ -10,7 +10,7 @@
 #include "content/name_pattern.h"
 #include "content/part.h"
 
-namespace p2p::engine {
+namespace p2p {
 
 // Each pattern is matched on its own.
 class UnmatchedPatterns {
@@ -18,6 +18,8 @@ class UnmatchedPatterns {
   explicit UnmatchedPatterns(const PartPatterns& patterns);
   // Quick for paths in their order.
   void add(std::string_view path, bool is_folder);
+  void add(const Manifest& manifest);
+  PartPatterns left() const;
   // At most one for --only and one for --except. `name` is that of the content.
   std::vector<std::string> warnings(const std::string& name) const;
 
@@ -27,8 +29,4 @@ class UnmatchedPatterns {
   std::string previous_;
 };
 
-void warn_of_unmatched_patterns(const Manifest& manifest, const PartPatterns& patterns);
-struct Request;
-void warn_of_unmatched_patterns(const Manifest& manifest, const Request& request);
-
-}  // namespace p2p::engine
+}  // namespace p2p

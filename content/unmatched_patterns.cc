@@ -1,13 +1,11 @@
-#include "engine/unmatched_patterns.h"
+#include "content/unmatched_patterns.h"
 
 #include <algorithm>
 #include <cstddef>
 
 #include "absl/strings/str_cat.h"
-#include "engine/request.h"
-#include "net/log.h"
 
-namespace p2p::engine {
+namespace p2p {
 namespace {
 
 // Further unmatched patterns are only counted.
@@ -50,20 +48,17 @@ std::vector<std::string> UnmatchedPatterns::warnings(const std::string& name) co
   return texts;
 }
 
-void warn_of_unmatched_patterns(const Manifest& manifest, const PartPatterns& patterns) {
-  UnmatchedPatterns unmatched(patterns);
-  for (const p2p::Entry& entry : manifest.entries)
-    unmatched.add(manifest.root == Manifest::Root::kFile ? manifest.name : entry.path,
-                  entry.kind == p2p::Entry::Kind::kEmptyFolder);
-  for (const std::string& warning : unmatched.warnings(manifest.name))
-    net::log_warn(warning + "; `p2p inspect LINK --files` lists its files");
+void UnmatchedPatterns::add(const Manifest& manifest) {
+  for (const Entry& entry : manifest.entries)
+    add(manifest.root == Manifest::Root::kFile ? manifest.name : entry.path,
+        entry.kind == Entry::Kind::kEmptyFolder);
 }
 
-void warn_of_unmatched_patterns(const Manifest& manifest, const Request& request) {
-  // With --delete, --except also protects files that only the target has.
-  const bool deletes = request.target && request.target->placement.deletes;
-  warn_of_unmatched_patterns(manifest,
-                             deletes ? PartPatterns{request.part.only, {}} : request.part);
+PartPatterns UnmatchedPatterns::left() const {
+  PartPatterns patterns;
+  for (const auto& [text, pattern] : only_) patterns.only.push_back(text);
+  for (const auto& [text, pattern] : except_) patterns.except.push_back(text);
+  return patterns;
 }
 
-}  // namespace p2p::engine
+}  // namespace p2p

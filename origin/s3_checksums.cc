@@ -1,0 +1,170 @@
+#include "origin/s3_checksums.h"
+
+#include <numeric>
+#include <set>
+#include <utility>
+
+#include "absl/strings/escaping.h"
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "origin/document.h"
+#include "origin/s3_listing.h"
+#include "origin/url.h"
+
+namespace p2p::origin {
+namespace {
+
+// Fewer than one MD5 in 10^12 has less variety.
+constexpr std::size_t kMinDistinctDigits = 6;
+// MD5 is slow, so a larger object is worth a request for another checksum.
+constexpr std::uint64_t kMaxMd5OnlyBytes = std::uint64_t{8} * 1024 * 1024;
+// With more parts, the first and the last tell whether all have one size.
+constexpr std::uint32_t kMaxAskedParts = 16;
+
+// Removes "-N" from `text`. False if N is no number of parts.
+bool take_part_count(std::string& text, std::uint32_t& parts) {
+  const std::size_t dash = text.find('-');
+  if (dash == text.npos) return true;
+  const bool is_valid = absl::SimpleAtoi(text.substr(dash + 1), &parts);
+  text.resize(dash);
+  return is_valid && parts > 0 && parts <= kMaxUploadParts;
+}
+
+Error object_changed(const Object& object) {
+  return {ErrorCode::kCorrupt,
+          absl::StrCat(object.path.empty() ? "the object" : object.path,
+                       " changed while it was read. Fetch or mount it again"),
+          Cause::kSourceChanged};
+}
+
+// A status of 0 stands for a server or a policy that does not allow the request.
+Result<Answer> head_object(Client& client, Request request, const Object& object,
+                           const ListOptions& options) {
+  request.head = true;
+  auto document = get_document(client, request, options.timeout, options.stop);
+  if (!document) {
+    const Error& why = document.error();
+    if (why.cause == Cause::kNotFound) return object_changed(object);
+    if (why.code == ErrorCode::kRefused || why.code == ErrorCode::kUsage ||
+        why.code == ErrorCode::kMalformed)
+      return Answer();
+    return why;
+  }
+  const int status = document->answer.status;
+  if (status != 501 && error_code_for_status(status) == ErrorCode::kUnreachable)
+    return Error{ErrorCode::kUnreachable,
+                 absl::StrCat("cannot read the checksum of ", shown_url(request.url), ": status ",
+                              status, "; ", advice_on_busy(document->answer)),
+                 Cause::kServerBusy};
+  return status / 100 == 2 ? std::move(document->answer) : Answer();
+}
+
+// Empty if the server does not tell.
+Result<std::vector<std::uint64_t>> part_sizes(Client& client, const Request& request,
+                                              const Object& object, std::uint32_t parts,
+                                              const ListOptions& options) {
+  if (parts == 1) return std::vector{object.bytes()};
+  std::vector<std::uint64_t> sizes(parts);
+  const auto is_whole = [&] {
+    return std::accumulate(sizes.begin(), sizes.end(), std::uint64_t{0}) == object.bytes();
+  };
+  for (std::uint32_t asked = 0; asked < parts; ++asked) {
+    const std::uint32_t part = (asked + parts - 1) % parts;  // the last one first
+    Request one = request;
+    absl::StrAppend(&one.url, "?partNumber=", part + 1);
+    P2P_ASSIGN(const Answer answer, head_object(client, one, object, options));
+    if (!absl::SimpleAtoi(std::string(answer.header("content-length")), &sizes[part]) ||
+        sizes[part] >= object.bytes())
+      return std::vector<std::uint64_t>();
+    if (part > 0 || parts <= kMaxAskedParts) continue;
+    std::fill(sizes.begin(), sizes.end() - 1, sizes.front());
+    if (is_whole()) break;
+  }
+  if (!is_whole()) sizes.clear();
+  return sizes;
+}
+
+}  // namespace
+
+Checksum md5_of_etag(std::string_view etag) {
+  if (etag.size() < 2) return {};
+  std::string digits(etag.substr(1, etag.size() - 2));
+  std::uint32_t parts = 0;
+  if (!take_part_count(digits, parts) || digits.size() != 32 ||
+      digits.find_first_not_of("0123456789abcdefABCDEF") != digits.npos ||
+      std::set(digits.begin(), digits.end()).size() < kMinDistinctDigits ||
+      digits == "d41d8cd98f00b204e9800998ecf8427e")  // of no bytes
+    return {};
+  return {Checksum::Kind::kMd5, absl::HexStringToBytes(digits), parts};
+}
+
+Checksum stated_checksum(const Answer& answer) {
+  using enum Checksum::Kind;
+  Checksum md5 = md5_of_etag(normalize_s3_etag(answer.header("etag")));
+  for (const auto& [name, kind] : {std::pair("crc64nvme", kCrc64Nvme),
+                                   {"crc32c", kCrc32c},
+                                   {"crc32", kCrc32},
+                                   {"sha256", kSha256},
+                                   {"sha1", kSha1}}) {
+    std::string text(answer.header(absl::StrCat("x-amz-checksum-", name)));
+    Checksum checksum{kind};
+    // With a range, a server may state the checksum of a part.
+    if (answer.status != 200 || !take_part_count(text, checksum.parts) ||
+        !absl::Base64Unescape(text, &checksum.value) || !checksum.has_valid_length())
+      continue;
+    if (checksum.parts == 0 && answer.header("x-amz-checksum-type") == "COMPOSITE")
+      checksum.parts = md5.parts;
+    return checksum;
+  }
+  // Amazon keeps the MD5 under its default encryption, and MinIO only without any.
+  const std::string_view server = answer.header("server"),
+                         encryption = answer.header("x-amz-server-side-encryption");
+  const bool is_md5 = server == "AmazonS3" ? encryption.empty() || encryption == "AES256"
+                                           : server == "MinIO" && encryption.empty();
+  if (is_md5 && md5.parts == 0 &&
+      answer.header("x-amz-server-side-encryption-customer-algorithm").empty())
+    return md5;
+  return {};
+}
+
+Status S3Checksums::on_response(const Object& object, const Answer& answer) {
+  const std::string etag = normalize_s3_etag(answer.header("etag"));
+  if (!etag.empty() && !object.state.etag.empty() && etag != object.state.etag)
+    return object_changed(object);
+  Checksum checksum = stated_checksum(answer);
+  const bool has_checksum = checksum.kind != Checksum::Kind::kNone;
+  const std::string_view modified = answer.header("last-modified");
+  const std::lock_guard lock(mutex_);
+  Known& known = known_[object.path];
+  if (known.last_modified.empty()) known.last_modified = modified;
+  if (!has_checksum && !modified.empty() && modified != known.last_modified)
+    return object_changed(object);
+  if (!known.expected &&
+      (answer.status == 200 || (has_checksum && object.bytes() <= kMaxMd5OnlyBytes)))
+    known.expected = {std::move(checksum)};
+  return {};
+}
+
+std::optional<S3Checksums::Expected> S3Checksums::known(const Object& object) {
+  const std::lock_guard lock(mutex_);
+  return known_[object.path].expected;
+}
+
+Result<S3Checksums::Expected> S3Checksums::find(Client& client, const Request& request,
+                                                const Object& object, const ListOptions& options) {
+  if (!known(object)) {
+    P2P_ASSIGN(const Answer answer, head_object(client, request, object, options));
+    P2P_TRY(on_response(object, answer));
+  }
+  Expected expected = known(object).value_or(Expected());
+  if (expected.checksum.parts > expected.part_bytes.size()) {
+    P2P_ASSIGN(expected.part_bytes,
+               part_sizes(client, request, object, expected.checksum.parts, options));
+    if (expected.part_bytes.empty()) expected = {};
+  }
+  const std::lock_guard lock(mutex_);
+  known_[object.path].expected = expected;
+  return expected;
+}
+
+}  // namespace p2p::origin

@@ -1,0 +1,51 @@
+// S3Checksums: collects the checksums that an S3 service states for the objects of one listing.
+//
+// S3 sends a checksum only with a whole object, or for HEAD. So a host that has read ranges, or
+// got the object from peers, sends a HEAD request. Thread-safe.
+#pragma once
+
+#include <map>
+#include <mutex>
+#include <string>
+#include <vector>
+
+#include "crypto/checksum.h"
+#include "origin/listing.h"
+
+namespace p2p::origin {
+
+// S3's own limit.
+inline constexpr std::uint32_t kMaxUploadParts = 10'000;
+
+// The MD5 that a quoted ETag may be. kNone for another form, or a placeholder such as all zeros.
+Checksum md5_of_etag(std::string_view etag);
+
+// The checksum of a whole object in these headers, else its ETag if the server is known to make
+// that the MD5, else kNone.
+Checksum stated_checksum(const Answer& answer);
+
+class S3Checksums {
+ public:
+  struct Expected {
+    Checksum checksum;
+    std::vector<std::uint64_t> part_bytes = {};
+  };
+
+  // Takes note of a successful response. kCorrupt if the object has changed since an earlier one.
+  Status on_response(const Object& object, const Answer& answer);
+  // Blocks, unless a response has settled it. kCorrupt if the object was replaced or deleted.
+  Result<Expected> find(Client& client, const Request& request, const Object& object,
+                        const ListOptions& options);
+
+ private:
+  struct Known {
+    std::string last_modified;
+    std::optional<Expected> expected;
+  };
+  std::optional<Expected> known(const Object& object);
+
+  std::mutex mutex_;
+  std::map<std::string, Known> known_;  // by path
+};
+
+}  // namespace p2p::origin

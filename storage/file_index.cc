@@ -1,0 +1,89 @@
+#include "storage/file_index.h"
+
+#include <algorithm>
+#include <array>
+
+#include "content/checked_record.h"
+#include "crypto/digest.h"
+
+namespace p2p {
+namespace {
+
+constexpr RecordKind kIndexRecord{"file index", {'p', '2', 'p', 'f'}, 1, "other files"};
+constexpr std::size_t kIndexedFileBytes = 16 + Digest::kSize;
+constexpr std::size_t kMaxPartSizeGuesses = 3;
+constexpr std::uint64_t kMebibyte = std::uint64_t{1024} * 1024;
+
+std::vector<ChecksumHasher> hashers_for(const Checksum& checksum, std::uint64_t bytes) {
+  std::vector<ChecksumHasher> hashers;
+  const std::uint64_t parts = checksum.parts;
+  if (parts <= 1) {
+    hashers.emplace_back(checksum.kind, bytes, std::vector(parts, bytes));
+    return hashers;
+  }
+  std::vector<std::uint64_t> guesses{8, 16, 5, 50, 64, 15, 10, 32, 100, 128, 256, 512};
+  const std::uint64_t least = bytes / parts / kMebibyte;
+  for (const std::uint64_t other : {least, least + 1, least + 2})
+    if (other > 0 && std::ranges::count(guesses, other) == 0) guesses.push_back(other);
+  for (const std::uint64_t mebibytes : guesses) {
+    const std::uint64_t size = mebibytes * kMebibyte;
+    if ((bytes + size - 1) / size != parts || hashers.size() == kMaxPartSizeGuesses) continue;
+    std::vector sizes(parts - 1, size);
+    sizes.push_back(bytes - size * (parts - 1));
+    hashers.emplace_back(checksum.kind, bytes, sizes);
+  }
+  return hashers;
+}
+
+}  // namespace
+
+std::uint64_t stamp_hash(const FileStamp& stamp) {
+  std::array<std::uint8_t, 32> fields{};
+  put_u64(fields.data(), stamp.size_bytes);
+  put_u64(&fields[8], static_cast<std::uint64_t>(stamp.mtime_ns));
+  put_u64(&fields[16], static_cast<std::uint64_t>(stamp.ctime_ns));
+  put_u64(&fields[24], stamp.inode);
+  return get_u64(chunk_digest(fields).bytes.data()) | 1;
+}
+
+Bytes encode_file_index(const FileIndex& index, ByteView subject) {
+  Bytes body(index.size() * kIndexedFileBytes);
+  std::uint8_t* at = body.data();
+  for (const IndexedFile& file : index) {
+    put_u64(at, file.stamp);
+    put_u64(at + 8, file.bytes);
+    at = std::copy(file.key.bytes.begin(), file.key.bytes.end(), at + 16);
+  }
+  return wrap_record(kIndexRecord, subject, body);
+}
+
+Result<FileIndex> decode_file_index(ByteView bytes, ByteView subject) {
+  P2P_ASSIGN(ByteView body, unwrap_record(kIndexRecord, subject, bytes));
+  if (body.size() % kIndexedFileBytes != 0) return malformed_record(kIndexRecord, "wrong length");
+  FileIndex index(body.size() / kIndexedFileBytes);
+  for (IndexedFile& file : index) {
+    file = {get_u64(body.data()), get_u64(&body[8]),
+            *Digest::from_bytes(body.subspan(16, Digest::kSize))};
+    body = body.subspan(kIndexedFileBytes);
+  }
+  return index;
+}
+
+bool has_checksum(const Opened& file, const FileId& id, const std::stop_token& stop) {
+  if (!file.fd || id.checksum.kind == Checksum::Kind::kNone || file.status.st_mtime < id.modified)
+    return false;
+  const auto bytes = static_cast<std::uint64_t>(file.status.st_size);
+  std::vector<ChecksumHasher> hashers = hashers_for(id.checksum, bytes);
+  Bytes block;
+  for (std::uint64_t at = 0; at < bytes && !hashers.empty(); at += block.size()) {
+    block.resize(std::min(bytes - at, kMebibyte));
+    if (stop.stop_requested() ||
+        try_read_all(file.fd.get(), block.data(), block.size(), static_cast<off_t>(at)) != 0)
+      return false;
+    for (ChecksumHasher& hasher : hashers) hasher.update(block);
+  }
+  return std::ranges::any_of(
+      hashers, [&](ChecksumHasher& each) { return each.finish() == id.checksum.value; });
+}
+
+}  // namespace p2p

@@ -1,0 +1,34 @@
+// FileIndex: remembers which files on this disk are which objects of an origin. A store has one for
+// each entry, and the state folder one for each copy of a URL.
+//
+// A checked record "p2pf". Its body has, for each file: u64 stamp, u64 bytes, and the 32-byte key.
+#pragma once
+
+#include <stop_token>
+#include <vector>
+
+#include "content/object_list.h"
+#include "storage/file_set.h"
+
+namespace p2p {
+
+struct IndexedFile {
+  std::uint64_t stamp = 0;  // see stamp_hash(); 0: no file
+  std::uint64_t bytes = 0;  // without holes
+  Digest key = {};          // see FileId
+  bool operator==(const IndexedFile&) const = default;
+};
+using FileIndex = std::vector<IndexedFile>;
+
+// Covers the ctime too. A store clears that first, since each new hard link changes it.
+std::uint64_t stamp_hash(const FileStamp& stamp);
+
+Bytes encode_file_index(const FileIndex& index, ByteView subject);
+// Errors: kMalformed.
+Result<FileIndex> decode_file_index(ByteView bytes, ByteView subject);
+
+// Whether the file has the id's checksum. For a multipart ETag, it tries the part sizes of common
+// tools. Blocks.
+bool has_checksum(const Opened& file, const FileId& id, const std::stop_token& stop);
+
+}  // namespace p2p

@@ -1,0 +1,335 @@
+#include "storage/shared_files.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <atomic>
+#include <map>
+#include <set>
+#include <unordered_map>
+
+#include "content/zeros.h"
+#include "crypto/digest.h"
+#include "os/on_threads.h"
+#include "storage/folders.h"
+#include "storage/holes.h"
+#include "storage/partial_folder.h"
+
+namespace p2p {
+namespace {
+
+// Each try reads up to three chunks. The shards of a model mostly have one size.
+constexpr std::size_t kMaxCandidates = 256;
+// Each try reads the whole file.
+constexpr std::size_t kMaxChecksumTries = 2;
+// A thread takes this many chunks in a row, so that it reads each chunk of a source once.
+constexpr ChunkIndex kSharedRunChunks = 32;
+
+// By entry, and then the total.
+std::vector<std::uint64_t> entry_starts(const Manifest& manifest) {
+  std::vector<std::uint64_t> starts{0};
+  for (const Entry& entry : manifest.entries) starts.push_back(starts.back() + entry.size_bytes);
+  return starts;
+}
+
+std::string stored_path(const Entry& entry, const std::string& data) {
+  return entry.path.empty() ? data : data + "/" + entry.path;
+}
+
+// Empty if they cannot be read.
+Bytes bytes_at(const Opened& file, std::uint64_t offset, std::uint64_t count) {
+  Bytes bytes(count);
+  if (try_read_all(file.fd.get(), bytes.data(), count, static_cast<off_t>(offset)) != 0) return {};
+  return bytes;
+}
+
+class FileSharer {
+ public:
+  FileSharer(const SharingJob& job, const std::stop_token& stop) : job_(job), stop_(stop) {}
+
+  Result<SharedFiles> run() {
+    match_all();
+    if (opened_.empty()) return SharedFiles();
+    SharedFiles shared{{}, hash_chunks(), job_.ids != nullptr};
+    if (stop_.stop_requested() ||
+        (!job_.ids &&
+         std::ranges::all_of(shared.hashes, [](const Digest& hash) { return hash == Digest(); })))
+      return SharedFiles();
+    if (job_.prepare) P2P_TRY(job_.prepare(stop_));
+    const Fd parent = open_folder(job_.data.parent_path());
+    P2P_ASSIGN(PartialFolder partial, PartialFolder::open(parent, job_.data.parent_path(),
+                                                          job_.data.filename(), job_.data));
+    P2P_TRY(partial.claim(job_.content, true));
+    if (partial.is_unsynced()) return SharedFiles();
+
+    std::vector<FileStamp> stamps;
+    FolderCursor cursor(partial.fd().get());
+    for (std::size_t i = 0; i < entries_.size(); ++i) {
+      if (!entries_[i].is_file()) continue;
+      stamps.push_back(matches_[i].is_usable && !stop_.stop_requested() ? link(i, partial, cursor)
+                                                                        : FileStamp());
+      if (stamps.back().size_bytes == entries_[i].size_bytes) continue;
+      for (std::uint64_t chunk = starts_[i] / chunk_bytes_; chunk * chunk_bytes_ < starts_[i + 1];
+           ++chunk)
+        shared.hashes[chunk] = {};
+    }
+    shared.index = index_of_stored(*job_.manifest, stamps);
+    return shared;
+  }
+
+ private:
+  struct Candidate {
+    const FileSource* source = nullptr;
+    std::size_t entry = 0;
+    const Entry& file() const { return source->manifest->entries[entry]; }
+    const IndexedFile& indexed() const { return (*source->index)[entry]; }
+    std::string path() const { return stored_path(file(), source->data); }
+    Opened open() const { return try_open_following(AT_FDCWD, path()); }
+  };
+  struct Match {
+    Candidate from;
+    FileStamp stamp;  // before it was read
+    std::atomic<bool> is_usable = false;
+  };
+  struct OpenSource {
+    std::unique_ptr<FileSet> files;
+    std::vector<std::uint64_t> starts;
+  };
+  // A thread's last chunk of a source; no bytes if it is corrupt.
+  struct SourceChunk {
+    const FileSource* source = nullptr;
+    ChunkIndex chunk = 0;
+    Bytes bytes;
+  };
+
+  // The part of a file that lies in chunks of its own, as offsets in the content. May be empty.
+  std::pair<std::uint64_t, std::uint64_t> inner_range(std::size_t entry) const {
+    const std::uint64_t end = starts_[entry + 1];
+    const std::uint64_t first =
+        std::min(end, (starts_[entry] + chunk_bytes_ - 1) / chunk_bytes_ * chunk_bytes_);
+    return {first,
+            end == starts_.back() ? end : std::max(first, end / chunk_bytes_ * chunk_bytes_)};
+  }
+
+  void match_all() {
+    // Equal paths are the best guess. They are also the only one for a file without its own chunk.
+    std::map<Digest, Candidate> by_key;
+    std::map<std::pair<std::uint64_t, std::string_view>, Candidate> by_path;
+    std::unordered_map<std::uint64_t, std::vector<Candidate>> by_size;
+    std::set<std::uint64_t> listed;
+    for (const Entry& entry : entries_) by_size[entry.size_bytes];
+    by_size.erase(0);
+    for (const FileSource& source : job_.sources)
+      for (Candidate one{&source}; one.entry < source.index->size(); ++one.entry) {
+        const auto alike = by_size.find(one.file().size_bytes);
+        if (alike == by_size.end()) continue;
+        if (job_.ids && source.offers(one.indexed().key))
+          by_key.try_emplace(one.indexed().key, one);
+        if (!source.by_bytes || (job_.ids && one.indexed().key != Digest())) continue;
+        by_path.try_emplace({alike->first, one.file().path}, one);
+        if (alike->second.size() < (job_.ids ? kMaxChecksumTries : kMaxCandidates) &&
+            listed.insert(one.indexed().stamp).second)
+          alike->second.push_back(one);
+      }
+    for (std::size_t i = 0; i < entries_.size() && !stop_.stop_requested(); ++i) {
+      const Entry& entry = entries_[i];
+      if (entry.size_bytes == 0) continue;
+      const auto keyed = job_.ids ? by_key.find((*job_.ids)[i].key) : by_key.end();
+      if (keyed != by_key.end() && try_match(i, keyed->second)) continue;
+      const auto named = by_path.find({entry.size_bytes, entry.path});
+      if (named != by_path.end() && (try_match(i, named->second) || job_.ids)) continue;
+      if (const auto [first, end] = inner_range(i); first < end)
+        for (const Candidate& other : by_size[entry.size_bytes])
+          if (try_match(i, other)) break;
+    }
+  }
+
+  bool try_match(std::size_t entry, const Candidate& candidate) {
+    const Opened file = candidate.open();
+    if (!file.fd || stamp_of(file.status).size_bytes != entries_[entry].size_bytes) return false;
+    if (job_.ids
+            ? candidate.indexed().key == Digest() && !has_checksum(file, (*job_.ids)[entry], stop_)
+            : !has_stored_mode(entry, file) || !has_sampled_chunks(entry, file))
+      return false;
+    const FileSource& source = *candidate.source;
+    if (!opened_.contains(&source)) {
+      auto files = FileSet::open(source.manifest, source.data, FileSet::Mode::kRead);
+      if (!files) return false;
+      opened_[&source] = {*std::move(files), entry_starts(*source.manifest)};
+    }
+    matches_[entry].from = candidate;
+    matches_[entry].stamp = stamp_of(file.status);
+    matches_[entry].is_usable = true;
+    return true;
+  }
+
+  // A user may have made a hard-linked copy writable.
+  bool has_stored_mode(std::size_t entry, const Opened& file) const {
+    return (file.status.st_mode & 07777) == stored_mode(entries_[entry], is_private_[entry]);
+  }
+
+  bool has_sampled_chunks(std::size_t entry, const Opened& file) {
+    const auto [first, end] = inner_range(entry);
+    if (first == end) return true;
+    for (const std::uint64_t at : {(first + end) / 2, first, end - 1}) {
+      const auto chunk = static_cast<ChunkIndex>(at / chunk_bytes_);
+      if (missed_bytes_ > layout_.total_bytes + kMaxCandidates * chunk_bytes_) return false;
+      if (chunk_digest(bytes_at(file, layout_.offset_of(chunk) - starts_[entry],
+                                layout_.length_of(chunk))) != job_.manifest->chunk_hashes[chunk]) {
+        missed_bytes_ += chunk_bytes_;
+        return false;
+      }
+    }
+    return true;
+  }
+
+  bool read_verified(const Candidate& from, std::uint64_t offset, MutableBytes out,
+                     SourceChunk& last) const {
+    const OpenSource& source = opened_.at(from.source);
+    const Manifest& manifest = *from.source->manifest;
+    const Layout layout{source.starts.back(), manifest.chunk_bytes};
+    for (offset += source.starts[from.entry]; !out.empty();) {
+      const auto chunk = static_cast<ChunkIndex>(offset / layout.chunk_bytes);
+      if (last.source != from.source || last.chunk != chunk) {
+        last.source = from.source;
+        last.chunk = chunk;
+        last.bytes.resize(layout.length_of(chunk));
+        if (!source.files->read(chunk, 0, last.bytes) ||
+            chunk_digest(last.bytes) != manifest.chunk_hashes[chunk])
+          last.bytes.clear();
+      }
+      if (last.bytes.empty()) return false;
+      const ByteView rest = ByteView(last.bytes).subspan(offset % layout.chunk_bytes);
+      const std::size_t count = std::min(rest.size(), out.size());
+      std::copy_n(rest.begin(), count, out.begin());
+      out = out.subspan(count);
+      offset += count;
+    }
+    return true;
+  }
+
+  // Drops the matches that turn out to be corrupt or different.
+  Digest hash_chunk(ChunkIndex chunk, MutableBytes bytes, SourceChunk& last) {
+    const std::uint64_t from = layout_.offset_of(chunk), to = from + bytes.size();
+    const auto first =
+        static_cast<std::size_t>(std::ranges::upper_bound(starts_, from) - starts_.begin()) - 1;
+    bool is_complete = true;
+    for (std::size_t i = first; starts_[i] < to; ++i) {
+      const std::uint64_t at = std::max(from, starts_[i]), end = std::min(to, starts_[i + 1]);
+      Match& match = matches_[i];
+      if (at < end && !(match.is_usable && read_verified(match.from, at - starts_[i],
+                                                         bytes.subspan(at - from, end - at), last)))
+        match.is_usable = is_complete = false;
+    }
+    if (!is_complete) return {};
+    const Digest hash = chunk_digest(bytes);
+    if (job_.ids || hash == job_.manifest->chunk_hashes[chunk]) return hash;
+    if (starts_[first + 1] >= to) matches_[first].is_usable = false;
+    return {};
+  }
+
+  std::vector<Digest> hash_chunks() {
+    std::vector<Digest> hashes(layout_.chunk_count());
+    std::atomic<ChunkIndex> next = 0;
+    on_threads(0, hashes.size() / kSharedRunChunks + 1, [&] {
+      Bytes bytes(chunk_bytes_);
+      SourceChunk last;
+      for (ChunkIndex run = 0; (run = next.fetch_add(kSharedRunChunks)) < hashes.size();)
+        for (ChunkIndex i = run;
+             i < run + kSharedRunChunks && i < hashes.size() && !stop_.stop_requested(); ++i)
+          hashes[i] = hash_chunk(i, MutableBytes(bytes).first(layout_.length_of(i)), last);
+    });
+    return hashes;
+  }
+
+  // A guess must not displace bytes that an earlier download has verified.
+  bool has_same_ends(std::size_t entry, const Opened& one, const Opened& other) const {
+    const auto [first, end] = inner_range(entry);
+    const std::uint64_t head = first - starts_[entry], tail = starts_[entry + 1] - end;
+    return bytes_at(one, 0, head) == bytes_at(other, 0, head) &&
+           bytes_at(one, end - starts_[entry], tail) == bytes_at(other, end - starts_[entry], tail);
+  }
+
+  // Returns the stamp of the new name, or an empty one.
+  FileStamp link(std::size_t entry, const PartialFolder& partial, FolderCursor& cursor) const {
+    const Match& match = matches_[entry];
+    const std::string path = stored_path(entries_[entry], PartialFolder::kData),
+                      name = name_part(path);
+    if (cursor.open(folder_part(path)) < 0)
+      (void)make_folders_beneath(partial.fd().get(), path, false, {});
+    const int folder = cursor.open(folder_part(path));
+    const Opened file = match.from.open();
+    if (folder < 0 || !file.fd || stamp_of(file.status) != match.stamp) return {};
+    const Opened present = try_open_beneath(folder, name, O_RDONLY, 0);
+    if (present.fd && stamp_of(present.status) == match.stamp) return match.stamp;
+    if (present.fd && !job_.ids && !has_same_ends(entry, file, present)) return {};
+
+    // A present file is replaced in one step, since the journal may list its chunks.
+    const int place = present.fd ? partial.fd().get() : folder;
+    const char* const made = present.fd ? PartialFolder::kOld : name.c_str();
+    if (present.fd) unlinkat(place, made, 0);
+    const bool is_linked = has_stored_mode(entry, file) &&
+                           linkat(AT_FDCWD, match.from.path().c_str(), place, made, 0) == 0;
+    struct stat status {};
+    if ((is_linked || (job_.ids && try_copy_file(file, place, made, 0444) == 0)) &&
+        fstatat(place, made, &status, AT_SYMLINK_NOFOLLOW) == 0 &&
+        (!is_linked || stamp_of(status) == match.stamp) &&
+        (!present.fd || renameat(place, made, folder, name.c_str()) == 0))
+      return stamp_of(status);
+    unlinkat(place, made, 0);
+    return {};
+  }
+
+  const SharingJob& job_;
+  const std::stop_token& stop_;
+  const std::vector<Entry>& entries_ = job_.manifest->entries;
+  const Layout layout_ = job_.manifest->layout();
+  const std::uint64_t chunk_bytes_ = layout_.chunk_bytes;
+  const std::vector<std::uint64_t> starts_ = entry_starts(*job_.manifest);
+  const std::vector<bool> is_private_ = private_entries(*job_.manifest);
+  std::vector<Match> matches_ = std::vector<Match>(entries_.size());
+  std::map<const FileSource*, OpenSource> opened_;
+  std::uint64_t missed_bytes_ = 0;  // read from wrong candidates; about the content's size at most
+};
+
+}  // namespace
+
+std::shared_ptr<const ReusePlan> SharedFiles::plan(const Manifest& manifest,
+                                                   std::shared_ptr<const ChunkReader> store) const {
+  const std::vector<std::uint64_t> starts = entry_starts(manifest);
+  std::vector<ReusePlan::Known> known;
+  for (std::size_t i = 0; i < index.size(); ++i)
+    if (index[i].stamp != 0)
+      known.push_back({starts[i], starts[i + 1] - starts[i], {0, starts[i]}});
+  const Layout layout = manifest.layout();
+  return std::make_shared<ReusePlan>(
+      layout, std::make_shared<OldContents>(std::vector{OldSource{layout, std::move(store)}}),
+      std::move(known));
+}
+
+std::shared_ptr<const SharedFiles> share_files(const SharingJob& job, const std::stop_token& stop) {
+  auto shared = FileSharer(job, stop).run();
+  if (!shared || std::ranges::none_of(shared->index, &IndexedFile::stamp)) return nullptr;
+  return std::make_shared<const SharedFiles>(*std::move(shared));
+}
+
+FileIndex index_of_stored(const Manifest& manifest, const std::vector<FileStamp>& stamps) {
+  const std::vector<std::uint64_t> starts = entry_starts(manifest);
+  const Bitfield zeros = zero_chunks(manifest);
+  FileIndex index(manifest.entries.size());
+  for (std::size_t i = 0, file = 0; i < index.size() && file < stamps.size(); ++i) {
+    if (!manifest.entries[i].is_file()) continue;
+    FileStamp stamp = stamps[file++];
+    stamp.ctime_ns = 0;
+    if (stamp.size_bytes == 0) continue;
+    index[i].stamp = stamp_hash(stamp);
+    for (std::uint64_t at = starts[i], end = 0; at < starts[i + 1]; at = end) {
+      const std::uint64_t chunk = at / manifest.chunk_bytes;
+      end = std::min(starts[i + 1], (chunk + 1) * manifest.chunk_bytes);
+      if (!zeros.test(static_cast<ChunkIndex>(chunk))) index[i].bytes += end - at;
+    }
+  }
+  return index;
+}
+
+}  // namespace p2p

@@ -1,0 +1,64 @@
+// Starts a download with hard links to the files that other entries of a store have already.
+//
+// An object of an origin is found by its FileId. Any other file is found by its size and its chunk
+// hashes. A chunk that spans two files cannot always be checked, so such a link is a guess: FileSet
+// replaces it with a copy when different bytes arrive.
+#pragma once
+
+#include <filesystem>
+#include <functional>
+#include <memory>
+#include <vector>
+
+#include "storage/file_index.h"
+#include "storage/reuse_plan.h"
+
+namespace p2p {
+
+// A complete entry of the store.
+struct FileSource {
+  std::filesystem::path data;
+  std::shared_ptr<const Manifest> manifest;
+  std::shared_ptr<const FileIndex> index;  // by entry
+  // How its files may be found: by the two kinds of keys, and by reading them.
+  bool by_version = false, by_digest = false, by_bytes = false;
+
+  bool offers(const Digest& key) const {
+    return key != Digest() && (FileId::is_of_version(key) ? by_version : by_digest);
+  }
+};
+
+struct SharedFiles {
+  FileIndex index;             // by entry; the stamp is 0 unless the file is shared
+  std::vector<Digest> hashes;  // by chunk; all zeros unless the chunk is complete and verified
+  bool is_exact = false;       // no file is a guess
+
+  bool has_exactly(std::size_t entry) const { return is_exact && index[entry].stamp != 0; }
+  // For the chunks that lie partly in shared files, which `store` reads.
+  std::shared_ptr<const ReusePlan> plan(const Manifest& manifest,
+                                        std::shared_ptr<const ChunkReader> store) const;
+};
+
+struct SharingJob {
+  ContentId content;
+  std::filesystem::path data;  // as Store::open() takes it afterwards
+  std::shared_ptr<const Manifest> manifest;
+  FileIds ids;                      // without them, the manifest must have its chunk hashes
+  std::vector<FileSource> sources;  // the newest first
+  // Called before anything is written. Blocks until the folder of `data` is ready.
+  std::function<Status(const std::stop_token&)> prepare = nullptr;
+};
+
+// Null if nothing is shared; the download then reports any fault of the disk. Reads each shared
+// file once, and verifies it against the chunk hashes of its source. Blocks.
+std::shared_ptr<const SharedFiles> share_files(const SharingJob& job, const std::stop_token& stop);
+
+// The index of a store's entry, without keys. `stamps` has one for each file; size 0 leaves it out.
+FileIndex index_of_stored(const Manifest& manifest, const std::vector<FileStamp>& stamps);
+
+// Files in a store are read-only, and only its owner can read the private files of an archive.
+inline mode_t stored_mode(const Entry& entry, bool is_private) {
+  return (entry.kind == Entry::Kind::kExecutable ? 0555 : 0444) & (is_private ? 0700 : 0777);
+}
+
+}  // namespace p2p

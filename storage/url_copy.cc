@@ -1,0 +1,117 @@
+#include "storage/url_copy.h"
+
+#include <algorithm>
+#include <atomic>
+
+#include "os/on_threads.h"
+#include "storage/folders.h"
+#include "storage/seed_state.h"
+#include "storage/update.h"
+
+namespace p2p {
+namespace {
+
+// Bounds the index, since files outside a selection are not looked for.
+constexpr std::size_t kMaxEarlierFiles = 200'000;
+
+}  // namespace
+
+Fd UrlCopy::open_root() const {
+  return open_folder(
+      objects_.manifest->root == Manifest::Root::kFolder ? target_ : target_.parent_path() / ".");
+}
+
+std::string UrlCopy::path_of(const Entry& entry) const {
+  return entry.path.empty() ? target_.filename().string() : entry.path;
+}
+
+std::size_t UrlCopy::number_of(const Entry& entry) const {
+  const std::vector<Entry>& all = objects_.manifest->entries;
+  const auto found = std::ranges::lower_bound(all, entry.path, {}, &Entry::path);
+  P2P_CHECK(found != all.end());
+  return static_cast<std::size_t>(found - all.begin());
+}
+
+Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_token& stop) {
+  objects_ = objects;
+  const std::vector<Entry>& entries = objects.manifest->entries;
+  P2P_TRY(check_unambiguous(output_, *objects.manifest, placement_));
+  target_ = intended_place(output_, *objects.manifest);
+  found_.assign(entries.size(), {});
+  Bitfield held(static_cast<ChunkIndex>(entries.size()));
+  const Fd root = open_root();
+  if (!placement_.updates || !root) return held;
+
+  const auto cache = open_hash_cache();
+  earlier_ = cache && !placement_.rehashes ? cache->load_index(target_) : FileIndex();
+  std::ranges::sort(earlier_, {}, &IndexedFile::stamp);
+  std::vector<std::uint64_t> seen(entries.size());
+  std::atomic<std::size_t> next = 0;
+  on_threads(0, entries.size(), [&] {
+    Looker looker(root.get());
+    for (std::size_t i = next++; i < entries.size() && !stop.stop_requested(); i = next++) {
+      const FileId& id = (*objects.ids)[i];
+      struct stat status {};
+      if (looker.look(path_of(entries[i]), status) != 0 || !S_ISREG(status.st_mode)) continue;
+      const FileStamp stamp = stamp_of(status);
+      seen[i] = stamp_hash(stamp);
+      if (stamp.size_bytes != entries[i].size_bytes || id.key == Digest()) continue;
+      const auto known = std::ranges::lower_bound(earlier_, seen[i], {}, &IndexedFile::stamp);
+      if (known != earlier_.end() && known->stamp == seen[i]
+              ? known->key == id.key
+              : has_checksum(try_open_beneath(root.get(), path_of(entries[i]), O_RDONLY, 0), id,
+                             stop))
+        found_[i] = stamp;
+    }
+  });
+  if (stop.stop_requested()) return Error{ErrorCode::kInterrupted, "interrupted"};
+
+  std::ranges::sort(seen);
+  std::erase_if(earlier_, [&](const IndexedFile& file) {
+    return std::ranges::binary_search(seen, file.stamp);
+  });
+  const bool is_mirror = placement_.deletes && patterns_.empty();
+  earlier_.resize(is_mirror ? 0 : std::min(earlier_.size(), kMaxEarlierFiles));
+  for (ChunkIndex i = 0; i < held.size(); ++i)
+    if (found_[i].size_bytes > 0) held.set(i);
+  return held;
+}
+
+Part UrlCopy::missing_in(const Manifest& fetched) const {
+  Part part = empty_part(fetched);
+  for (std::size_t i = 0; i < fetched.entries.size(); ++i)
+    if (!objects_.manifest || found_[number_of(fetched.entries[i])].size_bytes == 0)
+      part.choose(fetched, i);
+  return part;
+}
+
+Status UrlCopy::record(const Manifest& fetched, const std::vector<FileStamp>& verified,
+                       const std::vector<FileStamp>& now) const {
+  if (!objects_.manifest) return {};
+  FileIndex index = earlier_;
+  const auto add = [&](std::size_t entry, const FileStamp& stamp) {
+    if (const Digest& key = (*objects_.ids)[entry].key; key != Digest())
+      index.push_back({stamp_hash(stamp), stamp.size_bytes, key});
+  };
+  Status outcome;
+  const Fd root = open_root();
+  Looker looker(root.get());
+  for (std::size_t i = 0; i < found_.size(); ++i) {
+    if (found_[i].size_bytes == 0) continue;
+    const Entry& entry = objects_.manifest->entries[i];
+    if (struct stat status{};
+        looker.look(path_of(entry), status) != 0 || stamp_of(status) != found_[i])
+      outcome = changed_during_update(entry.path.empty() ? target_ : target_ / entry.path);
+    add(i, found_[i]);
+  }
+  std::size_t file = 0;
+  for (const Entry& entry : fetched.entries) {
+    if (!entry.is_file()) continue;
+    if (now[file].size_bytes > 0 && now[file] == verified[file]) add(number_of(entry), now[file]);
+    ++file;
+  }
+  if (const auto cache = open_hash_cache()) cache->save_index(target_, index);
+  return outcome;
+}
+
+}  // namespace p2p

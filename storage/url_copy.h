@@ -1,0 +1,54 @@
+// UrlCopy: the target of a fetch from a URL. A URL has no chunk hashes, so an update recognises
+// whole files: by the index that the last fetch has left in the state folder, or else by the
+// origin's checksum. The content that then arrives may have only the other files.
+//
+// Order of calls: compare(), the getters, and record(). They may come from different threads, one
+// at a time. With an agent of version 0.2, compare() is never called.
+#pragma once
+
+#include <filesystem>
+#include <optional>
+#include <vector>
+
+#include "content/part.h"
+#include "storage/file_index.h"
+#include "storage/place.h"
+
+namespace p2p {
+
+class UrlCopy {
+ public:
+  UrlCopy(std::optional<std::filesystem::path> output, Placement placement, PartPatterns patterns)
+      : output_(std::move(output)),
+        placement_(std::move(placement)),
+        patterns_(std::move(patterns)) {}
+
+  // Returns the entries that the target has already. An empty file never counts. Blocks.
+  Result<Bitfield> compare(const ObjectList& objects, const std::stop_token& stop);
+
+  const PartPatterns& patterns() const { return patterns_; }
+  // Its manifest is null before compare().
+  const ObjectList& objects() const { return objects_; }
+  // The entries of the fetched content that compare() did not find.
+  Part missing_in(const Manifest& fetched) const;
+
+  // Saves the index. The stamps are those of save_placed_hashes(). kCorrupt if a file that
+  // compare() found has changed since.
+  Status record(const Manifest& fetched, const std::vector<FileStamp>& verified,
+                const std::vector<FileStamp>& now) const;
+
+ private:
+  Fd open_root() const;
+  std::string path_of(const Entry& entry) const;
+  std::size_t number_of(const Entry& entry) const;
+
+  const std::optional<std::filesystem::path> output_;
+  const Placement placement_;
+  const PartPatterns patterns_;
+  ObjectList objects_;
+  std::filesystem::path target_;
+  std::vector<FileStamp> found_;  // by entry; of size 0 if the file is missing or different
+  FileIndex earlier_;             // files of other selections or URLs, as far as they still exist
+};
+
+}  // namespace p2p

@@ -1,0 +1,51 @@
+#include "engine/cache/file_ledger.h"
+
+#include <catch2/catch.hpp>
+
+#include "base/random.h"
+
+using namespace p2p;
+using namespace p2p::engine;
+
+TEST_CASE("shared files count once, and an eviction frees what it has promised") {
+  Random random(1);
+  FileLedger ledger;
+  std::map<ContentId, std::set<std::uint64_t>> model;  // file n has n * 1000 bytes
+  const auto disk_bytes = [&] {
+    std::set<std::uint64_t> files;
+    std::uint64_t bytes = 0;
+    for (const auto& [id, own] : model)
+      for (const std::uint64_t file : own) bytes += files.insert(file).second ? file * 1000 : 0;
+    return bytes;
+  };
+  for (int step = 0; step < 2000; ++step) {
+    ContentId changed;
+    changed.bytes[0] = static_cast<std::uint8_t>(random.below(8));
+    const auto index = std::make_shared<FileIndex>();
+    model[changed].clear();
+    for (std::uint64_t file = 1; file < 10; ++file)
+      if (random.chance(0.3)) {
+        model[changed].insert(file);
+        index->push_back({file, file * 1000});
+      }
+    ledger.set(changed, index);
+
+    std::vector<Kept> kept;
+    std::uint64_t sum = 0;
+    for (const auto& [id, own] : model) {
+      Kept one{id, 0, 0, static_cast<std::int64_t>(random.below(5)), 0, random.chance(0.2)};
+      for (const std::uint64_t file : own) one.disk_bytes = one.bytes += file * 1000;
+      sum += kept.emplace_back(one).bytes;
+    }
+    const std::uint64_t before = disk_bytes(), needed = random.below(3) * 1000;
+    REQUIRE(sum - ledger.saved_bytes() == before);
+    count_shared_once(kept, ledger.groups());
+    const auto victims = free_space(kept, {}, {.missing_bytes = needed, .free_bytes = 0});
+    if (!victims) continue;
+    for (const ContentId& id : *victims) {
+      model.erase(id);
+      ledger.set(id, nullptr);
+    }
+    REQUIRE(before - disk_bytes() >= needed);
+  }
+}

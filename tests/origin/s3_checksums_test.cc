@@ -1,0 +1,59 @@
+#include "origin/s3_checksums.h"
+
+#include <catch2/catch.hpp>
+
+#include "absl/strings/escaping.h"
+
+using namespace p2p;
+using namespace p2p::origin;
+
+TEST_CASE("checksums have their published check values, however the bytes are split") {
+  using enum Checksum::Kind;
+  const auto [kind, check] =
+      GENERATE(table<Checksum::Kind, std::string>({{kCrc32, "cbf43926"},
+                                                   {kCrc32c, "e3069283"},
+                                                   {kCrc64Nvme, "ae8b14860a799888"},
+                                                   {kMd5, "25f9e794323b453885f5181f1b624d0b"}}));
+  const auto sum = [kind = kind](std::string_view text, std::size_t step,
+                                 const std::vector<std::uint64_t>& parts = {}) {
+    ChecksumHasher hasher(kind, text.size(), parts);
+    for (std::size_t at = 0; at < text.size(); at += step)
+      hasher.update(bytes_of(text.substr(at, step)));
+    return hasher.finish();
+  };
+  CHECK(absl::BytesToHexString(sum("123456789", 9)) == check);
+  std::string text;
+  for (int i = 0; text.size() < 100; ++i) text += static_cast<char>(i * 37);
+  for (const std::size_t step : {16U, 17U, 60U, 100U}) {
+    CHECK(sum(text, step) == sum(text, 1));
+    CHECK(sum(text, step, {60, 40}) ==
+          sum(sum(text.substr(0, 60), 1) + sum(text.substr(60), 1), 1));
+  }
+}
+
+TEST_CASE("an ETag counts as an MD5 only where the server makes it one") {
+  const auto is_md5 = [](Headers headers,
+                         const std::string& etag = "25f9e794323b453885f5181f1b624d0b") {
+    headers.emplace_back("etag", '"' + etag + '"');
+    return stated_checksum({200, headers}).kind == Checksum::Kind::kMd5;
+  };
+  const Headers::value_type amazon{"server", "AmazonS3"}, minio{"server", "MinIO"};
+  const std::string encryption = "x-amz-server-side-encryption";
+  CHECK(is_md5({minio}));
+  CHECK(is_md5({amazon, {encryption, "AES256"}}));
+  CHECK_FALSE(is_md5({}));
+  CHECK_FALSE(is_md5({amazon, {encryption, "aws:kms"}}));
+  CHECK_FALSE(is_md5({amazon, {encryption + "-customer-algorithm", "AES256"}}));
+  CHECK_FALSE(is_md5({amazon}, "25f9e794323b453885f5181f1b624d0b-2"));
+  CHECK_FALSE(is_md5({minio}, std::string(32, '0')));
+}
+
+TEST_CASE("a checksum of a range, or of too many parts, is ignored") {
+  const auto stated = [](int status, const std::string& value) {
+    return stated_checksum({status, {{"x-amz-checksum-crc32c", value}}});
+  };
+  CHECK(stated(200, "YWJjZA==-10000") ==
+        Checksum{Checksum::Kind::kCrc32c, "abcd", kMaxUploadParts});
+  CHECK(stated(200, "YWJjZA==-10001") == Checksum());
+  CHECK(stated(206, "YWJjZA==") == Checksum());
+}
