@@ -50,8 +50,8 @@ struct Join {
   std::string zone;        // base/zone.h; empty: none
   // The sender dialled a local address: both sides are behind one NAT. Needs Ability::kSites.
   bool local = false;
-  // Of a blob from S3: a hash of its objects' times, or 0. Peers with different editions do not
-  // join.
+  // The edition is a hash of the times of an S3 blob's objects, or 0 if unknown. Peers with
+  // different editions do not join.
   std::uint64_t edition = 0;
   bool operator==(const Join&) const = default;
 };
