@@ -1,6 +1,7 @@
 #include "crypto/channel.h"
 
 #include <sodium.h>
+#include <sys/auxv.h>
 
 #include <array>
 #include <limits>
@@ -39,6 +40,16 @@ Error tampered() {
 // to 2 KiB.
 constexpr std::size_t kLeastBulkBytes = 4096;
 
+// Before version 1.0.19 libsodium has AES only for x86. OpenSSL then takes all frames.
+bool has_aes_instructions() {
+#ifdef __aarch64__
+  constexpr unsigned long kNeeded = HWCAP_AES | HWCAP_PMULL;
+  return (getauxval(AT_HWCAP) & kNeeded) == kNeeded;
+#else
+  return crypto_aead_aes256gcm_is_available() != 0;
+#endif
+}
+
 // A whole frame, taken apart.
 struct FrameParts {
   explicit FrameParts(MutableBytes frame)
@@ -57,7 +68,8 @@ class FrameKey {
  public:
   FrameKey(Cipher cipher, const Secret& key) : cipher_(cipher), key_(key) {
     if (cipher == Cipher::kChaCha20Poly1305) return;
-    P2P_CHECK(cipher == Cipher::kAes256Gcm && crypto_aead_aes256gcm_is_available());
+    P2P_CHECK(cipher == Cipher::kAes256Gcm && has_aes_instructions());
+    if (!crypto_aead_aes256gcm_is_available()) return;
     P2P_CHECK(crypto_aead_aes256gcm_beforenm(&aes_, key.view().data()) == 0);
   }
   FrameKey(const FrameKey&) = delete;
@@ -93,7 +105,8 @@ class FrameKey {
 
  private:
   bool is_bulk(const FrameParts& frame) const {
-    return cipher_ == Cipher::kAes256Gcm && frame.body.size() >= kLeastBulkBytes;
+    return cipher_ == Cipher::kAes256Gcm &&
+           (frame.body.size() >= kLeastBulkBytes || !crypto_aead_aes256gcm_is_available());
   }
   // Made for the first frame that needs it: most connections of a tracker never do.
   BulkGcm& bulk(BulkGcm::Direction direction) {
@@ -113,7 +126,7 @@ std::string_view cipher_name(Cipher cipher) {
 }
 
 std::vector<Cipher> available_ciphers() {
-  if (crypto_aead_aes256gcm_is_available()) return {Cipher::kAes256Gcm, Cipher::kChaCha20Poly1305};
+  if (has_aes_instructions()) return {Cipher::kAes256Gcm, Cipher::kChaCha20Poly1305};
   return {Cipher::kChaCha20Poly1305};
 }
 
