@@ -1,6 +1,7 @@
 #include "content/verified_chunks.h"
 
 #include <algorithm>
+#include <bit>
 #include <cstdlib>
 #include <utility>
 #include <vector>
@@ -12,7 +13,7 @@
 namespace p2p {
 namespace {
 
-constexpr std::size_t kHashStepBytes = 16 * kChecksumBlockBytes;
+constexpr std::size_t kHashStepBytes = kMaxChecksumBlockBytes;
 
 std::atomic<std::uint64_t> next_block_number = 0;
 
@@ -27,14 +28,14 @@ std::atomic_ref<std::uint64_t> slot_of(std::uint64_t block) {
 // A checksum covers the block's number, so blocks that share a slot cannot pass for each other.
 class Checksums {
  public:
-  explicit Checksums(std::uint64_t first_block) : first_(first_block) {}
+  Checksums(std::uint64_t first_block, std::size_t block_bytes)
+      : first_(first_block), block_bytes_(block_bytes) {}
 
   Checksums& add(ByteView bytes) {
     using Block = std::pair<std::uint64_t, absl::string_view>;
     const absl::string_view all(reinterpret_cast<const char*>(bytes.data()), bytes.size());
-    for (std::size_t at = 0; at < all.size(); at += kChecksumBlockBytes)
-      sums_.push_back(
-          absl::Hash<Block>()({first_ + sums_.size(), all.substr(at, kChecksumBlockBytes)}));
+    for (std::size_t at = 0; at < all.size(); at += block_bytes_)
+      sums_.push_back(absl::Hash<Block>()({first_ + sums_.size(), all.substr(at, block_bytes_)}));
     return *this;
   }
   bool are_known() const {
@@ -49,25 +50,33 @@ class Checksums {
 
  private:
   const std::uint64_t first_;
+  const std::size_t block_bytes_;
   std::vector<std::uint64_t> sums_;
 };
+
+std::uint32_t checksum_block_bytes(const Layout& layout) {
+  const std::uint64_t needed = std::bit_ceil(layout.total_bytes / (kMaxBlockChecksums / 2));
+  return static_cast<std::uint32_t>(std::max<std::uint64_t>(
+      kChecksumBlockBytes,
+      std::min<std::uint64_t>({needed, kMaxChecksumBlockBytes, layout.chunk_bytes})));
+}
 
 }  // namespace
 
 VerifiedChunks::VerifiedChunks(Config config)
     : config_(std::move(config)),
-      first_block_(
-          next_block_number.fetch_add(config_.layout.total_bytes / kChecksumBlockBytes + 1)) {}
+      block_bytes_(checksum_block_bytes(config_.layout)),
+      first_block_(next_block_number.fetch_add(config_.layout.total_bytes / block_bytes_ + 1)) {}
 
 std::uint64_t VerifiedChunks::block_at(ChunkIndex chunk, std::uint32_t offset) const {
-  return first_block_ + (config_.layout.offset_of(chunk) + offset) / kChecksumBlockBytes;
+  return first_block_ + (config_.layout.offset_of(chunk) + offset) / block_bytes_;
 }
 
 Status VerifiedChunks::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const {
-  const std::uint32_t lead = offset % kChecksumBlockBytes, first = offset - lead;
-  const std::size_t blocks = (lead + out.size() + kChecksumBlockBytes - 1) / kChecksumBlockBytes;
+  const std::uint32_t lead = offset % block_bytes_, first = offset - lead;
+  const std::size_t blocks = (lead + out.size() + block_bytes_ - 1) / block_bytes_;
   const auto bytes =
-      std::min<std::size_t>(blocks * kChecksumBlockBytes, config_.layout.length_of(chunk) - first);
+      std::min<std::size_t>(blocks * block_bytes_, config_.layout.length_of(chunk) - first);
   Status outcome;
   if (bytes == out.size()) {
     outcome = read_blocks(chunk, first, out);
@@ -84,7 +93,7 @@ Status VerifiedChunks::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes
 
 Status VerifiedChunks::read_blocks(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const {
   P2P_TRY(config_.reader->read(chunk, offset, out));
-  Checksums sums(block_at(chunk, offset));
+  Checksums sums(block_at(chunk, offset), block_bytes_);
   if (sums.add(out).are_known()) return {};
   const std::lock_guard lock(hashing_[chunk % hashing_.size()]);
   return sums.are_known() ? Status() : hash_chunk(chunk, offset, out);
@@ -94,7 +103,7 @@ Status VerifiedChunks::read_blocks(ChunkIndex chunk, std::uint32_t offset, Mutab
 Status VerifiedChunks::hash_chunk(ChunkIndex chunk, std::uint32_t offset,
                                   ByteView already_read) const {
   Hasher hasher;
-  Checksums sums(block_at(chunk, 0));
+  Checksums sums(block_at(chunk, 0), block_bytes_);
   const auto add = [&](ByteView bytes) {
     hasher.update(bytes);
     sums.add(bytes);
@@ -119,7 +128,7 @@ Status VerifiedChunks::hash_chunk(ChunkIndex chunk, std::uint32_t offset,
 }
 
 Status VerifiedChunks::write_chunk(ChunkIndex chunk, ByteView verified_bytes) {
-  Checksums(block_at(chunk, 0)).add(verified_bytes).remember();
+  Checksums(block_at(chunk, 0), block_bytes_).add(verified_bytes).remember();
   return config_.writer->write_chunk(chunk, verified_bytes);
 }
 

@@ -15,8 +15,10 @@
 
 namespace p2p {
 
+// Blocks grow with the content, so that one of up to 512 GiB takes at most half of the checksums.
 inline constexpr std::size_t kChecksumBlockBytes = std::size_t{16} * 1024;
-// For the whole process: up to 32 MiB of memory, which cover 64 GiB of data.
+inline constexpr std::size_t kMaxChecksumBlockBytes = std::size_t{256} * 1024;
+// For the whole process: up to 32 MiB of memory.
 inline constexpr std::size_t kMaxBlockChecksums = std::size_t{4} * 1024 * 1024;
 
 // Thread-safe.
@@ -44,6 +46,7 @@ class VerifiedChunks : public ChunkReader, public ChunkWriter {
   std::uint64_t block_at(ChunkIndex chunk, std::uint32_t offset) const;
 
   const Config config_;
+  const std::uint32_t block_bytes_;
   const std::uint64_t first_block_;  // block numbers are unique in the process
   // By chunk number, so that parallel reads of a chunk hash it once.
   mutable std::array<std::mutex, 8> hashing_;

@@ -87,6 +87,7 @@ TEST_CASE_METHOD(VerifiedFixture, "beyond kMaxBlockChecksums a block does not pa
   // The next content's blocks get the same slots as those of the first.
   const VerifiedChunks first(config());
   auto filler = config();
+  filler.layout.chunk_bytes = kChecksumBlockBytes;  // or its blocks would grow
   filler.layout.total_bytes =
       (kMaxBlockChecksums - layout.total_bytes / kChecksumBlockBytes - 2) * kChecksumBlockBytes;
   const VerifiedChunks between(filler);
@@ -101,4 +102,23 @@ TEST_CASE_METHOD(VerifiedFixture, "beyond kMaxBlockChecksums a block does not pa
   disk->read_bytes = 0;
   CHECK(first.read(0, 0, out));
   CHECK(disk->read_bytes == layout.chunk_bytes);
+}
+
+TEST_CASE("the checksums of a content of 200 GiB do not displace each other") {
+  struct Zeros : ChunkReader {
+    Status read(ChunkIndex, std::uint32_t, MutableBytes out) const override {
+      std::ranges::fill(out, 0);
+      return {};
+    }
+  };
+  int hashed = 0;
+  const auto hash_of = [&, hash = chunk_digest(Bytes(kMaxChunkBytes))](ChunkIndex) {
+    return ++hashed, hash;
+  };
+  const VerifiedChunks chunks(
+      {{std::uint64_t{200} << 30, kMaxChunkBytes}, hash_of, std::make_shared<Zeros>()});
+  Bytes page(4096);
+  for (int round = 0; round < 2; ++round)
+    for (const ChunkIndex gib : {0U, 64U, 128U, 192U}) REQUIRE(chunks.read(gib * 256, 5000, page));
+  CHECK(hashed == 4);
 }
