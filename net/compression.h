@@ -93,4 +93,32 @@ class LinkSpeed {
   std::size_t bytes_ = 0;
 };
 
+// ReceiverLoad: whether a worker thread is too busy to read what the network delivers. To a sender
+// that looks like a slow link, but decompression would only take more of the CPU that is lacking.
+class ReceiverLoad {
+ public:
+  static constexpr Duration kSampleTime = std::chrono::milliseconds(250);
+  // The thread is overloaded below the first share of idle time, until it is above the second.
+  static constexpr double kOverloadedIdle = 0.1, kRelievedIdle = 0.5;
+
+  bool is_overloaded() const { return is_overloaded_; }
+
+  // `idle`: the total time that the thread has waited for events. Returns whether is_overloaded()
+  // has changed.
+  bool update(Duration idle, Time now) {
+    if (since_ != kNever && now - since_ < kSampleTime) return false;
+    const Time since = std::exchange(since_, now);
+    const double idled = to_seconds(idle - std::exchange(idle_, idle));
+    const bool was_overloaded = is_overloaded_;
+    is_overloaded_ = since != kNever && idled < (was_overloaded ? kRelievedIdle : kOverloadedIdle) *
+                                                    to_seconds(now - since);
+    return is_overloaded_ != was_overloaded;
+  }
+
+ private:
+  Time since_ = kNever;
+  Duration idle_{0};
+  bool is_overloaded_ = false;
+};
+
 }  // namespace p2p::net

@@ -187,6 +187,8 @@ class Connection : public std::enable_shared_from_this<Connection>, private Para
   SendPace pace_;
   LinkSpeed link_;
   CompressionChoice pack_choice_;
+  ReceiverLoad load_;
+  Overloaded peer_load_;
   PathWatch path_;
   Throttle up_;
   bool held_up_ = false;  // by it: a wake-up is to come

@@ -43,6 +43,10 @@ void Connection::add_parallel(const ParallelHello& hello, int socket) {
 }
 
 bool Connection::on_parallel_message(const ParallelMessage& message) {
+  if (const auto* overloaded = std::get_if<Overloaded>(&message)) {
+    peer_load_ = *overloaded;
+    return true;
+  }
   if (!parallel_)
     return break_off(Error{ErrorCode::kMalformed,
                            "sent a message about parallel connections, which were not negotiated"});

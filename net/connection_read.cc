@@ -353,7 +353,10 @@ bool Connection::on_data_frame(ByteView body) {
   if (!progress_) progress_ = ChunkData{chunk, 0, fate};
   progress_->bytes += received->bytes;
   if (received->whole) store(chunk, std::move(received->whole), received->partial);
-  return true;
+  if ((packed || load_.is_overloaded()) && session_->abilities.has(Ability::kParallelConnections) &&
+      load_.update(std::chrono::nanoseconds(uv_metrics_idle_time(lane_.loop().raw())), Loop::now()))
+    send(ParallelMessage(Overloaded{load_.is_overloaded()}));
+  return !closed_;
 }
 
 void Connection::store(ChunkIndex chunk, BufferRef whole, bool partial) {

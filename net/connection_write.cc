@@ -131,7 +131,8 @@ void Connection::read_ahead() {
   while (const auto block = io_ ? outbox_.next_read(io_->layout) : std::nullopt) {
     BufferRef buffer =
         lane_.buffers()->take(std::min<std::size_t>(Outbox::kBlockBytes, io_->layout.chunk_bytes));
-    const bool slow = pace_.is_slow() || link_.is_slow().value_or(last_link_was_slow);
+    const bool slow =
+        !peer_load_.is_set && (pace_.is_slow() || link_.is_slow().value_or(last_link_was_slow));
     std::optional<Effort> effort;
     if (session_->abilities.has(Ability::kUnpacks))
       effort = slow && pack_choice_.tries_next() ? Effort::kFull : Effort::kZerosOnly;

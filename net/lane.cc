@@ -21,6 +21,7 @@ Lane::Lane(LaneConfig config, EventQueue& events, Loop* shared)
       events_(events),
       read_buffer_(kReadBufferBytes),
       loop_(shared ? *shared : own_loop_.emplace()) {
+  uv_loop_configure(loop_.raw(), UV_METRICS_IDLE_TIME);  // for ReceiverLoad
   sweep_timer_ = std::make_unique<Timer>(loop_, [this] { sweep(); });
   bandwidth_timer_ = std::make_unique<Timer>(loop_, [this] { wake_waiting(); });
   drain_watch_ = std::make_unique<DrainWatch>(*loop_.raw(), [this](ConnectionId id) {

@@ -26,10 +26,12 @@ std::size_t most_bytes(std::uint8_t family) {
 
 Bytes encode(const ParallelMessage& message, Bytes head) {
   const auto* more = std::get_if<MoreConnections>(&message);
+  const auto* overloaded = std::get_if<Overloaded>(&message);
   CanonicalWriter writer(head, 3);
-  writer.array(more ? 2 : 1);
+  writer.array(more || overloaded ? 2 : 1);
   writer.uint(message.index() + 1);
   if (more) writer.uint(more->count);
+  if (overloaded) writer.uint(overloaded->is_set ? 1 : 0);
   writer.finish();
   return head;
 }
@@ -43,7 +45,8 @@ Result<ParallelMessage> decode_strands(ByteView bytes) {
   if (more)
     message =
         MoreConnections{static_cast<std::uint8_t>(reader.uint(MoreConnections::kMost, "count"))};
-  const std::uint32_t known = more ? 2 : 1;
+  if (number == 3) message = Overloaded{reader.uint(1, "flag") == 1};
+  const std::uint32_t known = std::holds_alternative<InFragments>(message) ? 1 : 2;
   if (number == 0 || elements < known)
     return Error{ErrorCode::kMalformed, "parallel connection message: too few elements"};
   reader.skip(elements - known, "message");

@@ -26,7 +26,12 @@ struct MoreConnections {
 struct InFragments {
   bool operator==(const InFragments&) const = default;
 };
-using ParallelMessage = std::variant<MoreConnections, InFragments>;
+// While `is_set`, the sender reads more slowly than the network delivers; see ReceiverLoad.
+struct Overloaded {
+  bool is_set = false;
+  bool operator==(const Overloaded&) const = default;
+};
+using ParallelMessage = std::variant<MoreConnections, InFragments, Overloaded>;
 
 using WireMessage = std::variant<tracker::Message, peer::Message, ParallelMessage>;
 

@@ -282,3 +282,16 @@ TEST_CASE("a link is slow only while data waits in it, and a burst does not make
   CHECK(send(40, 1, 0) == false);
   CHECK(send(40, 10, 0) == true);
 }
+
+TEST_CASE("a receiver is overloaded while its thread is hardly ever idle") {
+  ReceiverLoad load;
+  Time now{};
+  Duration idle{0};
+  for (const auto& [percent, is_overloaded] :
+       {std::pair(0, false), {30, false}, {5, true}, {30, true}, {60, false}}) {
+    const bool was_overloaded = load.is_overloaded();
+    CHECK(load.update(idle += ReceiverLoad::kSampleTime * percent / 100,
+                      now += ReceiverLoad::kSampleTime) == (is_overloaded != was_overloaded));
+    CHECK(load.is_overloaded() == is_overloaded);
+  }
+}

@@ -25,7 +25,7 @@ TEST_CASE("a message that only a later version knows is passed over, a wrong one
   const auto read = [](const Bytes& body) { return net::MessageReader().read(body); };
   // Of each family the first number that is not known, the same with elements, and a high one.
   for (const Bytes& body : {Bytes{1, 0x91, 12}, Bytes{2, 0x91, 25}, Bytes{2, 0x93, 25, 0x90, 0xc2},
-                            Bytes{1, 0x91, 0xcd, 1, 0}, Bytes{3, 0x91, 3}}) {
+                            Bytes{1, 0x91, 0xcd, 1, 0}, Bytes{3, 0x91, 4}}) {
     const auto message = read(body);
     REQUIRE(message.has_value());
     CHECK_FALSE(message->has_value());
