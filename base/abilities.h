@@ -30,6 +30,8 @@ enum class Ability : std::uint8_t {
   kRepeats = 8,
   // As an owner, responds to ConnectBack.
   kConnectsBack = 9,
+  // Understands Join::extra.
+  kExtraConnections = 10,
 };
 
 // Also holds those that only a later version has a name for.
@@ -47,7 +49,7 @@ class Abilities {
             Ability::kUnpacks,      Ability::kHeedsWanted,
             Ability::kSites,        Ability::kUnpacksRanges,
             Ability::kReplicas,     Ability::kRepeats,
-            Ability::kConnectsBack};
+            Ability::kConnectsBack, Ability::kExtraConnections};
   }
 
   // From 1 to kHighest; another is ignored.

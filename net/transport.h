@@ -79,6 +79,7 @@ class Transport {
   // Past their handshake.
   std::size_t open_connections() const { return opened_.size(); }
   std::size_t max_connections() const { return config_.max_connections; }
+  unsigned threads() const { return static_cast<unsigned>(lanes_.size()); }
   const TurnedAway& turned_away() const { return turned_away_; }
   const PeerId& self() const { return config_.keys.public_key; }
 

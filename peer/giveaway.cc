@@ -5,15 +5,15 @@
 
 namespace p2p::peer {
 
-Giveaway::Giveaway(const Bitfield& have, Random random) {
+Giveaway::Giveaway(const Bitfield& have, Random random) : random_(random) {
   reset(have);
-  if (have.size() > 0) cursor_ = static_cast<ChunkIndex>(random.below(have.size()));
+  if (have.size() > 0) cursor_ = static_cast<ChunkIndex>(random_.below(have.size()));
 }
 
 void Giveaway::reset(const Bitfield& have) {
   for (Bitfield& level : sent_) level = Bitfield(have.size());
   sent_[0] = have;
-  any_sent_ = false;
+  any_sent_ = has_other_source_ = false;
   cursor_ = std::exchange(last_failed_, std::nullopt).value_or(cursor_);
 }
 
@@ -50,6 +50,13 @@ void Giveaway::remove(ChunkIndex chunk) {
 
 std::optional<ChunkIndex> Giveaway::next_of(const Bitfield& level, const Bitfield& settled) {
   if (level.none()) return std::nullopt;
+  if (has_other_source_) {
+    // The first chunk from a random place would favour those behind long gaps.
+    constexpr std::uint64_t kMaxSkipped = 16;
+    cursor_ = static_cast<ChunkIndex>(random_.below(level.size()));
+    for (auto skipped = random_.below(kMaxSkipped); skipped > 0; --skipped)
+      cursor_ = std::min(level.next_set(cursor_) + 1, level.size()) % level.size();
+  }
   ChunkIndex chunk = level.next_set_not_in(settled, cursor_);
   if (chunk == level.size()) chunk = level.next_set_not_in(settled, 0);
   if (chunk == level.size()) return std::nullopt;
@@ -79,6 +86,11 @@ void Giveaway::on_given(ChunkIndex chunk) {
     for (std::size_t level = 0; level + 1 < kLevels; ++level)
       std::swap(sent_[level], sent_[level + 1]);
   }
+}
+
+void Giveaway::on_given_by_other(ChunkIndex chunk) {
+  has_other_source_ = true;
+  on_given(chunk);
 }
 
 void Giveaway::on_taken_back(ChunkIndex chunk) {

@@ -1,6 +1,6 @@
 // Giveaway: the giver's choice of chunk for kAnyChunk: the one sent least often that the asker
 // lacks, so that the swarm gets every chunk once before it gets one twice. Ties go round from a
-// random start: disks are read forward, and two seeders do not give the same chunks.
+// random start, so that disks are read forward. Beside another source they are broken at random.
 #pragma once
 
 #include <array>
@@ -36,6 +36,8 @@ class Giveaway {
   // A send of the chunk began, by choice or by name; it came to nothing.
   void on_given(ChunkIndex chunk);
   void on_taken_back(ChunkIndex chunk);
+  void on_given_by_other(ChunkIndex chunk);
+  bool has_other_source() const { return has_other_source_; }
 
  private:
   // Counts of sends are told apart up to this many above the lowest.
@@ -47,6 +49,8 @@ class Giveaway {
   bool any_sent_ = false;               // the lowest is not 0
   ChunkIndex cursor_ = 0;
   std::optional<ChunkIndex> last_failed_;
+  bool has_other_source_ = false;
+  Random random_;
 };
 
 }  // namespace p2p::peer

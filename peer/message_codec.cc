@@ -40,13 +40,15 @@ void write_head(MsgpackWriter& writer, std::uint32_t fields, std::uint64_t numbe
 }
 
 void write(MsgpackWriter& writer, std::uint64_t number, const Join& join) {
-  write_head(writer, join.edition != 0 ? 6 : 4 + join.local, number);
+  const std::uint32_t fields = join.extra ? 7 : join.edition != 0 ? 6 : 4 + join.local;
+  write_head(writer, fields, number);
   writer.pack(join.version);
   write_bin(writer, join.swarm.view());
   writer.pack(join.port);
   write_str(writer, join.zone);
-  if (join.local || join.edition != 0) writer.pack(join.local);
-  if (join.edition != 0) writer.pack(join.edition);
+  if (fields > 4) writer.pack(join.local);
+  if (fields > 5) writer.pack(join.edition);
+  if (fields > 6) writer.pack(join.extra);
 }
 
 void write(MsgpackWriter& writer, std::uint64_t number, const ManifestRequest& request) {
@@ -206,6 +208,16 @@ void write(MsgpackWriter& writer, std::uint64_t number, const Hold& hold) {
   write_chunk_list(writer, hold.released);
 }
 
+void write(MsgpackWriter& writer, std::uint64_t number, const LeaseRequest&) {
+  write_head(writer, 0, number);
+}
+
+void write(MsgpackWriter& writer, std::uint64_t number, const Lease& lease) {
+  write_head(writer, 2, number);
+  writer.pack(lease.first);
+  writer.pack(lease.end);
+}
+
 // --- reading
 
 using Fields = std::span<const MsgpackValue>;
@@ -262,6 +274,8 @@ Result<Message> read_fields(Fields fields, const Join*) {
       fields.size() > 4 && fields[4].type == msgpack::type::BOOLEAN && fields[4].via.boolean;
   if (fields.size() > 5 && fields[5].type == msgpack::type::POSITIVE_INTEGER)
     join.edition = fields[5].via.u64;
+  join.extra =
+      fields.size() > 6 && fields[6].type == msgpack::type::BOOLEAN && fields[6].via.boolean;
   return Message(std::move(join));
 }
 
@@ -499,6 +513,15 @@ Result<Message> read_fields(Fields fields, const Hold*) {
   return Message(std::move(hold));
 }
 
+Result<Message> read_fields(Fields, const LeaseRequest*) { return Message(LeaseRequest{}); }
+
+Result<Message> read_fields(Fields fields, const Lease*) {
+  Lease lease;
+  P2P_ASSIGN(lease.first, read_number<ChunkIndex>(fields[0], UINT32_MAX, "first chunk"));
+  P2P_ASSIGN(lease.end, read_number<ChunkIndex>(fields[1], UINT32_MAX, "end chunk"));
+  return Message(lease);
+}
+
 template <typename T>
 Result<Message> read_as(Fields elements, std::size_t fields) {
   if (elements.size() < fields + 1) return malformed("message", "too few elements");
@@ -511,7 +534,7 @@ Result<Message> read_message(const MsgpackValue& value) {
   P2P_ASSIGN(const std::uint64_t number, as_uint(elements[0], kLastNumber, "message number"));
   switch (number) {
     case 1:
-      return read_as<Join>(elements, std::clamp<std::size_t>(elements.size() - 1, 4, 6));
+      return read_as<Join>(elements, std::clamp<std::size_t>(elements.size() - 1, 4, 7));
     case 2:
       return read_as<ManifestRequest>(elements, 1);
     case 3:
@@ -558,6 +581,10 @@ Result<Message> read_message(const MsgpackValue& value) {
       return read_as<Repeats>(elements, 2);
     case 24:
       return read_as<Hold>(elements, 2);
+    case 25:
+      return read_as<LeaseRequest>(elements, 0);
+    case 26:
+      return read_as<Lease>(elements, 2);
     default:
       return malformed("message number", "unknown");
   }

@@ -53,6 +53,8 @@ struct Join {
   // The edition is a hash of the times of an S3 blob's objects, or 0 if unknown. Peers with
   // different editions do not join.
   std::uint64_t edition = 0;
+  // The dialler is a neighbour already; see ExtraConnections. Needs Ability::kExtraConnections.
+  bool extra = false;
   bool operator==(const Join&) const = default;
 };
 
@@ -231,11 +233,25 @@ struct Hold {
   bool operator==(const Hold&) const = default;
 };
 
+// The next two are for OriginLeases, and are sent only to peers with Ability::kSkipsUnknown.
+
+// The sender offers to read a range of the blob from its origin. It may get no response.
+struct LeaseRequest {
+  bool operator==(const LeaseRequest&) const = default;
+};
+
+// The receiver is to read these chunks from the origin. An empty range revokes its lease.
+struct Lease {
+  ChunkIndex first = 0, end = 0;
+  bool empty() const { return first >= end; }
+  bool operator==(const Lease&) const = default;
+};
+
 // A message's number is its place here, from 1.
-using Message =
-    std::variant<Join, ManifestRequest, ManifestPart, Chunks, Have, Lost, Request, Give, Cancel,
-                 Reject, Peers, Bye, OutlineRequest, OutlinePart, DetailRequest, DetailPart,
-                 Partial, Source, Proof, Wanted, Urgency, RepeatsRequest, Repeats, Hold>;
+using Message = std::variant<Join, ManifestRequest, ManifestPart, Chunks, Have, Lost, Request, Give,
+                             Cancel, Reject, Peers, Bye, OutlineRequest, OutlinePart, DetailRequest,
+                             DetailPart, Partial, Source, Proof, Wanted, Urgency, RepeatsRequest,
+                             Repeats, Hold, LeaseRequest, Lease>;
 
 // Canonical msgpack arrays, first element the message's number. decode refuses whatever is not a
 // message within its limits, and passes over elements that a later version has put behind those of

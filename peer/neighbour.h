@@ -78,6 +78,7 @@ struct alignas(kCacheLineBytes) Neighbour {
   std::uint32_t live = 0;             // asks neither cancelled nor overdue
   std::uint32_t overdue = 0;          // asks overdue and not cancelled
   std::uint32_t told_load = 0;        // our load as it last heard it
+  ConnectionUse use = ConnectionUse::kFirst;
   bool ready = false;
   bool counted = false;
   bool is_local = false;         // see Swarm::set_local()

@@ -16,7 +16,8 @@ Neighbour& Neighbourhood::add(ConnectionId connection, const PeerId& peer, Abili
 }
 
 void Neighbourhood::remove(Neighbour& neighbour) {
-  seeders_ -= neighbour.ready && !neighbour.counted;
+  seeders_ -= neighbour.ready && !neighbour.counted && neighbour.use == ConnectionUse::kFirst;
+  set_use(neighbour, ConnectionUse::kFirst);
   if (neighbour.counted) {
     settled_sum_ -= neighbour.settled();
     --fetchers_;
@@ -28,11 +29,16 @@ void Neighbourhood::remove(Neighbour& neighbour) {
   std::erase_if(all_, [gone = &neighbour](const auto& each) { return each.get() == gone; });
 }
 
+void Neighbourhood::set_use(Neighbour& neighbour, ConnectionUse use) {
+  --uses_[static_cast<std::size_t>(neighbour.use)];
+  ++uses_[static_cast<std::size_t>(neighbour.use = use)];
+}
+
 void Neighbourhood::set_chunks(Neighbour& neighbour, const Bitfield& have) {
   neighbour.ready = true;
   neighbour.have = have;
   neighbour.uploads.held = have.count();
-  ++seeders_;
+  seeders_ += neighbour.use == ConnectionUse::kFirst;
   if (!have.all()) count_as_fetcher(neighbour);
 }
 
@@ -71,7 +77,7 @@ void Neighbourhood::set_wanted(Neighbour& neighbour, const Bitfield& wanted) {
 
 void Neighbourhood::count_as_fetcher(Neighbour& neighbour) {
   neighbour.counted = true;
-  --seeders_;
+  seeders_ -= neighbour.use == ConnectionUse::kFirst;
   ++fetchers_;
   settled_sum_ += neighbour.settled();
   const Bitfield& have = neighbour.have;

@@ -1,6 +1,7 @@
 // Neighbourhood: the neighbours of a swarm, and which chunks they have and want.
 #pragma once
 
+#include <array>
 #include <memory>
 #include <vector>
 
@@ -16,6 +17,10 @@ class Neighbourhood {
 
   Neighbour& add(ConnectionId connection, const PeerId& peer, Abilities abilities, Time now);
   void remove(Neighbour& neighbour);
+  // An extra connection gets its use before set_chunks().
+  void set_use(Neighbour& neighbour, ConnectionUse use);
+  // For any use but kFirst.
+  std::uint32_t count(ConnectionUse use) const { return uses_[static_cast<std::size_t>(use)]; }
   Neighbour* find(ConnectionId connection) const {
     const auto found = by_connection_.find(connection);
     return found == by_connection_.end() ? nullptr : found->second;
@@ -31,7 +36,7 @@ class Neighbourhood {
 
   Availability& availability() { return availability_; }
   const Availability& availability() const { return availability_; }
-  // Neighbours that joined complete and still are; and the other ones.
+  // Peers that joined complete and still are; and the connections to the other ones.
   std::uint32_t seeders() const { return seeders_; }
   std::uint32_t fetchers() const { return fetchers_; }
   // The mean number of chunks that a fetcher has or does not want.
@@ -48,6 +53,7 @@ class Neighbourhood {
   absl::flat_hash_map<ConnectionId, Neighbour*> by_connection_;
   std::uint64_t settled_sum_ = 0;
   std::uint32_t fetchers_ = 0, seeders_ = 0;
+  std::array<std::uint8_t, 4> uses_{};
   Availability availability_;
 };
 

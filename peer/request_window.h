@@ -78,6 +78,9 @@ class RequestWindow {
     return static_cast<std::uint32_t>(
         std::max(2 * trip, bytes_per_second() * to_seconds(config_.time)) / chunk_bytes_);
   }
+  Duration least_round_trip() const {
+    return least_round_trip_ <= kLongestRoundTrip ? least_round_trip_ : Duration::zero();
+  }
   bool is_long_path() const {
     return least_round_trip_ <= kLongestRoundTrip &&
            best_ * to_seconds(least_round_trip_) >= kLeastRamp * chunk_bytes_;

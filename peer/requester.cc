@@ -46,8 +46,8 @@ std::uint32_t relay_window(ChunkIndex chunks) {
 }
 
 bool may_ask(const Neighbour& neighbour, Time now) {
-  return neighbour.ready && neighbour.not_before <= now &&
-         neighbour.asks.size() < kMaxQueuedRequests;
+  return neighbour.ready && neighbour.use <= ConnectionUse::kDialledExtra &&
+         neighbour.not_before <= now && neighbour.asks.size() < kMaxQueuedRequests;
 }
 
 // Also while the Cancel of a late request that was moved is unanswered.
@@ -85,6 +85,13 @@ std::uint32_t Requester::outstanding() const {
 }
 
 std::uint32_t Requester::window() const {
+  const std::uint32_t chunks = window_without_extras();
+  const std::uint32_t more =
+      kChunksPerExtra * state_.neighbours.count(ConnectionUse::kDialledExtra);
+  return std::max(chunks, std::min(chunks + more, max_unwritten_));
+}
+
+std::uint32_t Requester::window_without_extras() const {
   const std::uint32_t mean = state_.neighbours.mean_settled();
   const std::uint32_t behind = mean - std::min(mean, state_.settled());
   std::uint32_t chunks = window_.chunks(behind);
@@ -269,6 +276,9 @@ std::optional<ChunkIndex> Requester::pick_from_seeder(Neighbour& neighbour) {
   if (open_count() <= ledger_.anys() || ledger_.partial().awaits_pause(neighbour))
     return std::nullopt;
   const Neighbourhood& neighbours = state_.neighbours;
+  if (state_.config.prefers_order && neighbours.fetchers() == 0 && ledger_.anys() == 0 &&
+      neighbour.unanswered_anys == 0)
+    return ledger_.taken().next_clear(0);
   // Many seeders would choose what another sends already, and there is no rare chunk to spread.
   const bool has_many_seeders =
       neighbours.seeders() > kFewGivers && neighbours.seeders() > neighbours.fetchers();

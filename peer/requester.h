@@ -28,6 +28,7 @@ class Requester {
   void set_unwritten(std::uint32_t chunks) { unwritten_ = chunks; }
   void set_local(Neighbour& neighbour) { neighbour.is_local = has_local_ = true; }
   Hunger hunger() const;
+  Duration round_trip() const { return window_.least_round_trip(); }
   bool is_deferred() const { return is_deferred_; }
 
   // Before the ledger is told. `ask` is null if no request takes the bytes.
@@ -46,6 +47,7 @@ class Requester {
  private:
   std::uint32_t outstanding() const;
   std::uint32_t window() const;
+  std::uint32_t window_without_extras() const;
   bool has_extra_space() const;
   // A duplicate pays only on a link that has nothing as urgent to do.
   bool may_duplicate() const { return !claim_.has_rival(); }

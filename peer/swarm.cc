@@ -112,6 +112,18 @@ void Swarm::set_local(ConnectionId connection) {
   parts_->requester.set_local(*parts_->state.neighbours.find(connection));
 }
 
+void Swarm::set_use(ConnectionId connection, ConnectionUse use) {
+  Neighbourhood& neighbours = parts_->state.neighbours;
+  if (Neighbour* const neighbour = neighbours.find(connection)) neighbours.set_use(*neighbour, use);
+}
+
+void Swarm::retire(ConnectionId connection, Time now) {
+  set_use(connection, ConnectionUse::kRetired);
+  finish_input(now);
+}
+
+Duration Swarm::round_trip() const { return parts_->requester.round_trip(); }
+
 void Swarm::on_disconnected(ConnectionId connection, Time now) {
   Neighbour* const neighbour = parts_->state.neighbours.find(connection);
   if (neighbour == nullptr) return;
@@ -151,7 +163,10 @@ void Swarm::handle(Neighbour& neighbour, const Message& message, Time now) {
   if (violation) return disconnect(neighbour, {ByeReason::kViolation, *std::move(violation)});
   if (const auto* more = std::get_if<Have>(&message)) {
     neighbour.load = more->load;
-    for (const ChunkIndex chunk : more->chunks) neighbours.add_chunk(neighbour, chunk);
+    for (const ChunkIndex chunk : more->chunks) {
+      neighbours.add_chunk(neighbour, chunk);
+      parts_->uploader.on_spread(chunk);
+    }
     if (!more->chunks.empty()) part_if_both_done(neighbour);
   } else if (const auto* request = std::get_if<Request>(&message)) {
     violation = parts_->uploader.on_request(neighbour, request->chunk, now);
@@ -331,6 +346,12 @@ void Swarm::on_timeout(Time now) {
 }
 
 void Swarm::finish_input(Time now) {
+  const Neighbourhood& neighbours = parts_->state.neighbours;
+  for (std::size_t i = neighbours.all().size();
+       neighbours.count(ConnectionUse::kRetired) > 0 && i-- > 0;)
+    if (Neighbour& each = *neighbours.all()[i];
+        each.use == ConnectionUse::kRetired && each.asks.empty())
+      disconnect(each, {ByeReason::kDuplicate, "this extra connection is not needed"});
   parts_->requester.update(now);
   parts_->uploader.update(now);
   parts_->advertiser.update(now);
@@ -400,6 +421,7 @@ bool Swarm::is_busy_with(ConnectionId connection, Time now) const {
 SwarmStats Swarm::stats() const {
   SwarmStats stats = parts_->state.stats;
   for (const auto& neighbour : parts_->state.neighbours.all()) {
+    if (neighbour->use != ConnectionUse::kFirst) continue;
     ++stats.neighbours;
     stats.complete_neighbours += neighbour->ready && neighbour->have.all();
   }

@@ -39,6 +39,12 @@ class Swarm {
   void on_connected(ConnectionId connection, const PeerId& peer, Abilities abilities, Time now);
   // Right after on_connected(): the neighbour is in our site, and shares our link to all others.
   void set_local(ConnectionId connection);
+  // Right after on_connected(), for an extra connection.
+  void set_use(ConnectionId connection, ConnectionUse use);
+  // Disconnects an extra connection once its requests are answered.
+  void retire(ConnectionId connection, Time now);
+  // The shortest time that a request has taken to its first byte; zero before that.
+  Duration round_trip() const;
   // Chunks, Have, Lost, Request, Give, Cancel, Reject, Source, Wanted, Urgency, Hold. The node
   // keeps the others; where it passes them on all the same, they are a sign of life and no more.
   void on_message(ConnectionId connection, const Message& message, Time now);

@@ -22,6 +22,9 @@ inline constexpr Duration kMaxChunkTime = std::chrono::minutes(10);
 
 inline constexpr std::uint64_t kSlowStartBytes = std::uint64_t{1024} * 1024;
 
+// Each extra connection adds this many requests to the window, and slots at the sender.
+inline constexpr std::uint32_t kChunksPerExtra = 2;
+
 struct SwarmState {
   // `wanted` has size 0 if all chunks are.
   SwarmState(const SwarmConfig& settings, Layout chunks, Bitfield verified, const Bitfield& wanted)

@@ -38,6 +38,8 @@ struct SwarmConfig {
   Duration tell_interval = std::chrono::milliseconds(50);
   Duration keep_alive = std::chrono::seconds(30);
   Duration silence = std::chrono::seconds(90);
+  // While no neighbour fetches too, chunks are requested in order, so that a hash can follow them.
+  bool prefers_order = false;
 };
 
 struct SendMessage {
@@ -85,6 +87,9 @@ struct Report {
 struct Completed {};
 using SwarmAction = std::variant<SendMessage, ReceiveChunk, DropChunk, SendChunk, StopSending,
                                  Disconnect, Report, Completed>;
+
+// See ExtraConnections. No chunks are requested on the last two.
+enum class ConnectionUse : std::uint8_t { kFirst, kDialledExtra, kAcceptedExtra, kRetired };
 
 // How a chunk that was held back is fetched: by its ranges, if it has any, or all of it.
 enum class ReleaseAs { kPartial, kWhole };

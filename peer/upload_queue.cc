@@ -25,6 +25,8 @@ constexpr int kMeanParts = 8;
 constexpr std::uint32_t kBehind = 2;
 constexpr std::uint32_t kMostCommon = 0xffffffff;
 constexpr std::uint32_t kRarityStep = 4;
+// For a source that shares the first copies with others.
+constexpr std::uint32_t kSharedSourceSlots = 3;
 // One send in this many ignores priorities, so that no neighbour starves.
 constexpr std::uint64_t kTurnsPerFairTurn = 4;
 
@@ -127,6 +129,10 @@ void UploadQueue::on_verified(ChunkIndex chunk) {
   wake_dry();
 }
 
+void UploadQueue::on_spread(ChunkIndex chunk) {
+  if (!filling_ && is_source() && unsent_.reset(chunk)) giveaway_.on_given_by_other(chunk);
+}
+
 void UploadQueue::set_filling(bool filling) {
   if (std::exchange(filling_, filling) == filling) return;
   filling ? giveaway_.set_all_sent() : wake_dry();
@@ -167,8 +173,10 @@ void UploadQueue::wake_dry() {
 }
 
 std::uint32_t UploadQueue::open_slots() const {
-  return static_cast<std::uint32_t>(
-      std::min<std::uint64_t>(slots_.most, slots_.first + whole_sends_ / kSendsPerSlot));
+  const bool is_shared = giveaway_.has_other_source() && !unsent_.none();
+  const std::uint32_t most = is_shared ? std::min(slots_.most, kSharedSourceSlots) : slots_.most;
+  return extra_slots_ + static_cast<std::uint32_t>(std::min<std::uint64_t>(
+                            most, slots_.first + whole_sends_ / kSendsPerSlot));
 }
 
 UploadQueue::Waiting UploadQueue::next_request(const Availability* availability) const {

@@ -98,6 +98,12 @@ class UploadQueue {
   static void on_lost(UploadClient& client, ChunkIndex chunk);  // it told us so
 
   void on_verified(ChunkIndex chunk);
+  // A neighbour has the chunk. If this source has never sent it, another one feeds the swarm too.
+  // Neither knows the chunks that the other has in flight, so from then on it chooses at random,
+  // and sends few at a time.
+  void on_spread(ChunkIndex chunk);
+  void raise_slots(std::uint32_t most) { slots_.most = std::max(slots_.most, most); }
+  void set_extra_slots(std::uint32_t slots) { extra_slots_ = slots; }
   // More chunks come from elsewhere than a neighbour. Each is given away once, for a request for
   // any chunk, and such requests wait for the next: whoever asks for more copies gets them from
   // those who have one, since each that goes out twice keeps others back that are still to go out
@@ -170,6 +176,7 @@ class UploadQueue {
   Duration patience() const;
 
   Slots slots_;
+  std::uint32_t extra_slots_ = 0;
   std::uint64_t whole_sends_ = 0;
   Duration mean_send_;
   std::vector<UploadClient*> waiting_;  // those with a queue, in order of coming

@@ -122,6 +122,7 @@ void Uploader::on_timeout(Time now) {
 void Uploader::update(Time now) {
   const bool is_shared = claim_.is_shared();
   if (is_shared) queue_.warm_up(claim_.host_transfers());
+  queue_.set_extra_slots(kChunksPerExtra * state_.neighbours.count(ConnectionUse::kAcceptedExtra));
   update_rank();
   claim_.begin(rank_, now);
   if (is_shared)
@@ -168,7 +169,8 @@ void Uploader::update_rank() {
     missing += state_.have.size() - client->held;
     ++count;
   }
-  rank_ = {best, missing / count * state_.layout.chunk_bytes};
+  // No other host can send what this one reads from an origin, so that goes before relayed chunks.
+  rank_ = {best, queue_.is_filling() ? 0 : missing / count * state_.layout.chunk_bytes};
 }
 
 void Uploader::reject_further_copies(Time now) {

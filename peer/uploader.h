@@ -36,9 +36,16 @@ class Uploader {
   void forget(Neighbour& neighbour);
 
   void on_verified(ChunkIndex chunk) { queue_.on_verified(chunk); }
+  // A neighbour has got the chunk, from anywhere.
+  void on_spread(ChunkIndex chunk) {
+    if (state_.neighbours.fetchers() > 1) queue_.on_spread(chunk);
+  }
   void on_lost(ChunkIndex chunk, Time now);
   // See Swarm::set_filling().
-  void set_filling(bool filling) { queue_.set_filling(filling); }
+  void set_filling(bool filling) {
+    if (filling) queue_.raise_slots(state_.config.seeder_slots);
+    queue_.set_filling(filling);
+  }
 
   void on_timeout(Time now);
   // After each input: starts sends.

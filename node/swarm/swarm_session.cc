@@ -164,6 +164,10 @@ void SwarmSession::start(std::shared_ptr<const net::ContentIo> io, Bitfield have
                  random_.fork("swarm"), net::Loop::now(),
                  io_->reuse ? io_->reuse->partial() : std::vector<PartialChunk>(),
                  std::move(wanted));
+  if (turn_)
+    leases_ = std::make_unique<peer::OriginLeases>(io_->layout, [this](ChunkIndex from) {
+      return swarm_->next_nowhere(from).value_or(swarm_->have().size());
+    });
   swarm_->set_priority(priority_);
   swarm_->set_reading(reading_, net::Loop::now(), only_reading_);
   if (!repeat_candidates_.none())
@@ -263,6 +267,7 @@ void SwarmSession::on_chunk_read(ChunkIndex chunk) {
 void SwarmSession::on_reading_failed() {
   const Time now = net::Loop::now();
   swarm_->set_filling(false, now);
+  leases_->set_reading(false);
   turn_->on_failed(now);
   drain();
 }
@@ -271,6 +276,7 @@ void SwarmSession::look_for_missing(Time now) {
   if (!turn_ || !swarm_ || now < next_look_) return;
   next_look_ = swarm_->complete() ? kNever : now + kLookInterval;
   turn_->set_missing(swarm_->next_nowhere(0).has_value(), now);
+  leases_->update();
 }
 
 bool SwarmSession::drain_turn() {
@@ -285,8 +291,10 @@ bool SwarmSession::drain_turn() {
     const bool reads = std::holds_alternative<peer::StartReading>(*action);
     if (reads && !is_alone_ && !ever_joined()) scheduler_.set_peers_missing(true);
     swarm_->set_filling(reads, net::Loop::now());
+    leases_->set_reading(reads);
     handlers_.on_turn(reads);
   }
+  while (auto lease = leases_->poll_message()) send(lease->connection, std::move(lease->message));
   return any;
 }
 
@@ -329,7 +337,10 @@ bool SwarmSession::on_outline_message(net::ConnectionId id, const peer::Message&
 void SwarmSession::enter_swarm(net::ConnectionId id, Neighbour& neighbour) {
   transport_.attach(id, io_);
   swarm_->on_connected(id, neighbour.opened.peer, neighbour.opened.abilities, net::Loop::now());
-  if (book_.is_local(id)) swarm_->set_local(id);
+  if (book_.is_local(extras_.first_of(id))) swarm_->set_local(id);
+  if (extras_.contains(id))
+    return swarm_->set_use(id, neighbour.opened.outbound ? peer::ConnectionUse::kDialledExtra
+                                                         : peer::ConnectionUse::kAcceptedExtra);
   if (const auto early = std::exchange(neighbour.early, std::nullopt))
     pass_to_swarm(id, neighbour, *early);
   if (!turn_) return;
@@ -341,6 +352,7 @@ void SwarmSession::pass_to_swarm(net::ConnectionId id, Neighbour& neighbour,
                                  const peer::Message& message) {
   const Time now = net::Loop::now();
   swarm_->on_message(id, message, now);
+  if (extras_.contains(id)) return;
   if (const auto* chunks = std::get_if<peer::Chunks>(&message))
     repeats_.on_ready(id, neighbour.opened.abilities.has(Ability::kRepeats), chunks->have.all(),
                       now);
@@ -348,6 +360,14 @@ void SwarmSession::pass_to_swarm(net::ConnectionId id, Neighbour& neighbour,
     repeats_.on_request(id);
   else if (const auto* repeats = std::get_if<peer::Repeats>(&message))
     repeats_.on_response(id, *repeats, now);
+  else if (const auto* lease = std::get_if<peer::Lease>(&message); lease && leases_)
+    leases_->on_lease(id, *lease);
+  else if (std::holds_alternative<peer::LeaseRequest>(message) && leases_)
+    leases_->on_request(id);
+  else if (const auto* source = std::get_if<peer::Source>(&message);
+           source && leases_ && source->peer == neighbour.opened.peer &&
+           neighbour.opened.abilities.has(Ability::kSkipsUnknown))
+    leases_->on_source(id);
   note_share(id, neighbour);
 }
 
@@ -388,9 +408,11 @@ void SwarmSession::set_limits(const net::BandwidthLimits& limits) {
 void SwarmSession::on_opened(net::ConnectionId id, const net::Opened& opened) {
   const auto dial = dials_.find(id);
   if (dial == dials_.end()) return;
-  neighbours_.emplace(id, Neighbour{opened, dial->second});
+  // The book knows nothing of an extra connection's dial.
+  const bool is_extra = extras_.contains(id);
+  neighbours_.emplace(id, Neighbour{opened, is_extra ? std::nullopt : std::optional(dial->second)});
   dials_.erase(dial);
-  send(id, our_join(opened));
+  send(id, our_join(opened, is_extra));
   // In the same breath, which spares a round trip: who does not admit us does not read it.
   if (!swarm_) manifest_fetch_.on_connected(id, net::Loop::now());
   drain();
@@ -456,6 +478,11 @@ void SwarmSession::on_join(net::ConnectionId id, Neighbour& neighbour, const pee
   if (join.swarm != id_under(neighbour.opened.psk) ||
       (join.edition != 0 && config_.edition != 0 && join.edition != config_.edition))
     return say_bye(id, {peer::ByeReason::kNotServed, ""});
+  if (extras_.contains(id) || (join.extra && !neighbour.dialled))
+    return on_extra_join(id, neighbour);
+  has_met_undated_peer_ |= join.edition == 0;
+  if (config_.edition == 0 && turn_ && (!swarm_ || !swarm_->is_done()))
+    config_.edition = join.edition;
   if (!neighbour.dialled) send(id, our_join(neighbour.opened));
   std::optional<Endpoint> listens = neighbour.dialled;
   if (!listens && join.port != 0) listens = Endpoint{neighbour.opened.remote.address, join.port};
@@ -463,6 +490,9 @@ void SwarmSession::on_join(net::ConnectionId id, Neighbour& neighbour, const pee
                        net::Loop::now(), join.local))
     return;
   neighbour.joined = true;
+  extras_.on_neighbour(
+      id, neighbour.opened.peer,
+      neighbour.opened.abilities.has(Ability::kExtraConnections) ? listens : std::nullopt);
   if (!neighbour.dialled) transport_.refund_handshake(neighbour.opened.remote.address);
   if (met_.size() < kMaxMet) met_.insert(neighbour.opened.peer);
   if (neighbour.dialled) failures_.erase(*neighbour.dialled);
@@ -475,6 +505,50 @@ void SwarmSession::on_join(net::ConnectionId id, Neighbour& neighbour, const pee
     manifest_fetch_.on_connected(id, net::Loop::now());
 }
 
+// The limits for one peer apply to each connection, so they rule out extra ones.
+void SwarmSession::on_extra_join(net::ConnectionId id, Neighbour& neighbour) {
+  const bool is_ours = neighbour.opened.outbound;
+  if (!swarm_ || (is_ours ? swarm_->is_done() : bandwidth_->limits().peer_up > 0) ||
+      !extras_.on_joined(id, neighbour.opened.peer))
+    return say_bye(id, {peer::ByeReason::kFull, "no extra connection"});
+  if (!is_ours) {
+    send(id, our_join(neighbour.opened));
+    transport_.refund_handshake(neighbour.opened.remote.address);
+  }
+  neighbour.joined = true;
+  net::log_debug("opened an extra connection with peer " + who(id));
+  enter_swarm(id, neighbour);
+}
+
+void SwarmSession::steer_extras(Time now) {
+  const net::BandwidthLimits limits = bandwidth_->limits();
+  const Bitfield& have = swarm_->have();
+  const bool is_limited =
+      limits.peer_down > 0 || swarm_->is_done() || swarm_->is_deferred() || stopped_;
+  const auto changes = extras_.update(
+      {.received_bytes = received_bytes_,
+       .missing_bytes = std::uint64_t{have.size() - have.count()} * io_->layout.chunk_bytes,
+       .limit = is_limited ? 1 : peer::kMaxProbedConnections,
+       .threads = transport_.threads(),
+       .is_writing = unwritten_ > 0,
+       .round_trip = swarm_->round_trip()},
+      now);
+  for (const auto& [first, endpoint] : changes.dials) {
+    const net::ConnectionId id =
+        transport_.dial_with_any(endpoint, {neighbours_.at(first).opened.psk});
+    dials_[id] = endpoint;
+    extras_.on_dialled(first, id);
+  }
+  for (const net::ConnectionId id : changes.retired) swarm_->retire(id, now);
+}
+
+void SwarmSession::ban(const PeerId& peer) {
+  book_.ban(peer);
+  for (const auto& [id, neighbour] : neighbours_)
+    if (neighbour.opened.peer == peer)
+      say_bye(id, {peer::ByeReason::kBanned, "it sent corrupt data"});
+}
+
 // A neighbour that had joined is gone, or about to be.
 void SwarmSession::leave_cores(net::ConnectionId id, Time now) {
   book_.on_disconnected(id, now);
@@ -483,6 +557,9 @@ void SwarmSession::leave_cores(net::ConnectionId id, Time now) {
   if (outline_fetch_) outline_fetch_->on_disconnected(id, now);
   swarm_ ? swarm_->on_disconnected(id, now) : manifest_fetch_.on_disconnected(id, now);
   if (turn_) turn_->on_disconnected(id, now);
+  if (leases_) leases_->on_disconnected(id);
+  for (const net::ConnectionId extra : extras_.on_closed(id, now))
+    say_bye(extra, {peer::ByeReason::kStopping, "its first connection has ended"});
 }
 
 // Of one whom we reached, and who did not join.
@@ -523,7 +600,7 @@ void SwarmSession::on_bye(net::ConnectionId id, Neighbour& neighbour, const peer
 std::vector<PeerSample> SwarmSession::peer_samples() const {
   std::vector<PeerSample> peers;
   for (const auto& [id, neighbour] : neighbours_)
-    if (const auto progress = swarm_->progress_of(id))
+    if (const auto progress = swarm_->progress_of(id); progress && !extras_.contains(id))
       peers.push_back({id, neighbour.opened.remote.address.to_string(), neighbour.received_bytes,
                        progress->share});
   return peers;
@@ -537,19 +614,25 @@ void SwarmSession::on_transfer(const net::Event& event) {
   const bool closing = found->second.closing;
   if (const auto* data = std::get_if<net::ChunkData>(&event.what)) {
     received_bytes_ += data->bytes;
-    found->second.received_bytes += data->bytes;
+    if (const auto first = neighbours_.find(extras_.first_of(id)); first != neighbours_.end())
+      first->second.received_bytes += data->bytes;
+    extras_.on_data(id);
     if (data->fate == net::ChunkData::Fate::kWhole) swarm_->set_unwritten(++unwritten_);
     const bool dropped = data->fate == net::ChunkData::Fate::kDropped;
     if (!closing && dropped)
       swarm_->on_dropped_data(id, data->chunk, data->bytes, now);
     else if (!closing)
       swarm_->on_data(id, data->chunk, data->bytes, now);
+    steer_extras(now);
   } else if (is_verdict(event)) {
     on_verdict(event, closing);
+    steer_extras(now);
   } else if (closing) {
     return;
   } else if (const auto* sent = std::get_if<net::ChunkSent>(&event.what)) {
     swarm_->on_chunk_sent(id, sent->chunk, now);
+    if (extras_.contains(id) && bandwidth_->limits().peer_up > 0)
+      say_bye(id, {peer::ByeReason::kFull, "no extra connection"});
   } else if (const auto* stopped = std::get_if<net::SendStopped>(&event.what)) {
     swarm_->on_send_stopped(id, stopped->chunk, now);
   } else if (const auto* unreadable = std::get_if<net::ChunkUnreadable>(&event.what)) {
@@ -598,7 +681,7 @@ void SwarmSession::on_verdict(const net::Event& event, bool closing) {
     if (!closing) {
       swarm_->on_chunk_corrupt(id, corrupt->chunk, now);
     } else {  // the verdict comes after a Bye; the swarm knows the neighbour no more
-      book_.ban(neighbours_.at(id).opened.peer);
+      ban(neighbours_.at(id).opened.peer);
       handlers_.on_problem(who(id), peer::Problem::kCorruptChunk, corrupt->chunk);
     }
   }
@@ -606,6 +689,10 @@ void SwarmSession::on_verdict(const net::Event& event, bool closing) {
 
 void SwarmSession::on_closed(net::ConnectionId id, const Error& why) {
   const Time now = net::Loop::now();
+  if (extras_.contains(id)) {
+    extras_.on_closed(id, now);
+    dials_.erase(id);
+  }
   if (const auto dial = dials_.find(id); dial != dials_.end()) {
     const Endpoint endpoint = dial->second;
     dials_.erase(dial);
@@ -707,6 +794,7 @@ void SwarmSession::act(peer::SwarmAction action) {
     if (found == neighbours_.end()) return;
     if (disconnect->ban) book_.ban(found->second.opened.peer);
     say_bye(disconnect->connection, std::move(disconnect->bye));
+    if (disconnect->ban) ban(found->second.opened.peer);  // its other connections
   } else if (auto* report = std::get_if<peer::Report>(&action)) {
     if (report->problem == peer::Problem::kUnreadable) unreadable_peer_ = who(report->connection);
     handlers_.on_problem(who(report->connection), report->problem, report->chunk);

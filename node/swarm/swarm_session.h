@@ -15,7 +15,9 @@
 #include "net/transport.h"
 #include "node/swarm/outline_service.h"
 #include "node/swarm/session_scheduler.h"
+#include "peer/extra_connections.h"
 #include "peer/manifest_fetch.h"
+#include "peer/origin_leases.h"
 #include "peer/origin_turn.h"
 #include "peer/outline_fetch.h"
 #include "peer/peer_book.h"
@@ -124,6 +126,12 @@ class SwarmSession {
   // A chunk from the origin is on disk, and vouched for.
   void on_chunk_read(ChunkIndex chunk);
   void on_reading_failed();
+  // From start() on.
+  peer::OriginLeases& leases() { return *leases_; }
+  // A session without an edition takes that of the first peer that states one.
+  std::uint64_t edition() const { return config_.edition; }
+  // A peer that stated no edition has joined, and may have another.
+  bool has_met_undated_peer() const { return has_met_undated_peer_; }
 
   // At once, where the manifest need not be fetched: handlers.on_manifest is not called.
   void set_manifest_known() { manifest_fetch_.set_known(); }
@@ -207,15 +215,19 @@ class SwarmSession {
     std::uint64_t received_bytes = 0;
   };
 
-  peer::Join our_join(const net::Opened& to) const {
+  peer::Join our_join(const net::Opened& to, bool is_extra = false) const {
     return {peer::kProtocolVersion,
             id_under(to.psk),
             config_.listen_port,
             config_.book.zone,
             to.outbound && to.abilities.has(Ability::kSites) && book_.is_local(to.remote),
-            config_.edition};
+            config_.edition,
+            is_extra};
   }
   void on_join(net::ConnectionId id, Neighbour& neighbour, const peer::Join& join);
+  void on_extra_join(net::ConnectionId id, Neighbour& neighbour);
+  void steer_extras(Time now);
+  void ban(const PeerId& peer);
   void on_bye(net::ConnectionId id, Neighbour& neighbour, const peer::Bye& bye);
   bool redial_with_next_key(net::ConnectionId id, const Neighbour& neighbour);
   void give_up_dial(net::ConnectionId id, const Endpoint& where, bool for_good, Time now);
@@ -266,8 +278,11 @@ class SwarmSession {
   std::stop_source stop_finding_;
   std::optional<peer::Swarm> swarm_;
   std::optional<peer::OriginTurn> turn_;  // of a blob
-  bool is_alone_ = false;                 // the owners have said that the blob has no other peer
-  Time next_look_ = Time::min();          // for chunks that are nowhere
+  std::unique_ptr<peer::OriginLeases> leases_;
+  peer::ExtraConnections extras_;
+  bool has_met_undated_peer_ = false;
+  bool is_alone_ = false;         // the owners have said that the blob has no other peer
+  Time next_look_ = Time::min();  // for chunks that are nowhere
   std::shared_ptr<const net::ContentIo> io_;
   // See set_reading().
   std::vector<ChunkIndex> reading_;

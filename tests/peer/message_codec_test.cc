@@ -53,6 +53,8 @@ std::vector<Message> one_of_each() {
           Repeats{},
           Repeats{true, {{1, 50, 1}, {51, 1, 51}, {kMaxEntries - 1, 1, 7}}},
           Hold{{1, 70000}, {3}},
+          LeaseRequest{},
+          Lease{5, 70000},
           Partial{},
           Source{PeerId{{1, 2, 3}}, 7, 300},
           Proof{5, {SignerId{{9}}, Signature{{8, 7}}}},
@@ -283,7 +285,7 @@ TEST_CASE("elements that a later version puts behind those of a message are pass
     return bytes;
   };
   for (Message message : one_of_each()) {
-    if (auto* join = std::get_if<Join>(&message)) join->edition = UINT64_MAX;  // its last element
+    if (auto* join = std::get_if<Join>(&message)) join->extra = true;  // its last element
     Bytes longer = encode(message);
     for (const Bytes& value : wrong) CHECK(refused(added(longer, value)));
     for (const Bytes& value : values) {

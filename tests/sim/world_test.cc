@@ -87,6 +87,16 @@ TEST_CASE("a small swarm completes by the tracker, by the seeders, and by both")
   }
 }
 
+TEST_CASE("three slow holders send little more than one copy together") {
+  const Run one = run(small([](Scenario& s) {
+    s.peers = 10;
+    s.seeders = 3;
+    s.seed_up = s.up / 5;
+    s.size_bytes = 512 * kMinChunkBytes;
+  }));
+  CHECK(one.report.seeder_copies < 1.25);
+}
+
 TEST_CASE("one peer completes at the speed of its link") {
   const Run one = run(small([](Scenario& s) { s.peers = 1; }));
   CHECK(one.report.completed == 1);

@@ -1,0 +1,78 @@
+#include "peer/extra_connections.h"
+
+#include <algorithm>
+
+namespace p2p::peer {
+
+void ExtraConnections::on_neighbour(ConnectionId first, const PeerId& peer,
+                                    std::optional<Endpoint> listens) {
+  peers_.emplace(first, Peer{peer, listens});
+}
+
+void ExtraConnections::on_data(ConnectionId connection) {
+  if (const auto found = peers_.find(connection);
+      found != peers_.end() && found->second.listens && found->second.not_before == kNever)
+    found->second.not_before = Time::min();
+}
+
+ExtraConnections::Changes ExtraConnections::update(ConnectionProbe::Observation seen, Time now) {
+  const auto peers = std::max(static_cast<unsigned>(peers_.size()), 1U);
+  seen.limit = peers > kMaxProbedPeers ? 1 : std::max(seen.limit / peers, 1U);
+  seen.threads = (seen.threads + peers - 1) / peers;
+  seen.is_changing = std::ranges::any_of(extras_, [](const auto& each) {
+    return each.second.state == State::kDialling || each.second.state == State::kRetired;
+  });
+  probe_.update(seen, now);
+  Changes changes;
+  if (probe_.wanted() == 1 && extras_.empty()) return changes;
+  for (const auto& [first, peer] : peers_) {
+    unsigned count = 1;
+    for (auto& [id, extra] : extras_) {
+      if (extra.first != first || extra.state > State::kOpen) continue;
+      if (++count <= probe_.wanted() || extra.state != State::kOpen) continue;
+      extra.state = State::kRetired;
+      changes.retired.push_back(id);
+    }
+    for (; count < probe_.wanted() && now >= peer.not_before; ++count)
+      changes.dials.emplace_back(first, *peer.listens);
+  }
+  return changes;
+}
+
+void ExtraConnections::on_dialled(ConnectionId first, ConnectionId extra) {
+  extras_.emplace(extra, Extra{first, State::kDialling});
+}
+
+bool ExtraConnections::on_joined(ConnectionId extra, const PeerId& peer) {
+  const auto first =
+      std::ranges::find_if(peers_, [&](const auto& each) { return each.second.id == peer; });
+  if (first == peers_.end()) return false;
+  if (const auto dialled = extras_.find(extra); dialled != extras_.end()) {
+    dialled->second.state = State::kOpen;
+    return dialled->second.first == first->first;
+  }
+  const auto accepted = std::ranges::count_if(extras_, [&](const auto& each) {
+    return each.second.first == first->first && each.second.state == State::kAccepted;
+  });
+  if (peers_.size() > kMaxProbedPeers || accepted + 1 >= kMaxProbedConnections) return false;
+  extras_.emplace(extra, Extra{first->first, State::kAccepted});
+  return true;
+}
+
+std::vector<ConnectionId> ExtraConnections::on_closed(ConnectionId connection, Time now) {
+  if (const auto extra = extras_.extract(connection); extra && extra.mapped().state <= State::kOpen)
+    if (const auto peer = peers_.find(extra.mapped().first); peer != peers_.end())
+      peer->second.not_before = now + kExtraRedialPause;
+  peers_.erase(connection);
+  std::vector<ConnectionId> orphans;
+  for (const auto& [id, extra] : extras_)
+    if (extra.first == connection) orphans.push_back(id);
+  return orphans;
+}
+
+ConnectionId ExtraConnections::first_of(ConnectionId connection) const {
+  const auto found = extras_.find(connection);
+  return found == extras_.end() ? connection : found->second.first;
+}
+
+}  // namespace p2p::peer
