@@ -4,9 +4,11 @@ add_library(p2p_agent STATIC
   call.cc
   caller_json.cc
   client.cc
+  command_target.cc
   control.cc
   copy_out.cc
   detached_urls.cc
+  early_copy.cc
   fetch_json.cc
   fetch_service.cc
   grant.cc
@@ -22,6 +24,7 @@ add_library(p2p_agent STATIC
   store_blobs.cc
   store_client.cc
   store_service.cc
+  target_channel.cc
   target_writer.cc
 )
 target_link_libraries(p2p_agent PUBLIC p2p_engine nlohmann_json::nlohmann_json)

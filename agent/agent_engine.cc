@@ -24,6 +24,8 @@ namespace p2p::agent {
 namespace {
 
 constexpr Duration kChannelCheck = std::chrono::seconds(1);
+// A busy agent is asked again after a random part of this.
+constexpr Duration kMaxQueuedPause = std::chrono::seconds(1);
 
 struct OpenChannel {
   Fd socket;
@@ -47,6 +49,7 @@ nlohmann::json request_for(const Client& client, const engine::Request& request,
   // A command chooses an agent that ignores limits only if it has said so; see choose_agent().
   if (!client.understands({{"op", "fetch"}, {"limits", nullptr}})) json.erase("limits");
   if (!client.understands({{"op", "fetch"}, {"compare", nullptr}})) json.erase("compare");
+  if (request.target && request.target->copy == CopyMode::kNone) json["only_copy"] = true;
   const auto* const url = std::get_if<engine::UrlSource>(&request.source);
   if (json.contains("caller") && !json.at("caller").contains("headers") &&
       origin::scheme_of(url->url) == origin::Scheme::kWeb &&
@@ -64,6 +67,11 @@ bool knows_trees(const Client& client) {
 // command can copy a part out of a whole content.
 Status check_version(const Client& client, const engine::Request& request) {
   nlohmann::json json = request_for(client, request);
+  if (json.contains("only_copy") && !client.understands({{"op", "target"}}))
+    return Error{ErrorCode::kUsage,
+                 "the agent on this host runs an older version of p2p that does not support --copy "
+                 "none; restart it with this version",
+                 Cause::kUnsupported};
   json.erase("trackers");
   json.erase("present");     // only a hint
   json.erase("local_copy");  // it serves from its store instead
@@ -100,6 +108,14 @@ class RemoteHandle final : public CachedHandle {
     return {};
   }
 
+  ConnectTarget target_channel() const override {
+    if (!client_.understands({{"op", "target"}})) return nullptr;
+    return [client = client_, token = token_]() -> Result<Fd> {
+      P2P_ASSIGN(OpenChannel channel, open_channel(client, "target", token));
+      return std::move(channel.socket);
+    };
+  }
+
  private:
   // Makes an error of `step` fail the request.
   template <typename Step>
@@ -114,9 +130,9 @@ class RemoteHandle final : public CachedHandle {
         url != nullptr && url->caller && url->caller->aws) {
       relay_.emplace(loop_, url->caller->aws, checked([this](auto credentials) -> Status {
                        if (!credentials) return credentials.error();
-                       const nlohmann::json message = {{"aws", credentials_json(*credentials)}};
-                       if (!connection_) return send(message);
-                       connection_->send(message);
+                       credentials_ = {{"aws", credentials_json(*credentials)}};
+                       if (!connection_) return send();
+                       connection_->send(credentials_);
                        return {};
                      }));
       return {};
@@ -129,12 +145,15 @@ class RemoteHandle final : public CachedHandle {
     return {};
   }
 
-  Status send(const nlohmann::json& more = nlohmann::json::object()) {
+  Status send() {
+    queue_timer_.arm(kNever);
     std::vector<Layout> layouts(older_.size());
     std::ranges::transform(older_, layouts.begin(), &OldSource::layout);
     nlohmann::json json = request_for(client_, request_, layouts);
     json["tell_waiting"] = json["tell_open"] = true;
-    json.update(more);
+    if (!client_.is_remote()) json["tell_queued"] = true;
+    if (!request_.target && !request_.reads) json["store_only"] = true;
+    json.update(credentials_);
     const std::size_t limit =
         client_.is_remote() ? kGrantPortLimits.line_bytes : net::kMaxLineBytes;
     if (json_line(json).size() > limit) json.erase("present"), json.erase("chunks");
@@ -158,6 +177,12 @@ class RemoteHandle final : public CachedHandle {
     token_ = event.value("token", token_);
     content_ = id_of_hex<ContentId>(event.value("id", "")).value_or(content_);
     if (name == "progress") emit(events_.on_progress, progress_ = progress_of(event));
+    if (name == "queued") {
+      if (!std::exchange(was_queued_, true))
+        net::log_info("waiting: the agent runs its maximum number of commands");
+      connection_.reset();
+      queue_timer_.arm(net::Loop::now() + kMaxQueuedPause * Secret::random().view()[0] / 256);
+    }
     if (name == "ready") return on_ready(event);
     if (name == "waiting") emit(events_.on_waiting, wait_of(event));
     if (name == "expired" && relay_) relay_->on_expired();
@@ -167,6 +192,7 @@ class RemoteHandle final : public CachedHandle {
                    "invalid response from the agent; check that it runs the same version of p2p"};
     if (name == "done") emit(events_.on_complete, progress_);
     if (name == "supply") connect("supply", &RemoteHandle::on_supply_channel);
+    if (name == "target") emit(on_needs_target);
     if (name == "open") {
       swarm_ = id_of_hex<SwarmId>(event.value("swarm", ""));
       connect("read", &RemoteHandle::on_read_channel);
@@ -269,6 +295,7 @@ class RemoteHandle final : public CachedHandle {
   void close() override {
     stop_.request_stop();
     jobs_.end();
+    queue_timer_.arm(kNever);
     relay_.reset();
     connection_.reset();
     supply_.reset();
@@ -285,7 +312,9 @@ class RemoteHandle final : public CachedHandle {
   std::filesystem::path stored_manifest_;
   Error manifest_error_;  // why that file could not be read
   engine::FetchProgress progress_;
-  bool is_ready_ = false;
+  bool is_ready_ = false, was_queued_ = false;
+  nlohmann::json credentials_ = nlohmann::json::object();
+  net::Timer queue_timer_{loop_, [this] { check(send()); }};
   Duration silence_{0};
   net::Timer channel_timer_{loop_, [this] { check_channel(); }};
   std::optional<CredentialRelay> relay_;
@@ -319,7 +348,8 @@ std::unique_ptr<engine::Handle> AgentEngine::open(engine::Request request, engin
   // The first released agent reports no settings, and does not say whether a content is a folder.
   return open_target_writer(
       loop_,
-      {open_remote, agent_gone(), knows_trees(client_), client_.status().contains("settings")},
+      {open_remote, agent_gone(), knows_trees(client_), client_.status().contains("settings"),
+       client_.status().value("store", "")},
       std::move(request), std::move(events));
 }
 

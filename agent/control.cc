@@ -52,6 +52,12 @@ Status Control::on_line(net::LineClientId id, std::string_view line) {
     if (service == services_.end())
       return Error{ErrorCode::kUsage, "the agent does not support the request '" + op + "'",
                    Cause::kUnsupported};
+    // The last places are for short requests, and for the channels of the commands that run.
+    if (server_->is_nearly_full() && request.value("tell_queued", false)) {
+      send(id, nlohmann::json{{"event", "queued"}});
+      server_->close(id);
+      return {};
+    }
     auto [session, status] = service->second(
         request,
         lifetime_.guard([this, id](const Result<nlohmann::json>& event) { send(id, event); }));

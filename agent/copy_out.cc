@@ -31,6 +31,8 @@ namespace {
 
 // Enough to hide the hashing behind the writes, which a file system serialises for each file.
 constexpr unsigned kCopyThreads = 3;
+// Each keeps one read in flight, which may cross a network to a grant port.
+constexpr unsigned kRemoteCopyThreads = 8;
 // A thread copies up to this much in a row. In a folder, threads then seldom spin on one file's
 // lock.
 constexpr std::uint64_t kMaxCopyRunBytes = std::uint64_t{16} * 1024 * 1024;
@@ -61,10 +63,13 @@ class StoredChunks {
  private:
   // A failure is final, so that the other threads do not wait for the same timeout in turn.
   Status read_from_agent(ChunkIndex chunk, MutableBytes out) {
-    const std::lock_guard lock(mutex_);
+    std::unique_lock lock(mutex_);
     if (agent_ && *agent_ == nullptr) agent_ = job_.open_bytes();
     if (!agent_) return agent_.error();
-    Status read = read_blocking(**agent_, std::uint64_t{chunk} * job_.manifest->chunk_bytes, out);
+    const std::shared_ptr<ByteSource> agent = *agent_;
+    lock.unlock();
+    Status read = read_blocking(*agent, std::uint64_t{chunk} * job_.manifest->chunk_bytes, out);
+    lock.lock();
     if (!read) agent_ = read.error();
     return read;
   }
@@ -81,8 +86,9 @@ Status copy_chunks(const CopyOut& job, const Bitfield& chunks, ChunkWriter& targ
                    const std::stop_token& stop) {
   const Layout layout = job.manifest->layout();
   StoredChunks source(job);
+  const unsigned threads = job.data.empty() ? kRemoteCopyThreads : kCopyThreads;
   const std::uint64_t run_chunks =
-      std::clamp<std::uint64_t>(chunks.count() / kCopyThreads, 1,
+      std::clamp<std::uint64_t>(chunks.count() / threads, 1,
                                 std::max<std::uint64_t>(kMaxCopyRunBytes / layout.chunk_bytes, 1));
   struct Run {
     ChunkIndex next = 0, end = 0;
@@ -102,7 +108,7 @@ Status copy_chunks(const CopyOut& job, const Bitfield& chunks, ChunkWriter& targ
     if (!outcome || run.next >= run.end) return std::nullopt;
     return std::exchange(run.next, chunks.next_set(run.next + 1));
   };
-  on_threads(kCopyThreads, chunks.count(), [&] {
+  on_threads(threads, chunks.count(), [&] {
     Bytes block;
     Status copied;
     Run run;
@@ -170,7 +176,8 @@ Status wait_for_space(const CopyOut& job, const std::filesystem::path& target, s
 }
 
 Status copy_bytes(const CopyOut& job, Store& store, const std::stop_token& stop) {
-  const Bitfield chunks = missing_at_target(store, *job.manifest);
+  Bitfield chunks = missing_at_target(store, *job.manifest);
+  if (!job.written.none()) chunks -= job.written;
   if (chunks.none()) return {};
   P2P_TRY(
       wait_for_space(job, store.target(), bytes_of_chunks(job.manifest->layout(), chunks), stop));
@@ -199,7 +206,7 @@ Result<CopyMode> fill_target(const CopyOut& job, Store& store, const std::stop_t
   if (obstacle != nullptr && !is_auto && job.target.copy != CopyMode::kCopy)
     net::log_warn(
         absl::StrCat("--copy: the files are not ", verb_of(job.target.copy), ": ", obstacle));
-  if (job.target.copy != CopyMode::kCopy && obstacle == nullptr) {
+  if (job.target.copy != CopyMode::kCopy && obstacle == nullptr && job.written.none()) {
     Result<CopyMode> shared = share(is_auto ? CopyMode::kClone : job.target.copy);
     if (shared) return shared;
     if (shared.error().code == ErrorCode::kCorrupt)
@@ -243,18 +250,22 @@ Bitfield missing_at_target(const Store& store, const Manifest& manifest) {
   return chunks -= store.resumed();
 }
 
+void report_placed(const Store& store, engine::FetchProgress& progress) {
+  for (const std::string& note : store.notes()) net::log_warn(note);
+  progress.path = store.target();
+  progress.updated = store.updated();
+}
+
 Status copy_out(const CopyOut& job, const std::stop_token& stop, engine::FetchProgress& progress) {
   const CopyOut usable = with_usable_files(job);
   P2P_ASSIGN(const auto store, job.store ? job.store : open_target(usable, stop));
-  progress.path = store->target();
   const Result<CopyMode> mode = fill_target(usable, *store, stop);
   if (!mode) {
     (void)store->discard();  // the next copy starts over anyway
     return mode.error();
   }
   P2P_TRY(store->commit());
-  for (const std::string& note : store->notes()) net::log_warn(note);
-  progress.updated = store->updated();
+  report_placed(*store, progress);
   if (!progress.updated)
     net::log_info(absl::StrCat(
         verb_of(*mode), " from ",

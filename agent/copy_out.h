@@ -26,6 +26,7 @@ struct CopyOut {
   std::function<bool(std::uint64_t device, std::uint64_t bytes)> request_space = nullptr;
   // From open_target(), if that was called before the fetch.
   std::shared_ptr<Store> store = nullptr;
+  Bitfield written = {};  // to that store, during the download
 };
 
 // Needs the first four fields of `job`. For an update this hashes the target. Blocks.
@@ -33,7 +34,10 @@ Result<std::shared_ptr<Store>> open_target(const CopyOut& job, const std::stop_t
 // The chunks that a copy must bring.
 Bitfield missing_at_target(const Store& store, const Manifest& manifest);
 
-// Verifies every byte that it places. Blocks. Sets the path and the part of `progress`.
+// Logs the notes of a committed store, and sets the path and the counts of `progress`.
+void report_placed(const Store& store, engine::FetchProgress& progress);
+
+// Verifies every byte that it reads. Blocks. Sets the path and the part of `progress`.
 Status copy_out(const CopyOut& job, const std::stop_token& stop, engine::FetchProgress& progress);
 
 // The patterns that earlier fetches of this content have put at the target. A hint: files may have

@@ -4,6 +4,7 @@
 #include <nlohmann/json.hpp>
 
 #include "agent/caller_json.h"
+#include "agent/command_target.h"
 #include "agent/detached_urls.h"
 #include "agent/fetch_json.h"
 #include "agent/grant.h"
@@ -32,6 +33,7 @@ class FetchSession : public Session {
   ~FetchSession() override {
     all_->erase(token_);
     if (older_) older_->close();
+    if (target_) target_->close(false);
   }
 
   Status start(nlohmann::json json, DetachedUrls* detached) {
@@ -63,11 +65,14 @@ class FetchSession : public Session {
     if (json.contains("older")) {
       P2P_ASSIGN(older_layouts_, older_layouts_of(json));
     }
-    if (json.contains("older") || compares_) {
-      tell_(nlohmann::json{{"event", "supply"}, {"token", token_}});
-    } else {
-      open();
-    }
+    if (!request_.detach && !json.value("store_only", false))
+      request_.remote_target = target_ = std::make_shared<CommandTarget>(
+          json.value("only_copy", false) && request_.demand == engine::Demand::kNow &&
+          (request_.is_whole() || is_url));
+    if (json.contains("older") || compares_)
+      send("supply", {{"token", token_}});
+    else
+      on_supplied();
     return {};
   }
 
@@ -96,11 +101,11 @@ class FetchSession : public Session {
                              const ObjectList& objects, const std::stop_token& stop) {
         return request_comparison(*channel, objects, stop);
       };
-      return open();
+      return on_supplied();
     }
     older_ = std::make_shared<ReadClient>(std::move(socket), kOlderReadTimeout);
     request_.older = [sources = split_older(older_, older_layouts_)] { return sources; };
-    open();
+    on_supplied();
   }
 
   void on_read_channel(Fd socket) {
@@ -109,7 +114,22 @@ class FetchSession : public Session {
                    [manifest = handle_->manifest()] { return encode_manifest(*manifest); });
   }
 
+  void on_target_channel(Fd socket) {
+    if (!target_ || !send_greeting(socket, {})) return;
+    const bool is_connected = target_->connect(std::move(socket));
+    if (!target_->is_only_copy() || handle_) return;
+    is_connected
+        ? open()
+        : tell_(Error{ErrorCode::kIo,
+                      "the agent cannot share memory with this command, as --copy none needs",
+                      Cause::kOutOfResources});
+  }
+
  private:
+  void on_supplied() {
+    target_ && target_->is_only_copy() ? send("target", {{"token", token_}}) : open();
+  }
+
   void open() {
     engine::Events events;
     if (tells_open_)
@@ -132,6 +152,7 @@ class FetchSession : public Session {
     events.on_complete = [this](const engine::FetchProgress& done) {
       const ContentId id = handle_->content();
       if (request_.detach) return send("done", {{"id", id.hex()}});
+      if (target_) target_->close(true);
       send("ready", {{"id", id.hex()},
                      {"name", done.name},
                      {"bytes", done.bytes_total},
@@ -170,6 +191,7 @@ class FetchSession : public Session {
   Time next_progress_, next_waiting_;
   std::vector<Layout> older_layouts_;
   std::shared_ptr<ReadClient> older_;
+  std::shared_ptr<CommandTarget> target_;
   std::unique_ptr<engine::Handle> handle_;
   std::optional<ReadServer> reads_;
 };
@@ -193,6 +215,7 @@ void serve_fetches(Control& control, engine::LocalEngine& engine, Admit admit) {
     };
   };
   control.serve_channel("read", channel(&FetchSession::on_read_channel));
+  if (!admit) control.serve_channel("target", channel(&FetchSession::on_target_channel));
   if (!admit) return control.serve_channel("supply", channel(&FetchSession::on_supply_channel));
   engine.network().on_new_keys([sessions](const Keyring&) {
     for (const auto& [token, session] : *sessions) session->admit_again();

@@ -34,10 +34,11 @@ const Requests& first_requests() {
 
 Requests own_requests() {
   Requests requests = first_requests();
-  requests["fetch"].insert({"tell_waiting", "url", "sha256", "tell_open", "id", "trackers", "only",
-                            "except", "demand", "reads", "older", "local_copy", "present", "caller",
-                            "aws", "replica", "chunks", "limits", "compare"});
-  requests["read"] = requests["supply"] = {"token"};
+  requests["fetch"].insert({"tell_waiting", "url",        "sha256",  "tell_open", "id",
+                            "trackers",     "only",       "except",  "demand",    "reads",
+                            "older",        "local_copy", "present", "caller",    "aws",
+                            "replica",      "chunks",     "limits",  "compare",   "only_copy"});
+  requests["read"] = requests["supply"] = requests["target"] = {"token"};
   requests["grant"] = {"link"};
   requests["find"] = requests["copy_in"] = {"id"};
   requests["seed"].insert({"name", "transient", "exclude", "dereference", "archive", "tell_refused",

@@ -3,6 +3,9 @@
 #include <utility>
 
 #include "engine/background_jobs.h"
+#include "net/disk_thread.h"
+#include "net/inbox.h"
+#include "net/log.h"
 #include "storage/place.h"
 #include "storage/update_plan.h"
 
@@ -29,11 +32,20 @@ class TargetWriter final : public engine::ProxyHandle {
   }
 
  private:
+  bool is_only_copy() const { return request_.target->copy == CopyMode::kNone; }
+
   Status start() {
     P2P_TRY(check_request(request_));
     P2P_TRY(check_target(*request_.target, nullptr));
+    if (is_only_copy() && request_.pin)
+      return Error{ErrorCode::kUsage,
+                   "--pin keeps a copy in the store, and cannot be used with --copy none"};
+    if (is_only_copy() && !request_.part.empty() && !request_.is_content_selected())
+      return Error{
+          ErrorCode::kUsage,
+          "--copy none needs all files of a link; leave out --only and --except, or --copy"};
     const auto* const link = std::get_if<Link>(&request_.source);
-    if (link == nullptr) return fetch();
+    if (link == nullptr || is_only_copy()) return fetch();
     content_ = link->content;
     if (!request_.part.empty() && !request_.pin)
       request_.present = parts_at(*request_.target, content_);
@@ -101,6 +113,7 @@ class TargetWriter final : public engine::ProxyHandle {
     engine::Events events = events_;
     events.on_open = [this] {
       describe_as(*inner_);
+      begin_early_copy();
       if (const auto handler = std::exchange(events_.on_open, nullptr)) handler();
     };
     events.on_progress = [this](const engine::FetchProgress& now) {
@@ -109,21 +122,71 @@ class TargetWriter final : public engine::ProxyHandle {
     };
     events.on_complete = [this](const engine::FetchProgress& done) {
       content_ = inner_->content();
-      check(copy(done));
+      fetched_ = done;
+      if (!is_copying_) check(copy(done));
     };
     events.on_failed = [this](const Error& why) {
       lost_ = why;
+      stop_early_.request_stop();
       if (!is_copying_) check(why);  // a copy from the cache's files can finish alone
     };
+    fetched_.reset();
     inner_ = source_.open(request_, std::move(events));
+    inner_->on_needs_target = [this] {
+      checks_target_ = false;
+      if (const ConnectTarget connect = inner_->target_channel(); connect && is_only_copy())
+        run_early(std::bind_front(serve_only_copy, *request_.target, connect));
+    };
     return {};
   }
 
+  CopyOut copy_job() const {
+    return {content_, manifest_, *request_.target,
+            request_.is_content_selected() ? PartPatterns() : request_.part};
+  }
+
+  void begin_early_copy() {
+    const CopyMode mode = request_.target->copy;
+    if (store_ || (mode != CopyMode::kAuto && mode != CopyMode::kCopy) ||
+        manifest_->layout().total_bytes < kMinEarlyCopyBytes)
+      return;
+    if (const ConnectTarget connect = inner_->target_channel())
+      run_early(std::bind_front(copy_during_download, copy_job(), source_.folder, connect));
+  }
+
+  // The job ends with the request. It has a thread of its own, since it mostly waits.
+  void run_early(std::function<Result<EarlyCopy>(const std::stop_token&)> job) {
+    is_copying_ = true;
+    const auto done = inbox_.sender<Result<EarlyCopy>>(
+        [this](Result<EarlyCopy> early) { check(on_early_copy(std::move(early))); });
+    early_thread_.post(
+        [job = std::move(job), done, stop = stop_early_.get_token()] { done(job(stop)); }, [] {});
+  }
+
+  Status on_early_copy(Result<EarlyCopy> early) {
+    is_copying_ = false;
+    if (!early && lost_ && early.error().code != lost_->code) return *lost_;
+    P2P_ASSIGN(early_, std::move(early));
+    if (fetched_ && inner_) return copy(*fetched_);
+    if (!lost_) return {};
+    // The agent has ended after its commit.
+    if (early_.is_placed && manifest_ && inner_)
+      return copy({manifest_->name, manifest_->root == Manifest::Root::kFolder});
+    return *lost_;
+  }
+
   Status copy(const engine::FetchProgress& fetched) {
-    CopyOut job{content_, manifest_, *request_.target, request_.part, fetched.path};
-    if (request_.is_content_selected()) job.part = {};
+    if (early_.is_placed) {
+      engine::FetchProgress done = fetched;
+      report_placed(*std::exchange(early_, {}).store, done);
+      return on_copied(done);
+    }
+    CopyOut job = copy_job();
+    job.data = fetched.path;
+    if (is_only_copy()) job.target.copy = CopyMode::kAuto;  // the host has the content elsewhere
     if (inner_) P2P_TRY(inner_->locate(job));
-    job.store = std::exchange(store_, nullptr);
+    job.store = std::exchange(early_.store ? early_.store : store_, nullptr);
+    job.written = std::exchange(early_.written, {});
     is_copying_ = true;
     jobs_.run<engine::FetchProgress>(
         [job, done = fetched, stop = stop_.get_token()]() mutable -> Result<engine::FetchProgress> {
@@ -140,6 +203,12 @@ class TargetWriter final : public engine::ProxyHandle {
       done->elapsed = net::Loop::now() - began_;
       emit(events_.on_complete, *done);
     }
+    // The copy that the agent served has turned out to be damaged.
+    if (!done && is_only_copy() && !stop_.stop_requested() && !std::exchange(has_retried_, true)) {
+      lost_.reset();
+      stop_early_ = std::stop_source();
+      return fetch();
+    }
     if (lost_) return *lost_;
     if (done) return {};
     if (done.error().code == ErrorCode::kUsage && !request_.present.empty()) {
@@ -154,9 +223,11 @@ class TargetWriter final : public engine::ProxyHandle {
 
   void close() override {
     stop_.request_stop();
+    stop_early_.request_stop();
     jobs_.end();
     inner_.reset();
     if (const auto store = std::exchange(store_, nullptr)) (void)store->discard();  // it is empty
+    if (const auto store = std::exchange(early_.store, nullptr)) (void)store->discard();
   }
 
   const CopySource source_;
@@ -164,10 +235,14 @@ class TargetWriter final : public engine::ProxyHandle {
   std::unique_ptr<CachedHandle> inner_;
   std::shared_ptr<Store> store_;                    // of an update, until the copy begins
   bool checks_target_ = source_.reports_is_folder;  // at the first progress report
-  bool is_copying_ = false;
+  bool is_copying_ = false, has_retried_ = false;
   std::optional<Error> lost_;
   net::Timer cut_off_timer_{loop_, [this] { check(source_.lost); }};
-  std::stop_source stop_;
+  std::optional<engine::FetchProgress> fetched_;
+  EarlyCopy early_;
+  std::stop_source stop_, stop_early_;
+  net::Inbox inbox_{loop_};
+  net::DiskThread early_thread_;
   engine::BackgroundJobs jobs_{loop_};
 };
 

@@ -6,6 +6,7 @@
 #include <memory>
 
 #include "agent/copy_out.h"
+#include "agent/early_copy.h"
 #include "engine/proxy_handle.h"
 
 namespace p2p::agent {
@@ -16,6 +17,11 @@ class CachedHandle : public engine::ProxyHandle {
   using ProxyHandle::ProxyHandle;
   // Tells a copy how to reach the data, after on_complete.
   virtual Status locate(CopyOut& job) const = 0;
+  // From on_open on. Null if the cache has no target channels.
+  virtual ConnectTarget target_channel() const = 0;
+
+  // For CopyMode::kNone: the download begins once a target channel is open.
+  std::function<void()> on_needs_target;
 };
 
 // The cache that a TargetWriter copies from.
@@ -24,6 +30,7 @@ struct CopySource {
   Error lost;  // reported if a read of the copy is cut off
   bool takes_chunk_ranges = true;
   bool reports_is_folder = true;
+  std::filesystem::path folder = {};
 };
 
 std::unique_ptr<engine::Handle> open_target_writer(net::Loop& loop, CopySource source,

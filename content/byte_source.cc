@@ -3,9 +3,19 @@
 #include <algorithm>
 #include <atomic>
 #include <condition_variable>
+#include <deque>
 #include <mutex>
 
 namespace p2p {
+namespace {
+
+Status outcome_of(BlockingRead& read, const std::stop_token& stop) {
+  while (!stop.stop_requested())
+    if (const auto outcome = read.wait(std::chrono::hours(1), stop)) return *outcome;
+  return Error{ErrorCode::kInterrupted, "interrupted"};
+}
+
+}  // namespace
 
 ByteSource::Read next_read_number() {
   static std::atomic<ByteSource::Read> next = ByteSource::Read{1} << 63;
@@ -49,18 +59,30 @@ std::stop_token BlockingRead::ended() const { return state_->ended.get_token(); 
 
 Status read_blocking(ByteSource& source, std::uint64_t offset, MutableBytes out,
                      const std::stop_token& stop) {
-  for (BlockingRead read(source, offset, out); !stop.stop_requested();)
-    if (const auto outcome = read.wait(std::chrono::hours(1), stop)) return *outcome;
-  return Error{ErrorCode::kInterrupted, "interrupted"};
+  BlockingRead read(source, offset, out);
+  return outcome_of(read, stop);
 }
 
 Status read_range(ByteSource& source, std::uint64_t first, std::uint64_t end,
                   std::uint32_t chunk_bytes, const std::function<Status(ByteView)>& sink,
                   const std::stop_token& stop) {
-  for (Bytes block; first < end; first += block.size()) {
-    block.resize(std::min(chunk_bytes - first % chunk_bytes, end - first));
-    P2P_TRY(read_blocking(source, first, block, stop));
-    P2P_TRY(sink(block));
+  // Several reads hide the round trip to an agent.
+  constexpr std::size_t kReadsInFlight = 4;
+  struct Block {
+    Block(ByteSource& from, std::uint64_t offset, Bytes buffer)
+        : bytes(std::move(buffer)), read(from, offset, bytes) {}
+    Bytes bytes;
+    BlockingRead read;
+  };
+  std::deque<Block> blocks;
+  for (Bytes spare; first < end || !blocks.empty(); blocks.pop_front()) {
+    for (; first < end && blocks.size() < kReadsInFlight; first += blocks.back().bytes.size()) {
+      spare.resize(std::min(chunk_bytes - first % chunk_bytes, end - first));
+      blocks.emplace_back(source, first, std::exchange(spare, {}));
+    }
+    P2P_TRY(outcome_of(blocks.front().read, stop));
+    P2P_TRY(sink(blocks.front().bytes));
+    spare = std::move(blocks.front().bytes);
   }
   return {};
 }

@@ -21,11 +21,12 @@ struct CacheEntry {
   Time touched = {};  // the last use in this process; the saved times have whole seconds
   // The saved record is unusable. It is overwritten only by a new fetch or seed of the content.
   bool is_unknown = false;
-  bool is_dirty = false;             // the time of use is not saved yet
-  bool is_repairing = false;         // it was complete, and may have no source now
-  bool has_damaged = false;          // see Catalog::damaged_of()
-  bool is_linked = false;            // copies share its files, as of the last Evictor::measure()
-  unsigned repairs = 0;              // that have begun in this process
+  bool is_dirty = false;        // the time of use is not saved yet
+  bool is_repairing = false;    // it was complete, and may have no source now
+  bool has_damaged = false;     // see Catalog::damaged_of()
+  bool is_linked = false;       // copies share its files, as of the last Evictor::measure()
+  bool bypasses_store = false;  // the download writes to a RemoteTarget, which has partial_bytes
+  unsigned repairs = 0;         // that have begun in this process
   std::uint64_t partial_bytes = 0;   // stored so far
   std::uint64_t reserved_bytes = 0;  // the size that is reserved for the selected chunks
   std::uint64_t read_bytes = 0;      // the same with on-demand reads; the Evictor may take it back
@@ -39,6 +40,7 @@ struct CacheEntry {
   }
   // As the cache's size limit counts it.
   std::uint64_t counted_bytes() const {
+    if (bypasses_store) return 0;
     if (!record.in_store()) return reserved_bytes;  // for a copy into the store
     // A request counts only with the space that it has got, or concurrent ones would all be
     // refused.

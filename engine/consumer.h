@@ -8,6 +8,7 @@
 
 #include "engine/engine.h"
 #include "engine/reader.h"
+#include "engine/remote_target.h"
 #include "net/loop.h"
 
 namespace p2p::engine {
@@ -40,6 +41,9 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
   bool is_active() const;
   // It reads what others fetch, as a client of the agent's HTTP server does.
   bool is_guest() const { return !has_handle_ && request.demand == Demand::kOnRead; }
+  bool wants_only_copy() const {
+    return is_waiting() && request.remote_target && request.remote_target->is_only_copy();
+  }
   const std::shared_ptr<Reader>& reader() const { return reader_; }
   const std::shared_ptr<const Manifest>& manifest() const { return manifest_; }
 

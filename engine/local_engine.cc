@@ -22,6 +22,7 @@ namespace {
 
 constexpr Duration kTickInterval = std::chrono::seconds(1);
 constexpr std::uint64_t kTicksPerTidy = 10;
+constexpr std::uint64_t kTicksPerTargetCheck = 30;
 // A crash loses at most this much of the cache's clock.
 constexpr std::uint64_t kTicksPerClockSave = 600;
 constexpr Duration kDrainPoll = std::chrono::milliseconds(20);
@@ -66,7 +67,7 @@ ListedContent listed(const ContentReport& report, Access access) {
   return {.id = record.content.hex(),
           .swarm = swarm_id_of(record.content, record.psk).hex(),
           .name = record.name,
-          .source = record.source(),
+          .source = record.is_at_target() ? record.only_copy : record.source(),
           .state = std::string(state_name(record.state)),
           .activity = std::string(activity_name(report.activity)),
           .access = std::string(access_name(access)),
@@ -403,6 +404,12 @@ Result<Link> LocalEngine::link_of(const ContentId& id) const {
 void LocalEngine::set_pinned(const ContentId& id, const PinChange& change, OnDone done) {
   const auto transfer = existing(id);
   if (!transfer) return refuse(std::move(done), transfer.error());
+  if (const CacheEntry& entry = (*transfer)->entry();
+      change.pinned && (entry.record.is_at_target() || entry.bypasses_store))
+    return refuse(
+        std::move(done),
+        {ErrorCode::kUsage, entry.title() + " was fetched with --copy none, so the store has no "
+                                            "copy to pin; fetch it with --store-only --pin"});
   const std::string owner = change.owner.empty() ? kOperator : change.owner;
   Pins& pins = (*transfer)->entry().record.pins;
   std::size_t bytes = owner.size();
@@ -509,8 +516,11 @@ void LocalEngine::tick() {
 
 void LocalEngine::tidy() {
   evictor_->enforce_limits();
-  for (const auto& [id, transfer] : contents_.all())
+  for (const auto& [id, transfer] : contents_.all()) {
     if (transfer->entry().is_dirty) transfer->save();
+    if (transfer->entry().record.is_at_target() && ticks_ % kTicksPerTargetCheck == 0)
+      transfer->check_files();
+  }
   seeder_.check_paths(nullptr);
 }
 

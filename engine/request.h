@@ -25,6 +25,8 @@ struct Listing;
 
 namespace p2p::engine {
 
+class RemoteTarget;
+
 // An http(s)://, s3:// or hf:// URL.
 struct UrlSource {
   std::string url;
@@ -137,6 +139,9 @@ struct Request {
   // others, unless the request pins it or the cache has those objects too. Called once, on a worker
   // thread.
   std::function<Result<Bitfield>(const ObjectList&, const std::stop_token&)> compare = nullptr;
+
+  // With a cache: gets the chunks as they arrive.
+  std::shared_ptr<RemoteTarget> remote_target = nullptr;
 
   bool is_whole() const { return part.empty() && chunk_ranges.empty(); }
   // The patterns of a URL select objects at its origin, and the content has only those.

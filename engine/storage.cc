@@ -29,12 +29,15 @@ class InPlace : public Storage {
   }
 
   OpenStore opener(const EntryRecord& record, Resume) const override {
-    return [target = target_, part = part_, id = record.content](
-               const auto& manifest, StoreOptions options) -> Result<std::unique_ptr<Store>> {
-      options.trusts_journal = false;
-      if (!part.empty()) options.part = part;
-      return open_target(target, manifest, id, std::move(options));
-    };
+    return
+        [target = target_, part = part_, id = record.content](
+            const auto& manifest, StoreOptions options) -> Result<std::unique_ptr<DownloadStore>> {
+          options.trusts_journal = false;
+          if (!part.empty()) options.part = part;
+          P2P_ASSIGN(std::unique_ptr<DownloadStore> store,
+                     open_target(target, manifest, id, std::move(options)));
+          return store;
+        };
   }
   void seal(const CacheEntry&, std::optional<std::vector<FileStamp>>, OnSealed done) override {
     loop_.post([done = std::move(done)] { done(std::unique_ptr<FileSet>()); });

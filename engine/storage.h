@@ -28,8 +28,8 @@ enum class Resume {
 };
 
 // Blocks, and owns all that it uses.
-using OpenStore =
-    std::function<Result<std::unique_ptr<Store>>(std::shared_ptr<const Manifest>, StoreOptions)>;
+using OpenStore = std::function<Result<std::unique_ptr<DownloadStore>>(
+    std::shared_ptr<const Manifest>, StoreOptions)>;
 
 class Storage {
  public:

@@ -28,6 +28,11 @@ std::function<void()> posting(net::Loop& loop, std::function<void()> task) {
   return [&loop, task = std::move(task)] { loop.post(task); };
 }
 
+bool lacks_keys(const std::shared_ptr<const FileIndex>& index) {
+  return !index ||
+         std::ranges::all_of(*index, [](const IndexedFile& each) { return each.key == Digest(); });
+}
+
 std::string summary_of(const FetchProgress& done) {
   return absl::StrCat(format_bytes(done.bytes_total), " in ", format_duration(done.elapsed),
                       " from ", sources_text(done),
@@ -98,7 +103,8 @@ bool Transfer::adopt(const Request& request) {
     if (swarm_ == nullptr) set_access(record, *blob, context_.network);
     if (auto& stored = std::get<StoredBlob>(record.kind); blob->ids) {
       // The files of a replica, and those that version 0.2 has stored, have no keys yet.
-      if (stage_.is(Step::kServing) && context_.cache && blob->folder && stored.edition == 0)
+      if (stage_.is(Step::kServing) && context_.cache && blob->folder &&
+          lacks_keys(context_.cache->files().index_of(record.content)))
         context_.cache->index(entry_, blob->ids);
       stored.edition = blob->edition;
       stored.is_public |= !blob->is_closed;
@@ -219,7 +225,9 @@ void Transfer::record_intent() {
   State state = record.state;
   std::vector<PartPatterns> parts;
   if (!entry_.is_complete()) {
-    state = consumers_.selection().whole ? State::kWanted : State::kPartial;
+    // The next start could not reach the target of an only copy, and must not fill the store.
+    state = consumers_.selection(std::not_fn(&Consumer::wants_only_copy)).whole ? State::kWanted
+                                                                                : State::kPartial;
     for (const auto& consumer : consumers_.all(&Consumer::is_waiting))
       if (const Request& request = consumer->request;
           request.detach && !request.part.empty() &&
@@ -316,10 +324,49 @@ bool Transfer::leave_path(const Error& why) {
   return true;
 }
 
+// ---- only copies ----
+
+// Its user may delete a target at any time.
+bool Transfer::needs_store() const {
+  return is_kept() || consumers_.any([](const Consumer& each) {
+    const Request& request = each.request;
+    const bool is_store_only = each.has_handle() && each.is_waiting() &&
+                               request.demand == Demand::kNow && !request.remote_target &&
+                               !std::holds_alternative<StoredSource>(request.source);
+    return request.is_replica || request.detach || is_store_only;
+  });
+}
+
+// Remaining requests download the content again. Without any, the entry is removed.
+void Transfer::leave_target(const std::string& why) {
+  EntryRecord& record = entry_.record;
+  net::log_info(
+      absl::StrCat("no longer serving ", entry_.title(), " from ", record.only_copy, ": ", why));
+  const auto keeper = download_ ? download_->keeper() : nullptr;
+  unhost();
+  record.state = State::kPartial;
+  entry_.partial_bytes = 0;
+  is_saved_complete_ = false;
+  const auto needs_data = [moves = needs_store()](const Consumer& each) {
+    // `p2p verify` must report the damage, and not hide it behind a second copy.
+    if (std::holds_alternative<StoredSource>(each.request.source) && !moves) return false;
+    return each.is_waiting() || !each.request.remote_target ||
+           !each.request.remote_target->is_only_copy();
+  };
+  // A command that was copying from it starts over, so that the store stays out of it.
+  consumers_.fail({ErrorCode::kCorrupt, why},
+                  [&](const Consumer& each) { return !needs_data(each) && &each != keeper.get(); });
+  for (const auto& consumer : consumers_.all(needs_data)) adopt(consumer->request);
+  record.is_transient = !consumers_.any(needs_data) && record.spare_paths.empty();
+  save();
+  consumers_.any(needs_data) ? download() : remove_if_disposable();
+}
+
 // ---- stored data ----
 
 void Transfer::look() {
   unhost();
+  if (!entry_.record.is_at_target()) entry_.record.only_copy.clear();
   entry_.problem = {};
   if (entry_.is_complete()) host();  // peers wait for a slow disk, and are not refused
   storage_->look(entry_.record, net::guarded(stage_.begin(Step::kLooking),
@@ -343,6 +390,7 @@ void Transfer::on_looked(Found found) {
     if (std::exchange(record.state, State::kComplete) != State::kComplete) save();
     return serve(std::move(found.files));
   }
+  if (record.is_at_target()) return leave_target(found.problem.message);
   update();
   if (!entry_.is_complete() && !consumers_.any()) return unhost();
   if (entry_.manifest && found.has_data) return check();
@@ -397,6 +445,7 @@ void Transfer::on_checked(Result<std::vector<FileStamp>> outcome) {
     consumers_.fail_reads(why);
     return consumers_.fail(why, awaits_result);
   }
+  if (entry_.record.is_at_target()) return leave_target(why.message);
   net::log_warn(absl::StrCat(entry_.title(), " has changed on disk: ", why.message));
   if (!entry_.record.in_store()) {
     if (leave_path(why)) return;
@@ -541,9 +590,13 @@ void Transfer::download(bool is_new) {
   const auto is_mount = [](const Consumer& each) { return each.request.demand != Demand::kNow; };
   const bool trusts = !is_suspect_ && (consumers_.have().size() > 0 || consumers_.any(is_mount));
   const Resume resume = is_new ? Resume::kNothing : trusts ? Resume::kTrust : Resume::kVerify;
+  const auto keepers = consumers_.all(&Consumer::wants_only_copy);
+  const auto keeper =
+      keepers.empty() || needs_store() || entry_.is_repairing ? nullptr : keepers.front();
+  if (keeper && entry_.partial_bytes > 0) context_.cache->remove_data(entry_);
   stage_.begin(Step::kFetching);
   download_ = std::make_unique<Download>(
-      context_, *storage_, entry_, consumers_, *std::move(blob), resume,
+      context_, *storage_, entry_, consumers_, keeper, *std::move(blob), resume,
       context_.cache ? watch_damage() : nullptr, [this](const Download::Outcome& outcome) {
         if (download_->blob()) context_.counters.origin_bytes += download_->blob()->origin_bytes();
         if (outcome.kind == Ending::kComplete || outcome.kind == Ending::kPart)
@@ -595,6 +648,8 @@ void Transfer::on_downloaded(bool is_part) {
   }
   if (download_->blob() && context_.cache)
     blob_attempts_.on_complete(*download_->blob(), entry_, *context_.cache);
+  entry_.record.only_copy = download_->keeper() ? done.path.string() : "";
+  if (download_->keeper()) entry_.record.state = State::kComplete;
   seal();
 }
 
@@ -612,7 +667,8 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
     if (!context_.is_stopping() && consumers_.any(awaits_result) &&
         (outcome.has_resumed || blob_attempts_.may_retry(*blob, entry_.record.name, why)))
       return download();
-  } else if (context_.cache && !was_cancelled && consumers_.any() && consumers_.is_readable() &&
+  } else if (context_.cache && !was_cancelled && !download_->keeper() && consumers_.any() &&
+             consumers_.is_readable() &&
              (is_suspect_ || why.code == ErrorCode::kCorrupt || why.code == ErrorCode::kIo) &&
              ++repairs_ <= kMaxRepairs) {
     net::log_warn(absl::StrCat("retrying ", entry_.title(), " after a store error: ", why.message));
@@ -628,9 +684,10 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
   if (is_fault && context_.is_daemon)
     net::log_warn(absl::StrCat("the fetch of ", entry_.title(), " failed: ", why.message));
   download_->fail_consumers(why);
-  const bool may_retry = was_cancelled || !consumers_.is_readable() || !consumers_.have().all();
+  const bool may_retry =
+      was_cancelled || download_->keeper() || !consumers_.is_readable() || !consumers_.have().all();
   if (consumers_.any() && may_retry && !context_.is_stopping()) {
-    if (!was_cancelled && consumers_.is_readable()) {
+    if (!was_cancelled && !download_->keeper() && consumers_.is_readable()) {
       if (why.code == ErrorCode::kDiskFull && evict_chunks()) return;
       consumers_.fail_reads(why);
     }
@@ -638,6 +695,7 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
   }
   const bool keeps_data =
       entry_.partial_bytes > 0 && (!consumers_.is_readable() || outcome.keeps_data);
+  entry_.record.is_transient |= download_->keeper() && entry_.record.spare_paths.empty();
   fail(is_fault ? Problem::of(why) : Problem(), why);
   const bool keeps_pin = is_kept() && entry_.is_repairing;
   if (entry_.record.is_blob() && !keeps_data && !keeps_pin && context_.cache)
@@ -658,6 +716,14 @@ void Transfer::seal(std::optional<std::vector<FileStamp>> as_checked) {
 void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> sealed) {
   if (!sealed) {
     const Error& why = sealed.error();
+    if (entry_.record.is_at_target()) {
+      if (const auto keeper = download_ ? download_->keeper() : nullptr;
+          keeper && keeper->is_waiting()) {
+        keeper->warn("the agent cannot serve this copy to other hosts: " + why.message);
+        keeper->complete(entry_.record.only_copy);
+      }
+      return leave_target(why.message);
+    }
     // A file of the store may have been deleted since its last chunk was written.
     const bool is_store_fault = why.code == ErrorCode::kIo && context_.cache &&
                                 entry_.record.in_store() && ++repairs_ <= kMaxRepairs;
@@ -711,10 +777,14 @@ void Transfer::complete_consumers(std::uint64_t until) {
     // Seeded paths from several folders do not form one tree that could be copied.
     for (const auto& [name, place] : entry_.record.parts())
       if (name != place) path.clear();
+    const bool moves = entry_.record.is_at_target() && needs_store();
     for (const auto& consumer : consumers_.all(is_due)) {
+      if (moves && !(download_ && download_->keeper() == consumer)) continue;
       consumers_.open(*consumer);
       consumer->complete(path);
     }
+    if (moves && consumers_.any(awaits_result))
+      return leave_target("a pin or a replica needs it in the store");
     update();
   }));
 }

@@ -110,6 +110,8 @@ class Transfer {
   void record_intent();
   void remove_if_disposable();
   bool leave_path(const Error& why);
+  bool needs_store() const;
+  void leave_target(const std::string& why);
 
   void look();
   void on_looked(Found found);

@@ -20,7 +20,7 @@
 namespace p2p::net {
 namespace {
 
-constexpr int kBacklog = 64;
+constexpr int kBacklog = 1024;
 // Charged for each pending line besides its text.
 constexpr std::size_t kWriteOverheadBytes = 320;
 
@@ -98,7 +98,8 @@ struct LineServer::State {
   Endpoint local = {};
   uv_pipe_t listener = {};  // libuv's pipes take any stream socket
   std::unique_ptr<Timer> silence_timer = nullptr;
-  bool gone = false;  // the server
+  bool gone = false;       // the server
+  bool is_paused = false;  // libuv holds a connection, and accepts no other until it is taken
   std::map<LineClientId, std::shared_ptr<Client>> clients = {};
   const std::size_t most_clients = std::min(limits.clients, own_descriptor_plan().commands);
   LineClientId next_id = 1;
@@ -115,6 +116,7 @@ struct LineServer::State {
 
 // The last one takes the state with it.
 void LineServer::State::closed() {
+  if (is_paused && !gone) accept();
   if (--handles == 0 && gone) delete this;
 }
 
@@ -133,6 +135,8 @@ void LineServer::State::drop_silent_clients() {
 }
 
 void LineServer::State::accept() {
+  is_paused = !path.empty() && clients.size() >= most_clients;
+  if (is_paused) return;
   if (path.empty() && clients.size() >= most_clients)
     if (Client* const silent = oldest_silent_client()) close(*silent);
   auto client = std::make_shared<Client>();
@@ -212,6 +216,10 @@ Result<std::unique_ptr<LineServer>> LineServer::listen(Loop& loop, const Endpoin
   if (limits.first_line_time > Duration::zero())
     state->silence_timer = std::make_unique<Timer>(loop, [state] { state->drop_silent_clients(); });
   return serve(state, socket.release());
+}
+
+bool LineServer::is_nearly_full() const {
+  return 9 * state_->clients.size() > 8 * state_->most_clients;
 }
 
 const Endpoint& LineServer::local() const { return state_->local; }

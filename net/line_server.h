@@ -17,9 +17,9 @@ namespace p2p::net {
 
 // Of one line, without its end; a client that sends a longer one is cut off.
 inline constexpr std::size_t kMaxLineBytes = 2 * 1024 * 1024;
-// At once, or fewer where the system gives fewer descriptors (net/descriptor_plan.h); one more is
-// closed when it is accepted.
-inline constexpr std::size_t kMaxLineClients = 256;
+// At once, or fewer where the system gives fewer descriptors (net/descriptor_plan.h). Further
+// clients of a Unix socket wait in its backlog.
+inline constexpr std::size_t kMaxLineClients = 288;
 // Lines that a client has not read yet: one that reads nothing is cut off.
 inline constexpr std::size_t kMaxUnreadLineBytes = 4 * 1024 * 1024;
 
@@ -52,6 +52,8 @@ class LineServer {
                                                     LineLimits limits, LineHandlers handlers);
   ~LineServer();
 
+  // More than eight ninths of the places are taken.
+  bool is_nearly_full() const;
   // For TCP: the address, with the real port.
   const Endpoint& local() const;
 

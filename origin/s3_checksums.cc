@@ -84,6 +84,15 @@ Result<std::vector<std::uint64_t>> part_sizes(Client& client, const Request& req
   return sizes;
 }
 
+// A server that encrypts objects makes their ETags itself.
+Checksum unproven_md5(const Answer& answer) {
+  const Checksum md5 = md5_of_etag(normalize_s3_etag(answer.header("etag")));
+  const bool is_encrypted =
+      !answer.header("x-amz-server-side-encryption").empty() ||
+      !answer.header("x-amz-server-side-encryption-customer-algorithm").empty();
+  return md5.parts == 0 && !is_encrypted ? md5 : Checksum();
+}
+
 }  // namespace
 
 Checksum md5_of_etag(std::string_view etag) {
@@ -141,7 +150,7 @@ Status S3Checksums::on_response(const Object& object, const Answer& answer) {
     return object_changed(object);
   if (!known.expected &&
       (answer.status == 200 || (has_checksum && object.bytes() <= kMaxMd5OnlyBytes)))
-    known.expected = {std::move(checksum)};
+    known.expected = {std::move(checksum), {}, has_checksum ? Checksum() : unproven_md5(answer)};
   return {};
 }
 

@@ -29,6 +29,8 @@ class S3Checksums {
   struct Expected {
     Checksum checksum;
     std::vector<std::uint64_t> part_bytes = {};
+    // Without a checksum: the ETag, if it may be the MD5 or a gateway's constant.
+    Checksum unproven = {};
   };
 
   // Takes note of a successful response. kCorrupt if the object has changed since an earlier one.

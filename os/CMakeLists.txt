@@ -7,7 +7,7 @@ add_library(p2p_os STATIC
   on_threads.cc
   private_file.cc
   remove_tree.cc
-  rooted.cc
+  rooted.cc shared_memory.cc
   service_notify.cc
   startup_pages.cc
   state_folder.cc

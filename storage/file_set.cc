@@ -85,6 +85,9 @@ class HashedChunks {
 
 using SteadyTime = std::chrono::steady_clock::time_point;
 
+// The disk starts on a file's data after this much, and does not wait for the next sync.
+constexpr std::uint64_t kWritebackBytes = std::uint64_t{16} * 1024 * 1024;
+
 // A run of bytes within one file.
 struct Span {
   std::size_t file;  // index into Impl::files
@@ -142,6 +145,10 @@ struct FileSet::Impl {
   mutable std::mutex doubts_mutex;
   mutable std::map<std::size_t, Doubt> doubts;  // by file; guarded by doubts_mutex
   mutable std::mutex checking_mutex;            // one chunk at a time
+
+  // By file. The kernel serialises buffered writes to a file too, but its waiters spin.
+  std::array<std::mutex, 16> writing;
+  std::atomic<std::uint64_t> written_bytes = 0;
 
   std::vector<std::atomic<bool>> shared;  // by file; empty unless keep_shared() has found one
   std::string spare;
@@ -544,10 +551,37 @@ Status FileSet::write(ChunkIndex chunk, ByteView bytes) {
     P2P_ASSIGN(const bool is_needed, impl_->needs_write(span, part.data()));
     if (!is_needed) continue;
     P2P_ASSIGN(const auto fd, impl_->descriptor(span.file, true));
+    std::unique_lock lock(impl_->writing[span.file % impl_->writing.size()]);
     if (const int failure = try_write_sparse(fd->get(), part, span.offset); failure != 0)
       return system_error("write", impl_->shown_path(span.file), failure);
+    lock.unlock();
+    // Without a WAIT flag it leaves write errors for the next sync to report.
+    if ((impl_->written_bytes += span.bytes) % kWritebackBytes < span.bytes)
+      sync_file_range(fd->get(), 0, 0, SYNC_FILE_RANGE_WRITE);
   }
   return {};
+}
+
+Status FileSet::sync(const Bitfield& chunks) const {
+  std::set<std::string> paths;  // a folder's ends in a slash
+  for (ChunkIndex i = chunks.next_set(0); i < chunks.size(); i = chunks.next_set(i + 1))
+    for (const Span& span : impl_->spans(impl_->layout.offset_of(i), impl_->layout.length_of(i))) {
+      const std::string path = impl_->path_of(span.file);
+      if (!paths.insert(path).second) continue;
+      for (auto slash = path.find('/'); slash != path.npos; slash = path.find('/', slash + 1))
+        paths.insert(path.substr(0, slash + 1));
+    }
+  P2P_ASSIGN(const auto folder, impl_->folder());
+  for (const std::string& path : paths) {
+    const bool is_folder = path.ends_with('/');
+    const Opened each = try_open_beneath(folder->get(), path.substr(0, path.size() - is_folder),
+                                         O_RDONLY | (is_folder ? O_DIRECTORY : 0), 0);
+    if (each.fd) P2P_TRY(sync_fd(each.fd.get(), impl_->root / path));
+    // The commit reports a file that was removed.
+    if (!each.fd && !is_missing_or_other(each.error_number))
+      return open_error(impl_->root / path, each.error_number);
+  }
+  return sync_fd(folder->get(), impl_->root);
 }
 
 Status FileSet::write_zeros(const Bitfield& chunks) {

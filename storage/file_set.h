@@ -69,6 +69,8 @@ class FileSet : public ChunkReader {
   // the path. Thread-safe.
   Status write(ChunkIndex chunk, ByteView bytes);
 
+  // Syncs the files of these chunks, and the folders that lead to them.
+  Status sync(const Bitfield& chunks) const;
   // From now on the present files that are read-only or have a second name are never changed. A
   // write of other bytes replaces such a file with a copy, which is made at `spare`, relative to
   // the folder. Not while others read or write.

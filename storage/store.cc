@@ -317,17 +317,19 @@ Status Store::Impl::resume_blob(const FileSet::OnDisk& found) {
       });
 }
 
-Status Store::Impl::sync_data() {
-  const Status synced =
-      update && is_finished ? sync_staged(*update, staged_tree()) : try_sync_data();
-  if (synced || partial.note_unsynced()) return synced;
-  return synced.error().reworded(
-      absl::StrCat(synced.error().message,
+Status Store::Impl::sync_data(const Bitfield* chunks) {
+  const Status done =
+      update && is_finished ? sync_staged(*update, staged_tree()) : try_sync_data(chunks);
+  if (done || partial.note_unsynced()) return done;
+  return done.error().reworded(
+      absl::StrCat(done.error().message,
                    "; written data may be lost, and the journal could not be updated; remove ",
                    partial.path().string(), " before fetching again"));
 }
 
-Status Store::Impl::try_sync_data() const {
+Status Store::Impl::try_sync_data(const Bitfield* chunks) const {
+  if (is_folder() && chunks != nullptr && chunks_in_few_files(*manifest, *chunks) == *chunks)
+    return files->sync(*chunks);
   if (is_folder()) {
     // One call for the file system, however many thousand files have been written.
     P2P_TRY(sync_file_system(partial.fd().get(), partial.path()));
@@ -784,6 +786,7 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
                  absl::StrCat("'", target.string(), "' is not a valid file or folder name")};
   impl->restore_job.restore = options.placement.restore;
   impl->resumed = impl->zeros = zero_chunks(*impl->manifest);
+  impl->synced = Bitfield(impl->zeros.size());
   P2P_TRY(impl->check_owners());
   const bool updates = is_updated(target, options.placement);
   P2P_TRY(updates ? impl->open_update() : impl->open_parent());
@@ -854,15 +857,35 @@ Status Store::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) con
   return impl_->read(chunk, offset, out);
 }
 
+Bitfield chunks_in_few_files(const Manifest& manifest, const Bitfield& chunks) {
+  Bitfield few = chunks;
+  std::uint64_t end = 0;
+  std::size_t files = 0;
+  ChunkIndex next = chunks.next_set(0);
+  for (const Entry& entry : manifest.entries) {
+    const auto first = static_cast<ChunkIndex>(end / manifest.chunk_bytes);
+    end += entry.size_bytes;
+    if (next < first) next = chunks.next_set(first);
+    if (entry.size_bytes == 0 || std::uint64_t{next} * manifest.chunk_bytes >= end ||
+        ++files <= kMaxSyncedFiles)
+      continue;
+    for (; next < few.size(); next = few.next_set(next)) few.reset(next);
+    break;
+  }
+  return few;
+}
+
 Status Store::checkpoint(const Bitfield& verified) {
   P2P_CHECK(verified.size() == impl_->manifest->layout().chunk_count());
   if (impl_->placed) return {};
-  P2P_TRY(impl_->sync_data());
-  if (impl_->proof_journal) return impl_->proof_journal->sync();
   // The journal speaks only of the partial folder. Earlier versions would look for the zeros there.
   Bitfield staged = verified;
   staged -= impl_->zeros;
   if (impl_->update) staged -= impl_->update->present();
+  Bitfield added = staged;
+  P2P_TRY(impl_->sync_data(&(added -= impl_->synced)));
+  impl_->synced = staged;
+  if (impl_->proof_journal) return impl_->proof_journal->sync();
   return impl_->partial.write_journal(encode_journal(impl_->content, staged));
 }
 
@@ -877,7 +900,8 @@ Status Store::evict(const Bitfield& chunks) {
   P2P_ASSIGN(const bool punched, impl_->files->keep_only(kept));
   if (!punched) return evict(Bitfield(kept.size(), true));  // removes files, and needs no holes
   // The sync also makes the freed blocks available on file systems that free them lazily.
-  const Status journaled = checkpoint(kept);
+  Status journaled = impl_->sync_data();
+  if (journaled) journaled = checkpoint(kept);
   return journaled || journaled.error().code == ErrorCode::kDiskFull ? Status() : journaled;
 }
 

@@ -19,6 +19,7 @@
 #include "content/chunk_reader.h"
 #include "content/manifest.h"
 #include "content/part.h"
+#include "storage/download_store.h"
 #include "storage/file_set.h"
 #include "storage/metadata.h"
 #include "storage/place.h"
@@ -63,9 +64,15 @@ struct StoreOptions {
 // (reflink, on file systems that have it). kLink: they are the same files (hard links), so whoever
 // writes to one writes to both.
 // kAuto: a clone if the file system can make one, else a copy.
-enum class CopyMode { kAuto, kClone, kLink, kCopy };
+// kNone: the agent downloads into the target, and keeps no copy in its store.
+enum class CopyMode { kAuto, kClone, kLink, kCopy, kNone };
 
-class Store : public ChunkReader, public ChunkWriter {
+// A checkpoint syncs up to this many files one by one. For more it must sync their file system.
+inline constexpr std::size_t kMaxSyncedFiles = 128;
+// The first of `chunks` that touch at most so many files.
+Bitfield chunks_in_few_files(const Manifest& manifest, const Bitfield& chunks);
+
+class Store final : public DownloadStore {
  public:
   // May a content of this kind be put there (storage/place.h)? Also asked by open() and commit().
   // Errors: kExists, kIo.
@@ -85,22 +92,22 @@ class Store : public ChunkReader, public ChunkWriter {
 
   // Chunks that were on disk and verified at open(), in the partial folder or in a target that is
   // updated, and zeros().
-  const Bitfield& resumed() const;
+  const Bitfield& resumed() const override;
   // Chunks of zeros. They can be read at once, and commit() makes them holes.
-  const Bitfield& zeros() const;
+  const Bitfield& zeros() const override;
   // Whether a chunk has had other bytes than a shared file that is known to be right.
-  bool contradicts_shared() const;
+  bool contradicts_shared() const override;
   // Null unless an existing target is updated. Not to be used while commit() runs.
-  const UpdatePlan* update() const;
+  const UpdatePlan* update() const override;
   // After commit(): what an update has changed, and warnings for the user.
-  std::optional<UpdateCounts> updated() const;
-  std::vector<std::string> notes() const;
+  std::optional<UpdateCounts> updated() const override;
+  std::vector<std::string> notes() const override;
   // What is fetched, where it is a part of the content: nothing more is needed for commit(). Null:
   // all of it.
-  const Part* part() const;
+  const Part* part() const override;
   // Of a part: the chunks that cannot be read any more from commit() on, since they hold other
   // files too.
-  Bitfield dropped() const;
+  Bitfield dropped() const override;
 
   Status write_chunk(ChunkIndex chunk, ByteView verified_bytes) override;
   Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const override;
@@ -108,7 +115,7 @@ class Store : public ChunkReader, public ChunkWriter {
 
   // Syncs the data, then writes the journal for `verified`, which must have been written before the
   // call. Blocking, may take seconds: for a worker thread. One call at a time.
-  Status checkpoint(const Bitfield& verified);
+  Status checkpoint(const Bitfield& verified) override;
 
   // Frees the disk space of these chunks and removes them from resumed(); the next open() resumes
   // the others. Chunks of zeros stay. On a file system that cannot punch
@@ -120,7 +127,7 @@ class Store : public ChunkReader, public ChunkWriter {
   // symlinks, syncs everything, renames into place, syncs the parent, removes the partial folder.
   // Blocking. Reads go on afterwards, from the target, and answer kCorrupt where somebody changes
   // that. May be called again after an error.
-  Status commit();
+  Status commit() override;
 
   // Clones or hard-links the files of a complete copy on this host, in place of all that was
   // written, and verifies them; then only commit() is left to do. `progress` gets the bytes so far,
@@ -134,9 +141,9 @@ class Store : public ChunkReader, public ChunkWriter {
   const char* why_not_shared(CopyMode mode) const;
 
   // In place of commit(): what was written goes, and the target stays as it is. Blocking.
-  Status discard();
+  Status discard() override;
 
-  const std::filesystem::path& target() const;
+  const std::filesystem::path& target() const override;
 
  private:
   struct Impl;

@@ -29,6 +29,7 @@ struct Store::Impl {
   Fd data;              // of a folder content: partial/data, and the target once it is in place
   bool placed = false;  // in its place; only tidying is left to do
   Bitfield resumed, zeros;
+  Bitfield synced;         // by the checkpoints so far
   bool is_volume = false;  // a mounted folder, which is filled: `parent` is the target itself then
   bool is_shared = false;  // copy_from() has made the files
   bool is_finished = false;  // the staged files have their final modes, and are only read
@@ -92,8 +93,9 @@ struct Store::Impl {
   Status find_resumed();
   Status salvage();
   Status resume_blob(const FileSet::OnDisk& found);
-  Status sync_data();
-  Status try_sync_data() const;
+  // With `chunks`, other data need not be synced.
+  Status sync_data(const Bitfield* chunks = nullptr);
+  Status try_sync_data(const Bitfield* chunks) const;
   StagedTree staged_tree();
   Status finish_entries(const std::vector<bool>& staged);
   Status restore_staged();

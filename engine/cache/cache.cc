@@ -66,12 +66,15 @@ std::function<Status(const std::stop_token&)> Cache::preparer(const ContentId& i
 
 OpenStore Cache::opener(const EntryRecord& record, Resume resume) const {
   return [catalog = catalog_, prepare = preparer(record.content, resume), record, resume](
-             const auto& manifest, StoreOptions options) -> Result<std::unique_ptr<Store>> {
+             const auto& manifest, StoreOptions options) -> Result<std::unique_ptr<DownloadStore>> {
     P2P_TRY(prepare(options.resume_job.stop));
     options.keeps_links = true;
     options.trusts_journal = resume == Resume::kTrust;
     if (!record.is_blob()) options.salvage = catalog->damaged_of(record.content);
-    return Store::open(manifest, record.content, catalog->data_of(record), options);
+    if (!record.is_blob() && !record.only_copy.empty()) options.salvage = record.only_copy;
+    P2P_ASSIGN(std::unique_ptr<DownloadStore> store,
+               Store::open(manifest, record.content, catalog->data_of(record), options));
+    return store;
   };
 }
 
@@ -153,7 +156,7 @@ void Cache::remove(const CacheEntry& entry, OnDone done) {
 }
 
 void Cache::index(const CacheEntry& entry, FileIds ids) {
-  if (!keeps_records_ || !entry.record.in_store()) return;
+  if (!keeps_records_ || !entry.record.in_store() || entry.record.is_at_target()) return;
   const auto made = std::make_shared<std::shared_ptr<const FileIndex>>();
   change(
       [made, record = entry.record, manifest = entry.manifest,

@@ -287,10 +287,13 @@ Result<std::unique_ptr<FileSet>> Catalog::seal(
     const std::optional<std::vector<FileStamp>>& as_checked) const {
   // Without it nobody could read what is sealed here after a restart.
   if (!load_manifest(record)) P2P_TRY(save_manifest(record.content, encode_manifest(*manifest)));
-  if (record.in_store()) P2P_TRY(make_read_only(*manifest, folder_of(record.content), kData));
+  if (record.in_store() && !record.is_at_target())
+    P2P_TRY(make_read_only(*manifest, folder_of(record.content), kData));
   P2P_ASSIGN(auto files,
              FileSet::open(manifest, data_of(record), read_mode(record.tree()), record.parts()));
   P2P_ASSIGN(std::vector<FileStamp> stamps, files->take_stamps());
+  if (std::array<std::uint8_t, 1> first{}; record.is_at_target() && record.bytes > 0)
+    P2P_TRY(files->read(0, 0, first));  // the agent's user may not be allowed to
   if (as_checked && *as_checked != stamps)
     return Error{ErrorCode::kCorrupt, data_of(record).string() + " changed during verification"};
   // The record only saves hashing, so a full disk does not keep intact data from being served.
@@ -439,6 +442,7 @@ fs::path Catalog::damaged_of(const ContentId& content) const {
 }
 
 fs::path Catalog::data_of(const EntryRecord& record) const {
+  if (record.is_at_target()) return record.only_copy;
   return record.in_store() ? folder_of(record.content) / kData : fs::path(record.source());
 }
 

@@ -73,6 +73,9 @@ struct EntryRecord {
   std::optional<std::int64_t> used_at;
   std::int64_t verified_at = 0;  // when all its data was last hashed, by the same clock
   EntryKind kind;
+  // The target of a fetch with `--copy none`. A complete entry is served from there while it is
+  // intact, and a download into the store reuses it. The agent never changes it.
+  std::string only_copy;
   // Other paths that were seeded with this content. The first takes over when `kind` has no data.
   std::vector<SeededPath> spare_paths;
   // Selections of a kPartial entry that are fetched without a client, also after a restart.
@@ -92,7 +95,10 @@ struct EntryRecord {
   FileSet::Parts parts() const {
     return in_store() ? FileSet::Parts() : std::get<SeededPath>(kind).parts;
   }
-  std::uint64_t stored_bytes() const { return bytes - hole_bytes; }
+  bool is_at_target() const {
+    return state == State::kComplete && in_store() && !only_copy.empty();
+  }
+  std::uint64_t stored_bytes() const { return is_at_target() ? 0 : bytes - hole_bytes; }
 };
 
 // The owners of its pins and seeded paths, for people.

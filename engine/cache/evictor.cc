@@ -72,7 +72,9 @@ void Evictor::measure(std::uint64_t needed_bytes, std::function<void()> then) {
   std::vector<std::tuple<ContentId, std::filesystem::path, std::size_t>> stored;
   for (const auto& [id, transfer] : contents_.all()) {
     const CacheEntry& entry = transfer->entry();
-    if (!entry.record.in_store() || !entry.is_complete() || !entry.manifest) continue;
+    if (!entry.record.in_store() || !entry.is_complete() || !entry.manifest ||
+        entry.record.is_at_target())
+      continue;
     const auto& files = entry.manifest->entries;
     const auto first = std::ranges::find_if(files, &p2p::Entry::size_bytes);
     if (first == files.end()) continue;

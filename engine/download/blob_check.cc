@@ -5,133 +5,183 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
+#include "base/units.h"
+#include "crypto/checksum.h"
+#include "engine/background_jobs.h"
 #include "engine/url_blob.h"
+#include "origin/s3_checksums.h"
 
 namespace p2p::engine {
 namespace {
 
-// Hashed in one go, so that the threads of its disk serve others in between.
-constexpr std::uint64_t kStepBytes = 64 * 1024 * 1024;
+// A job hashes between these amounts, or the rest of its run. A run has at least the first.
+constexpr std::uint64_t kMinStepBytes = 4 * kMiB, kMaxStepBytes = 64 * kMiB;
+constexpr std::uint64_t kMaxRuns = 256;
+// One thread of the disk is left for other contents.
+constexpr unsigned kMaxHashJobs = net::kJobsAtOnce - 1;
 constexpr Duration kChecksumTimeout = std::chrono::seconds(30);
 
 }  // namespace
 
-BlobCheck::BlobCheck(std::shared_ptr<const origin::Listing> listing, bool finds_sha256,
-                     std::shared_ptr<origin::Client> client,
-                     std::shared_ptr<const SharedFiles> shared)
-    : listing_(std::move(listing)),
-      finds_sha256_(finds_sha256 && !listing_->is_folder),
-      client_(std::move(client)),
-      shared_(std::move(shared)) {}
+// Consecutive objects. While `is_busy`, only its job uses the other members.
+class BlobCheck::Run {
+ public:
+  Run(std::shared_ptr<const Config> config, std::size_t first_object, std::uint64_t first_byte)
+      : end_object(first_object),
+        end(first_byte),
+        position(first_byte),
+        config_(std::move(config)),
+        first_object_(first_object),
+        first_byte_(first_byte),
+        object_(first_object) {}
 
-Status BlobCheck::advance(const Layout& layout, const ChunkReader& reader, std::uint64_t end,
-                          const std::stop_token& stop) {
-  Bytes bytes;
-  std::optional<ChunkIndex> loaded;
-  while (object_ < listing_->objects.size() && (position_ < end || end == layout.total_bytes)) {
-    if (!object_end_) P2P_TRY(begin_object(stop));
-    if (!hasher_ && !sha256_) position_ = *object_end_;
-    if (position_ == object_end_) {
-      end_object();
-      continue;
+  bool is_done() const { return object_ == end_object; }
+
+  // Starts over if it has passed an object on the word of its ETag.
+  void doubt_etags() {
+    if (std::exchange(doubts_etags_, true) || !has_skipped_) return;
+    object_ = first_object_;
+    position = first_byte_;
+    object_end_.reset();
+  }
+
+  // Checks the bytes before `until`. After an error it may be called again.
+  Status advance(std::uint64_t until, const std::stop_token& stop) {
+    const Layout& layout = config_->layout;
+    Bytes bytes;
+    std::optional<ChunkIndex> loaded;
+    while (!is_done() && (position < until || until == end)) {
+      if (!object_end_) P2P_TRY(begin_object(stop));
+      if (!hasher_ && !sha256_) position = *object_end_;
+      if (position == object_end_) {
+        finish_object();
+        continue;
+      }
+      const auto chunk = static_cast<ChunkIndex>(position / layout.chunk_bytes);
+      bytes.resize(layout.length_of(chunk));
+      if (std::exchange(loaded, chunk) != chunk) P2P_TRY(config_->reader->read(chunk, 0, bytes));
+      ByteView part = ByteView(bytes).subspan(position % layout.chunk_bytes);
+      part = part.first(std::min<std::uint64_t>(part.size(), *object_end_ - position));
+      if (hasher_) hasher_->update(part);
+      if (sha256_) sha256_->update(part);
+      position += part.size();
     }
-    const auto chunk = static_cast<ChunkIndex>(position_ / layout.chunk_bytes);
-    bytes.resize(layout.length_of(chunk));
-    if (std::exchange(loaded, chunk) != chunk) P2P_TRY(reader.read(chunk, 0, bytes));
-    ByteView part = ByteView(bytes).subspan(position_ % layout.chunk_bytes);
-    part = part.first(std::min<std::uint64_t>(part.size(), *object_end_ - position_));
-    if (hasher_) hasher_->update(part);
-    if (sha256_) sha256_->update(part);
-    position_ += part.size();
+    return {};
   }
-  return {};
-}
 
-Status BlobCheck::begin_object(const std::stop_token& stop) {
-  const origin::Object& object = listing_->objects[object_];
-  origin::S3Checksums::Expected expected{digest_of(object)};
-  if (shared_ && shared_->has_exactly(object_)) {
-    expected = {};
-  } else if (!object.has_digest() && listing_->checksums && client_ && object.bytes() > 0) {
-    P2P_ASSIGN(expected, listing_->checksums->find(*client_, listing_->request_for(object), object,
-                                                   {kChecksumTimeout, stop}));
+  bool is_busy = false;
+  std::size_t end_object;
+  std::uint64_t end, position;
+  Status outcome;
+  std::optional<Sha256> file_sha256;
+
+ private:
+  Status begin_object(const std::stop_token& stop) {
+    const origin::Listing& listing = *config_->listing;
+    const origin::Object& object = listing.objects[object_];
+    origin::S3Checksums::Expected expected{digest_of(object)};
+    if (config_->shared && config_->shared->has_exactly(object_)) {
+      expected = {};
+    } else if (!object.has_digest() && listing.checksums && config_->client && object.bytes() > 0) {
+      P2P_ASSIGN(expected, listing.checksums->find(*config_->client, listing.request_for(object),
+                                                   object, {kChecksumTimeout, stop}));
+      has_skipped_ |= expected.unproven.kind != Checksum::Kind::kNone;
+      if (doubts_etags_ && expected.checksum.kind == Checksum::Kind::kNone)
+        expected.checksum = expected.unproven;
+    }
+    object_end_ = position + object.bytes();
+    expected_ = expected.checksum;
+    hasher_.reset();
+    sha256_.reset();
+    if (expected_.kind != Checksum::Kind::kNone)
+      hasher_.emplace(expected_.kind, object.bytes(), expected.part_bytes);
+    if (config_->finds_sha256 && !listing.is_folder && !object.sha256) sha256_.emplace();
+    return {};
   }
-  object_end_ = position_ + object.bytes();
-  expected_ = expected.checksum;
-  if (expected_.kind != Checksum::Kind::kNone)
-    hasher_.emplace(expected_.kind, object.bytes(), expected.part_bytes);
-  if (finds_sha256_ && !object.sha256) sha256_.emplace();
-  return {};
-}
 
-void BlobCheck::end_object() {
-  const origin::Object& object = listing_->objects[object_++];
-  if (const std::string found = hasher_ ? hasher_->finish() : "";
-      found != expected_.value && outcome_)
-    outcome_ = Error{ErrorCode::kCorrupt,
-                     absl::StrCat(object.path.empty() ? "the file" : object.path,
-                                  " has a checksum mismatch: its ", expected_.name(), " is ",
-                                  absl::BytesToHexString(found), ", expected ",
-                                  absl::BytesToHexString(expected_.value))};
-  if (!listing_->is_folder && outcome_) file_sha256_ = sha256_ ? sha256_->finish() : object.sha256;
-  object_end_.reset();
-  hasher_.reset();
-  sha256_.reset();
-}
-
-struct PrefixHash::State {
-  Layout layout;
-  std::shared_ptr<const ChunkReader> reader;
-  std::shared_ptr<BlobCheck> check;
-  ChunkIndex next = 0;  // to be hashed
-  Status failed;
-
-  void hash_to(ChunkIndex end, const std::stop_token& stop) {
-    failed =
-        check->advance(layout, *reader, std::min(layout.offset_of(end), layout.total_bytes), stop);
-    if (failed) next = end;
+  void finish_object() {
+    const origin::Object& object = config_->listing->objects[object_++];
+    if (const std::string found = hasher_ ? hasher_->finish() : "";
+        found != expected_.value && outcome)
+      outcome = Error{ErrorCode::kCorrupt,
+                      absl::StrCat(object.path.empty() ? "the file" : object.path,
+                                   " has a checksum mismatch: its ", expected_.name(), " is ",
+                                   absl::BytesToHexString(found), ", expected ",
+                                   absl::BytesToHexString(expected_.value))};
+    if (!config_->listing->is_folder && outcome)
+      file_sha256 = sha256_ ? sha256_->finish() : object.sha256;
+    object_end_.reset();
   }
+
+  const std::shared_ptr<const Config> config_;
+  const std::size_t first_object_;
+  const std::uint64_t first_byte_;
+  std::size_t object_;
+  std::optional<std::uint64_t> object_end_;  // once the object is begun
+  bool doubts_etags_ = false, has_skipped_ = false;
+  Checksum expected_;
+  std::optional<ChecksumHasher> hasher_;
+  std::optional<Sha256Hasher> sha256_;  // if it is wanted, and not the expected kind
 };
 
-PrefixHash::PrefixHash(net::Loop& loop, std::filesystem::path where, Layout layout,
-                       std::shared_ptr<const ChunkReader> reader, std::shared_ptr<BlobCheck> check)
-    : loop_(loop),
-      where_(std::move(where)),
-      state_(std::make_shared<State>(State{layout, std::move(reader), std::move(check), 0, {}})) {}
+BlobCheck::BlobCheck(net::Loop& loop, Config config)
+    : config_(std::make_shared<const Config>(std::move(config))), loop_(loop) {
+  const std::uint64_t run_bytes = std::max(kMinStepBytes, config_->layout.total_bytes / kMaxRuns);
+  runs_.push_back(std::make_shared<Run>(config_, 0, 0));
+  for (const origin::Object& object : config_->listing->objects) {
+    if (const Run& last = *runs_.back(); last.end - last.position >= run_bytes)
+      runs_.push_back(std::make_shared<Run>(config_, last.end_object, last.end));
+    ++runs_.back()->end_object;
+    runs_.back()->end += object.bytes();
+  }
+}
 
-void PrefixHash::advance(const Bitfield& have) {
-  if (ready_ < have.size()) ready_ = have.next_clear(ready_);
+void BlobCheck::advance(const Bitfield& have) {
+  if (done_) return;
+  have_ = have;
   step();
 }
 
-void PrefixHash::finish(std::function<void(const Status&)> done) {
-  ready_ = state_->layout.chunk_count();
+// An earlier failure is retried once.
+void BlobCheck::finish(bool doubts_etags, std::function<void(const Status&)> done) {
+  have_ = Bitfield(config_->layout.chunk_count(), true);
+  doubts_etags_ = doubts_etags;
+  failure_ = {};
   done_ = std::move(done);
-  step();
+  loop_.post(lifetime_.guard([this] { step(); }));
 }
 
-// A hashing job starts only for a whole step, except at the end of the blob, where it takes the
-// remainder of any size.
-void PrefixHash::step() {
-  if (running_) return;
-  const ChunkIndex most =
-      static_cast<ChunkIndex>(std::max<std::uint64_t>(kStepBytes / state_->layout.chunk_bytes, 1));
-  if (!done_ && (!state_->failed || ready_ - state_->next < most)) return;
-  running_ = true;
-  loop_.work(
-      where_, net::Loop::Job::kLong,
-      [state = state_, end = std::min(ready_, state_->next + most), stop = stop_.get_token()] {
-        state->hash_to(end, stop);
-      },
-      lifetime_.guard([this] { on_step(); }));
+void BlobCheck::step() {
+  const Layout& layout = config_->layout;
+  for (const auto& run : runs_) {
+    if (running_ == kMaxHashJobs || !failure_) break;
+    if (!run->is_busy && doubts_etags_) run->doubt_etags();
+    if (run->is_busy || run->is_done()) continue;
+    const ChunkIndex missing =
+        have_.next_clear(static_cast<ChunkIndex>(run->position / layout.chunk_bytes));
+    const std::uint64_t until =
+        std::min({layout.offset_of(missing), run->position + kMaxStepBytes, run->end});
+    if (until < std::min(run->end, run->position + kMinStepBytes)) continue;
+    run->is_busy = true;
+    ++running_;
+    run_job(
+        loop_, config_->reader->mount(), net::Loop::Job::kLong,
+        [run, until, stop = stop_.get_token()] { return run->advance(until, stop); },
+        lifetime_.guard([this, run](const Status& read) {
+          run->is_busy = false;
+          --running_;
+          if (!read) failure_ = read;
+          step();
+        }));
+  }
+  if (running_ == 0 && done_) std::exchange(done_, nullptr)(Status(failure_));
 }
 
-void PrefixHash::on_step() {
-  running_ = false;
-  if (!done_) return step();
-  if (!state_->failed) return std::exchange(done_, nullptr)(state_->failed.error());
-  if (state_->next < state_->layout.chunk_count()) return step();
-  std::exchange(done_, nullptr)({});
+Status BlobCheck::outcome() const {
+  for (const auto& run : runs_) P2P_TRY(run->outcome);
+  return {};
 }
+
+std::optional<Sha256> BlobCheck::sha256() const { return runs_.front()->file_sha256; }
 
 }  // namespace p2p::engine

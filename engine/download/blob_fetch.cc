@@ -12,6 +12,8 @@ namespace {
 // What neighbours have is left out of what is read, as of so long ago at most.
 constexpr Duration kRescanInterval = std::chrono::milliseconds(100);
 
+constexpr ChunkIndex kChunksPerCheck = 8;
+
 Duration random_part(Duration whole) { return whole * Secret::random().view()[0] / 256; }
 
 }  // namespace
@@ -23,14 +25,17 @@ BlobFetch::BlobFetch(net::Loop& loop, BlobConfig config, const ContentId& conten
       proofs_(std::make_shared<ChunkProofs>(content, layout_.chunk_count(), config_.refused)),
       shortcut_(random_part(peer::kShortcutJitter)) {}
 
-void BlobFetch::start(node::SwarmSession& session, const std::filesystem::path& target,
-                      const net::ContentIo& io, std::shared_ptr<const SharedFiles> shared) {
-  check_ = std::make_shared<BlobCheck>(config_.listing, config_.awaits_check,
-                                       has_origin() ? config_.origin->client : nullptr, shared);
+void BlobFetch::start(node::SwarmSession& session, const net::ContentIo& io,
+                      std::shared_ptr<const SharedFiles> shared) {
+  check_.emplace(loop_, BlobCheck::Config{config_.listing, layout_, io.reader, config_.awaits_check,
+                                          has_origin() ? config_.origin->client : nullptr, shared});
   if (shared && shared->is_exact) reuse_ = io.reuse;
   session_ = &session;
   writer_ = io.writer;
-  hash_.emplace(loop_, target, layout_, io.reader, check_);
+  session.leases().set_helping(has_origin() && config_.listing->has_ranges && config_.resumes &&
+                               net::lower_limit(config_.origin->connections,
+                                                session.bandwidth()->limits().origin_connections) >
+                                   1);
   if (has_origin()) fallback_.emplace(net::Loop::now(), random_part(peer::kStallJitter));
   update_reader();
 }
@@ -103,16 +108,18 @@ Bitfield BlobFetch::wanted() const {
     for (ChunkIndex chunk = urgent_.front(); layout_.offset_of(chunk) < end; ++chunk) add(chunk);
     return chunks;
   }
-  for (auto chunk = swarm.next_nowhere(0); chunk; chunk = swarm.next_nowhere(*chunk + 1)) {
+  const peer::Lease share = session_->leases().share();
+  for (auto chunk = swarm.next_nowhere(share.first); chunk && *chunk < share.end;
+       chunk = swarm.next_nowhere(*chunk + 1))
     chunks.set(*chunk);
-    if (*chunk + 1 == chunks.size()) break;
-  }
+  for (const ChunkIndex chunk : urgent_)
+    if ((turn_ || shortcut_.is_active()) && swarm.next_nowhere(chunk) == chunk) chunks.set(chunk);
   return chunks;
 }
 
 void BlobFetch::update_reader() {
-  const Reading reading = !fallback_                           ? Reading::kNothing
-                          : turn_ || bypasses_peers()          ? Reading::kRest
+  const Reading reading = !fallback_ ? Reading::kNothing
+                          : !session_->leases().share().empty() || bypasses_peers() ? Reading::kRest
                           : shortcut_.is_active() && !failure_ ? Reading::kUrgent
                                                                : Reading::kNothing;
   if (std::exchange(reading_, reading) != reading) reader_.reset();
@@ -140,10 +147,11 @@ void BlobFetch::on_read(ChunkIndex chunk) {
 
 void BlobFetch::on_chunk(ChunkIndex chunk) {
   peer_chunks_ += !proofs_->find(chunk)->is_own;
+  if (const Bitfield& have = session_->swarm().have(); have.count() % kChunksPerCheck == 0)
+    check_->advance(have);
   const Time now = net::Loop::now();
   if (now < next_look_) return;
   next_look_ = now + kRescanInterval;
-  hash_->advance(session_->swarm().have());
   if (reader_) reader_->set_wanted(wanted());
 }
 
@@ -154,6 +162,7 @@ void BlobFetch::on_end(const Status& read) {
   failure_ = read.error();
   net::log_warn(absl::StrCat("cannot read a file from its origin: ", read.error().message));
   fallback_->on_origin_failed(net::Loop::now());
+  session_->leases().set_helping(false);
   if (std::exchange(turn_, false)) session_->on_reading_failed();
 }
 
@@ -180,12 +189,14 @@ void BlobFetch::check(bool contradicts_shared, std::function<void(const Status&)
   is_mismatch_ = contradicts_shared;
   if (is_mismatch_)
     return done(Error{ErrorCode::kCorrupt, "the download differs from a file that the store has"});
-  hash_->finish([this, done = std::move(done)](const Status& read) {
-    if (!read) return done(read);
-    digest_ = check_->sha256();
-    is_mismatch_ = !check_->outcome();
-    done(check_->outcome());
-  });
+  // Version 0.2 cannot tell two versions of an object with one ETag apart.
+  check_->finish(session_->has_met_undated_peer() && !proofs_->signers().empty(),
+                 [this, done = std::move(done)](const Status& read) {
+                   if (!read) return done(read);
+                   digest_ = check_->sha256();
+                   is_mismatch_ = !check_->outcome();
+                   done(check_->outcome());
+                 });
 }
 
 }  // namespace p2p::engine

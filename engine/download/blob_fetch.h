@@ -44,8 +44,8 @@ class BlobFetch {
   FileIds ids() const;
   const std::shared_ptr<ChunkProofs>& proofs() const { return proofs_; }
   // When the session's swarm has started.
-  void start(node::SwarmSession& session, const std::filesystem::path& target,
-             const net::ContentIo& io, std::shared_ptr<const SharedFiles> shared);
+  void start(node::SwarmSession& session, const net::ContentIo& io,
+             std::shared_ptr<const SharedFiles> shared);
   // As in SessionHandlers.
   void on_turn(bool reads);
   void on_chunk(ChunkIndex chunk);
@@ -95,9 +95,8 @@ class BlobFetch {
   std::shared_ptr<ChunkWriter> writer_;
   std::optional<peer::OriginFallback> fallback_;  // from start() to stop(), if there is an origin
   std::uint64_t peer_chunks_ = 0;
-  std::shared_ptr<BlobCheck> check_;
+  std::optional<BlobCheck> check_;
   std::shared_ptr<const ReusePlan> reuse_;  // reads the shared files
-  std::optional<PrefixHash> hash_;
   std::vector<ChunkIndex> urgent_;
   peer::OriginShortcut shortcut_;
   Reading reading_ = Reading::kNothing;

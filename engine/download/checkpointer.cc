@@ -1,34 +1,48 @@
 #include "engine/download/checkpointer.h"
 
 #include <algorithm>
+#include <mutex>
 #include <utility>
 
 #include "content/verified_chunks.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
+#include "engine/remote_target.h"
 #include "net/log.h"
 
 namespace p2p::engine {
-namespace {
 
-// Counts the writes that are in progress.
-class CountingWriter : public ChunkWriter {
+class Checkpointer::Writer : public ChunkWriter {
  public:
-  CountingWriter(std::shared_ptr<ChunkWriter> writer, std::shared_ptr<std::atomic<unsigned>> writes)
-      : writer_(std::move(writer)), writes_(std::move(writes)) {}
+  using Targets = std::vector<std::shared_ptr<RemoteTarget>>;
+
+  explicit Writer(std::shared_ptr<ChunkWriter> store) : store_(std::move(store)) {}
+
   Status write_chunk(ChunkIndex chunk, ByteView bytes) override {
-    ++*writes_;
-    Status written = writer_->write_chunk(chunk, bytes);
-    --*writes_;
+    ++writes;
+    for (const auto& target : targets()) target->offer(chunk, bytes);
+    Status written = store_->write_chunk(chunk, bytes);
+    --writes;
     return written;
   }
 
- private:
-  const std::shared_ptr<ChunkWriter> writer_;
-  const std::shared_ptr<std::atomic<unsigned>> writes_;
-};
+  Targets targets() {
+    const std::lock_guard lock(mutex_);
+    return targets_;
+  }
 
-}  // namespace
+  void set_targets(Targets targets) {
+    const std::lock_guard lock(mutex_);
+    targets_ = std::move(targets);
+  }
+
+  std::atomic<unsigned> writes = 0;  // in progress
+
+ private:
+  const std::shared_ptr<ChunkWriter> store_;
+  std::mutex mutex_;
+  Targets targets_;
+};
 
 Checkpointer::Checkpointer(Context& context, std::filesystem::path where, OpenStore open_store,
                            OnDamage on_damage, OnDone on_end)
@@ -77,7 +91,7 @@ void Checkpointer::open(const CacheEntry& entry, StoreOptions options,
   // A weak pointer to the store would expire before its destructor has released the lock.
   struct Owner {
     std::shared_ptr<const void> token;  // outlives the store
-    Result<std::unique_ptr<Store>> store = Error{ErrorCode::kInterrupted, "interrupted"};
+    Result<std::unique_ptr<DownloadStore>> store = Error{ErrorCode::kInterrupted, "interrupted"};
   };
   auto wait = context_.network.wait_until_closed(entry.record.content);
   const auto opened = std::make_shared<Owner>();
@@ -117,13 +131,29 @@ void Checkpointer::connect(net::ContentIo& io) {
     io.reader = verified;
     io.writer = verified;
   }
-  io.writer = std::make_shared<CountingWriter>(io.writer, writes_);
+  io.writer = writer_ = std::make_shared<Writer>(io.writer);
+  manifest_ = io.manifest;
+}
+
+bool Checkpointer::is_writing() const { return writer_ && writer_->writes > 0; }
+
+void Checkpointer::set_targets(std::vector<std::shared_ptr<RemoteTarget>> targets) {
+  writer_->set_targets(std::move(targets));
+}
+
+void Checkpointer::revoke_offers() {
+  if (writer_)
+    for (const auto& target : writer_->targets()) target->revoke();
 }
 
 void Checkpointer::checkpoint(const Bitfield& have, bool is_urgent) {
-  if (state_ == State::kOpen && (is_urgent || net::Loop::now() >= next_checkpoint_) &&
-      have.count() != synced_.count())
-    sync(have, false);
+  if (state_ != State::kOpen || (!is_urgent && net::Loop::now() < next_checkpoint_) ||
+      have.count() == synced_.count())
+    return;
+  if (is_urgent) return sync(have, false);
+  Bitfield added = have, journaled = have;
+  journaled -= added -= synced_;
+  sync(journaled |= chunks_in_few_files(*manifest_, added), false);
 }
 
 bool Checkpointer::leaves_partial(const Bitfield& have) const {

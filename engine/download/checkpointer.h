@@ -48,7 +48,7 @@ class Checkpointer {
 
   void open(const CacheEntry& entry, StoreOptions options, std::function<void()> on_open);
   // Null until it is open.
-  const std::shared_ptr<Store>& store() const { return store_; }
+  const std::shared_ptr<DownloadStore>& store() const { return store_; }
   const std::filesystem::path& path() const { return where_; }
   // The chunks to fetch, from on_open on. Of size 0: all.
   const Bitfield& wanted() const { return wanted_; }
@@ -56,9 +56,13 @@ class Checkpointer {
   // Gives `io` the store's reader and writer, and the encoded manifest. Once.
   void connect(net::ContentIo& io);
   // A thread is writing a chunk right now.
-  bool is_writing() const { return *writes_ > 0; }
+  bool is_writing() const;
+  // Offers the chunks that are written from now on to these targets.
+  void set_targets(std::vector<std::shared_ptr<RemoteTarget>> targets);
+  void revoke_offers();
 
-  // Journals `have`, unless a checkpoint is running. Unless `is_urgent`, only when one is due.
+  // Journals `have`, unless a checkpoint is running. Unless `is_urgent`, only when one is due, and
+  // only as much as needs no sync of the file system. A resume hashes the rest.
   void checkpoint(const Bitfield& have, bool is_urgent);
   // The chunks that survive a crash.
   const Bitfield& synced() const { return synced_; }
@@ -74,6 +78,8 @@ class Checkpointer {
   void close(bool discards, std::function<void()> on_closed);
 
  private:
+  class Writer;
+
   void sync(const Bitfield& have, bool commits);
 
   Context& context_;
@@ -84,9 +90,10 @@ class Checkpointer {
   std::function<void()> on_closed_;
   State state_ = State::kNew;
   Bytes encoded_manifest_;
-  std::shared_ptr<Store> store_;
+  std::shared_ptr<DownloadStore> store_;
   std::shared_ptr<const SharedFiles> shared_;
-  const std::shared_ptr<std::atomic<unsigned>> writes_ = std::make_shared<std::atomic<unsigned>>(0);
+  std::shared_ptr<const Manifest> manifest_;
+  std::shared_ptr<Writer> writer_;  // from connect() on
   Bitfield wanted_, synced_, to_commit_;
   bool is_partial_ = false;
   Time next_checkpoint_ = net::Loop::now() + kCheckpointInterval;

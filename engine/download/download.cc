@@ -20,6 +20,9 @@ using DiskState = Checkpointer::State;
 constexpr Duration kProgressInterval = std::chrono::milliseconds(100);
 // Beside on-demand readers, a part is fetched through a sliding window of this many chunks.
 constexpr std::size_t kPartWindow = 256;
+constexpr Duration kTargetTimeout = std::chrono::seconds(10);
+// A smaller blob is hashed quickly after its download, so its chunks may come in any order.
+constexpr std::uint64_t kMinOrderedBytes = 64 * kMiB;
 
 bool offers_origin(const Consumer& consumer) {
   const auto* const blob = std::get_if<BlobSource>(&consumer.request.source);
@@ -50,6 +53,13 @@ FileSource damaged_copy(const CacheEntry& entry, const Catalog& catalog, const F
   return {catalog.damaged_of(entry.record.content), manifest, index, true, true, true};
 }
 
+OpenStore opener_of(const Consumer& keeper) {
+  return [target = keeper.request.remote_target, id = keeper.content](const auto& manifest,
+                                                                      const StoreOptions& options) {
+    return target->open(manifest, id, options);
+  };
+}
+
 // Empty if it must be fetched.
 Bytes known_manifest(const CacheEntry& entry, const Consumers& consumers, const BlobFetch* blob) {
   if (blob != nullptr) return encode_manifest(blob->manifest());
@@ -62,16 +72,20 @@ Bytes known_manifest(const CacheEntry& entry, const Consumers& consumers, const 
 }  // namespace
 
 Download::Download(Context& context, const Storage& storage, CacheEntry& entry,
-                   Consumers& consumers, std::unique_ptr<BlobFetch> blob, Resume resume,
-                   Checkpointer::OnDamage on_damage, OnEnd on_end)
+                   Consumers& consumers, std::shared_ptr<Consumer> keeper,
+                   std::unique_ptr<BlobFetch> blob, Resume resume, Checkpointer::OnDamage on_damage,
+                   OnEnd on_end)
     : context_(context),
       entry_(entry),
       consumers_(consumers),
+      keeper_(std::move(keeper)),
+      evictor_(keeper_ ? nullptr : context.evictor),
       on_end_(std::move(on_end)),
       blob_(std::move(blob)),
-      disk_(context, storage.data_of(entry.record), storage.opener(entry.record, resume),
+      disk_(context, storage.data_of(entry.record),
+            keeper_ ? opener_of(*keeper_) : storage.opener(entry.record, resume),
             std::move(on_damage), [this](const Status& status) { end(status); }),
-      reservation_(context, entry, consumers,
+      reservation_(context, evictor_, entry, consumers,
                    [this](Consumer& consumer, const Error& why) { give_up(consumer, why); }),
       stalls_(context.network.config().stall_timeout, net::Loop::now()),
       meter_(net::Loop::now()),
@@ -81,6 +95,8 @@ Download::Download(Context& context, const Storage& storage, CacheEntry& entry,
   node::Node& node = context.network.node();
   node::SessionConfig session = context.network.session_config(entry.record);
   if (blob_) session.may_read_origin = blob_->has_origin();
+  session.schedule.prefers_order = blob_ && entry.record.bytes >= kMinOrderedBytes;
+  entry.bypasses_store = keeper_ != nullptr;
   swarm_ = &node.host(std::move(session), session_handlers());
   node.announce(*swarm_, context.network.owners_of(entry.record));
   for (const HostPort& seeder : entry.record.seeders)
@@ -101,6 +117,8 @@ Download::Download(Context& context, const Storage& storage, CacheEntry& entry,
 Download::~Download() {
   lifetime_.end();
   end(Error{ErrorCode::kInterrupted, "cancelled: the content is no longer needed"});
+  if (blob_) disk_.revoke_offers();
+  if (std::exchange(entry_.bypasses_store, false)) entry_.partial_bytes = 0;
   entry_.borrowed.clear();
   context_.network.node().drop(swarm_->id());
 }
@@ -168,9 +186,9 @@ void Download::on_manifest(Bytes encoded) {
   const auto is_no_plain_fetch = [](const Consumer& each) {
     return !each.is_guest() && (each.request.demand != Demand::kNow || !each.request.is_whole());
   };
-  if (context_.evictor != nullptr && !older_ && !blob_ && !consumers_.any(is_no_plain_fetch))
-    context_.evictor->borrow_older(entry_);
-  if (context_.evictor != nullptr &&
+  if (evictor_ != nullptr && !older_ && !blob_ && !consumers_.any(is_no_plain_fetch))
+    evictor_->borrow_older(entry_);
+  if (evictor_ != nullptr &&
       (blob_ ? has_unfinished_ && blob_->is_resumable() : !consumers_.any(is_no_plain_fetch)))
     share_files();
   if (blob_ && context_.cache && disk_.state() != DiskState::kSharing)
@@ -182,7 +200,7 @@ void Download::on_manifest(Bytes encoded) {
 // Before the reservation, which then needs space only for the other files.
 void Download::share_files() {
   SharingJob job{entry_.record.content, disk_.path(), entry_.manifest,
-                 blob_ ? blob_->ids() : nullptr, context_.evictor->sources_for(entry_.record)};
+                 blob_ ? blob_->ids() : nullptr, evictor_->sources_for(entry_.record)};
   if (blob_ && !job.ids) job.manifest = blob_->claimed();
   if (blob_ && entry_.has_damaged && entry_.proofs && entry_.manifest->entries.size() > 1)
     job.sources.insert(job.sources.begin(),
@@ -199,8 +217,8 @@ void Download::share_files() {
 
 void Download::open_store() {
   // The reservation may have evicted the borrowed versions.
-  if (context_.evictor != nullptr)
-    if (OlderVersions older = context_.evictor->older_versions_of(entry_))
+  if (evictor_ != nullptr)
+    if (OlderVersions older = evictor_->older_versions_of(entry_))
       search_older(std::move(older), OldSearch::Need::kOptional);
   if (older_) older_->on_manifest(entry_.manifest, swarm_->session());
   const Selection& selection = reservation_.selection();
@@ -213,13 +231,13 @@ void Download::open_store() {
   options.resumes = !blob_ || blob_->is_resumable();
   if (blob_ && options.resumes) options.proofs = blob_->proofs();
   // In a cache, each edition has an entry of its own.
-  if (blob_ && !context_.cache) options.edition = entry_.record.blob()->edition;
-  options.checks_space = context_.evictor == nullptr && has_unfinished_;
+  if (blob_ && evictor_ == nullptr) options.edition = entry_.record.blob()->edition;
+  options.checks_space = evictor_ == nullptr && has_unfinished_;
   disk_.open(entry_, std::move(options), [this] { on_store_open(); });
 }
 
 void Download::on_store_open() {
-  const Store& store = *disk_.store();
+  const DownloadStore& store = *disk_.store();
   const Bitfield& wanted = disk_.wanted();
   meter_.on_open(store, wanted, disk_.shared().get());
   const FetchProgress found = progress();
@@ -288,7 +306,7 @@ void Download::start_transfer(Bitfield have, std::shared_ptr<const ReusePlan> re
   if (disk_.is_closed()) return;
   phase_ = Phase::kTransfer;
   session.start(io, std::move(have), disk_.wanted());
-  if (blob_) blob_->start(session, disk_.path(), *io, disk_.shared());
+  if (blob_) blob_->start(session, *io, disk_.shared());
   if (repeats_) repeats_->tick(net::Loop::now());
   if (session.swarm().is_done()) finish();
 }
@@ -324,11 +342,18 @@ void Download::update() {
   if (was_cancelled_ || !consumers_.is_readable()) return;
   has_unfinished_ = consumers_.any(&Consumer::wants_files);
   for (const auto& consumer : consumers_.all(&Consumer::is_admitted)) consumers_.open(*consumer);
+  std::vector<std::shared_ptr<RemoteTarget>> targets;
+  for (const auto& consumer : consumers_.all(&Consumer::is_waiting))
+    if (consumer->request.remote_target && !consumer->wants_only_copy())
+      targets.push_back(consumer->request.remote_target);
+  disk_.set_targets(std::move(targets));
   complete_parts();
   steer();
 }
 
 bool Download::needs_restart() const {
+  if (keeper_ && (!keeper_->is_active() || !keeper_->request.remote_target) && !was_cancelled_)
+    return true;
   if (was_cancelled_ || !consumers_.is_readable() || consumers_.have().all() || !context_.cache)
     return false;
   const auto brings_source = [this](const Consumer& each) {
@@ -385,6 +410,14 @@ void Download::tick() {
   stalls_.observe(observe(), now);
   if (!stalls_.is_hopeful())
     stalls_.set_search(PeerSearch::of(*swarm_, entry_.record, context_.network));
+  // A suspended command must not hold other requests back. It copies from the store afterwards.
+  if (!disk_.is_writing() || meter_.rate() > 0) unblocked_at_ = now;
+  if (keeper_ && keeper_->wants_only_copy() && now - unblocked_at_ >= kTargetTimeout &&
+      consumers_.all().size() > 1) {
+    consumers_.notify_change();
+    context_.loop.post(
+        [target = std::exchange(keeper_->request.remote_target, nullptr)] { target->revoke(); });
+  }
   if (blob_ && blob_->failure() && needs_restart()) consumers_.notify_change();
   for (const auto& consumer : consumers_.all())
     if (!disk_.is_closed()) apply_timeout(*consumer);
@@ -459,7 +492,7 @@ void Download::report_progress() {
 
 // With all chunks here, parts complete when the content is sealed.
 void Download::complete_parts() {
-  if (!consumers_.is_readable() || consumers_.have().all()) return;
+  if (!consumers_.is_readable() || consumers_.have().all() || keeper_) return;
   for (const auto& consumer : consumers_.all(&Consumer::wants_files)) {
     if (!consumer->chunks || !consumer->is_open()) continue;
     if (consumer->chunks->has_any_not_in(disk_.synced())) {
@@ -514,6 +547,7 @@ bool Download::cancel(const Error& why) {
 void Download::fail_consumers(const Error& why) {
   consumers_.fail(why, [&](const Consumer& each) {
     if (was_cancelled_) return each.pending_failure.has_value();
+    if (keeper_) return &each == keeper_.get();
     if (consumers_.is_readable()) return each.wants_files();
     return !older_from_ || &each == older_from_.get();
   });
@@ -541,6 +575,9 @@ void Download::finish() {
            "command again"},
           [](const Consumer& each) { return each.reader() && each.reader()->was_checked(); });
     consumers_.set_checked();
+    // The holder of a replica has no listing.
+    if (auto& stored = std::get<StoredBlob>(entry_.record.kind); stored.edition == 0)
+      stored.edition = swarm_->session().edition();
     commit();
   });
 }

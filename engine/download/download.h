@@ -40,9 +40,10 @@ class Download {
   using OnEnd = std::function<void(const Outcome&)>;
 
   // `blob` is null for the content of a link. `on_damage` may be null; see Checkpointer.
+  // `keeper` is null, or the consumer whose target takes the place of the storage.
   Download(Context& context, const Storage& storage, CacheEntry& entry, Consumers& consumers,
-           std::unique_ptr<BlobFetch> blob, Resume resume, Checkpointer::OnDamage on_damage,
-           OnEnd on_end);
+           std::shared_ptr<Consumer> keeper, std::unique_ptr<BlobFetch> blob, Resume resume,
+           Checkpointer::OnDamage on_damage, OnEnd on_end);
   // Drops the swarm. A running commit still puts the content in place.
   ~Download();
 
@@ -62,6 +63,7 @@ class Download {
 
   node::HostedSwarm& swarm() const { return *swarm_; }
   const BlobFetch* blob() const { return blob_.get(); }
+  const std::shared_ptr<Consumer>& keeper() const { return keeper_; }
   bool is_hopeful() const { return stalls_.is_hopeful(); }
   FetchProgress progress() const;
   FetchSample sample() const;
@@ -87,6 +89,8 @@ class Download {
   Context& context_;
   CacheEntry& entry_;
   Consumers& consumers_;
+  const std::shared_ptr<Consumer> keeper_;
+  Evictor* const evictor_;  // null unless the data goes into a cache
   const OnEnd on_end_;
   const std::unique_ptr<BlobFetch> blob_;
   Checkpointer disk_;
@@ -101,6 +105,7 @@ class Download {
   std::shared_ptr<Consumer> older_from_;  // whose older versions are searched
   std::unique_ptr<RepeatFill> repeats_;   // null unless files may be identical
   const std::uint64_t first_late_consumer_;
+  Time unblocked_at_ = net::Loop::now();
   bool was_cancelled_ = false, has_unfinished_;
   net::Lifetime lifetime_;
 };

@@ -12,7 +12,8 @@ void ProgressMeter::on_manifest(const Manifest& manifest) {
   fixed_.bytes_total = layout_.total_bytes;
 }
 
-void ProgressMeter::on_open(const Store& store, const Bitfield& wanted, const SharedFiles* shared) {
+void ProgressMeter::on_open(const DownloadStore& store, const Bitfield& wanted,
+                            const SharedFiles* shared) {
   if (wanted.size() > 0) fixed_.bytes_total = bytes_of_chunks(layout_, wanted);
   if (const Part* const part = store.part()) fixed_.part = {part->entries, entries_, part->bytes};
   const Bitfield& have = store.resumed();

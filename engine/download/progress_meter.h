@@ -16,11 +16,11 @@ class ProgressMeter {
 
   void on_manifest(const Manifest& manifest);
   // `wanted` has size 0 if all chunks are.
-  void on_open(const Store& store, const Bitfield& wanted, const SharedFiles* shared);
+  void on_open(const DownloadStore& store, const Bitfield& wanted, const SharedFiles* shared);
   // `older_bytes` were copied from older versions.
   void on_transfer(std::uint64_t older_bytes, Time now);
   void on_received(std::uint64_t total_bytes, Time now) { rates_.on_total(total_bytes, now); }
-  void on_commit(const Store& store) { fixed_.updated = store.updated(); }
+  void on_commit(const DownloadStore& store) { fixed_.updated = store.updated(); }
 
   const Layout& layout() const { return layout_; }
   double rate() const { return rates_.now(); }

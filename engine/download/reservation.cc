@@ -17,8 +17,13 @@ bool lacks_space(const Consumer& consumer) { return consumer.wants_files() && !c
 
 }  // namespace
 
-Reservation::Reservation(Context& context, CacheEntry& entry, Consumers& consumers, Refuse refuse)
-    : context_(context), entry_(entry), consumers_(consumers), refuse_(std::move(refuse)) {
+Reservation::Reservation(Context& context, Evictor* evictor, CacheEntry& entry,
+                         Consumers& consumers, Refuse refuse)
+    : context_(context),
+      evictor_(evictor),
+      entry_(entry),
+      consumers_(consumers),
+      refuse_(std::move(refuse)) {
   for (const auto& consumer : consumers.all()) consumer->has_space = false;
 }
 
@@ -32,9 +37,9 @@ void Reservation::on_manifest() {
 
 void Reservation::update() {
   consumers_.apply_manifest(context_.cache != nullptr);
-  if (context_.evictor == nullptr || !consumers_.any(lacks_space)) return admit();
+  if (evictor_ == nullptr || !consumers_.any(lacks_space)) return admit();
   if (std::exchange(is_admitting_, true)) return;
-  context_.evictor->measure(missing_bytes(consumers_.selection()), lifetime_.guard([this] {
+  evictor_->measure(missing_bytes(consumers_.selection()), lifetime_.guard([this] {
     is_admitting_ = false;
     consumers_.apply_manifest(true);
     admit();
@@ -54,9 +59,9 @@ void Reservation::on_open() {
 void Reservation::admit() {
   for (const auto& consumer : consumers_.all(lacks_space)) {
     consumer->has_space = true;
-    if (context_.evictor == nullptr) continue;
+    if (evictor_ == nullptr) continue;
     const std::uint64_t bytes = bytes_for(consumers_.selection(&Consumer::has_space));
-    const Status reserved = context_.evictor->reserve(entry_, bytes);
+    const Status reserved = evictor_->reserve(entry_, bytes);
     if (reserved) continue;
     consumer->has_space = false;
     // A refused request leaves no pin, which would keep a mount from evicting chunks.
@@ -69,8 +74,7 @@ void Reservation::admit() {
     }
     // Readers of the same content may have filled the cache.
     const std::uint64_t spare = consumers_.evictable().size() * std::uint64_t{layout_.chunk_bytes};
-    const bool would_fit =
-        spare > 0 && context_.evictor->reserve(entry_, bytes - std::min(bytes, spare));
+    const bool would_fit = spare > 0 && evictor_->reserve(entry_, bytes - std::min(bytes, spare));
     would_fit ? evict_chunks(reserved.error()) : refuse_(*consumer, reserved.error());
   }
   selection_ = consumers_.selection(&Consumer::is_admitted);
@@ -103,21 +107,22 @@ std::size_t Reservation::fitting(std::size_t wanted) const {
 
 std::size_t Reservation::fit(const Reader::Need& need) {
   const std::size_t wanted = need.chunks.size();
-  if (context_.evictor == nullptr || wanted == 0) return wanted;
+  if (evictor_ == nullptr || wanted == 0) return wanted;
   const std::size_t fits = fitting(wanted);
   const bool is_stuck = need.is_blocked && fits == 0 && !is_evicting_;
   if (fits == wanted || next_growth_ == kNever || (!is_stuck && net::Loop::now() < next_growth_))
     return fits;
   next_growth_ = kNever;
   const std::uint64_t bytes = std::uint64_t{wanted} * layout_.chunk_bytes;
-  context_.evictor->measure(
-      missing_bytes(selection_) + bytes + context_.evictor->read_margin(entry_),
-      lifetime_.guard([this, wanted, bytes, is_blocked = need.is_blocked] {
-        const Status grown = context_.evictor->grow(entry_, bytes_for(selection_), bytes);
-        next_growth_ = fitting(wanted) < wanted ? net::Loop::now() + kGrowthRetry : Time::min();
-        if (!grown && is_blocked && fitting(wanted) == 0) return evict_chunks(grown.error());
-        consumers_.notify_need();
-      }));
+  evictor_->measure(missing_bytes(selection_) + bytes + evictor_->read_margin(entry_),
+                    lifetime_.guard([this, wanted, bytes, is_blocked = need.is_blocked] {
+                      const Status grown = evictor_->grow(entry_, bytes_for(selection_), bytes);
+                      next_growth_ =
+                          fitting(wanted) < wanted ? net::Loop::now() + kGrowthRetry : Time::min();
+                      if (!grown && is_blocked && fitting(wanted) == 0)
+                        return evict_chunks(grown.error());
+                      consumers_.notify_need();
+                    }));
   return fits;
 }
 
@@ -126,7 +131,7 @@ void Reservation::evict_chunks(const Error& no_space) {
   if (std::exchange(is_evicting_, true)) return;
   context_.loop.post(lifetime_.guard([this, no_space] {
     is_evicting_ = false;
-    if (!context_.evictor->evict_chunks()) consumers_.fail_reads(no_space);
+    if (!evictor_->evict_chunks()) consumers_.fail_reads(no_space);
   }));
   consumers_.notify_change();
 }

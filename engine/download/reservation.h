@@ -15,7 +15,8 @@ class Reservation {
  public:
   using Refuse = std::function<void(Consumer&, const Error&)>;
 
-  Reservation(Context& context, CacheEntry& entry, Consumers& consumers, Refuse refuse);
+  Reservation(Context& context, Evictor* evictor, CacheEntry& entry, Consumers& consumers,
+              Refuse refuse);
   Reservation(const Reservation&) = delete;
   ~Reservation();
 
@@ -42,6 +43,7 @@ class Reservation {
   void evict_chunks(const Error& no_space);
 
   Context& context_;
+  Evictor* const evictor_;
   CacheEntry& entry_;
   Consumers& consumers_;
   const Refuse refuse_;

@@ -7,4 +7,5 @@ p2p_test(agent
   mount_cache_test.cc
   read_channel_test.cc
   requests_test.cc
+  target_channel_test.cc
 )

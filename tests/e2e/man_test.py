@@ -58,7 +58,7 @@ class Man(EndToEnd):
                 values[command.words[0], flag] = value
         self.assertEqual(values["agent", "--max-idle"], "TIME")
         self.assertEqual(values["fetch", "--stall-timeout"], "TIME")
-        self.assertEqual(values["fetch", "--copy"], "auto|clone|copy|link")
+        self.assertEqual(values["fetch", "--copy"], "auto|clone|copy|link|none")
         self.assertEqual(values["tracker", "--handshakes-per-second"], "NUMBER")
 
     def test_a_page_says_arguments_variables_defaults_and_examples(self):

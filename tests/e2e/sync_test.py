@@ -7,9 +7,10 @@ import shutil
 import signal
 import time
 import unittest
+import urllib.request
 import zlib
 
-from harness import CORRUPT, LIMIT, USAGE, flip_bytes
+from harness import CORRUPT, LIMIT, USAGE, flip_bytes, free_port
 from hosts import CHUNK, MIB, files_in, wait_until
 from object_store_test import ObjectStore
 from object_stores import S3, Hub
@@ -17,6 +18,7 @@ from released_test import NEW, OLD, Versions
 
 PREFIX = "s3://bucket/data/"
 OBJECT = 300_001
+CONSTANT_ETAG = hashlib.md5(b"a gateway").hexdigest()
 PROBES = 100  # bytes of access checks
 
 
@@ -160,6 +162,16 @@ class RightBytes(Synced):
             self.sync(alone, reads=OBJECT)
             self.sync(first, "--overwrite")
 
+    def test_a_replica_does_not_serve_an_older_object_with_the_same_etag(self):
+        self.start_cluster(key=True)
+        self.s3.headers_of = lambda key: {"ETag": f'"{CONSTANT_ETAG}-1"'}
+        runner = self.host(agent=True)
+        self.host().start_agent(*self.network_flags, "--replica-space", "10MiB")
+        runner.run("replicate", PREFIX, "--copies", 1, "--wait")
+        runner.agent.stop()
+        self.put("d/1.bin")
+        self.sync(self.host(agent=True))
+
     def test_a_body_that_fails_its_checksum_is_not_stored(self):
         self.start_cluster(key=True)
         host = self.host(agent=True)
@@ -228,6 +240,19 @@ class Store(Synced):
         self.sync(host, source="hf://org/model")
         self.assertAlmostEqual(hub.storage.sent, 6 * OBJECT, delta=PROBES)
         self.assertEqual(stored_bytes(host), 6 * OBJECT + 3)
+
+    def test_the_hub_mirror_shares_its_files_with_fetch(self):
+        hub, mirror = self.own(Hub(self.files)), f"127.0.0.1:{free_port()}"
+        self.env["HF_ENDPOINT"] = hub.url
+        host = self.host().start_agent("--images", mirror, "--hub", hub.url)
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        for name in ("d/0.bin", "d/1.bin"):
+            with direct.open(f"http://{mirror}/hf/org/model/resolve/{hub.commit}/{name}") as response:
+                self.assertEqual(response.read(), self.files[name])
+            wait_until(lambda: all(row["activity"] == "serving" for row in host.listed().values()), "the file is stored", host.agent)
+            host.run("fetch", "hf://org/model", "--store-only")
+        self.assertAlmostEqual(hub.storage.sent, 6 * OBJECT, delta=PROBES)
+        self.assertEqual(stored_bytes(host), 6 * OBJECT)
 
     def test_a_digest_does_not_reveal_a_private_file(self):
         hub = self.own(Hub(self.files, "hf_token_of_ann"))
@@ -300,6 +325,13 @@ class Beside724bd89(Versions, Synced):
             self.put("d/0.bin")
             self.sync(first)
             self.sync(second, reads=0)
+
+    def test_an_old_agent_cannot_pass_off_an_older_object_with_the_same_etag(self):
+        self.s3.headers_of = lambda key: {"ETag": f'"{CONSTANT_ETAG}"'}
+        with self.by(OLD):
+            self.sync(self.host(agent=True))
+        self.put("d/1.bin")
+        self.sync(self.host(agent=True))
 
     def test_a_store_is_reused_after_an_upgrade_and_a_downgrade(self):
         with self.by(OLD):

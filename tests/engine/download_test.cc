@@ -62,8 +62,8 @@ struct OneDownload {
     const auto consumer = std::make_shared<engine::Consumer>(loop, request, std::move(events));
     handle = consumer->make_handle();
     consumers.add(consumer);
-    download.emplace(context, *cache, entry, consumers, std::move(blob), engine::Resume::kVerify,
-                     nullptr, [this](const Download::Outcome& ended) {
+    download.emplace(context, *cache, entry, consumers, nullptr, std::move(blob),
+                     engine::Resume::kVerify, nullptr, [this](const Download::Outcome& ended) {
                        CHECK_FALSE(outcome.has_value());
                        outcome = ended;
                      });

@@ -133,7 +133,7 @@ TEST_CASE("who reads nothing is cut off") {
   while (echo.closed() == 0) std::this_thread::yield();
 }
 
-TEST_CASE("more clients than may be are turned away") {
+TEST_CASE("a client beyond the limit waits for a free place") {
   const test::TempFolder folder;
   const Echo echo(folder.path() / "s");
   std::vector<std::unique_ptr<Client>> clients;
@@ -144,7 +144,9 @@ TEST_CASE("more clients than may be are turned away") {
     REQUIRE(clients.back()->line() == "you said: hello");
   }
   Client late(folder.path() / "s");
-  CHECK(late.line().empty());
+  late.say("hello\n");
+  clients.pop_back();
+  CHECK(late.line() == "you said: hello");
 }
 
 TEST_CASE("a socket is for its user and group, replaces a dead one, and nothing else") {

@@ -496,3 +496,16 @@ TEST_CASE("20,000 small files are scanned, fetched, resumed and put in place in 
   CHECK(std::chrono::steady_clock::now() - start < std::chrono::seconds(30));
   CHECK(snapshot(temp / "out") == snapshot(temp / "tree"));
 }
+
+TEST_CASE("a checkpoint takes the chunks of a limited number of files") {
+  p2p::Manifest manifest;
+  manifest.chunk_bytes = p2p::kMinChunkBytes;
+  manifest.entries.assign(1000, {p2p::Entry::Kind::kFile, "name", p2p::kMinChunkBytes / 2});
+  p2p::Bitfield scattered(500);
+  for (p2p::ChunkIndex chunk = 0; chunk < p2p::kMaxSyncedFiles / 2; ++chunk)
+    scattered.set(3 * chunk);
+  p2p::Bitfield more = scattered;
+  more.set(499);
+  CHECK(chunks_in_few_files(manifest, scattered) == scattered);
+  CHECK(chunks_in_few_files(manifest, more) == scattered);
+}

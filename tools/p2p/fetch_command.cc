@@ -400,7 +400,7 @@ void add_fetch(CommandSpec& app, Run& run) {
   command->add_flag("--pin", options->pin, "Protect the content from eviction until `p2p unpin`")
       ->envname("P2P_PIN")
       ->group(FlagGroup::kAgent);
-  add_copy_option(*command, options->copy);
+  add_copy_option(*command, options->copy, true);
   command
       ->add_flag("--overwrite", options->overwrite,
                  "Replace an existing target; only a folder replaces a folder")

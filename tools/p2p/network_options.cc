@@ -161,17 +161,26 @@ void add_origin_options(CommandSpec& command, NetworkOptions& options) {
       ->group(FlagGroup::kOrigin);
 }
 
-void add_copy_option(CommandSpec& command, CopyMode& mode) {
-  command
-      .add_enum("--copy", mode,
+void add_copy_option(CommandSpec& command, CopyMode& mode, bool allows_none) {
+  using enum CopyMode;
+  FlagSpec* const flag =
+      allows_none
+          ? command.add_enum(
+                "--copy", mode,
+                "How to copy out of the agent's store: clone (reflinks), link (read-only hard "
+                "links), copy, or auto: a clone if the file system can, else a copy. none: the "
+                "target is the only copy, and the agent serves it",
+                {{"auto", kAuto},
+                 {"clone", kClone},
+                 {"copy", kCopy},
+                 {"link", kLink},
+                 {"none", kNone}})
+          : command.add_enum(
+                "--copy", mode,
                 "How to copy out of the agent's store: clone (reflinks), link (read-only hard "
                 "links), copy, or auto: a clone if the file system can, else a copy",
-                {{"auto", CopyMode::kAuto},
-                 {"clone", CopyMode::kClone},
-                 {"copy", CopyMode::kCopy},
-                 {"link", CopyMode::kLink}})
-      ->from_environment()
-      ->group(FlagGroup::kWriting);
+                {{"auto", kAuto}, {"clone", kClone}, {"copy", kCopy}, {"link", kLink}});
+  flag->from_environment()->group(FlagGroup::kWriting);
 }
 
 Result<MaybeAgent> choose_agent(const NetworkOptions& options, AgentUse use, LimitScope scope) {

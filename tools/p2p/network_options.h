@@ -42,7 +42,7 @@ void add_network_options(CommandSpec& command, NetworkOptions& options,
                          WithZone with_zone = WithZone::kYes);
 // --trust-peers and --origin-connections, for commands that read URLs or images.
 void add_origin_options(CommandSpec& command, NetworkOptions& options);
-void add_copy_option(CommandSpec& command, CopyMode& mode);
+void add_copy_option(CommandSpec& command, CopyMode& mode, bool allows_none = false);
 
 // Whether --agent was typed. P2P_AGENT and the configuration file only say where the socket is.
 bool demands_agent(const AgentOptions& options);

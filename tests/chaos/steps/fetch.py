@@ -46,7 +46,7 @@ def fetch_into(world, host, item, target, run):
         remove(target)
 
 
-@step(14, host=HOSTS, item=ITEMS, via=VIA, slot=SLOTS, copy=("auto", "auto", "auto", "copy", "link"), old=("delete", "overwrite", "reuse"))
+@step(14, host=HOSTS, item=ITEMS, via=VIA, slot=SLOTS, copy=("auto", "auto", "auto", "copy", "link", "none"), old=("delete", "overwrite", "reuse"))
 def fetch(world, host, item, via, slot, copy, old):
     model, target = world.model, target_of(host, item, slot)
     arguments = [*fetch_arguments(world, host, item, via), "-o", target]
@@ -56,7 +56,7 @@ def fetch(world, host, item, via, slot, copy, old):
     else:
         arguments += ["--overwrite", *["--from", target] * (old == "reuse" and host.tested)]
     if via == "agent" and host is not model.seeder(item):  # seeded paths are on another file system
-        arguments += ["--copy", copy]
+        arguments += ["--copy", copy if host.tested or copy != "none" else "auto"]
         if copy == "link":
             model.linked.add(target)
     fetch_into(world, host, item, target, lambda: host.transfer(*arguments, must=model.must_get(host, item, via)))

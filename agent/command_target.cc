@@ -1,0 +1,165 @@
+#include "agent/command_target.h"
+
+#include <algorithm>
+#include <climits>
+#include <shared_mutex>
+
+#include "absl/strings/str_cat.h"
+#include "content/chunk_proofs.h"
+#include "content/zeros.h"
+#include "storage/file_set.h"
+#include "storage/journal.h"
+
+namespace p2p::agent {
+namespace {
+
+// A download waits this long for a target that lags behind, and then goes on without it.
+constexpr Duration kOfferTimeout = std::chrono::milliseconds(20);
+
+Error invalid_target_result() {
+  return {ErrorCode::kMalformed, "invalid response from the command that writes the target"};
+}
+
+// The command's Store. The engine verifies all that it reads from it.
+class CommandStore final : public DownloadStore {
+ public:
+  using Op = TargetCall::Op;
+
+  CommandStore(std::weak_ptr<TargetCaller> caller, std::shared_ptr<const Manifest> manifest,
+               const ContentId& content, std::shared_ptr<ChunkProofs> proofs)
+      : caller_(std::move(caller)),
+        manifest_(std::move(manifest)),
+        content_(content),
+        proofs_(std::move(proofs)),
+        zeros_(zero_chunks(*manifest_)),
+        mount_(absl::StrCat("/proc/p2p/", content.hex())) {}
+
+  Status open(const StoreOptions& options) {
+    const Bytes encoded = encode_manifest(*manifest_);
+    for (std::uint32_t at = 0; at < encoded.size(); at += kMaxChunkBytes)
+      P2P_TRY(call({Op::kManifest, 0, at},
+                   ByteView(encoded).subspan(
+                       at, std::min<std::size_t>(kMaxChunkBytes, encoded.size() - at))));
+    const TargetOpening opening{content_.bytes, options.edition, options.resumes,
+                                proofs_ != nullptr};
+    P2P_TRY(call(
+        {Op::kOpen}, ByteView(reinterpret_cast<const std::uint8_t*>(&opening), sizeof opening), {},
+        [&](ByteView shared) -> Status {
+          const Bytes result(shared.begin(), shared.end());
+          const std::size_t bytes = std::min(result.size(), Bitfield::wire_bytes(zeros_.size()));
+          auto resumed = Bitfield::from_wire(ByteView(result).first(bytes), zeros_.size());
+          target_ = text_of(result).substr(bytes, PATH_MAX);
+          if (!resumed || !target_.is_absolute()) return invalid_target_result();
+          resumed_ = *std::move(resumed);
+          return {};
+        }));
+    // A blob's manifest has no hashes, so each of its chunks needs a proof.
+    for (ChunkIndex i = resumed_.next_set(0); i < resumed_.size(); i = resumed_.next_set(i + 1))
+      if (manifest_->chunk_hashes[i] == Digest() && !(proofs_ && restore_proof(i)))
+        resumed_.reset(i);
+    return {};
+  }
+
+  const Bitfield& resumed() const override { return resumed_; }
+  const Bitfield& zeros() const override { return zeros_; }
+  const std::filesystem::path& target() const override { return target_; }
+  // A name of its own gives it threads of its own, so a suspended command delays no other content.
+  const MountPoint& mount() const override { return mount_; }
+
+  Status write_chunk(ChunkIndex chunk, ByteView bytes) override {
+    const auto proven = proofs_ ? proofs_->find(chunk) : std::nullopt;
+    return call({Op::kWrite, chunk}, bytes,
+                proven ? encode_proof_record(content_, chunk, *proven) : Bytes());
+  }
+
+  Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const override {
+    const std::shared_lock lock(mutex_);
+    if (placed_) return placed_->read(chunk, offset, out);
+    return call({Op::kRead, chunk, offset, static_cast<std::uint32_t>(out.size())}, {}, {},
+                [&](ByteView result) -> Status {
+                  if (result.size() != out.size()) return invalid_target_result();
+                  std::copy(result.begin(), result.end(), out.begin());
+                  return {};
+                });
+  }
+
+  Status checkpoint(const Bitfield& verified) override {
+    return call({Op::kCheckpoint}, verified.to_wire());
+  }
+  Status discard() override { return call({Op::kDiscard}); }
+
+  // The command ends now, so the agent reads the target itself. If it may not, sealing fails.
+  Status commit() override {
+    P2P_TRY(call({Op::kCommit}));
+    auto files = FileSet::open(manifest_, target_, FileSet::Mode::kRead);
+    const std::unique_lock lock(mutex_);
+    if (files) placed_ = *std::move(files);
+    return {};
+  }
+
+ private:
+  Status call(TargetCall what, ByteView data = {}, ByteView more = {},
+              const TargetCaller::OnResult& on_result = nullptr) const {
+    const auto caller = caller_.lock();
+    if (!caller)
+      return Error{ErrorCode::kInterrupted, "the command that writes the target has ended"};
+    return caller->call(what, data, more, on_result);
+  }
+
+  Status restore_proof(ChunkIndex chunk) {
+    return call({Op::kProof, chunk}, {}, {}, [&](ByteView shared) -> Status {
+      P2P_ASSIGN(const ProvenChunk proven,
+                 decode_proof_record(Bytes(shared.begin(), shared.end()), content_, chunk));
+      return proofs_->restore(chunk, proven) ? Status() : invalid_target_result();
+    });
+  }
+
+  const std::weak_ptr<TargetCaller> caller_;  // the content may be served long after the command
+  const std::shared_ptr<const Manifest> manifest_;
+  const ContentId content_;
+  const std::shared_ptr<ChunkProofs> proofs_;
+  const Bitfield zeros_;
+  const MountPoint mount_;
+  Bitfield resumed_;
+  std::filesystem::path target_;
+  mutable std::shared_mutex mutex_;
+  std::unique_ptr<FileSet> placed_;  // guarded by mutex_
+};
+
+}  // namespace
+
+bool CommandTarget::connect(Fd socket) {
+  const std::lock_guard lock(mutex_);
+  if (is_closed_ || caller_) return false;
+  caller_ = TargetCaller::start(std::move(socket));
+  return caller_ != nullptr;
+}
+
+void CommandTarget::close(bool is_complete) {
+  const std::lock_guard lock(mutex_);
+  is_closed_ = true;
+  if (caller_) std::exchange(caller_, nullptr)->close(is_complete);
+}
+
+std::shared_ptr<TargetCaller> CommandTarget::caller() {
+  const std::lock_guard lock(mutex_);
+  return caller_;
+}
+
+Result<std::unique_ptr<DownloadStore>> CommandTarget::open(std::shared_ptr<const Manifest> manifest,
+                                                           const ContentId& content,
+                                                           const StoreOptions& options) {
+  auto store =
+      std::make_unique<CommandStore>(caller(), std::move(manifest), content, options.proofs);
+  P2P_TRY(store->open(options));
+  return std::unique_ptr<DownloadStore>(std::move(store));
+}
+
+// Each wait that fails is the last until the target has taken a chunk without one.
+void CommandTarget::offer(ChunkIndex chunk, ByteView bytes) {
+  if (const auto channel = caller())
+    is_lagging_ = !channel->post({TargetCall::Op::kWrite, chunk}, bytes,
+                                 is_lagging_ ? Duration::zero() : kOfferTimeout);
+}
+
+}  // namespace p2p::agent

@@ -1,0 +1,206 @@
+#include "agent/early_copy.h"
+
+#include <fcntl.h>
+#include <linux/fs.h>
+#include <sys/ioctl.h>
+#include <sys/vfs.h>
+
+#include <cstring>
+#include <shared_mutex>
+
+#include "agent/target_channel.h"
+#include "content/chunk_proofs.h"
+#include "engine/storage.h"
+#include "os/disk_space.h"
+#include "storage/journal.h"
+
+namespace p2p::agent {
+namespace {
+
+// Writes, reads for peers and a checkpoint run side by side.
+constexpr unsigned kOnlyCopyThreads = 6;
+constexpr std::uint64_t kSpaceCheckBytes = std::uint64_t{64} * 1024 * 1024;
+
+Error invalid_target_call() {
+  return {ErrorCode::kMalformed, "invalid request from the agent for the target"};
+}
+
+// The copy must not take the space that this download, or another, needs in the store.
+bool has_ample_space(const std::filesystem::path& folder, std::uint64_t missing_bytes) {
+  constexpr std::uint64_t kMarginShare = 10;
+  const auto disk = disk_space_at(folder);
+  return disk && disk->free_bytes >= 2 * missing_bytes + disk->total_bytes / kMarginShare;
+}
+
+// Compares sizes, since the subvolumes of one file system have different devices.
+bool may_clone(const std::filesystem::path& agent_store, const std::filesystem::path& folder) {
+  struct statfs ours {
+  }, theirs{};
+  if (statfs(folder.c_str(), &ours) != 0 || statfs(agent_store.c_str(), &theirs) != 0 ||
+      ours.f_type != theirs.f_type || ours.f_blocks != theirs.f_blocks)
+    return false;
+  const Fd from(open(folder.c_str(), O_TMPFILE | O_RDWR | O_CLOEXEC, 0600)),
+      to(open(folder.c_str(), O_TMPFILE | O_RDWR | O_CLOEXEC, 0600));
+  return !from || !to || ioctl(to.get(), FICLONE, from.get()) == 0 || errno != EOPNOTSUPP;
+}
+
+class OnlyCopy {
+ public:
+  using Op = TargetCall::Op;
+
+  OnlyCopy(const engine::Target& target, std::stop_token stop)
+      : target_(target), stop_(std::move(stop)) {}
+
+  Result<std::size_t> handle(const TargetCall& call, MutableBytes slot) {
+    Result<std::size_t> length =
+        call.op == Op::kManifest || call.op == Op::kOpen ? set_up(call, slot) : use(call, slot);
+    if (!length && call.op != Op::kRead && call.op != Op::kProof) {
+      const std::unique_lock lock(mutex_);
+      failure_ = length.error();
+    }
+    return length;
+  }
+
+  Result<EarlyCopy> outcome() const {
+    if (is_placed_) return EarlyCopy{store_, {}, true};
+    P2P_TRY(failure_);
+    return EarlyCopy();
+  }
+
+ private:
+  Result<std::size_t> set_up(const TargetCall& call, MutableBytes slot) {
+    const std::unique_lock lock(mutex_);
+    if (call.offset > encoded_.size() || is_placed_) return invalid_target_call();
+    if (call.op == Op::kManifest) {
+      encoded_.resize(call.offset);
+      encoded_.insert(encoded_.end(), slot.begin(), slot.begin() + call.bytes);
+      return std::size_t{0};
+    }
+    TargetOpening opening{};
+    std::memcpy(&opening, slot.data(), sizeof opening);
+    P2P_ASSIGN(Manifest manifest, decode_manifest(std::exchange(encoded_, {})));
+    layout_ = manifest.layout();
+    content_.bytes = opening.content;
+    proofs_ = opening.has_proofs != 0
+                  ? std::make_shared<ChunkProofs>(content_, layout_.chunk_count())
+                  : nullptr;
+    StoreOptions options;
+    options.resume_job.stop = stop_;
+    options.resumes = opening.resumes != 0;
+    options.trusts_journal = false;
+    options.edition = opening.edition;
+    options.proofs = proofs_;
+    store_.reset();  // that of an earlier download holds the lock
+    failure_ = {};
+    P2P_ASSIGN(store_,
+               engine::open_target(target_, std::make_shared<const Manifest>(std::move(manifest)),
+                                   content_, options));
+    std::error_code ignored;
+    const std::size_t bytes = put(store_->resumed().to_wire(), slot);
+    return bytes + put(bytes_of(std::filesystem::weakly_canonical(
+                                    std::filesystem::absolute(store_->target(), ignored), ignored)
+                                    .string()),
+                       slot.subspan(bytes));
+  }
+
+  Result<std::size_t> use(const TargetCall& call, MutableBytes slot) {
+    const std::shared_lock lock(mutex_);
+    if (!store_) return invalid_target_call();
+    const std::size_t length =
+        call.chunk < layout_.chunk_count() ? layout_.length_of(call.chunk) : 0;
+    const MutableBytes data = slot.first(call.bytes);
+    if (call.op == Op::kRead && length > 0 && call.offset + data.size() <= length) {
+      P2P_TRY(store_->read(call.chunk, call.offset, data));
+      return data.size();
+    }
+    if (call.op == Op::kProof && length > 0 && proofs_ && proofs_->find(call.chunk))
+      return put(encode_proof_record(content_, call.chunk, *proofs_->find(call.chunk)), slot);
+    if (call.op == Op::kWrite && length > 0 && data.size() >= length) {
+      if (const auto proven = decode_proof_record(data.subspan(length), content_, call.chunk);
+          proven && proofs_)
+        proofs_->restore(call.chunk, *proven);
+      P2P_TRY(store_->write_chunk(call.chunk, data.first(length)));
+    } else if (const auto verified = Bitfield::from_wire(data, layout_.chunk_count());
+               verified && call.op == Op::kCheckpoint) {
+      P2P_TRY(store_->checkpoint(*verified));
+    } else if (call.op == Op::kCommit) {
+      P2P_TRY(store_->commit());
+      is_placed_ = true;
+    } else {
+      P2P_TRY(call.op == Op::kDiscard ? store_->discard() : invalid_target_call());
+    }
+    return std::size_t{0};
+  }
+
+  static std::size_t put(ByteView result, MutableBytes slot) {
+    P2P_CHECK(result.size() <= slot.size());
+    std::copy(result.begin(), result.end(), slot.begin());
+    return result.size();
+  }
+
+  const engine::Target& target_;
+  const std::stop_token stop_;
+  std::atomic<bool> is_placed_ = false;
+  std::shared_mutex mutex_;  // guards the rest
+  Bytes encoded_;
+  Layout layout_;
+  ContentId content_;
+  std::shared_ptr<ChunkProofs> proofs_;
+  std::shared_ptr<Store> store_;
+  Status failure_;
+};
+
+}  // namespace
+
+EarlyCopy copy_during_download(const CopyOut& job, const std::filesystem::path& agent_store,
+                               const ConnectTarget& connect, const std::stop_token& stop) {
+  const Layout layout = job.manifest->layout();
+  const auto place = place_of(job.target.output, *job.manifest);
+  if (!place || Store::is_updated(*place, job.target.placement)) return {};
+  const auto folder = is_mount_point(AT_FDCWD, *place) ? *place : place->parent_path() / ".";
+  if (!has_ample_space(folder, layout.total_bytes) ||
+      (job.target.copy == CopyMode::kAuto && may_clone(agent_store, folder)))
+    return {};
+  const Result<Fd> socket = connect();
+  if (!socket) return {};
+
+  EarlyCopy copy{nullptr, Bitfield(layout.chunk_count())};
+  Bitfield wanted;
+  std::uint64_t bytes = 0;
+  const auto write = [&](const TargetCall& call, MutableBytes slot) -> Status {
+    if (!copy.store) {  // only now, since the agent may have the content already
+      P2P_ASSIGN(copy.store, open_target(job, stop));
+      wanted = missing_at_target(*copy.store, *job.manifest);
+    }
+    if (call.op != TargetCall::Op::kWrite || call.chunk >= wanted.size() ||
+        call.bytes != layout.length_of(call.chunk))
+      return invalid_target_call();
+    if (!wanted.reset(call.chunk)) return {};
+    bytes += call.bytes;
+    if (bytes % kSpaceCheckBytes < call.bytes &&
+        !has_ample_space(folder, layout.total_bytes - bytes))
+      return Error{ErrorCode::kDiskFull, "the disk is filling up"};
+    copy.written.set(call.chunk);
+    return copy.store->write_chunk(call.chunk, slot.first(call.bytes));
+  };
+  std::stop_source failed;
+  const std::stop_callback on_stop(stop, [&] { failed.request_stop(); });
+  const auto handle = [&](const TargetCall& call, MutableBytes slot) -> Result<std::size_t> {
+    if (!failed.stop_requested() && !write(call, slot)) failed.request_stop();
+    return std::size_t{0};
+  };
+  if (serve_target_calls(*socket, 1, handle, failed.get_token()) && !failed.stop_requested())
+    return copy;
+  if (copy.store) (void)copy.store->discard();
+  return {};
+}
+
+Result<EarlyCopy> serve_only_copy(const engine::Target& target, const ConnectTarget& connect,
+                                  const std::stop_token& stop) {
+  P2P_ASSIGN(const Fd socket, connect());
+  OnlyCopy copy(target, stop);
+  serve_target_calls(socket, kOnlyCopyThreads, std::bind_front(&OnlyCopy::handle, &copy), stop);
+  return copy.outcome();
+}
+
+}  // namespace p2p::agent

@@ -1,0 +1,31 @@
+// The command's part in writing its target during an agent's download; see agent/target_channel.h.
+#pragma once
+
+#include "agent/copy_out.h"
+
+namespace p2p::agent {
+
+// A smaller content is copied after its download, which takes no longer than setting this up.
+inline constexpr std::uint64_t kMinEarlyCopyBytes = std::uint64_t{16} * 1024 * 1024;
+
+struct EarlyCopy {
+  std::shared_ptr<Store> store;  // null if nothing was written
+  Bitfield written = {};
+  bool is_placed = false;  // the agent has committed it, as the only copy
+};
+
+// Opens a target channel. Blocks.
+using ConnectTarget = std::function<Result<Fd>()>;
+
+// Writes the chunks that the agent offers, unless the target can be cloned from `agent_store` or
+// its disk is short of space. Blocks until the request ends. Errors are left for copy_out() to
+// find.
+EarlyCopy copy_during_download(const CopyOut& job, const std::filesystem::path& agent_store,
+                               const ConnectTarget& connect, const std::stop_token& stop);
+
+// Lets the agent download into the target. Blocks until the request ends. An error is that of the
+// target, with its cause.
+Result<EarlyCopy> serve_only_copy(const engine::Target& target, const ConnectTarget& connect,
+                                  const std::stop_token& stop);
+
+}  // namespace p2p::agent

@@ -1,0 +1,186 @@
+"""A target that is written during the agent's download, a target as the only copy, and extra connections."""
+
+import hashlib
+import os
+import resource
+import shutil
+import signal
+import unittest
+
+from harness import CORRUPT, OK, USAGE, flip_bytes, free_port
+from hosts import MIB, Host, Hosts, files_in, wait_until
+
+NOBODY = 65534
+
+
+def bytes_in(folder):
+    return sum(path.stat().st_blocks * 512 for path in files_in(folder)) if folder.exists() else 0
+
+
+class Fetching(Hosts):
+    file_bytes = MIB
+
+    def setUp(self):
+        super().setUp()
+        self.start_cluster(key=True)
+        self.host, self.source = Host(self, "host"), self.random_folder("model", self.file_bytes)
+        self.got, self.partial = self.host.folder / "got", self.host.folder / ".got.p2p-partial"
+
+    def agent(self, name):
+        return Host(self, name).start_agent(*self.network_flags)
+
+    def start_held(self, *arguments):
+        fetch = self.host.start("fetch", *arguments, "-o", self.got)
+        wait_until(lambda: bytes_in(self.partial) >= MIB // 4, "the target is being written", fetch)
+        return fetch
+
+
+class EarlyCopy(Fetching):
+    file_bytes = 6 * MIB
+
+    def setUp(self):
+        super().setUp()
+        disk = shutil.disk_usage(self.folder)
+        if disk.free < disk.total / 8:
+            self.skipTest("the disk is too full for a copy during the download")
+        self.host.start_agent(*self.network_flags)
+        self.flags = ("--copy", "copy", "--down-limit", "8MB/s")
+
+    def test_an_interrupted_copy_leaves_nothing_and_a_suspended_one_delays_nobody(self):
+        relay, link = self.serve_link(self.source, hold_at=16 * MIB)
+        self.start_held(link, *self.flags).stop(signal.SIGINT)
+        self.assertFalse(self.partial.exists())
+        relay.release()
+        fetch = self.start_held(link, "--copy", "copy", "--down-limit", "1MB/s")
+        fetch.process.send_signal(signal.SIGSTOP)
+        self.host.run("fetch", link, "--store-only")
+        fetch.process.send_signal(signal.SIGCONT)
+        self.assertEqual(fetch.wait(), OK, fetch.error_text())
+        self.assert_files(self.source, self.got)
+
+    def test_a_url_is_placed_only_after_its_check(self):
+        (path := self.folder / "file").write_bytes(data := os.urandom(17 * MIB))
+        for digest, code in (("0" * 64, CORRUPT), (hashlib.sha256(data).hexdigest(), OK)):
+            origin = self.serve_url(path, hold_at=16 * MIB)
+            fetch = self.start_held(origin.url, "--sha256", digest, *self.flags)
+            origin.release()
+            self.assertEqual((fetch.wait(), self.got.exists(), self.partial.exists()), (code, code == OK, False), fetch.error_text())
+        self.assertEqual(self.got.read_bytes(), data)
+
+
+class OnlyCopy(Fetching):
+    def fetch(self, *arguments):
+        return self.host.run("fetch", *arguments, "-o", self.got, "--copy", "none")
+
+    def test_the_target_is_served_while_it_is_unchanged(self):
+        self.host.start_agent(*self.network_flags, "--max-size", "1MiB")
+        _, link = self.serve_link(self.source)
+        self.fetch(link)
+        self.stop_seeder()
+        self.assertLess(bytes_in(self.host.store), MIB // 4)
+        self.assertEqual(self.host.listed()["model"]["source"], str(self.got))
+        other = self.agent("other")
+        for _ in range(2):
+            other.run("gc")
+            other.run("fetch", link, "--store-only")
+            self.host.agent.stop(signal.SIGKILL)
+            self.host.restart_agent()
+        flip_bytes(self.got / "a.bin", [5])
+        self.fetch(link, "--update")
+        self.assertLess(bytes_in(self.host.store), MIB // 4)
+        self.host.run("rm", "model")
+        self.assert_files(self.source, self.got)
+        self.assertEqual((self.got / "a.bin").stat().st_mode, (self.source / "a.bin").stat().st_mode)
+
+    def test_a_url_resumes_in_the_target_and_is_served_from_there(self):
+        self.host.start_agent(*self.network_flags)
+        path = self.source / "a.bin"
+        origin = self.serve_url(path, hold_at=MIB // 2)
+        url = (origin.url, "--sha256", hashlib.sha256(path.read_bytes()).hexdigest())
+        self.start_held(*url, "--copy", "none").stop(signal.SIGKILL)
+        wait_until(lambda: not self.host.listed(), "the entry is gone", self.host.agent)
+        origin.release()
+        self.assertGreater(self.fetch(*url, "--json").json_lines()[-1]["bytes_reused"], 0)
+        self.assertEqual(self.got.read_bytes(), path.read_bytes())
+        self.assertEqual(self.agent("other").run("fetch", *url, "--store-only", "--json").json_lines()[-1]["bytes_fetched"], path.stat().st_size)
+
+    def test_another_request_outlives_the_command(self):
+        self.host.start_agent(*self.network_flags)
+        relay, link = self.serve_link(self.source, hold_at=MIB)
+        first = self.start_held(link, "--copy", "none")
+        self.host.run("fetch", link, "--detach")
+        first.stop(signal.SIGKILL)
+        relay.release()
+        self.host.run("fetch", link, "-o", self.folder / "second")
+        self.assert_files(self.source, self.folder / "second")
+
+    def test_store_only_moves_the_content_into_the_store(self):
+        self.host.start_agent(*self.network_flags)
+        _, link = self.serve_link(self.source)
+        for flags in (["--pin"], ["--only", "a.bin"]):
+            self.assert_refused(self.host.start("fetch", link, "-o", self.got, "--copy", "none", *flags), (USAGE, "--copy none"))
+        self.fetch(link)
+        self.stop_seeder()
+        self.assert_refused(self.host.start("pin", "model"), (USAGE, "--store-only --pin"))
+        self.host.run("fetch", link, "--store-only")
+        shutil.rmtree(self.got)
+        self.fetch(link)
+        self.assert_files(self.source, self.got)
+
+    def test_verify_reports_a_changed_target(self):
+        self.host.start_agent(*self.network_flags)
+        self.fetch(self.serve_link(self.source)[1])
+        flip_bytes(self.got / "a.bin", [5])
+        self.assertEqual(self.host.start("verify", "model").wait(), CORRUPT)
+        self.assertLess(bytes_in(self.host.store), MIB // 4)
+
+    def test_a_suspended_command_gives_way(self):
+        self.host.start_agent(*self.network_flags)
+        relay, link = self.serve_link(self.source, hold_at=MIB)
+        first = self.start_held(link, "--copy", "none")
+        first.process.send_signal(signal.SIGSTOP)
+        relay.release()
+        self.host.run("fetch", link, "-o", self.folder / "second")
+        first.process.send_signal(signal.SIGCONT)
+        self.assertEqual(first.wait(), OK, first.error_text())
+        self.assert_files(self.source, self.got)
+
+    def test_the_agent_needs_no_access_to_the_target(self):
+        self.folder.chmod(0o755)
+        try:
+            for path in (self.host.folder, self.host.folder / "tmp", *self.folder.glob("*.key")):
+                os.chown(path, NOBODY, NOBODY)
+        except OSError as error:
+            self.skipTest(f"there is no second user here: {error}")
+        self.host.start_agent(*self.network_flags, binary=self.public_binary(), user=NOBODY, group=NOBODY, extra_groups=())
+        self.got = self.folder / "private/got"
+        self.got.parent.mkdir(0o700)
+        self.assertIn("cannot serve this copy", self.fetch(self.serve_link(self.source)[1]).error_text())
+        self.assert_files(self.source, self.got)
+        wait_until(lambda: not self.host.listed(), "the entry is gone", self.host.agent)
+
+
+class Connections(Fetching):
+    file_bytes = 4 * MIB
+
+    def test_a_second_connection_is_tried_unless_the_peer_has_a_limit(self):
+        for flag, tries in (("--up-limit", True), ("--peer-up-limit", False)):
+            seeder = self.publisher.start("seed", self.source, "--listen", f"127.0.0.1:{free_port()}", flag, "5MB/s", *self.network_flags)
+            fetch = self.host.run("fetch", seeder.first_line(), "-o", self.got, "--overwrite", "--json", "-v", *self.network_flags)
+            self.assertEqual("opened an extra connection" in fetch.error_text(), tries)
+            self.assertLessEqual(max(event.get("peers", 0) for event in fetch.json_lines()), 1)
+            self.assert_files(self.source, self.got)
+            seeder.stop()
+
+    def test_commands_beyond_the_limit_wait(self):
+        self.host.start_agent(*self.network_flags, preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (192, 192)))
+        relay, link = self.serve_link(self.source, hold_at=MIB)
+        fetches = [self.host.start("fetch", link, "--store-only") for _ in range(16)]
+        wait_until(lambda: any("maximum number of commands" in each.error_text() for each in fetches), "a command is queued", self.host.agent)
+        self.host.run("status")
+        relay.release()
+        self.assertEqual({each.wait() for each in fetches}, {OK})
+
+
+if __name__ == "__main__":
+    unittest.main()
