@@ -3,6 +3,8 @@
 
   one               one content
   many-20, many-60  the same bytes as 20 or 60 contents at once
+  many-200          200 contents of 128 KiB
+  holders           three replicas with a fifth of the rate feed ten hosts, 32 MiB
   exchange          each host seeds one content and fetches all the others
   small             4 MiB
   hotfix            4 MiB while a large content fills the links

@@ -26,6 +26,8 @@ class Load:
     tracker: bool = True
     size_spread: float = 1  # contents differ in size by up to this factor
     seed: int = 0
+    holders: int = 1  # the seeder, and the first hosts
+    holder_share: float = 1  # of the rate, for their uplinks
 
     @property
     def rate(self) -> float:
@@ -37,7 +39,7 @@ class Load:
 
     @property
     def bound_s(self) -> float:
-        return self.size / self.rate
+        return self.size / self.rate / min(1, self.holders * self.holder_share)
 
     @property
     def timeout_s(self) -> float:
@@ -77,6 +79,8 @@ ROWS = {
     "one": Load(),
     "many-20": Load(contents=20),
     "many-60": Load(contents=60),
+    "many-200": Load(contents=200, mib=25),
+    "holders": Load("holders", hosts=12, mib=32, holders=3, holder_share=0.2),
     "exchange": Load("exchange"),
     "small": Load(mib=4),
     "hotfix": Load("hotfix", mib=4),

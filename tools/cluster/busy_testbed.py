@@ -36,7 +36,9 @@ class BusyTestbed(Testbed):
         self._receivers = list(sites) or self.hosts
         rates = {TRACKER: TRACKER_RATE, SEEDER: load.rate * (OUTSIDE_SEEDER_FACTOR if sites else 1), **dict.fromkeys(self._receivers, load.rate)}
         shaping = network.Shaping(load.queue_ms / 1e3, load.burst_kib << 10, BURST_S, trains=False)
-        super().__init__(NatNetwork({name: Link(rate, rate) for name, rate in rates.items()}, sites, congestion, shaping), parent, logs)
+        self.holders = [SEEDER, *self.hosts[:min(load.holders, load.hosts) - 1]]
+        links = {name: Link(up=rate * (load.holder_share if name in self.holders else 1), down=rate) for name, rate in rates.items()}
+        super().__init__(NatNetwork(links, sites, congestion, shaping), parent, logs)
         self.sources = self.folder / "sources"
         self.sources.mkdir()
 
@@ -64,8 +66,8 @@ class BusyTestbed(Testbed):
     def _counters(self) -> dict[str, float]:
         counters: dict[str, float] = collections.defaultdict(float)
         ports = self.network.counters()
-        counters["sent"] = ports[SEEDER][0]
-        counters["received"] = statistics.fmean(ports[name][1] for name in self._receivers)
+        counters["sent"] = sum(ports[name][0] for name in self.holders)
+        counters["received"] = statistics.fmean(ports[name][1] for name in self._receivers if name not in self.holders)
         counters["idle_ticks"], counters["ticks"] = cpu_times()
         counters["lab_cpu_s"] = time.process_time()
         counters["commands_cpu_s"] = os.times().children_user + os.times().children_system

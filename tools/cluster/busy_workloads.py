@@ -68,7 +68,7 @@ class Agents:
         return self.bed.folder / f"store-{host}/contents/{identifier}/data"
 
     def fetch_everywhere(self, contents: Sequence[Content]) -> Figures:
-        fetches = [(host, content) for content in contents for host in self.bed.hosts if host != content.seeder]
+        fetches = [(host, content) for content in contents for host in self.bed.hosts if host not in (content.seeder, *self.bed.holders)]
         figures = self.measure([self.command(host, "fetch", content.link, "--store-only", "--quiet") for host, content in fetches])
         for host, content in fetches:
             verify(self.stored(host, content), content.source)
@@ -87,6 +87,11 @@ def without(figures: Figures, *keys: str) -> Figures:
 
 def fetch(bed: BusyTestbed, agents: Agents) -> Figures:
     return agents.fetch_everywhere([agents.seed(bed.new_source(size)) for size in bed.load.sizes()])
+
+
+def holders(bed: BusyTestbed, agents: Agents) -> Figures:
+    sources = [bed.new_source(size) for size in bed.load.sizes()]
+    return agents.fetch_everywhere([[agents.seed(source, host) for host in bed.holders][0] for source in sources])
 
 
 def exchange(bed: BusyTestbed, agents: Agents) -> Figures:
@@ -157,7 +162,7 @@ def older(bed: BusyTestbed, agents: Agents) -> Figures:
     return without(figures, "cpu_s_per_gib", "switches_per_chunk") | {"bytes_by_plain": figures["received_copies"] / plain["received_copies"]}
 
 
-WORKLOADS = {"fetch": fetch, "exchange": exchange, "hotfix": hotfix, "mount": mount, "older": older}
+WORKLOADS = {"fetch": fetch, "holders": holders, "exchange": exchange, "hotfix": hotfix, "mount": mount, "older": older}
 
 
 def run(binaries: Binaries, bed: BusyTestbed) -> Figures:

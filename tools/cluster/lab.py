@@ -70,6 +70,8 @@ class Process:
         self.on_started()
 
     def on_readable(self):
+        if self.popen.stdout.closed:  # by an earlier event of the same poll
+            return
         data = self.popen.stdout.read()
         if data == b"":
             self.lab.selector.unregister(self.popen.stdout)
