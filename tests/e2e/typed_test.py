@@ -111,7 +111,7 @@ class Messages(Typed):
 
     def test_a_wrong_value_is_answered_in_plain_words(self):
         for arguments, text in ((("fetch", "x", "--copy", "hardlink"),
-                                 "--copy: 'hardlink' is not valid. Use auto, clone, link or copy."),
+                                 "--copy: 'hardlink' is not valid. Use auto, clone, link, copy or none."),
                                 (("seed", "x", "--lanes", "99"), "--threads: '99' is not an integer from 1 to 64."),
                                 (("seed", "x", "--lanes", "two"), "--threads: 'two' is not an integer from 1 to 64."),
                                 (("--log-format", "xml", "gc"), "--log-format: 'xml' is not valid. Use text or json."),

@@ -29,7 +29,7 @@ from busy_workloads import Agents, Binaries  # noqa: E402
 from comparison import Comparison, Figures, Trial  # noqa: E402
 from testbed import Command, executable, positive, run_lab  # noqa: E402
 
-LINK_COLUMNS = {"wall_s": "time, s", "by_bound": "time/bound", "connections": "connections"}
+LINK_COLUMNS = {"last_s": "time, s", "by_bound": "time/bound", "connections": "connections"}
 COST_COLUMNS = {"s_per_gib": "s/GiB", "cpu_s_per_gib": "CPU s/GiB", "busiest": "busiest", "written": "written", "connections": "connections"}
 ROUTES = {"flows": ("direct", "agents", "aria2"), "shared": ("direct",), "link": ("direct", "agents", "copy-none"),
           "url": ("direct", "agents", "copy-none", "curl")}
@@ -85,7 +85,7 @@ def measure(bed: BusyTestbed, command: Command) -> Figures:
     if fetch.wait() != 0:
         raise Failed(bed.log_of("fetch")[-800:])
     used = [seconds - before.get(path, 0) for path, seconds in after.items()]
-    return {"wall_s": wall_s, "by_bound": wall_s / bed.load.bound_s, "s_per_gib": wall_s / gib, "cpu_s_per_gib": sum(used) / gib,
+    return {"last_s": wall_s, "by_bound": wall_s / bed.load.bound_s, "s_per_gib": wall_s / gib, "cpu_s_per_gib": sum(used) / gib,
             "busiest": max(used) / sum(used), "written": written / bed.load.size, "connections": statistics.median_high(sockets)}
 
 
