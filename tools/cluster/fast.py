@@ -7,7 +7,8 @@
   url        the same from nginx; beside curl, which verifies nothing
 
 CPU is that of both ends, without nginx. `busiest` is the share of the thread that took the most of it. `written` is in copies of
-the content, and is 0 on tmpfs. Needs root. Exit code 1: a fetch failed or gave wrong bytes. 77: a row cannot run here.
+the content, and is 0 on tmpfs. `connections` includes those for announces.
+Needs root. Exit code 1: a fetch failed or gave wrong bytes. 77: a row cannot run here.
 """
 
 import argparse
