@@ -152,7 +152,7 @@ class RemoteHandle final : public CachedHandle {
     nlohmann::json json = request_for(client_, request_, layouts);
     json["tell_waiting"] = json["tell_open"] = true;
     if (!client_.is_remote()) json["tell_queued"] = true;
-    if (!request_.target && !request_.reads) json["store_only"] = true;
+    json["store_only"] = !request_.target && !request_.reads;
     json.update(credentials_);
     const std::size_t limit =
         client_.is_remote() ? kGrantPortLimits.line_bytes : net::kMaxLineBytes;

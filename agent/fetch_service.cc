@@ -65,7 +65,9 @@ class FetchSession : public Session {
     if (json.contains("older")) {
       P2P_ASSIGN(older_layouts_, older_layouts_of(json));
     }
-    if (!request_.detach && !json.value("store_only", false))
+    // A released command does not say whether it has a target.
+    request_.accepts_only_copy = !json.value("store_only", !admit_ && !json.value("reads", false));
+    if (!request_.detach && request_.accepts_only_copy)
       request_.remote_target = target_ = std::make_shared<CommandTarget>(
           json.value("only_copy", false) && request_.demand == engine::Demand::kNow &&
           (request_.is_whole() || is_url));

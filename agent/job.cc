@@ -39,8 +39,9 @@ bool Job::retry_without_agent(const Error& failure) {
   if (!agent || !may_bypass_agent ||
       !(is_url || (link != nullptr && (link->secret || has_cluster_key))))
     return false;
-  const bool has_no_space =
-      failure.code == ErrorCode::kLimit || failure.code == ErrorCode::kDiskFull;
+  const bool has_no_space = failure.code == ErrorCode::kLimit ||
+                            (failure.code == ErrorCode::kDiskFull &&
+                             !(request.target && request.target->copy == CopyMode::kNone));
   // The agent's key may not fit the link's tracker. It lacks this process's proxy, and an older one
   // also its netrc login and certificates.
   const bool has_other_access = !is_url || origin::has_proxy_variable() ||

@@ -44,13 +44,8 @@ std::vector<std::string> settings_of(const engine::NetworkConfig& config) {
 }
 
 nlohmann::json status_json(const LocalEngine& engine) {
-  std::size_t complete = 0, fetching = 0;
-  const std::vector<ContentReport> reports = engine.report();
-  for (const ContentReport& report : reports) {
-    complete += report.record.state == EntryRecord::State::kComplete &&
-                report.problem_kind == Problem::Kind::kNone;
-    fetching += report.activity == Activity::kFetching;
-  }
+  const auto [contents, complete, fetching] = engine.totals();
+  const node::PayloadBytes payload = engine.network().node().payload();
   const engine::NetworkConfig& config = engine.network().config();
   nlohmann::json status = {
       {"trackers", engine::texts_of(config.trackers)},
@@ -62,11 +57,11 @@ nlohmann::json status_json(const LocalEngine& engine) {
       {"stored_bytes", engine.stored_bytes()},
       {"max_bytes", engine.limits().max_bytes},
       {"max_idle_seconds", engine.limits().max_idle_seconds},
-      {"contents", reports.size()},
+      {"contents", contents},
       {"complete", complete},
       {"fetching", fetching},
-      {"received_bytes", engine.network().node().payload().received},
-      {"sent_bytes", engine.network().node().payload().sent},
+      {"received_bytes", payload.received},
+      {"sent_bytes", payload.sent},
       {"origin_bytes", engine.counters().origin_bytes},
       {"older_bytes", engine.counters().older_bytes},
       {"addresses", engine::texts_of(engine.network().addresses())},
@@ -178,7 +173,7 @@ class VerifySession : public Session {
       return engine_.entry(id) == nullptr || engine_.entry(id)->repairs > before;
     };
     engine::Request request{engine::StoredSource{id.hex()}};
-    request.verifies = true;
+    request.verifies = request.accepts_only_copy = true;
     request.timeout = timeout_;
     engine::Events events;
     events.on_complete = [this, is_damaged](const engine::FetchProgress&) {

@@ -5,7 +5,6 @@
 #include "engine/background_jobs.h"
 #include "net/disk_thread.h"
 #include "net/inbox.h"
-#include "net/log.h"
 #include "storage/place.h"
 #include "storage/update_plan.h"
 
@@ -204,7 +203,9 @@ class TargetWriter final : public engine::ProxyHandle {
       emit(events_.on_complete, *done);
     }
     // The copy that the agent served has turned out to be damaged.
-    if (!done && is_only_copy() && !stop_.stop_requested() && !std::exchange(has_retried_, true)) {
+    if (!done && done.error().code != ErrorCode::kDiskFull &&
+        done.error().code != ErrorCode::kExists && is_only_copy() && !stop_.stop_requested() &&
+        !std::exchange(has_retried_, true)) {
       lost_.reset();
       stop_early_ = std::stop_source();
       return fetch();

@@ -204,14 +204,19 @@ std::vector<FileSource> Contents::sources_for(const EntryRecord& record) const {
     if (context_.cache && id != record.content && transfer->step() == Step::kServing &&
         transfer->entry().record.in_store())
       served.push_back(&transfer->entry());
-  // Spares each layer of an image a look at all other layers.
-  if (record.is_blob() && record.blob()->kind <= BlobKind::kClosed && record.bytes > 0)
+  // Spares each single file a look at all the others.
+  const Transfer* const own = get(record.content);
+  if (const auto wanted = own != nullptr ? own->entry().manifest : nullptr;
+      wanted && wanted->entries.size() == 1)
     std::erase_if(served, [&](const CacheEntry* each) {
-      return each->manifest->entries.size() == 1 && each->record.bytes != record.bytes;
+      const Manifest& other = *each->manifest;
+      return other.entries.size() == 1 &&
+             (each->record.bytes != record.bytes ||
+              (!record.is_blob() && other.chunk_bytes == wanted->chunk_bytes &&
+               other.chunk_hashes != wanted->chunk_hashes));
     });
   // Only an entry that was repaired has an intact copy of a corrupt file that several share.
-  const bool is_repair =
-      get(record.content) != nullptr && get(record.content)->entry().is_repairing;
+  const bool is_repair = own != nullptr && own->entry().is_repairing;
   std::ranges::sort(served, std::greater(), [&](const CacheEntry* each) {
     return std::tuple(is_repair ? each->repairs : 0, each->record.added, each->touched);
   });

@@ -233,7 +233,8 @@ Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
   if (stopping()) return context_.stopping_error();
   P2P_ASSIGN(const ContentId id, content_of(request));
   const auto* const blob = std::get_if<BlobSource>(&request.source);
-  if (blob != nullptr) P2P_TRY(check_blob_size(*blob, context_));
+  if (blob != nullptr)
+    P2P_TRY(check_blob_size(*blob, consumer->wants_only_copy() ? nullptr : context_.evictor));
   notes_->end_question(id);
   P2P_ASSIGN(Transfer * transfer, contents_.entry_for(id, request));
   if (transfer != nullptr && request.target) {
@@ -328,6 +329,16 @@ std::vector<ContentReport> LocalEngine::report() const {
   for (const auto& [id, transfer] : contents_.all())
     reports.emplace_back(transfer->report()).in_use |= borrowed.contains(id);
   return reports;
+}
+
+LocalEngine::Totals LocalEngine::totals() const {
+  Totals totals{contents_.all().size()};
+  for (const auto& [id, transfer] : contents_.all()) {
+    totals.complete +=
+        transfer->entry().is_complete() && transfer->entry().problem.kind == Problem::Kind::kNone;
+    totals.fetching += transfer->activity() == Activity::kFetching;
+  }
+  return totals;
 }
 
 const CacheEntry* LocalEngine::entry(const ContentId& id) const {

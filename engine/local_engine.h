@@ -78,6 +78,11 @@ class LocalEngine : public Engine {
   }
   std::uint64_t stored_bytes() const { return contents_.stored_bytes(); }
   std::vector<ContentReport> report() const;
+  // Much cheaper than report(), since each command asks for it.
+  struct Totals {
+    std::size_t contents = 0, complete = 0, fetching = 0;
+  };
+  Totals totals() const;
   const Counters& counters() const { return context_.counters; }
   bool is_needed_by_peers() const;
 

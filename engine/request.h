@@ -142,6 +142,8 @@ struct Request {
 
   // With a cache: gets the chunks as they arrive.
   std::shared_ptr<RemoteTarget> remote_target = nullptr;
+  // The caller only copies or checks the data, so the target of a `--copy none` will do for it.
+  bool accepts_only_copy = false;
 
   bool is_whole() const { return part.empty() && chunk_ranges.empty(); }
   // The patterns of a URL select objects at its origin, and the content has only those.

@@ -331,8 +331,7 @@ bool Transfer::needs_store() const {
   return is_kept() || consumers_.any([](const Consumer& each) {
     const Request& request = each.request;
     const bool is_store_only = each.has_handle() && each.is_waiting() &&
-                               request.demand == Demand::kNow && !request.remote_target &&
-                               !std::holds_alternative<StoredSource>(request.source);
+                               request.demand == Demand::kNow && !request.accepts_only_copy;
     return request.is_replica || request.detach || is_store_only;
   });
 }
@@ -654,7 +653,7 @@ void Transfer::on_downloaded(bool is_part) {
 }
 
 void Transfer::on_download_failed(const Download::Outcome& outcome) {
-  const Error why = storage_->explain(outcome.error);
+  const Error why = download_->keeper() ? outcome.error : storage_->explain(outcome.error);
   const BlobFetch* const blob = download_->blob();
   const bool was_cancelled = outcome.kind != Ending::kFailed;
   if (blob != nullptr && blob->is_mismatch()) {
@@ -882,12 +881,15 @@ std::optional<FetchSample> Transfer::sample() const {
 
 bool Transfer::is_writing() const { return download_ && download_->sample().is_writing; }
 
-ContentReport Transfer::report() const {
-  ContentReport report{entry_.record, swarm_ != nullptr ? Activity::kServing : Activity::kIdle,
-                       entry_.problem.text, entry_.problem.kind};
-  if (stage_.is(Step::kChecking)) report.activity = Activity::kChecking;
+Activity Transfer::activity() const {
+  if (stage_.is(Step::kChecking)) return Activity::kChecking;
   if (stage_.is(Step::kFetching) || stage_.is(Step::kSealing))
-    report.activity = swarm_ != nullptr ? Activity::kFetching : Activity::kChecking;
+    return swarm_ != nullptr ? Activity::kFetching : Activity::kChecking;
+  return swarm_ != nullptr ? Activity::kServing : Activity::kIdle;
+}
+
+ContentReport Transfer::report() const {
+  ContentReport report{entry_.record, activity(), entry_.problem.text, entry_.problem.kind};
   if (context_.cache)
     report.idle_seconds =
         context_.cache->clock().idle_seconds(entry_.record.used_at, net::Loop::now());

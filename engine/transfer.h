@@ -73,6 +73,7 @@ class Transfer {
   bool is_replica() const { return context_.replicas.contains(entry_.record.content); }
   // Somebody has asked to keep it in the store.
   bool is_kept() const { return entry_.record.is_pinned() || is_replica(); }
+  Activity activity() const;
   ContentReport report() const;
   // Nothing unless data is being fetched, checked or sealed.
   std::optional<FetchSample> sample() const;

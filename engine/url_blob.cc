@@ -255,7 +255,7 @@ std::shared_ptr<const origin::Listing> listing_of(const BlobSource& blob) {
   return std::make_shared<const origin::Listing>(std::move(listing));
 }
 
-Status check_blob_size(const BlobSource& blob, const Context& context) {
+Status check_blob_size(const BlobSource& blob, const Evictor* evictor) {
   const auto refuse = [&](ErrorCode code, const std::string& why) {
     return Error{code, absl::StrCat("the stated length of ", blob.name, " is ", blob.bytes,
                                     " bytes, ", why)};
@@ -267,8 +267,8 @@ Status check_blob_size(const BlobSource& blob, const Context& context) {
     return refuse(ErrorCode::kCorrupt, "but its SHA-256 is not that of an empty file");
   // A download allocates its chunk tables before it reserves space. They grow with the length once
   // chunks have their largest size.
-  if (context.evictor == nullptr || blob_chunk_bytes(blob.bytes) < kMaxChunkBytes) return {};
-  if (const auto disk = context.evictor->disk(); disk && blob.bytes > disk->total_bytes)
+  if (evictor == nullptr || blob_chunk_bytes(blob.bytes) < kMaxChunkBytes) return {};
+  if (const auto disk = evictor->disk(); disk && blob.bytes > disk->total_bytes)
     return refuse(ErrorCode::kDiskFull, "more than the space available on the store's disk");
   return {};
 }

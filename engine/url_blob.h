@@ -42,6 +42,7 @@ inline constexpr std::uint64_t kMaxBlobBytes =
     kMaxContentBytes - std::uint64_t{256} * kMaxChunkBytes;
 
 // kLimit, kDiskFull, or kCorrupt if the length contradicts the digest.
-Status check_blob_size(const BlobSource& blob, const Context& context);
+// `evictor` is null if no cache is to store it.
+Status check_blob_size(const BlobSource& blob, const Evictor* evictor);
 
 }  // namespace p2p::engine

@@ -57,7 +57,7 @@ struct LineClient::State {
     while (!ended) {
       const std::size_t line_end = text.find('\n');
       unread.append(text.substr(0, line_end));
-      if (unread.size() > kMaxUnreadLineBytes) return end();
+      if (unread.size() > kMaxResponseLineBytes) return end();
       if (line_end == std::string_view::npos) return;
       text.remove_prefix(line_end + 1);
       on_line(std::exchange(unread, {}));

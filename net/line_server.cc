@@ -258,7 +258,8 @@ void LineServer::send(LineClientId id, std::string_view line) {
   auto* const stream = reinterpret_cast<uv_stream_t*>(&client->pipe);
   const std::size_t pending =
       uv_stream_get_write_queue_size(stream) + client->writes * kWriteOverheadBytes;
-  if (pending + line.size() > kMaxUnreadLineBytes) return state_->close(*client);
+  if (pending + line.size() > (pending == 0 ? kMaxResponseLineBytes : kMaxUnreadLineBytes))
+    return state_->close(*client);
   auto* const write = new Write{{}, std::string(line) + "\n", client};
   write->request.data = write;
   ++client->writes;

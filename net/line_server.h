@@ -22,6 +22,8 @@ inline constexpr std::size_t kMaxLineBytes = 2 * 1024 * 1024;
 inline constexpr std::size_t kMaxLineClients = 288;
 // Lines that a client has not read yet: one that reads nothing is cut off.
 inline constexpr std::size_t kMaxUnreadLineBytes = 4 * 1024 * 1024;
+// One response to a client that has read all earlier ones, such as the list of a full store.
+inline constexpr std::size_t kMaxResponseLineBytes = 64 * 1024 * 1024;
 
 // For TCP, in place of the first two limits. There a new client of a full server replaces the
 // oldest one that has not sent a line yet.

@@ -32,12 +32,13 @@ void Node::answer_announces(tracker::OwnerConfig config, std::optional<redis::St
 HostedSwarm& Node::host(SessionConfig config, SessionHandlers handlers) {
   const SwarmId id = config.swarm;
   config.book.local_dials = local_dials_;
+  config.book.ramps = config.book.ramps && burst_.on_start(net::Loop::now());
   const auto [place, added] =
       swarms_.try_emplace(id, loop_, transport_, owners_, scheduler_, std::move(config),
                           std::move(handlers), random_.fork(id.hex()));
   P2P_CHECK(added && swarms_.size() <= kMaxHostedSwarms + kMaxHostedBlobs);
   add_served(place->second);
-  accept_psks();
+  for (const Secret& psk : place->second.session().psks()) on_served_changed(psk);
   return place->second;
 }
 
@@ -61,10 +62,16 @@ void Node::drop(const SwarmId& swarm) {
   for (const Secret& psk : session.psks()) {
     const SwarmId id = session.id_under(psk);
     served_.erase(id);
+    on_served_changed(psk);
     if (owner_service_) owner_service_->forget_self(id);
   }
   swarms_.erase(found);  // and `swarm` with it, where that is the swarm's own id
-  accept_psks();
+}
+
+void Node::on_served_changed(const Secret& psk) {
+  if (transport_.cluster_keys().is_current(psk)) return;
+  constexpr std::size_t kFewSwarms = 16;
+  swarms_.size() <= kFewSwarms ? accept_psks() : psk_timer_.arm(net::Loop::now());
 }
 
 PayloadBytes Node::payload() const {

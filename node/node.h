@@ -29,9 +29,9 @@ inline constexpr std::size_t kMaxMemberConnections = 10'000;
 // thousands of hosts behind address translation, and a tenth of a tracker's.
 inline constexpr std::size_t kMaxConnectionsOfAddress = 5000;
 // Of one node: each may have a secret that every handshake is tried with (crypto/psk_list.h).
-inline constexpr std::size_t kMaxHostedSwarms = 1000;
+inline constexpr std::size_t kMaxHostedSwarms = 20'000;
 // Beside them: of blobs, which share few secrets.
-inline constexpr std::size_t kMaxHostedBlobs = 5000;
+inline constexpr std::size_t kMaxHostedBlobs = 21'000;
 // After stop(), for a daemon that others have connections with: how long good-byes may take.
 inline constexpr Duration kGoodbye = std::chrono::milliseconds(300) + gossip::kLeaving;
 
@@ -131,6 +131,7 @@ class Node {
   void watch_addresses();
   void on_moved(const std::vector<IpAddress>& addresses, bool any_gone);
   void accept_psks();
+  void on_served_changed(const Secret& psk);
   HostedSwarm* dialler_of(net::ConnectionId id);
 
   net::Loop& loop_;
@@ -145,12 +146,15 @@ class Node {
   std::optional<NameHandover> handover_;  // of a member, until stop()
   std::shared_ptr<peer::LocalDialBudget> local_dials_ = std::make_shared<peer::LocalDialBudget>();
   SessionScheduler scheduler_;
+  peer::DownloadBurst burst_;
   std::map<SwarmId, HostedSwarm> swarms_;  // which stay where they are
   std::map<SwarmId, Served> served_;       // by the ids that peers use now
   PayloadBytes payload_of_dropped_;
   absl::flat_hash_map<net::ConnectionId, OpenConnection> opened_;
   std::deque<std::pair<Time, net::ConnectionId>> unheard_;  // in the order of their deadlines
   net::Timer silent_timer_;
+  // Coalesces changes of the accepted secrets, which take time in proportion to their number.
+  net::Timer psk_timer_{loop_, [this] { accept_psks(); }};
   std::optional<TrackerMonitor> tracker_monitor_;
   std::optional<net::AddressWatch> address_watch_;  // where others are told how to reach this host
 };

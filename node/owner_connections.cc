@@ -87,7 +87,8 @@ OwnerConnections::OwnerId OwnerConnections::owner_for(const OwnerAddress& addres
                                                       const SwarmId& swarm) {
   std::string name = owner_name(address.where);
   for (const auto& [id, owner] : owners_)
-    if (owner.name == name && owner.address.psk == address.psk && !owner.places.contains(swarm))
+    if (owner.name == name && owner.address.psk == address.psk && !owner.places.contains(swarm) &&
+        owner.places.size() < tracker::kMaxSwarmsPerConnection)
       return id;
   const OwnerId id = next_id_++;
   Owner& owner = owners_[id];

@@ -101,6 +101,8 @@ class OwnerConnections {
   // too.
   net::ServiceChecks tracker_checks() const;
 
+  // The connections that are open or wanted.
+  std::size_t size() const { return owners_.size(); }
   // Is this one of ours? Then its events go here.
   bool owns(net::ConnectionId id) const { return by_connection_.contains(id); }
   void on_opened(net::ConnectionId id, const net::Opened& opened);

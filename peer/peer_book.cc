@@ -1,6 +1,7 @@
 #include "peer/peer_book.h"
 
 #include <algorithm>
+#include <tuple>
 
 #include "base/backoff.h"
 #include "base/private_address.h"
@@ -34,9 +35,13 @@ std::optional<std::size_t> newest_of_largest_site(const auto& neighbours, std::p
 
 }  // namespace
 
-PeerBook::PeerBook(PeerBookConfig config, Random random, Time)
+PeerBook::PeerBook(PeerBookConfig config, Random random, Time now)
     : config_(std::move(config)), random_(random.fork("peer book")) {
   if (!config_.local_dials) config_.local_dials = std::make_shared<LocalDialBudget>();
+  if (config_.ramps) {
+    ramp_ = DialRamp(now);
+    dial(now);
+  }
 }
 
 // --- candidates
@@ -121,6 +126,7 @@ void PeerBook::on_far_candidates(const std::vector<Endpoint>& endpoints, Time no
     if (candidate != nullptr && !candidate->lasting && !candidate->dialling)
       candidate->far = !config_.zone.empty();
   }
+  if (is_ramping()) first_list_at_ = std::min(first_list_at_, now);
   dial(now);
 }
 
@@ -146,6 +152,8 @@ bool PeerBook::is_local(ConnectionId neighbour) const {
 
 void PeerBook::on_seekers(const std::vector<Endpoint>& endpoints, Time now) {
   if (!complete_) return;
+  // The other hosts of a burst have not failed to reach us; they have dialled another peer.
+  if (is_ramping()) return;
   reach_out_.on_seekers(endpoints, now);
   dial(now);
 }
@@ -273,9 +281,14 @@ void PeerBook::dial(Time now) {
   wake_at_ = kNever;
   for (const Neighbour& neighbour : neighbours_)
     wake_at_ = std::min(wake_at_, neighbour.next_peers);
-  if (complete_) return dial_seekers(now);
+  if (complete_) {
+    wake_at_ = std::min(wake_at_, ramp_.update(true, now));
+    return dial_seekers(now);
+  }
   shorten_crossing_waits(now);
   if (knows_local_) dial_local(now);
+  if (is_ramping()) dial_ramp(now);
+  if (is_ramping()) return;
   for (Wish wants = wish(now); wants.is_any(); wants = wish(now)) {
     const auto is_wished = [&](const Candidate& candidate) {
       return candidate.far ? wants.far : wants.near;
@@ -317,6 +330,38 @@ void PeerBook::dial(Time now) {
     dialling_far_ += find_candidate(endpoint)->far;
     actions_.push_back(Dial{endpoint});
   }
+}
+
+// The first dial waits for an owner's list. Only the last one prefers the link's seeders.
+void PeerBook::dial_ramp(Time now) {
+  const auto dialled = static_cast<std::size_t>(std::ranges::count_if(
+      neighbours_, [](const Neighbour& each) { return each.dialled.has_value(); }));
+  wake_at_ = std::min(wake_at_, ramp_.update(dialled > 0, now));
+  const bool is_first = ramp_.dials() == 1;
+  if (!is_ramping() || dialled + dialing() >= ramp_.dials() || (is_first && first_list_at_ > now))
+    return;
+  const auto rank = [&](const Candidate& each) {
+    return std::tuple(each.failures, each.lasting == (ramp_.dials() < kRampDials), each.far);
+  };
+  Candidate* best = nullptr;
+  std::uint64_t ties = 0;
+  for (Candidate& candidate : candidates_) {
+    if ((candidate.local && !candidate.lasting) || !is_usable(candidate) ||
+        candidate.not_before > now)
+      continue;
+    if (best != nullptr && rank(candidate) > rank(*best)) continue;
+    if (best == nullptr || rank(candidate) < rank(*best)) ties = 0;
+    if (random_.below(++ties) == 0) best = &candidate;
+  }
+  if (best == nullptr) return;
+  best->dialling = true;
+  ++dialling_;
+  dialling_far_ += best->far;
+  actions_.push_back(Dial{best->endpoint});
+}
+
+void PeerBook::end_ramp(Time now) {
+  if (std::exchange(ramp_, {}).is_active()) dial(now);
 }
 
 // Up to the degree, and while we are hungry one at a time beyond it.
@@ -540,7 +585,7 @@ void PeerBook::set_complete(Time now) {
 }
 
 std::size_t PeerBook::wanted() const {
-  if (complete_) return 0;
+  if (complete_ || (is_ramping() && !neighbours_.empty())) return 0;
   if (is_hungry()) return config_.degree;  // those at hand may be of our own group
   const auto at_hand = static_cast<std::size_t>(
       std::count_if(candidates_.begin(), candidates_.end(), [&](const Candidate& candidate) {
@@ -561,7 +606,8 @@ bool PeerBook::has_candidates() const {
 void PeerBook::send_peers(Neighbour& neighbour, Time now) {
   neighbour.next_peers = now + kPeersInterval;
   std::vector<Endpoint> known = known_to(neighbour);
-  if (!known.empty()) actions_.push_back(SendPeers{neighbour.connection, std::move(known)});
+  if (!known.empty() && !is_ramping())
+    actions_.push_back(SendPeers{neighbour.connection, std::move(known)});
 }
 
 Time PeerBook::next_timeout() const { return wake_at_; }

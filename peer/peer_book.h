@@ -29,6 +29,7 @@
 #include "base/id.h"
 #include "base/random.h"
 #include "base/time.h"
+#include "peer/dial_ramp.h"
 #include "peer/local_dial_budget.h"
 #include "peer/messages.h"
 #include "peer/reach_out.h"
@@ -52,6 +53,7 @@ struct PeerBookConfig {
   std::size_t max_candidates = 2000;
   // Shared by all books of a host. Null: the book has its own.
   std::shared_ptr<LocalDialBudget> local_dials = nullptr;
+  bool ramps = false;  // see DialRamp
 };
 
 inline constexpr Duration kSettled = std::chrono::seconds(10);
@@ -129,6 +131,9 @@ class PeerBook {
   // says.
   void set_complete(Time now);
 
+  bool is_ramping() const { return ramp_.is_active(); }
+  // The content has turned out to be large.
+  void end_ramp(Time now);
   // While we are hungry, others are dialled beyond the degree, one each kSearchInterval, up to
   // max_neighbours; while we are starved, one of the neighbours goes for each when we are at
   // max_neighbours. A group of peers that all lack the same chunks would otherwise be content with
@@ -193,6 +198,7 @@ class PeerBook {
   void shorten_crossing_waits(Time now);
   void dial(Time now);
   void dial_local(Time now);
+  void dial_ramp(Time now);
   void end_dial(Candidate& candidate);
   void dial_seekers(Time now);
   bool is_hungry() const { return hunger_ != Hunger::kFed; }
@@ -223,6 +229,7 @@ class PeerBook {
   Time first_list_at_ = kNever;
   bool complete_ = false;
   ReachOut reach_out_;
+  DialRamp ramp_;
   Hunger hunger_ = Hunger::kFed;
   Time search_at_{};  // the next dial beyond the degree
   Time wake_at_ = kNever;

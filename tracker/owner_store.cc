@@ -31,7 +31,7 @@ bool Owner::may_follow(const std::optional<IpAddress>& founder, const IpAddress&
   const bool full = followed_.size() >= config_.limits.swarms;
   const auto of_founder = founder ? follows_of_.find(*founder) : follows_of_.end();
   const std::size_t most =
-      config_.limits.swarms_per_address * (observed.is_v4() ? 1 : kHostsOfNetwork);
+      TableLimits::of_network(observed, config_.limits.swarms_per_address, config_.limits.swarms);
   if (!full && (of_founder == follows_of_.end() || of_founder->second < most)) return true;
   if (unshared_told_ == Time::min() || now_ - unshared_told_ >= kUnsharedToldEvery) {
     unshared_told_ = now_;

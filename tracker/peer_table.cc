@@ -358,9 +358,10 @@ PeerTable::Slot PeerTable::find_slot(const SwarmId& swarm, const PeerId& peer) c
 }
 
 Status PeerTable::count_use(const IpAddress& network, bool founds) {
-  const std::size_t hosts = network.is_v4() ? 1 : kHostsOfNetwork;
-  const std::size_t entries = limits_.entries_per_address * hosts;
-  const std::size_t swarms = limits_.swarms_per_address * hosts;
+  const std::size_t entries =
+      TableLimits::of_network(network, limits_.entries_per_address, limits_.entries);
+  const std::size_t swarms =
+      TableLimits::of_network(network, limits_.swarms_per_address, limits_.swarms);
   const auto counted = use_of_network_.find(network);
   const Use use = counted == use_of_network_.end() ? Use{} : counted->second;
   if (use.entries >= entries)

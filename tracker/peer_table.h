@@ -6,6 +6,7 @@
 // are the gateways there: so what crosses between zones is a few copies, whatever the zones' sizes.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <cstdint>
 #include <memory>
@@ -37,11 +38,11 @@ struct TableLimits {
   std::size_t swarms = 100'000;
   std::size_t entries = 1'000'000;  // at most 2^32 - 2
   // Of one address (IpAddress::network()), over all swarms: one host cannot fill the table. An IPv6
-  // network has kHostsOfNetwork times as many.
-  std::size_t entries_per_address = 20'000;
+  // network has kHostsOfNetwork times as many, up to half of the table.
+  std::size_t entries_per_address = 100'000;
   // Swarms of which an address put the first entry, until their last is gone. The same for
   // networks.
-  std::size_t swarms_per_address = 5'000;
+  std::size_t swarms_per_address = 50'000;
   // Pairs of a connection and a swarm or name that it has announced. Unlike `entries`, they include
   // followers, and entries that have expired or moved to another connection.
   std::size_t subscriptions = 2'000'000;
@@ -52,6 +53,12 @@ struct TableLimits {
   // Past these a newcomer's zone is as if it had named none: that costs locality, never a fetch.
   std::size_t zones = 20'000;
   std::size_t zones_per_swarm = 4096;
+
+  static std::size_t of_network(const IpAddress& network, std::size_t per_address,
+                                std::size_t all) {
+    return network.is_v4() ? per_address
+                           : std::clamp(all / 2, per_address, per_address * kHostsOfNetwork);
+  }
 };
 
 // Entries that one expire() looks at: about a millisecond of work.

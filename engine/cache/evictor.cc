@@ -67,10 +67,25 @@ Evictor::Evictor(net::Loop& loop, Contents& contents, Cache& cache, CacheLimits 
       measured_{disk_space_at(cache.catalog()->folder())},
       inbox_(loop) {}
 
+bool Evictor::has_spare_disk(std::uint64_t bytes) const {
+  const auto space = disk();
+  return !space || minus(space->free_bytes, bytes) >
+                       incoming_bytes() + limits_.min_free.bytes_on(space->total_bytes);
+}
+
+// Finding the links costs a system call for each entry, and matters only for evictions.
 void Evictor::measure(std::uint64_t needed_bytes, std::function<void()> then) {
+  if (needed_bytes == 0 || !then) return measure(needed_bytes, true, std::move(then));
+  measure(needed_bytes, false, [this, needed_bytes, then = std::move(then)] {
+    has_spare_disk(needed_bytes) ? then() : measure(needed_bytes, true, then);
+  });
+}
+
+void Evictor::measure(std::uint64_t needed_bytes, bool finds_links, std::function<void()> then) {
   // The first file of an entry tells whether a user's copy has hard links to it.
   std::vector<std::tuple<ContentId, std::filesystem::path, std::size_t>> stored;
   for (const auto& [id, transfer] : contents_.all()) {
+    if (!finds_links) break;
     const CacheEntry& entry = transfer->entry();
     if (!entry.record.in_store() || !entry.is_complete() || !entry.manifest ||
         entry.record.is_at_target())
@@ -85,15 +100,17 @@ void Evictor::measure(std::uint64_t needed_bytes, std::function<void()> then) {
         id, first->path.empty() ? data : data / first->path,
         index && number < index->size() ? cache_.files().names_of((*index)[number]) : 1);
   }
-  auto deliver = inbox_.sender<Measurement>([this, then = std::move(then)](const Measurement& now) {
-    measured_ = {now.disk, now.freed_bytes};
-    for (const auto& [id, transfer] : contents_.all())
-      transfer->entry().is_linked = now.linked.contains(id);
-    if (then) then();
-  });
+  auto deliver = inbox_.sender<Measurement>(
+      [this, finds_links, then = std::move(then)](const Measurement& now) {
+        measured_ = {now.disk, now.freed_bytes};
+        if (finds_links)
+          for (const auto& [id, transfer] : contents_.all())
+            transfer->entry().is_linked = now.linked.contains(id);
+        if (then) then();
+      });
   thread_.post(
       [catalog = cache_.catalog(), removals = cache_.pending_removals(), reclaim = reclaim_,
-       min_free = limits_.min_free, incoming = incoming_bytes(), needed_bytes,
+       min_free = limits_.min_free, incoming = reclaim_ ? incoming_bytes() : 0, needed_bytes,
        stored = std::move(stored), deliver = std::move(deliver)] {
         Measurement now;
         const auto probe = [&] {
@@ -202,6 +219,11 @@ SpaceNeed Evictor::need_for(const CacheEntry& entry, std::uint64_t bytes) const 
 
 Status Evictor::reserve(CacheEntry& entry, std::uint64_t bytes) {
   if (bytes <= entry.reserved_bytes && bytes > 0) return {};
+  if (has_spare_disk(bytes) &&
+      (limits_.max_bytes == 0 || contents_.stored_bytes() + bytes <= limits_.max_bytes)) {
+    entry.reserved_bytes = bytes;
+    return {};
+  }
   std::uint64_t spare = entry.has_damaged ? entry.record.stored_bytes() : 0;
   for (const auto& [id, transfer] : contents_.all()) {
     if (&transfer->entry() == &entry) continue;
@@ -323,7 +345,7 @@ Status Evictor::admit(bool is_blob) {
       count += transfer->entry().record.is_blob() == is_blob;
     return count < most;
   };
-  if (has_space()) return {};
+  if (contents_.all().size() < most || has_space()) return {};
   SpaceNeed need;
   ++(is_blob ? need.blobs : need.contents);
   if (const auto victims =
@@ -409,6 +431,7 @@ void Evictor::evict(const std::vector<ContentId>& ids, const std::string& reason
 }
 
 void Evictor::borrow_older(CacheEntry& entry) {
+  if (entry.record.bytes < kMinOlderBytes) return;
   std::vector<Version> complete;
   for (const auto& [id, transfer] : contents_.all())
     if (const CacheEntry& other = transfer->entry(); other.record.in_store() && other.is_complete())

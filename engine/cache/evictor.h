@@ -26,9 +26,9 @@ namespace p2p::engine {
 class Cache;
 class Contents;
 
-inline constexpr std::size_t kMaxContents = 1000;
+inline constexpr std::size_t kMaxContents = 20'000;
 // In addition to the contents: an image has a dozen.
-inline constexpr std::size_t kMaxBlobs = 4000;
+inline constexpr std::size_t kMaxBlobs = 20'000;
 
 // 0 means no limit.
 struct CacheLimits {
@@ -97,6 +97,9 @@ class Evictor {
  private:
   enum class View { kSizes, kDisk, kDiskAtBest };
   std::vector<Kept> kept(View view, const CacheEntry* except = nullptr) const;
+  void measure(std::uint64_t needed_bytes, bool finds_links, std::function<void()> then);
+  // Whether this much more fits on the disk, with the reserve intact.
+  bool has_spare_disk(std::uint64_t bytes) const;
   RetentionLimits retention() const;
   SpaceNeed need_for(const CacheEntry& entry, std::uint64_t bytes) const;
   std::optional<std::uint64_t> free_bytes() const;

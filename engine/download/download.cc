@@ -29,6 +29,14 @@ bool offers_origin(const Consumer& consumer) {
   return blob != nullptr && !blob->origin.url.empty();
 }
 
+// It would give up, or keep a reader waiting, while a ramp tries one peer after another.
+bool is_impatient(const Consumer& consumer) {
+  const Request& request = consumer.request;
+  return request.demand != Demand::kNow ||
+         (request.timeout > Duration::zero() &&
+          request.timeout <= peer::kRampDials * peer::kRampDataWait);
+}
+
 bool offers_older(const Consumer& consumer) {
   return consumer.is_waiting() && consumer.request.older;
 }
@@ -96,6 +104,7 @@ Download::Download(Context& context, const Storage& storage, CacheEntry& entry,
   node::SessionConfig session = context.network.session_config(entry.record);
   if (blob_) session.may_read_origin = blob_->has_origin();
   session.schedule.prefers_order = blob_ && entry.record.bytes >= kMinOrderedBytes;
+  session.book.ramps = !blob_ && !consumers.any(is_impatient);
   entry.bypasses_store = keeper_ != nullptr;
   swarm_ = &node.host(std::move(session), session_handlers());
   node.announce(*swarm_, context.network.owners_of(entry.record));
@@ -169,6 +178,7 @@ void Download::on_manifest(Bytes encoded) {
   entry_.manifest = std::make_shared<const Manifest>(*std::move(decoded));
   phase_ = Phase::kOpening;
   meter_.on_manifest(*entry_.manifest);
+  if (meter_.layout().total_bytes > peer::kMaxRampBytes) swarm_->session().end_ramp();
   reservation_.on_manifest();
   if (!is_saved) {
     record.name = entry_.manifest->name;

@@ -9,6 +9,8 @@ namespace p2p::node {
 namespace {
 
 constexpr Duration kMaxSpan = 3 * tracker::kReportInterval;
+// Beyond this many connections to owners, complete contents leave their seeders.
+constexpr std::size_t kMaxIdleOwners = 64;
 
 std::uint64_t rate(std::uint64_t bytes, Duration span) {
   return std::min(static_cast<std::uint64_t>(static_cast<double>(bytes) / to_seconds(span)),
@@ -80,13 +82,31 @@ void HostedSwarm::add_listing(const Secret& psk) {
     if (!trackers.empty())
       listing.trackers.push_back(
           &add_client(listing, rank_trackers(id, trackers, owner_psk(listing)), kTrackerSpread));
-  std::vector<OwnerAddress> seeders;
-  seeders.reserve(owners.seeders.size());
-  for (const HostPort& seeder : owners.seeders) seeders.push_back({seeder, psk});
-  if (!seeders.empty()) add_client(listing, seeders, 0);
+  update_seeders(listing);
   if (gossip_ == nullptr) return;
   listing.members.emplace(*gossip_, id, add_client(listing, {}, gossip::kOwners));
   listing.members->rank(owner_psk(listing));
+}
+
+// Under a link's own secret, each content needs a connection of its own to each seeder. That is
+// saved where it costs most, if a tracker or a member lists the content too.
+void HostedSwarm::update_seeders(Listing& listing) {
+  if (!announced_at_ || announced_at_->seeders.empty()) return;
+  const bool is_done = session_.running() && session_.swarm().is_done();
+  const bool is_costly = session_.is_ramping() ||
+                         (is_done && owners_.size() > kMaxIdleOwners / (listing.seeders ? 1 : 2));
+  const bool is_wanted = !is_costly || (listing.trackers.empty() && gossip_ == nullptr) ||
+                         transport_.cluster_keys().is_current(listing.psk);
+  if (is_wanted == (listing.seeders != nullptr)) return;
+  if (AnnounceClient* const client = std::exchange(listing.seeders, nullptr)) {
+    client->stop();
+    std::erase(listing.clients, client);
+    announcers_.remove_if([client](const AnnounceClient& each) { return &each == client; });
+    return;
+  }
+  std::vector<OwnerAddress> seeders;
+  for (const HostPort& seeder : announced_at_->seeders) seeders.push_back({seeder, listing.psk});
+  listing.seeders = &add_client(listing, seeders, 0);
 }
 
 AnnounceClient& HostedSwarm::add_client(Listing& listing, const std::vector<OwnerAddress>& ranked,
@@ -130,7 +150,8 @@ void HostedSwarm::rank_members() {
 }
 
 void HostedSwarm::refresh(OwnerService* own_table) {
-  const bool starving = session_.hunger() == peer::Hunger::kStarved;
+  for (Listing& listing : listings_) update_seeders(listing);
+  const bool starving = session_.hunger() == peer::Hunger::kStarved && !session_.is_ramping();
   for (AnnounceClient& announcer : announcers_) {
     if (session_.running())
       announcer.set_progress(permille_of(session_.swarm().have()), session_.swarm().complete());

@@ -94,9 +94,11 @@ class HostedSwarm {
     std::vector<AnnounceClient*> clients;
     std::vector<AnnounceClient*> trackers;  // of `clients`
     std::optional<TableOwners> members;
+    AnnounceClient* seeders = nullptr;  // of `clients`
   };
 
   void add_listing(const Secret& psk);
+  void update_seeders(Listing& listing);
   AnnounceClient& add_client(Listing& listing, const std::vector<OwnerAddress>& ranked,
                              std::size_t spread);
   Secret owner_psk(const Listing& listing) const;

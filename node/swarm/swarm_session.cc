@@ -114,6 +114,7 @@ SwarmSession::SwarmSession(net::Loop& loop, net::Transport& transport, SessionSc
   if (config_.may_read_origin)
     turn_.emplace(transport.self(), *config_.may_read_origin, net::Loop::now());
   if (turn_ && scheduler_.are_peers_missing()) turn_->expect_no_source(net::Loop::now());
+  timer_.arm(book_.next_timeout());
 }
 
 SwarmSession::~SwarmSession() {
@@ -135,6 +136,11 @@ void SwarmSession::set_reading(std::vector<ChunkIndex> from, bool only) {
   only_reading_ = only;
   if (!swarm_) return;
   swarm_->set_reading(reading_, net::Loop::now(), only);
+  drain();
+}
+
+void SwarmSession::end_ramp() {
+  book_.end_ramp(net::Loop::now());
   drain();
 }
 

@@ -135,6 +135,9 @@ class SwarmSession {
 
   // At once, where the manifest need not be fetched: handlers.on_manifest is not called.
   void set_manifest_known() { manifest_fetch_.set_known(); }
+  // See peer::DialRamp.
+  bool is_ramping() const { return book_.is_ramping(); }
+  void end_ramp();
   // Before start(), once: asks the neighbours for the segment index of the content; after it has
   // come, for the segments of these groups of it.
   void fetch_outline(std::uint64_t total_bytes, Duration time, OutlineHandlers handlers);

@@ -102,6 +102,7 @@ class Proxy:
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.port = self.listener.getsockname()[1]
         self._sockets = []
+        self._link = threading.Lock()  # all connections share the rate, or a download would gain by opening more
         threading.Thread(target=self._accept, daemon=True).start()
 
     def _accept(self):
@@ -117,7 +118,8 @@ class Proxy:
         with contextlib.suppress(OSError):
             while data := source.recv(16384):
                 if self.bytes_per_second and down:
-                    time.sleep(len(data) / self.bytes_per_second)  # the rate of the relay, not a wait for anything
+                    with self._link:
+                        time.sleep(len(data) / self.bytes_per_second)  # the rate of the relay, not a wait for anything
                 self.recorded += data
                 if self.change:
                     data = self.change(data, down)

@@ -127,6 +127,16 @@ class OnlyCopy(Fetching):
         self.fetch(link)
         self.assert_files(self.source, self.got)
 
+    def test_store_only_by_name_moves_it_too(self):
+        self.host.start_agent(*self.network_flags)
+        _, link = self.serve_link(self.source)
+        self.fetch(link)
+        self.host.run("fetch", "model", "--store-only")
+        self.stop_seeder()
+        shutil.rmtree(self.got)
+        self.fetch(link)
+        self.assert_files(self.source, self.got)
+
     def test_verify_reports_a_changed_target(self):
         self.host.start_agent(*self.network_flags)
         self.fetch(self.serve_link(self.source)[1])
@@ -171,6 +181,18 @@ class Connections(Fetching):
             self.assertLessEqual(max(event.get("peers", 0) for event in fetch.json_lines()), 1)
             self.assert_files(self.source, self.got)
             seeder.stop()
+
+    def test_small_contents_share_the_seeders_load_and_keep_no_descriptors(self):
+        self.key_flags = ()
+        self.start_cluster()
+        seeder, *hosts = [self.agent(name) for name in "sabc"]
+        links = [seeder.run("seed", self.random_file(f"small/{number}", 1000)).first_line() for number in range(150)]
+        for host in hosts:
+            for link in links:
+                host.run("fetch", link, "--detach")
+            wait_until(lambda: host.run("status", "--json").json_lines()[0]["complete"] == len(links), "all are fetched", host.agent)
+            wait_until(lambda: len(os.listdir(f"/proc/{host.agent.process.pid}/fd")) < len(links), "descriptors are closed", host.agent)
+        self.assertLess(seeder.run("status", "--json").json_lines()[0]["sent_bytes"], 1.7 * 1000 * len(links))
 
     def test_commands_beyond_the_limit_wait(self):
         self.host.start_agent(*self.network_flags, preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (192, 192)))

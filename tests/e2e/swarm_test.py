@@ -88,7 +88,7 @@ class Resume(EndToEnd):
     def test_killed_at_half_it_fetches_only_the_rest(self):
         size, chunk = 32 * MIB, 64 * 1024
         source = self.random_file("source.bin", size)
-        _, link = self.seed_behind(Proxy(bytes_per_second=12 * MIB), source, "--chunk-size", "64KiB")
+        _, link = self.seed_behind(Proxy(bytes_per_second=6 * MIB), source, "--chunk-size", "64KiB")
         target = self.folder / "got"
         killed = self.fetch(link, target)
         killed.wait_line(killed.out, lambda line: json.loads(line)["bytes_verified"] > size / 2)

@@ -615,3 +615,37 @@ TEST_CASE("a peer that announced after us has time to dial us") {
     CHECK(keeper.dials.size() == PeerBookConfig().max_dialing);
   }
 }
+
+TEST_CASE("a ramp dials one listed peer, and the seeder only if that brings nothing") {
+  Keeper keeper({.ramps = true});
+  keeper.candidates({place(1)}, true);
+  CHECK(keeper.dials.empty());
+  keeper.candidates(places(1, 20));
+  REQUIRE(keeper.dials.size() == 1);
+  CHECK(keeper.dials[0] != place(1));
+  const bool responds = GENERATE(false, true);
+  if (responds) keeper.answers(1, keeper.dials[0], 2);
+  keeper.wait((responds ? kRampDataWait : kRampDialWait) - milliseconds(1));
+  CHECK(keeper.dials.size() == 1);
+  keeper.wait(milliseconds(1));
+  REQUIRE(keeper.dials.size() == 2);
+  keeper.wait(2 * kRampDataWait);
+  REQUIRE(keeper.dials.size() >= PeerBookConfig().max_dialing);
+  CHECK(keeper.dials[2] == place(1));
+}
+
+TEST_CASE("a ramp without a list dials the seeder, and a large content ends it") {
+  Keeper keeper({.ramps = true});
+  keeper.candidates(places(1, 5), true);
+  keeper.wait(kRampDialWait);
+  CHECK(keeper.dials.size() == 1);
+  keeper.book.end_ramp(keeper.now);
+  keeper.drain();
+  CHECK(keeper.dials.size() == 5);
+}
+
+TEST_CASE("only a burst of downloads ramps") {
+  DownloadBurst burst;
+  for (int i = 0; i < 1000; ++i) CHECK(burst.on_start(Time()) == (i >= DownloadBurst::kFreeStarts));
+  for (int i = 10; i < 100; ++i) CHECK_FALSE(burst.on_start(Time() + i * DownloadBurst::kRefill));
+}

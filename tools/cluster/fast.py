@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures one transfer between two hosts on a fast link.
 
-  flows      the link limits each TCP connection, as clouds do; beside aria2 with eight connections
+  flows      the link limits each TCP connection, as clouds do; beside aria2 with eight connections, and libtorrent
   shared     the same link without that limit, where one connection is right
   link       no limit: the cost of a GiB from a seeder, without agents, with them, and with --copy none
   url        the same from nginx; beside curl, which verifies nothing
@@ -23,6 +23,7 @@ import time
 
 sys.dont_write_bytecode = True
 
+import busy_libtorrent  # noqa: E402
 import network  # noqa: E402
 from busy_loads import Load  # noqa: E402
 from busy_testbed import SEEDER, BusyTestbed, Failed, verify  # noqa: E402
@@ -32,7 +33,7 @@ from testbed import Command, executable, positive, run_lab  # noqa: E402
 
 LINK_COLUMNS = {"last_s": "time, s", "by_bound": "time/bound", "connections": "connections"}
 COST_COLUMNS = {"s_per_gib": "s/GiB", "cpu_s_per_gib": "CPU s/GiB", "busiest": "busiest", "written": "written", "connections": "connections"}
-ROUTES = {"flows": ("direct", "agents", "aria2"), "shared": ("direct",), "link": ("direct", "agents", "copy-none"),
+ROUTES = {"flows": ("direct", "agents", "aria2", "libtorrent"), "shared": ("direct",), "link": ("direct", "agents", "copy-none"),
           "url": ("direct", "agents", "copy-none", "curl")}
 FETCHER, HTTP_PORT, SAMPLE_S, FLOW_CLASSES = "host-1", 8080, 0.02, 128
 
@@ -90,10 +91,10 @@ def measure(bed: BusyTestbed, command: Command) -> Figures:
             "busiest": max(used) / sum(used), "written": written / bed.load.size, "connections": statistics.median_high(sockets)}
 
 
-def serve_url(bed: BusyTestbed, source: pathlib.Path) -> str:
+def serve_url(bed: BusyTestbed, source: pathlib.Path, more: str = "access_log off;") -> str:
     settings = bed.folder / "nginx.conf"
     settings.write_text(f"daemon off; master_process off; pid {bed.folder}/nginx.pid; error_log stderr; events {{}} "
-                        f"http {{ access_log off; sendfile on; server {{ listen {HTTP_PORT}; root {source.parent}; }} }}")
+                        f"http {{ {more} sendfile on; server {{ listen {HTTP_PORT}; root {source.parent}; }} }}")
     bed.start("nginx", SEEDER, "nginx", "-c", settings)
     bed.wait_until("nginx", (bed.folder / "nginx.pid").exists)
     return f"http://{bed.network.address(SEEDER)}:{HTTP_PORT}/{source.name}"
@@ -121,6 +122,8 @@ def fetch_command(bed: BusyTestbed, row: str, route: str, binary: str, source: p
 def trial(options: argparse.Namespace, load: Load, row: str, route: str, binary: str, logs: pathlib.Path | None) -> Figures:
     with BusyTestbed(load, options.congestion, options.folder, logs) as bed:
         shape(bed, row, options.flow_mbit)
+        if route == "libtorrent":
+            return busy_libtorrent.run(bed)
         source, copy = bed.new_source(load.size), bed.folder / "copy"
         command = fetch_command(bed, row, route, binary, source, copy)
         os.sync()

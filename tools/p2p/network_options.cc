@@ -163,23 +163,14 @@ void add_origin_options(CommandSpec& command, NetworkOptions& options) {
 
 void add_copy_option(CommandSpec& command, CopyMode& mode, bool allows_none) {
   using enum CopyMode;
-  FlagSpec* const flag =
-      allows_none
-          ? command.add_enum(
-                "--copy", mode,
-                "How to copy out of the agent's store: clone (reflinks), link (read-only hard "
-                "links), copy, or auto: a clone if the file system can, else a copy. none: the "
-                "target is the only copy, and the agent serves it",
-                {{"auto", kAuto},
-                 {"clone", kClone},
-                 {"copy", kCopy},
-                 {"link", kLink},
-                 {"none", kNone}})
-          : command.add_enum(
-                "--copy", mode,
-                "How to copy out of the agent's store: clone (reflinks), link (read-only hard "
-                "links), copy, or auto: a clone if the file system can, else a copy",
-                {{"auto", kAuto}, {"clone", kClone}, {"copy", kCopy}, {"link", kLink}});
+  FlagSpec* const flag = command.add_enum(
+      "--copy", mode,
+      absl::StrCat(
+          "How to copy out of the agent's store: clone (reflinks), link (read-only hard links), "
+          "copy, or auto: a clone if the file system can, else a copy",
+          allows_none ? ". none: the target is the only copy, and the agent serves it" : ""),
+      {{"auto", kAuto}, {"clone", kClone}, {"copy", kCopy}, {"link", kLink}});
+  if (allows_none) flag->choices.push_back({"none", static_cast<int>(kNone)});
   flag->from_environment()->group(FlagGroup::kWriting);
 }
 

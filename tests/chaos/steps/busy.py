@@ -67,3 +67,27 @@ def fetch_many(world, host, fault, count, after):
     for content, holder in itertools.product(contents, hosts):  # the model assumes that the disks have room
         holder.run("rm", content.link)
     remove(folder)
+
+
+@step(0.3, host=HOSTS, fault=tuple(FAULTS), copy=("copy", "none"), after=("0.3", "1", "2"))
+def fetch_large(world, host, fault, copy, after):
+    """Large and slow enough for extra connections, and for a copy during the download. The agent of `host` fails meanwhile."""
+    seeder, fetcher = world.hosts["c"], world.hosts["a"]
+    require(all(map(world.model.can_receive, world.hosts.values())) and world.model.keys_settled() and not fetcher.released)
+    folder = world.new_path(world.folder)
+    # Zeros make it large without filling the store's disk.
+    tree = {"": random.Random(folder.name).randbytes(64 * CHUNK) + bytes(200 * CHUNK)}
+    write_tree(folder / "large", tree)
+    content = Content(seeder, seeder.succeed("seed", folder / "large").out.decode().strip(), tree)
+    process = fetcher.start("fetch", content.link, "-o", folder / "copy", "--copy", copy, "--down-limit", "1.5MB/s", "--patience", "0")
+    try:
+        time.sleep(float(after))
+        FAULTS[fault](world, host.name)
+        world.model.note_step()
+        outages.recover(world, host.name)
+        await_fetches([Fetch(fetcher, content, folder / "copy", process)], "a large fetch does not finish after an outage", host is fetcher)
+    finally:
+        process.finish(0)
+    for holder in (fetcher, seeder):
+        holder.run("rm", content.link)
+    remove(folder)
