@@ -133,16 +133,18 @@ bool Transfer::adopt(const Request& request) {
 }
 
 // A content that was seeded again, or closed, has a new secret. An idle mount or a detached fetch
-// by the old link must not keep a fetch from using it.
+// by the old link must not keep a fetch from using it, nor must a fetch whose link is rejected.
 bool Transfer::may_change_swarm() const {
   if (entry_.record.is_blob() || !entry_.record.has_link_secret || !stage_.is(Step::kFetching))
     return false;
   if (download_->is_hopeful() || (consumers_.is_readable() && consumers_.have().all()))
     return false;
-  return !consumers_.any([this](const Consumer& each) {
+  const bool is_rejected =
+      std::ranges::any_of(swarm_->announcers(), &node::AnnounceClient::any_refused);
+  return !consumers_.any([&](const Consumer& each) {
     const auto* const link = std::get_if<Link>(&each.request.source);
     if (link == nullptr) return !each.is_guest();
-    return (each.has_handle() && each.request.demand == Demand::kNow &&
+    return (!is_rejected && each.has_handle() && each.request.demand == Demand::kNow &&
             is_same_swarm(entry_.record, *link, context_.network));
   });
 }

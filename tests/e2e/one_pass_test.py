@@ -194,6 +194,21 @@ class Connections(Fetching):
             wait_until(lambda: len(os.listdir(f"/proc/{host.agent.process.pid}/fd")) < len(links), "descriptors are closed", host.agent)
         self.assertLess(seeder.run("status", "--json").json_lines()[0]["sent_bytes"], 1.7 * 1000 * len(links))
 
+    def test_a_fetch_that_waits_with_a_stale_link_gives_way_to_the_new_link(self):
+        self.key_flags = ()
+        self.start_cluster()
+        seeder, host = self.agent("seeder"), self.agent("fetcher")
+        stale = host.start("fetch", seeder.run("seed", self.source).first_line(), "--store-only", "--patience", "0", "--down-limit", "200kB/s")
+        wait_until(lambda: host.listed().get("model", {}).get("bytes_verified"), "the fetch has met the seeder", stale)
+        seeder.run("rm", "model")
+        seeder.agent.stop()
+        link = seeder.restart_agent().run("seed", self.source).first_line()
+        before = host.listed()["model"]["bytes_verified"]
+        fetch = host.start("fetch", link, "-o", self.got)
+        wait_until(lambda: host.listed()["model"]["bytes_verified"] > before + MIB // 8, "the download goes on", fetch, stale)
+        stale.stop()
+        self.assert_fetched(fetch, self.source, self.got)
+
     def test_commands_beyond_the_limit_wait(self):
         self.host.start_agent(*self.network_flags, preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (192, 192)))
         relay, link = self.serve_link(self.source, hold_at=MIB)
