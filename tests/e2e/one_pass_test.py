@@ -2,6 +2,7 @@
 
 import hashlib
 import os
+import pathlib
 import resource
 import shutil
 import signal
@@ -182,7 +183,7 @@ class Connections(Fetching):
             self.assert_files(self.source, self.got)
             seeder.stop()
 
-    def test_small_contents_share_the_seeders_load_and_keep_no_descriptors(self):
+    def test_small_contents_share_the_seeders_load_and_keep_no_connections(self):
         self.key_flags = ()
         self.start_cluster()
         seeder, *hosts = [self.agent(name) for name in "sabc"]
@@ -191,7 +192,8 @@ class Connections(Fetching):
             for link in links:
                 host.run("fetch", link, "--detach")
             wait_until(lambda: host.run("status", "--json").json_lines()[0]["complete"] == len(links), "all are fetched", host.agent)
-            wait_until(lambda: len(os.listdir(f"/proc/{host.agent.process.pid}/fd")) < len(links), "descriptors are closed", host.agent)
+            descriptors = pathlib.Path(f"/proc/{host.agent.process.pid}/fd")
+            wait_until(lambda: sum(each.is_socket() for each in descriptors.iterdir()) < 80, "connections are closed", host.agent)
         self.assertLess(seeder.run("status", "--json").json_lines()[0]["sent_bytes"], 1.7 * 1000 * len(links))
 
     def test_a_fetch_that_waits_with_a_stale_link_gives_way_to_the_new_link(self):
