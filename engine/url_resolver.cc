@@ -338,7 +338,9 @@ class UrlResolver::Resolution {
     // The download itself checks each object then. An agent may go on with the credentials of a
     // later caller.
     if (is_from_origin && !context_.is_daemon && !objects.empty())
-      objects.resize(request_.compare ? 1 : 0);
+      std::erase_if(objects, [&, first = objects.front()](std::size_t i) {
+        return !blob.listing->objects[i].is_archived && !(request_.compare && i == first);
+      });
     if (objects.empty() || request_.demand == Demand::kManifest) return end(blob);
     activity_ = "checking access to the objects of ";
     const auto most =

@@ -225,8 +225,11 @@ void HttpCore::on_request(evhttp_request* request) {
 
 int HttpCore::check(evhttp_request* request, HttpRequest& out, std::string& why) const {
   const auto method = evhttp_request_get_command(request);
-  out.post = method == EVHTTP_REQ_POST && limits_.body_bytes > 0;
-  if (method != EVHTTP_REQ_GET && method != EVHTTP_REQ_HEAD && !out.post)
+  for (const auto& [known, name] :
+       {std::pair(EVHTTP_REQ_POST, "POST"), std::pair(EVHTTP_REQ_PUT, "PUT"),
+        std::pair(EVHTTP_REQ_PATCH, "PATCH"), std::pair(EVHTTP_REQ_DELETE, "DELETE")})
+    if (method == known && limits_.body_bytes > 0) out.method = name;
+  if (method != EVHTTP_REQ_GET && method != EVHTTP_REQ_HEAD && out.method.empty())
     return why = "only GET and HEAD are allowed", HTTP_BADMETHOD;
   if (std::strlen(evhttp_request_get_uri(request)) > limits_.target_bytes)
     return why = absl::StrCat("the URL is longer than ", limits_.target_bytes, " bytes"), 414;

@@ -22,7 +22,7 @@ struct HttpRequest {
   HttpHeaders headers;  // names in lower case
   Endpoint remote;
   std::string raw_path = {};  // as it came
-  bool post = false;          // only where HttpLimits::body_bytes allows it
+  std::string method = {};    // unless GET or HEAD; only where HttpLimits::body_bytes allows it
   std::string body = {};
 
   // Of the first header with this name (in lower case); empty where there is none.

@@ -42,7 +42,7 @@ struct HttpLimits {
   // Excess connections wait in the listen backlog instead, and push out only those that have been
   // idle for kHttpCrowdedIdleTime.
   bool queues_connections = false;
-  // Above 0, POST is accepted, with a body up to this: 413.
+  // Above 0, POST, PUT, PATCH and DELETE are accepted, with a body up to this: 413.
   std::size_t body_bytes = 0;
   // Path and query: 414. All headers: 431. Twice both together: the connection is not read any
   // further (400).

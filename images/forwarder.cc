@@ -59,10 +59,8 @@ bool is_whole_file(const origin::Answer& answer) {
 origin::Request forwarded_request(const http::HttpRequest& request, std::string url) {
   origin::Request forwarded{std::move(url), request.head,
                             end_to_end(request.headers, kOwnRequestHeaders)};
-  if (request.post) {
-    forwarded.method = "POST";
-    forwarded.body = request.body;
-  }
+  forwarded.method = request.method;
+  if (!request.method.empty()) forwarded.body = request.body;
   return forwarded;
 }
 

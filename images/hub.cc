@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "crypto/sha256.h"
 #include "images/hub_json.h"
+#include "images/name.h"
 #include "origin/headers.h"
 #include "origin/retry.h"
 
@@ -54,6 +55,8 @@ constexpr std::string_view kHubPrefix = "/hf/";
 constexpr Duration kUnknownVisibilityTime = std::chrono::seconds(30);
 // One failed request is no outage, so another one follows after this pause.
 constexpr Duration kHubRetryPause = std::chrono::milliseconds(100);
+// A file is downloaded whole once short ranges add up to one in this many of its bytes.
+constexpr std::uint64_t kWholeFileShare = 8;
 
 // The path and query at the hub, without the leading slash.
 std::string target_of(const Call& call) {
@@ -84,9 +87,10 @@ HubResponse whole_response(http::HttpHeaders headers, SharedText body) {
 
 Hub::Hub(std::string url, MirrorParts parts)
     : url_(std::move(url)),
-      urls_{url_, "/", std::string(kHubPrefix)},
+      urls_{server_of_url(url_), url_.substr(server_of_url(url_).size()) + "/",
+            std::string(kHubPrefix)},
       parts_(std::move(parts)),
-      upstream_({"hub", url_, url_, url_ + "/", kHubDownTime}, parts_.client),
+      upstream_({"hub", url_, urls_.upstream, url_ + "/", kHubDownTime}, parts_.client),
       memory_(url_.substr(url_.find("://") + 3), parts_) {}
 
 origin::Request Hub::request_of(const Call& call) const {
@@ -218,8 +222,8 @@ std::optional<HubFile> Hub::describe(Call& call, const HubPath& path) {
       file.headers.emplace_back("x-repo-commit", commit);
     const std::string location(answer.status / 100 == 3 ? answer.header("location") : "");
     const bool is_relative = location.starts_with('/') && !location.starts_with("//");
-    const bool follows =
-        (is_relative || location.starts_with(url_ + "/")) && redirects < origin::kMaxRedirects;
+    const bool follows = (is_relative || location.starts_with(urls_.upstream + "/")) &&
+                         redirects < origin::kMaxRedirects;
     auto large = large_hub_file(answer, file.headers);
     // Reading a short body keeps the connection open.
     if (follows || (large && answer.status != 200))
@@ -231,7 +235,7 @@ std::optional<HubFile> Hub::describe(Call& call, const HubPath& path) {
       return large;
     }
     if (follows) {
-      request.url = is_relative ? url_ + location : location;
+      request.url = is_relative ? urls_.upstream + location : location;
       continue;
     }
     if (origin::is_file(answer) && answer.file_bytes) {
@@ -278,6 +282,40 @@ void Hub::forward_file(Call& call, const HubPath& path, const HubFile& described
   relay(call, *std::move(reply), {urls_, described.digest, on_whole});
 }
 
+// Readers of Parquet and safetensors often want only a footer. False if nothing was sent.
+bool Hub::forward_short_range(Call& call, const HubFile& file, const BlobOrder& order) {
+  const auto [kind, first, length] =
+      http::parse_range(http::range_of(call.request, order.answer.etag), file.bytes);
+  if (kind != http::HttpRange::Kind::kPart || length > kShortRangeBytes) return false;
+  std::unique_lock lock(mutex_);
+  const std::uint64_t* const before = range_bytes_.find(order.blob.digest);
+  const std::uint64_t sum = length + (before != nullptr ? *before : 0);
+  range_bytes_.put(order.blob.digest, sum);
+  lock.unlock();
+  if (sum > file.bytes / kWholeFileShare ||
+      parts_.waiting
+              ->stored_bytes(blob_id(order.blob.digest, order.blob.kind()),
+                             net::Loop::now() + kStallTime)
+              .value_or(0) > 0)
+    return false;
+  origin::Request request = order.blob.origin;
+  request.first_byte = first;
+  request.end_byte = first + length;
+  const UpstreamReply reply = upstream_.open(request, order.first_request, call.stop);
+  const std::string range = http::content_range({kind, first, length}, file.bytes);
+  if (reply.status() != 206 || reply.response->answer().header("content-range") != range)
+    return false;
+  Relay how{urls_, file.digest};
+  how.edit_headers = [&](http::HttpHeaders& headers) {
+    headers = order.answer.more;
+    headers.insert(headers.end(), {{"content-type", order.answer.type},
+                                   {"etag", order.answer.etag},
+                                   {"accept-ranges", "bytes"},
+                                   {"content-range", range}});
+  };
+  return parts_.forwarder.relay(call, *reply.response, how).has_value();
+}
+
 void Hub::send_large(Call& call, const HubPath& path, const HubFile& file) {
   const bool is_public = is_public_file(call, path, file);
   if (is_public) {
@@ -293,7 +331,9 @@ void Hub::send_large(Call& call, const HubPath& path, const HubFile& file) {
                   kHubClientTime,
                   true};
   if (!file.location.empty()) order.blob.origin.authorizer = location_authorizer(file.location);
-  const auto refused = parts_.sender->send(call, std::move(order));
+  const auto refused = forward_short_range(call, file, order)
+                           ? std::nullopt
+                           : parts_.sender->send(call, std::move(order));
   if (!refused) return parts_.counter->answered(name, call.request.remote.address, false);
   if (refused->should_forward) return forward_file(call, path, file);
   parts_.counter->refused(name, call.request.remote.address, *refused);
@@ -319,9 +359,10 @@ void Hub::answer_file(Call& call, const HubPath& path) {
 
 void Hub::answer_api(Call& call, std::string_view path) {
   const auto api = parse_hub_api_path(path);
-  const bool is_read = !call.request.post || path.find("/paths-info/") != path.npos;
+  const bool is_read = call.request.method.empty() || path.find("/paths-info/") != path.npos;
   std::string key = target_of(call);
-  if (call.request.post) absl::StrAppend(&key, " ", sha256_of(bytes_of(call.request.body)).hex());
+  if (!call.request.method.empty())
+    absl::StrAppend(&key, " ", sha256_of(bytes_of(call.request.body)).hex());
   Recall recall;
   if (api && is_read) recall = [&] { return memory_.recall_api(key); };
   auto reply = open(call, request_of(call), recall);
@@ -346,14 +387,11 @@ void Hub::answer(Call& call) {
         400, "invalid hub path: '.' and '..' segments and a leading slash are not allowed");
   const std::string_view path = std::string_view(call.request.raw_path).substr(kHubPrefix.size());
   if (path.starts_with("api/")) return answer_api(call, path);
-  if (call.request.post)
-    return call.reply.text(405, "POST is forwarded only to /hf/api/", {{"Allow", "GET, HEAD"}});
-  if (const auto file = parse_hub_path(path)) return answer_file(call, *file);
-  if (path.find("/raw/") != path.npos)
-    return relay(call, upstream_.open(request_of(call), {}, call.stop), {urls_});
-  call.reply.text(
-      404,
-      "not found; available paths: /hf/REPO/resolve/REVISION/PATH, /hf/REPO/raw/..., /hf/api/...");
+  if (const auto file = parse_hub_path(path); file && call.request.method.empty())
+    return answer_file(call, *file);
+  origin::Request request = request_of(call);
+  request.follows_redirects = path.find("/raw/") != path.npos;
+  relay(call, upstream_.open(std::move(request), {}, call.stop), {urls_});
 }
 
 std::string HubFile::header(std::string_view name) const {

@@ -18,6 +18,7 @@
 
 #include "base/id.h"
 #include "http/message.h"
+#include "images/blob_sender.h"
 #include "images/buffer.h"
 #include "images/hub_memory.h"
 #include "images/output.h"
@@ -92,6 +93,7 @@ class Hub {
   std::optional<HubFile> describe(Call& call, const HubPath& path);
   std::optional<HubFile> take_description(const std::string& key);
   void forward_file(Call& call, const HubPath& path, const HubFile& described);
+  bool forward_short_range(Call& call, const HubFile& file, const BlobOrder& order);
   void send_large(Call& call, const HubPath& path, const HubFile& file);
   void remember_small(const Call& call, const HubPath& path, const HubFile& file);
 
@@ -107,6 +109,7 @@ class Hub {
   // Guarded by mutex_.
   Recent<std::string, Description> descriptions_{kMaxDescriptionBytes};  // by URL and token hash
   Recent<std::string, std::shared_ptr<Visibility>> visibility_{kMaxKnownRepositories};
+  Recent<Sha256, std::uint64_t> range_bytes_{kMaxDoubtedFiles};  // forwarded so far
 };
 
 }  // namespace p2p::images

@@ -87,7 +87,7 @@ Result<origin::Request> token_request(const Login& login, const Challenge& chall
                                       const RegistryAddress& registry,
                                       const std::string& repository) {
   const std::string realm(challenge.parameter("realm")), service(challenge.parameter("service"));
-  const std::string scope = absl::StrCat("repository:", repository, ":pull");
+  const std::string scope = absl::StrCat("repository:", registry.scope_of(repository), ":pull");
   const auto url =
       token_url({challenge.scheme, {{"realm", realm}, {"service", service}, {"scope", scope}}},
                 registry.is_encrypted());
@@ -120,14 +120,16 @@ Result<Tokens::Token> LoginTokens::log_in(const std::stop_token& stop) {
   if (login_.authorization.starts_with("Bearer "))
     return Tokens::Token{login_.authorization, kNever};
   if (challenges_.empty()) {
-    P2P_ASSIGN(const auto response, client_->open({.url = registry_.url + "/v2/"}, stop));
+    P2P_ASSIGN(const auto response,
+               client_->open({.url = registry_.api_root(), .follows_to_registry = true}, stop));
     learn_challenges(response->answer());
   }
   const auto bearer = std::ranges::find(challenges_, "bearer", &Challenge::scheme);
   if (bearer == challenges_.end()) return Tokens::Token{login_.authorization, kNever};
   P2P_ASSIGN(const origin::Request request, token_request(login_, *bearer, registry_, repository_));
   UpstreamReply reply;
-  P2P_ASSIGN(reply.response, client_->open(request, stop));
+  P2P_ASSIGN(reply.response,
+             origin::open_with_retries(*client_, request, std::chrono::seconds(5), stop));
   if (auto token = Tokens::read_token(reply, stop)) return *std::move(token);
   const bool is_refused = reply.status() >= 400 && !origin::is_transient(reply.status());
   return Error{is_refused ? ErrorCode::kRefused : ErrorCode::kUnreachable,

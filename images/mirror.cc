@@ -101,9 +101,8 @@ class RegistryCall {
 
   void forward(Wait wait) {
     const std::string& repository = route_.name.repository;
-    const std::string url =
-        absl::StrCat(registry_->address().url, "/v2/", repository, "/", route_.rest,
-                     route_.query.empty() ? "" : "?", route_.query);
+    const std::string url = absl::StrCat(registry_->address().api(), repository, "/", route_.rest,
+                                         route_.query.empty() ? "" : "?", route_.query);
     UpstreamReply reply = registry_->forward(forwarded_request(call_.request, url), caller_,
                                              repository, {wait, route_.kind == Route::Kind::kBlob});
     if (!reply.response || reply.status() >= 400) return refuse(std::move(reply).refusal());
@@ -139,7 +138,8 @@ class RegistryCall {
     Relay how{urls(), route_.name.digest};
     how.edit_headers = [this](http::HttpHeaders& headers) {
       for (auto& [name, value] : headers)
-        if (name == "www-authenticate") value = with_pull_scope(value, route_.name.repository);
+        if (name == "www-authenticate")
+          value = with_pull_scope(value, registry_->address().scope_of(route_.name.repository));
     };
     return parts_.forwarder.relay(call_, response, how);
   }
@@ -147,9 +147,10 @@ class RegistryCall {
   // The next page of a list is requested in the same form as this one.
   UrlMap urls() const {
     const std::string& name = route_.name.registry;
-    if (route_.has_ns)
-      return {registry_->address().url, "/v2/", "/v2/", "ns=" + origin::encode_component(name)};
-    return {registry_->address().url, "/v2/", "/v2/" + path_of_registry(name) + "/"};
+    const std::string server = server_of_url(registry_->address().url),
+                      api = registry_->address().api().substr(server.size());
+    if (route_.has_ns) return {server, api, "/v2/", "ns=" + origin::encode_component(name)};
+    return {server, api, "/v2/" + path_of_registry(name) + "/"};
   }
 
   void count_answer(bool is_remembered) const {
@@ -237,7 +238,7 @@ void Mirror::handle(const http::HttpRequest& request, http::HttpReply reply) {
     parts_.counter->add_request();
     return threads_.post([hub = hub_, call] { hub->answer(*call); }, [] {});
   }
-  if (request.post)
+  if (!request.method.empty())
     return call->reply.text(405, "the mirror is read-only and does not accept pushes",
                             {{"Allow", "GET, HEAD"}});
   if (is_registry_check(request.path))

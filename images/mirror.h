@@ -27,8 +27,8 @@ inline constexpr std::size_t kMaxMirrorHeaderBytes = 64 * 1024;
 inline constexpr std::size_t kMaxMirrorTargetBytes = 8192;  // as nginx and CloudFront take
 // Clients pause while they unpack a layer or run a training step, and Podman does not resume.
 inline constexpr Duration kMirrorStallTime = std::chrono::minutes(10);
-// The body of a POST to the hub's API. A paths-info request for 1,000 files has about 100 KiB.
-inline constexpr std::size_t kMaxMirrorBodyBytes = std::size_t{1024} * 1024;
+// The body of a request to the hub. A commit carries its small files, of up to 10 MB each.
+inline constexpr std::size_t kMaxMirrorBodyBytes = std::size_t{32} * 1024 * 1024;
 
 struct MirrorConfig {
   Endpoint listen;

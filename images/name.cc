@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "crypto/sha256.h"
+#include "origin/listing.h"
 
 namespace p2p::images {
 namespace {
@@ -167,13 +168,29 @@ Result<std::string> parse_base_url(std::string_view url, std::string_view what) 
   std::string_view host = url;
   for (const std::string_view scheme : {"http://", "https://"})
     if (url.starts_with(scheme)) host.remove_prefix(scheme.size());
-  if (host.ends_with('/')) host.remove_suffix(1);
-  if (host.size() == url.size() || !is_registry(host))
+  const bool has_scheme = host.size() < url.size();
+  while (host.ends_with('/')) host.remove_suffix(1);
+  const std::string_view path = host.substr(std::min(host.find('/'), host.size()));
+  if (!has_scheme || !is_registry(host.substr(0, host.find('/'))) ||
+      origin::encode_path(path) != path || path.find("/.") != path.npos ||
+      path.find("//") != path.npos)
     return Error{ErrorCode::kUsage,
                  absl::StrCat(std::string(what),
-                              " must have the form http://HOST[:PORT] or https://HOST[:PORT], as "
-                              "in http://10.0.0.5:5000")};
+                              " must have the form http://HOST[:PORT][/PATH] or "
+                              "https://HOST[:PORT][/PATH], as in http://10.0.0.5:5000")};
   return std::string(url.substr(0, url.find("://") + 3)) + std::string(host);
+}
+
+std::string server_of_url(const std::string& url) {
+  return url.substr(0, url.find('/', url.find("://") + 3));
+}
+
+std::string RegistryAddress::api() const {
+  return url + ((url + "/").find("/v2/", server_of_url(url).size()) == url.npos ? "/v2/" : "/");
+}
+
+std::string RegistryAddress::api_root() const {
+  return api().substr(0, api().find("/v2/", server_of_url(url).size())) + "/v2/";
 }
 
 Result<RegistryAddress> parse_registry_address(std::string_view text) {

@@ -47,12 +47,23 @@ struct RegistryAddress {
   std::string name;  // as names of images have it: "docker.io"
   std::string url;   // "https://registry-1.docker.io", without a slash at its end
 
+  // Repositories lie below it. That is URL/v2/, unless the URL's path has a /v2 already, as that of
+  // a Harbor project does.
+  std::string api() const;
+  std::string api_root() const;  // up to and including /v2/
+  // The repository's name at the server.
+  std::string scope_of(const std::string& repository) const {
+    return api().substr(api_root().size()) + repository;
+  }
   bool is_encrypted() const { return url.starts_with("https://"); }
   bool operator==(const RegistryAddress&) const = default;
 };
 
-// "HOST" or "HOST=URL", where URL is http:// or https://, a host and, if need be, a port. kUsage
-// says what is wrong.
+// The scheme, host and port of a base URL.
+std::string server_of_url(const std::string& url);
+
+// "HOST" or "HOST=URL", where URL is http:// or https://, a host and, if need be, a port and a
+// path. kUsage says what is wrong.
 Result<RegistryAddress> parse_registry_address(std::string_view text);
 
 // Those from which most public images come.

@@ -44,18 +44,20 @@ Described described_by(const origin::Answer& answer, const Item& item) {
 
 Registry::Registry(RegistryAddress address, const std::shared_ptr<origin::Client>& client)
     : address_(std::move(address)),
-      upstream_({"registry", address_.name, address_.url, address_.url + "/v2/", kRegistryDownTime},
+      upstream_({"registry", address_.name, server_of_url(address_.url), address_.api_root(),
+                 kRegistryDownTime},
                 client),
       tokens_(std::make_shared<Tokens>(
-          Upstream::Config{"token server of", address_.name, address_.url, "", kRegistryDownTime},
-          address_.is_encrypted(), client)) {}
+          Upstream::Config{"token server of", address_.name, server_of_url(address_.url), "",
+                           kRegistryDownTime},
+          address_.is_encrypted(), client, address_.scope_of(""))) {}
 
 origin::Request Registry::request_for(const Item& item, const Caller& caller) const {
   const ImageName& name = item.name;
-  origin::Request request;
-  request.url = absl::StrCat(address_.url, "/v2/", name.repository,
-                             item.is_manifest ? "/manifests/" : "/blobs/",
-                             name.digest ? "sha256:" + name.digest->hex() : name.tag);
+  origin::Request request{.follows_to_registry = true};
+  request.url =
+      absl::StrCat(address_.api(), name.repository, item.is_manifest ? "/manifests/" : "/blobs/",
+                   name.digest ? "sha256:" + name.digest->hex() : name.tag);
   if (item.is_manifest)
     request.headers.emplace_back("accept", caller.accept.empty() ? kManifestTypes : caller.accept);
   return request;
@@ -106,7 +108,7 @@ UpstreamReply Registry::open_as_caller(const origin::Request& request,
   UpstreamReply reply = open();
   if (!reply.response || !is_password(authorization)) return reply;
   const auto url = tokens_->url_of(reply.response->answer(), repository);
-  if (!url || !url->starts_with(address_.url + "/")) return reply;
+  if (!url || !url->starts_with(server_of_url(address_.url) + "/")) return reply;
   std::string token = tokens_->log_in(authorization, *url, options.wait, stop);
   if (token.empty()) return reply;
   authorization = std::move(token);
@@ -198,6 +200,7 @@ std::optional<Described> Registry::describe_public(const Item& item, const Calle
 UpstreamReply Registry::forward(origin::Request request, const Caller& caller,
                                 const std::string& repository, const Upstream::Options& options) {
   std::erase_if(request.headers, [](const auto& each) { return each.first == "authorization"; });
+  request.follows_to_registry = true;
   std::string authorization = caller.authorization;
   bool may_renew = true;
   if (authorization.empty()) {

@@ -109,7 +109,8 @@ std::optional<std::string> Tokens::url_of(const origin::Answer& answer,
     return std::nullopt;
   for (const auto& [name, value] : answer.headers)
     if (name == "www-authenticate")
-      for (const Challenge& challenge : parse_challenges(with_pull_scope(value, repository)))
+      for (const Challenge& challenge :
+           parse_challenges(with_pull_scope(value, scope_prefix_ + repository)))
         if (auto url = token_url(challenge, is_encrypted_)) return url;
   return std::nullopt;
 }

@@ -43,8 +43,11 @@ inline constexpr std::size_t kMaxTokenBytes = 64 * 1024;  // a response with a t
 class Tokens {
  public:
   // `server`: for the requests to the registry's token server.
-  Tokens(Upstream::Config server, bool is_encrypted, std::shared_ptr<origin::Client> client)
-      : is_encrypted_(is_encrypted), server_(std::move(server), std::move(client)) {}
+  Tokens(Upstream::Config server, bool is_encrypted, std::shared_ptr<origin::Client> client,
+         std::string scope_prefix = "")
+      : is_encrypted_(is_encrypted),
+        scope_prefix_(std::move(scope_prefix)),
+        server_(std::move(server), std::move(client)) {}
 
   // The value of an Authorization header; empty if there is no valid token.
   std::string authorization(const std::string& repository) const;
@@ -70,6 +73,7 @@ class Tokens {
 
  private:
   const bool is_encrypted_;
+  const std::string scope_prefix_;  // see RegistryAddress::scope_of()
   Upstream server_;
   std::array<std::mutex, 16> renewing_;  // by the hash of the repository
   mutable std::mutex mutex_;

@@ -220,7 +220,11 @@ UpstreamReply Upstream::open(origin::Request request, const Options& options,
     request.connect_time = kConnectTime;
   const Duration storage_time = began < state.storage_down_until ? kKnownFaultTime : kStorageTime;
   lock.unlock();
-  threads_.post([state = state_, pending, request] { state->run(request, *pending); }, [] {});
+  threads_.post(
+      [state = state_, pending, request = std::move(request)]() mutable {
+        state->run(std::move(request), *pending);
+      },
+      [] {});
   lock.lock();
 
   for (bool has_pinged = false; !pending->reply;) {

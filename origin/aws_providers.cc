@@ -15,6 +15,8 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
+#include "base/backoff.h"
+#include "base/random.h"
 #include "origin/aws_signature.h"
 #include "origin/document.h"
 #include "origin/environment.h"
@@ -97,6 +99,7 @@ class RenewingCredentials : public CredentialSource {
 constexpr Duration kLocalRoleTimeout = std::chrono::seconds(2);
 constexpr Duration kLocalRoleRetryTime = std::chrono::seconds(3);
 constexpr Duration kStsRetryTime = std::chrono::seconds(10);
+constexpr int kContainerRoleAttempts = 3, kStsAttempts = 5;
 
 Result<IssuedCredentials> issued_from(AwsCredentials credentials, const std::string& expiration) {
   if (credentials.key_id.empty() || credentials.secret.empty())
@@ -123,6 +126,28 @@ Result<std::string> read_token_file(const std::string& path) {
 // A proxy cannot reach a link-local service, and must not see its credentials.
 ClientOptions local_role_options(Duration timeout) {
   return {.connect_time = timeout, .stall_time = timeout, .uses_proxies = false};
+}
+
+// Retries the responses that the service's own clients do, besides a transient status.
+Result<Document> get_role_document(Client& client, const Request& request, Duration timeout,
+                                   int attempts, bool (*is_retried)(const Document&),
+                                   const std::stop_token& stop) {
+  Random random(
+      static_cast<std::uint64_t>(std::chrono::steady_clock::now().time_since_epoch().count()));
+  for (Backoff backoff(std::chrono::milliseconds(500), timeout);;) {
+    auto document = get_document(client, request, timeout, stop);
+    if (!document || --attempts <= 0 || is_transient(document->answer.status) ||
+        !is_retried(*document) || !pause_for(with_jitter(backoff.next(), random), stop))
+      return document;
+  }
+}
+
+bool lacks_credentials(const Document& document) {
+  return document.answer.status != 200 || !parse_credentials_json(document.body, false);
+}
+
+bool is_sts_busy(const Document& document) {
+  return is_transient_aws_code(xml_fields(document.body)["Code"]);
 }
 
 Error role_status_error(int status) {
@@ -313,7 +338,13 @@ class CredentialChain {
       role.timeout = std::chrono::seconds(seconds);
 
     const std::string place = "the instance's role";
+    int attempts = 1;
+    if (!absl::SimpleAtoi(
+            config_.setting({"AWS_METADATA_SERVICE_NUM_ATTEMPTS"}, "metadata_service_num_attempts"),
+            &attempts))
+      attempts = 1;
     auto first = get_instance_role(role, {});
+    for (; attempts > 1 && !(first && *first); --attempts) first = get_instance_role(role, {});
     if (!first) return credentials_error(place, first.error());
     if (!*first) return no_source();
     const auto renew = [role](const std::stop_token& stop) -> Result<IssuedCredentials> {
@@ -391,7 +422,9 @@ Result<IssuedCredentials> get_container_role(const ContainerRole& role,
   }
   if (!token.empty()) request.headers.emplace_back("Authorization", token);
   Client client(local_role_options(kLocalRoleTimeout));
-  P2P_ASSIGN(const Document document, get_document(client, request, kLocalRoleRetryTime, stop));
+  P2P_ASSIGN(const Document document,
+             get_role_document(client, request, kLocalRoleRetryTime, kContainerRoleAttempts,
+                               lacks_credentials, stop));
   if (document.answer.status != 200) return role_status_error(document.answer.status);
   return parse_credentials_json(document.body, false);
 }
@@ -458,14 +491,17 @@ Result<IssuedCredentials> assume_role(const AssumedRole& role, const std::stop_t
     add("WebIdentityToken", token);
   }
   Client client;
-  P2P_ASSIGN(const Document document, get_document(client, request, kStsRetryTime, stop));
+  P2P_ASSIGN(const Document document,
+             get_role_document(client, request, kStsRetryTime, kStsAttempts, is_sts_busy, stop));
   auto fields = xml_fields(document.body);
   if (const int status = document.answer.status; status != 200) {
     std::string message = absl::StrCat("STS responded with status ", status);
     for (const char* name : {"Code", "Message"})
       if (!fields[name].empty())
         absl::StrAppend(&message, ": ", quote_server(fields[name], {token}));
-    return Error{is_transient(status) ? ErrorCode::kUnreachable : ErrorCode::kRefused, message};
+    return Error{is_transient(status) || is_sts_busy(document) ? ErrorCode::kUnreachable
+                                                               : ErrorCode::kRefused,
+                 message};
   }
   return issued_from({fields["AccessKeyId"], fields["SecretAccessKey"], fields["SessionToken"]},
                      fields["Expiration"]);

@@ -1,11 +1,13 @@
 #include "origin/caller.h"
 
 #include <algorithm>
+#include <filesystem>
 #include <utility>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "base/percent_decoding.h"
@@ -170,6 +172,26 @@ Status add_web_settings(const std::string& url, bool is_anonymous, Caller& calle
   return load_default_certificates(url, caller);
 }
 
+// A login by browser expires. The hub's client renews it in its last day.
+bool is_hub_login_due(const std::string& token, const std::filesystem::path& token_file) {
+  const auto text = read_optional_settings(token_file.parent_path() / "stored_tokens");
+  const auto logins = parse_aws_file(text ? *text : "");
+  return logins && std::ranges::any_of(*logins, [&](const auto& login) {
+           std::int64_t expiry = 0;
+           return aws_value(login.second, "hf_token") == token &&
+                  absl::SimpleAtoi(aws_value(login.second, "expires_at"), &expiry) &&
+                  expiry < std::time(nullptr) + std::int64_t{24} * 3600;
+         });
+}
+
+// A refresh token works only once, so the program that owns its file does the renewal.
+std::string renewed_hub_token(const std::string& old) {
+  const auto output = run_program({"hf", "auth", "token"}, "", kMaxCallerHeaderBytes, {});
+  const std::string token =
+      output && output->exit_code == 0 ? output->text.substr(0, output->text.find('\n')) : "";
+  return token.empty() ? old : token;
+}
+
 Status add_hub_settings(bool is_anonymous, Caller& caller) {
   if (const std::string url = first_variable({"HF_ENDPOINT"}); !url.empty()) {
     P2P_ASSIGN(caller.endpoint, normalize_endpoint(url, "HF_ENDPOINT"));
@@ -188,6 +210,9 @@ Status add_hub_settings(bool is_anonymous, Caller& caller) {
     P2P_ASSIGN(token, read_optional_settings(place));
   }
   absl::StripAsciiWhitespace(&token);
+  if (token.empty() ? !first_variable({"HF_OIDC_RESOURCE"}).empty()
+                    : place != "HF_TOKEN" && is_hub_login_due(token, place))
+    token = renewed_hub_token(token);
   if (token.empty()) return {};
   return add_header_line("Authorization: Bearer " + token, place, caller.headers);
 }

@@ -199,6 +199,19 @@ bool is_redirect(const Answer& answer) {
          !answer.header("location").empty();
 }
 
+bool is_challenge_of_other_registry(const Answer& answer) {
+  const auto url = split_url(answer.redirected_to);
+  return answer.status == 401 && url && url->path.starts_with("/v2/") &&
+         !answer.header("www-authenticate").empty();
+}
+
+// Google Cloud Storage says so. Other stores weaken the ETag.
+bool may_be_decompressed(const Answer& answer) {
+  return is_file(answer) && answer.header("content-encoding").empty() &&
+         (answer.header("x-goog-stored-content-encoding") == "gzip" ||
+          (!answer.file_bytes && answer.header("etag").starts_with("W/")));
+}
+
 Status check_headers(const Headers& headers) {
   for (const auto& [name, value] : headers)
     if (name.empty() || name.find_first_of(":; \t\r\n") != name.npos ||
@@ -351,6 +364,10 @@ class Client::Exchange : public Response {
   }
 
   static Result<std::unique_ptr<Exchange>> open(
+      const std::shared_ptr<Impl>& client, const Request& request, const std::stop_token& stop,
+      const std::function<void(const Answer&)>& on_redirect);
+  // The same, with the second request that some of the request's options call for.
+  static Result<std::unique_ptr<Exchange>> negotiate(
       const std::shared_ptr<Impl>& client, const Request& request, const std::stop_token& stop,
       const std::function<void(const Answer&)>& on_redirect);
 
@@ -685,6 +702,36 @@ Result<std::unique_ptr<Client::Exchange>> Client::Exchange::open(
   }
 }
 
+Result<std::unique_ptr<Client::Exchange>> Client::Exchange::negotiate(
+    const std::shared_ptr<Impl>& client, const Request& request, const std::stop_token& stop,
+    const std::function<void(const Answer&)>& on_redirect) {
+  P2P_ASSIGN(auto first, open(client, request, stop, on_redirect));
+  if (request.wants_stored_bytes && may_be_decompressed(first->answer_)) {
+    Request compressed = request;
+    compressed.headers.emplace_back("Accept-Encoding", "gzip");
+    P2P_ASSIGN(auto second, open(client, compressed, stop, on_redirect));
+    // A proxy that compresses on the fly keeps the ETag weak.
+    return std::move(is_file(second->answer_) && strong_etag(second->answer_).empty() ? first
+                                                                                      : second);
+  }
+  if (!request.follows_to_registry || !is_challenge_of_other_registry(first->answer_)) return first;
+  Request next = request;
+  const auto is_login = [](const auto& each) { return each.first == "authorization"; };
+  if (std::erase_if(next.headers, is_login) > 0) {
+    first->peek(kMaxRedirectBody, stop);
+    P2P_ASSIGN(auto anonymous, open(client, next, stop, nullptr));
+    if (!is_challenge_of_other_registry(anonymous->answer_)) return first;
+    first = std::move(anonymous);
+  }
+  next.url = std::exchange(first->answer_.redirected_to, {});
+  const auto login = std::ranges::find_if(request.headers, is_login);
+  if (login == request.headers.end() || !absl::StartsWithIgnoreCase(login->second, "bearer "))
+    return first;
+  first->peek(kMaxRedirectBody, stop);
+  next.headers.push_back(*login);
+  return open(client, next, stop, on_redirect);
+}
+
 Client::Client(ClientOptions options) {
   // OpenSSL's own variable, which libcurl does not look at.
   const char* const of_environment = std::getenv("SSL_CERT_FILE");
@@ -706,7 +753,7 @@ Result<std::unique_ptr<Response>> Client::open(
     Request sent = request;
     if (authorizer != nullptr) P2P_TRY(authorizer->authorize(sent, stop));
     if (sent.local_file) return {std::make_unique<LocalResponse>(sent)};
-    auto opened = Exchange::open(impl_, sent, stop, on_redirect);
+    auto opened = Exchange::negotiate(impl_, sent, stop, on_redirect);
     if (!opened && authorizer != nullptr && !stop.stop_requested())
       authorizer->on_failure(opened.error());
     P2P_ASSIGN(auto exchange, std::move(opened));

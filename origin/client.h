@@ -56,6 +56,12 @@ struct Request {
   std::shared_ptr<const LocalFile> local_file = nullptr;
   // The Authorization header is from netrc. It does not follow a redirect to a presigned URL.
   bool uses_netrc = false;
+  bool awaits_quota = true;  // see rate_limit_pause()
+  // A store that decompresses an object by default is asked again, for the bytes that it lists.
+  bool wants_stored_bytes = false;
+  // If the server redirects anonymous callers to a registry, that one stands in for it: it gets a
+  // bearer token, and its response does not count as redirected.
+  bool follows_to_registry = false;
 };
 
 struct Answer {

@@ -7,7 +7,10 @@
 #include <string>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+#include "absl/strings/strip.h"
 
 namespace p2p::origin {
 namespace {
@@ -106,6 +109,21 @@ std::optional<Duration> parse_retry_after(std::string_view value, std::int64_t n
     seconds = std::clamp<std::int64_t>(*date - now, 0, kLongestRetryAfter);
   }
   return std::chrono::seconds(seconds);
+}
+
+std::optional<Duration> parse_rate_limit(std::string_view value) {
+  std::optional<Duration> longest;
+  for (const absl::string_view policy : absl::StrSplit(std::string(value), ',')) {
+    std::uint32_t remaining = 0, seconds = 0;
+    for (absl::string_view part : absl::StrSplit(policy, ';')) {
+      part = absl::StripAsciiWhitespace(part);
+      if (absl::ConsumePrefix(&part, "r=") && !absl::SimpleAtoi(part, &remaining)) remaining = 0;
+      if (absl::ConsumePrefix(&part, "t=") && !absl::SimpleAtoi(part, &seconds)) seconds = 0;
+    }
+    if (remaining == 0 && seconds > 0)
+      longest = std::max<std::optional<Duration>>(longest, std::chrono::seconds(seconds));
+  }
+  return longest;
 }
 
 std::string_view strong_etag(const Answer& answer) {

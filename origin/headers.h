@@ -30,6 +30,9 @@ std::optional<ContentRange> parse_content_range(std::string_view value);
 // The value of Retry-After: seconds, or a date. `now`: seconds since 1970.
 std::optional<Duration> parse_retry_after(std::string_view value, std::int64_t now);
 
+// The time to the end of the used-up window in a RateLimit header, as in `"api";r=0;t=55`.
+std::optional<Duration> parse_rate_limit(std::string_view value);
+
 // Whether the body of such a response to a GET is the whole file. A proxy may turn 200 into 203.
 inline bool is_whole_file(int status) { return status == 200 || status == 203; }
 inline bool is_file(const Answer& answer) {

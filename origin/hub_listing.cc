@@ -69,8 +69,6 @@ class HubLister {
         absl::StrCat(endpoint_, "/", url_.kind == "models" ? "" : url_.kind + "/", url_.repository,
                      "/resolve/", revision_.commit, "/", encode_path(path));
     listing.request = request_to(listing.location);
-    // Anyone may list a gated repository, and read some of its files, such as the licence.
-    listing.has_access_by_object = listing.is_folder && revision_.is_gated;
     P2P_ASSIGN(listing.needs_credentials, check_access(listing));
     return listing;
   }
@@ -133,7 +131,7 @@ class HubLister {
 
   // Returns whether the files need the caller's credentials. A private hub requires a token even
   // for repositories that it calls public, so only a request without one can tell.
-  Result<bool> check_access(const Listing& listing) const {
+  Result<bool> check_access(Listing& listing) const {
     const bool has_credentials = !caller_.headers.empty();
     if (listing.objects.empty()) return has_credentials;
     const Object& largest = *std::max_element(
@@ -143,12 +141,19 @@ class HubLister {
     const auto is_granted = [](const Answer& answer) {
       return answer.status == 200 || answer.status == 206;
     };
-    if (has_credentials && !revision_.is_private && !revision_.is_gated) {
+    // Anyone may list a gated repository, and read some of its files, such as the licence. A caller
+    // that gets one file from behind the gate gets all.
+    listing.has_access_by_object = listing.is_folder && revision_.is_gated;
+    if (has_credentials && !revision_.is_private) {
       Request bare = request;
+      bare.awaits_quota = false;
       bare.headers.clear();
       const auto probed = get_first_byte(client_, bare, options_.timeout, options_.stop);
+      if (probed && probed->answer.header("x-error-code") == "GatedRepo")
+        listing.has_access_by_object = false;
       // The length tells the file from a login page.
-      if (probed && is_granted(probed->answer) && probed->answer.file_bytes == largest.bytes())
+      if (probed && !revision_.is_gated && is_granted(probed->answer) &&
+          probed->answer.file_bytes == largest.bytes())
         return false;
     }
     P2P_ASSIGN(const Document probed,
@@ -160,8 +165,10 @@ class HubLister {
   Error error_for(const Answer& answer) const {
     const std::string_view code = answer.header("x-error-code");
     const ErrorCode kind = error_code_for_status(answer.status);
-    const std::string advice =
-        caller_.headers.empty() ? "set HF_TOKEN" : "check that the token is valid and has access";
+    const std::string advice = caller_.headers.empty()
+                                   ? "set HF_TOKEN"
+                                   : "check that the token is valid and has access; `hf auth "
+                                     "login` renews an expired login";
     if (code == "RevisionNotFound")
       return failure(ErrorCode::kUsage,
                      "the repository has no revision '" + url_.revision + "'" +

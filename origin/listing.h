@@ -29,6 +29,7 @@ struct Object {
   std::optional<Sha256> sha256 = std::nullopt;
   std::string git_hash = {};  // in hexadecimal
   std::int64_t modified = 0;  // Unix time, if it is part of the version
+  bool is_archived = false;   // by its storage class; it may have been restored
 
   std::uint64_t bytes() const { return *state.bytes; }
   bool has_digest() const { return sha256 || !git_hash.empty(); }

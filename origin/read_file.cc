@@ -49,6 +49,8 @@ class Reading {
   const std::string& trouble() const { return trouble_; }
   Cause cause() const { return cause_; }
   std::optional<Duration> retry_after() const { return retry_after_; }
+  std::optional<Duration> quota_pause() const { return quota_pause_; }
+  bool needs_range() const { return needs_range_; }
 
  private:
   Status on_answer(const Answer& answer);
@@ -73,7 +75,7 @@ class Reading {
   std::uint64_t position_;  // of the next byte to pass on
   const std::function<Status(ByteView)>& on_bytes_;
   ReadHooks& hooks_;
-  bool knows_ranges_ = true;
+  bool knows_ranges_ = true, needs_range_ = false;
   bool has_strong_date_ = false;
   Hasher passed_;  // all bytes before position_, if compares_bytes()
 
@@ -89,7 +91,7 @@ class Reading {
   Hasher skipped_;
   std::string trouble_;
   Cause cause_ = Cause::kUnknown;  // of trouble_
-  std::optional<Duration> retry_after_;
+  std::optional<Duration> retry_after_, quota_pause_;
 };
 
 Status Reading::try_once(Client& client, const std::stop_token& stop) {
@@ -98,12 +100,14 @@ Status Reading::try_once(Client& client, const std::stop_token& stop) {
   trouble_.clear();
   cause_ = Cause::kUnknown;
   retry_after_.reset();
+  quota_pause_.reset();
   last_byte_.reset();
   skipped_ = Hasher();
 
   Request request = request_;
   request.head = false;
   request.first_byte = knows_ranges_ && !compares_bytes() ? position_ : 0;
+  if (needs_range_) request.end_byte = state_.bytes;
   if (!knows_ranges_) request.end_byte.reset();
   if ((request.first_byte > 0 || request.end_byte) && !state_.etag.empty())
     request.headers.emplace_back("If-Range", state_.etag);
@@ -168,8 +172,15 @@ Status Reading::on_answer(const Answer& answer) {
     trouble_ = says;
     return {};
   }
+  // The hub's CDN serves a very large file only in ranges.
+  if (answer.status == 400 && !request_.end_byte && state_.bytes &&
+      !std::exchange(needs_range_, true)) {
+    trouble_ = says;
+    return {};
+  }
   if (is_transient(answer.status)) {
     retry_after_ = origin::retry_after(answer);
+    quota_pause_ = rate_limit_pause(answer);
     cause_ = Cause::kServerBusy;
     trouble_ = says;
     return {};
@@ -274,8 +285,10 @@ Status read_file(Client& client, const Request& request, FileState& state, std::
   int fruitless = 0;
   while (!reading.is_done()) {
     const std::uint64_t before = reading.position();
+    const bool had_range = reading.needs_range();
     P2P_TRY(reading.try_once(client, stop));
     if (reading.is_done()) break;
+    if (reading.needs_range() != had_range) continue;
     if (reading.position() > before) {
       fruitless = 0;
       backoff.reset();
@@ -288,11 +301,12 @@ Status read_file(Client& client, const Request& request, FileState& state, std::
                    reading.cause()};
     }
     const Duration asked = reading.retry_after().value_or(Duration(0));
-    if (asked > retries.longest_retry_after)
+    if (asked > std::max(retries.longest_retry_after, reading.quota_pause().value_or(Duration(0))))
       return Error{ErrorCode::kUnreachable,
                    absl::StrCat(reading.trouble(), ", and asks to retry after ",
                                 format_duration(asked), "; try again then"),
                    Cause::kServerBusy};
+    if (reading.quota_pause() && hooks.on_quota) hooks.on_quota(asked);
     if (fruitless > 0 && hooks.on_retry) P2P_TRY(hooks.on_retry(reading.retry_after()));
     const Duration own = with_jitter(backoff.next(), random);
     if (!pause_for(std::max(own, asked), stop))

@@ -62,6 +62,8 @@ struct ReadHooks {
   std::function<Status(ByteView)> on_skipped = nullptr;
   // A request has brought nothing, and is about to be retried. The argument is its Retry-After.
   std::function<Status(std::optional<Duration>)> on_retry = nullptr;
+  // Before on_retry, if the pause is a rate_limit_pause().
+  std::function<void(Duration)> on_quota = nullptr;
 };
 
 // From byte `first` to the request's end_byte, or to the file's end. Returns what on_bytes returns

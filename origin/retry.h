@@ -15,6 +15,15 @@ bool is_transient(int status);
 // The pause that the response asks for.
 std::optional<Duration> retry_after(const Answer& answer);
 
+// The hub's windows last five minutes, and its own client waits for five in a row.
+inline constexpr Duration kMaxRateLimitWindow = std::chrono::minutes(15);
+inline constexpr int kMaxRateLimitWindows = 5;
+// The pause until a used-up quota is renewed. It is no outage, so timeouts do not count it.
+std::optional<Duration> rate_limit_pause(const Answer& answer);
+
+// Whether AWS's clients retry an error with this code, whatever its status.
+bool is_transient_aws_code(std::string_view code);
+
 // False if `stop` ended the pause.
 bool pause_for(Duration duration, const std::stop_token& stop);
 

@@ -12,6 +12,7 @@
 #include "origin/aws_config.h"
 #include "origin/aws_signature.h"
 #include "origin/document.h"
+#include "origin/read_file.h"
 #include "origin/retry.h"
 #include "origin/s3_listing.h"
 #include "origin/url.h"
@@ -59,7 +60,8 @@ Request S3Bucket::request(std::string_view key, const std::string& query) {
           .follows_redirects = !caller_.endpoint.empty(),
           .keeps_dot_segments = true,
           .authorizer = shared_from_this(),
-          .certificates = caller_.certificates};
+          .certificates = caller_.certificates,
+          .wants_stored_bytes = query.empty()};
 }
 
 std::string S3Bucket::location(std::string_view key) const {
@@ -136,7 +138,8 @@ Result<bool> S3Bucket::on_rejected(const Request& sent, const Answer& answer,
   if (answer.redirected_to.empty() && status != 404) {
     const std::string region(answer.header("x-amz-bucket-region"));
     if (adopt_region(sent, region.empty() ? fields["Region"] : region)) return true;
-    if (is_final && (adopt_time(sent, answer) || code == "RequestTimeout")) return true;
+    if (is_final && adopt_time(sent, answer)) return true;
+    if (is_transient_aws_code(code)) return pause_for(RetryLimits().first_pause, {});
     if (caller_.aws && is_expiry_code(code)) {
       note_expiry(sent, error_for(sent, answer, body));
       return true;

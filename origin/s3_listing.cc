@@ -221,6 +221,8 @@ Result<S3Page> parse_s3_page(std::string_view xml) {
       object.state.etag = normalize_s3_etag(text);
     } else if (name == "/Contents/LastModified") {
       modified = std::move(text);
+    } else if (name == "/Contents/StorageClass") {
+      object.is_archived = text == "GLACIER" || text == "DEEP_ARCHIVE";
     } else if (name == "/Contents/Size") {
       if (std::uint64_t bytes = 0; absl::SimpleAtoi(text, &bytes)) object.state.bytes = bytes;
     } else if (name == "/Contents") {

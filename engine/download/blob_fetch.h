@@ -69,6 +69,7 @@ class BlobFetch {
   bool has_origin() const { return config_.origin != nullptr; }
   bool is_origin_only() const { return config_.origin_only; }
   bool reading() const { return reader_ != nullptr; }
+  bool awaits_quota() const { return reader_ && reader_->awaits_quota(); }
   // Of what was read so far.
   std::uint64_t origin_bytes() const { return origin_bytes_; }
   // Also counts incomplete and skipped chunks, which can take minutes under a low rate limit.

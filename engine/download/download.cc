@@ -456,6 +456,7 @@ StallDetector::Observation Download::observe() const {
   if (!blob_) return seen;
   seen.received_bytes += blob_->received_bytes();
   seen.reads_origin = blob_->reading();
+  seen.awaits_quota = blob_->awaits_quota();
   seen.has_source |= seen.reads_origin;
   seen.awaits_origin = blob_->has_origin() && !blob_->failure() && !seen.reads_origin;
   seen.origin_failure = blob_->failure();

@@ -105,7 +105,7 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
   // By object. Further ranges go there directly, since hubs and registries limit their requests.
   std::map<std::size_t, std::string> redirects;
   bool keeps_redirects = true;
-  Time next_connection = Time::min(), next_request = Time::min();
+  Time next_connection = Time::min(), next_request = Time::min(), next_quota = Time::min();
 };
 
 // Reads one range after another, on a thread of its own.
@@ -124,6 +124,7 @@ class OriginReader::Connection {
   origin::Request make_request();
   Status on_answer(const origin::Answer& answer);
   Status on_retry(std::optional<Duration> retry_after);
+  void on_quota(Duration pause);
   Status count(ByteView bytes);
   Status on_bytes(ByteView bytes);
   bool await_slice();
@@ -228,7 +229,8 @@ Status OriginReader::Connection::read_range() {
   origin::ReadHooks hooks{listing.started ? listing.started->take() : nullptr,
                           [this](const auto& answer) { return on_answer(answer); },
                           [this](ByteView bytes) { return count(bytes); },
-                          [this](auto retry_after) { return on_retry(retry_after); }};
+                          [this](auto retry_after) { return on_retry(retry_after); },
+                          [this](Duration pause) { on_quota(pause); }};
   if (position_ > 0) hooks.started.reset();
   origin::FileState state = object().state;
   const Status read = origin::read_file(*config_.host->client, request, state, position_ - start_,
@@ -270,6 +272,17 @@ Status OriginReader::Connection::on_retry(std::optional<Duration> retry_after) {
   job_->next_connection = std::max(job_->next_request, now + kReconnectPause);
   if (is_redirected_) return Error{ErrorCode::kUnreachable, "the redirect target failed"};
   return job_->connections == 1 ? Status() : cut(Cut::kYielded);
+}
+
+void OriginReader::Connection::on_quota(Duration pause) {
+  const std::lock_guard lock(job_->mutex);
+  if (const Time now = net::Loop::now(); std::exchange(job_->next_quota, now + pause) <= now)
+    net::log_warn("the server's rate limit is used up; waiting " + format_duration(pause));
+}
+
+bool OriginReader::awaits_quota() const {
+  const std::lock_guard lock(job_->mutex);
+  return net::Loop::now() < job_->next_quota;
 }
 
 Status OriginReader::Connection::count(ByteView bytes) {

@@ -61,6 +61,8 @@ class OriginReader {
   void set_urgent(std::vector<ChunkIndex> chunks);
   // Call it several times a second.
   void tick(Time now);
+  // See origin::rate_limit_pause().
+  bool awaits_quota() const;
 
  private:
   struct Job;

@@ -29,7 +29,8 @@ void StallDetector::observe(Observation seen, Time now) {
   const bool starts_transfer = seen_.phase < Phase::kTransfer && seen.phase >= Phase::kTransfer;
   if (starts_transfer) transfer_started_ = last_hopeful_ = now;
   if (seen.verified_chunks > seen_.verified_chunks) last_data_ = now;
-  if (!needs_source || starts_transfer || (seen.origin_failure && !seen_.origin_failure) ||
+  if (!needs_source || starts_transfer || seen.awaits_quota ||
+      (seen.origin_failure && !seen_.origin_failure) ||
       seen.received_bytes - bytes_at_progress_ >= kMinProgressBytes) {
     last_progress_ = now;
     bytes_at_progress_ = seen.received_bytes;
@@ -114,6 +115,7 @@ std::optional<FetchWait> StallDetector::waiting(Duration timeout, Time since) co
   if (is_hopeful_) {
     if (now_ - transfer_started_ < kSilentWait) return std::nullopt;
     if (!has_manifest) return Wait{"fetching the manifest from " + counted(seen_.peers, "peer")};
+    if (seen_.awaits_quota) return Wait{"waiting for the next window of the server's rate limit"};
     if (seen_.is_queued) return Wait{"queued behind other downloads on this host"};
     return Wait{counted(seen_.peers, "peer") + " connected, but no data is arriving"};
   }

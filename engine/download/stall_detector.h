@@ -45,6 +45,7 @@ class StallDetector {
     bool awaits_origin = false;  // the origin has not been tried yet
     std::optional<Error> origin_failure = std::nullopt;
     bool reads_origin = false;
+    bool awaits_quota = false;  // the origin has said when it will serve again
   };
 
   // Sources that send nothing for `stall_timeout` count as having nothing.

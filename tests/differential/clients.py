@@ -58,7 +58,7 @@ class Pull:
         return [flag] if self.host else []
 
     def hub_endpoint(self):
-        return f"http://{self.host.mirror}/hf" if self.host else f"{self.upstream.scheme}://hub.test"
+        return f"http://{self.host.mirror}/hf" if self.host else f"{self.upstream.scheme}://hub.test{self.upstream.plan.hub_path}"
 
 
 def ctr(pull):

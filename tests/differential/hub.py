@@ -30,6 +30,16 @@ class Hub(Upstream):
         self.files = {"config.json": b'{"version": %d}' % self.version, "__init__.py": b"", "vocab.txt": b"word\n" * 30_000, **self.large}
 
     def respond(self, request):
+        base = self.plan.hub_path
+        if not request.route.startswith(base + "/"):
+            return Response(404, b"No such repository manager")
+        request.route, request.path = request.route.removeprefix(base), request.path.removeprefix(base)
+        response = self._respond(request)
+        for name in {"Location", "Link"} & set(response.headers):
+            response.headers[name] = re.sub(r"^(<\w+://hub\.test)?/", rf"\1{base}/", response.headers[name])
+        return response
+
+    def _respond(self, request):
         known = request.authorization == f"Bearer {PASSWORD}"
         if self.plan["anonymous-429"] and not known:
             return as_json({"error": "rate limit"}, 429, **{"Retry-After": 0, "RateLimit": '"api";r=0;t=0'})

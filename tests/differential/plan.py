@@ -18,6 +18,10 @@ class Plan:
         assert any(name == row[0] for row in QUIRKS), name
         return self.quirks.get(name, "")
 
+    @property
+    def hub_path(self):
+        return "/artifactory/api/hub" if self["base-path"] else ""
+
     def without(self, *names):
         return Plan(self.client, {name: variant for name, variant in self.quirks.items() if name not in names})
 

@@ -55,6 +55,9 @@ SERVER = [
     ("denial", "registry", 15, "403 404"),
     ("manifest", "registry", 30, "no-digest no-head charset chunked strict-accept redirected"),
     ("forwarded", "registry", 8, ""),  # every request is redirected to another registry
+    ("gateway", "registry", 6, ""),  # the same for /v2/ too, so that only the other registry sends challenges
+    ("base-path", "hub", 15, ""),  # the hub lies below a path, as in Artifactory
+    ("needs-range", "web", 5, ""),  # status 400 for a GET of the file without a Range
     ("pages", "registry hub", 50, "relative absolute"),
     ("no-referrers", "registry", 30, ""),
     ("renamed", "hub", 12, ""),
@@ -62,6 +65,7 @@ SERVER = [
     ("xet", "hub", 25, ""),
     # One fault for each pull, at the first layer or file.
     ("fault", "all", 30, "429 429-date 503 500 502 408 hang-up cut cut-late stall corrupt"),
+    ("quota", "hub web", 8, ""),  # status 429 with a RateLimit header, and no Retry-After
     ("range-fault", "all", 20, "403 429 500 hang-up cut whole"),  # at the first range that does not start at 0
     ("first-request", "all", 8, "429 503 hang-up"),
     ("corrupt", "all", 3, ""),

@@ -41,7 +41,7 @@ class Registry(Upstream):
         if request.route.startswith("/foreign/"):
             return Response(200, self._store.blobs[request.route.removeprefix("/foreign/")])
         found = ROUTE.fullmatch(request.route)
-        if self.plan["forwarded"] and found and request.host == "registry.test":
+        if (self.plan["gateway"] or self.plan["forwarded"] and found) and request.host == "registry.test":
             return redirect(307, f"https://other.test{request.path}")
         response = self._refusal(request, found and found[1]) or (self._content(request, *found.groups()) if found else as_json({}))
         response.headers["Docker-Distribution-Api-Version"] = "registry/2.0"

@@ -27,7 +27,7 @@ def judge(plan, client, second, direct, through, right, first_was_ok):
     # crane sends its password to a mirror that did not challenge /v2/. The mirror passes credentials to the registry's own host only,
     # so it cannot get a token from another host, nor use one there.
     needs_login = plan["private"] or plan["anonymous-429"] or plan["token"] == "login-only"
-    other_host = plan["forwarded"] or (plan["private"] != "basic" and not plan["own-realm"])
+    other_host = plan["forwarded"] or plan["gateway"] or (plan["private"] != "basic" and not plan["own-realm"])
     if client.name.startswith("crane") and needs_login and other_host and through.status == "failed":
         return True, "crane's password was not sent to another host"
     # curl gets the old file in one request. p2p may need several, and then gives the new file or fails, but never gives a mixture.

@@ -54,7 +54,7 @@ class Upstream:
         self.arm_faults()
 
     def arm_faults(self):
-        self._faults = {name: self.plan[name] for name in ("fault", "range-fault", "first-request")}
+        self._faults = {name: self.plan[name] for name in ("fault", "range-fault", "first-request", "quota")}
 
     def between_pulls(self):
         event = self.plan["then"]
@@ -111,6 +111,10 @@ class Upstream:
         plan, head = self.plan, self.plan["head"] if request.command == "HEAD" else ""
         if head.isdigit() or head == "hang-up":
             return failure(head)
+        if request.command == "GET" and self._faults.pop("quota", ""):
+            return Response(429, b"Too many requests", {"RateLimit": '"resolvers";r=0;t=1'})
+        if plan["needs-range"] and request.command == "GET" and "Range" not in request.headers:
+            return Response(400, b"Too large")
         fault = self._faults.pop("fault", "") if request.command == "GET" and len(data) > 4 * BLOCK else ""
         if not fault and re.match(r"bytes=[1-9]", request.headers.get("Range", "")):
             fault = self._faults.pop("range-fault", "")

@@ -37,7 +37,8 @@ class ScriptedHub {
   void answer(const http::HttpRequest& request, http::HttpReply reply) {
     if (failure != 0 && !request.has("authorization"))
       return reply.text(failure, "not now", {{"Retry-After", "200"}});
-    if (request.post) return reply.send(200, "text/plain", request.raw_path + request.body);
+    if (!request.method.empty())
+      return reply.send(200, "text/plain", request.raw_path + request.body);
     std::string path = request.path;
     if (path == "/org/renamed/resolve/main/config.json")
       return reply.text(307, "moved", {{"Location", "/org/model/resolve/main/config.json"}});

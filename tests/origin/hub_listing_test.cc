@@ -149,7 +149,7 @@ TEST_CASE("files need credentials unless the hub serves them without") {
   const MockHub hub(GENERATE(MockHub::kGated, MockHub::kPrivate, MockHub::kPrivateHub));
   const Listing listing = value_of(hub.list("data", kToken));
   CHECK(listing.needs_credentials);
-  CHECK(listing.has_access_by_object == (hub.access == MockHub::kGated));
+  CHECK_FALSE(listing.has_access_by_object);
   check_error(hub.list("data", "Token SECRET-token"), ErrorCode::kRefused,
               "check that the token is valid");
   if (hub.access == MockHub::kGated)
