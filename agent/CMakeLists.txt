@@ -19,6 +19,8 @@ add_library(p2p_agent STATIC
   queries.cc
   read_channel.cc
   requests.cc
+  revocation_list.cc
+  revocations.cc
   service_status.cc
   socket_path.cc
   store_blobs.cc

@@ -1,13 +1,18 @@
 #include "agent/client.h"
 
+#include <poll.h>
+
 #include <cerrno>
 #include <cstring>
 
 #include "absl/strings/str_cat.h"
+#include "agent/grant.h"
 #include "agent/json_line.h"
+#include "agent/read_channel.h"
 #include "agent/requests.h"
 #include "base/exit_code.h"
 #include "base/json_depth.h"
+#include "net/encrypted_stream.h"
 #include "net/log.h"
 #include "net/plain_tcp.h"
 #include "net/stepped_loop.h"
@@ -19,6 +24,20 @@ namespace {
 constexpr Duration kStatusTimeout = std::chrono::seconds(30);
 constexpr Duration kGrantPortConnectTimeout = std::chrono::seconds(3);
 constexpr Duration kGrantPortRetry = std::chrono::milliseconds(500);
+
+Result<Fd> encrypt_for_grant(Fd socket, const Link& grant) {
+  const nlohmann::json request = {{"op", "encrypt"},
+                                  {"link", Link{grant.content, {}, {}, {}, {}}.to_string()},
+                                  {"grant_id", id_of_grant(*grant.secret).hex()}};
+  pollfd readable{socket.get(), POLLIN, 0};
+  if (!net::send_all(socket, json_line(request) + "\n") ||
+      poll(&readable, 1, static_cast<int>(1000 * to_seconds(kResponseTimeout))) <= 0 ||
+      !receive_greeting(socket, 0))
+    return agent_gone();
+  P2P_ASSIGN(auto session, net::shake_hands(socket, Handshake::Role::kInitiator, {*grant.secret},
+                                            kResponseTimeout));
+  return net::relay_encrypted(std::make_shared<const Fd>(std::move(socket)), std::move(session));
+}
 
 Result<nlohmann::json> decode_event(std::optional<std::string_view> line) {
   if (!line) return agent_gone();
@@ -96,12 +115,20 @@ Result<Client> Client::try_grant_port(const HostPort& where) {
   return why.prefixed(client.socket_.string() + ": ");
 }
 
-Result<Client> Client::at_grant_port(const HostPort& where, Duration timeout) {
+Result<Client> Client::at_grant_port(const HostPort& where, const Link& grant, Duration timeout) {
+  if (!grant.secret) return invalid_grant();
   const Time deadline = timeout > Duration::zero() ? net::Loop::now() + timeout : kNever;
   // The first process of a container gets no signal for which it has no handler.
   net::SteppedLoop pause;
   for (bool is_first = true;; is_first = false) {
     auto client = try_grant_port(where);
+    if (client && client->understands({{"op", "encrypt"}}))
+      client->grant_ = grant;
+    else if (client && !id_of_grant(*grant.secret).is_shared())
+      return Error{ErrorCode::kUsage,
+                   "the agent runs an older version of p2p, which does not support grants made "
+                   "with --for; upgrade it",
+                   Cause::kUnsupported};
     if (client || client.error().code != ErrorCode::kUnreachable || net::Loop::now() >= deadline)
       return client;
     if (is_first) net::log_warn("waiting for the agent: " + client.error().message);
@@ -110,8 +137,13 @@ Result<Client> Client::at_grant_port(const HostPort& where, Duration timeout) {
 }
 
 Fd Client::connect() const {
-  return remote_ ? net::connect_tcp(*remote_, kGrantPortConnectTimeout)
-                 : net::connect_unix(socket_);
+  if (!remote_) return net::connect_unix(socket_);
+  Fd socket = net::connect_tcp(*remote_, kGrantPortConnectTimeout);
+  if (!socket || !grant_) return socket;
+  auto plain = encrypt_for_grant(std::move(socket), *grant_);
+  if (plain) return *std::move(plain);
+  errno = plain.error().code == ErrorCode::kRefused ? EKEYREJECTED : ECONNRESET;
+  return {};
 }
 
 Status Client::understands(const nlohmann::json& request) const {
@@ -127,6 +159,7 @@ Result<std::unique_ptr<Connection>> Client::start(net::Loop& loop, const nlohman
   Fd socket = connect();
   if (!socket) {
     const int failure = errno;
+    if (failure == EKEYREJECTED) return invalid_grant();
     const Cause cause = cause_of_errno(failure);
     const bool is_local = cause == Cause::kPermissionDenied || cause == Cause::kOutOfResources;
     return Error{

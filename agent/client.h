@@ -9,6 +9,7 @@
 
 #include "base/endpoint.h"
 #include "base/result.h"
+#include "content/link.h"
 #include "net/line_client.h"
 
 namespace p2p::agent {
@@ -60,8 +61,9 @@ class Client {
   static Result<Client> at(const std::filesystem::path& socket);
 
   // The same for an agent's grant port (agent/grant_service.h). Retries for `timeout`, or for ever
-  // if that is 0, while the agent is down or stopping.
-  static Result<Client> at_grant_port(const HostPort& where, Duration timeout);
+  // if that is 0, while the agent is down or stopping. Later connections are encrypted; only a
+  // shared grant also goes to an agent that cannot do that.
+  static Result<Client> at_grant_port(const HostPort& where, const Link& grant, Duration timeout);
 
   // The path; for a grant port its URL.
   const std::filesystem::path& socket() const { return socket_; }
@@ -88,6 +90,7 @@ class Client {
 
   std::filesystem::path socket_;
   std::optional<Endpoint> remote_;
+  std::optional<Link> grant_;  // if connections are encrypted
   std::shared_ptr<const nlohmann::json> status_;
 };
 

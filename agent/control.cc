@@ -20,7 +20,10 @@ net::LineHandlers Control::handlers() {
   };
   // Posted, since the session itself may have closed the connection.
   handlers.on_closed = [this](net::LineClientId id) {
-    loop_.post(lifetime_.guard([this, id] { sessions_.erase(id); }));
+    loop_.post(lifetime_.guard([this, id] {
+      sessions_.erase(id);
+      adopted_.erase(id);
+    }));
   };
   return handlers;
 }
@@ -35,6 +38,10 @@ Status Control::listen(const Endpoint& where, net::LineLimits limits) {
   return {};
 }
 
+void Control::adopt(Fd socket, std::string from) {
+  if (const auto id = server_->adopt(std::move(socket))) adopted_[*id] = std::move(from);
+}
+
 Status Control::on_line(net::LineClientId id, std::string_view line) {
   if (is_nested_too_deeply(line))
     return Error{ErrorCode::kMalformed, "the request is nested too deeply"};
@@ -44,6 +51,8 @@ Status Control::on_line(net::LineClientId id, std::string_view line) {
     if (const auto open = sessions_.find(id); open != sessions_.end())
       return open->second->on_message(request);
     const std::string op = request.at("op");
+    request.erase("encrypted_from");
+    if (adopted_.contains(id)) request["encrypted_from"] = adopted_.at(id);
     if (const auto channel = channels_.find(op); channel != channels_.end()) {
       if (Fd socket = server_->take(id)) channel->second(request, std::move(socket));
       return {};

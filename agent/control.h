@@ -50,6 +50,9 @@ class Control {
   Status listen(const Endpoint& where, net::LineLimits limits);
   // After listening on TCP.
   const Endpoint& local() const { return server_->local(); }
+  // Serves the plain end of an encrypted connection. Its request gets the key "encrypted_from",
+  // which a client cannot set.
+  void adopt(Fd socket, std::string from);
   void serve(const std::string& op, Service service) { services_[op] = std::move(service); }
   // The connections of this op are handed over, as blocking sockets.
   using Channel = std::function<void(const nlohmann::json& request, Fd socket)>;
@@ -64,6 +67,7 @@ class Control {
   std::map<std::string, Service> services_;
   std::map<std::string, Channel> channels_;
   std::map<net::LineClientId, std::unique_ptr<Session>> sessions_;
+  std::map<net::LineClientId, std::string> adopted_;
   std::unique_ptr<net::LineServer> server_;
   net::Lifetime lifetime_;
 };

@@ -3,6 +3,7 @@
 #include <map>
 #include <nlohmann/json.hpp>
 
+#include "absl/strings/str_cat.h"
 #include "agent/caller_json.h"
 #include "agent/command_target.h"
 #include "agent/detached_urls.h"
@@ -12,12 +13,14 @@
 #include "engine/cache/cache.h"
 #include "engine/network.h"
 #include "net/inbox.h"
+#include "net/log.h"
 
 namespace p2p::agent {
 namespace {
 
 // The agent's disk threads wait for these reads, so a stopped command must not hold them for long.
 constexpr Duration kOlderReadTimeout = std::chrono::seconds(10);
+constexpr Duration kAdmissionInterval = std::chrono::seconds(1);
 
 class FetchSession;
 // By their tokens, which are random: a token opens one content to the client that requested it.
@@ -40,6 +43,7 @@ class FetchSession : public Session {
     if (admit_) {
       untrusted_request_ = json;
       P2P_ASSIGN(json, admit_(untrusted_request_));
+      admission_timer_.arm(net::Loop::now() + kAdmissionInterval);
     }
     P2P_ASSIGN(request_, request_of(json));
     // On the agent's own socket, a grant stands for the closed link.
@@ -90,7 +94,7 @@ class FetchSession : public Session {
 
   void admit_again() {
     const auto admitted = admit_(untrusted_request_);
-    if (admitted) return;
+    if (admitted) return admission_timer_.arm(net::Loop::now() + kAdmissionInterval);
     reads_.reset();
     handle_.reset();
     tell_(admitted.error());
@@ -112,6 +116,7 @@ class FetchSession : public Session {
 
   void on_read_channel(Fd socket) {
     if (!handle_ || !handle_->manifest()) return;
+    if (admit_ && !reads_) log_access();
     reads_.emplace(std::move(socket), handle_->bytes() ? handle_->bytes() : join_older({}),
                    [manifest = handle_->manifest()] { return encode_manifest(*manifest); });
   }
@@ -128,6 +133,14 @@ class FetchSession : public Session {
   }
 
  private:
+  void log_access() const {
+    net::log_info(
+        absl::StrCat("grant ", id_of_grant(*link_in(untrusted_request_)->secret).hex(), " reads ",
+                     request_.part.empty() ? "" : "a part of ", handle_->manifest()->name, " (",
+                     handle_->content().short_hex(), ") for ",
+                     untrusted_request_.value("encrypted_from", "a client without encryption")));
+  }
+
   void on_supplied() {
     target_ && target_->is_only_copy() ? send("target", {{"token", token_}}) : open();
   }
@@ -196,6 +209,7 @@ class FetchSession : public Session {
   std::shared_ptr<CommandTarget> target_;
   std::unique_ptr<engine::Handle> handle_;
   std::optional<ReadServer> reads_;
+  net::Timer admission_timer_{engine_.loop(), [this] { admit_again(); }};
 };
 
 }  // namespace
@@ -218,10 +232,7 @@ void serve_fetches(Control& control, engine::LocalEngine& engine, Admit admit) {
   };
   control.serve_channel("read", channel(&FetchSession::on_read_channel));
   if (!admit) control.serve_channel("target", channel(&FetchSession::on_target_channel));
-  if (!admit) return control.serve_channel("supply", channel(&FetchSession::on_supply_channel));
-  engine.network().on_new_keys([sessions](const Keyring&) {
-    for (const auto& [token, session] : *sessions) session->admit_again();
-  });
+  if (!admit) control.serve_channel("supply", channel(&FetchSession::on_supply_channel));
 }
 
 }  // namespace p2p::agent

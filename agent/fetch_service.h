@@ -11,7 +11,7 @@ namespace p2p::agent {
 using Admit = std::function<Result<nlohmann::json>(const nlohmann::json& request)>;
 
 // The engine has a cache, and outlives `control`. With `admit`, clients are not trusted: they learn
-// no paths, and a session ends if its request is no longer admitted after a change of the keys.
+// no paths, and a session ends within a second once its request is no longer admitted.
 void serve_fetches(Control& control, engine::LocalEngine& engine, Admit admit = nullptr);
 
 }  // namespace p2p::agent

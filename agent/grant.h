@@ -1,20 +1,44 @@
 // Grant: a link that opens one content at the agents of a closed cluster, for a client that has no
-// cluster key. Its secret is derived from a key and the content's id, so agents store nothing for
-// it, and it ends when that key leaves their key files.
+// cluster key. Its secret is derived from a key, so agents store nothing for a grant until it is
+// revoked, and it ends when that key leaves their key files.
+//
+// A shared grant is the same each time it is made, and version 0.2 knows it. An individual grant
+// has its id, and so its expiry, in its secret.
 #pragma once
 
 #include <array>
 #include <nlohmann/json_fwd.hpp>
+#include <optional>
 
 #include "content/link.h"
 #include "crypto/keyring.h"
 
 namespace p2p::agent {
 
-// The grant names no addresses. kUsage for an open link, which needs no key, and without keys.
-Result<Link> make_grant(const Link& link, const Keyring& keys);
-bool is_grant(const Link& link, const Keyring& keys);
+// Names a grant in logs and revocations, and is no secret.
+struct GrantId {
+  std::array<std::uint8_t, 10> bytes{};  // the expiry, five random bytes, and a checksum
 
+  // Nothing for a typing error.
+  static std::optional<GrantId> parse(std::string_view hex);
+  std::string hex() const;
+  bool is_shared() const;
+  // Times are Unix seconds. Nothing: never.
+  std::optional<std::int64_t> expiry() const;
+  bool has_expired(std::int64_t now) const { return expiry() && *expiry() <= now; }
+  auto operator<=>(const GrantId&) const = default;
+};
+
+inline constexpr std::int64_t kNoExpiry = UINT32_MAX;
+
+// With an expiry it is individual. The grant names no addresses. kUsage for an open link, which
+// needs no key, and without keys.
+Result<Link> make_grant(const Link& link, const Keyring& keys,
+                        std::optional<std::int64_t> expiry = std::nullopt);
+GrantId id_of_grant(const Secret& secret);
+Secret grant_secret(const ContentId& content, const GrantId& id, const Secret& cluster_key);
+// Also if it has expired or is revoked.
+bool is_grant(const Link& link, const Keyring& keys);
 Error invalid_grant();
 
 // The "link" of a request of the socket protocol.

@@ -1,12 +1,20 @@
 #include "agent/grant_service.h"
 
+#include <sys/socket.h>
+
 #include <nlohmann/json.hpp>
 
 #include "agent/call.h"
 #include "agent/fetch_service.h"
 #include "agent/grant.h"
+#include "agent/read_channel.h"
 #include "agent/requests.h"
 #include "engine/network.h"
+#include "net/address.h"
+#include "net/disk_thread.h"
+#include "net/encrypted_stream.h"
+#include "net/inbox.h"
+#include "net/log.h"
 
 namespace p2p::agent {
 namespace {
@@ -15,44 +23,160 @@ Requests grant_port_requests() {
   // Every fetch request has "pin" and "detach". Commands refuse to set them for a grant port.
   Requests requests = {{"status", {}}, {"read", {"token"}}, {"fetch", {"link", "pin", "detach"}}};
   requests["fetch"].insert(kGrantedKeys.begin(), kGrantedKeys.end());
+  requests["encrypt"] = {"link", "grant_id"};
   return requests;
 }
 
+Error agent_is_starting() {
+  return {ErrorCode::kUnreachable,
+          "the agent is starting, and still reads the list of revoked grants"};
+}
+
+// Runs the handshakes of the op "encrypt". When full it ends the oldest one, so that clients
+// without a grant cannot lock out those that have one.
+class GrantHandshakes {
+ public:
+  GrantHandshakes(engine::LocalEngine& engine, Control& control)
+      : engine_(engine), control_(control) {}
+  ~GrantHandshakes() {
+    for (const auto& socket : pending_) shutdown(socket->get(), SHUT_RDWR);
+  }
+
+  void start(const nlohmann::json& request, Fd accepted) {
+    const auto link = link_in(request);
+    const auto id = GrantId::parse(request.value("grant_id", ""));
+    std::erase_if(all_, [](const auto& each) { return each.expired(); });
+    if (!link || request.contains("encrypted_from") || all_.size() >= 2 * kGrantPortLimits.clients)
+      return;
+    std::vector<Secret> psks;
+    for (const Secret& key : engine_.network().config().cluster_keys.secrets())
+      psks.push_back(grant_secret(link->content, id.value_or(GrantId()), key));
+    if (pending_.size() >= kGrantPortLimits.clients / 2) {
+      shutdown(pending_.front()->get(), SHUT_RDWR);
+      pending_.pop_front();
+    }
+    const auto socket = pending_.emplace_back(std::make_shared<const Fd>(std::move(accepted)));
+    all_.push_back(socket);
+    const auto done =
+        inbox_.sender<std::shared_ptr<Fd>>([this, socket](const std::shared_ptr<Fd>& plain) {
+          pending_.remove(socket);
+          sockaddr_storage address{};
+          socklen_t length = sizeof address;
+          auto* const raw = reinterpret_cast<sockaddr*>(&address);
+          if (*plain && getpeername(socket->get(), raw, &length) == 0)
+            control_.adopt(std::move(*plain), net::endpoint_of(raw).address.to_string());
+        });
+    threads_.post(
+        [socket, psks, done] {
+          send_greeting(*socket, {});
+          auto session = net::shake_hands(*socket, Handshake::Role::kResponder, psks,
+                                          kGrantPortLimits.first_line_time);
+          done(std::make_shared<Fd>(session ? net::relay_encrypted(socket, *std::move(session))
+                                            : Fd()));
+        },
+        [] {});
+  }
+
+ private:
+  engine::LocalEngine& engine_;
+  Control& control_;
+  std::list<std::shared_ptr<const Fd>> pending_;
+  std::vector<std::weak_ptr<const Fd>> all_;  // until their relays have ended
+  net::Inbox inbox_{engine_.loop()};
+  net::DiskThread threads_{kGrantPortLimits.clients / 2};
+};
+
 }  // namespace
 
-Result<std::unique_ptr<Control>> open_grant_port(engine::LocalEngine& engine,
-                                                 const Endpoint& where) {
+Status check_grant(const GrantId& id, const GrantPolicy& policy) {
+  if (policy.refuses_legacy && id.is_shared())
+    return Error{ErrorCode::kRefused,
+                 "this agent runs with --no-legacy-grants; create a grant with `p2p grant --for`"};
+  return policy.revocations.check(id);
+}
+
+Result<std::unique_ptr<Control>> open_grant_port(engine::LocalEngine& engine, const Endpoint& where,
+                                                 GrantPolicy policy) {
   if (engine.network().config().cluster_keys.empty())
     return Error{ErrorCode::kUsage, "--grants needs --cluster-key, from which grants are derived"};
   auto control = std::make_unique<Control>(engine.loop());
   const nlohmann::json status = {{"instance", random_seed()},
                                  {"understands", grant_port_requests()}};
-  control->serve("status", [&engine, status](const nlohmann::json&, const Tell& tell) {
-    engine.stopping() ? tell(Error{ErrorCode::kUnreachable, "the agent is stopping"})
-                      : tell(status);
-    return nullptr;
-  });
-  serve_fetches(*control, engine, [&engine](const nlohmann::json& request) {
-    auto granted = granted_request(request, engine.network().config().cluster_keys);
-    // The id of a blob follows from its digest, and its origin decides who may read it.
-    const auto* const known = granted ? engine.entry(link_in(request)->content) : nullptr;
-    return known != nullptr && known->record.is_blob() ? invalid_grant() : granted;
-  });
+  control->serve("status",
+                 [&engine, status, policy](const nlohmann::json&, const Tell& tell) -> Started {
+                   if (!policy.revocations.is_current()) return agent_is_starting();
+                   engine.stopping() ? tell(Error{ErrorCode::kUnreachable, "the agent is stopping"})
+                                     : tell(status);
+                   return nullptr;
+                 });
+  control->serve_channel("encrypt",
+                         std::bind_front(&GrantHandshakes::start,
+                                         std::make_shared<GrantHandshakes>(engine, *control)));
+  serve_fetches(
+      *control, engine, [&engine, policy](const nlohmann::json& request) -> Result<nlohmann::json> {
+        P2P_ASSIGN(nlohmann::json granted,
+                   granted_request(request, engine.network().config().cluster_keys));
+        const Link link = *link_in(request);
+        // The id of a blob follows from its digest, and its origin decides who may read it.
+        if (const auto* const known = engine.entry(link.content);
+            known != nullptr && known->record.is_blob())
+          return invalid_grant();
+        if (!policy.revocations.is_current()) return agent_is_starting();
+        P2P_TRY(check_grant(id_of_grant(*link.secret), policy));
+        if (policy.refuses_legacy && !request.contains("encrypted_from"))
+          return Error{
+              ErrorCode::kRefused,
+              "this agent runs with --no-legacy-grants, and needs encryption; upgrade this client"};
+        return granted;
+      });
   P2P_TRY(control->listen(where, kGrantPortLimits));
   return control;
 }
 
-void serve_grant_requests(Control& control, engine::LocalEngine& engine) {
-  control.serve("grant", [&engine](const nlohmann::json& request, const Tell& tell) {
-    Result<Link> link = link_in(request);
-    if (link) link = make_grant(*link, engine.network().config().cluster_keys);
-    link ? tell(nlohmann::json{{"grant", link->to_string()}}) : tell(link.error());
-    return nullptr;
-  });
+void serve_grant_requests(Control& control, engine::LocalEngine& engine, GrantPolicy policy) {
+  control.serve("grant",
+                [&engine, policy](const nlohmann::json& request, const Tell& tell) -> Started {
+                  P2P_ASSIGN(const Link link, link_in(request));
+                  std::optional<std::int64_t> expiry;
+                  if (request.contains("expiry")) expiry = request.at("expiry").get<std::int64_t>();
+                  // A script that renews all grants after a key rotation must not bring a revoked
+                  // one back.
+                  if (link.secret && !expiry)
+                    P2P_TRY(policy.revocations.check(id_of_grant(*link.secret)));
+                  P2P_ASSIGN(const Link grant,
+                             make_grant(link, engine.network().config().cluster_keys, expiry));
+                  P2P_TRY(check_grant(id_of_grant(*grant.secret), policy));
+                  tell(nlohmann::json{{"grant", grant.to_string()}});
+                  return nullptr;
+                });
+  control.serve(
+      "revoke", [&engine, policy](const nlohmann::json& request, const Tell& tell) -> Started {
+        const Keyring& keys = engine.network().config().cluster_keys;
+        const auto id = GrantId::parse(request.value("grant_id", ""));
+        if (const auto link = link_in(request);
+            !id || keys.empty() || (link && !is_grant(*link, keys)))
+          return Error{ErrorCode::kUsage,
+                       "this is not a grant of the agent's cluster keys, so nothing was revoked"};
+        net::log_info("revoking grant " + id->hex());
+        policy.revocations.revoke(*id, [tell](const Status& done) {
+          done ? tell(nlohmann::json::object()) : tell(done.error());
+        });
+        return nullptr;
+      });
 }
 
-Result<Link> request_grant(const Client& agent, const Link& link) {
-  P2P_ASSIGN(const auto response, agent.ask({{"op", "grant"}, {"link", link.to_string()}}));
+Status request_revocation(const Client& agent, const GrantId& id,
+                          const std::optional<Link>& grant) {
+  P2P_TRY(agent.ask(
+      {{"op", "revoke"}, {"grant_id", id.hex()}, {"link", grant ? grant->to_string() : ""}}));
+  return {};
+}
+
+Result<Link> request_grant(const Client& agent, const Link& link,
+                           std::optional<std::int64_t> expiry) {
+  nlohmann::json request = {{"op", "grant"}, {"link", link.to_string()}};
+  if (expiry) request["expiry"] = *expiry;
+  P2P_ASSIGN(const auto response, agent.ask(request));
   return read_answers([&] { return Link::parse(response.at("grant").get<std::string>()); });
 }
 

@@ -1,15 +1,20 @@
 // The grant port: the agent's socket protocol (agent/control.h) over TCP, for clients that are not
-// trusted, such as pods. It has three ops:
+// trusted, such as pods. It has four ops:
 //
 //   status     "understands", and an "instance" that changes when the agent restarts
 //   fetch      needs a grant (agent/grant.h) as its "link"; responses name no path of the agent
 //   read       the channel of such a fetch
+//   encrypt    takes a closed "link" and a "grant_id". An empty greeting follows, then the
+//   handshake
+//              of net/encrypted_stream.h with the grant's secret, and inside it one of the other
+//              ops
 #pragma once
 
 #include <memory>
 
 #include "agent/client.h"
 #include "agent/control.h"
+#include "agent/revocations.h"
 #include "engine/local_engine.h"
 
 namespace p2p::agent {
@@ -19,12 +24,23 @@ namespace p2p::agent {
 inline constexpr net::LineLimits kGrantPortLimits{
     .clients = 128, .line_bytes = 64 * 1024, .first_line_time = std::chrono::seconds(10)};
 
+struct GrantPolicy {
+  Revocations& revocations;
+  bool refuses_legacy = false;  // shared grants, and clients without encryption
+};
+
 // The engine has a cache, and outlives the result. kUsage if it has no cluster key.
-Result<std::unique_ptr<Control>> open_grant_port(engine::LocalEngine& engine,
-                                                 const Endpoint& where);
-// The op "grant" of the agent's own socket, which turns a "link" into a "grant".
-void serve_grant_requests(Control& control, engine::LocalEngine& engine);
-// Its client. Blocks.
-Result<Link> request_grant(const Client& agent, const Link& link);
+Result<std::unique_ptr<Control>> open_grant_port(engine::LocalEngine& engine, const Endpoint& where,
+                                                 GrantPolicy policy);
+
+// The ops "grant" and "revoke" of the agent's own socket.
+void serve_grant_requests(Control& control, engine::LocalEngine& engine, GrantPolicy policy);
+// kRefused if the grant port would not accept this grant of a current key.
+Status check_grant(const GrantId& id, const GrantPolicy& policy);
+// Their clients. These block.
+Result<Link> request_grant(const Client& agent, const Link& link,
+                           std::optional<std::int64_t> expiry);
+// With `grant`, the agent checks that it is one.
+Status request_revocation(const Client& agent, const GrantId& id, const std::optional<Link>& grant);
 
 }  // namespace p2p::agent

@@ -39,7 +39,8 @@ Requests own_requests() {
                             "older",        "local_copy", "present", "caller",    "aws",
                             "replica",      "chunks",     "limits",  "compare",   "only_copy"});
   requests["read"] = requests["supply"] = requests["target"] = {"token"};
-  requests["grant"] = {"link"};
+  requests["grant"] = {"link", "expiry"};
+  requests["revoke"] = {"link", "grant_id"};
   requests["find"] = requests["copy_in"] = {"id"};
   requests["seed"].insert({"name", "transient", "exclude", "dereference", "archive", "tell_refused",
                            "tell_uploads", "paths"});

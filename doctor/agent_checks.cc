@@ -168,7 +168,10 @@ Result<NetworkSetup> setup_of(const LocalEngine& engine, const json& request) {
   return setup;
 }
 
-Finding judge_grant(const std::string& port) {
+Finding judge_grant(const std::string& port, const Status& accepted) {
+  if (!accepted)
+    return {"source", Level::kProblem,          "grant_refused",
+            "",       accepted.error().message, "replace the grant"};
   if (port.empty())
     return {"source",
             Level::kProblem,
@@ -204,10 +207,12 @@ Result<agent::Query> swarm_query(const LocalEngine& engine, const AgentInfo& inf
                       : is_fetching ? OwnCopy::kFetching
                                     : OwnCopy::kNone;
   return agent::Query(
-      [=, port = info.grants](net::SteppedLoop& loop, const std::stop_token&) -> Result<json> {
+      [=, port = info.grants,
+       accepted = link.secret && info.check_grant ? info.check_grant(link) : Status()](
+          net::SteppedLoop& loop, const std::stop_token&) -> Result<json> {
         P2P_ASSIGN(const SwarmFacts facts, probe_swarm(loop, setup, link, is_blob, own));
         Findings findings = judge_swarm(facts);
-        if (agent::is_grant(link, setup.keys)) findings.push_back(judge_grant(port));
+        if (agent::is_grant(link, setup.keys)) findings.push_back(judge_grant(port, accepted));
         json response = response_of(findings);
         if (bytes > 0 || is_complete)
           response["bytes"] = bytes;

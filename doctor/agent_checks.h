@@ -32,6 +32,7 @@ struct AgentInfo {
   std::string mirror;       // ADDR:PORT; empty if there is none
   RestartSettings settings;
   std::string grants;  // the address of --grants; empty if there is none
+  std::function<Status(const Link& grant)> check_grant = nullptr;
 };
 
 void serve_doctor(agent::Control& control, engine::LocalEngine& engine, AgentInfo info);

@@ -14,6 +14,7 @@ add_library(p2p_net STATIC
   descriptor_plan.cc
   disk_thread.cc
   drain_watch.cc
+  encrypted_stream.cc
   file_watch.cc
   fragments.cc
   json_text.cc

@@ -106,6 +106,7 @@ struct LineServer::State {
   std::size_t handles = 0;  // not closed yet
 
   void accept();
+  std::optional<LineClientId> add(const std::function<int(uv_pipe_t*)>& open);
   Client* oldest_silent_client() const;
   void drop_silent_clients();
   void read(const std::shared_ptr<Client>& client);
@@ -137,21 +138,33 @@ void LineServer::State::drop_silent_clients() {
 void LineServer::State::accept() {
   is_paused = !path.empty() && clients.size() >= most_clients;
   if (is_paused) return;
+  add([this](uv_pipe_t* pipe) {
+    return uv_accept(reinterpret_cast<uv_stream_t*>(&listener),
+                     reinterpret_cast<uv_stream_t*>(pipe));
+  });
+}
+
+std::optional<LineClientId> LineServer::adopt(Fd socket) {
+  return state_->add([&](uv_pipe_t* pipe) { return uv_pipe_open(pipe, socket.release()); });
+}
+
+std::optional<LineClientId> LineServer::State::add(const std::function<int(uv_pipe_t*)>& open) {
   if (path.empty() && clients.size() >= most_clients)
     if (Client* const silent = oldest_silent_client()) close(*silent);
   auto client = std::make_shared<Client>();
   client->state = this;
   client->id = next_id++;
   client->pipe.data = client.get();
-  if (uv_pipe_init(loop.raw(), &client->pipe, 0) != 0) return;
+  if (uv_pipe_init(loop.raw(), &client->pipe, 0) != 0) return std::nullopt;
   ++handles;
   clients.emplace(client->id, client);
-  if (uv_accept(reinterpret_cast<uv_stream_t*>(&listener),
-                reinterpret_cast<uv_stream_t*>(&client->pipe)) != 0 ||
-      clients.size() > most_clients)
-    return close(*client);
+  if (open(&client->pipe) != 0 || clients.size() > most_clients) {
+    close(*client);
+    return std::nullopt;
+  }
   read(client);
   if (silence_timer) drop_silent_clients();
+  return client->id;
 }
 
 void LineServer::State::read(const std::shared_ptr<Client>& client) {

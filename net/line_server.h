@@ -5,6 +5,7 @@
 #include <filesystem>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -66,6 +67,8 @@ class LineServer {
   // Hands the connection over as a blocking socket; on_closed is called for it. The client must not
   // have sent anything after its last line.
   Fd take(LineClientId client);
+  // Serves this connected socket too. Nothing if the server is full.
+  std::optional<LineClientId> adopt(Fd socket);
 
  private:
   struct State;

@@ -4,6 +4,7 @@
 #include <nlohmann/json.hpp>
 
 #include "agent/fetch_json.h"
+#include "agent/revocation_list.h"
 #include "base/random.h"
 #include "crypto/digest.h"
 
@@ -68,4 +69,51 @@ TEST_CASE("whatever a client adds to its request, it only reads the granted cont
     REQUIRE_FALSE(granted.contains("older"));
     REQUIRE(request.part.empty() != json.contains("only"));
   }
+}
+
+TEST_CASE("no bit of an individual grant can be changed, and a renewal keeps its expiry") {
+  const Keyring keys = *Keyring::of({Secret::random()});
+  const Link grant = *make_grant(closed_link("model"), keys, 1000);
+  const GrantId id = id_of_grant(*grant.secret),
+                renewed = id_of_grant(*make_grant(grant, keys)->secret);
+  CHECK(is_grant(grant, keys));
+  CHECK((!id.has_expired(999) && id.has_expired(1000)));
+  CHECK((renewed != id && renewed.expiry() == id.expiry()));
+  CHECK(GrantId::parse(id.hex()) == id);
+  for (std::size_t bit = 0; bit < 8 * Secret::kSize; ++bit) {
+    Bytes bytes(grant.secret->view().begin(), grant.secret->view().end());
+    bytes[bit / 8] ^= static_cast<std::uint8_t>(1U << bit % 8);
+    CHECK_FALSE(is_grant({grant.content, {}, {}, Secret::from_bytes(bytes), {}}, keys));
+  }
+}
+
+TEST_CASE("concurrent revocations reach all agents through owners that lose their state") {
+  Random random(GENERATE(range(1U, 6U)));
+  const Keyring keys = *Keyring::of({Secret::random()});
+  std::vector<RevocationList> agents(4, RevocationList(keys[0], 0));
+  std::array<Bytes, 2> owners;
+  const auto number_of = [](const Bytes& record) {
+    return record.empty() ? 0 : SignedRecord::decode(record)->number;
+  };
+  const auto announce = [&](RevocationList& agent, Bytes& owner) {
+    if (number_of(agent.record()) > number_of(owner)) owner = agent.record();
+    return owner == agent.record() || agent.merge(owner, 0);
+  };
+  std::set<GrantId> all;
+  const auto new_id = [&] { return id_of_grant(*make_grant(Link(), keys, 1000)->secret); };
+  while (all.size() < kMaxRevokedInList) {
+    if (random.below(2) == 0) agents[random.below(4)].add({*all.insert(new_id()).first}, 0);
+    if (random.below(20) == 0) owners[random.below(2)].clear();
+    announce(agents[random.below(4)], owners[random.below(2)]);
+  }
+  for (std::size_t turn = 0; turn < 48; ++turn) announce(agents[turn / 2 % 4], owners[turn % 2]);
+  const auto settled = owners;
+  for (RevocationList& agent : agents) {
+    CHECK(agent.ids() == all);
+    for (Bytes& owner : owners) CHECK(announce(agent, owner));
+  }
+  CHECK(owners == settled);
+  CHECK_FALSE(agents[0].has_space_for(new_id(), 0));
+  CHECK(agents[0].has_space_for(new_id(), 100'000));
+  CHECK_FALSE(RevocationList(Secret::random(), 0).merge(owners[0], 0));
 }

@@ -24,11 +24,11 @@ class Grants(Hosts):
         del self.pod.env["P2P_NO_AGENT"]
         self.pod.env |= {"P2P_AGENT": f"tcp://[127.0.0.1]:{self.port}", "XDG_STATE_HOME": "/dev/null/state"}
 
-    def start_node(self):
-        self.node.start_agent(*self.network_flags, "--grants", f"127.0.0.1:{self.port}")
+    def start_node(self, *flags):
+        self.node.start_agent(*self.network_flags, "--grants", f"127.0.0.1:{self.port}", *flags)
 
-    def grant(self, link):
-        return self.publisher.run("grant", link, *self.key_flags).first_line()
+    def grant(self, link, *flags):
+        return self.publisher.run("grant", link, *flags, *self.key_flags).first_line()
 
     def stored_grant(self):
         """Another agent holds the model, and its publisher is gone."""
@@ -91,7 +91,7 @@ class Grants(Hosts):
     def test_the_pod_verifies_manifest_and_data(self):
         grant = self.stored_grant()
         for old in (b"deep/c.bin", (self.model / "b.bin").read_bytes()[1000:1008]):
-            proxy = Proxy(change=lambda data, down, old=old: data.replace(old, old.swapcase()[::-1]))
+            proxy = Proxy(change=lambda data, down, old=old: data.replace(old, old.swapcase()[::-1]).replace(b'"encrypt"', b'"unknown"'))
             self.addCleanup(proxy.close)
             proxy.target_port = self.port
             pod = self.pod.start("fetch", grant, "-o", "got", "--agent", f"tcp://127.0.0.1:{proxy.port}")
@@ -122,6 +122,56 @@ class Grants(Hosts):
         self.publisher.run("keygen", "-o", "new.key")
         os.replace(self.folder / "new.key", self.key_flags[1])
         self.assert_refused(pod, (REFUSED, "key rotation"))
+
+    def test_neither_a_grant_nor_its_data_cross_the_wire_in_clear(self):
+        shared = self.stored_grant()
+        individual = self.grant(shared, "--for", "1h")
+        proxy = Proxy()
+        self.addCleanup(proxy.close)
+        proxy.target_port, self.pod.env["P2P_AGENT"] = self.port, f"tcp://127.0.0.1:{proxy.port}"
+        for name, grant in (("one", shared), ("two", individual)):
+            self.assert_fetched(self.pod.start("fetch", grant, "-o", name), self.model, self.folder / name)
+        proxy.change = lambda data, down: data.replace(b'"encrypt"', b'"unknown"')
+        self.assert_refused(self.pod.start("fetch", individual, "-o", "three"), (USAGE, "older version"))
+        for secret in (shared[-20:].encode(), individual[-20:].encode(), b"deep/c.bin", (self.model / "b.bin").read_bytes()[1000:1016]):
+            self.assertFalse(secret in proxy.recorded)
+
+    def test_an_expiry_and_a_revocation_end_a_running_fetch(self):
+        relay, link = self.serve_link(self.model, hold_at=MIB)
+        self.start_node()
+        made = [self.node.run("grant", link, "--for", time, "--json").json_lines()[0] for time in ("2s", "1h", "1h")]
+        expiring, revoked, other = (self.pod.start("fetch", each["grant"], "-o", each["grant_id"]) for each in made)
+        self.node.agent.wait_line(self.node.agent.err, lambda line: f"grant {made[1]['grant_id']} reads model" in line)
+        admin = Host(self, "admin").start_agent(*self.network_flags)
+        admin.run("grant", "--revoke", made[1]["grant_id"])
+        self.assert_refused(revoked, (REFUSED, "is revoked"))
+        self.assert_refused(expiring, (REFUSED, "has expired"))
+        relay.release()
+        self.assert_fetched(other, self.model, self.folder / made[2]["grant_id"])
+        for wrong in ("model", link, f"{link}#{'A' * 43}"):
+            self.assertEqual(admin.start("grant", "--revoke", wrong).wait(), USAGE)
+
+    def test_a_revocation_reaches_an_agent_that_was_down_and_outlasts_the_tracker(self):
+        grant = self.grant(self.stored_grant(), "--for", "1h")
+        tracker = next(each for each in self.processes if "tracker" in each.process.args)
+        self.pod.run("fetch", grant, "-o", "first")
+        self.node.agent.stop(signal.SIGKILL)
+        admin = Host(self, "admin").start_agent(*self.network_flags)
+        admin.run("grant", "--revoke", grant)
+        for _ in range(2):
+            self.node.restart_agent()
+            self.assert_refused(self.pod.start("fetch", grant, "-o", "got"), (REFUSED, "is revoked"))
+            tracker.stop()
+            self.node.agent.stop()
+        self.assert_refused(admin.start("grant", "--revoke", self.grant(grant, "--for", "1h")), (UNREACHABLE, "revoked on this host"))
+
+    def test_legacy_grants_and_clients_can_be_turned_off(self):
+        link = self.serve_link(self.model)[1]
+        self.start_node("--no-legacy-grants")
+        self.assert_refused(self.pod.start("fetch", self.grant(link), "-o", "got"), (REFUSED, "--for"))
+        grant = self.grant(link, "--for", "1h")
+        self.assert_fetched(self.pod.start("fetch", grant, "-o", "got"), self.model, self.folder / "got")
+        self.assertIn("needs encryption", self.request(op="fetch", link=grant, encrypted_from="here")[-1]["message"])
 
     @needs_fuse
     def test_two_pods_mount_a_grant_from_a_file(self):

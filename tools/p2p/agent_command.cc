@@ -56,6 +56,7 @@ struct AgentDaemonOptions : NetworkOptions {
   std::string store, socket, max_size, http, metrics, grants;
   std::string min_free = engine::kDefaultMinFree;
   std::vector<std::string> http_hosts;
+  bool refuses_legacy_grants = false;
   double max_idle_seconds = 0, scrub_seconds = engine::kDefaultScrubSeconds;
   std::string replica_space;
   double replica_grace_seconds = to_seconds(replica::kDefaultGrace);
@@ -160,6 +161,7 @@ nlohmann::json fixed_settings(const AgentDaemonOptions& options) {
           {"http", options.http},
           {"metrics", options.metrics},
           {"grants", options.grants},
+          {"no-legacy-grants", options.refuses_legacy_grants},
           {"images", options.images.listen},
           {"registry", options.images.registries},
           {"hub", options.images.hub},
@@ -251,7 +253,9 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
   replica::AgentReplicas replicas(agent, control, std::move(holder));
   agent::serve_fetches(control, agent);
   agent::serve_store(control, agent);
-  agent::serve_grant_requests(control, agent);
+  agent::Revocations revocations(agent, !options.grants.empty());
+  const agent::GrantPolicy grant_policy{revocations, options.refuses_legacy_grants};
+  agent::serve_grant_requests(control, agent, grant_policy);
   const std::filesystem::path socket =
       options.socket.empty() ? agent::prepare_socket_path() : std::filesystem::path(options.socket);
   control.serve(release::kNameOp, names.service());
@@ -269,10 +273,13 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
                   "; run `p2p images setup` to point this host's container runtime at it");
   }
   std::error_code ignored;
-  doctor::serve_doctor(
-      control, agent,
-      {kProgramVersion, std::filesystem::absolute(origins().config_file, ignored),
-       images ? images->local().to_string() : "", fixed_settings_of_file(options), options.grants});
+  doctor::serve_doctor(control, agent,
+                       {kProgramVersion, std::filesystem::absolute(origins().config_file, ignored),
+                        images ? images->local().to_string() : "", fixed_settings_of_file(options),
+                        options.grants, [grant_policy](const Link& grant) {
+                          return agent::check_grant(agent::id_of_grant(*grant.secret),
+                                                    grant_policy);
+                        }});
   const auto more_metrics = [&](http::MetricsText& text) {
     replicas.add_metrics(text);
     if (images) images->add_metrics(text);
@@ -292,7 +299,7 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
   std::unique_ptr<agent::Control> grant_port;
   if (!options.grants.empty()) {
     P2P_ASSIGN(const Endpoint address, parse_place("--grants", options.grants));
-    P2P_ASSIGN(grant_port, agent::open_grant_port(agent, address));
+    P2P_ASSIGN(grant_port, agent::open_grant_port(agent, address, grant_policy));
     net::log_info("accepting grants at tcp://" + grant_port->local().to_string());
   }
   loop.on_signal(SIGHUP, [&](int) {
@@ -426,6 +433,11 @@ void add_agent(CommandSpec& app, Run& run) {
           "like 192.0.2.7:7950. Needs --cluster-key. Off by default")
       ->envname("P2P_AGENT_GRANTS")
       ->type_name("ADDR:PORT")
+      ->group(FlagGroup::kNetwork);
+  command
+      ->add_flag("--no-legacy-grants", options->refuses_legacy_grants,
+                 "Accept only grants made with --for, and only over an encrypted connection")
+      ->envname("P2P_AGENT_NO_LEGACY_GRANTS")
       ->group(FlagGroup::kNetwork);
   add_images_options(*command, options->images);
   add_gossip_options(*command, options->gossip);

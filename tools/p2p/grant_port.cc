@@ -46,7 +46,8 @@ Result<Job> plan_granted_job(const SourceOptions& source, engine::Request reques
   P2P_TRY(check_granted_flags(source, request));
   P2P_ASSIGN(request.source, read_link(source.text));
   if (request.target) request.target->copy = CopyMode::kCopy;
-  P2P_ASSIGN(agent::Client client, agent::Client::at_grant_port(where, request.timeout));
+  P2P_ASSIGN(agent::Client client,
+             agent::Client::at_grant_port(where, std::get<Link>(request.source), request.timeout));
   return Job{std::move(request), std::move(client)};
 }
 
@@ -54,7 +55,9 @@ Status await_agent_restart(Job& job, const AgentOptions& options, const Error& f
   if (failure.code != ErrorCode::kUnreachable && failure.code != ErrorCode::kInterrupted)
     return failure;
   P2P_ASSIGN(const HostPort where, grant_port_of(options));
-  P2P_ASSIGN(agent::Client client, agent::Client::at_grant_port(where, job.request.timeout));
+  P2P_ASSIGN(
+      agent::Client client,
+      agent::Client::at_grant_port(where, std::get<Link>(job.request.source), job.request.timeout));
   if (client.status() == job.agent->status()) return failure;
   net::log_info("the agent has restarted; retrying");
   job.agent = std::move(client);

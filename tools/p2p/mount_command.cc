@@ -277,7 +277,7 @@ void add_mount(CommandSpec& app, Run& run) {
   command->footer(
       "Example:\n"
       "  p2p mount 'p2p://...#...' /srv/model\n"
-      "  p2p mount @/run/grant /srv/model --agent tcp://node:7954\n\n"
+      "  p2p mount @/run/grant /srv/model --agent tcp://node:7950\n\n"
       "The second form takes a link from `p2p grant`. "
       "The command runs until `p2p umount` or Ctrl-C, and seeds what it has fetched.");
   command->callback([options, &run] { run = body_of(options, mount_link); });

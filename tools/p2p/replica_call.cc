@@ -26,11 +26,6 @@ std::string check_copies(std::string& text) {
 }
 
 // Without a unit, somebody may mean days.
-std::string check_lifetime(std::string& text) {
-  if (is_bare_number(text)) return absl::StrCat("needs a unit, like ", text, "d or ", text, "h");
-  return seconds_from(1)(text);
-}
-
 std::string copies_text(const nlohmann::json& event) {
   const auto wanted = event.at("wanted").get<std::uint32_t>();
   return absl::StrCat(event.at("name").get<std::string>(), ": ",
@@ -59,6 +54,11 @@ void log_withdrawal(const nlohmann::json& event) {
 }
 
 }  // namespace
+
+std::string check_lifetime(std::string& text) {
+  if (is_bare_number(text)) return absl::StrCat("needs a unit, like ", text, "d or ", text, "h");
+  return seconds_from(1)(text);
+}
 
 FlagSpec* add_copies_option(CommandSpec& command, CopiesOptions& options, std::string_view help) {
   return command.add_option("--copies", options.copies, help)

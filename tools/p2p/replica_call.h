@@ -72,4 +72,7 @@ class CopiesProgress {
   Time next_log_ = net::Loop::now() + std::chrono::seconds(2);
 };
 
+// Turns the value of a --for into seconds. Returns the error, if any.
+std::string check_lifetime(std::string& text);
+
 }  // namespace p2p::cli

@@ -1,0 +1,100 @@
+#include "net/encrypted_stream.h"
+
+#include <poll.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <thread>
+
+#include "net/line_client.h"
+#include "net/loop.h"
+
+namespace p2p::net {
+namespace {
+
+constexpr std::size_t kStreamFrameBytes = std::size_t{64} * 1024;
+
+bool receive_exactly(const Fd& socket, MutableBytes out) {
+  while (!out.empty()) {
+    const ssize_t count =
+        TEMP_FAILURE_RETRY(recv(socket.get(), out.data(), out.size(), MSG_WAITALL));
+    if (count <= 0) return false;
+    out = out.subspan(static_cast<std::size_t>(count));
+  }
+  return true;
+}
+
+struct StreamRelay {
+  std::shared_ptr<const Fd> outer;
+  Fd inner;
+  Session session;
+
+  void encrypt() {
+    for (Bytes buffer(kFrameOverheadBytes + kStreamFrameBytes);;) {
+      const ssize_t count =
+          TEMP_FAILURE_RETRY(recv(inner.get(), &buffer[kFrameHeaderBytes], kStreamFrameBytes, 0));
+      if (count <= 0) break;
+      const MutableBytes frame(buffer.data(),
+                               kFrameOverheadBytes + static_cast<std::size_t>(count));
+      session.sealer.seal(FrameKind::kMessage, frame);
+      if (!send_all(*outer, text_of(frame))) break;
+    }
+    shutdown(inner.get(), SHUT_RD);
+    shutdown(outer->get(), SHUT_RDWR);
+  }
+
+  // It leaves the other direction open, which may have a last response to deliver.
+  void decrypt() {
+    Bytes buffer(kFrameOverheadBytes + kStreamFrameBytes);
+    while (receive_exactly(*outer, {buffer.data(), kFrameHeaderBytes})) {
+      const auto header = parse_frame_header(buffer);
+      if (!header || header->body_bytes > kStreamFrameBytes) break;
+      const MutableBytes frame(buffer.data(), kFrameOverheadBytes + header->body_bytes);
+      if (!receive_exactly(*outer, frame.subspan(kFrameHeaderBytes))) break;
+      const auto body = session.opener.open(frame);
+      if (!body || !send_all(inner, text_of(*body))) break;
+    }
+    shutdown(inner.get(), SHUT_WR);
+  }
+};
+
+}  // namespace
+
+Result<Session> shake_hands(const Fd& socket, Handshake::Role role, PskList psks,
+                            Duration timeout) {
+  const Time deadline = Loop::now() + timeout;
+  Handshake handshake(role, {KeyPair::random(), std::move(psks)});
+  Bytes buffer(kMaxHandshakeMessageBytes);
+  while (send_all(socket, text_of(handshake.take_output()))) {
+    if (handshake.complete()) return handshake.take_session();
+    pollfd readable{socket.get(), POLLIN, 0};
+    const auto left = static_cast<int>(1000 * to_seconds(deadline - Loop::now()));
+    if (left <= 0 || TEMP_FAILURE_RETRY(poll(&readable, 1, left)) <= 0) break;
+    // The first frame may follow, and has to stay in the socket.
+    const ssize_t count = recv(socket.get(), buffer.data(), buffer.size(), MSG_PEEK);
+    if (count <= 0) break;
+    const auto used = handshake.on_bytes({buffer.data(), static_cast<std::size_t>(count)});
+    receive_exactly(socket, {buffer.data(), used ? *used : static_cast<std::size_t>(count)});
+    if (used) continue;
+    send_all(socket, text_of(handshake.take_output()));
+    return used.error();
+  }
+  return Error{ErrorCode::kUnreachable, "the handshake did not complete", Cause::kConnectionLost};
+}
+
+Fd relay_encrypted(std::shared_ptr<const Fd> socket, Session session) {
+  int ends[2];
+  if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) != 0) return {};
+  Fd plain(ends[0]);
+  const auto relay = std::make_shared<StreamRelay>(
+      StreamRelay{std::move(socket), Fd(ends[1]), std::move(session)});
+  try {
+    std::thread([relay] { relay->encrypt(); }).detach();
+    std::thread([relay] { relay->decrypt(); }).detach();
+  } catch (const std::system_error&) {
+    return {};
+  }
+  return plain;
+}
+
+}  // namespace p2p::net
