@@ -35,8 +35,10 @@ struct ConfigFile {
 struct Config {
   // In the order in which containerd reads them: what a later one says of a plugin counts.
   std::vector<ConfigFile> files;
-  std::size_t deciding = 0;  // the last that says something of the plugin, or the first
-  std::string config_path;   // as it counts; empty: it is not set
+  std::size_t deciding = 0;            // the last that says something of the plugin, or the first
+  std::string config_path;             // as it counts; empty: it is not set
+  std::vector<fs::path> imports = {};  // may be patterns
+  int running_major = 0;               // the version of the containerd that runs; 0: unknown
 
   const ConfigFile& decides() const { return files[deciding]; }
   // The hosts folder for a configuration that names none.
@@ -77,6 +79,27 @@ std::int64_t version_of(const TomlText& toml, std::int64_t otherwise) {
   return version.is_number_integer() ? version.get<std::int64_t>() : otherwise;
 }
 
+// By the state folders of plugins that only one of them has.
+int running_major(RuntimeFiles& files) {
+  if (files.has_folder("/run/containerd/io.containerd.sandbox.controller.v1.shim")) return 2;
+  return files.has_folder("/run/containerd/io.containerd.runtime.v1.linux") ? 1 : 0;
+}
+
+// containerd 2 takes the new name in a file of any version, as AKS writes it. But its migration
+// replaces that registry table if there is one under an old name.
+void adopt_new_name(Config& config) {
+  const auto has_registry = [](const ConfigFile& file, const std::string& plugin) {
+    return !file.toml.at({"plugins", plugin, "registry"}).is_null();
+  };
+  const auto uses_new_name = [&](const ConfigFile& file) {
+    return file.plugin == plugin_of(3) ||
+           (has_registry(file, plugin_of(3)) && !has_registry(file, file.plugin));
+  };
+  if (config.running_major == 1 || std::ranges::none_of(config.files, uses_new_name)) return;
+  for (ConfigFile& file : config.files)
+    if (!has_registry(file, file.plugin)) file.plugin = plugin_of(3);
+}
+
 Result<Config> read_config(RuntimeFiles& files, const fs::path& main_file) {
   Config config;
   std::set<fs::path> seen;
@@ -94,12 +117,16 @@ Result<Config> read_config(RuntimeFiles& files, const fs::path& main_file) {
     const nlohmann::json& imports = toml.at({"imports"});
     if (imports.is_array())
       for (const nlohmann::json& entry : imports)
-        if (entry.is_string())
+        if (entry.is_string()) {
+          config.imports.push_back(path.parent_path() / entry.get<std::string>());
           for (fs::path& each : imported(files, path, entry.get<std::string>()))
             pending.push_back(std::move(each));
+        }
     std::string plugin = plugin_of(version_of(toml, version));
     config.files.push_back({path, std::move(toml), std::move(plugin)});
   }
+  config.running_major = running_major(files);
+  adopt_new_name(config);
   for (std::size_t i = 0; i < config.files.size(); ++i) {
     const ConfigFile& file = config.files[i];
     if (!file.toml.at({"plugins", file.plugin}).is_null()) config.deciding = i;
@@ -212,7 +239,13 @@ bool reads_several_roots(const Config& config) {
           is_set = value == wanted;
     return is_set;
   };
-  return is_set_to("use_local_image_pull", true) || is_set_to("discard_unpacked_layers", true) ||
+  const auto has_logins = [](const ConfigFile& file) {
+    return !file.toml.at(file.registry_key("configs")).empty() ||
+           !file.toml.at(file.registry_key("auths")).empty();
+  };
+  return config.running_major == 1 || std::ranges::any_of(config.files, has_logins) ||
+         is_set_to("image_pull_with_sync_fs", true) || is_set_to("use_local_image_pull", true) ||
+         is_set_to("discard_unpacked_layers", true) ||
          is_set_to("disable_snapshot_annotations", false);
 }
 
@@ -290,6 +323,112 @@ Result<std::string> without_ours(TomlText toml) {
   return toml.with(0, 0, {});
 }
 
+// Fails if the effective configuration cannot be told from the files.
+Status check_certain(const RuntimeFiles& files, const Config& config) {
+  std::vector<fs::path> paths = roots_of(config);
+  if (!config.is_generated())
+    paths.insert(paths.end(), config.imports.begin(), config.imports.end());
+  for (const fs::path& path : paths)
+    if (!files.is_mounted(path, config.files[0].path))
+      return Error{ErrorCode::kUsage,
+                   absl::StrCat(config.files[0].toml.shown(), " names ", path.string(),
+                                ", which is not mounted below ", files.root().string(),
+                                "; mount it, or pass the folder of config_path as "
+                                "--containerd-hosts (containerd.hostsDir in the chart)")};
+  const ConfigFile* first = nullptr;
+  for (const ConfigFile& file : config.files) {
+    if (file.toml.at(file.registry()).is_null()) continue;
+    if (first == nullptr) first = &file;
+    if (file.plugin != first->plugin &&
+        file.toml.at(file.registry()) != first->toml.at(first->registry()))
+      return Error{ErrorCode::kUsage,
+                   absl::StrCat(first->toml.shown(), " and ", file.toml.shown(),
+                                " have registry settings under different plugin names, and "
+                                "containerd's version decides which count; keep one of them")};
+  }
+  return {};
+}
+
+// The file whose registry.mirrors are in effect, as on GKE; null if that is none, or not certain.
+const ConfigFile* file_with_endpoints(const Config& config) {
+  if (!config.config_path.empty() || config.is_generated() || is_disabled(config)) return nullptr;
+  const ConfigFile* found = nullptr;
+  for (const ConfigFile& file : config.files) {
+    if (file.toml.at(file.registry_key("mirrors")).empty()) continue;
+    if (found != nullptr) return nullptr;
+    found = &file;
+  }
+  return found == &config.decides() || config.running_major == 2 ? found : nullptr;
+}
+
+Status add_endpoint(RuntimeFiles& files, const ConfigFile& file, const std::string& registry,
+                    const std::string& url) {
+  P2P_ASSIGN(const TomlText toml, read_toml(files, file.path));
+  const auto key_of = [&](const std::string& name) {
+    return KeyPath{"plugins", file.plugin, "registry", "mirrors", name, "endpoint"};
+  };
+  const std::size_t number = toml.line_of(key_of(registry));
+  nlohmann::json endpoints = toml.at(key_of(number != 0 ? registry : "*"));
+  if (!endpoints.is_array()) endpoints = nlohmann::json::array();
+  if (!endpoints.empty() && endpoints.front() == url) return {};
+  endpoints.insert(endpoints.begin(), url);
+  nlohmann::json expected = toml.tree();
+  expected.merge_patch(
+      {{"plugins",
+        {{file.plugin, {{"registry", {{"mirrors", {{registry, {{"endpoint", endpoints}}}}}}}}}}}});
+  const std::string header = absl::StrCat("[plugins.", toml_quoted(file.plugin),
+                                          ".registry.mirrors.", toml_quoted(registry), "]");
+  const std::string line = "endpoint = " + endpoints.dump();
+  std::string text =
+      toml.with_section(toml.lines().size(), {std::string(kSetupMark), header, "  " + line});
+  if (number != 0) {
+    // Only the first line of the list changes, and stays in a comment for --undo.
+    const std::string& whole = toml.lines()[number - 1];
+    const std::string indent = whole.substr(0, whole.find_first_not_of(" \t"));
+    std::string first = toml.line(number - 1);
+    const std::string comment = indent + std::string(kReplacedMark) + first;
+    text = toml.with(number - 1, number,
+                     {comment, indent + first.insert(first.find('[') + 1, toml_quoted(url) + ",")});
+  }
+  return replace_toml(files, file.path, toml, text, expected, toml.line_near(key_of(registry)),
+                      absl::StrCat(line, " in ", header));
+}
+
+// containerd tries the registry itself after the listed endpoints.
+Status set_up_endpoints(RuntimeFiles& files, const ConfigFile& file, const MirrorSetup& setup,
+                        RuntimeNotes& notes) {
+  P2P_ASSIGN(const std::string original, without_ours(file.toml));
+  files.replace(file.path, original);
+  P2P_ASSIGN(const TomlText stock, read_toml(files, file.path));
+  std::set<std::string> registries(setup.registries.begin(), setup.registries.end());
+  for (const auto& each : file.toml.at(file.registry_key("mirrors")).items())
+    if (!setup.prunes &&
+        each.value() != setting_of(stock.at(file.registry_key("mirrors")), each.key()))
+      registries.insert(each.key());
+  for (const std::string& registry : registries)
+    P2P_TRY(add_endpoint(files, file, registry, "http://" + setup.mirror));
+  P2P_ASSIGN(const TomlText now, read_toml(files, file.path));
+  if (now.tree() == file.toml.tree())
+    files.replace(file.path, file.toml.with(0, 0, {}));
+  else
+    notes.command = kRestartContainerd;
+  return {};
+}
+
+void note_unset_path(RuntimeNotes& notes, const Config& config, const std::string& obstacle) {
+  notes.skipped.push_back(
+      absl::StrCat("Kubernetes may not use the mirror until you set config_path in ",
+                   config.decides().toml.shown(),
+                   "; it was left unset because it would affect this setting: ", obstacle));
+}
+
+void note_several_roots(RuntimeNotes& notes, const Config& config) {
+  notes.skipped.push_back(absl::StrCat(config.decides().toml.shown(),
+                                       ": config_path lists several folders (", config.config_path,
+                                       "), and containerd 2.1 and later then read none; ",
+                                       "merge them into one, or set use_local_image_pull = true"));
+}
+
 // Makes containerd read a hosts folder, unless a policy forbids that. Returns the folders.
 Result<std::vector<fs::path>> enable_hosts(RuntimeFiles& files, const Config& config,
                                            const MirrorSetup& setup, RuntimeNotes& notes) {
@@ -310,18 +449,16 @@ Result<std::vector<fs::path>> enable_hosts(RuntimeFiles& files, const Config& co
   }
   if (is_disabled(config)) return roots;
   if (!obstacle.empty()) {
-    notes.skipped.push_back(
-        absl::StrCat("Kubernetes may not use the mirror until you set config_path in ", shown,
-                     "; it was left unset because it would affect this setting: ", obstacle));
+    note_unset_path(notes, config, obstacle);
     return roots;
   }
-  P2P_TRY(set_config_path(files, config, root.string()));
   notes.command = kRestartContainerd;
   P2P_ASSIGN(const std::vector<std::string> docker, files.list(kDockerHostsRoot));
-  if (!docker.empty())
-    notes.lines.push_back(absl::StrCat("registry certificates are now read only from ",
-                                       root.string(), "; containerd 2.2 and later also read ",
-                                       kDockerHostsRoot, " before"));
+  // The default of containerd 2.2 and later has both folders.
+  if (!docker.empty() && config.running_major != 1 && reads_several_roots(config))
+    roots.emplace_back(kDockerHostsRoot);
+  P2P_TRY(set_config_path(
+      files, config, roots.size() == 1 ? root.string() : root.string() + ":" + kDockerHostsRoot));
   return roots;
 }
 
@@ -338,19 +475,29 @@ Result<std::vector<fs::path>> prepare_roots(RuntimeFiles& files, const Config& c
   if (!is_disabled(config) && !config.decides().toml.text_at(key).empty())
     P2P_TRY(check_for_conflicts({{config.decides()}, 0, config.config_path}));
   const std::vector<fs::path> roots = roots_of(config);
+  // In containerd 1, a drop-in file such as NVIDIA's replaces the whole table of the plugin.
+  if (config.decides().toml.text_at(key).empty() && config.decides().plugin != plugin_of(3) &&
+      config.running_major != 2 && !is_disabled(config) && !config.is_generated()) {
+    P2P_TRY(check_for_conflicts({{config.decides()}, 0, config.config_path}));
+    P2P_ASSIGN(const std::string obstacle, dormant_tls_exception(files, roots[0], setup));
+    if (!obstacle.empty()) {
+      note_unset_path(notes, config, obstacle);
+      return roots;
+    }
+    P2P_TRY(set_config_path(files, config, config.config_path));
+    notes.command = kRestartContainerd;
+    if (roots.size() > 1 && !reads_several_roots(config)) note_several_roots(notes, config);
+    return roots;
+  }
   if (roots.size() == 1 || is_disabled(config) || reads_several_roots(config)) return roots;
   P2P_ASSIGN(const std::vector<fs::path> used, used_roots(files, roots));
-  if (used.size() == 1 && !config.is_generated()) {
+  if (used.size() == 1 && !config.is_generated() &&
+      config.decides().toml.with(0, 0, {}).find(kSetupMark) == std::string::npos) {
     P2P_TRY(set_config_path(files, config, used[0].string()));
     notes.command = kRestartContainerd;
     return used;
   }
-  // A file of version 2 may belong to containerd 1, which reads them all.
-  (config.decides().plugin == plugin_of(3) ? notes.skipped : notes.lines)
-      .push_back(absl::StrCat(config.decides().toml.shown(),
-                              ": config_path lists several folders (", config.config_path,
-                              "), and containerd 2.1 and later then read none; ",
-                              "merge them into one, or set use_local_image_pull = true"));
+  note_several_roots(notes, config);
   return roots;
 }
 
@@ -409,7 +556,7 @@ Status take_out_of_containerd_at(RuntimeFiles& files, const fs::path& main_file,
     P2P_ASSIGN(const std::string text, without_ours(file.toml));
     if (text == old) continue;
     P2P_ASSIGN(const bool is_used, has_newer_hosts(files, roots, file.path));
-    if (is_used && old.find(kReplacedMark) == old.npos) {
+    if (is_used && !config.config_path.empty() && old.find(kReplacedMark) == old.npos) {
       notes.lines.push_back(absl::StrCat(file.toml.shown(), " keeps config_path, because ",
                                          roots[0].string(), " has settings for other registries"));
       continue;
@@ -458,6 +605,11 @@ Result<RuntimeNotes> set_up_containerd(RuntimeFiles& files, const MirrorSetup& s
   }
   for (const fs::path& main_file : main_files(files, setup)) {
     P2P_ASSIGN(const Config config, read_config(files, main_file));
+    P2P_TRY(check_certain(files, config));
+    if (const ConfigFile* const file = file_with_endpoints(config)) {
+      P2P_TRY(set_up_endpoints(files, *file, setup, notes));
+      continue;
+    }
     P2P_ASSIGN(const std::vector<fs::path> roots, prepare_roots(files, config, setup, notes));
     P2P_TRY(set_up(roots));
   }

@@ -3,7 +3,11 @@
 // and /etc/docker/certs.d has a hosts.toml for each registry.
 #include <algorithm>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+#include "absl/strings/strip.h"
+#include "images/name.h"
 #include "images/setup/runtime_parts.h"
 
 namespace p2p::images::setup {
@@ -266,6 +270,40 @@ Result<bool> would_hide_other_mirrors(RuntimeFiles& files, const fs::path& hub_f
 }
 
 }  // namespace
+
+Result<std::string> insecure_setting_of(RuntimeFiles& files, const std::string& registry) {
+  // A name may resolve into any private network. Loopback is insecure with a hosts.toml too.
+  const bool is_public =
+      std::ranges::count(public_registries(), registry, &RegistryAddress::name) > 0;
+  const auto applies = [&](absl::string_view entry) {
+    for (const char* scheme : {"http://", "https://"}) absl::ConsumePrefix(&entry, scheme);
+    if (!absl::StrContains(entry, '/')) return registry.empty() || entry == registry;
+    return !absl::StartsWith(entry, "127.") && entry != "::1/128" &&
+           (!is_public || absl::EndsWith(entry, "/0"));
+  };
+  const auto describe = [](const std::string& place, const std::string& entry) {
+    return absl::StrCat(place, " lists ", entry,
+                        " as insecure, which dockerd ignores once a hosts.toml has a mirror");
+  };
+  P2P_ASSIGN(const std::vector<FlagLine> lines, flag_lines(files));
+  for (const FlagLine& line : lines) {
+    const std::vector<std::string> words =
+        absl::StrSplit(line.text, absl::ByAnyChar(" \t=\"'"), absl::SkipEmpty());
+    for (std::size_t i = 1; i < words.size(); ++i)
+      if (words[i - 1] == "--insecure-registry" &&
+          (words[i].find_first_of("$\\") != words[i].npos || applies(words[i])))
+        return describe(line.shown, words[i]);
+  }
+  const auto flagged = config_place(files);
+  const fs::path place = flagged ? *flagged : fs::path(kDockerConfig);
+  P2P_ASSIGN(const std::optional<std::string> text, files.read(place));
+  P2P_ASSIGN(const nlohmann::json config,
+             read_object(text.value_or(""), files.shown(place).string()));
+  for (const nlohmann::json& entry : setting_of(config, "insecure-registries"))
+    if (entry.is_string() && applies(entry.get<std::string>()))
+      return describe(files.shown(place).string(), entry.get<std::string>());
+  return std::string();
+}
 
 Result<RuntimeNotes> set_up_docker(RuntimeFiles& files, const MirrorSetup& setup) {
   RuntimeNotes notes;

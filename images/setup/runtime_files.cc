@@ -257,6 +257,17 @@ bool RuntimeFiles::has_folder(const fs::path& folder) {
   });
 }
 
+bool RuntimeFiles::is_mounted(const fs::path& path, const fs::path& visible) const {
+  const auto device_of = [](fs::path place) {
+    struct stat status {};
+    while (stat(place.c_str(), &status) != 0 && place.has_relative_path())
+      place = place.parent_path();
+    return status.st_dev;
+  };
+  const dev_t own = device_of("/");
+  return root_ == "/" || device_of(shown(path)) != own || device_of(shown(visible)) == own;
+}
+
 bool RuntimeFiles::has_backup(const fs::path& path) {
   const auto place = place_of(path);
   std::error_code failure;

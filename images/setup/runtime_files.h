@@ -40,6 +40,9 @@ class RuntimeFiles {
   // The names in a folder, sorted, also of files that are only prepared; none where it is missing.
   Result<std::vector<std::string>> list(const std::filesystem::path& folder);
   bool has_folder(const std::filesystem::path& folder);
+  // False if the root has only some of the host's folders mounted, as in a pod, and `path` is in
+  // none of them. `visible` is a path that is.
+  bool is_mounted(const std::filesystem::path& path, const std::filesystem::path& visible) const;
   // Did a file with kSetupMark exist before that was put in? Its copy tells.
   bool has_backup(const std::filesystem::path& path);
   // The newest backup of a file, or the file itself if it has none.

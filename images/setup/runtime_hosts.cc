@@ -68,6 +68,43 @@ const TomlSection* our_host(const TomlText& toml) {
   return nullptr;
 }
 
+// The number of lines at the top that certificate_lines() has made, whatever the folder has now.
+std::size_t own_certificate_lines(const TomlText& toml) {
+  if (toml.line(0) != kSetupMark) return 0;
+  std::size_t count = 1;
+  for (; toml.line(count).starts_with("ca = [") || toml.line(count).starts_with("client = [");
+       ++count)
+    if (toml.line(count).find('/') != std::string::npos || !toml.line(count).ends_with(']'))
+      return 0;
+  return count == 1 ? 0 : count;
+}
+
+// Without the mirror the folder would have no hosts.toml, and its certificates would count.
+bool is_generated(RuntimeFiles& files, const fs::path& path, const TomlText& toml) {
+  return our_host(toml) != nullptr && toml.at({"host"}).size() == 1 && !files.has_backup(path) &&
+         toml.tree().size() == std::max<std::size_t>(own_certificate_lines(toml), 1);
+}
+
+bool has_only_mirror(RuntimeFiles& files, const fs::path& folder) {
+  const auto names = files.list(folder);
+  const auto toml = read_toml(files, folder / kHostsFile);
+  return names && names->size() == 1 && toml && is_generated(files, folder / kHostsFile, *toml);
+}
+
+// In the order in which containerd looks.
+std::vector<fs::path> existing_folders(RuntimeFiles& files, const std::vector<fs::path>& roots,
+                                       const std::string& registry) {
+  std::vector<std::string> names = {registry, "_default"};
+  if (const std::size_t colon = registry.rfind(':'); colon != registry.npos && colon > 0)
+    names.insert(names.begin(),
+                 absl::StrCat(registry.substr(0, colon), "_", registry.substr(colon + 1), "_"));
+  std::vector<fs::path> found;
+  for (const fs::path& root : roots)
+    for (const std::string& name : names)
+      if (files.has_folder(root / name)) found.push_back(root / name);
+  return found;
+}
+
 // A mirror that has moved: each header of its host, and nothing else.
 Status rename_host(RuntimeFiles& files, const fs::path& path, const TomlText& toml,
                    const std::string& from, const std::string& to) {
@@ -90,9 +127,10 @@ Status rename_host(RuntimeFiles& files, const fs::path& path, const TomlText& to
 Status add_to_hosts(RuntimeFiles& files, const fs::path& folder, const std::string& mirror) {
   const fs::path path = folder / kHostsFile;
   P2P_ASSIGN(const std::optional<std::string> old, files.read(path));
-  if (!old || old->empty()) {
+  P2P_ASSIGN(const TomlText before, read_toml(files, path));
+  if (!old || old->empty() || is_generated(files, path, before)) {
     P2P_ASSIGN(const std::vector<std::string> lines, certificate_lines(files, folder));
-    files.replace(path, lines.empty() ? "" : absl::StrJoin(lines, "\n") + "\n");
+    files.replace(path, before.with(0, own_certificate_lines(before), lines));
   }
   P2P_ASSIGN(const TomlText toml, read_toml(files, path));
   const std::string url = "http://" + mirror;
@@ -147,14 +185,10 @@ Result<std::string> tls_exception_in(RuntimeFiles& files, const std::filesystem:
 
 fs::path hosts_folder_of(RuntimeFiles& files, const std::vector<fs::path>& roots,
                          const std::string& registry) {
-  std::vector<std::string> names = {registry, "_default"};
-  if (const std::size_t colon = registry.rfind(':'); colon != registry.npos && colon > 0)
-    names.insert(names.begin(),
-                 absl::StrCat(registry.substr(0, colon), "_", registry.substr(colon + 1), "_"));
-  for (const fs::path& root : roots)
-    for (const std::string& name : names)
-      if (files.has_folder(root / name)) return root / name;
-  return {};
+  const std::vector<fs::path> folders = existing_folders(files, roots, registry);
+  for (const fs::path& folder : folders)
+    if (folder.filename() == "_default" || !has_only_mirror(files, folder)) return folder;
+  return folders.empty() ? fs::path() : folders.front();
 }
 
 Status set_up_hosts(RuntimeFiles& files, const std::vector<fs::path>& roots,
@@ -163,12 +197,22 @@ Status set_up_hosts(RuntimeFiles& files, const std::vector<fs::path>& roots,
   std::map<fs::path, std::vector<std::string>> folders;
   for (const std::string& registry : setup.registries) {
     const fs::path there = hosts_folder_of(files, roots, registry);
+    for (const fs::path& hiding : existing_folders(files, roots, registry)) {
+      if (hiding == there) break;
+      P2P_TRY(take_out_of_folder(files, hiding));
+    }
     folders[there.empty() ? roots[0] / registry : there].push_back(registry);
   }
   for (const auto& [folder, registries] : folders) {
     std::string restriction;
     for (const std::string& registry : registries) {
       P2P_ASSIGN(restriction, restriction_in(files, folder, registry, setup));
+      if (restriction.empty() && folder.parent_path() == kDockerHostsRoot) {
+        P2P_ASSIGN(const bool is_ignored_already, has_other_hosts(files, folder));
+        P2P_ASSIGN(restriction,
+                   insecure_setting_of(files, folder.filename() == "_default" ? "" : registry));
+        if (is_ignored_already) restriction.clear();
+      }
       if (!restriction.empty()) break;
     }
     if (restriction.empty()) {
@@ -217,9 +261,8 @@ Status take_out_of_folder(RuntimeFiles& files, const fs::path& folder) {
     }
   }
   const std::string rest = toml.with(0, 0, {});
-  P2P_ASSIGN(const std::vector<std::string> lines, certificate_lines(files, folder));
   const bool is_ours =
-      rest.empty() || (!lines.empty() && rest == absl::StrJoin(lines, "\n") + "\n");
+      absl::StripAsciiWhitespace(toml.with(0, own_certificate_lines(toml), {})).empty();
   // An empty folder of a registry would hide what containerd reads for all others.
   if (is_ours && !files.has_backup(path))
     files.remove(path, RuntimeFiles::Removal::kWithFolder);

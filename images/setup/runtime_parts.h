@@ -40,10 +40,14 @@ inline constexpr const char* kDockerHostsRoot = "/etc/docker/certs.d";
 Result<RuntimeNotes> set_up_docker(RuntimeFiles& files, const MirrorSetup& setup);
 Result<RuntimeNotes> take_out_of_docker(RuntimeFiles& files, const MirrorSetup& setup);
 
+// Describes an entry of insecure-registries that may apply to the registry, or to any if that is
+// empty. Returns an empty string if there is none.
+Result<std::string> insecure_setting_of(RuntimeFiles& files, const std::string& registry);
+
 // The hosts.toml files that containerd reads at each pull, and Docker from version 29 on.
 inline constexpr const char* kHostsFile = "hosts.toml";
 // The folder that counts for a registry: the first that exists in `roots`, in the order in which
-// containerd looks; empty: there is none.
+// containerd looks; empty: there is none. One that has only the mirror gives way to a later one.
 std::filesystem::path hosts_folder_of(RuntimeFiles& files,
                                       const std::vector<std::filesystem::path>& roots,
                                       const std::string& registry);

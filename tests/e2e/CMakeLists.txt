@@ -19,6 +19,7 @@ set(topics
   http
   images_policy
   images_setup
+  node_setup
   json
   keys
   kubernetes
@@ -29,6 +30,7 @@ set(topics
   names
   names_elsewhere
   object_store
+  origin_quirks
   old_names
   output
   page

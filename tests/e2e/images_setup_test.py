@@ -126,6 +126,16 @@ class Setup(EndToEnd):
         self.addCleanup(end)
         process.wait_line(process.err, lambda line: ready in line)
 
+    def pull(self, image):
+        """By the interface that the kubelet uses. The answer's status: 0, or a number and a message."""
+        name = image.encode()
+        message = bytes([0x0a, len(name) + 2, 0x0a, len(name)]) + name
+        answer = subprocess.run(["curl", "-sS", "--http2-prior-knowledge", "--unix-socket", self.folder / "c.sock", "-H",
+                                 "content-type: application/grpc", "-H", "te: trailers", "--data-binary", "@-", "-D", "-",
+                                 "-o", "/dev/null", "http://localhost/runtime.v1.ImageService/PullImage"],
+                                input=b"\0" + struct.pack(">I", len(message)) + message, capture_output=True, timeout=60)
+        return answer.stdout.decode().partition("grpc-status: ")[2].replace("\r\ngrpc-message:", "").strip()
+
     def start_registry(self, address):
         """A registry with an image, behind a mirror."""
         config = {"version": 0.1, "storage": {"filesystem": {"rootdirectory": str(self.folder / "registry")}},
@@ -179,7 +189,7 @@ class Command(Setup):
         self.assertTrue(result("--undo")["restart_needed"])
         self.assertEqual([path for path in self.root.rglob("*") if path.is_file()], [config])
 
-        config.write_text('version = 2\n[plugins."io.containerd.grpc.v1.cri".registry.mirrors."a.test"]\n')
+        config.write_text('version = 2\n[plugins."io.containerd.grpc.v1.cri".registry.configs."a.test".tls]\n')
         failed = result()
         self.assertEqual((failed["ok"], failed["changes"], failed["restart_needed"]), (False, [], False))
         self.assertIn("config.toml:2: ", failed["error"])
@@ -189,16 +199,6 @@ class Command(Setup):
 
 @needs("containerd", "docker-registry", "skopeo", "curl")
 class Containerd(Setup):
-    def pull(self, image):
-        """By the interface that the kubelet uses. The answer's status: 0, or a number and a message."""
-        name = image.encode()
-        message = bytes([0x0a, len(name) + 2, 0x0a, len(name)]) + name
-        answer = subprocess.run(["curl", "-sS", "--http2-prior-knowledge", "--unix-socket", self.folder / "c.sock", "-H",
-                                 "content-type: application/grpc", "-H", "te: trailers", "--data-binary", "@-", "-D", "-",
-                                 "-o", "/dev/null", "http://localhost/runtime.v1.ImageService/PullImage"],
-                                input=b"\0" + struct.pack(">I", len(message)) + message, capture_output=True, timeout=60)
-        return answer.stdout.decode().partition("grpc-status: ")[2].replace("\r\ngrpc-message:", "").strip()
-
     def test_containerd_asks_the_mirror_first_and_then_the_registry(self):
         mirror = self.start_registry(f"127.0.0.1:{free_port()}")
         config = self.write("etc/containerd/config.toml", f"""version = 2

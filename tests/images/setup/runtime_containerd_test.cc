@@ -193,7 +193,9 @@ TEST_CASE("the file that decides is the last that says something of the plugin")
 TEST_CASE("what containerd would not start with is refused, with its line") {
   const std::string plugin = "version = 2\n[plugins.\"io.containerd.grpc.v1.cri\".registry.";
   const std::pair<std::string, const char*> cases[] = {
-      {plugin + "mirrors.\"docker.io\"]\nendpoint = [\"https://a.example\"]\n", "registry.mirrors"},
+      {plugin + "mirrors.\"docker.io\"]\nendpoint = "
+                "[]\n[plugins.\"io.containerd.grpc.v1.cri\".registry]\nconfig_path = '/a'\n",
+       "registry.mirrors"},
       {plugin + "configs.\"a.example\".tls]\nca_file = \"x\"\n", "registry.configs.*.tls"}};
   for (const auto& [text, what] : cases) {
     RuntimeHost host;
