@@ -21,8 +21,10 @@ import yaml
 
 from command_help import all_commands, command_help
 from harness import BINARY, DEADLINE, FAILED, OK, REFUSED, UNREACHABLE, EndToEnd, free_port
+from hosts import wait_until
 from http_test import get
 from mount_test import what_is_missing
+from wire import Origin
 
 try:
     import kubernetes.client
@@ -40,6 +42,8 @@ import oci  # noqa: E402
 ALERT_TESTS = pathlib.Path(__file__).with_name("alerts_test.yaml")
 CERTIFICATE = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
 EVERYTHING = {
+    "uninstallHooks": True, "startupTaint": "p2p.example/starting", "grants": {"legacy": False},
+    "models": [{"name": "a", "source": "hf://org/a", "secret": "s", "serviceAccount": "r", "namespaces": ["x", "7"], "nodeSelector": {"a": "1"}}],
     "registries": ["a.example", "b.example:5000=http://10.0.0.5:5000"], "caCertificates": CERTIFICATE, "imagePullSecrets": [{"name": "login"}],
     "proxy": {"https": "http://proxy.example:3128", "noProxy": ["a.example"]}, "store": {"maxSize": "1.5Ti", "minFree": 0},
     "agent": {"extraArgs": ["--up-limit", "500MB/s"], "extraEnv": [{"name": "A", "value": "b: c"}], "seLinuxOptions": {"type": "spc_t"},
@@ -490,7 +494,7 @@ class Chart(Kubernetes):
         everything, nothing = self.render(EVERYTHING), self.render(NOTHING)
         self.assert_well_formed(everything + nothing)
         self.assertEqual({each["kind"] for each in nothing}, {"DaemonSet", "Deployment", "Service", "ServiceAccount"})
-        self.assertEqual([pod_of(each)["imagePullSecrets"] for each in everything if pod_of(each)], [[{"name": "login"}]] * 7)
+        self.assertEqual([pod_of(each)["imagePullSecrets"] for each in everything if pod_of(each)], [[{"name": "login"}]] * 9)
         agent = pod_named(everything, "p2p-agent")
         self.assertEqual(value_of("--tracker", agent).split(","), ["t.example:7000", *(f"p2p-tracker{n}.007.svc:7000" for n in ("", "-2", "-3"))])
         self.assertEqual(value_of("--replica-space", agent), "0.3Ti")
@@ -513,11 +517,38 @@ class Chart(Kubernetes):
                 ("v1.33.1-eks-0a1b2c3", {}, "/etc/containerd", True), ("v1.33.1", {"restart": False}, "/etc/containerd", False),
                 ("v1.33.1", {"hostsDir": "/opt/hosts"}, "/opt/hosts", False)):
             with self.subTest(version=version, **values):
-                documents = self.render({"containerd": values}, f"--kube-version={version}")
+                documents = self.render({"containerd": values, "uninstallHooks": True}, f"--kube-version={version}")
                 setup, cleanup = (pod_named(documents, name) for name in ("p2p-containerd", "p2p-cleanup"))
                 for pod in (setup, cleanup):
                     self.assertIn(folder, [volume["hostPath"]["path"] for volume in pod["volumes"] if "hostPath" in volume])
                 self.assertEqual([setup.get("hostPID", False), setup["containers"][0]["securityContext"].get("privileged", False)], [privileged] * 2)
+
+    def test_a_store_is_deleted_only_by_an_explicit_value_and_a_real_hook(self):
+        for hooks in ("auto", "true", "false", "null"):
+            for keep in ({}, {"keepOnUninstall": True}, {"keepOnUninstall": False}):
+                text = self.helm({"store": keep}, f"--set=uninstallHooks={hooks}").stdout
+                self.assertEqual(("--undo\"" in text, "[rm, -rf" in text), (hooks == "true", hooks == "true" and False in keep.values()))
+
+    @needs("jq")
+    def test_a_model_follows_its_source_and_unused_versions_go(self):
+        self.start_tracker()
+        self.start_agent()
+        self.stub("sleep", "exec /bin/sleep 0.1")
+        source = self.random_file("weights", 100_000)
+        origin = Origin(source)
+        self.addCleanup(origin.close)
+        documents = self.render({"models": [{"name": "llama", "source": origin.url}]})
+        pods = [self.start_container(pod_named(documents, f"p2p-{name}"), container, container)
+                for name, container in (("model-llama", "model"), ("collector", "collector"))]
+        claims = self.folder / "node/var/lib/p2p/claims"
+        for _ in range(2):
+            wait_until(lambda: (claims / "llama").exists() and (claims / "llama/weights").read_bytes() == source.read_bytes(), "it is there", *pods)
+            self.assertEqual((claims / "llama/weights").stat().st_nlink, 2)
+            origin.replace(self.random_file("weights", 100_000))
+        wait_until(lambda: sum("deleted version" in line for line in pods[1].out) == 2, "the old versions are deleted", *pods)
+        self.assertEqual([len(os.listdir(claims / name)) for name in (".versions", ".pins")], [1, 1])
+        self.assertTrue((self.folder / "model/state/ready").exists())
+        self.assertEqual([pod.stop() for pod in pods], [OK, OK])
 
     def test_the_replica_space_follows_the_store_and_may_fill_it(self):
         for store, expected in (({"maxSize": "10GiB"}, "2GiB"), ({"maxSize": "1Gi", "replicaSpace": "1024MiB", "minFree": "5GB"}, "1024MiB")):

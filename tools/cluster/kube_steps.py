@@ -112,7 +112,7 @@ class Lab:
 
     def need_chart(self) -> None:
         if not self.installed:
-            self.helm("install", str(CHART), "--create-namespace", f"--set=image={IMAGE}")
+            self.helm("install", str(CHART), "--create-namespace", f"--set=image={IMAGE}", "--set=store.keepOnUninstall=false")
             self.installed = True
             self.await_rollout()
 
@@ -160,7 +160,7 @@ class Lab:
         checksum = hashlib.sha256((self.cluster.folder / f"n1{path}/weights").read_bytes()).hexdigest()
         link = self.on_agent("n1", "p2p", "seed", path, "--copies", "1")
         self.on_agent("n1", "rm", "-r", path)
-        return self.on_agent("n1", "p2p", "grant", link), checksum
+        return self.on_agent("n1", "p2p", "grant", link, "--for", "1h"), checksum
 
     def start_example(self, file: str, level: str, grant: str, count: int = 1) -> str:
         """Starts pods of an example on n2, in a new namespace that enforces this Pod Security level. Returns the flag that selects it."""
@@ -252,6 +252,87 @@ def mount(lab: Lab) -> str:
     lab.cluster.kubectl(namespace, "delete", "pods", "--all", WAIT)
     check("fuse.p2p" not in lab.cluster.on("n2", "cat", "/proc/mounts"), "a mount is left on n2")
     return "both read the right weights, and left no mount"
+
+
+def claims(lab: Lab) -> str:
+    """three `restricted` pods share one copy of an entry of `models`; an update leaves them alone"""
+    cluster, namespace = lab.cluster, "--namespace=serving"
+    lab.need_chart()
+    cluster.kubectl("create", "namespace", "serving")
+    cluster.kubectl("label", "namespace", "serving", "pod-security.kubernetes.io/enforce=restricted")
+    cluster.kubectl("label", "node/n2", "pool=gpu")
+    pod = json.loads(cluster.kubectl("create", "--dry-run=client", "--output=json", f"--filename={MANIFESTS / 'claim.yaml'}"))
+    pod["spec"]["tolerations"] = [{"key": "dedicated", "operator": "Exists"}]
+    pod["spec"]["volumes"][0]["persistentVolumeClaim"]["readOnly"] = False
+
+    def serve(grant: str) -> None:
+        lab.upgrade("models[0].name=llama", "models[0].namespaces={serving}", "models[0].nodeSelector.pool=gpu",
+                    f"models[0].source={grant.partition('#')[0]}")
+
+    def start(*names: str) -> None:
+        lab.apply("".join(json.dumps({**pod, "metadata": {"name": name}}) for name in names), namespace)
+
+    (first, first_sum), (second, second_sum) = lab.new_model(), lab.new_model()
+    serve("p2p://" + "A" * 43)
+    start(*"abc")
+    cluster.wait_for("a pod to wait for its model", lambda: "FailedMount" in cluster.kubectl(namespace, "events"))
+    serve(first)
+    for name in "abc":
+        lab.check_weights(namespace, name, "/model", first_sum)
+    root = cluster.folder / "n2/var/lib/p2p"
+    inodes = {path.stat().st_ino for path in root.rglob("weights") if hashlib.sha256(path.read_bytes()).hexdigest() == first_sum}
+    inodes |= {int(cluster.kubectl(namespace, "exec", name, "--", "stat", "-c%i", "/model/weights")) for name in "abc"}
+    check(len(inodes) == 1, f"the store and the pods have {len(inodes)} copies")
+    check("Read-only" in cluster.kubectl(namespace, "exec", "a", "--", "sh", "-c", "touch /model/new 2>&1; true"), "the mount is writable")
+    serve(second)
+    lab.await_rollout()
+    start("d")
+    lab.check_weights(namespace, "d", "/model", second_sum)
+    unused = root / "claims/.versions/unused"
+    unused.mkdir()
+    os.chown(unused, 10001, 10001)
+    cluster.kubectl(namespace, "exec", "a", "--", "sh", "-c", "(sleep 1; kill 1) >/dev/null 2>&1 &")
+    cluster.wait_for("the collector", lambda: not unused.exists())
+    cluster.kubectl(namespace, "wait", WAIT, "--for=jsonpath={.status.containerStatuses[0].restartCount}=1", "pod/a")
+    for name in "abc":
+        lab.check_weights(namespace, name, "/model", first_sum)
+    cluster.kubectl(namespace, "delete", "pods", "--all", WAIT)
+    lab.helm("upgrade", str(CHART), "--reuse-values", "--set-json=models=[]")
+    cluster.wait_for("the unused versions to go", lambda: not os.listdir(unused.parent))
+    check('"pinned":true' not in lab.on_agent("n2", "p2p", "list", "--json"), "a pin is left")
+    return "the pods waited, shared the store's inode, and kept their version through an update and a restart; unused versions were deleted"
+
+
+def taint(lab: Lab) -> str:
+    """the start-up taint is removed, and no other"""
+    lab.need_chart()
+    lab.cluster.kubectl("taint", "nodes", "n2", "p2p.example/starting:NoSchedule")
+    lab.upgrade("startupTaint=p2p.example/starting")
+    lab.await_rollout()
+    taints = [each["key"] for each in lab.cluster.get("node/n2")["spec"]["taints"]]
+    check(taints == ["dedicated"], f"n2 has the taints {taints}")
+    return "n2 kept only its own taint"
+
+
+def drain(lab: Lab) -> str:
+    """a cordoned node hands over its only replica when its agent is evicted"""
+    cluster = lab.cluster
+    lab.need_chart()
+    _, checksum = lab.new_model()
+
+    def holders() -> list[str]:
+        return [node for node in NODES for path in (cluster.folder / node / "var/lib/p2p/store").glob("contents/*/data/weights")
+                if hashlib.sha256(path.read_bytes()).hexdigest() == checksum]
+
+    before = holders()
+    check(len(before) == 1, f"the model is on {before}")
+    cluster.kubectl("cordon", before[0])
+    cluster.kubectl("--namespace=p2p", "delete", "pod", lab.pod("p2p-agent", before[0])["metadata"]["name"], WAIT)
+    check(set(holders()) - set(before), "the agent has stopped without handing over its replica")
+    cluster.kubectl("uncordon", before[0])
+    lab.await_rollout()
+    cluster.wait_for("the end of the drain", lambda: "draining" not in lab.on_agent("n1", "p2p", "hosts"))
+    return f"the other node had the right bytes before the agent of {before[0]} ended"
 
 
 def upgrade(lab: Lab) -> str:
@@ -354,7 +435,7 @@ def broken(lab: Lab) -> str:
 
 
 def uninstall(lab: Lab) -> str:
-    """helm uninstall restores containerd's files and deletes the stores"""
+    """helm uninstall restores containerd's files and, with store.keepOnUninstall=false, deletes the stores"""
     lab.need_chart()
     lab.uninstall()
     lab.check_restored()
@@ -398,6 +479,32 @@ def clean_up(lab: Lab) -> None:
     lab.check_restored()
 
 
+def template(lab: Lab) -> str:
+    """helm template | kubectl apply, and an upgrade beside the cleanup that version 0.2 emitted"""
+    cluster = lab.cluster
+    if lab.installed:
+        lab.uninstall()
+    lab.apply(NAMESPACE)
+    secret, key = lab.unique("key"), base64.urlsafe_b64encode(os.urandom(32)).decode().rstrip("=")
+    cluster.kubectl("--namespace=p2p", "create", "secret", "generic", secret, f"--from-literal=cluster.key={key}")
+
+    def apply(max_size: str) -> None:
+        lab.apply(lab.helm("template", str(CHART), f"--set=image={IMAGE},clusterKey.existingSecret={secret},store.maxSize={max_size}"))
+        lab.await_rollout()
+
+    apply("10GiB")
+    lab.new_model()
+    stored = {path: path.stat().st_ino for path in cluster.folder.glob("n?/var/lib/p2p/store/contents/*/data/weights")}
+    cluster.kubectl("apply", "--filename", MANIFESTS / "uninstall/cleanup.yaml")
+    apply("20GiB")
+    shared = lab.pull_shared()
+    apply("20GiB")
+    cluster.kubectl("delete", "--cascade=foreground", "--filename", cluster.folder / "apply.yaml")
+    check(stored and all(path.exists() and path.stat().st_ino == inode for path, inode in stored.items()), "the store was deleted")
+    clean_up(lab)
+    return f"the store outlived the upgrade and the deletion; {shared}"
+
+
 def plain(lab: Lab) -> str:
     """kubectl apply of the plain manifests, over the released ones"""
     cluster = lab.cluster
@@ -422,4 +529,5 @@ def plain(lab: Lab) -> str:
 
 
 STEPS: dict[str, Callable[[Lab], str]] = {step.__name__: step for step in (
-    install, public, private, warm, model, mount, upgrade, reboot, outage, rotation, broken, uninstall, unreachable, interrupted, plain)}
+    install, public, private, warm, model, mount, claims, taint, drain, upgrade, reboot, outage, rotation, broken, uninstall, unreachable,
+    interrupted, template, plain)}

@@ -38,7 +38,10 @@ Its --registry must match that of agent.yaml."""),
     "uninstall/cleanup.yaml": Manifest(("cleanup.yaml",), """\
 Restores containerd's configuration and DELETES THE STORE on every node. Delete agent.yaml and containerd.yaml first, then:
 
-  kubectl apply -f cleanup.yaml && kubectl -n p2p rollout status daemonset/p2p-cleanup && kubectl delete -f cleanup.yaml"""),
+  kubectl apply -f cleanup.yaml && kubectl -n p2p rollout status daemonset/p2p-cleanup --timeout 2m; kubectl delete -f cleanup.yaml""",
+                                       ("uninstallHooks=true", "store.keepOnUninstall=false")),
+    "uninstall/restore.yaml": Manifest(("cleanup.yaml",), """\
+As cleanup.yaml, but it keeps the stores.""", ("uninstallHooks=true",)),
 }
 
 

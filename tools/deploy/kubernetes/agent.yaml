@@ -102,12 +102,13 @@ spec:
             - sh
             - -c
             - |
-              # Prints a resource of the Kubernetes API. The token goes through a pipe, so that no process list shows it.
+              # Prints a resource of the Kubernetes API; further arguments go to curl. The token goes through a pipe, so that no process list shows it.
               api() {
-                host=$KUBERNETES_SERVICE_HOST
+                host=$KUBERNETES_SERVICE_HOST resource=$1
+                shift
                 case $host in *:*) host="[$host]" ;; esac
                 printf 'Authorization: Bearer %s' "$(cat "$CREDENTIALS/token")" |
-                  curl -fsS --max-time 5 --noproxy '*' --cacert "$CREDENTIALS/ca.crt" -H @- "https://$host:$KUBERNETES_SERVICE_PORT$1"
+                  curl -fsS --max-time 5 --noproxy '*' --cacert "$CREDENTIALS/ca.crt" -H @- "https://$host:$KUBERNETES_SERVICE_PORT$resource" "$@"
               }
               # Writes the node's zone to the agent's configuration. The agent starts even if the node cannot be read.
               deadline=$(($(date +%s) + 30)) # on a new node, kube-proxy may not be running yet
@@ -204,12 +205,13 @@ spec:
                   - sh
                   - -c
                   - |
-                    # Prints a resource of the Kubernetes API. The token goes through a pipe, so that no process list shows it.
+                    # Prints a resource of the Kubernetes API; further arguments go to curl. The token goes through a pipe, so that no process list shows it.
                     api() {
-                      host=$KUBERNETES_SERVICE_HOST
+                      host=$KUBERNETES_SERVICE_HOST resource=$1
+                      shift
                       case $host in *:*) host="[$host]" ;; esac
                       printf 'Authorization: Bearer %s' "$(cat "$CREDENTIALS/token")" |
-                        curl -fsS --max-time 5 --noproxy '*' --cacert "$CREDENTIALS/ca.crt" -H @- "https://$host:$KUBERNETES_SERVICE_PORT$1"
+                        curl -fsS --max-time 5 --noproxy '*' --cacert "$CREDENTIALS/ca.crt" -H @- "https://$host:$KUBERNETES_SERVICE_PORT$resource" "$@"
                     }
                     # Exists while a drain is the preStop hook's. A drain that an operator has started is not undone.
                     marker=$XDG_STATE_HOME/drained-by-hook
@@ -246,12 +248,13 @@ spec:
                   - sh
                   - -c
                   - |
-                    # Prints a resource of the Kubernetes API. The token goes through a pipe, so that no process list shows it.
+                    # Prints a resource of the Kubernetes API; further arguments go to curl. The token goes through a pipe, so that no process list shows it.
                     api() {
-                      host=$KUBERNETES_SERVICE_HOST
+                      host=$KUBERNETES_SERVICE_HOST resource=$1
+                      shift
                       case $host in *:*) host="[$host]" ;; esac
                       printf 'Authorization: Bearer %s' "$(cat "$CREDENTIALS/token")" |
-                        curl -fsS --max-time 5 --noproxy '*' --cacert "$CREDENTIALS/ca.crt" -H @- "https://$host:$KUBERNETES_SERVICE_PORT$1"
+                        curl -fsS --max-time 5 --noproxy '*' --cacert "$CREDENTIALS/ca.crt" -H @- "https://$host:$KUBERNETES_SERVICE_PORT$resource" "$@"
                     }
                     # Exists while a drain is the preStop hook's. A drain that an operator has started is not undone.
                     marker=$XDG_STATE_HOME/drained-by-hook

@@ -50,7 +50,7 @@ spec:
               restart_containerd() {
                 [ "$RESTART" = true ] && [ -z "$restarted" ] && on_node systemctl is-active --quiet containerd || return 1
                 restarted=1
-                echo "restarting containerd, which reads config_path only when it starts; running containers are not affected"
+                echo "restarting containerd, which reads config.toml only when it starts; running containers are not affected"
                 on_node systemctl restart containerd && return 0
                 rolled_back=1
                 p2p images setup "$@" --undo
@@ -76,6 +76,9 @@ spec:
                 host=$NODE_ADDRESS
                 case $host in *:*) host="[$host]" ;; esac
                 metrics=$(curl -fs --max-time 5 --noproxy '*' "http://$host:$METRICS_PORT/metrics") || return
+                # Not after the next check: the trackers and the cluster's DNS may be waiting for this node.
+                problem="cannot remove the taint $STARTUP_TAINT from this node; see this pod's log"
+                [ -z "$STARTUP_TAINT" ] || { remove_taint && STARTUP_TAINT=''; } || return
                 problem="the agent of this node reaches no tracker, so it shares nothing; run p2p status in its pod"
                 printf '%s' "$metrics" | grep -q '^p2p_agent_tracker_up.* 1$' && problem=''
               }
@@ -110,11 +113,14 @@ spec:
           volumeMounts:
             - {name: state, mountPath: /state}
             - {name: containerd-0, mountPath: "/host/etc/containerd"}
+            - {name: containerd-1, mountPath: "/host/etc/docker"}
             - {name: run, mountPath: /host/run/containerd, readOnly: true} # the age of the socket shows when containerd started
       volumes:
         - name: state
           emptyDir: {}
         - name: containerd-0
           hostPath: {path: "/etc/containerd", type: DirectoryOrCreate}
+        - name: containerd-1
+          hostPath: {path: "/etc/docker", type: DirectoryOrCreate}
         - name: run
           hostPath: {path: /run/containerd, type: DirectoryOrCreate}

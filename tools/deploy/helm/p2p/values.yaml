@@ -29,7 +29,7 @@ store:
   maxIdle: 30d
   minFree: 20%
   replicaSpace: "" # the part of maxSize that `p2p replicate` may fill, such as 50GiB, or 0. Empty: a fifth
-  keepOnUninstall: false # false: `helm uninstall` deletes the stores, including seeded models, and the trackers' volumes
+  keepOnUninstall: true # false: `helm uninstall` deletes the stores, including seeded models, and the trackers' volumes
 
 # The node label that holds the agent's zone. Empty: no zones, and no permission to read nodes unless agent.drain.enabled is true.
 zoneLabel: topology.kubernetes.io/zone
@@ -40,6 +40,22 @@ mirror:
 # Lets a pod fetch the content that its grant names from the agent of its node.
 grants:
   enabled: true
+  legacy: true # false: only grants made with `p2p grant --for`, and only with encryption
+
+# Each is kept once on each selected node, within store.maxSize. Pods mount it read-only, by a claim with its name.
+models: []
+#  - name: llama
+#    source: hf://org/model@REVISION # or s3://, a link, or the link of a name
+#    namespaces: [default] # that get the claim; they must exist
+#    nodeSelector: {pool: gpu} # cannot be changed later
+#    secret: hub-token # in the chart's namespace. Its keys become variables: HF_TOKEN, AWS_..., or P2P_LINK in place of source
+#    serviceAccount: "" # for a cloud role
+#    extraArgs: [--except, original/] # of `p2p fetch`; patterns are for s3:// and hf://
+#    refreshSeconds: 600 # how often a branch, a prefix or a name is checked for a new version
+
+# The key of a taint that your node pools give to new nodes. It is removed once the node pulls through the mirror.
+# The p2p-containerd pods then get the permission to patch nodes.
+startupTaint: ""
 
 containerd:
   setup: true # false: you configure the runtime yourself
@@ -92,6 +108,9 @@ priorityClass:
 
 clusterDomain: cluster.local
 
+# The hooks that restore the nodes at an uninstall. auto: only if Helm itself installs the chart. Set true for Argo CD, which runs them
+# as hooks, but never for `helm template | kubectl apply` or Kustomize, which would run them at once.
+uninstallHooks: auto
 # How long `helm uninstall` waits for the nodes to be restored. Keep it below Helm's --timeout.
 uninstallTimeoutSeconds: 120
 

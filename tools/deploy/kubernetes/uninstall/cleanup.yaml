@@ -2,7 +2,7 @@
 #
 # Restores containerd's configuration and DELETES THE STORE on every node. Delete agent.yaml and containerd.yaml first, then:
 #
-#   kubectl apply -f cleanup.yaml && kubectl -n p2p rollout status daemonset/p2p-cleanup && kubectl delete -f cleanup.yaml
+#   kubectl apply -f cleanup.yaml && kubectl -n p2p rollout status daemonset/p2p-cleanup --timeout 2m; kubectl delete -f cleanup.yaml
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -43,10 +43,11 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: containerd-0, mountPath: "/host/etc/containerd"}
+            - {name: containerd-1, mountPath: "/host/etc/docker"}
         - name: store
           image: "registry.example/p2p:0.3.0"
           imagePullPolicy: IfNotPresent
-          command: [rm, -rf, --one-file-system, /var/lib/p2p/store, /var/lib/p2p/state]
+          command: [rm, -rf, --one-file-system, /var/lib/p2p/store, /var/lib/p2p/state, /var/lib/p2p/claims]
           resources:
             requests: {cpu: 1m, memory: 16Mi}
             limits: {memory: 128Mi}
@@ -78,5 +79,7 @@ spec:
       volumes:
         - name: containerd-0
           hostPath: {path: "/etc/containerd", type: DirectoryOrCreate}
+        - name: containerd-1
+          hostPath: {path: "/etc/docker", type: DirectoryOrCreate}
         - name: state
           hostPath: {path: "/var/lib/p2p", type: DirectoryOrCreate}

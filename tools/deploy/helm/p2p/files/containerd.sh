@@ -11,7 +11,7 @@ on_node() { nsenter --target 1 --mount --pid -- "$@"; }
 restart_containerd() {
   [ "$RESTART" = true ] && [ -z "$restarted" ] && on_node systemctl is-active --quiet containerd || return 1
   restarted=1
-  echo "restarting containerd, which reads config_path only when it starts; running containers are not affected"
+  echo "restarting containerd, which reads config.toml only when it starts; running containers are not affected"
   on_node systemctl restart containerd && return 0
   rolled_back=1
   p2p images setup "$@" --undo
@@ -37,6 +37,9 @@ check() {
   host=$NODE_ADDRESS
   case $host in *:*) host="[$host]" ;; esac
   metrics=$(curl -fs --max-time 5 --noproxy '*' "http://$host:$METRICS_PORT/metrics") || return
+  # Not after the next check: the trackers and the cluster's DNS may be waiting for this node.
+  problem="cannot remove the taint $STARTUP_TAINT from this node; see this pod's log"
+  [ -z "$STARTUP_TAINT" ] || { remove_taint && STARTUP_TAINT=''; } || return
   problem="the agent of this node reaches no tracker, so it shares nothing; run p2p status in its pod"
   printf '%s' "$metrics" | grep -q '^p2p_agent_tracker_up.* 1$' && problem=''
 }

@@ -46,7 +46,9 @@ imagePullSecrets: {{ toJson . }}
 {{ include "p2p.pod" . }}
 hostNetwork: true
 nodeSelector: {{ toJson .Values.agent.nodeSelector }}
-tolerations: {{ toJson .Values.agent.tolerations }}
+{{- $tolerations := .Values.agent.tolerations | default list }}
+{{- with .Values.startupTaint }}{{ $tolerations = append $tolerations (dict "key" . "operator" "Exists") }}{{ end }}
+tolerations: {{ toJson $tolerations }}
 securityContext:
   fsGroup: 10001
   seccompProfile: {type: RuntimeDefault}
@@ -141,7 +143,7 @@ Where containerd is on the nodes, as JSON:
 {{- $distribution = regexFind "k3s|rke2" .Capabilities.KubeVersion.Version }}
 {{- end }}
 {{- $flags := list "--root" "/host" "--containerd" }}
-{{- $layout := dict "folders" (list "/etc/containerd") "expected" "/run/containerd/containerd.sock" "editsConfig" true }}
+{{- $layout := dict "folders" (list "/etc/containerd" "/etc/docker") "expected" "/run/containerd/containerd.sock" "editsConfig" true }}
 {{- if has $distribution (list "k3s" "rke2") }}
 {{- $folder := printf "/var/lib/rancher/%s/agent/etc/containerd" $distribution }}
 {{- $layout = dict "folders" (list $folder) "expected" (print $folder "/config.toml") "editsConfig" false }}
@@ -153,7 +155,18 @@ Where containerd is on the nodes, as JSON:
 {{- with $values.configFile }}
 {{- if $values.hostsDir }}{{ fail "set only one of containerd.configFile and containerd.hostsDir" }}{{ end }}
 {{- $flags = concat $flags (list "--containerd-config" .) }}
-{{- $layout = dict "folders" (list (dir .) "/etc/containerd" | uniq) "expected" . "editsConfig" true }}
+{{- $layout = dict "folders" (list (dir .) "/etc/containerd" "/etc/docker" | uniq) "expected" . "editsConfig" true }}
 {{- end }}
 {{- set $layout "flags" $flags | toJson }}
+{{- end }}
+
+{{/* Not empty if hooks run as hooks. Only an installation by Helm itself can look objects up. */}}
+{{- define "p2p.hasHooks" -}}
+{{- $value := toString .Values.uninstallHooks }}
+{{- if eq $value "true" }}yes{{ else if ne $value "false" }}{{ if lookup "v1" "Secret" .Release.Namespace "" }}yes{{ end }}{{ end }}
+{{- end }}
+
+{{/* Not empty if an uninstall deletes the stores. --reuse-values keeps the default of version 0.2, false, which is no explicit value. */}}
+{{- define "p2p.deletesStores" -}}
+{{- if and (eq (toString .Values.store.keepOnUninstall) "false") (hasKey .Values "uninstallHooks") }}yes{{ end }}
 {{- end }}

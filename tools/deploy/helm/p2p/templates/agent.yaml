@@ -105,6 +105,9 @@ spec:
             {{- end }}
             {{- if .Values.grants.enabled }}
             --grants, "[$(NODE_ADDRESS)]:{{ $ports.grants }}",
+            {{- if eq (toString .Values.grants.legacy) "false" }}
+            --no-legacy-grants,
+            {{- end }}
             {{- end }}
             {{- if .Values.mirror.enabled }}
             --images, "127.0.0.1:{{ $ports.mirror }}",

@@ -5,7 +5,7 @@ annotations:
   helm.sh/hook: post-delete
   helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 {{- end }}
-{{- if or .Values.containerd.setup (not .Values.store.keepOnUninstall) }}
+{{- if and (include "p2p.hasHooks" .) (or .Values.containerd.setup (include "p2p.deletesStores" .)) }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -36,8 +36,8 @@ metadata:
     helm.sh/hook-weight: "1"
     helm.sh/hook-output-log-policy: hook-succeeded,hook-failed
 spec:
-  backoffLimit: 2
-  activeDeadlineSeconds: {{ add .Values.uninstallTimeoutSeconds 90 }} # for an image that cannot be pulled
+  backoffLimit: 6
+  activeDeadlineSeconds: {{ add .Values.uninstallTimeoutSeconds 150 }} # for a second pod, or an image that cannot be pulled
   ttlSecondsAfterFinished: 3600 # older versions of Helm do not print the log
   template:
     metadata:
@@ -48,7 +48,14 @@ spec:
       serviceAccountName: p2p-cleanup
       restartPolicy: Never
       nodeSelector: {{ toJson .Values.tracker.nodeSelector }}
-      tolerations: {{ toJson .Values.tracker.tolerations }}
+      # If this pod lands on a node that has just failed, it is replaced as soon as that is known.
+      terminationGracePeriodSeconds: 0
+      tolerations:
+        - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 0}
+        - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 0}
+        {{- range .Values.tracker.tolerations }}
+        - {{ toJson . }}
+        {{- end }}
       securityContext:
         seccompProfile: {type: RuntimeDefault}
       containers:

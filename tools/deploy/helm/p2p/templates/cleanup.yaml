@@ -1,7 +1,7 @@
 {{- $layout := include "p2p.containerd" . | fromJson }}
 {{- $undoes := .Values.containerd.setup }}
-{{- $deletes := not .Values.store.keepOnUninstall }}
-{{- if or $undoes $deletes }}
+{{- $deletes := include "p2p.deletesStores" . }}
+{{- if and (include "p2p.hasHooks" .) (or $undoes $deletes) }}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -37,7 +37,7 @@ spec:
         {{- if $deletes }}
         - name: store
           {{- include "p2p.image" . | nindent 10 }}
-          command: [rm, -rf, --one-file-system, /var/lib/p2p/store, /var/lib/p2p/state]
+          command: [rm, -rf, --one-file-system, /var/lib/p2p/store, /var/lib/p2p/state, /var/lib/p2p/claims]
           {{- include "p2p.smallResources" . | nindent 10 }}
           {{- include "p2p.root" (list "DAC_OVERRIDE" "FOWNER") | nindent 10 }}
           volumeMounts:

@@ -87,7 +87,7 @@ apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   {{- include "p2p.metadata" (list $ $name) | nindent 2 }}
-  {{- if $.Values.store.keepOnUninstall }}
+  {{- if not (include "p2p.deletesStores" $) }}
   annotations: {helm.sh/resource-policy: keep}
   {{- end }}
 spec:

@@ -48,3 +48,7 @@
 {{- with get $users (toString $port) }}{{ fail (printf "agent.ports.%s and agent.ports.%s are both %v; give each its own port" . $name $port) }}{{ end }}
 {{- $_ := set $users (toString $port) $name }}
 {{- end }}
+
+{{- if and .Values.startupTaint (not (and .Values.mirror.enabled .Values.containerd.setup)) }}
+{{- fail "startupTaint needs mirror.enabled and containerd.setup, since the pod that sets up containerd removes the taint" }}
+{{- end }}

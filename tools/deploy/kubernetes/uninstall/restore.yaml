@@ -1,0 +1,67 @@
+# Generated from the Helm chart by `./dev manifests`; see docs/kubernetes.md.
+#
+# As cleanup.yaml, but it keeps the stores.
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: p2p-cleanup
+  namespace: "p2p"
+  labels:
+    app.kubernetes.io/name: p2p-cleanup
+    app.kubernetes.io/part-of: p2p
+spec:
+  selector:
+    matchLabels: {app.kubernetes.io/name: p2p-cleanup}
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: p2p-cleanup
+        app.kubernetes.io/part-of: p2p
+    spec:
+      automountServiceAccountToken: false
+      hostNetwork: true
+      nodeSelector: {"kubernetes.io/os":"linux"}
+      tolerations: [{"operator":"Exists"}]
+      securityContext:
+        fsGroup: 10001
+        seccompProfile: {type: RuntimeDefault}
+      terminationGracePeriodSeconds: 1
+      initContainers:
+        - name: containerd
+          image: "registry.example/p2p:0.3.0"
+          imagePullPolicy: IfNotPresent
+          args: ["images","setup","--undo","--root","/host","--containerd"]
+          resources:
+            requests: {cpu: 1m, memory: 16Mi}
+            limits: {memory: 128Mi}
+          securityContext:
+            runAsUser: 0
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: containerd-0, mountPath: "/host/etc/containerd"}
+            - {name: containerd-1, mountPath: "/host/etc/docker"}
+      containers:
+        - name: done
+          image: "registry.example/p2p:0.3.0"
+          imagePullPolicy: IfNotPresent
+          command: [sleep, infinity]
+          ports: # these keep the pod off a node until its p2p-agent and p2p-containerd have ended
+            - {containerPort: 7947, hostPort: 7947}
+            - {containerPort: 7949, hostPort: 7949}
+          resources:
+            requests: {cpu: 1m, memory: 16Mi}
+            limits: {memory: 128Mi}
+          securityContext:
+            runAsNonRoot: true
+            runAsUser: 10001
+            runAsGroup: 10001
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+      volumes:
+        - name: containerd-0
+          hostPath: {path: "/etc/containerd", type: DirectoryOrCreate}
+        - name: containerd-1
+          hostPath: {path: "/etc/docker", type: DirectoryOrCreate}
