@@ -29,7 +29,7 @@ class Host:
         self.disk = self.folder / "disk"
         self.disk.mkdir(parents=True)
         self.store, self.socket = self.disk / "store", self.folder / "sock"
-        self.listen, self.gossip, self.http, self.mirror = (world.new_address() for _ in range(4))
+        self.listen, self.gossip, self.http, self.mirror, self.grants = (world.new_address() for _ in range(5))
         self.env = {"HOME": str(self.folder), "TMPDIR": str(self.folder), "XDG_RUNTIME_DIR": str(self.folder),
                     "XDG_CACHE_HOME": str(self.disk / "cache"), "P2P_AGENT": str(self.socket)}
         self.origin, self.agent_options = world.origin, {}
@@ -67,6 +67,7 @@ class Host:
                    "--registry": f"r.test={self.origin.url}", "--hub": self.origin.url, **self.agent_options}
         if self.world.key_flags:
             options = {"--replica-space": "1MiB" if "--max-size" in options else "8MiB", "--replica-grace": f"{GRACE}s", **options}
+            options["--grants"] = self.grants
         if self.world.members:
             options["--gossip"] = self.gossip
         return ["--log-format", "json", "agent", *self.world.discovery_flags, *self.world.key_flags,

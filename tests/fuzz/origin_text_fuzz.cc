@@ -8,6 +8,7 @@
 #include "origin/aws_config.h"
 #include "origin/aws_providers.h"
 #include "origin/caller.h"
+#include "origin/headers.h"
 #include "origin/hub_listing.h"
 #include "origin/s3_listing.h"
 #include "origin/url.h"
@@ -54,6 +55,7 @@ void check_responses(const std::string& text) {
     P2P_CHECK(encode_component(revision->commit) == revision->commit);
   (void)xml_fields(text);
   (void)next_page_query(text);
+  if (const auto window = parse_rate_limit(text)) P2P_CHECK(window->count() >= 0);
 }
 
 }  // namespace

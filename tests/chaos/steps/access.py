@@ -3,13 +3,13 @@
 import shutil
 import time
 
-from data import ITEMS, sha256
-from e2e import MALFORMED, OK, USAGE
+from data import CONTENTS, ITEMS, remove, sha256
+from e2e import DISK_FULL, LIMIT, MALFORMED, OK, USAGE
 from host import HOSTS, SHORT_WAIT
 from model import KEY_DELAY
 from origin import INTERNAL_PAGE, descriptor, digest
 from plan import RARELY, step
-from steps.fetch import collect_fetch
+from steps.fetch import check_target, collect_fetch
 from steps.mounts import Mount
 from steps.web import mirror_get, model_path
 from verdict import ACCESS, check, eventually, require
@@ -94,6 +94,29 @@ def revoke_connected_host(world):
         check(not mounted.read(SHORT_WAIT), ACCESS, "an open connection outlives its key", mounted.process)
     finally:
         mounted.close()
+
+
+@step(0.7, host=HOSTS, item=ITEMS, end=("revoke", "revoke", "expire"), revoker=HOSTS)
+def use_grant(world, host, item, end, revoker):
+    """A grant gives the right bytes until it ends, and none afterwards."""
+    model, outsider, revoker = world.model, world.outsider, world.hosts[revoker]
+    require(world.key_flags and host.tested and host.agent.up and item in model.links and item not in model.once_open and model.keys_settled())
+    grant = outsider.succeed("grant", model.links[item], "--for", "1h" if end == "revoke" else "1s", *world.key_flags).out.decode().strip()
+
+    def fetches(must):
+        target = world.new_path(outsider.folder)
+        process = outsider.transfer("fetch", grant, "-o", target, "--agent", f"tcp://{host.grants}", must=must, also=[DISK_FULL, LIMIT])
+        check_target(outsider, process, target, [CONTENTS[item]], "a grant")
+        remove(target)
+        return process.code == OK
+
+    if end == "revoke":
+        fetches(must=model.serves(host, item))
+        if not (revoker.tested and revoker.agent.up and model.is_healthy() and model.is_current()):
+            revoker = host
+        if revoker.run("grant", "--revoke", grant).code != OK:
+            return
+    check(eventually(lambda: not fetches(must=False)), ACCESS, f"a grant works after its end ({end})", f"host {host.name}")
 
 
 @step(3, host=HOSTS, item=("private-file", "private-image", "private-model"), route=("own", "digest", "url", "index"))
