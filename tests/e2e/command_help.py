@@ -1,4 +1,4 @@
-"""The commands and flags of p2p as --help says them: what completions and manual pages are compared with."""
+"""The commands and flags of p2p as --help-all says them: what completions and manual pages are compared with."""
 
 import dataclasses
 import re
@@ -24,7 +24,7 @@ _texts = {}  # by command; the whole tree takes some forty processes
 
 def command_help(env, words=()):
     if words not in _texts:
-        _texts[words] = subprocess.run([BINARY, *words, "--help"], env={**env, "COLUMNS": "10000"}, capture_output=True, text=True,
+        _texts[words] = subprocess.run([BINARY, *words, "--help-all"], env={**env, "COLUMNS": "10000"}, capture_output=True, text=True,
                                        check=True).stdout
     text = _texts[words]
     sections = dict(re.findall(r"^(\S.*):\n((?:  .*\n)+)", text, re.M))

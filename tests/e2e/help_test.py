@@ -61,8 +61,23 @@ class Help(EndToEnd):
             self.assertEqual(self.help("list", COLUMNS=columns), self.help("list", COLUMNS="80"))
         self.assertEqual(self.help("list", COLUMNS="1"), self.help("list", COLUMNS="30"))
 
+    def test_the_help_of_a_command_is_short_and_names_every_flag(self):
+        for command in all_commands(command_help(self.env))[1:]:
+            with self.subTest(command=command.words):
+                text = self.help(*command.words)
+                self.assertLessEqual(text.count("\n"), 55)
+                self.assertEqual({*command.flags, *command.global_flags} - {"--help", *text.split()}, set())
+
+    def test_a_selection_flag_works_or_its_error_names_one_that_does(self):
+        selectors = {"--only", "--except", "--exclude"}
+        for command in all_commands(command_help(self.env)):
+            own = selectors.intersection(command.flags)
+            for flag in selectors - own if own else ():
+                with self.subTest(command=command.words, flag=flag):
+                    self.assertRegex(self.run_p2p(*command.words, f"{flag}=x").error_text(), "|".join(own))
+
     def test_flags_and_commands_are_grouped(self):
-        sections = dict(re.findall(r"^(\S.*):\n((?:  .*\n)+)", self.help("fetch"), re.M))
+        sections = dict(re.findall(r"^(\S.*):\n((?:  .*\n)+)", self.help("fetch", "--help-all"), re.M))
         self.assertEqual(list(sections)[:2], ["Arguments", "Common flags"])
         self.assertTrue(sections["Common flags"].startswith("  -o, --output PATH"))
         self.assertIn("--up-limit RATE", sections["Rate limits and threads"])

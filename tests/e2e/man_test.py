@@ -75,7 +75,7 @@ class Man(EndToEnd):
 
     def test_a_page_has_the_groups_of_help_and_the_old_names(self):
         page = self.plain("publish")
-        titles = [line[:-1] for line in self.run_p2p("publish", "--help").out if line and re.fullmatch(r"\S.*:", line)]
+        titles = [line[:-1] for line in self.run_p2p("publish", "--help-all").out if line and re.fullmatch(r"\S.*:", line)]
         self.assertEqual(["Arguments", *re.findall(r"^\.SS (.*)", page["OPTIONS"], re.M), "Global flags", "Example"], titles)
         self.assertIn("Its old name --well-for works too.", page["OPTIONS"])
         for variable in ("P2P_PUBLISH_BAKE_TIME", "P2P_WELL_FOR"):

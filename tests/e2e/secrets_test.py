@@ -53,7 +53,7 @@ def cases_of(command, positionals):
     for secret in [KEY, *kinds]:
         for at in range(len(valid) + 1):
             yield line(values=[*valid[:at], secret, *valid[at + 1:]]), {}, None
-    for number, flag in enumerate(flag for flag in command.flags if flag != "--help"):
+    for number, flag in enumerate(flag for flag in command.flags if flag not in ("--help", "--help-all")):
         others = line(skip=flag) or ["list"]
         for secret in kinds:
             yield [*others, f"{flag}={secret}"], {}, None

@@ -127,7 +127,7 @@ class Configuration(EndToEnd):
     def flags_of(self, service):
         tree = command_help(self.env)
         command = next(command for command in tree.commands if command.words == [service])
-        program = [flag for flag in tree.flags if flag not in ("--help", "--version", "--config")]
+        program = [flag for flag in tree.flags if flag not in ("--help", "--help-all", "--version", "--config")]
         return program, [flag for flag in command.flags if flag != "--help"]
 
     def test_it_has_every_flag_with_an_explanation_and_sets_none(self):

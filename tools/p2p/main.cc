@@ -38,6 +38,7 @@ struct Globals {
 
 // The whole command line. `run` is set to the body of the command that is chosen.
 void build(CommandSpec& app, Globals& globals, Run& run) {
+  app.add("--help-all", FlagSpec::Help{}, "Show the help with all flags");
   app.add_option("--config", globals.config,
                  "Read flags from this TOML file, which has a [section] for each command")
       ->envname("P2P_CONFIG")

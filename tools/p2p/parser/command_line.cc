@@ -500,7 +500,11 @@ Result<std::string> read(const CommandSpec& app, const Words& words, const FlagC
     return !typed.values(*each->find_flag("--help")).empty();
   });
   const bool lacks_value = first.kind == Parser::Outcome::kValueMissing;
-  if (help && !lacks_value && typed.unmatched().empty()) return help_text(chosen, help_columns());
+  if (!lacks_value && typed.unmatched().empty()) {
+    if (!typed.values(*app.find_flag("--help-all")).empty())
+      return help_text(chosen, help_columns());
+    if (help) return short_help_text(chosen, help_columns());
+  }
   auto config = read_config(typed.values(*app.find_flag("--config")));
   last_read().origins.logs_json = absl::EqualsIgnoreCase(log_format_of(words, config), "json");
   last_read().origins.prints_json =

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <utility>
 #include <vector>
 
@@ -22,6 +23,11 @@ namespace {
 constexpr std::size_t kFlagTextColumn = 30, kCommandTextColumn = 16, kNarrowTextColumn = 8;
 // With less space than this beside their names, descriptions go below them.
 constexpr std::size_t kMinTextColumns = 36;
+constexpr std::ptrdiff_t kMaxShortHelpLines = 55;
+// The short help describes these beside a command's common flags.
+constexpr std::array kFrequentFlags = {
+    "--only",   "--except",   "--exclude", "--archive", "--update", "--delete", "--sha256",
+    "--canary", "--rollback", "--wait",    "--check",   "--copies", "--images", "--replica-space"};
 
 class HelpWriter {
  public:
@@ -119,6 +125,24 @@ std::string usage_of(const Chain& chain, const Command& command) {
   return line;
 }
 
+void write_header(HelpWriter& writer, const Chain& chain, const Command& command) {
+  writer.paragraph(command.help);
+  writer.blank_line();
+  writer.usage(usage_of(chain, command));
+  write_section(writer, "Arguments", command.arguments);
+  write_commands(writer, command);
+}
+
+void write_footer(HelpWriter& writer, const Command& command) {
+  const Footer footer = parse_footer(command.footer);
+  if (!footer.examples.empty()) writer.title("Example");
+  for (const std::string& line : footer.examples) writer.verbatim("  " + line);
+  for (const std::string& paragraph : footer.paragraphs) {
+    writer.blank_line();
+    writer.paragraph(paragraph);
+  }
+}
+
 }  // namespace
 
 std::size_t help_columns() {
@@ -134,21 +158,40 @@ std::size_t help_columns() {
 std::string help_text(const Chain& chain, std::size_t columns) {
   const Command command = describe(*chain.back());
   HelpWriter writer(columns);
-  writer.paragraph(command.help);
-  writer.blank_line();
-  writer.usage(usage_of(chain, command));
-  write_section(writer, "Arguments", command.arguments);
-  write_commands(writer, command);
+  write_header(writer, chain, command);
   for (const FlagSection& section : flag_sections(command))
     write_section(writer, section.title, section.flags);
   write_section(writer, "Global flags", outer_flags(chain));
-  const Footer footer = parse_footer(command.footer);
-  if (!footer.examples.empty()) writer.title("Example");
-  for (const std::string& line : footer.examples) writer.verbatim("  " + line);
-  for (const std::string& paragraph : footer.paragraphs) {
-    writer.blank_line();
-    writer.paragraph(paragraph);
-  }
+  write_footer(writer, command);
+  return writer.text();
+}
+
+std::string short_help_text(const Chain& chain, std::size_t columns) {
+  if (chain.size() == 1 ||
+      std::ranges::count(help_text(chain, kPipedHelpColumns), '\n') <= kMaxShortHelpLines)
+    return help_text(chain, columns);
+  const Command command = describe(*chain.back());
+  HelpWriter writer(columns);
+  write_header(writer, chain, command);
+  writer.title("Common flags");
+  Words others;
+  for (FlagSection& section : flag_sections(command))
+    for (Parameter& flag : section.flags) {
+      const std::string& name = flag.names.back();
+      if (name == "--help") continue;
+      flag.variables.clear();
+      if (flag.group == FlagGroup::kCommon ||
+          std::count(kFrequentFlags.begin(), kFrequentFlags.end(), name) > 0)
+        write_parameter(writer, flag);
+      else
+        others.push_back(name);
+    }
+  for (const Parameter& flag : outer_flags(chain))
+    if (flag.names.back() != "--help-all") others.push_back(flag.names.back());
+  writer.blank_line();
+  writer.paragraph("--help-all also describes the environment variables, and: " +
+                   absl::StrJoin(others, " "));
+  write_footer(writer, command);
   return writer.text();
 }
 

@@ -16,5 +16,8 @@ std::size_t help_columns();
 
 // Describes the last command of the chain. Only examples, and single words, may exceed `columns`.
 std::string help_text(const Chain& chain, std::size_t columns);
+// The same if that is short. Otherwise it describes the flags that most people need, and only names
+// the others, since scripts search --help for a flag.
+std::string short_help_text(const Chain& chain, std::size_t columns);
 
 }  // namespace p2p::cli

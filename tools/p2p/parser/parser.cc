@@ -20,7 +20,9 @@ struct OptionMaker {
   const FlagSpec& flag;
   std::string names;
 
-  CLI::Option* operator()(FlagSpec::Help) const { return app.get_help_ptr(); }
+  CLI::Option* operator()(FlagSpec::Help) const {
+    return flag.name == "--help" ? app.get_help_ptr() : app.add_flag(names);
+  }
   CLI::Option* operator()(FlagSpec::Version version) const {
     return app.set_version_flag(names, std::string(version.text));
   }

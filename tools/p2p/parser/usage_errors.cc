@@ -59,6 +59,8 @@ bool has(const std::vector<std::string>& all, const std::string& one) {
 std::string suggest_synonym(const std::string& word, const std::vector<std::string>& known) {
   for (const auto& [typed, meant] : {std::pair("--exclude", "--except"),
                                      {"--except", "--exclude"},
+                                     {"--exclude-from", "--except"},
+                                     {"--include", "--only"},
                                      {"--timeout", "--stall-timeout"},
                                      {"--retry", "--stall-timeout"},
                                      {"--retries", "--stall-timeout"},
@@ -88,6 +90,7 @@ Error unknown_flag(const Chain& chain, const std::string& word) {
     return usage_error(absl::StrCat("Unknown flag '--socket' for `", name_of(chain),
                                     "`. Give the path of the agent's socket with --agent."));
   std::string others = suggest_synonym(flag, known);
+  if (flag == "--only" && has(known, "--exclude")) others = " Use --exclude to leave files out.";
   for (const Command* other : all_commands(program))
     if (others.empty() && has(flags_of(*other), flag))
       others = absl::StrCat(" `", other->name(), "` has this flag.");
