@@ -12,6 +12,10 @@
 namespace p2p::node {
 namespace {
 
+// One announce for each of them, as at a shutdown, must fit into the send queue.
+constexpr std::size_t kSwarmsPerOwnerConnection = 1024;
+static_assert(kSwarmsPerOwnerConnection <= tracker::kMaxSwarmsPerConnection);
+
 std::string key_problem(const Secret& psk) {
   return psk == open_tracker_key()
              ? "requires a cluster key; pass --cluster-key FILE"
@@ -88,7 +92,7 @@ OwnerConnections::OwnerId OwnerConnections::owner_for(const OwnerAddress& addres
   std::string name = owner_name(address.where);
   for (const auto& [id, owner] : owners_)
     if (owner.name == name && owner.address.psk == address.psk && !owner.places.contains(swarm) &&
-        owner.places.size() < tracker::kMaxSwarmsPerConnection)
+        owner.places.size() < kSwarmsPerOwnerConnection)
       return id;
   const OwnerId id = next_id_++;
   Owner& owner = owners_[id];

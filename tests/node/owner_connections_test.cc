@@ -123,13 +123,13 @@ struct Fixture {
 
 }  // namespace
 
-TEST_CASE_METHOD(Fixture, "20,000 contents are announced over five connections, none refused") {
+TEST_CASE_METHOD(Fixture, "20,000 contents are announced over 20 connections, none refused") {
   Tracker tracker(loop, psk);
   Host host(loop);
   for (std::size_t i = 0; i < kMaxHostedSwarms; ++i)
     host.announce(i, {address(tracker)}, i % 2 == 0);
   run_until([&] { return tracker.entries() == kMaxHostedSwarms; });
-  CHECK(tracker.connections() == 5);
+  CHECK(tracker.connections() == 20);
   CHECK(tracker.stats().refusals == 0);
   // And they leave as quickly, all of them heard.
   for (Host::Content& content : host.contents) content.client->stop();

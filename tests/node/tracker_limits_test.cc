@@ -53,7 +53,7 @@ TEST_CASE("ten times the handshakes of an address are ten times all that it may"
   CHECK(limits.transport.handshakes.burst == 10'000);
   CHECK(limits.transport.connections_per_address == 50'000);
   CHECK(limits.owner.limits.entries_per_address == 1'000'000);
-  CHECK(limits.owner.limits.swarms_per_address == 500'000);
+  CHECK(limits.owner.limits.swarms_per_address == 100'000);
   CHECK(limits.owner.announces.per_second == 10'000);
   CHECK(limits.owner.announces.burst == 200'000);
 }
