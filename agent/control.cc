@@ -51,8 +51,11 @@ Status Control::on_line(net::LineClientId id, std::string_view line) {
     if (const auto open = sessions_.find(id); open != sessions_.end())
       return open->second->on_message(request);
     const std::string op = request.at("op");
-    request.erase("encrypted_from");
-    if (adopted_.contains(id)) request["encrypted_from"] = adopted_.at(id);
+    request.erase("encrypted");
+    if (adopted_.contains(id))
+      request.update({{"encrypted", true}, {"client", adopted_.at(id)}});
+    else if (const std::string address = server_->address_of(id); !address.empty())
+      request["client"] = address;
     if (const auto channel = channels_.find(op); channel != channels_.end()) {
       if (Fd socket = server_->take(id)) channel->second(request, std::move(socket));
       return {};

@@ -50,8 +50,8 @@ class Control {
   Status listen(const Endpoint& where, net::LineLimits limits);
   // After listening on TCP.
   const Endpoint& local() const { return server_->local(); }
-  // Serves the plain end of an encrypted connection. Its request gets the key "encrypted_from",
-  // which a client cannot set.
+  // Serves the plain end of an encrypted connection. Its request gets the keys "client" and
+  // "encrypted", which a client cannot set.
   void adopt(Fd socket, std::string from);
   void serve(const std::string& op, Service service) { services_[op] = std::move(service); }
   // The connections of this op are handed over, as blocking sockets.

@@ -134,11 +134,11 @@ class FetchSession : public Session {
 
  private:
   void log_access() const {
-    net::log_info(
-        absl::StrCat("grant ", id_of_grant(*link_in(untrusted_request_)->secret).hex(), " reads ",
-                     request_.part.empty() ? "" : "a part of ", handle_->manifest()->name, " (",
-                     handle_->content().short_hex(), ") for ",
-                     untrusted_request_.value("encrypted_from", "a client without encryption")));
+    net::log_info(absl::StrCat(
+        "grant ", id_of_grant(*link_in(untrusted_request_)->secret).hex(), " reads ",
+        request_.part.empty() ? "" : "a part of ", handle_->manifest()->name, " (",
+        handle_->content().short_hex(), ") for ", untrusted_request_.value("client", ""),
+        untrusted_request_.contains("encrypted") ? "" : ", without encryption"));
   }
 
   void on_supplied() {

@@ -46,7 +46,7 @@ class GrantHandshakes {
     const auto link = link_in(request);
     const auto id = GrantId::parse(request.value("grant_id", ""));
     std::erase_if(all_, [](const auto& each) { return each.expired(); });
-    if (!link || request.contains("encrypted_from") || all_.size() >= 2 * kGrantPortLimits.clients)
+    if (!link || request.contains("encrypted") || all_.size() >= 2 * kGrantPortLimits.clients)
       return;
     std::vector<Secret> psks;
     for (const Secret& key : engine_.network().config().cluster_keys.secrets())
@@ -57,14 +57,10 @@ class GrantHandshakes {
     }
     const auto socket = pending_.emplace_back(std::make_shared<const Fd>(std::move(accepted)));
     all_.push_back(socket);
-    const auto done =
-        inbox_.sender<std::shared_ptr<Fd>>([this, socket](const std::shared_ptr<Fd>& plain) {
+    const auto done = inbox_.sender<std::shared_ptr<Fd>>(
+        [this, socket, client = request.value("client", "")](const std::shared_ptr<Fd>& plain) {
           pending_.remove(socket);
-          sockaddr_storage address{};
-          socklen_t length = sizeof address;
-          auto* const raw = reinterpret_cast<sockaddr*>(&address);
-          if (*plain && getpeername(socket->get(), raw, &length) == 0)
-            control_.adopt(std::move(*plain), net::endpoint_of(raw).address.to_string());
+          if (*plain) control_.adopt(std::move(*plain), client);
         });
     threads_.post(
         [socket, psks, done] {
@@ -122,11 +118,15 @@ Result<std::unique_ptr<Control>> open_grant_port(engine::LocalEngine& engine, co
             known != nullptr && known->record.is_blob())
           return invalid_grant();
         if (!policy.revocations.is_current()) return agent_is_starting();
-        P2P_TRY(check_grant(id_of_grant(*link.secret), policy));
-        if (policy.refuses_legacy && !request.contains("encrypted_from"))
-          return Error{
-              ErrorCode::kRefused,
-              "this agent runs with --no-legacy-grants, and needs encryption; upgrade this client"};
+        const GrantId id = id_of_grant(*link.secret);
+        Status allowed = check_grant(id, policy);
+        if (allowed && !id.is_shared() && !request.contains("encrypted"))
+          allowed = Error{ErrorCode::kRefused,
+                          "grant " + id.hex() + " needs encryption; upgrade this client"};
+        if (!allowed) {
+          net::log_info("refused " + request.value("client", "") + ": " + allowed.error().message);
+          return allowed.error();
+        }
         return granted;
       });
   P2P_TRY(control->listen(where, kGrantPortLimits));
@@ -134,21 +134,22 @@ Result<std::unique_ptr<Control>> open_grant_port(engine::LocalEngine& engine, co
 }
 
 void serve_grant_requests(Control& control, engine::LocalEngine& engine, GrantPolicy policy) {
-  control.serve("grant",
-                [&engine, policy](const nlohmann::json& request, const Tell& tell) -> Started {
-                  P2P_ASSIGN(const Link link, link_in(request));
-                  std::optional<std::int64_t> expiry;
-                  if (request.contains("expiry")) expiry = request.at("expiry").get<std::int64_t>();
-                  // A script that renews all grants after a key rotation must not bring a revoked
-                  // one back.
-                  if (link.secret && !expiry)
-                    P2P_TRY(policy.revocations.check(id_of_grant(*link.secret)));
-                  P2P_ASSIGN(const Link grant,
-                             make_grant(link, engine.network().config().cluster_keys, expiry));
-                  P2P_TRY(check_grant(id_of_grant(*grant.secret), policy));
-                  tell(nlohmann::json{{"grant", grant.to_string()}});
-                  return nullptr;
-                });
+  control.serve(
+      "grant", [&engine, policy](const nlohmann::json& request, const Tell& tell) -> Started {
+        P2P_ASSIGN(const Link link, link_in(request));
+        std::optional<std::int64_t> expiry;
+        if (request.contains("expiry")) expiry = request.at("expiry").get<std::int64_t>();
+        // A script that renews all grants after a key rotation must not bring a revoked
+        // one back.
+        if (link.secret &&
+            !(expiry && id_of_grant(*link.secret).has_expired(engine::wall_clock_seconds())))
+          P2P_TRY(policy.revocations.check(id_of_grant(*link.secret)));
+        P2P_ASSIGN(const Link grant,
+                   make_grant(link, engine.network().config().cluster_keys, expiry));
+        P2P_TRY(check_grant(id_of_grant(*grant.secret), policy));
+        tell(nlohmann::json{{"grant", grant.to_string()}});
+        return nullptr;
+      });
   control.serve(
       "revoke", [&engine, policy](const nlohmann::json& request, const Tell& tell) -> Started {
         const Keyring& keys = engine.network().config().cluster_keys;

@@ -73,6 +73,8 @@ void Revocations::follow(const Secret& key, unsigned number) {
           added.is_acknowledged |=
               record->empty() || added.list.merge(*record, engine::wall_clock_seconds());
           added.announce();
+          for (const GrantId& id : added.list.ids())
+            if (!before.contains(id)) net::log_info("the cluster has revoked grant " + id.hex());
           if (added.list.ids() != before) save(nullptr);
           timer_.arm(net::Loop::now());
         });

@@ -291,6 +291,17 @@ void LineServer::send(LineClientId id, std::string_view line) {
   state_->close(*client);
 }
 
+std::string LineServer::address_of(LineClientId id) const {
+  uv_os_fd_t fd = -1;
+  uv_fileno(reinterpret_cast<uv_handle_t*>(&state_->clients.at(id)->pipe), &fd);
+  sockaddr_storage address{};
+  socklen_t length = sizeof address;
+  auto* const raw = reinterpret_cast<sockaddr*>(&address);
+  if (!state_->path.empty() || getpeername(fd, raw, &length) != 0 || raw->sa_family == AF_UNIX)
+    return "";
+  return endpoint_of(raw).address.to_string();
+}
+
 Fd LineServer::take(LineClientId id) {
   const std::shared_ptr<Client> client = state_->clients.at(id);
   uv_os_fd_t fd = -1;

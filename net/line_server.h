@@ -67,6 +67,8 @@ class LineServer {
   // Hands the connection over as a blocking socket; on_closed is called for it. The client must not
   // have sent anything after its last line.
   Fd take(LineClientId client);
+  // Of a TCP client; otherwise empty.
+  std::string address_of(LineClientId client) const;
   // Serves this connected socket too. Nothing if the server is full.
   std::optional<LineClientId> adopt(Fd socket);
 

@@ -158,6 +158,7 @@ class Grants(Hosts):
         self.node.agent.stop(signal.SIGKILL)
         admin = Host(self, "admin").start_agent(*self.network_flags)
         admin.run("grant", "--revoke", grant)
+        self.assert_refused(admin.start("grant", grant, "--for", "1h"), (REFUSED, "is revoked"))
         for _ in range(2):
             self.node.restart_agent()
             self.assert_refused(self.pod.start("fetch", grant, "-o", "got"), (REFUSED, "is revoked"))
@@ -171,7 +172,8 @@ class Grants(Hosts):
         self.assert_refused(self.pod.start("fetch", self.grant(link), "-o", "got"), (REFUSED, "--for"))
         grant = self.grant(link, "--for", "1h")
         self.assert_fetched(self.pod.start("fetch", grant, "-o", "got"), self.model, self.folder / "got")
-        self.assertIn("needs encryption", self.request(op="fetch", link=grant, encrypted_from="here")[-1]["message"])
+        self.assertIn("needs encryption", self.request(op="fetch", link=grant, encrypted=True)[-1]["message"])
+        self.node.agent.wait_line(self.node.agent.err, lambda line: "refused 127.0.0.1: grant" in line)
 
     @needs_fuse
     def test_two_pods_mount_a_grant_from_a_file(self):

@@ -42,8 +42,9 @@ Result<int> revoke_grant(const GrantOptions& options) {
   if (!id) {
     const auto read = read_link(options.content);
     if (!read || !read->secret)
-      return Error{ErrorCode::kUsage,
-                   "--revoke takes a grant, or its id of 20 digits as an agent logs it"};
+      return Error{
+          ErrorCode::kUsage,
+          "--revoke takes a grant, or its id as an agent logs it; check it for a typing error"};
     link = *read;
     id = agent::id_of_grant(*read->secret);
   }
