@@ -29,6 +29,7 @@ from collections.abc import Callable
 
 sys.dont_write_bytecode = True
 
+import busy_http  # noqa: E402
 import busy_libtorrent  # noqa: E402
 import busy_workloads  # noqa: E402
 import network  # noqa: E402
@@ -57,6 +58,8 @@ def trials(load: Load, options: argparse.Namespace) -> dict[str, Trial]:
     found: dict[str, Trial] = {name: functools.partial(trial, functools.partial(busy_workloads.run, each)) for name, each in clusters.items()}
     if options.libtorrent and busy_libtorrent.supports(load):
         found["libtorrent"] = functools.partial(trial, busy_libtorrent.run)
+    if options.http and busy_libtorrent.supports(load):
+        found["http"] = functools.partial(trial, busy_http.run)
     return found
 
 
@@ -93,6 +96,7 @@ def main() -> int:
     parser.add_argument("--beside", type=executable, metavar="BINARY", help="another p2p to compare with")
     parser.add_argument("--mixed", action="store_true", help="also run half of the agents on each binary, with a seeder of either")
     parser.add_argument("--libtorrent", action="store_true", help="also run libtorrent, in rows that are plain fetches without NAT")
+    parser.add_argument("--http", action="store_true", help="in the same rows, also fetch the bytes as one file from nginx")
     parser.add_argument("--rounds", type=positive(int), default=3, help="runs of each contender; the figures are medians (default: 3)")
     parser.add_argument("--random", type=positive(int), default=0, metavar="N", help="add N random loads")
     parser.add_argument("--seed", type=positive(int), default=1, help="seed of the first random load (default: 1)")

@@ -33,7 +33,7 @@ class Content(NamedTuple):
 class Agents:
     """Starts an agent on each host, and the tracker, all with one cluster key."""
 
-    def __init__(self, bed: BusyTestbed, binaries: Binaries) -> None:
+    def __init__(self, bed: BusyTestbed, binaries: Binaries, agent_flags: Sequence[str] = ()) -> None:
         self.bed = bed
         self._key = bed.folder / "cluster.key"
         self._binary = {SEEDER: binaries.seeder} | {host: binaries.hosts[number % len(binaries.hosts)] for number, host in enumerate(bed.hosts)}
@@ -45,7 +45,7 @@ class Agents:
             bed.wait_until(TRACKER, lambda: address in bed.log_of(TRACKER))
             flags += ["--tracker", address]
         for host, binary in self._binary.items():
-            bed.start(host, host, binary, "agent", "--store", bed.folder / f"store-{host}", "--socket", self._socket(host), *flags)
+            bed.start(host, host, binary, "agent", "--store", bed.folder / f"store-{host}", "--socket", self._socket(host), *flags, *agent_flags)
         for host in self._binary:
             bed.wait_until(host, lambda: bed.run_on(host, self._binary[host], "status", "--agent", self._socket(host)).returncode == 0)
 

@@ -25,6 +25,7 @@ sys.dont_write_bytecode = True
 
 import busy_libtorrent  # noqa: E402
 import network  # noqa: E402
+from busy_http import serve_url  # noqa: E402
 from busy_loads import Load  # noqa: E402
 from busy_testbed import SEEDER, BusyTestbed, Failed, verify  # noqa: E402
 from busy_workloads import Agents, Binaries  # noqa: E402
@@ -35,7 +36,7 @@ LINK_COLUMNS = {"last_s": "time, s", "by_bound": "time/bound", "connections": "c
 COST_COLUMNS = {"s_per_gib": "s/GiB", "cpu_s_per_gib": "CPU s/GiB", "busiest": "busiest", "written": "written", "connections": "connections"}
 ROUTES = {"flows": ("direct", "agents", "aria2", "libtorrent"), "shared": ("direct",), "link": ("direct", "agents", "copy-none"),
           "url": ("direct", "agents", "copy-none", "curl")}
-FETCHER, HTTP_PORT, SAMPLE_S, FLOW_CLASSES = "host-1", 8080, 0.02, 128
+FETCHER, SAMPLE_S, FLOW_CLASSES = "host-1", 0.02, 128
 
 
 def shape(bed: BusyTestbed, row: str, flow_mbit: float) -> None:
@@ -89,15 +90,6 @@ def measure(bed: BusyTestbed, command: Command) -> Figures:
     used = [seconds - before.get(path, 0) for path, seconds in after.items()]
     return {"last_s": wall_s, "by_bound": wall_s / bed.load.bound_s, "s_per_gib": wall_s / gib, "cpu_s_per_gib": sum(used) / gib,
             "busiest": max(used) / sum(used), "written": written / bed.load.size, "connections": statistics.median_high(sockets)}
-
-
-def serve_url(bed: BusyTestbed, source: pathlib.Path, more: str = "access_log off;") -> str:
-    settings = bed.folder / "nginx.conf"
-    settings.write_text(f"daemon off; master_process off; pid {bed.folder}/nginx.pid; error_log stderr; events {{}} "
-                        f"http {{ {more} sendfile on; server {{ listen {HTTP_PORT}; root {source.parent}; }} }}")
-    bed.start("nginx", SEEDER, "nginx", "-c", settings)
-    bed.wait_until("nginx", (bed.folder / "nginx.pid").exists)
-    return f"http://{bed.network.address(SEEDER)}:{HTTP_PORT}/{source.name}"
 
 
 def fetch_command(bed: BusyTestbed, row: str, route: str, binary: str, source: pathlib.Path, copy: pathlib.Path) -> Command:

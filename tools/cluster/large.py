@@ -20,10 +20,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 sys.dont_write_bytecode = True
 
+from busy_http import serve_url  # noqa: E402
 from busy_loads import Load  # noqa: E402
 from busy_testbed import SEEDER, BusyTestbed, Failed, verify  # noqa: E402
 from busy_workloads import Agents, Binaries  # noqa: E402
-from fast import FETCHER, serve_url  # noqa: E402
+from fast import FETCHER  # noqa: E402
 from testbed import executable, positive, run_lab  # noqa: E402
 
 MIB, GIB = 2**20, 2**30
