@@ -93,6 +93,7 @@ void adopt_new_name(Config& config) {
   };
   const auto uses_new_name = [&](const ConfigFile& file) {
     return file.plugin == plugin_of(3) ||
+           (file.plugin == plugin_of(1) && config.running_major == 2) ||
            (has_registry(file, plugin_of(3)) && !has_registry(file, file.plugin));
   };
   if (config.running_major == 1 || std::ranges::none_of(config.files, uses_new_name)) return;
@@ -323,6 +324,12 @@ Result<std::string> without_ours(TomlText toml) {
   return toml.with(0, 0, {});
 }
 
+std::string version_1_advice(const ConfigFile& file) {
+  return file.toml.shown() +
+         " has version 1, whose registry settings containerd 2 may ignore; for that containerd, "
+         "convert it with `containerd config migrate` and retry";
+}
+
 // Fails if the effective configuration cannot be told from the files.
 Status check_certain(const RuntimeFiles& files, const Config& config) {
   std::vector<fs::path> paths = roots_of(config);
@@ -338,6 +345,8 @@ Status check_certain(const RuntimeFiles& files, const Config& config) {
   const ConfigFile* first = nullptr;
   for (const ConfigFile& file : config.files) {
     if (file.toml.at(file.registry()).is_null()) continue;
+    if (file.plugin == plugin_of(1) && config.running_major == 2)
+      return Error{ErrorCode::kUsage, version_1_advice(file)};
     if (first == nullptr) first = &file;
     if (file.plugin != first->plugin &&
         file.toml.at(file.registry()) != first->toml.at(first->registry()))
@@ -606,6 +615,9 @@ Result<RuntimeNotes> set_up_containerd(RuntimeFiles& files, const MirrorSetup& s
   for (const fs::path& main_file : main_files(files, setup)) {
     P2P_ASSIGN(const Config config, read_config(files, main_file));
     P2P_TRY(check_certain(files, config));
+    if (config.running_major == 0 && config.decides().plugin == plugin_of(1) &&
+        !is_disabled(config) && !config.files[0].toml.tree().empty())
+      notes.lines.push_back(version_1_advice(config.decides()));
     if (const ConfigFile* const file = file_with_endpoints(config)) {
       P2P_TRY(set_up_endpoints(files, *file, setup, notes));
       continue;

@@ -247,7 +247,7 @@ Status take_out_of_config(RuntimeFiles& files, const MirrorSetup& setup, Runtime
   if (rest.empty() && !files.has_backup(place))
     files.remove(place);
   else
-    files.replace(place, std::move(text));
+    files.replace(place, rest.empty() ? "{}" + line_end_of(text) : text);
   notes.command = "systemctl reload docker";
   return {};
 }

@@ -37,7 +37,8 @@ class Host:
             subprocess.run(["mount", "-t", "tmpfs", "-o", "size=2m,mode=700", "none", store], check=True)
         mirror = ["--registry", "registry.test", "--registry", "registry.test:5000"]
         self._command = [self.binary, "agent", "--store", store, "--socket", self.folder / "socket", "--listen", "127.0.0.1:0", *cluster.flags,
-                         "--images", self.mirror, *mirror, "--hub", f"{'http' if self._plan['plain-http'] else 'https'}://hub.test{self._plan.hub_path}",
+                         "--images", self.mirror, *mirror,
+                         "--hub", f"{'http' if self._plan['plain-http'] else 'https'}://hub.test{self._plan.hub_path}",
                          "--metrics", f"127.0.0.1:{self._metrics_port}", *(["--max-size", "1MiB"] if self._plan["store"] == "small" else [])]
         self.start()
 

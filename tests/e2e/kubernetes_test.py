@@ -590,6 +590,7 @@ class Chart(Kubernetes):
                                  ({"store": {"maxSize": "10GB", "replicaSpace": "10GiB"}}, "cannot be larger"),
                                  ({"store": {"maxSize": "900Gi", "replicaSpace": "1T"}}, "cannot be larger"),
                                  ({"store": {"maxSize": 100}}, "store.maxSize: \"100\" is not a size"),
+                                 ({"store": {"path": "/var/lib/containerd"}}, "only p2p uses"),
                                  ({"store": {"path": "/var/lib"}}, "only p2p uses"), ({"store": {"minFree": "120%"}}, "below 100"),
                                  ({"store": {"maxIdle": "long"}}, "not a duration"), ({"containerd": {"hostsDir": "hosts"}}, "absolute path"),
                                  ({"registries": ["*"]}, "no wildcard"), ({"agent": {"ports": {"grants": 7947}}}, "are both 7947"),

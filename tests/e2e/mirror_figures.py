@@ -1,4 +1,4 @@
-"""Measures the figures of docs/images.md. It is no part of the suite, since it depends on an idle machine.
+"""Measures the mirror's latency under faults, and its requests to a hub. It is no part of the suite, since it depends on an idle machine.
 
     P2P_BINARY=build/release/bin/p2p python3 tests/e2e/mirror_figures.py
 

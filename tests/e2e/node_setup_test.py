@@ -125,6 +125,17 @@ class Nodes(Setup):
         plugin, start = (NEW, f'[{NEW}]\nsnapshotter = "native"\nuse_local_image_pull = true\n') if self.is_version_2 else (OLD, RUNC)
         self.check(f'version = 2\n{start}{config_path(plugin, "/" + CERTS)}[{plugin}.registry.headers]\nX-Fleet = ["one"]\n', restarts=False)
 
+    def test_a_file_without_a_version(self):
+        self.check('[plugins.cri.containerd]\nsnapshotter = "native"\ndiscard_unpacked_layers = true\n', restarts=True)
+
+    def test_concurrent_runs_succeed_and_undo_restores_an_empty_daemon_json(self):
+        self.write("etc/docker/daemon.json", "{}\n")
+        files = self.files()
+        runs = [self.start("images", "setup", "--docker", "--root", self.root) for _ in range(4)]
+        self.assertEqual([each.wait() for each in runs], [OK] * 4)
+        self.set_up("--docker", "--undo")
+        self.assertEqual(self.files(), files)
+
     def test_gke(self):
         self.check(f'version = 2\n{RUNC}[{OLD}.registry.mirrors."docker.io"]\n  endpoint = [\n"https://cache.example"]\n', restarts=True)
 
@@ -149,7 +160,8 @@ class Files(Setup):
         self.assertEqual((config.read_text(), os.listdir(self.root / "etc/hosts.d")), (text, ["a.test"]))
 
     def test_an_insecure_registry_of_docker_gets_no_hosts_file(self):
-        for entry, left in (("127.0.0.0/8", ["a.test:5000", "b.test", "quay.io"]), ("a.test:5000", ["b.test", "quay.io"]), ("10.0.0.0/8", ["quay.io"])):
+        for entry, left in (("127.0.0.0/8", ["a.test:5000", "b.test", "quay.io"]), ("a.test:5000", ["b.test", "quay.io"]),
+                            ("10.0.0.0/8", ["quay.io"])):
             self.write("etc/docker/daemon.json", json.dumps({"insecure-registries": [entry]}))
             self.assertEqual("as insecure" in self.set_up("--registry", "a.test:5000,b.test,quay.io"), len(left) < 3)
             self.assertEqual(sorted(os.listdir(self.root / DOCKER_CERTS)), left)

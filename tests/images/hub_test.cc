@@ -138,7 +138,7 @@ TEST_CASE("a POST to the API is forwarded with its encoded path, up to a limit")
   const std::string body(kMaxMirrorBodyBytes, 'p');
   CHECK(post("/hf" + path, body, body.size()).ends_with(path + body));
   CHECK(post("/hf" + path, "", body.size() + 1).starts_with("HTTP/1.1 413"));
-  CHECK(post("/hf/org/model/resolve/main/model.bin", "", 0).starts_with("HTTP/1.1 405"));
+  CHECK(post("/v2/r.test/app/blobs/uploads/", "", 0).starts_with("HTTP/1.1 405"));
 }
 
 TEST_CASE("a hub's rate limit reaches the client, and an outage does not") {

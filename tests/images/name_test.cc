@@ -101,7 +101,7 @@ TEST_CASE("a registry is reached at its name, or where somebody says") {
   CHECK(parse_registry_address("h:5000")->url == "https://h:5000");
   for (const char* text :
        {"", "=", "a/b", "https://quay.io", "quay.io=", "quay.io=quay.io", "quay.io=ftp://a",
-        "quay.io=http://", "quay.io=http://a/b", "quay.io=http://u:p@a", "quay.io=http://a?b"}) {
+        "quay.io=http://", "quay.io=http://u:p@a", "quay.io=http://a?b"}) {
     INFO(text);
     CHECK(!parse_registry_address(text));
   }

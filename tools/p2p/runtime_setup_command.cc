@@ -1,5 +1,7 @@
 #include "tools/p2p/runtime_setup_command.h"
 
+#include <fcntl.h>
+#include <sys/file.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -13,6 +15,7 @@
 #include "images/name.h"
 #include "images/setup/runtime_setup.h"
 #include "net/log.h"
+#include "os/rooted.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/standard_streams.h"
@@ -81,6 +84,11 @@ Result<std::vector<Runtime>> chosen_runtimes(const SetupOptions& options) {
 
 Result<SetupOutcome> change_runtimes(const SetupOptions& options, const MirrorSetup& setup) {
   P2P_ASSIGN(const std::vector<Runtime> runtimes, chosen_runtimes(options));
+  // Concurrent runs take turns. Without the lock, the second one fails and changes nothing.
+  const Fd root(open(options.root.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  for (int tries = 0;
+       tries < 100 && flock(root.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK; ++tries)
+    usleep(50'000);
   RuntimeFiles files(options.root);
   SetupOutcome outcome;
   for (const Runtime runtime : runtimes) {

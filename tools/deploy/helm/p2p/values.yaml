@@ -60,7 +60,7 @@ startupTaint: ""
 containerd:
   setup: true # false: you configure the runtime yourself
   distribution: auto # auto (by the cluster's version), standard, eks, k3s or rke2
-  # Restarts containerd once on a node whose config.toml had no config_path. This needs a privileged pod.
+  # Restarts containerd once on a node whose config.toml must change. This needs a privileged pod.
   # false: the node's p2p-containerd pod is not Ready until you have restarted it.
   restart: true
   configFile: "" # config.toml, if it is not where the distribution has it

@@ -15,7 +15,7 @@
 {{- fail (printf "store.maxIdle: %q is not a duration; write it like 12h or 30d" $store.maxIdle) }}
 {{- end }}
 
-{{- if or (not $store.path) (has $store.path (list "/var/lib" "/var/cache")) }}
+{{- if or (not $store.path) (regexMatch "^/(var/(lib|cache|log|run|tmp)|(etc|run|var/lib)/(containerd|containers|docker|etcd|kubelet|kubernetes|rancher|systemd)|usr/(bin|sbin|lib|local|share))$" (toString $store.path)) }}
 {{- fail "store.path must be a folder that only p2p uses, such as /var/lib/p2p, because it is given to user 10001" }}
 {{- end }}
 {{- range $name, $path := dict "store.path" $store.path "containerd.configFile" .Values.containerd.configFile "containerd.hostsDir" .Values.containerd.hostsDir }}
