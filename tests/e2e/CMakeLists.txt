@@ -50,6 +50,7 @@ set(topics
   store_access
   stream
   swarm
+  tasks
   terminal
   trackers
   tree
