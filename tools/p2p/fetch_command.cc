@@ -441,7 +441,7 @@ void add_fetch(CommandSpec& app, Run& run) {
       "  p2p fetch 'p2p://...#...' -o /srv/big.iso --linger 5m\n"
       "  p2p fetch 'p2p://...#...' -o /srv/app --update --delete\n"
       "  p2p fetch s3://models/llama/ --only '*.json' -o llama\n"
-      "  p2p fetch @/run/grant --agent tcp://node:7954    with a link from `p2p grant`");
+      "  p2p fetch @/run/grant --agent tcp://node:7950    with a link from `p2p grant`");
   command->callback([options, &run] { run = body_of(options, fetch); });
 }
 
