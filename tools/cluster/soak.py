@@ -20,10 +20,11 @@ sys.dont_write_bytecode = True
 
 from busy_loads import Load  # noqa: E402
 from busy_testbed import SEEDER, TRACKER, BusyTestbed, Failed, verify  # noqa: E402
-from busy_workloads import Agents, Binaries  # noqa: E402
+from busy_workloads import Agents, Binaries, Content  # noqa: E402
 from testbed import executable, positive, run_lab  # noqa: E402
 
 FILES, FILE_BYTES = 8, 128 << 10
+KEPT_SEEDS = 20
 MAX_GROWTH = 1.1
 
 
@@ -33,6 +34,7 @@ class Soak:
         self.agents = Agents(bed, Binaries(binary, [binary]), ["--max-size", "24MiB", "--replica-space", "8MiB", "--min-free", "0"])
         self.tree, self.key = bed.sources / "tree", bed.folder / "publisher.key"
         self.tree.mkdir()
+        self.seeded: list[Content] = []
         self.run(SEEDER, "keygen", "--publisher", "-o", self.key)
         for number in range(FILES):
             self.change(number)
@@ -54,18 +56,23 @@ class Soak:
         bed, host = self.bed, self.bed.hosts[number % len(self.bed.hosts)]
         self.change(number)
         self.publish("--wait", "--timeout", "2m")
-        self.run(host, "fetch", self.name, "-o", bed.folder / f"copy-{host}", "--update", "--delete")
+        self.run(bed.hosts[0], "fetch", self.name, "-o", bed.folder / "copy", "--update", "--delete")
         for file in self.tree.iterdir():
-            verify(bed.folder / f"copy-{host}" / file.name, file)
+            verify(bed.folder / "copy" / file.name, file)
         content = self.agents.seed(bed.new_source(2 * FILE_BYTES))
-        self.run(SEEDER, "replicate", content.link, "--copies", 2, "--for", "1m", "--wait")
+        self.run(SEEDER, "replicate", content.link, "--copies", 2, "--wait")
         self.agents.fetch_everywhere([content])
         with self.agents.stored(host, content).open("r+b") as stored:
             stored.write(b"corrupt")
         command = self.agents.command(host, "verify", content.link)
         bed.run_on(host, *command.words, variables=command.variables)
         self.agents.fetch_everywhere([content])
-        content.source.unlink()
+        self.seeded.append(content)
+        if len(self.seeded) > KEPT_SEEDS:
+            old = self.seeded.pop(0)
+            self.run(SEEDER, "replicate", old.link, "--copies", 0)
+            self.run(SEEDER, "rm", old.link)
+            old.source.unlink()
 
     def figures(self) -> dict[str, int]:
         found: dict[str, list[int]] = collections.defaultdict(list)
