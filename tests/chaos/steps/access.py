@@ -111,7 +111,7 @@ def use_grant(world, host, item, end, revoker):
         return process.code == OK
 
     if end == "revoke":
-        fetches(must=model.serves(host, item))
+        fetches(must=model.serves(host, item) and model.can_receive(host))
         if not (revoker.tested and revoker.agent.up and model.is_healthy() and model.is_current()):
             revoker = host
         if revoker.run("grant", "--revoke", grant).code != OK:
