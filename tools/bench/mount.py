@@ -220,7 +220,7 @@ def python_import(options: argparse.Namespace, folder: pathlib.Path) -> measure.
         targets.append(measure.Target(f"{name}: at most a tenth of the time of the whole", f"{share:.3f}", share <= 0.1))
     return measure.Section(
         "Mount: starting a program", ["", "`import json` from the mount, s", "from a local folder, s", "whole download, s"],
-        rows, targets, "Python's standard library, mounted over 100 Mbit/s with a round trip of 1 ms. Without `--archive` a mount has no "
+        rows, targets, "Python's standard library, mounted over 100 Mbit/s with a round trip of 1 ms. Without `--archive` a mount has other "
         "modification times, so Python recompiles its cached bytecode, unless that is hash-based.")
 
 

@@ -4,7 +4,7 @@
     run.py [--rounds N] [--page] [NAME...]     a name is that of a file here; all of them by default
     run.py --beside BINARY [NAME...]           compares with another p2p and leaves the page alone; see beside.py
 
-A run of all, or of some with --page, rewrites their sections of docs/performance.md. The page's other sections are written by hand.
+--page writes their sections into docs/performance.md. The page's other sections are written by hand.
 """
 
 import argparse
@@ -81,7 +81,7 @@ def main():
     revision = commit()
     for name in options.names or BENCHMARKS:
         for section in run(name, options.rounds):
-            if options.page or not options.names:
+            if options.page:
                 section.note += f" Measured by `./dev bench {name}` at commit {revision}."
                 PAGE.write_text(with_sections(PAGE.read_text(), [section]))
     print(f"Machine: {machine()}")
