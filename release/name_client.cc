@@ -23,7 +23,6 @@ namespace {
 // The trackers of one name, and the members that own it.
 constexpr std::size_t kMaxConnections = 2 * kMaxLinkAddresses + 2 * gossip::kOwners;
 constexpr Duration kDiscoveryPoll = std::chrono::milliseconds(10);
-constexpr Duration kRediscoveryInterval = std::chrono::seconds(2);
 // Under churn the member table may never be in sync. It is used once it has not grown for this
 // long.
 constexpr Duration kTableStable = std::chrono::seconds(5);
@@ -106,14 +105,6 @@ void NameClient::on_members_changed() {
 // Waits for the whole member table: a partial one would give the wrong owners.
 void NameClient::discover_owners() {
   const Time now = net::Loop::now();
-  if (!is_discovering_) {
-    // An observer gets no news, so it joins again if its owners have left the cluster.
-    if (!clients_.back().all_failed()) return discovery_timer_.arm(now + kRediscoveryInterval);
-    clients_.pop_back();
-    members_ = 0;
-    first_pinged_at_ = kNever;
-    return join_cluster();
-  }
   const gossip::Membership& membership = gossip_->membership();
   discovery_timer_.arm(now + kDiscoveryPoll);
   if (membership.table().live() > members_) {
@@ -126,7 +117,7 @@ void NameClient::discover_owners() {
   // A candidate is no owner until it has answered a ping, and the first pings were just sent.
   first_pinged_at_ = std::min(first_pinged_at_, now);
   if (membership.asks_owners() && !(is_stable && now - first_pinged_at_ > kOwnerTimeout)) return;
-  discovery_timer_.arm(now + kRediscoveryInterval);
+  discovery_timer_.arm(kNever);
   is_discovering_ = false;
   const auto members = gossip::owners_to_ask(membership.table(), std::move(candidates));
   std::vector<HostPort> owners;
