@@ -485,13 +485,15 @@ void LocalEngine::remove(const ContentId& id, OnDone done) {
            (each.reader() && (each.request.demand != Demand::kNow || each.reader()->was_read()));
   };
   if (transfer->report().is_replica)
-    return refuse(std::move(done),
-                  {ErrorCode::kUsage,
-                   absl::StrCat("this host keeps ", transfer->entry().title(),
-                                " as a replica (owners: ", absl::StrJoin(owners(id), "; "),
-                                "). Find its request in `p2p replicas`, and withdraw it "
-                                "with `p2p replicate ID --copies 0 --purge`"),
-                   Cause::kInUse});
+    return refuse(
+        std::move(done),
+        {ErrorCode::kUsage,
+         absl::StrCat("this host keeps ", transfer->entry().title(),
+                      " as a replica (owners: ", absl::StrJoin(owners(id), "; "),
+                      "). To move it to another host, lower --replica-space or run `p2p drain`. To "
+                      "delete it on all hosts, find its request in `p2p replicas`, and withdraw it "
+                      "with `p2p replicate ID --copies 0 --purge`"),
+         Cause::kInUse});
   if (!transfer->consumers().any(uses_data)) return contents_.remove(id, std::move(done));
   refuse(std::move(done),
          {ErrorCode::kUsage,
