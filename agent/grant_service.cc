@@ -10,7 +10,6 @@
 #include "agent/read_channel.h"
 #include "agent/requests.h"
 #include "engine/network.h"
-#include "net/address.h"
 #include "net/disk_thread.h"
 #include "net/encrypted_stream.h"
 #include "net/inbox.h"

@@ -67,9 +67,9 @@ class LineServer {
   // Hands the connection over as a blocking socket; on_closed is called for it. The client must not
   // have sent anything after its last line.
   Fd take(LineClientId client);
-  // Of a TCP client; otherwise empty.
+  // Returns the IP address of a TCP client, and an empty string for any other client.
   std::string address_of(LineClientId client) const;
-  // Serves this connected socket too. Nothing if the server is full.
+  // Serves this connected socket too. Returns nothing if the server is full.
   std::optional<LineClientId> adopt(Fd socket);
 
  private:
