@@ -42,6 +42,7 @@ elseif(CPACK_GENERATOR STREQUAL "RPM")
   set(CPACK_RPM_PRE_INSTALL_SCRIPT_FILE "${deploy}/rpm/pre")
   set(CPACK_RPM_PRE_UNINSTALL_SCRIPT_FILE "${deploy}/rpm/preun")
   set(CPACK_RPM_POST_UNINSTALL_SCRIPT_FILE "${deploy}/rpm/postun")
+  set(CPACK_RPM_POST_TRANS_SCRIPT_FILE "${deploy}/rpm/posttrans")
   set(CPACK_PRE_BUILD_SCRIPTS "${deploy}/rpm/layout.cmake")
   set(CPACK_RPM_SPEC_INSTALL_POST "%{nil}") # the files are already stripped and compressed
   # libcurl is named by its soname, which libcurl-minimal provides too.
