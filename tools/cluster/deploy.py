@@ -17,7 +17,8 @@ The steps, each on what the ones before left:
   metrics    promtool on what each tells, and a Prometheus that scrapes them all
   ssh        the same hosts by deploy.sh: p2p on the one that lost it, a version, a rollback
   pipeline   the hosts follow a name; fresh machines publish a good, a bad and a fixed release with --copies 3 --wait
-  upgrade    deploy.sh takes a host from the package of the last release to this one; needs that binary in P2P_RELEASED
+  upgrade    deploy.sh upgrades the tracker and all hosts from the package of each release, with the seeder gone: stores, pins,
+             replicas and rollouts in their canary stage must survive; needs the released binaries in P2P_RELEASED
 
 Every copy is compared with what was released. Needs root and Linux, mmdebstrap, Ansible, an ssh client and Prometheus; where
 it cannot run it says why and exits with 77. Exit code 1: a step went wrong, and how; what the programs said is in the file
@@ -40,6 +41,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent))
 sys.dont_write_bytecode = True
@@ -81,6 +83,7 @@ class Lab:
         self.folder = folder
         self.package = options.package
         self.binary = options.binary
+        self.releases = [options.upgrade_from] if options.upgrade_from else list(released_package.VERSIONS)
         self.names = [f"host-{number + 1}" for number in range(options.hosts)]
         self.debian = options.debian
         self.log = open(folder / "log", "ab", buffering=0)
@@ -501,38 +504,179 @@ def pipeline(lab: Lab) -> str:
     return "; ".join(told)
 
 
+class Upgrade:
+    """Installs a release on all hosts, gives them state with that release's own tools, and upgrades them."""
+
+    BAKE_S = 60  # must outlast the upgrade of all hosts
+    COPIES = 2
+    # The hook of each name's canary release. The bad one fails only after the upgrade.
+    HOOKS = {"good": "true", "bad": "until [ -e /srv/upgraded ]; do sleep 1; done; false"}
+
+    def __init__(self, lab: Lab, commit: str) -> None:
+        self.lab, self.folder = lab, lab.folder / commit
+        self.package = released_package.make(commit, self.folder)
+        self.old, self.old_deploy = self.folder / "p2p", self.folder / "tools/deploy/deploy.sh"
+        commands = lab.on_control(self.old, "--help")
+        self.has_names, self.has_replicas = "\n  publish " in commands, "\n  replicate " in commands
+        self.agents = [lab.hosts[name] for name in lab.names]
+        self.tracker = f"{lab.hosts['tracker'].address}:{TRACKER_PORT}"
+        self.links: dict[str, str] = {}  # of contents and names
+        self.canaries: dict[str, list[str]] = {}
+
+    def run(self) -> str:
+        self.install_release()
+        self.fill_stores()
+        holders = self.holders()
+        check(len(holders) == (self.COPIES if self.has_replicas else 0), f"before the upgrade, the replicas are on {holders}")
+        if self.has_names:
+            self.start_rollouts()
+        self.upgrade()
+        if self.has_names:
+            self.finish_rollouts()
+        self.check_stores(holders, "upgrade")
+        self.reboot()
+        self.check_stores(holders, "reboot")
+        return "stores, pins" + ", replicas" * self.has_replicas + ", rollouts" * self.has_names
+
+    def reboot(self) -> None:
+        for one in self.lab.hosts.values():
+            one.switch_off()
+            one.switch_on()
+        for one in self.lab.hosts.values():
+            one.wait_until_up()
+        for name in self.lab.names:
+            self.lab.wait_for_agent(name)
+
+    def install_release(self) -> None:
+        for one in self.lab.hosts.values():
+            one.run("sh", "-ec", "for unit in $(ls /etc/p2p/follow); do systemctl disable --now follow-$unit; done; "
+                                 "dpkg --purge p2p; rm -rf /etc/p2p /srv/*")
+        key = 'cluster-key = "/etc/p2p/cluster.key"\n'
+        (self.folder / "tracker.toml").write_text(f'[tracker]\nlisten = "0.0.0.0:{TRACKER_PORT}"\n{key}')
+        (self.folder / "agent.toml").write_text(f'[agent]\ntracker = ["{self.tracker}"]\n{key}' + 'replica-space = "1GiB"\n' * self.has_replicas)
+        for hosts, service in (("trackers", "tracker"), ("hosts", "agent")):
+            self.lab.on_control(self.old_deploy, hosts, "install", "--package", self.package, "--key", "cluster.key",
+                                f"--{service}", self.folder / f"{service}.toml")
+
+    @contextlib.contextmanager
+    def serving(self, name: str, *command: object, hook: str = "true") -> Iterator[subprocess.Popen]:
+        """Runs the release's `seed` or `publish` on a new folder, and kills it after the block."""
+        source = self.folder / name
+        source.mkdir(exist_ok=True)
+        (source / "data").write_bytes(random.randbytes(2**20))
+        (source / "hook").write_text(hook)
+        with self.lab.start_on_control(self.old, *command, source, "--no-agent", "--tracker", self.tracker, "--cluster-key", "cluster.key",
+                                       stdout=subprocess.PIPE) as process:
+            try:
+                self.links[name] = process.stdout.readline().decode().strip()
+                check(self.links[name], f"{command[0]} printed no link for {name}")
+                yield process
+            finally:
+                process.kill()
+
+    @staticmethod
+    def listed(one: host.Host, *command: str) -> list[dict]:
+        return [json.loads(line) for line in one.run("p2p", *command, "--json").splitlines()]
+
+    def store(self, one: host.Host) -> dict[str, dict]:
+        return {each["name"]: each for each in self.listed(one, "list") if each["state"] == "complete"}
+
+    def holders(self) -> list[str]:
+        return [one.name for one in self.agents if self.store(one).get("replicated", {}).get("replica")]
+
+    def fill_stores(self) -> None:
+        """Only one host gets the cached and the pinned content, so that no peer can repair a loss."""
+        one = self.agents[0]
+        with self.serving("cached", "seed"), self.serving("pinned", "seed"):
+            for name in ("cached", "pinned"):
+                one.run("p2p", "fetch", self.links[name], "-o", f"/srv/{name}")
+        one.run("p2p", "pin", self.store(one)["pinned"]["id"])
+        with self.serving("deployed", "seed"):
+            self.lab.on_control(self.old_deploy, "hosts", "release", APP, self.links["deployed"])
+        if self.has_replicas:
+            with self.serving("replicated", "seed", "--copies", self.COPIES) as seeder:
+                wait_for(lambda: seeder.poll() == 0, 60, "seed --copies does not succeed")
+
+    def check_stores(self, holders: list[str], event: str) -> None:
+        one = self.agents[0]
+        pins = {name: each["pinned"] for name, each in self.store(one).items() if name in ("cached", "pinned")}
+        check(pins == {"cached": False, "pinned": True}, f"after the {event}, the contents and their pins are {pins}")
+        copies = [(one.name, name) for name in pins] + [(holder, "replicated") for holder in holders]
+        for holder, name in copies:
+            result = self.listed(self.lab.hosts[holder], "verify", name)[-1]
+            check(result["matches"] and not result["repaired"], f"after the {event}, verify on {holder} gives {result}")
+        for name in {name for _, name in copies}:
+            copy = self.folder / f"{name}-after-{event}"
+            self.lab.on_control(self.lab.binary, "fetch", self.links[name], "-o", copy, "--no-agent", "--cluster-key", "cluster.key")
+            self.lab.on_control("diff", "-r", self.folder / name, copy)
+        if self.has_replicas:
+            wanted = [("ok", self.COPIES, self.COPIES)]
+            wait_for(lambda: [(each["state"], each["wanted"], each["complete"]) for each in self.listed(one, "replicas")] == wanted,
+                     60, f"after the {event}, the tracker does not count {self.COPIES} replicas")
+        check(self.holders() == holders, f"after the {event}, the replicas are on {self.holders()}, not {holders}")
+
+    def switched(self, name: str) -> list[str]:
+        """The hosts that have the name's newest release as `current`."""
+        wanted = (self.folder / name / "data").read_bytes()
+        return [one.name for one in self.agents if (data := one.path(f"/srv/{name}/current/data")).exists() and data.read_bytes() == wanted]
+
+    def start_rollouts(self) -> None:
+        key = self.folder / "publisher.key"
+        self.lab.on_control(self.old, "keygen", "--publisher", "-o", key)
+        for name in self.HOOKS:
+            with self.serving(name, "publish", name, "--key", key):
+                self.lab.on_control(self.old_deploy, "hosts", "follow", f"/srv/{name}", self.links[name], "--then", f"sh /srv/{name}/current/hook")
+                wait_for(lambda: self.switched(name) == self.lab.names, 60, f"{name}: the first release does not reach all hosts")
+        for name, hook in self.HOOKS.items():
+            with self.serving(name, "publish", name, "--key", key, "--first", "1%", "--well-for", self.BAKE_S, hook=hook):
+                wait_for(lambda: self.switched(name), 60, f"{name}: no canary gets the release")
+            self.canaries[name] = self.switched(name)
+
+    def finish_rollouts(self) -> None:
+        for name, canaries in self.canaries.items():
+            for one in self.agents:
+                self.check_restarted(one, f"follow-{name}")
+            check(self.switched(name) == canaries != self.lab.names, f"{name}: the canary stage ended before the upgrade did")
+        for one in self.agents:
+            one.path("/srv/upgraded").touch()
+        for name in self.HOOKS:
+            outcome, hosts = ("failed", self.canaries[name]) if name == "bad" else ("rolled_out", self.lab.names)
+            output = self.lab.on_control(self.lab.binary, "releases", self.links[name], "--wait", "--timeout", 3 * self.BAKE_S, "--json",
+                                         "--cluster-key", "cluster.key", may_fail=True)
+            done = json.loads(output.splitlines()[-1])
+            check(done.get("outcome") == outcome, f"{name}: the outcome is not {outcome}: {done}")
+            check(self.switched(name) == hosts, f"{name}: the release is on {self.switched(name)}, not {hosts}")
+
+    def check_restarted(self, one: host.Host, unit: str) -> None:
+        pid = one.run("systemctl", "show", "--value", "-p", "MainPID", unit).strip()
+        running, old = one.run(f"/proc/{pid}/exe", "--version"), self.lab.on_control(self.old, "--version")
+        check(old != running == one.run("p2p", "--version"), f"{one.name}: after the upgrade, {unit} runs {running.strip()}")
+
+    def upgrade(self) -> None:
+        for hosts, service, names in (("trackers", "tracker", ["tracker"]), ("hosts", "agent", self.lab.names)):
+            for outcome in ("installed", "unchanged"):
+                output = self.lab.on_control(DEPLOY / "deploy.sh", hosts, "install", "--package", self.lab.package)
+                check(f"{outcome}: {len(names)} of {len(names)}" in output, f"deploy.sh install: {output[-300:]}")
+            for one in (self.lab.hosts[name] for name in names):
+                self.check_restarted(one, f"p2p-{service}")
+                file = f"{service}.toml"
+                check(one.path(f"/etc/p2p/{file}").read_text() == (self.folder / file).read_text(), f"{one.name}: the upgrade changed {file}")
+
+
 def upgrade(lab: Lab) -> str:
-    old_package = released_package.make(lab.folder / "released")
-    one, hosts, configuration = lab.hosts[lab.names[0]], lab.folder / "one-host", lab.folder / "agent.toml"
-    hosts.write_text(f"{one.name}\n")
-    configuration.write_text(f'[agent]\ntracker = ["{lab.hosts["tracker"].address}:{TRACKER_PORT}"]\n'
-                             'cluster-key = "/etc/p2p/cluster.key"\n')
-    one.run("dpkg", "--purge", "p2p")
-
-    def deploy(*arguments: object) -> str:
-        return lab.on_control(DEPLOY / "deploy.sh", hosts, *arguments)
-
-    def running_version() -> str:
-        lab.wait_for_agent(one.name)
-        pid = one.run("systemctl", "show", "--value", "-p", "MainPID", "p2p-agent").strip()
-        return one.run(f"/proc/{pid}/exe", "--version").strip()
-
-    deploy("install", "--package", old_package, "--key", lab.folder / "cluster.key", "--agent", configuration)
-    old = running_version()
-    deploy("release", APP, lab.make_version(6))
-    deploy("install", "--package", lab.package)
-    new = running_version()
-    check(old != new == one.run("p2p", "--version").strip(), f"after the upgrade from {old} the agent runs {new}")
-    check(one.path("/etc/p2p/agent.toml").read_text() == configuration.read_text(), "the upgrade changed agent.toml")
-    check(lab.id_of(6) in one.run("p2p", "list", "--json"), "the upgrade lost the store")
-    check("unchanged: 1 of 1" in deploy("install", "--package", lab.package), "the second upgrade changed something")
-    one.switch_off()
-    one.switch_on()
-    one.wait_until_up()
-    lab.wait_for_agent(one.name)
-    deploy("release", APP, lab.make_version(7, like=6))
-    lab.check_current(7, [one.name])
-    return f"{old} to {new}: the agent restarted, kept its store and configuration, and starts at boot"
+    (lab.folder / "trackers").write_text("tracker\n")
+    version = lab.make_version(6)
+    kept = []
+    for commit in lab.releases:
+        lab.kill_agent()
+        try:
+            kept.append(f"from {commit}: {Upgrade(lab, commit).run()}")
+            lab.start_agent()
+            lab.on_control(DEPLOY / "deploy.sh", "hosts", "release", APP, version)
+            lab.check_current(6)
+        except (Failed, subprocess.CalledProcessError) as error:
+            raise Failed(f"upgrade from {commit}: {error} {getattr(error, 'stderr', None) or ''}".strip()) from error
+    return "kept " + "; ".join(kept)
 
 
 STEPS = (install, first, again, absent, rollback, full, killed, metrics, ssh, pipeline, upgrade)
@@ -550,6 +694,7 @@ def parse_arguments(arguments):
     parser.add_argument("--until", metavar="STEP", choices=[step.__name__ for step in STEPS], default=STEPS[-1].__name__,
                         help="the last step that is done")
     parser.add_argument("--only", metavar="STEP", choices=["pipeline", "upgrade"], help="after `install`, do this step alone")
+    parser.add_argument("--upgrade-from", choices=released_package.VERSIONS, help="upgrade from this release only")
     parser.add_argument("--hosts", type=int, default=20)
     parser.add_argument("--package", default=next(iter(glob.glob(str(ROOT / "build/deb/*.deb"))), None))
     parser.add_argument("--binary", default=ROOT / "build/release/bin/p2p")
