@@ -85,7 +85,9 @@ Result<Endpoint> GossipService::start(std::uint16_t service_port) {
   // Of several addresses of this host others may see another one.
   config.endpoint_is_guess = !config_.advertised && local.address.is_any();
   config.endpoint = config_.advertised.value_or(local);
-  if (config.endpoint.address.is_any()) config.endpoint.address = net::main_address();
+  if (const auto& service = config_.service_address; config.endpoint.address.is_any())
+    config.endpoint.address =
+        service && (service->is_v4() || !local.address.is_v4()) ? *service : net::main_address();
   if (config.endpoint.port == 0) config.endpoint.port = local.port;
   first_config_ = config;
   be_member(config);
@@ -307,7 +309,25 @@ void GossipService::tell_change() {
   if (handlers_.on_change) handlers_.on_change();
 }
 
+// Members dial the service port at the gossip address, so a host that does not listen there must
+// not become an owner. An address that is not this host's belongs to a NAT, which may forward the
+// port.
+void GossipService::update_service_port() {
+  if (!config_.service_address || is_leaving_) return;
+  const IpAddress address = membership_->self().endpoint.address;
+  const bool is_closed =
+      address != *config_.service_address &&
+      (address.is_loopback() || std::ranges::count(net::host_addresses(), address) > 0);
+  if (is_closed && membership_->self().service_port != 0)
+    net::log_warn(absl::StrCat("this member cannot keep peer lists or names, since it gossips at ",
+                               address.to_string(), " but listens only at ",
+                               config_.service_address->to_string(),
+                               "; give --gossip and --listen the same address"));
+  membership_->set_service_port(is_closed ? 0 : first_config_.service_port, net::Loop::now());
+}
+
 void GossipService::drain() {
+  update_service_port();
   while (auto action = membership_->poll_action()) {
     if (const auto* send = std::get_if<gossip::SendPacket>(&*action)) {
       const Bytes packet = gossip::encode_packet(send->packet);

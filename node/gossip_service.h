@@ -41,6 +41,7 @@ struct GossipConfig {
   Endpoint listen;
   std::optional<Endpoint>
       advertised;  // where others reach it, when that is not `listen`; port 0: that one
+  std::optional<IpAddress> service_address;  // if the service port is bound to only this one
   std::vector<HostPort> join;
   std::vector<Endpoint> known;  // of earlier times, see `keep`
   Keyring keys;                 // not empty
@@ -104,6 +105,7 @@ class GossipService {
   void be_member(gossip::MembershipConfig config);
   void renew();
   void begin_anew(const gossip::MemberKey& identity);
+  void update_service_port();
   void drain();
 
   net::Loop& loop_;

@@ -89,6 +89,8 @@ Result<Endpoint> Node::join_cluster(GossipConfig config, std::uint16_t service_p
     rank_members();
     if (handover_) handover_->on_cluster_changed();
   };
+  if (service_port != 0 && !config.advertised && !transport_.local().address.is_any())
+    config.service_address = transport_.local().address;
   gossip_.emplace(loop_, std::move(config), transport_.self(), random_.fork("cluster"),
                   std::move(handlers));
   if (owner_service_)

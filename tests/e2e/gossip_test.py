@@ -95,6 +95,17 @@ class Cluster(EndToEnd):
 
 
 class Contents(Cluster):
+    def test_a_member_offers_its_service_only_at_the_address_on_which_it_listens(self):
+        first = self.node()
+        source = self.random_file("source.bin", MIB)
+        self.seed(source, "--join", first)
+        members = self.wait_members(lambda members: len(members) == 2)
+        self.assertTrue(all(place.startswith("127.0.0.1:") and each["service_port"] for place, each in members.items()), members)
+        place = f"127.0.0.1:{free_gossip_port()}"
+        other, _ = self.seed(self.random_file("other.bin", MIB), "--join", first, "--gossip", place, listen="127.0.0.2:0")
+        self.assertEqual(self.wait_status(place, "alive")["service_port"], 0)
+        self.assertIn("give --gossip and --listen the same address", other.error_text())
+
     def test_a_link_that_names_one_member_is_enough(self):
         places = self.start_nodes(3)
         source = self.random_file("source.bin", 4 * MIB)

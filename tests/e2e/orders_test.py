@@ -123,7 +123,6 @@ class Waves(Fleet):
         self.tracker_flags = ("--join", f"127.0.0.1:{free_gossip_port()}")
         for gossip in (self.tracker_flags[1], *(f"127.0.0.1:{free_gossip_port()}" for _ in range(2))):
             self.start("node", "--gossip", gossip, "--listen", "127.0.0.1:0", *self.network_flags).first_line()
-        self.env["P2P_GOSSIP"] = "127.0.0.1:0"  # hosts listen on loopback, and by default would gossip this machine's other address
         self.begin("abcd", "sleep 0.3")
         self.assert_ends(self.job(self.build("two"), "--max-unavailable", "1", "--wait"), OK, "4 of 4")
         self.assertEqual(self.most_unavailable(), 1)
