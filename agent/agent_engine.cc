@@ -5,6 +5,7 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
+#include "absl/strings/escaping.h"
 #include "agent/caller_json.h"
 #include "agent/fetch_json.h"
 #include "agent/grant_service.h"
@@ -195,6 +196,11 @@ class RemoteHandle final : public CachedHandle {
     if (name == "target") emit(on_needs_target);
     if (name == "open") {
       swarm_ = id_of_hex<SwarmId>(event.value("swarm", ""));
+      if (const std::string hex = event.value("manifest_hex", "");
+          !hex.empty() && !request_.reads) {
+        channel_timer_.arm(net::Loop::now() + kChannelCheck);
+        return on_manifest(bytes_of(absl::HexStringToBytes(hex)));
+      }
       connect("read", &RemoteHandle::on_read_channel);
     }
     return {};

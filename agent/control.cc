@@ -82,6 +82,11 @@ Status Control::on_line(net::LineClientId id, std::string_view line) {
 }
 
 void Control::send(net::LineClientId id, const Result<nlohmann::json>& event) {
+  // Most events are whole, and need no copy.
+  if (event && event->contains("event")) {
+    server_->send(id, json_line(*event));
+    return event->at("event") == "done" ? server_->close(id) : void();
+  }
   nlohmann::json line =
       event ? *event
             : nlohmann::json{{"event", "error"},
@@ -90,7 +95,7 @@ void Control::send(net::LineClientId id, const Result<nlohmann::json>& event) {
                              {"message", redact_secrets(event.error().message)}};
   line.emplace("event", "done");
   server_->send(id, json_line(line));
-  if (!event || line.at("event") == "done") server_->close(id);
+  server_->close(id);
 }
 
 }  // namespace p2p::agent

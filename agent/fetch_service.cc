@@ -3,6 +3,7 @@
 #include <map>
 #include <nlohmann/json.hpp>
 
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "agent/caller_json.h"
 #include "agent/command_target.h"
@@ -20,6 +21,7 @@ namespace {
 
 // The agent's disk threads wait for these reads, so a stopped command must not hold them for long.
 constexpr Duration kOlderReadTimeout = std::chrono::seconds(10);
+constexpr std::size_t kMaxInlineManifestBytes = 4096;
 constexpr Duration kAdmissionInterval = std::chrono::seconds(1);
 
 class FetchSession;
@@ -145,14 +147,22 @@ class FetchSession : public Session {
     target_ && target_->is_only_copy() ? send("target", {{"token", token_}}) : open();
   }
 
+  // A small manifest goes with the event, which saves most commands a channel and its thread.
+  void send_open() {
+    nlohmann::json event = {
+        {"token", token_}, {"id", handle_->content().hex()}, {"swarm", handle_->swarm()->hex()}};
+    const Manifest& manifest = *handle_->manifest();
+    if (!admit_ && manifest.entries.size() + manifest.chunk_hashes.size() <=
+                       kMaxInlineManifestBytes / Digest::kSize)
+      if (const Bytes encoded = encode_manifest(manifest);
+          encoded.size() <= kMaxInlineManifestBytes)
+        event["manifest_hex"] = absl::BytesToHexString(std::string(text_of(encoded)));
+    send("open", std::move(event));
+  }
+
   void open() {
     engine::Events events;
-    if (tells_open_)
-      events.on_open = [this] {
-        send("open", {{"token", token_},
-                      {"id", handle_->content().hex()},
-                      {"swarm", handle_->swarm()->hex()}});
-      };
+    if (tells_open_) events.on_open = [this] { send_open(); };
     events.on_progress = [this](const engine::FetchProgress& progress) {
       // The last report is never skipped: it has the totals.
       if (!is_due(next_progress_) && progress.bytes_verified < progress.bytes_total) return;

@@ -67,7 +67,9 @@ nlohmann::json status_json(const LocalEngine& engine) {
       {"addresses", engine::texts_of(engine.network().addresses())},
       {"stopping", engine.stopping()},
       {"settings", settings_of(config)},
-      {"understands", own_requests()}};
+      {"event", "done"}};
+  static const nlohmann::json understood = own_requests();  // every command requests the status
+  status["understands"] = understood;
   const net::BandwidthLimits& rates = config.limits;
   status["rate_limits"] = {{"up", rates.up},
                            {"down", rates.down},
@@ -77,6 +79,7 @@ nlohmann::json status_json(const LocalEngine& engine) {
   for (const Secret& key : config.cluster_keys.secrets())
     status["cluster_keys"].push_back(hint_text(key_hint_of(key)));
   status["key_file_problem"] = redact_secrets(engine.network().key_file_problem());
+  if (!config.gossip) return status;
   if (const auto own = engine.network().link_of({}).members; !own.empty())
     status["gossip"] = own.front().to_string();
   return status;

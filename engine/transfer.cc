@@ -194,7 +194,11 @@ void Transfer::restore() {
 // Brings everything in line with the consumers.
 void Transfer::update() {
   if (entry_.manifest) consumers_.apply_manifest(context_.cache != nullptr);
-  if (consumers_.prune()) touch();
+  // Most requests end in the second in which their completion was saved.
+  if (consumers_.prune()) {
+    entry_.touched = net::Loop::now();
+    if (entry_.record.last_used != wall_clock_seconds()) touch();
+  }
   if (context_.is_stopping()) return;
   if (swarm_ != nullptr) swarm_->session().set_limits(consumers_.limits());
   if (stage_.is(Step::kFetching) || stage_.is(Step::kServingPart)) {
@@ -763,6 +767,7 @@ void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> s
 
 // Consumers from number `until` on arrived after the files were last examined.
 void Transfer::complete_consumers(std::uint64_t until) {
+  if (consumers_.any(awaits_result)) touch();
   save(net::guarded(stage_.turn(), [this, until](const Status& saved) {
     const auto is_due = [until](const Consumer& each) {
       return each.is_waiting() && each.number < until;

@@ -11,6 +11,7 @@
 #include <cstring>
 #include <filesystem>
 #include <map>
+#include <mutex>
 #include <set>
 #include <string>
 #include <utility>
@@ -131,7 +132,7 @@ std::vector<IpAddress> best_addresses(std::vector<HostAddress> addresses) {
   return best;
 }
 
-std::vector<IpAddress> host_addresses() {
+static std::vector<IpAddress> read_host_addresses() {
   const std::vector<IpAddress> routed = routed_addresses();
   const auto is_routed = [&](const IpAddress& address) {
     return std::find(routed.begin(), routed.end(), address) != routed.end();
@@ -160,6 +161,19 @@ std::vector<IpAddress> host_addresses() {
     addresses.push_back(each);
   }
   return best_addresses(std::move(addresses));
+}
+
+// Each content and each command asks, and a node with many pods has hundreds of interfaces.
+std::vector<IpAddress> host_addresses() {
+  static std::mutex mutex;
+  static std::vector<IpAddress> cached;
+  static std::chrono::steady_clock::time_point expiry;
+  const std::lock_guard lock(mutex);
+  if (const auto now = std::chrono::steady_clock::now(); now >= expiry) {
+    cached = read_host_addresses();
+    expiry = now + kAddressCacheTime;
+  }
+  return cached;
 }
 
 IpAddress main_address() { return host_addresses().front(); }

@@ -3,6 +3,7 @@
 
 #include <uv.h>
 
+#include <chrono>
 #include <optional>
 #include <vector>
 
@@ -28,7 +29,8 @@ struct HostAddress {
 // inner ones come last then, and else not at all; loopback stands alone.
 std::vector<IpAddress> best_addresses(std::vector<HostAddress> addresses);
 
-// best_addresses() of the interfaces that are up. Sends nothing.
+inline constexpr std::chrono::milliseconds kAddressCacheTime{250};
+// best_addresses() of the interfaces that are up, at most kAddressCacheTime ago. Sends nothing.
 std::vector<IpAddress> host_addresses();
 
 // Of these the one that others most likely know this host by.

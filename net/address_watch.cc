@@ -16,6 +16,7 @@ namespace {
 
 // One change comes as several messages, and a new address often right after the old one has gone.
 constexpr Duration kSettleTime = std::chrono::milliseconds(300);
+static_assert(kSettleTime > kAddressCacheTime);
 
 int open_netlink() {
   const int news = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_ROUTE);

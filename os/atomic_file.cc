@@ -25,7 +25,7 @@ fs::path folder_of(const fs::path& path) {
 
 // Random, because containers that share a folder may have the same process id.
 std::string unique_name(const std::string& name) {
-  std::random_device random;
+  thread_local std::random_device random;  // its constructor runs CPUID, which traps in a VM
   return absl::StrCat(name.size() <= kMaxStemBytes ? name : "p2p", ".", random(), "-", random(),
                       ".new");
 }

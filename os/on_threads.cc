@@ -10,8 +10,9 @@
 namespace p2p {
 
 void on_threads(unsigned threads, std::size_t jobs, const std::function<void()>& work) {
+  if (jobs <= 1) return work();
   if (threads == 0) threads = std::max(1u, std::thread::hardware_concurrency());
-  threads = static_cast<unsigned>(std::min<std::size_t>(threads, std::max<std::size_t>(1, jobs)));
+  threads = static_cast<unsigned>(std::min<std::size_t>(threads, jobs));
   // BLAKE3 notes what the processor can do when it is first used, and takes no care of threads.
   if (threads > 1) chunk_digest({});
   std::vector<std::jthread> helpers;
