@@ -207,6 +207,12 @@ void Reader::wait(Read read, std::uint64_t offset, std::size_t bytes,
   ready(outcome);
 }
 
+std::uint64_t Reader::present_bytes(std::uint64_t offset, std::uint64_t bytes) const {
+  const std::lock_guard lock(mutex_);
+  const std::uint64_t end = config_.layout.offset_of(have_.next_clear(chunk_at(offset)));
+  return std::clamp(end, offset, offset + bytes) - offset;
+}
+
 void Reader::will_read(std::uint64_t offset, std::uint64_t bytes) {
   const std::lock_guard lock(mutex_);
   if (bytes == 0 || have_.all()) return;

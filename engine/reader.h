@@ -62,6 +62,8 @@ class Reader : public ByteSource, public std::enable_shared_from_this<Reader> {
   void wait(Read read, std::uint64_t offset, std::size_t bytes,
             std::function<void(const Status&)> ready);
 
+  // How many of these bytes precede the next missing chunk.
+  std::uint64_t present_bytes(std::uint64_t offset, std::uint64_t bytes) const;
   // Declares a range that will be read. From then on, read-ahead stays within such ranges.
   void will_read(std::uint64_t offset, std::uint64_t bytes);
 

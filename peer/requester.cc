@@ -16,6 +16,12 @@ constexpr std::uint32_t kFewWindows = 2;
 constexpr std::uint32_t kReadAheadWindows = 2;
 // One in this many requests of the window may wait at a neighbour that reads from an origin.
 constexpr std::uint32_t kFillingShare = 4;
+// Rarest first leaves early gaps open until the end, and a hash or a reader stops at the first. So
+// one in this many requests fills that gap. With all of them, large swarms take up to a sixth
+// longer.
+constexpr std::uint32_t kOrderedShare = 4;
+// A smaller content is hashed quickly after its download, so a seeder may choose its order.
+constexpr std::uint64_t kMinOrderedBytes = std::uint64_t{64} * 1024 * 1024;
 constexpr Duration kRateInterval = std::chrono::milliseconds(200);
 // Behind other contents a swarm gets little from any neighbour. It looks for new ones only this
 // long in each kBudgetWait.
@@ -269,6 +275,10 @@ std::optional<ChunkIndex> Requester::pick(Neighbour& neighbour) {
     if (const auto next = pick_for_readers(neighbour); next || only_reading_) return next;
   const Availability& availability = state_.neighbours.availability();
   if (is_complete) return picker_.pick(availability);
+  if (state_.config.prefers_order && random_.below(kOrderedShare) == 0)
+    if (const ChunkIndex first = neighbour.have.next_set_not_in(ledger_.taken(), 0);
+        first < state_.have.size())
+      return first;
   return picker_.pick(availability, neighbour.have, ledger_.taken(), neighbour.cursor);
 }
 
@@ -276,8 +286,8 @@ std::optional<ChunkIndex> Requester::pick_from_seeder(Neighbour& neighbour) {
   if (open_count() <= ledger_.anys() || ledger_.partial().awaits_pause(neighbour))
     return std::nullopt;
   const Neighbourhood& neighbours = state_.neighbours;
-  if (state_.config.prefers_order && neighbours.fetchers() == 0 && ledger_.anys() == 0 &&
-      neighbour.unanswered_anys == 0)
+  if (state_.config.prefers_order && state_.layout.total_bytes >= kMinOrderedBytes &&
+      neighbours.fetchers() == 0 && ledger_.anys() == 0 && neighbour.unanswered_anys == 0)
     return ledger_.taken().next_clear(0);
   // Many seeders would choose what another sends already, and there is no rare chunk to spread.
   const bool has_many_seeders =

@@ -38,7 +38,7 @@ struct SwarmConfig {
   Duration tell_interval = std::chrono::milliseconds(50);
   Duration keep_alive = std::chrono::seconds(30);
   Duration silence = std::chrono::seconds(90);
-  // While no neighbour fetches too, chunks are requested in order, so that a hash can follow them.
+  // A hash or a reader follows the download, so early chunks go first where that costs little.
   bool prefers_order = false;
 };
 

@@ -21,8 +21,6 @@ constexpr Duration kProgressInterval = std::chrono::milliseconds(100);
 // Beside on-demand readers, a part is fetched through a sliding window of this many chunks.
 constexpr std::size_t kPartWindow = 256;
 constexpr Duration kTargetTimeout = std::chrono::seconds(10);
-// A smaller blob is hashed quickly after its download, so its chunks may come in any order.
-constexpr std::uint64_t kMinOrderedBytes = 64 * kMiB;
 
 bool offers_origin(const Consumer& consumer) {
   const auto* const blob = std::get_if<BlobSource>(&consumer.request.source);
@@ -103,7 +101,7 @@ Download::Download(Context& context, const Storage& storage, CacheEntry& entry,
   node::Node& node = context.network.node();
   node::SessionConfig session = context.network.session_config(entry.record);
   if (blob_) session.may_read_origin = blob_->has_origin();
-  session.schedule.prefers_order = blob_ && entry.record.bytes >= kMinOrderedBytes;
+  session.schedule.prefers_order = blob_ != nullptr;
   session.book.ramps = !blob_ && !consumers.any(is_impatient);
   entry.bypasses_store = keeper_ != nullptr;
   swarm_ = &node.host(std::move(session), session_handlers());
@@ -185,7 +183,7 @@ void Download::on_manifest(Bytes encoded) {
     record.bytes = meter_.layout().total_bytes;
   }
   if (!is_saved && context_.cache) {
-    context_.cache->save(entry_, nullptr);
+    entry_.is_dirty = true;  // until it is saved, a restart finds both in the manifest
     context_.cache->change([id = record.content, encoded](const Catalog& catalog) {
       return catalog.save_manifest(id, encoded);
     });

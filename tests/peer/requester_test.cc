@@ -146,3 +146,20 @@ TEST_CASE_METHOD(OneDownload, "Requester: a late request is repeated, and on a b
   CHECK(content.sent_to<Request>(second) == std::vector{Request{5}});
   CHECK(content.sent_to<Cancel>(late).size() == (is_busy ? 1 : 0));
 }
+
+TEST_CASE("Requester: only a download that prefers order fills an early gap before rarer chunks") {
+  SwarmConfig config = steady_config();
+  config.prefers_order = GENERATE(false, true);
+  Bitfield common(100);
+  common.set(1);
+  int filled = 0;
+  for (SwarmTag seed = 0; seed < 100; ++seed) {
+    Scheduler scheduler;
+    SwarmParts content(scheduler, seed, Bitfield(100), config);
+    content.join(1, all_but_first());
+    content.join(2, common).not_before = kNever;
+    content.requester.update({});
+    filled += content.ledger.taken().test(1);
+  }
+  CHECK((config.prefers_order ? filled > 50 && filled < 90 : filled == 0));
+}

@@ -257,9 +257,10 @@ void World::start_swarm(SessionIndex index, Bitfield have) {
   Session& session = sessions_[index];
   Core& core = *session.core;
   Random random = random_.fork(absl::StrCat("swarm ", index, " life ", core.life));
-  const auto make = [config = scenario_.schedule, layout = content_of(index).layout,
-                     have = std::move(have), random, now = now_, wanted = wanted_by(index),
-                     index](peer::Scheduler& scheduler) {
+  peer::SwarmConfig config = scenario_.schedule;
+  config.prefers_order = scenario_.origin;
+  const auto make = [config, layout = content_of(index).layout, have = std::move(have), random,
+                     now = now_, wanted = wanted_by(index), index](peer::Scheduler& scheduler) {
     return std::make_unique<peer::Swarm>(scheduler, index, config, layout, have, random, now,
                                          std::vector<PartialChunk>(), wanted);
   };
