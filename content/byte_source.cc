@@ -35,7 +35,8 @@ BlockingRead::BlockingRead(ByteSource& source, std::uint64_t offset, MutableByte
                             [state = state_, out](const Result<ByteView>& bytes) {
                               const std::lock_guard lock(state->mutex);
                               if (state->outcome) return;
-                              if (bytes) std::ranges::copy(*bytes, out.begin());
+                              // GCC 12 makes a byte loop of std::ranges::copy.
+                              if (bytes) std::copy(bytes->begin(), bytes->end(), out.begin());
                               state->outcome = bytes ? Status() : bytes.error();
                               state->ended.request_stop();
                               state->changed.notify_one();

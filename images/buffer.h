@@ -45,7 +45,7 @@ class Buffer {
 
 inline std::shared_ptr<const origin::LocalFile> local_file_of(const SharedText& text) {
   const auto read = [text](std::uint64_t offset, MutableBytes out) {
-    std::ranges::copy(bytes_of(*text).subspan(offset, out.size()), out.begin());
+    std::copy_n(bytes_of(*text).subspan(offset).begin(), out.size(), out.begin());
     return Status();
   };
   return std::make_shared<origin::LocalFile>(origin::LocalFile{text->size(), read});

@@ -68,7 +68,7 @@ std::size_t write_sparse_frame(ByteView part, std::span<const ByteRange> zeros, 
   const auto add_block = [&](std::uint32_t type, std::uint32_t end) {
     if (end == done) return;
     put((end - done) << 3 | type << 1 | (end == size ? 1 : 0), 3);
-    out = std::ranges::copy(part.subspan(done, type == kRaw ? end - done : 1), out).out;
+    out = std::copy_n(part.subspan(done).begin(), type == kRaw ? end - done : 1, out);
     done = end;
   };
   for (const ByteRange& run : zeros) {

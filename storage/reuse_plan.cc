@@ -150,7 +150,7 @@ Status ReusePlan::fill(ChunkIndex chunk, MutableBytes bytes) const {
       const OldPlace from{known.place.source, known.place.offset + (at - known.offset)};
       const MutableBytes out = bytes.subspan(at - start, until - at);
       if (from.source == kSameChunk)
-        std::ranges::copy(bytes.subspan(from.offset - start, out.size()), out.begin());
+        std::copy_n(bytes.subspan(from.offset - start).begin(), out.size(), out.begin());
       else
         P2P_TRY(source->old->read(from, out));
       at = until;

@@ -299,7 +299,7 @@ bool UpdatePlan::has_bytes(std::size_t entry, std::uint64_t offset, ByteView byt
   Bytes there(bytes.size());
   return file.fd &&
          try_read_all(file.fd.get(), there.data(), there.size(), static_cast<off_t>(offset)) == 0 &&
-         std::ranges::equal(there, bytes);
+         std::equal(there.begin(), there.end(), bytes.begin());
 }
 
 Status UpdatePlan::decide(const ChunkReader& content) {

@@ -10,6 +10,7 @@
 
 #include "base/units.h"
 #include "crypto/digest.h"
+#include "net/chunk_buffer.h"
 #include "net/log.h"
 #include "origin/read_file.h"
 #include "origin/retry.h"
@@ -101,7 +102,8 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
   bool has_ranges;                // by what the origin says
   bool has_served_range = false;  // that begins within an object
   unsigned connections = 0, other_etags = 0;
-  std::map<ChunkIndex, std::unique_ptr<std::uint8_t[]>> buffers;
+  const std::shared_ptr<net::BufferPool> pool = std::make_shared<net::BufferPool>();
+  std::map<ChunkIndex, net::BufferRef> buffers;
   // By object. Further ranges go there directly, since hubs and registries limit their requests.
   std::map<std::size_t, std::string> redirects;
   bool keeps_redirects = true;
@@ -307,9 +309,8 @@ bool OriginReader::Connection::begin_slice() {
   buffer_ = nullptr;
   if (!ranges.begin_slice(chunk)) return true;
   auto& buffer = job_->buffers[chunk];
-  if (!buffer)
-    buffer = std::make_unique_for_overwrite<std::uint8_t[]>(config_.layout.length_of(chunk));
-  buffer_ = buffer.get();
+  if (!buffer) buffer = job_->pool->take(config_.layout.length_of(chunk));
+  buffer_ = buffer->payload();
   return true;
 }
 
@@ -348,7 +349,8 @@ Status OriginReader::Connection::end_slice() {
   if (buffer_ == nullptr || !job_->ranges.deliver(chunk, position_ - first)) return {};
   const auto whole = job_->buffers.extract(chunk);
   lock.unlock();
-  Status stored = store(chunk, MutableBytes(whole.mapped().get(), config_.layout.length_of(chunk)));
+  Status stored =
+      store(chunk, MutableBytes(whole.mapped()->payload(), config_.layout.length_of(chunk)));
   if (!stored) cut_ = Cut::kStoreFailed;
   return stored;
 }
