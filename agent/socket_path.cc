@@ -3,6 +3,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <cerrno>
 #include <cstdlib>
 #include <string>
 
@@ -76,6 +77,11 @@ std::optional<std::filesystem::path> find_socket() {
 }
 
 Error no_agent_error() {
+  if (access(kSystemSocket, W_OK) != 0 && errno == EACCES)
+    return {ErrorCode::kUnreachable,
+            absl::StrCat("no agent found that this user can access; for ", kSystemSocket,
+                         ", run `sudo usermod -aG p2p $USER` and log in again"),
+            Cause::kNoAgent};
   return Error{ErrorCode::kUnreachable,
                absl::StrCat("no agent found that this user can access; start `p2p agent`, or pass "
                             "its socket with --agent (tried ",
