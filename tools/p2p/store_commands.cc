@@ -146,8 +146,12 @@ Result<int> show_status(const StoreOptions& options) {
   if (answer.contains("replicas")) print(replicas_line(answer.at("replicas")));
   // Not said by agents of older versions.
   if (answer.contains("received_bytes") && answer.contains("older_bytes"))
-    print(absl::StrCat("received   ", bytes("received_bytes"), " since the agent started, and ",
-                       bytes("older_bytes"), " reused from older versions\n"));
+    print(absl::StrCat("received   ", bytes("received_bytes"),
+                       answer.value("origin_bytes", std::uint64_t{0}) > 0
+                           ? " from peers and " + bytes("origin_bytes") + " from origins"
+                           : "",
+                       " since the agent started, and ", bytes("older_bytes"),
+                       " reused from older versions\n"));
   if (answer.contains("sent_bytes")) print(absl::StrCat("sent       ", bytes("sent_bytes"), "\n"));
   if (const auto rates = answer.find("rate_limits");
       rates != answer.end() &&
