@@ -1,11 +1,11 @@
 #include "tools/p2p/runtime_setup_command.h"
 
 #include <fcntl.h>
-#include <sys/file.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <nlohmann/json.hpp>
+#include <thread>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
@@ -15,7 +15,7 @@
 #include "images/name.h"
 #include "images/setup/runtime_setup.h"
 #include "net/log.h"
-#include "os/rooted.h"
+#include "os/private_file.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/standard_streams.h"
@@ -86,9 +86,11 @@ Result<SetupOutcome> change_runtimes(const SetupOptions& options, const MirrorSe
   P2P_ASSIGN(const std::vector<Runtime> runtimes, chosen_runtimes(options));
   // Concurrent runs take turns. Without the lock, the second one fails and changes nothing.
   const Fd root(open(options.root.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-  for (int tries = 0;
-       tries < 100 && flock(root.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK; ++tries)
-    usleep(50'000);
+  constexpr std::chrono::milliseconds kLockTimeout{5000}, kLockRetry{50};
+  Fd stand_in;
+  for (auto tries = kLockTimeout / kLockRetry; tries > 0 && try_lock(root, stand_in) == EWOULDBLOCK;
+       --tries)
+    std::this_thread::sleep_for(kLockRetry);
   RuntimeFiles files(options.root);
   SetupOutcome outcome;
   for (const Runtime runtime : runtimes) {
