@@ -4,6 +4,7 @@
   contents   one agent seeds 20,000 small contents, and another fetches them all, lists them and restarts
   sparse     a sparse file of 200 GiB, with 1 MiB of data in each GiB
   origin     four hosts fetch 1.25 GiB from a web server that limits the rate of each connection
+  planner    what 300 idle agents with replica space cost their tracker
 
 Needs root, and nginx for `origin`. Exit code 1: a fetch failed or gave wrong bytes. 77: the lab cannot run here.
 """
@@ -22,8 +23,8 @@ sys.dont_write_bytecode = True
 
 from busy_http import serve_url  # noqa: E402
 from busy_loads import Load  # noqa: E402
-from busy_testbed import SEEDER, BusyTestbed, Failed, verify  # noqa: E402
-from busy_workloads import Agents, Binaries  # noqa: E402
+from busy_testbed import SEEDER, TRACKER, BusyTestbed, Failed, verify  # noqa: E402
+from busy_workloads import TRACKER_PORT, Agents, Binaries  # noqa: E402
 from fast import FETCHER  # noqa: E402
 from testbed import executable, positive, run_lab  # noqa: E402
 
@@ -43,7 +44,7 @@ def call(bed: BusyTestbed, host: str, **request: object) -> dict[str, str]:
         agent.settimeout(120)
         agent.connect(f"{bed.folder}/{host}.sock")
         agent.sendall(json.dumps(request).encode() + b"\n")
-        last: dict[str, str] = next(event for event in map(json.loads, agent.makefile()) if event.get("event") != "progress")
+        last: dict[str, str] = next(event for event in map(json.loads, agent.makefile()) if event.get("event") not in ("progress", "waiting"))
     if last.get("event") not in ("done", "ready"):
         raise Failed(str(last))
     return last
@@ -98,7 +99,29 @@ def origin(bed: BusyTestbed, agents: Agents, options: argparse.Namespace) -> Non
     print(f"the server sent {sum(copies.values()):.2f} copies:", ", ".join(f"{share:.2f}" for share in copies.values()))
 
 
-ROWS = {"contents": contents, "sparse": sparse, "origin": origin}
+def planner(bed: BusyTestbed, agents: Agents, options: argparse.Namespace) -> None:
+    tracker = pathlib.Path(f"/proc/{bed.processes[TRACKER].pid}")
+
+    def kib() -> int:
+        return int((tracker / "status").read_text().split("RssAnon:")[1].split()[0])
+
+    def cpu_ns() -> int:
+        return int((tracker / "schedstat").read_text().split()[0])
+
+    kib_before = kib()
+    for number in range(options.agents):
+        own = bed.folder / f"idle-{number}"
+        bed.start(own.name, FETCHER, options.binary, "agent", "--store", own, "--socket", f"{own}.sock", "--listen", ":0", "--replica-space", "1MiB",
+                  "--tracker", f"{bed.network.address(TRACKER)}:{TRACKER_PORT}", "--cluster-key", bed.folder / "cluster.key")
+        time.sleep(0.1)  # the tracker limits the handshakes of one address
+    bed.wait_until(TRACKER, lambda: bed.output_of(agents.command(SEEDER, "hosts", "--json")).count('"up"') == options.agents + 2, 120)
+    ns_before = cpu_ns()
+    time.sleep(60)
+    print(f"each agent costs the tracker {(kib() - kib_before) / options.agents:.1f} KiB, "
+          f"and {(cpu_ns() - ns_before) / 1e6 / options.agents:.2f} ms of CPU a minute")
+
+
+ROWS = {"contents": contents, "sparse": sparse, "origin": origin, "planner": planner}
 
 
 def run(options: argparse.Namespace) -> int:
@@ -115,6 +138,7 @@ def main() -> int:
     parser.add_argument("rows", nargs="*", metavar="ROW")
     parser.add_argument("--binary", type=executable, default=str(pathlib.Path(__file__).resolve().parents[2] / "build/release/bin/p2p"))
     parser.add_argument("--contents", type=positive(int), default=20_000)
+    parser.add_argument("--agents", type=positive(int), default=300)
     parser.add_argument("--gib", type=positive(int), default=200, help="of the sparse file")
     parser.add_argument("--folder", default="/dev/shm", help="for sources, stores and copies (default: %(default)s)")
     options = parser.parse_intermixed_args()

@@ -2,7 +2,8 @@
 """Runs six agents through rounds of fetches, updates, publishes, repairs and evictions, and checks that their resources level off.
 
 Prints the largest figures among the agents, the followers and the tracker once a minute. A figure grows if its median in the last quarter
-of the run is a tenth above that in the third.
+of the run is a tenth above that in the third. Two tables would take longer than the run to reach their limits, so they are filled first:
+the withdrawn replica requests, and the cache of manifests for updates.
 
 Needs root. Exit code 1: a command failed, a copy is wrong, or a figure grows. 77: the lab cannot run here.
 """
@@ -15,17 +16,31 @@ import pathlib
 import statistics
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 sys.dont_write_bytecode = True
 
 from busy_loads import Load  # noqa: E402
 from busy_testbed import SEEDER, TRACKER, BusyTestbed, Failed, verify  # noqa: E402
 from busy_workloads import Agents, Binaries, Content  # noqa: E402
+from large import call  # noqa: E402
 from testbed import executable, positive, run_lab  # noqa: E402
 
 FILES, FILE_BYTES = 8, 128 << 10
 KEPT_SEEDS = 20
 MAX_GROWTH = 1.1
+CACHED_MANIFESTS = 1000  # HashCacheLimits
+
+
+def fill_tables(bed: BusyTestbed, withdrawals: int) -> None:
+    def withdraw(number: int) -> None:
+        call(bed, SEEDER, op="replicate", copies=0, key=f"old-{number}", name=f"old-{number}", purge=True)
+
+    with ThreadPoolExecutor(32) as pool:
+        list(pool.map(withdraw, range(withdrawals)))
+    manifest = next(bed.folder.glob("state-*/p2p/hashes/*.manifest"))
+    for number in range(CACHED_MANIFESTS):
+        manifest.with_stem(f"{number:064x}").write_bytes(manifest.read_bytes())
 
 
 class Soak:
@@ -95,7 +110,10 @@ class Soak:
 def run(options: argparse.Namespace) -> int:
     samples: list[dict[str, int]] = []
     with BusyTestbed(Load(hosts=5, mib=1, mbit=1000), "cubic", options.folder, None) as bed:
-        soak, began, printed = Soak(bed, options.binary), time.monotonic(), -1
+        soak = Soak(bed, options.binary)
+        soak.round(0)
+        fill_tables(bed, options.withdrawals)
+        began, printed = time.monotonic(), -1
         while (minute := int((time.monotonic() - began) / 60)) < options.minutes or len(samples) < 4:
             soak.round(len(samples))
             time.sleep(options.pause)
@@ -115,6 +133,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binary", type=executable, default=str(pathlib.Path(__file__).resolve().parents[2] / "build/release/bin/p2p"))
     parser.add_argument("--minutes", type=positive(int), default=120)
+    parser.add_argument("--withdrawals", type=int, default=10_000, help="made before the run (default: their limit, %(default)s)")
     parser.add_argument("--pause", type=positive(float), default=1, help="seconds between rounds (default: %(default)s)")
     parser.add_argument("--folder", default="/dev/shm", help="for sources, stores and copies (default: %(default)s)")
     options = parser.parse_args()
