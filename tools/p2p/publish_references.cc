@@ -1,5 +1,6 @@
 #include "tools/p2p/publish_references.h"
 
+#include <algorithm>
 #include <map>
 #include <utility>
 
@@ -89,10 +90,18 @@ void NameReferences::update_pins(const ReleaseList& after) const {
     const auto pin = content.pins.find(owner_);
     const auto release = needed.find(content.id);
     const bool has_pin = pin != content.pins.end();
+    // A rollback may restore a release whose pin has ended.
+    const auto is_restored = [&] {
+      return !next_ && !was_needed.contains(content.id) && content.state == "complete" &&
+             std::ranges::none_of(after.releases, [&](const Release& one) {
+               return one.number == release->second && one.has_copies;
+             });
+    };
     std::optional<engine::PinChange> change;
     if (release != needed.end() &&
-        (has_pin ? pin->second < release->second
-                 : next_ && content.id == next_->hex() && copies_.copies.empty()))
+        (has_pin
+             ? pin->second < release->second
+             : is_restored() || (next_ && content.id == next_->hex() && copies_.copies.empty())))
       change = {true, owner_, release->second};
     else if (release == needed.end() &&
              (agent::knows_owners(*agent_) ? has_pin && pin->second < next_number()
