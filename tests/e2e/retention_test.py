@@ -101,6 +101,23 @@ class References(Fleet):
         numbers = {event["content"]: event["release"] for job in jobs for event in job.json_lines() if event["event"] == "published"}
         self.assertEqual({row["content"]: int(row["owner"].split()[-1]) for row in self.requests()}, numbers)
 
+    def test_a_rollback_pins_a_release_whose_pin_had_ended(self):
+        runner = self.plain_agent()
+        for number in range(1, 4):
+            runner.run("publish", "app", self.random_folder(f"build{number}", 10), "--key", "publisher.key")
+        self.assertFalse(runner.listed()["build1"]["pinned"])
+        runner.run("publish", "app", "--rollback", 1, "--key", "publisher.key")
+        runner.run("gc")
+        self.assertTrue(runner.listed()["build1"]["pinned"])
+
+    def test_replicas_shows_one_content(self):
+        self.holder()
+        link = self.ci_run("seed", self.source, "--copies", 1).first_line()
+        self.ci_run("seed", self.random_file("other", 10), "--copies", 1)
+        for text in ("app", link, self.rows()["app"]["id"][:8]):
+            self.assertEqual([row["name"] for row in self.ci_run("replicas", text, "--json").json_lines()], ["app"])
+        self.assertNotEqual(self.ci("replicas", "absent").wait(), OK)
+
     def test_each_owner_ends_only_its_own_pin(self):
         runner, host = self.plain_agent(), self.plain_agent()
         for name in ("prod", "app"):

@@ -19,8 +19,18 @@ namespace {
 constexpr std::size_t kShownHolders = 4;
 
 struct ReplicasOptions : NetworkOptions {
+  std::string content;
   bool json = false;
 };
+
+bool is_request_for(const nlohmann::json& row, const std::string& text) {
+  constexpr std::size_t kMinPrefixDigits = 4;
+  const auto has_prefix = [&](const char* key) {
+    return text.size() >= kMinPrefixDigits && row.contains(key) && row.at(key).is_string() &&
+           row.at(key).get<std::string>().starts_with(text);
+  };
+  return row.at("name") == text || has_prefix("id") || has_prefix("content");
+}
 
 std::string short_request_id(const nlohmann::json& row) {
   return row.at("id").get<std::string>().substr(0, kRequestIdDigits);
@@ -90,6 +100,16 @@ Result<int> list_replicas(const ReplicasOptions& options) {
   if (!cluster.at("settled"))
     net::log_warn(
         "the tracker or member has just started, and some agents may not have reported yet");
+  if (!options.content.empty()) {
+    const auto link = Link::parse(options.content);
+    const std::string text = link ? link->content.hex() : options.content;
+    std::erase_if(requests, [&](const nlohmann::json& row) { return !is_request_for(row, text); });
+    if (requests.empty())
+      return Error{
+          ErrorCode::kUsage,
+          "no replicas of '" + text + "' were requested; `p2p replicas` lists all requests",
+          Cause::kNotFound};
+  }
   std::ranges::stable_sort(
       requests, {}, [](const nlohmann::json& row) { return row.at("name").get<std::string>(); });
   if (!options.json) {
@@ -109,6 +129,7 @@ void add_replicas(CommandSpec& app, Run& run) {
   auto options = std::make_shared<ReplicasOptions>();
   CommandSpec* command =
       app.add_subcommand("replicas", "Show where the replicas are, and which are missing");
+  command->add_option("CONTENT", options->content, "Show only this name, id or link");
   add_planner_options(*command, *options);
   add_json_flag(*command, options->json, kJsonLinesHelp)->envname("P2P_JSON");
   command->footer("Example:\n  p2p replicas");
