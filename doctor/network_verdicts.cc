@@ -248,7 +248,12 @@ Finding judge_connect_back(const NetworkFacts& facts, const Contact& owner) {
         Level::kWarning, "nat", failure + ", which is the address of a NAT or proxy",
         "forward that TCP port to this host; until then it shares data only with its own "
         "network and with hosts that it can connect to");
-  if (!facts.listen->address.is_any() && facts.listen->address != test.dialled.address)
+  const bool listens_elsewhere =
+      !facts.listen->address.is_any() && facts.listen->address != test.dialled.address;
+  if (listens_elsewhere && facts.key != KeyState::kNone && !facts.listen->address.is_loopback())
+    return finding(Level::kUnknown, "other_address",
+                   failure + ", but peers use the address of --listen, which it may not test", "");
+  if (listens_elsewhere)
     return finding(Level::kProblem, "wrong_listen",
                    StrCat(failure, ", since p2p listens only at ", facts.listen->to_string()),
                    StrCat("listen on all addresses: --listen :", facts.listen->port));

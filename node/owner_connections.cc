@@ -26,6 +26,10 @@ std::string outage_reason(const Error& why, const Secret& psk) {
   return why.code == ErrorCode::kRefused ? "it " + key_problem(psk) : why.message;
 }
 
+bool is_on_one_network(const Endpoint& listener) {
+  return listener.is_dialable() && !listener.address.is_loopback();
+}
+
 // Our listener on the network that leads to the owner. None if other hosts cannot dial it there.
 std::optional<Endpoint> listener_towards(const Endpoint& owner, const Endpoint& listener) {
   if (listener.port == 0 || owner.address.is_loopback()) return std::nullopt;
@@ -133,7 +137,12 @@ void OwnerConnections::send(PlaceId id, tracker::Message message) {
   if (announce && !owner.abilities.has(Ability::kSkipsUnknown))
     announce->word.reset(), announce->report.reset();
   const bool is_answered = announce && announce->event != tracker::Event::kStopped;
-  if (is_answered && announce->port != 0 && !announce->word) announce->local = owner.local;
+  if (is_answered && announce->port != 0 && !announce->word && owner.abilities.has(Ability::kSites))
+    announce->local = owner.local;
+  // The owner would list the source address of this connection, where nothing listens.
+  if (is_answered && announce->port != 0 && announce->advertised.empty() && !owner.local &&
+      is_on_one_network(transport_.local()))
+    announce->advertised = {transport_.local()};
   if (is_answered && place.answered && !place.accepted) {
     if (!place.again) owner.waiting.push_back(id);
     place.again = std::move(message);
@@ -365,9 +374,15 @@ void OwnerConnections::on_opened(net::ConnectionId id, const net::Opened& opened
   Owner& owner = owners_.at(owner_id);
   owner.at = opened.remote.address;
   owner.abilities = opened.abilities;
-  owner.local = opened.abilities.has(Ability::kSites)
-                    ? listener_towards(opened.remote, transport_.local())
-                    : std::nullopt;
+  owner.local = listener_towards(opened.remote, transport_.local());
+  if (const Endpoint& listener = transport_.local();
+      is_on_one_network(listener) && owner.address.is_tracker &&
+      transport_.cluster_keys().current().empty() && !opened.remote.address.is_loopback() &&
+      !owner.local)
+    net::log_warn(absl::StrCat("tracker ", owner.address.where.to_string(),
+                               " sees this host at another address than that of --listen, so peers "
+                               "may not reach it; listen on :",
+                               listener.port, ", or use a cluster key"));
   owner.open = true;
   owner.failure.reset();
   owner.said.reset();

@@ -49,6 +49,19 @@ class Addresses(EndToEnd):
         self.assertEqual(found, ["127.0.0.1"])
         self.assertIn("works on this host only", said)
 
+    def test_a_host_that_listens_on_a_second_network_is_listed_there(self):
+        said = self.run_host("""
+            wait_for() { for _ in $(seq 200); do grep -q "$1" $2 && return; sleep 0.05; done; cat $2; exit 1; }
+            interface lan 192.0.2.5/24; interface data 198.51.100.5/24
+            $P2P tracker --listen 0.0.0.0:7001 >open 2>&1 & wait_for 7001 open
+            $P2P seed f --tracker 192.0.2.5:7001 --listen 198.51.100.5:7946 >log 2>&1 & wait_for "may not reach it" log
+            $P2P keygen -o key; export P2P_CLUSTER_KEY=key
+            $P2P tracker --listen 0.0.0.0:7000 >t 2>&1 & wait_for 7000 t
+            $P2P seed f --tracker 192.0.2.5:7000 --listen 198.51.100.5:7947 >link 2>seeding & wait_for p2p: link
+            link=$(sed 's#/s=[^/]*##' link)
+            $P2P fetch "$link" -o got; cmp f got; $P2P lookup "$link" """)
+        self.assertIn("198.51.100.5:7947", said)
+
     def test_a_seeder_that_gets_another_address_is_found_before_a_fetch_gives_up(self):
         said = self.run_host("""
             wait_for() { for _ in $(seq 200); do grep -q "$1" $2 && return; sleep 0.05; done; cat $2; exit 1; }
