@@ -88,7 +88,8 @@ Error Job::explain(Error failure) const {
   if (const auto* const url = std::get_if<engine::UrlSource>(&request.source)) {
     if (failure.code == ErrorCode::kCorrupt && failure.cause != Cause::kSourceChanged)
       failure.message = origin::shown_url(url->url) + ": " + failure.message;
-    if (origin::is_connection_failure(failure) && !waits_for_origin)
+    const bool may_have_lost_agent = agent && failure.cause == Cause::kConnectionLost;
+    if (origin::is_connection_failure(failure) && !waits_for_origin && !may_have_lost_agent)
       failure.message += ". To wait for the server, pass --stall-timeout, like 5m";
   }
   const auto* const link = std::get_if<Link>(&request.source);

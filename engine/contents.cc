@@ -134,6 +134,7 @@ Transfer* Contents::get(const ContentId& id) const {
 Result<ContentId> Contents::find(const std::string& text) const {
   const net::ClusterKeys& keys = context_.network.node().transport().cluster_keys();
   std::vector<const EntryRecord*> found;
+  std::string advice = "; `p2p list` shows its contents";
   for (const auto& [id, transfer] : transfers_) {
     const EntryRecord& record = transfer->entry().record;
     if (id.hex() == text || (record.is_blob() && record.blob()->digest.hex() == text)) return id;
@@ -145,6 +146,8 @@ Result<ContentId> Contents::find(const std::string& text) const {
                         std::ranges::any_of(keys.equivalents(record.psk), is_swarm));
     if (by_id || (!text.empty() && (record.name == text || record.source() == text)))
       found.push_back(&record);
+    else if (record.is_blob() && record.name.ends_with("/" + text))
+      advice = "; a download is named by its URL, like " + record.name;
   }
   if (found.size() == 1) return found.front()->content;
   if (found.empty())
@@ -154,7 +157,7 @@ Result<ContentId> Contents::find(const std::string& text) const {
                      text.size() < kMinIdDigits
                          ? absl::StrCat(" (an id prefix needs at least ", kMinIdDigits, " digits)")
                          : "",
-                     "; `p2p list` shows its contents"),
+                     advice),
         Cause::kNotFound};
   std::vector<std::string> each;
   for (const EntryRecord* record : found)

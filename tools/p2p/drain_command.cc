@@ -41,10 +41,11 @@ void log_drained(const nlohmann::json& done) {
   auto titles = done.at("unreplicated").get<std::vector<std::string>>();
   if (const std::size_t count = titles.size(); count > 0) {
     titles.resize(std::min(count, kShownUnreplicated));
-    net::log_warn(absl::StrCat("not handed over, since no replicas were requested: ",
+    net::log_warn(absl::StrCat("not handed over, since they are not replicas on this host: ",
                                counted(count, "pinned or seeded content"), ": ",
                                absl::StrJoin(titles, ", "), count > titles.size() ? ", ..." : "",
-                               ". `p2p replicate ID --copies N --wait` keeps one in the cluster"));
+                               ". If `p2p replicas` does not list one, `p2p replicate ID --copies "
+                               "N --wait` keeps it in the cluster"));
   }
   net::log_info(absl::StrCat(
       "handed over ", counted(done.at("replicas").get<std::size_t>(), "replica"),
