@@ -102,6 +102,8 @@ TEST_CASE("a failed connect-back is explained by what else is known") {
   }
   SECTION("another interface") {
     facts.listen = at("10.9.0.5:7947");
+    CHECK(inbound() == "unknown other_address");
+    facts.key = KeyState::kNone;  // open trackers list only the address that they see
     CHECK(inbound() == "problem wrong_listen");
     facts.announced = {*facts.listen};
     CHECK(inbound() == "unknown other_address");
