@@ -13,7 +13,7 @@ Giveaway::Giveaway(const Bitfield& have, Random random) : random_(random) {
 void Giveaway::reset(const Bitfield& have) {
   for (Bitfield& level : sent_) level = Bitfield(have.size());
   sent_[0] = have;
-  any_sent_ = has_other_source_ = false;
+  has_other_source_ = false;
   cursor_ = std::exchange(last_failed_, std::nullopt).value_or(cursor_);
 }
 
@@ -22,30 +22,20 @@ void Giveaway::add(ChunkIndex chunk) {
   sent_[0].set(chunk);
 }
 
-void Giveaway::set_all_sent() {
-  if (any_sent_) return;
-  for (ChunkIndex chunk = sent_[0].next_set(0); chunk < sent_[0].size();
-       chunk = sent_[0].next_set(chunk + 1))
-    sent_[1].set(chunk);
-  sent_[0] = std::exchange(sent_[1], Bitfield(sent_[0].size()));
-  any_sent_ = true;
-}
-
-void Giveaway::add_unsent(ChunkIndex chunk) {
-  if (any_sent_) {  // all others move up by a level
-    Bitfield& last_but_one = sent_[kLevels - 2];
-    for (ChunkIndex each = last_but_one.next_set(0); each < last_but_one.size();
-         each = last_but_one.next_set(each + 1))
-      sent_[kLevels - 1].set(each);
-    std::rotate(sent_.begin(), sent_.end() - 2, sent_.end() - 1);
-    sent_[0] = Bitfield(sent_[0].size());
-    any_sent_ = false;
-  }
-  add(chunk);
+void Giveaway::set_unsent(const Bitfield& unsent) {
+  Bitfield sent(unsent.size());
+  for (Bitfield& level : sent_) sent |= std::exchange(level, Bitfield(unsent.size()));
+  sent_[0] = unsent;
+  sent_[1] = sent -= unsent;
+  cursor_ = 0;
 }
 
 void Giveaway::remove(ChunkIndex chunk) {
   for (Bitfield& level : sent_) level.reset(chunk);
+}
+
+bool Giveaway::has(ChunkIndex chunk) const {
+  return std::ranges::any_of(sent_, [chunk](const Bitfield& level) { return level.test(chunk); });
 }
 
 std::optional<ChunkIndex> Giveaway::next_of(const Bitfield& level, const Bitfield& settled) {
@@ -70,10 +60,6 @@ std::optional<ChunkIndex> Giveaway::choose(const Bitfield& settled) {
   return std::nullopt;
 }
 
-bool Giveaway::has_unsent(const Bitfield& settled) const {
-  return !any_sent_ && sent_[0].has_any_not_in(settled);
-}
-
 void Giveaway::on_given(ChunkIndex chunk) {
   for (std::size_t level = 0; level + 1 < kLevels; ++level) {
     if (!sent_[level].reset(chunk)) continue;
@@ -82,7 +68,6 @@ void Giveaway::on_given(ChunkIndex chunk) {
   }
   // Everything was sent once more: the lowest level is the next.
   while (sent_[0].none() && !sent_[1].none()) {
-    any_sent_ = true;
     for (std::size_t level = 0; level + 1 < kLevels; ++level)
       std::swap(sent_[level], sent_[level + 1]);
   }

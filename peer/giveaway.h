@@ -20,18 +20,15 @@ class Giveaway {
   // learns at once if it is unreadable.
   void reset(const Bitfield& have);
   void add(ChunkIndex chunk);  // verified
-  // The same where only what nobody was sent is to be given: see has_unsent(). Takes longer:
-  // O(all chunks).
-  void add_unsent(ChunkIndex chunk);
-  // From now on all that is here counts as sent.
-  void set_all_sent();
+  // Counts all other chunks as sent once.
+  void set_unsent(const Bitfield& unsent);
   void remove(ChunkIndex chunk);  // lost
+
+  bool has(ChunkIndex chunk) const;
 
   // `settled`: chunks that the asker has, was promised or turned down. Goes through at most
   // kLevels bitfields, word by word.
   std::optional<ChunkIndex> choose(const Bitfield& settled);
-  // Whether it would choose a chunk that was never sent, since the last set_all_sent().
-  bool has_unsent(const Bitfield& settled) const;
 
   // A send of the chunk began, by choice or by name; it came to nothing.
   void on_given(ChunkIndex chunk);
@@ -46,7 +43,6 @@ class Giveaway {
   std::optional<ChunkIndex> next_of(const Bitfield& level, const Bitfield& settled);
 
   std::array<Bitfield, kLevels> sent_;  // by how often, above the lowest; the last: or more
-  bool any_sent_ = false;               // the lowest is not 0
   ChunkIndex cursor_ = 0;
   std::optional<ChunkIndex> last_failed_;
   bool has_other_source_ = false;

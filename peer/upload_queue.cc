@@ -123,8 +123,8 @@ void UploadQueue::on_lost(UploadClient& client, ChunkIndex chunk) {
 }
 
 void UploadQueue::on_verified(ChunkIndex chunk) {
-  if (!filling_) return giveaway_.add(chunk);
-  giveaway_.add_unsent(chunk);
+  giveaway_.add(chunk);
+  if (!filling_) return;
   unsent_.set(chunk);
   wake_dry();
 }
@@ -135,8 +135,9 @@ void UploadQueue::on_spread(ChunkIndex chunk) {
 
 void UploadQueue::set_filling(bool filling) {
   if (std::exchange(filling_, filling) == filling) return;
-  filling ? giveaway_.set_all_sent() : wake_dry();
   if (filling) unsent_ = Bitfield(chunks_);
+  giveaway_.set_unsent(unsent_);
+  wake_dry();
 }
 
 void UploadQueue::on_gone(ChunkIndex chunk) {
@@ -146,7 +147,9 @@ void UploadQueue::on_gone(ChunkIndex chunk) {
 
 void UploadQueue::take_back(const UploadClient::Send& send) {
   giveaway_.on_taken_back(send.chunk);
-  if (send.is_first_copy) unsent_.set(send.chunk);
+  if (!send.is_first_copy || !giveaway_.has(send.chunk)) return;
+  unsent_.set(send.chunk);
+  wake_dry();
 }
 
 void UploadQueue::become_source(const Bitfield& have) {
@@ -237,7 +240,7 @@ std::optional<UploadQueue::Start> UploadQueue::start(Time now, const Availabilit
     const auto [client, place] = next_request(availability);
     if (client == nullptr) return std::nullopt;
     Start start{client, client->queue[place]};
-    if (start.chunk == kAnyChunk && filling_ && !giveaway_.has_unsent(client->settled)) {
+    if (start.chunk == kAnyChunk && filling_ && !unsent_.has_any_not_in(client->settled)) {
       client->dry = true;
       continue;
     }
@@ -246,7 +249,10 @@ std::optional<UploadQueue::Start> UploadQueue::start(Time now, const Availabilit
       continue;
     }
     if (start.chunk == kAnyChunk) {
-      const auto chunk = giveaway_.choose(client->settled);
+      // An origin's ranges arrive out of order, and every host's hash and readers stop at the first
+      // gap.
+      const auto chunk = filling_ ? unsent_.next_set_not_in(client->settled, 0)
+                                  : giveaway_.choose(client->settled);
       if (chunk) {
         start.chunk = *chunk;
         start.chosen = true;

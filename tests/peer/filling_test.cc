@@ -48,6 +48,35 @@ TEST_CASE("Who fills up lets requests for any chunk wait, and gives each chunk a
   CHECK(probe.all<SendChunk>(1).size() == 2);
 }
 
+TEST_CASE("The reader of an origin sends a chunk of a slow range before later ones") {
+  Probe probe(20, Bitfield(20), steady_config(1));
+  probe.swarm.set_filling(true, probe.now);
+  probe.join(1, Bitfield(20));
+  const auto next = [&] {
+    probe.say(1, Request{kAnyChunk});
+    const ChunkIndex chunk = probe.all<SendChunk>().back().chunk;
+    probe.swarm.on_chunk_sent(1, chunk, probe.now);
+    return chunk;
+  };
+  for (ChunkIndex chunk : {8, 9, 10}) probe.swarm.on_chunk_verified(0, chunk, probe.now);
+  CHECK(next() == 8);
+  probe.swarm.on_chunk_verified(0, 2, probe.now);
+  CHECK(next() == 2);
+  CHECK(next() == 9);
+}
+
+TEST_CASE("The reader of an origin gives a chunk to another peer if its only send fails") {
+  Probe probe(20, Bitfield(20));
+  probe.swarm.set_filling(true, probe.now);
+  for (ConnectionId each : {1, 2}) probe.join(each, Bitfield(20));
+  probe.swarm.on_chunk_verified(0, 0, probe.now);
+  for (ConnectionId each : {1, 2}) probe.say(each, Request{kAnyChunk});
+  REQUIRE(probe.all<SendChunk>(2).empty());
+  probe.swarm.on_disconnected(1, probe.now);
+  probe.drain();
+  CHECK(probe.all<SendChunk>(2).size() == 1);
+}
+
 TEST_CASE("A chunk that nobody has goes before those that were given away already") {
   Probe probe(20, Bitfield(20), steady_config(1));
   probe.swarm.set_filling(true, probe.now);
