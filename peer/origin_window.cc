@@ -10,17 +10,23 @@ constexpr Duration kMinWindowPeriod = std::chrono::milliseconds(180);
 constexpr Duration kMaxWindowPeriod = std::chrono::seconds(2);
 // A new connection needs about this many response times for its handshakes and first bytes.
 constexpr int kLatenciesPerPeriod = 3;
-// A response counts as this many bytes, since small objects take their time in round trips.
+// A response counts as at least this many bytes, since small objects take their time in round
+// trips.
 constexpr std::uint64_t kResponseWork = 64 * 1024;
 // A larger window stays if it brings this share of the gain that its size could bring.
 constexpr double kMinWindowGain = 0.25;
+// Once each connection has less than half of its best rate, the link is probably full, and a gain
+// only comes from other downloads. They would all add connections in turn, and a file that is read
+// at many slow places cannot be hashed or streamed before its end.
+constexpr double kMinContendedGain = 0.8;
 constexpr unsigned kTrialPeriods = 2;
 // Single failures are only retried. The window shrinks if more than one in this many requests fail.
 constexpr std::uint64_t kResponsesPerFailure = 10;
 
 }  // namespace
 
-void OriginWindow::on_response(Duration latency) {
+void OriginWindow::on_response(Duration latency, std::uint64_t bytes) {
+  period_.padding += kResponseWork - std::min(bytes, kResponseWork);
   ++period_.responses;
   latency_ = latency_ == Duration::zero() ? latency : (3 * latency_ + latency) / 4;
 }
@@ -34,7 +40,7 @@ void OriginWindow::hold(unsigned size, Time now) {
 void OriginWindow::update(const Load& load, Time now) {
   size_ = std::min(size_, load.limit);
   const Duration elapsed = now - period_.since;
-  const std::uint64_t amount = period_.bytes + period_.responses * kResponseWork;
+  const std::uint64_t amount = period_.bytes + period_.padding;
   const bool has_enough = period_.busy > 0 || amount >= 2 * kResponseWork * size_;
   const Duration shortest =
       std::clamp(kLatenciesPerPeriod * latency_, kMinWindowPeriod, kMaxWindowPeriod);
@@ -45,9 +51,12 @@ void OriginWindow::update(const Load& load, Time now) {
 
   if (period.busy * kResponsesPerFailure > period.responses)
     return hold(std::max(size_ / 2, 1U), now);
+  best_connection_work_ = std::max(best_connection_work_, work / size_);
   if (base_size_ > 0) {
+    const double gain =
+        2 * work / size_ < best_connection_work_ ? kMinContendedGain : kMinWindowGain;
     const double growth = static_cast<double>(size_) / base_size_ - 1;
-    if (work < base_work_ * (1 + kMinWindowGain * growth)) {
+    if (work < base_work_ * (1 + gain * growth)) {
       // Two connections stay, so that one delivers while the other waits for a response.
       if (++trial_periods_ == kTrialPeriods) hold(std::min(size_, std::max(base_size_, 2U)), now);
       return;

@@ -26,7 +26,8 @@ class OriginWindow {
   double rate() const { return rate_; }
 
   void on_bytes(std::uint64_t bytes) { period_.bytes += bytes; }
-  void on_response(Duration latency);
+  // `bytes`: the length that was requested.
+  void on_response(Duration latency, std::uint64_t bytes);
   // A 429 or 5xx, or a failed connection.
   void on_busy() { ++period_.busy; }
   void update(const Load& load, Time now);
@@ -34,7 +35,7 @@ class OriginWindow {
  private:
   struct Period {
     Time since;
-    std::uint64_t bytes = 0, responses = 0, busy = 0;
+    std::uint64_t bytes = 0, padding = 0, responses = 0, busy = 0;
   };
 
   void hold(unsigned size, Time now);
@@ -46,6 +47,7 @@ class OriginWindow {
   // While a larger window is on trial: the size and the work a second before it.
   unsigned base_size_ = 0, trial_periods_ = 0;
   double base_work_ = 0;
+  double best_connection_work_ = 0;
   Time held_until_ = Time::min();
   Backoff hold_time_{std::chrono::seconds(1), std::chrono::seconds(30)};
 };

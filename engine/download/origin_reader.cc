@@ -247,7 +247,7 @@ Status OriginReader::Connection::on_answer(const origin::Answer& answer) {
   if (const auto& checksums = config_.listing->checksums; checksums && !object().has_digest())
     P2P_TRY(checksums->on_response(object(), answer));
   const std::lock_guard lock(job_->mutex);
-  job_->window.on_response(net::Loop::now() - requested_);
+  job_->window.on_response(net::Loop::now() - requested_, request_end_ - position_);
   if (!answer.redirected_to.empty() && job_->keeps_redirects && !is_redirected_ &&
       !job_->ranges.is_in_order()) {
     if (job_->redirects.size() == kMaxKeptRedirects) job_->redirects.erase(job_->redirects.begin());

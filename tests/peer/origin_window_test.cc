@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <catch2/catch.hpp>
+#include <vector>
 
 using namespace p2p;
 using namespace p2p::peer;
@@ -53,6 +54,36 @@ TEST_CASE("the origin window stays near the size that fills the link") {
   CHECK(mean <= 2.2 * needed);
 }
 
+TEST_CASE("downloads that share a full link do not outbid each other with connections") {
+  constexpr std::uint64_t kLinkBytesPerStep = 600'000;
+  Time now;
+  const unsigned count = GENERATE(1U, 2U, 3U, 5U);
+  std::vector<OriginWindow> windows(count, {1, now});
+  double sum = 0;
+  constexpr unsigned kSteps = 1200;
+  for (unsigned step = 0; step < kSteps; ++step) {
+    now += 100ms;
+    unsigned connections = 0;
+    for (const OriginWindow& window : windows) connections += window.size();
+    sum += connections;
+    for (unsigned i = 0; i < count; ++i) {
+      const unsigned before = windows[i].size();
+      windows[i].on_bytes(kLinkBytesPerStep * before / connections);
+      windows[i].update({64, step >= 7 * i}, now);
+      for (unsigned added = before; added < windows[i].size(); ++added)
+        windows[i].on_response(50ms, 1 << 20);
+    }
+  }
+  CHECK(sum / kSteps / count < 4);
+}
+
+TEST_CASE("the origin window grows for an origin that throttles after a burst") {
+  ModelOrigin origin;
+  origin.window.on_bytes(20'000'000);
+  origin.run(5s);
+  CHECK(origin.window.size() == 64);
+}
+
 TEST_CASE("the origin window does not grow without work for more connections") {
   ModelOrigin origin;
   origin.load.can_grow = false;
@@ -73,7 +104,7 @@ TEST_CASE("the origin window backs off from a busy origin, and recovers") {
 TEST_CASE("a rare failure among many responses does not shrink the origin window") {
   Time now;
   OriginWindow window(8, now);
-  for (int i = 0; i < 50; ++i) window.on_response(10ms);
+  for (int i = 0; i < 50; ++i) window.on_response(10ms, 1000);
   window.on_busy();
   window.update({64, false}, now + 200ms);
   CHECK(window.size() == 8);
