@@ -63,13 +63,16 @@ void OriginTurn::on_source(ConnectionId connection, const Source& source, Time n
   if (is_source() && self_ < source.peer) return;  // it hears of us with our next beat
   heard_ = Heard{source.peer, source.beat, said, said + kSourceSilent};
   vacant_ = heard_->until;
+  is_first_ = false;
   if (!is_known) progress_ = now;
   if (reading_) stop();
   tell(source, connection);
 }
 
 void OriginTurn::on_alone(Time now) {
-  if (neighbours_.empty() && !has_source(now)) vacant_ = std::min(vacant_, now);
+  if (!neighbours_.empty() || has_source(now)) return;
+  vacant_ = std::min(vacant_, now);
+  is_first_ = !reading_;
 }
 
 void OriginTurn::expect_no_source(Time now) {
@@ -97,9 +100,11 @@ void OriginTurn::stop() {
   actions_.emplace_back(StopReading{});
 }
 
-// Neighbours with lower ids come first.
+// Neighbours with lower ids come first, except those that arrived while the first peer was opening
+// its store: they are waiting for it.
 Time OriginTurn::own_turn() const {
   if (!may_read_ || !missing_ || is_source()) return kNever;
+  if (is_first_) return vacant_;
   const auto before = std::count_if(neighbours_.begin(), neighbours_.end(),
                                     [&](const auto& each) { return each.second < self_; });
   return vacant_ + std::min(before, kMostTurns) * kTurnStep;
@@ -107,6 +112,7 @@ Time OriginTurn::own_turn() const {
 
 void OriginTurn::begin(Time now) {
   reading_ = true;
+  is_first_ = false;
   heard_.reset();
   progress_ = next_beat_ = now;
   actions_.emplace_back(StartReading{});

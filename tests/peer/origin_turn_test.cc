@@ -149,6 +149,18 @@ TEST_CASE("Who is alone reads from the origin at once") {
   CHECK(turns.readers().size() == 1);
 }
 
+TEST_CASE("The first peer reads at once, also if others connect before it is ready") {
+  for (std::size_t first = 0; first < 12; ++first) {
+    Turns turns(12, 1);
+    turns.turn(first).on_alone(turns.now);
+    turns.connect_all();
+    turns.run(20ms);
+    CHECK(turns.readers() == std::vector<std::size_t>{first});
+    turns.run(10s);
+    CHECK(turns.starts == 1);
+  }
+}
+
 TEST_CASE("Of those who want a blob one reads it, and all others hear of it") {
   for (std::uint64_t seed = 1; seed <= 20; ++seed) {
     Turns turns(12, seed);
