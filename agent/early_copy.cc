@@ -118,7 +118,7 @@ class OnlyCopy {
     if (call.op == Op::kWrite && length > 0 && data.size() >= length) {
       if (const auto proven = decode_proof_record(data.subspan(length), content_, call.chunk);
           proven && proofs_)
-        proofs_->restore(call.chunk, *proven);
+        proofs_->keep(call.chunk, *proven);
       P2P_TRY(store_->write_chunk(call.chunk, data.first(length)));
     } else if (const auto verified = Bitfield::from_wire(data, layout_.chunk_count());
                verified && call.op == Op::kCheckpoint) {

@@ -45,6 +45,10 @@ bool ChunkProofs::restore(ChunkIndex chunk, const ProvenChunk& proven) {
   if (refused_.contains(proof.signer) ||
       !is_signed_by(proof.signer, signed_text(chunk, proven.digest).view(), proof.signature))
     return false;
+  return keep(chunk, proven);
+}
+
+bool ChunkProofs::keep(ChunkIndex chunk, const ProvenChunk& proven) {
   std::lock_guard lock(mutex_);
   if (!known_[chunk]) known_[chunk] = proven;
   return known_[chunk]->digest == proven.digest;

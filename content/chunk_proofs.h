@@ -48,6 +48,8 @@ class ChunkProofs {
   bool accept(ChunkIndex chunk, const Digest& digest, const ChunkProof& proof);
   // Like accept(), for a chunk that an earlier run stored.
   bool restore(ChunkIndex chunk, const ProvenChunk& proven);
+  // Like restore(), for a proof that was checked already.
+  bool keep(ChunkIndex chunk, const ProvenChunk& proven);
   // Of a chunk that is here.
   std::optional<ProvenChunk> find(ChunkIndex chunk) const;
   std::optional<ChunkProof> proof_of(ChunkIndex chunk) const;
