@@ -15,6 +15,7 @@ add_library(p2p_engine STATIC
   contents.cc
   download/blob_attempts.cc
   download/blob_check.cc
+  download/chunk_prefetcher.cc
   download/blob_fetch.cc
   download/checkpointer.cc
   download/download.cc

@@ -8,6 +8,7 @@
 #include "base/units.h"
 #include "crypto/checksum.h"
 #include "engine/background_jobs.h"
+#include "engine/download/chunk_prefetcher.h"
 #include "engine/url_blob.h"
 #include "origin/s3_checksums.h"
 
@@ -16,6 +17,8 @@ namespace {
 
 // A job hashes between these amounts, or the rest of its run. A run has at least the first.
 constexpr std::uint64_t kMinStepBytes = 4 * kMiB, kMaxStepBytes = 64 * kMiB;
+// A hash this far behind is the bottleneck, so its thread leaves the reads to another.
+constexpr std::uint64_t kMinPrefetchStepBytes = 32 * kMiB;
 constexpr std::uint64_t kMaxRuns = 256;
 // One thread of the disk is left for other contents.
 constexpr unsigned kMaxHashJobs = net::kJobsAtOnce - 1;
@@ -48,8 +51,9 @@ class BlobCheck::Run {
   // Checks the bytes before `until`. After an error it may be called again.
   Status advance(std::uint64_t until, const std::stop_token& stop) {
     const Layout& layout = config_->layout;
-    Bytes bytes;
-    std::optional<ChunkIndex> loaded;
+    const bool is_behind = until - position >= kMinPrefetchStepBytes;
+    ChunkPrefetcher chunks(config_->reader, layout,
+                           is_behind ? static_cast<ChunkIndex>(until / layout.chunk_bytes) : 0);
     while (!is_done() && (position < until || until == end)) {
       if (!object_end_) P2P_TRY(begin_object(stop));
       if (!hasher_ && !sha256_) position = *object_end_;
@@ -58,9 +62,8 @@ class BlobCheck::Run {
         continue;
       }
       const auto chunk = static_cast<ChunkIndex>(position / layout.chunk_bytes);
-      bytes.resize(layout.length_of(chunk));
-      if (std::exchange(loaded, chunk) != chunk) P2P_TRY(config_->reader->read(chunk, 0, bytes));
-      ByteView part = ByteView(bytes).subspan(position % layout.chunk_bytes);
+      P2P_ASSIGN(ByteView part, chunks.get(chunk));
+      part = part.subspan(position % layout.chunk_bytes);
       part = part.first(std::min<std::uint64_t>(part.size(), *object_end_ - position));
       if (hasher_) hasher_->update(part);
       if (sha256_) sha256_->update(part);
