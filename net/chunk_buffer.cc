@@ -4,6 +4,11 @@
 #include <new>
 
 namespace p2p::net {
+namespace {
+
+constexpr std::size_t kSpareShare = 4;
+
+}  // namespace
 
 ChunkBuffer::ChunkBuffer(std::size_t bytes)
     : bytes_(bytes),
@@ -36,7 +41,9 @@ void BufferPool::give_back(std::unique_ptr<ChunkBuffer> buffer) {
   const std::lock_guard lock(mutex_);
   const std::size_t bytes = buffer->size();
   used_bytes_ -= bytes;
-  if (used_bytes_ + kept_bytes_ + bytes > kKeptBytes) return;
+  // With many connections all of that is in use, and each chunk would cost a new mapping.
+  const std::size_t spare = std::min(used_bytes_ / kSpareShare, kKeptBytes);
+  if (used_bytes_ + kept_bytes_ + bytes > std::max(kKeptBytes, used_bytes_ + spare)) return;
   kept_bytes_ += bytes;
   kept_.push_back(std::move(buffer));
 }

@@ -49,6 +49,7 @@ class BufferPool : public std::enable_shared_from_this<BufferPool> {
   std::size_t kept_bytes() const;
 
   // Buffers that nobody uses are kept for the next, as long as all together take no more than this.
+  // Beyond that, a quarter of those in use are kept.
   static constexpr std::size_t kKeptBytes = 32 * 1024 * 1024;
 
  private:

@@ -43,6 +43,17 @@ TEST_CASE("a pool keeps what nobody uses while all together is little") {
   CHECK(pool->kept_bytes() == kHalf);
 }
 
+TEST_CASE("a busy pool still reuses its buffers") {
+  const auto pool = std::make_shared<BufferPool>();
+  constexpr std::size_t kBytes = BufferPool::kKeptBytes / 8;
+  std::vector<BufferRef> taken(16);
+  for (BufferRef& buffer : taken) buffer = pool->take(kBytes);
+  taken.pop_back();
+  CHECK(pool->kept_bytes() == kBytes);
+  taken.clear();
+  CHECK(pool->kept_bytes() <= BufferPool::kKeptBytes);
+}
+
 TEST_CASE("a buffer may outlive the last who knew of its pool") {
   auto pool = std::make_shared<BufferPool>();
   const BufferRef buffer = pool->take(kSize);
