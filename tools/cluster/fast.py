@@ -15,6 +15,7 @@ import argparse
 import contextlib
 import functools
 import hashlib
+import mmap
 import os
 import pathlib
 import statistics
@@ -70,6 +71,11 @@ def written_bytes(bed: BusyTestbed) -> int:
     return sum(int(text.split("\nwrite_bytes:")[1].split()[0]) for text in texts)
 
 
+def touch_free_memory(size: int) -> None:
+    """A VM may return free memory to its host after two seconds. The first use of such a page then costs more than its transfer."""
+    mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE | mmap.MAP_POPULATE).close()
+
+
 def measure(bed: BusyTestbed, command: Command) -> Figures:
     before, written, sockets = thread_times(bed), written_bytes(bed), [0]
     after = dict(before)
@@ -119,6 +125,7 @@ def trial(options: argparse.Namespace, load: Load, row: str, route: str, binary:
         source, copy = bed.new_source(load.size), bed.folder / "copy"
         command = fetch_command(bed, row, route, binary, source, copy)
         os.sync()
+        touch_free_memory(min(3 * load.size, os.sysconf("SC_AVPHYS_PAGES") * mmap.PAGESIZE // 2))
         figures = measure(bed, command)
         verify(copy, source)
         return figures
