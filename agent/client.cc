@@ -90,7 +90,8 @@ Result<Client> Client::at(const std::filesystem::path& socket) {
 }
 
 Status Client::read_status() {
-  P2P_ASSIGN(nlohmann::json status, ask({{"op", "status"}}));
+  P2P_ASSIGN(nlohmann::json status, ask({{"op", "status"}, {"brief", own_requests_tag()}}));
+  if (status.contains("brief")) status["understands"] = own_requests();
   status_ = std::make_shared<const nlohmann::json>(std::move(status));
   return {};
 }
@@ -177,7 +178,7 @@ Result<std::unique_ptr<Connection>> Client::start(net::Loop& loop, const nlohman
 }
 
 Result<nlohmann::json> Client::ask(const nlohmann::json& request, const OnInterim& on_event) const {
-  P2P_TRY(understands(request));
+  if (status_) P2P_TRY(understands(request));
   net::Loop loop;
   Result<nlohmann::json> last = Error{ErrorCode::kInterrupted, "interrupted"};
   loop.on_termination([&](int) { loop.stop(); });

@@ -71,8 +71,9 @@ class Client {
   bool is_remote() const { return remote_.has_value(); }
   // A blocking socket; or none, with errno set.
   Fd connect() const;
-  // As of at(); see status_json().
+  // As of at(), and without the totals, whose cost grows with the number of contents.
   const nlohmann::json& status() const { return *status_; }
+  Result<nlohmann::json> full_status() const { return ask({{"op", "status"}}); }
   // kUsage if the agent is of an older version, and would ignore a key of the request.
   Status understands(const nlohmann::json& request) const;
 

@@ -72,7 +72,7 @@ Status Control::on_line(net::LineClientId id, std::string_view line) {
     }
     auto [session, status] = service->second(
         request,
-        lifetime_.guard([this, id](const Result<nlohmann::json>& event) { send(id, event); }));
+        lifetime_.guard([this, id](Result<nlohmann::json> event) { send(id, std::move(event)); }));
     sessions_[id] = session ? std::move(session) : std::make_unique<Session>();
     return status;
   } catch (const nlohmann::json::exception& problem) {
@@ -81,21 +81,16 @@ Status Control::on_line(net::LineClientId id, std::string_view line) {
   }
 }
 
-void Control::send(net::LineClientId id, const Result<nlohmann::json>& event) {
-  // Most events are whole, and need no copy.
-  if (event && event->contains("event")) {
-    server_->send(id, json_line(*event));
-    return event->at("event") == "done" ? server_->close(id) : void();
-  }
+void Control::send(net::LineClientId id, Result<nlohmann::json> event) {
   nlohmann::json line =
-      event ? *event
+      event ? *std::move(event)
             : nlohmann::json{{"event", "error"},
                              {"exit_code", static_cast<int>(exit_code_of(event.error().code))},
                              {"cause", cause_name(event.error().cause)},
                              {"message", redact_secrets(event.error().message)}};
   line.emplace("event", "done");
   server_->send(id, json_line(line));
-  server_->close(id);
+  if (!event || line.at("event") == "done") server_->close(id);
 }
 
 }  // namespace p2p::agent

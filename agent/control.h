@@ -20,7 +20,9 @@
 //   seed               progress: bytes_hashed, or refused; done: link, notes, in_store
 //                      With "transient": "seeding" in place of "done"; the connection is the handle
 //                      uploads: fetchers, sent_bytes, and gone, complete; with "tell_uploads"
-//   status, list, find, link, pin, unpin, rm, gc, verify      done
+//   status             done. If "brief" is the agent's own_requests_tag(), the response repeats it,
+//                      and leaves out the requests and the totals of all contents.
+//   list, find, link, pin, unpin, rm, gc, verify      done
 //
 // Other parts add ops of their own. Unknown keys are ignored, so agent/requests.h lists the known
 // ones, and a command checks them first.
@@ -61,7 +63,7 @@ class Control {
  private:
   net::LineHandlers handlers();
   Status on_line(net::LineClientId id, std::string_view line);
-  void send(net::LineClientId id, const Result<nlohmann::json>& event);
+  void send(net::LineClientId id, Result<nlohmann::json> event);
 
   net::Loop& loop_;
   std::map<std::string, Service> services_;

@@ -200,7 +200,7 @@ class FetchSession : public Session {
     event["event"] = name;
     for (const char* key : {"path", "data", "manifest"})
       if (admit_ && event.contains(key)) event[key] = "";
-    tell_(event);
+    tell_(std::move(event));
   }
 
   engine::LocalEngine& engine_;

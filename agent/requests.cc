@@ -1,6 +1,7 @@
 #include "agent/requests.h"
 
 #include "absl/strings/str_cat.h"
+#include "crypto/digest.h"
 
 namespace p2p::agent {
 namespace {
@@ -64,6 +65,12 @@ Requests own_requests() {
   requests["images_fetch"] = {"image", "platform", "platforms", "login"};
   requests["images_hold"] = {"image", "platforms", "login", "registry"};
   return requests;
+}
+
+const std::string& own_requests_tag() {
+  static const std::string tag =
+      chunk_digest(bytes_of(nlohmann::json(own_requests()).dump())).hex();
+  return tag;
 }
 
 Status check_understood(const nlohmann::json& request,

@@ -11,7 +11,7 @@ namespace p2p::agent {
 
 // Sends one event to the client. An Error, or an object whose "event" is "done" or missing, ends
 // the response. Call it on the loop's thread; it does nothing once the client is gone.
-using Tell = std::function<void(const Result<nlohmann::json>& event)>;
+using Tell = std::function<void(Result<nlohmann::json> event)>;
 
 // The state of one request. It is destroyed after the client is gone, never within a Tell.
 class Session {

@@ -43,38 +43,41 @@ std::vector<std::string> settings_of(const engine::NetworkConfig& config) {
   return settings;
 }
 
-nlohmann::json status_json(const LocalEngine& engine) {
+nlohmann::json details_json(const LocalEngine& engine) {
   const auto [contents, complete, fetching] = engine.totals();
   const node::PayloadBytes payload = engine.network().node().payload();
+  const net::BandwidthLimits& rates = engine.network().config().limits;
+  return {{"stored_bytes", engine.stored_bytes()},
+          {"max_bytes", engine.limits().max_bytes},
+          {"max_idle_seconds", engine.limits().max_idle_seconds},
+          {"contents", contents},
+          {"complete", complete},
+          {"fetching", fetching},
+          {"received_bytes", payload.received},
+          {"sent_bytes", payload.sent},
+          {"origin_bytes", engine.counters().origin_bytes},
+          {"older_bytes", engine.counters().older_bytes},
+          {"addresses", engine::texts_of(engine.network().addresses())},
+          {"rate_limits",
+           {{"up", rates.up},
+            {"down", rates.down},
+            {"peer_up", rates.peer_up},
+            {"peer_down", rates.peer_down}}},
+          {"understands", own_requests()}};
+}
+
+nlohmann::json status_json(const LocalEngine& engine, bool is_brief) {
   const engine::NetworkConfig& config = engine.network().config();
-  nlohmann::json status = {
-      {"trackers", engine::texts_of(config.trackers)},
-      {"join", engine::texts_of(config.gossip ? config.gossip->join : std::vector<HostPort>())},
-      {"services", services_json(engine.network().node())},
-      {"zone", config.zone},
-      {"pid", getpid()},
-      {"store", engine.cache().catalog()->folder().string()},
-      {"stored_bytes", engine.stored_bytes()},
-      {"max_bytes", engine.limits().max_bytes},
-      {"max_idle_seconds", engine.limits().max_idle_seconds},
-      {"contents", contents},
-      {"complete", complete},
-      {"fetching", fetching},
-      {"received_bytes", payload.received},
-      {"sent_bytes", payload.sent},
-      {"origin_bytes", engine.counters().origin_bytes},
-      {"older_bytes", engine.counters().older_bytes},
-      {"addresses", engine::texts_of(engine.network().addresses())},
-      {"stopping", engine.stopping()},
-      {"settings", settings_of(config)},
-      {"event", "done"}};
-  static const nlohmann::json understood = own_requests();  // every command requests the status
-  status["understands"] = understood;
-  const net::BandwidthLimits& rates = config.limits;
-  status["rate_limits"] = {{"up", rates.up},
-                           {"down", rates.down},
-                           {"peer_up", rates.peer_up},
-                           {"peer_down", rates.peer_down}};
+  nlohmann::json status =
+      is_brief ? nlohmann::json{{"brief", own_requests_tag()}} : details_json(engine);
+  status["trackers"] = engine::texts_of(config.trackers);
+  status["join"] = engine::texts_of(config.gossip ? config.gossip->join : std::vector<HostPort>());
+  status["services"] = services_json(engine.network().node());
+  status["zone"] = config.zone;
+  status["pid"] = getpid();
+  status["store"] = engine.cache().catalog()->folder().string();
+  status["stopping"] = engine.stopping();
+  status["settings"] = settings_of(config);
   status["cluster_keys"] = nlohmann::json::array();
   for (const Secret& key : config.cluster_keys.secrets())
     status["cluster_keys"].push_back(hint_text(key_hint_of(key)));
@@ -85,8 +88,8 @@ nlohmann::json status_json(const LocalEngine& engine) {
   return status;
 }
 
-Status on_status(LocalEngine& engine, const nlohmann::json&, const Tell& tell) {
-  tell(status_json(engine));
+Status on_status(LocalEngine& engine, const nlohmann::json& request, const Tell& tell) {
+  tell(status_json(engine, request.value("brief", "") == own_requests_tag()));
   return {};
 }
 

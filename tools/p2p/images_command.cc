@@ -95,7 +95,7 @@ Result<int> show_images(const ImagesCommandOptions& options) {
   print(absl::StrCat("requests   ", agent::json_line(answer.at("requests")), ", ",
                      answer.value("forwarded", std::uint64_t{0}), " forwarded past the store; ",
                      format_bytes(answer.at("bytes").get<std::uint64_t>()), " sent\n"));
-  print(downloads_line(agent.status()));
+  if (const auto status = agent.full_status()) print(downloads_line(*status));
   print(service_lines(answer));
   print_images(answer.at("images"));
   return kOk;

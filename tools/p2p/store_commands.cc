@@ -124,7 +124,7 @@ std::string replicas_line(const nlohmann::json& replicas) {
 
 Result<int> show_status(const StoreOptions& options) {
   P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
-  nlohmann::json answer = agent.status();
+  P2P_ASSIGN(nlohmann::json answer, agent.full_status());
   if (const auto mirror = images::mirror_status(agent))
     for (const nlohmann::json& row : mirror->json.value("services", nlohmann::json::array()))
       answer["services"].push_back(row);
