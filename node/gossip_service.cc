@@ -315,15 +315,16 @@ void GossipService::tell_change() {
 void GossipService::update_service_port() {
   if (!config_.service_address || is_leaving_) return;
   const IpAddress address = membership_->self().endpoint.address;
-  const bool is_closed =
+  const bool listens_elsewhere =
       address != *config_.service_address &&
       (address.is_loopback() || std::ranges::count(net::host_addresses(), address) > 0);
-  if (is_closed && membership_->self().service_port != 0)
+  if (listens_elsewhere && membership_->self().service_port != 0)
     net::log_warn(absl::StrCat("this member cannot keep peer lists or names, since it gossips at ",
                                address.to_string(), " but listens only at ",
                                config_.service_address->to_string(),
                                "; give --gossip and --listen the same address"));
-  membership_->set_service_port(is_closed ? 0 : first_config_.service_port, net::Loop::now());
+  membership_->set_service_port(listens_elsewhere ? 0 : first_config_.service_port,
+                                net::Loop::now());
 }
 
 void GossipService::drain() {
