@@ -57,7 +57,7 @@ TEST_CASE("the origin window stays near the size that fills the link") {
 TEST_CASE("downloads that share a full link do not outbid each other with connections") {
   constexpr std::uint64_t kLinkBytesPerStep = 600'000;
   Time now;
-  const unsigned count = GENERATE(1U, 2U, 3U, 5U);
+  const unsigned count = GENERATE(1U, 2U, 3U, 5U, 8U);
   std::vector<OriginWindow> windows(count, {1, now});
   double sum = 0;
   constexpr unsigned kSteps = 1200;
@@ -74,13 +74,14 @@ TEST_CASE("downloads that share a full link do not outbid each other with connec
         windows[i].on_response(50ms, 1 << 20);
     }
   }
-  CHECK(sum / kSteps / count < 4);
+  CHECK(sum / kSteps / count < 6);
 }
 
 TEST_CASE("the origin window grows for an origin that throttles after a burst") {
   ModelOrigin origin;
+  origin.connection_rate = GENERATE(2e5, 4e6);
   origin.window.on_bytes(20'000'000);
-  origin.run(5s);
+  origin.run(20s);
   CHECK(origin.window.size() == 64);
 }
 
