@@ -96,6 +96,13 @@ Status Client::read_status() {
   return {};
 }
 
+Result<nlohmann::json> Client::full_status() const {
+  if (!status_->contains("brief")) return *status_;
+  Client unanswered = *this;  // so that kStatusTimeout applies
+  unanswered.status_ = nullptr;
+  return unanswered.ask({{"op", "status"}});
+}
+
 Result<Client> Client::try_grant_port(const HostPort& where) {
   P2P_ASSIGN(const std::vector<Endpoint> addresses, net::NameLookups::ask_system(where));
   Client client;

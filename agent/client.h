@@ -73,7 +73,7 @@ class Client {
   Fd connect() const;
   // As of at(), and without the totals, whose cost grows with the number of contents.
   const nlohmann::json& status() const { return *status_; }
-  Result<nlohmann::json> full_status() const { return ask({{"op", "status"}}); }
+  Result<nlohmann::json> full_status() const;
   // kUsage if the agent is of an older version, and would ignore a key of the request.
   Status understands(const nlohmann::json& request) const;
 

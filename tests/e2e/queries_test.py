@@ -95,6 +95,13 @@ class Protocol(WithAgent):
         with self.request(**request) as stream:
             return json.loads(stream.readline())
 
+    def test_a_command_of_another_version_gets_the_full_status(self):
+        self.start_gossip()
+        for more in ({}, {"brief": "another version's tag"}):
+            status = self.first_event(op="status", **more)
+            self.assertLessEqual({"understands", "contents", "addresses", "rate_limits"}, set(status))
+            self.assertNotIn("brief", status)
+
     def silent_member(self):
         member = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self.addCleanup(member.close)
