@@ -662,6 +662,11 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
   const Error why = download_->keeper() ? outcome.error : storage_->explain(outcome.error);
   const BlobFetch* const blob = download_->blob();
   const bool was_cancelled = outcome.kind != Ending::kFailed;
+  // A new blob finds data in its place if a backup was restored into the running store.
+  const bool is_store_fault =
+      consumers_.is_readable()
+          ? is_suspect_ || why.code == ErrorCode::kCorrupt || why.code == ErrorCode::kIo
+          : blob != nullptr && why.code == ErrorCode::kExists;
   if (blob != nullptr && blob->is_mismatch()) {
     context_.mismatches.add(entry_.record.content);
     consumers_.close_unchecked_readers(why);  // a mirror's download goes on for the client's retry
@@ -673,9 +678,7 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
         (outcome.has_resumed || blob_attempts_.may_retry(*blob, entry_.record.name, why)))
       return download();
   } else if (context_.cache && !was_cancelled && !download_->keeper() && consumers_.any() &&
-             consumers_.is_readable() &&
-             (is_suspect_ || why.code == ErrorCode::kCorrupt || why.code == ErrorCode::kIo) &&
-             ++repairs_ <= kMaxRepairs) {
+             is_store_fault && ++repairs_ <= kMaxRepairs) {
     net::log_warn(absl::StrCat("retrying ", entry_.title(), " after a store error: ", why.message));
     ++context_.counters.damaged_copies;
     is_suspect_ = true;

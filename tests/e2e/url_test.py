@@ -4,6 +4,7 @@ import contextlib
 import hashlib
 import http.server
 import itertools
+import shutil
 import signal
 import threading
 import time
@@ -235,6 +236,21 @@ class UrlTest(EndToEnd):
 
 
 class UrlByAgentTest(Agents):
+    def test_a_backup_can_be_restored_into_a_running_store(self):
+        source = self.random_file("source.bin", 300_000)
+        server = WebServer(source.read_bytes())
+        self.addCleanup(server.close)
+        for name in ("seeder", "lost", "new"):
+            self.agent(name)
+        sources = {"by-url": server.url, "by-link": self.seeded(source)}
+        for what in sources.values():
+            self.assertEqual(self.fetch_by("lost", what, "--store-only").wait(), OK)
+        for name in ("seeder", "lost"):
+            self.assertEqual(self.agents[name].stop(signal.SIGTERM), OK)
+        shutil.copytree(self.folder / "lost.store/contents", self.folder / "new.store/contents", dirs_exist_ok=True)
+        for name, what in sources.items():
+            self.assert_fetched(self.fetch_by("new", what, "-o", name), source, self.folder / name)
+
     def test_the_agent_of_the_host_fetches_it_and_keeps_it(self):
         data = self.random_file("source.bin", 2_000_000).read_bytes()
         server = WebServer(data)
