@@ -23,28 +23,26 @@ Hash sha256(ByteView first, ByteView second) {
   return hash;
 }
 
-Secret hmac(const Secret& key, ByteView first, ByteView second) {
-  crypto_auth_hmacsha256_state state;
-  crypto_auth_hmacsha256_init(&state, key.view().data(), key.view().size());
-  crypto_auth_hmacsha256_update(&state, first.data(), first.size());
-  crypto_auth_hmacsha256_update(&state, second.data(), second.size());
+// HKDF of section 4.3. The outputs share one keyed HMAC state, which halves their cost.
+template <std::size_t kOutputs>
+std::array<Secret, kOutputs> hkdf(const Secret& chaining_key, ByteView material) {
   Hash tag;
-  crypto_auth_hmacsha256_final(&state, tag.data());
-  const Secret result = *Secret::from_bytes(tag);
+  crypto_auth_hmacsha256(tag.data(), material.data(), material.size(), chaining_key.view().data());
+  crypto_auth_hmacsha256_state keyed, state;
+  crypto_auth_hmacsha256_init(&keyed, tag.data(), tag.size());
+  std::array<Secret, kOutputs> outputs;
+  std::uint8_t counter = 0;
+  for (Secret& output : outputs) {
+    state = keyed;
+    if (counter++ > 0) crypto_auth_hmacsha256_update(&state, tag.data(), tag.size());
+    crypto_auth_hmacsha256_update(&state, &counter, 1);
+    crypto_auth_hmacsha256_final(&state, tag.data());
+    output = *Secret::from_bytes(tag);
+  }
   sodium_memzero(tag.data(), tag.size());
+  sodium_memzero(&keyed, sizeof keyed);
   sodium_memzero(&state, sizeof state);
-  return result;
-}
-
-// HKDF of section 4.3 with three outputs. The first ones do not depend on how many are made, so
-// that this serves where two are wanted.
-std::array<Secret, 3> hkdf(const Secret& chaining_key, ByteView material) {
-  const Secret temporary = hmac(chaining_key, material, {});
-  const std::uint8_t counters[] = {1, 2, 3};
-  const ByteView bytes = counters;
-  const Secret first = hmac(temporary, {}, bytes.subspan(0, 1));
-  const Secret second = hmac(temporary, first.view(), bytes.subspan(1, 1));
-  return {first, second, hmac(temporary, second.view(), bytes.subspan(2, 1))};
+  return outputs;
 }
 
 // 32 zero bits and the counter, little-endian (section 12.3).
@@ -98,7 +96,7 @@ SymmetricState::SymmetricState(std::string_view protocol_name) {
 }
 
 void SymmetricState::mix_key(ByteView material) {
-  const auto [chaining_key, key, unused] = hkdf(chaining_key_, material);
+  const auto [chaining_key, key] = hkdf<2>(chaining_key_, material);
   chaining_key_ = chaining_key;
   cipher_.initialize_key(key);
 }
@@ -106,7 +104,7 @@ void SymmetricState::mix_key(ByteView material) {
 void SymmetricState::mix_hash(ByteView data) { hash_ = sha256(hash_, data); }
 
 void SymmetricState::mix_key_and_hash(ByteView material) {
-  const auto [chaining_key, hash_material, key] = hkdf(chaining_key_, material);
+  const auto [chaining_key, hash_material, key] = hkdf<3>(chaining_key_, material);
   chaining_key_ = chaining_key;
   mix_hash(hash_material.view());
   cipher_.initialize_key(key);
@@ -125,7 +123,7 @@ Result<Bytes> SymmetricState::decrypt_and_hash(ByteView ciphertext) {
 }
 
 std::pair<Secret, Secret> SymmetricState::split() const {
-  const auto [initiator, responder, unused] = hkdf(chaining_key_, {});
+  const auto [initiator, responder] = hkdf<2>(chaining_key_, {});
   return {initiator, responder};
 }
 

@@ -13,7 +13,8 @@ namespace p2p {
 namespace {
 
 Secret hint_key_of(const Secret& psk) {
-  Hasher hasher = Hasher::derive("p2p 1 psk hint");
+  static const Hasher context = Hasher::derive("p2p 1 psk hint");
+  Hasher hasher = context;
   hasher.update(psk.view());
   return key_of(hasher);
 }

@@ -273,7 +273,12 @@ void LineServer::send(LineClientId id, std::string_view line) {
       uv_stream_get_write_queue_size(stream) + client->writes * kWriteOverheadBytes;
   if (pending + line.size() > (pending == 0 ? kMaxResponseLineBytes : kMaxUnreadLineBytes))
     return state_->close(*client);
-  auto* const write = new Write{{}, std::string(line) + "\n", client};
+  // A queued write costs another turn of the loop. It also reports any error of this attempt.
+  std::string rest = std::string(line) + "\n";
+  const uv_buf_t whole = uv_buf_init(rest.data(), static_cast<unsigned>(rest.size()));
+  rest.erase(0, static_cast<std::size_t>(std::max(uv_try_write(stream, &whole, 1), 0)));
+  if (rest.empty()) return;
+  auto* const write = new Write{{}, std::move(rest), client};
   write->request.data = write;
   ++client->writes;
   const uv_buf_t text = uv_buf_init(write->text.data(), static_cast<unsigned>(write->text.size()));

@@ -45,10 +45,10 @@ std::string unescaped(std::string_view text) {
 
 class Table {
  public:
-  MountPoint find(const fs::path& absolute) {
+  MountPoint find(std::string_view absolute) {
     const std::lock_guard lock(mutex_);
     if (has_changed()) read();
-    for (std::string_view at = absolute.native(); at.size() > 1;) {
+    for (std::string_view at = absolute; at.size() > 1;) {
       if (mounts_.contains(at)) return MountPoint(at);
       const std::size_t slash = at.rfind('/');
       if (slash == std::string_view::npos) break;
@@ -131,11 +131,11 @@ std::set<std::string, std::less<>> parse_mounts(std::string_view table) {
   return mounts;
 }
 
-MountPoint mount_of(const fs::path& path) { return table().find(plain_absolute(path)); }
+MountPoint mount_of(const fs::path& path) { return table().find(plain_absolute(path).native()); }
 
 MountPoint mount_of_descriptor(int fd) {
   const auto path = path_of_descriptor(fd);
-  return path ? mount_of(*path) : "/";
+  return path ? table().find(path->native()) : "/";
 }
 
 bool is_mount_point(int fd) {
@@ -210,7 +210,7 @@ void PathWalk::put_before_rest(const fs::path& parts) {
 void PathWalk::find_mount() {
   fs::path ahead = at_;
   for (auto part = rest_.begin(); part != rest_.end() && *part != ".."; ++part) ahead /= *part;
-  mount_ = mount_of(ahead);
+  mount_ = table().find(ahead.native());
   while (at_.native().size() < mount_.size()) {
     at_ /= rest_.front();
     rest_.pop_front();

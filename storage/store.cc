@@ -142,7 +142,7 @@ Status Store::Impl::prepare() {
   else if (found && manifest->archive)
     P2P_TRY(staged_tree().reopen());
   P2P_TRY(found ? find_resumed() : check_space(Bitfield(zeros.size())));
-  return options.salvage.empty() ? Status() : salvage();
+  return access(options.salvage.c_str(), F_OK) == 0 ? salvage() : Status();
 }
 
 Status Store::Impl::salvage() {

@@ -24,15 +24,18 @@ Cache::~Cache() {
 
 void Cache::change(std::function<Status(const Catalog&)> apply, OnDone done) {
   auto outcome = std::make_shared<Status>();
-  const std::function<void()> deliver = lifetime_.guard([done = std::move(done), outcome] {
-    if (done) done(*outcome);
-  });
+  std::function<void()> then = [] {};
+  if (done) {
+    const std::function<void()> deliver =
+        lifetime_.guard([done = std::move(done), outcome] { done(*outcome); });
+    then = lifetime_.guard([&loop = loop_, deliver] { loop.post(deliver); });
+  }
   threads_->change(
       [catalog = catalog_, apply = std::move(apply), outcome] {
         if (apply) *outcome = apply(*catalog);
         if (!*outcome) net::log_error(outcome->error().message);
       },
-      lifetime_.guard([&loop = loop_, deliver] { loop.post(deliver); }));
+      std::move(then));
 }
 
 std::filesystem::path Cache::data_of(const EntryRecord& record) const {
@@ -41,7 +44,16 @@ std::filesystem::path Cache::data_of(const EntryRecord& record) const {
 
 // Pending changes come first: an entry that was just removed may still be on the disk.
 void Cache::look(const EntryRecord& record, std::function<void(Found)> done) {
-  change(nullptr, [this, record, done = std::move(done)](const Status&) {
+  const auto is_new = std::make_shared<bool>(record.in_store() && !record.is_at_target());
+  const auto probe = [is_new, id = record.content](const Catalog& catalog) {
+    std::error_code failure;
+    *is_new = *is_new &&
+              !std::filesystem::exists(catalog.manifest_path(id).parent_path(), failure) &&
+              !failure;
+    return Status();
+  };
+  change(probe, [this, is_new, record, done = std::move(done)](const Status&) {
+    if (*is_new) return done({});
     run_job(
         loop_, data_of(record), net::Loop::Job::kShort,
         [catalog = catalog_, record] { return catalog->look(record); }, done);

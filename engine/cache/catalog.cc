@@ -11,6 +11,7 @@
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
 #include "base/hex_id.h"
 #include "base/limits.h"
 #include "crypto/digest.h"
@@ -42,6 +43,12 @@ constexpr std::uint64_t kMaxNamesBytes = 4 * 1024 * 1024;
 constexpr std::uint64_t kMaxClockBytes = 64;
 constexpr std::uint64_t kMaxRecordBytes = 2 * 1024 * 1024;    // has the escaped exclude patterns
 constexpr std::uint64_t kMaxHashesBytes = 256 * 1024 * 1024;  // a million files, and all chunks
+
+// Joins strings, since each operator/ of a path copies all its components.
+fs::path path_in(const fs::path& store, const ContentId& content, absl::string_view name) {
+  return absl::StrCat(absl::StripSuffix(store.native(), "/"), "/", kContents, "/", content.hex(),
+                      name.empty() ? "" : "/", name);
+}
 
 // A record of files is of a content: its key.
 Digest key_of(const ContentId& content) { return *Digest::from_bytes(content.view()); }
@@ -119,7 +126,7 @@ Result<Catalog> Catalog::open(const fs::path& folder) {
 }
 
 fs::path Catalog::folder_of(const ContentId& content) const {
-  return folder_ / kContents / content.hex();
+  return path_in(folder_, content, {});
 }
 
 std::vector<Left> Catalog::load(bool expects_records) const {
@@ -214,7 +221,7 @@ Found Catalog::look(const EntryRecord& record) const {
   }
   found.has_data = fs::exists(data_of(record), failure);
   if (!found.has_data && record.in_store())
-    found.partial_bytes = disk_bytes_of(folder_of(id) / kPartial);
+    found.partial_bytes = disk_bytes_of(path_in(folder_, id, kPartial));
   return found;
 }
 
@@ -234,7 +241,7 @@ Status Catalog::save(const EntryRecord& record) const {
 }
 
 fs::path Catalog::manifest_path(const ContentId& content) const {
-  return folder_of(content) / kManifest;
+  return path_in(folder_, content, kManifest);
 }
 
 Status Catalog::save_manifest(const ContentId& content, ByteView encoded) const {
@@ -258,15 +265,15 @@ Result<Held> Catalog::load_manifest(const EntryRecord& record) const {
     return Error{ErrorCode::kIo, "this file was never fetched completely"};
   P2P_ASSIGN(Held held, read_manifest(content, *record.blob()->manifest));
   P2P_ASSIGN(const std::string text,
-             read_whole_file(folder_of(content) / kProofs, kMaxHashesBytes));
+             read_whole_file(path_in(folder_, content, kProofs), kMaxHashesBytes));
   P2P_ASSIGN(held.proofs,
              ChunkProofs::decode(bytes_of(text), content, held.manifest->chunk_hashes));
   return held;
 }
 
 Status Catalog::save_proofs(const ContentId& content, const ChunkProofs& proofs) const {
-  return write_private_file(folder_of(content) / kProofs, std::string(text_of(proofs.encode())),
-                            Replace::kYes);
+  return write_private_file(path_in(folder_, content, kProofs),
+                            std::string(text_of(proofs.encode())), Replace::kYes);
 }
 
 // `manifest_id` is that of the content, unless this is a blob.
@@ -311,7 +318,7 @@ bool Catalog::is_unchanged(const ContentId& content, const FileSet& files) const
 }
 
 std::shared_ptr<const FileIndex> Catalog::load_index(const EntryRecord& record) const {
-  const auto text = read_whole_file(folder_of(record.content) / kIndex, kMaxHashesBytes);
+  const auto text = read_whole_file(path_in(folder_, record.content, kIndex), kMaxHashesBytes);
   auto index =
       text ? decode_file_index(bytes_of(*text), subject_of_index(record).view()) : text.error();
   return index ? std::make_shared<const FileIndex>(*std::move(index)) : nullptr;
@@ -335,19 +342,20 @@ std::shared_ptr<const FileIndex> Catalog::update_index(const EntryRecord& record
   // It only saves downloads, and its checksum reveals the damage of a crash.
   if (!old || *old != index)
     (void)write_file_atomically(
-        folder_of(record.content) / kIndex,
+        path_in(folder_, record.content, kIndex),
         p2p::text_of(encode_file_index(index, subject_of_index(record).view())), {.sync = false});
   return std::make_shared<const FileIndex>(std::move(index));
 }
 
 Status Catalog::save_hashes(const ContentId& content, const HashRecord& record) const {
   const Bytes bytes = encode_hash_record(record, key_of(content));
-  return write_private_file(folder_of(content) / kFiles, std::string(text_of(bytes)),
+  return write_private_file(path_in(folder_, content, kFiles), std::string(text_of(bytes)),
                             Replace::kYes);
 }
 
 Result<HashRecord> Catalog::load_hashes(const ContentId& content) const {
-  P2P_ASSIGN(const std::string text, read_whole_file(folder_of(content) / kFiles, kMaxHashesBytes));
+  P2P_ASSIGN(const std::string text,
+             read_whole_file(path_in(folder_, content, kFiles), kMaxHashesBytes));
   return decode_hash_record(bytes_of(text), key_of(content));
 }
 
@@ -378,8 +386,8 @@ Status Catalog::remove(const ContentId& content) const {
 
 Status Catalog::remove_data(const ContentId& content) const {
   P2P_TRY(remove_damaged(content));
-  P2P_TRY(move_away(folder_of(content) / kPartial, content));
-  return move_away(folder_of(content) / kData, content);
+  P2P_TRY(move_away(path_in(folder_, content, kPartial), content));
+  return move_away(path_in(folder_, content, kData), content);
 }
 
 Status Catalog::reopen(const ContentId& content, const Manifest& manifest, bool is_shared) const {
@@ -405,7 +413,7 @@ Status Catalog::reopen(const ContentId& content, const Manifest& manifest, bool 
 }
 
 Status Catalog::set_aside_damaged(const ContentId& content) const {
-  const fs::path data = folder_of(content) / kData;
+  const fs::path data = path_in(folder_, content, kData);
   struct stat there {};
   if (lstat(data.c_str(), &there) != 0 && errno == ENOENT) return {};
   P2P_TRY(remove_damaged(content));
@@ -438,12 +446,12 @@ Status Catalog::empty_removed(const OnFreed& on_freed) const {
 }
 
 fs::path Catalog::damaged_of(const ContentId& content) const {
-  return folder_of(content) / kDamaged;
+  return path_in(folder_, content, kDamaged);
 }
 
 fs::path Catalog::data_of(const EntryRecord& record) const {
   if (record.is_at_target()) return record.only_copy;
-  return record.in_store() ? folder_of(record.content) / kData : fs::path(record.source());
+  return record.in_store() ? path_in(folder_, record.content, kData) : fs::path(record.source());
 }
 
 }  // namespace p2p::engine

@@ -193,7 +193,7 @@ void Checkpointer::sync(const Bitfield& have, bool commits) {
 void Checkpointer::run(net::Loop::Job kind, std::function<void()> job, std::function<void()> done) {
   ++jobs_;
   context_.loop.work(
-      where_, kind, std::move(job),
+      store_ ? std::filesystem::path(store_->mount()) : where_, kind, std::move(job),
       lifetime_.guard([this, done = std::move(done), running = context_.network.disk_job_token()] {
         --jobs_;
         if (!is_closed()) return done();
