@@ -86,8 +86,7 @@ Status VerifiedChunks::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes
     outcome = read_blocks(chunk, first, MutableBytes(aligned).first(bytes));
     if (outcome) std::copy_n(aligned.begin() + lead, out.size(), out.begin());
   }
-  if (!outcome && config_.on_damage && !is_reported_.exchange(true))
-    config_.on_damage(outcome.error());
+  if (!outcome) report_damage(outcome.error());
   return outcome;
 }
 
@@ -129,7 +128,13 @@ Status VerifiedChunks::hash_chunk(ChunkIndex chunk, std::uint32_t offset,
 
 Status VerifiedChunks::write_chunk(ChunkIndex chunk, ByteView verified_bytes) {
   Checksums(block_at(chunk, 0), block_bytes_).add(verified_bytes).remember();
-  return config_.writer->write_chunk(chunk, verified_bytes);
+  Status written = config_.writer->write_chunk(chunk, verified_bytes);
+  if (!written && written.error().code == ErrorCode::kCorrupt) report_damage(written.error());
+  return written;
+}
+
+void VerifiedChunks::report_damage(const Error& why) const {
+  if (config_.on_damage && !is_reported_.exchange(true)) config_.on_damage(why);
 }
 
 }  // namespace p2p

@@ -40,6 +40,7 @@ class VerifiedChunks : public ChunkReader, public ChunkWriter {
   const MountPoint& mount() const override { return config_.reader->mount(); }
 
  private:
+  void report_damage(const Error& why) const;
   // These take whole blocks.
   Status read_blocks(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const;
   Status hash_chunk(ChunkIndex chunk, std::uint32_t offset, ByteView already_read) const;

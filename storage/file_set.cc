@@ -30,6 +30,13 @@ std::int64_t nanoseconds(const timespec& time) {
   return std::int64_t{time.tv_sec} * 1'000'000'000 + time.tv_nsec;
 }
 
+// On NFS, stat() would first flush the file's dirty pages.
+bool is_shorter(const Fd& file, std::uint64_t bytes) {
+  struct statx status {};
+  return statx(file.get(), "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_SIZE, &status) == 0 &&
+         (status.stx_mask & STATX_SIZE) != 0 && status.stx_size < bytes;
+}
+
 // Among the open files of a set: its folder. Files are numbers from 0.
 constexpr OpenFiles::Key kFolder = SIZE_MAX;
 
@@ -106,7 +113,8 @@ struct FileSet::Impl {
   struct File {
     std::uint64_t start;  // within the content
     std::uint64_t size;
-    std::size_t entry;  // index into the manifest's entries
+    std::size_t entry;              // index into the manifest's entries
+    std::uint64_t written_end = 0;  // guarded by its mutex in `writing`
   };
 
   // A file whose stamp is not the expected one.
@@ -158,6 +166,7 @@ struct FileSet::Impl {
   bool is_shared(std::size_t file) const { return !shared.empty() && shared[file]; }
   Status unshare(std::size_t file, bool keeps_bytes);
   Result<bool> needs_write(const Span& span, const std::uint8_t* bytes);
+  Status write(const Span& span, const Fd& fd, const std::uint8_t* bytes);
   bool is_single() const { return manifest->root == Manifest::Root::kFile; }
   std::string path_of(std::size_t file) const {
     if (is_single()) return name;
@@ -543,6 +552,22 @@ Result<bool> FileSet::Impl::needs_write(const Span& span, const std::uint8_t* by
   return false;
 }
 
+// Null stands for zeros. A write to a file that was truncated would hide the loss in a hole.
+Status FileSet::Impl::write(const Span& span, const Fd& fd, const std::uint8_t* bytes) {
+  const std::lock_guard lock(writing[span.file % writing.size()]);
+  std::uint64_t& end = files[span.file].written_end;
+  if (end > 0 && is_shorter(fd, end))
+    return Error{ErrorCode::kCorrupt,
+                 shown_path(span.file).string() +
+                     " was removed or truncated during the fetch; run the same command again"};
+  const int failure = bytes != nullptr
+                          ? try_write_sparse(fd.get(), {bytes, span.bytes}, span.offset)
+                          : try_write_zeros(fd.get(), span.offset, span.bytes);
+  if (failure != 0) return system_error("write", shown_path(span.file), failure);
+  end = std::max(end, span.offset + span.bytes);
+  return {};
+}
+
 Status FileSet::write(ChunkIndex chunk, ByteView bytes) {
   P2P_CHECK(impl_->mode == Mode::kWrite && bytes.size() == impl_->layout.length_of(chunk));
   const std::uint8_t* from = bytes.data();
@@ -551,10 +576,7 @@ Status FileSet::write(ChunkIndex chunk, ByteView bytes) {
     P2P_ASSIGN(const bool is_needed, impl_->needs_write(span, part.data()));
     if (!is_needed) continue;
     P2P_ASSIGN(const auto fd, impl_->descriptor(span.file, true));
-    std::unique_lock lock(impl_->writing[span.file % impl_->writing.size()]);
-    if (const int failure = try_write_sparse(fd->get(), part, span.offset); failure != 0)
-      return system_error("write", impl_->shown_path(span.file), failure);
-    lock.unlock();
+    P2P_TRY(impl_->write(span, *fd, part.data()));
     // Without a WAIT flag it leaves write errors for the next sync to report.
     if ((impl_->written_bytes += span.bytes) % kWritebackBytes < span.bytes)
       sync_file_range(fd->get(), 0, 0, SYNC_FILE_RANGE_WRITE);
@@ -594,8 +616,7 @@ Status FileSet::write_zeros(const Bitfield& chunks) {
       P2P_ASSIGN(const bool is_needed, impl_->needs_write(span, nullptr));
       if (!is_needed) continue;
       P2P_ASSIGN(const auto fd, impl_->descriptor(span.file, true));
-      if (const int failure = try_write_zeros(fd->get(), span.offset, span.bytes); failure != 0)
-        return system_error("write", impl_->shown_path(span.file), failure);
+      P2P_TRY(impl_->write(span, *fd, nullptr));
     }
     first = chunks.next_set(end);
   }
@@ -646,6 +667,7 @@ Result<bool> FileSet::keep_only(const Bitfield& kept) {
     }
     struct stat status {};
     if (is_missing_or_other(looker.look(impl_->path_of(i), status))) continue;
+    impl_->files[i].written_end = 0;
     impl_->open.close(i);  // an open file keeps its blocks
     P2P_TRY(unlink_beneath(folder->get(), impl_->path_of(i), impl_->root));
   }

@@ -68,6 +68,17 @@ class EarlyCopy(Fetching):
             self.assertEqual((fetch.wait(), self.got.exists(), self.partial.exists()), (code, code == OK, False), fetch.error_text())
         self.assertEqual(self.got.read_bytes(), data)
 
+    def test_a_partial_target_that_is_truncated_is_written_again(self):
+        for mode in ("copy", "none"):
+            (path := self.folder / mode).write_bytes(data := os.urandom(17 * MIB))
+            origin = self.serve_url(path, hold_at=8 * MIB)
+            fetch = self.start_held(origin.url, "--sha256", hashlib.sha256(data).hexdigest(), "--copy", mode, "--down-limit", "8MB/s")
+            os.truncate(self.partial / "data", 0)
+            origin.release()
+            self.assertEqual(fetch.wait(), OK, fetch.error_text())
+            self.assertTrue(self.got.read_bytes() == data)
+            self.got.unlink()
+
 
 class OnlyCopy(Fetching):
     def fetch(self, *arguments):

@@ -273,6 +273,16 @@ TEST_CASE("a source may be reached through links, what is written may not") {
                "cannot find " + (temp / "none").string()));
 }
 
+TEST_CASE("a write does not hide that its file was truncated") {
+  const TempFolder temp;
+  const Sample file = file_sample(temp, 200'000);
+  const auto files = FileSet::open(file.manifest, temp / "out", FileSet::Mode::kWrite);
+  succeed((*files)->write(1, file.chunks.at(1)));
+  succeed((*files)->write(0, file.chunks.at(0)));
+  fs::resize_file(temp / "out", GENERATE(0, 100'000));
+  CHECK(error_of((*files)->write(2, file.chunks.at(2))).code == ErrorCode::kCorrupt);
+}
+
 TEST_CASE("reading makes no files, writing makes what it writes") {
   const TempFolder temp;
   const Sample sample = sample_of(make_tree(temp / "tree"));
