@@ -91,7 +91,7 @@ void OriginTurn::on_complete(Time now) {
 
 void OriginTurn::on_failed(Time now) {
   reading_ = false;
-  vacant_ = now + kFailedPause;
+  retry_at_ = now + kFailedPause;
   tell({self_, kNoSource});
 }
 
@@ -104,10 +104,11 @@ void OriginTurn::stop() {
 // its store: they are waiting for it.
 Time OriginTurn::own_turn() const {
   if (!may_read_ || !missing_ || is_source()) return kNever;
-  if (is_first_) return vacant_;
+  const Time earliest = std::max(vacant_, retry_at_);
+  if (is_first_) return earliest;
   const auto before = std::count_if(neighbours_.begin(), neighbours_.end(),
                                     [&](const auto& each) { return each.second < self_; });
-  return vacant_ + std::min(before, kMostTurns) * kTurnStep;
+  return earliest + std::min(before, kMostTurns) * kTurnStep;
 }
 
 void OriginTurn::begin(Time now) {

@@ -161,6 +161,16 @@ TEST_CASE("The first peer reads at once, also if others connect before it is rea
   }
 }
 
+TEST_CASE("Peers do not pass a failing origin back and forth") {
+  Turns turns(3, 1);
+  turns.connect_all();
+  for (const Time end = turns.now + kFailedPause; turns.now < end; turns.run(100ms))
+    for (const std::size_t reader : turns.readers()) turns.fail(reader);
+  CHECK(turns.starts == 3);
+  turns.run(5s);
+  CHECK(turns.readers().size() == 1);
+}
+
 TEST_CASE("Of those who want a blob one reads it, and all others hear of it") {
   for (std::uint64_t seed = 1; seed <= 20; ++seed) {
     Turns turns(12, seed);
