@@ -65,6 +65,7 @@ std::optional<EntryRecord> record_of(const nlohmann::json& json) {
   if (const auto used = json.find("used_at"); used != json.end())
     record.used_at = used->get<std::int64_t>();
   record.only_copy = json.value("only_copy", "");
+  if (!record.only_copy.empty()) record.state = EntryRecord::State::kComplete;
   record.predates_reserve = !json.value("reserve", false);
   record.is_transient = json.value("transient", false);
   for (const auto& part : json.value("detached_parts", nlohmann::json::array()))
@@ -116,7 +117,8 @@ std::string encode_record(const EntryRecord& record) {
   for (const SeededPath& spare : record.spare_paths)
     put_seeded_path(json["spare_paths"].emplace_back(), spare);
   if (record.is_pinned()) json["pins"] = record.pins;
-  if (record.is_at_target()) json["only_copy"] = record.only_copy;
+  // An earlier agent would download a complete entry without data into its store.
+  if (record.is_at_target()) json.update({{"only_copy", record.only_copy}, {"state", "partial"}});
   if (record.verified_at > 0) json["verified_at"] = record.verified_at;
   if (record.used_at) json["used_at"] = *record.used_at;
   if (record.hole_bytes > 0) json["hole_bytes"] = record.hole_bytes;

@@ -111,3 +111,13 @@ TEST_CASE("detached parts and the transient flag are saved only when they are se
                             R"({"detached_parts": [{"only": [1], "except": []}],)"})
     CHECK_FALSE(decode_record(wrong + plain.substr(1), record.content).has_value());
 }
+
+TEST_CASE("an only copy is saved in a state that earlier agents do not download") {
+  EntryRecord record = example();
+  record.kind = StoredContent();
+  record.state = EntryRecord::State::kComplete;
+  record.only_copy = "/models/m";
+  const std::string text = encode_record(record);
+  CHECK_THAT(text, Catch::Contains(R"("state": "partial")"));
+  CHECK(decode_record(text, record.content)->is_at_target());
+}
