@@ -292,8 +292,8 @@ bool Node::find_swarm(net::ConnectionId id, OpenConnection& connection,
     return false;
   };
   if (swarms_.empty())
-    return refuse({peer::ByeReason::kNotServed, "this is a tracker, which serves no content"},
-                  "content requested from a tracker");
+    return refuse({peer::ByeReason::kNotServed, "this is a tracker, or a host without contents"},
+                  "no content is served here");
   const auto* join = std::get_if<peer::Join>(&first);
   if (!join)
     return refuse({peer::ByeReason::kViolation, "message before Join"}, "message before Join");
