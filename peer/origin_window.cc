@@ -18,7 +18,6 @@ constexpr double kMinWindowGain = 0.25;
 // Once each connection has less than half of its best rate, the link is probably full, and a gain
 // only comes from other downloads. They would all add connections in turn, and a file that is read
 // at many slow places cannot be hashed or streamed before its end.
-constexpr double kMinContendedGain = 0.8;
 constexpr double kMinContendedRate = 512 * 1024;  // of each connection
 constexpr unsigned kTrialPeriods = 2;
 // Single failures are only retried. The window shrinks if more than one in this many requests fail.
@@ -57,9 +56,9 @@ void OriginWindow::update(const Load& load, Time now) {
   if (base_size_ > 0) {
     // Small objects are slow for another reason.
     const bool is_contended = 2 * share < best_share_ && period.padding == 0;
-    const double gain = is_contended ? kMinContendedGain : kMinWindowGain;
     const double growth = static_cast<double>(size_) / base_size_ - 1;
-    if (work < base_work_ * (1 + gain * growth) || (is_contended && share < kMinContendedRate)) {
+    if (work < base_work_ * (1 + kMinWindowGain * growth) ||
+        (is_contended && share < kMinContendedRate)) {
       // Two connections stay, so that one delivers while the other waits for a response.
       if (++trial_periods_ == kTrialPeriods) hold(std::min(size_, std::max(base_size_, 2U)), now);
       return;

@@ -85,6 +85,18 @@ TEST_CASE("the origin window grows for an origin that throttles after a burst") 
   CHECK(origin.window.size() == 64);
 }
 
+TEST_CASE("the origin window grows for a moderate gain after fast connections have slowed") {
+  ModelOrigin origin;
+  origin.load.limit = 4;
+  origin.run(5s);
+  origin.connection_rate = 1e6;
+  origin.link_rate = 6e6;
+  origin.run(1s);
+  origin.load.limit = 8;
+  origin.run(5s);
+  CHECK(origin.run(10s) == Approx(8));
+}
+
 TEST_CASE("the origin window does not grow without work for more connections") {
   ModelOrigin origin;
   origin.load.can_grow = false;
