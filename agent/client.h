@@ -71,7 +71,7 @@ class Client {
   bool is_remote() const { return remote_.has_value(); }
   // A blocking socket; or none, with errno set.
   Fd connect() const;
-  // As of at(), and without the totals, whose cost grows with the number of contents.
+  // The status as of at(). Only full_status() is sure to have totals, limits and addresses.
   const nlohmann::json& status() const { return *status_; }
   Result<nlohmann::json> full_status() const;
   // kUsage if the agent is of an older version, and would ignore a key of the request.

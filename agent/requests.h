@@ -21,7 +21,7 @@ using Requests = std::map<std::string, std::set<std::string>>;
 const Requests& first_requests();
 // Of this version: whatever Control reads stands here.
 Requests own_requests();
-// A hash of them.
+// A hash of own_requests().
 const std::string& own_requests_tag();
 
 // Would the agent do exactly this? Its status is asked for where the first released one would not.

@@ -29,7 +29,7 @@ class VerifiedChunks : public ChunkReader, public ChunkWriter {
     std::function<Digest(ChunkIndex)> hash_of;  // must never change for a stored chunk
     std::shared_ptr<const ChunkReader> reader;
     std::shared_ptr<ChunkWriter> writer = nullptr;
-    // Called for the first read that fails, on its thread.
+    // Called for the first read that fails or write that finds damage, on its thread.
     std::function<void(const Error&)> on_damage = nullptr;
   };
   explicit VerifiedChunks(Config config);

@@ -41,7 +41,7 @@ void BufferPool::give_back(std::unique_ptr<ChunkBuffer> buffer) {
   const std::lock_guard lock(mutex_);
   const std::size_t bytes = buffer->size();
   used_bytes_ -= bytes;
-  // With many connections all of that is in use, and each chunk would cost a new mapping.
+  // Many connections use more than kKeptBytes. Without spares, each chunk would map new memory.
   const std::size_t spare = std::min(used_bytes_ / kSpareShare, kKeptBytes);
   if (used_bytes_ + kept_bytes_ + bytes > std::max(kKeptBytes, used_bytes_ + spare)) return;
   kept_bytes_ += bytes;

@@ -94,8 +94,8 @@ class OriginTurn {
   bool reading_ = false, complete_ = false, missing_ = false;
   std::uint32_t beat_ = 0;
   Time next_beat_ = kNever;
-  Time retry_at_ = Time::min();  // or hosts would pass a failing origin back and forth
-  bool is_first_ = false;        // it was alone, and no peer has been a source since
+  Time retry_at_ = Time::min();  // the earliest turn after a failed read
+  bool is_first_ = false;        // this peer was alone, and no peer has been a source since
   Time vacant_;                  // since then, or from then on, there is no source
   Time progress_;
   std::vector<TurnAction> actions_;

@@ -47,7 +47,7 @@ class OriginWindow {
   // While a larger window is on trial: the size and the work a second before it.
   unsigned base_size_ = 0, trial_periods_ = 0;
   double base_work_ = 0;
-  // Of one connection. The best has lasted two periods, so that an initial burst does not count.
+  // A share is one connection's rate. The best must last two periods, so a burst does not count.
   double last_share_ = 0, best_share_ = 0;
   Time held_until_ = Time::min();
   Backoff hold_time_{std::chrono::seconds(1), std::chrono::seconds(30)};
