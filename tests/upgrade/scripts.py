@@ -263,5 +263,7 @@ def draw(seed):
     # Any step may come first after the upgrade. Most often there is much old state, and much still to do.
     places = sorted(int(rng.triangular(1, len(steps))) for _ in stages)
     for place, parts in reversed(list(zip(places, stages))):
+        # A restarted tracker of 0.1.0 has lost the name, unless a follower brings it back.
+        place += commit == "95243c0" and steps[place:place + 1] != [] and steps[place].startswith("follow")
         steps.insert(place, f"upgrade {parts}")
     return [f"setup {commit} {name}", *steps]
