@@ -42,11 +42,13 @@ void Scrubber::tick(std::int64_t interval_seconds) {
   interval_seconds_ = interval_seconds;
   const Time now = net::Loop::now();
   if (interval_seconds == 0 || now < next_ || context_.is_stopping()) return;
-  const std::int64_t due = context_.cache->clock().seconds(now) - interval_seconds;
+  const std::int64_t clock = context_.cache->clock().seconds(now);
+  // A time ahead of the clock, which loses its last minutes in a crash, has an unknown age.
+  const auto is_due = [&](std::int64_t at) { return at <= clock - interval_seconds || at > clock; };
   const CacheEntry* oldest = nullptr;
   for (const auto& [id, transfer] : contents_.all()) {
     const CacheEntry& entry = transfer->entry();
-    if (entry.record.verified_at <= due && entry.record.in_store() && transfer->is_kept() &&
+    if (is_due(entry.record.verified_at) && entry.record.in_store() && transfer->is_kept() &&
         transfer->step() == Step::kServing &&
         (oldest == nullptr || entry.record.verified_at < oldest->record.verified_at))
       oldest = &entry;

@@ -401,6 +401,20 @@ class Damage(Fleet):
         source.agent.stop()
         self.assertFalse(host.run("verify", "app", "--json").json_lines()[0]["repaired"])
 
+    def test_scrubbing_goes_on_after_the_clock_has_lost_time(self):
+        source, host = self.plain_agent(), self.plain_agent("--scrub-interval", "1s")
+
+        def restart_at(seconds):
+            host.agent.stop()
+            (host.store / "clock").write_text(f"{seconds}\n")
+            host.restart_agent()
+        restart_at(600)
+        host.run("fetch", source.run("seed", self.source).first_line(), "--store-only", "--pin")
+        restart_at(0)
+        wait_until(lambda: host.listed()["app"]["state"] == "complete", "it is served")
+        rot(host)
+        host.agent.wait_line(host.agent.err, lambda line: "repairing app" in line)
+
     def test_verify_repairs_a_stored_content_or_fails(self):
         source, host = self.plain_agent(), self.plain_agent()
         link = source.run("seed", self.source).first_line()
