@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/units.h"
+#include "release/earlier_versions.h"
 
 namespace p2p::doctor {
 namespace {
@@ -28,9 +29,8 @@ Findings judge_rollout(const std::string& name, const ReleaseList& releases, con
   for (const auto& [id, host] : fleet.hosts()) {
     const HostReport& report = host.report;
     const HostStanding standing = fleet.standing(host, release, now);
-    if (standing == HostStanding::kFailed) failed.push_back(report);
-    if (standing == HostStanding::kLost)
-      failed.push_back(as_lost(report));
+    if (standing >= HostStanding::kTroubled && standing <= HostStanding::kEvidence)
+      failed.push_back(as_failed(report));
     else if (!fleet.is_live(host, now) && !report.has_stopped)
       down.emplace_back(report).why = "it has stopped responding";
     if (standing == HostStanding::kHealthy) {
@@ -62,12 +62,18 @@ Findings judge_rollout(const std::string& name, const ReleaseList& releases, con
          behind.front().is_forked ? "publish a release with --start-over"
                                   : "run `p2p doctor` on that host");
   const std::chrono::seconds bake(release.canary ? release.canary->bake_seconds : 0);
-  const std::string stage = release.canary ? fleet.tally(release, now).text() : "";
+  const StageTally tally = fleet.tally(releases, now);
+  const std::string stage = release.canary ? tally.text() : "";
   const char* const advice =
       "repair its hosts, or run `p2p publish` with a fix, --rollback or --promote";
   if (release.state == ReleaseState::kFailed)
-    warn("stuck", " has failed, and its rollout is halted", advice);
-  else if (release.canary && fleet.tally(release, now).live == 0 && age_of(moved) > kHostSilence)
+    warn("stuck", " has failed, and no further host installs it", advice);
+  else if (tally.is_halted)
+    warn("stuck", " is " + tally.halt_text(),
+         "it goes on by itself once these hosts do; or run `p2p publish` with --rollback or "
+         "--promote");
+  else if (release.canary && age_of(moved) > kHostSilence &&
+           fleet.tally(releases, now, FleetView::Absent::kLeftOut).hosts == 0)
     warn("stuck", " has no live canary", advice);
   else if ((release.canary || !waiting.empty()) && age_of(moved) > bake + kRolloutStall)
     warn("stuck",

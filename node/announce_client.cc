@@ -138,6 +138,12 @@ void AnnounceClient::on_lost(tracker::OwnerNumber owner, const Error& why) {
   if (on_news_) on_news_();
 }
 
+void AnnounceClient::give_up(const HostPort& owner) {
+  for (const auto& [number, state] : owners_)
+    if (state.address.where == owner) announcer_.on_owner_silent(number, net::Loop::now());
+  drain();
+}
+
 void AnnounceClient::set_progress(std::uint16_t have_permille, bool complete) {
   announcer_.set_progress(have_permille, complete, net::Loop::now());
   drain();

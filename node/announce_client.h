@@ -58,6 +58,8 @@ class AnnounceClient {
   // Asks the owners that have answered by a word, or this one of them. `on_reports` hears each of
   // their answers.
   void ask_reports(const std::optional<HostPort>& owner, const PeerId& after, bool only_first);
+  // See Announcer::on_owner_silent().
+  void give_up(const HostPort& owner);
   void set_on_reports(std::function<void(const HostPort&, const tracker::Reports&)> on_reports) {
     on_reports_ = std::move(on_reports);
   }

@@ -1,5 +1,6 @@
 # Formats and decisions, without I/O: all that the simulator and the fuzz targets link.
 add_library(p2p_release_core STATIC
+  earlier_versions.cc
   fleet_view.cc
   host_orders.cc
   host_report.cc

@@ -1,6 +1,7 @@
 #include "release/agent_names.h"
 
 #include <algorithm>
+#include <array>
 #include <list>
 #include <nlohmann/json.hpp>
 #include <string>
@@ -51,6 +52,8 @@ constexpr Duration kQueryStatusPoll = std::chrono::milliseconds(10);
 constexpr Duration kFollowStatusPoll = std::chrono::seconds(1);
 
 constexpr std::uint64_t kMaxPublishedBytes = 1 << 20;
+constexpr std::array kUptimes = {std::pair("uptime_ms", &OwnersPoll::uptime),
+                                 std::pair("longest_uptime_ms", &OwnersPoll::longest_uptime)};
 
 std::string to_base64(ByteView bytes) { return absl::Base64Escape(std::string(text_of(bytes))); }
 
@@ -142,8 +145,9 @@ class Proxy : public NameSession {
     if (kind != "reports_end") return;
     poll_ = nullptr;
     OwnersPoll poll{event.at("complete").get<bool>()};
-    if (event.contains("uptime_ms"))
-      poll.uptime = std::chrono::milliseconds(event.at("uptime_ms").get<std::uint32_t>());
+    for (const auto& [key, field] : kUptimes)
+      if (event.contains(key))
+        poll.*field = std::chrono::milliseconds(event.at(key).get<std::uint32_t>());
     if (event.contains("rollout")) poll.status = event.at("rollout").get<tracker::RolloutStatus>();
     if (events_.on_reports_end) events_.on_reports_end(poll);
   }
@@ -152,10 +156,9 @@ class Proxy : public NameSession {
   void on_record(ByteView encoded) {
     const auto verified = verify_record(encoded, request_.link);
     if (!verified || verified->record == request_.known) return;
-    const bool is_news = !request_.known || verified->record.rank() > request_.known->rank();
-    if (is_news) request_.known = verified->record;
-    if (const auto& handler = is_news ? events_.on_record : events_.on_rival)
-      handler(verified->record, verified->releases);
+    if (!request_.known || verified->record.rank() > request_.known->rank())
+      request_.known = verified->record;
+    if (events_.on_record) events_.on_record(*verified);
   }
 
   net::Loop& loop_;
@@ -232,25 +235,25 @@ class Relay {
  private:
   SessionEvents events() {
     if (!tell_) return {};
-    const auto on_record = [this](const SignedRecord& record, const ReleaseList&) {
-      tell_(json{{"event", "record"}, {"record", to_base64(record.encode())}});
-    };
-    return {on_record,
+    return {[this](const VerifiedRecord& heard) {
+              tell_(json{{"event", "record"}, {"record", to_base64(heard.record.encode())}});
+            },
             [this](ByteView sealed, const ReportLease& lease) {
               tell_(json{{"event", lease ? "report" : "outcome"},
                          {"sealed", to_base64(sealed)},
                          {"lease", lease.value_or(tracker::Lease())}});
             },
-            [this](const OwnersPoll& poll) { end_reports(poll); }, on_record};
+            [this](const OwnersPoll& poll) { end_reports(poll); }};
   }
 
   void end_reports(const OwnersPoll& poll) {
     send_status();
     json event = {{"event", "reports_end"}, {"complete", poll.is_complete}};
     if (poll.status) event["rollout"] = *poll.status;
-    if (poll.uptime)
-      event["uptime_ms"] = std::min<std::int64_t>(
-          std::chrono::floor<std::chrono::milliseconds>(*poll.uptime).count(), UINT32_MAX);
+    for (const auto& [key, field] : kUptimes)
+      if (poll.*field)
+        event[key] =
+            std::min<std::int64_t>(*(poll.*field) / std::chrono::milliseconds(1), UINT32_MAX);
     tell_(event);
   }
 
@@ -385,10 +388,10 @@ class NameService::Session : public agent::Session {
   Relay& relay_;
 };
 
-NameService::NameService(net::Loop& loop, Keyring keys,
-                         std::function<std::vector<HostPort>()> members, std::filesystem::path file)
+NameService::NameService(net::Loop& loop, Keyring keys, std::function<Link()> cluster,
+                         std::filesystem::path file)
     : state_(std::make_shared<State>(loop, std::move(keys), std::move(file))),
-      members_(std::move(members)) {}
+      cluster_(std::move(cluster)) {}
 
 void NameService::set_keys(const Keyring& keys) {
   state_->keys = keys;
@@ -400,7 +403,9 @@ agent::Service NameService::service() {
   return [this](const json& encoded, agent::Tell tell) -> agent::Started {
     P2P_ASSIGN(auto request, decode_request(encoded));
     // The members in a link are only ways into the cluster, and may be gone.
-    if (!request.link.members.empty()) add_addresses(request.link.members, members_());
+    if (!request.link.members.empty()) add_addresses(request.link.members, cluster_().members);
+    // A follower outlives the trackers of its link.
+    if (request.follows) add_addresses(request.trackers, cluster_().trackers);
     return std::make_unique<Session>(
         state_, state_->relays.emplace_back(state_->loop, state_->keys, request, std::move(tell)));
   };

@@ -38,8 +38,8 @@ OpenSession sessions_through(agent::Client agent);
 // Must be destroyed before the loop. Its sessions may outlive it.
 class NameService {
  public:
-  // `members` gives those of the agent's own cluster. `file` keeps the published names.
-  NameService(net::Loop& loop, Keyring keys, std::function<std::vector<HostPort>()> members,
+  // `cluster` gives the agent's own trackers and members. `file` keeps the published names.
+  NameService(net::Loop& loop, Keyring keys, std::function<Link()> cluster,
               std::filesystem::path file);
 
   void set_keys(const Keyring& keys);
@@ -50,7 +50,7 @@ class NameService {
   struct State;
   class Session;
   std::shared_ptr<State> state_;
-  std::function<std::vector<HostPort>()> members_;
+  std::function<Link()> cluster_;
 };
 
 }  // namespace p2p::release

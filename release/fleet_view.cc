@@ -4,54 +4,35 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "release/earlier_versions.h"
 
 namespace p2p {
 namespace {
 
-using Verdict = StageTally::Failure;
-
 // Any sample of a larger fleet has at least this many hosts.
 constexpr std::size_t kSureSample = kMaxListedCanaries;
-
-bool has_rejected(const HostReport& report) {
-  return report.is_legacy() ? report.runs == report.number : report.has_rejected;
-}
-
-// Whether the absence of this canary says nothing about the release.
-bool is_excused(const HostReport& report, const CanaryStage& plan) {
-  if (report.state != FollowerState::kCurrent) return !has_rejected(report);
-  return report.has_stopped || report.healthy_seconds >= plan.bake_seconds;
-}
-
-std::uint16_t needed_to_recover(const StageTally& tally) {
-  return static_cast<std::uint16_t>(std::min(tally.running + (tally.broken + 1) / 2, kSureSample));
-}
-
-bool is_canary_of(const HostReport& report, const Release& release) {
-  if (!is_about(report, release)) return false;
-  if (!report.is_legacy()) return report.is_canary;
-  const CanaryStage& stage = *release.canary;
-  return report.state != FollowerState::kWaiting &&
-         stage.includes(report.host, release.content, stage.zone);
-}
-
-// A follower of 95243c0 sends no sign of life, so its report can only be watched for the bake time.
-std::uint32_t healthy_seconds_of(const FleetView::Host& host, Time now) {
-  if (!host.report.is_legacy()) return host.report.healthy_seconds;
-  return static_cast<std::uint32_t>(to_seconds(now - host.state_since));
-}
+// A report reaches an owner and its reader within this time.
+constexpr Duration kReportDelay = std::chrono::seconds(1);
+constexpr std::size_t kMaxNamesInText = 3;
+constexpr const char* kSilentText = "it has stopped responding";
 
 }  // namespace
 
-bool is_about(const HostReport& report, const Release& release) {
-  return report.number == release.number && (report.is_legacy() || report.release == release.tag());
+HostReport as_failed(HostReport report) {
+  if (std::exchange(report.state, FollowerState::kFailed) != FollowerState::kFailed)
+    report.why = kSilentText;
+  report.is_starting = false;
+  return report;
 }
 
-HostReport as_lost(HostReport report) {
-  report.state = FollowerState::kFailed;
-  report.is_starting = false;
-  report.why = report.has_stopped ? "its follower was stopped" : "it has stopped responding";
-  return report;
+std::string names_text(const std::vector<HostReport>& hosts) {
+  std::string text;
+  for (std::size_t i = 0; i < std::min(hosts.size(), kMaxNamesInText); ++i)
+    absl::StrAppend(&text, i == 0 ? "" : ", ", hosts[i].name,
+                    hosts[i].why.empty() ? "" : " (" + hosts[i].why + ")");
+  if (hosts.size() > kMaxNamesInText)
+    absl::StrAppend(&text, " and ", hosts.size() - kMaxNamesInText, " more");
+  return text;
 }
 
 void OwnersPoll::merge(const tracker::RolloutStatus& of_owner) {
@@ -63,49 +44,38 @@ void OwnersPoll::merge(const tracker::RolloutStatus& of_owner) {
   status->is_settled |= of_owner.is_settled;
 }
 
+std::string StageTally::halt_text() const {
+  if (!is_halted) return "";
+  return absl::StrCat("halted, waiting for ", lacks_canaries ? "another canary in place of " : "",
+                      names_text(awaited),
+                      is_outage ? "; most hosts on the last good release fail too" : "");
+}
+
 std::string StageTally::text() const {
   std::string text = stages > 1 ? absl::StrCat("stage ", stage + 1, " of ", +stages, ": ") : "";
-  if (has_failed() && failed == 0)
-    return text + "it has failed on canaries that are gone or retrying";
-  if (live == 0 && failed == 0 && (!is_vacant || excused > 0))
-    return text + "its canaries are gone; start them, publish again, or promote it";
-  if (live == 0 && failed == 0) return text + "no canary has reported yet";
+  if (is_halted) return text + halt_text();
+  if (has_failed && evidence == 0) return text + "it has failed on canaries that are gone";
+  if (hosts == 0) return text + "no canary has reported yet";
   absl::StrAppend(&text, "running on ", running, " of ", hosts,
-                  hosts == 1 ? " canary" : " canaries", ", failed on ", failed);
+                  hosts == 1 ? " canary" : " canaries", ", failed on ", evidence);
   if (failure != nullptr)
-    absl::StrAppend(
-        &text, ", including ", failure->name, ": ",
-        failure->state == FollowerState::kFailed ? failure->why : as_lost(*failure).why);
+    absl::StrAppend(&text, ", including ", failure->name, ": ", as_failed(*failure).why);
   if (unsteady != nullptr) absl::StrAppend(&text, "; ", unsteady->name, ": ", unsteady->why);
   return text;
 }
 
 void FleetView::add_outcome(const StageOutcome& outcome) {
-  if (outcome.progress() == 0 ||
-      (outcomes_.size() >= kMaxKnownHosts && !outcomes_.contains(outcome.attempt)))
-    return;
-  StageOutcome& known = outcomes_[outcome.attempt];
-  if (outcome.progress() > known.progress()) known = outcome;
+  if (outcome.progress() != 0 &&
+      (outcomes_.size() < kMaxKnownHosts || outcomes_.contains(outcome.attempt)))
+    outcomes_[outcome.attempt].merge(outcome);
 }
 
 void FleetView::add(const HostReport& report, Time now, const ReportLease& lease) {
-  if (report.outcome) add_outcome(*report.outcome);
-  if (report.passed != 0) add_outcome({report.passed, kFleetStage});
+  add_outcome(report.outcome);
   if (!lease) return;
-  // A follower that changed its version has left a report under its other id.
-  const HostId legacy_id{report.host.key, 0};
-  if (report.is_legacy()) {
-    const auto next = hosts_.upper_bound(legacy_id);
-    if (next != hosts_.end() && next->first.key == legacy_id.key &&
-        next->second.report.since >= report.since)
-      return;
-  } else if (const auto old = hosts_.find(legacy_id);
-             old != hosts_.end() && old->second.report.since <= report.since) {
-    hosts_.erase(old);
-  }
-
   const Time sent = now - std::chrono::milliseconds(lease->age_ms);
   const auto known = hosts_.find(report.host);
+  if (!replace_other_version(hosts_, report)) return;
   if (known == hosts_.end()) {
     if (hosts_.size() < kMaxKnownHosts)
       hosts_.emplace(report.host, Host{report, sent, now, lease->is_connected, polls_});
@@ -116,9 +86,7 @@ void FleetView::add(const HostReport& report, Time now, const ReportLease& lease
   // The connection of an earlier run may still seem open.
   if (report.sequence.first > host.report.sequence.first) host.is_connected = false;
   if (report.sequence.first >= host.report.sequence.first) host.is_connected |= lease->is_connected;
-  if (report.is_legacy() ? report.since < host.report.since || report == host.report
-                         : report.sequence <= host.report.sequence)
-    return;
+  if (!is_later(report, host.report)) return;
   if (report.state != host.report.state || report.since != host.report.since ||
       report.number != host.report.number)
     host.state_since = now;
@@ -126,214 +94,202 @@ void FleetView::add(const HostReport& report, Time now, const ReportLease& lease
   host.heard = sent;
 }
 
-void FleetView::end_poll() {
-  // A host that has left a sample may well be alive.
-  if (!is_whole_)
-    std::erase_if(hosts_, [&](const auto& entry) { return entry.second.poll != polls_; });
+void FleetView::end_poll(bool forgets) {
+  std::erase_if(hosts_, [&](const auto& entry) { return forgets && entry.second.poll != polls_; });
   for (auto& [id, host] : hosts_) host.is_connected &= host.poll == polls_;
   ++polls_;
 }
 
 bool FleetView::is_live(const Host& host, Time now) const {
-  const HostReport& report = host.report;
-  if (!host.is_connected || report.has_stopped) return false;
-  if (report.state == FollowerState::kFetching && !report.is_legacy())
-    return now - host.heard <= kHostSilence;
-  // Earlier versions renew no other report, so their connection has to do.
-  return !report.outcome || now - host.heard <= kReportLease;
+  return host.is_connected && !host.report.has_stopped &&
+         (now - host.heard <= kHostSilence || !is_renewed(host.report));
 }
 
 Duration FleetView::silence(const Host& host, Time now) const {
   return now - std::max(host.heard, listening_since_);
 }
 
+bool FleetView::is_expected_back(const Host& host, Time now) const {
+  return silence(host, now) <= (host.report.has_stopped ? kReactionTime : kHostSilence);
+}
+
 StageOutcome FleetView::outcome(const Release& release) const {
   const auto found = outcomes_.find(release.attempt());
   StageOutcome known = found != outcomes_.end() ? found->second : StageOutcome{release.attempt()};
-  const bool is_promoted = release.canary ? known.stage >= release.canary->stages()
-                                          : release.state == ReleaseState::kPromoted;
-  if (is_promoted && known.stage < kFleetStage) known = {release.attempt(), kFleetStage};
+  if (release.canary ? known.stage >= release.canary->stages()
+                     : release.state == ReleaseState::kPromoted)
+    known.merge({release.attempt(), kFleetStage});
   return known;
 }
 
 HostStanding FleetView::standing(const Host& host, const Release& release, Time now) const {
+  using enum HostStanding;
   const HostReport& report = host.report;
   const bool is_alive = is_live(host, now);
-  if (!is_about(report, release)) return is_alive ? HostStanding::kPending : HostStanding::kGone;
-  if (report.state == FollowerState::kFailed) {
-    // An operator has promoted the release since, so the host is about to try again.
-    const bool is_overridden = report.outcome && report.outcome->attempt != release.attempt();
-    return !is_alive       ? HostStanding::kGone
-           : is_overridden ? HostStanding::kPending
-                           : HostStanding::kFailed;
-  }
+  // After a promotion, a host that has failed is about to try again.
+  if (!is_about(report, release) ||
+      (!knows_attempt(report, release) && report.state != FollowerState::kCurrent))
+    return is_alive ? kPending : kGone;
   const std::uint8_t stage = outcome(release).stage;
-  const bool is_current = report.state == FollowerState::kCurrent;
+  const bool is_witness = !report.is_newcomer && stage != kRolloutComplete;
+  if (report.has_rejected && is_witness) return kEvidence;
   const bool is_in_stage = release.canary && report.is_canary && report.stage == stage;
-  if (is_alive && !(is_in_stage && now - host.heard > kHostSilence))
-    return is_current ? HostStanding::kHealthy : HostStanding::kPending;
-  const bool was_at_risk = report.is_starting && stage != kRolloutComplete &&
-                           (!report.outcome || report.outcome->attempt == release.attempt());
-  if (silence(host, now) > kHostSilence)
-    return was_at_risk ? HostStanding::kLost : HostStanding::kGone;
-  return was_at_risk || is_in_stage || !(is_current || report.has_stopped) ? HostStanding::kSilent
-                                                                           : HostStanding::kGone;
+  if (is_alive && !(is_in_stage && now - host.heard > kHostSilence)) {
+    if (report.state != FollowerState::kFailed)
+      return report.state == FollowerState::kCurrent ? kHealthy : kPending;
+    const bool has_switched = report.has_rejected || report.runs == report.number;
+    return has_switched && !report.is_unconfirmed ? kFailed : kTroubled;
+  }
+  const bool is_at_risk =
+      is_in_stage && report.runs == report.number
+          ? report.state != FollowerState::kCurrent ||
+                report.healthy_seconds < release.canary->bake_seconds
+          : (report.is_starting || report.is_unconfirmed) && !report.was_healthy;
+  if (!is_expected_back(host, now))
+    return is_at_risk && is_witness && has_died(host) ? kEvidence : kGone;
+  const bool is_done = report.state == FollowerState::kCurrent || report.has_rejected;
+  return is_in_stage || !is_done ? kSilent : kGone;
 }
 
 void FleetView::count(StageTally& tally, const Host& host, HostStanding standing,
                       const Release& release, Time now) const {
+  using enum HostStanding;
   const HostReport& report = host.report;
-  ++tally.hosts;
-  tally.missing += standing == HostStanding::kGone && !report.is_legacy();
-  tally.live += standing < HostStanding::kSilent;
-  tally.waiting += standing == HostStanding::kPending && report.state == FollowerState::kWaiting;
-  if (standing == HostStanding::kFailed || standing == HostStanding::kLost) {
-    ++tally.failed;
-    tally.broken += standing == HostStanding::kLost || has_rejected(report);
-    if (tally.failure == nullptr) tally.failure = &report;
-  } else if (standing < HostStanding::kSilent && report.state != FollowerState::kWaiting &&
-             !report.why.empty()) {
-    tally.unsteady = &report;
+  const bool is_canary_stage = tally.stages > 0;
+  const bool is_excused = standing == kGone || standing == kFailed;
+  if (standing == kTroubled || standing == kSilent || (is_excused && is_canary_stage))
+    tally.awaited.emplace_back(report).why = standing < kSilent   ? report.why
+                                             : report.has_stopped ? "it was shut down"
+                                                                  : kSilentText;
+  // New machines come and go, so they neither delay the probation nor dilute evidence.
+  if (is_excused || report.is_forked ||
+      (!is_canary_stage && report.is_newcomer && standing != kEvidence && release.hosts > 0)) {
+    ++tally.excused;
+    return;
   }
-  if (standing != HostStanding::kHealthy) return;
-  const std::uint32_t healthy = healthy_seconds_of(host, now);
+  ++tally.hosts;
+  tally.waiting += standing == kPending && report.state == FollowerState::kWaiting;
+  tally.evidence += standing == kEvidence;
+  if (standing == kEvidence && tally.failure == nullptr) tally.failure = &report;
+  if (standing <= kHealthy && report.state != FollowerState::kWaiting && !report.why.empty())
+    tally.unsteady = &report;
+  if (standing != kHealthy) return;
+  const std::uint32_t healthy = healthy_seconds(host, is_canary_stage, now);
   tally.healthy_seconds = tally.running++ == 0 ? healthy : std::min(tally.healthy_seconds, healthy);
-  tally.baked += release.canary && healthy >= release.canary->bake_seconds;
+  tally.baked +=
+      std::chrono::seconds(healthy) >=
+      (is_canary_stage ? std::chrono::seconds(release.canary->bake_seconds) : kProbation);
 }
 
-StageTally FleetView::tally_canaries(const Release& release, Time now, Pending pending) const {
-  const CanaryStage& plan = *release.canary;
-  StageTally tally{std::min<std::uint8_t>(outcome(release).stage, plan.stages() - 1),
-                   plan.stages()};
-  StageTally earlier;
-  const bool has_veterans = std::ranges::any_of(hosts_, [&](const auto& entry) {
-    return is_canary_of(entry.second.report, release) && !entry.second.report.is_newcomer;
-  });
+StageTally FleetView::tally(const ReleaseList& list, Time now, Absent absent) const {
+  const Release& release = *list.newest();
+  const StageOutcome known = outcome(release);
+  const CanaryStage* const plan =
+      release.canary && known.stage < kFleetStage ? &*release.canary : nullptr;
+  StageTally tally{known.stage, plan != nullptr ? plan->stages() : std::uint8_t{0}};
+  StageTally earlier = tally;  // their hosts go on checking the release
+  // Until some host has been healthy, the first release of a name has only newcomers to judge it.
+  const bool is_first =
+      list.fallback() == nullptr && known.stage != kRolloutComplete &&
+      std::ranges::all_of(hosts_, [](const auto& one) { return one.second.report.is_newcomer; });
   for (const auto& [id, host] : hosts_) {
-    if (!is_canary_of(host.report, release)) continue;
-    const HostStanding its = standing(host, release, now);
-    if (host.report.is_newcomer && its != HostStanding::kPending &&
-        (has_veterans || tally.stage > 0) && release.number > 1 &&
-        std::ranges::count(plan.listed, id.rank()) == 0)
-      continue;
-    if (host.report.stage != tally.stage)
-      count(earlier, host, its, release, now);
-    else if (its == HostStanding::kGone && is_excused(host.report, plan))
-      ++tally.excused;
-    else
-      count(tally, host, its, release, now);
+    if (plan != nullptr && !is_canary_of(host.report, release)) continue;
+    HostStanding its = standing(host, release, now);
+    if (is_first && its == HostStanding::kFailed) its = HostStanding::kEvidence;
+    count(plan != nullptr && host.report.stage != known.stage ? earlier : tally, host, its, release,
+          now);
   }
-  tally.is_vacant = tally.hosts == 0;
-  std::size_t drawn = tally.stage > 0 && pending == Pending::kOverdue ? 0 : plan.drawn(tally.stage);
-  if (!is_whole_) drawn = std::min(drawn, kSureSample);
-  tally.hosts = std::max(tally.hosts, drawn - std::min(drawn, tally.excused));
-  if (is_over_a_tenth(tally.failed, tally.hosts))
-    tally.verdict =
-        is_over_a_tenth(tally.broken, tally.hosts) ? Verdict::kProven : Verdict::kUnproven;
-  if (tally.verdict == Verdict::kProven) tally.needed = needed_to_recover(tally);
 
-  // The hosts of earlier stages go on checking the release.
-  std::size_t drawn_earlier = 0;
-  for (std::uint8_t stage = 0; stage < tally.stage; ++stage) drawn_earlier += plan.drawn(stage);
-  if (is_over_a_tenth(earlier.broken, std::max(earlier.hosts, drawn_earlier)))
-    tally.verdict = Verdict::kProven;
-  tally.failed += earlier.failed;
-  tally.broken += earlier.broken;
+  if (plan != nullptr) {
+    const auto drawn = [&](std::uint8_t stage) -> std::size_t {
+      return std::min<std::size_t>(plan->drawn(stage), is_whole_ ? SIZE_MAX : kSureSample);
+    };
+    const std::size_t wanted = drawn(known.stage), seen = tally.hosts + tally.excused;
+    const std::size_t awaited =
+        absent == Absent::kAwaited ? std::max({wanted, seen, std::size_t{1}}) - seen : 0;
+    tally.lacks_canaries = 10 * (tally.hosts + awaited) < std::max<std::size_t>(9 * wanted, 1);
+    if (absent != Absent::kLeftOut) tally.hosts = std::max(tally.hosts, wanted);
+    std::size_t drawn_earlier = 0;
+    for (std::uint8_t stage = 0; stage < known.stage; ++stage) drawn_earlier += drawn(stage);
+    tally.has_failed = is_over_a_tenth(tally.evidence, tally.hosts) ||
+                       is_over_a_tenth(earlier.evidence, std::max(earlier.hosts, drawn_earlier));
+    tally.has_passed = (tally.hosts > 0 || (known.stage > 0 && absent == Absent::kLeftOut)) &&
+                       !is_over_a_tenth(tally.hosts - tally.baked, tally.hosts);
+  } else {
+    tally.has_failed = is_most(tally.evidence, tally.hosts);
+    tally.has_passed = is_most(tally.baked, tally.hosts) && tally.waiting == 0;
+  }
+  // Failed hosts keep their turns, so no other host can switch.
+  const auto blocks_queue = [&](std::size_t hosts) {
+    return release.max_unavailable > 0 && hosts >= release.max_unavailable && tally.waiting > 0;
+  };
+  tally.has_failed |= blocks_queue(tally.evidence + earlier.evidence);
+  if (const std::size_t needed = tally.running + (tally.evidence + 1) / 2;
+      tally.has_failed && needed > tally.running && needed <= kSureSample)
+    tally.needed = static_cast<std::uint16_t>(needed);
+  tally.has_failed |= tally.running < known.needed || release.state == ReleaseState::kFailed;
+  tally.has_passed &= !tally.has_failed;
+  tally.evidence += earlier.evidence;
   if (tally.failure == nullptr) tally.failure = earlier.failure;
+
+  const std::size_t missing = tally.awaited.size() - (plan != nullptr ? tally.excused : 0);
+  tally.is_halted =
+      !tally.has_failed && !tally.awaited.empty() &&
+      (tally.lacks_canaries || is_over_a_tenth(missing + tally.evidence, tally.hosts) ||
+       blocks_queue(missing + tally.evidence));
+  tally.is_outage = tally.is_halted && control_group(list, now).is_unhealthy();
   return tally;
 }
 
-StageTally FleetView::tally_fleet(const Release& release, Time now, Pending pending) const {
-  StageTally tally{outcome(release).stage}, newcomers = tally;
-  bool has_veterans = false, has_run = false;
+ControlGroup FleetView::control_group(const ReleaseList& list, Time now,
+                                      std::optional<Time> at) const {
+  ControlGroup group;
   for (const auto& [id, host] : hosts_) {
     const HostReport& report = host.report;
-    if (is_about(report, release)) {
-      has_veterans |= !report.is_newcomer;
-      has_run |= report.state == FollowerState::kCurrent;
-    }
-    const HostStanding its = standing(host, release, now);
-    const bool keeps_away =
-        report.state == FollowerState::kWaiting && is_about(report, release) &&
-        (report.is_newcomer || report.is_forked || !report.outcome ||
-         (report.outcome->stage >= kFleetStage && release.max_unavailable == 0));
-    if (its != HostStanding::kGone && !keeps_away)
-      count(report.is_newcomer ? newcomers : tally, host, its, release, now);
+    const Release* const runs = list.find(report.runs);
+    if (runs == nullptr || report.is_newcomer || report.has_rejected) continue;
+    const bool is_on_fallback = list.fallback() && runs->content == list.fallback()->content;
+    const Time until = host.heard - std::chrono::milliseconds(report.checked_ms);
+    const bool is_timed = at && report.checked_ms != HostReport::kNoCheck;
+    if (!is_live(host, now))
+      group.undecided += is_on_fallback && is_expected_back(host, now);
+    else if (report.is_failing || report.is_unconfirmed ||
+             report.checked_ms == HostReport::kCheckFails ||
+             (is_timed && until - std::chrono::seconds(report.healthy_seconds) > *at))
+      group.unhealthy += is_on_fallback;
+    else if (is_timed && until < *at + kReportDelay)
+      group.undecided += is_on_fallback || runs != list.newest();
+    else  // a healthy host on any other release also shows that there is no outage
+      group.healthy += is_on_fallback || runs != list.newest();
   }
-  const bool is_new_fleet =
-      !has_veterans && tally.hosts == 0 && (release.hosts == 0 || release.number == 1);
-  if (is_new_fleet) tally = newcomers;
-  if (tally.stage == kRolloutComplete) return tally;
-  // Hosts that are down are not counted as healthy, but their absence condemns no release.
-  const std::size_t fleet =
-      is_whole_ ? release.hosts : std::min<std::size_t>(release.hosts, kSureSample);
-  const bool is_replaced = pending == Pending::kReplaced && !is_new_fleet;
-  if (!is_new_fleet && 2 * tally.broken > std::max(tally.hosts, fleet)) {
-    tally.verdict = Verdict::kProven;
-    tally.needed = needed_to_recover(tally);
-  } else if ((is_replaced ? tally.failed > tally.running : 2 * tally.broken > tally.hosts) &&
-             (!has_run || 2 * tally.failed > fleet)) {
-    tally.verdict = Verdict::kUnproven;
-  }
-  return tally;
+  return group;
 }
 
-StageTally FleetView::tally(const Release& release, Time now, Pending pending) const {
-  StageTally tally =
-      release.canary ? tally_canaries(release, now, pending) : tally_fleet(release, now, pending);
-  // Failed hosts keep their turns, so no other host can switch.
-  if (release.max_unavailable > 0 && tally.broken >= release.max_unavailable && tally.waiting > 0 &&
-      tally.verdict < Verdict::kProven && tally.stage != kRolloutComplete) {
-    tally.verdict = Verdict::kProven;
-    if (!release.canary) tally.needed = needed_to_recover(tally);
-  }
-  // It hangs on its first hosts, so no rollback may lead to it.
-  if (pending == Pending::kReplaced && release.max_unavailable > 0 && !release.canary &&
-      tally.running == 0 && tally.waiting > 0 && tally.hosts > tally.waiting &&
-      tally.stage != kRolloutComplete)
-    tally.verdict = std::max(tally.verdict, Verdict::kUnproven);
-  if (tally.running < outcome(release).needed) tally.verdict = Verdict::kRecorded;
-  return tally;
-}
-
-// Followers of 95243c0 do not say that a stage has passed. It has, if nearly all hosts run the
-// release and the bake time is over by the wall clock.
-bool FleetView::have_legacy_hosts_finished(const Release& release, std::int64_t unix_time) const {
-  std::size_t all = 0, current = 0;
+bool FleetView::may_be_stable(const ReleaseList& list, Time now) const {
+  std::size_t healthy = 0, hosts = 0;
   for (const auto& [id, host] : hosts_) {
-    if (!is_about(host.report, release)) continue;
-    if (host.report.is_canary) return false;
-    ++all;
-    current += host.report.is_legacy() && host.report.state == FollowerState::kCurrent;
+    const bool was_healthy = is_about(host.report, *list.newest()) && host.report.was_healthy;
+    healthy += was_healthy;
+    hosts += was_healthy || (is_live(host, now) && !host.report.is_newcomer);
   }
-  return (release.canary->canaries == 0 || release.canary->needs_volunteer()) && all > 0 &&
-         !is_over_a_tenth(all - current, all) &&
-         unix_time - release.time >= release.canary->bake_seconds;
+  return hosts == 0 || is_most(healthy, hosts) || outcome(*list.newest()).stage == kRolloutComplete;
 }
 
-void FleetView::apply_passes(ReleaseList& list, Time now,
-                             std::optional<std::int64_t> unix_time) const {
-  for (Release& release : list.releases) {
-    if (next_state(release.state, ReleaseEvent::kPassed) == release.state) continue;
-    const std::uint8_t stage = outcome(release).stage;
-    if (stage >= kFleetStage || (release.canary && stage + 1 == release.canary->stages() &&
-                                 (tally(release, now).has_passed() ||
-                                  (unix_time && have_legacy_hosts_finished(release, *unix_time)))))
-      release.apply(ReleaseEvent::kPassed);
-  }
-}
-
-bool FleetView::has_failed(const Release& release, Time now, Pending pending) const {
-  if (!release.canary && release.state != ReleaseState::kPromoted)
-    return release.state == ReleaseState::kFailed;
-  return tally(release, now, pending).has_failed();
+void FleetView::apply_progress(ReleaseList& list, Time now,
+                               std::optional<std::int64_t> unix_time) const {
+  const Release& release = *list.newest();
+  StageOutcome known = outcome(release);
+  if (release.canary && known.stage + 1 == release.canary->stages() &&
+      (tally(list, now).has_passed ||
+       (unix_time && has_passed_unreported(hosts_, release, *unix_time))))
+    known.stage = kFleetStage;
+  list.apply(known);
 }
 
 ReleaseList FleetView::assess(ReleaseList list, Time now, std::int64_t unix_time) const {
-  apply_passes(list, now, unix_time);
-  // Hosts report on the newest release only.
-  if (const Release* newest = list.newest(); newest != nullptr && has_failed(*newest, now))
-    list.apply(newest->tag(), ReleaseEvent::kFailed);
+  if (list.newest() == nullptr) return list;
+  apply_progress(list, now, unix_time);
+  if (tally(list, now).has_failed) list.apply(list.newest()->tag(), ReleaseEvent::kFailed);
   return list;
 }
 

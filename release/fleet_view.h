@@ -1,16 +1,17 @@
-// FleetView: the latest report of each host, and what these mean for the state of a release.
-// Followers, publishers, `releases` and `fetch` all judge a release with it. It does no I/O.
+// FleetView: the latest report of each host, and what these say about the newest release of a name.
+// Followers, publishers, `releases` and `fetch` all judge a rollout with it. It does no I/O.
 //
 // Call add() for each report of a poll, then end_poll().
 //
-// A canary measures its own healthy time and reports it, and an owner measures a report's age. So a
-// dead canary never completes the bake time, and no two clocks are compared.
+// A host measures its own healthy time, and an owner measures a report's age. So a dead canary
+// never completes the bake time, and no two clocks are compared.
 #pragma once
 
 #include <cstdint>
 #include <map>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "base/time.h"
 #include "release/host_report.h"
@@ -24,10 +25,11 @@ using tracker::kReconnectTime;
 // OwnersPoll: the end of one round of reading the hosts' reports from the owners of a name.
 struct OwnersPoll {
   bool is_complete = false;  // every owner has responded
-  // The shortest among the owners that have responded. Unknown if one is of version 95243c0.
+  // The shortest among the owners that have responded. Unknown if one is of version 0.1.
   std::optional<Duration> uptime = std::nullopt;
   // None if the owners, or the agent in between, are older than version 0.3.
   std::optional<tracker::RolloutStatus> status = std::nullopt;
+  std::optional<Duration> longest_uptime = uptime;
 
   // Keeps the highest counts. The serial becomes 0 if the owners disagree on it.
   void merge(const tracker::RolloutStatus& of_owner);
@@ -38,52 +40,54 @@ struct OwnersPoll {
 inline constexpr std::size_t kMaxJudgedHosts = 80;
 // A limit is needed because any holder of the name's link can sign reports with new keys.
 inline constexpr std::size_t kMaxKnownHosts = 50'000;
+// The bake time of the last stage, that of all hosts.
+inline constexpr Duration kProbation = std::chrono::minutes(10);
+// Time for a live host to react to a signed record, or for a follower to restart.
+inline constexpr Duration kReactionTime = std::chrono::seconds(10);
+// A poll that takes longer means that the owners were unreachable, perhaps for all hosts.
+inline constexpr Duration kMaxPollGap = std::chrono::seconds(5);
 
 // One host in ten may fail or be slow for reasons unrelated to the release.
 constexpr bool is_over_a_tenth(std::size_t count, std::size_t of) { return count * 10 > of; }
+constexpr bool is_most(std::size_t count, std::size_t of) { return count * 2 > of; }
 
 // The meaning of a host's report for one release.
 enum class HostStanding {
   kPending,  // alive, and neither healthy nor failed on it
   kHealthy,
-  kFailed,
-  kSilent,  // it went away in the middle of the rollout, and has kHostSilence to return
-  kLost,    // it has not returned from starting the release, which counts as a failure
-  kGone,    // its report has expired, and counts for nothing
+  kTroubled,  // it cannot fetch the release, or fails while that may have another cause
+  kFailed,    // its command or check fails, but it was not healthy before, or the trial is over
+  kEvidence,  // the release has failed on it, or has killed it
+  kSilent,    // it went away in the middle of the rollout, and may return in a moment
+  kGone,      // its report has expired, and counts for nothing
 };
 
-// The hosts of the open stage of a release.
+// The hosts that a release on trial is compared with: those that are still on its fallback.
+struct ControlGroup {
+  std::size_t healthy = 0, undecided = 0, unhealthy = 0;
+
+  bool is_healthy() const { return healthy > undecided + unhealthy || undecided + unhealthy == 0; }
+  bool is_unhealthy() const { return unhealthy > 0 && unhealthy >= healthy + undecided; }
+};
+
+// The hosts of the open stage of the newest release.
 struct StageTally {
   std::uint8_t stage = 0, stages = 0;  // `stages`: of canaries, or 0 once it is promoted
-  std::size_t hosts = 0;               // including canaries that were drawn and have not reported
-  std::size_t live = 0, waiting = 0, running = 0, baked = 0, failed = 0;
-  std::size_t broken = 0;             // those of `failed` that the release itself has made fail
+  std::size_t hosts = 0;               // including canaries that were drawn, and are missing
+  std::size_t waiting = 0, running = 0, baked = 0, evidence = 0;
+  std::size_t excused = 0;            // gone, or failed without evidence
   std::uint32_t healthy_seconds = 0;  // the least among the running ones
-  bool is_vacant = false;             // no host has reported as a canary of it, or all have left
-  // Canaries that went away after a failure, or crashed while baking. They have not failed, but
-  // the stage does not pass on the survivors alone.
-  std::size_t missing = 0;
-  std::size_t excused = 0;  // canaries that have left otherwise, and are not among `hosts`
   const HostReport* failure = nullptr;
   const HostReport* unsteady = nullptr;  // a canary whose check fails now and then
+  std::vector<HostReport> awaited = {};  // the hosts that hold up the stage, each with its `why`
+  bool has_failed = false, has_passed = false;
+  bool lacks_canaries = false;
+  bool is_halted = false;    // no evidence fails it, but it cannot go on at this moment
+  bool is_outage = false;    // the control group fails too
+  std::uint16_t needed = 0;  // for the StageOutcome, if the present reports fail the stage
 
-  // In rising order.
-  enum class Failure {
-    kNone,
-    kUnproven,  // the cause may lie elsewhere, as when hosts cannot fetch the release
-    kProven,
-    kRecorded,  // see StageOutcome
-  };
-  Failure verdict = Failure::kNone;
-  std::uint16_t needed = 0;  // for the StageOutcome, if the present reports prove a failure
-
-  bool has_failed() const { return verdict != Failure::kNone; }
-  bool has_passed() const { return !has_failed() && is_enough(baked); }
-  bool is_enough(std::size_t count) const {
-    return hosts > 0 && !is_over_a_tenth(hosts - count, hosts);
-  }
-  // A summary of a canary stage, for the log.
-  std::string text() const;
+  std::string text() const;       // a summary of a canary stage
+  std::string halt_text() const;  // the cause and the hosts; empty unless it is halted
 };
 
 class FleetView {
@@ -106,7 +110,8 @@ class FleetView {
 
   // Ignores a report that is older than the known one, as another owner may still hold.
   void add(const HostReport& report, Time now, const ReportLease& lease = tracker::Lease());
-  void end_poll();
+  // `forgets`: the hosts that the poll has lacked, which otherwise count as down.
+  void end_poll(bool forgets = false);
   void add_outcome(const StageOutcome& outcome);
   // No host could be heard before this time, so its silence counts from then.
   void listen_from(Time time) { listening_since_ = std::max(listening_since_, time); }
@@ -114,31 +119,31 @@ class FleetView {
   const std::map<HostId, Host>& hosts() const { return hosts_; }
   bool is_live(const Host& host, Time now) const;
   Duration silence(const Host& host, Time now) const;
+  bool is_expected_back(const Host& host, Time now) const;
+  // For a silent host. An owner that has lost its report would not have heard of a shutdown either.
+  bool has_died(const Host& host) const {
+    return !host.report.has_stopped && host.poll + 1 >= polls_;
+  }
   HostStanding standing(const Host& host, const Release& release, Time now) const;
   StageOutcome outcome(const Release& release) const;
 
-  enum class Pending {
-    kAwaited,
-    kOverdue,   // the hosts of a wave that have not reported by now are down
-    kReplaced,  // another release follows, so a host that has not succeeded never will
-  };
-  // The release must be in the state kCanary or kPromoted.
-  StageTally tally(const Release& release, Time now, Pending pending = Pending::kAwaited) const;
-  // Hosts retry, so this is final only when a publisher has signed it.
-  bool has_failed(const Release& release, Time now, Pending pending = Pending::kAwaited) const;
-  // Applies kPassed to the releases whose last canary stage has passed. `unix_time`, in seconds,
-  // lets a rollout among followers of 95243c0 be recognised as finished.
-  void apply_passes(ReleaseList& list, Time now,
-                    std::optional<std::int64_t> unix_time = std::nullopt) const;
-  // `list` with the states that the reports imply.
+  // The rest is about the newest release of `list`, which must have one.
+
+  // The treatment of canaries that were drawn, and are missing.
+  enum class Absent { kAwaited, kReplaced, kLeftOut };
+  StageTally tally(const ReleaseList& list, Time now, Absent absent = Absent::kAwaited) const;
+  // With `at`, a host is healthy only if its checks have passed from before that time until after.
+  ControlGroup control_group(const ReleaseList& list, Time now, std::optional<Time> at = {}) const;
+  // False only if the reports show that most hosts have not been healthy on it.
+  bool may_be_stable(const ReleaseList& list, Time now) const;
+  // Applies the progress that hosts report: a passed last canary stage, and lost orders.
+  void apply_progress(ReleaseList& list, Time now, std::optional<std::int64_t> unix_time) const;
+  // Also applies evidence, which is final only when a publisher has signed it. Takes any list.
   ReleaseList assess(ReleaseList list, Time now, std::int64_t unix_time) const;
 
  private:
   void count(StageTally& tally, const Host& host, HostStanding standing, const Release& release,
              Time now) const;
-  StageTally tally_canaries(const Release& release, Time now, Pending pending) const;
-  StageTally tally_fleet(const Release& release, Time now, Pending pending) const;
-  bool have_legacy_hosts_finished(const Release& release, std::int64_t unix_time) const;
 
   bool is_whole_;
   std::map<HostId, Host> hosts_;
@@ -147,8 +152,9 @@ class FleetView {
   Time listening_since_ = Time::min();
 };
 
-bool is_about(const HostReport& report, const Release& release);
-// The report of a host that counts as failed because it is gone.
-HostReport as_lost(HostReport report);
+// The report of a host that counts as failed, also if that is because it has died.
+HostReport as_failed(HostReport report);
+// "a (why), b (why) and 3 more"
+std::string names_text(const std::vector<HostReport>& hosts);
 
 }  // namespace p2p

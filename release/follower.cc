@@ -68,6 +68,18 @@ HostRollout make_rollout(const FollowedFolder& folder, const FollowerConfig& con
   return {std::move(rollout), std::move(memory), folder.releases.current()};
 }
 
+// Not P2P_RELEASE, which would change what a `p2p fetch` in the command gets.
+void set_variables(CommandOptions& options, const ReleasesFolder& folder, const Installation& own,
+                   const std::optional<Installation>& previous) {
+  auto& variables = options.child.environment;
+  variables["P2P_RELEASE_NUMBER"] = absl::StrCat(own.number);
+  variables["P2P_RELEASE_PATH"] = folder.path_of(own.content).string();
+  variables["P2P_PREVIOUS_RELEASE_NUMBER"] =
+      previous && previous->number != 0 ? absl::StrCat(previous->number) : "";
+  variables["P2P_PREVIOUS_RELEASE_PATH"] =
+      previous ? folder.path_of(previous->content).string() : "";
+}
+
 Failure failure_of(const char* what, const CommandResult& result) {
   return {absl::StrCat("its ", what, result.exit_code ? " failed" : " timed out"), result.output};
 }
@@ -154,21 +166,14 @@ Duration Follower::stop() {
   rollout_.stop(net::Loop::now());
   drain();
   act(CancelInstall{});
+  check_.reset();
   for (net::Timer* timer : {&rollout_timer_, &health_timer_, &staleness_timer_}) timer->arm(kNever);
   return session_->stop();
 }
 
 SessionEvents Follower::session_events() {
   SessionEvents events;
-  events.on_record = [this](const SignedRecord& record, const ReleaseList& releases) {
-    take_record(record, releases);
-  };
-  // If two publishers were interrupted, owners may hold different records of the same rank. All
-  // hosts then choose the same one.
-  events.on_rival = [this](const SignedRecord& record, const ReleaseList& releases) {
-    if (record.rank() == newest_->record.rank() && record.sealed > newest_->record.sealed)
-      take_record(record, releases);
-  };
+  events.on_record = std::bind_front(&Follower::take_record, this);
   events.on_report = [this](ByteView sealed, const ReportLease& lease) {
     if (const auto report = HostReport::open(sealed, folder_.link.secret))
       rollout_.on_report(*report, net::Loop::now(), lease);
@@ -180,10 +185,15 @@ SessionEvents Follower::session_events() {
   return events;
 }
 
-void Follower::take_record(const SignedRecord& record, const ReleaseList& releases) {
-  thread_.post(
-      [file = folder_.releases.path() / kRecordFile, record] { save_record(file, record); });
-  newest_ = {record, releases};
+// If two publishers were interrupted, owners may hold different records of the same rank. All hosts
+// then choose the same one.
+void Follower::take_record(const VerifiedRecord& heard) {
+  const auto order = [](const SignedRecord& of) { return std::pair(of.rank(), of.sealed); };
+  if (newest_ && order(heard.record) <= order(newest_->record)) return;
+  thread_.post([file = folder_.releases.path() / kRecordFile, record = heard.record] {
+    save_record(file, record);
+  });
+  newest_ = heard;
   apply_record();
 }
 
@@ -200,7 +210,6 @@ void Follower::drain() {
 }
 
 void Follower::act(const CancelInstall&) {
-  check_.reset();
   if (!deployment_) return;
   deployment_.reset();
   // The deployment may have been about to switch.
@@ -224,20 +233,16 @@ void Follower::act(const InstallRelease& action) {
   act(CancelInstall{});
   const ContentId id = action.release.content;
   is_on_trial_ = action.release.canary || config_.rolls_back || !config_.check.empty();
-  // Not P2P_RELEASE, which would change what a `p2p fetch` in the command gets.
-  auto& variables = config_.deploy.command_options.child.environment;
-  const std::optional<Installation>& previous = action.previous;
-  variables["P2P_RELEASE_NUMBER"] = absl::StrCat(action.release.number);
-  variables["P2P_RELEASE_PATH"] = folder_.releases.path_of(id).string();
-  variables["P2P_PREVIOUS_RELEASE_NUMBER"] =
-      previous && previous->number != 0 ? absl::StrCat(previous->number) : "";
-  variables["P2P_PREVIOUS_RELEASE_PATH"] =
-      previous ? folder_.releases.path_of(previous->content).string() : "";
+  set_variables(config_.deploy.command_options, folder_.releases, {id, action.release.number},
+                action.previous);
   start_deployment([this, id](const Result<Outcome>& outcome) { on_deployed(id, outcome); });
   deployment_->install(action.release.link(folder_.link));
 }
 
-void Follower::act(const SwitchRelease&) { deployment_->resume(); }
+void Follower::act(const SwitchRelease&) {
+  check_.reset();
+  deployment_->resume();
+}
 
 void Follower::act(const PrefetchRelease& action) {
   start_deployment([this](const Result<Outcome>& outcome) {
@@ -295,8 +300,9 @@ void Follower::act(const PollReports& action) {
   thread_.post([] {}, lifetime_.guard([this, action] { session_->request_reports(action.scope); }));
 }
 
-void Follower::act(const RunCheck&) {
+void Follower::act(const RunCheck& action) {
   CommandOptions options = config_.deploy.command_options;
+  set_variables(options, folder_.releases, action.installed, action.previous);
   options.output = CommandOptions::Output::kCapture;
   if (options.timeout == Duration::zero() || options.timeout > kCheckTimeout)
     options.timeout = kCheckTimeout;
@@ -343,13 +349,11 @@ void Follower::act(const SendReport& action) {
 
 void Follower::act(const RolloutNews& news) {
   const std::string& name = folder_.link.name;
-  const std::string release = news.release.number == 0
-                                  ? "this host's last good release of " + name
-                                  : absl::StrCat("release ", news.release.number, " of ", name);
+  const std::string release = absl::StrCat("release ", news.release.number, " of ", name);
   switch (news.kind) {
     case RolloutNews::Kind::kNewRelease:
-      return net::log_info(absl::StrCat("found release ", news.release.number, " of ", name,
-                                        news.release.note.empty() ? "" : ": ", news.release.note));
+      return net::log_info(absl::StrCat("found ", release, news.release.note.empty() ? "" : ": ",
+                                        news.release.note));
     case RolloutNews::Kind::kHealthy:
       net::log_info(release + " is current in " + folder_.releases.path().string());
       if (config_.on_current) config_.on_current();

@@ -63,7 +63,7 @@ class Follower {
 
  private:
   SessionEvents session_events();
-  void take_record(const SignedRecord& record, const ReleaseList& releases);
+  void take_record(const VerifiedRecord& heard);
   void apply_record();
   void drain();
   void act(const InstallRelease& action);

@@ -3,98 +3,63 @@
 #include <algorithm>
 #include <utility>
 
+#include "release/earlier_versions.h"
+
 namespace p2p {
 namespace {
 
-Release unlisted_release(const Installation& installation) {
-  Release release;
-  release.number = installation.number;
-  release.time = installation.time;
-  release.content = installation.content;
-  release.nonce = installation.nonce;
-  return release;
-}
-
-// The nonce survives a renumbering by concurrent publishers, but not a publisher of 95243c0.
-bool is_named(const Release& release, std::uint32_t id) {
-  return id == release.nonce || id == release.tag();
+Release unlisted_release(const Installation& own) {
+  return {.number = own.number, .time = own.time, .content = own.content, .nonce = own.nonce};
 }
 
 }  // namespace
 
-void HostOrders::adopt(RecordRank rank, const ReleaseList& releases) {
+std::vector<ReleaseTag> HostOrders::adopt(RecordRank rank, const ReleaseList& releases) {
   rank_ = rank;
   releases_ = releases;
-  for (Release& release : releases_.releases) {
-    // Earlier versions do not count promotions, so their record cannot be told from a stale one.
-    const bool may_be_forced =
-        !releases.origin && &release == newest() && release.state == ReleaseState::kPromoted;
-    std::erase_if(memory_.failed, [&](const auto& failure) {
-      return is_named(release, failure.first) &&
-             (failure.second < release.promotions || may_be_forced);
+  std::vector<ReleaseTag> struck;
+  auto& failed = memory_.failed;
+  for (const Release& release : releases.releases) {
+    // The nonce survives a renumbering by concurrent publishers, but some records lack it.
+    const auto known = std::ranges::find_if(failed, [&](const auto& failure) {
+      return failure.first == release.nonce || failure.first == release.tag();
     });
-    if (release.state == ReleaseState::kFailed) on_failed(release);
-    if (has_failed(release)) release.apply(ReleaseEvent::kFailed);
+    if (release.state == ReleaseState::kFailed) {
+      if (known != failed.end()) failed.erase(known);
+      if (failed.size() == kMaxRememberedFailures) failed.erase(failed.begin());
+      failed.emplace_back(release.nonce != 0 ? release.nonce : release.tag(), release.promotions);
+    } else if (known != failed.end() && overrides_failure(releases, release, known->second)) {
+      failed.erase(known);
+    } else if (known != failed.end()) {
+      struck.push_back(release.tag());
+    }
   }
-  releases_.apply(memory_.passed, ReleaseEvent::kPassed);
-  if (!memory_.installed && current_) identify_current();
+  if (!memory_.installed && current_)
+    if (const Release* listed = guess_installed(releases, memory_, *current_))
+      memory_.installed = installation_of(*listed);
+  return struck;
 }
 
-// The folder is from `p2p deploy`, or from a version that did not record its order.
-void HostOrders::identify_current() {
-  const Release* const good = releases_.last_good();
-  const Release* listed = releases_.find_content(*current_);
-  // The same bytes may have been published again, for canaries only. If another good release lies
-  // between the two, the later is assumed, since a wrong guess must not downgrade the host.
-  if (good != nullptr && good->content == current_ && listed->number > memory_.canary_number)
-    listed = good;
-  if (listed != nullptr)
-    memory_.installed = installation_of(*listed);
-  else if (memory_.last_good && memory_.last_good->content == current_)
-    memory_.installed = memory_.last_good;
-}
-
-void HostOrders::on_passed(ReleaseTag release) {
-  memory_.passed = release;
-  releases_.apply(release, ReleaseEvent::kPassed);
-}
-
-void HostOrders::on_failed(const Release& release) {
-  if (has_failed(release)) return;
-  if (memory_.failed.size() == kMaxRememberedFailures) memory_.failed.erase(memory_.failed.begin());
-  memory_.failed.emplace_back(release.nonce != 0 ? release.nonce : release.tag(),
-                              release.promotions);
+void HostOrders::apply(const StageOutcome& outcome) {
+  memory_.outcome = outcome;
+  releases_.apply(outcome);
 }
 
 void HostOrders::reject(const Release& release) {
   std::vector<ReleaseTag>& rejected = memory_.rejected;
-  // Otherwise the host would move on from its fallback to the same bytes under an earlier number.
-  for (const Release& one : releases_.releases)
-    if (one.content == release.content && one.number <= release.number && !has_rejected(one))
-      rejected.push_back(one.tag());
   if (!has_rejected(release)) rejected.push_back(release.tag());
-  while (rejected.size() > kMaxReleases) rejected.erase(rejected.begin());
+  if (rejected.size() > kMaxReleases) rejected.erase(rejected.begin());
+}
+
+bool HostOrders::has_rejected(const Release& release) const {
+  return std::ranges::count(memory_.rejected, release.tag()) > 0;
 }
 
 void HostOrders::on_switch(const Release& release) {
-  const std::optional<Installation> old = memory_.installed;
-  const bool is_listed = releases_.find_same(release) != nullptr;
-  if (old && old->content == release.content) {
-    if (is_listed) memory_.installed = installation_of(release);
-    return;
-  }
-  const bool is_own =
-      !is_listed && memory_.last_good && memory_.last_good->content == release.content;
-  memory_.installed = is_own ? *memory_.last_good : installation_of(release);
-  memory_.previous = old;
-  if (!old) return;
-  // Starting over with a new key disowns the releases of a thief.
-  if (releases_.origin && releases_.origin->first > old->record.first)
-    memory_.last_good.reset();
-  else if (const Release left = release_of(*old); left.state == ReleaseState::kPromoted &&
-                                                  !has_rejected(left) &&
-                                                  memory_.turn != tracker::Turn::State::kSwitching)
-    memory_.last_good = old;
+  if (!memory_.installed || memory_.installed->content != release.content)
+    memory_.previous = std::exchange(memory_.installed, installation_of(release));
+  else if (releases_.find_same(release) != nullptr)
+    memory_.installed = installation_of(release);
 }
 
 void HostOrders::set_current(const std::optional<ContentId>& content) {
@@ -110,13 +75,6 @@ const Release* HostOrders::find(const Installation& installation) const {
   return numbered != nullptr && numbered->content == installation.content ? numbered : nullptr;
 }
 
-Release HostOrders::release_of(const Installation& installation) const {
-  if (const Release* listed = find(installation)) return *listed;
-  Release release = unlisted_release(installation);
-  if (has_failed(release)) release.state = ReleaseState::kFailed;
-  return release;
-}
-
 Installation HostOrders::installation_of(const Release& release) const {
   return {release.content, release.number, release.nonce, release.time, rank_};
 }
@@ -127,73 +85,32 @@ std::optional<std::uint64_t> HostOrders::first_allowed() const {
   const Installation& own = *memory_.installed;
   if (const Release* listed = find(own)) return listed->number;
   if (releases_.origin > own.record) return 0;
-  const bool has_aged_out =
-      own.number != 0 && own.number < newest()->number && releases_.find(own.number) == nullptr;
-  if (has_aged_out) return own.number;
-  // Earlier versions cannot order a host to start over, so the publishers' clocks decide.
-  if (!releases_.origin || own.number == 0)
-    for (const Release& release : releases_.releases)
-      if (release.time > own.time) return release.number;
-  return std::nullopt;
+  if (own.number < newest()->number && releases_.find(own.number) == nullptr) return own.number;
+  // A lost rollback has struck the releases after its target, which then takes its place.
+  const Release* before = nullptr;
+  for (const Release& one : releases_.releases)
+    if (one.state != ReleaseState::kFailed && one.time <= own.time) before = &one;
+  if (before != nullptr && before->content == own.content) return before->number;
+  return first_by_clock(releases_, own);
 }
 
-bool HostOrders::has_failed(const Release& release) const {
-  return std::ranges::any_of(memory_.failed,
-                             [&](const auto& one) { return is_named(release, one.first); });
-}
-
-bool HostOrders::has_rejected(const Release& release) const {
-  return std::ranges::count(memory_.rejected, release.tag()) > 0;
-}
-
-std::optional<Release> HostOrders::fallback(const Release& from) const {
-  const auto is_good = [&](const Release& one) {
-    return one.state == ReleaseState::kPromoted && one.content != from.content &&
-           !has_rejected(one);
+std::optional<Release> HostOrders::choose(bool is_due) const {
+  const auto avoids = [&](const Release& one) {
+    return rolls_back_ && has_rejected(one) && one.restores == 0;
   };
-  const auto& all = releases_.releases;
-  const auto found = std::find_if(all.rbegin(), all.rend(), [&](const Release& one) {
-    return one.number < from.number && is_good(one);
-  });
   std::optional<Release> own;
-  if (memory_.last_good && is_good(release_of(*memory_.last_good)))
-    own = release_of(*memory_.last_good);
-  if (found == all.rend() || is_forked()) return own;
-  // An earlier version may have continued from a stale record. And a release with a limit that this
-  // host has never run must wait for its turn.
-  const bool prefers_own =
-      own && (releases_.origin ? found->max_unavailable > 0 && found->content != own->content
-                               : own->time > found->time);
-  return prefers_own ? own : *found;
-}
-
-bool HostOrders::has_rolled_back() const {
-  return memory_.previous && memory_.installed &&
-         (memory_.previous->number > memory_.installed->number ||
-          memory_.previous->record > memory_.installed->record);
-}
-
-bool HostOrders::is_rollback(const Release& to) const {
-  return releases_.find_same(to) == nullptr || to.number < first_allowed().value_or(UINT64_MAX);
-}
-
-std::optional<Release> HostOrders::choose(Newest rollout) const {
-  const auto is_ordered = [&](const Release& one) {
-    if (&one == newest()) return rollout == Newest::kDue;
-    return one.state == ReleaseState::kPromoted &&
-           (rollout != Newest::kHalted || one.content != newest()->content);
-  };
-  const auto& all = releases_.releases;
-  if (const auto first = first_allowed())
-    for (auto one = all.rbegin(); one != all.rend() && one->number >= *first; ++one)
-      if (is_ordered(*one) && !(rolls_back_ && has_rejected(*one))) return *one;
-  if (!memory_.installed) return std::nullopt;
-  const Release own = release_of(*memory_.installed);
-  // Files that were deleted are not restored for a release that the host would not install now.
-  if ((rolls_back_ && has_rejected(own)) || current_ != own.content)
-    if (auto earlier = fallback(own)) return earlier;
-  return current_ == own.content || own.state != ReleaseState::kFailed ? std::optional(own)
-                                                                       : std::nullopt;
+  if (const auto& installed = memory_.installed)
+    own = find(*installed) != nullptr ? *find(*installed) : unlisted_release(*installed);
+  if (const auto first = first_allowed()) {
+    if (is_due && !avoids(*newest())) return *newest();
+    // Deleted files are not restored for a release that the host would not install now.
+    const bool must_leave = own && (avoids(*own) || current_ != own->content);
+    if (const Release* fallback = releases_.fallback();
+        fallback != nullptr && (must_leave || (fallback->number >= *first && !avoids(*fallback))))
+      return *fallback;
+  }
+  return own && (current_ == own->content || own->state != ReleaseState::kFailed) ? own
+                                                                                  : std::nullopt;
 }
 
 }  // namespace p2p

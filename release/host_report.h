@@ -30,15 +30,22 @@ inline constexpr std::uint8_t kMaxCanaryStages = 16;
 inline constexpr std::uint8_t kFleetStage = kMaxCanaryStages;
 inline constexpr std::uint8_t kRolloutComplete = kFleetStage + 1;
 
-// How far the rollout of a release has come. It only ever rises, so the highest one is right.
+inline constexpr std::uint8_t kMaxRecoveries = 63;
+
+// How far the rollout of a release has come. It only ever rises, so any two can be merged.
 struct StageOutcome {
   ReleaseTag attempt = 0;  // Release::attempt()
   std::uint8_t stage = 0;  // all earlier stages have passed
-  // If not 0, the stage has failed, unless this many of its hosts are healthy. So a failure
-  // outlasts the hosts that reported it, and ends only by their recovery.
+  // If not 0, the stage has failed until this many of its hosts are healthy. So evidence outlasts
+  // the hosts that gave it, and ends only by their recovery.
   std::uint16_t needed = 0;
+  std::uint8_t recoveries = 0;  // of this stage; each ends the failure before it
+  // Releases that a signed order has marked as failed, though the present record lacks that order.
+  std::vector<ReleaseTag> struck = {};
 
-  std::uint32_t progress() const { return std::uint32_t{stage} << 16 | needed; }
+  void merge(const StageOutcome& other);
+  // Orders outcomes for an owner, which stores the highest.
+  std::uint32_t progress() const;
   bool operator==(const StageOutcome&) const = default;
 };
 
@@ -55,8 +62,12 @@ struct HostId {
 
 std::uint32_t zone_hash(const std::string& zone);
 
+enum class FollowerVersion : std::uint8_t { k0_1, k0_2, k0_3, k0_4 };
+
+// decode() fills in the fields that an earlier version does not send.
 struct HostReport {
   using State = FollowerState;
+  static constexpr std::uint32_t kNoCheck = 0, kCheckFails = UINT32_MAX;
 
   HostId host;
   std::string name;          // host name
@@ -65,30 +76,32 @@ struct HostReport {
   std::int64_t since = 0;  // when the state began; Unix time
   std::string why = {};    // reason for kFailed or kWaiting
   std::uint64_t runs = 0;  // the host's current release; 0: none, or no longer listed
+  FollowerVersion version = host.machine == 0 ? FollowerVersion::k0_1 : FollowerVersion::k0_4;
 
-  // Followers of 95243c0 send none of the following fields.
   // The follower's run, and a counter within it. A higher value proves that the host is alive.
   std::pair<std::uint64_t, std::uint32_t> sequence = {};
   ReleaseTag release = 0;
-  ReleaseTag passed = 0;  // the last release whose canary stage this host knows to have passed
-  std::uint32_t healthy_seconds = 0;  // without interruption, on the host's own steady clock
-  std::uint32_t zone = 0;             // zone_hash()
+  StageOutcome outcome = {};
+  // On the current release: the healthy time without interruption, and the age of the passed check
+  // that ends it. Both are on the host's own steady clock.
+  std::uint32_t healthy_seconds = 0, checked_ms = kNoCheck;
+  std::uint32_t zone = 0;  // zone_hash()
   // The last release for which it was a canary, unless that or a later one is promoted.
   std::uint32_t last_canary = 0;
+  std::uint8_t stage = 0;  // in which this host is a canary
   bool is_canary = false;
-  bool is_starting = false;   // kFetching: the release is current, and its command or check runs
-  bool has_rejected = false;  // kFailed: by its command or check, before the probation ended
-  bool has_stopped = false;   // the follower's last report
-  std::string output = {};    // kFailed: the end of the command's or check's output
+  bool is_starting = false;      // kFetching: the release is current, and its command or check runs
+  bool is_unconfirmed = false;   // kFailed: by its command or check, but perhaps in an outage
+  bool has_rejected = false;     // kFailed: by its command or check, while other hosts were healthy
+  bool was_healthy = false;      // on the release, at any time
+  bool has_stopped = false;      // the follower's last report
+  bool is_newcomer = false;      // it was not healthy before, so its failure may be its own
+  bool has_just_joined = false;  // it has run no earlier release
+  bool is_forked = false;        // the name's history lacks its release
+  bool is_failing = false;       // on the earlier release that it runs
+  std::string output = {};       // kFailed: the end of the command's or check's output
 
-  // Only version 0.3 and later send these.
-  std::optional<StageOutcome> outcome = {};
-  std::uint8_t stage = 0;    // in which this host is a canary
-  bool is_newcomer = false;  // it was not healthy before, so its failure may be its own
-  bool is_forked = false;    // the name's history lacks its release
-  bool is_failing = false;   // on the earlier release that it runs
-
-  bool is_legacy() const { return host.machine == 0; }
+  bool is_legacy() const { return version == FollowerVersion::k0_1; }
 
   // The key in `host` is taken from `key`. Texts over their limits are truncated.
   Bytes seal(const Signer& key, const Secret& name_secret) const;
@@ -113,7 +126,7 @@ inline constexpr std::size_t kMaxRememberedFailures = 16;
 // The signed order on which a host has installed a content.
 struct Installation {
   ContentId content;
-  std::uint64_t number = 0;  // 0: not known
+  std::uint64_t number = 0;
   std::uint32_t nonce = 0;
   std::int64_t time = 0;
   RecordRank record = {};
@@ -129,18 +142,14 @@ struct HostMemory {
   // a later one is promoted.
   std::uint64_t canary_number = 0;
   ReleaseTag canary_tag = 0;
-  ReleaseTag passed = 0;  // the last release whose canary stage is known to have passed
-  ReleaseTag proven = 0;  // the last release that has completed its probation here
-  std::vector<ReleaseTag> rejected = {};  // their command or check failed here; newest last
+  std::vector<ReleaseTag> rejected = {};  // see HostReport::has_rejected; newest last
   std::string why = {}, output = {};      // of the last such failure
 
-  // The last good release before the installed one. It outlasts the loss of the name's history.
-  std::optional<Installation> last_good = {};
   std::optional<Installation> installed = {}, previous = {};
   // The nonces, or else tags, of releases that have failed, each with its Release::promotions then;
   // newest last.
   std::vector<std::pair<std::uint32_t, std::uint32_t>> failed = {};
-  StageOutcome outcome = {};  // of the newest release
+  StageOutcome outcome = {};  // of the newest release; `recoveries` and `struck` are not stored
   std::uint8_t canary_stage = 0;
   tracker::Turn::State turn = tracker::Turn::State::kNone;  // never kWaiting
   ReleaseTag turn_attempt = 0;

@@ -184,9 +184,8 @@ void NameClient::on_record(const HostPort& owner, const std::optional<Bytes>& en
   const bool is_news = !request_.known || verified->record.rank() > request_.known->rank();
   if (is_news) set_known(verified->record);
   responses_[owner] = Response::kAcknowledged;
-  if (!is_news && verified->record == request_.known) return;
-  if (const auto& handler = is_news ? events_.on_record : events_.on_rival)
-    handler(verified->record, verified->releases);
+  if (events_.on_record && (is_news || verified->record != request_.known))
+    events_.on_record(*verified);
 }
 
 void NameClient::set_known(const SignedRecord& record) {
@@ -246,7 +245,13 @@ void NameClient::ask(const HostPort& owner, const Reading& reading) {
 // No owner has responded for a while. One that is over its rate limit drops requests.
 void NameClient::continue_poll() {
   const auto is_done = [](const auto& entry) { return entry.second.step == Reading::Step::kDone; };
-  if (std::ranges::any_of(readings_, is_done)) return end_poll();
+  if (std::ranges::any_of(readings_, is_done)) {
+    // An owner that has lost power closes no connection, and would hold up every poll.
+    for (const auto& [owner, reading] : readings_)
+      if (reading.step == Reading::Step::kUptime)
+        for (node::AnnounceClient& client : clients_) client.give_up(owner);
+    return end_poll();
+  }
   std::erase_if(readings_, [&](const auto& entry) { return !is_connected(entry.first); });
   if (readings_.empty()) return begin_poll();
   poll_timer_.arm(net::Loop::now() + kOwnerTimeout);
@@ -284,23 +289,26 @@ void NameClient::on_reports(const HostPort& owner, const tracker::Reports& repor
 }
 
 void NameClient::end_poll() {
-  OwnersPoll poll{true, Duration::max()};
-  bool is_acknowledged = false, misses_live_owner = false;
+  OwnersPoll poll{true, Duration::max(), {}, {}};
+  bool is_acknowledged = false, misses_live_owner = false, is_connecting = false;
   const auto readings = std::exchange(readings_, {});
   for (const node::AnnounceClient& client : clients_)
     for (const auto& owner : client.standings()) {
       const auto reading = readings.find(owner.where);
       if (reading == readings.end() || reading->second.step != Reading::Step::kDone) {
         poll.is_complete = false;
-        misses_live_owner |=
-            client.is_announced_at(owner.where) ? reading != readings.end() : !owner.failed;
+        misses_live_owner |= client.is_announced_at(owner.where) && reading != readings.end();
+        is_connecting |= !owner.answered && !owner.failed;
         continue;
       }
       is_acknowledged |= responses_.contains(owner.where);
       poll.uptime = std::min(poll.uptime, reading->second.uptime);  // unknown is the least
+      poll.longest_uptime = std::max(poll.longest_uptime, reading->second.uptime);
       if (reading->second.status) poll.merge(*reading->second.status);
     }
   // That owner may be the only one that knows of another host's turn.
+  connecting_since_ = is_connecting ? std::min(connecting_since_, net::Loop::now()) : kNever;
+  misses_live_owner |= is_connecting && net::Loop::now() - connecting_since_ < kOwnerTimeout;
   if (poll.status && misses_live_owner) poll.status->serial = 0;
   poll_timer_.arm(is_acknowledged ? kNever : net::Loop::now() + kPollRetry);
   if (is_acknowledged && events_.on_reports_end) events_.on_reports_end(poll);

@@ -70,7 +70,7 @@ class NameClient : public NameSession {
   Time next_warning_;  // about a forged record
   FleetView::Scope scope_ = FleetView::Scope::kAll;
   std::map<HostPort, Reading> readings_;  // empty unless a request for reports is under way
-  Time first_response_ = kNever;
+  Time first_response_ = kNever, connecting_since_ = kNever;
   net::Transport transport_;
   node::OwnerConnections connections_;
   std::deque<node::AnnounceClient> clients_;  // stable addresses

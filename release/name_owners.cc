@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "net/log.h"
+#include "release/name_poller.h"
 #include "release/publication.h"
 
 namespace p2p::release {
@@ -17,42 +18,33 @@ NameOwners::NameOwners(NameLink link, OpenSession open, OpenSession fallback, Du
       timeout_(timeout),
       refusal_timeout_(refusal_timeout) {}
 
-Result<OwnerStatus> NameOwners::wait_for_owners(const NameSession& session,
-                                                const NameState& state) {
-  OwnerStatus status;
-  const Time started = net::Loop::now();
-  Time deadline = started + timeout_, first_response = kNever;
-  P2P_TRY(loop_->run_until(kNever, [&] {
-    const Time now = net::Loop::now();
-    const std::size_t members = status.members;
-    status = session.status();
-    if (status.members > members) deadline = now + timeout_;
-    if (now >= deadline) return true;
-    if (status.all_refused) return fallback_ || now - started >= refusal_timeout_;
-    if (!status.problem.empty()) return status.all_responded;
-    first_response = std::min(first_response, now);
-    const Duration waited = now - first_response;
-    return waited > kOwnerTimeout ||
-           (status.all_responded && (state.record || waited > kSharedStoreDelay));
-  }));
-  return status;
+Result<NameState> NameOwners::read_once(FleetView::Scope scope) {
+  NameState state{.fleet = FleetView(scope)};
+  std::optional<Result<OwnersPoll>> ended;
+  NamePoller poller(loop_->loop(), open_, {link_},
+                    {timeout_, fallback_ ? Duration() : refusal_timeout_},
+                    {[&](const VerifiedRecord& record) {
+                       if (record.record == poller.known()) state.record = record;
+                     },
+                     [&](const HostReport& report, const ReportLease& lease) {
+                       state.fleet.add(report, net::Loop::now(), lease);
+                     },
+                     [&](const Result<OwnersPoll>& poll) { ended = poll; }});
+  poller.poll(scope);
+  P2P_TRY(loop_->run_until(kNever, [&] { return ended.has_value(); }));
+  if (!*ended) return ended->error();
+  P2P_TRY(loop_->run_until(net::Loop::now() + kSharedStoreDelay,
+                           [&] { return state.record.has_value(); }));
+  if (state.record)
+    state.releases = state.fleet.assess(state.record->releases, net::Loop::now(), unix_time());
+  return state;
 }
 
-Result<std::unique_ptr<NameSession>> NameOwners::synchronize(NameState& state,
-                                                             SessionEvents events) {
-  events.on_record = [&state](const SignedRecord& record, const ReleaseList& releases) {
-    state.record = {record, releases};
-    state.releases = releases;
-  };
+Result<NameState> NameOwners::read(FleetView::Scope scope) {
   for (bool is_direct = false;; is_direct = true) {
-    auto session = open_(loop_->loop(), {link_}, events);
-    P2P_ASSIGN(const OwnerStatus status, wait_for_owners(*session, state));
-    if (status.problem.empty()) {
-      if (is_direct) fallback_ = nullptr;
-      return session;
-    }
-    if (!status.all_refused) return Error{ErrorCode::kUnreachable, status.problem};
-    if (!fallback_) return Error{ErrorCode::kRefused, status.problem};
+    auto state = read_once(scope);
+    if (state) fallback_ = nullptr;
+    if (state || state.error().code != ErrorCode::kRefused || !fallback_) return state;
     if (!is_direct)
       net::log_info(absl::StrCat("the trackers of ", link_.name,
                                  " rejected the agent; contacting them directly"));
@@ -62,51 +54,20 @@ Result<std::unique_ptr<NameSession>> NameOwners::synchronize(NameState& state,
 }
 
 Result<OpenSession> NameOwners::sessions() {
-  if (fallback_) {
-    NameState state;
-    P2P_ASSIGN(const auto session, synchronize(state));
-    session->stop();
-  }
+  if (fallback_) P2P_TRY(read(FleetView::Scope::kStatus));
   return open_;
 }
 
-// The reports of a large fleet take a while, so all are read only where that matters.
-Result<NameState> NameOwners::read(bool wants_reports) {
-  NameState state;
-  FleetView& fleet = state.fleet;
-  bool has_all = false;
-  SessionEvents events;
-  events.on_report = [&](ByteView sealed, const ReportLease& lease) {
-    if (const auto report = HostReport::open(sealed, link_.secret))
-      fleet.add(*report, net::Loop::now(), lease);
-  };
-  events.on_reports_end = [&](const OwnersPoll&) { has_all = true; };
-  P2P_ASSIGN(const auto session, synchronize(state, std::move(events)));
-  const auto poll = [&](FleetView::Scope scope) {
-    has_all = false;
-    session->request_reports(scope);
-    return loop_->run_until(net::Loop::now() + timeout_, [&] { return has_all; });
-  };
-  const auto is_undecided = [&] {
-    return state.releases.newest() != nullptr && state.releases.newest()->canary;
-  };
-  if (!wants_reports && is_undecided()) {
-    P2P_TRY(poll(FleetView::Scope::kCanaries));
-    fleet.apply_passes(state.releases, net::Loop::now());
-  }
-  const auto scope =
-      wants_reports || is_undecided() ? FleetView::Scope::kAll : FleetView::Scope::kSample;
-  fleet = FleetView(scope);
-  P2P_TRY(poll(scope));
-  session->stop();
-  state.releases = fleet.assess(state.releases, net::Loop::now(), unix_time());
-  return state;
-}
-
-Result<NameState> NameOwners::query() { return read(true); }
+Result<NameState> NameOwners::query() { return read(FleetView::Scope::kAll); }
 
 Result<Link> NameOwners::resolve(std::uint64_t number) {
-  P2P_ASSIGN(const NameState state, read(false));
+  // The reports of a large fleet take a while, so all are read only in a canary stage.
+  P2P_ASSIGN(NameState state, read(FleetView::Scope::kSample));
+  if (state.record && state.record->releases.newest() != nullptr &&
+      state.record->releases.newest()->canary &&
+      state.fleet.outcome(*state.record->releases.newest()).stage < kFleetStage) {
+    P2P_ASSIGN(state, query());
+  }
   const Release* const newest = state.releases.newest();
   if (newest == nullptr)
     return Error{ErrorCode::kUsage, "nothing has been published as " + link_.name + " yet",

@@ -20,6 +20,8 @@ struct NameState {
   std::optional<VerifiedRecord> record;  // none if nothing was published
   ReleaseList releases;                  // in the states that the reports imply
   FleetView fleet{FleetView::Scope::kAll};
+
+  std::string halt_text() const { return fleet.tally(releases, net::Loop::now()).halt_text(); }
 };
 
 class NameOwners {
@@ -41,11 +43,9 @@ class NameOwners {
   Result<Link> resolve(std::uint64_t number);
 
  private:
-  // Exchanges records with the owners, and keeps the newest in `state`, which must outlive the
-  // session.
-  Result<std::unique_ptr<NameSession>> synchronize(NameState& state, SessionEvents events = {});
-  Result<NameState> read(bool wants_reports);
-  Result<OwnerStatus> wait_for_owners(const NameSession& session, const NameState& state);
+  // Reads the record and these reports, through the fallback if the owners refuse.
+  Result<NameState> read(FleetView::Scope scope);
+  Result<NameState> read_once(FleetView::Scope scope);
 
   NameLink link_;
   OpenSession open_, fallback_;

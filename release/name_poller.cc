@@ -10,16 +10,14 @@ namespace {
 constexpr Duration kStatusCheck = std::chrono::milliseconds(50);
 constexpr Duration kMinSessionLife = std::chrono::seconds(5);
 
-constexpr Duration kWatchPollTimeout = std::chrono::seconds(5);
-
 }  // namespace
 
 NamePoller::NamePoller(net::Loop& loop, OpenSession open_session, SessionRequest request,
-                       Duration timeout, PollerEvents events)
+                       Timeouts timeouts, PollerEvents events)
     : loop_(loop),
       open_(std::move(open_session)),
       request_(std::move(request)),
-      timeout_(timeout),
+      timeouts_(timeouts),
       events_(std::move(events)),
       timer_(loop, [this] { check(); }) {
   open();
@@ -29,13 +27,12 @@ NamePoller::~NamePoller() { session_->stop(); }
 
 void NamePoller::open() {
   SessionEvents events;
-  events.on_record = [this](const SignedRecord& record, const ReleaseList& releases) {
-    if (!request_.known || request_.known->rank() < record.rank()) request_.known = record;
-    events_.on_record({record, releases});
+  events.on_record = [this](const VerifiedRecord& heard) {
+    if (!known() || known()->rank() < heard.record.rank()) request_.known = heard.record;
+    events_.on_record(heard);
   };
-  events.on_rival = events.on_record;
   events.on_report = [this](ByteView sealed, const ReportLease& lease) {
-    deadline_ = net::Loop::now() + timeout_;
+    deadline_ = net::Loop::now() + timeouts_.response;
     if (const auto report = HostReport::open(sealed, request_.link.secret))
       events_.on_report(*report, lease);
   };
@@ -53,7 +50,7 @@ void NamePoller::open() {
 void NamePoller::poll(FleetView::Scope scope) {
   const Time now = net::Loop::now();
   if (misses_owners_ && now - opened_at_ > kMinSessionLife) open();
-  deadline_ = now + timeout_;
+  deadline_ = now + timeouts_.response;
   session_->request_reports(scope);
   timer_.arm(now + kStatusCheck);
 }
@@ -72,10 +69,11 @@ void NamePoller::check() {
   }
   const Time now = net::Loop::now();
   const OwnerStatus status = session_->status();
-  if (std::exchange(members_, status.members) < status.members) deadline_ = now + timeout_;
+  if (std::exchange(members_, status.members) < status.members)
+    deadline_ = now + timeouts_.response;
   const bool is_refused = status.all_refused && !was_accepted_;
   const bool is_hopeless = (status.all_responded && !status.problem.empty()) ||
-                           (is_refused && now - opened_at_ >= kKeyReloadTime);
+                           (is_refused && now - opened_at_ >= timeouts_.refusal);
   if (now < deadline_ && !is_hopeless) return timer_.arm(now + kStatusCheck);
   misses_owners_ = true;
   on_poll_end(Error{is_refused ? ErrorCode::kRefused : ErrorCode::kUnreachable,
@@ -91,7 +89,7 @@ RolloutWatch::RolloutWatch(net::Loop& loop, OpenSession open, const NameLink& li
       on_progress_(std::move(on_progress)),
       observer_(record.releases, release, net::Loop::now()),
       health_("the lookup of " + link.name),
-      poller_(loop, std::move(open), {link, record.record}, kWatchPollTimeout,
+      poller_(loop, std::move(open), {link, record.record}, {kMaxPollGap},
               {[this](const VerifiedRecord& heard) {
                  if (heard.record == poller_.known())
                    observer_.on_releases(heard.releases, net::Loop::now());

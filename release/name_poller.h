@@ -23,7 +23,10 @@ struct PollerEvents {
 
 class NamePoller {
  public:
-  NamePoller(net::Loop& loop, OpenSession open, SessionRequest request, Duration timeout,
+  struct Timeouts {
+    Duration response, refusal = kKeyReloadTime;
+  };
+  NamePoller(net::Loop& loop, OpenSession open, SessionRequest request, Timeouts timeouts,
              PollerEvents events);
   ~NamePoller();
 
@@ -40,7 +43,7 @@ class NamePoller {
   net::Loop& loop_;
   OpenSession open_;
   SessionRequest request_;
-  Duration timeout_;
+  Timeouts timeouts_;
   PollerEvents events_;
   std::unique_ptr<NameSession> session_;
   Time opened_at_, deadline_;

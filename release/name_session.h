@@ -14,8 +14,7 @@
 
 #include "net/loop.h"
 #include "release/fleet_view.h"
-#include "release/name_link.h"
-#include "release/release_list.h"
+#include "release/records.h"
 #include "tracker/messages.h"
 
 namespace p2p::release {
@@ -27,7 +26,7 @@ inline constexpr Duration kKeyReloadTime = std::chrono::seconds(3);
 
 struct SessionRequest {
   NameLink link;
-  // Sent to owners that lack it. Records that are not newer are ignored.
+  // Sent to owners that lack it. A newer record replaces it.
   std::optional<SignedRecord> known = std::nullopt;
   // A long-lived session, which uses a few owners and replaces those that fail. Otherwise all
   // present owners are contacted.
@@ -39,13 +38,10 @@ struct SessionRequest {
 
 // Each may be null. None is called while the session is being opened, or may destroy it.
 struct SessionEvents {
-  // A verified record that is newer than all before it.
-  std::function<void(const SignedRecord&, const ReleaseList&)> on_record = nullptr;
-  std::function<void(ByteView sealed, const ReportLease&)> on_report =
-      nullptr;  // for HostReport::open()
+  // Every record that differs from the known one. With concurrent publishers, it may be no newer.
+  std::function<void(const VerifiedRecord&)> on_record = nullptr;
+  std::function<void(ByteView sealed, const ReportLease&)> on_report = nullptr;
   std::function<void(const OwnersPoll&)> on_reports_end = nullptr;
-  // A verified record that is not newer, and not the known one. Concurrent publishers cause these.
-  std::function<void(const SignedRecord&, const ReleaseList&)> on_rival = nullptr;
 };
 
 struct OwnerStatus {

@@ -5,13 +5,13 @@
 #include "absl/strings/str_cat.h"
 #include "base/counted.h"
 #include "base/units.h"
+#include "release/earlier_versions.h"
 
 namespace p2p {
 namespace {
 
 using Kind = ListChange::Kind;
 
-constexpr Duration kRollCallPoll = std::chrono::milliseconds(100);
 constexpr Duration kSettlePoll = std::chrono::seconds(2);
 constexpr Duration kPollTimePerHost = std::chrono::milliseconds(2);
 // Time for a handshake and an announce.
@@ -88,13 +88,8 @@ void Publication::on_timeout(Time now) {
 
 void Publication::on_poll_end(const OwnersPoll& poll, Time now) {
   now_ = now;
-  if (step_ != Step::kCommit) fleet_.end_poll();
-  if (step_ == Step::kRead)
-    after_read(poll);
-  else if (step_ == Step::kRollCall)
-    continue_roll_call();
-  else if (step_ == Step::kCommit)
-    after_read_back();
+  if (step_ == Step::kRead) return after_read(poll);
+  if (step_ == Step::kCommit) after_read_back();
 }
 
 // ---- read ----
@@ -120,6 +115,7 @@ Duration Publication::time_to_settle(const OwnersPoll& poll) const {
 }
 
 void Publication::after_read(const OwnersPoll& poll) {
+  fleet_.end_poll();
   if (!config_.watching_since) config_.watching_since = now_;
   if (const Duration wait = time_to_settle(poll); wait > Duration::zero()) {
     if (wait > kSettlePoll && !std::exchange(has_announced_wait_, true))
@@ -145,13 +141,10 @@ void Publication::after_read(const OwnersPoll& poll) {
   if (const Status prepared = prepare(poll); !prepared) return finish(prepared.error());
   if (change_.is_dry_run)
     return finish(Published{top_, change_.release, is_repeated_, may_be_on_hosts()});
-  const bool has_hosts = std::ranges::any_of(
-      fleet_.hosts(), [&](const auto& entry) { return may_respond(entry.second); });
-  if (!adds_release() || !change_.release.canary || !has_hosts) return begin_commit();
-  step_ = Step::kRollCall;
-  roll_call_at_ = now_;
-  write(merged());
-  poll_at_ = now_ + full_poll_interval(fleet_, kRollCallPoll);
+  step_ = Step::kCommit;
+  if (adds_release() && change_.release.canary) draw_canaries();
+  auto list = changed(merged());
+  list ? write(*std::move(list)) : finish(list.error());
 }
 
 // Followers of 95243c0 keep earlier releases without serving them. And if a release has taken all
@@ -197,12 +190,16 @@ Status Publication::prepare(const OwnersPoll& poll) {
   const ReleaseList list = merged();
   const Release* const newest = list.newest();
   if (has_plan) set_limit();
+  is_stable_ = newest != nullptr && fleet_.may_be_stable(list, now_);
   if (adds_release()) {
     release.time = unix_ms() / 1000;
     release.nonce = static_cast<std::uint32_t>(1 + random_.below(UINT32_MAX));
     if (change_.kind == Kind::kRollBack) return prepare_roll_back(list);
-    if (newest != nullptr && fleet_.has_failed(*newest, now_, FleetView::Pending::kReplaced))
-      failed_ = {*newest};
+    if (newest != nullptr && fleet_.tally(list, now_).has_failed) failed_ = {*newest};
+    if (const Release* same = list.find_content(release.content);
+        same != nullptr && same->state == ReleaseState::kFailed && !change_.starts_over)
+      notify(absl::StrCat("release ", same->number, " of ", config_.name,
+                          " had the same content, and has failed or was rolled back"));
     return {};
   }
   if (newest == nullptr) return nothing_published(config_.name);
@@ -217,16 +214,20 @@ void Publication::set_limit() {
   for (const auto& [id, host] : fleet_.hosts()) {
     if (!fleet_.is_live(host, now_)) continue;
     ++release.hosts;
-    older += !host.report.outcome;
+    older += host.report.version < FollowerVersion::k0_3;
   }
   if (change_.unavailable_permille > 0)
     release.max_unavailable = std::max(release.hosts * change_.unavailable_permille / 1000, 1u);
-  if (older > 0 && !change_.is_dry_run &&
-      (release.max_unavailable > 0 || !change_.wave_permilles.empty()))
-    actions_.push_back(
-        PublicationNotice{absl::StrCat("followers before p2p 0.3.0 ignore --max-unavailable, and "
-                                       "join no canary stage but the first; upgrade those on ",
-                                       counted(older, "host"))});
+  if (older > 0 && (release.max_unavailable > 0 || !change_.wave_permilles.empty()))
+    notify(
+        absl::StrCat("followers before p2p 0.3.0 ignore --max-unavailable, and join no canary "
+                     "stage but the first; upgrade those on ",
+                     counted(older, "host")));
+}
+
+// The real run repeats the steps of the dry run.
+void Publication::notify(std::string text) {
+  if (!change_.is_dry_run) actions_.push_back(PublicationNotice{std::move(text)});
 }
 
 Status Publication::prepare_promotion(const ReleaseList& list) {
@@ -244,7 +245,7 @@ Status Publication::prepare_promotion(const ReleaseList& list) {
   // A retry must not undo a failure that came after the promotion.
   const bool is_retry =
       change_.target != 0 && subject->promotions > 0 && limit == subject->max_unavailable;
-  if (is_retry && fleet_.has_failed(*subject, now_))
+  if (is_retry && subject == list.newest() && fleet_.tally(list, now_).has_failed)
     return Error{ErrorCode::kExists,
                  absl::StrCat("release ", subject->number, " of ", config_.name,
                               " was promoted, and has failed since. To override that too, pass "
@@ -263,7 +264,7 @@ Status Publication::prepare_roll_back(const ReleaseList& list) {
   if (change_.target == 0 && good != nullptr && good == newest)
     good = list.last_good(newest->content);
   if (change_.target != 0 && newest != nullptr) {
-    const bool has_failed = fleet_.has_failed(*newest, now_);
+    const bool has_failed = fleet_.tally(list, now_).has_failed;
     const bool is_there =
         newest->restores == change_.target || (good != nullptr && good->content == newest->content);
     is_repeated_ =
@@ -300,11 +301,16 @@ Status Publication::prepare_roll_back(const ReleaseList& list) {
                      good->state == ReleaseState::kFailed ? "has failed or was rolled back"
                                                           : "was never promoted",
                      "; to run it anyway, publish its files again")};
-  if (good->secret && !newest->secret && !change_.is_dry_run)
-    actions_.push_back(PublicationNotice{absl::StrCat(
+  if (good->secret && !newest->secret)
+    notify(absl::StrCat(
         "release ", good->number,
         " is from before the cluster had a key. Hosts that lack it can fetch it only where it is "
-        "still open; publish its folder again to protect it with the key")});
+        "still open; publish its folder again to protect it with the key"));
+  if (newest->max_unavailable > 0 && change_.release.max_unavailable == 0)
+    notify(absl::StrCat("the limit of release ", newest->number,
+                        " does not carry over, so all hosts roll back at once. To keep it, pass "
+                        "--max-unavailable ",
+                        newest->max_unavailable, " with --rollback"));
   for (const Release& one : list.releases)
     if (&one == newest ||
         (one.state == ReleaseState::kPromoted && one.content != good->content &&
@@ -329,71 +335,30 @@ Status Publication::prepare_roll_back(const ReleaseList& list) {
   return {};
 }
 
-// ---- roll call ----
-
-// A canary of an earlier attempt may just be restarting.
-bool Publication::may_respond(const FleetView::Host& host) const {
-  const HostReport& report = host.report;
-  return !report.is_legacy() &&
-         (fleet_.is_live(host, now_) ||
-          (report.last_canary != 0 && !report.has_stopped && now_ - host.heard < kHostSilence));
-}
-
-// Followers of 95243c0 do not respond, so their lease has to do.
-bool Publication::has_responded(const FleetView::Host& host) const {
-  return fleet_.is_live(host, now_) && (host.report.is_legacy() || host.heard > roll_call_at_);
-}
-
-void Publication::continue_roll_call() {
-  std::size_t responded = 0, missing = 0, missing_canaries = 0;
-  for (const auto& [id, host] : fleet_.hosts()) {
-    if (!may_respond(host)) continue;
-    ++(has_responded(host) ? responded : missing);
-    missing_canaries += !has_responded(host) && host.report.last_canary != 0;
-  }
-  const Duration timeout =
-      responded == 0 || missing_canaries > 0 ? kLongRollCallTimeout : kRollCallTimeout;
-  if (missing > 0 && now_ - roll_call_at_ < timeout) {
-    poll_at_ =
-        now_ + full_poll_interval(fleet_, std::max(kRollCallPoll, (now_ - roll_call_at_) / 2));
-    return;
-  }
-  if (missing_canaries > 0)
-    actions_.push_back(PublicationNotice{absl::StrCat(
-        missing_canaries,
-        missing_canaries == 1
-            ? " canary of an earlier release is not responding; another host takes its place"
-            : " canaries of an earlier release are not responding; other hosts take their place")});
-  begin_commit();
-}
-
 // ---- commit ----
 
-void Publication::begin_commit() {
-  step_ = Step::kCommit;
-  if (adds_release() && change_.release.canary) {
-    std::vector<HostReport> live;
-    for (const auto& [id, host] : fleet_.hosts())
-      if (has_responded(host)) live.push_back(host.report);
-    const ReleaseList list = merged();
-    const Release* const previous = list.newest();
-    // A host that fails on a good release would fail any stage.
-    const auto is_sick = [&](const HostReport& host) {
-      return previous != nullptr && previous == list.last_good() && failed_.empty() &&
-             is_about(host, *previous) && host.state == FollowerState::kFailed;
-    };
-    if (change_.release.canary->zone.empty() && !std::ranges::all_of(live, is_sick))
-      std::erase_if(live, is_sick);
-    change_.release.canary->draw(
-        live, change_.release.content,
-        previous && previous->canary ? previous->canary->listed : std::vector<std::uint32_t>());
-    // The first release of a name that nobody follows has no hosts to protect.
-    if (!live.empty() || previous != nullptr)
-      change_.release.canary->draw_waves(live, change_.release.content, change_.wave_permilles);
-  }
-  auto list = changed(merged());
-  if (!list) return finish(list.error());
-  write(*std::move(list));
+// Other hosts step in for a canary that turns out to be down.
+void Publication::draw_canaries() {
+  const ReleaseList list = merged();
+  const Release* const previous = list.newest();
+  std::vector<HostReport> live;
+  for (const auto& [id, host] : fleet_.hosts())
+    if (fleet_.is_live(host, now_) ||
+        (host.report.last_canary != 0 && fleet_.is_expected_back(host, now_)))
+      live.push_back(host.report);
+  // A host that fails on a good release would fail any stage.
+  const auto is_sick = [&](const HostReport& host) {
+    return is_stable_ && previous == list.last_good() && failed_.empty() &&
+           is_about(host, *previous) && host.state == FollowerState::kFailed;
+  };
+  CanaryStage& stage = *change_.release.canary;
+  if (stage.zone.empty() && !std::ranges::all_of(live, is_sick)) std::erase_if(live, is_sick);
+  stage.draw(
+      live, change_.release.content,
+      previous && previous->canary ? previous->canary->listed : std::vector<std::uint32_t>());
+  // The first release of a name that nobody follows has no hosts to protect.
+  if (!live.empty() || previous != nullptr)
+    stage.draw_waves(live, change_.release.content, change_.wave_permilles);
 }
 
 // The highest record, with what concurrent publishers have added, and the passes that hosts report.
@@ -416,7 +381,7 @@ ReleaseList Publication::merged() const {
         // So were those in the gaps of the highest record, if it is far ahead of the base.
         const bool is_in_gap = top_.newest() != nullptr && release.number < top_.newest()->number &&
                                top_.find(release.number) == nullptr;
-        if (before == nullptr && release.number > last_common && !is_in_gap) list.add(release);
+        if (before == nullptr && release.number > last_common && !is_in_gap) append(list, release);
       } else if (list.origin && other.origin && release.promotions != listed->promotions) {
         if (release.promotions > listed->promotions && listed == list.newest()) list.force(release);
       } else if (before != nullptr ? before->state != release.state
@@ -428,8 +393,19 @@ ReleaseList Publication::merged() const {
       }
     }
   }
-  fleet_.apply_passes(list, now_, unix_ms() / 1000);
+  if (list.newest() != nullptr) fleet_.apply_progress(list, now_, unix_ms() / 1000);
   return list;
+}
+
+// Any release is a better fallback than none. One that a concurrent publisher has just added is
+// healthy nowhere yet.
+void Publication::append(ReleaseList& list, Release release) const {
+  if (list.fallback() != nullptr) {
+    Release& last = list.releases.back();
+    last.is_unproven = last.state == ReleaseState::kPromoted &&
+                       (base_.find_same(last) != nullptr ? !is_stable_ : last.hosts > 0);
+  }
+  list.add(std::move(release));
 }
 
 Result<ReleaseList> Publication::changed(ReleaseList list) const {
@@ -447,7 +423,7 @@ Result<ReleaseList> Publication::changed(ReleaseList list) const {
         added.number = last->number + 1;
       list = {0, {}, next_rank()};
     }
-    list.add(std::move(added));
+    append(list, std::move(added));
   } else if (change_.kind == Kind::kPromote) {
     if (subject != nullptr && subject == list.newest() &&
         subject->promotions < change_.release.promotions) {

@@ -2,7 +2,6 @@
 //
 //   read        poll the owners. After their restart, wait until the hosts can have come back.
 //               Fail if a host runs a release that the history lacks
-//   roll call   for a canary stage: sign the list again, and see which hosts respond
 //   commit      sign the changed list, and read it back until all owners agree
 //
 // Owners keep the record with the highest rank, so concurrent publishers can overwrite each other.
@@ -27,10 +26,6 @@ inline constexpr Duration kSharedStoreDelay = std::chrono::milliseconds(300);
 // A record is read back after this long, so that a concurrent one has arrived by then.
 inline constexpr Duration kReadBackDelay = std::chrono::milliseconds(250);
 inline constexpr int kMaxCommitAttempts = 10;
-// Hosts get the first timeout to respond to a roll call. The second applies while none has
-// responded, or while a canary of an earlier attempt is missing.
-inline constexpr Duration kRollCallTimeout = std::chrono::seconds(3);
-inline constexpr Duration kLongRollCallTimeout = std::chrono::seconds(8);
 // Concurrent publishers fork the history until they have merged, which takes less than this.
 inline constexpr Duration kForkTimeout = std::chrono::seconds(5);
 
@@ -118,7 +113,7 @@ class Publication {
   std::optional<PublicationAction> poll_action();
 
  private:
-  enum class Step { kRead, kRollCall, kCommit, kDone };
+  enum class Step { kRead, kCommit, kDone };
 
   std::int64_t unix_ms() const;
   Duration time_to_settle(const OwnersPoll& poll) const;
@@ -128,13 +123,12 @@ class Publication {
   Status prepare(const OwnersPoll& poll);
   Status prepare_promotion(const ReleaseList& list);
   void set_limit();
+  void notify(std::string text);
   Status prepare_roll_back(const ReleaseList& list);
-  bool may_respond(const FleetView::Host& host) const;
-  bool has_responded(const FleetView::Host& host) const;
-  void continue_roll_call();
-  void begin_commit();
+  void draw_canaries();
   void after_read_back();
   ReleaseList merged() const;
+  void append(ReleaseList& list, Release release) const;
   Result<ReleaseList> changed(ReleaseList list) const;
   bool adds_release() const;
   Rank next_rank() const;
@@ -147,7 +141,7 @@ class Publication {
   Time now_;
   Step step_ = Step::kRead;
   FleetView fleet_;
-  Time poll_at_ = kNever, roll_call_at_ = kNever;
+  Time poll_at_ = kNever;
   bool has_announced_wait_ = false;
 
   std::optional<Rank> rank_;  // the highest, with its list
@@ -157,6 +151,7 @@ class Publication {
   std::optional<Rank> base_rank_;
   std::vector<ReleaseList> others_;  // of at least its rank
   std::vector<Release> failed_;      // the releases that this change marks as failed
+  bool is_stable_ = false;           // the newest release of the base may become the fallback
   bool is_repeated_ = false;
   Time forked_at_ = kNever;
   bool owners_are_steady_ = false;  // all have been up since before the base was signed

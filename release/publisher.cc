@@ -19,7 +19,7 @@ class Publisher::Job {
         publisher_(publisher),
         on_done_(std::move(on_done)),
         core_(config(), std::move(change), Random(random_seed()), net::Loop::now()),
-        poller_(loop, publisher.sessions_, request(), publisher.timeout_, events()),
+        poller_(loop, publisher.sessions_, request(), {publisher.timeout_}, events()),
         timer_(loop, [this] {
           core_.on_timeout(net::Loop::now());
           drain();
@@ -63,7 +63,7 @@ class Publisher::Job {
       if (const auto* poll = std::get_if<PollOwners>(&*action)) {
         poller_.poll(poll->scope);
       } else if (const auto* write = std::get_if<WriteRecord>(&*action)) {
-        has_written_ = true;
+        has_written_ = publisher_.is_in_doubt_ = true;
         poller_.publish(
             publisher_.key_.sign(publisher_.link_, write->number, write->releases.encode()));
       } else if (const auto* notice = std::get_if<PublicationNotice>(&*action)) {
@@ -79,6 +79,7 @@ class Publisher::Job {
     if (!on_done_) return;
     timer_.arm(kNever);
     if (result) publisher_.releases_ = result->releases;
+    publisher_.is_in_doubt_ &= !result;
     if (result && poller_.known())
       publisher_.record_ = verify_record(poller_.known()->encode(), publisher_.link_);
     const auto done =

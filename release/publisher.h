@@ -29,6 +29,8 @@ class Publisher {
   const Published& plan() const { return plan_; }
   // As of open(), or of the last change.
   const ReleaseList& releases() const { return releases_; }
+  // A change was sent and has not succeeded, so the owners may have other releases than these.
+  bool is_in_doubt() const { return is_in_doubt_; }
   const std::optional<VerifiedRecord>& record() const { return record_; }
 
   // The change runs while the result lives, which must not outlive this object. `on_done` never
@@ -44,7 +46,7 @@ class Publisher {
   OpenSession sessions_;
   Duration timeout_;
   std::optional<std::filesystem::path> record_file_;
-  bool has_own_record_ = false;
+  bool has_own_record_ = false, is_in_doubt_ = false;
   Published plan_;
   std::optional<VerifiedRecord> record_;
   ReleaseList releases_;

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/field_codec.h"
+#include "base/fields.h"
 #include "base/random.h"
 #include "base/zone.h"
 #include "crypto/digest.h"
@@ -33,19 +33,14 @@ std::uint16_t fitted_permille(const std::vector<HostReport>& hosts, const Conten
   return buckets[share_of(hosts.size(), permille) - 1] + 1;
 }
 
-constexpr std::uint32_t kListElements = 2;
-constexpr std::uint32_t kReleaseElements = 6;
 constexpr std::size_t kUsualListBytes = 400;
-constexpr std::uint32_t kStageElements = 3;
-constexpr std::uint32_t kRolloutElements = 3;
-constexpr std::uint32_t kStateElements = 3;
-constexpr std::uint32_t kSelectionElements = 4;
-// Appended by version 0.3.
-constexpr std::uint32_t kOrderStateElements = 4;
-constexpr std::uint32_t kOrderRolloutElements = 4;
 constexpr std::uint64_t kMaxTime = std::uint64_t{1} << 40;
 constexpr std::int64_t kMsPerSecond = 1000;
 constexpr std::uint32_t kEndlessBake = UINT32_MAX;
+
+bool is_good(const Release& one) {
+  return one.state == ReleaseState::kPromoted && !one.is_unproven;
+}
 
 template <typename Predicate>
 const Release* find_last(const std::vector<Release>& releases, Predicate predicate) {
@@ -57,10 +52,11 @@ const Release* find_last(const std::vector<Release>& releases, Predicate predica
 // releases get a stage that has no hosts, and that never passes if the release is the newest.
 // Versions before 0.3 would skip the waves, so for them the first stage never passes.
 CanaryStage stage_on_wire(const Release& release, bool is_newest) {
-  if (const auto& stage = release.canary)
-    return {stage->permille, stage->zone,
-            stage->waves.empty() ? stage->bake_seconds : kEndlessBake};
-  return {0, "", release.state == ReleaseState::kFailed && !is_newest ? 0 : kEndlessBake};
+  if (!release.canary)
+    return {0, "", release.state == ReleaseState::kFailed && !is_newest ? 0 : kEndlessBake};
+  CanaryStage stage = *release.canary;
+  if (!stage.waves.empty()) stage.bake_seconds = kEndlessBake;
+  return stage;
 }
 
 // A list that 95243c0 has signed has no states, so they are derived from the stages.
@@ -76,112 +72,75 @@ std::int64_t time_offset(const Release& release, bool is_newest) {
   return is_newest && release.state == ReleaseState::kFailed ? 1 : 0;
 }
 
-void write_rollout(CanonicalWriter& writer, const ReleaseList& list) {
-  const bool has_orders = list.origin.has_value();
-  writer.array(kRolloutElements + has_orders * kOrderRolloutElements);
-  writer.uint(static_cast<std::uint64_t>(list.confirmed_ms % kMsPerSecond));
-  writer.array(static_cast<std::uint32_t>(list.releases.size()));
-  for (const Release& release : list.releases) {
-    writer.array(kStateElements + has_orders * kOrderStateElements);
-    writer.uint(static_cast<std::uint8_t>(release.state));
-    writer.uint(release.nonce);
-    writer.boolean(release.has_copies);
-    if (!has_orders) continue;
-    for (const std::uint32_t value : {release.promotions, release.hosts, release.max_unavailable})
-      writer.uint(value);
-    writer.uint(release.restores);
-  }
-  const Release* newest = list.newest();
-  const CanaryStage stage = newest && newest->canary ? *newest->canary : CanaryStage();
-  writer.array(kSelectionElements);
-  writer.array(static_cast<std::uint32_t>(stage.listed.size()));
-  for (const std::uint32_t rank : stage.listed) writer.uint(rank);
-  for (const std::uint32_t value : {stage.rank_limit, stage.canaries, stage.hosts})
-    writer.uint(value);
-  if (!has_orders) return;
-  writer.uint(list.origin->first);
-  writer.uint(list.origin->second);
-  writer.uint(stage.bake_seconds);
-  writer.array(static_cast<std::uint32_t>(stage.waves.size()));
-  for (const CanaryStage::Wave& wave : stage.waves) {
-    writer.array(2);
-    writer.uint(wave.rank_limit);
-    writer.uint(wave.hosts);
-  }
+// docs/protocol.md specifies the encoding, under "Names".
+template <typename Fields>
+void release_fields(Fields& fields, Release& release) {
+  fields.numbers("number", release.number);
+  fields.number(release.time, kMaxTime, "time");
+  fields.id(release.content, "content");
+  ByteView secret = release.secret ? release.secret->view() : ByteView();
+  fields.bytes(secret, Secret::kSize, "secret");
+  if (Fields::kReads) release.secret = Secret::from_bytes(secret);
+  fields.check(secret.empty() || release.secret, "secret", "not 32 bytes");
+  fields.text(release.note, kMaxNoteBytes, "note");
+  fields.text(release.content_name, kMaxContentNameBytes, "name");
+  if (!fields.has_more(1, release.canary.has_value())) return;
+  CanaryStage& stage = release.canary ? *release.canary : release.canary.emplace();
+  fields.array("canary stage", [&] {
+    fields.number(stage.permille, 1000, "permille");
+    fields.text(stage.zone, kMaxZoneBytes, "zone");
+    fields.check(is_zone(stage.zone), "zone", "not printable ASCII without spaces");
+    fields.numbers("seconds", stage.bake_seconds);
+  });
 }
 
-// Returns the number of elements beyond the known ones.
-std::uint32_t open_array(CanonicalReader& reader, std::uint32_t known, std::string_view field) {
-  const std::uint32_t elements = reader.array(kMaxMessageElements, field);
-  if (elements >= known) return elements - known;
-  reader.fail(field, "too few elements");
-  return 0;
+template <typename Fields>
+void state_fields(Fields& fields, const ReleaseList& list, Release& release) {
+  fields.number(release.state, ReleaseState::kSuperseded, "state");
+  fields.check(release.canary.has_value() != (release.state == ReleaseState::kPromoted) &&
+                   (release.state != ReleaseState::kCanary || &release == list.newest()),
+               "state", "contradicts the canary stage");
+  fields.numbers("nonce", release.nonce);
+  fields.flag(release.has_copies, "copies");
+  if (!list.origin) return;
+  fields.numbers("state", release.promotions, release.hosts, release.max_unavailable,
+                 release.restores);
+  if (fields.has_more(1, release.is_unproven)) fields.flag(release.is_unproven, "unproven");
 }
 
-void read_selection(CanonicalReader& reader, CanaryStage& stage) {
-  const std::uint32_t unknown = open_array(reader, kSelectionElements, "canaries");
-  stage.listed.resize(reader.array(kMaxListedCanaries, "canaries"));
-  for (std::uint32_t& rank : stage.listed)
-    rank = static_cast<std::uint32_t>(reader.uint(UINT32_MAX, "canary"));
-  for (std::uint32_t* value : {&stage.rank_limit, &stage.canaries, &stage.hosts})
-    *value = static_cast<std::uint32_t>(reader.uint(UINT32_MAX, "canaries"));
-  reader.skip(unknown, "canaries");
-}
-
-void read_rollout(CanonicalReader& reader, ReleaseList& list) {
-  const std::uint32_t unknown = open_array(reader, kRolloutElements, "rollout");
-  const bool has_orders = unknown >= kOrderRolloutElements;
-  list.confirmed_ms += static_cast<std::int64_t>(reader.uint(kMsPerSecond - 1, "milliseconds"));
-  reader.tuple(static_cast<std::uint32_t>(list.releases.size()), "states");
-  for (Release& release : list.releases) {
-    const std::uint32_t more =
-        open_array(reader, kStateElements + has_orders * kOrderStateElements, "state");
-    release.state = static_cast<ReleaseState>(
-        reader.uint(static_cast<std::uint8_t>(ReleaseState::kSuperseded), "state"));
-    release.nonce = static_cast<std::uint32_t>(reader.uint(UINT32_MAX, "nonce"));
-    release.has_copies = reader.boolean("copies");
-    if (has_orders)
-      read_numbers(reader, "state", release.promotions, release.hosts, release.max_unavailable,
-                   release.restores);
-    reader.skip(more, "state");
-    if (release.canary.has_value() == (release.state == ReleaseState::kPromoted) ||
-        (release.state == ReleaseState::kCanary && &release != list.newest()))
-      reader.fail("state", "contradicts the canary stage");
-  }
+// `list` has the stages and times of the wire, and `bake_seconds` the real bake time.
+template <typename Fields>
+void list_fields(Fields& fields, ReleaseList& list, std::uint32_t& bake_seconds) {
+  std::int64_t seconds = list.confirmed_ms / kMsPerSecond, ms = list.confirmed_ms % kMsPerSecond;
+  fields.number(seconds, kMaxTime, "confirmed");
+  fields.list(list.releases, kMaxReleases, "releases", [&](Release& release) {
+    fields.array("release", [&] { release_fields(fields, release); });
+    if (Fields::kReads) release.state = state_of_stage(release.canary, &release == list.newest());
+  });
   CanaryStage unused;
-  const bool has_stage = !list.releases.empty() && list.releases.back().canary;
-  CanaryStage& stage = has_stage ? *list.releases.back().canary : unused;
-  read_selection(reader, stage);
-  if (has_orders) {
-    RecordRank& origin = list.origin.emplace();
-    read_numbers(reader, "rollout", origin.first, origin.second, stage.bake_seconds);
-    stage.waves.resize(reader.array(kMaxCanaryStages - 1, "waves"));
-    for (CanaryStage::Wave& wave : stage.waves) {
-      reader.tuple(2, "wave");
-      read_numbers(reader, "wave", wave.rank_limit, wave.hosts);
-    }
-  }
-  reader.skip(unknown - has_orders * kOrderRolloutElements, "rollout");
-}
-
-void read_release(CanonicalReader& reader, Release& release) {
-  const std::uint32_t more = open_array(reader, kReleaseElements, "release");
-  release.number = reader.uint(UINT64_MAX, "number");
-  release.time = static_cast<std::int64_t>(reader.uint(kMaxTime, "time"));
-  release.content = read_id<ContentId>(reader, "content");
-  const ByteView secret = reader.bin(Secret::kSize, "secret");
-  if (!secret.empty()) release.secret = Secret::from_bytes(secret);
-  if (!secret.empty() && !release.secret) reader.fail("secret", "not 32 bytes");
-  release.note = std::string(reader.str(kMaxNoteBytes, "note"));
-  release.content_name = std::string(reader.str(kMaxContentNameBytes, "name"));
-  if (more == 0) return;
-  reader.tuple(kStageElements, "canary stage");
-  CanaryStage& stage = release.canary.emplace();
-  stage.permille = static_cast<std::uint16_t>(reader.uint(1000, "permille"));
-  stage.zone = std::string(reader.str(kMaxZoneBytes, "zone"));
-  if (!is_zone(stage.zone)) reader.fail("zone", "not printable ASCII without spaces");
-  stage.bake_seconds = static_cast<std::uint32_t>(reader.uint(UINT32_MAX, "seconds"));
-  reader.skip(more - 1, "release");
+  CanaryStage& stage =
+      list.newest() && list.newest()->canary ? *list.releases.back().canary : unused;
+  const auto rollout_fields = [&] {
+    if (fields.has_more(7, list.origin.has_value()) && !list.origin) list.origin.emplace();
+    fields.number(ms, kMsPerSecond - 1, "milliseconds");
+    const std::size_t count = list.releases.size();
+    fields.list(list.releases, count, "states", [&](Release& release) {
+      fields.array("state", [&] { state_fields(fields, list, release); });
+    });
+    if (list.releases.size() != count) return fields.check(false, "states", "too few elements");
+    fields.array("canaries", [&] {
+      fields.list(stage.listed, kMaxListedCanaries, "canaries",
+                  [&](std::uint32_t& rank) { fields.numbers("canary", rank); });
+      fields.numbers("canaries", stage.rank_limit, stage.canaries, stage.hosts);
+    });
+    if (!list.origin) return;
+    fields.numbers("rollout", list.origin->first, list.origin->second, bake_seconds);
+    fields.list(stage.waves, kMaxCanaryStages - 1, "waves", [&](CanaryStage::Wave& wave) {
+      fields.array("wave", [&] { fields.numbers("wave", wave.rank_limit, wave.hosts); });
+    });
+  };
+  if (fields.has_more(1)) fields.array("rollout", rollout_fields);
+  list.confirmed_ms = seconds * kMsPerSecond + ms;
 }
 
 }  // namespace
@@ -240,7 +199,8 @@ void CanaryStage::draw_waves(const std::vector<HostReport>& live, const ContentI
                              const std::vector<std::uint16_t>& permilles) {
   std::vector<std::uint32_t> ranks;
   for (const HostReport& host : live)
-    if (host.outcome && !includes(host.host, content, host.zone == zone_hash(zone) ? zone : ""))
+    if (host.version >= FollowerVersion::k0_3 &&
+        !includes(host.host, content, host.zone == zone_hash(zone) ? zone : ""))
       ranks.push_back(host.host.rank());
   std::ranges::sort(ranks);
   std::size_t taken = 0;
@@ -282,9 +242,12 @@ const Release* ReleaseList::find_content(const ContentId& content) const {
 }
 
 const Release* ReleaseList::last_good(const std::optional<ContentId>& except) const {
-  return find_last(releases, [&](const Release& one) {
-    return one.state == ReleaseState::kPromoted && except != one.content;
-  });
+  return find_last(releases,
+                   [&](const Release& one) { return is_good(one) && except != one.content; });
+}
+
+const Release* ReleaseList::fallback() const {
+  return find_last(releases, [&](const Release& one) { return is_good(one) && &one != newest(); });
 }
 
 bool ReleaseList::is_needed(const Release& listed) const {
@@ -295,12 +258,12 @@ bool ReleaseList::is_needed(const Release& listed) const {
 
 void ReleaseList::apply(ReleaseTag tag, ReleaseEvent event) {
   const auto found = std::ranges::find(releases, tag, &Release::tag);
-  if (found == releases.end()) return;
-  if (event == ReleaseEvent::kFailed && found->state == ReleaseState::kPromoted &&
-      found->max_unavailable == 0)
-    for (auto earlier = releases.begin(); earlier != found; ++earlier)
-      if (earlier->content == found->content) earlier->apply(event);
-  found->apply(event);
+  if (found != releases.end()) found->apply(event);
+}
+
+void ReleaseList::apply(const StageOutcome& outcome) {
+  if (outcome.stage >= kFleetStage) releases.back().apply(ReleaseEvent::kPassed);
+  for (const ReleaseTag tag : outcome.struck) apply(tag, ReleaseEvent::kFailed);
 }
 
 void ReleaseList::force(const Release& promoted) {
@@ -317,6 +280,9 @@ void ReleaseList::add(Release release) {
       releases.empty() ? std::max<std::uint64_t>(release.number, 1) : releases.back().number + 1;
   if (const Release* same = find_content(release.content)) release.has_copies |= same->has_copies;
   if (release.canary) release.state = ReleaseState::kCanary;
+  // A rollback's target is its fallback.
+  for (Release& one : releases) one.is_unproven &= one.number != release.restores;
+  release.is_unproven = false;
   releases.push_back(std::move(release));
   shrink_to_fit();
 }
@@ -337,53 +303,28 @@ void ReleaseList::shrink_to_fit() {
   }
 }
 
-// docs/protocol.md specifies the encoding, under "Names".
 Bytes ReleaseList::encode() const {
-  Bytes bytes;
-  CanonicalWriter writer(bytes, kUsualListBytes);
-  writer.array(kListElements + 1);
-  writer.uint(static_cast<std::uint64_t>(confirmed_ms / kMsPerSecond));
-  writer.array(static_cast<std::uint32_t>(releases.size()));
-  for (const Release& release : releases) {
-    const bool has_stage = release.state != ReleaseState::kPromoted;
-    const bool is_newest = &release == newest();
-    writer.array(kReleaseElements + has_stage);
-    writer.uint(release.number);
-    writer.uint(static_cast<std::uint64_t>(release.time + time_offset(release, is_newest)));
-    writer.bin(release.content.view());
-    writer.bin(release.secret ? release.secret->view() : ByteView());
-    writer.str(release.note);
-    writer.str(release.content_name);
-    if (!has_stage) continue;
-    const CanaryStage stage = stage_on_wire(release, is_newest);
-    writer.array(kStageElements);
-    writer.uint(stage.permille);
-    writer.str(stage.zone);
-    writer.uint(stage.bake_seconds);
+  ReleaseList wire = *this;
+  std::uint32_t bake_seconds =
+      (newest() && newest()->canary ? *newest()->canary : CanaryStage()).bake_seconds;
+  for (Release& release : wire.releases) {
+    release.time += time_offset(release, &release == wire.newest());
+    if (release.state != ReleaseState::kPromoted)
+      release.canary = stage_on_wire(release, &release == wire.newest());
   }
-  write_rollout(writer, *this);
-  writer.finish();
-  return bytes;
+  return FieldWriter::encode(kUsualListBytes,
+                             [&](FieldWriter& fields) { list_fields(fields, wire, bake_seconds); });
 }
 
 Result<ReleaseList> ReleaseList::decode(ByteView bytes) {
-  CanonicalReader reader(bytes);
-  ReleaseList list;
-  list.origin.reset();
-  const std::uint32_t more = open_array(reader, kListElements, "releases");
-  list.confirmed_ms = static_cast<std::int64_t>(reader.uint(kMaxTime, "confirmed")) * kMsPerSecond;
-  list.releases.resize(reader.array(kMaxReleases, "releases"));
-  for (Release& release : list.releases) {
-    read_release(reader, release);
-    release.state = state_of_stage(release.canary, &release == list.newest());
-  }
-  if (more > 0) {
-    read_rollout(reader, list);
-    reader.skip(more - 1, "releases");
-  }
-  P2P_TRY(reader.finish("release list"));
+  ReleaseList list{0, {}, std::nullopt};
+  std::uint32_t bake_seconds = 0;
+  P2P_TRY(FieldReader::decode(bytes, "release list", [&](FieldReader& fields) {
+    list_fields(fields, list, bake_seconds);
+  }));
   for (Release& release : list.releases) {
     if (release.state != ReleaseState::kCanary) release.canary.reset();
+    if (release.canary && list.origin) release.canary->bake_seconds = bake_seconds;
     release.time =
         std::max<std::int64_t>(release.time - time_offset(release, &release == list.newest()), 0);
   }

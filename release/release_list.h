@@ -69,7 +69,7 @@ struct CanaryStage {
 //
 //   state \ event   passed     failed   replaced     forced
 //   canary          promoted   failed   superseded   promoted
-//   superseded      promoted   failed   -            promoted
+//   superseded      -          failed   -            promoted
 //   promoted        -          failed   -            -
 //   failed          -          -        -            promoted
 //
@@ -91,8 +91,7 @@ enum class ReleaseEvent {
 constexpr ReleaseState next_state(ReleaseState state, ReleaseEvent event) {
   switch (event) {
     case ReleaseEvent::kPassed:
-      // The publisher of the next release may not have heard yet that the stage had passed.
-      return state == ReleaseState::kFailed ? state : ReleaseState::kPromoted;
+      return state == ReleaseState::kCanary ? ReleaseState::kPromoted : state;
     case ReleaseEvent::kFailed:
       return ReleaseState::kFailed;
     case ReleaseEvent::kReplaced:
@@ -126,8 +125,8 @@ struct Release {
   std::uint64_t number = 0;
   std::int64_t time = 0;  // Unix time
   ContentId content;
-  std::optional<Secret> secret;  // of the content's link; none under a cluster key
-  std::string note;              // the publisher's description
+  std::optional<Secret> secret = {};  // of the content's link; none under a cluster key
+  std::string note = {};              // the publisher's description
   // Lets a host rebuild the manifest from its own copy. Empty if the name is too long.
   std::string content_name = {};
   std::optional<CanaryStage> canary = {};  // set exactly in the state kCanary
@@ -140,6 +139,9 @@ struct Release {
   std::uint32_t hosts = 0;            // that were alive when it was published
   std::uint32_t max_unavailable = 0;  // 0: no limit
   std::uint64_t restores = 0;         // the release that a rollback has published again
+  // It was replaced before it had been healthy on most hosts, so it is no fallback. A publisher
+  // before version 0.4 resets this.
+  bool is_unproven = false;
 
   void apply(ReleaseEvent event);
   ReleaseTag tag() const;
@@ -165,15 +167,18 @@ struct ReleaseList {
   const Release* find(std::uint64_t number) const;
   const Release* find_same(const Release& release) const;
   const Release* find_content(const ContentId& content) const;  // the newest with it
-  // The newest promoted release, optionally among those with another content.
+  // The newest promoted release that is not unproven, optionally among those with another content.
   const Release* last_good(const std::optional<ContentId>& except = std::nullopt) const;
+  // The last good release before the newest. Hosts move only to one of these two.
+  const Release* fallback() const;
 
   // Whether it is the newest release, or one of the last two good ones, which a rollback may need.
   bool is_needed(const Release& listed) const;
 
-  // Applies the event to the release with this tag, if it is listed. If a promoted release fails,
-  // so do the earlier ones with the same content, unless a limit has halted it after a few hosts.
+  // Applies the event to the release with this tag, if it is listed.
   void apply(ReleaseTag tag, ReleaseEvent event);
+  // Applies the pass and the lost orders that hosts report for the newest release.
+  void apply(const StageOutcome& outcome);
   // Gives the newest release the state and the limit that it has after an operator's promotion.
   void force(const Release& promoted);
   // Appends the release with the next number, or to an empty list with its own. Drops the oldest

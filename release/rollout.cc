@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "release/earlier_versions.h"
 
 namespace p2p {
 namespace {
@@ -28,6 +29,7 @@ HostRollout::HostRollout(RolloutConfig config, HostMemory stored, std::optional<
     memory.is_newcomer = before != 0 || !current;
   }
   orders_.set_current(current);
+  is_started_ = is_serving() && memory.turn != TurnState::kSwitching;
   // A host that has no release yet reports too, so that it can be drawn for the first one.
   report();
 }
@@ -53,23 +55,15 @@ bool HostRollout::is_target(const Release& release) const {
   return target_ && target_->tag() == release.tag();
 }
 
+bool HostRollout::runs(const Release* release) const {
+  return release != nullptr && orders_.current() == release->content;
+}
+
 void HostRollout::become_canary(std::uint8_t stage) {
   HostMemory& memory = orders_.memory();
   if (stage == 0) memory.canary_number = orders_.newest()->number;
   memory.canary_tag = orders_.newest()->tag();
   memory.canary_stage = stage;
-}
-
-// A follower of 95243c0 that was no canary has installed the release only after its stage passed.
-void HostRollout::adopt_legacy_folder() {
-  const Release& newest = *orders_.newest();
-  if (!newest.canary || orders_.current() != newest.content ||
-      std::ranges::count(orders_.releases().releases, newest.content, &Release::content) > 1)
-    config_.legacy_uptime.reset();
-  else if (newest.canary->includes({config_.host.key, 0}, newest.content, config_.zone))
-    become_canary(0);
-  else
-    orders_.on_passed(newest.tag());
 }
 
 void HostRollout::on_releases(RecordRank rank, const ReleaseList& releases, Time now) {
@@ -79,53 +73,39 @@ void HostRollout::on_releases(RecordRank rank, const ReleaseList& releases, Time
   const Release* const listed = releases.newest();
   if (listed == nullptr) return report();
   HostMemory& memory = orders_.memory();
-  const bool is_new = !watch_ || orders_.newest()->tag() != listed->tag();
+  const bool is_first = !watch_, is_new = is_first || orders_.newest()->tag() != listed->tag();
   if (is_new) actions_.push_back(RolloutNews{RolloutNews::Kind::kNewRelease, *listed});
-  // The publisher of the next release may not have heard of the failure.
-  if (is_new && watch_ && watch_->is_halted() && memory.outcome.needed > 0)
-    orders_.on_failed(*orders_.newest());
   // An operator has promoted it, so a failure was a false alarm.
-  const bool is_forced =
-      listed->state == ReleaseState::kPromoted &&
-      (releases.origin
-           ? listed->promotions > 0 && memory.outcome.attempt != listed->attempt()
-           : !is_new && (is_unsigned_ || orders_.newest()->state != ReleaseState::kPromoted));
-  if (is_forced) {
+  if (is_new_promotion(releases, memory,
+                       !is_new && (is_unsigned_ || orders_.newest()->state != listed->state))) {
     const bool has_failed = std::erase(memory.rejected, listed->tag()) > 0;
     if (is_target(*listed) && (has_failed || phase_ == Phase::kFailed)) target_.reset();
+    suspected_at_ = kNever;
   }
-  orders_.adopt(rank, releases);
-  // A host that fails on a good release says nothing about the next one, and must not halt it.
-  if (const Release* own = is_new && target_ ? orders_.releases().find_same(*target_) : nullptr;
-      own != nullptr && own->state == ReleaseState::kPromoted && phase_ == Phase::kFailed &&
-      orders_.current() == own->content) {
-    memory.is_newcomer = true;
-    if (memory.turn != TurnState::kNone) memory.turn = TurnState::kFailed;
-  }
+  if (is_first && config_.legacy_uptime &&
+      !recover_memory(memory, releases, config_.host, config_.zone, orders_.current()))
+    config_.legacy_uptime.reset();
+  const std::vector<ReleaseTag> struck = orders_.adopt(rank, releases);
   is_unsigned_ = listed->canary.has_value();
-  if (!watch_ && config_.legacy_uptime) adopt_legacy_folder();
-  const Release& newest = *orders_.newest();
-  if (watch_ && watch_->outcome().attempt == newest.attempt()) {
-    watch_->update(newest, now);
-  } else {
-    const bool is_late = (!watch_ || watch_->is_vetting()) && orders_.current() != newest.content &&
-                         orders_.releases().last_good(newest.content) != nullptr;
-    watch_.emplace(config_.host, newest, memory.outcome, is_late, memory.canary_number != 0, now);
+  if (is_first || watch_->outcome().attempt != listed->attempt()) {
+    watch_.emplace(config_.host, *listed, memory.outcome, memory.canary_number != 0, now);
     polled_ = FleetView::Scope::kStatus;
     prefetch_at_ = now;
     prefetch_retry_.reset();
   }
+  watch_->update(*listed, struck, now);
+  // The rollout may have begun long ago.
+  if (is_first) watch_->poll_soon(check_at_ = now);
   reconsider();
 }
 
 void HostRollout::reconsider() {
   HostMemory& memory = orders_.memory();
-  memory.outcome = watch_->outcome();
-  for (const Release& release : orders_.releases().releases)
-    if (next_state(release.state, ReleaseEvent::kPassed) != release.state &&
-        watch_->has_passed(release))
-      orders_.on_passed(release.tag());
+  orders_.apply(watch_->outcome());
   const Release& newest = *orders_.newest();
+  // No report can clear a release that has been replaced, or marked as failed.
+  if (suspected_at_ != kNever && (!is_target(newest) || newest.state == ReleaseState::kFailed))
+    reject();
   const Release* const good = orders_.releases().last_good();
   if (!orders_.is_forked() && (memory.canary_number > newest.number ||
                                (good != nullptr && good->number >= memory.canary_number)))
@@ -156,16 +136,13 @@ void HostRollout::reconsider() {
 }
 
 void HostRollout::follow_orders() {
-  using enum HostOrders::Newest;
   const Release& newest = *orders_.newest();
   const bool is_due = newest.canary ? is_canary() : newest.state == ReleaseState::kPromoted;
-  if (is_due && watch_->is_vetting()) return;
-  // A host that has the bytes risks nothing, and any release is better than none.
-  const bool has_choice = orders_.current() ? orders_.current() != newest.content
-                                            : orders_.fallback(newest).has_value();
   const bool is_starting = target_ && phase_ == Phase::kStarting;
-  const bool is_halted = watch_->is_halted() && has_choice && !(is_starting && is_target(newest));
-  const auto chosen = orders_.choose(!is_due ? kNotDue : is_halted ? kHalted : kDue);
+  // A host that has the bytes risks nothing, and any release is better than none.
+  const bool has_choice = !runs(&newest) && !(is_starting && is_target(newest)) &&
+                          (orders_.current() || orders_.releases().fallback() != nullptr);
+  const auto chosen = orders_.choose(is_due && !(watch_->has_failed() && has_choice));
   // Otherwise all hosts that are just starting a release would skip the queue for the next one.
   if (is_starting && chosen && !is_target(*chosen) && chosen->max_unavailable > 0 &&
       now_ < switched_at_ + kHostSilence)
@@ -179,9 +156,8 @@ void HostRollout::set_target(const std::optional<Release>& chosen) {
   if (chosen) {
     if (const Release* good = orders_.releases().last_good(chosen->content))
       contents.push_back(good->content);
-    if (const auto earlier = orders_.fallback(*chosen)) contents.push_back(earlier->content);
-    // The history has started over, so only this host knows its last good release.
-    if (contents.empty() && orders_.current()) contents.push_back(*orders_.current());
+    if (const Release* fallback = orders_.releases().fallback())
+      contents.push_back(fallback->content);
     if (std::exchange(retained_, contents) != contents)
       actions_.push_back(RetainReleases{contents});
   }
@@ -193,10 +169,10 @@ void HostRollout::set_target(const std::optional<Release>& chosen) {
   if (before) config_.legacy_uptime.reset();
   retry_.reset();
   all_failed_checks_ = 0;
-  retry_at_ = check_at_ = kNever;
+  retry_at_ = suspected_at_ = kNever;
   phase_ = Phase::kFetching;
-  healthy_from_.reset();
   install();
+  if (chosen && runs(&*chosen)) healthy_from_.reset();
 }
 
 void HostRollout::install() {
@@ -206,7 +182,7 @@ void HostRollout::install() {
   const HostMemory& memory = orders_.memory();
   const bool is_installed = memory.installed && memory.installed->content == target_->content;
   if (is_installed && orders_.current() == target_->content) orders_.on_switch(*target_);
-  if (is_installed && memory.turn == TurnState::kSwitching && !orders_.has_rolled_back())
+  if (is_installed && memory.turn == TurnState::kSwitching && is_target(*orders_.newest()))
     orders_.memory().turn_attempt = turn_id(*target_);
   save_memory();
   actions_.push_back(InstallRelease{*target_, is_installed ? memory.previous : memory.installed});
@@ -216,7 +192,7 @@ bool HostRollout::may_prefetch() const {
   const Release* const newest = orders_.newest();
   return newest != nullptr && newest->canary && newest->has_waves() && !is_canary() &&
          (!target_ || phase_ == Phase::kHealthy) && orders_.current() != newest->content &&
-         !watch_->is_halted() && !orders_.is_forked();
+         !watch_->has_failed() && !orders_.is_forked();
 }
 
 void HostRollout::on_prefetched(bool has_succeeded, Time now) {
@@ -252,6 +228,9 @@ void HostRollout::pass_gate() {
   gate_.leave();
   phase_ = Phase::kStarting;
   switched_at_ = now_;
+  is_started_ = is_broken_ = false;
+  healthy_from_.reset();
+  check_at_ = kNever;
   save_memory();
   actions_.emplace_back(SwitchRelease{});
 }
@@ -261,6 +240,7 @@ bool HostRollout::on_current_lost(Time now) {
   if (!watch_ || !orders_.current()) return false;
   orders_.set_current(std::nullopt);
   target_.reset();
+  is_started_ = false;
   retry_at_ = check_at_ = kNever;
   reconsider();
   return true;
@@ -282,31 +262,46 @@ void HostRollout::on_installed(const std::optional<Failure>& failure, bool is_cu
   if (!target_) return;
   if (is_current) orders_.on_switch(*target_);
   orders_.set_current(is_current ? target_->content : orders_.current());
-  failed_checks_ = 0;
+  if (is_current) {
+    is_started_ = !failure;
+    failed_checks_ = 0;
+  }
   if (failure) {
     retry_at_ = now + retry_.current();
-    fail(*failure, is_current, retry_.next());
+    fail(*failure, retry_.next());
   } else if (config_.check_interval) {
     if (phase_ == Phase::kFetching) phase_ = Phase::kStarting;
-    actions_.emplace_back(RunCheck{});
+    run_check();
   } else {
     become_healthy();
   }
   reconsider();
 }
 
+void HostRollout::run_check() {
+  const HostMemory& memory = orders_.memory();
+  check_at_ = kNever;
+  if (config_.check_interval && is_started_ && memory.installed)
+    actions_.push_back(RunCheck{*memory.installed, memory.previous});
+}
+
 void HostRollout::on_checked(const std::optional<Failure>& failure, Time now) {
   advance(now);
-  if (!target_ || !config_.check_interval) return;
+  if (!is_started_ || !config_.check_interval) return;
   check_at_ = now + *config_.check_interval;
+  const bool is_of_target = target_ && runs(&*target_) && phase_ != Phase::kFetching;
+  failed_checks_ = failure ? failed_checks_ + 1 : 0;
   if (failure) {
     healthy_from_.reset();
     config_.legacy_uptime.reset();
+    is_broken_ |= failed_checks_ >= kFailedChecks;
+  }
+  if (failure && is_of_target) {
     failure_ = *failure;
     ++all_failed_checks_;
-    if (++failed_checks_ == kFailedChecks) fail(*failure, true, std::nullopt);
-  } else {
-    failed_checks_ = 0;
+    if (failed_checks_ == kFailedChecks) fail(*failure, std::nullopt);
+    if (failed_checks_ > kFailedChecks) suspect();
+  } else if (!failure) {
     become_healthy();
     if (bake_end() > now) check_at_ = std::min(check_at_, bake_end());
   }
@@ -319,51 +314,100 @@ void HostRollout::become_healthy() {
   if (!healthy_from_)
     healthy_from_ = now_ - std::exchange(config_.legacy_uptime, {}).value_or(Duration());
   healthy_until_ = now_;
+  is_broken_ = memory.is_newcomer = false;
+  if (!target_ || !runs(&*target_) || (phase_ == Phase::kFetching && config_.check_interval))
+    return;
   if (!was_baked && now_ >= bake_end()) {
     heartbeat_at_ = now_;
-    watch_->poll_soon(now_);
+    if (watch_->scope(true) != FleetView::Scope::kStatus) watch_->poll_soon(now_);
   }
-  memory.is_newcomer = false;
+  suspected_at_ = kNever;
   std::erase(memory.rejected, target_->tag());
   // A host that has rolled back keeps its turn, or the release would go through the whole fleet.
   if (memory.turn != TurnState::kNone)
     memory.turn = memory.turn_attempt == turn_id(*target_) ? TurnState::kNone : TurnState::kFailed;
-  if (now_ - *healthy_from_ >= kProbation && target_->state == ReleaseState::kPromoted)
-    memory.proven = target_->tag();
   if (std::exchange(phase_, Phase::kHealthy) != Phase::kHealthy)
     actions_.push_back(RolloutNews{RolloutNews::Kind::kHealthy, *target_});
 }
 
-void HostRollout::fail(const Failure& failure, bool blames_release, std::optional<Duration> retry) {
-  HostMemory& memory = orders_.memory();
-  if (std::exchange(phase_, Phase::kFailed) != Phase::kFailed) watch_->poll_soon(now_);
+void HostRollout::fail(const Failure& failure, std::optional<Duration> retry) {
+  phase_ = Phase::kFailed;
   failure_ = failure;
-  healthy_from_.reset();
-  // If the release that a host has fallen back on fails too, the cause is probably elsewhere.
-  if (blames_release && (!orders_.has_rolled_back() || is_target(*orders_.newest())) &&
-      memory.proven != target_->tag()) {
-    orders_.reject(*target_);
-    memory.why = failure.why;
-    memory.output = failure.output;
-    if (!memory.is_newcomer) {
-      memory.turn = TurnState::kSwitching;
-      memory.turn_attempt = turn_id(*target_);
-    }
-    if (config_.rolls_back && orders_.fallback(*target_)) retry.reset();
-  }
   // The output of a command is in the log already, but that of a check is not.
-  const bool quotes = failed_checks_ > 0 && !failure.output.empty();
+  const bool quotes = !retry && !failure.output.empty();
   actions_.push_back(RolloutNews{RolloutNews::Kind::kFailed, *target_,
                                  quotes ? failure.why + ": " + failure.output : failure.why, retry,
-                                 orders_.current() == target_->content});
+                                 runs(&*target_)});
+  if (!runs(&*target_)) return;
+  is_broken_ = true;
+  healthy_from_.reset();
+  suspect();
+}
+
+// A failure on the fallback, or after the probation, says nothing about the release.
+bool HostRollout::is_on_trial() const {
+  return is_target(*orders_.newest()) ? watch_->outcome().stage != kRolloutComplete
+                                      : !runs(orders_.releases().fallback());
+}
+
+// Otherwise all hosts switch at once, and none is left to compare with.
+bool HostRollout::has_control_group() const {
+  const Release& newest = *orders_.newest();
+  return (newest.canary || newest.max_unavailable > 0) && newest.state != ReleaseState::kFailed &&
+         watch_->outcome().stage != kRolloutComplete;
+}
+
+// The current release has just failed. The next poll decides whether that is evidence.
+void HostRollout::suspect() {
+  HostMemory& memory = orders_.memory();
+  if (!is_on_trial() || orders_.has_rejected(*target_) || suspected_at_ != kNever) return;
+  if (!memory.is_newcomer) {
+    memory.turn = TurnState::kSwitching;
+    memory.turn_attempt = turn_id(*target_);
+  }
+  suspected_at_ = now_;
+  if (failed_checks_ <= kFailedChecks) watch_->poll_soon(now_);
+}
+
+void HostRollout::compare_with_control_group() {
+  HostMemory& memory = orders_.memory();
+  const bool is_suspected = suspected_at_ != kNever;
+  const ControlGroup group = watch_->fleet().control_group(
+      orders_.releases(), now_, is_suspected ? std::optional(suspected_at_) : std::nullopt);
+  if (is_suspected && group.is_healthy()) return reject();
+  if (group.is_unhealthy()) suspected_at_ = kNever;
+  // A host that alone fails on the fallback says nothing about the next release.
+  if (is_broken_ && !runs(orders_.newest()) && runs(orders_.releases().fallback()) &&
+      group.healthy > 0 && group.is_healthy()) {
+    memory.is_newcomer = true;
+    if (memory.turn != TurnState::kNone) memory.turn = TurnState::kFailed;
+  }
+}
+
+void HostRollout::reject() {
+  suspected_at_ = kNever;
+  if (!is_on_trial()) return;
+  orders_.reject(*target_);
+  orders_.memory().why = failure_.why;
+  orders_.memory().output = failure_.output;
+  watch_->poll_soon(now_);
 }
 
 Time HostRollout::bake_end() const {
-  if (!is_baking() || !healthy_from_ || !is_target(*orders_.newest())) return kNever;
-  return *healthy_from_ + std::chrono::seconds(orders_.newest()->canary->bake_seconds);
+  if (!healthy_from_ || !runs(orders_.newest()) || !is_target(*orders_.newest())) return kNever;
+  if (is_baking())
+    return *healthy_from_ + std::chrono::seconds(orders_.newest()->canary->bake_seconds);
+  return watch_->outcome().stage == kFleetStage ? *healthy_from_ + kProbation : kNever;
 }
 
 // ---- reports ----
+
+FleetView::Scope HostRollout::poll_scope() const {
+  const bool is_about_to_switch = gate_.state() == SwitchGate::State::kClaiming;
+  return has_control_group() && (suspected_at_ != kNever || (is_broken_ && is_about_to_switch))
+             ? FleetView::Scope::kSample
+             : watch_->scope(runs(orders_.newest()));
+}
 
 void HostRollout::on_report(const HostReport& report, Time now, const ReportLease& lease) {
   if (watch_) watch_->on_report(report, now, lease);
@@ -372,10 +416,14 @@ void HostRollout::on_report(const HostReport& report, Time now, const ReportLeas
 void HostRollout::on_reports_end(const OwnersPoll& poll, Time now) {
   advance(now);
   if (!watch_) return;
-  const bool has_reports =
-      std::exchange(polled_, FleetView::Scope::kStatus) != FleetView::Scope::kStatus;
-  watch_->on_poll_end(poll, has_reports, sent_.report,
-                      orders_.memory().proven == orders_.newest()->tag(), now);
+  const FleetView::Scope scope = std::exchange(polled_, FleetView::Scope::kStatus);
+  const Duration took = now - std::min(std::exchange(polled_at_, kNever), now);
+  watch_->on_poll_end(orders_.releases(), poll, scope, sent_.report, took, now);
+  orders_.apply(watch_->outcome());
+  if (!has_control_group() && suspected_at_ != kNever)
+    reject();
+  else if (scope == FleetView::Scope::kSample && poll.is_settled())
+    compare_with_control_group();
   gate_.on_poll_end(poll, now);
   reconsider();
 }
@@ -384,7 +432,6 @@ HostReport HostRollout::own_report() const {
   const HostMemory& memory = orders_.memory();
   HostReport own{config_.host, "", 0, FollowerState::kWaiting};
   own.zone = zone_hash(config_.zone);
-  own.passed = memory.passed;
   own.outcome = memory.outcome;
   own.is_newcomer = memory.is_newcomer;
   const Release* const newest = orders_.newest();
@@ -399,28 +446,37 @@ HostReport HostRollout::own_report() const {
           orders_.current() ? orders_.releases().find_content(*orders_.current()) : nullptr)
     own.runs = runs->number;
 
+  if (config_.check_interval) own.checked_ms = HostReport::kCheckFails;
+  if (healthy_from_) {
+    own.healthy_seconds =
+        static_cast<std::uint32_t>((healthy_until_ - *healthy_from_) / std::chrono::seconds(1));
+    if (config_.check_interval)
+      own.checked_ms =
+          1 + static_cast<std::uint32_t>((now_ - healthy_until_) / std::chrono::milliseconds(1));
+  }
   const bool is_running_it = is_target(*newest);
-  own.is_failing = !is_running_it && target_ && orders_.current() == target_->content &&
-                   (phase_ == Phase::kFailed ||
-                    (phase_ == Phase::kStarting && memory.turn == TurnState::kSwitching &&
-                     now_ > switched_at_ + kHostSilence));
-  if (is_running_it ? phase_ == Phase::kFailed : orders_.has_rejected(*newest)) {
+  const bool is_down = memory.turn == TurnState::kSwitching;
+  own.is_failing = (is_broken_ && !(is_running_it && runs(newest))) ||
+                   (!is_running_it && phase_ == Phase::kStarting && is_down &&
+                    now_ > switched_at_ + kHostSilence);
+  own.was_healthy = runs(newest) && !memory.is_newcomer && !is_down;
+  own.has_just_joined = !orders_.current() ||
+                        (!memory.previous && runs(newest) && !runs(orders_.releases().fallback()));
+  own.has_rejected = orders_.has_rejected(*newest);
+  if (const bool is_failing_now = is_running_it && phase_ == Phase::kFailed;
+      is_failing_now || own.has_rejected) {
     own.state = FollowerState::kFailed;
-    own.has_rejected = orders_.has_rejected(*newest);
-    own.why = is_running_it ? failure_.why : memory.why;
-    own.output = is_running_it ? failure_.output : memory.output;
+    own.is_unconfirmed = !own.has_rejected && runs(newest) && is_on_trial();
+    own.why = is_failing_now ? failure_.why : memory.why;
+    own.output = is_failing_now ? failure_.output : memory.output;
   } else if (!is_running_it || gate_.state() == SwitchGate::State::kWaiting) {
     own.why = wait_reason_;
   } else if (phase_ == Phase::kHealthy && (healthy_from_ || !is_baking())) {
     own.state = FollowerState::kCurrent;
-    if (healthy_from_)
-      own.healthy_seconds =
-          static_cast<std::uint32_t>((healthy_until_ - *healthy_from_) / std::chrono::seconds(1));
   } else {
     own.state = FollowerState::kFetching;
-    own.is_starting =
-        phase_ != Phase::kFetching || gate_.state() != SwitchGate::State::kIdle ||
-        (memory.turn == TurnState::kSwitching && orders_.current() == newest->content);
+    own.is_starting = phase_ != Phase::kFetching || gate_.state() != SwitchGate::State::kIdle ||
+                      (is_down && runs(newest));
   }
   if (is_running_it && is_baking() && phase_ != Phase::kFailed &&
       all_failed_checks_ >= kFailedChecks) {
@@ -469,8 +525,16 @@ SendReport HostRollout::describe() const {
   if (own.state == FollowerState::kFailed || own.is_forked)
     shown.why = own.why.substr(0, tracker::kMaxShownWhyBytes);
   else if (own.is_failing)
-    shown.why = absl::StrCat("it is not healthy on release ", target_->number);
+    shown.why = absl::StrCat("it is not healthy on release ", own.runs);
   return action;
+}
+
+Duration HostRollout::heartbeat_interval() const {
+  if (is_baking() || phase_ == Phase::kStarting) return kCanaryHeartbeat;
+  const Duration usual = target_ && phase_ == Phase::kFetching ? kInstallHeartbeat : kIdleHeartbeat;
+  if (!watch_ || !config_.check_interval || !has_control_group() || watch_->has_failed())
+    return usual;
+  return std::clamp(kControlHeartbeatPerHost * orders_.newest()->hosts, kCanaryHeartbeat, usual);
 }
 
 void HostRollout::report(bool has_stopped) {
@@ -479,8 +543,9 @@ void HostRollout::report(bool has_stopped) {
   HostReport& own = action.report;
   const auto essence = [](const SendReport& of) {
     const HostReport& one = of.report;
-    return std::tie(one.state, one.runs, one.is_starting, one.is_canary, one.is_newcomer,
-                    one.is_failing, one.passed, of.mark, of.shown.has_failed);
+    return std::tuple(one.state, one.runs, one.is_starting, one.is_canary, one.is_newcomer,
+                      one.is_failing, one.has_rejected, one.checked_ms == HostReport::kCheckFails,
+                      of.mark, of.shown.has_failed);
   };
   const bool has_new_reason =
       own.state != FollowerState::kCurrent && !own.is_starting && own.why != sent_.report.why;
@@ -488,14 +553,16 @@ void HostRollout::report(bool has_stopped) {
     return;
   own.sequence = {orders_.memory().run, sent_.report.sequence.second + 1};
   own.has_stopped = has_stopped;
-  // Followers of 95243c0 would go on counting a stopped canary as healthy.
+  if (has_stopped && action.mark.turn.state == TurnState::kSwitching && !own.has_rejected)
+    action.mark.turn.serial = tracker::Turn::kStopped;
+  // A stopped canary has not completed its bake time, however long its report is watched.
   if (has_stopped && is_baking() && own.state == FollowerState::kCurrent && now_ < bake_end())
     own.state = FollowerState::kFetching;
 
-  const bool is_installing = target_ && phase_ == Phase::kFetching;
-  heartbeat_at_ = now_ + (is_baking() || phase_ == Phase::kStarting ? kCanaryHeartbeat
-                          : is_installing                           ? kInstallHeartbeat
-                                                                    : kIdleHeartbeat);
+  // All hosts report a new record at once. Each has a phase of its own, so that they spread again.
+  const Duration interval = heartbeat_interval();
+  heartbeat_at_ =
+      now_ + interval - (now_ - Time() + std::chrono::milliseconds(config_.host.rank())) % interval;
   if (bake_end() > now_) heartbeat_at_ = std::min(heartbeat_at_, bake_end());
   sent_ = action;
   actions_.push_back(std::move(action));
@@ -513,10 +580,16 @@ void HostRollout::stop(Time now) {
   report(true);
 }
 
+// The release may have cut the host off.
+Time HostRollout::lone_rollback_time() const {
+  const Time since = std::max(suspected_at_, polled_at_);
+  return config_.rolls_back && since != kNever ? since + kClaimTimeout : kNever;
+}
+
 Time HostRollout::next_timeout() const {
   return std::min({retry_at_, check_at_, heartbeat_at_, gate_.next_timeout(),
-                   watch_ ? watch_->next_timeout() : kNever,
-                   may_prefetch() ? prefetch_at_ : kNever});
+                   watch_ ? watch_->next_timeout() : kNever, may_prefetch() ? prefetch_at_ : kNever,
+                   lone_rollback_time()});
 }
 
 void HostRollout::on_timeout(Time now) {
@@ -527,16 +600,17 @@ void HostRollout::on_timeout(Time now) {
     retry_at_ = kNever;
     install();
   }
-  if (now >= check_at_) {
-    check_at_ = kNever;
-    actions_.emplace_back(RunCheck{});
-  }
-  const bool polls_turn = gate_.on_timeout(now);
-  const auto scope = watch_->on_timeout(now);
+  if (now >= check_at_) run_check();
+  if (now >= lone_rollback_time()) reject();
+  const bool polls_turn = gate_.on_timeout(now), polls_stage = watch_->on_timeout(now);
   reconsider();
   // A poll replaces the one before it, and every poll includes the status.
-  if (scope) polled_ = *scope;
-  if (scope || polls_turn) actions_.emplace_back(PollReports{polled_});
+  if (polls_stage || (polls_turn && gate_.state() == SwitchGate::State::kClaiming))
+    polled_ = poll_scope();
+  if (polls_stage || polls_turn) {
+    polled_at_ = std::min(polled_at_, now);
+    actions_.emplace_back(PollReports{polled_});
+  }
   if (now >= prefetch_at_ && may_prefetch()) {
     prefetch_at_ = kNever;
     actions_.push_back(PrefetchRelease{*orders_.newest()});

@@ -2,11 +2,12 @@
 // what the host reports. It does no I/O.
 //
 //   1. Call on_releases() for each signed record, including a stored one at startup.
-//   2. InstallRelease replaces any installation, prefetch or check in progress. If `current` has to
-//      change, call on_staged() once the release is on disk, and wait for SwitchRelease. Then call
-//      on_switched() if a command runs, and on_installed().
+//   2. InstallRelease replaces any installation or prefetch in progress. If `current` has to
+//   change,
+//      call on_staged() once the release is on disk, and wait for SwitchRelease, which cancels a
+//      check. Then call on_switched() if a command runs, and on_installed().
 //   3. PrefetchRelease: respond with on_prefetched().
-//   4. RunCheck: respond with on_checked().
+//   4. RunCheck replaces a check in progress: respond with on_checked().
 //   5. PollReports: respond with on_report() for each report, then on_reports_end().
 //
 // HostOrders chooses the release, StageWatch says how far its rollout has come, and SwitchGate when
@@ -40,9 +41,9 @@ inline constexpr Duration kIdleHeartbeat = std::chrono::seconds(30);
 inline constexpr Duration kMaxHeartbeatDelay = std::chrono::seconds(5);
 // This many failed checks in a row fail the host. Each one restarts the bake time.
 inline constexpr int kFailedChecks = 3;
-// Once a promoted release has been healthy for this long, a failed check no longer rolls it back:
-// the cause is probably elsewhere, and would roll back the whole fleet.
-inline constexpr Duration kProbation = std::chrono::minutes(10);
+// While its checks may confirm a canary's failure, a waiting host reports more often: after this
+// time for each host of the fleet.
+inline constexpr Duration kControlHeartbeatPerHost = std::chrono::milliseconds(10);
 // About this many hosts report a passed stage to all owners, and not only to their own.
 inline constexpr std::uint32_t kWitnessesAtAllOwners = 64;
 
@@ -51,8 +52,8 @@ struct RolloutConfig {
   std::string zone = {};
   std::optional<Duration> check_interval = std::nullopt;  // none: the host has no health check
   bool rolls_back = false;  // leave a release whose command or check fails here
-  // Set at the first start after an upgrade from 95243c0, which stored no outcomes: for how long
-  // the current release has been running.
+  // Set at the first start in a folder without a memory, for recover_memory(): for how long the
+  // current release has been running.
   std::optional<Duration> legacy_uptime = std::nullopt;
 };
 
@@ -74,7 +75,10 @@ struct RetainReleases {
   std::vector<ContentId> contents;
 };
 struct CancelInstall {};
-struct RunCheck {};
+struct RunCheck {
+  Installation installed;
+  std::optional<Installation> previous;
+};
 struct PollReports {
   FleetView::Scope scope;
 };
@@ -136,7 +140,7 @@ class HostRollout {
   bool is_canary() const;
   bool is_baking() const;
   bool is_target(const Release& release) const;
-  void adopt_legacy_folder();
+  bool runs(const Release* release) const;
   void become_canary(std::uint8_t stage);
   // Acts on any change of the orders, the stage or the gate.
   void reconsider();
@@ -147,8 +151,17 @@ class HostRollout {
   bool is_serving() const { return orders_.current() && !orders_.memory().is_newcomer; }
   std::uint32_t turn_limit() const;
   void pass_gate();
+  void run_check();
   void become_healthy();
-  void fail(const Failure& failure, bool blames_release, std::optional<Duration> retry);
+  void fail(const Failure& failure, std::optional<Duration> retry);
+  bool is_on_trial() const;
+  bool has_control_group() const;
+  void suspect();
+  void compare_with_control_group();
+  void reject();
+  Time lone_rollback_time() const;
+  FleetView::Scope poll_scope() const;
+  Duration heartbeat_interval() const;
   Time bake_end() const;
   HostReport own_report() const;
   SendReport describe() const;
@@ -166,6 +179,7 @@ class HostRollout {
   std::string wait_reason_;
   SendReport sent_;
   FleetView::Scope polled_ = FleetView::Scope::kStatus;  // by the poll that is under way
+  Time polled_at_ = kNever;                              // since when no owner has responded
 
   // The state of the target.
   std::optional<Release> target_;
@@ -173,11 +187,16 @@ class HostRollout {
   Phase phase_ = Phase::kFetching;
   Failure failure_;
   Time switched_at_ = Time::min();
-  // The first and the last evidence of health without interruption.
-  std::optional<Time> healthy_from_;
+  Time suspected_at_ = kNever;  // a failure that the control group has yet to confirm
+
+  // The health of the current release, which is checked until the switch to the next.
+  bool is_started_ = false;           // its command has succeeded
+  bool is_broken_ = false;            // its command or check has failed the host
+  std::optional<Time> healthy_from_;  // the first and the last passed check without interruption
   Time healthy_until_{};
   int failed_checks_ = 0;  // in a row
   int all_failed_checks_ = 0;
+
   Backoff retry_{kFirstReleaseRetry, kLastReleaseRetry}, prefetch_retry_ = retry_;
 
   Time retry_at_ = kNever, prefetch_at_ = kNever, check_at_ = kNever, heartbeat_at_{};

@@ -4,6 +4,8 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "base/counted.h"
+#include "release/earlier_versions.h"
 #include "release/publication.h"
 #include "release/stage_watch.h"
 
@@ -11,9 +13,6 @@ namespace p2p {
 namespace {
 
 using Outcome = RolloutProgress::Outcome;
-
-// A longer time between two polls means that the owners were unreachable.
-constexpr Duration kMaxPollGap = std::chrono::seconds(5);
 
 // `release` with the number that the host knew it by, if concurrent publishers have renumbered it.
 std::optional<Release> before_renumbering(const Release& release, const ReleaseList& list,
@@ -32,7 +31,6 @@ RolloutObserver::RolloutObserver(ReleaseList releases, Release release, Time now
       release_(std::move(release)),
       started_(now),
       last_poll_(now),
-      staffed_at_(now),
       settled_at_(now) {}
 
 void RolloutObserver::on_releases(const ReleaseList& releases, Time now) {
@@ -44,21 +42,21 @@ void RolloutObserver::on_releases(const ReleaseList& releases, Time now) {
 
 RolloutProgress RolloutObserver::on_poll_end(const OwnersPoll& poll, Time now,
                                              std::int64_t unix_time) {
-  fleet_.end_poll();
-  if (now - last_poll_ > kMaxPollGap + 2 * full_poll_interval(fleet_, {}))
-    fleet_.listen_from(staffed_at_ = now);
-  last_poll_ = now;
+  // Owners that have run all the time lack a report only if its host was retired.
+  fleet_.end_poll(poll.is_complete && poll.uptime > now - started_);
+  if (now - std::exchange(last_poll_, now) > kMaxPollGap + 2 * full_poll_interval(fleet_, {}))
+    fleet_.listen_from(now);
   // An owner that is younger than the record has lost the reports.
   const Duration record_age = std::max<Duration>(
       now - started_, std::chrono::seconds(unix_time - 1 - releases_.confirmed_ms / 1000));
   if (poll.uptime && *poll.uptime < std::min(record_age, kReconnectTime)) {
     settled_at_ = std::max(settled_at_, now - *poll.uptime + kReconnectTime);
-    fleet_.listen_from(staffed_at_ = settled_at_);
+    fleet_.listen_from(settled_at_);
   }
 
   RolloutProgress progress;
   ReleaseList list = releases_;
-  fleet_.apply_passes(list, now, unix_time);
+  if (list.newest() != nullptr) fleet_.apply_progress(list, now, unix_time);
   const Release* const listed = list.find_same(release_);
   if (listed != nullptr) release_ = *listed;
   fleet_.add_outcome(fleet_.outcome(release_));
@@ -76,18 +74,29 @@ RolloutProgress RolloutObserver::on_poll_end(const OwnersPoll& poll, Time now,
   const std::optional<CanaryStage>& signed_stage = releases_.newest()->canary;
   if (release_.state == ReleaseState::kPromoted) {
     if (signed_stage) progress.unsigned_event = ReleaseEvent::kPassed;
-    // Earlier versions cannot see waves pass, so only a signed record is sure to move them.
+    // Not all followers can see waves pass, so only a signed record is sure to move them.
     if (!promoted_at_ && (!signed_stage || signed_stage->waves.empty()))
       promoted_at_ = signed_stage ? now + canary_poll_interval(*signed_stage) : now;
   }
   sort_hosts(progress, now);
-  if (release_.state == ReleaseState::kCanary) {
-    judge_canaries(progress, now);
-  } else if (release_.state == ReleaseState::kPromoted) {
-    judge_fleet(progress, now);
-  } else {
+  StageTally tally = fleet_.tally(list, now);
+  if (release_.state == ReleaseState::kFailed) {
     progress.outcome = Outcome::kFailed;
     progress.text = "its publisher has marked it as failed";
+  } else if (release_.canary) {
+    tally.failure = nullptr;
+    progress.text = tally.text();
+    progress.halted = tally.halt_text();
+    progress.stage = tally.stage + 1;
+    progress.stages = tally.stages;
+    progress.bake_seconds = release_.canary->bake_seconds;
+    progress.healthy_seconds = std::min(tally.healthy_seconds, *progress.bake_seconds);
+    if (tally.has_failed && now >= settled_at_) {
+      progress.outcome = Outcome::kFailed;
+      progress.unsigned_event = ReleaseEvent::kFailed;
+    }
+  } else {
+    judge_fleet(progress, tally, missing_hosts(progress, poll, unix_time), now);
   }
   if (progress.unsigned_event) progress.release.apply(*progress.unsigned_event);
   return progress;
@@ -97,102 +106,99 @@ RolloutProgress RolloutObserver::on_poll_end(const OwnersPoll& poll, Time now,
 bool RolloutObserver::is_unresponsive(const FleetView::Host& host, Time now) const {
   const Duration silence = fleet_.silence(host, now);
   if (!is_about(host.report, release_)) return std::min(silence, now - started_) > kReactionTime;
-  return host.report.state == FollowerState::kWaiting && !host.report.outcome && promoted_at_ &&
+  return host.report.state == FollowerState::kWaiting && !is_renewed(host.report) && promoted_at_ &&
          std::min(silence, now - *promoted_at_) > kReactionTime;
 }
 
 void RolloutObserver::sort_hosts(RolloutProgress& progress, Time now) {
+  using enum HostStanding;
   for (const auto& [id, host] : fleet_.hosts()) {
     const HostReport& report = host.report;
     const auto earlier =
         report.is_starting ? before_renumbering(release_, releases_, report) : std::nullopt;
     const HostStanding standing = fleet_.standing(host, earlier ? *earlier : release_, now);
-    const bool is_alive = standing < HostStanding::kSilent;
+    const bool is_alive = fleet_.is_live(host, now);
     if (is_alive) seen_alive_.insert(id);
-    // A new machine that came and went before this command began says nothing about the release.
-    const bool is_stray =
-        report.is_newcomer && !report.is_canary && !seen_alive_.contains(id) && release_.number > 1;
-    if (standing == HostStanding::kGone || is_stray || (!earlier && is_unresponsive(host, now)))
+    if (standing == kGone || (!earlier && is_unresponsive(host, now)))
       progress.down.push_back(report);
-    else if (standing == HostStanding::kLost)
-      progress.failed.push_back(as_lost(report));
-    else if (standing == HostStanding::kFailed ||
-             (report.is_forked && is_alive && now - host.state_since > kForkTimeout))
+    else if (standing == kTroubled || standing == kFailed || standing == kEvidence)
+      progress.failed.push_back(as_failed(report));
+    else if (report.is_forked && is_alive && now - host.state_since > kForkTimeout)
       progress.failed.emplace_back(report).state = FollowerState::kFailed;
-    else if (standing == HostStanding::kHealthy)
+    else if (standing == kHealthy)
       ++progress.current;
     else
       progress.pending.push_back(report);
+    progress.troubled += standing == kTroubled;
   }
 }
 
-void RolloutObserver::judge_canaries(RolloutProgress& progress, Time now) {
-  StageTally tally = fleet_.tally(release_, now);
-  const CanaryStage& plan = *release_.canary;
-  // Other hosts step in for the canaries of later stages.
-  if (tally.is_enough(tally.live) || tally.stage > 0 || plan.canaries == 0 ||
-      plan.needs_volunteer())
-    staffed_at_ = std::max(staffed_at_, now);
-  const bool is_deserted =
-      now - staffed_at_ > kHostSilence ||
-      (tally.missing > 0 && is_over_a_tenth(tally.missing + tally.failed, tally.hosts));
-  if (is_deserted)
-    std::erase_if(progress.down, [&](const HostReport& host) {
-      if (is_about(host, release_) ? !host.is_canary
-                                   : std::ranges::count(plan.listed, host.host.rank()) == 0)
-        return false;
-      progress.failed.push_back(as_lost(host));
-      tally.hosts = std::max(tally.hosts, ++tally.failed);
-      return true;
-    });
-  tally.failure = nullptr;
-  progress.text = tally.text();
-  progress.stage = tally.stage + 1;
-  progress.stages = tally.stages;
-  progress.bake_seconds = plan.bake_seconds;
-  progress.healthy_seconds = std::min(tally.healthy_seconds, plan.bake_seconds);
-  if (!is_deserted && (!tally.has_failed() || (tally.failed == 0 && now < settled_at_))) return;
-  progress.outcome = Outcome::kFailed;
-  progress.unsigned_event = ReleaseEvent::kFailed;
+// Names the hosts that ran the previous release and have not been heard, if most are such.
+std::string RolloutObserver::missing_hosts(const RolloutProgress& progress, const OwnersPoll& poll,
+                                           std::int64_t unix_time) const {
+  const Release* const previous = releases_.fallback();
+  if (previous == nullptr) return "";
+  std::vector<HostReport> missing;
+  std::size_t known = 0, absent = 0;
+  for (const auto& [id, host] : fleet_.hosts()) known += !host.report.has_just_joined;
+  for (const HostReport& host : progress.down) {
+    absent += !host.has_just_joined;
+    if (!host.has_stopped && !host.has_just_joined && host.runs >= previous->number)
+      missing.emplace_back(host).why.clear();
+  }
+  // Owners that have started since then may never have heard of the hosts.
+  const bool may_lack = poll.longest_uptime && release_.promotions == 0 &&
+                        *poll.longest_uptime < std::chrono::seconds(unix_time - 1 - previous->time);
+  const std::size_t unknown = may_lack ? std::max<std::size_t>(previous->hosts, known) - known : 0;
+  if (missing.size() + unknown <= known - absent) return "";
+  return absl::StrCat(
+      "halted, waiting for most hosts that ran release ", previous->number, ": ",
+      missing.empty() ? "" : names_text(missing) + ", which `p2p drain HOST` retires",
+      missing.empty() || unknown == 0 ? "" : "; ",
+      unknown == 0 ? ""
+                   : counted(unknown, "host") +
+                         " that these trackers have not heard of, which --promote leaves out");
 }
 
-void RolloutObserver::judge_fleet(RolloutProgress& progress, Time now) const {
-  // A host that crashes after a healthy report counts for nothing, unless most do so while this
-  // command watches.
-  const auto has_crashed = [&](const HostReport& host) {
-    return is_about(host, release_) && host.runs == release_.number && !host.has_stopped &&
-           !host.is_newcomer && seen_alive_.contains(host.host);
+// A host that dies after a healthy report is no evidence, unless most do so under this watch.
+bool RolloutObserver::have_most_died(RolloutProgress& progress, Time now) const {
+  const auto has_died = [&](const HostReport& host) {
+    const FleetView::Host& known = fleet_.hosts().at(host.host);
+    return is_about(host, release_) && host.was_healthy && seen_alive_.contains(host.host) &&
+           fleet_.has_died(known) && !fleet_.is_expected_back(known, now);
   };
-  const bool have_most_crashed = static_cast<std::size_t>(std::ranges::count_if(
-                                     progress.down, has_crashed)) > progress.current;
-  if (have_most_crashed)
-    std::erase_if(progress.down, [&](const HostReport& host) {
-      if (!has_crashed(host)) return false;
-      if (fleet_.silence(fleet_.hosts().at(host.host), now) > kHostSilence)
-        progress.failed.push_back(as_lost(host));
-      else
-        progress.pending.push_back(host);
-      return true;
-    });
+  if (static_cast<std::size_t>(std::ranges::count_if(progress.down, has_died)) <= progress.current)
+    return false;
+  for (const HostReport& host : progress.down)
+    if (has_died(host)) progress.failed.push_back(as_failed(host));
+  std::erase_if(progress.down, has_died);
+  return true;
+}
 
-  const std::size_t hosts = progress.current + progress.failed.size() + progress.pending.size();
-  const bool is_halted = fleet_.has_failed(release_, now);
-  progress.text =
-      is_halted && progress.failed.empty() ? "it has failed on hosts that are gone or retrying"
-      : hosts == 0
-          ? "no host follows the name yet"
-          : absl::StrCat("running on ", progress.current, " of ", hosts,
-                         hosts == 1 ? " host" : " hosts", ", failed on ", progress.failed.size());
+void RolloutObserver::judge_fleet(RolloutProgress& progress, const StageTally& tally,
+                                  const std::string& missing, Time now) const {
+  const bool has_failed =
+      (tally.stage != kRolloutComplete && have_most_died(progress, now)) || tally.has_failed;
+  const std::size_t failed = progress.failed.size();
+  const std::size_t hosts = progress.current + failed + progress.pending.size();
+  progress.text = has_failed && failed == 0 ? "it has failed on hosts that are gone"
+                  : hosts == 0              ? "no host follows the name yet"
+                                            : absl::StrCat("running on ", progress.current, " of ",
+                                                           counted(hosts, "host"), ", failed on ", failed);
   const bool is_busy = std::ranges::any_of(progress.pending, [&](const HostReport& host) {
-    if (2 * progress.failed.size() >= hosts && host.has_stopped) return false;
-    return !is_halted || host.state != FollowerState::kWaiting;
+    return !has_failed || host.state != FollowerState::kWaiting;
   });
-  if ((hosts == 0 && !is_halted) || is_busy || now < settled_at_) return;
-  const bool has_failed = is_halted || is_over_a_tenth(progress.failed.size(), hosts);
-  progress.outcome = has_failed ? Outcome::kFailed : Outcome::kRolledOut;
-  if (has_failed && (fleet_.has_failed(release_, now, FleetView::Pending::kReplaced) ||
-                     (have_most_crashed && fleet_.outcome(release_).stage != kRolloutComplete)))
-    progress.unsigned_event = ReleaseEvent::kFailed;
+  const bool is_done = !is_busy && now >= settled_at_;
+  // Troubled hosts may yet succeed, or give evidence.
+  if (is_done && (has_failed || (progress.troubled == 0 && is_over_a_tenth(failed, hosts)))) {
+    progress.outcome = Outcome::kFailed;
+    if (has_failed) progress.unsigned_event = ReleaseEvent::kFailed;
+  } else if (is_done && hosts > 0 && missing.empty() && !is_over_a_tenth(failed, hosts)) {
+    progress.outcome = Outcome::kRolledOut;
+  } else {
+    progress.halted = missing.empty() ? tally.halt_text() : missing;
+    absl::StrAppend(&progress.text, progress.halted.empty() ? "" : "; ", progress.halted);
+  }
 }
 
 }  // namespace p2p

@@ -10,9 +10,6 @@
 
 namespace p2p {
 
-// Time for a live host to react to a signed record.
-inline constexpr Duration kReactionTime = std::chrono::seconds(10);
-
 struct RolloutProgress {
   enum class Outcome { kRunning, kRolledOut, kFailed, kSuperseded };
 
@@ -23,11 +20,13 @@ struct RolloutProgress {
   std::uint64_t last_good = 0;  // where a rollback of this release would go; 0: nowhere
   std::size_t current = 0;
   std::vector<HostReport> failed, pending, down;  // the other hosts
+  std::size_t troubled = 0;  // those of `failed` that are HostStanding::kTroubled
   // In the canary stage: its length, and how much of it the running canaries have completed.
   std::optional<std::uint32_t> bake_seconds;
   std::uint32_t healthy_seconds = 0;
   unsigned stage = 0, stages = 0;  // of canaries; from 1
   std::string text;                // a summary for the log
+  std::string halted;              // the part of it that says why the rollout cannot go on
 };
 
 class RolloutObserver {
@@ -45,15 +44,17 @@ class RolloutObserver {
  private:
   bool is_unresponsive(const FleetView::Host& host, Time now) const;
   void sort_hosts(RolloutProgress& progress, Time now);
-  void judge_canaries(RolloutProgress& progress, Time now);
-  void judge_fleet(RolloutProgress& progress, Time now) const;
+  std::string missing_hosts(const RolloutProgress& progress, const OwnersPoll& poll,
+                            std::int64_t unix_time) const;
+  bool have_most_died(RolloutProgress& progress, Time now) const;
+  void judge_fleet(RolloutProgress& progress, const StageTally& tally, const std::string& missing,
+                   Time now) const;
 
   ReleaseList releases_;
   Release release_;
   FleetView fleet_;
   Time started_;
   Time last_poll_;
-  Time staffed_at_;  // when enough canaries were last alive, or could not be heard
   std::set<HostId> seen_alive_;
   Time settled_at_;                  // when the hosts of a restarted owner are back
   std::optional<Time> promoted_at_;  // when waiting hosts can have learnt of the promotion

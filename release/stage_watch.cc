@@ -10,131 +10,130 @@ Duration canary_poll_interval(const CanaryStage& stage) {
 }
 
 StageWatch::StageWatch(const HostId& host, const Release& release, const StageOutcome& known,
-                       bool is_late, bool was_canary, Time now)
-    : rank_(host.rank()),
-      release_(release),
-      is_late_(is_late),
-      was_canary_(was_canary),
-      fleet_size_(release.hosts) {
+                       bool was_canary, Time now)
+    : rank_(host.rank()), release_(release), was_canary_(was_canary), fleet_size_(release.hosts) {
   fleet_.add_outcome(known);
   begin_stage(now);
-  if (!is_late_ || release.state == ReleaseState::kFailed) return;
-  poll_at_ = now;
-  vetting_ends_at_ = now + kVettingTimeout;
 }
 
-void StageWatch::update(const Release& release, Time now) {
+void StageWatch::update(const Release& release, const std::vector<ReleaseTag>& struck, Time now) {
   // After the owners have lost a name, the same release may come again with other canaries.
   const bool has_changed = release.state != release_.state || release.nonce != release_.nonce;
   release_ = release;
+  fleet_.add_outcome({.attempt = release.attempt(), .struck = struck});
   if (has_changed) begin_stage(now);
+  outcome_.struck = fleet_.outcome(release_).struck;
+}
+
+void StageWatch::take_outcome() {
+  outcome_ = fleet_.outcome(release_);
+  if (outcome_.stage >= kFleetStage) release_.apply(ReleaseEvent::kPassed);
+  has_failed_ = outcome_.needed > 0 || release_.state == ReleaseState::kFailed;
+  text_ = has_failed_ ? "the release has failed" : "";
 }
 
 void StageWatch::begin_stage(Time now) {
-  outcome_ = fleet_.outcome(release_);
-  if (outcome_.stage >= kFleetStage) release_.apply(ReleaseEvent::kPassed);
-  const bool has_failed = outcome_.needed > 0 || release_.state == ReleaseState::kFailed;
-  verdict_ = has_failed ? StageTally::Failure::kRecorded : StageTally::Failure::kNone;
-  text_ = has_failed ? "the release has failed" : "";
+  take_outcome();
   needs_volunteer_ = false;
   stage_began_ = now;
-  failed_at_ = overdue_at_ = volunteer_at_ = poll_at_ = kNever;
-  if (!is_watching()) return;
+  lacking_since_ = kNever;
+  changed_at_ = !release_.canary && scope(true) != FleetView::Scope::kStatus ? now : kNever;
   // All hosts learn of a release at once, so their polls are staggered.
-  poll_at_ = has_failed || is_vetting()
-                 ? now
-                 : now + kFirstCanaryPoll + interval(now) * (rank_ % 256) / 256;
-  if (!release_.canary) return;
-  const Duration delay = kMaxVolunteerDelay * (64 + rank_ % 256) / 320;
-  if (outcome_.stage > 0) {
-    overdue_at_ = now + interval(now) + kHostSilence;
-    volunteer_at_ = overdue_at_ + delay;
-  } else if (release_.canary->needs_volunteer()) {
-    volunteer_at_ = now + (was_canary_ ? Duration::zero() : delay);
-  }
-  poll_at_ = std::min(poll_at_, volunteer_at_);
+  poll_at_ = is_open() ? now + kFirstCanaryPoll + own_share(interval(now)) : kNever;
+  if (has_failed_) poll_soon(now);
 }
 
-bool StageWatch::is_watching() const {
-  if (release_.state != ReleaseState::kPromoted) return release_.canary.has_value();
-  return outcome_.stage != kRolloutComplete &&
-         (has_failed() || is_vetting() || rank_ % std::max(fleet_size_, 1u) < kFleetJudges);
+bool StageWatch::is_open() const {
+  return release_.state != ReleaseState::kFailed && outcome_.stage != kRolloutComplete;
 }
+
+FleetView::Scope StageWatch::scope(bool runs_it) const {
+  using enum FleetView::Scope;
+  if (release_.canary) return kCanaries;
+  const bool is_judge = rank_ % std::max(fleet_size_, 1u) < kFleetJudges;
+  return is_open() && (is_judge || (has_failed_ && !runs_it)) ? kSample : kStatus;
+}
+
+Duration StageWatch::own_share(Duration of) const { return of / 65536 * (rank_ >> 16); }
 
 Duration StageWatch::interval(Time now) const {
-  if (!release_.canary) return std::clamp((now - stage_began_) / 2, kFailureDelay, kMaxCanaryPoll);
-  return std::clamp((now - std::min(failed_at_, now)) / 2, canary_poll_interval(*release_.canary),
-                    kFailedCanaryPoll);
-}
-
-bool StageWatch::is_halted() const {
-  using enum StageTally::Failure;
-  // The hosts of a first stage install at the same time, and do not wait for each other.
-  const bool follows_others = is_late_ || outcome_.stage > 0 || release_.max_unavailable > 0;
-  return verdict_ == kRecorded || (verdict_ == kProven && follows_others) ||
-         (verdict_ == kUnproven && is_late_ && !release_.canary);
-}
-
-void StageWatch::on_report(const HostReport& report, Time now, const ReportLease& lease) {
-  fleet_.add(report, now, lease);
+  Duration usual = release_.canary ? canary_poll_interval(*release_.canary) : kMaxCanaryPoll;
+  if (has_failed_ && release_.canary)
+    usual = std::clamp((now - stage_began_) / 4, usual, kFailedCanaryPoll);
+  return changed_at_ == kNever ? usual : std::clamp((now - changed_at_) / 2, kMinCanaryPoll, usual);
 }
 
 void StageWatch::poll_soon(Time now) {
-  if (is_watching()) poll_at_ = std::min(poll_at_, now + kFirstCanaryPoll);
+  if (!is_open()) return;
+  changed_at_ = now;
+  poll_at_ = std::min(poll_at_, now + kFirstCanaryPoll);
 }
 
-void StageWatch::on_poll_end(const OwnersPoll& poll, bool has_reports, const HostReport& own,
-                             bool is_proven, Time now) {
+void StageWatch::on_poll_end(const ReleaseList& list, const OwnersPoll& poll,
+                             FleetView::Scope scope, const HostReport& own, Duration took,
+                             Time now) {
+  using enum FleetView::Scope;
   if (poll.status) fleet_size_ = std::max(poll.status->followers, 1u);
-  if (has_reports) {
+  if (took > kMaxPollGap || !poll.is_settled()) fleet_.listen_from(now);
+  if (scope != kStatus) {
     fleet_.add(own, now);
-    fleet_.end_poll();
+    fleet_.end_poll(true);  // a host that has left the sample may well be alive
   }
   const StageOutcome heard = fleet_.outcome(release_);
-  if (heard.stage != outcome_.stage || (!has_reports && heard != outcome_)) {
-    // Only the reports of that stage can tell whether it has recovered from a failure.
-    if (heard.needed > 0) vetting_ends_at_ = now + kVettingTimeout;
+  if (heard.stage != outcome_.stage) {
     begin_stage(now);
-  } else if (has_reports && is_watching()) {
-    vetting_ends_at_ = kNever;
-    judge(poll, is_proven, now);
+  } else if (is_open() && scope == (release_.canary ? kCanaries : kSample)) {
+    judge(list, poll, own, now);
+  } else if (heard != outcome_) {
+    take_outcome();
+    // Only the reports of the stage can tell whether it has recovered.
+    if (has_failed_ && this->scope(own.runs == own.number) != kStatus) poll_soon(now);
   }
-  if (!is_watching()) poll_at_ = vetting_ends_at_ = kNever;
 }
 
-void StageWatch::judge(const OwnersPoll& poll, bool is_proven, Time now) {
-  using enum FleetView::Pending;
-  const StageTally tally =
-      fleet_.tally(release_, now, now >= overdue_at_ && poll.is_settled() ? kOverdue : kAwaited);
-  const bool is_complete = is_proven && poll.is_settled() && !tally.has_failed() &&
-                           tally.waiting == 0 && 2 * tally.running > tally.hosts;
-  if (release_.canary ? tally.has_passed() : is_complete) {
-    fleet_.add_outcome({outcome_.attempt, static_cast<std::uint8_t>(outcome_.stage + 1)});
+void StageWatch::judge(const ReleaseList& list, const OwnersPoll& poll, const HostReport& own,
+                       Time now) {
+  const auto& plan = release_.canary;
+  const StageTally tally = fleet_.tally(list, now, absent(poll, now));
+  StageOutcome next = fleet_.outcome(release_);
+  if (tally.has_passed && (plan || poll.is_settled())) {
+    fleet_.add_outcome({next.attempt, static_cast<std::uint8_t>(next.stage + 1)});
     return begin_stage(now);
   }
-  verdict_ = tally.verdict;
-  failed_at_ = tally.has_failed() ? std::min(failed_at_, now) : kNever;
-  poll_at_ = std::min(poll_at_, now + interval(now));
-  if (tally.needed > 0 && now < failed_at_ + kFailureDelay) {
-    poll_at_ = std::min(poll_at_, failed_at_ + kFailureDelay);
-  } else if (tally.needed > 0 && poll.is_settled()) {
-    fleet_.add_outcome({outcome_.attempt, outcome_.stage, tally.needed});
-    verdict_ = StageTally::Failure::kRecorded;
-  }
+  if (!tally.has_failed && next.needed > 0 && next.recoveries < kMaxRecoveries) ++next.recoveries;
+  next.needed = tally.needed;
+  if (poll.is_settled()) fleet_.add_outcome(next);
   outcome_ = fleet_.outcome(release_);
-  needs_volunteer_ = now >= volunteer_at_ && tally.is_vacant && !tally.has_failed() &&
-                     (outcome_.stage == 0 || poll.is_settled());
-  text_ = release_.canary      ? tally.text()
-          : tally.has_failed() ? "the newest release fails on other hosts"
-                               : "";
+  has_failed_ = tally.has_failed;
+  text_ = plan ? tally.text() : has_failed_ ? "the newest release fails on other hosts" : "";
+
+  lacking_since_ = tally.lacks_canaries && !has_failed_ ? std::min(lacking_since_, now) : kNever;
+  needs_volunteer_ = false;
+  // Newcomers give no evidence, so a bad release could go through them one by one.
+  if (lacking_since_ == kNever || (outcome_.stage == 0 && !plan->zone.empty()) ||
+      (own.is_newcomer && std::ranges::any_of(tally.awaited, &HostReport::has_rejected)))
+    return;
+  const Time turn =
+      lacking_since_ + (was_canary_ ? Duration() : kMinCanaryPoll + own_share(kMaxVolunteerDelay));
+  needs_volunteer_ = now >= turn;
+  if (!needs_volunteer_) poll_at_ = std::min(poll_at_, turn);
 }
 
-std::optional<FleetView::Scope> StageWatch::on_timeout(Time now) {
-  if (now >= vetting_ends_at_) vetting_ends_at_ = kNever;
-  if (now < poll_at_) return std::nullopt;
+// Missing canaries get kHostSilence to report. Then other hosts get two polls to step in.
+FleetView::Absent StageWatch::absent(const OwnersPoll& poll, Time now) const {
+  using enum FleetView::Absent;
+  const auto& plan = release_.canary;
+  if (plan && outcome_.stage == 0 && plan->needs_volunteer()) return kReplaced;
+  if (!plan || !poll.is_settled()) return kAwaited;
+  const Duration interval = canary_poll_interval(*plan);
+  if (now - 2 * (interval + kMaxVolunteerDelay) > lacking_since_) return kLeftOut;
+  return now > stage_began_ + interval + kHostSilence ? kReplaced : kAwaited;
+}
+
+bool StageWatch::on_timeout(Time now) {
+  if (now < poll_at_) return false;
   poll_at_ = now + interval(now);
-  if (volunteer_at_ > now) poll_at_ = std::min(poll_at_, volunteer_at_);
-  return release_.canary ? FleetView::Scope::kCanaries : FleetView::Scope::kSample;
+  return true;
 }
 
 }  // namespace p2p

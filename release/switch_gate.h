@@ -15,8 +15,8 @@
 
 namespace p2p {
 
-// Without a limit, a host switches after this time even if no owner responds.
-inline constexpr Duration kClaimTimeout = std::chrono::seconds(1);
+// If no owner responds for this long, a host switches without a limit, or rolls back, by itself.
+inline constexpr Duration kClaimTimeout = std::chrono::seconds(3);
 
 class SwitchGate {
  public:

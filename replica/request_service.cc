@@ -82,6 +82,7 @@ Result<Change> change_of(const engine::LocalEngine& engine, const nlohmann::json
   change.is_only_source = json.contains("stored") && !request.items.empty() &&
                           (!engine.config().is_daemon ||
                            engine.entry(request.items.front().content)->record.is_transient);
+  change.needs_all = !json.value("owner_key", "").empty();
   // A planner would close the session on a request that it cannot decode.
   Request checked = request;
   if (!change.text.empty() && !request.is_withdrawn()) checked.items = {{{}, 0, Item::Blob()}};

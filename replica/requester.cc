@@ -138,7 +138,8 @@ void Requester::give_up(Error why, Time now) {
   if (!submitted_ || submitted_->is_withdrawn()) {
     outcome_ = std::move(why);
   } else if (change_.is_only_source && !sessions_.empty() &&
-             (!progress_ || progress_->complete + progress_->down == 0)) {
+             (!progress_ || progress_->complete + progress_->down == 0 ||
+              (change_.needs_all && leased_at_))) {
     take_back(std::move(why), now);
   } else {
     why.message += ". The request remains active; `p2p replicas` shows its state";
@@ -240,7 +241,8 @@ std::int64_t Requester::expiry(const Overview& overview) const {
 bool Requester::update_lease(const Tally& tally, const Overview& overview, Time now) {
   if (!leased_at_) return false;
   // The request of a concurrent command may be a lease too, so it is made final all the same.
-  if (tally.complete > 0)
+  if (tally.complete > 0 && (!change_.needs_all || tally.complete >= change_.request.copies ||
+                             tally.shortage == Shortage::kNone))
     leased_at_.reset();
   else if (now - *leased_at_ >= kLease / 3 && *tally.request == *submitted_)
     leased_at_ = now;

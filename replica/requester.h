@@ -27,6 +27,8 @@ struct Change {
   Duration timeout = Duration::zero();   // 0: none
   // The data is gone when the command ends, so a request without any copy must not stay.
   bool is_only_source = false;
+  // A release is published only with all its copies, so its lease lasts until they exist.
+  bool needs_all = false;
   std::string sender = {};      // this host's name
   bool is_by_operator = false;  // a command of an earlier version may be a publisher instead
 };

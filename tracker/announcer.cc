@@ -86,7 +86,7 @@ void Announcer::on_owner_connected(OwnerNumber owner, Time now) {
     return;
   }
   link->state = State::kConnected;
-  link->accepted = false;
+  link->accepted = link->awaiting = false;
   link->told_complete = false;
   link->report_at = kNever;
   link->interval = kDefaultInterval;
@@ -99,6 +99,12 @@ void Announcer::on_owner_disconnected(OwnerNumber owner, Time now) {
   OwnerLink* link = find(owner);
   if (stopped_ || !link || link->state == State::kIdle || link->state == State::kWaiting) return;
   fail(*link);
+}
+
+void Announcer::on_owner_silent(OwnerNumber owner, Time now) {
+  now_ = std::max(now_, now);
+  OwnerLink* link = find(owner);
+  if (!stopped_ && link && link->state == State::kConnected) give_up(*link, "it does not respond");
 }
 
 void Announcer::on_message(OwnerNumber owner, const Message& message, Time now) {
@@ -220,7 +226,7 @@ Time Announcer::due(const OwnerLink& link) const {
     case State::kConnected:
       break;
   }
-  if (link.awaiting) return link.announced_at + kAnswerTimeout;
+  if (link.awaiting) return link.awaited_since + kAnswerTimeout;
   if (!link.accepted) return link.retry_at;
   return link.announced_at +
          (is_hungry() ? std::min(link.hungry_wait.current(), link.interval) : link.interval);
@@ -252,7 +258,7 @@ void Announcer::on_timeout(Time now) {
 
 void Announcer::announce(OwnerLink& link, Event event) {
   link.announced_at = now_;
-  link.awaiting = true;
+  if (!std::exchange(link.awaiting, true)) link.awaited_since = now_;
   link.told_complete = complete_;
   Announce message;
   message.swarm = config_.swarm;

@@ -96,6 +96,8 @@ class Announcer {
   void on_owner_connected(OwnerNumber owner, Time now);
   // Also for a connection that could not be made.
   void on_owner_disconnected(OwnerNumber owner, Time now);
+  // The owner has not answered a request of the shell, which others have. It is disconnected.
+  void on_owner_silent(OwnerNumber owner, Time now);
   // A message that no owner sends disconnects it. One of another swarm is ignored, so that several
   // announcers may share a connection. A Handout that was not asked for is news: its interval does
   // not count.
@@ -144,8 +146,8 @@ class Announcer {
     Backoff retry{kFirstRetry, kLastRetry};
     Time retry_at;  // while waiting, and after a refusal
     // Of the connection:
-    Time announced_at;
-    bool awaiting = false;       // an answer to the announce of announced_at
+    Time announced_at, awaited_since;  // the latest announce, and the first without an answer
+    bool awaiting = false;
     bool accepted = false;       // it answered with a Handout
     bool told_complete = false;  // an announce said so
     Duration interval = kDefaultInterval;

@@ -8,8 +8,6 @@
 namespace p2p {
 
 // A report is a lease: it expires with its connection, or if it is not renewed for this long.
-inline constexpr Duration kReportLease = std::chrono::seconds(75);
-// The shorter lease of a host that is installing a release or baking it.
 inline constexpr Duration kHostSilence = std::chrono::seconds(45);
 
 enum class FollowerState : std::uint8_t { kFetching = 0, kCurrent = 1, kFailed = 2, kWaiting = 3 };

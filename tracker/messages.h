@@ -76,6 +76,8 @@ struct ShownFollower {
 // A host has a turn from just before its switch until it is healthy.
 struct Turn {
   enum class State : std::uint8_t { kNone = 0, kWaiting = 1, kSwitching = 2, kFailed = 3 };
+  // The `serial` of a follower that was shut down. Its turn ends with its lease.
+  static constexpr std::uint32_t kStopped = UINT32_MAX;
   State state = State::kNone;
   std::uint64_t host = 0;  // stays the same when the follower restarts
   std::uint32_t release = 0;

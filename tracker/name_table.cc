@@ -69,6 +69,25 @@ void describe_rollout(NameView& view, const std::vector<const ShownFollower*>& h
     view.stalled = std::max<Duration>(still - std::chrono::seconds(rollout.bake_seconds), {});
 }
 
+// `away`: canaries that have left in their bake time. They matter until another host steps in.
+void note_halt(NameView& view, const std::vector<const ShownFollower*>& live,
+               const std::vector<const ShownFollower*>& away) {
+  if (!view.rollout || view.rollout->has_failed) return;
+  std::size_t troubled = 0, waiting = 0, hosts = 0;
+  for (const ShownFollower* host : live) {
+    const auto state = static_cast<FollowerState>(host->state);
+    if (host->release != view.newest) continue;
+    troubled += state == FollowerState::kFailed;
+    ++(state == FollowerState::kWaiting ? waiting : hosts);
+  }
+  for (const ShownFollower* host : away)
+    if (host->release == view.newest && host->rollout->stage == view.rollout->stage && hosts == 0) {
+      add_problem(view, *host, "this canary is down");
+      ++troubled;
+    }
+  view.is_halted = troubled * 10 > hosts && (waiting > 0 || view.rollout->stage > 0);
+}
+
 }  // namespace
 
 PeerId uptime_cursor() {
@@ -293,16 +312,19 @@ std::vector<SwarmId> NameTable::all() const {
 
 NameView NameTable::view_of(const SwarmId& id, const Name& name, Time now) {
   NameView view{id, "", 0, {}};
-  std::vector<const ShownFollower*> live, lost;
+  std::vector<const ShownFollower*> live, lost, away;
   for (const auto& [follower, stored] : name.reports) {
     if (!stored.shown) continue;
     const ShownFollower& shown = *stored.shown;
     const Duration silence = now - stored.changed;
     const bool was_starting = shown.state == static_cast<std::uint8_t>(FollowerState::kFetching) &&
                               name.board.has_turn(follower);
+    const bool was_baking = shown.rollout && shown.rollout->bake_left > 0;
+    if (was_baking && (!name.board.is_connected(follower) || silence > kHostSilence))
+      away.push_back(&shown);
     if (was_starting && silence > kHostSilence && silence <= kReportLife) lost.push_back(&shown);
     // Earlier versions do not renew their reports.
-    else if (name.board.is_connected(follower) && (!shown.rollout || silence <= kReportLease))
+    else if (name.board.is_connected(follower) && (!shown.rollout || silence <= kHostSilence))
       live.push_back(&shown);
     else
       continue;
@@ -321,6 +343,7 @@ NameView NameTable::view_of(const SwarmId& id, const Name& name, Time now) {
     ++view.failed;
     add_problem(view, *shown, "it stopped responding while it started the release");
   }
+  note_halt(view, live, away);
   return view;
 }
 

@@ -58,7 +58,8 @@ struct NameView {
   struct Problem {
     std::string host, why;
   };
-  std::vector<Problem> problems = {};  // of hosts that have failed or are forked
+  std::vector<Problem> problems = {};  // of hosts that have failed, are forked, or hold it up
+  bool is_halted = false;              // some of these hosts, without evidence against the release
 };
 
 // A ReportsRequest after this id asks how long the owner has been running. An owner of version

@@ -55,7 +55,8 @@ bool RolloutBoard::is_connected(const PeerId& id) const {
 bool RolloutBoard::has_turn(const PeerId& id) const {
   const Follower& follower = followers_.at(id);
   const auto held = holding_.find(follower.turn.host);
-  return held != holding_.end() && held->second == &follower;
+  return held != holding_.end() && held->second == &follower &&
+         follower.turn.serial != Turn::kStopped;
 }
 
 RolloutStatus RolloutBoard::status(const PeerId& asker, Time now) const {
@@ -70,9 +71,10 @@ RolloutStatus RolloutBoard::status(const PeerId& asker, Time now) const {
   };
   // The hosts that an earlier release has taken down, or made roll back, must not block its fix.
   for (const auto& [host, other] : holding_)
-    status.taken +=
-        host != own.host && (other->turn.release == own.release ||
-                             (other->turn.state == Turn::State::kSwitching && is_live(*other)));
+    if (other->turn.serial != Turn::kStopped || now - other->changed <= kHostSilence)
+      status.taken +=
+          host != own.host && (other->turn.release == own.release ||
+                               (other->turn.state == Turn::State::kSwitching && is_live(*other)));
   for (const auto& [host, other] : waiting_) {
     if (host >= own.host) break;
     status.ahead += other->turn.release == own.release && is_live(*other);

@@ -36,7 +36,7 @@ class RolloutBoard {
   void erase(const PeerId& follower);
 
   bool is_connected(const PeerId& follower) const;
-  // Whether the follower has a turn, and no later run on its host has replaced it.
+  // Whether the follower has a turn, and was neither shut down nor replaced by a later run.
   bool has_turn(const PeerId& follower) const;
   RolloutStatus status(const PeerId& asker, Time now) const;
   const Outcome& outcome() const { return outcome_; }

@@ -79,7 +79,7 @@ void write_rollout(net::JsonWriter& json, const tracker::NameView& view) {
     json.field("stage", unsigned{rollout->stage}).field("stages", unsigned{rollout->stages});
     json.field("bake_left_seconds", rollout->bake_left);
   }
-  json.field("failed", view.failed).field("behind", view.behind);
+  json.field("failed", view.failed).field("behind", view.behind).field("halted", view.is_halted);
   json.field("stalled_seconds", std::round(to_seconds(view.stalled))).key("problems").begin_array();
   for (const auto& [host, why] : view.problems)
     json.begin_object().field("host", host).field("why", why).end_object();

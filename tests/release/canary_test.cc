@@ -17,7 +17,7 @@ namespace {
 // Clones, which share one key.
 std::vector<HostReport> fleet_of(std::uint32_t hosts) {
   std::vector<HostReport> fleet(hosts);
-  for (std::uint32_t i = 0; i < hosts; ++i) fleet[i].host = host_id(i);
+  for (std::uint32_t i = 0; i < hosts; ++i) fleet[i] = {host_id(i)};
   return fleet;
 }
 
@@ -56,9 +56,9 @@ TEST_CASE(
     host.last_canary = 0;
   }
   for (HostReport& host : fleet)
-    host.host = {SignerId{{static_cast<std::uint8_t>(host.host.machine)}}};
+    host = {{SignerId{{static_cast<std::uint8_t>(host.host.machine)}}}};
   CHECK(drawn(fleet, 300, 1).size() == 3);
-  fleet[4].host.machine = 7;
+  fleet[4] = {{fleet[4].host.key, 7}};
   CHECK(drawn(fleet, 300, 1) == std::set{fleet[4].host});
 }
 
@@ -68,7 +68,7 @@ TEST_CASE("a stage passes when nine tenths of the drawn canaries report the whol
   FleetView fleet;
   for (std::uint32_t i = 0; i < 8; ++i) fleet.add(report_on(release, i, State::kCurrent, 60), {});
   fleet.add(report_on(release, 8, State::kCurrent, 59), {});
-  CHECK(newest_state(fleet, list, Time() + 24h) == ReleaseState::kCanary);
+  CHECK(newest_state(fleet, list, Time() + 40s) == ReleaseState::kCanary);
   const HostReport stale = report_on(release, 8, State::kFailed);
   fleet.add(report_on(release, 8, State::kCurrent, 60), {});
   fleet.add(stale, {});
@@ -76,7 +76,7 @@ TEST_CASE("a stage passes when nine tenths of the drawn canaries report the whol
   CHECK(newest_state(fleet, list) == ReleaseState::kPromoted);
   fleet.add(report_on(release, 3, State::kFailed), {});
   CHECK(newest_state(fleet, list) == ReleaseState::kFailed);
-  CHECK_THAT(fleet.tally(release, {}).text(),
+  CHECK_THAT(fleet.tally(list, {}).text(),
              Catch::StartsWith("running on 8 of 10 canaries, failed on 2, including web-"));
 }
 
@@ -115,21 +115,62 @@ TEST_CASE("a promoted release has failed when it fails on most hosts") {
   CHECK(fleet.assess(list, {}, 0).last_good()->number == 1);
 }
 
-TEST_CASE("an expired report counts only if its host was starting the release") {
+TEST_CASE("a silent host is evidence only if it died while it started the release") {
   const ReleaseList list = list_of("pp");
-  const Time later = Time() + kReportLease + 1s;
+  const Time later = Time() + kHostSilence + 1s;
   const bool was_starting = GENERATE(false, true), is_connected = GENERATE(false, true);
+  const bool was_shut_down = GENERATE(false, true), is_forgotten = GENERATE(false, true);
   FleetView fleet;
   for (std::uint32_t host : {1, 2}) {
-    HostReport report =
-        report_on(*list.newest(), host, was_starting ? State::kFetching : State::kFailed);
+    HostReport report = report_on(*list.newest(), host, State::kFetching);
     report.is_starting = was_starting;
+    report.has_stopped = was_shut_down;
     fleet.add(report, {}, tracker::Lease{0, is_connected});
   }
+  if (is_forgotten) fleet.end_poll();
   fleet.add(report_on(*list.newest(), 3, State::kCurrent), later);
-  CHECK(fleet.has_failed(*list.newest(), later) == was_starting);
+  fleet.end_poll();
+  CHECK(fleet.tally(list, later).has_failed == (was_starting && !was_shut_down && !is_forgotten));
   fleet.add_outcome({list.newest()->attempt(), kRolloutComplete});
-  CHECK_FALSE(fleet.has_failed(*list.newest(), later));
+  CHECK_FALSE(fleet.tally(list, later).has_failed);
+}
+
+TEST_CASE("trouble halts a stage, and names its host") {
+  const ReleaseList list = list_of("pc", 1);
+  HostReport canary = report_on(*list.newest(), 1, State::kFailed);
+  canary.has_rejected = false;
+  canary.why = "why";
+  SECTION("it cannot fetch") { canary.runs = 1; }
+  SECTION("it may be in an outage") { canary.is_unconfirmed = true; }
+  SECTION("it was never healthy") { canary.has_rejected = canary.is_newcomer = true; }
+  FleetView fleet;
+  fleet.add(canary, {});
+  CHECK(newest_state(fleet, list) == ReleaseState::kCanary);
+  CHECK_THAT(fleet.tally(list, {}).text(),
+             Catch::StartsWith("halted") && Catch::EndsWith("web-1 (why)"));
+}
+
+TEST_CASE("the control group confirms only a failure that its passed checks enclose") {
+  const ReleaseList list = list_of("pc", 1);
+  const Time now = Time() + 100s;
+  FleetView fleet;
+  for (std::uint32_t host : {1, 2}) {
+    HostReport report = report_on(*list.newest(), host, State::kWaiting, 30);
+    report.checked_ms = 10'000;
+    fleet.add(report, now);
+  }
+  CHECK(fleet.control_group(list, now, now - 20s).is_healthy());
+  CHECK(fleet.control_group(list, now, now - 41s).is_unhealthy());
+  CHECK(fleet.control_group(list, now, now - 10s).undecided == 2);
+}
+
+TEST_CASE("a failure reaches no earlier release, and an unproven release is no fallback") {
+  ReleaseList list = list_of("ppp");
+  list.releases[2].content = list.releases[1].content;
+  list.apply(list.newest()->tag(), ReleaseEvent::kFailed);
+  CHECK(list.fallback()->number == 2);
+  list.releases[1].is_unproven = true;
+  CHECK(ReleaseList::decode(list.encode()).value().fallback()->number == 1);
 }
 
 TEST_CASE("a recorded failure outlasts its hosts, and ends by recovery or promotion") {
@@ -139,13 +180,15 @@ TEST_CASE("a recorded failure outlasts its hosts, and ends by recovery or promot
   fleet.add(report_on(*list.newest(), 1, State::kCurrent), {});
   CHECK(newest_state(fleet, list) == ReleaseState::kFailed);
   SECTION("recovery") { fleet.add(report_on(*list.newest(), 2, State::kCurrent), {}); }
+  SECTION("a recorded recovery") {
+    fleet.add_outcome({list.newest()->attempt(), kFleetStage, 0, 1});
+  }
   SECTION("promotion") { ++list.releases.back().promotions; }
   CHECK(newest_state(fleet, list) == ReleaseState::kPromoted);
 }
 
 TEST_CASE("waves have their cumulative shares, and the largest plan fits into a record") {
   std::vector<HostReport> fleet = fleet_of(200);
-  for (HostReport& host : fleet) host.outcome.emplace();
   CanaryStage plan{50, "", kBakeSeconds};
   plan.draw(fleet, content(1), {});
   plan.draw_waves(fleet, content(1), {51, 250, 500});
@@ -171,7 +214,7 @@ TEST_CASE("a view has a limited number of hosts, and keeps updating those") {
   for (const State state : {State::kFetching, State::kFailed})
     for (std::uint32_t i = 0; i <= kMaxKnownHosts; ++i)
       fleet.add(report_on(*list.newest(), i, state), {});
-  CHECK(fleet.tally(*list.newest(), {}).failed == kMaxKnownHosts);
+  CHECK(fleet.tally(list, {}).evidence == kMaxKnownHosts);
 }
 
 TEST_CASE("a host's report is read by holders of the name's link, and is its own") {
@@ -190,30 +233,23 @@ TEST_CASE("a host's report is read by holders of the name's link, and is its own
   given.number = given.runs = UINT64_MAX;
   given.since = std::int64_t{1} << 40;
   given.sequence = {given.since, UINT32_MAX};
-  given.host.machine = given.passed = given.healthy_seconds = given.zone = given.last_canary =
+  given.host.machine = given.checked_ms = given.healthy_seconds = given.zone = given.last_canary =
       UINT32_MAX;
-  given.outcome = {UINT32_MAX, kFleetStage, UINT16_MAX};
+  given.outcome = {UINT32_MAX, kFleetStage, UINT16_MAX, kMaxRecoveries,
+                   std::vector(kMaxReleases, UINT32_MAX)};
   const Bytes largest = given.seal(key, secret);
   CHECK(largest.size() <= tracker::kMaxFollowerReportBytes);
-  CHECK(HostReport::open(largest, secret)->why.size() == kMaxWhyBytes);
-  CHECK(HostReport::open(largest, secret)->output.ends_with("end"));
+  CHECK(HostReport::open(largest, secret)->outcome == given.outcome);
+  given.name = "web-1";
+  given.outcome.struck.clear();
+  CHECK(HostReport::open(given.seal(key, secret), secret)->why.size() == kMaxWhyBytes);
+  CHECK(HostReport::open(given.seal(key, secret), secret)->output.ends_with("end"));
 }
 
 TEST_CASE("damaged reports and memories are refused, or are read again as they were written") {
-  const HostMemory memory{1,
-                          2,
-                          3,
-                          4,
-                          5,
-                          6,
-                          {7, 8},
-                          "why",
-                          "output",
-                          Installation{content(9)},
-                          Installation{content(3), 4, 5, 6, {7, 8}},
-                          {},
-                          {{1, 2}},
-                          {3, 4, 5}};
+  const HostMemory memory{1,      2,        3,        4,
+                          {7, 8}, "why",    "output", Installation{content(3), 4, 5, 6, {7, 8}},
+                          {},     {{1, 2}}, {3, 4, 5}};
   CHECK(HostMemory::decode(memory.encode()) == memory);
   const Bytes samples[] = {memory.encode(),
                            report_on(*list_of("c").newest(), 1, State::kFailed).encode()};

@@ -69,7 +69,7 @@ class LyingTracker {
 
 }  // namespace
 
-TEST_CASE("a follower believes no tracker, only the publisher, and no older record") {
+TEST_CASE("a follower believes no tracker, only the publisher, and keeps the newest record") {
   init_crypto();
   net::set_log_level(net::LogLevel::kError);
   const Publisher publisher, thief;
@@ -78,9 +78,9 @@ TEST_CASE("a follower believes no tracker, only the publisher, and no older reco
   std::vector<std::uint64_t> heard;
   release::SessionRequest request{publisher.link(tracker.where())};
   request.known = publisher.say(5);
-  release::NameClient client(
-      loop, Keyring(), request,
-      {[&](const SignedRecord& record, const ReleaseList&) { heard.push_back(record.number); }});
+  release::NameClient client(loop, Keyring(), request, {[&](const release::VerifiedRecord& one) {
+                               heard.push_back(one.record.number);
+                             }});
 
   SignedRecord forged = publisher.say(9), half_signed = publisher.say(9), stolen = publisher.say(9);
   forged.sealed.back() ^= 1;
@@ -89,7 +89,7 @@ TEST_CASE("a follower believes no tracker, only the publisher, and no older reco
   stolen.appointment.signer = thief.signer.id();
   net::Timer timer(loop, [&] {
     if (!tracker.is_followed()) return timer.arm(net::Loop::now() + 10ms);
-    if (!heard.empty()) return loop.stop();
+    if (!heard.empty() && heard.back() == 6) return loop.stop();
     for (const SignedRecord& record : {forged, half_signed, stolen, thief.say(9), publisher.say(4),
                                        publisher.say(5), publisher.say(6)})
       tracker.say(record);
@@ -97,7 +97,8 @@ TEST_CASE("a follower believes no tracker, only the publisher, and no older reco
   });
   timer.arm(net::Loop::now());
   loop.run();
-  CHECK(heard == std::vector<std::uint64_t>{6});
+  CHECK(std::ranges::count(heard, 9) == 0);
+  CHECK(client.request().known->number == 6);
 }
 
 TEST_CASE("no more reports are read from a tracker than a name can have") {

@@ -139,7 +139,7 @@ TEST_CASE("members hand a record to the owners that its publisher did not know")
   std::uint64_t heard = 0;
   release::NameClient follower(
       cluster.loop(), Keyring(), {.link = cluster.link({}, {seed}), .follows = true},
-      {[&](const SignedRecord& record, const ReleaseList&) { heard = record.number; }});
+      {[&](const release::VerifiedRecord& record) { heard = record.record.number; }});
   REQUIRE(cluster.run_until([&] { return heard == 1; }));
   cluster.publish_at(first, 2);
   REQUIRE(cluster.run_until([&] { return heard == 2; }));

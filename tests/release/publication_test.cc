@@ -44,6 +44,14 @@ struct Job {
   std::optional<Result<Published>> result;
 };
 
+// An owner has had the reports for `age`.
+RolloutProgress poll(RolloutObserver& observer, const std::vector<HostReport>& reports, Time now,
+                     Duration age = {}, std::int64_t unix_time = 0) {
+  for (const HostReport& report : reports)
+    observer.on_report(report, now, tracker::Lease{static_cast<std::uint32_t>(age / 1ms)});
+  return observer.on_poll_end({true, 1h}, now, unix_time);
+}
+
 }  // namespace
 
 TEST_CASE("a publisher waits for the hosts of a restarted owner, unless its key is new") {
@@ -87,12 +95,12 @@ TEST_CASE("a publisher that loses a race adds its release again, a limited numbe
 TEST_CASE("a wait fails on a silent canary, but not on the silence of its owners") {
   const ReleaseList list = list_of("pc", 1);
   RolloutObserver observer(list, *list.newest(), {});
-  observer.on_report(report_on(*list.newest(), 1, FollowerState::kCurrent, 2), {});
+  const HostReport canary = report_on(*list.newest(), 1, FollowerState::kCurrent, 2);
   const Time back = Time() + 10min;
   Time now = back;
   RolloutProgress progress;
   for (; progress.outcome == RolloutProgress::Outcome::kRunning; now += 1s)
-    progress = observer.on_poll_end({true, 1h}, now, 0);
+    progress = poll(observer, {canary}, now, now - Time());
   CHECK(now - back == kHostSilence + 2s);
   CHECK(progress.unsigned_event == ReleaseEvent::kFailed);
   CHECK(progress.failed.at(0).why == "it has stopped responding");
@@ -101,17 +109,14 @@ TEST_CASE("a wait fails on a silent canary, but not on the silence of its owners
 TEST_CASE("a wait fails a release that kills most hosts after their healthy report") {
   const ReleaseList list = list_of("pp");
   RolloutObserver observer(list, *list.newest(), {});
-  const auto report = [&](std::uint32_t host, FollowerState state, Time now) {
-    HostReport one = report_on(*list.newest(), host, state);
-    one.runs = 2;
-    observer.on_report(one, now);
-  };
-  for (const std::uint32_t host : {1, 2}) report(host, FollowerState::kCurrent, {});
+  const HostReport first = report_on(*list.newest(), 1, FollowerState::kCurrent);
+  const HostReport second = report_on(*list.newest(), 2, FollowerState::kCurrent);
   RolloutProgress progress;
   for (Time now{}; progress.outcome == RolloutProgress::Outcome::kRunning; now += 1s) {
     REQUIRE(now < Time() + 2 * kHostSilence);
-    report(3, now == Time() ? FollowerState::kFetching : FollowerState::kCurrent, now);
-    progress = observer.on_poll_end({true, 1h}, now, 0);
+    const auto state =
+        now < Time() + kHostSilence + 1s ? FollowerState::kFetching : FollowerState::kCurrent;
+    progress = poll(observer, {first, second, report_on(*list.newest(), 3, state)}, now);
   }
   CHECK(progress.failed.size() == 2);
   CHECK(progress.unsigned_event == ReleaseEvent::kFailed);
@@ -120,16 +125,35 @@ TEST_CASE("a wait fails a release that kills most hosts after their healthy repo
 TEST_CASE("a wait ends without the hosts that are down, but not without any host") {
   const ReleaseList list = list_of("pp");
   RolloutObserver observer(list, *list.newest(), {});
-  observer.on_report(report_on(list.releases[0], 1, FollowerState::kCurrent), {});
+  const HostReport silent = report_on(list.releases[0], 1, FollowerState::kCurrent);
   Time now{};
   for (; now < Time() + kReactionTime + 2s; now += 1s)
-    CHECK(observer.on_poll_end({true, 1h}, now, 0).outcome == RolloutProgress::Outcome::kRunning);
-  observer.on_report(report_on(*list.newest(), 2, FollowerState::kCurrent), now);
-  const RolloutProgress progress = observer.on_poll_end({true, 1h}, now, 0);
+    CHECK(poll(observer, {silent}, now).outcome == RolloutProgress::Outcome::kRunning);
+  HostReport other = report_on(*list.newest(), 2, FollowerState::kCurrent);
+  other.has_just_joined = true;
+  CHECK_THAT(poll(observer, {silent, other}, now).halted,
+             Catch::Contains("most hosts that ran release 1: web-1"));
+  const RolloutProgress progress =
+      poll(observer, {silent, other, report_on(*list.newest(), 3, FollowerState::kCurrent)}, now);
   CHECK(progress.outcome == RolloutProgress::Outcome::kRolledOut);
   CHECK(progress.down.size() == 1);
   observer.on_releases(list_of("ppp"), now);
   CHECK(observer.on_poll_end({true, 1h}, now, 0).outcome == RolloutProgress::Outcome::kSuperseded);
+}
+
+TEST_CASE("a wait counts the hosts that only earlier owners have heard of") {
+  ReleaseList list = list_of("pp");
+  list.releases[0].hosts = 3;
+  const auto outcome_at = [&](std::int64_t unix_time) {
+    RolloutObserver observer(list, *list.newest(), {});
+    return poll(observer, {report_on(*list.newest(), 1, FollowerState::kCurrent)}, {}, {},
+                unix_time)
+        .outcome;
+  };
+  CHECK(outcome_at(3000) == RolloutProgress::Outcome::kRolledOut);
+  CHECK(outcome_at(4000) == RolloutProgress::Outcome::kRunning);
+  ++list.releases[1].promotions;
+  CHECK(outcome_at(4000) == RolloutProgress::Outcome::kRolledOut);
 }
 
 TEST_CASE("a wait goes on for a live follower of 0.2.0 that cannot see the waves pass") {
@@ -138,10 +162,10 @@ TEST_CASE("a wait goes on for a live follower of 0.2.0 that cannot see the waves
   const Release& release = *list.newest();
   RolloutObserver observer(list, release, {});
   HostReport old = report_on(release, 2, FollowerState::kWaiting);
-  old.outcome.reset();
+  old.version = FollowerVersion::k0_2;
   for (Time now{}; now < Time() + 3 * kReactionTime; now += 1s) {
     HostReport canary = report_on(release, 1, FollowerState::kCurrent, kBakeSeconds);
-    canary.passed = release.tag();
+    canary.outcome.stage = kFleetStage;
     observer.on_report(canary, now);
     observer.on_report(old, now);
     const RolloutProgress progress = observer.on_poll_end({true, 1h}, now, 0);

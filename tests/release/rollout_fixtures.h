@@ -45,6 +45,8 @@ inline HostReport report_on(const Release& release, std::uint32_t host, Follower
   report.release = release.tag();
   report.is_canary = release.canary && state != FollowerState::kWaiting;
   report.healthy_seconds = healthy_seconds;
+  report.was_healthy = state == FollowerState::kCurrent;
+  report.runs = release.number - (state == FollowerState::kWaiting);
   return report;
 }
 

@@ -32,6 +32,7 @@ struct Host {
         for (const HostReport& report : *sample) core.on_report(report, now);
         core.on_reports_end({}, now);
       }
+      has_switched |= std::holds_alternative<SwitchRelease>(*action);
       if (std::holds_alternative<RunCheck>(*action)) core.on_checked(check_result, now);
     }
     return number;
@@ -64,6 +65,7 @@ struct Host {
   HostRollout core;
   Time now{};
   std::uint64_t records = 0;
+  bool has_switched = false;
   SendReport sent;
   HostMemory memory;
   ContentId installing;
@@ -140,7 +142,7 @@ TEST_CASE("a host rolls back if asked to, also after a restart, but not after th
   host.check_result = Failure{"its check failed", "500"};
   SECTION("soon") {
     CHECK(host.wait((kFailedChecks - 1) * 3s) == 0);
-    CHECK(host.wait(3s) == 1);
+    CHECK(host.wait(3s + kFirstCanaryPoll) == 1);
     Host restarted("", content(1), host.memory, true);
     CHECK(restarted.take(list_of("pfp")) == 1);
     CHECK(restarted.sent.report.output == "500");
@@ -148,7 +150,7 @@ TEST_CASE("a host rolls back if asked to, also after a restart, but not after th
   }
   SECTION("late") {
     const auto failure = std::exchange(host.check_result, std::nullopt);
-    host.wait(kProbation);
+    host.wait(kProbation + 5s);
     host.check_result = failure;
     CHECK(host.wait(1h) == 0);
   }
@@ -171,24 +173,66 @@ TEST_CASE("a waiting host runs the last good release, and no host is downgraded"
 }
 
 TEST_CASE("a new host keeps away from a promoted release while it fails on most hosts") {
-  const ReleaseList list = list_of("pp");
-  Host host, cut_off;
+  ReleaseList list = list_of("pp");
+  list.releases.back().hosts = 1;
+  Host host;
   host.sample = {report_on(*list.newest(), 1, FollowerState::kFailed)};
-  CHECK(host.take(list) == 1);
+  CHECK(host.take(list) == 2);
+  host.core.on_staged(host.now);
+  CHECK(host.wait(0s) == 1);
+  CHECK_FALSE(host.has_switched);
   host.finish();
   CHECK(host.wait(1h) == 0);
   host.sample = {report_on(*list.newest(), 1, FollowerState::kCurrent)};
   CHECK(host.wait(kMaxCanaryPoll) == 2);
-  cut_off.sample.reset();
-  CHECK(cut_off.take(list) == 0);
-  CHECK(cut_off.wait(kVettingTimeout) == 2);
+}
+
+TEST_CASE("a host without an owner switches and rolls back by itself") {
+  Host host("canary", content(1), {}, true);
+  host.sample.reset();
+  host.take(list_of("pc"));
+  host.core.on_staged(host.now);
+  host.wait(kClaimTimeout);
+  CHECK(host.has_switched);
+  CHECK(host.finish(Failure{"its command failed"}) == 0);
+  CHECK(host.wait(kClaimTimeout) == 1);
+}
+
+TEST_CASE("a canary neither gives evidence nor rolls back while the other hosts fail too") {
+  const ReleaseList list = list_of("pc");
+  Host canary("canary", content(1), {}, true);
+  HostReport other = report_on(*list.newest(), 1, FollowerState::kWaiting);
+  other.is_failing = true;
+  canary.sample = {other};
+  canary.take(list);
+  canary.check_result = Failure{"its check failed"};
+  canary.finish();
+  CHECK(canary.wait(30s) == 0);
+  CHECK(canary.sent.report.is_unconfirmed);
+  CHECK(canary.hear(report_on(*list.newest(), 1, FollowerState::kWaiting)) == 1);
+  CHECK(canary.sent.report.has_rejected);
+}
+
+TEST_CASE("no host rolls a rollback back, or a release whose probation others have passed") {
+  ReleaseList list = list_of("ppp");
+  Host host("", content(2), {}, true);
+  SECTION("a rollback") { list.releases.back().restores = 1; }
+  SECTION("a proven release") {
+    host.sample = {report_on(*list.newest(), 1, FollowerState::kCurrent)};
+    host.sample->front().outcome.stage = kRolloutComplete;
+  }
+  host.take(list);
+  host.check_result = Failure{"its check failed"};
+  host.finish();
+  CHECK(host.wait(1h) == 0);
 }
 
 TEST_CASE("a canary that has rolled back tries again when the release is promoted") {
   ReleaseList list = list_of("pc");
   Host canary("canary", content(1), {}, true);
   canary.take(list);
-  CHECK(canary.finish(Failure{"its command failed"}) == 1);
+  canary.finish(Failure{"its command failed"});
+  CHECK(canary.wait(kFirstCanaryPoll) == 1);
   canary.finish();
   list.apply(list.newest()->tag(), ReleaseEvent::kForced);
   ++list.releases.back().promotions;
@@ -196,20 +240,33 @@ TEST_CASE("a canary that has rolled back tries again when the release is promote
   CHECK(canary.sent.report.state == FollowerState::kFetching);
 }
 
-TEST_CASE("a host rolls back one step, to its own last good release if the history was lost") {
+TEST_CASE("a host rolls back only to the fallback of the order") {
   Host host("", content(2), {}, true);
   host.take(list_of("pp"));
   host.finish();
   ReleaseList anew{0, {}, RecordRank{1, 2}};
   anew.add({0, 9, content(9)});
-  const bool is_lost = GENERATE(false, true);
-  host.take(is_lost ? anew : list_of("ppp"));
-  CHECK(host.retained.at(0) == content(2));
-  host.finish(Failure{"its command failed"});
-  CHECK(host.installing == content(2));
-  host.finish(Failure{"its command failed"});
-  host.wait(1min);
-  CHECK(host.installing == content(2));
+  const bool has_none = GENERATE(false, true);
+  host.take(has_none ? anew : list_of("ppp"));
+  for (int failures = 0; failures < 2; ++failures) {
+    host.finish(Failure{"its command failed"});
+    host.wait(1min);
+    CHECK(host.installing == content(has_none ? 9 : 2));
+  }
+}
+
+TEST_CASE("a rollback that the history has lost strikes its releases on other hosts") {
+  ReleaseList lost = list_of("pf");
+  lost.add({.time = 3, .content = content(1), .nonce = 30, .restores = 1});
+  ReleaseList restored = list_of("ppc");
+  restored.releases.back().time = 4;
+  Host old("", content(1)), added;
+  old.take(lost);
+  old.finish();
+  CHECK(old.take(restored) == 1);
+  CHECK_FALSE(old.sent.report.is_forked);
+  added.take(restored);
+  CHECK(added.hear(old.sent.report) == 1);
 }
 
 TEST_CASE("a host is not downgraded by a record that continues an older history") {

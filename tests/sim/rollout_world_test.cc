@@ -3,6 +3,7 @@
 #include <catch2/catch.hpp>
 
 #include "tests/release/rollout_fixtures.h"
+#include "tools/sim/rollout_properties.h"
 
 using namespace p2p;
 using namespace p2p::sim;
@@ -16,6 +17,17 @@ TEST_CASE("random rollout histories keep the invariants") {
   for (const std::uint64_t count : {counts.rewrites, counts.passed_stages, counts.rolled_out,
                                     counts.failed_rollouts, counts.limited_switches})
     CHECK(count > 20);
+}
+
+TEST_CASE("harmless events change no outcome, and every rollout ends") {
+  ScriptCounts counts;
+  const auto check = [&](const RolloutScript& script) {
+    CAPTURE(script.seed, script.text());
+    CHECK_NOTHROW(check_script(script, counts));
+  };
+  for_each_script(1, 1, check);
+  for (std::uint64_t seed = 2; seed <= 1000; seed += 2) check(draw_script(seed));
+  CHECK(counts.exceptions * 20 < counts.scripts);
 }
 
 TEST_CASE("rare rollout histories keep the invariants") {
@@ -54,5 +66,7 @@ TEST_CASE(
   model.hosts = {{0, {.order = 2, .is_unavailable = true}}, {1, {.order = 1}}};
   CHECK_THROWS_WITH(model.check_switch(0, 1, false), Catch::Contains("older order"));
   CHECK_THROWS_WITH(model.check_switch(1, 2, false), Catch::Contains("--max-unavailable"));
+  model.orders[3].content = 3;
+  CHECK_THROWS_WITH(model.check_target(0, 1, 3, 2), Catch::Contains("neither the order nor"));
   CHECK_THROWS_WITH(model.check_rolled_out(2, 1, 10), Catch::Contains("evidence"));
 }

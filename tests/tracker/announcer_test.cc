@@ -230,6 +230,27 @@ TEST_CASE("an owner that does not answer is disconnected and tried again") {
   CHECK(f.count<ConnectOwner>() == 1);
 }
 
+TEST_CASE("further announces do not extend the wait for an answer") {
+  Fixture f;
+  f.connect();
+  f.now += 1s;
+  f.announcer.set_progress(1000, true, f.now);
+  REQUIRE(f.announces().size() == 2);
+  CHECK(f.tick() == kAnswerTimeout - 1s);
+  CHECK(f.count<DisconnectOwner>() == 1);
+}
+
+TEST_CASE("an owner that the shell finds silent is disconnected and tried again") {
+  Fixture f;
+  f.connect();
+  f.answer();
+  drain(f.announcer);
+  for (int i = 0; i < 2; ++i) f.announcer.on_owner_silent(0, f.now);
+  CHECK(f.count<DisconnectOwner>() == 1);
+  CHECK(f.tick() <= kFirstRetry);
+  CHECK(f.count<ConnectOwner>() == 1);
+}
+
 TEST_CASE("news does not count as an answer") {
   Fixture f;
   f.connect();

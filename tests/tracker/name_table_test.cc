@@ -287,6 +287,13 @@ TEST_CASE("a host keeps its turn when it goes, until it returns or is retired") 
   CHECK(status(Time() + kReconnectTime).is_settled);
   SECTION("it returns") { report(3, {Turn::State::kNone, 100}); }
   SECTION("it is retired") { names.retire("web"); }
+  SECTION("it was shut down in order") {
+    report(1, {Turn::State::kSwitching, 100, 7, Turn::kStopped});
+    CHECK(status(Time() + kHostSilence).taken == 1);
+    CHECK(status(Time() + kHostSilence + std::chrono::seconds(1)).taken == 0);
+    names.leave(kSwarm, 1, peer_id(1));
+    names.retire("web");
+  }
   SECTION("a fix is published") { report(2, {Turn::State::kWaiting, 200, 8, 2}); }
   CHECK(status().taken == 0);
 }

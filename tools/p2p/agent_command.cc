@@ -235,8 +235,7 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
   P2P_ASSIGN(const auto started, start_local_engine(loop, network, {}, config));
   engine::LocalEngine& agent = *started;
   release::NameService names(
-      loop, agent.network().config().cluster_keys,
-      [&] { return agent.network().link_of({}).members; },
+      loop, agent.network().config().cluster_keys, [&] { return agent.network().link_of({}); },
       *config.cache / release::kPublishedNamesFile);
   agent.network().on_new_keys([&](const Keyring& keys) { names.set_keys(keys); });
   images::ImageService image_service(agent);

@@ -277,7 +277,7 @@ Result<int> publish(const PublishOptions& given) {
   Result<int> result =
       has_path ? seed_and_publish(options, agent, publisher, references, std::move(plan))
                : run_without_seeding(publisher, std::move(plan));
-  references.update(publisher.releases());
+  references.update(publisher.releases(), publisher.is_in_doubt());
   return result;
 }
 

@@ -15,6 +15,8 @@
 namespace p2p::cli {
 namespace {
 
+constexpr const char* kUnlisted = "which is no longer listed";
+
 // By content id in hex, with the latest release of each.
 std::map<std::string, std::uint64_t> needed_contents(const ReleaseList& list) {
   std::map<std::string, std::uint64_t> contents;
@@ -50,7 +52,18 @@ void NameReferences::claim(CopiesOptions& copies) {
   copies.on_replicated = [this](const nlohmann::json& done) {
     has_unowned_request_ = has_unowned_request(done);
   };
+  copies.free_space = [this](const ContentId& next) { return free_space(next); };
   copies_ = copies;
+}
+
+// Withdraws the oldest release that is neither the newest nor one of the last two good ones.
+bool NameReferences::free_space(const ContentId& next) {
+  const auto needed = needed_contents(before_);
+  return std::ranges::any_of(before_.releases, [&](const Release& one) {
+    return one.has_copies && one.content != next && !needed.contains(one.content.hex()) &&
+           given_up_.insert(one.content).second &&
+           withdraw(one.link(link_), one.number, "to free replica space for the new one");
+  });
 }
 
 // The next build usually overwrites the path, and this release must then still be fetchable.
@@ -71,8 +84,17 @@ Status NameReferences::keep_next(const ContentId& content, const std::string& pa
   return {};
 }
 
-void NameReferences::update(const ReleaseList& after) const {
+void NameReferences::update(const ReleaseList& after, bool is_in_doubt) const {
   if (agent_) update_pins(after);
+  if (next_ && !copies_.copies.empty() && !is_in_doubt && after.find_content(*next_) == nullptr)
+    withdraw(Release{.content = *next_}.link(link_), next_number(), "which was not published");
+  if (const Release* const last = after.newest();
+      last != nullptr && last->number >= next_number() && last->restores != 0 && last->has_copies)
+    if (const auto requested = requests(); requested && !requested->contains(last->content) &&
+                                           !needed_contents(before_).contains(last->content.hex()))
+      net::log_warn(absl::StrCat("release ", last->restores,
+                                 " gave up its replicas for space. To make new ones, publish its "
+                                 "files again with --copies"));
   renumber(after);
   // The name's new request takes the place of one for an earlier release of the same bytes.
   if (const Release* const earlier = has_unowned_request_ ? before_.find_content(*next_) : nullptr;
@@ -139,7 +161,8 @@ void NameReferences::withdraw_dropped(const ReleaseList& after) const {
   for (const Release& release : before_.releases)
     if (release.has_copies && after.find_content(release.content) == nullptr)
       dropped[release.content] = &release;
-  for (const auto& [content, release] : dropped) withdraw(release->link(link_), release->number);
+  for (const auto& [content, release] : dropped)
+    withdraw(release->link(link_), release->number, kUnlisted);
 }
 
 // Ends the requests of publishes that were killed, and those whose withdrawal failed. A request for
@@ -148,39 +171,46 @@ void NameReferences::withdraw_forgotten(const ReleaseList& after) const {
   if (next_number() <= kMaxReleases ||
       (copies_.copies.empty() && std::ranges::none_of(before_.releases, &Release::has_copies)))
     return;
-  std::map<ContentId, std::uint64_t> forgotten;
+  for (const auto& [content, number] : requests().value_or(std::map<ContentId, std::uint64_t>()))
+    if (after.find_content(content) == nullptr && number <= next_number() - kMaxReleases)
+      withdraw(Release{.content = content}.link(link_), number, kUnlisted);
+}
+
+// The contents that this name has requests for, each with its release.
+std::optional<std::map<ContentId, std::uint64_t>> NameReferences::requests() const {
+  std::map<ContentId, std::uint64_t> found;
   const auto on_request = [&](const nlohmann::json& request) {
     const auto content = id_of_hex<ContentId>(request.value("content", ""));
     const std::string owner = request.value("owner", ""), prefix = owner_ + ", release ";
     std::uint64_t number = 0;
-    if (content && after.find_content(*content) == nullptr && owner.starts_with(prefix) &&
-        absl::SimpleAtoi(owner.substr(prefix.size()), &number) &&
-        number <= next_number() - kMaxReleases)
-      forgotten[*content] = number;
+    if (content && owner.starts_with(prefix) &&
+        absl::SimpleAtoi(owner.substr(prefix.size()), &number))
+      found[*content] = number;
   };
   const auto start = [&](const agent::Callee& callee, agent::CallHandlers handlers) {
     return replica::list_requests(callee, with_tracker_ports(options_.trackers),
                                   std::move(handlers));
   };
-  if (const auto listed = run_call(start, options_, agent_, link_.members, on_request); !listed)
-    return net::log_warn("cannot look for replicas of releases that are no longer listed: " +
-                         listed.error().message);
-  for (const auto& [content, number] : forgotten)
-    withdraw(Release{.content = content}.link(link_), number);
+  const auto listed = run_call(start, options_, agent_, link_.members, on_request);
+  if (!listed) net::log_warn("cannot list the replicas of releases: " + listed.error().message);
+  return listed ? std::optional(found) : std::nullopt;
 }
 
-void NameReferences::withdraw(const Link& link, std::uint64_t number) const {
+// Returns whether there was a request.
+bool NameReferences::withdraw(const Link& link, std::uint64_t number, const char* why) const {
   const auto done = run_order(
       {.link = link, .owner = owner_, .owner_key = link_.key().swarm().hex()}, options_, agent_);
-  if (!done)
-    return net::log_warn(absl::StrCat("cannot withdraw the replicas of release ", number, ": ",
-                                      done.error().message, "; a later publish tries again"));
+  if (!done) {
+    net::log_warn(absl::StrCat("cannot withdraw the replicas of release ", number, ": ",
+                               done.error().message, "; a later publish tries again"));
+    return false;
+  }
   if (has_unowned_request(*done))
     withdraw_unowned(link);
   else if (!done->at("was_requested"))
-    return;
-  net::log_info(
-      absl::StrCat("withdrew the replicas of release ", number, ", which is no longer listed"));
+    return false;
+  net::log_info(absl::StrCat("withdrew the replicas of release ", number, ", ", why));
+  return true;
 }
 
 void NameReferences::withdraw_unowned(const Link& link) const {

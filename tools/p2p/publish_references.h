@@ -2,7 +2,9 @@
 // that no other name, and no command of the operator, ends them.
 #pragma once
 
+#include <map>
 #include <optional>
+#include <set>
 #include <string>
 
 #include "release/name_link.h"
@@ -21,8 +23,9 @@ class NameReferences {
   void claim(CopiesOptions& copies);
   // Call it once that release is seeded. Unless it has replicas, the agent keeps the path.
   Status keep_next(const ContentId& content, const std::string& path);
-  // Ends the references of releases that are no longer needed. Failures are logged.
-  void update(const ReleaseList& after) const;
+  // Ends the references of releases that are no longer needed. Failures are logged. `is_in_doubt`:
+  // the next release may have reached the name, although `after` lacks it.
+  void update(const ReleaseList& after, bool is_in_doubt) const;
 
  private:
   std::uint64_t next_number() const;
@@ -30,7 +33,9 @@ class NameReferences {
   void update_pins(const ReleaseList& after) const;
   void withdraw_dropped(const ReleaseList& after) const;
   void withdraw_forgotten(const ReleaseList& after) const;
-  void withdraw(const Link& link, std::uint64_t number) const;
+  bool free_space(const ContentId& next);
+  std::optional<std::map<ContentId, std::uint64_t>> requests() const;
+  bool withdraw(const Link& link, std::uint64_t number, const char* why) const;
   void withdraw_unowned(const Link& link) const;
 
   const NameLink link_;
@@ -40,6 +45,7 @@ class NameReferences {
   const std::string owner_;
   CopiesOptions copies_;
   std::optional<ContentId> next_;
+  std::set<ContentId> given_up_;      // for space
   bool has_unowned_request_ = false;  // for `next_`
 };
 

@@ -9,6 +9,7 @@
 #include "absl/time/time.h"
 #include "net/log.h"
 #include "net/terminal_text.h"
+#include "release/earlier_versions.h"
 #include "release/known_names.h"
 #include "release/name_poller.h"
 #include "tools/p2p/commands.h"
@@ -45,8 +46,9 @@ std::vector<ListedHost> hosts_by_name(const release::NameState& state) {
   if (state.releases.newest() == nullptr) return hosts;
   for (const auto& [id, host] : state.fleet.hosts()) {
     const bool is_live = state.fleet.is_live(host, now);
-    if (state.fleet.standing(host, *state.record->releases.newest(), now) == HostStanding::kLost)
-      hosts.push_back({as_lost(host.report), false, true});
+    if (state.fleet.standing(host, *state.record->releases.newest(), now) ==
+        HostStanding::kEvidence)
+      hosts.push_back({as_failed(host.report), false, true});
     else
       hosts.push_back({host.report, !is_live && !host.report.has_stopped,
                        is_live && host.report.state == FollowerState::kFailed});
@@ -81,6 +83,7 @@ nlohmann::json json_of(const Release& release, const release::NameState& state,
           {"stage", release.canary ? state.fleet.outcome(release).stage + 1 : 0},
           {"stages", release.canary ? release.canary->stages() : 0},
           {"max_unavailable", release.max_unavailable},
+          {"halted", &release == state.releases.newest() ? state.halt_text() : ""},
           {"hosts", std::move(hosts)}};
 }
 
@@ -169,10 +172,13 @@ Result<int> list_releases(ReleasesOptions options) {
       print_line(host.name, ": ", host.why);
   }
   if (const Release& newest = releases.back(); newest.canary)
-    print_line("release ", newest.number, ": ", state.fleet.tally(newest, net::Loop::now()).text());
+    print_line("release ", newest.number, ": ",
+               state.fleet.tally(state.releases, net::Loop::now()).text());
+  else if (const std::string halt = state.halt_text(); !halt.empty())
+    print_line("release ", newest.number, ": ", halt);
   else if (newest.state == ReleaseState::kFailed)
     print_line("release ", newest.number,
-               " is halted: publish a fix, roll back, or send it to all hosts with `p2p publish ",
+               " has failed: publish a fix, roll back, or send it to all hosts with `p2p publish ",
                link.name, " --promote ", newest.number, "`");
   release::warn_if_stale(link, state.releases);
   return kOk;

@@ -58,7 +58,8 @@ nlohmann::json progress_event(const char* event, const RolloutProgress& progress
                          {"current", progress.current},
                          {"failed", progress.failed.size()},
                          {"pending", progress.pending.size()},
-                         {"down", progress.down.size()}};
+                         {"down", progress.down.size()},
+                         {"halted", progress.halted}};
   if (progress.bake_seconds)
     json.update({{"bake_seconds", *progress.bake_seconds},
                  {"healthy_seconds", progress.healthy_seconds},

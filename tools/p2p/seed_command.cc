@@ -257,14 +257,19 @@ class SeedRun {
     const auto on_end = [&](const Result<nlohmann::json>& last) {
       result = last;
       call.reset();
-      stop();
+      loop_.stop();
     };
-    call = replica::start_order(callee_, order,
-                                {std::bind_front(&CopiesProgress::on_progress, &progress), on_end});
     on_signal_ = [&, seen = false](int) mutable {
       if (std::exchange(seen, true)) std::_Exit(kInterrupted);
       if (call) call->interrupt();
     };
+    do {
+      call = replica::start_order(
+          callee_, order, {std::bind_front(&CopiesProgress::on_progress, &progress), on_end});
+      loop_.run();
+    } while (!result && result.error().code == ErrorCode::kLimit && options_.copies.free_space &&
+             options_.copies.free_space(link.content));
+    loop_.post([this] { stop(); });
     loop_.run();
     if (!result) return result.error();
     progress.on_done(*result);

@@ -4,7 +4,7 @@ add_library(p2p_sim STATIC cluster_lookups.cc cluster_scenarios.cc cluster_world
 target_link_libraries(p2p_sim PUBLIC p2p_gossip p2p_peer p2p_release_core p2p_tracker PRIVATE nlohmann_json::nlohmann_json)
 p2p_unity(p2p_sim)
 p2p_compile_alone(world.cc world_owners.cc)
-add_library(p2p_rollout_sim STATIC rollout_checker.cc rollout_world.cc)
+add_library(p2p_rollout_sim STATIC rollout_checker.cc rollout_properties.cc rollout_world.cc)
 target_link_libraries(p2p_rollout_sim PUBLIC p2p_release_core p2p_tracker)
 p2p_unity(p2p_rollout_sim)
 add_executable(p2p-rollout-sim rollout_main.cc)

@@ -10,16 +10,20 @@ namespace {
 // A host's report reaches the owners within this time.
 constexpr Duration kReportDelay = std::chrono::seconds(1);
 
+bool knows_pass(const HostFacts& host, const Release& release) {
+  return host.memory.outcome.attempt == release.attempt() &&
+         host.memory.outcome.stage >= kFleetStage;
+}
+
 }  // namespace
 
 // ---- 1: no host outside the canary set runs a release before its time ----
 
 bool RolloutChecker::is_canary(const Facts& facts, std::size_t host) const {
   const Release& release = facts.release;
-  if (release.canary && release.canary->needs_volunteer())
-    return hosts_[host].volunteered.contains(release.nonce);
   return release.canary &&
-         release.canary->includes(hosts_[host].id, release.content, hosts_[host].zone);
+         (hosts_[host].volunteered.contains(release.nonce) ||
+          release.canary->includes(hosts_[host].id, release.content, hosts_[host].zone));
 }
 
 bool RolloutChecker::is_for_all(const Facts& facts) const {
@@ -77,7 +81,7 @@ void RolloutChecker::check_share(const CommandFacts& command, const Release& add
   std::size_t alive = 0, drawn = 0;
   std::optional<std::size_t> untouched, left_out;
   for (std::size_t host = 0; host < hosts_.size(); ++host) {
-    const bool is_alive = hosts_[host].down_since >= before;
+    const bool is_alive = hosts_[host].down_since >= before - kHostSilence;  // by its lease
     alive += is_alive;
     if (!is_canary(releases_.at(added.nonce), host)) {
       const auto affected = affected_.find(host);
@@ -88,8 +92,6 @@ void RolloutChecker::check_share(const CommandFacts& command, const Release& add
     }
     ++drawn;
     if (drawn_.insert(host).second) untouched = host;
-    if (!is_alive && !added.canary->listed.empty())
-      throw RolloutViolation(5, absl::StrCat("host ", host, " is drawn, though it is down"));
   }
   // A zone, or a draw among unknown hosts, has no fixed size.
   if (added.canary->listed.empty()) return;
@@ -107,7 +109,7 @@ bool RolloutChecker::is_known_promoted(const Release& release, Time steady_by) c
   if (release.state == ReleaseState::kPromoted) return true;
   return release.state != ReleaseState::kFailed &&
          std::ranges::any_of(hosts_, [&](const HostFacts& host) {
-           return host.steady_since < steady_by && host.memory.passed == release.tag() &&
+           return host.steady_since < steady_by && knows_pass(host, release) &&
                   host.running == release.nonce && host.healthy_since < steady_by;
          });
 }
@@ -120,18 +122,32 @@ void RolloutChecker::check_roll_back(const CommandFacts& command, const ReleaseL
         !facts.failed_everywhere)
       return;
     if (one->content != before.newest()->content &&
-        is_known_promoted(*one, command.started - kReportDelay) && !facts.failed_everywhere)
+        is_known_promoted(*one, command.started - kReportDelay) && !facts.failed_everywhere &&
+        !one->is_unproven)
       break;
   }
   throw RolloutViolation(3,
                          absl::StrCat("release ", added.number, " is not the last good one again"));
 }
 
+// A good release that all hosts have long been running becomes the fallback.
+void RolloutChecker::check_proof(const Release& replaced, Time by) const {
+  if (replaced.is_unproven && quality_of(replaced.content) == Quality::kGood &&
+      std::ranges::all_of(hosts_, [&](const HostFacts& host) {
+        return host.running == replaced.nonce && host.current == replaced.content &&
+               std::max({host.healthy_since, host.steady_since,
+                         releases_.at(replaced.nonce).written + std::chrono::seconds(15)}) < by;
+      }))
+    throw RolloutViolation(3,
+                           absl::StrCat("the good release ", replaced.number, " is no fallback"));
+}
+
 void RolloutChecker::on_prune(std::size_t host, const ContentId& content,
                               const ReleaseList& known) {
   if (is_suspended_) return;
   ReleaseList list = known;
-  list.apply(hosts_[host].memory.passed, ReleaseEvent::kPassed);
+  if (list.newest() != nullptr && knows_pass(hosts_[host], *list.newest()))
+    list.apply(hosts_[host].memory.outcome);
   for (const auto& failure : hosts_[host].memory.failed)
     for (Release& one : list.releases)
       if (one.nonce == failure.first) one.apply(ReleaseEvent::kFailed);
@@ -146,9 +162,9 @@ void RolloutChecker::on_write(const CommandFacts& command, const ReleaseList& be
   for (std::size_t host = 0; host < hosts_.size(); ++host) credit_health(host, now);
   for (const Release& one : list.releases) {
     // A release may pass its stage and fail on the other hosts before any record says so.
-    const auto knows_pass = [&](const HostFacts& host) { return host.memory.passed == one.tag(); };
+    const auto knows = [&](const HostFacts& host) { return knows_pass(host, one); };
     if (one.state != ReleaseState::kPromoted &&
-        (one.state != ReleaseState::kFailed || std::ranges::none_of(hosts_, knows_pass)))
+        (one.state != ReleaseState::kFailed || std::ranges::none_of(hosts_, knows)))
       continue;
     const bool is_news = ever_promoted_.insert(one.nonce).second;
     if (is_news) drawn_.clear();
@@ -180,9 +196,12 @@ void RolloutChecker::on_write(const CommandFacts& command, const ReleaseList& be
     if (command.kind == ListChange::Kind::kRollBack) {
       for (auto& [nonce, facts] : releases_)
         facts.may_be_failed |=
-            !is_alone || command.names_target || facts.release.content == replaced->content;
+            !is_alone || command.names_target || facts.release.content == replaced->content ||
+            (before.find_same(facts.release) && before.find_same(facts.release)->is_unproven);
       if (is_alone && !command.names_target) check_roll_back(command, before, *added);
     }
+    if (const Release* listed = is_alone ? list.find_same(*replaced) : nullptr)
+      check_proof(*listed, command.started - kReportDelay);
     // --promote overrides the failures before it.
     if (is_alone && quality_of(replaced->content) == Quality::kFails &&
         releases_.at(replaced->nonce).forced_at < command.started - kReportDelay) {
@@ -284,8 +303,7 @@ std::string RolloutChecker::why_unsettled(const ReleaseList& list) const {
   for (std::size_t host = 0; host < hosts_.size(); ++host) {
     canaries += is_canary(facts, host);
     live_canaries += is_canary(facts, host) && hosts_[host].is_up();
-    is_promoted |=
-        newest->canary && hosts_[host].is_up() && hosts_[host].memory.passed == newest->tag();
+    is_promoted |= newest->canary && hosts_[host].is_up() && knows_pass(hosts_[host], *newest);
   }
   const bool is_good = quality_of(newest->content) == Quality::kGood;
   const bool is_due = is_promoted || (newest->canary && newest->canary->waves.empty() &&

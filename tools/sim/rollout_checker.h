@@ -95,6 +95,7 @@ class RolloutChecker {
   Time wave_time(const Facts& facts, std::size_t host) const;
   bool is_known_promoted(const Release& release, Time steady_by) const;
   void on_new_release(const CommandFacts& command, const ReleaseList& list, Time now);
+  void check_proof(const Release& replaced, Time by) const;
   void check_share(const CommandFacts& command, const Release& added);
   void check_roll_back(const CommandFacts& command, const ReleaseList& before,
                        const Release& added) const;

@@ -13,7 +13,9 @@ namespace p2p::sim {
 
 struct RolloutViolation : std::runtime_error {
   RolloutViolation(int number, const std::string& what)
-      : std::runtime_error("invariant " + std::to_string(number) + ": " + what) {}
+      : std::runtime_error("invariant " + std::to_string(number) + ": " + what),
+        invariant(number) {}
+  int invariant;
 };
 
 class RolloutModel {
@@ -27,6 +29,7 @@ class RolloutModel {
     bool is_forced = false;  // an operator has promoted it, which overrides its failures
     std::size_t max_unavailable = 0;
     std::uint64_t number = 0;
+    bool has_failed = false;  // in any signed record
   };
   struct Host {
     OrderId order = 0;
@@ -40,6 +43,15 @@ class RolloutModel {
   };
   std::map<OrderId, Order> orders;
   std::map<std::size_t, Host> hosts;
+
+  // `newest` and its `fallback` are those of the host's record. Another record may strike that.
+  void check_target(std::size_t number, OrderId id, OrderId newest, OrderId fallback) {
+    const std::uint64_t content = orders[id].content;
+    if (content != orders[newest].content && content != orders[fallback].content &&
+        !orders[fallback].has_failed)
+      throw RolloutViolation(
+          7, "host " + std::to_string(number) + " moves to neither the order nor its fallback");
+  }
 
   void check_switch(std::size_t number, OrderId id, bool rolls_back) {
     Host& host = hosts[number];

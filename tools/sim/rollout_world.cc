@@ -8,7 +8,6 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "release/rollout_observer.h"
 
 namespace p2p::sim {
 namespace {
@@ -37,12 +36,44 @@ PeerId peer_of(std::size_t client) {
 
 std::uint64_t model_content(const ContentId& id) { return get_u64(id.bytes.data()); }
 
-class RolloutWorld {
+class RolloutWorld final : public ScriptedFleet {
  public:
   RolloutWorld(std::uint64_t seed, RolloutCounts& counts, std::ostream* trace)
       : random_(seed), counts_(counts), trace_(trace), owners_(1 + random_.below(kMaxOwners)) {}
+  RolloutWorld(std::uint64_t seed, std::size_t owners, std::ostream* trace)
+      : RolloutWorld(seed, own_counts_, trace) {
+    owners_.resize(owners);
+    is_scripted_ = true;
+    is_mixed_ = has_faults_ = false;
+    checker_.suspend();
+  }
 
   void run();
+
+  Time now() const override { return now_; }
+  void add_host(bool rolls_back) override { add_host(rolls_back, false); }
+  void stop_host(std::size_t host, bool is_orderly, std::optional<Duration> restart_after) override;
+  void stop_owner(std::size_t owner, bool loses_disk, Duration down_for) override;
+  void fail_dependency(Duration duration) override {
+    note("a dependency fails for ", to_seconds(duration), " s");
+    dependency_outage_until_ = std::max(dependency_outage_until_, now_ + duration);
+  }
+  void fail_fetches(Duration duration) override {
+    note("no release can be fetched");
+    data_outage_until_ = now_ + duration;
+  }
+  void order(const ListChange& change, bool signs) override {
+    start_command(change);
+    commands_.back().waits = true;
+    commands_.back().signs = signs;
+  }
+  RolloutProgress::Outcome outcome() const override {
+    const Command& last = commands_.back();
+    return clients_[last.client].is_alive ? RolloutProgress::Outcome::kRunning : last.outcome;
+  }
+  ReleaseList history() const override;
+  const std::vector<HostFacts>& hosts() const override { return facts_; }
+  bool had_ambiguous_outage() const override { return had_ambiguous_outage_; }
 
  private:
   struct Record {
@@ -103,6 +134,8 @@ class RolloutWorld {
     int writes = 0;
     std::size_t machine = 0;
     std::uint64_t serial = 1;
+    bool signs = true;
+    RolloutProgress::Outcome outcome = RolloutProgress::Outcome::kSuperseded;  // or an error
   };
   // Of a publisher.
   struct Machine {
@@ -132,11 +165,11 @@ class RolloutWorld {
   std::int64_t unix_ms() const {
     return kStartUnixMs + std::chrono::floor<std::chrono::milliseconds>(now_ - Time()).count();
   }
-  void after(Duration delay, std::function<void()> what) {
+  void after(Duration delay, std::function<void()> what) override {
     events_.push_back({now_ + delay, ++serial_, std::move(what)});
     std::push_heap(events_.begin(), events_.end());
   }
-  void run_for(Duration duration) {
+  void run_for(Duration duration) override {
     const Time end = now_ + duration;
     while (!events_.empty() && events_.front().at <= end) {
       std::pop_heap(events_.begin(), events_.end());
@@ -166,28 +199,32 @@ class RolloutWorld {
   void reconnect_later(std::size_t client, std::size_t owner);
   void disconnect(std::size_t client, std::size_t owner, bool is_silent = false);
   void store(std::size_t client, std::size_t owner, const ReportPtr& report);
-  void stop_owner(std::size_t owner, bool loses_disk);
   void announce(std::size_t client);
   void announce(std::size_t client, std::size_t owner, bool is_subscribed);
   void tell(std::size_t client, std::size_t owner);
   void poll(std::size_t client, FleetView::Scope scope, const OnReport& on_report,
             const std::function<void(const std::optional<OwnersPoll>&)>& on_end);
+  tracker::Lease lease_of(const Owner& owner, std::size_t client) const {
+    return {static_cast<std::uint32_t>((now_ - owner.reports.at(client).changed) / 1ms),
+            owner.board.is_connected(peer_of(client))};
+  }
   void update_facts();
 
   // ---- hosts ----
 
-  void add_host(bool is_broken = false);
+  void add_host(bool rolls_back, bool is_broken);
+  void add_any_host(bool is_broken = false) { add_host(random_.chance(0.3), is_broken); }
   void upgrade(std::size_t host);
   void take_record(std::size_t host);
   void send_report(std::size_t host, SendReport action);
   void run_command(std::size_t host);
   void set_health(std::size_t host, bool is_healthy);
   void start_host(std::size_t host);
-  void stop_host(std::size_t host, bool is_orderly, std::optional<Duration> restart_after);
   void drain(std::size_t host);
   void install(std::size_t host, const InstallRelease& action);
   void switch_to(std::size_t host, const Release& release);
   void check(std::size_t host);
+  bool fails_by_outage(std::size_t host);
   void end_health(std::size_t host);
   // Runs `what` unless the host has stopped or turned to something else by then.
   void host_after(std::size_t host, Duration delay, const std::function<void()>& what);
@@ -198,6 +235,7 @@ class RolloutWorld {
   void start_command(ListChange change);
   void begin(Command& command, ListChange change);
   void drain(Command& command);
+  void poll_owners(Command& command, FleetView::Scope scope);
   void write(Command& command, const WriteRecord& action);
   void end(Command& command, const Result<Published>& result);
   void observe(Command& command);
@@ -209,6 +247,7 @@ class RolloutWorld {
   void publish_fix();
 
   Random random_;
+  RolloutCounts own_counts_;
   RolloutCounts& counts_;
   std::ostream* trace_;
   Time now_{};
@@ -229,8 +268,8 @@ class RolloutWorld {
   std::vector<ContentId> contents_;
   std::uint16_t usual_permille_ = static_cast<std::uint16_t>(100 * (1 + random_.below(5)));
   double bad_share_ = random_.unit(), staged_share_ = 0.4 + 0.6 * random_.unit();
-  Time data_outage_until_{};
-  bool has_faults_ = true;
+  Time data_outage_until_{}, dependency_outage_until_{};
+  bool has_faults_ = true, is_scripted_ = false, had_ambiguous_outage_ = false;
 };
 
 // ---- owners and connections ----
@@ -284,7 +323,7 @@ void RolloutWorld::store(std::size_t client, std::size_t owner, const ReportPtr&
     one.outcome = report;
 }
 
-void RolloutWorld::stop_owner(std::size_t owner, bool loses_disk) {
+void RolloutWorld::stop_owner(std::size_t owner, bool loses_disk, Duration down_for) {
   if (owners_[owner].up_since == kNever) return;
   note("owner ", owner, " crashes", loses_disk ? " and loses its disk" : "");
   const Owner before = std::exchange(owners_[owner], {kNever});
@@ -297,7 +336,7 @@ void RolloutWorld::stop_owner(std::size_t owner, bool loses_disk) {
   for (std::size_t host = 0; host < hosts_.size(); ++host)
     model_.hosts[host].is_hidden |=
         !facts_[host].is_up() || clients_[hosts_[host].client].is_cut_off;
-  after(any_time(60s), [this, owner] {
+  after(down_for, [this, owner] {
     note("owner ", owner, " starts");
     owners_[owner].up_since = now_;
     update_facts();
@@ -348,7 +387,7 @@ void RolloutWorld::poll(std::size_t client, FleetView::Scope scope, const OnRepo
   struct Round {
     Reports reports;
     std::size_t responses = 0;
-    OwnersPoll end{false, Duration::max()};
+    OwnersPoll end{false, Duration::max(), {}, Duration()};
   };
   const auto round = std::make_shared<Round>();
   for (std::size_t owner = 0; owner < owners_.size(); ++owner)
@@ -358,11 +397,9 @@ void RolloutWorld::poll(std::size_t client, FleetView::Scope scope, const OnRepo
       if (one.outcome) round->reports.emplace_back(one.outcome, std::nullopt);
       for (const auto& [from, stored] : one.reports)
         if (scope != kStatus && (stored.is_polled || scope != kCanaries))
-          round->reports.emplace_back(
-              stored.report,
-              tracker::Lease{static_cast<std::uint32_t>((now_ - stored.changed) / 1ms),
-                             one.board.is_connected(peer_of(from))});
+          round->reports.emplace_back(stored.report, lease_of(one, from));
       round->end.uptime = std::min(*round->end.uptime, now_ - one.up_since);
+      round->end.longest_uptime = std::max(*round->end.longest_uptime, now_ - one.up_since);
       round->end.merge(one.board.status(peer_of(client), now_));
       send(client, owner, [round] { ++round->responses; });
     });
@@ -397,17 +434,18 @@ void RolloutWorld::update_facts() {
 
 // ---- hosts ----
 
-void RolloutWorld::add_host(bool is_broken) {
+void RolloutWorld::add_host(bool rolls_back, bool is_broken) {
   Host& host = hosts_.emplace_back();
   HostFacts facts{{{}, static_cast<std::uint32_t>(hosts_.size())},
                   random_.chance(0.3) ? "first" : ""};
   put_u64(facts.id.key.bytes.data(), random_.next());
-  facts.rolls_back = random_.chance(0.3);
+  facts.rolls_back = rolls_back;
   host.keep = 1 + random_.below(3);
-  if (random_.chance(0.3)) host.check_interval = 5s;
+  if (is_scripted_ || random_.chance(0.3)) host.check_interval = 5s;
   facts.is_broken = is_broken;
   if (is_mixed_) host.version = static_cast<Version>(random_.below(3));
-  if (!facts_.empty() && !is_mixed_ && random_.chance(0.3)) {  // a clone of another host's disk
+  if (!facts_.empty() && !is_mixed_ && !is_scripted_ &&
+      random_.chance(0.3)) {  // a clone of another host's disk
     const std::size_t original = random_.below(facts_.size());
     facts.id.key = facts_[original].id.key;
     facts.memory = facts_[original].memory;
@@ -430,8 +468,9 @@ void RolloutWorld::upgrade(std::size_t number) {
   ++counts_.upgrades;
   stop_host(number, true, any_time(5s));
   HostMemory& memory = facts_[number].memory;
-  memory = {memory.machine, memory.run,    memory.canary_number, memory.canary_tag,
-            memory.passed,  memory.proven, memory.rejected};
+  const StageOutcome outcome = memory.outcome;
+  memory = {memory.machine, memory.run, memory.canary_number, memory.canary_tag, memory.rejected};
+  if (outcome.stage >= kFleetStage) memory.outcome = {outcome.attempt, outcome.stage};
   // The model's order may have been dropped from the list, and these versions do not record it.
   if (!facts_[number].current || host.record->list.find_content(*facts_[number].current) == nullptr)
     model_.hosts[number].order = 0;
@@ -517,6 +556,8 @@ void RolloutWorld::stop_host(std::size_t number, bool is_orderly,
                                     std::ranges::any_of(owners_, [&](const Owner& one) {
                                       return one.up_since > host.switched_at - 2s;
                                     });
+  // The turn of a host that was shut down ends with its lease.
+  model_.hosts[number].is_hidden |= is_orderly && restart_after.value_or(1h) > kHostSilence - 1s;
   end_health(number);
   ++host.turn;
   facts_[number].down_since = now_;
@@ -556,9 +597,10 @@ void RolloutWorld::set_health(std::size_t host, bool is_healthy) {
 void RolloutWorld::send_report(std::size_t number, SendReport action) {
   const Host& host = hosts_[number];
   HostReport& report = action.report;
+  report.name = absl::StrCat("h", number);
   if (trace_ != nullptr)
     note("host ", number, " reports ", report.number, " ", state_text(report), ", stage ",
-         +report.outcome->stage, ", needed ", report.outcome->needed, ", turn ",
+         +report.outcome.stage, ", needed ", report.outcome.needed, ", turn ",
          static_cast<int>(action.mark.turn.state), " ", report.why);
   if (report.state == FollowerState::kFetching) facts_[number].failed_since = kNever;
   counts_.forks += !std::exchange(facts_[number].is_forked, report.is_forked) && report.is_forked;
@@ -568,8 +610,9 @@ void RolloutWorld::send_report(std::size_t number, SendReport action) {
                      : unix_ms() / 1000;
   if (host.version != Version::kNew) {
     action.mark = {};
-    report.outcome.reset();
-    report.is_newcomer = report.is_forked = false;
+    report.version =
+        host.version == Version::k95243c0 ? FollowerVersion::k0_1 : FollowerVersion::k0_2;
+    report.is_newcomer = report.is_forked = report.is_unconfirmed = report.has_just_joined = false;
     report = *HostReport::decode(report.encode());
   }
   clients_[host.client].report = std::make_shared<const SendReport>(std::move(action));
@@ -591,7 +634,9 @@ void RolloutWorld::drain(std::size_t number) {
     } else if (std::holds_alternative<RunCheck>(*action)) {
       check(number);
     } else if (const auto* save = std::get_if<SaveMemory>(&*action)) {
-      if (save->memory.passed != facts_[number].memory.passed) {
+      if (save->memory.outcome.stage == kFleetStage &&
+          facts_[number].memory.outcome.stage < kFleetStage &&
+          save->memory.outcome.attempt == facts_[number].memory.outcome.attempt) {
         ++counts_.passed_stages;
         note("host ", number, " knows that the stage has passed");
       }
@@ -655,7 +700,8 @@ void RolloutWorld::run_command(std::size_t number) {
       return stop_host(number, false,
                        random_.chance(0.5) ? std::optional(up_to(100s)) : std::nullopt);
     }
-    const bool fails = quality == Quality::kFails || facts.is_broken;
+    const bool fails = quality == Quality::kFails || facts.is_broken ||
+                       (hosts_[number].is_command_pending && fails_by_outage(number));
     set_health(number, !fails);
     if (fails) {
       // Nobody can tell a broken machine from a bad release if it is drawn, or if no host was
@@ -685,6 +731,13 @@ void RolloutWorld::switch_to(std::size_t number, const Release& release) {
   counts_.limited_switches += release.max_unavailable > 0;
   RolloutModel::Host& model = model_.hosts[number];
   model.is_hidden = now_ < host.partition_until || model.is_down || facts.memory.is_newcomer;
+  if (host.version == Version::kNew && host.record->list.newest() != nullptr) {
+    ReleaseList earlier = host.record->list;
+    earlier.releases.pop_back();
+    const Release* const fallback = earlier.last_good();
+    model_.check_target(number, release.nonce, host.record->list.newest()->nonce,
+                        fallback != nullptr ? fallback->nonce : 0);
+  }
   if (host.version == Version::kNew) model_.check_switch(number, release.nonce, facts.rolls_back);
   model.is_unavailable =
       facts.current && host.version == Version::kNew &&
@@ -710,17 +763,56 @@ void RolloutWorld::switch_to(std::size_t number, const Release& release) {
 }
 
 void RolloutWorld::check(std::size_t number) {
-  host_after(number, 0s, [this, number] {
-    HostFacts& facts = facts_[number];
+  after(0s, [this, number, client = hosts_[number].client, switched = hosts_[number].switched_at] {
+    if (!clients_[client].is_alive || hosts_[number].switched_at != switched) return;
     const bool fails =
-        quality_of(*facts.current) == Quality::kDegrades && now_ - hosts_[number].switched_at > 7s;
+        (quality_of(*facts_[number].current) == Quality::kDegrades && now_ - switched > 7s) ||
+        fails_by_outage(number);
     if (fails) end_health(number);
+    if (!fails) facts_[number].healthy_since = std::min(facts_[number].healthy_since, now_);
     set_health(number, !fails);
     hosts_[number].core->on_checked(fails ? std::optional(Failure{"unwell"}) : std::nullopt, now_);
+    drain(number);
   });
 }
 
+bool RolloutWorld::fails_by_outage(std::size_t number) {
+  if (now_ >= dependency_outage_until_) return false;
+  const ReleaseList& list = hosts_[number].record->list;
+  const Release& newest = *list.newest();
+  const HostFacts& own = facts_[number];
+  const Time ordered = Time() + std::chrono::milliseconds(1000 * newest.time - kStartUnixMs);
+  if (own.current != newest.content || now_ - ordered > 12min) return true;
+  const bool is_last_stage =
+      !newest.canary || std::ranges::any_of(facts_, [&](const HostFacts& host) {
+        return host.memory.outcome.attempt == newest.attempt() &&
+               host.memory.outcome.stage >= kFleetStage;
+      });
+  const bool has_others = std::ranges::any_of(facts_, [&](const HostFacts& host) {
+    return host.is_up() && host.current && host.current != newest.content &&
+           !host.memory.is_newcomer && quality_of(*host.current) == Quality::kGood;
+  });
+  const auto& connections = clients_[hosts_[number].client].connections;
+  had_ambiguous_outage_ |=
+      !has_others || (is_last_stage && newest.max_unavailable == 0) ||
+      (own.rolls_back && std::ranges::count(connections, 0) == std::ssize(connections));
+  return true;
+}
+
 // ---- operators ----
+
+ReleaseList RolloutWorld::history() const {
+  const Owner* best = &owners_[0];
+  FleetView fleet;
+  for (const Owner& owner : owners_) {
+    if (owner.record && (!best->record || owner.record->number > best->record->number))
+      best = &owner;
+    if (owner.outcome) fleet.add(owner.outcome->report, now_, std::nullopt);
+    for (const auto& [from, stored] : owner.reports)
+      fleet.add(stored.report->report, now_, lease_of(owner, from));
+  }
+  return best->record ? fleet.assess(best->record->list, now_, unix_ms() / 1000) : ReleaseList();
+}
 
 ListChange RolloutWorld::draw_change() {
   using enum ListChange::Kind;
@@ -784,6 +876,7 @@ void RolloutWorld::start_command(ListChange change) {
   };
   begin(command, std::move(change));
   // Either the machine is lost, or its --timeout ends the command.
+  if (is_scripted_) return;
   after(has_faults_ && random_.chance(0.1) ? any_time(10s) : 90s,
         [this, &command] { kill(command.client); });
 }
@@ -803,20 +896,27 @@ void RolloutWorld::connect_command(const Command& command) {
     connect(command.client, owner);
 }
 
+// The commands of a script wait for an owner without a limit.
+void RolloutWorld::poll_owners(Command& command, FleetView::Scope scope) {
+  connect_command(command);
+  poll(
+      command.client, scope,
+      [this, &command](const HostReport& one, const ReportLease& lease) {
+        command.core->on_report(one, now_, lease);
+      },
+      [this, &command, scope](const std::optional<OwnersPoll>& poll_end) {
+        if (!poll_end && is_scripted_)
+          return after(1s, [this, &command, scope] { poll_owners(command, scope); });
+        if (!poll_end) return end(command, Error{ErrorCode::kUnreachable, "no owner"});
+        command.core->on_poll_end(*poll_end, now_);
+        drain(command);
+      });
+}
+
 void RolloutWorld::drain(Command& command) {
   while (const auto action = command.core->poll_action()) {
     if (const auto* request = std::get_if<PollOwners>(&*action)) {
-      connect_command(command);
-      poll(
-          command.client, request->scope,
-          [this, &command](const HostReport& one, const ReportLease& lease) {
-            command.core->on_report(one, now_, lease);
-          },
-          [this, &command](const std::optional<OwnersPoll>& poll_end) {
-            if (!poll_end) return end(command, Error{ErrorCode::kUnreachable, "no owner"});
-            command.core->on_poll_end(*poll_end, now_);
-            drain(command);
-          });
+      poll_owners(command, request->scope);
     } else if (const auto* record = std::get_if<WriteRecord>(&*action)) {
       write(command, *record);
     } else if (const auto* last = std::get_if<PublicationEnd>(&*action)) {
@@ -853,6 +953,7 @@ void RolloutWorld::write(Command& command, const WriteRecord& action) {
       if (twin.content == order->second.content && twin.number == one.number &&
           twin.max_unavailable != order->second.max_unavailable)
         twin.max_unavailable = order->second.max_unavailable = 0;
+    order->second.has_failed |= one.state == ReleaseState::kFailed;
     order->second.is_forced |=
         command.facts.kind == ListChange::Kind::kPromote && &one == record->list.newest();
   }
@@ -860,7 +961,7 @@ void RolloutWorld::write(Command& command, const WriteRecord& action) {
     std::string text;
     for (const Release& one : record->list.releases)
       absl::StrAppend(&text, " ", one.number, ":", one.content.hex().substr(0, 3), "/",
-                      one.content.bytes.back(), ":", text_of(one.state),
+                      one.content.bytes.back(), ":", text_of(one.state), one.is_unproven ? "?" : "",
                       one.max_unavailable > 0 ? absl::StrCat("<=", one.max_unavailable) : "");
     const Release* const newest = record->list.newest();
     for (std::size_t host = 0; newest != nullptr && newest->canary && host < facts_.size(); ++host)
@@ -915,7 +1016,8 @@ void RolloutWorld::observe(Command& command) {
           model_.check_rolled_out(progress.release.nonce, progress.current, seconds());
           checker_.on_rolled_out(progress.release, command.facts.started);
         }
-        if (progress.unsigned_event)
+        command.outcome = progress.outcome;
+        if (progress.unsigned_event && command.signs)
           return begin(command,
                        {ListChange::Kind::kOutcome, progress.release, *progress.unsigned_event});
         if (!command.waits) return kill(command.client);
@@ -938,7 +1040,7 @@ void RolloutWorld::inject_fault() {
   if (kind < 4) {
     stop_host(host, random_.chance(0.5), kind == 0 ? std::nullopt : std::optional(any_time(100s)));
   } else if (kind == 4) {
-    add_host();
+    add_any_host();
   } else if (kind == 5) {
     const std::size_t client = hosts_[host].client;
     note("host ", host, " is cut off");
@@ -952,14 +1054,13 @@ void RolloutWorld::inject_fault() {
     checker_.on_cause_to_fail();
     after(length, [this, client] { clients_[client].is_cut_off = false; });
   } else if (kind == 6) {
-    note("no release can be fetched");
     checker_.on_cause_to_fail();
-    data_outage_until_ = now_ + any_time(40s);
+    fail_fetches(any_time(40s));
   } else {
     const std::size_t one = random_.below(owners_.size());
     const bool loses_disk = random_.chance(0.3);
     for (std::size_t owner = 0; owner < owners_.size(); ++owner)
-      if (kind == 7 || owner == one) stop_owner(owner, loses_disk);
+      if (kind == 7 || owner == one) stop_owner(owner, loses_disk, any_time(60s));
   }
 }
 
@@ -969,11 +1070,11 @@ void RolloutWorld::inject_fleet_event() {
   switch (random_.below(is_mixed_ ? 10 : 5)) {
     case 0:
       stop_host(host, true, std::nullopt);
-      return add_host();
+      return add_any_host();
     case 1:
       note("an autoscaler tries broken machines");
       for (std::uint64_t count = 1 + random_.below(3); count > 0; --count) {
-        add_host(true);
+        add_any_host(true);
         after(up_to(20s), [this, added = hosts_.size() - 1] {
           stop_host(added, random_.chance(0.5), std::nullopt);
         });
@@ -984,7 +1085,8 @@ void RolloutWorld::inject_fleet_event() {
       const bool loses_disks = random_.chance(0.3);
       for (const Command& command : commands_) kill(command.client);
       for (std::size_t each = 0; each < hosts_.size(); ++each) stop_host(each, false, up_to(100s));
-      for (std::size_t owner = 0; owner < owners_.size(); ++owner) stop_owner(owner, loses_disks);
+      for (std::size_t owner = 0; owner < owners_.size(); ++owner)
+        stop_owner(owner, loses_disks, any_time(60s));
       return;
     }
     case 3:
@@ -1008,7 +1110,7 @@ void RolloutWorld::run() {
     machines_[2].version = Version::k724bd89;
     checker_.suspend();
   }
-  for (std::uint64_t hosts = 1 + random_.below(8); hosts > 0; --hosts) add_host();
+  for (std::uint64_t hosts = 1 + random_.below(8); hosts > 0; --hosts) add_any_host();
   const double fault_share = random_.unit() * 0.6;
   for (std::uint64_t steps = 4 + random_.below(14); steps > 0; --steps) {
     run_for(random_.chance(0.3) ? up_to(40s) : any_time(20s));
@@ -1076,6 +1178,11 @@ void RolloutWorld::settle() {
 }
 
 }  // namespace
+
+std::unique_ptr<ScriptedFleet> make_fleet(std::uint64_t seed, std::size_t owners,
+                                          std::ostream* trace) {
+  return std::make_unique<RolloutWorld>(seed, owners, trace);
+}
 
 void run_rollout_history(std::uint64_t seed, RolloutCounts& counts, std::ostream* trace) {
   RolloutWorld(seed, counts, trace).run();
