@@ -147,7 +147,8 @@ HostStanding FleetView::standing(const Host& host, const Release& release, Time 
           : (report.is_starting || report.is_unconfirmed) && !report.was_healthy;
   if (!is_expected_back(host, now))
     return is_at_risk && is_witness && has_died(host) ? kEvidence : kGone;
-  const bool is_done = report.state == FollowerState::kCurrent || report.has_rejected;
+  const bool is_done = report.state == FollowerState::kCurrent || report.has_rejected ||
+                       (report.is_unconfirmed && !is_witness);
   return is_in_stage || !is_done ? kSilent : kGone;
 }
 

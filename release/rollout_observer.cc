@@ -139,11 +139,14 @@ std::string RolloutObserver::missing_hosts(const RolloutProgress& progress, cons
   const Release* const previous = releases_.fallback();
   if (previous == nullptr) return "";
   std::vector<HostReport> missing;
+  const auto is_old = [&](const HostReport& host) {
+    return !host.has_just_joined || (host.was_healthy && host.number <= previous->number);
+  };
   std::size_t known = 0, absent = 0;
-  for (const auto& [id, host] : fleet_.hosts()) known += !host.report.has_just_joined;
+  for (const auto& [id, host] : fleet_.hosts()) known += is_old(host.report);
   for (const HostReport& host : progress.down) {
-    absent += !host.has_just_joined;
-    if (!host.has_stopped && !host.has_just_joined && host.runs >= previous->number)
+    absent += is_old(host);
+    if (!host.has_stopped && is_old(host) && host.runs >= previous->number)
       missing.emplace_back(host).why.clear();
   }
   // Owners that have started since then may never have heard of the hosts.

@@ -8,7 +8,8 @@ class Orders:
         self.builds = []  # that each order may have named, oldest first; a failed command may still have taken effect
         self.limits = {}  # --max-unavailable, by build
         self.position = {}  # by host: the oldest order that explains its build
-        self.running = {}
+        self.running, self.started = {}, {}  # by host: its build, and all that it has had
+        self.allowed = None  # the newest order and its fallback, while a step knows both
         self.switching, self.healthy = set(), set()
 
     def give(self, *builds):
@@ -17,9 +18,12 @@ class Orders:
     def on_start(self, host, build, is_judged):
         """All hosts roll back if a build with "bad" in its name fails on them."""
         before, self.running[host] = self.running.get(host), build
+        self.started.setdefault(host, set()).add(build)
         if before == build:
             return
-        rolls_back = before is not None and "bad" in before
+        check(not self.allowed or build in self.allowed, ORDERS, "a host moves to neither the ordered release nor its fallback",
+              f"{host}: from {before} to {build}")
+        rolls_back = before is not None and ("bad" in before or bool(self.allowed))
         first = self.position.get(host, 0) if is_judged and not rolls_back else 0
         position = next((each for each in range(first, len(self.builds)) if build in self.builds[each]), None)
         self.position[host] = position or 0

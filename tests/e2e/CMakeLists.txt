@@ -85,6 +85,7 @@ add_library(loop_watch MODULE loop_watch.cc)
 # They are preloaded into the shell of a --then command too, which has no sanitizer runtime.
 set_target_properties(slow_disk loop_watch PROPERTIES COMPILE_OPTIONS -O1 LINK_OPTIONS "")
 add_e2e_classes(rollout Pipeline OpenCluster)
+add_e2e_classes(halts Outages Canaries Trackers Publishers)
 add_e2e_classes(orders Waves Numbers History Leases Visibility Beside95243c0 Beside724bd89 Beside6581126)
 add_e2e_classes(archive Privileges Releases Beside95243c0)
 add_e2e_classes(update RandomTrees Kills)

@@ -117,7 +117,9 @@ class Waves(Fleet):
         self.job(self.build("hangs"), "--max-unavailable", "1")
         wait_until(lambda: self.states() == ["starting", "waiting", "waiting"], "it hangs")
         self.job(self.build("next"), "--canary", "nowhere").first_line()
-        self.assertEqual([each["state"] for each in self.releases(self.link)], ["promoted", "failed", "canary"])
+        self.assertEqual([each["state"] for each in self.releases(self.link)], ["promoted", "promoted", "canary"])
+        self.assert_ends(self.job("--rollback", "--wait"), OK)
+        self.assertEqual(self.runs(*"abc"), ["one"] * 3)
 
     def test_members_keep_the_limit_without_a_tracker(self):
         self.tracker_flags = ("--join", f"127.0.0.1:{free_gossip_port()}")
@@ -181,8 +183,8 @@ class History(Fleet):
 
     def test_a_host_keeps_its_release_in_a_fork_until_the_operator_starts_over(self):
         self.begin("a")
-        self.assert_ends(self.publish(self.build("bad"), "--wait"), OK)
-        self.assert_ends(self.job("--rollback", "--wait"), OK)
+        self.assert_ends(self.publish(self.build("two"), "--wait"), OK)
+        self.assert_ends(self.job(self.build("three"), "--wait"), OK)
         self.cut_power(loses_disk=True)
         self.assert_ends(self.publish(self.build("next"), "--canary", "10%"), UNREACHABLE, "may be stale")
         self.assertEqual(self.releases(self.link), [])
@@ -192,9 +194,20 @@ class History(Fleet):
         wait_until(lambda: self.rollout_findings("a") == {"left_behind"}, "doctor reports it")
         self.assertEqual(self.metric("behind_hosts"), 1)
         self.assert_ends(self.publish(self.build("next")), EXISTS, "--start-over")
-        self.assertEqual(self.runs("a"), ["one"])
+        self.assertEqual(self.runs("a"), ["three"])
         self.assert_ends(self.publish(self.build("next"), "--start-over", "--wait"), OK)
         self.assertEqual((self.runs("a"), len(self.releases(self.link))), (["next"], 1))
+
+    def test_a_stale_history_regains_a_rollback_from_a_host(self):
+        self.begin("a")
+        self.assert_ends(self.publish(self.build("bad"), "--wait"), OK)
+        self.assert_ends(self.job("--rollback", "--wait"), OK)
+        self.cut_power(loses_disk=True)
+        self.assert_ends(self.publish("--confirm"), OK)
+        self.join("a")
+        wait_until(lambda: [each["state"] for each in self.releases(self.link)] == ["promoted", "failed"], "it has regained the rollback")
+        wait_release(self.join("b"), 1)
+        self.assertEqual(self.runs(*"ab"), ["one"] * 2)
 
     def test_a_new_key_continues_the_history(self):
         self.begin("a")

@@ -216,7 +216,7 @@ void FollowWorld::hear(std::size_t number, const tracker::Reports& reports, std:
   if (reports.reports.size() == tracker::kReportsInMessage && host.told[owner] < kMaxJudgedHosts)
     to_owner(number, owner,
              tracker::ReportsRequest{name_.swarm(), reports.reports.back().follower,
-                                     host.polls_canaries});
+                                     host.scope == FleetView::Scope::kCanaries});
   else
     host.core->on_reports_end({}, now_);
 }
@@ -279,21 +279,26 @@ void FollowWorld::drain_host(std::size_t number) {
 void FollowWorld::act(std::size_t number, const RolloutAction& action) {
   Host& host = hosts_[number];
   if (const auto* bring = std::get_if<InstallRelease>(&action)) {
-    const Release release = bring->release;
-    at(now_ + config_.fetch, [this, number, release, turn = ++host.brings] {
-      Host& there = hosts_[number];
-      if (there.brings != turn) return;
-      there.switched.push_back(release.number);
-      there.core->on_installed(
-          runs_(number, release) ? std::nullopt : std::optional(Failure{"it does not run"}), true,
-          now_);
+    host.staged = bring->release;
+    at(now_ + config_.fetch, [this, number, turn = ++host.brings] {
+      if (hosts_[number].brings != turn) return;
+      hosts_[number].core->on_staged(now_);
       drain_host(number);
     });
+  } else if (std::holds_alternative<SwitchRelease>(action)) {
+    host.switched.push_back(host.staged.number);
+    host.core->on_installed(
+        runs_(number, host.staged) ? std::nullopt : std::optional(Failure{"it does not run"}), true,
+        now_);
   } else if (const auto* poll = std::get_if<PollReports>(&action)) {
-    host.polls_canaries = poll->scope == FleetView::Scope::kCanaries;
+    host.scope = poll->scope;
     host.told.assign(owners_.size(), 0);
+    const PeerId after =
+        host.scope == FleetView::Scope::kStatus ? tracker::uptime_cursor() : PeerId();
     for (std::size_t owner = 0; owner < owners_.size(); ++owner)
-      to_owner(number, owner, tracker::ReportsRequest{name_.swarm(), {}, host.polls_canaries});
+      to_owner(
+          number, owner,
+          tracker::ReportsRequest{name_.swarm(), after, host.scope == FleetView::Scope::kCanaries});
   } else if (const auto* sent = std::get_if<SendReport>(&action)) {
     HostReport report = sent->report;
     report.name = absl::StrCat("host-", number);

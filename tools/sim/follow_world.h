@@ -63,11 +63,12 @@ class FollowWorld {
     std::unique_ptr<tracker::Announcer> announcer;
     std::optional<HostRollout> core;  // the publisher has none
     Signer signer;
-    std::vector<tracker::ConnectionId> connections;  // by owner; 0: none
-    std::vector<std::size_t> told;                   // reports, since it asked, by owner
-    bool polls_canaries = true;
+    std::vector<tracker::ConnectionId> connections;      // by owner; 0: none
+    std::vector<std::size_t> told;                       // reports, since it asked, by owner
+    FleetView::Scope scope = FleetView::Scope::kStatus;  // of its latest poll
     std::optional<SignedRecord> signed_record;
     Time heard{}, wake = kNever;
+    Release staged = {};
     std::uint64_t brings = 0;  // what ended counts only if it is the last that was begun
     std::vector<std::uint64_t> switched;
   };

@@ -160,9 +160,11 @@ class ScriptRun {
       return "the last good release is another";
     for (const HostFacts& host : fleet_->hosts()) {
       // Which hosts a bad release reaches depends on who is up. They keep it, or roll back.
-      const bool keeps_bad = history_.back().has_failed && !script_.rolls_back && host.current &&
-                             quality_of(*host.current) != Quality::kGood;
-      if (host.is_up() && host.current != last_good().content && !keeps_bad)
+      // Those that keep it count against the limit of the release before.
+      const bool may_differ =
+          history_.back().has_failed && !script_.rolls_back && host.current &&
+          (quality_of(*host.current) != Quality::kGood || list.last_good()->max_unavailable > 0);
+      if (host.is_up() && host.current != last_good().content && !may_differ)
         return absl::StrCat("host ", host.id.machine - 1, " ends on another release");
     }
     return "";
@@ -223,6 +225,7 @@ std::string RolloutScript::text() const {
 }
 
 void check_script(const RolloutScript& script, ScriptCounts& counts, std::ostream* trace) {
+  if (trace != nullptr) *trace << script.text() << "\n";
   ++counts.scripts;
   counts.events += script.events.size();
   ScriptRun run(script, trace);

@@ -971,7 +971,7 @@ void RolloutWorld::write(Command& command, const WriteRecord& action) {
   }
   // A lost record from a clock that was ahead displaces this one when a host brings it back.
   if (had_disk_loss_ && machines_[1].clock_ahead_ms > 0) checker_.suspend();
-  counts_.rewrites += ++command.writes > 2;
+  counts_.rewrites += ++command.writes > 1;
   checker_.on_write(command.facts, client.known ? client.known->list : ReleaseList(), record->list,
                     now_);
   client.known = record;
@@ -1114,10 +1114,14 @@ void RolloutWorld::run() {
   const double fault_share = random_.unit() * 0.6;
   for (std::uint64_t steps = 4 + random_.below(14); steps > 0; --steps) {
     run_for(random_.chance(0.3) ? up_to(40s) : any_time(20s));
-    if (!random_.chance(fault_share))
-      start_command(draw_change());
-    else
+    if (random_.chance(fault_share)) {
       random_.chance(0.6) ? inject_fault() : inject_fleet_event();
+      continue;
+    }
+    start_command(draw_change());
+    if (!random_.chance(0.1)) continue;
+    run_for(any_time(200ms));
+    start_command(draw_change());
   }
   has_faults_ = false;
   settle();

@@ -16,7 +16,8 @@ from verdict import DEADLINE, EXIT_CODE, LIVENESS, ORDERS, check, eventually, re
 PLACES = tuple("0123")  # the first has an agent, and the last may run a released version
 MACHINES = ("first", "second", "fresh", "released")
 PLANS = {"all": [], "held": ["--first", "25%", "--well-for", "1h"], "canary": ["--first", "25%", "--well-for", "0"],
-         "waves": ["--first", "25%,50%", "--well-for", "0", "--max-unavailable", "1"], "limited": ["--max-unavailable", "2"]}
+         "waves": ["--first", "25%,50%", "--well-for", "0", "--max-unavailable", "1"], "limited": ["--max-unavailable", "2"],
+         "baked": ["--first", "25%", "--well-for", "2"]}
 
 
 class Service:
@@ -31,6 +32,7 @@ class Service:
         first.succeed("keygen", "--publisher", "-o", self.key)
         first.succeed("keygen", "-o", first.folder / "cluster")
         self.log.touch()
+        self.outage = first.folder / "outage"  # while this folder exists, each check fails and leaves its host's name there
         self.key_flags = ["--cluster-key", first.folder / "cluster"]
         self.trackers = [Daemon(host, lambda host=host: ["tracker", "--listen", host.listen, *self.key_flags], "info")
                          for host in (world.new_host(), world.new_host())]
@@ -60,9 +62,10 @@ class Service:
 
         def arguments():
             then = (f"b=$(cat {host.disk}/current/build); echo start {host.name} $b {host.version} >>{self.log}; sleep 0.1; "
-                    f"echo end {host.name} >>{self.log}; case $b in *bad*) false; esac")
+                    f"echo end {host.name} >>{self.log}; case $b in *bad*) false;; *outage*) ! mkdir {self.outage}-$b || mkdir {self.outage}; esac")
+            probe = f"! echo 2>/dev/null >>{self.outage}/{host.name}"
             return ["follow", self.link, "--into", host.disk, *via, "--then", "false" if is_broken else then,
-                    *([] if host.released else ["--rollback-on-failure"])]
+                    *([] if host.released else ["--rollback-on-failure", "--check", probe, "--check-interval", "1"])]
 
         follower = Daemon(host, arguments)
         follower.start()

@@ -1,0 +1,120 @@
+"""Two properties of rollouts: harmless events change no outcome, and every rollout ends."""
+
+import contextlib
+import signal
+
+from data import remove
+from e2e import OK
+from plan import step
+from steps.rollouts import PLACES, service_of, ship_fix
+from verdict import DEADLINE, LIVENESS, ORDERS, check, eventually, require
+
+ROLLOUT_FAILED = 10
+FAILED_CHECKS = 4  # one more than it takes to fail a host
+
+
+def ship_stable(service):
+    """Returns the build and its number, once a publisher can see that it is healthy on all hosts."""
+    ship_fix(service.world, "first", "all")
+
+    def is_stable():
+        hosts = [host for newest in service.releases()[-1:] for host in newest["hosts"]]
+        return sum(host["state"] == "current" and not host["stopped"] for host in hosts) == len(PLACES)
+
+    check(eventually(is_stable), LIVENESS, "healthy hosts are not shown as running")
+    return *service.orders.builds[-1], service.releases()[-1]["number"]
+
+
+def tested_service(world):
+    service = service_of(world)
+    require(service.has_waves and all(each.host.tested for each in service.followers.values()))
+    return service
+
+
+def end_outage(service):
+    """Once all hosts have noticed it."""
+    def have_noticed():
+        return all((path := service.outage / each.host.name).exists() and path.stat().st_size >= FAILED_CHECKS for each in service.followers.values())
+
+    have_all = eventually(have_noticed)
+    service.outage.rename(service.outage.with_name("ended"))
+    remove(service.outage.with_name("ended"))
+    check(have_all, LIVENESS, "a follower has stopped checking")
+
+
+@contextlib.contextmanager
+def expecting(service, stable, number):
+    """Hosts may move only to the next order or to `stable`, whose state must not change."""
+    service.read_log()
+    service.orders.allowed = {stable}
+    try:
+        yield service.orders.allowed
+    finally:
+        service.orders.allowed = None
+    states = {each["number"]: each["state"] for each in service.releases()}
+    check(states.get(number) == "promoted", ORDERS, "a report changes the state of an earlier release", states)
+
+
+def restart(daemon, number=signal.SIGKILL):
+    daemon.stop(number)
+    daemon.start()
+
+
+def disturb(service, event, place):
+    """`place` is the first to have started the release."""
+    follower = service.followers[place]
+    if event in ("restart", "crash", "scale_in"):
+        service.stop(follower, signal.SIGKILL if event == "crash" else signal.SIGTERM)
+        if event == "scale_in":
+            service.followers[place] = service.follow(place)
+        else:
+            follower.start()
+    elif event == "outage":
+        end_outage(service)
+    elif event == "agent":
+        restart(service.agent)
+    else:
+        restart(service.trackers[0])
+
+
+@step(0.7, event=("restart", "crash", "scale_in", "outage", "agent", "tracker"), plan=("baked", "baked", "all", "waves", "limited"),
+      quality=("good", "good", "bad"))
+def ship_through(world, event, plan, quality):
+    # With all hosts on the release, an outage cannot be told from a bad one.
+    require(event != "outage" or (plan, quality) == ("baked", "good"))
+    service = tested_service(world)
+    stable, number = ship_stable(service)
+    with expecting(service, stable, number) as allowed:
+        build = service.publish("first", plan, "outage" if event == "outage" else quality, "--wait")
+        job = service.seeders[-1]
+        check(build, LIVENESS, "a release cannot be published to a healthy fleet", job)
+        allowed.add(build)
+
+        def first_place():
+            service.read_log()
+            return [place for place, each in service.followers.items() if build in service.orders.started.get(each.host.name, ())]
+
+        places = eventually(first_place)
+        check(places, LIVENESS, "no host starts a release", job)
+        disturb(service, event, places[0])
+        check(not job.finish(2 * DEADLINE).killed, LIVENESS, "a rollout does not end", job)
+        check(job.code == (OK if quality == "good" else ROLLOUT_FAILED), ORDERS, "a harmless event changes the result of --wait", job)
+        end = build if quality == "good" else stable
+        check(eventually(lambda: service.all_run(end)), ORDERS, "a harmless event changes where the fleet ends", f"{end}: {service.orders.running}")
+
+
+@step(0.2)
+def roll_back_in_outage(world):
+    service = tested_service(world)
+    stable, number = ship_stable(service)
+    ship_stable(service)
+    with expecting(service, stable, number):
+        service.outage.mkdir()
+        service.orders.give(stable)
+        job = service.machine("first").run("publish", "service", "--rollback", number, "--key", service.key, *service.flags)
+        check(job.code == OK, LIVENESS, "a rollback fails although its release has a source", job)
+        service.await_build(stable)
+        for path in service.outage.iterdir():
+            path.unlink()
+        end_outage(service)
+        service.await_build(stable)
