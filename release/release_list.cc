@@ -251,7 +251,7 @@ const Release* ReleaseList::fallback() const {
 }
 
 bool ReleaseList::is_needed(const Release& listed) const {
-  const Release* const good = last_good();
+  const Release* const good = newest()->restores != 0 && fallback() ? fallback() : last_good();
   return &listed == newest() || &listed == good ||
          (good != nullptr && &listed == last_good(good->content));
 }

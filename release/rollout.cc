@@ -90,6 +90,7 @@ void HostRollout::on_releases(RecordRank rank, const ReleaseList& releases, Time
   if (is_first || watch_->outcome().attempt != listed->attempt()) {
     watch_.emplace(config_.host, *listed, memory.outcome, memory.canary_number != 0, now);
     polled_ = FleetView::Scope::kStatus;
+    left_alone_at_ = kNever;
     prefetch_at_ = now;
     prefetch_retry_.reset();
   }
@@ -371,11 +372,14 @@ void HostRollout::suspect() {
 
 void HostRollout::compare_with_control_group() {
   HostMemory& memory = orders_.memory();
-  const bool is_suspected = suspected_at_ != kNever;
+  const Time failed_at = std::min(suspected_at_, left_alone_at_);
   const ControlGroup group = watch_->fleet().control_group(
-      orders_.releases(), now_, is_suspected ? std::optional(suspected_at_) : std::nullopt);
-  if (is_suspected && group.is_healthy()) return reject();
-  if (group.is_unhealthy()) suspected_at_ = kNever;
+      orders_.releases(), now_, failed_at != kNever ? std::optional(failed_at) : std::nullopt);
+  if (failed_at != kNever && group.is_healthy()) return reject();
+  if (group.is_unhealthy()) {
+    if (left_alone_at_ != kNever) std::erase(memory.rejected, orders_.newest()->tag());
+    suspected_at_ = left_alone_at_ = kNever;
+  }
   // A host that alone fails on the fallback says nothing about the next release.
   if (is_broken_ && !runs(orders_.newest()) && runs(orders_.releases().fallback()) &&
       group.healthy > 0 && group.is_healthy()) {
@@ -385,8 +389,8 @@ void HostRollout::compare_with_control_group() {
 }
 
 void HostRollout::reject() {
-  suspected_at_ = kNever;
-  if (!is_on_trial()) return;
+  left_alone_at_ = kNever;
+  if (std::exchange(suspected_at_, kNever) == kNever || !is_on_trial()) return;
   orders_.reject(*target_);
   orders_.memory().why = failure_.why;
   orders_.memory().output = failure_.output;
@@ -404,7 +408,8 @@ Time HostRollout::bake_end() const {
 
 FleetView::Scope HostRollout::poll_scope() const {
   const bool is_about_to_switch = gate_.state() == SwitchGate::State::kClaiming;
-  return has_control_group() && (suspected_at_ != kNever || (is_broken_ && is_about_to_switch))
+  const bool is_in_doubt = std::min(suspected_at_, left_alone_at_) != kNever;
+  return has_control_group() && (is_in_doubt || (is_broken_ && is_about_to_switch))
              ? FleetView::Scope::kSample
              : watch_->scope(runs(orders_.newest()));
 }
@@ -420,7 +425,7 @@ void HostRollout::on_reports_end(const OwnersPoll& poll, Time now) {
   const Duration took = now - std::min(std::exchange(polled_at_, kNever), now);
   watch_->on_poll_end(orders_.releases(), poll, scope, sent_.report, took, now);
   orders_.apply(watch_->outcome());
-  if (!has_control_group() && suspected_at_ != kNever)
+  if (!has_control_group())
     reject();
   else if (scope == FleetView::Scope::kSample && poll.is_settled())
     compare_with_control_group();
@@ -462,9 +467,9 @@ HostReport HostRollout::own_report() const {
   own.was_healthy = runs(newest) && !memory.is_newcomer && !is_down;
   own.has_just_joined = !orders_.current() ||
                         (!memory.previous && runs(newest) && !runs(orders_.releases().fallback()));
-  own.has_rejected = orders_.has_rejected(*newest);
+  own.has_rejected = orders_.has_rejected(*newest) && left_alone_at_ == kNever;
   if (const bool is_failing_now = is_running_it && phase_ == Phase::kFailed;
-      is_failing_now || own.has_rejected) {
+      is_failing_now || orders_.has_rejected(*newest)) {
     own.state = FollowerState::kFailed;
     own.is_unconfirmed = !own.has_rejected && runs(newest) && is_on_trial();
     own.why = is_failing_now ? failure_.why : memory.why;
@@ -570,7 +575,11 @@ void HostRollout::report(bool has_stopped) {
 
 void HostRollout::save_memory() {
   if (orders_.memory() == saved_memory_) return;
-  saved_memory_ = orders_.memory();
+  HostMemory memory = orders_.memory();
+  // After a restart, it could no longer ask whether that was an outage.
+  if (left_alone_at_ != kNever) std::erase(memory.rejected, orders_.newest()->tag());
+  if (memory == saved_memory_) return;
+  saved_memory_ = std::move(memory);
   actions_.push_back(SaveMemory{saved_memory_});
 }
 
@@ -580,7 +589,7 @@ void HostRollout::stop(Time now) {
   report(true);
 }
 
-// The release may have cut the host off.
+// The release may have cut the host off. The control group is asked once an owner responds again.
 Time HostRollout::lone_rollback_time() const {
   const Time since = std::max(suspected_at_, polled_at_);
   return config_.rolls_back && since != kNever ? since + kClaimTimeout : kNever;
@@ -601,7 +610,10 @@ void HostRollout::on_timeout(Time now) {
     install();
   }
   if (now >= check_at_) run_check();
-  if (now >= lone_rollback_time()) reject();
+  if (const Time failed_at = suspected_at_; now >= lone_rollback_time()) {
+    reject();
+    if (has_control_group()) left_alone_at_ = failed_at;
+  }
   const bool polls_turn = gate_.on_timeout(now), polls_stage = watch_->on_timeout(now);
   reconsider();
   // A poll replaces the one before it, and every poll includes the status.

@@ -180,6 +180,8 @@ class HostRollout {
   SendReport sent_;
   FleetView::Scope polled_ = FleetView::Scope::kStatus;  // by the poll that is under way
   Time polled_at_ = kNever;                              // since when no owner has responded
+  Time left_alone_at_ =
+      kNever;  // when it failed on the newest release, if it left that unconfirmed
 
   // The state of the target.
   std::optional<Release> target_;

@@ -217,6 +217,8 @@ void RolloutChecker::on_write(const CommandFacts& command, const ReleaseList& be
     const Facts& facts = releases_.at(one.nonce);
     if (one.state == ReleaseState::kFailed && !facts.release.canary && !facts.may_be_failed &&
         quality_of(one.content) == Quality::kGood && !had_cause_to_fail_ &&
+        // Only newcomers judge a first release, and they may be broken.
+        (!facts.is_first || std::ranges::none_of(hosts_, &HostFacts::is_broken)) &&
         std::ranges::none_of(releases_, [&](const auto& other) {
           return other.second.may_be_failed && other.second.release.content == one.content;
         }))
@@ -237,6 +239,7 @@ void RolloutChecker::on_new_release(const CommandFacts& command, const ReleaseLi
                                     Time now) {
   const Release& added = *list.newest();
   Facts& facts = releases_[added.nonce] = {added, now, releases_.size()};
+  facts.is_first = list.fallback() == nullptr;
   facts.may_be_failed = added.max_unavailable > 0;  // if it is replaced before any host is healthy
   for (std::size_t host = 0; host < hosts_.size(); ++host)
     if (is_canary(facts, host) && hosts_[host].steady_since < command.started - kReportDelay &&
@@ -256,7 +259,7 @@ void RolloutChecker::on_success(const CommandFacts& command, const Published& pu
   if (command.kind != ListChange::Kind::kPublish && command.kind != ListChange::Kind::kRollBack)
     return;
   if (!published.release) throw RolloutViolation(4, "a publish has succeeded without a release");
-  releases_.at(published.release->nonce).has_succeeded = true;
+  releases_.at(published.release->nonce).published_as = published.release->number;
 }
 
 void RolloutChecker::on_fault(const std::vector<const ReleaseList*>& reachable) {
@@ -269,9 +272,10 @@ void RolloutChecker::on_fault(const std::vector<const ReleaseList*>& reachable) 
 void RolloutChecker::check_history(const ReleaseList& list) const {
   if (is_suspended_) return;
   for (const auto& [nonce, facts] : releases_) {
-    const bool has_aged_out =
-        list.releases.size() == kMaxReleases && releases_.size() - facts.order > kMaxReleases / 2;
-    if (facts.has_succeeded && !facts.may_be_lost && !has_aged_out &&
+    const bool has_aged_out = list.releases.size() == kMaxReleases &&
+                              (releases_.size() - facts.order > kMaxReleases / 2 ||
+                               list.newest()->number > facts.published_as + kMaxReleases / 2);
+    if (facts.published_as != 0 && !facts.may_be_lost && !has_aged_out &&
         list.find_same(facts.release) == nullptr)
       throw RolloutViolation(4, absl::StrCat("the release first written as ", facts.release.number,
                                              " was published, and is not listed"));

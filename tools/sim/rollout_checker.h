@@ -85,7 +85,8 @@ class RolloutChecker {
     std::size_t order = 0;
     std::set<std::size_t> canaries = {};  // that were connected at the draw
     std::set<std::size_t> baked = {};
-    bool is_forced = false, has_succeeded = false, may_be_lost = false;
+    std::uint64_t published_as = 0;  // the number with which its command has succeeded
+    bool is_first = false, is_forced = false, may_be_lost = false;
     Time forced_at = Time::min();
     bool failed_everywhere = false, may_be_failed = false;
   };

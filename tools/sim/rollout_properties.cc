@@ -136,14 +136,20 @@ class ScriptRun {
   }
 
   // --wait does not wait for hosts that were shut down, and those may be back by the next order.
+  // `releases --wait` may also see a stage pass some seconds before a host records that.
   void await_most_hosts() {
     const auto is_behind = [&](const HostFacts& host) {
       return !shut_down_.contains(host.id.machine - 1) &&
              (host.current != history_.back().content || host.healthy_since > fleet_->now() - 1s);
     };
+    const auto is_in_canary_stage = [&] {
+      const ReleaseList list = fleet_->history();
+      return list.newest() != nullptr && list.newest()->canary;
+    };
     for (const Time limit = fleet_->now() + kRolloutLimit;
          2 * std::ranges::count_if(fleet_->hosts(), is_behind) >=
-         std::ssize(fleet_->hosts()) - std::ssize(shut_down_);
+             std::ssize(fleet_->hosts()) - std::ssize(shut_down_) ||
+         is_in_canary_stage();
          fleet_->run_for(1s))
       if (fleet_->now() > limit) throw RolloutViolation(8, "most hosts lack a good release");
   }

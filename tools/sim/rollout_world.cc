@@ -225,6 +225,7 @@ class RolloutWorld final : public ScriptedFleet {
   void switch_to(std::size_t host, const Release& release);
   void check(std::size_t host);
   bool fails_by_outage(std::size_t host);
+  void note_ambiguity(std::size_t host);
   void end_health(std::size_t host);
   // Runs `what` unless the host has stopped or turned to something else by then.
   void host_after(std::size_t host, Duration delay, const std::function<void()>& what);
@@ -263,6 +264,7 @@ class RolloutWorld final : public ScriptedFleet {
   std::array<Machine, 3> machines_;
   std::uint64_t key_serial_ = 1;
   bool had_disk_loss_ = false;
+  bool has_started_over_ = false;
   bool is_mixed_ = random_.chance(0.15);  // some followers and publishers have earlier versions
   double waves_share_ = random_.chance(0.5) ? 0.5 : 0;
   std::vector<ContentId> contents_;
@@ -646,6 +648,9 @@ void RolloutWorld::drain(std::size_t number) {
           save->memory.canary_stage == 0)
         facts_[number].volunteered.insert(newest->nonce);
     } else if (auto* report = std::get_if<SendReport>(&*action)) {
+      if (report->report.has_rejected && is_scripted_ && facts_[number].current &&
+          quality_of(*facts_[number].current) == Quality::kGood)
+        note_ambiguity(number);
       send_report(number, std::move(*report));
     } else if (const auto* request = std::get_if<PollReports>(&*action)) {
       poll(
@@ -738,7 +743,9 @@ void RolloutWorld::switch_to(std::size_t number, const Release& release) {
     model_.check_target(number, release.nonce, host.record->list.newest()->nonce,
                         fallback != nullptr ? fallback->nonce : 0);
   }
-  if (host.version == Version::kNew) model_.check_switch(number, release.nonce, facts.rolls_back);
+  // Earlier publishers do not sign where a history has started over.
+  if (host.version == Version::kNew && !(is_mixed_ && has_started_over_))
+    model_.check_switch(number, release.nonce, facts.rolls_back);
   model.is_unavailable =
       facts.current && host.version == Version::kNew &&
       !(facts.rolls_back && model.failed_here.contains(model_content(*facts.current)));
@@ -778,11 +785,17 @@ void RolloutWorld::check(std::size_t number) {
 
 bool RolloutWorld::fails_by_outage(std::size_t number) {
   if (now_ >= dependency_outage_until_) return false;
+  note_ambiguity(number);
+  return true;
+}
+
+// The host fails by an outage, or compares that failure, while no control group is left.
+void RolloutWorld::note_ambiguity(std::size_t number) {
   const ReleaseList& list = hosts_[number].record->list;
   const Release& newest = *list.newest();
   const HostFacts& own = facts_[number];
   const Time ordered = Time() + std::chrono::milliseconds(1000 * newest.time - kStartUnixMs);
-  if (own.current != newest.content || now_ - ordered > 12min) return true;
+  if (own.current != newest.content || now_ - ordered > 12min) return;
   const bool is_last_stage =
       !newest.canary || std::ranges::any_of(facts_, [&](const HostFacts& host) {
         return host.memory.outcome.attempt == newest.attempt() &&
@@ -792,11 +805,7 @@ bool RolloutWorld::fails_by_outage(std::size_t number) {
     return host.is_up() && host.current && host.current != newest.content &&
            !host.memory.is_newcomer && quality_of(*host.current) == Quality::kGood;
   });
-  const auto& connections = clients_[hosts_[number].client].connections;
-  had_ambiguous_outage_ |=
-      !has_others || (is_last_stage && newest.max_unavailable == 0) ||
-      (own.rolls_back && std::ranges::count(connections, 0) == std::ssize(connections));
-  return true;
+  had_ambiguous_outage_ |= !has_others || (is_last_stage && newest.max_unavailable == 0);
 }
 
 // ---- operators ----
@@ -864,6 +873,7 @@ void RolloutWorld::start_command(ListChange change) {
     change.release.max_unavailable = 0;
   }
   if (change.starts_over) checker_.suspend();
+  has_started_over_ |= change.starts_over;
   command.waits = has_faults_ && random_.chance(0.3);
   command.is_blind = has_faults_ && owners_.size() > 1 && random_.chance(0.1);
   note("command ", command.client, " of kind ", static_cast<int>(change.kind), " begins, quality ",

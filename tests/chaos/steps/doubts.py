@@ -44,6 +44,8 @@ def restart_with_unreadable_file(world, host, item, name):
     pins = pins_of(host)
     path = host.store / name if name in STATE_FILES else host.store / "contents" / model.content_id(item) / name
     require(path.exists() and (name in STATE_FILES or model.content_id(item) in pins))
+    # The agent computes the same manifest again from a folder that it seeds.
+    require(name != "manifest" or not entries(host)[model.content_id(item)]["source"])
     running(world, host.name).stop()
     before = path.stat()
     path.chmod(0)
