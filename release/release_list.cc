@@ -247,7 +247,10 @@ const Release* ReleaseList::last_good(const std::optional<ContentId>& except) co
 }
 
 const Release* ReleaseList::fallback() const {
-  return find_last(releases, [&](const Release& one) { return is_good(one) && &one != newest(); });
+  return find_last(releases, [&](const Release& one) {
+    const bool is_target = one.number == newest()->restores && one.state == ReleaseState::kPromoted;
+    return is_target || (is_good(one) && &one != newest());
+  });
 }
 
 bool ReleaseList::is_needed(const Release& listed) const {
@@ -280,8 +283,6 @@ void ReleaseList::add(Release release) {
       releases.empty() ? std::max<std::uint64_t>(release.number, 1) : releases.back().number + 1;
   if (const Release* same = find_content(release.content)) release.has_copies |= same->has_copies;
   if (release.canary) release.state = ReleaseState::kCanary;
-  // A rollback's target is its fallback.
-  for (Release& one : releases) one.is_unproven &= one.number != release.restores;
   release.is_unproven = false;
   releases.push_back(std::move(release));
   shrink_to_fit();

@@ -169,7 +169,7 @@ struct ReleaseList {
   const Release* find_content(const ContentId& content) const;  // the newest with it
   // The newest promoted release that is not unproven, optionally among those with another content.
   const Release* last_good(const std::optional<ContentId>& except = std::nullopt) const;
-  // The last good release before the newest. Hosts move only to one of these two.
+  // The last good release before the newest, or its target. Hosts move only to one of these two.
   const Release* fallback() const;
 
   // Whether it is the newest release, or one of the last two good ones, which a rollback may need.

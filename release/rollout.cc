@@ -558,7 +558,8 @@ void HostRollout::report(bool has_stopped) {
     return;
   own.sequence = {orders_.memory().run, sent_.report.sequence.second + 1};
   own.has_stopped = has_stopped;
-  if (has_stopped && action.mark.turn.state == TurnState::kSwitching && !own.has_rejected)
+  if (has_stopped && !own.has_rejected &&
+      (action.mark.turn.state == TurnState::kSwitching || left_alone_at_ != kNever))
     action.mark.turn.serial = tracker::Turn::kStopped;
   // A stopped canary has not completed its bake time, however long its report is watched.
   if (has_stopped && is_baking() && own.state == FollowerState::kCurrent && now_ < bake_end())

@@ -173,6 +173,16 @@ TEST_CASE("a failure reaches no earlier release, and an unproven release is no f
   CHECK(ReleaseList::decode(list.encode()).value().fallback()->number == 1);
 }
 
+TEST_CASE("a rollback's target is its fallback, and stays in a full list") {
+  ReleaseList list = list_of("ppffffff");
+  list.releases[1].is_unproven = true;
+  list.add({.content = content(2), .restores = 2});
+  CHECK(list.fallback()->number == 2);
+  list.apply(list.newest()->tag(), ReleaseEvent::kFailed);
+  list.add({.content = content(9)});
+  CHECK(list.fallback()->number == 1);
+}
+
 TEST_CASE("a recorded failure outlasts its hosts, and ends by recovery or promotion") {
   ReleaseList list = list_of("pp");
   FleetView fleet;

@@ -187,7 +187,7 @@ TEST_CASE("a new host keeps away from a promoted release while it fails on most 
   CHECK(host.wait(kMaxCanaryPoll) == 2);
 }
 
-TEST_CASE("a host without an owner switches and rolls back by itself") {
+TEST_CASE("a host without an owner rolls back by itself, and asks later whether that was right") {
   Host host("canary", content(1), {}, true);
   host.sample.reset();
   host.take(list_of("pc"));
@@ -196,6 +196,12 @@ TEST_CASE("a host without an owner switches and rolls back by itself") {
   CHECK(host.has_switched);
   CHECK(host.finish(Failure{"its command failed"}) == 0);
   CHECK(host.wait(kClaimTimeout) == 1);
+  CHECK_FALSE(host.sent.report.has_rejected);
+
+  HostReport other = report_on(*list_of("pc").newest(), 1, FollowerState::kWaiting);
+  other.is_failing = GENERATE(false, true);
+  CHECK(host.hear(other) == (other.is_failing ? 2 : 0));
+  CHECK(host.sent.report.has_rejected == !other.is_failing);
 }
 
 TEST_CASE("a canary neither gives evidence nor rolls back while the other hosts fail too") {

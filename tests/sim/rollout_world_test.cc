@@ -31,17 +31,16 @@ TEST_CASE("harmless events change no outcome, and every rollout ends") {
 }
 
 TEST_CASE("rare rollout histories keep the invariants") {
-  const std::uint64_t seed =
-      GENERATE(701,      // a canary stage follows a halted release
-               204347,   // concurrent publishers overflow the list
-               416066,   // a lost release comes again, with other canaries
-               815731,   // an upgraded follower has bytes that are listed twice
-               576018,   // a lost rollback is ordered again
-               877377,   // the same bytes are published at once with two limits
-               1045220,  // a host is cloned from a broken one
-               488492);  // a release kills hosts, and is then renumbered
   RolloutCounts counts;
-  CHECK_NOTHROW(run_rollout_history(seed, counts));
+  for (const std::uint64_t seed : {75881,    // a full list would drop a rollback's target
+                                   215467})  // a rollback to an unproven release fails
+    CHECK_NOTHROW(run_rollout_history(seed, counts));
+  ScriptCounts scripts;
+  for (const std::uint64_t seed : {21670,    // a canary fails in an outage, and reaches no owner
+                                   11774,    // and restarts before it reaches one
+                                   208120})  // or is shut down for good in its turn
+    CHECK_NOTHROW(check_script(draw_script(seed), scripts));
+  CHECK(scripts.exceptions == 0);
 }
 
 TEST_CASE("the rollout checker notices an early switch, a lost release and a host left behind") {

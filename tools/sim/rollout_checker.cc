@@ -27,9 +27,11 @@ bool RolloutChecker::is_canary(const Facts& facts, std::size_t host) const {
 }
 
 bool RolloutChecker::is_for_all(const Facts& facts) const {
-  // A canary that has left is not waited for.
-  const auto staying = static_cast<std::size_t>(std::ranges::count_if(
-      facts.canaries, [&](std::size_t host) { return hosts_[host].steady_since < facts.written; }));
+  // A canary that has left, or has turned out to be broken, is not waited for.
+  const auto staying =
+      static_cast<std::size_t>(std::ranges::count_if(facts.canaries, [&](std::size_t host) {
+        return hosts_[host].steady_since < facts.written && !hosts_[host].memory.is_newcomer;
+      }));
   return !facts.release.canary || facts.is_forced ||
          (!facts.baked.empty() && facts.baked.size() * 10 >= staying * 9);
 }
@@ -43,7 +45,9 @@ Time RolloutChecker::wave_time(const Facts& facts, std::size_t host) const {
   const int stage = std::min(
       plan->stage_of(hosts_[host].id, facts.release.content, hosts_[host].zone), plan->stages());
   const Duration bake = std::chrono::seconds(plan->bake_seconds);
-  return facts.written + std::min(stage * bake, bake + kHostSilence);
+  const bool replaces_broken = std::ranges::any_of(hosts_, &HostFacts::is_broken);
+  return facts.written +
+         std::min(stage * bake, bake + (replaces_broken ? Duration() : kHostSilence));
 }
 
 void RolloutChecker::credit_health(std::size_t host, Time now) {
@@ -123,7 +127,7 @@ void RolloutChecker::check_roll_back(const CommandFacts& command, const ReleaseL
       return;
     if (one->content != before.newest()->content &&
         is_known_promoted(*one, command.started - kReportDelay) && !facts.failed_everywhere &&
-        !one->is_unproven)
+        !one->is_unproven && !facts.was_marked_failed)
       break;
   }
   throw RolloutViolation(3,
@@ -214,7 +218,8 @@ void RolloutChecker::on_write(const CommandFacts& command, const ReleaseList& be
     on_new_release(command, list, now);
   }
   for (const Release& one : list.releases) {
-    const Facts& facts = releases_.at(one.nonce);
+    Facts& facts = releases_.at(one.nonce);
+    facts.was_marked_failed |= one.state == ReleaseState::kFailed;
     if (one.state == ReleaseState::kFailed && !facts.release.canary && !facts.may_be_failed &&
         quality_of(one.content) == Quality::kGood && !had_cause_to_fail_ &&
         // Only newcomers judge a first release, and they may be broken.

@@ -86,6 +86,7 @@ class RolloutChecker {
     std::set<std::size_t> canaries = {};  // that were connected at the draw
     std::set<std::size_t> baked = {};
     std::uint64_t published_as = 0;  // the number with which its command has succeeded
+    bool was_marked_failed = false;  // perhaps in a record that is lost
     bool is_first = false, is_forced = false, may_be_lost = false;
     Time forced_at = Time::min();
     bool failed_everywhere = false, may_be_failed = false;

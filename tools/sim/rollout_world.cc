@@ -739,6 +739,8 @@ void RolloutWorld::switch_to(std::size_t number, const Release& release) {
   if (host.version == Version::kNew && host.record->list.newest() != nullptr) {
     ReleaseList earlier = host.record->list;
     earlier.releases.pop_back();
+    for (Release& one : earlier.releases)
+      one.is_unproven &= one.number != host.record->list.newest()->restores;
     const Release* const fallback = earlier.last_good();
     model_.check_target(number, release.nonce, host.record->list.newest()->nonce,
                         fallback != nullptr ? fallback->nonce : 0);
