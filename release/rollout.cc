@@ -377,8 +377,8 @@ void HostRollout::compare_with_control_group() {
       orders_.releases(), now_, failed_at != kNever ? std::optional(failed_at) : std::nullopt);
   if (failed_at != kNever && group.is_healthy()) return reject();
   if (group.is_unhealthy()) {
-    if (left_alone_at_ != kNever) std::erase(memory.rejected, orders_.newest()->tag());
-    suspected_at_ = left_alone_at_ = kNever;
+    suspected_at_ = kNever;
+    undo_lone_rollback();
   }
   // A host that alone fails on the fallback says nothing about the next release.
   if (is_broken_ && !runs(orders_.newest()) && runs(orders_.releases().fallback()) &&
@@ -425,10 +425,12 @@ void HostRollout::on_reports_end(const OwnersPoll& poll, Time now) {
   const Duration took = now - std::min(std::exchange(polled_at_, kNever), now);
   watch_->on_poll_end(orders_.releases(), poll, scope, sent_.report, took, now);
   orders_.apply(watch_->outcome());
-  if (!has_control_group())
+  if (!has_control_group()) {
+    undo_lone_rollback();
     reject();
-  else if (scope == FleetView::Scope::kSample && poll.is_settled())
+  } else if (scope == FleetView::Scope::kSample && poll.is_settled()) {
     compare_with_control_group();
+  }
   gate_.on_poll_end(poll, now);
   reconsider();
 }
@@ -594,6 +596,11 @@ void HostRollout::stop(Time now) {
 Time HostRollout::lone_rollback_time() const {
   const Time since = std::max(suspected_at_, polled_at_);
   return config_.rolls_back && since != kNever ? since + kClaimTimeout : kNever;
+}
+
+void HostRollout::undo_lone_rollback() {
+  if (std::exchange(left_alone_at_, kNever) != kNever)
+    std::erase(orders_.memory().rejected, orders_.newest()->tag());
 }
 
 Time HostRollout::next_timeout() const {

@@ -160,6 +160,7 @@ class HostRollout {
   void compare_with_control_group();
   void reject();
   Time lone_rollback_time() const;
+  void undo_lone_rollback();
   FleetView::Scope poll_scope() const;
   Duration heartbeat_interval() const;
   Time bake_end() const;

@@ -270,7 +270,8 @@ Reports NameTable::reports(const ReportsRequest& request, Time now, const PeerId
     const auto age =
         std::chrono::floor<std::chrono::milliseconds>(std::min(now - stored.changed, kReportLife));
     const Lease lease{static_cast<std::uint32_t>(age.count()), name.board.is_connected(follower)};
-    if (now - stored.heard <= kReportLife)
+    // The later report may not be among those that are read, and the host would pass for dead.
+    if (now - stored.heard <= kReportLife && !name.board.is_replaced(follower))
       answer.reports.push_back({follower, stored.sealed, lease});
     return answer.reports.size() < kReportsInMessage;
   };

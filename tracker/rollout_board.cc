@@ -15,11 +15,12 @@ bool RolloutBoard::on_report(const PeerId& id, const FollowerReport& report, std
   const RolloutMark mark = report.mark.value_or(RolloutMark());
   Follower& follower = followers_[id];
   if (!follower.is_connected && connected_++ == 0) settled_at_ = now + kReconnectTime;
-  for (Hosts* hosts : {&waiting_, &holding_}) {
+  for (Hosts* hosts : {&waiting_, &holding_, &latest_}) {
     remove(*hosts, follower);
     hosts->erase(mark.turn.host);
   }
   follower = {mark.turn, changed, true};
+  if (report.mark) latest_[mark.turn.host] = &follower;
   if (mark.turn.state != Turn::State::kNone)
     (mark.turn.state == Turn::State::kWaiting ? waiting_ : holding_)[mark.turn.host] = &follower;
   if (mark.record != record ||
@@ -44,7 +45,14 @@ void RolloutBoard::disconnect(const PeerId& id) {
 
 void RolloutBoard::erase(const PeerId& id) {
   disconnect(id);
-  if (const auto node = followers_.extract(id)) remove(holding_, node.mapped());
+  if (const auto node = followers_.extract(id))
+    for (Hosts* hosts : {&holding_, &latest_}) remove(*hosts, node.mapped());
+}
+
+bool RolloutBoard::is_replaced(const PeerId& id) const {
+  const Follower& follower = followers_.at(id);
+  const auto latest = latest_.find(follower.turn.host);
+  return !follower.is_connected && latest != latest_.end() && latest->second != &follower;
 }
 
 bool RolloutBoard::is_connected(const PeerId& id) const {

@@ -36,6 +36,8 @@ class RolloutBoard {
   void erase(const PeerId& follower);
 
   bool is_connected(const PeerId& follower) const;
+  // It has gone, and its host has reported since under another id, as after a restart.
+  bool is_replaced(const PeerId& follower) const;
   // Whether the follower has a turn, and was neither shut down nor replaced by a later run.
   bool has_turn(const PeerId& follower) const;
   RolloutStatus status(const PeerId& asker, Time now) const;
@@ -54,7 +56,7 @@ class RolloutBoard {
   static void remove(Hosts& hosts, const Follower& follower);
 
   std::map<PeerId, Follower> followers_;
-  Hosts waiting_, holding_;
+  Hosts waiting_, holding_, latest_;
   std::uint32_t connected_ = 0;
   Time settled_at_ = kNever;
   Outcome outcome_;

@@ -114,6 +114,19 @@ class References(Fleet):
             self.publish("app", self.random_file(f"build{number}", 10), "--copies", 1)
         self.assertEqual(set(self.rows()), {f"build{number}" for number in range(3, 11)})
 
+    def test_the_request_of_a_killed_publish_gives_way_to_a_release(self):
+        self.plain_agent("--replica-space", "1MiB")
+        self.publish("app", self.random_file("first", 10), "--copies", 1)
+        holder = self.plain_agent("--replica-space", "1MiB")
+        holder.agent.process.send_signal(signal.SIGSTOP)
+        killed = self.ci("publish", "app", self.random_file("killed", 700_000), "--copies", 2, "--key", "publisher.key")
+        wait_until(lambda: self.rows().get("killed", {}).get("complete"), "it has a copy")
+        killed.stop(signal.SIGKILL)
+        holder.agent.process.send_signal(signal.SIGCONT)
+        self.publish("app", self.random_file("second", 10), "--copies", 1)
+        self.publish("app", self.random_file("third", 700_000), "--copies", 2)
+        self.assertEqual(set(self.rows()), {"first", "second", "third"})
+
     def test_a_rollback_pins_a_release_whose_pin_had_ended(self):
         runner = self.plain_agent()
         for number in range(1, 4):

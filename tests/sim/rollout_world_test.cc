@@ -38,7 +38,9 @@ TEST_CASE("rare rollout histories keep the invariants") {
   ScriptCounts scripts;
   for (const std::uint64_t seed : {21670,    // a canary fails in an outage, and reaches no owner
                                    11774,    // and restarts before it reaches one
-                                   208120})  // or is shut down for good in its turn
+                                   208120,   // or is shut down for good in its turn
+                                   591672,   // or reaches one only after all others have switched
+                                   525348})  // a canary of an earlier stage has crashed once
     CHECK_NOTHROW(check_script(draw_script(seed), scripts));
   CHECK(scripts.exceptions == 0);
 }

@@ -298,6 +298,18 @@ TEST_CASE("a host keeps its turn when it goes, until it returns or is retired") 
   CHECK(status().taken == 0);
 }
 
+TEST_CASE("the report of a host's earlier run is not passed on") {
+  NameTable names;
+  names.hear(kSwarm, {}, 9, {}, Time());
+  const RolloutMark mark{Turn{Turn::State::kNone, 100}};
+  names.report(kSwarm, peer_id(1), {true, Bytes(1), {}, mark}, {}, Time(), 1);
+  names.leave(kSwarm, 1, peer_id(1));
+  CHECK(names.reports({kSwarm, {}, true}, Time(), {}).reports.size() == 1);
+  names.report(kSwarm, peer_id(2), {false, Bytes(2), {}, mark}, {}, Time(), 2);
+  CHECK(names.reports({kSwarm, {}, true}, Time(), {}).reports.empty());
+  CHECK(reporters(names, kSwarm) == std::set{peer_id(2)});
+}
+
 TEST_CASE("a host that freezes in its turn is shown as failed, though its connection is open") {
   NameTable names;
   names.hear(kSwarm, {}, 9, {}, Time());

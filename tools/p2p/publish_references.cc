@@ -56,8 +56,14 @@ void NameReferences::claim(CopiesOptions& copies) {
   copies_ = copies;
 }
 
-// Withdraws the oldest release that is neither the newest nor one of the last two good ones.
+// Withdraws what a killed publish has left, if another has taken its number since. Then the oldest
+// release that is neither the newest nor one of the last two good ones.
 bool NameReferences::free_space(const ContentId& next) {
+  for (const auto& [content, number] : requests().value_or(std::map<ContentId, std::uint64_t>()))
+    if (number < next_number() && content != next && before_.find_content(content) == nullptr &&
+        given_up_.insert(content).second &&
+        withdraw(Release{.content = content}.link(link_), number, "which was not published"))
+      return true;
   const auto needed = needed_contents(before_);
   return std::ranges::any_of(before_.releases, [&](const Release& one) {
     return one.has_copies && one.content != next && !needed.contains(one.content.hex()) &&

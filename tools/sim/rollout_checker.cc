@@ -36,7 +36,7 @@ bool RolloutChecker::is_for_all(const Facts& facts) const {
          (!facts.baked.empty() && facts.baked.size() * 10 >= staying * 9);
 }
 
-// Each stage before the host's own takes the bake time. A volunteer waits for the missing hosts.
+// Each stage before the host's own takes the bake time. A volunteer may replace a host at once.
 Time RolloutChecker::wave_time(const Facts& facts, std::size_t host) const {
   const auto& plan = facts.release.canary;
   const bool has_head_start =
@@ -45,9 +45,10 @@ Time RolloutChecker::wave_time(const Facts& facts, std::size_t host) const {
   const int stage = std::min(
       plan->stage_of(hosts_[host].id, facts.release.content, hosts_[host].zone), plan->stages());
   const Duration bake = std::chrono::seconds(plan->bake_seconds);
-  const bool replaces_broken = std::ranges::any_of(hosts_, &HostFacts::is_broken);
-  return facts.written +
-         std::min(stage * bake, bake + (replaces_broken ? Duration() : kHostSilence));
+  const bool may_step_in = std::ranges::any_of(hosts_, [&](const HostFacts& one) {
+    return one.is_broken || one.steady_since > facts.written;
+  });
+  return facts.written + std::min(stage * bake, bake + (may_step_in ? Duration() : kHostSilence));
 }
 
 void RolloutChecker::credit_health(std::size_t host, Time now) {
@@ -118,12 +119,17 @@ bool RolloutChecker::is_known_promoted(const Release& release, Time steady_by) c
          });
 }
 
+// Only newcomers judge a first release, and they may be broken.
+bool RolloutChecker::has_broken_judges(const Facts& facts) const {
+  return facts.is_first && std::ranges::any_of(hosts_, &HostFacts::is_broken);
+}
+
 void RolloutChecker::check_roll_back(const CommandFacts& command, const ReleaseList& before,
                                      const Release& added) const {
   for (auto one = before.releases.rbegin(); one != before.releases.rend(); ++one) {
     const Facts& facts = releases_.at(one->nonce);
     if (one->content == added.content && one->state != ReleaseState::kFailed && is_for_all(facts) &&
-        !facts.failed_everywhere)
+        (!facts.failed_everywhere || facts.is_first))
       return;
     if (one->content != before.newest()->content &&
         is_known_promoted(*one, command.started - kReportDelay) && !facts.failed_everywhere &&
@@ -222,9 +228,7 @@ void RolloutChecker::on_write(const CommandFacts& command, const ReleaseList& be
     facts.was_marked_failed |= one.state == ReleaseState::kFailed;
     if (one.state == ReleaseState::kFailed && !facts.release.canary && !facts.may_be_failed &&
         quality_of(one.content) == Quality::kGood && !had_cause_to_fail_ &&
-        // Only newcomers judge a first release, and they may be broken.
-        (!facts.is_first || std::ranges::none_of(hosts_, &HostFacts::is_broken)) &&
-        std::ranges::none_of(releases_, [&](const auto& other) {
+        !has_broken_judges(facts) && std::ranges::none_of(releases_, [&](const auto& other) {
           return other.second.may_be_failed && other.second.release.content == one.content;
         }))
       throw RolloutViolation(3,
@@ -328,7 +332,7 @@ std::string RolloutChecker::why_unsettled(const ReleaseList& list) const {
     if (!host.is_up() || host.is_forked) continue;
     const Release* const runs = host.current ? list.find_content(*host.current) : nullptr;
     // The release may have failed on other hosts, or those may hold all turns.
-    const bool may_leave = !is_good || had_cause_to_fail_;
+    const bool may_leave = !is_good || had_cause_to_fail_ || has_broken_judges(facts);
     if (newest->canary && newest->canary->needs_volunteer() && canaries == 0 && !is_promoted)
       return "no host has volunteered as the canary";
     const bool must_run = (is_good && is_due) || newest->state == ReleaseState::kPromoted ||
@@ -341,7 +345,7 @@ std::string RolloutChecker::why_unsettled(const ReleaseList& list) const {
     if (runs == nullptr && host.current) continue;
     if (runs == nullptr || (runs->number < good->number && !is_at_limit))
       return absl::StrCat("host ", number, " is behind the last good release ", good->number);
-    if (host.rolls_back && quality_of(runs->content) == Quality::kFails)
+    if (host.rolls_back && quality_of(runs->content) == Quality::kFails && runs->restores == 0)
       return absl::StrCat("host ", number, " has not rolled back from release ", runs->number);
   }
   return "";

@@ -94,6 +94,7 @@ class RolloutChecker {
 
   bool is_canary(const Facts& facts, std::size_t host) const;
   bool is_for_all(const Facts& facts) const;
+  bool has_broken_judges(const Facts& facts) const;
   Time wave_time(const Facts& facts, std::size_t host) const;
   bool is_known_promoted(const Release& release, Time steady_by) const;
   void on_new_release(const CommandFacts& command, const ReleaseList& list, Time now);

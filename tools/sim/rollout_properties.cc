@@ -53,6 +53,7 @@ class ScriptRun {
   struct Expected {
     ContentId content;
     bool has_failed = false;
+    bool may_seem_to_recover = false;  // it degrades again only some seconds after a restart
   };
 
   static bool is_bad(const ScriptOrder& order) {
@@ -68,7 +69,7 @@ class ScriptRun {
   bool give(const ScriptOrder& order) {
     using enum ScriptOrder::Plan;
     ListChange change{ListChange::Kind::kPublish};
-    Expected next{{}, is_bad(order)};
+    Expected next{{}, is_bad(order), order.kind == ScriptOrder::Kind::kDegrades && !order.waits};
     if (order.kind == ScriptOrder::Kind::kRollBack) {
       const auto target = std::find_if(history_.rbegin(), history_.rend(), [&](const auto& one) {
         return !one.has_failed && one.content != history_.back().content;
@@ -159,8 +160,10 @@ class ScriptRun {
     if (list.releases.size() != history_.size()) return "the history has another length";
     for (std::size_t i = 0; i < history_.size(); ++i)
       if (list.releases[i].content != history_[i].content ||
-          list.releases[i].state !=
-              (history_[i].has_failed ? ReleaseState::kFailed : ReleaseState::kPromoted))
+          (list.releases[i].state !=
+               (history_[i].has_failed ? ReleaseState::kFailed : ReleaseState::kPromoted) &&
+           !(history_[i].may_seem_to_recover &&
+             list.releases[i].state == ReleaseState::kSuperseded)))
         return absl::StrCat("release ", i + 1, " is ", text_of(list.releases[i].state));
     if (list.last_good() == nullptr || list.last_good()->content != last_good().content)
       return "the last good release is another";

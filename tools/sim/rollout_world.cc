@@ -398,7 +398,8 @@ void RolloutWorld::poll(std::size_t client, FleetView::Scope scope, const OnRepo
       const Owner& one = owners_[owner];
       if (one.outcome) round->reports.emplace_back(one.outcome, std::nullopt);
       for (const auto& [from, stored] : one.reports)
-        if (scope != kStatus && (stored.is_polled || scope != kCanaries))
+        if (scope != kStatus && (stored.is_polled || scope != kCanaries) &&
+            !one.board.is_replaced(peer_of(from)))
           round->reports.emplace_back(stored.report, lease_of(one, from));
       round->end.uptime = std::min(*round->end.uptime, now_ - one.up_since);
       round->end.longest_uptime = std::max(*round->end.longest_uptime, now_ - one.up_since);
