@@ -19,7 +19,7 @@ std::string example_of(const std::vector<HostReport>& hosts) {
 }  // namespace
 
 Findings judge_rollout(const std::string& name, const ReleaseList& releases, const FleetView& fleet,
-                       Time now, std::int64_t unix_time) {
+                       Time now, std::int64_t unix_time, const std::string& halted) {
   if (releases.newest() == nullptr) return {};
   const Release& release = *releases.newest();
   const auto age_of = [&](std::int64_t time) { return std::chrono::seconds(unix_time - time); };
@@ -62,14 +62,13 @@ Findings judge_rollout(const std::string& name, const ReleaseList& releases, con
          behind.front().is_forked ? "publish a release with --start-over"
                                   : "run `p2p doctor` on that host");
   const std::chrono::seconds bake(release.canary ? release.canary->bake_seconds : 0);
-  const StageTally tally = fleet.tally(releases, now);
-  const std::string stage = release.canary ? tally.text() : "";
+  const std::string stage = release.canary ? fleet.tally(releases, now).text() : "";
   const char* const advice =
       "repair its hosts, or run `p2p publish` with a fix, --rollback or --promote";
   if (release.state == ReleaseState::kFailed)
     warn("stuck", " has failed, and no further host installs it", advice);
-  else if (tally.is_halted)
-    warn("stuck", " is " + tally.halt_text(),
+  else if (!halted.empty())
+    warn("stuck", " is " + halted,
          "it goes on by itself once these hosts do; or run `p2p publish` with --rollback or "
          "--promote");
   else if (release.canary && age_of(moved) > kHostSilence &&

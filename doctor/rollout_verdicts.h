@@ -14,6 +14,6 @@ inline constexpr Duration kRolloutStall = std::chrono::minutes(20);
 // `releases` are in the states that the reports imply. The findings are warnings at most, since
 // transfers work all the same.
 Findings judge_rollout(const std::string& name, const ReleaseList& releases, const FleetView& fleet,
-                       Time now, std::int64_t unix_time);
+                       Time now, std::int64_t unix_time, const std::string& halted = "");
 
 }  // namespace p2p::doctor

@@ -219,8 +219,14 @@ class Relay {
     if (message.contains("mark")) report.mark = message.at("mark").get<tracker::RolloutMark>();
     if (report.shown && message.contains("rollout"))
       report.shown->rollout = message.at("rollout").get<tracker::ShownRollout>();
-    client_.report(std::move(report), message.value("all_owners", false));
+    report_ = {std::move(report), message.value("all_owners", false)};
+    send_report();
     return {};
+  }
+
+  void on_agent_stopping() {
+    is_agent_stopping_ = true;
+    send_report();
   }
 
   void stop() {
@@ -233,6 +239,17 @@ class Relay {
   bool has_published() const { return has_published_ && client_.status().problem.empty(); }
 
  private:
+  // Once this agent has gone, a host that is on trial would seem to have died of its release. The
+  // agent cannot sign for it, so it leaves a report that readers skip.
+  void send_report() {
+    if (!report_) return;
+    auto [report, to_all_owners] = *report_;
+    const bool is_switching =
+        report.mark && report.mark->turn.state == tracker::Turn::State::kSwitching;
+    if (is_agent_stopping_ && (report.is_first || is_switching)) report.sealed = Bytes(1);
+    client_.report(std::move(report), to_all_owners);
+  }
+
   SessionEvents events() {
     if (!tell_) return {};
     return {[this](const VerifiedRecord& heard) {
@@ -271,7 +288,8 @@ class Relay {
   Duration poll_interval_;
   std::optional<OwnerStatus> sent_;
   Time expires_at_ = kNever;
-  bool has_published_ = false;
+  bool has_published_ = false, is_agent_stopping_ = false;
+  std::optional<std::pair<tracker::FollowerReport, bool>> report_;
   NameClient client_;
   net::Timer status_timer_;
 };
@@ -397,6 +415,10 @@ void NameService::set_keys(const Keyring& keys) {
   state_->keys = keys;
   for (Relay& relay : state_->relays)
     if (relay.expires_at() == kNever) relay.set_keys(keys);
+}
+
+void NameService::on_stopping() {
+  for (Relay& relay : state_->relays) relay.on_agent_stopping();
 }
 
 agent::Service NameService::service() {

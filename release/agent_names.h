@@ -43,6 +43,7 @@ class NameService {
               std::filesystem::path file);
 
   void set_keys(const Keyring& keys);
+  void on_stopping();
   // For Control::serve(kNameOp, ...).
   agent::Service service();
 

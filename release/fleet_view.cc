@@ -249,7 +249,10 @@ ControlGroup FleetView::control_group(const ReleaseList& list, Time now,
     const HostReport& report = host.report;
     const Release* const runs = list.find(report.runs);
     if (runs == nullptr || report.is_newcomer || report.has_rejected) continue;
-    const bool is_on_fallback = list.fallback() && runs->content == list.fallback()->content;
+    // A host that was down may still be on a good release before it.
+    const bool is_on_fallback =
+        (list.fallback() && runs->content == list.fallback()->content) ||
+        (runs != list.newest() && runs->state == ReleaseState::kPromoted && !runs->is_unproven);
     const Time until = host.heard - std::chrono::milliseconds(report.checked_ms);
     const bool is_timed = at && report.checked_ms != HostReport::kNoCheck;
     if (!is_live(host, now))

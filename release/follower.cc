@@ -55,8 +55,10 @@ std::optional<Duration> legacy_uptime(const ReleasesFolder& folder) {
 
 HostRollout make_rollout(const FollowedFolder& folder, const FollowerConfig& config) {
   const std::optional<std::string>& stored = folder.memory;
-  HostMemory memory =
-      HostMemory::decode(stored ? bytes_of(*stored) : ByteView()).value_or(HostMemory());
+  const auto decoded = HostMemory::decode(stored ? bytes_of(*stored) : ByteView());
+  if (stored && !decoded)
+    net::log_warn((folder.releases.path() / kMemoryFile).string() + " is corrupt, and is replaced");
+  HostMemory memory = decoded.value_or(HostMemory());
   // An operator removes the record to let the folder follow another name, or another history.
   if (!folder.record.exists) memory = {.run = memory.run};
   // The clock keeps the number rising even if the file was lost.

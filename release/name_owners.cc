@@ -7,6 +7,7 @@
 #include "net/log.h"
 #include "release/name_poller.h"
 #include "release/publication.h"
+#include "release/rollout_observer.h"
 
 namespace p2p::release {
 
@@ -35,14 +36,23 @@ Result<NameState> NameOwners::read_once(FleetView::Scope scope) {
   if (!*ended) return ended->error();
   P2P_TRY(loop_->run_until(net::Loop::now() + kSharedStoreDelay,
                            [&] { return state.record.has_value(); }));
-  if (state.record)
-    state.releases = state.fleet.assess(state.record->releases, net::Loop::now(), unix_time());
+  if (!state.record) return state;
+  const ReleaseList& list = state.record->releases;
+  state.releases = state.fleet.assess(list, net::Loop::now(), unix_time());
+  if (list.newest() != nullptr && scope == FleetView::Scope::kAll)
+    state.halted = RolloutObserver(list, *list.newest(), net::Loop::now(), state.fleet)
+                       .on_poll_end(**ended, net::Loop::now(), unix_time())
+                       .halted;
   return state;
 }
 
 Result<NameState> NameOwners::read(FleetView::Scope scope) {
   for (bool is_direct = false;; is_direct = true) {
     auto state = read_once(scope);
+    if (!state && state.error().code == ErrorCode::kUnreachable && !spare_.empty()) {
+      link_.trackers = std::exchange(spare_, {});
+      if (auto other = read_once(scope); other && other->record) state = std::move(other);
+    }
     if (state) fallback_ = nullptr;
     if (state || state.error().code != ErrorCode::kRefused || !fallback_) return state;
     if (!is_direct)

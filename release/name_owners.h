@@ -20,8 +20,7 @@ struct NameState {
   std::optional<VerifiedRecord> record;  // none if nothing was published
   ReleaseList releases;                  // in the states that the reports imply
   FleetView fleet{FleetView::Scope::kAll};
-
-  std::string halt_text() const { return fleet.tally(releases, net::Loop::now()).halt_text(); }
+  std::string halted = {};  // as `--wait` shows it; only from query()
 };
 
 class NameOwners {
@@ -31,6 +30,8 @@ class NameOwners {
   NameOwners(NameLink link, OpenSession open, OpenSession fallback, Duration timeout,
              Duration refusal_timeout);
 
+  // For readers: they are asked if no owner of the link responds, as after those were replaced.
+  void set_spare_trackers(std::vector<HostPort> trackers) { spare_ = std::move(trackers); }
   const NameLink& link() const { return link_; }
 
   Duration timeout() const { return timeout_; }
@@ -48,6 +49,7 @@ class NameOwners {
   Result<NameState> read_once(FleetView::Scope scope);
 
   NameLink link_;
+  std::vector<HostPort> spare_;
   OpenSession open_, fallback_;
   Duration timeout_, refusal_timeout_;
   std::unique_ptr<net::SteppedLoop> loop_ = std::make_unique<net::SteppedLoop>();

@@ -196,6 +196,9 @@ Status Publication::prepare(const OwnersPoll& poll) {
     release.nonce = static_cast<std::uint32_t>(1 + random_.below(UINT32_MAX));
     if (change_.kind == Kind::kRollBack) return prepare_roll_back(list);
     if (newest != nullptr && fleet_.tally(list, now_).has_failed) failed_ = {*newest};
+    if (!failed_.empty() && newest->state == ReleaseState::kPromoted)
+      notify(absl::StrCat("release ", newest->number,
+                          " fails on its hosts, and this publish makes that final"));
     if (const Release* same = list.find_content(release.content);
         same != nullptr && same->state == ReleaseState::kFailed && !change_.starts_over)
       notify(absl::StrCat("release ", same->number, " of ", config_.name,
@@ -366,6 +369,7 @@ ReleaseList Publication::merged() const {
   ReleaseList list = top_;
   for (const ReleaseList& other : others_)
     if (list.origin && other.origin > list.origin && other.origin > base_.origin) list = other;
+  ReleaseList seen = list;  // also those that have to make room below
   for (const ReleaseList& other : others_) {
     if (other.origin.value_or(base_.origin.value_or(Rank())) < list.origin)
       continue;  // it was dropped
@@ -381,7 +385,10 @@ ReleaseList Publication::merged() const {
         // So were those in the gaps of the highest record, if it is far ahead of the base.
         const bool is_in_gap = top_.newest() != nullptr && release.number < top_.newest()->number &&
                                top_.find(release.number) == nullptr;
-        if (before == nullptr && release.number > last_common && !is_in_gap) append(list, release);
+        if (before != nullptr || release.number <= last_common || is_in_gap ||
+            seen.find_same(release))
+          continue;
+        append(list, seen.releases.emplace_back(release));
       } else if (list.origin && other.origin && release.promotions != listed->promotions) {
         if (release.promotions > listed->promotions && listed == list.newest()) list.force(release);
       } else if (before != nullptr ? before->state != release.state

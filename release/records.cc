@@ -31,6 +31,7 @@ Result<StoredRecord> load_record(const std::filesystem::path& file, const NameLi
   P2P_ASSIGN(const auto bytes, read_replaceable_file(file, kMaxSignedRecordBytes));
   if (!bytes) return StoredRecord();
   const auto record = SignedRecord::decode(bytes_of(*bytes));
+  if (!record) net::log_warn(file.string() + " is corrupt, and will be replaced");
   return StoredRecord{true, record && record->swarm() != link.key().swarm(),
                       verify_record(bytes_of(*bytes), link)};
 }

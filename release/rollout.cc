@@ -170,6 +170,7 @@ void HostRollout::set_target(const std::optional<Release>& chosen) {
   if (before) config_.legacy_uptime.reset();
   retry_.reset();
   all_failed_checks_ = 0;
+  is_in_outage_ = false;
   retry_at_ = suspected_at_ = kNever;
   phase_ = Phase::kFetching;
   install();
@@ -315,7 +316,10 @@ void HostRollout::become_healthy() {
   if (!healthy_from_)
     healthy_from_ = now_ - std::exchange(config_.legacy_uptime, {}).value_or(Duration());
   healthy_until_ = now_;
-  is_broken_ = memory.is_newcomer = false;
+  is_broken_ = is_in_outage_ = memory.is_newcomer = false;
+  // It is up again, so it needs a turn for the next release.
+  if (target_ && !runs(&*target_) && memory.turn == TurnState::kSwitching)
+    memory.turn = TurnState::kFailed;
   if (!target_ || !runs(&*target_) || (phase_ == Phase::kFetching && config_.check_interval))
     return;
   if (!was_baked && now_ >= bake_end()) {
@@ -372,12 +376,14 @@ void HostRollout::suspect() {
 
 void HostRollout::compare_with_control_group() {
   HostMemory& memory = orders_.memory();
-  const Time failed_at = std::min(suspected_at_, left_alone_at_);
+  Time failed_at = std::min(suspected_at_, left_alone_at_);
+  // Hosts recover from an outage one after another.
+  if (is_in_outage_ && failed_at != kNever) failed_at -= kHostSilence;
   const ControlGroup group = watch_->fleet().control_group(
       orders_.releases(), now_, failed_at != kNever ? std::optional(failed_at) : std::nullopt);
   if (failed_at != kNever && group.is_healthy()) return reject();
   if (group.is_unhealthy()) {
-    suspected_at_ = kNever;
+    is_in_outage_ |= std::exchange(suspected_at_, kNever) != kNever;
     undo_lone_rollback();
   }
   // A host that alone fails on the fallback says nothing about the next release.
@@ -595,7 +601,7 @@ void HostRollout::stop(Time now) {
 // The release may have cut the host off. The control group is asked once an owner responds again.
 Time HostRollout::lone_rollback_time() const {
   const Time since = std::max(suspected_at_, polled_at_);
-  return config_.rolls_back && since != kNever ? since + kClaimTimeout : kNever;
+  return config_.rolls_back && !is_in_outage_ && since != kNever ? since + kClaimTimeout : kNever;
 }
 
 void HostRollout::undo_lone_rollback() {

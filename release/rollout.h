@@ -191,6 +191,7 @@ class HostRollout {
   Failure failure_;
   Time switched_at_ = Time::min();
   Time suspected_at_ = kNever;  // a failure that the control group has yet to confirm
+  bool is_in_outage_ = false;   // the control group has failed too since this host was healthy
 
   // The health of the current release, which is checked until the switch to the next.
   bool is_started_ = false;           // its command has succeeded

@@ -26,9 +26,10 @@ std::optional<Release> before_renumbering(const Release& release, const ReleaseL
 
 }  // namespace
 
-RolloutObserver::RolloutObserver(ReleaseList releases, Release release, Time now)
+RolloutObserver::RolloutObserver(ReleaseList releases, Release release, Time now, FleetView fleet)
     : releases_(std::move(releases)),
       release_(std::move(release)),
+      fleet_(std::move(fleet)),
       started_(now),
       last_poll_(now),
       settled_at_(now) {}

@@ -32,7 +32,8 @@ struct RolloutProgress {
 class RolloutObserver {
  public:
   // `releases` lists `release`.
-  RolloutObserver(ReleaseList releases, Release release, Time now);
+  RolloutObserver(ReleaseList releases, Release release, Time now,
+                  FleetView fleet = FleetView(FleetView::Scope::kAll));
 
   void on_releases(const ReleaseList& releases, Time now);
   void on_report(const HostReport& report, Time now, const ReportLease& lease = tracker::Lease()) {

@@ -87,6 +87,17 @@ class Trackers(Fleet):
         job = self.job(self.build("two"), "--wait")
         self.assert_ends(job, OK)
         wait_until(lambda: self.runs(*"ab") == ["two"] * 2, "both have the release")
+        self.assertEqual(len(self.hosts["a"].run("releases", self.link, "--json").json_lines()), 2)
+        self.hosts["a"].run("fetch", self.link, "-o", "once")
+
+    def test_a_canary_whose_agent_is_stopped_does_not_pass_for_dead(self):
+        self.begin("ab", agents=True)
+        self.job(self.build("two"), "--canary", "a", "--bake-time", "10m")
+        wait_until(lambda: self.runs("a") == ["two"] and self.states() == ["current", "waiting"], "the canary bakes")
+        self.hosts["a"].agent.stop()
+        wait_until(lambda: self.states() == ["waiting"], "it has left no report that could expire")
+        self.hosts["a"].restart_agent()
+        wait_until(lambda: self.states() == ["current", "waiting"], "it is back")
 
     def test_a_frozen_tracker_does_not_hold_up_turns(self):
         frozen, address = self.add_tracker()
@@ -107,6 +118,8 @@ class Trackers(Fleet):
         wait_release(self.followers["a"], 2)
         self.assert_ends(self.publisher.start("releases", self.link, "--wait", "--timeout", "5", *self.key_flags), TIMED_OUT,
                          "waiting for most hosts that ran release 1", "p2p drain HOST")
+        self.assertIn("waiting for most hosts", self.releases(self.link)[-1]["halted"])
+        self.assertIn("stuck", self.rollout_findings("a"))
         self.join("b")
         self.assert_ends(self.publisher.start("releases", self.link, "--wait", *self.key_flags), OK)
 
@@ -131,7 +144,8 @@ class Publishers(Fleet):
 
         self.random_file("large/more", 900_000)
         self.assert_ends(self.job(self.build("large"), "--copies", "1"), LIMIT)
-        self.assertEqual(self.replicated(), list("45"))
+        self.assert_ends(self.job(self.build("6"), "--copies", "2"), LIMIT)
+        self.assertEqual(self.replicated(), list("2345"))
 
 
 if __name__ == "__main__":

@@ -187,6 +187,28 @@ TEST_CASE("a new host keeps away from a promoted release while it fails on most 
   CHECK(host.wait(kMaxCanaryPoll) == 2);
 }
 
+TEST_CASE("a canary that has seen an outage gives the others a head start, and stays meanwhile") {
+  const ReleaseList list = list_of("pc");
+  Host host("canary", content(1), {}, true);
+  host.take(list);
+  host.finish();
+  HostReport other = report_on(*list.newest(), 1, FollowerState::kWaiting);
+  other.checked_ms = HostReport::kCheckFails;
+  host.check_result = Failure{"its check failed"};
+  CHECK(host.hear(other) + host.wait(20s) == 0);
+  host.sample.reset();
+  CHECK(host.wait(1min) == 0);
+  other.checked_ms = 1;
+  for (other.healthy_seconds = 0; other.healthy_seconds < 40; other.healthy_seconds += 3) {
+    ++other.sequence.second;
+    host.sample = {other};
+    CHECK(host.wait(3s) == 0);
+  }
+  other.healthy_seconds = 60;
+  ++other.sequence.second;
+  CHECK(host.hear(other) == 1);
+}
+
 TEST_CASE("a host without an owner rolls back by itself, and asks later whether that was right") {
   Host host("canary", content(1), {}, true);
   host.sample.reset();

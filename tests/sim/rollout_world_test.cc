@@ -32,15 +32,19 @@ TEST_CASE("harmless events change no outcome, and every rollout ends") {
 
 TEST_CASE("rare rollout histories keep the invariants") {
   RolloutCounts counts;
-  for (const std::uint64_t seed : {75881,    // a full list would drop a rollback's target
+  for (const std::uint64_t seed : {703913,   // concurrent publishers overflow the list
+                                   75881,    // a full list would drop a rollback's target
                                    215467})  // a rollback to an unproven release fails
     CHECK_NOTHROW(run_rollout_history(seed, counts));
   ScriptCounts scripts;
-  for (const std::uint64_t seed : {21670,    // a canary fails in an outage, and reaches no owner
-                                   11774,    // and restarts before it reaches one
-                                   208120,   // or is shut down for good in its turn
-                                   591672,   // or reaches one only after all others have switched
-                                   525348})  // a canary of an earlier stage has crashed once
+  for (const std::uint64_t seed :
+       {610064,   // in an outage, the only other host is some releases behind
+        758006,   // hosts recover while they fetch a limited release
+        21670,    // a canary fails in an outage, and reaches no owner
+        11774,    // and restarts before it reaches one
+        208120,   // or is shut down for good in its turn
+        591672,   // or reaches one only after all others have switched
+        525348})  // a canary of an earlier stage has crashed once
     CHECK_NOTHROW(check_script(draw_script(seed), scripts));
   CHECK(scripts.exceptions == 0);
 }

@@ -310,6 +310,7 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
   });
   on_interrupt(loop, [&] {
     notify_service(ServiceState::kStopping);
+    names.on_stopping();
     net::log_info("stopping; waiting for peers that are still downloading from this host");
     replicas.stop([&, deadline = net::Loop::now() + replica::kStopTimeout] {
       agent.stop(std::clamp(deadline - net::Loop::now(), Duration::zero(), kDrainTime),

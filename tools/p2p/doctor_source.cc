@@ -276,11 +276,11 @@ Status check_fetchable(const Link& link, const NetworkOptions& options,
 }
 
 Result<Findings> check_rollout(const DoctorContext& context, const NameLink& name) {
-  auto owners = name_owners(name, context.options, context.agent, context.network.timeout);
+  auto owners = name_reader(name, context.options, context.agent, context.network.timeout);
   const auto state = owners ? owners->query() : owners.error();
   if (state)
     return doctor::judge_rollout(name.name, state->releases, state->fleet, net::Loop::now(),
-                                 release::unix_time());
+                                 release::unix_time(), state->halted);
   if (state.error().code == ErrorCode::kInterrupted) return state.error();
   return Findings{{"rollout", Level::kUnknown, "unreachable", name.name, state.error().message}};
 }

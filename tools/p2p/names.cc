@@ -5,6 +5,7 @@
 
 #include "net/key_file_watch.h"
 #include "net/log.h"
+#include "node/link_owners.h"
 #include "os/key_file.h"
 #include "release/agent_names.h"
 #include "release/name_client.h"
@@ -71,13 +72,24 @@ Result<release::NameOwners> name_owners(const NameLink& link, const NetworkOptio
   return release::NameOwners(link, std::move(open), std::move(fallback), timeout, refusal_timeout);
 }
 
+Result<release::NameOwners> name_reader(const NameLink& link, const NetworkOptions& options,
+                                        const std::optional<agent::Client>& agent,
+                                        Duration timeout) {
+  P2P_ASSIGN(auto owners, name_owners(link, options, agent, timeout));
+  if (!agent) return owners;
+  P2P_ASSIGN(const auto trackers,
+             parse_trackers(agent->status().value("trackers", std::vector<std::string>())));
+  owners.set_spare_trackers(node::new_trackers(link.trackers, trackers));
+  return owners;
+}
+
 Result<Link> resolve_name(const NameLink& link, std::uint64_t release,
                           const NetworkOptions& options, const std::optional<agent::Client>& agent,
                           Duration timeout) {
   NameLink asked = link;
   P2P_ASSIGN(const auto trackers, parse_trackers(options.trackers));
   add_addresses(asked.trackers, trackers);
-  P2P_ASSIGN(auto owners, name_owners(asked, options, agent,
+  P2P_ASSIGN(auto owners, name_reader(asked, options, agent,
                                       timeout > Duration::zero() ? timeout : kNoNameTimeout));
   P2P_ASSIGN(Link found, owners.resolve(release));
   found.trackers = link.trackers;  // the engine asks the others as a list of their own

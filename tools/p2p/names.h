@@ -20,6 +20,10 @@ Result<release::OpenSession> name_sessions(const NetworkOptions& options,
 Result<release::NameOwners> name_owners(const NameLink& link, const NetworkOptions& options,
                                         const std::optional<agent::Client>& agent,
                                         Duration timeout);
+// The same for a command that only reads. It falls back on the agent's present trackers.
+Result<release::NameOwners> name_reader(const NameLink& link, const NetworkOptions& options,
+                                        const std::optional<agent::Client>& agent,
+                                        Duration timeout);
 
 // The link of a release; 0 is the last good one. Blocks, for ever if `timeout` is 0. kUsage if the
 // name does not list the release.

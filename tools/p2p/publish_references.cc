@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <map>
+#include <tuple>
 #include <utility>
 
 #include "absl/strings/numbers.h"
@@ -16,6 +17,7 @@ namespace p2p::cli {
 namespace {
 
 constexpr const char* kUnlisted = "which is no longer listed";
+constexpr const char* kUnpublished = "which was not published";
 
 // By content id in hex, with the latest release of each.
 std::map<std::string, std::uint64_t> needed_contents(const ReleaseList& list) {
@@ -52,23 +54,42 @@ void NameReferences::claim(CopiesOptions& copies) {
   copies.on_replicated = [this](const nlohmann::json& done) {
     has_unowned_request_ = has_unowned_request(done);
   };
-  copies.free_space = [this](const ContentId& next) { return free_space(next); };
+  copies.free_space = std::bind_front(&NameReferences::free_space, this);
   copies_ = copies;
 }
 
 // Withdraws what a killed publish has left, if another has taken its number since. Then the oldest
 // release that is neither the newest nor one of the last two good ones.
-bool NameReferences::free_space(const ContentId& next) {
-  for (const auto& [content, number] : requests().value_or(std::map<ContentId, std::uint64_t>()))
-    if (number < next_number() && content != next && before_.find_content(content) == nullptr &&
-        given_up_.insert(content).second &&
-        withdraw(Release{.content = content}.link(link_), number, "which was not published"))
-      return true;
+bool NameReferences::free_space(const ContentId& next, std::uint64_t bytes) {
+  const auto requested = requests();
+  if (!requested) return false;
   const auto needed = needed_contents(before_);
-  return std::ranges::any_of(before_.releases, [&](const Release& one) {
-    return one.has_copies && one.content != next && !needed.contains(one.content.hex()) &&
-           given_up_.insert(one.content).second &&
-           withdraw(one.link(link_), one.number, "to free replica space for the new one");
+  std::uint64_t room = requested->free_bytes;
+  std::vector<std::tuple<bool, std::uint64_t, ContentId>> spare;  // is listed, release, content
+  for (const auto& [content, request] : requested->own) {
+    if (content == next || needed.contains(content.hex()) || given_up_.contains(content)) continue;
+    if (request.release < next_number()) {
+      spare.emplace_back(before_.find_content(content) != nullptr, request.release, content);
+      room += request.bytes;
+    } else if (given_up_.empty()) {
+      net::log_warn(absl::StrCat("another publish of ", link_.name,
+                                 " takes replica space. If it was killed, run `p2p replicate ",
+                                 replica::request_id(content, copies_.owner_key).short_hex(),
+                                 " --copies 0`"));
+    }
+  }
+  const std::uint32_t wanted = copies_order(copies_).copies;
+  const std::uint64_t copies = wanted == replica::kAllHosts ? requested->hosts : wanted;
+  // Withdrawn space is free only after a moment, so this is checked once.
+  if (given_up_.empty() && (copies > requested->hosts || copies * bytes > room)) return false;
+  std::ranges::sort(spare);
+  return std::ranges::any_of(spare, [&](const auto& one) {
+    const auto& [is_listed, number, content] = one;
+    const Release release =
+        is_listed ? *before_.find_content(content) : Release{.content = content};
+    given_up_.insert(content);
+    return withdraw(release.link(link_), number,
+                    is_listed ? "to free replica space for the new one" : kUnpublished);
   });
 }
 
@@ -93,10 +114,10 @@ Status NameReferences::keep_next(const ContentId& content, const std::string& pa
 void NameReferences::update(const ReleaseList& after, bool is_in_doubt) const {
   if (agent_) update_pins(after);
   if (next_ && !copies_.copies.empty() && !is_in_doubt && after.find_content(*next_) == nullptr)
-    withdraw(Release{.content = *next_}.link(link_), next_number(), "which was not published");
+    withdraw(Release{.content = *next_}.link(link_), next_number(), kUnpublished);
   if (const Release* const last = after.newest();
       last != nullptr && last->number >= next_number() && last->restores != 0 && last->has_copies)
-    if (const auto requested = requests(); requested && !requested->contains(last->content) &&
+    if (const auto requested = requests(); requested && !requested->own.contains(last->content) &&
                                            !needed_contents(before_).contains(last->content.hex()))
       net::log_warn(absl::StrCat("release ", last->restores,
                                  " gave up its replicas for space. To make new ones, publish its "
@@ -177,29 +198,40 @@ void NameReferences::withdraw_forgotten(const ReleaseList& after) const {
   if (next_number() <= kMaxReleases ||
       (copies_.copies.empty() && std::ranges::none_of(before_.releases, &Release::has_copies)))
     return;
-  for (const auto& [content, number] : requests().value_or(std::map<ContentId, std::uint64_t>()))
-    if (after.find_content(content) == nullptr && number <= next_number() - kMaxReleases)
-      withdraw(Release{.content = content}.link(link_), number, kUnlisted);
+  const Requests requested = requests().value_or(Requests());
+  for (const auto& [content, request] : requested.own)
+    if (after.find_content(content) == nullptr && request.release <= next_number() - kMaxReleases)
+      withdraw(Release{.content = content}.link(link_), request.release, kUnlisted);
 }
 
-// The contents that this name has requests for, each with its release.
-std::optional<std::map<ContentId, std::uint64_t>> NameReferences::requests() const {
-  std::map<ContentId, std::uint64_t> found;
+std::optional<NameReferences::Requests> NameReferences::requests() const {
+  constexpr std::uint64_t kNone = 0;
+  Requests found;
   const auto on_request = [&](const nlohmann::json& request) {
     const auto content = id_of_hex<ContentId>(request.value("content", ""));
     const std::string owner = request.value("owner", ""), prefix = owner_ + ", release ";
     std::uint64_t number = 0;
-    if (content && owner.starts_with(prefix) &&
-        absl::SimpleAtoi(owner.substr(prefix.size()), &number))
-      found[*content] = number;
+    if (!content) return;
+    const std::uint64_t bytes = request.value("bytes", kNone) * request.value("complete", kNone);
+    if (owner.starts_with(prefix) && absl::SimpleAtoi(owner.substr(prefix.size()), &number))
+      found.own[*content] = {number, bytes};
+    // Versions before 0.3.0 name no owner.
+    else if (const Release* one = before_.find_content(*content); one != nullptr && one->has_copies)
+      found.own.try_emplace(*content, Requests::Own{one->number, bytes});
   };
   const auto start = [&](const agent::Callee& callee, agent::CallHandlers handlers) {
     return replica::list_requests(callee, with_tracker_ports(options_.trackers),
                                   std::move(handlers));
   };
   const auto listed = run_call(start, options_, agent_, link_.members, on_request);
-  if (!listed) net::log_warn("cannot list the replicas of releases: " + listed.error().message);
-  return listed ? std::optional(found) : std::nullopt;
+  if (!listed) {
+    net::log_warn("cannot list the replicas of releases: " + listed.error().message);
+    return std::nullopt;
+  }
+  const std::uint64_t space = listed->value("space_bytes", kNone);
+  found.hosts = listed->value("hosts", kNone);
+  found.free_bytes = space - std::min(space, listed->value("used_bytes", kNone));
+  return found;
 }
 
 // Returns whether there was a request.

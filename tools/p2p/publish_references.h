@@ -28,13 +28,21 @@ class NameReferences {
   void update(const ReleaseList& after, bool is_in_doubt) const;
 
  private:
+  struct Requests {
+    struct Own {
+      std::uint64_t release = 0, bytes = 0;  // of all its copies
+    };
+    std::map<ContentId, Own> own;
+    std::uint64_t hosts = 0, free_bytes = 0;  // of the cluster
+  };
+
   std::uint64_t next_number() const;
   void renumber(const ReleaseList& after) const;
   void update_pins(const ReleaseList& after) const;
   void withdraw_dropped(const ReleaseList& after) const;
   void withdraw_forgotten(const ReleaseList& after) const;
-  bool free_space(const ContentId& next);
-  std::optional<std::map<ContentId, std::uint64_t>> requests() const;
+  bool free_space(const ContentId& next, std::uint64_t bytes);
+  std::optional<Requests> requests() const;
   bool withdraw(const Link& link, std::uint64_t number, const char* why) const;
   void withdraw_unowned(const Link& link) const;
 

@@ -83,7 +83,7 @@ nlohmann::json json_of(const Release& release, const release::NameState& state,
           {"stage", release.canary ? state.fleet.outcome(release).stage + 1 : 0},
           {"stages", release.canary ? release.canary->stages() : 0},
           {"max_unavailable", release.max_unavailable},
-          {"halted", &release == state.releases.newest() ? state.halt_text() : ""},
+          {"halted", &release == state.releases.newest() ? state.halted : ""},
           {"hosts", std::move(hosts)}};
 }
 
@@ -137,7 +137,7 @@ Result<int> list_releases(ReleasesOptions options) {
   P2P_ASSIGN(const auto trackers, parse_trackers(options.trackers));
   add_addresses(link.trackers, trackers);
   P2P_ASSIGN(const auto agent, choose_agent(options, AgentUse::kIfCompatible));
-  P2P_ASSIGN(auto owners, name_owners(link, options, agent, from_seconds(options.timeout_seconds)));
+  P2P_ASSIGN(auto owners, name_reader(link, options, agent, from_seconds(options.timeout_seconds)));
   if (options.wait.wait) return wait_for_rollout(options, owners);
   warn_of_no_effect("--timeout", "without --wait");
   P2P_ASSIGN(const release::NameState state, owners.query());
@@ -171,11 +171,14 @@ Result<int> list_releases(ReleasesOptions options) {
     if (host.is_forked && !host.is_down && !host.has_stopped && ++shown <= kShownFailures)
       print_line(host.name, ": ", host.why);
   }
+  for (const Release& release : releases)
+    if (release.is_unproven && release.state == ReleaseState::kPromoted)
+      print_line("release ", release.number, " was replaced before it was healthy on most hosts");
   if (const Release& newest = releases.back(); newest.canary)
     print_line("release ", newest.number, ": ",
                state.fleet.tally(state.releases, net::Loop::now()).text());
-  else if (const std::string halt = state.halt_text(); !halt.empty())
-    print_line("release ", newest.number, ": ", halt);
+  else if (!state.halted.empty())
+    print_line("release ", newest.number, ": ", state.halted);
   else if (newest.state == ReleaseState::kFailed)
     print_line("release ", newest.number,
                " has failed: publish a fix, roll back, or send it to all hosts with `p2p publish ",

@@ -22,7 +22,7 @@ struct CopiesOptions {
   std::string owner = {}, owner_key = {};  // see ReplicateOrder
   std::function<void(const nlohmann::json& done)> on_replicated = nullptr;
   // The agents have no space for this content. It may block; true makes the command try again.
-  std::function<bool(const ContentId&)> free_space = nullptr;
+  std::function<bool(const ContentId&, std::uint64_t bytes)> free_space = nullptr;
 };
 // The variables of these flags begin with P2P_ and the command's name, since P2P_COPIES or
 // P2P_TIMEOUT may be meant for something else.

@@ -263,12 +263,16 @@ class SeedRun {
       if (std::exchange(seen, true)) std::_Exit(kInterrupted);
       if (call) call->interrupt();
     };
+    std::uint64_t bytes = 0;
+    const auto on_progress = [&](const nlohmann::json& event) {
+      bytes = event.value("bytes", bytes);
+      progress.on_progress(event);
+    };
     do {
-      call = replica::start_order(
-          callee_, order, {std::bind_front(&CopiesProgress::on_progress, &progress), on_end});
+      call = replica::start_order(callee_, order, {on_progress, on_end});
       loop_.run();
     } while (!result && result.error().code == ErrorCode::kLimit && options_.copies.free_space &&
-             options_.copies.free_space(link.content));
+             options_.copies.free_space(link.content, bytes));
     loop_.post([this] { stop(); });
     loop_.run();
     if (!result) return result.error();

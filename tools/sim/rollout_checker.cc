@@ -90,7 +90,11 @@ void RolloutChecker::check_share(const CommandFacts& command, const Release& add
     alive += is_alive;
     if (!is_canary(releases_.at(added.nonce), host)) {
       const auto affected = affected_.find(host);
-      if (affected != affected_.end() &&
+      // A release may pass, although a concurrent publisher lists it as superseded.
+      const auto runs = releases_.find(hosts_[host].running);
+      const bool has_passed = runs != releases_.end() && runs->second.written > series_began_ &&
+                              runs->second.release.canary && is_for_all(runs->second);
+      if (affected != affected_.end() && !has_passed &&
           std::max(affected->second, hosts_[host].steady_since) < before)
         left_out = host;
       continue;
@@ -340,7 +344,7 @@ std::string RolloutChecker::why_unsettled(const ReleaseList& list) const {
     if (must_run && !may_leave && runs != newest)
       return absl::StrCat("host ", number, " does not run release ", newest->number);
     if (good == nullptr || quality_of(good->content) != Quality::kGood || had_cause_to_fail_ ||
-        newest->has_waves())
+        has_broken_judges(facts) || newest->has_waves())
       continue;
     if (runs == nullptr && host.current) continue;
     if (runs == nullptr || (runs->number < good->number && !is_at_limit))

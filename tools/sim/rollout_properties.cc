@@ -53,7 +53,9 @@ class ScriptRun {
   struct Expected {
     ContentId content;
     bool has_failed = false;
-    bool may_seem_to_recover = false;  // it degrades again only some seconds after a restart
+    // No order has made its failure final, and the evidence may be gone by the next one: with its
+    // host, or since a restart makes a degrading release seem healthy for some seconds.
+    bool may_be_superseded = false;
   };
 
   static bool is_bad(const ScriptOrder& order) {
@@ -69,7 +71,12 @@ class ScriptRun {
   bool give(const ScriptOrder& order) {
     using enum ScriptOrder::Plan;
     ListChange change{ListChange::Kind::kPublish};
-    Expected next{{}, is_bad(order), order.kind == ScriptOrder::Kind::kDegrades && !order.waits};
+    Expected next{{},
+                  is_bad(order),
+                  is_bad(order) && !order.waits &&
+                      (order.kind == ScriptOrder::Kind::kDegrades ||
+                       std::ranges::count(script_.events, ScriptEvent::Kind::kShutDown,
+                                          &ScriptEvent::kind) > 0)};
     if (order.kind == ScriptOrder::Kind::kRollBack) {
       const auto target = std::find_if(history_.rbegin(), history_.rend(), [&](const auto& one) {
         return !one.has_failed && one.content != history_.back().content;
@@ -162,8 +169,7 @@ class ScriptRun {
       if (list.releases[i].content != history_[i].content ||
           (list.releases[i].state !=
                (history_[i].has_failed ? ReleaseState::kFailed : ReleaseState::kPromoted) &&
-           !(history_[i].may_seem_to_recover &&
-             list.releases[i].state == ReleaseState::kSuperseded)))
+           !(history_[i].may_be_superseded && list.releases[i].state == ReleaseState::kSuperseded)))
         return absl::StrCat("release ", i + 1, " is ", text_of(list.releases[i].state));
     if (list.last_good() == nullptr || list.last_good()->content != last_good().content)
       return "the last good release is another";
