@@ -56,6 +56,13 @@ class ScriptRun {
     // No order has made its failure final, and the evidence may be gone by the next one: with its
     // host, or since a restart makes a degrading release seem healthy for some seconds.
     bool may_be_superseded = false;
+
+    bool matches(const Release& release) const {
+      const bool is_passed_over = release.state == ReleaseState::kSuperseded || release.is_unproven;
+      return release.content == content &&
+             (release.state == (has_failed ? ReleaseState::kFailed : ReleaseState::kPromoted) ||
+              (may_be_superseded && is_passed_over));
+    }
   };
 
   static bool is_bad(const ScriptOrder& order) {
@@ -166,10 +173,7 @@ class ScriptRun {
     const ReleaseList list = fleet_->history();
     if (list.releases.size() != history_.size()) return "the history has another length";
     for (std::size_t i = 0; i < history_.size(); ++i)
-      if (list.releases[i].content != history_[i].content ||
-          (list.releases[i].state !=
-               (history_[i].has_failed ? ReleaseState::kFailed : ReleaseState::kPromoted) &&
-           !(history_[i].may_be_superseded && list.releases[i].state == ReleaseState::kSuperseded)))
+      if (!history_[i].matches(list.releases[i]))
         return absl::StrCat("release ", i + 1, " is ", text_of(list.releases[i].state));
     if (list.last_good() == nullptr || list.last_good()->content != last_good().content)
       return "the last good release is another";
