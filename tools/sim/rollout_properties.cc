@@ -53,8 +53,8 @@ class ScriptRun {
   struct Expected {
     ContentId content;
     bool has_failed = false;
-    // No order has made its failure final, and the evidence may be gone by the next one: with its
-    // host, or since a restart makes a degrading release seem healthy for some seconds.
+    // The next order may find too little evidence: hosts are away, or a restart makes a degrading
+    // release seem healthy for some seconds. The release must still be no fallback.
     bool may_be_superseded = false;
 
     bool matches(const Release& release) const {
@@ -78,12 +78,12 @@ class ScriptRun {
   bool give(const ScriptOrder& order) {
     using enum ScriptOrder::Plan;
     ListChange change{ListChange::Kind::kPublish};
-    Expected next{{},
-                  is_bad(order),
-                  is_bad(order) && !order.waits &&
-                      (order.kind == ScriptOrder::Kind::kDegrades ||
-                       std::ranges::count(script_.events, ScriptEvent::Kind::kShutDown,
-                                          &ScriptEvent::kind) > 0)};
+    const bool loses_hosts = std::ranges::any_of(script_.events, [](const ScriptEvent& event) {
+      return event.kind == ScriptEvent::Kind::kShutDown || event.kind == ScriptEvent::Kind::kCrash;
+    });
+    const bool may_lose_evidence = (!order.waits && order.kind == ScriptOrder::Kind::kDegrades) ||
+                                   (loses_hosts && (!order.waits || order.plan == kAll));
+    Expected next{{}, is_bad(order), is_bad(order) && may_lose_evidence};
     if (order.kind == ScriptOrder::Kind::kRollBack) {
       const auto target = std::find_if(history_.rbegin(), history_.rend(), [&](const auto& one) {
         return !one.has_failed && one.content != history_.back().content;

@@ -805,8 +805,10 @@ void RolloutWorld::note_ambiguity(std::size_t number) {
                host.memory.outcome.stage >= kFleetStage;
       });
   const bool has_others = std::ranges::any_of(facts_, [&](const HostFacts& host) {
-    return host.is_up() && host.current && host.current != newest.content &&
-           !host.memory.is_newcomer && quality_of(*host.current) == Quality::kGood;
+    const Release* const runs = host.current ? list.find_content(*host.current) : nullptr;
+    return host.is_up() && runs != nullptr && runs->content != newest.content &&
+           runs->state != ReleaseState::kFailed && !host.memory.is_newcomer &&
+           quality_of(runs->content) == Quality::kGood;
   });
   had_ambiguous_outage_ |= !has_others || (is_last_stage && newest.max_unavailable == 0);
 }
