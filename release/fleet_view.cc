@@ -250,9 +250,8 @@ ControlGroup FleetView::control_group(const ReleaseList& list, Time now,
     const Release* const runs = list.find(report.runs);
     if (runs == nullptr || report.is_newcomer || report.has_rejected) continue;
     // A host that was down may still be on a good release before it.
-    const bool is_on_fallback =
-        (list.fallback() && runs->content == list.fallback()->content) ||
-        (runs != list.newest() && runs->state == ReleaseState::kPromoted && !runs->is_unproven);
+    const bool is_on_fallback = (list.fallback() && runs->content == list.fallback()->content) ||
+                                (runs != list.newest() && runs->is_good());
     const Time until = host.heard - std::chrono::milliseconds(report.checked_ms);
     const bool is_timed = at && report.checked_ms != HostReport::kNoCheck;
     if (!is_live(host, now))

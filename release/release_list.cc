@@ -38,10 +38,6 @@ constexpr std::uint64_t kMaxTime = std::uint64_t{1} << 40;
 constexpr std::int64_t kMsPerSecond = 1000;
 constexpr std::uint32_t kEndlessBake = UINT32_MAX;
 
-bool is_good(const Release& one) {
-  return one.state == ReleaseState::kPromoted && !one.is_unproven;
-}
-
 template <typename Predicate>
 const Release* find_last(const std::vector<Release>& releases, Predicate predicate) {
   const auto found = std::find_if(releases.rbegin(), releases.rend(), predicate);
@@ -243,13 +239,13 @@ const Release* ReleaseList::find_content(const ContentId& content) const {
 
 const Release* ReleaseList::last_good(const std::optional<ContentId>& except) const {
   return find_last(releases,
-                   [&](const Release& one) { return is_good(one) && except != one.content; });
+                   [&](const Release& one) { return one.is_good() && except != one.content; });
 }
 
 const Release* ReleaseList::fallback() const {
   return find_last(releases, [&](const Release& one) {
     const bool is_target = one.number == newest()->restores && one.state == ReleaseState::kPromoted;
-    return is_target || (is_good(one) && &one != newest());
+    return is_target || (one.is_good() && &one != newest());
   });
 }
 

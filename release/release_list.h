@@ -149,6 +149,7 @@ struct Release {
   ReleaseTag attempt() const { return tag() + promotions; }
   bool has_waves() const { return max_unavailable > 0 || (canary && !canary->waves.empty()); }
   bool is_same_as(const Release& other) const;
+  bool is_good() const { return state == ReleaseState::kPromoted && !is_unproven; }
   Link link(const NameLink& name) const {
     return {content, name.trackers, {}, secret, name.members};
   }

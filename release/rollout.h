@@ -3,9 +3,8 @@
 //
 //   1. Call on_releases() for each signed record, including a stored one at startup.
 //   2. InstallRelease replaces any installation or prefetch in progress. If `current` has to
-//   change,
-//      call on_staged() once the release is on disk, and wait for SwitchRelease, which cancels a
-//      check. Then call on_switched() if a command runs, and on_installed().
+//      change, call on_staged() once the release is on disk, and wait for SwitchRelease, which
+//      cancels a check. Then call on_switched() if a command runs, and on_installed().
 //   3. PrefetchRelease: respond with on_prefetched().
 //   4. RunCheck replaces a check in progress: respond with on_checked().
 //   5. PollReports: respond with on_report() for each report, then on_reports_end().
@@ -181,8 +180,8 @@ class HostRollout {
   SendReport sent_;
   FleetView::Scope polled_ = FleetView::Scope::kStatus;  // by the poll that is under way
   Time polled_at_ = kNever;                              // since when no owner has responded
-  Time left_alone_at_ =
-      kNever;  // when it failed on the newest release, if it left that unconfirmed
+  // When it failed on the newest release, if it rolled back before it could ask the control group.
+  Time left_alone_at_ = kNever;
 
   // The state of the target.
   std::optional<Release> target_;
