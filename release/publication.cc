@@ -129,8 +129,9 @@ void Publication::after_read(const OwnersPoll& poll) {
     actions_.push_back(PublicationNotice{absl::StrCat(
         "no earlier release of ", config_.name, " was found, so a publish begins a new history")});
   base_ = top_;
-  owners_are_steady_ = rank_ && rank_->first == config_.serial && poll.is_complete && poll.uptime &&
-                       std::chrono::milliseconds(unix_ms() - top_.confirmed_ms) < *poll.uptime;
+  owners_are_steady_ =
+      rank_ && rank_->first == config_.serial && poll.is_complete && poll.uptime &&
+      std::chrono::milliseconds(std::abs(unix_ms() - top_.confirmed_ms)) < *poll.uptime;
   if (change_.kind == Kind::kNone) return finish(Published{top_, {}});
   if (const auto fork = find_fork()) {
     forked_at_ = std::min(forked_at_, now_);
@@ -187,9 +188,15 @@ Status Publication::prepare(const OwnersPoll& poll) {
                  "--max-unavailable and several canary stages need p2p 0.3.0 on the trackers or "
                  "members, and on the agents; upgrade them first",
                  Cause::kUnsupported};
+  if (has_plan) set_limit();
+  if (has_plan && !poll.is_complete && release.hosts == 0 && !change_.starts_over &&
+      std::chrono::milliseconds(top_.confirmed_ms - unix_ms()) > kReconnectTime)
+    return Error{ErrorCode::kUnreachable,
+                 "nothing was published: the last order is dated in this machine's future, and a "
+                 "tracker that does not respond may have a later one. Correct the clock, or wait "
+                 "for that tracker or for a host"};
   const ReleaseList list = merged();
   const Release* const newest = list.newest();
-  if (has_plan) set_limit();
   is_stable_ = newest != nullptr && fleet_.may_be_stable(list, now_);
   if (adds_release()) {
     release.time = unix_ms() / 1000;
@@ -367,8 +374,15 @@ void Publication::draw_canaries() {
 // The highest record, with what concurrent publishers have added, and the passes that hosts report.
 ReleaseList Publication::merged() const {
   ReleaseList list = top_;
-  for (const ReleaseList& other : others_)
-    if (list.origin && other.origin > list.origin && other.origin > base_.origin) list = other;
+  for (const ReleaseList& other : others_) {
+    // A lost history that turns up while a new one begins comes before it.
+    const bool is_recovered =
+        base_.releases.empty() && !change_.starts_over && !other.releases.empty() &&
+        std::chrono::milliseconds(config_.epoch_unix_ms - other.confirmed_ms) > kForkTimeout &&
+        list.find_same(*other.newest()) == nullptr;
+    if (is_recovered || (list.origin && other.origin > list.origin && other.origin > base_.origin))
+      list = other;
+  }
   ReleaseList seen = list;  // also those that have to make room below
   for (const ReleaseList& other : others_) {
     if (other.origin.value_or(base_.origin.value_or(Rank())) < list.origin)
@@ -448,12 +462,14 @@ Result<ReleaseList> Publication::changed(ReleaseList list) const {
 }
 
 // An owner rejects a second record with the same number, so the next number makes the write a
-// compare-and-swap. If a later record may have been lost, the clock gives a number above it.
+// compare-and-swap. If a later record may have been lost, the clock gives a number above it; so
+// does the record's age, after a wrong clock has put the numbers ahead.
 Publication::Rank Publication::next_rank() const {
-  const bool continues = rank_ && rank_->first == config_.serial;
-  const std::uint64_t by_clock =
-      owners_are_steady_ ? 0 : static_cast<std::uint64_t>(unix_ms() / 1000);
-  return {config_.serial, std::max(continues ? rank_->second + 1 : 0, by_clock)};
+  const std::uint64_t last = rank_ && rank_->first == config_.serial ? rank_->second : 0;
+  if (owners_are_steady_) return {config_.serial, last + 1};
+  const auto clock = static_cast<std::uint64_t>(unix_ms() / 1000);
+  const auto age = static_cast<std::uint64_t>(std::abs(unix_ms() - top_.confirmed_ms) / 1000);
+  return {config_.serial, last < clock ? clock : last + 1 + age};
 }
 
 void Publication::write(ReleaseList list) {

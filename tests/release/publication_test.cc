@@ -32,7 +32,8 @@ struct Job {
         if (auto* write = std::get_if<WriteRecord>(&*action)) return *write;
         if (auto* end = std::get_if<PublicationEnd>(&*action)) result = end->result;
         if (std::holds_alternative<PollOwners>(*action))
-          core.on_poll_end({true, uptime ? std::optional(*uptime + (now - Time())) : uptime}, now);
+          core.on_poll_end({reaches_all, uptime ? std::optional(*uptime + (now - Time())) : uptime},
+                           now);
       }
       if (!result) core.on_timeout(now = core.next_timeout());
     }
@@ -41,6 +42,7 @@ struct Job {
 
   Publication core;
   Time now{};
+  bool reaches_all = true;
   std::optional<Result<Published>> result;
 };
 
@@ -90,6 +92,36 @@ TEST_CASE("a publisher that loses a race adds its release again, a limited numbe
   CHECK(merged.releases.size() == 3);
   CHECK(merged.find_content(content(2)) != nullptr);
   CHECK(merged.find_content(content(200)) != nullptr);
+}
+
+TEST_CASE("a lost history that turns up during a publish comes before its release") {
+  ReleaseList lost = list_of("pp");
+  lost.confirmed_ms = kUnixMs - 60'000;
+  Job job(publishing(200));
+  REQUIRE(job.next_write());
+  job.core.on_record({0, 7}, lost);
+  const auto write = job.next_write();
+  REQUIRE(write);
+  CHECK(write->releases.releases.size() == 3);
+  CHECK(write->releases.newest()->content == content(200));
+}
+
+TEST_CASE("record numbers keep rising with time after a wrong clock has put them ahead") {
+  constexpr std::uint64_t kAhead = kUnixMs / 1000 + 1'000'000;
+  ReleaseList list = list_of("p");
+  Job job(publishing(200));
+  job.reaches_all = false;
+  SECTION("the last record has the right time") {
+    list.confirmed_ms = kUnixMs - 60'000;
+    job.core.on_record({0, kAhead}, list);
+    CHECK(job.next_write()->number == kAhead + 61);
+  }
+  SECTION("it is from the future, and no host shows that it is the last") {
+    list.confirmed_ms = kAhead * 1000;
+    job.core.on_record({0, kAhead}, list);
+    CHECK_FALSE(job.next_write());
+    CHECK(job.result->error().code == ErrorCode::kUnreachable);
+  }
 }
 
 TEST_CASE("a wait fails on a silent canary, but not on the silence of its owners") {
