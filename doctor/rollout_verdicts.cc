@@ -63,14 +63,14 @@ Findings judge_rollout(const std::string& name, const ReleaseList& releases, con
                                   : "run `p2p doctor` on that host");
   const std::chrono::seconds bake(release.canary ? release.canary->bake_seconds : 0);
   const std::string stage = release.canary ? fleet.tally(releases, now).text() : "";
-  const char* const advice =
-      "repair its hosts, or run `p2p publish` with a fix, --rollback or --promote";
+  const std::string orders =
+      releases.fallback() ? "a fix, --rollback or --promote" : "a fix or --promote";
+  const std::string advice = "repair its hosts, or run `p2p publish` with " + orders;
   if (release.state == ReleaseState::kFailed)
     warn("stuck", " has failed, and no further host installs it", advice);
   else if (!halted.empty())
     warn("stuck", " is " + halted,
-         "it goes on by itself once these hosts do; or run `p2p publish` with --rollback or "
-         "--promote");
+         "it resumes by itself when that cause ends; or run `p2p publish` with " + orders);
   else if (release.canary && age_of(moved) > kHostSilence &&
            fleet.tally(releases, now, FleetView::Absent::kLeftOut).hosts == 0)
     warn("stuck", " has no live canary", advice);

@@ -85,12 +85,13 @@ class Proxy : public NameSession {
     connect();
   }
 
-  void report(tracker::FollowerReport report, bool to_all_owners) override {
+  void report(tracker::FollowerReport report, bool to_all_owners, Bytes last) override {
     const auto shown = report.shown.value_or(tracker::ShownFollower());
     report_ = {{"do", "report"},
                {"canary", report.is_first},
                {"all_owners", to_all_owners},
                {"sealed", to_base64(report.sealed)},
+               {"last", to_base64(last)},
                {"release", shown.release},
                {"state", shown.state},
                {"runs", shown.runs}};
@@ -220,6 +221,7 @@ class Relay {
     if (report.shown && message.contains("rollout"))
       report.shown->rollout = message.at("rollout").get<tracker::ShownRollout>();
     report_ = {std::move(report), message.value("all_owners", false)};
+    last_ = from_base64(message.value("last", ""));
     send_report();
     return {};
   }
@@ -239,15 +241,12 @@ class Relay {
   bool has_published() const { return has_published_ && client_.status().problem.empty(); }
 
  private:
-  // Once this agent has gone, a host that is on trial would seem to have died of its release. The
-  // agent cannot sign for it, so it leaves a report that readers skip.
   void send_report() {
     if (!report_) return;
     auto [report, to_all_owners] = *report_;
-    const bool is_switching =
-        report.mark && report.mark->turn.state == tracker::Turn::State::kSwitching;
-    if (is_agent_stopping_ && (report.is_first || is_switching)) report.sealed = Bytes(1);
-    client_.report(std::move(report), to_all_owners);
+    if (is_agent_stopping_ && !last_.empty() && last_.size() <= tracker::kMaxFollowerReportBytes)
+      report.sealed = last_;
+    client_.report(std::move(report), to_all_owners, {});
   }
 
   SessionEvents events() {
@@ -290,6 +289,7 @@ class Relay {
   Time expires_at_ = kNever;
   bool has_published_ = false, is_agent_stopping_ = false;
   std::optional<std::pair<tracker::FollowerReport, bool>> report_;
+  Bytes last_;
   NameClient client_;
   net::Timer status_timer_;
 };

@@ -160,7 +160,7 @@ void FleetView::count(StageTally& tally, const Host& host, HostStanding standing
   const bool is_excused = standing == kGone || standing == kFailed;
   if (standing == kTroubled || standing == kSilent || (is_excused && is_canary_stage))
     tally.awaited.emplace_back(report).why = standing < kSilent   ? report.why
-                                             : report.has_stopped ? "it was shut down"
+                                             : report.has_stopped ? "it or its agent was shut down"
                                                                   : kSilentText;
   // New machines come and go, so they neither delay the probation nor dilute evidence.
   if (is_excused || report.is_forked ||

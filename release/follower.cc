@@ -344,7 +344,14 @@ void Follower::act(const SendReport& action) {
         folder_.link.name, report.number, static_cast<std::uint8_t>(report.state), report.runs, "",
         action.shown};
   sent.mark = action.mark;
-  const auto send = [this, sent, action] { session_->report(sent, action.to_all_owners); };
+  // Without it, a host on trial would seem to have died of the release once its agent is stopped.
+  const Bytes last =
+      action.is_polled || action.mark.turn.state == tracker::Turn::State::kSwitching
+          ? as_stopped(report, action.shown).seal(folder_.host_key, folder_.link.secret)
+          : Bytes();
+  const auto send = [this, sent, action, last] {
+    session_->report(sent, action.to_all_owners, last);
+  };
   // A report follows the saved memory that it depends on. The last one cannot wait for that.
   seeder_ ? thread_.post([] {}, lifetime_.guard(send)) : send();
 }

@@ -198,7 +198,7 @@ void NameClient::publish(const SignedRecord& record) {
   if (!request_.known || record.rank() > request_.known->rank()) set_known(record);
 }
 
-void NameClient::report(tracker::FollowerReport report, bool to_all_owners) {
+void NameClient::report(tracker::FollowerReport report, bool to_all_owners, Bytes) {
   if (keys_.empty()) report.shown.reset();
   if (report.shown) report.shown->host = host_name().substr(0, tracker::kMaxShownNameBytes);
   for (node::AnnounceClient& client : clients_) {

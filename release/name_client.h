@@ -23,7 +23,7 @@ class NameClient : public NameSession {
   void set_keys(const Keyring& keys);
   const SessionRequest& request() const { return request_; }
 
-  void report(tracker::FollowerReport report, bool to_all_owners) override;
+  void report(tracker::FollowerReport report, bool to_all_owners, Bytes last) override;
   void publish(const SignedRecord& record) override;
   void request_reports(FleetView::Scope scope) override;
   OwnerStatus status() const override;

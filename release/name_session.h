@@ -63,8 +63,9 @@ class NameSession {
   virtual ~NameSession() = default;
 
   // Replaces this host's report at the owners. `shown` is sent only under a cluster key. A
-  // follower uses only a few owners unless `to_all_owners` is set.
-  virtual void report(tracker::FollowerReport report, bool to_all_owners) = 0;
+  // follower uses only a few owners unless `to_all_owners` is set. An agent that is shut down
+  // sends `last`, unless that is empty, as the sealed report.
+  virtual void report(tracker::FollowerReport report, bool to_all_owners, Bytes last) = 0;
   // Sends a record, which becomes the known one, to all owners.
   virtual void publish(const SignedRecord& record) = 0;
   // Requests the followers' reports from every owner, so a host may be reported more than once.

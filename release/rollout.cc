@@ -17,6 +17,15 @@ std::uint32_t turn_id(const Release& release) { return release.nonce + release.p
 
 }  // namespace
 
+HostReport as_stopped(HostReport report, const tracker::ShownRollout& shown) {
+  report.has_stopped = true;
+  ++report.sequence.second;
+  // A stopped canary has not completed its bake time, however long its report is watched.
+  if (shown.bake_left > 0 && report.state == FollowerState::kCurrent)
+    report.state = FollowerState::kFetching;
+  return report;
+}
+
 HostRollout::HostRollout(RolloutConfig config, HostMemory stored, std::optional<ContentId> current)
     : config_(std::move(config)), orders_(std::move(stored), config_.rolls_back) {
   HostMemory& memory = orders_.memory();
@@ -565,13 +574,10 @@ void HostRollout::report(bool has_stopped) {
   if (!has_stopped && now_ < heartbeat_at_ && essence(action) == essence(sent_) && !has_new_reason)
     return;
   own.sequence = {orders_.memory().run, sent_.report.sequence.second + 1};
-  own.has_stopped = has_stopped;
+  if (has_stopped) own = as_stopped(own, action.shown);
   if (has_stopped && !own.has_rejected &&
       (action.mark.turn.state == TurnState::kSwitching || left_alone_at_ != kNever))
     action.mark.turn.serial = tracker::Turn::kStopped;
-  // A stopped canary has not completed its bake time, however long its report is watched.
-  if (has_stopped && is_baking() && own.state == FollowerState::kCurrent && now_ < bake_end())
-    own.state = FollowerState::kFetching;
 
   // All hosts report a new record at once. Each has a phase of its own, so that they spread again.
   const Duration interval = heartbeat_interval();

@@ -105,6 +105,9 @@ using RolloutAction =
     std::variant<InstallRelease, SwitchRelease, PrefetchRelease, RetainReleases, CancelInstall,
                  RunCheck, PollReports, SaveMemory, SendReport, RolloutNews>;
 
+// The last report of a follower that is shut down, or whose agent is.
+HostReport as_stopped(HostReport report, const tracker::ShownRollout& shown);
+
 class HostRollout {
  public:
   // `current`: the content that is installed at startup. `stored.run` must be higher than in any

@@ -73,11 +73,12 @@ void describe_rollout(NameView& view, const std::vector<const ShownFollower*>& h
 void note_halt(NameView& view, const std::vector<const ShownFollower*>& live,
                const std::vector<const ShownFollower*>& away) {
   if (!view.rollout || view.rollout->has_failed) return;
-  std::size_t troubled = 0, waiting = 0, hosts = 0;
+  std::size_t troubled = 0, waiting = 0, hosts = 0, without = 0;
   for (const ShownFollower* host : live) {
     const auto state = static_cast<FollowerState>(host->state);
     if (host->release != view.newest) continue;
     troubled += state == FollowerState::kFailed;
+    without += state == FollowerState::kFailed && host->runs != host->release;
     ++(state == FollowerState::kWaiting ? waiting : hosts);
   }
   for (const ShownFollower* host : away)
@@ -85,7 +86,7 @@ void note_halt(NameView& view, const std::vector<const ShownFollower*>& live,
       add_problem(view, *host, "this canary is down");
       ++troubled;
     }
-  view.is_halted = troubled * 10 > hosts && (waiting > 0 || view.rollout->stage > 0);
+  view.is_halted = troubled * 10 > hosts && (waiting + without > 0 || view.rollout->stage > 0);
 }
 
 }  // namespace

@@ -53,6 +53,21 @@ class Outages(Checked):
         self.assertEqual((self.runs(*"abc"), self.release_states()), (["two"] * 3, ["promoted", "promoted", "failed", "promoted"]))
 
 
+class Fetches(Checked):
+    def test_hosts_that_cannot_fetch_halt_a_release_without_canaries(self):
+        self.begin("ab")
+        for name in "ab":
+            self.followers[name].stop()
+        job = self.job(self.build("two"))
+        job.wait_line(job.err, lambda line: "published release 2" in line)
+        job.stop()
+        for name in "ab":
+            self.hosts[name].env["P2P_TIMEOUT"] = "1"
+            self.join(name)
+        wait_until(lambda: "halted" in self.halt(), "releases shows the halt")
+        wait_until(lambda: '"halted":true' in http_get(self.tracker_http, "/api/names")[1].decode().replace(" ", ""), "so does the page")
+
+
 class Canaries(Checked):
     def test_another_host_replaces_a_canary_that_is_shut_down(self):
         self.begin_checked("abcd", f"until test $TEXT = one -o -e {self.folder}/go; do sleep 0.1; done")
@@ -73,7 +88,7 @@ class Canaries(Checked):
         self.assertNotIn("its command failed", late.error_text())
 
 
-class Trackers(Fleet):
+class Trackers(Checked):
     def add_tracker(self):
         return self.tracker(*self.key_flags, listen=f"127.0.0.1:{free_port()}")
 
@@ -95,7 +110,8 @@ class Trackers(Fleet):
         self.job(self.build("two"), "--canary", "a", "--bake-time", "10m")
         wait_until(lambda: self.runs("a") == ["two"] and self.states() == ["current", "waiting"], "the canary bakes")
         self.hosts["a"].agent.stop()
-        wait_until(lambda: self.states() == ["waiting"], "it has left no report that could expire")
+        wait_until(lambda: "its agent was shut down" in self.halt(), "releases shows the halt")
+        self.assertIn("stuck", self.rollout_findings("b"))
         self.hosts["a"].restart_agent()
         wait_until(lambda: self.states() == ["current", "waiting"], "it is back")
 

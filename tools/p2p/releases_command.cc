@@ -180,9 +180,10 @@ Result<int> list_releases(ReleasesOptions options) {
   else if (!state.halted.empty())
     print_line("release ", newest.number, ": ", state.halted);
   else if (newest.state == ReleaseState::kFailed)
-    print_line("release ", newest.number,
-               " has failed: publish a fix, roll back, or send it to all hosts with `p2p publish ",
-               link.name, " --promote ", newest.number, "`");
+    print_line("release ", newest.number, " has failed: publish a fix, ",
+               state.releases.fallback() ? "roll back, " : "",
+               "or send it to all hosts with `p2p publish ", link.name, " --promote ",
+               newest.number, "`");
   release::warn_if_stale(link, state.releases);
   return kOk;
 }
