@@ -1,4 +1,4 @@
-add_library(p2p_base STATIC canonical_msgpack.cc check.cc endpoint.cc json_depth.cc msgpack_codec.cc plain_text.cc random.cc rate_limiter.cc redact.cc result.cc units.cc)
+add_library(p2p_base STATIC check.cc endpoint.cc fields.cc json_depth.cc plain_text.cc random.cc rate_limiter.cc redact.cc result.cc units.cc)
 target_link_libraries(p2p_base PUBLIC lib_msgpack lib_absl)
 
 add_custom_target(p2p_revision
@@ -7,4 +7,4 @@ add_custom_target(p2p_revision
   COMMENT "Looking up the commit" VERBATIM)
 add_library(p2p_commit STATIC ${CMAKE_BINARY_DIR}/commit.cc)
 add_dependencies(p2p_commit p2p_revision)
-p2p_compile_alone(msgpack_codec.cc units.cc)
+p2p_compile_alone(fields.cc units.cc)

@@ -1,15 +1,12 @@
 #include "crypto/signed_record.h"
 
-#include "base/field_codec.h"
+#include "base/fields.h"
 #include "crypto/derived_key.h"
 #include "crypto/digest.h"
 #include "crypto/sealed_text.h"
 
 namespace p2p {
 namespace {
-
-constexpr std::uint32_t kElements = 8;
-constexpr std::size_t kUsualRecordBytes = 600;
 
 Secret seal_key_of(const Secret& secret) {
   Hasher hasher = Hasher::derive("p2p 1 name seal");
@@ -39,10 +36,17 @@ Digest signed_by_signer(const SignedRecord& signed_record) {
   return hasher.finish();
 }
 
-Signature read_signature(CanonicalReader& reader, std::string_view field) {
-  const auto signature = Signature::from_bytes(reader.bin(Signature::kSize, field));
-  if (!signature) reader.fail(field, "wrong length for a signature");
-  return signature.value_or(Signature());
+void record_field(auto& fields, auto& record) {
+  fields.tuple("word", [&] {
+    fields.id(record.appointment.root, "root");
+    fields.id(record.appointment.signer, "signer");
+    fields.numbers("serial", record.appointment.serial);
+    fields.id(record.appointment.signature, "signature of the root");
+    fields.id(record.label, "label");
+    fields.numbers("number", record.number);
+    fields.bytes(record.sealed, kMaxSignedRecordBytes, "sealed");
+    fields.id(record.signature, "signature");
+  });
 }
 
 }  // namespace
@@ -96,41 +100,17 @@ std::optional<Bytes> SignedRecord::read(const Secret& secret) const {
   return open_sealed_text(seal_key_of(secret), sealed);
 }
 
-// Canonical msgpack: [root, signer, serial, signature of the root, label, number, sealed,
-// signature].
 Bytes SignedRecord::encode() const {
-  Bytes bytes;
-  CanonicalWriter writer(bytes, kUsualRecordBytes);
-  writer.array(kElements);
-  writer.bin(appointment.root.view());
-  writer.bin(appointment.signer.view());
-  writer.uint(appointment.serial);
-  writer.bin(appointment.signature.view());
-  writer.bin(label.view());
-  writer.uint(number);
-  writer.bin(sealed);
-  writer.bin(signature.view());
-  writer.finish();
-  return bytes;
+  return FieldWriter::encode([&](FieldWriter& fields) { record_field(fields, *this); });
 }
 
 Result<SignedRecord> SignedRecord::decode(ByteView bytes) {
   if (bytes.size() > kMaxSignedRecordBytes)
     return Error{ErrorCode::kLimit, "signed record: too long"};
-  CanonicalReader reader(bytes);
-  SignedRecord signed_record;
-  reader.tuple(kElements, "word");
-  signed_record.appointment.root = read_id<SignerId>(reader, "root");
-  signed_record.appointment.signer = read_id<SignerId>(reader, "signer");
-  signed_record.appointment.serial = reader.uint(UINT64_MAX, "serial");
-  signed_record.appointment.signature = read_signature(reader, "signature of the root");
-  signed_record.label = read_id<Digest>(reader, "label");
-  signed_record.number = reader.uint(UINT64_MAX, "number");
-  const ByteView sealed = reader.bin(kMaxSignedRecordBytes, "sealed");
-  signed_record.sealed.assign(sealed.begin(), sealed.end());
-  signed_record.signature = read_signature(reader, "signature");
-  P2P_TRY(reader.finish("signed record"));
-  return signed_record;
+  SignedRecord record;
+  P2P_TRY(FieldReader::decode(bytes, "signed record",
+                              [&](FieldReader& fields) { record_field(fields, record); }));
+  return record;
 }
 
 }  // namespace p2p

@@ -1,7 +1,7 @@
 #include "net/wire_message.h"
 
 #include "absl/strings/str_cat.h"
-#include "base/canonical_msgpack.h"
+#include "base/fields.h"
 
 namespace p2p::net {
 namespace {
@@ -24,45 +24,27 @@ std::size_t most_bytes(std::uint8_t family) {
                                                           : kMaxMessageBytes;
 }
 
-Bytes encode(const ParallelMessage& message, Bytes head) {
-  const auto* more = std::get_if<MoreConnections>(&message);
-  const auto* overloaded = std::get_if<Overloaded>(&message);
-  CanonicalWriter writer(head, 3);
-  writer.array(more || overloaded ? 2 : 1);
-  writer.uint(message.index() + 1);
-  if (more) writer.uint(more->count);
-  if (overloaded) writer.uint(overloaded->is_set ? 1 : 0);
-  writer.finish();
-  return head;
+void parallel_fields(auto& fields, Is<MoreConnections> auto& more) {
+  fields.number(more.count, MoreConnections::kMost, "count");
 }
 
-Result<ParallelMessage> decode_strands(ByteView bytes) {
-  CanonicalReader reader(bytes);
-  const std::uint32_t elements = reader.array(kMaxMessageElements, "message");
-  const std::uint64_t number = reader.uint(std::variant_size_v<ParallelMessage>, "message number");
-  ParallelMessage message = InFragments{};
-  const bool more = number == 1;
-  if (more)
-    message =
-        MoreConnections{static_cast<std::uint8_t>(reader.uint(MoreConnections::kMost, "count"))};
-  if (number == 3) message = Overloaded{reader.uint(1, "flag") == 1};
-  const std::uint32_t known = std::holds_alternative<InFragments>(message) ? 1 : 2;
-  if (number == 0 || elements < known)
-    return Error{ErrorCode::kMalformed, "parallel connection message: too few elements"};
-  reader.skip(elements - known, "message");
-  P2P_TRY(reader.finish("message"));
-  return message;
+void parallel_fields(auto&, Is<InFragments> auto&) {}
+
+void parallel_fields(auto& fields, Is<Overloaded> auto& overloaded) {
+  fields.numbers("flag", overloaded.is_set);
+}
+
+constexpr auto kParallelFields = [](auto& fields, auto& one) { parallel_fields(fields, one); };
+
+Bytes encode(const ParallelMessage& message, Bytes head) {
+  return encode_message(message, 1, kParallelFields, std::move(head));
 }
 
 // A message of a known family in all but its number, which is above those that are known.
 bool is_of_later_version(ByteView body) {
   const std::uint64_t last = body.empty() ? 0 : last_number(body[0]);
-  if (last == 0 || body.size() > 1 + most_bytes(body[0])) return false;
-  CanonicalReader reader(body.subspan(1));
-  const std::uint32_t elements = reader.array(kMaxMessageElements, "message");
-  if (elements == 0 || reader.uint(UINT64_MAX, "message number") <= last) return false;
-  reader.skip(elements - 1, "message");
-  return reader.finish("message").has_value();
+  return last != 0 && body.size() <= 1 + most_bytes(body[0]) &&
+         is_later_message(body.subspan(1), last);
 }
 
 }  // namespace
@@ -87,7 +69,8 @@ Result<WireMessage> decode_wire(ByteView body) {
       return WireMessage(std::move(message));
     }
     case Family::kParallelConnections: {
-      P2P_ASSIGN(auto message, decode_strands(rest));
+      P2P_ASSIGN(auto message, decode_message<ParallelMessage>(rest, kMaxMessageBytes, "message", 1,
+                                                               kParallelFields));
       return WireMessage(std::move(message));
     }
   }

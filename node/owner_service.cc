@@ -1,8 +1,7 @@
 #include "node/owner_service.h"
 
-#include "base/canonical_msgpack.h"
 #include "base/check.h"
-#include "base/field_codec.h"
+#include "base/fields.h"
 #include "content/checked_record.h"
 #include "http/metrics.h"
 #include "net/log.h"
@@ -12,42 +11,39 @@ namespace {
 
 constexpr RecordKind kNamesFile{"file of names", {'p', '2', 'p', 'n'}, 1, "not a file of names"};
 constexpr Digest kNamesSubject{};
-constexpr std::uint32_t kSavedNameElements = 4;
 // Those with the most hosts have metrics.
 constexpr std::size_t kMaxNamesWithMetrics = 1000;
 
+using SavedNames = std::vector<std::pair<ByteView, tracker::RolloutBoard::Outcome>>;
+
 // A checked record around canonical msgpack: [[signed record, release, progress, outcome]...].
-Bytes encode_names(const tracker::NameTable& names) {
-  std::vector<SwarmId> ids = names.all();
-  std::erase_if(ids, [&](const SwarmId& id) { return names.signed_record(id).empty(); });
-  Bytes body;
-  CanonicalWriter writer(body, 1 + ids.size());
-  writer.array(static_cast<std::uint32_t>(ids.size()));
-  for (const SwarmId& id : ids) {
-    writer.array(kSavedNameElements);
-    writer.bin(names.signed_record(id));
-    writer.uint(names.outcome(id).release);
-    writer.uint(names.outcome(id).progress);
-    writer.bin(names.outcome(id).sealed);
-  }
-  writer.finish();
-  return wrap_record(kNamesFile, kNamesSubject.view(), body);
+void names_field(auto& fields, SavedNames& names) {
+  fields.list(names, tracker::kMaxNames, "names", [&](auto& name) {
+    fields.tuple("name", [&] {
+      fields.bytes(name.first, SIZE_MAX, "record");
+      fields.numbers("outcome", name.second.release, name.second.progress);
+      fields.bytes(name.second.sealed, tracker::kMaxFollowerReportBytes, "outcome");
+    });
+  });
+}
+
+Bytes encode_names(const tracker::NameTable& table) {
+  SavedNames names;
+  for (const SwarmId& id : table.all())
+    if (const Bytes& record = table.signed_record(id); !record.empty())
+      names.emplace_back(record, table.outcome(id));
+  return wrap_record(kNamesFile, kNamesSubject.view(),
+                     FieldWriter::encode([&](FieldWriter& fields) { names_field(fields, names); }));
 }
 
 Status restore_names(ByteView encoded, tracker::Owner& owner) {
   P2P_ASSIGN(const ByteView body, unwrap_record(kNamesFile, kNamesSubject.view(), encoded));
-  CanonicalReader reader(body);
-  const std::uint32_t count = reader.array(tracker::kMaxNames, "names");
-  for (std::uint32_t i = 0; i < count && !reader.failed(); ++i) {
-    reader.tuple(kSavedNameElements, "name");
-    const ByteView record = reader.bin(body.size(), "record");
-    tracker::RolloutBoard::Outcome outcome;
-    read_numbers(reader, "outcome", outcome.release, outcome.progress);
-    const ByteView sealed = reader.bin(tracker::kMaxFollowerReportBytes, "outcome");
-    outcome.sealed.assign(sealed.begin(), sealed.end());
-    if (!owner.restore_name(record, std::move(outcome))) reader.fail("record", "invalid");
-  }
-  return reader.finish("file of names");
+  return FieldReader::decode(body, "file of names", [&](FieldReader& fields) {
+    SavedNames names;
+    names_field(fields, names);
+    for (auto& [record, outcome] : names)
+      fields.check(owner.restore_name(record, std::move(outcome)), "record", "invalid");
+  });
 }
 
 }  // namespace

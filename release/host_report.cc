@@ -14,7 +14,6 @@
 namespace p2p {
 namespace {
 
-constexpr std::size_t kUsualBytes = 200;
 constexpr std::uint64_t kMaxReportTime = std::uint64_t{1} << 40;
 constexpr std::uint64_t kMaxRun = std::uint64_t{1} << 39;
 constexpr std::size_t kMaxTextBytes =
@@ -53,14 +52,14 @@ void report_fields(Fields& fields, HostReport& report, ReleaseTag& passed) {
     return has_more;
   };
   fields.id(report.host.key, "host");
-  fields.text(report.name, kMaxHostNameBytes, "name");
+  fields.clipped(report.name, kMaxHostNameBytes, "name");
   fields.numbers("number", report.number);
   fields.number(report.state, FollowerState::kWaiting, "state");
   fields.number(report.since, kMaxReportTime, "since");
-  fields.text(report.why, kMaxWhyBytes, "why");
+  fields.clipped(report.why, kMaxWhyBytes, "why");
   fields.numbers("runs", report.runs);
   if (!has_version(FollowerVersion::k0_2, 1)) return;
-  fields.array("details", [&] {
+  fields.record("details", [&] {
     std::uint32_t flags = 0;
     for (std::size_t bit = 0; bit < kReportFlags.size(); ++bit)
       flags |= std::uint32_t{report.*kReportFlags[bit]} << bit;
@@ -71,11 +70,11 @@ void report_fields(Fields& fields, HostReport& report, ReleaseTag& passed) {
                    report.healthy_seconds, report.zone, report.last_canary, flags);
     for (std::size_t bit = 0; bit < kReportFlags.size(); ++bit)
       report.*kReportFlags[bit] = (flags >> bit & 1) != 0;
-    fields.text(report.output, kMaxOutputBytes, "output");
+    fields.clipped(report.output, kMaxOutputBytes, "output");
     if (!has_version(FollowerVersion::k0_3, 4)) return;
     outcome_fields(fields, report.outcome, report.stage);
     if (!has_version(FollowerVersion::k0_4, 1)) return;
-    fields.array("health", [&] {
+    fields.record("health", [&] {
       fields.numbers("checked", report.checked_ms);
       fields.number(report.outcome.recoveries, kMaxRecoveries, "recoveries");
       fields.list(report.outcome.struck, kMaxReleases, "struck",
@@ -86,7 +85,7 @@ void report_fields(Fields& fields, HostReport& report, ReleaseTag& passed) {
 
 template <typename Fields>
 void installation_field(Fields& fields, std::optional<Installation>& one) {
-  fields.array("installation", [&] {
+  fields.record("installation", [&] {
     if (!fields.has_more(1, one.has_value())) return;
     if (!one) one.emplace();
     fields.id(one->content, "content");
@@ -106,17 +105,17 @@ void memory_fields(Fields& fields, HostMemory& memory) {
   fields.numbers("tag", memory.canary_number, memory.machine, memory.canary_tag, passed, proven);
   fields.list(memory.rejected, kMaxReleases, "rejected",
               [&](ReleaseTag& tag) { fields.numbers("rejected", tag); });
-  fields.text(memory.why, kMaxWhyBytes, "why");
-  fields.text(memory.output, kMaxOutputBytes, "output");
+  fields.clipped(memory.why, kMaxWhyBytes, "why");
+  fields.clipped(memory.output, kMaxOutputBytes, "output");
   fields.bytes(unused_content, ContentId::kSize, "last good");
   fields.numbers("last good", unused_time);
   if (!fields.has_more(1)) return translate_memory(memory, passed, proven);
-  fields.array("orders", [&] {
+  fields.record("orders", [&] {
     std::optional<Installation> unused;
     for (auto* one : {&unused, &memory.installed, &memory.previous})
       installation_field(fields, *one);
     fields.list(memory.failed, kMaxRememberedFailures, "failed", [&](auto& one) {
-      fields.array("failed", [&] { fields.numbers("failed", one.first, one.second); });
+      fields.record("failed", [&] { fields.numbers("failed", one.first, one.second); });
     });
     outcome_fields(fields, memory.outcome, memory.canary_stage);
     fields.number(memory.turn, tracker::Turn::State::kFailed, "turn");
@@ -154,19 +153,23 @@ Bytes HostReport::encode() const {
   ReleaseTag passed = tag_if_past(outcome, kFleetStage);
   own.why.resize(std::min(why.size(), kMaxWhyBytes));
   own.output.erase(0, output.size() - std::min(output.size(), kMaxOutputBytes));
-  const auto list = [&](FieldWriter& fields) { report_fields(fields, own, passed); };
-  Bytes text = FieldWriter::encode(kUsualBytes, list);
+  const auto list = [&](FieldWriter& fields) {
+    fields.record("", [&] { report_fields(fields, own, passed); });
+  };
+  Bytes text = FieldWriter::encode(list);
   if (text.size() <= kMaxTextBytes) return text;
   const std::size_t excess = text.size() - kMaxTextBytes, cut = std::min(excess, own.output.size());
   own.output.erase(0, cut);
   own.why.resize(own.why.size() - (excess - cut));
-  return FieldWriter::encode(kUsualBytes, list);
+  return FieldWriter::encode(list);
 }
 
 std::optional<HostReport> HostReport::decode(ByteView text) {
   HostReport report;
   ReleaseTag passed = 0;
-  const auto list = [&](FieldReader& fields) { report_fields(fields, report, passed); };
+  const auto list = [&](FieldReader& fields) {
+    fields.record("report", [&] { report_fields(fields, report, passed); });
+  };
   if (text.size() > kMaxTextBytes || !FieldReader::decode(text, "report", list))
     return std::nullopt;
   translate_report(report, passed);
@@ -201,12 +204,15 @@ const char* state_text(const HostReport& report) {
 
 Bytes HostMemory::encode() const {
   HostMemory own = *this;
-  return FieldWriter::encode(kUsualBytes, [&](auto& fields) { memory_fields(fields, own); });
+  return FieldWriter::encode(
+      [&](auto& fields) { fields.record("memory", [&] { memory_fields(fields, own); }); });
 }
 
 std::optional<HostMemory> HostMemory::decode(ByteView bytes) {
   HostMemory memory;
-  const auto list = [&](FieldReader& fields) { memory_fields(fields, memory); };
+  const auto list = [&](FieldReader& fields) {
+    fields.record("memory", [&] { memory_fields(fields, memory); });
+  };
   return FieldReader::decode(bytes, "memory", list) ? std::optional(memory) : std::nullopt;
 }
 

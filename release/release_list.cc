@@ -5,7 +5,6 @@
 
 #include "base/fields.h"
 #include "base/random.h"
-#include "base/zone.h"
 #include "crypto/digest.h"
 
 namespace p2p {
@@ -33,7 +32,6 @@ std::uint16_t fitted_permille(const std::vector<HostReport>& hosts, const Conten
   return buckets[share_of(hosts.size(), permille) - 1] + 1;
 }
 
-constexpr std::size_t kUsualListBytes = 400;
 constexpr std::uint64_t kMaxTime = std::uint64_t{1} << 40;
 constexpr std::int64_t kMsPerSecond = 1000;
 constexpr std::uint32_t kEndlessBake = UINT32_MAX;
@@ -74,18 +72,14 @@ void release_fields(Fields& fields, Release& release) {
   fields.numbers("number", release.number);
   fields.number(release.time, kMaxTime, "time");
   fields.id(release.content, "content");
-  ByteView secret = release.secret ? release.secret->view() : ByteView();
-  fields.bytes(secret, Secret::kSize, "secret");
-  if (Fields::kReads) release.secret = Secret::from_bytes(secret);
-  fields.check(secret.empty() || release.secret, "secret", "not 32 bytes");
-  fields.text(release.note, kMaxNoteBytes, "note");
-  fields.text(release.content_name, kMaxContentNameBytes, "name");
+  optional_id_field(fields, release.secret, "secret");
+  fields.clipped(release.note, kMaxNoteBytes, "note");
+  fields.clipped(release.content_name, kMaxContentNameBytes, "name");
   if (!fields.has_more(1, release.canary.has_value())) return;
-  CanaryStage& stage = release.canary ? *release.canary : release.canary.emplace();
-  fields.array("canary stage", [&] {
+  CanaryStage& stage = fields.present(release.canary);
+  fields.record("canary stage", [&] {
     fields.number(stage.permille, 1000, "permille");
-    fields.text(stage.zone, kMaxZoneBytes, "zone");
-    fields.check(is_zone(stage.zone), "zone", "not printable ASCII without spaces");
+    zone_field(fields, stage.zone);
     fields.numbers("seconds", stage.bake_seconds);
   });
 }
@@ -110,7 +104,7 @@ void list_fields(Fields& fields, ReleaseList& list, std::uint32_t& bake_seconds)
   std::int64_t seconds = list.confirmed_ms / kMsPerSecond, ms = list.confirmed_ms % kMsPerSecond;
   fields.number(seconds, kMaxTime, "confirmed");
   fields.list(list.releases, kMaxReleases, "releases", [&](Release& release) {
-    fields.array("release", [&] { release_fields(fields, release); });
+    fields.record("release", [&] { release_fields(fields, release); });
     if (Fields::kReads) release.state = state_of_stage(release.canary, &release == list.newest());
   });
   CanaryStage unused;
@@ -119,12 +113,10 @@ void list_fields(Fields& fields, ReleaseList& list, std::uint32_t& bake_seconds)
   const auto rollout_fields = [&] {
     if (fields.has_more(7, list.origin.has_value()) && !list.origin) list.origin.emplace();
     fields.number(ms, kMsPerSecond - 1, "milliseconds");
-    const std::size_t count = list.releases.size();
-    fields.list(list.releases, count, "states", [&](Release& release) {
-      fields.array("state", [&] { state_fields(fields, list, release); });
+    fields.column(list.releases, "states", [&](Release& release) {
+      fields.record("state", [&] { state_fields(fields, list, release); });
     });
-    if (list.releases.size() != count) return fields.check(false, "states", "too few elements");
-    fields.array("canaries", [&] {
+    fields.record("canaries", [&] {
       fields.list(stage.listed, kMaxListedCanaries, "canaries",
                   [&](std::uint32_t& rank) { fields.numbers("canary", rank); });
       fields.numbers("canaries", stage.rank_limit, stage.canaries, stage.hosts);
@@ -132,10 +124,10 @@ void list_fields(Fields& fields, ReleaseList& list, std::uint32_t& bake_seconds)
     if (!list.origin) return;
     fields.numbers("rollout", list.origin->first, list.origin->second, bake_seconds);
     fields.list(stage.waves, kMaxCanaryStages - 1, "waves", [&](CanaryStage::Wave& wave) {
-      fields.array("wave", [&] { fields.numbers("wave", wave.rank_limit, wave.hosts); });
+      fields.record("wave", [&] { fields.numbers("wave", wave.rank_limit, wave.hosts); });
     });
   };
-  if (fields.has_more(1)) fields.array("rollout", rollout_fields);
+  if (fields.has_more(1)) fields.record("rollout", rollout_fields);
   list.confirmed_ms = seconds * kMsPerSecond + ms;
 }
 
@@ -309,15 +301,16 @@ Bytes ReleaseList::encode() const {
     if (release.state != ReleaseState::kPromoted)
       release.canary = stage_on_wire(release, &release == wire.newest());
   }
-  return FieldWriter::encode(kUsualListBytes,
-                             [&](FieldWriter& fields) { list_fields(fields, wire, bake_seconds); });
+  return FieldWriter::encode([&](FieldWriter& fields) {
+    fields.record("", [&] { list_fields(fields, wire, bake_seconds); });
+  });
 }
 
 Result<ReleaseList> ReleaseList::decode(ByteView bytes) {
   ReleaseList list{0, {}, std::nullopt};
   std::uint32_t bake_seconds = 0;
   P2P_TRY(FieldReader::decode(bytes, "release list", [&](FieldReader& fields) {
-    list_fields(fields, list, bake_seconds);
+    fields.record("release list", [&] { list_fields(fields, list, bake_seconds); });
   }));
   for (Release& release : list.releases) {
     if (release.state != ReleaseState::kCanary) release.canary.reset();

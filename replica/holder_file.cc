@@ -2,7 +2,7 @@
 
 #include <map>
 
-#include "base/field_codec.h"
+#include "base/fields.h"
 #include "content/checked_record.h"
 #include "crypto/keyring.h"
 
@@ -13,74 +13,84 @@ constexpr RecordKind kHolderFile{"replica file", {'p', '2', 'p', 'r'}, 1, "not a
 constexpr RecordKind kExtrasFile{"replica file", {'p', '2', 'p', 'x'}, 1, "not a replica file"};
 constexpr RecordKind kPlannerFile{"replica file", {'p', '2', 'p', 'q'}, 1, "not a replica file"};
 constexpr Digest kNoSubject{};
-constexpr std::size_t kUsualStoredBytes = 200;
-constexpr std::uint32_t kStoredElements = 2, kExpiryElements = 3;
+
+// Each file is a checked record around canonical msgpack.
+Bytes encode_file(const RecordKind& kind, auto list) {
+  return wrap_record(kind, kNoSubject.view(), FieldWriter::encode(list));
+}
+
+Status decode_file(const RecordKind& kind, ByteView bytes, auto list) {
+  P2P_ASSIGN(const ByteView body, unwrap_record(kind, kNoSubject.view(), bytes));
+  return FieldReader::decode(body, "replica file", list);
+}
+
+auto holder_file_fields(auto& stored) {
+  return [&](auto& fields) {
+    fields.list(stored, UINT32_MAX, "requests", [&](auto& each) {
+      fields.tuple("request", [&] {
+        request_field(fields, each.request);
+        fields.flag(each.is_held, "is_held");
+      });
+    });
+  };
+}
+
+struct Expiry {
+  RequestId id;
+  std::int64_t expires = 0, at_uptime = 0;
+};
+
+auto extras_fields(auto& is_draining, std::vector<Expiry>& expiries) {
+  return [&](auto& fields) {
+    fields.tuple("extras", [&] {
+      fields.flag(is_draining, "is_draining");
+      fields.list(expiries, UINT32_MAX, "expiries", [&](Expiry& expiry) {
+        fields.tuple("expiry", [&] {
+          fields.id(expiry.id, "id");
+          fields.numbers("expires", expiry.expires, expiry.at_uptime);
+        });
+      });
+    });
+  };
+}
+
+auto planner_file_fields(auto& state) {
+  return [&](auto& fields) {
+    fields.tuple("state", [&] {
+      fields.bytes(state.key_hints, kMaxKeys * sizeof(KeyHint), "key_hints");
+      fields.list(state.requests, UINT32_MAX, "requests",
+                  [&](auto& request) { request_field(fields, request); });
+    });
+  };
+}
 
 }  // namespace
 
-// A checked record around canonical msgpack: [[request, is_held]...].
 Bytes encode_holder_file(const std::vector<StoredRequest>& stored) {
-  Bytes body;
-  CanonicalWriter writer(body, (1 + stored.size()) * kUsualStoredBytes);
-  writer.array(static_cast<std::uint32_t>(stored.size()));
-  for (const StoredRequest& each : stored) {
-    writer.array(kStoredElements);
-    writer.bin(each.request->encode());
-    writer.boolean(each.is_held);
-  }
-  writer.finish();
-  return wrap_record(kHolderFile, kNoSubject.view(), body);
+  return encode_file(kHolderFile, holder_file_fields(stored));
 }
 
 Result<std::vector<StoredRequest>> decode_holder_file(ByteView bytes) {
-  P2P_ASSIGN(const ByteView body, unwrap_record(kHolderFile, kNoSubject.view(), bytes));
-  CanonicalReader reader(body);
   std::vector<StoredRequest> stored;
-  const std::uint32_t count = reader.array(UINT32_MAX, "requests");
-  for (std::uint32_t i = 0; i < count && !reader.failed(); ++i) {
-    reader.tuple(kStoredElements, "request");
-    P2P_ASSIGN(Request request, Request::decode(reader.bin(kMaxRequestBytes, "request")));
-    stored.push_back(
-        {std::make_shared<const Request>(std::move(request)), reader.boolean("is_held")});
-  }
-  P2P_TRY(reader.finish("replica file"));
+  P2P_TRY(decode_file(kHolderFile, bytes, holder_file_fields(stored)));
   return stored;
 }
 
-// [is_draining, [[id, expires, expires_at_uptime]...]]
 Bytes encode_holder_extras(const HolderState& state) {
-  const auto expires = [](const StoredRequest& each) { return each.expires_at_uptime.has_value(); };
-  Bytes body;
-  CanonicalWriter writer(body, kUsualStoredBytes);
-  writer.array(kStoredElements);
-  writer.boolean(state.is_draining);
-  writer.array(static_cast<std::uint32_t>(std::ranges::count_if(state.requests, expires)));
-  for (const StoredRequest& each : state.requests) {
-    if (!each.expires_at_uptime) continue;
-    writer.array(kExpiryElements);
-    writer.bin(each.request->id.view());
-    writer.uint(static_cast<std::uint64_t>(each.request->expires));
-    writer.uint(static_cast<std::uint64_t>(*each.expires_at_uptime));
-  }
-  writer.finish();
-  return wrap_record(kExtrasFile, kNoSubject.view(), body);
+  std::vector<Expiry> expiries;
+  for (const StoredRequest& each : state.requests)
+    if (each.expires_at_uptime)
+      expiries.push_back({each.request->id, each.request->expires, *each.expires_at_uptime});
+  return encode_file(kExtrasFile, extras_fields(state.is_draining, expiries));
 }
 
 Status decode_holder_extras(ByteView bytes, HolderState& state) {
-  P2P_ASSIGN(const ByteView body, unwrap_record(kExtrasFile, kNoSubject.view(), bytes));
-  CanonicalReader reader(body);
-  reader.tuple(kStoredElements, "extras");
-  const bool is_draining = reader.boolean("is_draining");
-  std::map<std::pair<RequestId, std::int64_t>, std::int64_t> uptimes;
-  const std::uint32_t count = reader.array(UINT32_MAX, "expiries");
-  for (std::uint32_t i = 0; i < count && !reader.failed(); ++i) {
-    reader.tuple(kExpiryElements, "expiry");
-    const auto id = read_id<RequestId>(reader, "id");
-    const auto expires = static_cast<std::int64_t>(reader.uint(INT64_MAX, "expires"));
-    uptimes[{id, expires}] = static_cast<std::int64_t>(reader.uint(INT64_MAX, "uptime"));
-  }
-  P2P_TRY(reader.finish("replica file"));
+  bool is_draining = false;
+  std::vector<Expiry> expiries;
+  P2P_TRY(decode_file(kExtrasFile, bytes, extras_fields(is_draining, expiries)));
   state.is_draining = is_draining;
+  std::map<std::pair<RequestId, std::int64_t>, std::int64_t> uptimes;
+  for (const Expiry& expiry : expiries) uptimes[{expiry.id, expiry.expires}] = expiry.at_uptime;
   for (StoredRequest& each : state.requests)
     if (const auto found = uptimes.find({each.request->id, each.request->expires});
         found != uptimes.end())
@@ -88,30 +98,13 @@ Status decode_holder_extras(ByteView bytes, HolderState& state) {
   return {};
 }
 
-// [key_hints, [request...]]
 Bytes encode_planner_file(const PlannerState& state) {
-  Bytes body;
-  CanonicalWriter writer(body, (1 + state.requests.size()) * kUsualStoredBytes);
-  writer.array(kStoredElements);
-  writer.bin(state.key_hints);
-  writer.array(static_cast<std::uint32_t>(state.requests.size()));
-  for (const RequestPtr& request : state.requests) writer.bin(request->encode());
-  writer.finish();
-  return wrap_record(kPlannerFile, kNoSubject.view(), body);
+  return encode_file(kPlannerFile, planner_file_fields(state));
 }
 
 Result<PlannerState> decode_planner_file(ByteView bytes) {
-  P2P_ASSIGN(const ByteView body, unwrap_record(kPlannerFile, kNoSubject.view(), bytes));
-  CanonicalReader reader(body);
-  reader.tuple(kStoredElements, "state");
-  const ByteView hints = reader.bin(kMaxKeys * sizeof(KeyHint), "key_hints");
-  PlannerState state{Bytes(hints.begin(), hints.end()), {}};
-  const std::uint32_t count = reader.array(UINT32_MAX, "requests");
-  for (std::uint32_t i = 0; i < count && !reader.failed(); ++i) {
-    P2P_ASSIGN(Request request, Request::decode(reader.bin(kMaxRequestBytes, "request")));
-    state.requests.push_back(std::make_shared<const Request>(std::move(request)));
-  }
-  P2P_TRY(reader.finish("replica file"));
+  PlannerState state;
+  P2P_TRY(decode_file(kPlannerFile, bytes, planner_file_fields(state)));
   return state;
 }
 

@@ -1,43 +1,17 @@
 #include "base/fields.h"
-#include "base/zone.h"
 #include "replica/messages.h"
 
 namespace p2p::replica {
 namespace {
 
-using std::chrono::milliseconds;
-
 constexpr std::size_t kMaxVersionBytes = 64;
-constexpr std::size_t kUsualMessageBytes = 320;
-
 constexpr std::uint64_t kMaxUnixMs = std::uint64_t{1} << 50;
-
-template <typename Fields, typename Grace>
-void grace_field(Fields& fields, Grace& grace) {
-  auto count = duration_cast<milliseconds>(grace).count();
-  fields.number(count, duration_cast<milliseconds>(kMaxGrace).count(), "grace");
-  if constexpr (Fields::kReads) grace = milliseconds(count);
-  fields.check(grace >= kMinGrace, "grace", "too short");
-}
-
-void request_field(FieldWriter& fields, const RequestPtr& request) {
-  fields.bytes(request->encode(), kMaxRequestBytes, "request");
-}
-
-void request_field(FieldReader& fields, RequestPtr& request) {
-  ByteView bytes;
-  fields.bytes(bytes, kMaxRequestBytes, "request");
-  auto decoded = Request::decode(bytes);
-  if (!decoded) return fields.check(false, "request", decoded.error().message);
-  request = std::make_shared<const Request>(*std::move(decoded));
-}
 
 template <typename Fields, typename Label>
 void label_fields(Fields& fields, Label& label) {
-  fields.text(label.name, kMaxHostLabelBytes, "name");
-  fields.text(label.address, kMaxHostLabelBytes, "address");
-  fields.text(label.zone, kMaxZoneBytes, "zone");
-  fields.check(is_zone(label.zone), "zone", "not printable ASCII without spaces");
+  fields.clipped(label.name, kMaxHostLabelBytes, "name");
+  fields.clipped(label.address, kMaxHostLabelBytes, "address");
+  zone_field(fields, label.zone);
 }
 
 template <typename Fields, typename Any>
@@ -48,15 +22,16 @@ void message_fields(Fields& fields, Any& message) {
     fields.number(message.instance, UINT64_MAX, "instance");
     label_fields(fields, message.label);
     fields.number(message.space, UINT64_MAX, "space");
-    grace_field(fields, message.grace);
+    milliseconds_field(fields, message.grace, kMaxGrace, "grace");
+    fields.check(message.grace >= kMinGrace, "grace", "too short");
     fields.number(message.known_hosts, UINT32_MAX, "known_hosts");
     if (!fields.has_more(2)) return;
-    fields.text(message.version, kMaxVersionBytes, "version");
+    fields.clipped(message.version, kMaxVersionBytes, "version");
     fields.number(message.role, Role::kStopping, "role");
   } else if constexpr (std::is_same_v<Type, Report>) {
     request_field(fields, message.request);
     fields.number(message.state, CopyState::kNoSource, "state");
-    fields.text(message.problem, kMaxProblemBytes, "problem");
+    fields.clipped(message.problem, kMaxProblemBytes, "problem");
     if (!fields.has_more(2)) return;
     fields.flag(message.has_expired, "has_expired");
     fields.flag(message.is_verified, "is_verified");
@@ -67,7 +42,7 @@ void message_fields(Fields& fields, Any& message) {
     fields.number(message.role, Role::kStopping, "role");
     fields.number(message.handover.remaining, UINT32_MAX, "remaining");
     fields.number(message.handover.moving, UINT32_MAX, "moving");
-    fields.text(message.handover.reason, kMaxReasonBytes, "reason");
+    fields.clipped(message.handover.reason, kMaxReasonBytes, "reason");
   } else if constexpr (std::is_same_v<Type, Order>) {
     request_field(fields, message.request);
     fields.number(message.verdict, Verdict::kRelease, "verdict");
@@ -78,27 +53,27 @@ void message_fields(Fields& fields, Any& message) {
     request_field(fields, message.request);
     fields.flag(message.is_awaited, "is_awaited");
     if (!fields.has_more(2)) return;
-    fields.text(message.sender, kMaxHostLabelBytes, "sender");
+    fields.clipped(message.sender, kMaxHostLabelBytes, "sender");
     fields.flag(message.is_last_source, "is_last_source");
   } else if constexpr (std::is_same_v<Type, Query>) {
     fields.number(message.kind, Query::Kind::kPage, "kind");
     fields.id(message.id, "id");
-    fields.text(message.text, kMaxRequestNameBytes, "text");
+    fields.clipped(message.text, kMaxRequestNameBytes, "text");
     if (!fields.has_more(2)) return;
     fields.number(message.extra, Query::Extra::kRetire, "extra");
-    fields.text(message.address, kMaxHostLabelBytes, "address");
+    fields.clipped(message.address, kMaxHostLabelBytes, "address");
   } else if constexpr (std::is_same_v<Type, Tally>) {
     request_field(fields, message.request);
     for (auto* count :
          {&message.wanted, &message.complete, &message.fetching, &message.down, &message.witnesses})
       fields.number(*count, UINT32_MAX, "count");
     fields.number(message.shortage, Shortage::kNoSource, "shortage");
-    fields.text(message.reason, kMaxReasonBytes, "reason");
+    fields.clipped(message.reason, kMaxReasonBytes, "reason");
   } else if constexpr (std::is_same_v<Type, Location>) {
     label_fields(fields, message.host);
     fields.number(message.state, CopyState::kNoSource, "state");
     fields.flag(message.is_down, "is_down");
-    fields.text(message.problem, kMaxProblemBytes, "problem");
+    fields.clipped(message.problem, kMaxProblemBytes, "problem");
   } else if constexpr (std::is_same_v<Type, Overview>) {
     fields.number(message.hosts, UINT32_MAX, "hosts");
     fields.number(message.space, UINT64_MAX, "space");
@@ -108,52 +83,36 @@ void message_fields(Fields& fields, Any& message) {
     fields.flag(message.has_more, "has_more");
     if (!fields.has_more(4)) return;
     fields.flag(message.knows_hosts, "knows_hosts");
-    fields.text(message.state_problem, kMaxReasonBytes, "state_problem");
+    fields.clipped(message.state_problem, kMaxReasonBytes, "state_problem");
     fields.number(message.retired_followers, UINT32_MAX, "retired_followers");
     fields.number(message.running_followers, UINT32_MAX, "running_followers");
   } else if constexpr (std::is_same_v<Type, Health>) {
     for (auto* bytes : {&message.free_bytes, &message.capacity, &message.roomy_capacity})
       fields.number(*bytes, UINT64_MAX, "bytes");
-    fields.text(message.problem, kMaxProblemBytes, "problem");
+    fields.clipped(message.problem, kMaxProblemBytes, "problem");
   } else if constexpr (std::is_same_v<Type, HostRow>) {
     label_fields(fields, message.host);
-    fields.text(message.version, kMaxVersionBytes, "version");
+    fields.clipped(message.version, kMaxVersionBytes, "version");
     fields.number(message.state, HostRow::State::kRetired, "state");
     fields.number(message.silent_seconds, UINT32_MAX, "silent_seconds");
     for (auto* bytes : {&message.free_bytes, &message.space, &message.used})
       fields.number(*bytes, UINT64_MAX, "bytes");
     fields.number(message.replicas, UINT32_MAX, "replicas");
-    fields.text(message.problem, kMaxProblemBytes, "problem");
+    fields.clipped(message.problem, kMaxProblemBytes, "problem");
   }
 }
 
-template <std::size_t kIndex = 0>
-Message empty_message(std::size_t index) {
-  if constexpr (kIndex + 1 < std::variant_size_v<Message>)
-    if (index != kIndex) return empty_message<kIndex + 1>(index);
-  return Message(std::in_place_index<kIndex>);
-}
+constexpr auto kMessageFields = [](auto& fields, auto& one) { message_fields(fields, one); };
 
 }  // namespace
 
-Bytes encode(const Message& message) {
-  return FieldWriter::encode(kUsualMessageBytes, [&](FieldWriter& fields) {
-    fields.numbers("message number", message.index() + 1);
-    std::visit([&](const auto& each) { message_fields(fields, each); }, message);
-  });
-}
+Bytes encode(const Message& message) { return encode_message(message, 1, kMessageFields); }
 
 Result<std::optional<Message>> decode(ByteView bytes) {
-  std::optional<Message> message;
-  P2P_TRY(FieldReader::decode(bytes, "replica message", [&](FieldReader& fields) {
-    std::uint64_t number = 0;
-    fields.numbers("message number", number);
-    fields.check(number != 0, "message number", "unknown");
-    if (number != 0 && number <= std::variant_size_v<Message>)
-      std::visit([&](auto& each) { message_fields(fields, each); },
-                 message.emplace(empty_message(number - 1)));
-  }));
-  return message;
+  if (is_later_message(bytes, std::variant_size_v<Message>)) return std::optional<Message>();
+  P2P_ASSIGN(Message message,
+             decode_message<Message>(bytes, SIZE_MAX, "replica message", 1, kMessageFields));
+  return std::optional(std::move(message));
 }
 
 }  // namespace p2p::replica

@@ -3,57 +3,55 @@
 #include <tuple>
 
 #include "absl/strings/str_cat.h"
-#include "base/field_codec.h"
+#include "base/fields.h"
 #include "base/limits.h"
-#include "base/zone.h"
 #include "content/link.h"
 #include "crypto/digest.h"
 
 namespace p2p::replica {
 namespace {
 
-constexpr std::uint32_t kRequestElements = 11;
-constexpr std::uint32_t kContentItemElements = 2;
-constexpr std::uint32_t kBlobItemElements = 6;
 constexpr std::size_t kMinIdDigits = 4;
-constexpr std::size_t kUsualRequestBytes = 256;
 constexpr std::uint64_t kMaxItemBytes = std::uint64_t{kMaxChunks} * kMaxChunkBytes;
 // Leaves space to increment a version, and to compute with a time.
 constexpr std::uint64_t kMaxVersion = std::uint64_t{1} << 62;
 constexpr std::uint64_t kMaxExpiry = std::uint64_t{1} << 40;
 
-void write_item(CanonicalWriter& writer, const Item& item) {
-  writer.array(item.blob ? kBlobItemElements : kContentItemElements);
-  writer.bin(item.blob ? item.blob->digest.view() : item.content.view());
-  writer.uint(item.bytes);
-  if (!item.blob) return;
-  writer.uint(static_cast<std::uint8_t>(item.blob->kind));
-  writer.boolean(item.blob->is_folder);
-  writer.str(item.blob->file_name);
-  writer.bin(item.blob->fingerprint ? item.blob->fingerprint->view() : ByteView());
+// [content, bytes], or [digest, bytes, kind, is_folder, file_name, fingerprint or empty].
+template <typename Fields>
+void item_fields(Fields& fields, auto& item) {
+  const bool is_blob = fields.has_more(3, item.blob.has_value());
+  is_blob ? fields.id(fields.present(item.blob).digest, "digest")
+          : fields.id(item.content, "content");
+  fields.number(item.bytes, kMaxItemBytes, "bytes");
+  if (!is_blob) return;
+  auto& blob = *item.blob;
+  fields.number(blob.kind, BlobKind::kListing, "kind");
+  fields.flag(blob.is_folder, "is_folder");
+  fields.text(blob.file_name, kMaxFileNameBytes, "file_name");
+  optional_id_field(fields, blob.fingerprint, "fingerprint");
+  const bool is_sha256 = blob.kind == BlobKind::kOpen || blob.kind == BlobKind::kClosed;
+  fields.check(is_sha256 ? !blob.fingerprint && !blob.is_folder : blob.fingerprint.has_value(),
+               "fingerprint", "does not fit the kind of blob");
+  if constexpr (Fields::kReads) item.content = blob_id(blob.digest, blob.kind);
 }
 
-Item read_item(CanonicalReader& reader) {
-  const std::uint32_t elements = reader.array(kMaxMessageElements, "item");
-  Item item;
-  item.content = read_id<ContentId>(reader, "content");
-  item.bytes = reader.uint(kMaxItemBytes, "bytes");
-  if (elements == kContentItemElements) return item;
-  if (elements < kBlobItemElements) reader.fail("item", "too few elements");
-  Item::Blob& blob = item.blob.emplace(Item::Blob());
-  blob.digest = Sha256{item.content.bytes};
-  blob.kind =
-      static_cast<BlobKind>(reader.uint(static_cast<std::uint8_t>(BlobKind::kListing), "kind"));
-  blob.is_folder = reader.boolean("is_folder");
-  blob.file_name = reader.str(kMaxFileNameBytes, "file_name");
-  const ByteView fingerprint = reader.bin(ContentId::kSize, "fingerprint");
-  blob.fingerprint = ContentId::from_bytes(fingerprint);
-  const bool is_sha256 = blob.kind == BlobKind::kOpen || blob.kind == BlobKind::kClosed;
-  if (is_sha256 ? !fingerprint.empty() || blob.is_folder : !blob.fingerprint)
-    reader.fail("fingerprint", "does not fit the kind of blob");
-  if (elements > kBlobItemElements) reader.skip(elements - kBlobItemElements, "item");
-  item.content = blob_id(blob.digest, blob.kind);
-  return item;
+void request_fields(auto& fields, auto& request) {
+  fields.id(request.id, "id");
+  fields.number(request.version, kMaxVersion, "version");
+  fields.number(request.copies, kAllHosts, "copies");
+  fields.check(request.copies <= kMaxCopies || request.is_for_all(), "copies", "too many");
+  zone_field(fields, request.zone);
+  fields.number(request.expires, kMaxExpiry, "expires");
+  fields.flag(request.purges, "purges");
+  fields.text(request.name, kMaxRequestNameBytes, "name");
+  fields.text(request.link, kMaxLinkBytes, "link");
+  fields.list(request.items, kMaxItems, "items",
+              [&](auto& item) { fields.record("item", [&] { item_fields(fields, item); }); });
+  fields.flag(request.is_image, "is_image");
+  fields.number(request.resolved, kMaxExpiry, "resolved");
+  if (fields.has_more(1, !request.owner.empty()))
+    fields.text(request.owner, kMaxOwnerBytes, "owner");
 }
 
 bool can_be_fetched(const Request& request) {
@@ -116,61 +114,34 @@ Request Request::withdrawn() const {
           .owner = owner};
 }
 
-// Canonical msgpack: [id, version, copies, zone, expires, purges, name, link, [item...], is_image,
-// resolved, owner unless it is empty]. An item is [content, bytes] or [digest, bytes, kind,
-// is_folder, file_name, fingerprint or empty].
 Bytes Request::encode() const {
-  Bytes encoded;
-  CanonicalWriter writer(encoded, kUsualRequestBytes);
-  writer.array(kRequestElements + !owner.empty());
-  writer.bin(id.view());
-  writer.uint(version);
-  writer.uint(copies);
-  writer.str(zone);
-  writer.uint(static_cast<std::uint64_t>(expires));
-  writer.boolean(purges);
-  writer.str(name);
-  writer.str(link);
-  writer.array(static_cast<std::uint32_t>(items.size()));
-  for (const Item& item : items) write_item(writer, item);
-  writer.boolean(is_image);
-  writer.uint(static_cast<std::uint64_t>(resolved));
-  if (!owner.empty()) writer.str(owner);
-  writer.finish();
-  return encoded;
+  return FieldWriter::encode(
+      [&](FieldWriter& fields) { fields.record("", [&] { request_fields(fields, *this); }); });
 }
 
 Result<Request> Request::decode(ByteView bytes) {
   if (bytes.size() > kMaxRequestBytes)
     return Error{ErrorCode::kLimit,
                  absl::StrCat("a replica request has at most ", kMaxRequestBytes, " bytes")};
-  CanonicalReader reader(bytes);
   Request request;
-  const std::uint32_t elements = reader.array(kMaxMessageElements, "request");
-  if (elements < kRequestElements) reader.fail("request", "too few elements");
-  request.id = read_id<RequestId>(reader, "id");
-  request.version = reader.uint(kMaxVersion, "version");
-  request.copies = static_cast<std::uint32_t>(reader.uint(kAllHosts, "copies"));
-  if (request.copies > kMaxCopies && !request.is_for_all()) reader.fail("copies", "too many");
-  request.zone = reader.str(kMaxZoneBytes, "zone");
-  if (!is_zone(request.zone)) reader.fail("zone", "not printable ASCII without spaces");
-  request.expires = static_cast<std::int64_t>(reader.uint(kMaxExpiry, "expires"));
-  request.purges = reader.boolean("purges");
-  request.name = reader.str(kMaxRequestNameBytes, "name");
-  request.link = reader.str(kMaxLinkBytes, "link");
-  const std::uint32_t count = reader.array(kMaxItems, "items");
-  for (std::uint32_t i = 0; i < count && !reader.failed(); ++i)
-    request.items.push_back(read_item(reader));
-  request.is_image = reader.boolean("is_image");
-  request.resolved = static_cast<std::int64_t>(reader.uint(kMaxExpiry, "resolved"));
-  if (elements > kRequestElements) {
-    request.owner = reader.str(kMaxOwnerBytes, "owner");
-    reader.skip(elements - kRequestElements - 1, "request");
-  }
-  if (!request.is_withdrawn() && (request.purges || !can_be_fetched(request)))
-    reader.fail("items", "do not fit the request");
-  P2P_TRY(reader.finish("replica request"));
+  P2P_TRY(FieldReader::decode(bytes, "replica request", [&](FieldReader& fields) {
+    fields.record("request", [&] { request_fields(fields, request); });
+    fields.check(request.is_withdrawn() || (!request.purges && can_be_fetched(request)), "items",
+                 "do not fit the request");
+  }));
   return request;
+}
+
+void request_field(FieldWriter& fields, const RequestPtr& request) {
+  fields.bytes(request->encode(), kMaxRequestBytes, "request");
+}
+
+void request_field(FieldReader& fields, RequestPtr& request) {
+  ByteView bytes;
+  fields.bytes(bytes, kMaxRequestBytes, "request");
+  auto decoded = Request::decode(bytes);
+  if (!decoded) return fields.check(false, "request", decoded.error().message);
+  request = std::make_shared<const Request>(*std::move(decoded));
 }
 
 RequestId request_id(const ContentId& content) { return {content.bytes}; }

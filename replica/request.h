@@ -15,6 +15,11 @@
 #include "base/result.h"
 #include "content/blob.h"
 
+namespace p2p {
+class FieldReader;
+class FieldWriter;
+}  // namespace p2p
+
 namespace p2p::replica {
 
 using RequestId = Id<struct RequestIdTag>;
@@ -88,6 +93,10 @@ struct Request {
   bool operator==(const Request& other) const;
 };
 using RequestPtr = std::shared_ptr<const Request>;
+
+// A request inside a message or a file.
+void request_field(FieldWriter& fields, const RequestPtr& request);
+void request_field(FieldReader& fields, RequestPtr& request);
 
 // The operator's request for a link has the id of its content.
 RequestId request_id(const ContentId& content);

@@ -1,9 +1,8 @@
 p2p_test(
   base
   backoff_test.cc
-  canonical_msgpack_test.cc
   endpoint_test.cc
-  msgpack_codec_test.cc
+  fields_test.cc
   plain_text_test.cc
   random_test.cc
   rate_limiter_test.cc

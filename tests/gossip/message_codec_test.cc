@@ -5,7 +5,7 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
-#include "base/canonical_msgpack.h"
+#include "base/fields.h"
 #include "gossip/messages.h"
 #include "tests/gossip/support.h"
 
@@ -236,7 +236,7 @@ TEST_CASE("kinds that there are not, and wrong numbers of elements, are refused"
     for (std::size_t other = kKinds; other < 0x80; ++other) {
       Bytes changed = bytes;
       changed[1] = static_cast<std::uint8_t>(other);
-      REQUIRE(absl::StrContains(refusal(changed), "kind"));
+      REQUIRE(absl::StrContains(refusal(changed), "message number"));
     }
   }
   REQUIRE_FALSE(refusal(Bytes{}).empty());
@@ -435,7 +435,7 @@ TEST_CASE("a Greet is always kGreetBytes long, filled with zeros") {
     REQUIRE(refusal(bytes) == "");
     Bytes changed = bytes;
     changed.back() = 1;
-    REQUIRE(absl::StrContains(refusal(changed), "filling"));
+    REQUIRE(absl::StrContains(refusal(changed), "padding"));
     // Shorter by one, with the length that says so.
     changed = bytes;
     changed.pop_back();
@@ -443,7 +443,7 @@ TEST_CASE("a Greet is always kGreetBytes long, filled with zeros") {
         kGreetBytes -
         static_cast<std::size_t>(std::find(bytes.begin(), bytes.end(), 0xc5) - bytes.begin()) - 3;
     put_u16(&changed[kGreetBytes - zeros - 2], static_cast<std::uint16_t>(zeros - 1));
-    REQUIRE(absl::StrContains(refusal(changed), "filling"));
+    REQUIRE(absl::StrContains(refusal(changed), "padding"));
   }
 }
 

@@ -1,8 +1,8 @@
 #include <catch2/catch.hpp>
 #include <functional>
 
-#include "base/canonical_msgpack.h"
-#include "base/msgpack_codec.h"
+#include "base/fields.h"
+#include "tests/base/msgpack_writer.h"
 #include "tests/tracker/support.h"
 #include "tracker/messages.h"
 

@@ -2,7 +2,7 @@
 
 #include <catch2/catch.hpp>
 
-#include "base/canonical_msgpack.h"
+#include "base/fields.h"
 #include "tests/tracker/support.h"
 
 using namespace p2p;
@@ -102,12 +102,8 @@ TEST_CASE("a record that is cut, or followed by something, is refused") {
 TEST_CASE("other numbers and counts of elements are refused") {
   for (const std::uint64_t number : {0, 1, 2, 3}) {
     for (const std::uint32_t elements : {0, 1, 3, 5, 7, 9}) {
-      Bytes bytes;
-      CanonicalWriter writer(bytes, kMaxStoreRecordBytes);
-      writer.array(elements);
-      writer.uint(number);
-      for (std::uint32_t i = 1; i < elements; ++i) writer.uint(i);
-      writer.finish();
+      Bytes bytes = {static_cast<std::uint8_t>(0x90 + elements), static_cast<std::uint8_t>(number)};
+      for (std::uint8_t i = 1; i < elements; ++i) bytes.push_back(i);
       CHECK_FALSE(decode_store_message(bytes).has_value());
     }
   }
