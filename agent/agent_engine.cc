@@ -6,16 +6,14 @@
 #include <utility>
 
 #include "absl/strings/escaping.h"
-#include "agent/caller_json.h"
 #include "agent/fetch_json.h"
 #include "agent/grant_service.h"
-#include "agent/json_line.h"
 #include "agent/read_channel.h"
 #include "agent/store_client.h"
 #include "agent/target_writer.h"
-#include "base/hex_id.h"
 #include "crypto/digest.h"
 #include "engine/background_jobs.h"
+#include "net/exact_json.h"
 #include "net/line_server.h"
 #include "net/log.h"
 #include "origin/url.h"
@@ -36,7 +34,7 @@ struct OpenChannel {
 // Blocks.
 Result<OpenChannel> open_channel(const Client& client, const char* op, const std::string& token) {
   Fd socket = client.connect();
-  if (!socket || !net::send_all(socket, json_line({{"op", op}, {"token", token}}) + "\n"))
+  if (!socket || !net::send_all(socket, dump_exact({{"op", op}, {"token", token}}) + "\n"))
     return agent_gone();
   auto greeting = receive_greeting(socket, kMaxManifestBytes);
   if (!greeting) return agent_gone();
@@ -44,40 +42,37 @@ Result<OpenChannel> open_channel(const Client& client, const char* op, const std
 }
 
 // A netrc file or SSL_CERT_FILE must not break a command that an older agent has served.
-nlohmann::json request_for(const Client& client, const engine::Request& request,
-                           const std::vector<Layout>& older = {}) {
-  nlohmann::json json = request_json(request, older);
+FetchRequest request_for(const Client& client, const engine::Request& request,
+                         const std::vector<Layout>& older = {}) {
+  FetchRequest fetch = FetchRequest::of(request, older);
   // A command chooses an agent that ignores limits only if it has said so; see choose_agent().
-  for (const char* key : {"limits", "compare", "default_login"})
-    if (!client.understands({{"op", "fetch"}, {key, nullptr}})) json.erase(key);
-  if (request.target && request.target->copy == CopyMode::kNone) json["only_copy"] = true;
-  const auto* const url = std::get_if<engine::UrlSource>(&request.source);
-  if (json.contains("caller") && !json.at("caller").contains("headers") &&
-      origin::scheme_of(url->url) == origin::Scheme::kWeb &&
-      !client.understands({{"op", "fetch"}, {"caller", nullptr}}))
-    json.erase("caller");
-  return json;
+  if (!client.knows("fetch", "limits")) fetch.options.limits = {};
+  if (!client.knows("fetch", "compare")) fetch.compare = false;
+  if (!client.knows("fetch", "default_login")) fetch.default_login.clear();
+  fetch.only_copy = request.target && request.target->copy == CopyMode::kNone;
+  if (fetch.caller && fetch.caller->headers.empty() &&
+      origin::scheme_of(*fetch.url) == origin::Scheme::kWeb && !client.knows("fetch", "caller"))
+    fetch.caller.reset();
+  return fetch;
 }
 
 // Whether the agent knows updates and archives.
-bool knows_trees(const Client& client) {
-  return client.understands({{"op", "fetch"}, {"chunks", nullptr}}).has_value();
-}
+bool knows_trees(const Client& client) { return client.knows("fetch", "chunks"); }
 
 // The keys that an older agent must know. It ignores trackers for a URL, as it always has; and the
 // command can copy a part out of a whole content.
 Status check_version(const Client& client, const engine::Request& request) {
-  nlohmann::json json = request_for(client, request);
-  if (json.contains("only_copy") && !client.understands({{"op", "target"}}))
+  FetchRequest fetch = request_for(client, request);
+  if (fetch.only_copy && !client.knows(TargetRequest::kOp))
     return Error{ErrorCode::kUsage,
                  "the agent on this host runs an older version of p2p that does not support --copy "
                  "none; restart it with this version",
                  Cause::kUnsupported};
-  json.erase("trackers");
-  json.erase("present");     // only a hint
-  json.erase("local_copy");  // it serves from its store instead
-  if (request.target) json.erase("only"), json.erase("except");
-  return client.understands(json);
+  fetch.options.trackers.clear();
+  fetch.options.present.clear();     // only a hint
+  fetch.options.local_copy.reset();  // it serves from its store instead
+  if (request.target) fetch.options.part = {};
+  return client.understands(fetch);
 }
 
 // One request on the agent's socket. It leaves the request's target to a TargetWriter.
@@ -110,7 +105,7 @@ class RemoteHandle final : public CachedHandle {
   }
 
   ConnectTarget target_channel() const override {
-    if (!client_.understands({{"op", "target"}})) return nullptr;
+    if (!client_.knows(TargetRequest::kOp)) return nullptr;
     return [client = client_, token = token_]() -> Result<Fd> {
       P2P_ASSIGN(OpenChannel channel, open_channel(client, "target", token));
       return std::move(channel.socket);
@@ -131,9 +126,9 @@ class RemoteHandle final : public CachedHandle {
         url != nullptr && url->caller && url->caller->aws) {
       relay_.emplace(loop_, url->caller->aws, checked([this](auto credentials) -> Status {
                        if (!credentials) return credentials.error();
-                       credentials_ = {{"aws", credentials_json(*credentials)}};
+                       credentials_ = *credentials;
                        if (!connection_) return send();
-                       connection_->send(credentials_);
+                       connection_->send({{"aws", *credentials}});
                        return {};
                      }));
       return {};
@@ -150,44 +145,54 @@ class RemoteHandle final : public CachedHandle {
     queue_timer_.arm(kNever);
     std::vector<Layout> layouts(older_.size());
     std::ranges::transform(older_, layouts.begin(), &OldSource::layout);
-    nlohmann::json json = request_for(client_, request_, layouts);
-    json["tell_waiting"] = json["tell_open"] = true;
-    if (!client_.is_remote()) json["tell_queued"] = true;
-    json["store_only"] = !request_.target && !request_.reads;
-    json.update(credentials_);
+    FetchRequest fetch = request_for(client_, request_, layouts);
+    fetch.tell_waiting = fetch.tell_open = true;
+    fetch.tell_queued = !client_.is_remote();
+    fetch.store_only = !request_.target && !request_.reads;
+    fetch.aws = credentials_;
     const std::size_t limit =
         client_.is_remote() ? kGrantPortLimits.line_bytes : net::kMaxLineBytes;
-    if (json_line(json).size() > limit) json.erase("present"), json.erase("chunks");
-    if (json_line(json).size() > limit)
+    if (dump_exact(fetch).size() > limit) {
+      fetch.options.present.clear();
+      fetch.options.chunk_ranges.clear();
+    }
+    if (dump_exact(fetch).size() > limit)
       return Error{ErrorCode::kLimit,
                    "the request is too long for the agent: pass fewer patterns, or --no-agent"};
-    P2P_ASSIGN(connection_, client_.start(loop_, json, [this](const Result<nlohmann::json>& event) {
-      if (event) return check(on_event(*event));
-      Error why = event.error();
-      if (why.code == ErrorCode::kMalformed && !knows_trees(client_))
-        why.message +=
-            " (reported by the agent, which runs an older version; upgrade it, or pass --no-agent)";
-      check(why);
-    }));
+    P2P_ASSIGN(connection_,
+               client_.start(loop_, fetch, [this](const Result<nlohmann::json>& event) {
+                 if (event) return check(on_event(*event));
+                 Error why = event.error();
+                 if (why.code == ErrorCode::kMalformed && !knows_trees(client_))
+                   why.message +=
+                       " (reported by the agent, which runs an older version; upgrade it, or pass "
+                       "--no-agent)";
+                 check(why);
+               }));
     return {};
   }
 
-  Status on_event(const nlohmann::json& event) {
-    const std::string name = event.at("event");
+  Status on_event(const nlohmann::json& json) {
+    const std::string name = name_of_event(json);
+    const auto event = json.get<FetchEvent>();
     silence_ = {};
-    token_ = event.value("token", token_);
-    content_ = id_of_hex<ContentId>(event.value("id", "")).value_or(content_);
-    if (name == "progress") emit(events_.on_progress, progress_ = progress_of(event));
+    if (!event.token.empty()) token_ = event.token;
+    content_ = event.id.value_or(content_);
+    if (name == "progress") {
+      progress_ = json.get<SocketProgress>();
+      progress_.path.clear();  // it is in the agent's store
+      emit(events_.on_progress, progress_);
+    }
     if (name == "queued") {
       if (!std::exchange(was_queued_, true))
         net::log_info("waiting: the agent runs its maximum number of commands");
       connection_.reset();
       queue_timer_.arm(net::Loop::now() + kMaxQueuedPause * Secret::random().view()[0] / 256);
     }
-    if (name == "ready") return on_ready(event);
-    if (name == "waiting") emit(events_.on_waiting, wait_of(event));
+    if (name == "ready") return on_ready(json.get<FetchReady>());
+    if (name == "waiting") emit(events_.on_waiting, json.get<engine::FetchWait>());
     if (name == "expired" && relay_) relay_->on_expired();
-    if (name == "warning") net::log_warn(event.at("message").get<std::string>());
+    if (name == "warning") net::log_warn(event.message);
     if (name == "done" && !request_.detach)
       return Error{ErrorCode::kMalformed,
                    "invalid response from the agent; check that it runs the same version of p2p"};
@@ -195,11 +200,10 @@ class RemoteHandle final : public CachedHandle {
     if (name == "supply") connect("supply", &RemoteHandle::on_supply_channel);
     if (name == "target") emit(on_needs_target);
     if (name == "open") {
-      swarm_ = id_of_hex<SwarmId>(event.value("swarm", ""));
-      if (const std::string hex = event.value("manifest_hex", "");
-          !hex.empty() && !request_.reads) {
+      swarm_ = event.swarm;
+      if (!event.manifest_hex.empty() && !request_.reads) {
         channel_timer_.arm(net::Loop::now() + kChannelCheck);
-        return on_manifest(bytes_of(absl::HexStringToBytes(hex)));
+        return on_manifest(bytes_of(absl::HexStringToBytes(event.manifest_hex)));
       }
       connect("read", &RemoteHandle::on_read_channel);
     }
@@ -268,14 +272,14 @@ class RemoteHandle final : public CachedHandle {
     return {};
   }
 
-  Status on_ready(nlohmann::json event) {
+  Status on_ready(FetchReady ready) {
     // Paths of another host or container must not be opened here.
-    if (client_.is_remote()) event["data"] = event["manifest"] = "";
+    if (client_.is_remote()) ready.data = ready.manifest = "";
     if (client_.is_remote() && !swarm_) return agent_gone();
-    stored_manifest_ = event.at("manifest").get<std::string>();
-    progress_.path = event.at("data").get<std::string>();
-    progress_.name = event.at("name");
-    progress_.bytes_total = progress_.bytes_verified = event.at("bytes");
+    stored_manifest_ = ready.manifest;
+    progress_.path = ready.data;
+    progress_.name = ready.name;
+    progress_.bytes_total = progress_.bytes_verified = ready.bytes;
     if (progress_.peers_met == 0 && progress_.bytes_fetched + progress_.bytes_origin == 0)
       progress_.bytes_reused = progress_.bytes_total;
     is_ready_ = true;
@@ -319,7 +323,7 @@ class RemoteHandle final : public CachedHandle {
   Error manifest_error_;  // why that file could not be read
   engine::FetchProgress progress_;
   bool is_ready_ = false, was_queued_ = false;
-  nlohmann::json credentials_ = nlohmann::json::object();
+  std::optional<origin::AwsCredentials> credentials_;
   net::Timer queue_timer_{loop_, [this] { check(send()); }};
   Duration silence_{0};
   net::Timer channel_timer_{loop_, [this] { check_channel(); }};
@@ -336,11 +340,10 @@ bool AgentEngine::supports(const Client& client, const engine::Request& request)
   // An older agent would fetch the whole content for a part, so it is used only if it has all of
   // it.
   const auto* const link = std::get_if<Link>(&request.source);
-  const auto listed = client.ask({{"op", "list"}});
+  const auto listed = list_contents(client);
   if (link == nullptr || !listed) return false;
-  for (const nlohmann::json& content : listed->value("contents", nlohmann::json::array()))
-    if (content.value("id", "") == link->content.hex())
-      return content.value("state", "") == "complete";
+  for (const engine::ListedContent& content : *listed)
+    if (content.id == link->content.hex()) return content.state == "complete";
   return false;
 }
 
@@ -352,11 +355,10 @@ std::unique_ptr<engine::Handle> AgentEngine::open(engine::Request request, engin
   };
   if (!request.target) return open_remote(std::move(request), std::move(events));
   // The first released agent reports no settings, and does not say whether a content is a folder.
-  return open_target_writer(
-      loop_,
-      {open_remote, agent_gone(), knows_trees(client_), client_.status().contains("settings"),
-       client_.status().value("store", "")},
-      std::move(request), std::move(events));
+  return open_target_writer(loop_,
+                            {open_remote, agent_gone(), knows_trees(client_),
+                             client_.status().settings.has_value(), client_.status().store},
+                            std::move(request), std::move(events));
 }
 
 }  // namespace p2p::agent

@@ -27,9 +27,9 @@ class AgentEngine : public engine::Engine {
   void stop(Duration, std::function<void()> done) override { loop_.post(std::move(done)); }
 
  private:
-  template <typename T, typename Decode>
-  void call(const nlohmann::json& request, Decode decode,
-            std::function<void(const Result<T>&)> done);
+  template <typename T>
+  void call(const nlohmann::json& request, std::function<void(const Result<T>&)> done,
+            const char* key = nullptr);
 
   net::Loop& loop_;
   const Client client_;

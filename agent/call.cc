@@ -25,7 +25,7 @@ Call::Call(const Callee& callee, const nlohmann::json& request, CallHandlers han
 
 void Call::deliver(const Result<nlohmann::json>& event) {
   if (!handlers_.on_end) return;
-  if (!event || event->value("event", "done") == "done")
+  if (!event || name_of_event(*event) == "done")
     return std::exchange(handlers_.on_end, nullptr)(event);
   // The copy outlives this call, which the handler may destroy.
   const Status read = read_answers([&, on_event = handlers_.on_event] {

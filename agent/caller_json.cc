@@ -1,21 +1,11 @@
 #include "agent/caller_json.h"
 
-#include <array>
-#include <nlohmann/json.hpp>
-#include <string>
 #include <utility>
 
 namespace p2p::agent {
 namespace {
 
 constexpr Duration kCredentialCheck = std::chrono::seconds(1);
-
-constexpr std::array<std::pair<const char*, std::string origin::Caller::*>, 4> kCallerTexts = {{
-    {"login", &origin::Caller::login},
-    {"endpoint", &origin::Caller::endpoint},
-    {"region", &origin::Caller::region},
-    {"addressing_style", &origin::Caller::addressing_style},
-}};
 
 }  // namespace
 
@@ -37,11 +27,9 @@ void RelayedCredentials::set_renewal(std::function<void()> request) {
   request_renewal_ = std::move(request);
 }
 
-void RelayedCredentials::set(const nlohmann::json& credentials) {
-  origin::AwsCredentials parsed{credentials.at("key_id"), credentials.at("secret"),
-                                credentials.at("session_token")};
+void RelayedCredentials::set(origin::AwsCredentials credentials) {
   const std::lock_guard lock(mutex_);
-  credentials_ = std::move(parsed);
+  credentials_ = std::move(credentials);
   is_renewing_ = false;
   changed_.notify_all();
 }
@@ -67,31 +55,6 @@ void CredentialRelay::poll() {
         // After a failed renewal the last credentials may still work.
         if (now ? std::exchange(last_, *now) != *now || rejected : !last_) report(now);
       });
-}
-
-nlohmann::json credentials_json(const origin::AwsCredentials& credentials) {
-  return {{"key_id", credentials.key_id},
-          {"secret", credentials.secret},
-          {"session_token", credentials.session_token}};
-}
-
-nlohmann::json caller_json(const origin::Caller& caller) {
-  nlohmann::json json = nlohmann::json::object();
-  if (!caller.headers.empty()) json["headers"] = caller.headers;
-  if (caller.certificates) json["certificates"] = *caller.certificates;
-  for (const auto& [name, member] : kCallerTexts)
-    if (!(caller.*member).empty()) json[name] = caller.*member;
-  return json;
-}
-
-origin::Caller caller_of(const nlohmann::json& json) {
-  origin::Caller caller;
-  caller.headers = json.value("headers", origin::Headers());
-  if (json.contains("certificates"))
-    caller.certificates =
-        std::make_shared<const std::string>(json.at("certificates").get<std::string>());
-  for (const auto& [name, member] : kCallerTexts) caller.*member = json.value(name, "");
-  return caller;
 }
 
 }  // namespace p2p::agent

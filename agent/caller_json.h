@@ -5,10 +5,25 @@
 #include <functional>
 #include <memory>
 #include <mutex>
-#include <nlohmann/json_fwd.hpp>
 
+#include "base/json_fields.h"
 #include "engine/background_jobs.h"
 #include "origin/caller.h"
+
+namespace p2p::origin {
+
+void json_fields(auto& f, AwsCredentials& r) { P2P_KEYS(kRequired, key_id, secret, session_token); }
+
+// Without the AWS credentials, which may block and have a key of their own in a request.
+void json_fields(auto& f, Caller& r) {
+  P2P_KEYS(kSparse, headers, login, endpoint, region, addressing_style);
+  auto certificates = r.certificates ? std::optional(*r.certificates) : std::nullopt;
+  f("certificates", certificates, Presence::kSparse);
+  if (kReadsJson<decltype(f)> && certificates)
+    r.certificates = std::make_shared<const std::string>(*std::move(certificates));
+}
+
+}  // namespace p2p::origin
 
 namespace p2p::agent {
 
@@ -21,7 +36,7 @@ class RelayedCredentials : public origin::CredentialSource {
   Result<origin::AwsCredentials> get(const std::stop_token& stop) override;
   void on_expired(const origin::AwsCredentials& rejected) override;
 
-  void set(const nlohmann::json& credentials);
+  void set(origin::AwsCredentials credentials);
   // `request` asks the command for other credentials. It is called on any thread.
   void set_renewal(std::function<void()> request);
 
@@ -57,12 +72,5 @@ class CredentialRelay {
   std::stop_source stop_;
   engine::BackgroundJobs jobs_;
 };
-
-nlohmann::json credentials_json(const origin::AwsCredentials& credentials);
-
-// Without the AWS credentials, which may block and have a key of their own in a request. An empty
-// object if the caller has no settings.
-nlohmann::json caller_json(const origin::Caller& caller);
-origin::Caller caller_of(const nlohmann::json& json);
 
 }  // namespace p2p::agent

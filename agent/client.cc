@@ -7,12 +7,12 @@
 
 #include "absl/strings/str_cat.h"
 #include "agent/grant.h"
-#include "agent/json_line.h"
 #include "agent/read_channel.h"
-#include "agent/requests.h"
+#include "agent/service.h"
 #include "base/exit_code.h"
 #include "base/json_depth.h"
 #include "net/encrypted_stream.h"
+#include "net/exact_json.h"
 #include "net/log.h"
 #include "net/plain_tcp.h"
 #include "net/stepped_loop.h"
@@ -30,7 +30,7 @@ Result<Fd> encrypt_for_grant(Fd socket, const Link& grant) {
                                   {"link", Link{grant.content, {}, {}, {}, {}}.to_string()},
                                   {"grant_id", id_of_grant(*grant.secret).hex()}};
   pollfd readable{socket.get(), POLLIN, 0};
-  if (!net::send_all(socket, json_line(request) + "\n") ||
+  if (!net::send_all(socket, dump_exact(request) + "\n") ||
       poll(&readable, 1, static_cast<int>(1000 * to_seconds(kResponseTimeout))) <= 0 ||
       !receive_greeting(socket, 0))
     return agent_gone();
@@ -43,7 +43,7 @@ Result<nlohmann::json> decode_event(std::optional<std::string_view> line) {
   if (!line) return agent_gone();
   if (is_nested_too_deeply(*line))
     return Error{ErrorCode::kMalformed, "the agent's response is nested too deeply"};
-  nlohmann::json event = nlohmann::json::parse(*line);
+  nlohmann::json event = parse_exact(*line);
   if (event.at("event").get<std::string>() != "error") return event;
   return Error{error_code_of(event.value("exit_code", 1)), event.value("message", ""),
                parse_cause(event.value("cause", ""))};
@@ -72,7 +72,7 @@ Connection::Connection(net::Loop& loop, Fd socket, OnEvent on_event)
             const Status read = read_answers([&] {
               const Result<nlohmann::json> event = decode_event(line);
               on_event(event);
-              if (!event || event->at("event") == "done") *ended = true;
+              if (!event || name_of_event(*event) == "done") *ended = true;
               return Status();
             });
             if (!read && !std::exchange(*ended, true)) on_event(read.error());
@@ -80,7 +80,7 @@ Connection::Connection(net::Loop& loop, Fd socket, OnEvent on_event)
 
 Connection::~Connection() { *ended_ = true; }
 
-void Connection::send(const nlohmann::json& message) { lines_.send(json_line(message)); }
+void Connection::send(const nlohmann::json& message) { lines_.send(dump_exact(message)); }
 
 Result<Client> Client::at(const std::filesystem::path& socket) {
   Client client;
@@ -90,17 +90,20 @@ Result<Client> Client::at(const std::filesystem::path& socket) {
 }
 
 Status Client::read_status() {
-  P2P_ASSIGN(nlohmann::json status, ask({{"op", "status"}, {"brief", own_requests_tag()}}));
-  if (status.contains("brief")) status["understands"] = own_requests();
-  status_ = std::make_shared<const nlohmann::json>(std::move(status));
+  P2P_ASSIGN(nlohmann::json response, ask(StatusRequest{own_requests_tag()}));
+  P2P_ASSIGN(auto status, decode_response<AgentStatus>(response));
+  status.json = std::move(response);
+  if (!status.understands)
+    status.understands = status.brief.empty() ? first_requests() : own_requests();
+  status_ = std::make_shared<const AgentStatus>(std::move(status));
   return {};
 }
 
 Result<nlohmann::json> Client::full_status() const {
-  if (!status_->contains("brief")) return *status_;
+  if (status_->brief.empty()) return status_->json;
   Client unanswered = *this;  // so that kStatusTimeout applies
   unanswered.status_ = nullptr;
-  return unanswered.ask({{"op", "status"}});
+  return unanswered.ask(StatusRequest());
 }
 
 Result<Client> Client::try_grant_port(const HostPort& where) {
@@ -130,7 +133,7 @@ Result<Client> Client::at_grant_port(const HostPort& where, const Link& grant, D
   net::SteppedLoop pause;
   for (bool is_first = true;; is_first = false) {
     auto client = try_grant_port(where);
-    if (client && client->understands({{"op", "encrypt"}}))
+    if (client && client->knows("encrypt"))
       client->grant_ = grant;
     else if (client && !id_of_grant(*grant.secret).is_shared())
       return Error{ErrorCode::kUsage,
@@ -155,8 +158,9 @@ Fd Client::connect() const {
 }
 
 Status Client::understands(const nlohmann::json& request) const {
-  const Status understood =
-      check_understood(request, [this]() -> Result<nlohmann::json> { return *status_; });
+  // Every agent knows the first requests, and a grant port refuses them by itself.
+  if (check_understood(request, first_requests())) return {};
+  const Status understood = check_understood(request, *status_->understands);
   if (understood || !remote_) return understood;
   return Error{ErrorCode::kUsage, "this command needs the agent's own socket, not its grant port",
                Cause::kUnsupported};
@@ -191,7 +195,7 @@ Result<nlohmann::json> Client::ask(const nlohmann::json& request, const OnInteri
   loop.on_termination([&](int) { loop.stop(); });
   std::unique_ptr<Connection> connection;
   P2P_ASSIGN(connection, start(loop, request, [&](const Result<nlohmann::json>& event) {
-               if (event && event->at("event") != "done")
+               if (event && name_of_event(*event) != "done")
                  return on_event ? on_event(*event, *connection) : void();
                last = event;
                loop.stop();

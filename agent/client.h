@@ -7,6 +7,7 @@
 #include <nlohmann/json.hpp>
 #include <optional>
 
+#include "agent/responses.h"
 #include "base/endpoint.h"
 #include "base/result.h"
 #include "content/link.h"
@@ -27,6 +28,14 @@ auto read_answers(Body&& body) -> decltype(body()) {
             "invalid response from the agent; check that it runs the same version of p2p: ") +
             problem.what()};
   }
+}
+
+// The whole event, or one of its keys.
+template <typename Response>
+Result<Response> decode_response(const Result<nlohmann::json>& event, const char* key = nullptr) {
+  if (!event) return event.error();
+  return read_answers(
+      [&] { return decode_json<Response>(key != nullptr ? event->at(key) : *event); });
 }
 
 // Gets each event of a response. An "error" event, a lost connection (kUnreachable) and a JSON
@@ -71,11 +80,14 @@ class Client {
   bool is_remote() const { return remote_.has_value(); }
   // A blocking socket; or none, with errno set.
   Fd connect() const;
-  // The status as of at(). Only full_status() is sure to have totals, limits and addresses.
-  const nlohmann::json& status() const { return *status_; }
+  const AgentStatus& status() const { return *status_; }  // as of at()
+  // With the StatusDetails, and exactly the keys of the agent's version.
   Result<nlohmann::json> full_status() const;
   // kUsage if the agent is of an older version, and would ignore a key of the request.
   Status understands(const nlohmann::json& request) const;
+  bool knows(const char* op, const char* key = "op") const {
+    return understands({{"op", op}, {key, op}}).has_value();
+  }
 
   // The caller checks understands() for the keys that matter.
   Result<std::unique_ptr<Connection>> start(net::Loop& loop, const nlohmann::json& request,
@@ -84,6 +96,11 @@ class Client {
   // events before that. kInterrupted after SIGINT or SIGTERM.
   using OnInterim = std::function<void(const nlohmann::json&, Connection&)>;
   Result<nlohmann::json> ask(const nlohmann::json& request, const OnInterim& on_event = {}) const;
+  // The same, for the whole response, or for one of its keys.
+  template <typename Response>
+  Result<Response> ask_for(const nlohmann::json& request, const char* key = nullptr) const {
+    return decode_response<Response>(ask(request), key);
+  }
 
  private:
   static Result<Client> try_grant_port(const HostPort& where);
@@ -92,7 +109,7 @@ class Client {
   std::filesystem::path socket_;
   std::optional<Endpoint> remote_;
   std::optional<Link> grant_;  // if connections are encrypted
-  std::shared_ptr<const nlohmann::json> status_;
+  std::shared_ptr<const AgentStatus> status_;
 };
 
 }  // namespace p2p::agent

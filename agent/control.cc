@@ -3,11 +3,10 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/str_cat.h"
-#include "agent/fetch_json.h"
-#include "agent/json_line.h"
 #include "base/exit_code.h"
 #include "base/json_depth.h"
 #include "base/redact.h"
+#include "net/exact_json.h"
 
 namespace p2p::agent {
 
@@ -46,7 +45,7 @@ Status Control::on_line(net::LineClientId id, std::string_view line) {
   if (is_nested_too_deeply(line))
     return Error{ErrorCode::kMalformed, "the request is nested too deeply"};
   try {
-    nlohmann::json request = nlohmann::json::parse(line);
+    nlohmann::json request = parse_exact(line);
     clamp_fractions(request);
     if (const auto open = sessions_.find(id); open != sessions_.end())
       return open->second->on_message(request);
@@ -66,7 +65,7 @@ Status Control::on_line(net::LineClientId id, std::string_view line) {
                    Cause::kUnsupported};
     // The last places are for short requests, and for the channels of the commands that run.
     if (server_->is_nearly_full() && request.value("tell_queued", false)) {
-      send(id, nlohmann::json{{"event", "queued"}});
+      send(id, event_of("queued"));
       server_->close(id);
       return {};
     }
@@ -89,7 +88,7 @@ void Control::send(net::LineClientId id, Result<nlohmann::json> event) {
                              {"cause", cause_name(event.error().cause)},
                              {"message", redact_secrets(event.error().message)}};
   line.emplace("event", "done");
-  server_->send(id, json_line(line));
+  server_->send(id, dump_exact(line));
   if (!event || line.at("event") == "done") server_->close(id);
 }
 

@@ -6,26 +6,8 @@
 // has "exit_code" (base/exit_code.h), "message" and, since 0.3.0, "cause", which may be empty. A
 // change is on disk when "done" or "ready" is sent.
 //
-//   op                 events
-//   fetch              supply: token          with "older"; the command opens the channel "supply"
-//                      open: token, id, swarm     with "tell_open"; it may open the channel "read"
-//                      progress, and waiting with "tell_waiting", as in `fetch --json`
-//                      ready: id, name, bytes, data, manifest     `data` is empty for a partial
-//                      entry The connection is the handle. A detached fetch ends with "done"
-//                      instead.
-//                      pong, for each further line {"ping": true}
-//                      With "compare", the supply channel carries two greetings instead: the
-//                      agent's ObjectList, and the bitfield of the objects that the target has.
-//   read, supply       none: the connection becomes a read channel (agent/read_channel.h)
-//   seed               progress: bytes_hashed, or refused; done: link, notes, in_store
-//                      With "transient": "seeding" in place of "done"; the connection is the handle
-//                      uploads: fetchers, sent_bytes, and gone, complete; with "tell_uploads"
-//   status             done. If "brief" is the agent's own_requests_tag(), the response repeats it,
-//                      and leaves out the requests and the totals of all contents.
-//   list, find, link, pin, unpin, rm, gc, verify      done
-//
-// Other parts add ops of their own. Unknown keys are ignored, so agent/requests.h lists the known
-// ones, and a command checks them first.
+// agent/requests.h declares the requests, and the header of each service their events. Strings may
+// hold any bytes (net/exact_json.h).
 #pragma once
 
 #include <filesystem>
@@ -56,6 +38,10 @@ class Control {
   // "encrypted", which a client cannot set.
   void adopt(Fd socket, std::string from);
   void serve(const std::string& op, Service service) { services_[op] = std::move(service); }
+  template <typename Request>
+  void serve(auto start) {
+    serve(Request::kOp, typed_service<Request>(std::move(start)));
+  }
   // The connections of this op are handed over, as blocking sockets.
   using Channel = std::function<void(const nlohmann::json& request, Fd socket)>;
   void serve_channel(const std::string& op, Channel channel) { channels_[op] = std::move(channel); }

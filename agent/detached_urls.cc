@@ -4,9 +4,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
-#include "agent/client.h"
 #include "agent/fetch_json.h"
 #include "engine/cache/cache.h"
+#include "net/exact_json.h"
 #include "net/log.h"
 
 namespace p2p::agent {
@@ -17,7 +17,7 @@ constexpr Duration kDetachedRetryPause = std::chrono::seconds(10);
 
 Result<engine::Request> saved_request(const std::string& line) {
   try {
-    return request_of(nlohmann::json::parse(line));
+    return request_of(parse_exact(line));
   } catch (const nlohmann::json::exception&) {
     return Error{ErrorCode::kMalformed, "its saved request is corrupt"};
   }
@@ -40,7 +40,7 @@ DetachedUrls::DetachedUrls(engine::LocalEngine& engine)
 Status DetachedUrls::add(const engine::Request& request, OnAccepted done) {
   P2P_TRY(check_request(request));
   P2P_TRY(file_.readable());
-  const std::string line = json_line(request_json(request, {}));
+  const std::string line = dump_exact(FetchRequest::of(request));
   std::size_t bytes = line.size() + 1;
   for (const auto& [other, fetch] : fetches_) bytes += other == line ? 0 : other.size() + 1;
   if (bytes > kMaxDetachedUrlBytes)

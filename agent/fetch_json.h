@@ -1,28 +1,123 @@
-// The JSON form of a request and of its progress, for the socket and for `fetch --json`. The
-// decoders may throw JSON exceptions.
+// The op "fetch" and its events, some of which `fetch --json` prints too.
+//
+//   supply    with `older` or `compare`: the command opens the channel "supply". With `compare` it
+//             carries the agent's ObjectList, and then the bitfield of those that the target has
+//   target    with `only_copy`: the command opens the channel "target"
+//   open      with `tell_open`: the command may open the channel "read"
+//   progress; waiting, with `tell_waiting`; warning; expired, if it needs new credentials
+//   ready     the connection is the handle from then on. A detached fetch ends with "done" instead
+//   pong      for each further line {"ping": true}
 #pragma once
 
-#include <nlohmann/json_fwd.hpp>
-#include <vector>
-
+#include "agent/caller_json.h"
 #include "engine/engine.h"
+#include "engine/options_json.h"
 
-namespace p2p::agent {
+namespace p2p {
 
-// Leaves out each key that has its default, so that an older agent takes all that it can do. The
-// target stays with the command, and so do the older versions, of which `older` gives the sizes.
-nlohmann::json request_json(const engine::Request& request, const std::vector<Layout>& older = {});
-// For any request to the agent: only timeouts are fractional, but a decoder may convert such a
-// number to an integer, which is undefined unless it fits.
-void clamp_fractions(nlohmann::json& json);
+void json_fields(auto& f, Layout& r) {
+  f("bytes", r.total_bytes);
+  f("chunk_bytes", r.chunk_bytes);
+}
+
+void json_fields(auto& f, UpdateCounts& r) {
+  P2P_KEYS(kRequired, added, replaced, metadata, deleted);
+}
+
+namespace engine {
+
+void json_fields(auto& f, LocalCopy& r) {
+  P2P_KEYS(kRequired, path, name);
+  P2P_KEYS(kOptional, manifest);
+}
+
+void json_fields(auto& f, FetchProgress::PartSize& r) { P2P_KEYS(kRequired, entries, of, bytes); }
+
+void json_fields(auto& f, FetchProgress& r) {
+  P2P_KEYS(kOptional, name, bytes_total, bytes_verified, bytes_fetched, bytes_reused, bytes_older,
+           peers, share_of_limit, path);
+  P2P_KEYS(kSparse, bytes_origin, bytes_zero, bytes_repeated, updated, part, sha256);
+  f("folder", r.is_folder, Presence::kOptional);
+  f("seconds", r.elapsed, Presence::kOptional);
+  f("bytes_per_second", r.rate, Presence::kOptional);
+}
+
+void json_fields(auto& f, FetchWait& r) {
+  f("waits_for", r.what, Presence::kOptional);
+  f("because", r.why, Presence::kOptional);
+  f("gives_up_in_seconds", r.gives_up_in, Presence::kOptional);
+}
+
+}  // namespace engine
+
+namespace agent {
+
+// The target stays with the command, and so do the older versions, of which `older` has the sizes.
+struct FetchRequest {
+  static constexpr const char* kOp = "fetch";
+  static FetchRequest of(const engine::Request& request, const std::vector<Layout>& older = {});
+  // Errors: kUsage, kLimit.
+  Result<engine::Request> checked() const;
+
+  engine::Request options;  // those that have a key
+  std::optional<std::string> link, url, id;
+  std::string sha256, default_login, demand;
+  std::optional<origin::Caller> caller;
+  std::optional<origin::AwsCredentials> aws;  // also in further lines
+  std::optional<std::vector<Layout>> older;
+  bool compare = false, only_copy = false;
+  // Released commands take any event that they do not know for the last one.
+  bool tell_waiting = false, tell_open = false, tell_queued = false;
+  std::optional<bool> store_only;  // it has no target, and does not read; not said before 0.3
+
+  friend void json_fields(auto& f, FetchRequest& r) {
+    P2P_KEYS(kSparse, link, url, id, sha256, default_login, demand, caller, aws, older, compare,
+             only_copy, tell_waiting, tell_open);
+    P2P_KEYS(kHint, tell_queued, store_only);
+    option_fields(f, r.options);
+  }
+  static void option_fields(auto& f, engine::Request& r) {
+    P2P_KEYS(kOptional, pin, detach);
+    P2P_KEYS(kSparse, trackers, limits, reads, local_copy);
+    json_fields(f, r.part);
+    parts_field(f, "present", r.present);
+    f("patience", r.timeout, Presence::kOptional);
+    f("chunks", r.chunk_ranges, Presence::kSparse);
+    f("replica", r.is_replica, Presence::kSparse);
+  }
+};
+
+// All events but "progress" and "waiting"; each has some of the keys.
+struct FetchEvent {
+  std::string token = {};  // for the channels
+  std::optional<ContentId> id = {};
+  std::optional<SwarmId> swarm = {};
+  std::string manifest_hex = {};  // of "open", if it is small
+  std::string message = {};       // of "warning"
+  friend void json_fields(auto& f, FetchEvent& r) {
+    P2P_KEYS(kSparse, token, id, swarm, manifest_hex, message);
+  }
+};
+
+struct FetchReady {
+  ContentId id;
+  std::string name;
+  std::uint64_t bytes = 0;
+  std::string data, manifest;  // paths; `data` is empty for a partial entry
+  friend void json_fields(auto& f, FetchReady& r) {
+    P2P_KEYS(kRequired, id, name, bytes, data, manifest);
+  }
+};
+
+struct SocketProgress : engine::FetchProgress {
+  friend void json_fields(auto& f, SocketProgress& r) {
+    json_fields(f, static_cast<engine::FetchProgress&>(r));
+    P2P_KEYS(kOptional, peers_met);
+  }
+};
+
+// May throw JSON exceptions.
 Result<engine::Request> request_of(const nlohmann::json& json);
-Result<std::vector<Layout>> older_layouts_of(const nlohmann::json& request);
-Result<std::vector<HostPort>> trackers_of(const nlohmann::json& request);
 
-nlohmann::json update_json(const UpdateCounts& counts);
-nlohmann::json progress_json(const engine::FetchProgress& progress);
-engine::FetchProgress progress_of(const nlohmann::json& json);
-nlohmann::json wait_json(const engine::FetchWait& wait);
-engine::FetchWait wait_of(const nlohmann::json& json);
-
-}  // namespace p2p::agent
+}  // namespace agent
+}  // namespace p2p

@@ -11,6 +11,7 @@
 #include "agent/fetch_json.h"
 #include "agent/grant.h"
 #include "agent/read_channel.h"
+#include "agent/requests.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
 #include "net/inbox.h"
@@ -47,38 +48,36 @@ class FetchSession : public Session {
       P2P_ASSIGN(json, admit_(untrusted_request_));
       admission_timer_.arm(net::Loop::now() + kAdmissionInterval);
     }
-    P2P_ASSIGN(request_, request_of(json));
+    P2P_ASSIGN(const auto fetch, decode_json<FetchRequest>(json));
+    P2P_ASSIGN(request_, fetch.checked());
     // On the agent's own socket, a grant stands for the closed link.
     if (auto* const link = std::get_if<Link>(&request_.source);
         link != nullptr && is_grant(*link, engine_.network().config().cluster_keys))
       link->secret.reset();
-    // Released commands take any event that they do not know for the last one.
-    tells_waiting_ = json.value("tell_waiting", false);
-    tells_open_ = json.value("tell_open", false);
+    tells_waiting_ = fetch.tell_waiting;
+    tells_open_ = fetch.tell_open;
     request_.reads |= tells_open_;
     if (const auto* const url = std::get_if<engine::UrlSource>(&request_.source))
       credentials_ = std::static_pointer_cast<RelayedCredentials>(url->caller->aws);
     if (credentials_)
       credentials_->set_renewal(std::bind_front(
-          inbox_.sender<std::string>([this](const std::string& event) { send(event.c_str(), {}); }),
+          inbox_.sender<std::string>([this](const std::string& event) { send(event.c_str()); }),
           "expired"));
     const bool is_url = std::holds_alternative<engine::UrlSource>(request_.source);
     if (is_url && request_.detach && detached != nullptr)
       return detached->add(request_, inbox_.sender<Result<ContentId>>([this](const auto& id) {
-        id ? send("done", {{"id", id->hex()}}) : tell_(id.error());
+        id ? send("done", {.id = *id}) : tell_(id.error());
       }));
-    compares_ = is_url && json.value("compare", false);
-    if (json.contains("older")) {
-      P2P_ASSIGN(older_layouts_, older_layouts_of(json));
-    }
+    compares_ = is_url && fetch.compare;
+    if (fetch.older) older_layouts_ = *fetch.older;
     // A released command does not say whether it has a target.
-    request_.accepts_only_copy = !json.value("store_only", !admit_ && !json.value("reads", false));
+    request_.accepts_only_copy = !fetch.store_only.value_or(!admit_ && !fetch.options.reads);
     if (!request_.detach && request_.accepts_only_copy)
       request_.remote_target = target_ = std::make_shared<CommandTarget>(
-          json.value("only_copy", false) && request_.demand == engine::Demand::kNow &&
+          fetch.only_copy && request_.demand == engine::Demand::kNow &&
           (request_.is_whole() || is_url));
-    if (json.contains("older") || compares_)
-      send("supply", {{"token", token_}});
+    if (fetch.older || compares_)
+      send("supply", {token_});
     else
       on_supplied();
     return {};
@@ -86,11 +85,11 @@ class FetchSession : public Session {
 
   Status on_message(const nlohmann::json& message) override {
     if (message.contains("aws") && credentials_) {
-      credentials_->set(message.at("aws"));
+      credentials_->set(message.at("aws").get<origin::AwsCredentials>());
       return {};
     }
     if (!message.contains("ping")) return Session::on_message(message);
-    send("pong", {});
+    send("pong");
     return {};
   }
 
@@ -143,21 +142,18 @@ class FetchSession : public Session {
         untrusted_request_.contains("encrypted") ? "" : ", without encryption"));
   }
 
-  void on_supplied() {
-    target_ && target_->is_only_copy() ? send("target", {{"token", token_}}) : open();
-  }
+  void on_supplied() { target_ && target_->is_only_copy() ? send("target", {token_}) : open(); }
 
   // A small manifest goes with the event, which saves most commands a channel and its thread.
   void send_open() {
-    nlohmann::json event = {
-        {"token", token_}, {"id", handle_->content().hex()}, {"swarm", handle_->swarm()->hex()}};
+    FetchEvent event{token_, handle_->content(), handle_->swarm()};
     const Manifest& manifest = *handle_->manifest();
     if (!admit_ && manifest.entries.size() + manifest.chunk_hashes.size() <=
                        kMaxInlineManifestBytes / Digest::kSize)
       if (const Bytes encoded = encode_manifest(manifest);
           encoded.size() <= kMaxInlineManifestBytes)
-        event["manifest_hex"] = absl::BytesToHexString(std::string(text_of(encoded)));
-    send("open", std::move(event));
+        event.manifest_hex = absl::BytesToHexString(std::string(text_of(encoded)));
+    send("open", event);
   }
 
   void open() {
@@ -166,27 +162,28 @@ class FetchSession : public Session {
     events.on_progress = [this](const engine::FetchProgress& progress) {
       // The last report is never skipped: it has the totals.
       if (!is_due(next_progress_) && progress.bytes_verified < progress.bytes_total) return;
-      nlohmann::json event = progress_json(progress);
-      event["peers_met"] = progress.peers_met;
-      send("progress", std::move(event));
+      SocketProgress event{progress};
+      if (admit_) event.path.clear();
+      tell_(event_of("progress", event));
     };
     if (tells_waiting_)
       events.on_waiting = [this](const engine::FetchWait& wait) {
-        if (is_due(next_waiting_)) send("waiting", wait_json(wait));
+        if (is_due(next_waiting_)) tell_(event_of("waiting", wait));
       };
     events.on_complete = [this](const engine::FetchProgress& done) {
       const ContentId id = handle_->content();
-      if (request_.detach) return send("done", {{"id", id.hex()}});
+      if (request_.detach) return send("done", {.id = id});
       if (target_) target_->close(true);
-      send("ready", {{"id", id.hex()},
-                     {"name", done.name},
-                     {"bytes", done.bytes_total},
-                     {"data", done.path.string()},
-                     {"manifest", engine_.cache().catalog()->manifest_path(id).string()}});
+      FetchReady ready{id, done.name, done.bytes_total};
+      if (!admit_) {
+        ready.data = done.path;
+        ready.manifest = engine_.cache().catalog()->manifest_path(id);
+      }
+      tell_(event_of("ready", ready));
     };
     events.on_failed = tell_;
     if (tells_open_)
-      events.on_warning = [this](const std::string& text) { send("warning", {{"message", text}}); };
+      events.on_warning = [this](const std::string& text) { send("warning", {.message = text}); };
     handle_ = engine_.open(request_, std::move(events));
   }
 
@@ -196,12 +193,7 @@ class FetchSession : public Session {
     return true;
   }
 
-  void send(const char* name, nlohmann::json event) {
-    event["event"] = name;
-    for (const char* key : {"path", "data", "manifest"})
-      if (admit_ && event.contains(key)) event[key] = "";
-    tell_(std::move(event));
-  }
+  void send(const char* name, const FetchEvent& event = {}) { tell_(event_of(name, event)); }
 
   engine::LocalEngine& engine_;
   const std::shared_ptr<FetchSessions> all_;
@@ -236,7 +228,7 @@ void serve_fetches(Control& control, engine::LocalEngine& engine, Admit admit) {
       });
   const auto channel = [sessions](void (FetchSession::*accept)(Fd)) {
     return [sessions, accept](const nlohmann::json& request, Fd socket) {
-      const auto found = sessions->find(request.at("token").get<std::string>());
+      const auto found = sessions->find(request.get<ReadRequest>().token);
       if (found != sessions->end()) (found->second->*accept)(std::move(socket));
     };
   };

@@ -81,21 +81,24 @@ class GrantHandshakes {
   net::DiskThread threads_{kGrantPortLimits.clients / 2};
 };
 
-Started serve_revocations(engine::LocalEngine& engine, Revocations& revocations,
-                          const nlohmann::json& request, const Tell& tell) {
+Status on_revoke(engine::LocalEngine& engine, Revocations& revocations,
+                 const RevokeRequest& request, const Tell& tell) {
   const Keyring& keys = engine.network().config().cluster_keys;
-  const auto id = GrantId::parse(request.value("grant_id", ""));
-  if (request.at("op") == kRevokeOp) {
-    if (const auto link = link_in(request); !id || keys.empty() || (link && !is_grant(*link, keys)))
-      return Error{ErrorCode::kUsage,
-                   "this is not a grant of the cluster keys in use, so nothing was revoked"};
-    net::log_info("revoking grant " + id->hex());
-    revocations.revoke(*id, [tell](const Status& done) {
-      done ? tell(nlohmann::json::object()) : tell(done.error());
-    });
-    return nullptr;
-  }
-  if (keys.empty())
+  const auto id = GrantId::parse(request.grant_id);
+  if (const auto link = Link::parse(request.link);
+      !id || keys.empty() || (link && !is_grant(*link, keys)))
+    return Error{ErrorCode::kUsage,
+                 "this is not a grant of the cluster keys in use, so nothing was revoked"};
+  net::log_info("revoking grant " + id->hex());
+  revocations.revoke(*id, [tell](const Status& done) {
+    done ? tell(nlohmann::json::object()) : tell(done.error());
+  });
+  return {};
+}
+
+Status on_revocations(engine::LocalEngine& engine, Revocations& revocations,
+                      const RevocationsRequest& request, const Tell& tell) {
+  if (engine.network().config().cluster_keys.empty())
     return Error{ErrorCode::kUsage, "grants need a cluster key, and the agent has none"};
   const auto respond = [tell, &revocations](const Status& read) {
     if (!read) return tell(read.error());
@@ -103,15 +106,17 @@ Started serve_revocations(engine::LocalEngine& engine, Revocations& revocations,
     for (const GrantId& each : revocations.ids()) ids.push_back(each.hex());
     tell(nlohmann::json{{"revoked", std::move(ids)}});
   };
+  const auto id = GrantId::parse(request.grant_id);
   id ? revocations.check_renewal(*id, respond) : revocations.refresh(respond);
-  return nullptr;
+  return {};
 }
 
+template <typename Request, auto kHandler>
 Service own_revocation_service(engine::LocalEngine& engine) {
-  return [&engine, revocations = std::make_shared<Revocations>(engine)](
-             const nlohmann::json& request, const Tell& tell) {
-    return serve_revocations(engine, *revocations, request, tell);
-  };
+  return typed_service<Request>([&engine, revocations = std::make_shared<Revocations>(engine)](
+                                    const Request& request, const Tell& tell) {
+    return kHandler(engine, *revocations, request, tell);
+  });
 }
 
 }  // namespace
@@ -166,49 +171,43 @@ Result<std::unique_ptr<Control>> open_grant_port(engine::LocalEngine& engine, co
 }
 
 void serve_grant_requests(Control& control, engine::LocalEngine& engine, GrantPolicy policy) {
-  control.serve(
-      "grant", [&engine, policy](const nlohmann::json& request, const Tell& tell) -> Started {
-        P2P_ASSIGN(const Link link, link_in(request));
-        std::optional<std::int64_t> expiry;
-        if (request.contains("expiry")) expiry = request.at("expiry").get<std::int64_t>();
-        P2P_ASSIGN(const Link grant,
-                   make_grant(link, engine.network().config().cluster_keys, expiry));
-        if (link.secret && !expiry) P2P_TRY(policy.revocations.check(id_of_grant(*link.secret)));
-        P2P_TRY(check_grant(id_of_grant(*grant.secret), policy));
-        const auto respond = [tell, grant](const Status& allowed) {
-          allowed ? tell(nlohmann::json{{"grant", grant.to_string()}}) : tell(allowed.error());
-        };
-        link.secret ? policy.revocations.check_renewal(id_of_grant(*link.secret), respond)
-                    : respond({});
-        return nullptr;
-      });
-  for (const char* op : {kRevokeOp, kRevocationsOp})
-    control.serve(
-        op, std::bind_front(serve_revocations, std::ref(engine), std::ref(policy.revocations)));
+  control.serve<GrantRequest>([&engine, policy](const GrantRequest& request,
+                                                const Tell& tell) -> Started {
+    const auto& [link, expiry] = request;
+    P2P_ASSIGN(const Link grant, make_grant(link, engine.network().config().cluster_keys, expiry));
+    if (link.secret && !expiry) P2P_TRY(policy.revocations.check(id_of_grant(*link.secret)));
+    P2P_TRY(check_grant(id_of_grant(*grant.secret), policy));
+    const auto respond = [tell, grant](const Status& allowed) {
+      allowed ? tell(nlohmann::json{{"grant", grant.to_string()}}) : tell(allowed.error());
+    };
+    link.secret ? policy.revocations.check_renewal(id_of_grant(*link.secret), respond)
+                : respond({});
+    return nullptr;
+  });
+  const auto revocations = std::ref(policy.revocations);
+  control.serve<RevokeRequest>(std::bind_front(on_revoke, std::ref(engine), revocations));
+  control.serve<RevocationsRequest>(std::bind_front(on_revocations, std::ref(engine), revocations));
 }
 
 Status check_op(const Client& agent, const char* op) { return agent.understands({{"op", op}}); }
 
 std::unique_ptr<Call> start_revocation(const Callee& callee, const GrantId& id,
                                        const std::optional<Link>& grant, CallHandlers handlers) {
-  const nlohmann::json request = {
-      {"op", kRevokeOp}, {"grant_id", id.hex()}, {"link", grant ? grant->to_string() : ""}};
-  return std::make_unique<Call>(callee, request, std::move(handlers), own_revocation_service);
+  return std::make_unique<Call>(callee, RevokeRequest{id.hex(), grant ? grant->to_string() : ""},
+                                std::move(handlers),
+                                own_revocation_service<RevokeRequest, on_revoke>);
 }
 
 std::unique_ptr<Call> read_revocations(const Callee& callee, const std::optional<GrantId>& renewed,
                                        CallHandlers handlers) {
-  nlohmann::json request = {{"op", kRevocationsOp}};
-  if (renewed) request["grant_id"] = renewed->hex();
-  return std::make_unique<Call>(callee, request, std::move(handlers), own_revocation_service);
+  return std::make_unique<Call>(callee, RevocationsRequest{renewed ? renewed->hex() : ""},
+                                std::move(handlers),
+                                own_revocation_service<RevocationsRequest, on_revocations>);
 }
 
 Result<Link> request_grant(const Client& agent, const Link& link,
                            std::optional<std::int64_t> expiry) {
-  nlohmann::json request = {{"op", "grant"}, {"link", link.to_string()}};
-  if (expiry) request["expiry"] = *expiry;
-  P2P_ASSIGN(const auto response, agent.ask(request));
-  return read_answers([&] { return Link::parse(response.at("grant").get<std::string>()); });
+  return agent.ask_for<Link>(GrantRequest{link, expiry}, "grant");
 }
 
 }  // namespace p2p::agent

@@ -34,8 +34,6 @@ struct GrantPolicy {
 Result<std::unique_ptr<Control>> open_grant_port(engine::LocalEngine& engine, const Endpoint& where,
                                                  GrantPolicy policy);
 
-inline constexpr char kRevokeOp[] = "revoke", kRevocationsOp[] = "revocations";
-
 // The op "grant" and those two, on the agent's own socket.
 void serve_grant_requests(Control& control, engine::LocalEngine& engine, GrantPolicy policy);
 // Fails if the grant port would not accept this grant of a current key.

@@ -19,9 +19,7 @@ constexpr Duration kLongestOriginPause = std::chrono::seconds(10);
 
 }  // namespace
 
-bool takes_limits(const Client& client) {
-  return client.understands({{"op", "fetch"}, {"limits", nullptr}}).has_value();
-}
+bool takes_limits(const Client& client) { return client.knows("fetch", "limits"); }
 
 std::vector<HostPort> Job::members() const {
   const auto* const link = std::get_if<Link>(&request.source);
@@ -49,8 +47,7 @@ bool Job::retry_without_agent(const Error& failure) {
   const bool has_default_login = is_url && url->caller && !url->caller->default_login.empty();
   const bool has_other_access =
       !is_url || origin::has_proxy_variable() ||
-      !agent->understands(
-          {{"op", "fetch"}, {has_default_login ? "default_login" : "caller", nullptr}});
+      !agent->knows("fetch", has_default_login ? "default_login" : "caller");
   const bool has_no_access = (failure.code == ErrorCode::kRefused && has_other_access) ||
                              (failure.code == ErrorCode::kUnreachable && is_url);
   if (!has_no_space && !has_no_access) return false;

@@ -10,7 +10,6 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/units.h"
-#include "engine/options_json.h"
 #include "net/lifetime.h"
 #include "node/member_state.h"
 #include "node/queries.h"
@@ -19,82 +18,55 @@
 namespace p2p::agent {
 namespace {
 
-template <typename Address>
-Status append_addresses(const nlohmann::json& request, const char* key, std::vector<Address>& to) {
-  const auto texts = request.value(key, std::vector<std::string>());
-  if (texts.size() > kMaxQueryAddresses)
-    return Error{ErrorCode::kMalformed,
-                 absl::StrCat("'", key, "' has more than ", kMaxQueryAddresses, " addresses")};
-  for (const std::string& text : texts) {
-    P2P_ASSIGN(Address address, Address::parse(text));
-    to.push_back(std::move(address));
-  }
-  return {};
+MemberRow member_row(const gossip::MemberTable::Member& member) {
+  const gossip::Claim& claim = *member.claim;
+  return {claim.id.hex(),
+          claim.endpoint.to_string(),
+          std::string(gossip::name_of(member.status)),
+          claim.service_port,
+          claim.epoch,
+          claim.incarnation};
 }
 
-nlohmann::json member_row(const gossip::MemberTable::Member& member) {
-  return {{"id", member.claim->id.hex()},
-          {"address", member.claim->endpoint.to_string()},
-          {"status", gossip::name_of(member.status)}};
-}
-
-Result<nlohmann::json> query_members(net::SteppedLoop& loop, const node::QueryConfig& config,
-                                     const nlohmann::json& request) {
-  P2P_ASSIGN(
-      const auto list,
-      node::list_members(loop, config, request.value("statuses", std::vector<std::string>())));
-  nlohmann::json rows = nlohmann::json::array();
+Result<QueryResult> query_members(net::SteppedLoop& loop, const node::QueryConfig& config,
+                                  const QueryRequest& request) {
+  P2P_ASSIGN(const auto list, node::list_members(loop, config, request.statuses));
+  QueryResult result{.warnings = list.warnings};
   for (const auto& member : list.members) {
-    nlohmann::json& row = rows.emplace_back(member_row(member));
-    row["service_port"] = member.claim->service_port;
-    row["epoch"] = member.claim->epoch;
-    row["incarnation"] = member.claim->incarnation;
-    row["seconds"] = to_seconds(node::age_of(member));
+    MemberRow row = member_row(member);
+    row.seconds = to_seconds(node::age_of(member));
+    result.rows.push_back(row);
   }
-  return nlohmann::json{{"rows", std::move(rows)}, {"warnings", list.warnings}};
+  return result;
 }
 
-Result<nlohmann::json> query_reachability(net::SteppedLoop& loop, const node::QueryConfig& config) {
+Result<QueryResult> query_reachability(net::SteppedLoop& loop, const node::QueryConfig& config) {
   P2P_ASSIGN(const auto list, node::find_silent_members(loop, config));
-  nlohmann::json rows = nlohmann::json::array();
-  for (const auto& member : list.members) rows.push_back(member_row(member));
-  return nlohmann::json{
-      {"rows", std::move(rows)}, {"warnings", list.warnings}, {"pinged", list.pinged}};
+  QueryResult result{.warnings = list.warnings, .pinged = list.pinged};
+  for (const auto& member : list.members) result.rows.push_back(member_row(member));
+  return result;
 }
 
-Result<nlohmann::json> query_peers(net::SteppedLoop& loop, const node::QueryConfig& config,
-                                   const nlohmann::json& request) {
-  P2P_ASSIGN(Link link, Link::parse(request.at("link").get<std::string>()));
+Result<QueryResult> query_peers(net::SteppedLoop& loop, const node::QueryConfig& config,
+                                const QueryRequest& request) {
   // These count as the link's own, but its text may have no space for them.
-  P2P_TRY(append_addresses(request, "trackers", link.trackers));
-  P2P_TRY(append_addresses(request, "members", link.members));
-  std::vector<HostPort> host_trackers;
-  P2P_TRY(append_addresses(request, "host_trackers", host_trackers));
-  P2P_ASSIGN(const auto found, node::look_up_peers(loop, config, link, host_trackers));
+  Link link = request.link;
+  link.trackers.insert(link.trackers.end(), request.trackers.begin(), request.trackers.end());
+  link.members.insert(link.members.end(), request.members.begin(), request.members.end());
+  P2P_ASSIGN(const auto found, node::look_up_peers(loop, config, link, request.host_trackers));
 
-  nlohmann::json rows = nlohmann::json::array();
-  bool responded = false;
+  QueryResult result{.warnings = found.warnings, .swarm = found.swarm.hex(), .responded = false};
   for (const auto& owner : found.owners) {
-    responded |= owner.responded;
-    rows.push_back({{"owner", owner.name},
-                    {"address", owner.address.to_string()},
-                    {"status", owner.status},
-                    {"swarm", found.swarm.hex()},
-                    {"asked", owner.asked},
-                    {"answered", owner.responded},
-                    {"said", owner.response}});
+    result.responded |= owner.responded;
+    result.rows.push_back(LookupRow{owner.name, owner.address.to_string(), owner.status,
+                                    result.swarm, owner.response, owner.asked, owner.responded});
   }
-  for (const auto& [endpoint, peer] : found.peers) {
-    rows.push_back({{"peer", endpoint.to_string()},
-                    {"complete", peer.complete},
-                    {"have_percent", nullptr},
-                    {"told_by", peer.told_by}});
-    if (peer.have_percent) rows.back()["have_percent"] = *peer.have_percent;
-  }
-  return nlohmann::json{{"rows", std::move(rows)},
-                        {"warnings", found.warnings},
-                        {"swarm", found.swarm.hex()},
-                        {"responded", responded}};
+  for (const auto& [endpoint, peer] : found.peers)
+    result.rows.push_back(LookupRow{.peer = endpoint.to_string(),
+                                    .complete = peer.complete,
+                                    .have_percent = peer.have_percent,
+                                    .told_by = {peer.told_by.begin(), peer.told_by.end()}});
+  return result;
 }
 
 // Creating a loop aborts the process if no descriptor is left. Queries that were just accepted may
@@ -112,12 +84,11 @@ bool has_descriptors_for(std::size_t queries) {
 // Runs one query on a thread of its own, and sends the result page by page.
 class QuerySession : public Session {
  public:
-  QuerySession(net::Loop& loop, const nlohmann::json& request, Query query, Tell tell,
+  QuerySession(net::Loop& loop, std::size_t page_rows, Query query, Tell tell,
                std::shared_ptr<std::size_t> sessions)
       : tell_(std::move(tell)),
         sessions_(std::move(sessions)),
-        page_rows_(
-            std::clamp<std::size_t>(request.value("page_rows", kMaxPageRows), 1, kMaxPageRows)) {
+        page_rows_(page_rows == 0 ? kMaxPageRows : std::min(page_rows, kMaxPageRows)) {
     const auto finish = lifetime_.guard([this](Result<nlohmann::json> result) {
       if (!result) return tell_(result.error());
       result_ = *std::move(result);
@@ -171,90 +142,86 @@ class QuerySession : public Session {
   std::jthread thread_;
 };
 
-Result<nlohmann::json> answer_query(net::SteppedLoop& loop, const nlohmann::json& request,
-                                    const Keyring& keys) {
-  try {
-    node::QueryConfig config;
-    config.keys = keys;
-    // With the same bounds as --patience.
-    P2P_ASSIGN(const double seconds,
-               parse_seconds(std::to_string(request.at("timeout").get<double>())));
-    config.timeout = from_seconds(seconds);
-    P2P_TRY(append_addresses(request, "join", config.join));
-    P2P_TRY(append_addresses(request, "known", config.known));
-    if (request.at("op") == "lookup") return query_peers(loop, config, request);
-    if (config.join.empty() && config.known.empty())
-      return Error{ErrorCode::kMalformed, "the query has no member address"};
-    return request.at("op") == "members" ? query_members(loop, config, request)
-                                         : query_reachability(loop, config);
-  } catch (const nlohmann::json::exception& problem) {
-    return Error{ErrorCode::kMalformed, absl::StrCat("malformed query: ", problem.what())};
-  }
+Result<QueryResult> answer_query(net::SteppedLoop& loop, const QueryRequest& request,
+                                 const Keyring& keys) {
+  if (std::max({request.join.size(), request.known.size(), request.trackers.size(),
+                request.host_trackers.size(), request.members.size()}) > kMaxQueryAddresses)
+    return Error{ErrorCode::kMalformed, absl::StrCat("a list of the query has more than ",
+                                                     kMaxQueryAddresses, " addresses")};
+  node::QueryConfig config;
+  config.keys = keys;
+  // With the same bounds as --patience.
+  P2P_TRY(parse_seconds(std::to_string(to_seconds(request.timeout))));
+  config.timeout = request.timeout;
+  config.join = request.join;
+  config.known = request.known;
+  if (request.op == "lookup") return query_peers(loop, config, request);
+  if (config.join.empty() && config.known.empty())
+    return Error{ErrorCode::kMalformed, "the query has no member address"};
+  return request.op == "members" ? query_members(loop, config, request)
+                                 : query_reachability(loop, config);
 }
 
-nlohmann::json query_json(const ClusterQuery& query) {
-  nlohmann::json request = {{"op", kQueryOps[static_cast<std::size_t>(query.kind)]},
-                            {"join", engine::texts_of(query.join)},
-                            {"timeout", query.timeout_seconds}};
-  if (query.kind == ClusterQuery::Kind::kMembers) request["statuses"] = query.statuses;
-  bool names_owners = !query.join.empty();
-  if (query.kind == ClusterQuery::Kind::kLookup) {
-    request["link"] = query.link.to_string();
-    request["trackers"] = engine::texts_of(query.trackers);
-    request["members"] = engine::texts_of(query.join);
-    names_owners |=
-        !query.trackers.empty() || !query.link.trackers.empty() || !query.link.seeders.empty();
-  }
-  if (!names_owners) request["known"] = engine::texts_of(node::known_on_this_host());
+QueryRequest query_request(const ClusterQuery& query) {
+  QueryRequest request{.op = kQueryOps[static_cast<std::size_t>(query.kind)],
+                       .timeout = from_seconds(query.timeout_seconds),
+                       .join = query.join,
+                       .trackers = query.trackers,
+                       .members = query.join,
+                       .statuses = query.statuses,
+                       .link = query.link};
+  const bool names_owners =
+      query.kind == ClusterQuery::Kind::kLookup &&
+      !(query.trackers.empty() && query.link.trackers.empty() && query.link.seeders.empty());
+  if (!names_owners && query.join.empty()) request.known = node::known_on_this_host();
   return request;
 }
 
-nlohmann::json with_agent_network(nlohmann::json request, const nlohmann::json& status) {
+QueryRequest with_agent_network(QueryRequest request, const AgentStatus& status) {
   // A link may name another cluster, whose members must not be mixed with the agent's.
-  if (request.at("join").empty()) {
-    request["join"] = status.at("join");
-    if (status.contains("gossip")) request["join"].push_back(status.at("gossip"));
+  if (request.join.empty()) {
+    request.join = status.join;
+    if (status.gossip) request.join.push_back(*status.gossip);
   }
-  const bool adds_trackers = request.at("op") == "lookup" && !status.at("trackers").empty();
-  if (adds_trackers) request["host_trackers"] = status.at("trackers");
-  if (adds_trackers || !request.at("join").empty()) request.erase("known");
+  if (request.op == "lookup") request.host_trackers = status.trackers;
+  if (!request.host_trackers.empty() || !request.join.empty()) request.known.clear();
   return request;
 }
 
 }  // namespace
 
-Result<nlohmann::json> run_query(const ClusterQuery& query, const Keyring& keys) {
+Result<QueryResult> run_query(const ClusterQuery& query, const Keyring& keys) {
   net::SteppedLoop loop;
-  return answer_query(loop, query_json(query), keys);
+  return answer_query(loop, query_request(query), keys);
 }
 
-Result<nlohmann::json> run_query(const Client& agent, const ClusterQuery& query) {
-  const nlohmann::json request = query_json(query);
-  P2P_TRY(agent.understands(request));
+Result<QueryResult> run_query(const Client& agent, const ClusterQuery& query) {
   nlohmann::json rows = nlohmann::json::array();
   const auto on_event = [&](const nlohmann::json& event, Connection& connection) {
-    if (event.at("event") != "rows") return;
+    if (name_of_event(event) != "rows") return;
     for (const nlohmann::json& row : event.at("rows")) rows.push_back(row);
     connection.send(nlohmann::json::object());
   };
-  auto result = agent.ask(with_agent_network(request, agent.status()), on_event);
+  auto result = agent.ask(with_agent_network(query_request(query), agent.status()), on_event);
   if (result) (*result)["rows"] = std::move(rows);
-  return result;
+  return decode_response<QueryResult>(result);
 }
 
 Service query_service(net::Loop& loop, std::function<Keyring()> keys) {
-  return [start = query_threads(loop), keys = std::move(keys)](const nlohmann::json& request,
-                                                               const Tell& tell) {
-    const auto query = [request, ring = keys()](net::SteppedLoop& steps, const std::stop_token&) {
-      return answer_query(steps, request, ring);
+  return typed_service<QueryRequest>([start = query_threads(loop), keys = std::move(keys)](
+                                         const QueryRequest& request, const Tell& tell) {
+    const auto query = [request, ring = keys()](net::SteppedLoop& steps,
+                                                const std::stop_token&) -> Result<nlohmann::json> {
+      P2P_ASSIGN(const QueryResult result, answer_query(steps, request, ring));
+      return nlohmann::json(result);
     };
-    return start(request, query, tell);
-  };
+    return start(request.page_rows, query, tell);
+  });
 }
 
 QueryThreads query_threads(net::Loop& loop) {
-  return [&loop, sessions = std::make_shared<std::size_t>(0)](
-             const nlohmann::json& request, Query query, const Tell& tell) -> Started {
+  return [&loop, sessions = std::make_shared<std::size_t>(0)](std::size_t page_rows, Query query,
+                                                              const Tell& tell) -> Started {
     if (*sessions >= kMaxQueries)
       return Error{
           ErrorCode::kUnreachable,
@@ -266,7 +233,7 @@ QueryThreads query_threads(net::Loop& loop) {
           "the agent has too few file descriptors left for a query; raise its open file limit",
           Cause::kOutOfResources};
     try {
-      return std::make_unique<QuerySession>(loop, request, std::move(query), tell, sessions);
+      return std::make_unique<QuerySession>(loop, page_rows, std::move(query), tell, sessions);
     } catch (const std::system_error& problem) {
       return Error{ErrorCode::kIo,
                    absl::StrCat("the agent cannot start a thread: ", problem.what()),

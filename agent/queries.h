@@ -1,13 +1,6 @@
 // The ops "members", "reachability" and "lookup" (node/queries.h). The command says whom to ask,
 // and the agent adds its cluster key, which never leaves it.
 //
-//   op             takes                     result
-//   all three      join, known, timeout      rows (as --json prints them), warnings
-//   members        statuses
-//   reachability                             pinged
-//   lookup         link, trackers,           swarm, responded
-//                  host_trackers, members
-//
 // A large cluster has more rows than the socket buffers. So the agent sends them in "rows" events
 // of at most "page_rows" each, and waits for a message after each. "done" has the rest of the
 // result.
@@ -15,7 +8,6 @@
 
 #include <cstddef>
 #include <functional>
-#include <nlohmann/json_fwd.hpp>
 
 #include "agent/client.h"
 #include "agent/service.h"
@@ -25,7 +17,6 @@
 
 namespace p2p::agent {
 
-inline constexpr const char* kQueryOps[] = {"members", "reachability", "lookup"};
 // Each running query has its own threads and sockets.
 inline constexpr std::size_t kMaxQueries = 8;
 inline constexpr std::size_t kMaxQueryAddresses = 128;  // in each list of a request
@@ -40,15 +31,56 @@ struct ClusterQuery {
   double timeout_seconds = 0;
 };
 
+// The rows, as --json prints them. Those of "reachability" have only the first three keys.
+struct MemberRow {
+  std::string id, address, status;
+  std::uint16_t service_port = 0;
+  std::uint64_t epoch = 0, incarnation = 0;
+  std::optional<double> seconds = {};
+  friend void json_fields(auto& f, MemberRow& r) {
+    P2P_KEYS(kRequired, id, address, status);
+    P2P_KEYS(kSparse, seconds);
+    if (r.seconds) P2P_KEYS(kRequired, service_port, epoch, incarnation);
+  }
+};
+
+// About an owner, or else about a peer.
+struct LookupRow {
+  std::string owner = {}, address = {}, status = {}, swarm = {}, said = {};
+  bool asked = false, answered = false;
+  std::string peer = {};
+  bool complete = false;
+  std::optional<int> have_percent = {};
+  std::vector<std::string> told_by = {};
+  friend void json_fields(auto& f, LookupRow& r) {
+    P2P_KEYS(kSparse, peer);
+    if (r.peer.empty()) P2P_KEYS(kRequired, owner, address, status, swarm, said, asked, answered);
+    if (!r.peer.empty()) P2P_KEYS(kRequired, complete, have_percent, told_by);
+  }
+};
+
+struct QueryResult {
+  nlohmann::json rows = nlohmann::json::array();
+  std::vector<std::string> warnings = {};
+  std::size_t pinged = 0;  // of "reachability"
+  std::string swarm = {};  // of "lookup", as is the next
+  bool responded = true;
+  friend void json_fields(auto& f, QueryResult& r) {
+    P2P_KEYS(kRequired, rows, warnings);
+    P2P_KEYS(kOptional, pinged, swarm, responded);
+  }
+};
+
 // Both block. Without any address, the members that this host has known are queried.
-Result<nlohmann::json> run_query(const ClusterQuery& query, const Keyring& keys);
+Result<QueryResult> run_query(const ClusterQuery& query, const Keyring& keys);
 // Adds the agent's trackers and members. Cause::kUnsupported if the agent is too old.
-Result<nlohmann::json> run_query(const Client& agent, const ClusterQuery& query);
+Result<QueryResult> run_query(const Client& agent, const ClusterQuery& query);
 
 // Runs on a thread of its own, and must return soon after `stop`. Its result has the key "rows".
 using Query = std::function<Result<nlohmann::json>(net::SteppedLoop&, const std::stop_token& stop)>;
-// As a Service, but with the query to run. Each of these runs up to kMaxQueries at once.
-using QueryThreads = std::function<Started(const nlohmann::json& request, Query query, Tell tell)>;
+// As a Service, but with the query to run; 0 rows stand for the most. Each of these runs up to
+// kMaxQueries at once.
+using QueryThreads = std::function<Started(std::size_t page_rows, Query query, Tell tell)>;
 QueryThreads query_threads(net::Loop& loop);
 
 // Serves all of kQueryOps. `keys` returns the current cluster keys.

@@ -1,6 +1,7 @@
 #include "agent/requests.h"
 
 #include "absl/strings/str_cat.h"
+#include "agent/fetch_json.h"
 #include "crypto/digest.h"
 
 namespace p2p::agent {
@@ -14,6 +15,17 @@ std::string first_unknown(const nlohmann::json& request, const Requests& request
   for (const auto& [key, value] : request.items())
     if (key != "op" && !known->second.contains(key)) return key;
   return "";
+}
+
+std::set<std::string> keys_of(auto request) {
+  JsonKeys keys;
+  json_fields(keys, request);
+  return keys.keys;
+}
+
+template <typename... Kinds>
+Requests requests_of() {
+  return {{Kinds::kOp, keys_of(Kinds())}...};
 }
 
 }  // namespace
@@ -34,40 +46,15 @@ const Requests& first_requests() {
 }
 
 Requests own_requests() {
-  Requests requests = first_requests();
-  requests["fetch"].insert({"tell_waiting", "url",        "sha256",  "tell_open", "id",
-                            "trackers",     "only",       "except",  "demand",    "reads",
-                            "older",        "local_copy", "present", "caller",    "aws",
-                            "replica",      "chunks",     "limits",  "compare",   "only_copy"});
-  requests["fetch"].insert("default_login");
-  requests["read"] = requests["supply"] = requests["target"] = {"token"};
-  requests["grant"] = {"link", "expiry"};
-  requests["revoke"] = {"link", "grant_id"};
-  requests["revocations"] = {"grant_id"};
-  requests["find"] = {"id"};
-  requests["copy_in"] = {"id", "owner"};
-  requests["seed"].insert({"name", "transient", "exclude", "dereference", "archive", "tell_refused",
-                           "tell_uploads", "paths"});
-  requests["name"] = {"link", "follows", "known", "trackers"};
-  for (const char* op : {"members", "reachability", "lookup"})
-    requests[op] = {"join", "known", "timeout", "page_rows"};
-  requests["members"].insert("statuses");
-  requests["lookup"].insert({"link", "trackers", "host_trackers", "members"});
-  requests["replicate"] = {"copies",  "all",      "zone", "seconds",  "purge", "wait",
-                           "timeout", "trackers", "link", "bytes",    "name",  "stored",
-                           "key",     "image",    "text", "resolved", "owner", "owner_key"};
-  requests["replicate"].insert("operator");
-  requests["pin"] = requests["unpin"] = {"id", "owner", "release"};
-  requests["verify"] = {"id", "timeout"};
-  requests["hosts"] = {"trackers", "requests", "retire", "address", "timeout"};
-  requests["drain"] = {"undo", "timeout"};
-  requests["replicas"] = {"trackers"};
-  requests["replica_status"] = {};
-  requests["doctor"] = {"check", "timeout", "trackers", "link",         "blob",
-                        "id",    "bytes",   "server",   "only_by_proxy"};
-  requests["images"] = {};
-  requests["images_fetch"] = {"image", "platform", "platforms", "login"};
-  requests["images_hold"] = {"image", "platforms", "login", "registry"};
+  Requests requests =
+      requests_of<StatusRequest, FetchRequest, ReadRequest, SupplyRequest, TargetRequest,
+                  SeedPathsRequest, ListRequest, FindRequest, LinkRequest, PinRequest, UnpinRequest,
+                  RemoveRequest, GcRequest, CopyInRequest, VerifyRequest, GrantRequest,
+                  RevokeRequest, RevocationsRequest, NameRequest, ReplicateRequest, ReplicasRequest,
+                  HostsRequest, DrainRequest, HolderStatusRequest, DoctorRequest,
+                  MirrorStatusRequest>();
+  for (const char* op : kQueryOps) requests[op] = keys_of(QueryRequest{op});
+  for (const char* op : {kImagesFetchOp, kImagesHoldOp}) requests[op] = keys_of(ImageRequest{op});
   return requests;
 }
 
@@ -77,11 +64,8 @@ const std::string& own_requests_tag() {
   return tag;
 }
 
-Status check_understood(const nlohmann::json& request,
-                        const std::function<Result<nlohmann::json>()>& ask_status) {
-  if (first_unknown(request, first_requests()).empty()) return {};
-  P2P_ASSIGN(const nlohmann::json status, ask_status());
-  const std::string unknown = first_unknown(request, status.value("understands", first_requests()));
+Status check_understood(const nlohmann::json& request, const Requests& known) {
+  const std::string unknown = first_unknown(request, known);
   if (unknown.empty()) return {};
   return Error{
       ErrorCode::kUsage,

@@ -1,31 +1,291 @@
-// Which requests an agent understands (agent/control.h), and with which keys. Agents skip keys
-// that they do not know: one that is older than a command would do something else than what was
-// asked. So each agent tells in its status what it understands, and a command looks there before it
-// asks for anything that the first released agent (1cb07e5) did not have.
+// The requests of the agent's socket (agent/control.h); that for "fetch" is in agent/fetch_json.h.
+//
+// An agent skips keys that it does not know, so one that is older than a command would do something
+// else than what was asked. Hence its status lists what it understands, and a command looks there
+// before it asks for anything that version 0.1 did not have from the start.
 #pragma once
 
-#include <functional>
 #include <map>
-#include <nlohmann/json.hpp>
 #include <set>
 #include <string>
 
-#include "base/result.h"
+#include "engine/options_json.h"
+#include "engine/seed.h"
 
 namespace p2p::agent {
+
+template <std::size_t kSize>
+struct OpName {
+  constexpr OpName(const char (&name)[kSize]) { std::copy_n(name, kSize, text); }
+  char text[kSize];
+};
+
+template <OpName kName>
+struct PlainRequest {
+  static constexpr const char* kOp = kName.text;
+  friend void json_fields(auto&, PlainRequest&) {}
+};
+using ListRequest = PlainRequest<"list">;
+using GcRequest = PlainRequest<"gc">;
+using HolderStatusRequest = PlainRequest<"replica_status">;
+using MirrorStatusRequest = PlainRequest<"images">;
+
+// If `brief` is the agent's own_requests_tag(), the response leaves out the details.
+struct StatusRequest {
+  static constexpr const char* kOp = "status";
+  std::string brief = {};
+  friend void json_fields(auto& f, StatusRequest& r) { P2P_KEYS(kHint, brief); }
+};
+
+// Turns the connection into a channel of the fetch that has sent the token.
+template <OpName kName>
+struct ChannelRequest {
+  static constexpr const char* kOp = kName.text;
+  std::string token;
+  friend void json_fields(auto& f, ChannelRequest& r) { P2P_KEYS(kRequired, token); }
+};
+using ReadRequest = ChannelRequest<"read">;
+using SupplyRequest = ChannelRequest<"supply">;
+using TargetRequest = ChannelRequest<"target">;
+
+// In this and the following, `id` is a name or an id prefix, as `p2p list` shows them.
+template <OpName kName>
+struct ContentRequest {
+  static constexpr const char* kOp = kName.text;
+  std::string id;
+  friend void json_fields(auto& f, ContentRequest& r) { P2P_KEYS(kOptional, id); }
+};
+using FindRequest = ContentRequest<"find">;
+using LinkRequest = ContentRequest<"link">;
+using RemoveRequest = ContentRequest<"rm">;
+
+template <OpName kName>
+struct PinChangeRequest {
+  static constexpr const char* kOp = kName.text;
+  std::string id;
+  std::optional<std::string> owner = {};  // none before version 0.3
+  std::uint64_t release = 0;
+  friend void json_fields(auto& f, PinChangeRequest& r) { P2P_KEYS(kOptional, id, owner, release); }
+};
+using PinRequest = PinChangeRequest<"pin">;
+using UnpinRequest = PinChangeRequest<"unpin">;
+
+struct CopyInRequest {
+  static constexpr const char* kOp = "copy_in";
+  std::string id, owner;
+  friend void json_fields(auto& f, CopyInRequest& r) { P2P_KEYS(kSparse, id, owner); }
+};
+
+// Commands do not check whether the agent knows it.
+struct SpaceRequest {
+  static constexpr const char* kOp = "make_room";
+  std::uint64_t device = 0, bytes = 0;
+  friend void json_fields(auto& f, SpaceRequest& r) { P2P_KEYS(kRequired, device, bytes); }
+};
+
+struct VerifyRequest {
+  static constexpr const char* kOp = "verify";
+  std::string id;
+  Duration timeout{};
+  friend void json_fields(auto& f, VerifyRequest& r) { P2P_KEYS(kRequired, id, timeout); }
+};
+
+// The events are in agent/responses.h. Released commands take an unknown one for the last.
+struct SeedPathsRequest {
+  static constexpr const char* kOp = "seed";
+  engine::SeedRequest seed;
+  bool tell_refused = false, tell_uploads = false;
+
+  friend void json_fields(auto& f, SeedPathsRequest& request) {
+    engine::SeedRequest& r = request.seed;
+    std::string first = r.paths.empty() ? "" : r.paths.front().string();
+    std::vector<std::string> all(r.paths.size() > 1 ? r.paths.begin() : r.paths.end(),
+                                 r.paths.end());
+    f("path", first);
+    f("paths", all, Presence::kSparse);
+    if (all.empty()) all = {first};
+    if constexpr (kReadsJson<decltype(f)>) r.paths.assign(all.begin(), all.end());
+    P2P_KEYS(kOptional, rehash);
+    P2P_KEYS(kSparse, link, trackers, chunk_bytes, name);
+    json_fields(f, r.tree);
+    f("transient", r.is_transient, Presence::kSparse);
+    f("tell_refused", request.tell_refused, Presence::kSparse);
+    f("tell_uploads", request.tell_uploads, Presence::kSparse);
+  }
+};
+
+struct GrantRequest {
+  static constexpr const char* kOp = "grant";
+  Link link;
+  std::optional<std::int64_t> expiry;
+  friend void json_fields(auto& f, GrantRequest& r) {
+    P2P_KEYS(kRequired, link);
+    P2P_KEYS(kSparse, expiry);
+  }
+};
+
+struct RevokeRequest {
+  static constexpr const char* kOp = "revoke";
+  std::string grant_id, link;  // the grant itself, if the command has it
+  friend void json_fields(auto& f, RevokeRequest& r) { P2P_KEYS(kOptional, grant_id, link); }
+};
+
+struct RevocationsRequest {
+  static constexpr const char* kOp = "revocations";
+  std::string grant_id;  // that is about to be renewed, if any
+  friend void json_fields(auto& f, RevocationsRequest& r) { P2P_KEYS(kSparse, grant_id); }
+};
+
+// See release/agent_names.h.
+struct NameRequest {
+  static constexpr const char* kOp = "name";
+  std::string link, known;
+  bool follows = false;
+  std::vector<HostPort> trackers;
+  friend void json_fields(auto& f, NameRequest& r) {
+    P2P_KEYS(kOptional, link, follows);
+    P2P_KEYS(kSparse, known, trackers);
+  }
+};
+
+// See agent/queries.h. Each op has only its own keys.
+struct QueryRequest {
+  std::string op;
+  Duration timeout{};
+  std::size_t page_rows = 0;
+  std::vector<HostPort> join, trackers, host_trackers, members;
+  std::vector<Endpoint> known;
+  std::vector<std::string> statuses;
+  Link link;
+  friend void json_fields(auto& f, QueryRequest& r) {
+    P2P_KEYS(kHint, op);
+    P2P_KEYS(kRequired, timeout);
+    P2P_KEYS(kSparse, join, known, page_rows);
+    if (r.op == "members") P2P_KEYS(kSparse, statuses);
+    if (r.op != "lookup") return;
+    P2P_KEYS(kRequired, link);
+    P2P_KEYS(kSparse, trackers, host_trackers, members);
+  }
+};
+inline constexpr const char* kQueryOps[] = {"members", "reachability", "lookup"};
+
+// The data is one of these:
+//
+//   link, name, bytes             a content, of which this host needs only the manifest
+//   stored, key, name, resolved   entries of this engine; the key gives the request's id
+//   stored                        one entry, whose id is that of the request
+//   link or key                   for a withdrawal
+//   text                          the name or id prefix of an existing request
+struct ReplicateRequest {
+  static constexpr const char* kOp = "replicate";
+  std::uint32_t copies = 0;  // or replica::kAllHosts; 0 withdraws the request
+  double lifetime_seconds = 0, timeout_seconds = 0;
+  std::string zone = {};
+  bool purge = false, wait = false;
+  std::vector<std::string> trackers = {};
+
+  std::optional<Link> link = std::nullopt;
+  std::uint64_t bytes = 0;
+  std::vector<ContentId> stored = {};
+  std::string key = {}, name = {}, text = {};
+  bool image = false;
+  std::int64_t resolved = 0;  // of an image: the Unix time of the request for its name
+  // Empty for the operator. An agent of version 0.2 knows no other owner.
+  std::string owner = {}, owner_key = {};
+  bool is_by_operator = false;  // a command before version 0.3 does not say so
+
+  friend void json_fields(auto& f, ReplicateRequest& r) {
+    bool all = r.copies == UINT32_MAX;
+    f("all", all, Presence::kSparse);
+    if (!all) P2P_KEYS(kOptional, copies);
+    if (kReadsJson<decltype(f)> && all) r.copies = UINT32_MAX;
+    f("seconds", r.lifetime_seconds, Presence::kOptional);
+    f("timeout", r.timeout_seconds, Presence::kOptional);
+    f("operator", r.is_by_operator, Presence::kSparse);
+    P2P_KEYS(kOptional, zone, purge, wait, trackers, bytes, name, text, image, resolved);
+    P2P_KEYS(kSparse, link, stored, key, owner, owner_key);
+  }
+};
+
+struct ReplicasRequest {
+  static constexpr const char* kOp = "replicas";
+  std::vector<std::string> trackers;
+  friend void json_fields(auto& f, ReplicasRequest& r) { P2P_KEYS(kOptional, trackers); }
+};
+
+struct HostsRequest {
+  static constexpr const char* kOp = "hosts";
+  std::vector<std::string> trackers = {};
+  bool requests = false;  // list those too
+  // Retires the dead hosts of this name, and of this address if there is one. Only they are listed.
+  std::string retire = {}, address = {};
+  Duration timeout{};  // for the first response; 0: the default
+  friend void json_fields(auto& f, HostsRequest& r) {
+    P2P_KEYS(kOptional, trackers, requests, retire, address, timeout);
+  }
+};
+
+// The host goes on draining if the call ends early.
+struct DrainRequest {
+  static constexpr const char* kOp = "drain";
+  bool undo = false;
+  Duration timeout{};  // 0: none
+  friend void json_fields(auto& f, DrainRequest& r) { P2P_KEYS(kOptional, undo, timeout); }
+};
+
+// See doctor/agent_checks.h.
+struct DoctorRequest {
+  static constexpr const char* kOp = "doctor";
+  std::string check;
+  Duration timeout{};
+  std::vector<std::string> trackers = {};
+  std::optional<Link> link = {};
+  bool blob = false;
+  std::string id = {};
+  std::optional<std::uint64_t> bytes = {};
+  std::string server = {};
+  bool only_by_proxy = false;
+  friend void json_fields(auto& f, DoctorRequest& r) {
+    P2P_KEYS(kOptional, check, timeout, trackers);
+    P2P_KEYS(kSparse, link, blob, id, bytes, server);
+    f("only_by_proxy", r.only_by_proxy, r.server.empty() ? Presence::kSparse : Presence::kOptional);
+  }
+};
+
+// See images/image_service.h.
+struct ImageRequest {
+  struct Login {
+    std::string authorization, refresh_token, place;
+    friend void json_fields(auto& f, Login& r) {
+      P2P_KEYS(kOptional, authorization, refresh_token, place);
+    }
+  };
+  std::string op, image;
+  std::vector<std::string> platforms;
+  std::optional<Login> login;
+  std::string registry, platform;  // the latter is ignored
+  friend void json_fields(auto& f, ImageRequest& r) {
+    P2P_KEYS(kHint, op);
+    P2P_KEYS(kRequired, image);
+    P2P_KEYS(kSparse, platforms, login);
+    r.op == "images_hold" ? f("registry", r.registry, Presence::kSparse)
+                          : f("platform", r.platform, Presence::kSparse);
+  }
+};
+inline constexpr const char* kImagesFetchOp = "images_fetch";
+inline constexpr const char* kImagesHoldOp = "images_hold";
 
 // The keys of each request, beside "op".
 using Requests = std::map<std::string, std::set<std::string>>;
 
 // Of the first released agent, which does not tell them. All later ones have them too.
 const Requests& first_requests();
-// Of this version: whatever Control reads stands here.
+// Of this version.
 Requests own_requests();
 // A hash of own_requests().
 const std::string& own_requests_tag();
 
-// Would the agent do exactly this? Its status is asked for where the first released one would not.
-Status check_understood(const nlohmann::json& request,
-                        const std::function<Result<nlohmann::json>()>& ask_status);
+// kUsage unless an agent that understands `known` would do exactly this.
+Status check_understood(const nlohmann::json& request, const Requests& known);
 
 }  // namespace p2p::agent

@@ -3,9 +3,8 @@
 
 #include <functional>
 #include <memory>
-#include <nlohmann/json_fwd.hpp>
 
-#include "base/result.h"
+#include "base/json_fields.h"
 
 namespace p2p::agent {
 
@@ -38,6 +37,7 @@ struct Started {
   template <typename Kind>
   Started(std::unique_ptr<Kind> own) : session(std::move(own)) {}
   Started(std::nullptr_t) {}
+  Started(Status ended) : status(std::move(ended)) {}
   Started(Error why) : status(std::move(why)) {}
   std::unique_ptr<Session> session;
   Status status;
@@ -45,5 +45,23 @@ struct Started {
 
 // A JSON exception is reported to the client as a malformed request.
 using Service = std::function<Started(const nlohmann::json& request, Tell tell)>;
+
+// A Service whose `start(request, tell)` takes the struct of agent/requests.h.
+template <typename Request>
+Service typed_service(auto start) {
+  return [start](const nlohmann::json& json, Tell tell) -> Started {
+    P2P_ASSIGN(const auto request, decode_json<Request>(json));
+    return start(request, std::move(tell));
+  };
+}
+
+inline nlohmann::json event_of(const char* name, nlohmann::json body = nlohmann::json::object()) {
+  body["event"] = name;
+  return body;
+}
+
+inline std::string name_of_event(const nlohmann::json& event) {
+  return event.value("event", "done");
+}
 
 }  // namespace p2p::agent

@@ -1,23 +1,18 @@
 #include "agent/service_status.h"
 
-#include <nlohmann/json.hpp>
-
 namespace p2p::agent {
 
-nlohmann::json service_json(const std::string& kind, const std::string& address,
-                            const net::ServiceHealth& health) {
-  return {{"kind", kind},
-          {"address", address},
-          {"state", health.state_name()},
-          {"problem", health.reason()},
-          {"down_seconds", to_seconds(health.down_for(net::Loop::now()))}};
+ServiceRow service_row(const std::string& kind, const std::string& address,
+                       const net::ServiceHealth& health) {
+  return {kind, address, std::string(health.state_name()), health.reason(),
+          to_seconds(health.down_for(net::Loop::now()))};
 }
 
-nlohmann::json services_json(node::Node& node) {
-  nlohmann::json rows = nlohmann::json::array();
+std::vector<ServiceRow> service_rows(node::Node& node) {
+  std::vector<ServiceRow> rows;
   const auto add = [&](const char* kind, const net::ServiceTable& table) {
     for (const auto& [address, health] : table.services())
-      rows.push_back(service_json(kind, address, health));
+      rows.push_back(service_row(kind, address, health));
   };
   if (node.tracker_monitor()) add("tracker", node.tracker_monitor()->check());
   if (node.gossip()) add("member", node.gossip()->joins());

@@ -2,55 +2,14 @@
 
 #include <utility>
 
-#include "base/hex_id.h"
 #include "engine/cache/entry_record.h"
-#include "engine/options_json.h"
 
 namespace p2p::agent {
 namespace {
 
-// Runs `start(engine, done)` on the agent's engine, and waits for the result that `done` gets.
-template <typename T, typename Start>
-Result<T> wait_for(const Client& agent, Start start) {
-  net::Loop loop;
-  AgentEngine remote(loop, agent);
-  Result<T> result = Error{ErrorCode::kInterrupted, "interrupted"};
-  loop.on_termination([&](int) { loop.stop(); });
-  start(remote, [&](const Result<T>& outcome) {
-    result = outcome;
-    loop.stop();
-  });
-  loop.run();
-  return result;
-}
-
-engine::Changed changed_of(const nlohmann::json& response) {
-  return {response.value("id", ""), response.value("pinned_content", ""),
-          response.value("owners", std::vector<std::string>())};
-}
-
-// Returns the value of one key of the response.
-template <typename T>
-Result<T> ask_for(const Client& agent, const nlohmann::json& request, const char* key) {
-  P2P_ASSIGN(const nlohmann::json response, agent.ask(request));
-  return read_answers([&] { return Result<T>(response.at(key).get<T>()); });
-}
-
-// Has no key for a default, so that older agents understand it.
-nlohmann::json seed_json(const engine::SeedRequest& request, const Client& agent) {
-  nlohmann::json json = {
-      {"op", "seed"}, {"path", request.paths.front().string()}, {"rehash", request.rehash}};
-  if (request.paths.size() > 1)
-    for (const std::filesystem::path& path : request.paths) json["paths"].push_back(path.string());
-  for (const HostPort& tracker : request.trackers) json["trackers"].push_back(tracker.to_string());
-  if (request.link) json["link"] = request.link->to_string();
-  if (request.chunk_bytes) json["chunk_bytes"] = *request.chunk_bytes;
-  if (!request.name.empty()) json["name"] = request.name;
-  if (request.is_transient) json["transient"] = true;
-  engine::put_tree_options(json, request.tree);
-  for (const char* key : {"tell_refused", "tell_uploads"})
-    if (agent.understands({{"op", "seed"}, {key, true}})) json[key] = true;
-  return json;
+nlohmann::json pin_request(const std::string& content, const engine::PinChange& change) {
+  if (change.pinned) return PinRequest{content, change.owner, change.release};
+  return UnpinRequest{content, change.owner, change.release};
 }
 
 class RemoteSeed : public engine::SeedHandle {
@@ -75,31 +34,29 @@ class RemoteSeed : public engine::SeedHandle {
   }
 
   void on_event(const nlohmann::json& event) {
-    if (event.at("event") == "seeding") return report(event);
-    if (event.contains("refused"))
-      return notify(events_.on_refused, event.at("refused").get<std::string>());
-    if (event.at("event") == "progress")
-      return notify(events_.on_hashing, event.value("bytes_hashed", std::uint64_t{0}),
-                    event.value("bytes_total", std::uint64_t{0}));
-    if (event.at("event") != "uploads") return;
-    uploads_ = {event.at("fetchers"), event.at("sent_bytes")};
-    if (event.contains("gone"))
-      notify(events_.on_fetcher_gone, event.at("gone").get<node::Fetcher>(),
-             event.at("complete").get<bool>());
+    const std::string name = name_of_event(event);
+    if (name == "seeding") return report(event);
+    if (name == "progress") {
+      const auto progress = event.get<SeedProgress>();
+      return progress.refused
+                 ? notify(events_.on_refused, *progress.refused)
+                 : notify(events_.on_hashing, progress.bytes_hashed, progress.bytes_total);
+    }
+    if (name != "uploads") return;
+    const auto uploads = event.get<SeedUploads>();
+    uploads_ = uploads;
+    if (uploads.gone) notify(events_.on_fetcher_gone, *uploads.gone, uploads.complete);
   }
 
   void report(const Result<nlohmann::json>& event) {
-    std::vector<std::string> notes;
-    const auto seeded = read_answers([&]() -> Result<engine::Seeded> {
-      if (!event) return event.error();
-      notes = event->value("notes", notes);
-      P2P_ASSIGN(Link link, Link::parse(event->at("link").get<std::string>()));
-      return engine::Seeded{std::move(link), event->value("in_store", false)};
-    });
+    const auto result = decode_response<SeedResult>(event);
+    if (!result) return notify(events_.on_seeded, result.error());
     auto warn =
         lifetime_.guard([this](const std::string& note) { notify(events_.on_warning, note); });
-    auto finish = lifetime_.guard([&] { notify(events_.on_seeded, seeded); });
-    std::ranges::for_each(notes, warn);
+    auto finish = lifetime_.guard([&] {
+      notify(events_.on_seeded, engine::Seeded{result->link, result->in_store});
+    });
+    std::ranges::for_each(result->notes, warn);
     finish();
   }
 
@@ -113,100 +70,77 @@ class RemoteSeed : public engine::SeedHandle {
 
 std::unique_ptr<engine::SeedHandle> AgentEngine::seed(engine::SeedRequest request,
                                                       engine::SeedEvents events) {
-  return std::make_unique<RemoteSeed>(Callee{loop_, client_}, seed_json(request, client_),
-                                      std::move(events));
+  const SeedPathsRequest sent{std::move(request), client_.knows("seed", "tell_refused"),
+                              client_.knows("seed", "tell_uploads")};
+  return std::make_unique<RemoteSeed>(Callee{loop_, client_}, sent, std::move(events));
 }
 
-template <typename T, typename Decode>
-void AgentEngine::call(const nlohmann::json& request, Decode decode,
-                       std::function<void(const Result<T>&)> done) {
+template <typename T>
+void AgentEngine::call(const nlohmann::json& request, std::function<void(const Result<T>&)> done,
+                       const char* key) {
   const auto slot = calls_.emplace(calls_.end());
-  const auto on_end = [this, slot, decode,
+  const auto on_end = [this, slot, key,
                        done = std::move(done)](const Result<nlohmann::json>& response) {
     calls_.erase(slot);
-    if (!response) return done(response.error());
-    done(read_answers([&] { return Result<T>(decode(*response)); }));
+    done(decode_response<T>(response, key));
   };
   *slot = std::make_unique<Call>(Callee{loop_, client_}, request, CallHandlers{nullptr, on_end});
 }
 
-void AgentEngine::list(engine::OnListed done) {
-  const auto decode = [](const nlohmann::json& response) {
-    return response.at("contents").get<std::vector<engine::ListedContent>>();
-  };
-  call({{"op", "list"}}, decode, std::move(done));
-}
+void AgentEngine::list(engine::OnListed done) { call(ListRequest(), std::move(done), "contents"); }
 
 void AgentEngine::set_pinned(const std::string& content, const engine::PinChange& change,
                              engine::OnChanged done) {
-  call({{"op", change.pinned ? "pin" : "unpin"},
-        {"id", content},
-        {"owner", change.owner},
-        {"release", change.release}},
-       changed_of, std::move(done));
+  call(pin_request(content, change), std::move(done));
 }
 
 void AgentEngine::remove(const std::string& content, engine::OnChanged done) {
-  call({{"op", "rm"}, {"id", content}}, changed_of, std::move(done));
+  call(RemoveRequest{content}, std::move(done));
 }
 
 Result<std::vector<engine::ListedContent>> list_contents(const Client& agent) {
-  return wait_for<std::vector<engine::ListedContent>>(
-      agent, [](engine::Engine& remote, auto done) { remote.list(done); });
+  return agent.ask_for<std::vector<engine::ListedContent>>(ListRequest(), "contents");
 }
 
 Result<nlohmann::json> list_contents_json(const Client& agent) {
-  return ask_for<nlohmann::json>(agent, {{"op", "list"}}, "contents");
+  return agent.ask_for<nlohmann::json>(ListRequest(), "contents");
 }
 
-bool knows_owners(const Client& agent) {
-  return agent.understands({{"op", "pin"}, {"owner", ""}}).has_value();
-}
+bool knows_owners(const Client& agent) { return agent.knows(PinRequest::kOp, "owner"); }
 
 Result<engine::Changed> set_pinned(const Client& agent, const std::string& content,
                                    const engine::PinChange& change) {
-  return wait_for<engine::Changed>(
-      agent, [&](engine::Engine& remote, auto done) { remote.set_pinned(content, change, done); });
+  nlohmann::json request = pin_request(content, change);
+  // An agent of version 0.2 has one pin for all owners.
+  if (!knows_owners(agent)) request.erase("owner"), request.erase("release");
+  return agent.ask_for<engine::Changed>(request);
 }
 
 Result<engine::Changed> remove_content(const Client& agent, const std::string& content) {
-  return wait_for<engine::Changed>(
-      agent, [&](engine::Engine& remote, auto done) { remote.remove(content, done); });
+  return agent.ask_for<engine::Changed>(RemoveRequest{content});
 }
 
 Result<Verified> verify_stored(const Client& agent, const std::string& content,
                                double timeout_seconds) {
-  P2P_ASSIGN(const nlohmann::json response,
-             agent.ask({{"op", "verify"}, {"id", content}, {"timeout", timeout_seconds}}));
-  return read_answers([&]() -> Result<Verified> {
-    return Verified{response.at("name"), response.at("bytes"), response.at("repaired")};
-  });
+  return agent.ask_for<Verified>(VerifyRequest{content, from_seconds(timeout_seconds)});
 }
 
 Result<FoundContent> find_content(const Client& agent, const std::string& content) {
-  P2P_ASSIGN(const nlohmann::json response, agent.ask({{"op", "find"}, {"id", content}}));
-  return read_answers([&]() -> Result<FoundContent> {
-    const auto id = id_of_hex<ContentId>(response.at("id").get<std::string>());
-    if (!id) return Error{ErrorCode::kMalformed, "the agent sent an invalid content id"};
-    return FoundContent{*id, response.at("blob")};
-  });
+  return agent.ask_for<FoundContent>(FindRequest{content});
 }
 
 Result<Link> link_of(const Client& agent, const std::string& content) {
-  P2P_ASSIGN(const auto text,
-             ask_for<std::string>(agent, {{"op", "link"}, {"id", content}}, "link"));
-  return Link::parse(text);
+  return agent.ask_for<Link>(LinkRequest{content}, "link");
 }
 
 Status copy_to_store(const Client& agent, const ContentId& id) {
-  nlohmann::json request = {{"op", "copy_in"}, {"id", id.hex()}, {"owner", engine::kOperator}};
-  if (!agent.understands(request)) request.erase("owner");
-  P2P_TRY(agent.ask(request));
+  const bool has_owner = agent.knows(CopyInRequest::kOp, "owner");
+  P2P_TRY(agent.ask(CopyInRequest{id.hex(), has_owner ? engine::kOperator : ""}));
   return {};
 }
 
 Result<std::uint64_t> remove_unused(const Client& agent) {
-  return ask_for<std::uint64_t>(agent, {{"op", "gc"}}, "bytes");
+  return agent.ask_for<std::uint64_t>(GcRequest(), "bytes");
 }
 
 // Client::ask() would take over the signals of the process.
@@ -214,11 +148,10 @@ bool request_space(const Client& client, std::uint64_t device, std::uint64_t byt
   net::Loop loop;
   bool fits = false;
   const auto connection =
-      client.start(loop, {{"op", "make_room"}, {"device", device}, {"bytes", bytes}},
-                   [&](const Result<nlohmann::json>& event) {
-                     fits |= event && event->value("fits", false);
-                     loop.stop();
-                   });
+      client.start(loop, SpaceRequest{device, bytes}, [&](const Result<nlohmann::json>& event) {
+        fits |= event && event->value("fits", false);
+        loop.stop();
+      });
   if (!connection) return false;
   net::Timer timeout(loop, [&] { loop.stop(); });
   timeout.arm(net::Loop::now() + kResponseTimeout);

@@ -6,18 +6,6 @@
 
 #include "agent/agent_engine.h"
 
-namespace p2p::engine {
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ListedContent, id, swarm, name, source, state,
-                                                activity, access, problem, problem_kind, bytes,
-                                                bytes_verified, bytes_older, peers, added,
-                                                last_used, idle_seconds, bytes_per_second, open,
-                                                pinned, in_use, replica, owners, pins)
-}  // namespace p2p::engine
-
-namespace p2p::node {
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Fetcher, address, share, of_part)
-}  // namespace p2p::node
-
 namespace p2p::agent {
 
 Result<std::vector<engine::ListedContent>> list_contents(const Client& agent);
@@ -31,18 +19,9 @@ bool knows_owners(const Client& agent);
 Result<engine::Changed> set_pinned(const Client& agent, const std::string& content,
                                    const engine::PinChange& change);
 Result<engine::Changed> remove_content(const Client& agent, const std::string& content);
-struct FoundContent {
-  ContentId id;
-  bool is_blob = false;
-};
 Result<FoundContent> find_content(const Client& agent, const std::string& content);
 Result<Link> link_of(const Client& agent, const std::string& content);
 
-struct Verified {
-  std::string name;
-  std::uint64_t bytes = 0;
-  bool was_repaired = false;
-};
 // Has the agent rehash a stored content, and repair it from peers. kCorrupt if it stays corrupt.
 Result<Verified> verify_stored(const Client& agent, const std::string& content,
                                double timeout_seconds);

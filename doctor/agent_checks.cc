@@ -7,7 +7,6 @@
 #include <vector>
 
 #include "agent/call.h"
-#include "agent/fetch_json.h"
 #include "agent/grant.h"
 #include "agent/queries.h"
 #include "doctor/fetch_verdicts.h"
@@ -129,33 +128,32 @@ void FetchMeter::finish() {
   done_(findings);
 }
 
+using agent::DoctorRequest;
 using engine::LocalEngine;
 using nlohmann::json;
 
 // A cluster lists a new member within this time, if datagrams pass in both directions.
 constexpr Duration kJoinTime = std::chrono::seconds(20);
 
-json response_of(const Findings& findings) {
-  return {{"findings", findings}, {"rows", json::array()}};
-}
+json response_of(const Findings& findings) { return CheckResult{findings}; }
 
-Duration timeout_of(const json& request) {
-  return from_seconds(std::clamp(request.at("timeout").get<double>(), 0.0, kMaxTimeoutSeconds));
+Duration timeout_of(const DoctorRequest& request) {
+  return std::min(request.timeout, from_seconds(kMaxTimeoutSeconds));
 }
 
 // The name of an image stands for all its blobs.
-std::vector<ContentId> contents_of(const LocalEngine& engine, const json& request) {
-  if (!request.contains("id")) return {};
-  auto found = engine.find_all(request.at("id"));
+std::vector<ContentId> contents_of(const LocalEngine& engine, const DoctorRequest& request) {
+  if (request.id.empty()) return {};
+  auto found = engine.find_all(request.id);
   return found ? *std::move(found) : std::vector<ContentId>();
 }
 
-Result<NetworkSetup> setup_of(const LocalEngine& engine, const json& request) {
+Result<NetworkSetup> setup_of(const LocalEngine& engine, const DoctorRequest& request) {
   const engine::NetworkConfig& config = engine.network().config();
   NetworkSetup setup;
   setup.keys = config.cluster_keys;
   setup.trackers = config.trackers;
-  P2P_ASSIGN(const auto more_trackers, agent::trackers_of(request));
+  P2P_ASSIGN(const auto more_trackers, parse_addresses(request.trackers));
   add_addresses(setup.trackers, more_trackers);
   if (config.gossip) {
     setup.join = config.gossip->join;
@@ -188,16 +186,16 @@ Finding judge_grant(const std::string& port, const Status& accepted) {
 }
 
 Result<agent::Query> swarm_query(const LocalEngine& engine, const AgentInfo& info,
-                                 const json& request) {
+                                 const DoctorRequest& request) {
   P2P_ASSIGN(const NetworkSetup setup, setup_of(engine, request));
   Link link;
-  bool is_blob = request.value("blob", false);
+  bool is_blob = request.blob;
   const engine::CacheEntry* stored = nullptr;
-  if (request.contains("link")) {
-    P2P_ASSIGN(link, Link::parse(request.at("link").get<std::string>()));
+  if (request.link) {
+    link = *request.link;
     stored = engine.entry(link.content);
   } else {
-    P2P_ASSIGN(const auto ids, engine.find_all(request.at("id")));
+    P2P_ASSIGN(const auto ids, engine.find_all(request.id));
     for (const ContentId& id : ids)
       if (stored == nullptr || stored->is_complete()) stored = engine.entry(id);
     const engine::EntryRecord& record = stored->record;
@@ -218,12 +216,7 @@ Result<agent::Query> swarm_query(const LocalEngine& engine, const AgentInfo& inf
         P2P_ASSIGN(const SwarmFacts facts, probe_swarm(loop, setup, link, is_blob, own));
         Findings findings = judge_swarm(facts);
         if (agent::is_grant(link, setup.keys)) findings.push_back(judge_grant(port, accepted));
-        json response = response_of(findings);
-        if (bytes > 0 || is_complete)
-          response["bytes"] = bytes;
-        else if (facts.read.bytes)
-          response["bytes"] = *facts.read.bytes;
-        return response;
+        return json(CheckResult{findings, bytes > 0 || is_complete ? bytes : facts.read.bytes});
       });
 }
 
@@ -244,7 +237,7 @@ Findings judge_contents(const LocalEngine& engine) {
 }
 
 // The store's disk may hang, so it is asked on one of its own threads.
-void check_disk(const LocalEngine& engine, const json& request, const agent::Tell& tell) {
+void check_disk(const LocalEngine& engine, const DoctorRequest& request, const agent::Tell& tell) {
   const std::vector<ContentId> own = contents_of(engine, request);
   const engine::CacheLimits limits = engine.limits();
   const auto facts = std::make_shared<DiskFacts>();
@@ -264,8 +257,7 @@ void check_disk(const LocalEngine& engine, const json& request, const agent::Tel
   facts->fixed_bytes = std::min(facts->fixed_bytes, engine.stored_bytes());
   facts->evictable_bytes =
       std::min(facts->evictable_bytes, engine.stored_bytes() - facts->fixed_bytes);
-  std::optional<std::uint64_t> bytes;
-  if (request.contains("bytes")) bytes = request.at("bytes").get<std::uint64_t>();
+  const std::optional<std::uint64_t> bytes = request.bytes;
   const std::filesystem::path folder = engine.cache().catalog()->folder();
   engine.loop().work(
       folder, net::Loop::Job::kShort,
@@ -284,8 +276,8 @@ class DoctorService {
   DoctorService(LocalEngine& engine, AgentInfo info)
       : engine_(engine), info_(std::move(info)), threads_(agent::query_threads(engine.loop())) {}
 
-  agent::Started start(const json& request, const agent::Tell& tell) {
-    const std::string check = request.at("check");
+  agent::Started start(const DoctorRequest& request, const agent::Tell& tell) {
+    const std::string check = request.check;
     if (check == "network") return check_network(request, tell);
     if (check == "swarm") {
       P2P_ASSIGN(agent::Query query, swarm_query(engine_, info_, request));
@@ -301,24 +293,21 @@ class DoctorService {
           tell);
     if (check == "route")
       return run(
-          [server = request.at("server").get<std::string>(),
-           only_by_proxy = request.at("only_by_proxy").get<bool>(),
+          [server = request.server, only_by_proxy = request.only_by_proxy,
            timeout = timeout_of(request)](net::SteppedLoop&, const std::stop_token& stop) {
-            return json{{"failure", probe_route(server, only_by_proxy, timeout, stop)},
-                        {"rows", json::array()}};
+            return json(CheckResult{.failure = probe_route(server, only_by_proxy, timeout, stop)});
           },
           tell);
     if (check == "fetches") {
       std::vector<ContentId> only = contents_of(engine_, request);
-      if (only.empty() && request.contains("id")) only.emplace_back();  // matches no content
+      if (only.empty() && !request.id.empty()) only.emplace_back();  // matches no content
       return agent::session_of(std::make_shared<FetchMeter>(
           engine_, only, [tell](const Findings& findings) { tell(response_of(findings)); }));
     }
     if (check == "disk")
       check_disk(engine_, request, tell);
     else if (check == "about")
-      tell(json{
-          {"version", info_.version}, {"config", info_.config_file}, {"settings", info_.settings}});
+      tell(json(info_));
     else
       return Error{ErrorCode::kUsage, "the agent has no check '" + check + "'",
                    Cause::kUnsupported};
@@ -327,10 +316,10 @@ class DoctorService {
 
  private:
   agent::Started run(agent::Query query, const agent::Tell& tell) {
-    return threads_(json::object(), std::move(query), tell);
+    return threads_(0, std::move(query), tell);
   }
 
-  agent::Started check_network(const json& request, const agent::Tell& tell) {
+  agent::Started check_network(const DoctorRequest& request, const agent::Tell& tell) {
     P2P_ASSIGN(NetworkSetup setup, setup_of(engine_, request));
     setup.has_just_started = net::Loop::now() - started_ < kJoinTime;
     struct Running {
@@ -359,22 +348,12 @@ class DoctorService {
 }  // namespace
 
 void serve_doctor(agent::Control& control, engine::LocalEngine& engine, AgentInfo info) {
-  control.serve("doctor", std::bind_front(&DoctorService::start, std::make_shared<DoctorService>(
-                                                                     engine, std::move(info))));
-}
-
-Result<json> run_check(const agent::Client& agent, const char* check, json arguments) {
-  arguments["op"] = "doctor";
-  arguments["check"] = check;
-  return agent.ask(arguments);
+  control.serve<DoctorRequest>(std::bind_front(
+      &DoctorService::start, std::make_shared<DoctorService>(engine, std::move(info))));
 }
 
 Result<AgentInfo> agent_info(const agent::Client& agent) {
-  P2P_ASSIGN(const json about, run_check(agent, "about", {}));
-  return agent::read_answers([&]() -> Result<AgentInfo> {
-    return AgentInfo{about.at("version"), about.at("config"), "",
-                     about.value("settings", RestartSettings()), ""};
-  });
+  return agent.ask_for<AgentInfo>(DoctorRequest{"about"});
 }
 
 }  // namespace p2p::doctor

@@ -33,13 +33,28 @@ struct AgentInfo {
   RestartSettings settings;
   std::string grants;  // the address of --grants; empty if there is none
   std::function<Status(const Link& grant)> check_grant = nullptr;
+  friend void json_fields(auto& f, AgentInfo& r) {
+    f("version", r.version);
+    f("config", r.config_file);
+    P2P_KEYS(kOptional, settings);
+  }
 };
 
 void serve_doctor(agent::Control& control, engine::LocalEngine& engine, AgentInfo info);
 
-// Its clients. They block, and fail with Cause::kUnsupported if the agent is too old.
-Result<nlohmann::json> run_check(const agent::Client& agent, const char* check,
-                                 nlohmann::json arguments);
+// The response to all checks but "about". Its empty `rows` end the query (agent/queries.h).
+struct CheckResult {
+  Findings findings = {};
+  std::optional<std::uint64_t> bytes = {};
+  std::string failure = {};
+  std::vector<int> rows = {};
+  friend void json_fields(auto& f, CheckResult& r) {
+    P2P_KEYS(kOptional, findings, failure, rows);
+    P2P_KEYS(kSparse, bytes);
+  }
+};
+
+// Blocks, and fails with Cause::kUnsupported if the agent is too old.
 // Leaves `mirror` and `grants` empty.
 Result<AgentInfo> agent_info(const agent::Client& agent);
 

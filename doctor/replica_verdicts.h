@@ -1,9 +1,7 @@
 // Judges the replicas of the whole cluster, and its planners.
 #pragma once
 
-#include <nlohmann/json.hpp>
-#include <vector>
-
+#include "agent/replica_responses.h"
 #include "doctor/finding.h"
 
 namespace p2p::doctor {
@@ -12,9 +10,7 @@ namespace p2p::doctor {
 inline constexpr std::size_t kMaxShownRequests = 10;
 inline constexpr std::int64_t kMaxPlannerSkewSeconds = 60;
 
-// The arguments are the events of the op "hosts" (replica/list_service.h).
-Findings judge_replicas(const std::vector<nlohmann::json>& requests,
-                        const std::vector<nlohmann::json>& hosts, const nlohmann::json& cluster);
+Findings judge_replicas(const agent::ClusterListing& listing);
 // For a host that keeps replicas, or offers space for them.
 Finding judge_no_planner(const std::string& why);
 

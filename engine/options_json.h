@@ -1,57 +1,57 @@
-// The options of a request as keys of a JSON object, on the agent's socket and in its records.
+// The keys of a request's options, on the agent's socket and in its records.
 #pragma once
 
-#include <nlohmann/json.hpp>
-
 #include "absl/strings/escaping.h"
+#include "base/json_fields.h"
 #include "content/excludes.h"
+#include "content/link.h"
+#include "content/part.h"
 #include "net/bandwidth.h"
 
-namespace p2p::engine {
+template <>
+struct nlohmann::adl_serializer<p2p::Link> : p2p::JsonAsText<p2p::Link> {};
 
-// Adds no key for a default, so that older agents understand the object. Patterns are C-escaped,
-// since they need not be UTF-8.
-inline void put_tree_options(nlohmann::json& json, const TreeOptions& tree) {
-  for (const std::string& pattern : tree.excludes)
-    json["exclude"].push_back(absl::CEscape(pattern));
-  if (tree.dereference) json["dereference"] = true;
-  if (tree.archive) json["archive"] = true;
+namespace p2p {
+
+// Patterns are C-escaped, as released versions expect.
+void json_fields(auto& f, TreeOptions& r) {
+  std::vector<std::string> escaped;
+  for (const std::string& pattern : r.excludes) escaped.push_back(absl::CEscape(pattern));
+  f("exclude", escaped, Presence::kSparse);
+  P2P_KEYS(kSparse, dereference, archive);
+  if constexpr (kReadsJson<decltype(f)>)
+    for (const std::string& text : escaped)
+      if (!absl::CUnescape(text, &r.excludes.emplace_back()))
+        throw InvalidJsonValue({ErrorCode::kMalformed, "invalid escape in a pattern"});
 }
 
-// Throws nlohmann::json::exception.
-inline TreeOptions tree_options_of(const nlohmann::json& json) {
-  TreeOptions tree{{}, json.value("dereference", false), json.value("archive", false)};
-  for (const std::string& escaped : json.value("exclude", std::vector<std::string>()))
-    if (!absl::CUnescape(escaped, &tree.excludes.emplace_back()))
-      throw nlohmann::json::other_error::create(501, "invalid escape in a pattern", nullptr);
-  return tree;
+void json_fields(auto& f, PartPatterns& r) { P2P_KEYS(kSparse, only, except); }
+
+// In a list of parts, earlier versions require both keys.
+struct ListedPart : PartPatterns {
+  friend void json_fields(auto& f, ListedPart& r) { P2P_KEYS(kRequired, only, except); }
+};
+
+void parts_field(auto& f, const char* key, std::vector<PartPatterns>& parts) {
+  std::vector<ListedPart> listed;
+  for (const PartPatterns& part : parts) listed.push_back({part});
+  f(key, listed, Presence::kSparse);
+  if constexpr (kReadsJson<decltype(f)>) parts.assign(listed.begin(), listed.end());
 }
 
-template <typename Address>
-nlohmann::json texts_of(const std::vector<Address>& addresses) {
-  nlohmann::json list = nlohmann::json::array();
-  for (const Address& address : addresses) list.push_back(address.to_string());
-  return list;
+// For the addresses that a request has as the user gave them.
+inline Result<std::vector<HostPort>> parse_addresses(const nlohmann::json& texts) {
+  return decode_json<std::vector<HostPort>>(texts);
 }
 
-// The key "limits" of a request or a record. limits_of() raises rates to kLeastBytesPerSecond, and
-// may throw JSON exceptions.
-inline void put_limits(nlohmann::json& json, const net::BandwidthLimits& limits) {
-  if (limits == net::BandwidthLimits()) return;
-  json["limits"] = {{"up", limits.up},
-                    {"down", limits.down},
-                    {"peer_up", limits.peer_up},
-                    {"peer_down", limits.peer_down},
-                    {"origin_connections", limits.origin_connections}};
+namespace net {
+
+void json_fields(auto& f, BandwidthLimits& r) {
+  P2P_KEYS(kOptional, up, down, peer_up, peer_down, origin_connections);
+  if constexpr (kReadsJson<decltype(f)>)
+    for (std::uint64_t* rate : {&r.up, &r.down, &r.peer_up, &r.peer_down})
+      if (*rate != 0) *rate = std::max<std::uint64_t>(*rate, kLeastBytesPerSecond);
 }
 
-inline net::BandwidthLimits limits_of(const nlohmann::json& json) {
-  const nlohmann::json limits = json.value("limits", nlohmann::json::object());
-  const auto get = [&](const char* key, std::uint64_t least = net::kLeastBytesPerSecond) {
-    const auto value = limits.value(key, std::uint64_t{0});
-    return value == 0 ? value : std::max(value, least);
-  };
-  return {get("up"), get("down"), get("peer_up"), get("peer_down"), get("origin_connections", 1)};
-}
-
-}  // namespace p2p::engine
+}  // namespace net
+}  // namespace p2p

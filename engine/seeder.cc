@@ -11,7 +11,6 @@
 #include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
 #include "engine/network.h"
-#include "engine/options_json.h"
 #include "engine/storage.h"
 #include "net/log.h"
 #include "os/private_file.h"
@@ -123,10 +122,7 @@ bool may_be_same(const EntryRecord& record, const std::vector<std::filesystem::p
 
 bool has_same_options(const CacheEntry& earlier, const SeedRequest& request,
                       const Manifest& manifest) {
-  nlohmann::json before, now;
-  put_tree_options(before, earlier.record.tree());
-  put_tree_options(now, request.tree);
-  return before == now && earlier.record.name == manifest.name &&
+  return earlier.record.tree() == request.tree && earlier.record.name == manifest.name &&
          earlier.manifest->chunk_bytes == manifest.chunk_bytes;
 }
 

@@ -5,19 +5,18 @@
 #include <utility>
 #include <vector>
 
-#include "base/hex_id.h"
 #include "engine/report.h"
 #include "images/fetch.h"
 
 namespace p2p::images {
 namespace {
 
-constexpr char kImagesFetchOp[] = "images_fetch", kImagesHoldOp[] = "images_hold";
+using agent::kImagesFetchOp, agent::kImagesHoldOp;
 
-Result<FetchOrder> fetch_order_of(const nlohmann::json& request) {
+Result<FetchOrder> fetch_order_of(const agent::ImageRequest& request) {
   FetchOrder order;
-  P2P_ASSIGN(order.image, parse_image_name(request.at("image").get<std::string>()));
-  const auto names = request.value("platforms", std::vector<std::string>());
+  P2P_ASSIGN(order.image, parse_image_name(request.image));
+  const std::vector<std::string>& names = request.platforms;
   if (!names.empty()) order.platforms.clear();
   if (std::ranges::count(names, kAllPlatforms) > 0) return order;
   for (const std::string& name : names) {
@@ -28,32 +27,27 @@ Result<FetchOrder> fetch_order_of(const nlohmann::json& request) {
 }
 
 // Null if the request has no login.
-std::shared_ptr<LoginTokens> login_tokens_of(const nlohmann::json& request,
+std::shared_ptr<LoginTokens> login_tokens_of(const agent::ImageRequest& request,
                                              const RegistryAddress& registry,
                                              const ImageName& image,
                                              const engine::LocalEngine& engine) {
-  const auto login = request.find("login");
-  if (login == request.end()) return nullptr;
+  if (!request.login) return nullptr;
   return std::make_shared<LoginTokens>(
-      Login{login->value("authorization", ""), login->value("refresh_token", ""),
-            login->value("place", "")},
+      Login{request.login->authorization, request.login->refresh_token, request.login->place},
       registry, image.repository, engine.config().origins);
 }
 
-Result<RegistryAddress> registry_to_read(const nlohmann::json& request, const ImageName& image,
+Result<RegistryAddress> registry_to_read(const agent::ImageRequest& request, const ImageName& image,
                                          const std::shared_ptr<Source>& mirror) {
   const Registry* const listed = mirror ? mirror->registry(image.registry) : nullptr;
-  if (listed != nullptr && !request.contains("registry")) return listed->address();
-  return parse_registry_address(request.value("registry", image.registry));
+  if (listed != nullptr && request.registry.empty()) return listed->address();
+  return parse_registry_address(request.registry.empty() ? image.registry : request.registry);
 }
 
 std::function<void(const FetchProgress&)> image_progress_to(const agent::Tell& tell) {
   return [tell](const FetchProgress& progress) {
-    tell(nlohmann::json{{"event", "progress"},
-                        {"bytes", progress.bytes},
-                        {"bytes_total", progress.total_bytes},
-                        {"blobs", progress.blobs},
-                        {"blobs_total", progress.total_blobs}});
+    tell(agent::event_of("progress", ImageProgress{progress.bytes, progress.total_bytes,
+                                                   progress.blobs, progress.total_blobs}));
   };
 }
 
@@ -74,9 +68,7 @@ class HoldSession : public agent::Session {
     const auto on_done = [this, tell](Result<FetchedImage> image) {
       if (!image) return tell(image.error());
       readers_ = std::move(image->readers);
-      nlohmann::json event = {{"event", "ready"}, {"resolved", image->resolved}};
-      for (const ContentId& content : image->contents) event["stored"].push_back(content.hex());
-      tell(event);
+      tell(agent::event_of("ready", HeldImage{image->contents, image->resolved}));
     };
     fetching_ = fetch(std::make_shared<Source>(parts, std::vector{registry}), std::move(order),
                       {image_progress_to(tell), on_done});
@@ -94,37 +86,35 @@ Error no_mirror_error() {
           Cause::kUnsupported};
 }
 
-// Has no key for a default, so that older agents understand it.
-nlohmann::json image_request_json(const char* op, const ImagePull& request) {
-  nlohmann::json json = {{"op", op}, {"image", request.image}};
-  if (!request.platforms.empty()) json["platforms"] = request.platforms;
-  if (!request.registry.empty()) json["registry"] = request.registry;
-  if (request.login)
-    json["login"] = {{"authorization", request.login->authorization},
-                     {"refresh_token", request.login->refresh_token},
-                     {"place", request.login->place}};
-  return json;
+agent::ImageRequest image_request(const char* op, const ImagePull& pull) {
+  agent::ImageRequest request{op, pull.image, pull.platforms, {}, pull.registry};
+  if (pull.login)
+    request.login = {pull.login->authorization, pull.login->refresh_token, pull.login->place};
+  return request;
 }
 
 agent::Service own_hold_service(engine::LocalEngine& engine) {
-  return std::bind_front(&ImageService::hold, std::make_shared<ImageService>(engine));
+  return agent::typed_service<agent::ImageRequest>(
+      std::bind_front(&ImageService::hold, std::make_shared<ImageService>(engine)));
 }
 
 }  // namespace
 
 void ImageService::serve(agent::Control& control) {
-  control.serve(kImagesFetchOp, std::bind_front(&ImageService::fetch_for_mirror, this));
-  control.serve(kImagesHoldOp, std::bind_front(&ImageService::hold, this));
+  control.serve(kImagesFetchOp, agent::typed_service<agent::ImageRequest>(
+                                    std::bind_front(&ImageService::fetch_for_mirror, this)));
+  control.serve(kImagesHoldOp, agent::typed_service<agent::ImageRequest>(
+                                   std::bind_front(&ImageService::hold, this)));
 }
 
-agent::Started ImageService::hold(const nlohmann::json& request, const agent::Tell& tell) {
+agent::Started ImageService::hold(const agent::ImageRequest& request, const agent::Tell& tell) {
   P2P_ASSIGN(auto order, fetch_order_of(request));
   P2P_ASSIGN(const auto registry, registry_to_read(request, order.image, mirror_.lock()));
   order.login = login_tokens_of(request, registry, order.image, engine_);
   return std::make_unique<HoldSession>(engine_, blobs_, registry, std::move(order), tell);
 }
 
-agent::Started ImageService::fetch_for_mirror(const nlohmann::json& request,
+agent::Started ImageService::fetch_for_mirror(const agent::ImageRequest& request,
                                               const agent::Tell& tell) const {
   const std::shared_ptr<Source> source = mirror_.lock();
   if (!source) return no_mirror_error();
@@ -133,12 +123,8 @@ agent::Started ImageService::fetch_for_mirror(const nlohmann::json& request,
     order.login = login_tokens_of(request, listed->address(), order.image, engine_);
   const auto on_done = [tell](const Result<FetchedImage>& fetched) {
     if (!fetched) return tell(fetched.error());
-    tell(nlohmann::json{{"event", "done"},
-                        {"image", fetched->name},
-                        {"digest", "sha256:" + fetched->digest.hex()},
-                        {"bytes", fetched->bytes},
-                        {"blobs", fetched->blobs},
-                        {"remembered", fetched->is_remembered}});
+    tell(nlohmann::json(PulledImage{fetched->name, "sha256:" + fetched->digest.hex(),
+                                    fetched->bytes, fetched->blobs, fetched->is_remembered}));
   };
   return agent::session_of(fetch(source, std::move(order), {image_progress_to(tell), on_done}));
 }
@@ -155,48 +141,39 @@ void ImageService::remember_tag(const std::string& name, BlobKind kind,
 // ---- clients ----
 
 Result<MirrorStatus> mirror_status(const agent::Client& agent) {
-  const nlohmann::json request = {{"op", "images"}};
-  P2P_TRY(agent.understands(request));
-  auto response = agent.ask(request);
+  P2P_TRY(agent.understands(agent::MirrorStatusRequest()));
+  const auto response = agent.ask(agent::MirrorStatusRequest());
   if (!response && response.error().code == ErrorCode::kUsage) return no_mirror_error();
-  P2P_ASSIGN(nlohmann::json json, std::move(response));
-  json.erase("event");
-  return agent::read_answers([&]() -> Result<MirrorStatus> {
-    const auto registries = json.at("registries").get<std::vector<std::string>>();
-    return MirrorStatus{json.at("mirror"), registries, json.value("registry_urls", registries),
-                        json};
-  });
+  P2P_ASSIGN(auto status, agent::decode_response<MirrorStatus>(response));
+  if (status.registry_urls.empty()) status.registry_urls = status.registries;
+  (status.json = *response).erase("event");
+  return status;
 }
 
 Result<nlohmann::json> fetch_image(const agent::Client& agent, const ImagePull& request,
                                    const OnImageProgress& on_progress) {
-  return agent.ask(image_request_json(kImagesFetchOp, request),
+  return agent.ask(image_request(kImagesFetchOp, request),
                    [&](const auto& event, auto&) { on_progress(event); });
 }
 
-bool takes_logins(const agent::Client& agent) {
-  return agent.understands({{"op", kImagesFetchOp}, {"login", nullptr}}).has_value();
-}
+bool takes_logins(const agent::Client& agent) { return agent.knows(kImagesFetchOp, "login"); }
 
 std::unique_ptr<agent::Call> hold_image(
     const agent::Callee& callee, const ImagePull& request, const OnImageProgress& on_progress,
     const std::function<void(const Result<HeldImage>&)>& on_held) {
   const auto on_event = [on_progress, on_held](const nlohmann::json& event) {
-    if (event.at("event") == "progress") return on_progress(event);
-    HeldImage held{{}, event.at("resolved")};
-    for (const std::string& id : event.at("stored").get<std::vector<std::string>>())
-      held.contents.push_back(id_of_hex<ContentId>(id).value_or(ContentId()));
-    on_held(held);
+    agent::name_of_event(event) == "progress" ? on_progress(event)
+                                              : on_held(event.get<HeldImage>());
   };
   const auto on_end = [on_held](const Result<nlohmann::json>& last) {
     on_held(last ? Error{ErrorCode::kMalformed, "the agent has released the image"} : last.error());
   };
-  return std::make_unique<agent::Call>(callee, image_request_json(kImagesHoldOp, request),
+  return std::make_unique<agent::Call>(callee, image_request(kImagesHoldOp, request),
                                        agent::CallHandlers{on_event, on_end}, own_hold_service);
 }
 
 Status check_can_hold(const agent::Client& agent, const ImagePull& request) {
-  return agent.understands(image_request_json(kImagesHoldOp, request));
+  return agent.understands(image_request(kImagesHoldOp, request));
 }
 
 }  // namespace p2p::images

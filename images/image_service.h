@@ -1,11 +1,9 @@
 // ImageService: brings images into an engine's store for commands, and keeps the records of tags.
 // Every agent has one, also without a mirror. Its ops (agent/control.h):
 //
-//   images_fetch   image, platforms (names, or only "all"), login. It reads as the mirror does.
-//                  Events: progress, done
-//   images_hold    the same, and registry (HOST=URL). It reads any registry, and takes no
-//                  remembered tag. Events: progress; ready, with `stored` (the content ids) and
-//                  `resolved`. The image stays in the store until the connection is closed
+//   images_fetch   It reads as the mirror does. Events: progress, done
+//   images_hold    It reads any registry, and takes no remembered tag. Events: progress, ready. The
+//                  image stays in the store until the connection is closed
 #pragma once
 
 #include <memory>
@@ -30,7 +28,7 @@ class ImageService {
 
   // The service must outlive `control`.
   void serve(agent::Control& control);
-  agent::Started hold(const nlohmann::json& request, const agent::Tell& tell);
+  agent::Started hold(const agent::ImageRequest& request, const agent::Tell& tell);
 
   agent::Blobs& blobs() { return blobs_; }
   void set_mirror(std::weak_ptr<Source> source) { mirror_ = std::move(source); }
@@ -40,7 +38,8 @@ class ImageService {
   void remember_tag(const std::string& name, BlobKind kind, agent::NameRecord manifest);
 
  private:
-  agent::Started fetch_for_mirror(const nlohmann::json& request, const agent::Tell& tell) const;
+  agent::Started fetch_for_mirror(const agent::ImageRequest& request,
+                                  const agent::Tell& tell) const;
 
   engine::LocalEngine& engine_;
   agent::StoreBlobs blobs_;
@@ -49,11 +48,31 @@ class ImageService {
 
 // ---- clients ----
 
+// The response to MirrorStatusRequest.
 struct MirrorStatus {
-  std::string address;
+  struct Image {
+    std::string image, from;
+    std::uint64_t answers = 0, hits = 0;
+    std::int64_t answered = 0, refused = 0;  // Unix times
+    bool remembered = false;
+    std::string refusal, why;
+    friend void json_fields(auto& f, Image& r) {
+      P2P_KEYS(kRequired, image, answers, answered, refused, remembered, why);
+      P2P_KEYS(kOptional, from, hits, refusal);
+    }
+  };
+  std::string mirror;  // its address
   std::vector<std::string> registries;
   std::vector<std::string> registry_urls;  // HOST=URL; only the hosts from an older agent
-  nlohmann::json json;                     // all of it, for `p2p images --json`
+  std::uint64_t requests = 0, hits = 0, bytes = 0, forwarded = 0, remembered = 0;
+  std::map<std::string, std::uint64_t> refusals;
+  std::vector<Image> images;
+  std::optional<std::vector<agent::ServiceRow>> services;
+  nlohmann::json json;  // as the agent has sent it, for `p2p images --json`
+  friend void json_fields(auto& f, MirrorStatus& r) {
+    P2P_KEYS(kRequired, mirror, registries, requests, bytes, images);
+    P2P_KEYS(kOptional, registry_urls, hits, forwarded, remembered, refusals, services);
+  }
 };
 // Blocks. Cause::kUnsupported if the agent has no mirror, or is too old for one.
 Result<MirrorStatus> mirror_status(const agent::Client& agent);
@@ -66,7 +85,22 @@ struct ImagePull {
 };
 using OnImageProgress = std::function<void(const nlohmann::json& event)>;
 
-// Pulls the image through the agent's mirror, and returns the event "done". Blocks.
+struct ImageProgress {
+  std::uint64_t bytes = 0, bytes_total = 0, blobs = 0, blobs_total = 0;
+  friend void json_fields(auto& f, ImageProgress& r) {
+    P2P_KEYS(kRequired, bytes, bytes_total, blobs, blobs_total);
+  }
+};
+struct PulledImage {
+  std::string image, digest;
+  std::uint64_t bytes = 0, blobs = 0;
+  bool remembered = false;
+  friend void json_fields(auto& f, PulledImage& r) {
+    P2P_KEYS(kRequired, image, digest, bytes, blobs, remembered);
+  }
+};
+
+// Pulls the image through the agent's mirror, and returns a PulledImage. Blocks.
 Result<nlohmann::json> fetch_image(const agent::Client& agent, const ImagePull& request,
                                    const OnImageProgress& on_progress);
 // An older agent takes no login, and fetches only public images.
@@ -75,6 +109,10 @@ bool takes_logins(const agent::Client& agent);
 struct HeldImage {
   std::vector<ContentId> contents;
   std::int64_t resolved = 0;  // the Unix time of the request for its name
+  friend void json_fields(auto& f, HeldImage& r) {
+    f("stored", r.contents);
+    f("resolved", r.resolved);
+  }
 };
 // Brings the image into the store, where it stays as long as the call. An error may follow success.
 std::unique_ptr<agent::Call> hold_image(

@@ -9,6 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "agent/service_status.h"
 #include "engine/network.h"
+#include "images/image_service.h"
 #include "images/route.h"
 #include "images/tokens.h"
 #include "net/json_text.h"
@@ -290,35 +291,25 @@ Result<std::unique_ptr<MirrorService>> MirrorService::start(net::Loop& loop,
 
 nlohmann::json MirrorService::status() const {
   const MirrorCounts counts = mirror_->counts();
-  nlohmann::json refusals = nlohmann::json::object();
+  MirrorStatus status{mirror_->local().to_string(),
+                      registries_,
+                      registry_urls_,
+                      counts.requests,
+                      counts.hits,
+                      counts.bytes,
+                      counts.forwarded,
+                      counts.remembered};
   for (std::size_t i = 0; i < std::size(kRefusals); ++i)
-    refusals[std::string(refusal_name(kRefusals[i]))] = counts.refusals[i];
-  nlohmann::json images = nlohmann::json::array();
+    status.refusals[std::string(refusal_name(kRefusals[i]))] = counts.refusals[i];
   for (const ImageRequest& each : counts.images)
-    images.push_back({{"image", each.image},
-                      {"from", each.from.to_string()},
-                      {"answers", each.answers},
-                      {"hits", each.hits},
-                      {"answered", each.answered},
-                      {"remembered", each.is_remembered},
-                      {"refused", each.refused},
-                      {"refusal", each.refused ? std::string(refusal_name(each.refusal)) : ""},
-                      {"why", each.why}});
-  nlohmann::json upstreams = nlohmann::json::array();
+    status.images.push_back({each.image, each.from.to_string(), each.answers, each.hits,
+                             each.answered, each.refused, each.is_remembered,
+                             each.refused ? std::string(refusal_name(each.refusal)) : "",
+                             each.why});
+  status.services.emplace();
   for (const UpstreamReport& each : mirror_->upstreams())
-    upstreams.push_back(agent::service_json(each.kind, each.name, each.health));
-  return {{"event", "done"},
-          {"mirror", mirror_->local().to_string()},
-          {"registries", registries_},
-          {"requests", counts.requests},
-          {"hits", counts.hits},
-          {"bytes", counts.bytes},
-          {"refusals", refusals},
-          {"images", images},
-          {"services", upstreams},
-          {"registry_urls", registry_urls_},
-          {"forwarded", counts.forwarded},
-          {"remembered", counts.remembered}};
+    status.services->push_back(agent::service_row(each.kind, each.name, each.health));
+  return status;
 }
 
 void MirrorService::add_metrics(http::MetricsText& metrics) const {

@@ -38,7 +38,7 @@ void set_fields(Fields& fields, auto& set) {
   }
 }
 
-// A piece of something that has at most `most` bytes.
+// A range of something that has at most `most` bytes.
 void part_fields(auto& fields, auto& part, std::size_t most, std::size_t most_in_part) {
   fields.number(part.total_bytes, most, "total");
   fields.number(part.offset, most, "offset");

@@ -1,41 +1,26 @@
 #include "release/agent_names.h"
 
 #include <algorithm>
-#include <array>
 #include <list>
-#include <nlohmann/json.hpp>
 #include <string>
 #include <utility>
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_split.h"
-#include "agent/fetch_json.h"
-#include "content/link.h"
 #include "net/disk_thread.h"
 #include "net/log.h"
 #include "net/saved_state.h"
 #include "release/name_client.h"
 #include "release/records.h"
 
-namespace p2p {
-
-NLOHMANN_JSON_SERIALIZE_ENUM(
-    FleetView::Scope, {{FleetView::Scope::kAll, "all"},
-                       {FleetView::Scope::kSample, "sample"},
-                       {FleetView::Scope::kCanaries, "canaries"},
-                       // An earlier agent would read all reports for a scope that it does not know.
-                       {FleetView::Scope::kStatus, "canaries"}})
-
-namespace tracker {
+namespace p2p::tracker {
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Turn, state, host, release, serial)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(RolloutMark, turn, record, release, progress)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(RolloutStatus, followers, serial, taken, ahead, is_settled)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ShownRollout, stage, stages, bake_seconds, bake_left, has_failed,
                                    is_forked, why)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Lease, age_ms, is_connected)
-}  // namespace tracker
-
-}  // namespace p2p
+}  // namespace p2p::tracker
 
 namespace p2p::release {
 
@@ -44,6 +29,7 @@ NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(OwnerStatus, problem, trackers, all_responded
 
 namespace {
 
+using agent::event_of;
 using nlohmann::json;
 
 constexpr Duration kReconnectDelay = std::chrono::milliseconds(500);
@@ -52,25 +38,78 @@ constexpr Duration kQueryStatusPoll = std::chrono::milliseconds(10);
 constexpr Duration kFollowStatusPoll = std::chrono::seconds(1);
 
 constexpr std::uint64_t kMaxPublishedBytes = 1 << 20;
-constexpr std::array kUptimes = {std::pair("uptime_ms", &OwnersPoll::uptime),
-                                 std::pair("longest_uptime_ms", &OwnersPoll::longest_uptime)};
+// By FleetView::Scope. An earlier agent would read all reports for a name that it does not know.
+constexpr std::string_view kScopes[] = {"canaries", "canaries", "sample", "all"};
 
 std::string to_base64(ByteView bytes) { return absl::Base64Escape(std::string(text_of(bytes))); }
 
 // Empty if malformed.
-Bytes from_base64(const json& text) {
+Bytes from_base64(const std::string& text) {
   std::string bytes;
-  if (!absl::Base64Unescape(text.get<std::string>(), &bytes)) return {};
-  return {bytes.begin(), bytes.end()};
+  return absl::Base64Unescape(text, &bytes) ? Bytes(bytes.begin(), bytes.end()) : Bytes();
 }
 
+void bytes_field(auto& f, const char* key, Bytes& bytes) {
+  std::string text = to_base64(bytes);
+  f(key, text, Presence::kOptional);
+  if constexpr (kReadsJson<decltype(f)>) bytes = from_base64(text);
+}
+
+// A further line of the command: "report", "publish" with a record, or "reports" with a scope.
+struct Line {
+  std::string action;
+  tracker::FollowerReport report = {};
+  bool all_owners = false, only_status = false;
+  Bytes last = {}, record = {};
+  std::string scope = {};
+
+  friend void json_fields(auto& f, Line& r) {
+    f("do", r.action);
+    P2P_KEYS(kSparse, all_owners, only_status, scope);
+    bytes_field(f, "record", r.record);
+    if (r.action != "report") return;
+    bytes_field(f, "sealed", r.report.sealed);
+    bytes_field(f, "last", r.last);
+    f("canary", r.report.is_first);
+    f("mark", r.report.mark, Presence::kSparse);
+    if constexpr (kReadsJson<decltype(f)>) r.report.shown.emplace();
+    f("release", r.report.shown->release);
+    f("state", r.report.shown->state);
+    f("runs", r.report.shown->runs);
+    f("rollout", r.report.shown->rollout, Presence::kSparse);
+  }
+};
+
+// "record", which may be a rival; "report"; or "outcome", which has no lease.
+struct Heard {
+  Bytes record = {}, sealed = {};
+  tracker::Lease lease = {};
+  friend void json_fields(auto& f, Heard& r) {
+    bytes_field(f, "record", r.record);
+    bytes_field(f, "sealed", r.sealed);
+    P2P_KEYS(kOptional, lease);
+  }
+};
+
+// "reports_end".
+struct PollEnd : OwnersPoll {
+  friend void json_fields(auto& f, PollEnd& r) {
+    f("complete", r.is_complete);
+    f("rollout", r.status, Presence::kSparse);
+    for (const auto& [key, time] :
+         {std::pair("uptime_ms", &r.uptime), {"longest_uptime_ms", &r.longest_uptime}}) {
+      std::optional<std::int64_t> ms;
+      if (*time) ms = std::min<std::int64_t>(**time / std::chrono::milliseconds(1), UINT32_MAX);
+      f(key, ms, Presence::kSparse);
+      if (kReadsJson<decltype(f)> && ms) *time = std::chrono::milliseconds(*ms);
+    }
+  }
+};
+
 json encode_request(const SessionRequest& request) {
-  json encoded = {
-      {"op", kNameOp}, {"link", request.link.to_string()}, {"follows", request.follows}};
-  if (request.known) encoded["known"] = to_base64(request.known->encode());
-  for (const HostPort& tracker : request.trackers)
-    encoded["trackers"].push_back(tracker.to_string());
-  return encoded;
+  return agent::NameRequest{request.link.to_string(),
+                            request.known ? to_base64(request.known->encode()) : "",
+                            request.follows, request.trackers};
 }
 
 // The command's end.
@@ -86,29 +125,19 @@ class Proxy : public NameSession {
   }
 
   void report(tracker::FollowerReport report, bool to_all_owners, Bytes last) override {
-    const auto shown = report.shown.value_or(tracker::ShownFollower());
-    report_ = {{"do", "report"},
-               {"canary", report.is_first},
-               {"all_owners", to_all_owners},
-               {"sealed", to_base64(report.sealed)},
-               {"last", to_base64(last)},
-               {"release", shown.release},
-               {"state", shown.state},
-               {"runs", shown.runs}};
-    if (report.mark) report_["mark"] = *report.mark;
-    if (shown.rollout) report_["rollout"] = *shown.rollout;
-    if (connection_) connection_->send(report_);
+    if (!report.shown) report.shown.emplace();  // of release 0
+    send(report_ = Line{"report", std::move(report), to_all_owners, false, std::move(last)});
   }
 
   void publish(const SignedRecord& record) override {
     request_.known = record;
-    if (connection_) connection_->send({{"do", "publish"}, {"record", to_base64(record.encode())}});
+    send(Line{.action = "publish", .record = record.encode()});
   }
 
   void request_reports(FleetView::Scope scope) override {
-    poll_ = {
-        {"do", "reports"}, {"scope", scope}, {"only_status", scope == FleetView::Scope::kStatus}};
-    if (connection_) connection_->send(poll_);
+    send(poll_ = Line{.action = "reports",
+                      .only_status = scope == FleetView::Scope::kStatus,
+                      .scope = std::string(kScopes[static_cast<std::size_t>(scope)])});
   }
 
   OwnerStatus status() const override { return status_; }
@@ -120,14 +149,18 @@ class Proxy : public NameSession {
   }
 
  private:
+  void send(const json& line) {
+    if (connection_ && !line.is_null()) connection_->send(line);
+  }
+
   void connect() {
     auto started = agent_.start(loop_, encode_request(request_), [this](const Result<json>& event) {
       event ? on_event(*event) : on_lost(event.error());
     });
     if (!started) return on_lost(started.error());
     connection_ = *std::move(started);
-    for (const json* message : {&report_, &poll_})
-      if (!message->is_null()) connection_->send(*message);
+    send(report_);
+    send(poll_);
   }
 
   void on_lost(const Error& why) {
@@ -137,20 +170,15 @@ class Proxy : public NameSession {
   }
 
   void on_event(const json& event) {
-    const auto kind = event.at("event").get<std::string>();
+    const std::string kind = agent::name_of_event(event);
+    const auto heard = event.get<Heard>();
     if (kind == "status") status_ = event.get<OwnerStatus>();
-    if (kind == "record") on_record(from_base64(event.at("record")));
+    if (kind == "record") on_record(heard.record);
     if ((kind == "report" || kind == "outcome") && events_.on_report)
-      events_.on_report(from_base64(event.at("sealed")),
-                        kind == "report" ? event.value("lease", tracker::Lease()) : ReportLease());
+      events_.on_report(heard.sealed, kind == "report" ? heard.lease : ReportLease());
     if (kind != "reports_end") return;
     poll_ = nullptr;
-    OwnersPoll poll{event.at("complete").get<bool>()};
-    for (const auto& [key, field] : kUptimes)
-      if (event.contains(key))
-        poll.*field = std::chrono::milliseconds(event.at(key).get<std::uint32_t>());
-    if (event.contains("rollout")) poll.status = event.at("rollout").get<tracker::RolloutStatus>();
-    if (events_.on_reports_end) events_.on_reports_end(poll);
+    if (events_.on_reports_end) events_.on_reports_end(event.get<PollEnd>());
   }
 
   // A follower often has more privileges than the agent, so it verifies records itself.
@@ -172,8 +200,8 @@ class Proxy : public NameSession {
   net::Timer reconnect_timer_;
 };
 
-Result<SignedRecord> decode_record(const json& encoded, const NameLink& link) {
-  const auto verified = verify_record(from_base64(encoded), link);
+Result<SignedRecord> decode_record(ByteView encoded, const NameLink& link) {
+  const auto verified = verify_record(encoded, link);
   if (!verified)
     return Error{ErrorCode::kMalformed,
                  "the record is not signed by the publisher of " + link.name};
@@ -184,8 +212,7 @@ Result<SignedRecord> decode_record(const json& encoded, const NameLink& link) {
 class Relay {
  public:
   Relay(net::Loop& loop, const Keyring& keys, const SessionRequest& request, agent::Tell tell)
-      : name_(request.link.name),
-        tell_(std::move(tell)),
+      : tell_(std::move(tell)),
         poll_interval_(request.follows ? kFollowStatusPoll : kQueryStatusPoll),
         client_(loop, keys, request, events()),
         status_timer_(loop, [this] { send_status(); }) {
@@ -194,34 +221,27 @@ class Relay {
 
   void set_keys(const Keyring& keys) { client_.set_keys(keys); }
 
-  Status on_message(const json& message) {
-    const auto action = message.at("do").get<std::string>();
-    if (action == "reports") {
-      client_.request_reports(message.value("only_status", false)
-                                  ? FleetView::Scope::kStatus
-                                  : message.at("scope").get<FleetView::Scope>());
+  Status on_message(Line line) {
+    if (line.action == "reports") {
+      const auto* const named = std::find(kScopes + 1, std::end(kScopes) - 1, line.scope);
+      client_.request_reports(
+          static_cast<FleetView::Scope>(line.only_status ? 0 : named - kScopes));
       return {};
     }
-    if (action == "publish") {
-      P2P_ASSIGN(const SignedRecord record,
-                 decode_record(message.at("record"), client_.request().link));
+    if (line.action == "publish") {
+      P2P_ASSIGN(const SignedRecord record, decode_record(line.record, request().link));
       client_.publish(record);
       has_published_ = true;
       return {};
     }
-    if (action != "report") return Error{ErrorCode::kUsage, "unknown message in a name session"};
-    Bytes sealed = from_base64(message.at("sealed"));
-    if (sealed.empty() || sealed.size() > tracker::kMaxFollowerReportBytes)
+    if (line.action != "report")
+      return Error{ErrorCode::kUsage, "unknown message in a name session"};
+    if (line.report.sealed.empty() ||
+        std::max(line.report.sealed.size(), line.last.size()) > tracker::kMaxFollowerReportBytes)
       return Error{ErrorCode::kMalformed, "the follower's report is malformed or too long"};
-    tracker::FollowerReport report{message.at("canary").get<bool>(), std::move(sealed)};
-    if (const auto release = message.at("release").get<std::uint64_t>(); release != 0)
-      report.shown = {name_, release, message.at("state").get<std::uint8_t>(),
-                      message.at("runs").get<std::uint64_t>()};
-    if (message.contains("mark")) report.mark = message.at("mark").get<tracker::RolloutMark>();
-    if (report.shown && message.contains("rollout"))
-      report.shown->rollout = message.at("rollout").get<tracker::ShownRollout>();
-    report_ = {std::move(report), message.value("all_owners", false)};
-    last_ = from_base64(message.value("last", ""));
+    line.report.shown->name = request().link.name;
+    if (line.report.shown->release == 0) line.report.shown.reset();
+    report_ = std::move(line);
     send_report();
     return {};
   }
@@ -243,72 +263,54 @@ class Relay {
  private:
   void send_report() {
     if (!report_) return;
-    auto [report, to_all_owners] = *report_;
-    if (is_agent_stopping_ && !last_.empty() && last_.size() <= tracker::kMaxFollowerReportBytes)
-      report.sealed = last_;
-    client_.report(std::move(report), to_all_owners, {});
+    if (is_agent_stopping_ && !report_->last.empty()) report_->report.sealed = report_->last;
+    client_.report(report_->report, report_->all_owners, {});
   }
 
   SessionEvents events() {
     if (!tell_) return {};
     return {[this](const VerifiedRecord& heard) {
-              tell_(json{{"event", "record"}, {"record", to_base64(heard.record.encode())}});
+              tell_(event_of("record", Heard{heard.record.encode()}));
             },
             [this](ByteView sealed, const ReportLease& lease) {
-              tell_(json{{"event", lease ? "report" : "outcome"},
-                         {"sealed", to_base64(sealed)},
-                         {"lease", lease.value_or(tracker::Lease())}});
+              tell_(event_of(
+                  lease ? "report" : "outcome",
+                  Heard{{}, {sealed.begin(), sealed.end()}, lease.value_or(tracker::Lease())}));
             },
-            [this](const OwnersPoll& poll) { end_reports(poll); }};
-  }
-
-  void end_reports(const OwnersPoll& poll) {
-    send_status();
-    json event = {{"event", "reports_end"}, {"complete", poll.is_complete}};
-    if (poll.status) event["rollout"] = *poll.status;
-    for (const auto& [key, field] : kUptimes)
-      if (poll.*field)
-        event[key] =
-            std::min<std::int64_t>(*(poll.*field) / std::chrono::milliseconds(1), UINT32_MAX);
-    tell_(event);
+            [this](const OwnersPoll& poll) {
+              send_status();
+              tell_(event_of("reports_end", PollEnd{poll}));
+            }};
   }
 
   void send_status() {
     status_timer_.arm(net::Loop::now() + poll_interval_);
     const OwnerStatus status = client_.status();
-    if (std::exchange(sent_, status) == status) return;
-    json event = status;
-    event["event"] = "status";
-    tell_(event);
+    if (std::exchange(sent_, status) != status) tell_(event_of("status", status));
   }
 
-  std::string name_;
   agent::Tell tell_;
   Duration poll_interval_;
   std::optional<OwnerStatus> sent_;
   Time expires_at_ = kNever;
   bool has_published_ = false, is_agent_stopping_ = false;
-  std::optional<std::pair<tracker::FollowerReport, bool>> report_;
-  Bytes last_;
+  std::optional<Line> report_;
   NameClient client_;
   net::Timer status_timer_;
 };
 
 Result<SessionRequest> decode_request(const json& encoded) {
-  SessionRequest request;
-  P2P_ASSIGN(request.link, NameLink::parse(encoded.at("link").get<std::string>()));
-  request.follows = encoded.value("follows", false);
-  P2P_ASSIGN(request.trackers, agent::trackers_of(encoded));
-  if (!encoded.contains("known")) return request;
-  P2P_ASSIGN(request.known, decode_record(encoded.at("known"), request.link));
+  P2P_ASSIGN(const auto sent, decode_json<agent::NameRequest>(encoded));
+  SessionRequest request{.follows = sent.follows, .trackers = sent.trackers};
+  P2P_ASSIGN(request.link, NameLink::parse(sent.link));
+  if (sent.known.empty()) return request;
+  P2P_ASSIGN(request.known, decode_record(from_base64(sent.known), request.link));
   return request;
 }
 
 }  // namespace
 
-bool serves_names(const agent::Client& agent) {
-  return agent.understands({{"op", kNameOp}}).has_value();
-}
+bool serves_names(const agent::Client& agent) { return agent.knows(agent::NameRequest::kOp); }
 
 OpenSession sessions_through(agent::Client agent) {
   return [agent = std::move(agent)](net::Loop& loop, SessionRequest request, SessionEvents events) {
@@ -398,7 +400,7 @@ class NameService::Session : public agent::Session {
   }
 
   Status on_message(const json& message) override {
-    return state_.expired() ? Status() : relay_.on_message(message);
+    return state_.expired() ? Status() : relay_.on_message(message.get<Line>());
   }
 
  private:

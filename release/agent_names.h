@@ -1,12 +1,5 @@
 // Both ends of the op "name" on the agent's socket: a NameSession that the agent runs for a
-// command. The cluster key stays in the agent, and signing keys stay in the command. Bytes are in
-// base64.
-//
-//   request    link, follows, known, trackers
-//   messages   "do": "report" (canary, all_owners, sealed, release, state, runs), "publish"
-//              (record), "reports" (scope)
-//   events     "record" (record, also a rival), "report" (sealed), "reports_end" (complete,
-//              uptime_ms), "status" (see OwnerStatus)
+// command. The cluster key stays in the agent, and signing keys stay in the command.
 //
 // The agent goes on following a name that was published through it, so that a restarted tracker
 // hears the record again.
@@ -24,7 +17,6 @@
 
 namespace p2p::release {
 
-inline constexpr const char* kNameOp = "name";
 // Names that an agent follows because they were published through it. The oldest frees space.
 inline constexpr std::size_t kMaxPublishedNames = 32;
 // The file is in the store. Each line is a request of the op.

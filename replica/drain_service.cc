@@ -13,16 +13,15 @@ constexpr Duration kDrainCheckInterval = std::chrono::milliseconds(50);
 
 class DrainSession : public agent::Session {
  public:
-  DrainSession(engine::LocalEngine& engine, HolderService& service, const nlohmann::json& request,
-               agent::Tell tell)
+  DrainSession(engine::LocalEngine& engine, HolderService& service,
+               const agent::DrainRequest& request, agent::Tell tell)
       : engine_(engine),
         service_(service),
-        drains_(!request.value("undo", false)),
+        drains_(!request.undo),
         tell_(std::move(tell)),
         replicas_(drains_ ? service.holder().count(CopyState::kComplete) : 0),
         timer_(engine.loop(), [this] { check(); }) {
-    if (const double seconds = request.value("timeout", 0.0); seconds > 0)
-      deadline_ = net::Loop::now() + from_seconds(std::min(seconds, 1e9));
+    if (request.timeout > Duration::zero()) deadline_ = net::Loop::now() + request.timeout;
     service.set_draining(drains_);
     timer_.arm(net::Loop::now());
   }
@@ -40,11 +39,8 @@ class DrainSession : public agent::Session {
               "the list of this host's replicas was corrupt, and the cluster may still be "
               "reassigning them"};
     if (left.remaining == 0 && !holder.has_unsaved_changes())
-      return tell_(nlohmann::json{{"event", "done"},
-                                  {"draining", drains_},
-                                  {"saved", service_.can_save()},
-                                  {"replicas", replicas_},
-                                  {"unreplicated", unreplicated()}});
+      return tell_(agent::event_of(
+          "done", agent::DrainResult{replicas_, drains_, service_.can_save(), unreplicated()}));
     if (left.moving == 0 && left.reason.empty() && holder.count(CopyState::kNoSource) > 0)
       left.reason = "a copy is corrupt, and no other host has an intact one; see `p2p replicas`";
     if (const std::string problem = service_.link_problem(); !problem.empty())
@@ -57,11 +53,10 @@ class DrainSession : public agent::Session {
                     left.reason.empty() ? "" : ": ", left.reason,
                     ". Do not switch this host off; it goes on draining until `p2p drain --undo`"),
                 Cause::kTimeout});
-    const nlohmann::json event = {{"event", "progress"},
-                                  {"replicas", std::max<std::size_t>(replicas_, left.remaining)},
-                                  {"remaining", left.remaining},
-                                  {"moving", std::min(left.moving, left.remaining)},
-                                  {"reason", left.reason}};
+    const nlohmann::json event = agent::event_of(
+        "progress",
+        agent::DrainProgress{std::max<std::size_t>(replicas_, left.remaining), left.remaining,
+                             std::min(left.moving, left.remaining), left.reason});
     if (left.remaining > 0 && std::exchange(last_event_, event) != event) tell_(event);
     timer_.arm(net::Loop::now() + kDrainCheckInterval);
   }
@@ -86,16 +81,9 @@ class DrainSession : public agent::Session {
 
 }  // namespace
 
-agent::Service drain_service(engine::LocalEngine& engine, HolderService& holder) {
-  return [&engine, &holder](const nlohmann::json& request, const agent::Tell& tell) {
-    return std::make_unique<DrainSession>(engine, holder, request, tell);
-  };
-}
-
-std::unique_ptr<agent::Call> start_drain(const agent::Callee& callee, bool undoes,
-                                         double timeout_seconds, agent::CallHandlers handlers) {
-  const nlohmann::json request = {{"op", kDrainOp}, {"undo", undoes}, {"timeout", timeout_seconds}};
-  return std::make_unique<agent::Call>(callee, request, std::move(handlers));
+agent::Started start_drain(engine::LocalEngine& engine, HolderService& holder,
+                           const agent::DrainRequest& request, const agent::Tell& tell) {
+  return std::make_unique<DrainSession>(engine, holder, request, tell);
 }
 
 }  // namespace p2p::replica

@@ -1,8 +1,4 @@
 // The op "drain" of an agent's socket (agent/control.h).
-//
-//   drain   undo, timeout. Events: progress, with replicas (at the start), remaining, moving and
-//           reason; done, with replicas, draining, saved, and the titles of the pinned and seeded
-//           contents that are no replicas as `unreplicated`
 #pragma once
 
 #include "agent/call.h"
@@ -10,13 +6,8 @@
 
 namespace p2p::replica {
 
-inline constexpr char kDrainOp[] = "drain";
-
-// The engine and the holder must outlive the service and its sessions.
-agent::Service drain_service(engine::LocalEngine& engine, HolderService& holder);
-
-// The host goes on draining if the call ends early. A timeout of 0 is none.
-std::unique_ptr<agent::Call> start_drain(const agent::Callee& callee, bool undoes,
-                                         double timeout_seconds, agent::CallHandlers handlers);
+// The engine and the holder must outlive the session.
+agent::Started start_drain(engine::LocalEngine& engine, HolderService& holder,
+                           const agent::DrainRequest& request, const agent::Tell& tell);
 
 }  // namespace p2p::replica

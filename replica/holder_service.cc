@@ -335,30 +335,31 @@ void HolderService::check_next_files() {
   }
 }
 
-nlohmann::json HolderService::status() const {
-  return {{"space_bytes", holder_.space()},
-          {"used_bytes", holder_.footprint().bytes()},
-          {"complete", holder_.count(CopyState::kComplete)},
-          {"fetching", holder_.count(CopyState::kFetching)},
-          {"failed", holder_.count(CopyState::kFailed) + holder_.count(CopyState::kNoSource)},
-          {"planners", links_ ? links_->connected() : 0},
-          {"draining", holder_.is_draining()},
-          {"problem", holder_.role() == Role::kCache ? ""
-                      : saving_.is_down()            ? saving_.warning()
-                                                     : link_problem()}};
+agent::HolderStatus HolderService::status() const {
+  return {.space_bytes = holder_.space(),
+          .used_bytes = holder_.footprint().bytes(),
+          .complete = holder_.count(CopyState::kComplete),
+          .fetching = holder_.count(CopyState::kFetching),
+          .failed = holder_.count(CopyState::kFailed) + holder_.count(CopyState::kNoSource),
+          .planners = links_ ? links_->connected() : 0,
+          .draining = holder_.is_draining(),
+          .problem = holder_.role() == Role::kCache ? ""
+                     : saving_.is_down()            ? saving_.warning()
+                                                    : link_problem()};
 }
 
 void HolderService::add_metrics(http::MetricsText& metrics) const {
-  const nlohmann::json now = status();
+  const agent::HolderStatus now = status();
   metrics.gauge("p2p_agent_replicas", "Replicas assigned to this agent, by state.");
-  for (const char* state : {"complete", "fetching", "failed"})
-    metrics.sample(now.at(state), {{"state", state}});
+  metrics.sample(now.complete, {{"state", "complete"}});
+  metrics.sample(now.fetching, {{"state", "fetching"}});
+  metrics.sample(now.failed, {{"state", "failed"}});
   metrics.gauge("p2p_agent_replica_bytes", "Size of the replicas assigned to this agent.")
-      .sample(now.at("used_bytes"));
+      .sample(now.used_bytes);
   metrics.gauge("p2p_agent_replica_space_bytes", "Replica space that this agent offers.")
-      .sample(now.at("space_bytes"));
+      .sample(now.space_bytes);
   metrics.gauge("p2p_agent_replica_planners", "Trackers and members that this agent reports to.")
-      .sample(now.at("planners"));
+      .sample(now.planners);
   metrics.gauge("p2p_agent_draining", "1 from `p2p drain` until `p2p drain --undo`.")
       .sample(holder_.is_draining() ? 1 : 0);
 }
@@ -366,21 +367,21 @@ void HolderService::add_metrics(http::MetricsText& metrics) const {
 AgentReplicas::AgentReplicas(engine::LocalEngine& agent, agent::Control& control,
                              HolderConfig config)
     : agent_(agent), config_(std::move(config)), load_timer_(agent.loop(), [this] { load(); }) {
-  control.serve(kReplicateOp, replicate_service(agent));
-  control.serve(kReplicasOp, replicas_service(agent));
-  control.serve(kHostsOp, hosts_service(agent));
+  control.serve(ReplicateOrder::kOp, replicate_service(agent));
+  control.serve(agent::ReplicasRequest::kOp, replicas_service(agent));
+  control.serve(agent::HostsRequest::kOp, hosts_service(agent));
   const engine::Network& network = agent.network();
   if (network.config().gossip)
     network.node().owner_service()->keep_state(agent.cache().catalog()->folder() / "control");
   if (!network.config().cluster_keys.empty()) {
     if (network.config().gossip) planner_.emplace(network.node());
-    control.serve(kDrainOp,
-                  [this](const nlohmann::json& request, const agent::Tell& tell) -> agent::Started {
-                    if (!holder_) return Error{ErrorCode::kIo, loading_.warning()};
-                    return drain_service(agent_, *holder_)(request, tell);
-                  });
-    control.serve("replica_status", [this](const nlohmann::json&, const agent::Tell& tell) {
-      tell(status());
+    control.serve<agent::DrainRequest>(
+        [this](const auto& request, const agent::Tell& tell) -> agent::Started {
+          if (!holder_) return Error{ErrorCode::kIo, loading_.warning()};
+          return start_drain(agent_, *holder_, request, tell);
+        });
+    control.serve<agent::HolderStatusRequest>([this](const auto&, const agent::Tell& tell) {
+      tell(nlohmann::json(status()));
       return nullptr;
     });
   }
@@ -415,16 +416,9 @@ void AgentReplicas::load() {
                      (catalog.folder() / kHolderFileName).string(), "* and restart the agent"));
 }
 
-nlohmann::json AgentReplicas::status() const {
+agent::HolderStatus AgentReplicas::status() const {
   if (holder_) return holder_->status();
-  return {{"space_bytes", config_.space},
-          {"used_bytes", 0},
-          {"complete", 0},
-          {"fetching", 0},
-          {"failed", 0},
-          {"planners", 0},
-          {"draining", false},
-          {"problem", loading_.warning()}};
+  return {.space_bytes = config_.space, .problem = loading_.warning()};
 }
 
 void AgentReplicas::set_space(std::uint64_t space) {

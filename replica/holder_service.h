@@ -8,6 +8,7 @@
 #include <optional>
 
 #include "agent/control.h"
+#include "agent/replica_responses.h"
 #include "http/metrics.h"
 #include "net/service_health.h"
 #include "replica/items.h"
@@ -50,7 +51,7 @@ class HolderService {
   void stop(std::function<void()> done);
 
   // For `p2p status`.
-  nlohmann::json status() const;
+  agent::HolderStatus status() const;
   void add_metrics(http::MetricsText& metrics) const;
 
  private:
@@ -99,7 +100,7 @@ class AgentReplicas {
 
  private:
   void load();
-  nlohmann::json status() const;
+  agent::HolderStatus status() const;
 
   engine::LocalEngine& agent_;
   HolderConfig config_;

@@ -46,40 +46,33 @@ class ListSession : public agent::Session {
          ++next_row_, ++sent) {
       if (sent >= kLocationsAtOnce) return timer_.arm(net::Loop::now() + kListingPause);
       if (next_row_ >= listing.rows.size()) {
-        nlohmann::json event = host_json(listing.hosts[next_row_ - listing.rows.size()]);
-        event["event"] = "host";
-        tell_(event);
+        tell_(agent::event_of("host", row_of(listing.hosts[next_row_ - listing.rows.size()])));
         continue;
       }
       const Listing::Row& row = listing.rows[next_row_];
-      nlohmann::json event = tally_json(row.tally);
-      event["event"] = "request";
-      event["hosts"] = nlohmann::json::array();
-      for (const Location& each : row.locations) event["hosts"].push_back(location_json(each));
+      agent::ListedRequest listed{row_of(row.tally)};
+      for (const Location& each : row.locations) listed.hosts.push_back(row_of(each));
       sent += row.locations.size();
-      tell_(event);
+      tell_(agent::event_of("request", listed));
     }
-    tell_(last_event());
+    tell_(agent::event_of("done", summary()));
   }
 
-  nlohmann::json last_event() const {
-    nlohmann::json end = overview_json(lister_.outcome()->overview);
-    end["event"] = "done";
-    std::uint32_t retired = 0, running = 0;
+  agent::ClusterSummary summary() const {
+    const auto seconds = [](const Overview& of) {
+      return static_cast<std::int64_t>(of.unix_ms / 1000);
+    };
+    const Overview& best = lister_.outcome()->overview;
+    agent::ClusterSummary end{best.hosts, best.space, best.used, seconds(best), best.is_settled};
     for (const auto& [session, response] : lister_.responses()) {
       const Overview& overview = response.overview;
       const auto age = static_cast<std::int64_t>(to_seconds(net::Loop::now() - response.received));
-      end["planners"].push_back(
-          {{"address", links_.address_of(session)},
-           {"clock_ahead_seconds", static_cast<std::int64_t>(overview.unix_ms / 1000) + age -
-                                       engine::wall_clock_seconds()},
-           {"knows_hosts", overview.knows_hosts},
-           {"state_problem", overview.state_problem}});
-      retired += overview.retired_followers;
-      running += overview.running_followers;
+      end.planners.push_back({links_.address_of(session), overview.state_problem,
+                              seconds(overview) + age - engine::wall_clock_seconds(),
+                              overview.knows_hosts});
+      end.retired_followers += overview.retired_followers;
+      end.running_followers += overview.running_followers;
     }
-    end["retired_followers"] = retired;
-    end["running_followers"] = running;
     return end;
   }
 
@@ -93,16 +86,13 @@ class ListSession : public agent::Session {
 };
 
 agent::Started start_listing(engine::LocalEngine& engine, Query::Extra extra,
-                             const nlohmann::json& json, const agent::Tell& tell) {
-  P2P_ASSIGN(auto trackers, planning_trackers(engine, json));
-  Query query{
-      .text = json.value("retire", ""), .extra = extra, .address = json.value("address", "")};
-  if (extra == Query::Extra::kNone || json.value("requests", false))
-    query.kind = Query::Kind::kPage;
+                             const agent::HostsRequest& request, const agent::Tell& tell) {
+  P2P_ASSIGN(auto trackers, planning_trackers(engine, request.trackers));
+  Query query{.text = request.retire, .extra = extra, .address = request.address};
+  if (extra == Query::Extra::kNone || request.requests) query.kind = Query::Kind::kPage;
   if (extra == Query::Extra::kHosts && !query.text.empty()) query.extra = Query::Extra::kRetire;
-  const double seconds = json.value("timeout", 0.0);
   const ContactWatch watch =
-      seconds > 0 ? ContactWatch(from_seconds(std::min(seconds, 1e9))) : ContactWatch();
+      request.timeout > Duration::zero() ? ContactWatch(request.timeout) : ContactWatch();
   return std::make_unique<ListSession>(engine.network().node(), std::move(trackers), query, watch,
                                        tell);
 }
@@ -110,26 +100,13 @@ agent::Started start_listing(engine::LocalEngine& engine, Query::Extra extra,
 }  // namespace
 
 agent::Service replicas_service(engine::LocalEngine& engine) {
-  return std::bind_front(start_listing, std::ref(engine), Query::Extra::kNone);
+  return agent::typed_service<agent::HostsRequest>(
+      std::bind_front(start_listing, std::ref(engine), Query::Extra::kNone));
 }
 
 agent::Service hosts_service(engine::LocalEngine& engine) {
-  return std::bind_front(start_listing, std::ref(engine), Query::Extra::kHosts);
-}
-
-std::unique_ptr<agent::Call> list_requests(const agent::Callee& callee,
-                                           const std::vector<std::string>& trackers,
-                                           agent::CallHandlers handlers) {
-  const nlohmann::json request = {{"op", kReplicasOp}, {"trackers", trackers}};
-  return std::make_unique<agent::Call>(callee, request, std::move(handlers), replicas_service);
-}
-
-std::unique_ptr<agent::Call> list_hosts(const agent::Callee& callee, const HostsQuery& query,
-                                        agent::CallHandlers handlers) {
-  const nlohmann::json request = {
-      {"op", kHostsOp},         {"trackers", query.trackers}, {"requests", query.with_requests},
-      {"retire", query.retire}, {"address", query.address},   {"timeout", query.timeout_seconds}};
-  return std::make_unique<agent::Call>(callee, request, std::move(handlers), hosts_service);
+  return agent::typed_service<agent::HostsRequest>(
+      std::bind_front(start_listing, std::ref(engine), Query::Extra::kHosts));
 }
 
 }  // namespace p2p::replica

@@ -180,15 +180,14 @@ std::vector<const Entry*> PlannerService::shortest() const {
 }
 
 std::string PlannerService::page_json() const {
-  nlohmann::json json = overview_json(planner_->overview());
-  json.erase("time");
-  json.erase("settled");
+  const Overview overview = planner_->overview();
+  nlohmann::json json = {
+      {"hosts", overview.hosts}, {"space_bytes", overview.space}, {"used_bytes", overview.used}};
   json["requests"] = planner_->request_count();
   json["short_count"] = planner_->short_requests().size();
   json["short"] = nlohmann::json::array();
   for (const Entry* entry : shortest())
-    json["short"].push_back(
-        tally_json(explain_copies(planner_->ledger(), *entry, net::Loop::now())));
+    json["short"].push_back(row_of(explain_copies(planner_->ledger(), *entry, net::Loop::now())));
   std::vector<HostRow> hosts = planner_->hosts();
   json["agent_count"] = hosts.size();
   std::ranges::sort(hosts, {}, [](const HostRow& row) {
@@ -197,7 +196,7 @@ std::string PlannerService::page_json() const {
   });
   hosts.resize(std::min(hosts.size(), kMaxShownHosts));
   json["agents"] = nlohmann::json::array();
-  for (const HostRow& row : hosts) json["agents"].push_back(host_json(row));
+  for (const HostRow& row : hosts) json["agents"].push_back(row_of(row));
   return agent::json_line(json);
 }
 

@@ -4,8 +4,6 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "agent/fetch_json.h"
-#include "base/hex_id.h"
 #include "base/units.h"
 #include "engine/network.h"
 #include "os/host_name.h"
@@ -27,78 +25,68 @@ std::string link_for_holders(Link link, const engine::LocalEngine& engine) {
   return link.to_string();
 }
 
-Status read_data(const engine::LocalEngine& engine, const nlohmann::json& json, Request& request) {
-  request.name = json.value("name", "");
-  request.id = request_id(json.value("key", ""));
-  request.is_image = json.value("image", false);
-  request.resolved = json.value("resolved", std::int64_t{0});
-  if (json.contains("link")) {
-    P2P_ASSIGN(const Link link, Link::parse(json.at("link").get<std::string>()));
-    request.id = request_id(link.content);
-    request.items = {{link.content, json.value("bytes", std::uint64_t{0})}};
-    if (!request.is_withdrawn()) request.link = link_for_holders(link, engine);
+Status read_data(const engine::LocalEngine& engine, const ReplicateOrder& order, Request& request) {
+  request.name = order.name;
+  request.id = request_id(order.key);
+  request.is_image = order.image;
+  request.resolved = order.resolved;
+  if (order.link) {
+    request.id = request_id(order.link->content);
+    request.items = {{order.link->content, order.bytes}};
+    if (!request.is_withdrawn()) request.link = link_for_holders(*order.link, engine);
   }
-  for (const std::string& text : json.value("stored", std::vector<std::string>())) {
-    const auto content = id_of_hex<ContentId>(text);
-    if (!content)
-      return Error{ErrorCode::kUsage, "invalid content id: expected 64 hexadecimal digits"};
-    P2P_ASSIGN(Item item, item_of(engine, *content));
+  for (const ContentId& content : order.stored) {
+    P2P_ASSIGN(Item item, item_of(engine, content));
     if (!item.blob) {
-      P2P_ASSIGN(const Link link, engine.link_of(*content));
+      P2P_ASSIGN(const Link link, engine.link_of(content));
       request.link = link_for_holders(link, engine);
     }
-    if (!json.contains("key")) {
-      request.id = request_id(*content);
-      request.name = engine.entry(*content)->record.name;
+    if (order.key.empty()) {
+      request.id = request_id(content);
+      request.name = engine.entry(content)->record.name;
     }
     request.items.push_back(std::move(item));
   }
   if (request.items.size() > kMaxItems)
     return Error{ErrorCode::kLimit, absl::StrCat(request.name, " has ", request.items.size(),
                                                  " parts, above a replica's limit of ", kMaxItems)};
-  request.owner = json.value("owner", "").substr(0, kMaxOwnerBytes);
-  if (const std::string key = json.value("owner_key", ""); !key.empty() && request.content())
-    request.id = request_id(*request.content(), key);
+  request.owner = order.owner.substr(0, kMaxOwnerBytes);
+  if (!order.owner_key.empty() && request.content())
+    request.id = request_id(*request.content(), order.owner_key);
   request.name.resize(std::min(request.name.size(), kMaxRequestNameBytes));
   return {};
 }
 
-Result<Change> change_of(const engine::LocalEngine& engine, const nlohmann::json& json) try {
-  Change change;
+Result<Change> change_of(const engine::LocalEngine& engine, const ReplicateOrder& order) {
+  static_assert(kAllHosts == UINT32_MAX);
+  const auto duration = [](double seconds) { return from_seconds(std::clamp(seconds, 0.0, 1e9)); };
+  Change change{.request = {.copies = order.copies, .zone = order.zone, .purges = order.purge},
+                .text = order.text,
+                .lifetime = duration(order.lifetime_seconds),
+                .waits = order.wait,
+                .timeout = duration(order.timeout_seconds),
+                .needs_all = !order.owner_key.empty(),
+                .sender = host_name(),
+                .is_by_operator = order.is_by_operator};
   Request& request = change.request;
-  request.copies = json.value("all", false) ? kAllHosts : json.value("copies", std::uint32_t{0});
-  request.purges = json.value("purge", false);
-  request.zone = json.value("zone", "");
-  change.text = json.value("text", "");
-  const auto duration = [&](const char* key) {
-    return from_seconds(std::clamp(json.value(key, 0.0), 0.0, 1e9));
-  };
-  change.lifetime = duration("seconds");
-  change.timeout = duration("timeout");
-  change.sender = host_name();
-  change.is_by_operator = json.value("operator", false);
-  change.waits = json.value("wait", false);
-  P2P_TRY(read_data(engine, json, request));
-  change.is_only_source = json.contains("stored") && !request.items.empty() &&
-                          (!engine.config().is_daemon ||
-                           engine.entry(request.items.front().content)->record.is_transient);
-  change.needs_all = !json.value("owner_key", "").empty();
+  P2P_TRY(read_data(engine, order, request));
+  change.is_only_source =
+      !order.stored.empty() && (!engine.config().is_daemon ||
+                                engine.entry(request.items.front().content)->record.is_transient);
   // A planner would close the session on a request that it cannot decode.
   Request checked = request;
   if (!change.text.empty() && !request.is_withdrawn()) checked.items = {{{}, 0, Item::Blob()}};
   P2P_TRY(Request::decode(checked.encode()));
   return change;
-} catch (const nlohmann::json::exception& problem) {
-  return Error{ErrorCode::kUsage, absl::StrCat("malformed request: ", problem.what())};
 }
 
 class ReplicateSession : public agent::Session {
  public:
-  ReplicateSession(engine::LocalEngine& engine, std::vector<HostPort> trackers, nlohmann::json json,
-                   agent::Tell tell)
+  ReplicateSession(engine::LocalEngine& engine, std::vector<HostPort> trackers,
+                   ReplicateOrder order, agent::Tell tell)
       : engine_(engine),
         trackers_(std::move(trackers)),
-        json_(std::move(json)),
+        order_(std::move(order)),
         tell_(std::move(tell)) {}
 
   // Blobs have no source but this host. They are held against eviction, and must be sealed first.
@@ -110,10 +98,9 @@ class ReplicateSession : public agent::Session {
     events.on_failed = [this](const Error& why) {
       if (!requester_) end(why);
     };
-    for (const std::string& id : json_.value("stored", std::vector<std::string>()))
-      if (const auto content = engine_.find(id);
-          content && engine_.entry(*content)->record.is_blob())
-        sources_.push_back(engine_.open({engine::StoredSource{id}}, events));
+    for (const ContentId& id : order_.stored)
+      if (engine_.entry(id) != nullptr && engine_.entry(id)->record.is_blob())
+        sources_.push_back(engine_.open({engine::StoredSource{id.hex()}}, events));
     if (sources_.empty()) submit();
   }
 
@@ -128,7 +115,7 @@ class ReplicateSession : public agent::Session {
 
  private:
   void submit() {
-    auto change = change_of(engine_, json_);
+    auto change = change_of(engine_, order_);
     if (!change) return end(change.error());
     requester_.emplace(*std::move(change), net::Loop::now());
     watch_ = ContactWatch();
@@ -150,17 +137,15 @@ class ReplicateSession : public agent::Session {
                           format_duration(kReconnectTime) + " for agents to report"}});
     }
     if (!requester_->progress()) return;
-    nlohmann::json event = tally_json(*requester_->progress());
-    event["event"] = "progress";
+    const nlohmann::json event = agent::event_of("progress", row_of(*requester_->progress()));
     if (std::exchange(last_progress_, event) != event) tell_(event);
   }
 
   // Otherwise each agent in turn would fail on it, and the cluster would get the blame.
   std::optional<Error> find_changed_path() const {
-    for (const std::string& id : json_.value("stored", std::vector<std::string>())) {
-      const auto content = engine_.find(id);
-      if (!content) continue;
-      const engine::CacheEntry& entry = *engine_.entry(*content);
+    for (const ContentId& id : order_.stored) {
+      if (engine_.entry(id) == nullptr) continue;
+      const engine::CacheEntry& entry = *engine_.entry(id);
       if (!entry.record.in_store() && entry.problem.kind == engine::Problem::Kind::kDamaged)
         return Error{ErrorCode::kCorrupt, entry.problem.text};
     }
@@ -172,24 +157,20 @@ class ReplicateSession : public agent::Session {
     sources_.clear();
     if (!outcome) return tell_(outcome.error());
     // This agent may not report to the trackers that the command has named.
-    if (json_.value("purge", false)) purge_items(engine_, *outcome->request);
-    nlohmann::json event = tally_json(*outcome);
-    event["event"] = "done";
-    event["purged"] = json_.value("purge", false);
-    event["other_owners"] = nlohmann::json::array();
-    for (const RequestPtr& other : requester_->others()) {
-      event["other_owners"].push_back({{"id", other->id.hex()}, {"owner", other->owner_text()}});
-      if (other->owner.empty() && other->id == request_id(*other->content()) &&
-          !requester_->previous())
-        event["other_owners"].back()["unowned"] = true;
-    }
-    event["was_requested"] = requester_->previous() && !requester_->previous()->is_withdrawn();
-    tell_(event);
+    if (order_.purge) purge_items(engine_, *outcome->request);
+    const RequestPtr& previous = requester_->previous();
+    agent::ReplicateResult result{row_of(*outcome), order_.purge,
+                                  previous && !previous->is_withdrawn()};
+    for (const RequestPtr& other : requester_->others())
+      result.other_owners.push_back(
+          {other->id.hex(), other->owner_text(),
+           other->owner.empty() && other->id == request_id(*other->content()) && !previous});
+    tell_(agent::event_of("done", result));
   }
 
   engine::LocalEngine& engine_;
   const std::vector<HostPort> trackers_;
-  const nlohmann::json json_;
+  const ReplicateOrder order_;
   const agent::Tell tell_;
   std::vector<std::unique_ptr<engine::Handle>> sources_;
   std::size_t sealed_ = 0;
@@ -201,12 +182,11 @@ class ReplicateSession : public agent::Session {
   bool has_ended_ = false;
 };
 
-agent::Started start_change(engine::LocalEngine& engine, const nlohmann::json& json,
+agent::Started start_change(engine::LocalEngine& engine, const ReplicateOrder& order,
                             const agent::Tell& tell) {
-  const auto link = Link::parse(json.value("link", ""));
   P2P_ASSIGN(auto trackers,
-             planning_trackers(engine, json, link ? link->trackers : std::vector<HostPort>()));
-  auto session = std::make_unique<ReplicateSession>(engine, std::move(trackers), json, tell);
+             planning_trackers(engine, order.trackers, order.link.value_or(Link()).trackers));
+  auto session = std::make_unique<ReplicateSession>(engine, std::move(trackers), order, tell);
   session->start();
   return session;
 }
@@ -214,15 +194,15 @@ agent::Started start_change(engine::LocalEngine& engine, const nlohmann::json& j
 }  // namespace
 
 agent::Service replicate_service(engine::LocalEngine& engine) {
-  return std::bind_front(start_change, std::ref(engine));
+  return agent::typed_service<ReplicateOrder>(std::bind_front(start_change, std::ref(engine)));
 }
 
 Result<std::vector<HostPort>> planning_trackers(const engine::LocalEngine& engine,
-                                                const nlohmann::json& json,
+                                                const std::vector<std::string>& of_op,
                                                 const std::vector<HostPort>& of_link) {
   const engine::NetworkConfig& network = engine.network().config();
   if (network.cluster_keys.empty()) return Error{ErrorCode::kUsage, "replicas need a cluster key"};
-  P2P_ASSIGN(std::vector<HostPort> trackers, agent::trackers_of(json));
+  P2P_ASSIGN(std::vector<HostPort> trackers, parse_addresses(of_op));
   add_addresses(trackers, network.trackers);
   if (trackers.empty() && !network.gossip) trackers = of_link;
   if (trackers.empty() && !network.gossip)
@@ -233,48 +213,18 @@ Result<std::vector<HostPort>> planning_trackers(const engine::LocalEngine& engin
 
 // ---- clients ----
 
-std::unique_ptr<agent::Call> start_order(const agent::Callee& callee, const ReplicateOrder& order,
+std::unique_ptr<agent::Call> start_order(const agent::Callee& callee, ReplicateOrder order,
                                          agent::CallHandlers handlers) {
-  nlohmann::json request = {{"op", kReplicateOp},
-                            {"seconds", order.lifetime_seconds},
-                            {"timeout", order.timeout_seconds},
-                            {"zone", order.zone},
-                            {"purge", order.purge},
-                            {"wait", order.wait},
-                            {"trackers", order.trackers},
-                            {"bytes", order.bytes},
-                            {"name", order.name},
-                            {"text", order.text},
-                            {"image", order.image_resolved.has_value()},
-                            {"resolved", order.image_resolved.value_or(0)}};
-  if (order.copies == kAllHosts)
-    request["all"] = true;
-  else
-    request["copies"] = order.copies;
-  if (order.link) request["link"] = order.link->to_string();
-  if (!order.owner_key.empty()) {
-    request["owner"] = order.owner;
-    request["owner_key"] = order.owner_key;
-  } else {
-    request["operator"] = true;
-  }
-  if (!order.key.empty()) request["key"] = order.key;
-  for (const ContentId& id : order.stored) request["stored"].push_back(id.hex());
-  return std::make_unique<agent::Call>(callee, request, std::move(handlers), replicate_service,
+  order.is_by_operator = order.owner_key.empty();
+  return std::make_unique<agent::Call>(callee, order, std::move(handlers), replicate_service,
                                        agent::Call::OnInterrupt::kForward);
 }
 
 Status check_agent(const agent::Client& agent, const char* op) {
   P2P_TRY(agent.understands({{"op", op}}));
-  if (!agent.status().value("cluster_keys", nlohmann::json::array()).empty()) return {};
+  if (!agent.status().key_hints().empty()) return {};
   return Error{ErrorCode::kUsage,
                "replicas need a cluster key, and this host's agent has no --cluster-key"};
-}
-
-Result<nlohmann::json> holder_status(const agent::Client& agent) {
-  P2P_ASSIGN(nlohmann::json status, agent.ask({{"op", "replica_status"}}));
-  status.erase("event");
-  return status;
 }
 
 }  // namespace p2p::replica

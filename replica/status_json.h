@@ -1,15 +1,13 @@
 // The state of requests as `p2p replicas --json` and the tracker's page show it. It has no secrets.
 #pragma once
 
-#include <nlohmann/json_fwd.hpp>
-
+#include "agent/replica_responses.h"
 #include "replica/messages.h"
 
 namespace p2p::replica {
 
-nlohmann::json tally_json(const Tally& tally);
-nlohmann::json location_json(const Location& location);
-nlohmann::json host_json(const HostRow& row);
-nlohmann::json overview_json(const Overview& overview);
+agent::RequestRow row_of(const Tally& tally);
+agent::ListedRequest::Holder row_of(const Location& location);
+agent::ListedAgent row_of(const HostRow& row);
 
 }  // namespace p2p::replica

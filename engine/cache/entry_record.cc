@@ -8,8 +8,16 @@
 #include "crypto/sha256.h"
 #include "engine/options_json.h"
 #include "engine/request.h"
+#include "net/exact_json.h"
 
 namespace p2p::engine {
+
+void json_fields(auto& f, SeededPath& r) {
+  f("source", r.path);
+  json_fields(f, r.tree);
+  P2P_KEYS(kSparse, parts);
+}
+
 namespace {
 
 constexpr int kVersion = 1;
@@ -18,25 +26,14 @@ constexpr std::string_view kBlobKinds[] = {"open", "closed", "url", "listing"}; 
 
 // Throws where it is no list of addresses.
 std::vector<HostPort> addresses_of(const nlohmann::json& json) {
-  std::vector<HostPort> addresses;
-  for (const auto& text : json) {
-    auto address = HostPort::parse(text.get<std::string>());
-    if (!address || addresses.size() == kMaxLinkAddresses)
-      throw nlohmann::json::other_error::create(501, "invalid address", nullptr);
-    addresses.push_back(*std::move(address));
-  }
-  return addresses;
+  if (json.size() > kMaxLinkAddresses) throw InvalidJsonValue({ErrorCode::kLimit, "too many"});
+  return json.get<std::vector<HostPort>>();
 }
 
-SeededPath seeded_path_of(const nlohmann::json& json) {
-  return {json.at("source").get<std::string>(), tree_options_of(json),
-          json.value("parts", FileSet::Parts())};
-}
-
-void put_seeded_path(nlohmann::json& json, const SeededPath& seeded) {
-  json["source"] = seeded.path;
-  put_tree_options(json, seeded.tree);
-  if (!seeded.parts.empty()) json["parts"] = seeded.parts;
+// The keys that a record shares with a request.
+void detached_fields(auto&& f, EntryRecord& r) {
+  parts_field(f, "detached_parts", r.detached_parts);
+  f("limits", r.detached_limits, Presence::kSparse);
 }
 
 // Throws as above.
@@ -60,18 +57,15 @@ std::optional<EntryRecord> record_of(const nlohmann::json& json) {
   record.verified_at = std::max<std::int64_t>(json.value("verified_at", std::int64_t{0}), 0);
   record.added = json.at("added").get<std::int64_t>();
   record.last_used = json.at("last_used").get<std::int64_t>();
-  if (!json.at("source").get<std::string>().empty()) record.kind = seeded_path_of(json);
-  for (const auto& spare : json.value("spare_paths", nlohmann::json::array()))
-    record.spare_paths.push_back(seeded_path_of(spare));
+  if (auto seeded = json.get<SeededPath>(); !seeded.path.empty()) record.kind = std::move(seeded);
+  record.spare_paths = json.value("spare_paths", record.spare_paths);
   if (const auto used = json.find("used_at"); used != json.end())
     record.used_at = used->get<std::int64_t>();
   record.only_copy = json.value("only_copy", "");
   if (!record.only_copy.empty()) record.state = EntryRecord::State::kComplete;
   record.predates_reserve = !json.value("reserve", false);
   record.is_transient = json.value("transient", false);
-  for (const auto& part : json.value("detached_parts", nlohmann::json::array()))
-    record.detached_parts.push_back({part.at("only"), part.at("except")});
-  record.detached_limits = limits_of(json);
+  detached_fields(JsonReader{json}, record);
   if (const auto blob = json.find("blob"); blob != json.end()) {
     const auto digest = parse_sha256(blob->at("sha256").get<std::string>());
     const auto kind = std::find(std::begin(kBlobKinds), std::end(kBlobKinds),
@@ -92,9 +86,15 @@ std::vector<std::string> owners_of(const EntryRecord& record) {
   std::vector<std::string> owners;
   for (const auto& [owner, release] : record.pins)
     owners.push_back(release == 0 ? owner : absl::StrCat(owner, ", release ", release));
-  if (!record.in_store()) owners.push_back("seed of " + record.source());
-  for (const SeededPath& spare : record.spare_paths) owners.push_back("seed of " + spare.path);
+  if (!record.in_store()) owners.push_back(kSeedOwner + record.source());
+  for (const SeededPath& spare : record.spare_paths) owners.push_back(kSeedOwner + spare.path);
   return owners;
+}
+
+OwnerKind kind_of_owner(std::string_view owner) {
+  if (owner == kOperator || owner == kLegacyOwner) return OwnerKind::kOperatorsPin;
+  if (owner == "replica for operator") return OwnerKind::kOperatorsReplica;
+  return owner.starts_with(kSeedOwner) ? OwnerKind::kSeed : OwnerKind::kOther;
 }
 
 std::string_view state_name(EntryRecord::State state) {
@@ -102,21 +102,15 @@ std::string_view state_name(EntryRecord::State state) {
 }
 
 std::string encode_record(const EntryRecord& record) {
-  nlohmann::json json = {{"version", kVersion},
-                         {"state", std::string(state_name(record.state))},
-                         {"psk", record.psk.reveal()},
-                         {"has_link_secret", record.has_link_secret},
-                         {"trackers", texts_of(record.trackers)},
-                         {"seeders", texts_of(record.seeders)},
-                         {"members", texts_of(record.members)},
-                         {"name", record.name},
-                         {"bytes", record.bytes},
-                         {"pinned", record.is_pinned()},
-                         {"added", record.added},
-                         {"last_used", record.last_used}};
-  put_seeded_path(json, {record.source(), record.tree(), record.parts()});
-  for (const SeededPath& spare : record.spare_paths)
-    put_seeded_path(json["spare_paths"].emplace_back(), spare);
+  nlohmann::json json = {
+      {"version", kVersion},         {"state", std::string(state_name(record.state))},
+      {"psk", record.psk.reveal()},  {"has_link_secret", record.has_link_secret},
+      {"trackers", record.trackers}, {"seeders", record.seeders},
+      {"members", record.members},   {"name", record.name},
+      {"bytes", record.bytes},       {"pinned", record.is_pinned()},
+      {"added", record.added},       {"last_used", record.last_used}};
+  json.update(nlohmann::json(SeededPath{record.source(), record.tree(), record.parts()}));
+  if (!record.spare_paths.empty()) json["spare_paths"] = record.spare_paths;
   if (record.is_pinned()) json["pins"] = record.pins;
   for (const auto& [owner, volume] : record.pin_volumes)
     if (record.pins.contains(owner)) json["pin_volumes"][owner] = volume;
@@ -127,16 +121,14 @@ std::string encode_record(const EntryRecord& record) {
   if (record.hole_bytes > 0) json["hole_bytes"] = record.hole_bytes;
   if (!record.predates_reserve) json["reserve"] = true;
   if (record.is_transient) json["transient"] = true;
-  for (const PartPatterns& part : record.detached_parts)
-    json["detached_parts"].push_back({{"only", part.only}, {"except", part.except}});
-  put_limits(json, record.detached_limits);
+  detached_fields(JsonWriter{json}, const_cast<EntryRecord&>(record));
   if (const StoredBlob* const blob = record.blob())
     json["blob"] = {{"sha256", blob->digest.hex()},
                     {"kind", kBlobKinds[static_cast<std::size_t>(blob->kind)]},
                     {"manifest", blob->manifest ? blob->manifest->hex() : ""},
                     {"edition", blob->edition},
                     {"public", blob->is_public}};
-  return json.dump(2, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
+  return dump_exact(json, 2) + "\n";
 }
 
 Result<EntryRecord> decode_record(std::string_view text, const ContentId& content) {
@@ -144,7 +136,7 @@ Result<EntryRecord> decode_record(std::string_view text, const ContentId& conten
                         "the record of content " + content.hex() +
                             " is corrupt, or was written by another version of p2p"};
   try {
-    auto record = record_of(nlohmann::json::parse(text));
+    auto record = record_of(parse_exact(text));
     if (!record) return malformed;
     record->content = content;
     return *std::move(record);
@@ -158,7 +150,7 @@ EntryRecord salvage_record(std::string_view text, const ContentId& content) {
   record.content = content;
   record.state = EntryRecord::State::kPartial;
   record.pins[kOperator];  // unless it says otherwise: nothing is removed for a record's damage
-  const nlohmann::json json = nlohmann::json::parse(text, nullptr, false);
+  const nlohmann::json json = nlohmann::json::accept(text) ? parse_exact(text) : nullptr;
   if (!json.is_object()) return record;
   const auto take = [&](const char* name, auto is_right, auto& value) {
     const auto found = json.find(name);

@@ -108,6 +108,11 @@ struct EntryRecord {
 
 // The owners of its pins and seeded paths, for people.
 std::vector<std::string> owners_of(const EntryRecord& record);
+// Followed by the path.
+inline constexpr const char* kSeedOwner = "seed of ";
+// Released agents send only an owner's text, so its kind follows from that.
+enum class OwnerKind { kOperatorsPin, kOperatorsReplica, kSeed, kOther };
+OwnerKind kind_of_owner(std::string_view owner);
 
 std::string_view state_name(EntryRecord::State state);
 

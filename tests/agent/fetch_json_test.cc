@@ -86,7 +86,7 @@ TEST_CASE("a request survives its JSON form, whose keys the agent declares") {
   Random random(1);
   for (int round = 0; round < 500; ++round) {
     const Request sent = random_request(random);
-    const std::string line = request_json(sent).dump();
+    const std::string line = json(FetchRequest::of(sent)).dump();
     CAPTURE(line);
     check_keys(json::parse(line), own_requests());
     const auto got = request_of(json::parse(line));
@@ -106,10 +106,10 @@ TEST_CASE("a request survives its JSON form, whose keys the agent declares") {
 }
 
 TEST_CASE("a plain request has only keys that the first released agent knows") {
-  check_keys(request_json({.source = some_link(),
-                           .trackers = {{"tracker.example", 1}},
-                           .target = engine::Target(),
-                           .pin = true}),
+  check_keys(FetchRequest::of({.source = some_link(),
+                               .trackers = {{"tracker.example", 1}},
+                               .target = engine::Target(),
+                               .pin = true}),
              first_requests());
 }
 
@@ -117,11 +117,11 @@ TEST_CASE("a request with a wrong value is refused") {
   for (const char* line :
        {R"({"link": "nonsense"})", R"({"url": "http://a.example", "sha256": "12"})",
         R"({"id": "a", "demand": "soon"})", R"({"id": "a", "trackers": ["no port"]})",
-        R"({"id": "a", "local_copy": {"path": "b", "name": ""}})"}) {
+        R"({"id": "a", "local_copy": {"path": "b", "name": ""}})", "{}"}) {
     CAPTURE(line);
     CHECK_FALSE(request_of(json::parse(line)).has_value());
   }
-  for (const char* line : {"{}", "[]", R"({"id": 1})", R"({"id": "a", "only": "b"})"}) {
+  for (const char* line : {"[]", R"({"id": 1})", R"({"id": "a", "only": "b"})"}) {
     CAPTURE(line);
     CHECK_THROWS_AS(request_of(json::parse(line)), json::exception);
   }
@@ -135,13 +135,13 @@ TEST_CASE("a timeout out of range does not overflow") {
 TEST_CASE("the layouts of older versions are passed on and checked") {
   const Request request{.source = some_link(), .older = engine::older_at({"old"})};
   const json sent =
-      request_json(request, {{0, kMinChunkBytes}, {kMaxContentBytes, kMaxChunkBytes}});
+      FetchRequest::of(request, {{0, kMinChunkBytes}, {kMaxContentBytes, kMaxChunkBytes}});
   check_keys(sent, own_requests());
-  const std::vector<Layout> layouts = older_layouts_of(sent).value();
+  const std::vector<Layout> layouts = sent.get<FetchRequest>().older.value();
   REQUIRE(layouts.size() == 2);
   CHECK(layouts[1].total_bytes == kMaxContentBytes);
   CHECK(layouts[1].chunk_bytes == kMaxChunkBytes);
   for (const Layout& wrong :
        {Layout{1, 0}, Layout{1, kMinChunkBytes + 1}, Layout{kMaxContentBytes + 1, kMaxChunkBytes}})
-    CHECK(older_layouts_of(request_json(request, {wrong})).error().code == ErrorCode::kLimit);
+    CHECK(request_of(FetchRequest::of(request, {wrong})).error().code == ErrorCode::kLimit);
 }

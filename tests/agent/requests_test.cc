@@ -6,37 +6,34 @@ using namespace p2p;
 using namespace p2p::agent;
 using nlohmann::json;
 
+#include "base/random.h"
+#include "net/exact_json.h"
+
 namespace {
 
-// What a command hears that asks this of an agent with this status. `asked`: for its status.
-std::string refusal_of(const json& request, const json& status, bool* asked = nullptr) {
-  const Status understood = check_understood(request, [&]() -> Result<json> {
-    if (asked) *asked = true;
-    return status;
-  });
+std::string refusal_of(const json& request, const Requests& known) {
+  const Status understood = check_understood(request, known);
   return understood ? "" : understood.error().message;
 }
 
-const json kFirst = {{"event", "done"}, {"pid", 1}};
+const Requests kFirst = first_requests();
 
-json later() {
+Requests later() {
   Requests requests = own_requests();
   requests["gc"].insert("dry_run");
   requests["dance"];
-  return {{"event", "done"}, {"understands", requests}};
+  return requests;
 }
 
 }  // namespace
 
-TEST_CASE("what every agent understands is asked at once") {
-  bool asked = false;
+TEST_CASE("this version understands all that the first did") {
   for (const auto& [op, keys] : first_requests()) {
     json request = {{"op", op}};
     for (const std::string& key : keys) request[key] = 1;
-    CHECK(refusal_of(request, kFirst, &asked).empty());
+    CHECK(refusal_of(request, own_requests()).empty());
     CHECK(own_requests().at(op).size() >= keys.size());
   }
-  CHECK_FALSE(asked);
 }
 
 TEST_CASE("what an agent would skip is not asked of it, and the person hears why") {
@@ -49,9 +46,18 @@ TEST_CASE("what an agent would skip is not asked of it, and the person hears why
   CHECK_FALSE(refusal_of({{"op", "dance"}, {"slowly", true}}, later()).empty());
 }
 
-TEST_CASE("an agent that does not answer is not asked for more") {
-  const Status understood = check_understood({{"op", "dance"}}, []() -> Result<json> {
-    return Error{ErrorCode::kUnreachable, "gone"};
-  });
-  CHECK(understood.error().code == ErrorCode::kUnreachable);
+TEST_CASE("strings and keys keep any bytes, and valid text stays as it is") {
+  Random random(1);
+  const std::vector<std::string> parts = {
+      "a",        "\"",           "\xe9", "\xc3\xa9",          "\xf4\x8f\xb8\x80",
+      "\xf4\x8f", "\xed\xa0\x80", "\xff", std::string(1, '\0')};
+  for (int round = 0; round < 2000; ++round) {
+    std::string text;
+    for (auto count = random.below(6); count > 0; --count)
+      text += parts[random.below(parts.size())];
+    const json value = {{"list", {text, 1}}, {text, {{"path", text}}}};
+    REQUIRE(parse_exact(dump_exact(value)) == value);
+  }
+  const json valid = {{"path", "/caf\xc3\xa9"}};
+  CHECK(dump_exact(valid) == valid.dump());
 }

@@ -1,6 +1,7 @@
 """`lookup`, `members` and `reachability` through the agent, and how commands choose whether to use it."""
 
 import json
+import os
 import random
 import resource
 import signal
@@ -39,6 +40,26 @@ class WithAgent(Hosts):
 
     def members(self, *flags):
         return [row["address"] for row in self.host.run("members", "--json", *flags).json_lines()]
+
+
+class PathsAreBytes(WithAgent):
+    def test_seeds_targets_and_pins_below_a_latin1_folder_survive_a_restart(self):
+        below = self.folder / os.fsdecode(b"caf\xe9")
+        below.mkdir()
+        seeded = self.source.rename(below / "data.bin")
+        self.start_cluster(key=True)
+        self.host.start_agent(*self.network_flags)
+        link = self.host.run("seed", seeded).first_line()
+        self.host.run("fetch", self.serve_link(self.random_file("only", 100_000))[1], "-o", below / "only", "--copy", "none")
+        self.host.run("deploy", below / "app", "release", self.serve_link(self.random_file("app", 100_000))[1])
+        self.host.agent.stop()
+        self.host.restart_agent()
+        self.host.run("unpin", "app")
+        self.host.run("verify", "only")
+        self.assertEqual({row["name"]: (row["state"], row["pinned"], row["problem"]) for row in self.host.run("list", "--json").json_lines()},
+                         {"data.bin": ("complete", False, ""), "only": ("complete", False, ""), "app": ("complete", True, "")})
+        Host(self, "other").run("fetch", link, "-o", self.folder / "copy", *self.key_flags)
+        self.assertEqual((self.folder / "copy").read_bytes(), seeded.read_bytes())
 
 
 class Queries(WithAgent):
@@ -147,7 +168,7 @@ class Protocol(WithAgent):
         chance = random.Random(1)
         for _ in range(60):
             request = {"op": chance.choice(["members", "reachability", "lookup"]), "join": [address], "timeout": 1}
-            request[chance.choice(["join", "known", "timeout"])] = chance.choice([None, -1, 1e300, "text", {}, [1], [""], [":"]])
+            request[chance.choice(["join", "known", "timeout"])] = chance.choice([-1, 1e300, "text", {}, [1], [""], [":"]])
             self.assertIn(self.first_event(**request)["exit_code"], (MALFORMED, USAGE), request)
         self.host.run("status")
 

@@ -15,20 +15,19 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   Result<engine::Request> request = Error{};
   try {
     auto json = nlohmann::json::parse(data, data + size);
-    agent::clamp_fractions(json);
+    clamp_fractions(json);
     request = agent::request_of(json);
-    if (json.contains("older")) (void)agent::older_layouts_of(json);
   } catch (const nlohmann::json::exception&) {
     return 0;
   }
   if (!request) return 0;
   P2P_CHECK(request->timeout >= Duration::zero());
-  const nlohmann::json encoded = agent::request_json(*request);
+  const nlohmann::json encoded = agent::FetchRequest::of(*request);
   auto again = agent::request_of(encoded);
   P2P_CHECK(again.has_value());
   // The timeout is sent as a floating-point number.
   P2P_CHECK(std::chrono::abs(again->timeout - request->timeout) < std::chrono::milliseconds(1));
   again->timeout = request->timeout;
-  P2P_CHECK(agent::request_json(*again) == encoded);
+  P2P_CHECK(nlohmann::json(agent::FetchRequest::of(*again)) == encoded);
   return 0;
 }

@@ -16,7 +16,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   static const std::string kGrant = agent::make_grant(Link(), kKeys)->to_string();
   if (is_nested_too_deeply(text_of(ByteView(data, size)))) return 0;
   auto json = nlohmann::json::parse(data, data + size, nullptr, false);
-  agent::clamp_fractions(json);
+  clamp_fractions(json);
   const bool has_grant = json.contains("link") && json["link"] == "GRANT";
   if (has_grant) json["link"] = kGrant;
   const auto granted = agent::granted_request(json, kKeys);

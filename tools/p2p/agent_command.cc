@@ -257,7 +257,7 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
   agent::serve_grant_requests(control, agent, grant_policy);
   const std::filesystem::path socket =
       options.socket.empty() ? agent::prepare_socket_path() : std::filesystem::path(options.socket);
-  control.serve(release::kNameOp, names.service());
+  control.serve(agent::NameRequest::kOp, names.service());
   P2P_TRY(make_parent_folders(socket));
   P2P_TRY(control.listen(socket));
   const auto queries =

@@ -136,7 +136,7 @@ class DeployRun {
   void show_fetched(const engine::FetchProgress& done) {
     line_.wipe();
     if (options_.json) {
-      nlohmann::json totals = agent::progress_json(done);
+      nlohmann::json totals = done;
       totals.update(
           {{"event", prints_only_json(options_) ? "fetched" : "done"}, {"peers", done.peers_met}});
       print_json(totals);

@@ -39,8 +39,8 @@ Result<release::Backend> try_backend(const InstallOptions& options) {
   if (backend.agent && !options.limits.given_flags().empty() && !demands_agent(options.agent))
     if (const auto key = read_cluster_key(options.cluster_key);
         key && *key &&
-        std::ranges::count(backend.agent->status().value("cluster_keys", nlohmann::json()),
-                           nlohmann::json(hint_text(key_hint_of(**key)))) == 0) {
+        std::ranges::count(backend.agent->status().key_hints(), hint_text(key_hint_of(**key))) ==
+            0) {
       net::log_info("running without the agent: it lacks this command's cluster key");
       backend.agent.reset();
     }

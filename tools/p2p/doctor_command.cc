@@ -180,7 +180,7 @@ Result<FoundAgent> examine_agent(const std::string& named, bool is_expected) {
   if (!about) return about.error();
   facts.version = about->version;
   facts.own_version = kProgramVersion;
-  facts.is_stopping = found.client->status().value("stopping", false);
+  facts.is_stopping = found.client->status().stopping;
   found.config_file = about->config_file;
   found.settings = about->settings;
   return found;
@@ -212,9 +212,10 @@ void adopt_settings(DoctorContext& context, const FoundAgent& agent,
   NetworkOptions& options = context.options;
   std::string store;
   if (agent.client) {
-    const nlohmann::json& status = agent.client->status();
-    if (options.trackers.empty()) options.trackers = status.value("trackers", options.trackers);
-    store = status.value("store", "");
+    if (options.trackers.empty())
+      for (const HostPort& tracker : agent.client->status().trackers)
+        options.trackers.push_back(tracker.to_string());
+    store = agent.client->status().store;
   }
   if (config) {
     if (options.trackers.empty()) options.trackers = config->trackers;
@@ -250,22 +251,22 @@ Result<Findings> check_runtimes(const DoctorContext& context,
     registries.push_back(registry.name);
   if (const auto status = agent ? images::mirror_status(*agent) : Error{}) {
     facts.has_mirror = true;
-    P2P_ASSIGN(Endpoint listen, Endpoint::parse(status->address));
+    P2P_ASSIGN(Endpoint listen, Endpoint::parse(status->mirror));
     if (listen.address.is_any()) listen.address = *IpAddress::parse("127.0.0.1");
     mirror = listen.to_string();
     registries = status->registry_urls;
     auto unasked = status->registries;
-    for (const nlohmann::json& service : status->json.value("services", nlohmann::json::array())) {
-      const std::string address = service.at("address");
+    for (const agent::ServiceRow& service :
+         status->services.value_or(std::vector<agent::ServiceRow>())) {
+      const std::string& address = service.address;
       std::erase(unasked, address);
-      if (service.at("state") != "down") continue;
+      if (service.state != "down") continue;
       findings.push_back(
           {"registry", Level::kWarning, "down", address,
-           absl::StrCat("the mirror's last request to ", address,
-                        " failed: ", service.at("problem").get<std::string>()),
+           absl::StrCat("the mirror's last request to ", address, " failed: ", service.problem),
            "check that it is up, and the agent's DNS, proxy variables and certificates"});
     }
-    if (status->json.contains("services") && !unasked.empty())
+    if (status->services && !unasked.empty())
       findings.push_back({"registry", Level::kUnknown, "not_asked", "",
                           "not asked yet by this agent: " + absl::StrJoin(unasked, ", "),
                           "to test a registry, pull an image from it on this host"});
@@ -292,18 +293,17 @@ void start_own_http_check(Checkup& checkup, Duration timeout, bool reads_url, do
 
 // Finds nothing in a cluster that cannot have replicas.
 Result<Findings> check_replicas(const DoctorContext& context) {
-  if (!check_can_replicate(context.options, context.agent, false, replica::kHostsOp))
+  if (!check_can_replicate(context.options, context.agent, false, agent::HostsRequest::kOp))
     return Findings();
   const auto listing = run_hosts_query(
-      {.with_requests = true,
-       .timeout_seconds = to_seconds(std::min(context.network.timeout, kPlannerTimeout))},
+      {.requests = true, .timeout = std::min(context.network.timeout, kPlannerTimeout)},
       context.options, context.agent);
-  if (listing) return doctor::judge_replicas(listing->requests, listing->hosts, listing->cluster);
+  if (listing) return doctor::judge_replicas(*listing);
   if (listing.error().code == ErrorCode::kInterrupted) return listing.error();
   if (!context.agent) return Findings();
-  P2P_ASSIGN(const nlohmann::json own, replica::holder_status(*context.agent));
-  if (own.at("planners") != 0 || (own.at("space_bytes") == 0 && own.at("used_bytes") == 0))
-    return Findings();
+  P2P_ASSIGN(const auto own,
+             context.agent->ask_for<agent::HolderStatus>(agent::HolderStatusRequest()));
+  if (own.planners != 0 || (own.space_bytes == 0 && own.used_bytes == 0)) return Findings();
   return Findings{doctor::judge_no_planner(listing.error().message)};
 }
 
@@ -313,10 +313,10 @@ void start_host_checks(Checkup& checkup, const DoctorContext& context) {
       "fuse", [] { return doctor::judge_fuse(doctor::probe_fuse()); }, timeout);
   checkup.start("replicas", [&context] { return check_replicas(context); });
   if (context.agent) {
-    checkup.start("tracker", [&context] { return context.findings_of("network"); });
-    checkup.start("libcurl", [&context] { return context.findings_of("http"); });
+    checkup.start("tracker", [&context] { return context.findings_of({"network"}); });
+    checkup.start("libcurl", [&context] { return context.findings_of({"http"}); });
     checkup.start(
-        "disk", [&context] { return context.findings_of("disk"); }, 2 * timeout);
+        "disk", [&context] { return context.findings_of({"disk"}); }, 2 * timeout);
     return;
   }
   checkup.start("tracker", [&context]() -> Result<Findings> {
@@ -365,8 +365,8 @@ void check_key(Checkup& checkup, DoctorContext& context, bool is_agents_file, bo
   context.network.keys = (*read)->second;
   facts.is_agents_file = is_agents_file;
   if (context.agent) {
-    facts.agent_hints = context.agent->status().value("cluster_keys", std::vector<std::string>());
-    facts.agent_failure = context.agent->status().value("key_file_problem", "");
+    facts.agent_hints = context.agent->status().key_hints();
+    facts.agent_failure = context.agent->status().key_file_problem;
   }
   if (context.agent || !file.empty() || !may_be_closed) checkup.add(doctor::judge_key(facts));
 }
@@ -446,8 +446,7 @@ Result<Findings> examine(const DoctorOptions& options, Checkup& checkup, DoctorC
     start_own_http_check(checkup, context.network.timeout, reads_url, found.route);
   if (context.agent)
     checkup.start("fetch", [&context, id = found.id] {
-      return context.findings_of("fetches",
-                                 id.empty() ? nlohmann::json() : nlohmann::json{{"id", id}});
+      return context.findings_of({.check = "fetches", .id = id});
     });
   else if (is_alone)
     checkup.add({"fetch", Level::kInfo, "no_agent", "",

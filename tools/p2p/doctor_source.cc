@@ -61,10 +61,9 @@ std::string why_alone(const DoctorContext& context, const engine::BlobSource& bl
   network.cluster_keys = context.network.keys;
   network.trusts_peers = context.options.trusts_peers;
   if (context.agent) {
-    const auto settings = context.agent->status().value("settings", std::vector<std::string>());
-    network.trusts_peers = std::ranges::count(settings, "trust-peers") > 0;
+    network.trusts_peers = context.agent->status().has_setting("trust-peers");
     // The rule asks only whether there is a key, and the agent's own stays with it.
-    network.cluster_keys = std::ranges::count(settings, "cluster-key") > 0
+    network.cluster_keys = context.agent->status().has_setting("cluster-key")
                                ? Keyring::of({Secret::random()}).value()
                                : Keyring();
   }
@@ -85,9 +84,10 @@ void check_route(const DoctorContext& context, const std::string& server, bool i
                  DoctorSource& found) {
   if (is_reached) found.route = doctor::Route::kCommand;
   if (!context.agent || server.empty()) return;
-  const auto response = context.ask("route", {{"server", server}, {"only_by_proxy", is_reached}});
+  const auto response =
+      context.ask({.check = "route", .server = server, .only_by_proxy = is_reached});
   if (!response) return;
-  const std::string failure = response->at("failure");
+  const std::string failure = response->failure;
   if (!is_reached && failure.empty()) found.route = doctor::Route::kOnlyAgent;
   if (is_reached && !failure.empty())
     found.findings.push_back(
@@ -178,28 +178,28 @@ Result<Findings> check_swarm(const DoctorContext& context, const DoctorSource& s
     if (facts.read.bytes) bytes = facts.read.bytes;
     return doctor::judge_swarm(facts);
   }
-  const auto response = context.ask(
-      "swarm", source.link
-                   ? nlohmann::json{{"link", source.link->to_string()}, {"blob", source.is_blob}}
-                   : nlohmann::json{{"id", source.id}});
+  const auto response = context.ask({.check = "swarm",
+                                     .link = source.link,
+                                     .blob = source.is_blob,
+                                     .id = source.link ? "" : source.id});
   if (!response && response.error().code == ErrorCode::kUsage)
     return Findings{source_failure("source", "", response.error())};
   if (!response) return response.error();
-  if (response->contains("bytes")) bytes = response->at("bytes").get<std::uint64_t>();
-  return response->at("findings").get<Findings>();
+  if (response->bytes) bytes = response->bytes;
+  return response->findings;
 }
 
 }  // namespace
 
-Result<nlohmann::json> DoctorContext::ask(const char* check, nlohmann::json request) const {
-  request["timeout"] = to_seconds(network.timeout);
-  request["trackers"] = with_tracker_ports(options.trackers);
-  return doctor::run_check(*agent, check, std::move(request));
+Result<doctor::CheckResult> DoctorContext::ask(p2p::agent::DoctorRequest request) const {
+  request.timeout = network.timeout;
+  request.trackers = with_tracker_ports(options.trackers);
+  return agent->ask_for<doctor::CheckResult>(request);
 }
 
-Result<Findings> DoctorContext::findings_of(const char* check, nlohmann::json request) const {
-  P2P_ASSIGN(const nlohmann::json response, ask(check, std::move(request)));
-  return response.at("findings").get<Findings>();
+Result<Findings> DoctorContext::findings_of(p2p::agent::DoctorRequest request) const {
+  P2P_ASSIGN(const doctor::CheckResult response, ask(std::move(request)));
+  return response.findings;
 }
 
 doctor::DiskFacts DoctorContext::own_disk() const {
@@ -235,7 +235,7 @@ Result<Findings> check_source(const DoctorContext& context, const DoctorSource& 
   }
   if (bytes && context.agent) {
     P2P_ASSIGN(const Findings fit,
-               context.findings_of("disk", {{"bytes", *bytes}, {"id", source.id}}));
+               context.findings_of({.check = "disk", .id = source.id, .bytes = bytes}));
     doctor::append(findings, fit);
   } else if (bytes) {
     findings.push_back(doctor::judge_space(context.own_disk(), *bytes, 0));

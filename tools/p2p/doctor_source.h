@@ -6,6 +6,7 @@
 #include <optional>
 #include <string>
 
+#include "doctor/agent_checks.h"
 #include "doctor/host_verdicts.h"
 #include "doctor/network_probes.h"
 #include "release/name_link.h"
@@ -22,8 +23,8 @@ struct DoctorContext {
   std::filesystem::path folder;  // whose disk is checked without an agent
 
   // Runs a check of doctor/agent_checks.h.
-  Result<nlohmann::json> ask(const char* check, nlohmann::json request = {}) const;
-  Result<doctor::Findings> findings_of(const char* check, nlohmann::json request = {}) const;
+  Result<doctor::CheckResult> ask(p2p::agent::DoctorRequest request) const;
+  Result<doctor::Findings> findings_of(p2p::agent::DoctorRequest request) const;
   doctor::DiskFacts own_disk() const;
 };
 

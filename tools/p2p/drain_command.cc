@@ -5,7 +5,6 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "net/log.h"
-#include "replica/drain_service.h"
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/hosts_command.h"
 #include "tools/p2p/json_output.h"
@@ -23,22 +22,19 @@ struct DrainOptions : NetworkOptions {
   bool undo = false, json = false;
 };
 
-std::string drain_text(const nlohmann::json& event) {
-  const auto replicas = event.at("replicas").get<std::size_t>(),
-             remaining = event.at("remaining").get<std::size_t>();
-  const std::string reason = event.at("reason");
-  return absl::StrCat("draining: ", replicas - remaining, " of ", counted(replicas, "replica"),
-                      " handed over, ", event.at("moving").get<std::size_t>(), " moving",
-                      reason.empty() ? "" : "; ", reason);
+std::string drain_text(const agent::DrainProgress& left) {
+  return absl::StrCat("draining: ", left.replicas - left.remaining, " of ",
+                      counted(left.replicas, "replica"), " handed over, ", left.moving, " moving",
+                      left.reason.empty() ? "" : "; ", left.reason);
 }
 
-void log_drained(const nlohmann::json& done) {
-  if (!done.at("saved"))
+void log_drained(const agent::DrainResult& done) {
+  if (!done.saved)
     net::log_warn(
         "the agent cannot write to its disk, and forgets this if it restarts before it can; see "
         "`p2p status`");
-  if (!done.at("draining")) return net::log_info("this host takes replicas again");
-  auto titles = done.at("unreplicated").get<std::vector<std::string>>();
+  if (!done.draining) return net::log_info("this host takes replicas again");
+  auto titles = done.unreplicated;
   if (const std::size_t count = titles.size(); count > 0) {
     titles.resize(std::min(count, kShownUnreplicated));
     net::log_warn(absl::StrCat("not handed over, since they are not replicas on this host: ",
@@ -48,7 +44,7 @@ void log_drained(const nlohmann::json& done) {
                                "N --wait` keeps it in the cluster"));
   }
   net::log_info(absl::StrCat(
-      "handed over ", counted(done.at("replicas").get<std::size_t>(), "replica"),
+      "handed over ", counted(done.replicas, "replica"),
       "; this host can be switched off, and takes no replicas until `p2p drain --undo`"));
 }
 
@@ -58,9 +54,11 @@ Result<int> drain_this_host(const DrainOptions& options) {
   for (const char* flag : {"--tracker", "--join", "--cluster-key"})
     warn_of_no_effect(flag, "without a HOST");
   P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
-  P2P_TRY(replica::check_agent(agent, replica::kDrainOp));
+  P2P_TRY(replica::check_agent(agent, agent::DrainRequest::kOp));
   const auto start = [&](const agent::Callee& callee, agent::CallHandlers handlers) {
-    return replica::start_drain(callee, options.undo, options.timeout_seconds, std::move(handlers));
+    return std::make_unique<agent::Call>(
+        callee, agent::DrainRequest{options.undo, from_seconds(options.timeout_seconds)},
+        std::move(handlers));
   };
   ProgressLine line;
   Time next_log = Time::min();
@@ -68,7 +66,7 @@ Result<int> drain_this_host(const DrainOptions& options) {
   const auto on_progress = [&](const nlohmann::json& event) {
     if (options.json) return print_json_event(event);
     if (line.enabled()) return line.draw(drain_text(event));
-    const std::string reason = event.at("reason");
+    const std::string reason = event.get<agent::DrainProgress>().reason;
     const bool is_newly_stuck = std::exchange(last_reason, reason).empty() && !reason.empty();
     if (net::Loop::now() < next_log && !is_newly_stuck) return;
     next_log = net::Loop::now() + kDrainLogInterval;
@@ -92,21 +90,21 @@ Result<int> retire_host(const DrainOptions& options) {
   if (text.empty())
     return Error{ErrorCode::kUsage, "HOST is empty; pass a name or an address from `p2p hosts`"};
   P2P_ASSIGN(const auto agent, choose_agent(options));
-  replica::HostsQuery query{.timeout_seconds = options.timeout_seconds};
-  P2P_ASSIGN(const HostListing known, read_hosts(query, options, agent));
+  agent::HostsRequest query{.timeout = from_seconds(options.timeout_seconds)};
+  P2P_ASSIGN(const agent::ClusterListing known, read_hosts(query, options, agent));
   query.retire = text;
   bool is_running = false, is_dead = false;
-  for (const nlohmann::json& host : known.hosts) {
-    const std::string address = host.at("address");
+  for (const agent::ListedAgent& host : known.hosts) {
+    const std::string address = host.address;
     const bool is_its_address = address == text || address.starts_with(text + ":");
-    if (!is_its_address && host.at("name") != text) continue;
-    if (host.at("state") != "down" && host.at("state") != "retired") {
+    if (!is_its_address && host.name != text) continue;
+    if (host.state != "down" && host.state != "retired") {
       is_running = true;
       continue;
     }
     is_dead = true;
-    if (is_its_address && (query.address.empty() || host.at("state") == "down")) {
-      query.retire = host.at("name");
+    if (is_its_address && (query.address.empty() || host.state == "down")) {
+      query.retire = host.name;
       query.address = address;
     }
   }
@@ -117,9 +115,9 @@ Result<int> retire_host(const DrainOptions& options) {
                     Cause::kInUse};
   // A member that is no longer a planner takes every host for dead.
   if (is_running && !is_dead) return is_up;
-  P2P_ASSIGN(const HostListing retired, read_hosts(query, options, agent));
-  const auto followers = retired.cluster.at("retired_followers").get<std::size_t>();
-  const bool has_follower = retired.cluster.at("running_followers") != 0;
+  P2P_ASSIGN(const agent::ClusterListing retired, read_hosts(query, options, agent));
+  const auto followers = retired.cluster.retired_followers;
+  const bool has_follower = retired.cluster.running_followers != 0;
   if (retired.hosts.empty() && followers == 0)
     return has_follower ? is_up
                         : Error{ErrorCode::kUsage,

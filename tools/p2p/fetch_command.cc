@@ -62,7 +62,7 @@ void print_at_once(const nlohmann::json& json) {
 }
 
 nlohmann::json to_json(const char* event, const engine::FetchProgress& progress) {
-  nlohmann::json json = agent::progress_json(progress);
+  nlohmann::json json = progress;
   json["event"] = event;
   return json;
 }
@@ -204,7 +204,7 @@ class FetchRun {
 
   void on_waiting(const engine::FetchWait& wait) {
     if (!options_.json) return line_.on_waiting(wait);
-    nlohmann::json json = agent::wait_json(wait);
+    nlohmann::json json = wait;
     json["event"] = "waiting";
     if (is_due(next_waiting_)) print_at_once(json);
   }

@@ -81,7 +81,7 @@ Result<int> follow(const FollowOptions& options) {
   config.backend = *std::move(backend);
   const auto agent = config.backend.engine_agent();
   if (agent && config.zone.empty()) {
-    P2P_ASSIGN(config.zone, parse_zone(agent->status().value("zone", "")));
+    P2P_ASSIGN(config.zone, parse_zone(agent->status().zone));
   }
   P2P_ASSIGN(config.open_session, name_sessions(options, agent));
   config.deploy = options.for_deployment();

@@ -62,7 +62,7 @@ Result<std::optional<agent::Client>> agent_for_revocations(const GrantOptions& o
 Result<std::optional<std::vector<std::string>>> revoked_ids(
     const GrantOptions& options, std::optional<agent::Client> agent,
     const std::optional<agent::GrantId>& renewed) {
-  if (agent && !agent::check_op(*agent, agent::kRevocationsOp)) {
+  if (agent && !agent::check_op(*agent, agent::RevocationsRequest::kOp)) {
     net::log_info("running without the agent: it is too old to list revoked grants");
     agent.reset();
   }
@@ -144,7 +144,7 @@ Result<int> revoke_grant(const GrantOptions& options) {
         "the agent has another cluster key, so this revokes the grant in the agent's cluster; for "
         "the cluster of your key, pass --tracker or --join");
   }
-  if (agent) P2P_TRY(agent::check_op(*agent, agent::kRevokeOp));
+  if (agent) P2P_TRY(agent::check_op(*agent, agent::RevokeRequest::kOp));
   const auto start = [&](const agent::Callee& callee, agent::CallHandlers handlers) {
     return agent::start_revocation(callee, *id, link, std::move(handlers));
   };

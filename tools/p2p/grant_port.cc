@@ -58,7 +58,7 @@ Status await_agent_restart(Job& job, const AgentOptions& options, const Error& f
   P2P_ASSIGN(
       agent::Client client,
       agent::Client::at_grant_port(where, std::get<Link>(job.request.source), job.request.timeout));
-  if (client.status() == job.agent->status()) return failure;
+  if (client.status().instance == job.agent->status().instance) return failure;
   net::log_info("the agent has restarted; retrying");
   job.agent = std::move(client);
   return {};

@@ -18,41 +18,35 @@ struct HostsOptions : NetworkOptions {
   bool json = false;
 };
 
-std::vector<std::string> host_row(const nlohmann::json& host) {
-  const auto text = [&](const char* key, const char* if_empty = "-") {
-    const std::string value = host.at(key);
-    return value.empty() ? if_empty : value;
-  };
-  const auto bytes = [&](const char* key) {
-    return host.at(key).is_null() ? "-" : format_bytes(host.at(key).get<std::uint64_t>());
-  };
-  const std::chrono::seconds silence(host.at("last_seen_seconds").get<std::int64_t>());
-  return {text("name"),
-          text("address"),
-          text("zone"),
-          text("version", "0.2"),
-          text("state"),
+std::vector<std::string> host_row(const agent::ListedAgent& host) {
+  const auto text = [](const std::string& value) { return value.empty() ? "-" : value; };
+  const std::chrono::seconds silence(host.last_seen_seconds);
+  return {text(host.name),
+          text(host.address),
+          text(host.zone),
+          host.version.empty() ? "0.2" : host.version,
+          text(host.state),
           silence.count() == 0 ? "now" : format_duration(silence) + " ago",
-          bytes("free_bytes"),
-          host.at("space_bytes") == 0 && host.at("replicas") == 0
+          host.free_bytes ? format_bytes(*host.free_bytes) : "-",
+          host.space_bytes == 0 && host.replicas == 0
               ? "-"
-              : absl::StrCat(host.at("replicas").get<std::uint64_t>(), " (", bytes("used_bytes"),
-                             " of ", bytes("space_bytes"), ")"),
-          text("problem")};
+              : absl::StrCat(host.replicas, " (", format_bytes(host.used_bytes), " of ",
+                             format_bytes(host.space_bytes), ")"),
+          text(host.problem)};
 }
 
 Result<int> show_hosts(const HostsOptions& options) {
   P2P_ASSIGN(const auto agent, choose_agent(options));
-  P2P_ASSIGN(HostListing listing, read_hosts({}, options, agent));
-  if (!listing.cluster.at("settled") && listing.cluster.at("hosts") != 0)
+  P2P_ASSIGN(agent::ClusterListing listing, read_hosts({}, options, agent));
+  if (!listing.cluster.settled && listing.cluster.hosts != 0)
     net::log_warn(
         "the tracker or member has just started, and some agents may not have reported yet");
-  std::ranges::sort(listing.hosts, {}, [](const nlohmann::json& host) {
-    return std::pair(host.at("name").get<std::string>(), host.at("address").get<std::string>());
+  std::ranges::sort(listing.hosts, {}, [](const agent::ListedAgent& host) {
+    return std::pair(host.name, host.address);
   });
   std::vector<std::vector<std::string>> rows = {
       {"NAME", "ADDRESS", "ZONE", "VERSION", "STATE", "LAST SEEN", "FREE", "REPLICAS", "PROBLEMS"}};
-  for (const nlohmann::json& host : listing.hosts)
+  for (const agent::ListedAgent& host : listing.hosts)
     options.json ? print_json(host) : rows.push_back(host_row(host));
   if (!options.json) print(table_text(rows));
   return kOk;
@@ -60,11 +54,12 @@ Result<int> show_hosts(const HostsOptions& options) {
 
 }  // namespace
 
-Result<HostListing> read_hosts(const replica::HostsQuery& query, const NetworkOptions& options,
-                               const std::optional<agent::Client>& agent) {
-  P2P_ASSIGN(HostListing listing, run_hosts_query(query, options, agent));
-  if (std::ranges::none_of(listing.cluster.at("planners"),
-                           [](const auto& each) { return each.at("knows_hosts") == true; }))
+Result<agent::ClusterListing> read_hosts(const agent::HostsRequest& query,
+                                         const NetworkOptions& options,
+                                         const std::optional<agent::Client>& agent) {
+  P2P_ASSIGN(agent::ClusterListing listing, run_hosts_query(query, options, agent));
+  if (std::ranges::none_of(listing.cluster.planners,
+                           [](const auto& each) { return each.knows_hosts; }))
     return Error{
         ErrorCode::kRefused,
         "the trackers or members run a version of p2p that keeps no list of hosts; upgrade one",

@@ -6,7 +6,8 @@
 namespace p2p::cli {
 
 // As run_hosts_query(), but fails if all planners are too old to list their hosts.
-Result<HostListing> read_hosts(const replica::HostsQuery& query, const NetworkOptions& options,
-                               const std::optional<agent::Client>& agent);
+Result<agent::ClusterListing> read_hosts(const agent::HostsRequest& query,
+                                         const NetworkOptions& options,
+                                         const std::optional<agent::Client>& agent);
 
 }  // namespace p2p::cli

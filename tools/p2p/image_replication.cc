@@ -24,7 +24,7 @@ std::function<void()> read_image(const images::ImagePull& request, const ReadCon
     line->wipe();
     if (!held) return context.on_read(held.error());
     context.order.stored = held->contents;
-    context.order.image_resolved = held->resolved;
+    context.order.resolved = held->resolved;
     context.on_read({});
   };
   const std::shared_ptr call = images::hold_image(context.callee, request, on_progress, on_held);
@@ -51,7 +51,7 @@ replica::ReplicateOrder named_for_image(replica::ReplicateOrder order,
   for (const std::string& platform : platforms)
     absl::StrAppend(&order.name, " --platform ", platform);
   order.key = order.name;
-  order.image_resolved = 0;
+  order.image = true;
   return order;
 }
 
@@ -82,9 +82,9 @@ Result<std::vector<std::string>> platform_names(const std::vector<std::string>& 
 }
 
 std::string image_progress_text(const std::string& image, const nlohmann::json& event) {
-  const auto number = [&](const char* key) { return event.at(key).get<std::uint64_t>(); };
-  return absl::StrCat(image, "  ", number("blobs"), " of ", number("blobs_total"), " blobs  ",
-                      format_bytes(number("bytes")), " of ", format_bytes(number("bytes_total")));
+  const auto progress = event.get<images::ImageProgress>();
+  return absl::StrCat(image, "  ", progress.blobs, " of ", progress.blobs_total, " blobs  ",
+                      format_bytes(progress.bytes), " of ", format_bytes(progress.bytes_total));
 }
 
 Result<std::optional<images::ImageName>> image_named(const std::string& text,
@@ -127,7 +127,8 @@ Result<nlohmann::json> withdraw_image(const std::string& text, const images::Ima
                                       replica::ReplicateOrder order) {
   P2P_ASSIGN(const std::vector<std::string> platforms, platform_names(choice.platforms));
   auto done = run_order(named_for_image(order, image, platforms), options, agent);
-  if (!done || done->at("was_requested") == true || !platforms.empty() || text == image.to_string())
+  if (!done || done->get<agent::ReplicateResult>().was_requested || !platforms.empty() ||
+      text == image.to_string())
     return done;
   // The request of a content that this host does not have may be named like "build:42".
   order.text = text;

@@ -3,7 +3,6 @@
 #include <memory>
 
 #include "absl/strings/str_cat.h"
-#include "agent/json_line.h"
 #include "base/units.h"
 #include "engine/report.h"
 #include "images/image_service.h"
@@ -37,34 +36,31 @@ std::string ago(std::int64_t time) {
   return seconds < 1 ? "now" : format_duration(std::chrono::seconds(seconds)) + " ago";
 }
 
-void print_images(const nlohmann::json& images) {
+void print_images(const std::vector<images::MirrorStatus::Image>& images) {
   std::vector<std::vector<std::string>> rows = {{"IMAGE", "RESPONSES", "LAST"}};
-  for (const nlohmann::json& image : images)
-    rows.push_back({image.at("image"), agent::json_line(image.at("answers")),
-                    ago(std::max(image.at("answered").get<std::int64_t>(),
-                                 image.at("refused").get<std::int64_t>()))});
+  for (const auto& image : images)
+    rows.push_back(
+        {image.image, absl::StrCat(image.answers), ago(std::max(image.answered, image.refused))});
   if (!images.empty()) print(table_text(rows));
-  for (const nlohmann::json& image : images) {
-    if (image.at("remembered").get<bool>())
-      print(absl::StrCat(net::terminal_text(image.at("image").get<std::string>()),
+  for (const auto& image : images) {
+    if (image.remembered)
+      print(absl::StrCat(net::terminal_text(image.image),
                          ": the registry did not respond; served the cached tag\n"));
-    const auto refused = image.at("refused").get<std::int64_t>();
+    const auto refused = image.refused;
     // Each private pull begins with a challenge.
-    const bool is_login = image.value("refusal", "") == "login";
-    if (refused == 0 || (is_login && image.at("answered").get<std::int64_t>() >= refused)) continue;
-    print(absl::StrCat(net::terminal_text(image.at("image").get<std::string>()),
+    const bool is_login = image.refusal == "login";
+    if (refused == 0 || (is_login && image.answered >= refused)) continue;
+    print(absl::StrCat(net::terminal_text(image.image),
                        is_login ? ": needed a valid login " : ": fell back to the registry ",
-                       ago(refused), ": ", net::terminal_text(image.at("why").get<std::string>()),
-                       "\n"));
+                       ago(refused), ": ", net::terminal_text(image.why), "\n"));
   }
 }
 
 // Empty for an older agent, whose status lacks the bytes from origins.
-std::string downloads_line(const nlohmann::json& status) {
-  if (!status.contains("origin_bytes")) return "";
-  return absl::StrCat("received   ", format_bytes(status.at("received_bytes").get<std::uint64_t>()),
-                      " from peers, ", format_bytes(status.at("origin_bytes").get<std::uint64_t>()),
-                      " from registries and other origins\n");
+std::string downloads_line(const agent::StatusDetails& status) {
+  if (!status.origin_bytes || !status.received_bytes) return "";
+  return absl::StrCat("received   ", format_bytes(*status.received_bytes), " from peers, ",
+                      format_bytes(*status.origin_bytes), " from registries and other origins\n");
 }
 
 Result<int> show_images(const ImagesCommandOptions& options) {
@@ -72,7 +68,7 @@ Result<int> show_images(const ImagesCommandOptions& options) {
   P2P_ASSIGN(images::MirrorStatus mirror, images::mirror_status(agent));
   nlohmann::json& answer = mirror.json;
   P2P_ASSIGN(const auto setup,
-             images::setup::parse_mirror_setup(mirror.address, mirror.registry_urls));
+             images::setup::parse_mirror_setup(mirror.mirror, mirror.registry_urls));
   const std::vector<images::setup::RuntimeStatus> runtimes =
       images::setup::runtime_status("/", setup);
   if (options.json) {
@@ -83,7 +79,7 @@ Result<int> show_images(const ImagesCommandOptions& options) {
     print_json(answer);
     return kOk;
   }
-  print(absl::StrCat("mirror     ", mirror.address, ", for ",
+  print(absl::StrCat("mirror     ", mirror.mirror, ", for ",
                      counted(mirror.registries.size(), "registry", "registries"), "\n"));
   for (const images::setup::RuntimeStatus& runtime : runtimes)
     print(absl::StrCat(std::string(name_of(runtime.runtime)), ": ", runtime.sentence, "\n"));
@@ -92,12 +88,11 @@ Result<int> show_images(const ImagesCommandOptions& options) {
                        "\n"));
   else if (runtimes.empty())
     print("runtime    no containerd, Podman, CRI-O or Docker is visible from here\n");
-  print(absl::StrCat("requests   ", agent::json_line(answer.at("requests")), ", ",
-                     answer.value("forwarded", std::uint64_t{0}), " forwarded past the store; ",
-                     format_bytes(answer.at("bytes").get<std::uint64_t>()), " sent\n"));
+  print(absl::StrCat("requests   ", mirror.requests, ", ", mirror.forwarded,
+                     " forwarded past the store; ", format_bytes(mirror.bytes), " sent\n"));
   if (const auto status = agent.full_status()) print(downloads_line(*status));
-  print(service_lines(answer));
-  print_images(answer.at("images"));
+  if (mirror.services) print(service_lines(*mirror.services));
+  print_images(mirror.images);
   return kOk;
 }
 
@@ -114,13 +109,12 @@ Result<int> fetch_image(const ImagesCommandOptions& options) {
   if (images::takes_logins(agent)) request.login = images::find_login(image, kNever);
   P2P_ASSIGN(const nlohmann::json answer, images::fetch_image(agent, request, show_progress));
   line.wipe();
+  const auto pulled = answer.get<images::PulledImage>();
   if (options.json)
     print_json(answer);
   else
-    print(absl::StrCat("fetched ", answer.at("image").get<std::string>(), ": ",
-                       format_bytes(answer.at("bytes").get<std::uint64_t>()), " in ",
-                       counted(answer.at("blobs"), "blob", "blobs"), ", ",
-                       answer.at("digest").get<std::string>(), "\n"));
+    print(absl::StrCat("fetched ", pulled.image, ": ", format_bytes(pulled.bytes), " in ",
+                       counted(pulled.blobs, "blob", "blobs"), ", ", pulled.digest, "\n"));
   return kOk;
 }
 

@@ -13,35 +13,32 @@
 namespace p2p::cli {
 namespace {
 
-std::string share_of_peer(const nlohmann::json& peer) {
-  if (peer.at("complete").get<bool>()) return "complete";
-  const nlohmann::json& percent = peer.at("have_percent");
-  return percent.is_null() ? "partial" : absl::StrCat(percent.get<int>(), " %");
+std::string share_of_peer(const agent::LookupRow& peer) {
+  if (peer.complete) return "complete";
+  return peer.have_percent ? absl::StrCat(*peer.have_percent, " %") : "partial";
 }
 
 // A tracker's page shows the swarm by its id.
-void print_owners_and_peers(const nlohmann::json& result) {
+void print_owners_and_peers(const agent::QueryResult& result) {
   std::vector<std::vector<std::string>> owners = {{"OWNER", "ADDRESS", "STATUS", "RESPONSE"}};
   std::vector<std::vector<std::string>> peers = {{"PEER", "HAS", "REPORTED BY"}};
-  for (const nlohmann::json& row : result.at("rows")) {
-    if (row.contains("owner"))
-      owners.push_back(
-          {short_member_id(row.at("owner")), row.at("address"), row.at("status"), row.at("said")});
+  for (const auto& row : result.rows.get<std::vector<agent::LookupRow>>()) {
+    if (row.peer.empty())
+      owners.push_back({short_member_id(row.owner), row.address, row.status, row.said});
     else
-      peers.push_back({row.at("peer"), share_of_peer(row),
-                       absl::StrJoin(row.at("told_by").get<std::vector<std::string>>(), ", ")});
+      peers.push_back({row.peer, share_of_peer(row), absl::StrJoin(row.told_by, ", ")});
   }
   print(table_text(owners));
-  print("\nswarm " + result.at("swarm").get<std::string>() + "\n");
+  print("\nswarm " + result.swarm + "\n");
   if (peers.size() > 1) print("\n" + table_text(peers));
 }
 
 Result<int> lookup(const QueryOptions& options) {
   const agent::ClusterQuery request{agent::ClusterQuery::Kind::kLookup};
-  return query(options, request, [&](const nlohmann::json& result) -> Result<int> {
+  return query(options, request, [&](const agent::QueryResult& result) -> Result<int> {
     if (!options.json) print_owners_and_peers(result);
-    if (result.at("responded").get<bool>()) return kOk;
-    return Error{ErrorCode::kUnreachable, result.at("rows").empty()
+    if (result.responded) return kOk;
+    return Error{ErrorCode::kUnreachable, result.rows.empty()
                                               ? "no member of the cluster accepts announces; start "
                                                 "`p2p node` or an agent with --gossip"
                                               : "no tracker, member or seeder responded to the "

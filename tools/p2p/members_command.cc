@@ -19,14 +19,14 @@ struct MembersOptions : QueryOptions {
 
 Result<int> members(const MembersOptions& options) {
   const agent::ClusterQuery request{agent::ClusterQuery::Kind::kMembers, options.statuses};
-  return query(options, request, [&](const nlohmann::json& result) -> Result<int> {
+  return query(options, request, [&](const agent::QueryResult& result) -> Result<int> {
     if (options.json) return kOk;
     std::vector<std::vector<std::string>> rows = {{"ID", "ADDRESS", "SERVICE", "STATUS", "SINCE"}};
-    for (const nlohmann::json& member : result.at("rows")) {
-      const int port = member.at("service_port");
-      rows.push_back({short_member_id(member.at("id")), member.at("address"),
-                      port == 0 ? "-" : absl::StrCat(port), member.at("status"),
-                      format_duration(from_seconds(member.at("seconds").get<double>())) + " ago"});
+    for (const auto& member : result.rows.get<std::vector<agent::MemberRow>>()) {
+      const int port = member.service_port;
+      rows.push_back({short_member_id(member.id), member.address,
+                      port == 0 ? "-" : absl::StrCat(port), member.status,
+                      format_duration(from_seconds(member.seconds.value_or(0))) + " ago"});
     }
     print(table_text(rows));
     return kOk;

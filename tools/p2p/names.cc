@@ -77,8 +77,7 @@ Result<release::NameOwners> name_reader(const NameLink& link, const NetworkOptio
                                         Duration timeout) {
   P2P_ASSIGN(auto owners, name_owners(link, options, agent, timeout));
   if (!agent) return owners;
-  P2P_ASSIGN(const auto trackers,
-             parse_trackers(agent->status().value("trackers", std::vector<std::string>())));
+  P2P_ASSIGN(const auto trackers, Result(agent->status().trackers));
   owners.set_spare_trackers(node::new_trackers(link.trackers, trackers));
   return owners;
 }

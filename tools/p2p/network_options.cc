@@ -45,9 +45,7 @@ void warn_of_other_key(const agent::Client& agent, const std::string& key) {
   std::error_code ignored;
   const auto keys =
       std::filesystem::is_regular_file(key, ignored) ? read_cluster_keys(key) : Keyring::parse(key);
-  if (!keys || keys->empty() || !agent.status().contains("cluster_keys") ||
-      shares_key(agent, *keys))
-    return;
+  if (!keys || keys->empty() || !agent.status().cluster_keys || shares_key(agent, *keys)) return;
   const std::vector<std::string> ids = key_ids(agent);
   net::log_warn(absl::StrCat(
       "P2P_CLUSTER_KEY has the cluster key ", hint_text(keys->hint(0)), ", but the agent uses ",
@@ -111,9 +109,7 @@ void add_agent_options(CommandSpec& command, AgentOptions& options, bool can_do_
       ->group(FlagGroup::kAgent);
 }
 
-std::vector<std::string> key_ids(const agent::Client& agent) {
-  return agent.status().value("cluster_keys", std::vector<std::string>());
-}
+std::vector<std::string> key_ids(const agent::Client& agent) { return agent.status().key_hints(); }
 
 bool shares_key(const agent::Client& agent, const Keyring& keys) {
   const std::vector<std::string> ids = key_ids(agent);
@@ -220,7 +216,7 @@ Result<MaybeAgent> choose_agent(const NetworkOptions& options, AgentUse use, Lim
   if (!agent && use == AgentUse::kRequired) return agent::no_agent_error();
   if (!agent) return agent;
   // The first release does not report its settings.
-  const Flags settings = agent->status().value("settings", Flags());
+  const Flags settings = agent->status().settings.value_or(Flags());
   const auto agent_has = [&](const std::string& flag) {
     return std::ranges::count(settings, flag.substr(2)) > 0;
   };
@@ -245,7 +241,7 @@ Result<MaybeAgent> choose_agent(const NetworkOptions& options, AgentUse use, Lim
   warn_of_other_key(*agent, variable("P2P_CLUSTER_KEY"));
   if (scope == LimitScope::kProcess && is_own("--origin-connections"))
     warn_of_agents_setting("--origin-connections");
-  if (!options.zone.empty() && options.zone != agent->status().value("zone", ""))
+  if (!options.zone.empty() && options.zone != agent->status().zone)
     warn_of_agents_setting("--zone");
   if (is_own("--threads")) warn_of_agents_setting("--threads");
   if (options.trusts_peers && is_own("--trust-peers") && !agent_has("--trust-peers") &&

@@ -113,14 +113,14 @@ Result<std::optional<agent::Client>> agent_for_publish(const PublishOptions& opt
 
 Result<NameLink> link_to_publish(const PublishOptions& options, const release::PublisherKey& key,
                                  const std::optional<agent::Client>& agent) {
-  std::vector<std::string> trackers = options.seed.trackers, join = options.seed.gossip.join;
+  P2P_ASSIGN(auto trackers, parse_trackers(options.seed.trackers));
+  P2P_ASSIGN(auto join, parse_join(options.seed.gossip.join, {}));
   if (agent && trackers.empty() && join.empty()) {
-    const nlohmann::json& status = agent->status();
-    trackers = status.value("trackers", trackers);
-    if (trackers.empty()) join = status.value("join", join);
+    const agent::AgentStatus& status = agent->status();
+    trackers = status.trackers;
+    if (trackers.empty()) join = status.join;
     // The first member of a cluster has joined nobody.
-    if (trackers.empty() && join.empty() && status.contains("gossip"))
-      join.push_back(status.at("gossip"));
+    if (trackers.empty() && join.empty() && status.gossip) join.push_back(*status.gossip);
     join.resize(std::min(join.size(), kMaxLinkAddresses));
   }
   if (trackers.empty() && join.empty())
@@ -128,9 +128,7 @@ Result<NameLink> link_to_publish(const PublishOptions& options, const release::P
         ErrorCode::kUsage,
         "--tracker or --join is required: hosts get releases from trackers or gossip members. Use "
         "the same addresses every time, so that the name's link does not change"};
-  P2P_ASSIGN(const auto parsed_trackers, parse_trackers(trackers));
-  P2P_ASSIGN(const auto members, parse_join(join, {}));
-  return key.link_of(options.name, parsed_trackers, members);
+  return key.link_of(options.name, trackers, join);
 }
 
 // Some CI systems take secrets only as one line.

@@ -28,9 +28,8 @@ std::map<std::string, std::uint64_t> needed_contents(const ReleaseList& list) {
 }
 
 // Versions before 0.3.0 made the request of a release in the place of the operator's.
-bool has_unowned_request(const nlohmann::json& done) {
-  return std::ranges::any_of(done.value("other_owners", nlohmann::json::array()),
-                             [](const nlohmann::json& other) { return other.contains("unowned"); });
+bool has_unowned_request(const agent::ReplicateResult& done) {
+  return std::ranges::any_of(done.other_owners, &agent::ReplicateResult::Other::unowned);
 }
 
 }  // namespace
@@ -205,32 +204,27 @@ void NameReferences::withdraw_forgotten(const ReleaseList& after) const {
 }
 
 std::optional<NameReferences::Requests> NameReferences::requests() const {
-  constexpr std::uint64_t kNone = 0;
-  Requests found;
-  const auto on_request = [&](const nlohmann::json& request) {
-    const auto content = id_of_hex<ContentId>(request.value("content", ""));
-    const std::string owner = request.value("owner", ""), prefix = owner_ + ", release ";
-    std::uint64_t number = 0;
-    if (!content) return;
-    const std::uint64_t bytes = request.value("bytes", kNone) * request.value("complete", kNone);
-    if (owner.starts_with(prefix) && absl::SimpleAtoi(owner.substr(prefix.size()), &number))
-      found.own[*content] = {number, bytes};
-    // Versions before 0.3.0 name no owner.
-    else if (const Release* one = before_.find_content(*content); one != nullptr && one->has_copies)
-      found.own.try_emplace(*content, Requests::Own{one->number, bytes});
-  };
-  const auto start = [&](const agent::Callee& callee, agent::CallHandlers handlers) {
-    return replica::list_requests(callee, with_tracker_ports(options_.trackers),
-                                  std::move(handlers));
-  };
-  const auto listed = run_call(start, options_, agent_, link_.members, on_request);
+  const auto listed = list_requests(options_, agent_, link_.members);
   if (!listed) {
     net::log_warn("cannot list the replicas of releases: " + listed.error().message);
     return std::nullopt;
   }
-  const std::uint64_t space = listed->value("space_bytes", kNone);
-  found.hosts = listed->value("hosts", kNone);
-  found.free_bytes = space - std::min(space, listed->value("used_bytes", kNone));
+  const agent::ClusterSummary& cluster = listed->cluster;
+  Requests found{
+      {}, cluster.hosts, cluster.space_bytes - std::min(cluster.space_bytes, cluster.used_bytes)};
+  const std::string prefix = owner_ + ", release ";
+  for (const agent::RequestRow& request : listed->requests) {
+    const auto content = id_of_hex<ContentId>(request.content);
+    if (!content) continue;
+    const std::uint64_t bytes = request.bytes * request.complete;
+    std::uint64_t number = 0;
+    if (request.owner.starts_with(prefix) &&
+        absl::SimpleAtoi(request.owner.substr(prefix.size()), &number))
+      found.own[*content] = {number, bytes};
+    // Versions before 0.3.0 name no owner.
+    else if (const Release* one = before_.find_content(*content); one != nullptr && one->has_copies)
+      found.own.try_emplace(*content, Requests::Own{one->number, bytes});
+  }
   return found;
 }
 
@@ -245,7 +239,7 @@ bool NameReferences::withdraw(const Link& link, std::uint64_t number, const char
   }
   if (has_unowned_request(*done))
     withdraw_unowned(link);
-  else if (!done->at("was_requested"))
+  else if (!done->get<agent::ReplicateResult>().was_requested)
     return false;
   net::log_info(absl::StrCat("withdrew the replicas of release ", number, ", ", why));
   return true;

@@ -24,30 +24,29 @@ Result<Link> link_of_query(const QueryOptions& options, bool is_lookup,
   return link;
 }
 
-Result<nlohmann::json> query_directly(const QueryOptions& options,
-                                      const agent::ClusterQuery& request) {
+Result<agent::QueryResult> query_directly(const QueryOptions& options,
+                                          const agent::ClusterQuery& request) {
   P2P_ASSIGN(const Keyring keys, read_cluster_keys(options.cluster_key));
   return agent::run_query(request, keys);
 }
 
-bool got_response(const Result<nlohmann::json>& result) {
-  return result && result->value("responded", true);
-}
+bool got_response(const Result<agent::QueryResult>& result) { return result && result->responded; }
 
 // A link may belong to an open cluster, whose owners do not accept the agent's key. The agent's own
 // trackers may still respond, but know no peer.
-bool may_succeed_without_key(const Result<nlohmann::json>& result) {
+bool may_succeed_without_key(const Result<agent::QueryResult>& result) {
   if (!result) return result.error().code == ErrorCode::kUnreachable;
+  if (result->swarm.empty()) return false;
   bool owner_failed = false;
-  for (const nlohmann::json& row : result->at("rows")) {
-    if (row.contains("peer")) return false;
-    owner_failed |= row.value("asked", false) && !row.value("answered", false);
+  for (const auto& row : result->rows.get<std::vector<agent::LookupRow>>()) {
+    if (!row.peer.empty()) return false;
+    owner_failed |= row.asked && !row.answered;
   }
   return owner_failed;
 }
 
-Result<nlohmann::json> query_through(const agent::Client& agent, const QueryOptions& options,
-                                     const agent::ClusterQuery& request) {
+Result<agent::QueryResult> query_through(const agent::Client& agent, const QueryOptions& options,
+                                         const agent::ClusterQuery& request) {
   auto result = agent::run_query(agent, request);
   if (!result && result.error().cause == Cause::kUnsupported) {
     net::log_info("running without the agent: it is too old for this query");
@@ -82,7 +81,7 @@ void add_cluster_options(CommandSpec& command, QueryOptions& options) {
 }
 
 Result<int> query(const QueryOptions& options, agent::ClusterQuery request,
-                  const std::function<Result<int>(const nlohmann::json& result)>& show) {
+                  const std::function<Result<int>(const agent::QueryResult& result)>& show) {
   P2P_ASSIGN(const auto agent, choose_agent(options, AgentUse::kIfCompatible));
   const bool is_lookup = request.kind == agent::ClusterQuery::Kind::kLookup;
   P2P_ASSIGN(request.link, link_of_query(options, is_lookup, agent));
@@ -91,9 +90,9 @@ Result<int> query(const QueryOptions& options, agent::ClusterQuery request,
   request.timeout_seconds = options.timeout_seconds;
   P2P_ASSIGN(const auto result,
              agent ? query_through(*agent, options, request) : query_directly(options, request));
-  for (const nlohmann::json& warning : result.at("warnings")) net::log_warn(warning);
+  for (const std::string& warning : result.warnings) net::log_warn(warning);
   if (options.json)
-    for (nlohmann::json row : result.at("rows")) {
+    for (nlohmann::json row : result.rows) {
       if (request.kind == agent::ClusterQuery::Kind::kReachability)
         row["cause"] = json_cause(kUnreachable);
       print_json(row);

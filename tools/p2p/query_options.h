@@ -25,7 +25,7 @@ void add_cluster_options(CommandSpec& command, QueryOptions& options);
 // Completes the request from the options, and runs it in the agent or in this process. Prints the
 // warnings, and with --json the rows. `show` prints the rest and returns the exit code.
 Result<int> query(const QueryOptions& options, agent::ClusterQuery request,
-                  const std::function<Result<int>(const nlohmann::json& result)>& show);
+                  const std::function<Result<int>(const agent::QueryResult& result)>& show);
 
 // Shortens a member's id for a table. Returns other text unchanged.
 std::string short_member_id(const std::string& text);

@@ -16,17 +16,17 @@ void print_silent_members(const nlohmann::json& silent, std::size_t pinged) {
   const std::string members = counted(pinged, "member", "members");
   if (silent.empty()) return print(absl::StrCat(pinged, " of ", members, " reachable\n"));
   std::vector<std::vector<std::string>> rows = {{"UNREACHABLE", "ADDRESS", "CLUSTER STATUS"}};
-  for (const nlohmann::json& member : silent)
-    rows.push_back({short_member_id(member.at("id")), member.at("address"), member.at("status")});
+  for (const auto& member : silent.get<std::vector<agent::MemberRow>>())
+    rows.push_back({short_member_id(member.id), member.address, member.status});
   print(table_text(rows));
   print(absl::StrCat(silent.size(), " of ", members, " unreachable\n"));
 }
 
 Result<int> reachability(const QueryOptions& options) {
   const agent::ClusterQuery request{agent::ClusterQuery::Kind::kReachability};
-  return query(options, request, [&](const nlohmann::json& result) -> Result<int> {
-    if (!options.json) print_silent_members(result.at("rows"), result.at("pinged"));
-    return result.at("rows").empty() ? kOk : kFailed;
+  return query(options, request, [&](const agent::QueryResult& result) -> Result<int> {
+    if (!options.json) print_silent_members(result.rows, result.pinged);
+    return result.rows.empty() ? kOk : kFailed;
   });
 }
 

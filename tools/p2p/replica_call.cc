@@ -4,6 +4,7 @@
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "base/counted.h"
 #include "base/units.h"
 #include "net/log.h"
 #include "replica/request.h"
@@ -26,25 +27,39 @@ std::string check_copies(std::string& text) {
 }
 
 // Without a unit, somebody may mean days.
-std::string copies_text(const nlohmann::json& event) {
-  const auto wanted = event.at("wanted").get<std::uint32_t>();
-  return absl::StrCat(event.at("name").get<std::string>(), ": ",
-                      event.at("complete").get<std::uint32_t>(), " of ", wanted,
-                      wanted == 1 ? " copy" : " copies");
+std::string copies_text(const agent::RequestRow& row) {
+  return absl::StrCat(row.name, ": ", row.complete, " of ", counted(row.wanted, "copy", "copies"));
 }
 
-void log_withdrawal(const nlohmann::json& event) {
-  const std::string name = event.at("name"), reason = event.at("reason");
-  const bool is_purged = event.at("purged");
-  const nlohmann::json others = event.value("other_owners", nlohmann::json::array());
+Result<agent::ClusterListing> run_listing(const nlohmann::json& request,
+                                          agent::Service (*service)(engine::LocalEngine&),
+                                          const NetworkOptions& options,
+                                          const std::optional<agent::Client>& agent,
+                                          const std::vector<HostPort>& members) {
+  agent::ClusterListing listing;
+  const auto start = [&](const agent::Callee& callee, agent::CallHandlers handlers) {
+    return std::make_unique<agent::Call>(callee, request, std::move(handlers), service);
+  };
+  const auto on_event = [&](const nlohmann::json& event) {
+    agent::name_of_event(event) == "host" ? listing.hosts.push_back(event)
+                                          : listing.requests.push_back(event);
+  };
+  P2P_ASSIGN(listing.cluster, agent::decode_response<agent::ClusterSummary>(
+                                  run_call(start, options, agent, members, on_event)));
+  return listing;
+}
+
+void log_withdrawal(const agent::ReplicateResult& result) {
+  const std::string &name = result.name, &reason = result.reason;
+  const bool is_purged = result.purged;
+  const auto& others = result.other_owners;
   net::log_info(
-      (event.at("was_requested") ? "withdrew the request for " + name
-       : name.empty()            ? "no replicas were requested"
-       : others.empty()          ? name + " has no replica request"
-                                 : name + " has no replica request of the operator") +
+      (result.was_requested ? "withdrew the request for " + name
+       : name.empty()       ? "no replicas were requested"
+       : others.empty()     ? name + " has no replica request"
+                            : name + " has no replica request of the operator") +
       (is_purged ? "; agents will evict the replicas that are neither pinned nor in use" : ""));
-  for (const nlohmann::json& other : others) {
-    const std::string owner = other.at("owner"), id = other.at("id");
+  for (const auto& [id, owner, unowned] : others) {
     is_purged ? net::log_warn("also withdrew its replicas for " + owner)
               : net::log_info(absl::StrCat("its replicas for ", owner, " stay; `p2p replicate ",
                                            id.substr(0, kRequestIdDigits),
@@ -110,8 +125,7 @@ Status check_can_replicate(const NetworkOptions& options, const std::optional<ag
   bool has_owners = link_names_owners || !options.trackers.empty();
   if (agent) {
     P2P_TRY(replica::check_agent(*agent, op));
-    const nlohmann::json& status = agent->status();
-    has_owners |= status.contains("gossip") || !status.value("trackers", nlohmann::json()).empty();
+    has_owners |= agent->status().gossip || !agent->status().trackers.empty();
   } else if (options.cluster_key.empty()) {
     return Error{ErrorCode::kUsage,
                  "replicas need a cluster key: pass --cluster-key FILE, or use this host's agent"};
@@ -155,32 +169,27 @@ Result<nlohmann::json> run_order(replica::ReplicateOrder order, const NetworkOpt
   return run_call(start, options, agent, order.link.value_or(Link()).members, on_event);
 }
 
-Result<HostListing> run_hosts_query(replica::HostsQuery query, const NetworkOptions& options,
-                                    const std::optional<agent::Client>& agent) {
-  P2P_TRY(check_can_replicate(options, agent, false, replica::kHostsOp));
+Result<agent::ClusterListing> list_requests(const NetworkOptions& options,
+                                            const std::optional<agent::Client>& agent,
+                                            const std::vector<HostPort>& members) {
+  return run_listing(agent::ReplicasRequest{with_tracker_ports(options.trackers)},
+                     replica::replicas_service, options, agent, members);
+}
+
+Result<agent::ClusterListing> run_hosts_query(agent::HostsRequest query,
+                                              const NetworkOptions& options,
+                                              const std::optional<agent::Client>& agent) {
+  P2P_TRY(check_can_replicate(options, agent, false, agent::HostsRequest::kOp));
   query.trackers = with_tracker_ports(options.trackers);
-  HostListing listing;
-  const auto start = [&](const agent::Callee& callee, agent::CallHandlers handlers) {
-    return replica::list_hosts(callee, query, std::move(handlers));
-  };
-  const auto on_event = [&](const nlohmann::json& event) {
-    (event.at("event") == "host" ? listing.hosts : listing.requests)
-        .emplace_back(event)
-        .erase("event");
-  };
-  P2P_ASSIGN(listing.cluster, run_call(start, options, agent, {}, on_event));
-  return listing;
+  return run_listing(query, replica::hosts_service, options, agent, {});
 }
 
 void CopiesProgress::on_progress(const nlohmann::json& event) {
-  if (event.at("event") == "waiting") return net::log_info(event.at("message").get<std::string>());
-  if (json_) {
-    nlohmann::json line = event;
-    line["event"] = "copies";
-    return print_json_event(line);
-  }
-  const std::string reason = event.at("reason");
-  const std::string text = copies_text(event) + (reason.empty() ? "" : "; " + reason);
+  if (agent::name_of_event(event) == "waiting")
+    return net::log_info(event.at("message").get<std::string>());
+  if (json_) return print_json_event(agent::event_of("copies", event));
+  const auto row = event.get<agent::RequestRow>();
+  const std::string text = copies_text(row) + (row.reason.empty() ? "" : "; " + row.reason);
   if (line_.enabled()) return line_.draw(text);
   if (net::Loop::now() < next_log_) return;
   next_log_ = net::Loop::now() + kCopiesLogInterval;
@@ -190,10 +199,10 @@ void CopiesProgress::on_progress(const nlohmann::json& event) {
 void CopiesProgress::on_done(const nlohmann::json& event) {
   line_.wipe();
   if (json_) return print_json_event(event);
-  const std::string state = event.at("state");
-  if (state == "withdrawn") return log_withdrawal(event);
-  if (event.at("complete") >= event.at("wanted")) return net::log_info(copies_text(event));
-  net::log_info(copies_text(event) + " so far; replication continues, see `p2p replicas`");
+  const auto result = event.get<agent::ReplicateResult>();
+  if (result.state == "withdrawn") return log_withdrawal(result);
+  if (result.complete >= result.wanted) return net::log_info(copies_text(result));
+  net::log_info(copies_text(result) + " so far; replication continues, see `p2p replicas`");
 }
 
 }  // namespace p2p::cli

@@ -37,7 +37,8 @@ void add_planner_options(CommandSpec& command, NetworkOptions& options);
 // Fails early where a request would: without a cluster key, a tracker or member, or with an old
 // agent.
 Status check_can_replicate(const NetworkOptions& options, const std::optional<agent::Client>& agent,
-                           bool link_names_owners = false, const char* op = replica::kReplicateOp);
+                           bool link_names_owners = false,
+                           const char* op = replica::ReplicateOrder::kOp);
 
 using OnReplicaEvent = std::function<void(const nlohmann::json&)>;
 
@@ -54,13 +55,13 @@ Result<nlohmann::json> run_order(replica::ReplicateOrder order, const NetworkOpt
                                  const std::optional<agent::Client>& agent,
                                  const OnReplicaEvent& on_event = nullptr);
 
-struct HostListing {
-  std::vector<nlohmann::json> hosts, requests;
-  nlohmann::json cluster;  // the event done
-};
-// Blocks as run_call() does. It adds the trackers of `options`.
-Result<HostListing> run_hosts_query(replica::HostsQuery query, const NetworkOptions& options,
-                                    const std::optional<agent::Client>& agent);
+// These two block as run_call() does, and add the trackers of `options`.
+Result<agent::ClusterListing> list_requests(const NetworkOptions& options,
+                                            const std::optional<agent::Client>& agent,
+                                            const std::vector<HostPort>& members = {});
+Result<agent::ClusterListing> run_hosts_query(agent::HostsRequest query,
+                                              const NetworkOptions& options,
+                                              const std::optional<agent::Client>& agent);
 
 // Shows the events of the op "replicate": on stdout as JSON, or else on stderr.
 class CopiesProgress {

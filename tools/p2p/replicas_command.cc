@@ -4,7 +4,6 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "agent/json_line.h"
 #include "base/units.h"
 #include "net/log.h"
 #include "net/terminal_text.h"
@@ -23,104 +22,81 @@ struct ReplicasOptions : NetworkOptions {
   bool json = false;
 };
 
-bool is_request_for(const nlohmann::json& row, const std::string& text) {
-  constexpr std::size_t kMinPrefixDigits = 4;
-  const auto has_prefix = [&](const char* key) {
-    return text.size() >= kMinPrefixDigits && row.contains(key) && row.at(key).is_string() &&
-           row.at(key).get<std::string>().starts_with(text);
-  };
-  return row.at("name") == text || has_prefix("id") || has_prefix("content");
-}
+using agent::ListedRequest;
 
-std::string short_request_id(const nlohmann::json& row) {
-  return row.at("id").get<std::string>().substr(0, kRequestIdDigits);
+bool is_request_for(const ListedRequest& row, const std::string& text) {
+  constexpr std::size_t kMinPrefixDigits = 4;
+  return row.name == text || (text.size() >= kMinPrefixDigits &&
+                              (row.id.starts_with(text) || row.content.starts_with(text)));
 }
 
 // Host names, or addresses where hosts have the same name.
-std::string holders_text(const nlohmann::json& hosts) {
+std::string holders_text(const std::vector<ListedRequest::Holder>& hosts) {
   std::vector<std::string> texts;
-  for (const nlohmann::json& host : hosts) {
+  for (const ListedRequest::Holder& host : hosts) {
     if (texts.size() == kShownHolders) {
       texts.push_back(absl::StrCat("and ", hosts.size() - kShownHolders, " more"));
       break;
     }
-    const auto namesakes = std::count_if(hosts.begin(), hosts.end(), [&](const auto& other) {
-      return other.at("name") == host.at("name");
-    });
-    const std::string zone = host.at("zone"), state = host.at("state");
-    texts.push_back(absl::StrCat(host.at(namesakes > 1 ? "address" : "name").get<std::string>(),
-                                 zone.empty() ? "" : "@" + zone,
-                                 state == "complete" ? "" : " (" + state + ")"));
+    const bool has_namesake =
+        std::ranges::count(hosts, host.name, &ListedRequest::Holder::name) > 1;
+    texts.push_back(absl::StrCat(has_namesake ? host.address : host.name,
+                                 host.zone.empty() ? "" : "@" + host.zone,
+                                 host.state == "complete" ? "" : " (" + host.state + ")"));
   }
   return texts.empty() ? "-" : absl::StrJoin(texts, ", ");
 }
 
-std::vector<std::string> request_row(const nlohmann::json& row, std::int64_t now) {
-  const std::string zone = row.at("zone");
-  const auto expires = row.at("expires").get<std::int64_t>();
-  return {
-      short_request_id(row),
-      row.at("name"),
-      format_bytes(row.at("bytes").get<std::uint64_t>()),
-      absl::StrCat(agent::json_line(row.at("complete")), " of ", agent::json_line(row.at("wanted")),
-                   row.at("all") ? " (all)" : "", zone.empty() ? "" : " in " + zone),
-      row.at("state"),
-      expires == 0
-          ? "never"
-          : "in " + format_duration(std::chrono::seconds(std::max<std::int64_t>(expires - now, 0))),
-      row.value("owner", "operator"),
-      holders_text(row.at("hosts"))};
+std::vector<std::string> request_row(const ListedRequest& row, std::int64_t now) {
+  const std::chrono::seconds left(std::max<std::int64_t>(row.expires - now, 0));
+  return {row.id.substr(0, kRequestIdDigits),
+          row.name,
+          format_bytes(row.bytes),
+          absl::StrCat(row.complete, " of ", row.wanted, row.all ? " (all)" : "",
+                       row.zone.empty() ? "" : " in " + row.zone),
+          row.state,
+          row.expires == 0 ? "never" : "in " + format_duration(left),
+          row.owner,
+          holders_text(row.hosts)};
 }
 
-void print_requests(const std::vector<nlohmann::json>& requests, const nlohmann::json& cluster) {
+void print_requests(const std::vector<ListedRequest>& requests,
+                    const agent::ClusterSummary& cluster) {
   std::vector<std::vector<std::string>> rows = {
       {"ID", "NAME", "SIZE", "COPIES", "STATE", "EXPIRES", "OWNER", "HOSTS"}};
-  for (const nlohmann::json& row : requests) rows.push_back(request_row(row, cluster.at("time")));
+  for (const ListedRequest& row : requests) rows.push_back(request_row(row, cluster.time));
   print(table_text(rows));
-  for (const nlohmann::json& row : requests)
-    if (const std::string reason = row.at("reason"); !reason.empty())
-      print(absl::StrCat(short_request_id(row), ": ", net::terminal_text(reason), "\n"));
-  const auto hosts = cluster.at("hosts").get<std::size_t>();
-  print(absl::StrCat(hosts, hosts == 1 ? " agent offers " : " agents offer ",
-                     format_bytes(cluster.at("space_bytes").get<std::uint64_t>()),
-                     " of replica space; ",
-                     format_bytes(cluster.at("used_bytes").get<std::uint64_t>()), " in use\n"));
+  for (const ListedRequest& row : requests)
+    if (!row.reason.empty())
+      print(row.id.substr(0, kRequestIdDigits) + ": " + net::terminal_text(row.reason) + "\n");
+  print(absl::StrCat(cluster.hosts, cluster.hosts == 1 ? " agent offers " : " agents offer ",
+                     format_bytes(cluster.space_bytes), " of replica space; ",
+                     format_bytes(cluster.used_bytes), " in use\n"));
 }
 
 Result<int> list_replicas(const ReplicasOptions& options) {
   P2P_ASSIGN(const auto agent, choose_agent(options));
   P2P_TRY(check_can_replicate(options, agent));
-  std::vector<nlohmann::json> requests;
-  const auto start = [&](const agent::Callee& callee, agent::CallHandlers handlers) {
-    return replica::list_requests(callee, with_tracker_ports(options.trackers),
-                                  std::move(handlers));
-  };
-  P2P_ASSIGN(const nlohmann::json cluster,
-             run_call(start, options, agent, {},
-                      [&](const nlohmann::json& row) { requests.push_back(row); }));
-  if (!cluster.at("settled"))
+  P2P_ASSIGN(auto listing, list_requests(options, agent));
+  std::vector<ListedRequest>& requests = listing.requests;
+  if (!listing.cluster.settled)
     net::log_warn(
         "the tracker or member has just started, and some agents may not have reported yet");
   if (!options.content.empty()) {
     const auto link = Link::parse(options.content);
     const std::string text = link ? link->content.hex() : options.content;
-    std::erase_if(requests, [&](const nlohmann::json& row) { return !is_request_for(row, text); });
+    std::erase_if(requests, [&](const ListedRequest& row) { return !is_request_for(row, text); });
     if (requests.empty())
       return Error{
           ErrorCode::kUsage,
           "no replicas of '" + text + "' were requested; `p2p replicas` lists all requests",
           Cause::kNotFound};
   }
-  std::ranges::stable_sort(
-      requests, {}, [](const nlohmann::json& row) { return row.at("name").get<std::string>(); });
-  if (!options.json) {
-    print_requests(requests, cluster);
-    return kOk;
-  }
-  for (nlohmann::json& row : requests) {
-    row.erase("event");
-    print_json(row);
-  }
+  std::ranges::stable_sort(requests, {}, &ListedRequest::name);
+  if (options.json)
+    for (const ListedRequest& row : requests) print_json(row);
+  else
+    print_requests(requests, listing.cluster);
   return kOk;
 }
 

@@ -336,8 +336,7 @@ Result<std::optional<agent::Client>> agent_for_seed(const SeedOptions& options, 
   const bool is_optional = options.paths.size() > 1 && !demands_agent(options.agent);
   P2P_ASSIGN(auto agent,
              choose_agent(options, is_optional ? AgentUse::kIfCompatible : AgentUse::kIfRunning));
-  if (!agent || !stays || !agent->status().value("cluster_keys", nlohmann::json()).empty())
-    return agent;
+  if (!agent || !stays || !agent->status().key_hints().empty()) return agent;
   warn_of_bypass("to hand several paths over to it, pass --agent " + agent->socket().string());
   return none;
 }

@@ -1,7 +1,6 @@
 #include "tools/p2p/service_text.h"
 
 #include <algorithm>
-#include <nlohmann/json.hpp>
 #include <thread>
 #include <vector>
 
@@ -17,30 +16,20 @@ namespace {
 constexpr Duration kFirstResponseTimeout = std::chrono::seconds(2);
 constexpr Duration kFirstResponsePoll = std::chrono::milliseconds(20);
 
-struct ServiceRow {
-  std::string kind, address, state, problem;
-  double down_seconds = 0;
+using agent::ServiceRow;
 
-  bool is_pending() const { return kind == "tracker" && state == "unknown"; }
-  bool serves(const Link& link) const {
-    if (kind != "tracker") return kind == "member";
-    return std::ranges::count(link.trackers, address, &HostPort::to_string) > 0;
-  }
-};
+bool is_pending(const ServiceRow& row) { return row.kind == "tracker" && row.state == "unknown"; }
 
-std::vector<ServiceRow> services_of(const nlohmann::json& status) {
-  std::vector<ServiceRow> rows;
-  for (const nlohmann::json& row : status.value("services", nlohmann::json::array()))
-    rows.push_back({row.at("kind"), row.at("address"), row.at("state"), row.at("problem"),
-                    row.at("down_seconds")});
-  return rows;
+bool serves(const ServiceRow& row, const Link& link) {
+  if (row.kind != "tracker") return row.kind == "member";
+  return std::ranges::count(link.trackers, row.address, &HostPort::to_string) > 0;
 }
 
 }  // namespace
 
-std::string service_lines(const nlohmann::json& status) {
+std::string service_lines(const std::vector<ServiceRow>& rows) {
   std::string text;
-  for (const ServiceRow& row : services_of(status)) {
+  for (const ServiceRow& row : rows) {
     std::string line = absl::StrFormat("%-10s %s: %s", row.kind, row.address, row.state);
     if (row.state == "down")
       absl::StrAppend(&line, " for ", format_duration(from_seconds(row.down_seconds)), ": ",
@@ -54,13 +43,13 @@ void warn_of_failing_services(const agent::Client& agent, const Link& link) {
   const Time deadline = net::Loop::now() + kFirstResponseTimeout;
   std::vector<ServiceRow> rows;
   while (const auto current = agent::Client::at(agent.socket())) {
-    rows = services_of(current->status());
-    std::erase_if(rows, [&](const ServiceRow& row) { return !row.serves(link); });
-    if (std::ranges::none_of(rows, &ServiceRow::is_pending) || net::Loop::now() >= deadline) break;
+    rows = current->status().services;
+    std::erase_if(rows, [&](const ServiceRow& row) { return !serves(row, link); });
+    if (std::ranges::none_of(rows, is_pending) || net::Loop::now() >= deadline) break;
     std::this_thread::sleep_for(kFirstResponsePoll);
   }
   for (const ServiceRow& row : rows) {
-    if (row.is_pending())
+    if (is_pending(row))
       net::log_warn(absl::StrCat("tracker ", row.address,
                                  " has not responded to the agent yet; see `p2p status`"));
     else if (row.state == "down")

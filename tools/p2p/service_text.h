@@ -9,8 +9,8 @@
 
 namespace p2p::cli {
 
-// A line for each service. Empty for an agent of an earlier version.
-std::string service_lines(const nlohmann::json& status);
+// A line for each service.
+std::string service_lines(const std::vector<agent::ServiceRow>& rows);
 
 // Warns of the link's trackers, and of the --join addresses, that fail the agent. Waits briefly for
 // trackers that the agent has only just contacted.

@@ -5,7 +5,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
-#include "agent/json_line.h"
+#include "agent/replica_responses.h"
 #include "agent/store_client.h"
 #include "base/exit_code.h"
 #include "base/units.h"
@@ -59,11 +59,14 @@ std::string kept_text(const engine::ListedContent& content) {
   if (content.owners.empty() && content.pinned) reasons.emplace_back("pinned");
   if (content.owners.empty() && content.replica) reasons.emplace_back("replica");
   if (content.owners.empty() && !content.source.empty()) reasons = {"at " + content.source};
-  for (const std::string& owner : content.owners)
-    reasons.push_back(owner == engine::kOperator || owner == engine::kLegacyOwner ? "pinned"
-                      : owner == "replica for operator"                           ? "replica"
-                      : owner == "seed of " + content.source ? "at " + content.source
-                                                             : owner);
+  for (const std::string& owner : content.owners) {
+    using enum engine::OwnerKind;
+    const engine::OwnerKind kind = engine::kind_of_owner(owner);
+    reasons.push_back(kind == kOperatorsPin                          ? "pinned"
+                      : kind == kOperatorsReplica                    ? "replica"
+                      : owner == engine::kSeedOwner + content.source ? "at " + content.source
+                                                                     : owner);
+  }
   reasons.erase(std::unique(reasons.begin(), reasons.end()), reasons.end());
   return absl::StrJoin(reasons, "; ");
 }
@@ -85,11 +88,6 @@ void print_contents(const Contents& contents) {
           absl::StrCat(content.id.substr(0, 12), ": ", net::terminal_text(content.problem), "\n"));
 }
 
-// Empty for an open cluster, and for an agent of an older version.
-std::vector<std::string> key_names(const nlohmann::json& status) {
-  return status.value("cluster_keys", std::vector<std::string>());
-}
-
 void print_open_contents(const Contents& contents) {
   for (const engine::ListedContent& content : contents)
     if (content.open)
@@ -107,73 +105,62 @@ Result<int> list_contents(const StoreOptions& options) {
   }
   P2P_ASSIGN(const Contents contents, agent::list_contents(agent));
   print_contents(contents);
-  if (!key_names(agent.status()).empty()) print_open_contents(contents);
+  if (!agent.status().key_hints().empty()) print_open_contents(contents);
   return kOk;
 }
 
 // Empty on a host that takes no part in replication.
-std::string replicas_line(const nlohmann::json& replicas) {
-  const auto number = [&](const char* name) { return replicas.at(name).get<std::uint64_t>(); };
-  if (number("space_bytes") + number("complete") + number("fetching") == 0) return "";
-  const std::string problem = replicas.at("problem");
-  return absl::StrCat("replicas   ", number("complete"), " complete, ", number("fetching"),
-                      " being fetched, ", number("failed"),
-                      " failed: ", format_bytes(number("used_bytes")), " of ",
-                      format_bytes(number("space_bytes")),
-                      replicas.value("draining", false) ? "; drained until `p2p drain --undo`" : "",
-                      problem.empty() ? "" : "; " + net::terminal_text(problem), "\n");
+std::string replicas_line(const agent::HolderStatus& own) {
+  if (own.space_bytes + own.complete + own.fetching == 0) return "";
+  return absl::StrCat("replicas   ", own.complete, " complete, ", own.fetching, " being fetched, ",
+                      own.failed, " failed: ", format_bytes(own.used_bytes), " of ",
+                      format_bytes(own.space_bytes),
+                      own.draining ? "; drained until `p2p drain --undo`" : "",
+                      own.problem.empty() ? "" : "; " + net::terminal_text(own.problem), "\n");
+}
+
+void print_status(const agent::AgentStatus& status, const agent::StatusDetails& details,
+                  const agent::HolderStatus& replicas) {
+  print(absl::StrCat("store      ", net::terminal_text(status.store), ": ",
+                     format_bytes(details.stored_bytes),
+                     details.max_bytes > 0 ? " of " + format_bytes(details.max_bytes) : "", "\n"));
+  print(absl::StrCat("contents   ", details.contents, ", ", details.complete, " complete, ",
+                     details.fetching, " being fetched\n"));
+  print(replicas_line(replicas));
+  if (details.received_bytes && details.older_bytes)
+    print(absl::StrCat(
+        "received   ", format_bytes(*details.received_bytes),
+        details.origin_bytes > 0u
+            ? " from peers and " + format_bytes(*details.origin_bytes) + " from origins"
+            : "",
+        " since the agent started, and ", format_bytes(*details.older_bytes),
+        " reused from older versions\n"));
+  if (details.sent_bytes) print("sent       " + format_bytes(*details.sent_bytes) + "\n");
+  if (details.rate_limits != net::BandwidthLimits())
+    print("limits     " + limits_text(details.rate_limits) + "\n");
+  for (const HostPort& address : details.addresses)
+    print("address    " + address.to_string() + "\n");
+  if (const auto keys = status.key_hints(); !keys.empty())
+    print(absl::StrCat("keys       ", absl::StrJoin(keys, " "), "\n"));
+  if (!status.key_file_problem.empty())
+    print(absl::StrCat("key file   unusable, keeping the previous keys: ",
+                       net::terminal_text(status.key_file_problem), "\n"));
+  print(service_lines(status.services));
+  print(absl::StrCat("process    ", status.pid, status.stopping ? ", stopping" : "", "\n"));
 }
 
 Result<int> show_status(const StoreOptions& options) {
   P2P_ASSIGN(const agent::Client agent, require_agent(options.agent));
   P2P_ASSIGN(nlohmann::json answer, agent.full_status());
-  if (const auto mirror = images::mirror_status(agent))
-    for (const nlohmann::json& row : mirror->json.value("services", nlohmann::json::array()))
-      answer["services"].push_back(row);
-  if (const auto replicas = replica::holder_status(agent)) answer["replicas"] = *replicas;
+  if (const auto mirror = images::mirror_status(agent); mirror && mirror->services)
+    for (const agent::ServiceRow& row : *mirror->services) answer["services"].push_back(row);
+  if (auto replicas = agent.ask(agent::HolderStatusRequest()))
+    (answer["replicas"] = *std::move(replicas)).erase("event");
   answer.erase("event");
-  if (options.json) {
+  if (options.json)
     print_json(answer);
-    return kOk;
-  }
-  const auto bytes = [&](const char* name) {
-    return format_bytes(answer.at(name).get<std::uint64_t>());
-  };
-  const bool limited = answer.at("max_bytes").get<std::uint64_t>() > 0;
-  print(absl::StrCat("store      ", answer.at("store").get<std::string>(), ": ",
-                     bytes("stored_bytes"), limited ? " of " + bytes("max_bytes") : "", "\n"));
-  print(absl::StrCat("contents   ", agent::json_line(answer.at("contents")), ", ",
-                     agent::json_line(answer.at("complete")), " complete, ",
-                     agent::json_line(answer.at("fetching")), " being fetched\n"));
-  if (answer.contains("replicas")) print(replicas_line(answer.at("replicas")));
-  // Not said by agents of older versions.
-  if (answer.contains("received_bytes") && answer.contains("older_bytes"))
-    print(absl::StrCat("received   ", bytes("received_bytes"),
-                       answer.value("origin_bytes", std::uint64_t{0}) > 0
-                           ? " from peers and " + bytes("origin_bytes") + " from origins"
-                           : "",
-                       " since the agent started, and ", bytes("older_bytes"),
-                       " reused from older versions\n"));
-  if (answer.contains("sent_bytes")) print(absl::StrCat("sent       ", bytes("sent_bytes"), "\n"));
-  if (const auto rates = answer.find("rate_limits");
-      rates != answer.end() &&
-      std::ranges::any_of(*rates, [](const auto& rate) { return rate != 0; }))
-    print(absl::StrCat("limits     ",
-                       limits_text({.up = rates->at("up"),
-                                    .down = rates->at("down"),
-                                    .peer_up = rates->at("peer_up"),
-                                    .peer_down = rates->at("peer_down")}),
-                       "\n"));
-  for (const auto& address : answer.at("addresses"))
-    print(absl::StrCat("address    ", address.get<std::string>(), "\n"));
-  if (const auto keys = key_names(answer); !keys.empty())
-    print(absl::StrCat("keys       ", absl::StrJoin(keys, " "), "\n"));
-  if (const std::string problem = answer.value("key_file_problem", ""); !problem.empty())
-    print(absl::StrCat(
-        "key file   unusable, keeping the previous keys: ", net::terminal_text(problem), "\n"));
-  print(service_lines(answer));
-  print(absl::StrCat("process    ", agent::json_line(answer.at("pid")),
-                     answer.at("stopping").get<bool>() ? ", stopping" : "", "\n"));
+  else
+    print_status(answer, answer, answer.value("replicas", agent::HolderStatus()));
   return kOk;
 }
 
@@ -204,7 +191,8 @@ Result<int> for_each(
 void print_change(const engine::Changed& changed, const char* key, bool value) {
   nlohmann::json json = {{"id", changed.id}, {key, value}};
   for (const std::string& owner : changed.owners)
-    if (!owner.starts_with(engine::kOperator) && !owner.starts_with("seed of "))
+    if (const engine::OwnerKind kind = engine::kind_of_owner(owner);
+        kind != engine::OwnerKind::kOperatorsPin && kind != engine::OwnerKind::kSeed)
       json["other_owners"].push_back(owner);
   print_json(json);
 }

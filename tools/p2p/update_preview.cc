@@ -122,10 +122,8 @@ Status preview_update(Job job, const NetworkOptions& options, bool as_json) {
   for (const UpdatePlan::Line& line : plan->lines()) print_change(line, as_json);
   const UpdateCounts counts = plan->counts();
   if (as_json) {
-    print_json({{"event", "done"},
-                {"dry_run", true},
-                {"path", path.string()},
-                {"updated", agent::update_json(counts)}});
+    print_json(
+        {{"event", "done"}, {"dry_run", true}, {"path", path.string()}, {"updated", counts}});
     return {};
   }
   P2P_TRY(flush_answer());

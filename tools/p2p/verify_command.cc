@@ -218,10 +218,10 @@ Result<int> verify_in_store(const VerifyOptions& options) {
     print_json({{"name", done.name},
                 {"bytes", done.bytes},
                 {"matches", true},
-                {"repaired", done.was_repaired}});
+                {"repaired", done.repaired}});
   else
     print(absl::StrCat("the agent's copy of ", net::terminal_text(done.name),
-                       done.was_repaired ? " was corrupt, and is repaired: " : " matches: ",
+                       done.repaired ? " was corrupt, and is repaired: " : " matches: ",
                        format_bytes(done.bytes), "\n"));
   return kOk;
 }

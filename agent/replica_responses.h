@@ -1,0 +1,124 @@
+// The events of the ops about replicas (replica/), with the keys and values of docs/json.md.
+#pragma once
+
+#include "base/json_fields.h"
+
+namespace p2p::agent {
+
+struct RequestRow {
+  std::string id, name, zone, state, reason;
+  std::uint64_t bytes = 0;
+  bool all = false;
+  std::int64_t expires = 0;
+  std::uint32_t wanted = 0, complete = 0, fetching = 0, down = 0;
+  std::string owner = "operator", content = {};  // not from version 0.2
+  friend void json_fields(auto& f, RequestRow& r) {
+    P2P_KEYS(kRequired, id, name, zone, state, reason, bytes, all, expires, wanted, complete,
+             fetching, down);
+    P2P_KEYS(kOptional, owner, content);
+  }
+};
+
+// The event "done" of "replicate".
+struct ReplicateResult : RequestRow {
+  struct Other {
+    std::string id, owner;
+    bool unowned = false;  // it names no owner, and the caller has never had a request for it
+    friend void json_fields(auto& f, Other& r) {
+      P2P_KEYS(kRequired, id, owner);
+      P2P_KEYS(kSparse, unowned);
+    }
+  };
+  bool purged = false, was_requested = false;
+  std::vector<Other> other_owners = {};
+  friend void json_fields(auto& f, ReplicateResult& r) {
+    json_fields(f, static_cast<RequestRow&>(r));
+    P2P_KEYS(kRequired, purged, was_requested);
+    P2P_KEYS(kOptional, other_owners);
+  }
+};
+
+// The event "request" of "replicas" and "hosts".
+struct ListedRequest : RequestRow {
+  struct Holder {
+    std::string name, address, zone, state, problem;
+    friend void json_fields(auto& f, Holder& r) {
+      P2P_KEYS(kRequired, name, address, zone, state, problem);
+    }
+  };
+  std::vector<Holder> hosts = {};
+  friend void json_fields(auto& f, ListedRequest& r) {
+    json_fields(f, static_cast<RequestRow&>(r));
+    P2P_KEYS(kRequired, hosts);
+  }
+};
+
+// The event "host" of "hosts".
+struct ListedAgent {
+  std::string name, address, zone, version, state, problem;
+  std::uint64_t last_seen_seconds = 0, space_bytes = 0, used_bytes = 0, replicas = 0;
+  std::optional<std::uint64_t> free_bytes = {};
+  friend void json_fields(auto& f, ListedAgent& r) {
+    P2P_KEYS(kRequired, name, address, zone, version, state, problem, last_seen_seconds,
+             space_bytes, used_bytes, replicas, free_bytes);
+  }
+};
+
+// The event "done" of both.
+struct ClusterSummary {
+  struct Planner {
+    std::string address, state_problem;
+    std::int64_t clock_ahead_seconds = 0;
+    bool knows_hosts = false;
+    friend void json_fields(auto& f, Planner& r) {
+      P2P_KEYS(kRequired, address, state_problem, clock_ahead_seconds, knows_hosts);
+    }
+  };
+  std::uint64_t hosts = 0, space_bytes = 0, used_bytes = 0;
+  std::int64_t time = 0;
+  bool settled = false;
+  std::vector<Planner> planners = {};  // that have responded
+  std::uint32_t retired_followers = 0, running_followers = 0;
+  friend void json_fields(auto& f, ClusterSummary& r) {
+    P2P_KEYS(kRequired, hosts, space_bytes, used_bytes, time, settled);
+    P2P_KEYS(kOptional, planners, retired_followers, running_followers);
+  }
+};
+
+// All events of one of these two ops.
+struct ClusterListing {
+  std::vector<ListedRequest> requests;
+  std::vector<ListedAgent> hosts;
+  ClusterSummary cluster;
+};
+
+// The response to "replica_status".
+struct HolderStatus {
+  std::uint64_t space_bytes = 0, used_bytes = 0, complete = 0, fetching = 0, failed = 0;
+  std::uint64_t planners = 0;
+  bool draining = false;
+  std::string problem = {};
+  friend void json_fields(auto& f, HolderStatus& r) {
+    P2P_KEYS(kRequired, space_bytes, used_bytes, complete, fetching, failed, planners, problem);
+    P2P_KEYS(kOptional, draining);
+  }
+};
+
+// The events of "drain". `replicas` counts those at the start.
+struct DrainProgress {
+  std::size_t replicas = 0, remaining = 0, moving = 0;
+  std::string reason;
+  friend void json_fields(auto& f, DrainProgress& r) {
+    P2P_KEYS(kRequired, replicas, remaining, moving, reason);
+  }
+};
+struct DrainResult {
+  std::size_t replicas = 0;
+  bool draining = false, saved = false;
+  std::vector<std::string> unreplicated;  // the titles of other pinned and seeded contents
+  friend void json_fields(auto& f, DrainResult& r) {
+    P2P_KEYS(kRequired, replicas, draining, saved, unreplicated);
+  }
+};
+
+}  // namespace p2p::agent
