@@ -128,20 +128,6 @@ ClientOptions local_role_options(Duration timeout) {
   return {.connect_time = timeout, .stall_time = timeout, .uses_proxies = false};
 }
 
-// Retries the responses that the service's own clients do, besides a transient status.
-Result<Document> get_role_document(Client& client, const Request& request, Duration timeout,
-                                   int attempts, bool (*is_retried)(const Document&),
-                                   const std::stop_token& stop) {
-  Random random(
-      static_cast<std::uint64_t>(std::chrono::steady_clock::now().time_since_epoch().count()));
-  for (Backoff backoff(std::chrono::milliseconds(500), timeout);;) {
-    auto document = get_document(client, request, timeout, stop);
-    if (!document || --attempts <= 0 || is_transient(document->answer.status) ||
-        !is_retried(*document) || !pause_for(with_jitter(backoff.next(), random), stop))
-      return document;
-  }
-}
-
 bool lacks_credentials(const Document& document) {
   return document.answer.status != 200 || !parse_credentials_json(document.body, false);
 }
@@ -422,9 +408,8 @@ Result<IssuedCredentials> get_container_role(const ContainerRole& role,
   }
   if (!token.empty()) request.headers.emplace_back("Authorization", token);
   Client client(local_role_options(kLocalRoleTimeout));
-  P2P_ASSIGN(const Document document,
-             get_role_document(client, request, kLocalRoleRetryTime, kContainerRoleAttempts,
-                               lacks_credentials, stop));
+  P2P_ASSIGN(const Document document, get_document(client, request, kLocalRoleRetryTime, stop,
+                                                   {lacks_credentials, kContainerRoleAttempts}));
   if (document.answer.status != 200) return role_status_error(document.answer.status);
   return parse_credentials_json(document.body, false);
 }
@@ -493,7 +478,7 @@ Result<IssuedCredentials> assume_role(const AssumedRole& role, const std::stop_t
   }
   Client client;
   P2P_ASSIGN(const Document document,
-             get_role_document(client, request, kStsRetryTime, kStsAttempts, is_sts_busy, stop));
+             get_document(client, request, kStsRetryTime, stop, {is_sts_busy, kStsAttempts}));
   auto fields = xml_fields(document.body);
   if (const int status = document.answer.status; status != 200) {
     std::string message = absl::StrCat("STS responded with status ", status);

@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
+#include "base/backoff.h"
 #include "base/redact.h"
 #include "base/units.h"
 #include "origin/retry.h"
@@ -14,6 +15,7 @@ namespace {
 
 constexpr int kDocumentAttempts = 3;
 constexpr Duration kDocumentPause = std::chrono::milliseconds(100);
+constexpr Duration kFirstServicePause = std::chrono::milliseconds(500);
 
 Result<Document> get_document_once(Client& client, const Request& request, bool skips_file,
                                    Duration timeout, const std::stop_token& stop) {
@@ -35,24 +37,30 @@ Result<Document> get_document_once(Client& client, const Request& request, bool 
 }
 
 Result<Document> get_document_with_retries(Client& client, const Request& request, bool skips_file,
-                                           Duration timeout, const std::stop_token& stop) {
+                                           Duration timeout, const std::stop_token& stop,
+                                           RetryIf retry = {}) {
   const auto deadline = std::chrono::steady_clock::now() + timeout;
   const auto left = [&] { return deadline - std::chrono::steady_clock::now(); };
+  Random random(static_cast<std::uint64_t>(deadline.time_since_epoch().count()));
+  Backoff backoff(kFirstServicePause, std::max(timeout, kFirstServicePause));
   for (int attempt = 1;; ++attempt) {
     auto document = get_document_once(client, request, skips_file, left(), stop);
-    if (document || document.error().code != ErrorCode::kUnreachable ||
-        attempt == kDocumentAttempts || left() < attempt * kDocumentPause)
-      return document;
-    if (!pause_for(attempt * kDocumentPause, stop))
-      return Error{ErrorCode::kInterrupted, "interrupted"};
+    const bool is_retried =
+        document ? attempt < retry.attempts && !is_transient(document->answer.status) &&
+                       retry.applies(*document)
+                 : attempt < kDocumentAttempts && document.error().code == ErrorCode::kUnreachable;
+    const Duration pause =
+        document ? with_jitter(backoff.next(), random) : attempt * kDocumentPause;
+    if (!is_retried || left() < pause) return document;
+    if (!pause_for(pause, stop)) return Error{ErrorCode::kInterrupted, "interrupted"};
   }
 }
 
 }  // namespace
 
 Result<Document> get_document(Client& client, const Request& request, Duration timeout,
-                              const std::stop_token& stop) {
-  return get_document_with_retries(client, request, false, timeout, stop);
+                              const std::stop_token& stop, RetryIf retry) {
+  return get_document_with_retries(client, request, false, timeout, stop, retry);
 }
 
 Result<Document> get_first_byte(Client& client, Request request, Duration timeout,

@@ -21,9 +21,15 @@ struct Document {
   std::string body;
 };
 
+// Further responses that a service wants retried, with backoff.
+struct RetryIf {
+  bool (*applies)(const Document&) = nullptr;
+  int attempts = 1;
+};
+
 // Any status is a result. Within `timeout`, it retries transient statuses and broken connections.
 Result<Document> get_document(Client& client, const Request& request, Duration timeout,
-                              const std::stop_token& stop);
+                              const std::stop_token& stop, RetryIf retry = {});
 
 // Requests the first byte of a file. Unlike HEAD, this proves that the caller may read it, and an
 // error has a body. For a file the body is left out, and Answer::file_bytes is the whole length.

@@ -110,7 +110,8 @@ class S3Lister {
   Result<S3Page> get_page(const std::string& prefix, const std::string& more) {
     const std::string query =
         absl::StrCat("list-type=2&encoding-type=url&prefix=", encode_component(prefix), more);
-    P2P_ASSIGN(const Document document, get(get_document, bucket_.request("", query)));
+    const auto getter = [](auto&&... arguments) { return get_document(arguments...); };
+    P2P_ASSIGN(const Document document, get(getter, bucket_.request("", query)));
     auto page = parse_s3_page(document.body);
     if (!page) return malformed(page.error().message + "; check AWS_ENDPOINT_URL");
     return page;

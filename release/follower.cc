@@ -41,7 +41,7 @@ std::uint32_t machine_of(const ReleasesFolder& folder) {
   return std::max(static_cast<std::uint32_t>(get_u64(hasher.finish().bytes.data())), 1u);
 }
 
-// Only 95243c0 leaves a record with neither a memory nor the records of its releases.
+// Only version 0.1 leaves a record with neither a memory nor the records of its releases.
 std::optional<Duration> legacy_uptime(const ReleasesFolder& folder) {
   struct stat link {};
   std::error_code ignored;

@@ -51,7 +51,7 @@ struct StageOutcome {
 
 struct HostId {
   SignerId key;
-  // Tells clones of one image apart, which share the key. 0 for a follower of 95243c0.
+  // Tells clones of one image apart, which share the key. 0 for a follower of version 0.1.
   std::uint32_t machine = 0;
 
   // Names the host in a list of canaries, and orders hosts for the draw.

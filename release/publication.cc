@@ -148,8 +148,8 @@ void Publication::after_read(const OwnersPoll& poll) {
   list ? write(*std::move(list)) : finish(list.error());
 }
 
-// Followers of 95243c0 keep earlier releases without serving them. And if a release has taken all
-// hosts down, the rollback must be in place before they return.
+// Followers of version 0.1 keep earlier releases without serving them. And if a release has taken
+// all hosts down, the rollback must be in place before they return.
 bool Publication::may_be_on_hosts() const {
   bool are_all_down = !fleet_.hosts().empty();
   for (const auto& [id, host] : fleet_.hosts()) {

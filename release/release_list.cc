@@ -42,7 +42,7 @@ const Release* find_last(const std::vector<Release>& releases, Predicate predica
   return found == releases.rend() ? nullptr : &*found;
 }
 
-// Followers of 95243c0 take a release without a stage as promoted. So failed and superseded
+// Followers of version 0.1 take a release without a stage as promoted. So failed and superseded
 // releases get a stage that has no hosts, and that never passes if the release is the newest.
 // Versions before 0.3 would skip the waves, so for them the first stage never passes.
 CanaryStage stage_on_wire(const Release& release, bool is_newest) {
@@ -53,15 +53,15 @@ CanaryStage stage_on_wire(const Release& release, bool is_newest) {
   return stage;
 }
 
-// A list that 95243c0 has signed has no states, so they are derived from the stages.
+// A list that version 0.1 has signed has no states, so they are derived from the stages.
 ReleaseState state_of_stage(const std::optional<CanaryStage>& stage, bool is_newest) {
   if (!stage) return ReleaseState::kPromoted;
   if (*stage == CanaryStage{0, "", is_newest ? kEndlessBake : 0}) return ReleaseState::kFailed;
   return is_newest ? ReleaseState::kCanary : ReleaseState::kSuperseded;
 }
 
-// Followers of 95243c0 ignore a change of the stage that they are waiting for, unless the release's
-// time changes too.
+// Followers of version 0.1 ignore a change of the stage that they are waiting for, unless the
+// release's time changes too.
 std::int64_t time_offset(const Release& release, bool is_newest) {
   return is_newest && release.state == ReleaseState::kFailed ? 1 : 0;
 }

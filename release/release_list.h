@@ -24,7 +24,7 @@ inline constexpr std::size_t kMaxListedCanaries = 32;
 // Which hosts get a release first, and how long they must be healthy before the others
 // follow. It is part of the signed record, so a rollout needs no coordinator.
 struct CanaryStage {
-  // Followers of 95243c0 read only these three fields.
+  // Followers of version 0.1 read only these three fields.
   std::uint16_t permille = 0;  // share of the hosts, drawn anew for each content
   std::string zone;            // if set, the canaries are the hosts of this zone
   std::uint32_t bake_seconds = 300;
@@ -49,13 +49,13 @@ struct CanaryStage {
                         const std::string& host_zone) const;
 
   // No host was alive at the draw, so the first host that finds no canary takes that role.
-  // Followers of 95243c0 draw by `permille`.
+  // Followers of version 0.1 draw by `permille`.
   bool needs_volunteer() const { return zone.empty() && hosts == 0 && canaries == 1; }
   bool includes(const HostId& host, const ContentId& content, const std::string& host_zone) const;
   // Turns the requested zone, or the share in `permille`, into a selection among the `live` hosts.
   // A share has at least one host, and prefers those that earlier attempts may have broken:
-  // those that `previous` lists, then the latest canaries, and newcomers last. Followers of 95243c0
-  // cannot be named, so they are drawn only if there are no others.
+  // those that `previous` lists, then the latest canaries, and newcomers last. Followers of version
+  // 0.1 cannot be named, so they are drawn only if there are no others.
   void draw(const std::vector<HostReport>& live, const ContentId& content,
             const std::vector<std::uint32_t>& previous);
   // After draw(): adds a wave for each of the rising shares, which include the earlier stages. A
@@ -131,7 +131,7 @@ struct Release {
   std::string content_name = {};
   std::optional<CanaryStage> canary = {};  // set exactly in the state kCanary
   ReleaseState state = ReleaseState::kPromoted;
-  // Identifies the command that published it, whatever number it gets. 0 from 95243c0.
+  // Identifies the command that published it, whatever number it gets. 0 from version 0.1.
   std::uint32_t nonce = 0;
   bool has_copies = false;  // a publisher has requested replicas of the content
   // A publisher before version 0.3 resets the following fields.

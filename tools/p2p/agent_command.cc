@@ -417,7 +417,8 @@ void add_agent(CommandSpec& app, Run& run) {
       *command, "--replica-space", options->replica_space,
       "Space in the store for the replicas of `p2p replicate`, like 200GiB; none by default")
       ->type_name("SIZE")
-      ->group(FlagGroup::kReplicas);
+      ->group(FlagGroup::kReplicas)
+      ->frequent();
   add_flag_option(
       *command, "--replica-grace", options->replica_grace_seconds,
       "How long this host may be down before other agents replace its replicas; 5m by default")

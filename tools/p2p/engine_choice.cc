@@ -99,7 +99,8 @@ void add_source_options(CommandSpec& command, SourceOptions& options,
         return parse_sha256(text) ? "" : "a SHA-256 has 64 hexadecimal digits";
       })
       ->type_name("HEX")
-      ->group(FlagGroup::kOrigin);
+      ->group(FlagGroup::kOrigin)
+      ->frequent();
   command
       .add_option("--release", options.release,
                   "For the link of a name: use this release instead of the last good one; `newest` "

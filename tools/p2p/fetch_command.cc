@@ -425,11 +425,13 @@ void add_fetch(CommandSpec& app, Run& run) {
       ->add_flag(
           "--update", options->placement.updates,
           "Update an existing copy in place: replace only the files that differ, each atomically")
-      ->group(FlagGroup::kUpdate);
+      ->group(FlagGroup::kUpdate)
+      ->frequent();
   command
       ->add_flag("--delete", options->placement.deletes,
                  "With --update: delete files that are not in the content")
-      ->group(FlagGroup::kUpdate);
+      ->group(FlagGroup::kUpdate)
+      ->frequent();
   command
       ->add_option(
           "--max-delete", options->placement.max_deletes,

@@ -137,7 +137,8 @@ void add_follow(CommandSpec& app, Run& run) {
                    "host, and each failure restarts a canary's bake time")
       ->envname("P2P_FOLLOW_CHECK")
       ->type_name("COMMAND")
-      ->group(FlagGroup::kHealth);
+      ->group(FlagGroup::kHealth)
+      ->frequent();
   command
       ->add_option("--check-interval", options->check_interval_seconds,
                    "Time between health checks")

@@ -9,7 +9,8 @@ void add_images_options(CommandSpec& command, ImagesOptions& options) {
                   "Serve a registry mirror for this host's containerd, Docker, Podman or CRI-O "
                   "here, like 127.0.0.1:7949; see `p2p images setup`. Off by default")
       ->type_name("ADDR:PORT")
-      ->group(FlagGroup::kMirror);
+      ->group(FlagGroup::kMirror)
+      ->frequent();
   add_list_option(command, "--registry", options.registries,
                   "A registry to mirror, as image names spell it; add =URL if it is reached "
                   "elsewhere. The common public registries by default")

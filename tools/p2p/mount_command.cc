@@ -259,11 +259,13 @@ void add_mount(CommandSpec& app, Run& run) {
       ->add_option("--only", options->part.only, "Mount only the matching files, as in `p2p fetch`")
       ->type_name("PATTERN")
       ->envname("P2P_MOUNT_ONLY")
-      ->group(FlagGroup::kSelection);
+      ->group(FlagGroup::kSelection)
+      ->frequent();
   command->add_option("--except", options->part.except, "Hide the matching files")
       ->type_name("PATTERN")
       ->envname("P2P_MOUNT_EXCEPT")
-      ->group(FlagGroup::kSelection);
+      ->group(FlagGroup::kSelection)
+      ->frequent();
   command
       ->add_option(
           "--from", options->older,

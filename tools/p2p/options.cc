@@ -91,10 +91,12 @@ void add_part_options(CommandSpec& command, PartPatterns& part, std::string_view
                       std::string_view except_help) {
   add_flag_option(command, "--only", part.only, only_help)
       ->type_name("PATTERN")
-      ->group(FlagGroup::kSelection);
+      ->group(FlagGroup::kSelection)
+      ->frequent();
   add_flag_option(command, "--except", part.except, except_help)
       ->type_name("PATTERN")
-      ->group(FlagGroup::kSelection);
+      ->group(FlagGroup::kSelection)
+      ->frequent();
 }
 
 FlagSpec* add_stall_timeout_option(CommandSpec& command, double& seconds, std::string_view help,

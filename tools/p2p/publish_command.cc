@@ -305,7 +305,8 @@ void add_publish(CommandSpec& app, Run& run) {
   command
       ->add_flag("--confirm", options->confirm,
                  "Sign the current release again, so that hosts do not warn that it is stale")
-      ->group(FlagGroup::kRollout);
+      ->group(FlagGroup::kRollout)
+      ->frequent();
   command
       ->add_flag("--promote", options->promote,
                  "End the canary stages now, and release to all hosts. `--promote N` does so only "

@@ -79,7 +79,8 @@ FlagSpec* add_copies_option(CommandSpec& command, CopiesOptions& options, std::s
   return command.add_option("--copies", options.copies, help)
       ->envname(own_name(command.name, "P2P_COPIES"))
       ->transform(check_copies)
-      ->type_name("N");
+      ->type_name("N")
+      ->frequent();
 }
 
 void add_copies_time_options(CommandSpec& command, CopiesOptions& options) {

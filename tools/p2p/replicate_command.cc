@@ -205,13 +205,15 @@ void add_replicate(CommandSpec& app, Run& run) {
                    "For a folder in S3 or a hub: replicate only the matching files")
       ->envname("P2P_REPLICATE_ONLY")
       ->type_name("PATTERN")
-      ->group(FlagGroup::kSelection);
+      ->group(FlagGroup::kSelection)
+      ->frequent();
   command
       ->add_option("--except", options->part.except,
                    "For a folder in S3 or a hub: skip the matching files")
       ->envname("P2P_REPLICATE_EXCEPT")
       ->type_name("PATTERN")
-      ->group(FlagGroup::kSelection);
+      ->group(FlagGroup::kSelection)
+      ->frequent();
   add_platform_option(*command, options->image.platforms, "P2P_REPLICATE_PLATFORM");
   add_list_option(*command, "--registry", options->image.registries,
                   "For an image: the URL of a registry that uses plain HTTP or is reached "

@@ -64,7 +64,8 @@ void add_rollout_options(CommandSpec& command, RolloutOptions& options) {
                   "follow when 90% of a stage are healthy; the rollout stops if more than 10% fail")
       ->type_name("PERCENT|ZONE")
       ->formerly("--first")
-      ->group(FlagGroup::kRollout);
+      ->group(FlagGroup::kRollout)
+      ->frequent();
   add_flag_option(
       command, "--bake-time", options.bake_seconds,
       "How long the canaries of each stage must be healthy before the next hosts follow")

@@ -100,7 +100,8 @@ void add_wait_options(CommandSpec& command, WaitOptions& options, const std::str
                 "Wait for the rollout to end. Exit codes: 0: rolled out; 10: failed; 11: timed "
                 "out; 12: superseded by a later release")
       ->envname(prefix + "WAIT")
-      ->group(FlagGroup::kRollout);
+      ->group(FlagGroup::kRollout)
+      ->frequent();
   command
       .add_option("--timeout", options.timeout_seconds,
                   "Time limit of --wait; 20m plus the bake time by default, 0 waits forever")

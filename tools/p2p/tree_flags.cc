@@ -54,7 +54,8 @@ void add_selection_flags(CommandSpec& command, TreeFlags& flags) {
       .add_option("--exclude", flags.exclude,
                   "Exclude the files that match this .gitignore pattern")
       ->type_name("PATTERN")
-      ->group(FlagGroup::kSelection);
+      ->group(FlagGroup::kSelection)
+      ->frequent();
   command
       .add_option("--exclude-from", flags.exclude_from,
                   "Read exclude patterns from this file, in .gitignore syntax")
@@ -72,7 +73,8 @@ void add_tree_flags(CommandSpec& command, TreeFlags& flags) {
       .add_flag("-a,--archive", flags.archive,
                 "Preserve modes, times, hard links, owners and extended attributes. The content id "
                 "covers them, and fetching needs p2p 0.2 or later")
-      ->group(FlagGroup::kSelection);
+      ->group(FlagGroup::kSelection)
+      ->frequent();
 }
 
 Result<TreeOptions> read_tree_flags(const TreeFlags& flags, const std::vector<std::string>& paths) {

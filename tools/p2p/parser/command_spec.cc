@@ -21,6 +21,11 @@ FlagSpec* FlagSpec::formerly(std::string_view old) {
   return this;
 }
 
+FlagSpec* FlagSpec::frequent() {
+  is_frequent = true;
+  return this;
+}
+
 FlagSpec* FlagSpec::group(FlagGroup section) {
   in_group = section;
   return this;

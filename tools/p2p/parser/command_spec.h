@@ -66,6 +66,8 @@ struct FlagSpec {
   // in the file, then its variable (P2P_FETCH_ZONE). Both override the shared variable.
   FlagSpec* inherits(std::string_view command);
   FlagSpec* group(FlagGroup section);
+  // The short help describes it beside the common flags.
+  FlagSpec* frequent();
   // The placeholder in --help. FILE, PATH, SOCKET and FOLDER mark a path: completions offer paths,
   // and a leading ~/ is the home folder.
   FlagSpec* type_name(std::string_view text);
@@ -92,6 +94,7 @@ struct FlagSpec {
   std::string help, variable, placeholder, default_text;
   std::vector<std::string> inherited_from;  // in order of precedence
   FlagGroup in_group = FlagGroup::kCommon;
+  bool is_frequent = false;
   Target target;
   Validator validator;
   std::vector<Choice> choices;

@@ -51,6 +51,7 @@ Parameter describe_option(const std::string& command, const FlagSpec& flag) {
     parameter.variables.push_back(own_name(command, shared_name(flag.name)));
   if (!flag.variable.empty()) parameter.variables.push_back(flag.variable);
   parameter.group = flag.in_group;
+  parameter.is_frequent = flag.is_frequent;
   parameter.fallback = flag.default_text;
   parameter.kind = flag.value_kind();
   parameter.required = flag.is_required;

@@ -20,6 +20,7 @@ struct Parameter {
   std::vector<std::string> choices;  // all values that are possible; empty: others are
   ValueKind kind = ValueKind::kText;
   FlagGroup group = FlagGroup::kCommon;
+  bool is_frequent = false;
   bool required = false;
   bool repeats = false;
 };

@@ -24,10 +24,6 @@ constexpr std::size_t kFlagTextColumn = 30, kCommandTextColumn = 16, kNarrowText
 // With less space than this beside their names, descriptions go below them.
 constexpr std::size_t kMinTextColumns = 36;
 constexpr std::ptrdiff_t kMaxShortHelpLines = 55;
-// The short help describes these beside a command's common flags.
-constexpr std::array kFrequentFlags = {
-    "--only",   "--except",   "--exclude", "--archive", "--update", "--delete", "--sha256",
-    "--canary", "--rollback", "--wait",    "--check",   "--copies", "--images", "--replica-space"};
 
 class HelpWriter {
  public:
@@ -180,8 +176,7 @@ std::string short_help_text(const Chain& chain, std::size_t columns) {
       const std::string& name = flag.names.back();
       if (name == "--help") continue;
       flag.variables.clear();
-      if (flag.group == FlagGroup::kCommon ||
-          std::count(kFrequentFlags.begin(), kFrequentFlags.end(), name) > 0)
+      if (flag.group == FlagGroup::kCommon || flag.is_frequent)
         write_parameter(writer, flag);
       else
         others.push_back(name);
