@@ -151,8 +151,7 @@ Result<std::unique_ptr<Control>> open_grant_port(engine::LocalEngine& engine, co
                    granted_request(request, engine.network().config().cluster_keys));
         const Link link = *link_in(request);
         // The id of a blob follows from its digest, and its origin decides who may read it.
-        if (const auto* const known = engine.entry(link.content);
-            known != nullptr && known->record.is_blob())
+        if (const auto known = engine.report(link.content); known && known->record.is_blob())
           return invalid_grant();
         if (!policy.revocations.is_current()) return agent_is_starting();
         const GrantId id = id_of_grant(*link.secret);

@@ -160,7 +160,7 @@ void Http::content(const http::HttpRequest& request, http::HttpReply reply) {
   const auto id = agent_.find(whole ? whole->hex() : text);
   if (!id) return reply.text(404, id.error().message);
   // Its origin says who may have it.
-  if (agent_.entry(*id)->record.is_blob())
+  if (agent_.report(*id)->record.is_blob())
     return reply.text(
         404,
         "this file came from a registry or a web server; request it by its original name or URL");

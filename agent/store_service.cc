@@ -91,7 +91,7 @@ Status on_list(LocalEngine& engine, const ListRequest&, const Tell& tell) {
 
 Status on_find(LocalEngine& engine, const FindRequest& request, const Tell& tell) {
   P2P_ASSIGN(const ContentId id, engine.find(request.id));
-  tell(nlohmann::json(FoundContent{id, engine.entry(id)->record.is_blob()}));
+  tell(nlohmann::json(FoundContent{id, engine.report(id)->record.is_blob()}));
   return {};
 }
 
@@ -126,7 +126,7 @@ Status on_unpin(LocalEngine& engine, const UnpinRequest& request, const Tell& te
   // made none itself.
   const auto ids = engine.find_all(request.id);
   const bool is_legacy =
-      ids && engine.entry(ids->front())->record.pins.contains(engine::kLegacyOwner);
+      ids && engine.report(ids->front())->record.pins.contains(engine::kLegacyOwner);
   engine.set_pinned(
       request.id,
       {false, request.owner.value_or(is_legacy ? engine::kLegacyOwner : ""), request.release},
@@ -142,7 +142,7 @@ Status on_remove(LocalEngine& engine, const RemoveRequest& request, const Tell& 
 Status on_copy_in(LocalEngine& engine, const CopyInRequest& request, const Tell& tell) {
   P2P_ASSIGN(const ContentId id, engine.find(request.id));
   const auto is_operators = [&engine, id] {
-    return engine.entry(id) != nullptr && engine.entry(id)->record.pins.contains(engine::kOperator);
+    return engine.report(id) && engine.report(id)->record.pins.contains(engine::kOperator);
   };
   const auto reply = [tell](const Status& copied) {
     copied ? tell(nlohmann::json::object()) : tell(copied.error());
@@ -155,7 +155,7 @@ Status on_copy_in(LocalEngine& engine, const CopyInRequest& request, const Tell&
     engine.set_pinned(id, {false}, nullptr);
     engine.set_pinned(id, {true, engine::kLegacyOwner}, reply);
   };
-  engine.entry(id)->record.in_store() ? done({}) : engine.seeder().copy_to_cache(id, done);
+  engine.report(id)->record.is_seeded() ? engine.seeder().copy_to_cache(id, done) : done({});
   return {};
 }
 
@@ -172,15 +172,15 @@ class VerifySession : public Session {
     if (ids_.empty()) return tell_(nlohmann::json(done_));
     const ContentId id = ids_.back();
     ids_.pop_back();
-    const engine::CacheEntry* const entry = engine_.entry(id);
-    if (entry == nullptr || !(entry->is_complete() || entry->is_repairing))
+    const auto entry = engine_.report(id);
+    if (!entry || !(entry->record.is_complete() || entry->is_repairing))
       return tell_(Error{ErrorCode::kUsage,
                          "the agent has no complete copy of " + id.short_hex() + "; fetch it first",
                          Cause::kNotFound});
     done_.name = entry->record.name;
     done_.bytes += entry->record.bytes;
     const auto is_damaged = [this, id, before = entry->repairs - entry->is_repairing] {
-      return engine_.entry(id) == nullptr || engine_.entry(id)->repairs > before;
+      return !engine_.report(id) || engine_.report(id)->repairs > before;
     };
     engine::Request request{engine::StoredSource{id.hex()}};
     request.verifies = request.accepts_only_copy = true;

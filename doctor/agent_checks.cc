@@ -83,7 +83,7 @@ HostTraffic FetchMeter::traffic_so_far() const {
 bool FetchMeter::resample(const ContentId& id, FetchFacts& facts) const {
   auto sample = engine_.sample(id);
   if (!sample) return false;
-  facts.name = engine_.entry(id)->title();
+  facts.name = engine_.report(id)->record.title();
   facts.last = *std::move(sample);
   return true;
 }
@@ -190,21 +190,21 @@ Result<agent::Query> swarm_query(const LocalEngine& engine, const AgentInfo& inf
   P2P_ASSIGN(const NetworkSetup setup, setup_of(engine, request));
   Link link;
   bool is_blob = request.blob;
-  const engine::CacheEntry* stored = nullptr;
+  std::optional<engine::ContentReport> stored;
   if (request.link) {
     link = *request.link;
-    stored = engine.entry(link.content);
+    stored = engine.report(link.content);
   } else {
     P2P_ASSIGN(const auto ids, engine.find_all(request.id));
     for (const ContentId& id : ids)
-      if (stored == nullptr || stored->is_complete()) stored = engine.entry(id);
+      if (!stored || stored->record.is_complete()) stored = engine.report(id);
     const engine::EntryRecord& record = stored->record;
     link = {record.content, record.trackers, record.seeders, {}, record.members};
     is_blob = record.is_blob();
     if (record.has_link_secret && !is_blob) link.secret = record.psk;
   }
-  const bool is_complete = stored != nullptr && stored->is_complete();
-  const std::uint64_t bytes = stored != nullptr ? stored->record.stored_bytes() : 0;
+  const bool is_complete = stored && stored->record.is_complete();
+  const std::uint64_t bytes = stored ? stored->record.stored_bytes() : 0;
   const bool is_fetching = engine.step(link.content) == engine::Step::kFetching;
   const OwnCopy own = is_complete   ? OwnCopy::kComplete
                       : is_fetching ? OwnCopy::kFetching
@@ -223,13 +223,12 @@ Result<agent::Query> swarm_query(const LocalEngine& engine, const AgentInfo& inf
 Findings judge_contents(const LocalEngine& engine) {
   using Kind = engine::Problem::Kind;
   Findings findings;
-  for (const engine::ContentReport& report : engine.report()) {
-    const engine::CacheEntry& entry = *engine.entry(report.record.content);
-    if (entry.problem.kind == Kind::kNone || entry.problem.kind == Kind::kNotFetched) continue;
-    std::string cause(problem_name(entry.problem.kind));
+  for (const engine::ContentReport& entry : engine.report()) {
+    if (entry.problem_kind == Kind::kNone || entry.problem_kind == Kind::kNotFetched) continue;
+    std::string cause(problem_name(entry.problem_kind));
     std::ranges::replace(cause, '-', '_');
-    findings.push_back({"store", Level::kWarning, cause, entry.title(),
-                        entry.title() + ": " + entry.problem.text,
+    findings.push_back({"store", Level::kWarning, cause, entry.record.title(),
+                        entry.record.title() + ": " + entry.problem,
                         "fetch or seed it again when that is repaired, or `p2p rm` it"});
     if (findings.size() == kMaxShownContents) break;
   }
@@ -244,14 +243,14 @@ void check_disk(const LocalEngine& engine, const DoctorRequest& request, const a
   facts->is_store = true;
   facts->max_bytes = limits.max_bytes;
   std::uint64_t present = 0;
-  for (const engine::ContentReport& report : engine.report()) {
-    const engine::CacheEntry& entry = *engine.entry(report.record.content);
+  for (const engine::ContentReport& entry : engine.report()) {
     if (std::ranges::count(own, entry.record.content) > 0)
-      present += entry.is_complete() ? entry.record.bytes : entry.partial_bytes;
-    else if (entry.record.is_pinned() || report.in_use)
-      facts->fixed_bytes += entry.counted_bytes();
-    else if (entry.record.in_store())
-      facts->evictable_bytes += entry.is_complete() ? entry.counted_bytes() : entry.partial_bytes;
+      present += entry.record.is_complete() ? entry.record.bytes : entry.partial_bytes;
+    else if (entry.record.is_pinned() || entry.in_use)
+      facts->fixed_bytes += entry.counted_bytes;
+    else if (!entry.record.is_seeded())
+      facts->evictable_bytes +=
+          entry.record.is_complete() ? entry.counted_bytes : entry.partial_bytes;
   }
   // Entries may share files.
   facts->fixed_bytes = std::min(facts->fixed_bytes, engine.stored_bytes());

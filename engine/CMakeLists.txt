@@ -36,6 +36,7 @@ add_library(p2p_engine STATIC
   notes.cc
   read_ahead.cc
   reader.cc
+  recovery.cc
   report.cc
   request.cc
   seed.cc

@@ -24,27 +24,23 @@ struct CacheEntry {
   // The record, if `is_unknown`, or else the manifest or data could not be read, and may be intact.
   // Nothing is overwritten, and Contents::reread() tries again.
   bool is_unreadable = false;
-  bool is_dirty = false;        // the time of use is not saved yet
-  bool is_repairing = false;    // it was complete, and may have no source now
-  bool has_damaged = false;     // see Catalog::damaged_of()
-  bool is_linked = false;       // copies share its files, as of the last Evictor::measure()
-  bool bypasses_store = false;  // the download writes to a RemoteTarget, which has partial_bytes
-  unsigned repairs = 0;         // that have begun in this process
+  bool is_dirty = false;             // the time of use is not saved yet
+  bool is_repairing = false;         // it was complete, and may have no source now
+  bool has_damaged = false;          // see Catalog::damaged_of()
+  bool is_linked = false;            // copies share its files, as of the last Evictor::measure()
+  unsigned repairs = 0;              // that have begun in this process
   std::uint64_t partial_bytes = 0;   // stored so far
   std::uint64_t reserved_bytes = 0;  // the size that is reserved for the selected chunks
   std::uint64_t read_bytes = 0;      // the same with on-demand reads; the Evictor may take it back
+  std::string former_target;         // a download into the store reuses its intact chunks
   std::vector<ContentId> borrowed;   // older versions that the download reads
 
-  bool is_complete() const { return record.state == EntryRecord::State::kComplete; }
-  // For the log: "model (f96c01ab)".
-  std::string title() const {
-    return (record.name.empty() ? "content" : record.name) + " (" + record.content.short_hex() +
-           ")";
-  }
+  bool is_complete() const { return record.is_complete(); }
+  std::string title() const { return record.title(); }
   // As the cache's size limit counts it.
   std::uint64_t counted_bytes() const {
-    if (bypasses_store) return 0;
-    if (!record.in_store()) return reserved_bytes;  // for a copy into the store
+    if (record.target() != nullptr) return 0;
+    if (record.is_seeded()) return reserved_bytes;  // for a copy into the store
     // A request counts only with the space that it has got, or concurrent ones would all be
     // refused.
     return (is_complete() || is_unknown ? record.stored_bytes()

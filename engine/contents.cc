@@ -77,9 +77,9 @@ void Contents::restore(Left left) {
   } else if (entry.record.is_transient && !entry.record.is_pinned()) {
     remove(entry.record.content);
   } else if (context_.is_daemon) {
-    if (!entry.record.in_store()) context_.cache->remove_data(entry);  // of an unfinished copy
+    if (entry.record.is_seeded()) context_.cache->remove_data(entry);  // of an unfinished copy
     // At once, or an early request would evict entries for files that are counted twice.
-    if (entry.record.in_store() && entry.is_complete())
+    if (!entry.record.is_seeded() && entry.is_complete())
       context_.cache->files().set(entry.record.content,
                                   context_.cache->catalog()->load_index(entry.record));
     transfer.restore();
@@ -147,7 +147,7 @@ void Contents::remove(ContentId id, OnDone done) {
   transfer.consumers().fail(
       {ErrorCode::kInterrupted, "the content was removed from the agent's store"});
   transfers_.erase(id);
-  context_.counters.removed += entry.record.in_store() && !entry.record.is_transient;
+  context_.counters.removed += !entry.record.is_seeded() && !entry.record.is_transient;
   if (context_.cache) return context_.cache->remove(entry, std::move(done));
   if (done) context_.loop.post([done] { done({}); });
 }
@@ -231,7 +231,7 @@ std::vector<FileSource> Contents::sources_for(const EntryRecord& record) const {
   std::vector<const CacheEntry*> served;
   for (const auto& [id, transfer] : transfers_)
     if (context_.cache && id != record.content && transfer->step() == Step::kServing &&
-        transfer->entry().record.in_store())
+        !transfer->entry().record.is_seeded())
       served.push_back(&transfer->entry());
   // Spares each single file a look at all the others.
   const Transfer* const own = get(record.content);

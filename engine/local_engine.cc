@@ -67,7 +67,7 @@ ListedContent listed(const ContentReport& report, Access access) {
   return {.id = record.content.hex(),
           .swarm = swarm_id_of(record.content, record.psk).hex(),
           .name = record.name,
-          .source = record.is_at_target() ? record.only_copy : record.source(),
+          .source = record.target() != nullptr ? record.target()->path : record.source(),
           .state = std::string(state_name(record.state)),
           .activity = std::string(activity_name(report.activity)),
           .access = std::string(access_name(access)),
@@ -182,7 +182,7 @@ void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
   if (link == nullptr) return attach(consumer);
   const Transfer* const known = contents_.get(link->content);
   // The lost manifest of a seeded path can be made again from the path.
-  if (known != nullptr && !known->entry().record.in_store() && !known->entry().is_unknown &&
+  if (known != nullptr && known->entry().record.is_seeded() && !known->entry().is_unknown &&
       !known->entry().manifest && known->step() == Step::kIdle &&
       known->entry().record.parts().empty()) {
     const EntryRecord& record = known->entry().record;
@@ -425,7 +425,7 @@ void LocalEngine::set_pinned(const ContentId& id, const PinChange& change, OnDon
   const auto transfer = existing(id);
   if (!transfer) return refuse(std::move(done), transfer.error());
   if (const CacheEntry& entry = (*transfer)->entry();
-      change.pinned && (entry.record.is_at_target() || entry.bypasses_store))
+      change.pinned && entry.record.target() != nullptr)
     return refuse(
         std::move(done),
         {ErrorCode::kUsage, entry.title() + " was fetched with --copy none, so the store has no "
@@ -477,7 +477,7 @@ std::vector<std::string> LocalEngine::purge(const ContentId& id) {
   if (transfer == nullptr) return {};
   EntryRecord& record = transfer->entry().record;
   std::vector<std::string> keepers = owners(id);
-  if (transfer->is_replica() || !record.in_store() || !record.spare_paths.empty()) return keepers;
+  if (transfer->is_replica() || record.is_seeded() || !record.spare_paths.empty()) return keepers;
   if (transfer->consumers().any()) keepers.emplace_back("a running read, fetch or mount");
   if (keepers.empty()) {
     net::log_info("purging " + transfer->entry().title() + " from the store");
@@ -546,7 +546,7 @@ void LocalEngine::tidy() {
   for (const auto& [id, transfer] : contents_.all()) {
     if (transfer->entry().is_unreadable) unreadable.push_back(id);
     if (transfer->entry().is_dirty) transfer->save();
-    if (transfer->entry().record.is_at_target() && ticks_ % kTicksPerTargetCheck == 0)
+    if (transfer->entry().record.target() != nullptr && ticks_ % kTicksPerTargetCheck == 0)
       transfer->check_files();
   }
   for (const ContentId& id : unreadable) static_cast<void>(contents_.reread(id));

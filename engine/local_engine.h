@@ -87,8 +87,7 @@ class LocalEngine : public Engine {
   const Counters& counters() const { return context_.counters; }
   bool is_needed_by_peers() const;
 
-  // These accept an unknown id. The entry is valid until the next change of the engine.
-  const CacheEntry* entry(const ContentId& id) const;
+  // These accept an unknown id.
   std::optional<ContentReport> report(const ContentId& id) const {
     return query<std::optional<ContentReport>>(id, &Transfer::report);
   }
@@ -123,6 +122,7 @@ class LocalEngine : public Engine {
  private:
   class LocalSeed;
 
+  const CacheEntry* entry(const ContentId& id) const;  // null for an unknown id
   // Returns T() for an unknown id.
   template <typename T, typename Query>
   T query(const ContentId& id, Query of_transfer) const {

@@ -6,6 +6,7 @@
 #include <string_view>
 
 #include "base/result.h"
+#include "content/manifest.h"
 #include "engine/cache/entry_record.h"
 
 namespace p2p::engine {
@@ -46,6 +47,11 @@ struct ContentReport {
   std::uint64_t bytes_older = 0;  // the share of those that was reused from older versions
   std::size_t peers = 0;
   double rate = 0;  // bytes received a second
+  // As in CacheEntry.
+  std::shared_ptr<const Manifest> manifest = nullptr;
+  std::uint64_t counted_bytes = 0, partial_bytes = 0;
+  unsigned repairs = 0;
+  bool is_repairing = false;
 };
 
 // Since the engine started.

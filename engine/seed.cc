@@ -111,7 +111,7 @@ class LocalEngine::LocalSeed : public SeedHandle {
     };
     const CacheEntry* const entry = engine_.entry(content_);
     if (engine_.config_.is_daemon)
-      return report(Seeded{own, entry != nullptr && entry->record.in_store()});
+      return report(Seeded{own, entry != nullptr && !entry->record.is_seeded()});
     timer_.arm(net::Loop::now() + kAnnounceCheckInterval);
     const auto link =
         extended_link(request_.link.value_or(own), own, engine_.network().config().trackers);

@@ -150,7 +150,7 @@ Result<bool> has_intact_copy(const Catalog& catalog, const Scanned& scanned, con
 // too many, the oldest stay, since the later ones are mostly the workspaces of builds.
 void keep_spare_paths(EntryRecord& record, const CacheEntry& before) {
   std::vector<SeededPath>& spares = record.spare_paths = before.record.spare_paths;
-  if (!before.record.in_store() && !before.record.is_transient && !before.is_unknown)
+  if (before.record.is_seeded() && !before.record.is_transient && !before.is_unknown)
     spares.insert(spares.begin(), std::get<SeededPath>(before.record.kind));
   std::erase_if(spares, [&](const SeededPath& each) {
     return each.path == record.source() && each.parts == record.parts();
@@ -275,7 +275,7 @@ Status Seeder::serve(const SeedRequest& request, Scanned scanned, const SeedEven
         known.entry().record.source() != path || known.entry().record.parts() != scan.parts) {
       const CacheEntry& entry = known.entry();
       if (known.step() != Step::kServing || entry.problem.kind != Problem::Kind::kNone ||
-          entry.record.is_transient || (entry.record.in_store() && !scanned.is_cached))
+          entry.record.is_transient || (!entry.record.is_seeded() && !scanned.is_cached))
         return Error{ErrorCode::kExists,
                      "the agent has " + entry.title() + " already, as a part or from other paths",
                      Cause::kInUse};
@@ -297,7 +297,7 @@ Status Seeder::serve(const SeedRequest& request, Scanned scanned, const SeedEven
   if (auto note = access_note(request, was_open, seeded, context_.network))
     scan.notes.push_back(*std::move(note));
   if (events.on_warning) std::ranges::for_each(scan.notes, events.on_warning);
-  const bool keeps_copy = scanned.is_cached && entry.record.in_store() && entry.is_complete();
+  const bool keeps_copy = scanned.is_cached && !entry.record.is_seeded() && entry.is_complete();
   if (keeps_copy && transfer.step() == Step::kIdle) {  // its manifest is lost
     context_.cache->change([id, encoded = scanned.encoded](const Catalog& catalog) {
       return catalog.save_manifest(id, encoded);
@@ -322,7 +322,7 @@ Status Seeder::serve(const SeedRequest& request, Scanned scanned, const SeedEven
   }
   const CacheEntry before = entry;
   entry = CacheEntry{seeded, scan.manifest};
-  if (!before.record.in_store())
+  if (before.record.is_seeded())
     entry.reserved_bytes = before.reserved_bytes;  // it is being copied
   transfer.touch();
   if (context_.cache)
@@ -335,7 +335,7 @@ Status Seeder::serve(const SeedRequest& request, Scanned scanned, const SeedEven
         },
         request.is_transient ? OnDone() : link_when_saved());
   transfer.serve(std::move(scan.files));
-  if (context_.cache && is_known && before.record.in_store()) context_.cache->remove_data(before);
+  if (context_.cache && is_known && !before.record.is_seeded()) context_.cache->remove_data(before);
   // A transient entry needs its consumer before the loop turns.
   if (request.is_transient || !context_.cache) link_when_saved()(Status());
   return {};
@@ -363,7 +363,7 @@ EntryRecord Seeder::record_for(const SeedRequest& request, const Manifest& manif
   record.pins = before.record.pins;
   record.pin_volumes = before.record.pin_volumes;
   record.added = before.record.added;
-  const bool was_seeded = !before.record.in_store() && !before.record.is_transient &&
+  const bool was_seeded = before.record.is_seeded() && !before.record.is_transient &&
                           before.problem.kind == Problem::Kind::kNone;
   record.is_transient = request.is_transient && !was_seeded;
   return record;
@@ -385,7 +385,7 @@ void Seeder::copy_to_cache(const ContentId& id, OnDone done) {
 Status Seeder::begin_copy(const ContentId& id) {
   if (context_.is_stopping()) return context_.stopping_error();
   Transfer* const transfer = contents_.get(id);
-  if (transfer == nullptr || transfer->entry().record.in_store()) return removed_during_copy();
+  if (transfer == nullptr || !transfer->entry().record.is_seeded()) return removed_during_copy();
   CacheEntry& entry = transfer->entry();
   if (!entry.manifest) return Error{ErrorCode::kIo, entry.title() + " cannot be read yet"};
   P2P_TRY(context_.evictor->reserve(entry, entry.record.bytes));
@@ -403,7 +403,7 @@ void Seeder::on_copied(const CacheEntry& source, Status outcome) {
   const ContentId id = source.record.content;
   Transfer* const transfer = contents_.get(id);
   CacheEntry* const entry = transfer != nullptr ? &transfer->entry() : nullptr;
-  const bool is_seeded = entry != nullptr && !entry->record.in_store();
+  const bool is_seeded = entry != nullptr && entry->record.is_seeded();
   // An entry that was removed and seeded again has no reservation.
   if (!is_seeded || std::exchange(entry->reserved_bytes, 0) != source.reserved_bytes)
     outcome = removed_during_copy();
@@ -435,7 +435,7 @@ void Seeder::check_paths(std::function<void()> done) {
   const Time now = net::Loop::now();
   for (const auto& [id, transfer] : contents_.all()) {
     CacheEntry& entry = transfer->entry();
-    if (entry.record.in_store() || entry.is_unknown) continue;
+    if (!entry.record.is_seeded() || entry.is_unknown) continue;
     if (const auto [check, is_new] = checks_.try_emplace(id, now); !is_new) {
       if (now - check->second >= kDiskTimeout)
         entry.problem = {
@@ -467,7 +467,7 @@ void Seeder::on_path_checked(const ContentId& id, const Status& seen) {
   using Kind = Problem::Kind;
   checks_.erase(id);
   Transfer* const transfer = contents_.get(id);
-  if (transfer == nullptr || transfer->entry().record.in_store()) return;
+  if (transfer == nullptr || !transfer->entry().record.is_seeded()) return;
   Problem& problem = transfer->entry().problem;
   if (!seen) {
     const Error& why = seen.error();

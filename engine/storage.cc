@@ -19,8 +19,8 @@ class InPlace : public Storage {
   }
 
   std::filesystem::path data_of(const EntryRecord& record) const override {
-    return record.in_store() ? target_.output.value_or(".")
-                             : std::filesystem::path(record.source());
+    return record.is_seeded() ? std::filesystem::path(record.source())
+                              : target_.output.value_or(".");
   }
 
   // The download finds an unfinished fetch beside the target itself.
@@ -28,9 +28,9 @@ class InPlace : public Storage {
     loop_.post([done = std::move(done)] { done({}); });
   }
 
-  OpenStore opener(const EntryRecord& record, Resume) const override {
+  OpenStore opener(const CacheEntry& entry, Resume) const override {
     return
-        [target = target_, part = part_, id = record.content](
+        [target = target_, part = part_, id = entry.record.content](
             const auto& manifest, StoreOptions options) -> Result<std::unique_ptr<DownloadStore>> {
           options.trusts_journal = false;
           if (!part.empty()) options.part = part;

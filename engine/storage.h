@@ -40,7 +40,7 @@ class Storage {
   // Finds the data of earlier runs.
   virtual void look(const EntryRecord& record, std::function<void(Found)> done) = 0;
   // Opens the store that a download writes to.
-  virtual OpenStore opener(const EntryRecord& record, Resume resume) const = 0;
+  virtual OpenStore opener(const CacheEntry& entry, Resume resume) const = 0;
   // Marks the complete data as trusted; see Catalog::seal(). No files: the download goes on
   // serving.
   using OnSealed = std::function<void(Result<std::unique_ptr<FileSet>>)>;

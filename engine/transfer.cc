@@ -23,6 +23,7 @@ namespace {
 
 using State = EntryRecord::State;
 using Ending = Download::Outcome::Kind;
+using After = Situation::Event;
 
 bool awaits_result(const Consumer& consumer) {
   return consumer.is_waiting() && !consumer.is_guest();
@@ -94,7 +95,8 @@ void Transfer::attach(const std::shared_ptr<Consumer>& consumer, bool is_new) {
 
   entry_.is_unknown = false;
   consumer->has_pinned = request.pin && entry_.record.pins.try_emplace(kOperator).second;
-  if (wants_data && context_.cache && entry_.record.in_store()) entry_.record.is_transient = false;
+  if (wants_data && context_.cache && !entry_.record.is_seeded())
+    entry_.record.is_transient = false;
   touch();
   if (stage_.is(Step::kIdle))
     is_new ? download(true) : look();
@@ -115,7 +117,7 @@ bool Transfer::adopt(const Request& request) {
     if (!blob->name.empty()) record.name = blob->name;
     if (swarm_ == nullptr && !entry_.is_complete()) record.bytes = blob->bytes;
     if (swarm_ == nullptr) set_access(record, *blob, context_.network);
-    if (auto& stored = std::get<StoredBlob>(record.kind); blob->ids) {
+    if (auto& stored = *record.blob(); blob->ids) {
       // The files of a replica, and those that version 0.2 has stored, have no keys yet.
       if (stage_.is(Step::kServing) && context_.cache && blob->folder &&
           lacks_keys(context_.cache->files().index_of(record.content)))
@@ -305,7 +307,7 @@ bool Transfer::use_spare_path() {
   EntryRecord& record = entry_.record;
   if (record.spare_paths.empty() || !context_.cache) return false;
   unhost();
-  if (record.in_store()) context_.cache->remove_data(entry_);
+  if (!record.is_seeded()) context_.cache->remove_data(entry_);
   record.kind = std::move(record.spare_paths.front());
   record.spare_paths.erase(record.spare_paths.begin());
   record.state = State::kComplete;
@@ -370,10 +372,12 @@ bool Transfer::needs_store() const {
 // Remaining requests download the content again. Without any, the entry is removed.
 void Transfer::leave_target(const std::string& why) {
   EntryRecord& record = entry_.record;
-  net::log_info(
-      absl::StrCat("no longer serving ", entry_.title(), " from ", record.only_copy, ": ", why));
+  entry_.former_target = record.target()->path;
+  net::log_info(absl::StrCat("no longer serving ", entry_.title(), " from ", entry_.former_target,
+                             ": ", why));
   const auto keeper = download_ ? download_->keeper() : nullptr;
   unhost();
+  record.move_to_store();
   record.state = State::kPartial;
   entry_.partial_bytes = 0;
   is_saved_complete_ = false;
@@ -394,9 +398,31 @@ void Transfer::leave_target(const std::string& why) {
 
 // ---- stored data ----
 
+Situation Transfer::situation(Situation::Event event, const Error& why) const {
+  using enum Situation::Place;
+  const EntryRecord& record = entry_.record;
+  return {.event = event,
+          .code = why.code,
+          .cause = why.cause,
+          .place = record.in_store()    ? kStore
+                   : record.is_seeded() ? kSeededPath
+                                        : kTarget,
+          .is_stopping = context_.is_stopping(),
+          .has_cache = context_.cache != nullptr,
+          .is_complete = record.is_complete(),
+          .has_manifest = entry_.manifest != nullptr,
+          .has_consumers = consumers_.any(),
+          .is_kept = is_kept(),
+          .is_served = is_hosted_with_data(),
+          .is_suspect = is_suspect_,
+          .may_repair = repairs_ < kMaxRepairs,
+          .is_readable = consumers_.is_readable(),
+          .is_blob = record.is_blob()};
+}
+
 void Transfer::look() {
   unhost();
-  if (!entry_.record.is_at_target()) entry_.record.only_copy.clear();
+  entry_.former_target.clear();
   entry_.problem = {};
   entry_.is_unreadable = false;
   if (entry_.is_complete()) host();  // peers wait for a slow disk, and are not refused
@@ -421,30 +447,25 @@ void Transfer::on_looked(Found found) {
     if (std::exchange(record.state, State::kComplete) != State::kComplete) save();
     return std::exchange(must_check_, false) ? check() : serve(std::move(found.files));
   }
-  if (found.has_data && entry_.is_complete() &&
-      (found.problem.cause == Cause::kOutOfResources ||
-       (!entry_.manifest && !proves_loss(found.problem))))
-    return fail_unreadable(found.problem);
-  if (record.is_at_target()) return leave_target(found.problem.message);
   update();
-  if (!entry_.is_complete() && !consumers_.any()) return unhost();
-  if (entry_.manifest && found.has_data) return check();
-  if (entry_.manifest && !record.in_store()) {
-    const Error gone{ErrorCode::kIo, "the seeded path " + record.source() + " no longer exists",
-                     Cause::kNotFound};
-    return leave_path(gone) ? void() : fail({Problem::Kind::kMissing, gone.message}, gone);
-  }
-  if (!record.in_store() && consumers_.any() && leave_path(found.problem)) return;
-  // Complete data without its manifest is given up only for a new request.
-  const bool is_kept = found.has_data && entry_.is_complete() && !consumers_.any();
-  if (!record.in_store())
-    found.problem = {
-        ErrorCode::kCorrupt,
-        absl::StrCat(found.problem.message, "; run `p2p seed` on ", record.source(), " again")};
-  if (!record.in_store() || is_kept)
-    return fail({Problem::Kind::kUnreadable, found.problem.message}, found.problem);
-  if (found.has_data) context_.cache->set_aside_damaged(entry_);
-  download();
+  Situation now = situation(After::kLooked, found.problem);
+  now.has_data = found.has_data;
+  const Recovery next = recovery_for(now);
+  if (next == Recovery::kRest) return unhost();
+  if (next == Recovery::kWait) return fail_unreadable(found.problem);
+  if (next == Recovery::kLeaveTarget) return leave_target(found.problem.message);
+  if (next == Recovery::kCheck) return check();
+  if (next == Recovery::kSetAside) context_.cache->set_aside_damaged(entry_);
+  if (next == Recovery::kSetAside || next == Recovery::kDownload) return download();
+  Error why = entry_.manifest ? Error{ErrorCode::kIo,
+                                      "the seeded path " + record.source() + " no longer exists",
+                                      Cause::kNotFound}
+                              : found.problem;
+  if (next == Recovery::kLeavePath && leave_path(why)) return;
+  if (entry_.manifest) return fail({Problem::Kind::kMissing, why.message}, why);
+  if (record.is_seeded())
+    why = {ErrorCode::kCorrupt, why.message + "; run `p2p seed` on " + record.source() + " again"};
+  fail({Problem::Kind::kUnreadable, why.message}, why);
 }
 
 // The swarm goes on meanwhile: it hashes each chunk of a changed file before it sends it.
@@ -454,7 +475,7 @@ void Transfer::check() {
   const HashJob job{.stop = stop_check_.get_token()};
   net::log_info("verifying " + entry_.title());
   const std::filesystem::path path = storage_->data_of(entry_.record);
-  const auto hash = [manifest = entry_.manifest, path, in_store = entry_.record.in_store(),
+  const auto hash = [manifest = entry_.manifest, path, in_store = !entry_.record.is_seeded(),
                      mode = read_mode(entry_.record.tree()), parts = entry_.record.parts(),
                      job]() -> Result<std::vector<FileStamp>> {
     if (in_store) P2P_TRY(check_access(*manifest, path));
@@ -471,31 +492,27 @@ void Transfer::check() {
 
 void Transfer::on_checked(Result<std::vector<FileStamp>> outcome) {
   if (outcome) return seal(*std::move(outcome));
-  if (context_.is_stopping()) return fail({}, context_.stopping_error());
   const Error& why = outcome.error();
-  if (why.cause == Cause::kOutOfResources) {  // this says nothing about the stored data
-    if (!is_hosted_with_data()) return fail_unreadable(why);
-    stage_.begin(Step::kServing);
-    consumers_.fail_reads(why);
-    return consumers_.fail(why, awaits_result);
-  }
-  if (entry_.record.is_at_target()) return leave_target(why.message);
-  net::log_warn(
-      absl::StrCat(entry_.title(),
-                   proves_loss(why) ? " has changed on disk: " : " cannot be read: ", why.message));
-  if (!entry_.record.in_store()) {
-    if (leave_path(why)) return;
-    if (!is_hosted_with_data() && !proves_loss(why)) return fail_unreadable(why);
-    if (!is_hosted_with_data()) return fail(Problem::of(why), why);
-    stage_.begin(Step::kServing);  // its intact chunks
-    entry_.problem = Problem::of(why);
-    return consumers_.fail(why, awaits_result);
-  }
-  // A pin or replica may be the last copy, and its repair would take it out of service.
-  if (why.cause == Cause::kPermissionDenied && is_kept() && entry_.is_complete()) {
-    must_check_ = true;
-    return fail_unreadable(why);
-  }
+  const Recovery next = recovery_for(situation(After::kCheckFailed, why));
+  if (next == Recovery::kStop) return fail({}, context_.stopping_error());
+  if (next == Recovery::kServeOn) return fail_and_serve_on(entry_.problem, why);
+  if (next == Recovery::kLeaveTarget) return leave_target(why.message);
+  if (why.cause != Cause::kOutOfResources)
+    net::log_warn(absl::StrCat(
+        entry_.title(),
+        proves_loss(why) ? " has changed on disk: " : " cannot be read: ", why.message));
+  if (next == Recovery::kSetAside) return set_aside();
+  must_check_ |= next == Recovery::kWait && why.cause == Cause::kPermissionDenied;
+  if (next == Recovery::kWait) return fail_unreadable(why);
+  if (leave_path(why)) return;
+  if (!is_hosted_with_data())
+    return proves_loss(why) ? fail(Problem::of(why), why) : fail_unreadable(why);
+  stage_.begin(Step::kServing);  // its intact chunks
+  entry_.problem = Problem::of(why);
+  consumers_.fail(why, awaits_result);
+}
+
+void Transfer::set_aside() {
   context_.counters.damaged_copies += entry_.problem.kind != Problem::Kind::kDamaged;
   const auto repair = [this](const Found& left) {
     entry_.has_damaged = left.has_damaged;
@@ -503,11 +520,11 @@ void Transfer::on_checked(Result<std::vector<FileStamp>> outcome) {
     entry_.problem = {};
     entry_.is_complete() || consumers_.any() ? download() : unhost();
   };
-  const auto set_aside = [this, repair] {
+  const auto reopen = [this, repair] {
     unhost();
     context_.cache->reopen(entry_, net::guarded(stage_.begin(Step::kChecking), repair));
   };
-  if (!is_kept() || entry_.record.is_blob()) return set_aside();
+  if (!is_kept() || entry_.record.is_blob()) return reopen();
   // Data that is set aside may be evicted for its own repair, and this may have the last intact
   // chunks. So on a full disk it stays where it is.
   const auto reopened = std::make_shared<Status>();
@@ -518,22 +535,18 @@ void Transfer::on_checked(Result<std::vector<FileStamp>> outcome) {
         *reopened = catalog.reopen(id, *manifest, is_shared);
         return Status();
       },
-      net::guarded(stage_.begin(Step::kChecking), [this, reopened, repair,
-                                                   set_aside](const Status&) {
+      net::guarded(stage_.begin(Step::kChecking), [this, reopened, repair, reopen](const Status&) {
         if (*reopened) {
           unhost();
           return context_.cache->look(entry_.record,
                                       net::guarded(stage_.begin(Step::kChecking), repair));
         }
-        if (reopened->error().code != ErrorCode::kDiskFull) return set_aside();
+        if (reopened->error().code != ErrorCode::kDiskFull) return reopen();
         const Error full =
             reopened->error().prefixed("the stored copy is corrupt, and its repair needs space: ");
         if (!is_hosted_with_data()) return fail({Problem::Kind::kDamaged, full.message}, full);
-        stage_.begin(Step::kServing);
-        entry_.problem = {Problem::Kind::kDamaged, full.message};
         is_suspect_ = false;
-        consumers_.fail_reads(full);
-        consumers_.fail(full, awaits_result);
+        fail_and_serve_on({Problem::Kind::kDamaged, full.message}, full);
       }));
 }
 
@@ -546,7 +559,7 @@ void Transfer::check_stamps() {
     return each.request.verifies && each.is_waiting();
   };
   if (consumers_.any(verifies) ||
-      (entry_.record.in_store() && entry_.problem.kind == Problem::Kind::kDamaged))
+      (!entry_.record.is_seeded() && entry_.problem.kind == Problem::Kind::kDamaged))
     return check();
   storage_->check_stamps(
       entry_, net::guarded(stage_.turn(), [this, until = consumers_.next_number()](bool unchanged) {
@@ -567,7 +580,7 @@ void Transfer::check_files() {
 std::function<void(const Error&)> Transfer::watch_damage() {
   is_suspect_ = false;
   return damage_watch_.emplace(context_.loop).sender<Error>([this](const Error& why) {
-    if (!entry_.record.in_store()) {  // the user's own files are never repaired
+    if (entry_.record.is_seeded()) {  // the user's own files are never repaired
       if (why.code == ErrorCode::kCorrupt) entry_.problem = Problem::of(why);
       return;
     }
@@ -636,6 +649,7 @@ void Transfer::download(bool is_new) {
   const auto keeper =
       keepers.empty() || needs_store() || entry_.is_repairing ? nullptr : keepers.front();
   if (keeper && entry_.partial_bytes > 0) context_.cache->remove_data(entry_);
+  keeper ? record.move_to_target("") : record.move_to_store();
   stage_.begin(Step::kFetching);
   download_ = std::make_unique<Download>(
       context_, *storage_, entry_, consumers_, keeper, *std::move(blob), resume,
@@ -690,20 +704,25 @@ void Transfer::on_downloaded(bool is_part) {
   }
   if (download_->blob() && context_.cache)
     blob_attempts_.on_complete(*download_->blob(), entry_, *context_.cache);
-  entry_.record.only_copy = download_->keeper() ? done.path.string() : "";
-  if (download_->keeper()) entry_.record.state = State::kComplete;
+  entry_.former_target.clear();
+  if (download_->keeper()) {
+    entry_.record.move_to_target(done.path);
+    entry_.record.state = State::kComplete;
+  }
   seal();
 }
 
 void Transfer::on_download_failed(const Download::Outcome& outcome) {
-  const Error why = download_->keeper() ? outcome.error : storage_->explain(outcome.error);
+  const Error why = storage_->explain(outcome.error);
   const BlobFetch* const blob = download_->blob();
-  const bool was_cancelled = outcome.kind != Ending::kFailed;
-  // A new blob finds data in its place if a backup was restored into the running store.
-  const bool is_store_fault =
-      consumers_.is_readable()
-          ? is_suspect_ || why.code == ErrorCode::kCorrupt || why.code == ErrorCode::kIo
-          : blob != nullptr && why.code == ErrorCode::kExists;
+  const auto recovery = [&](Situation::Event event) {
+    Situation now = situation(event, why);
+    now.has_data = (entry_.partial_bytes > 0 && (!now.is_readable || outcome.keeps_data)) ||
+                   (now.is_kept && entry_.is_repairing);
+    now.was_cancelled = outcome.kind != Ending::kFailed;
+    now.lacks_chunks = !now.is_readable || !consumers_.have().all();
+    return recovery_for(now);
+  };
   if (blob != nullptr && blob->is_mismatch()) {
     context_.mismatches.add(entry_.record.content);
     consumers_.close_unchecked_readers(why);  // a mirror's download goes on for the client's retry
@@ -714,8 +733,8 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
     if (!context_.is_stopping() && consumers_.any(awaits_result) &&
         (outcome.has_resumed || blob_attempts_.may_retry(*blob, entry_.record.name, why)))
       return download();
-  } else if (context_.cache && !was_cancelled && !download_->keeper() && consumers_.any() &&
-             is_store_fault && ++repairs_ <= kMaxRepairs) {
+  } else if (recovery(After::kDownloadFailed) == Recovery::kLook) {
+    ++repairs_;
     net::log_warn(absl::StrCat("retrying ", entry_.title(), " after a store error: ", why.message));
     context_.counters.damaged_copies += why.cause != Cause::kOutOfResources;
     is_suspect_ = true;
@@ -729,22 +748,17 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
   if (is_fault && context_.is_daemon)
     net::log_warn(absl::StrCat("the fetch of ", entry_.title(), " failed: ", why.message));
   download_->fail_consumers(why);
-  const bool may_retry =
-      was_cancelled || download_->keeper() || !consumers_.is_readable() || !consumers_.have().all();
-  if (consumers_.any() && may_retry && !context_.is_stopping()) {
-    if (!was_cancelled && !download_->keeper() && consumers_.is_readable()) {
+  const Recovery next = recovery(After::kDownloadEnded);
+  if (next == Recovery::kLook) {
+    if (outcome.kind == Ending::kFailed && !download_->keeper() && consumers_.is_readable()) {
       if (why.code == ErrorCode::kDiskFull && evict_chunks()) return;
       consumers_.fail_reads(why);
     }
     return look();
   }
-  const bool keeps_data =
-      entry_.partial_bytes > 0 && (!consumers_.is_readable() || outcome.keeps_data);
   entry_.record.is_transient |= download_->keeper() && entry_.record.spare_paths.empty();
   fail(is_fault ? Problem::of(why) : Problem(), why);
-  const bool keeps_pin = is_kept() && entry_.is_repairing;
-  if (entry_.record.is_blob() && !keeps_data && !keeps_pin && context_.cache)
-    std::function<void()>{remove_}();
+  if (next == Recovery::kRemove) std::function<void()>{remove_}();
 }
 
 // ---- complete data ----
@@ -761,29 +775,23 @@ void Transfer::seal(std::optional<std::vector<FileStamp>> as_checked) {
 void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> sealed) {
   if (!sealed) {
     const Error& why = sealed.error();
-    if (entry_.record.is_at_target()) {
+    const Recovery next = recovery_for(situation(After::kSealFailed, why));
+    if (next == Recovery::kLeaveTarget) {
       if (const auto keeper = download_ ? download_->keeper() : nullptr;
           keeper && keeper->is_waiting()) {
         keeper->warn("the agent cannot serve this copy to other hosts: " + why.message);
-        keeper->complete(entry_.record.only_copy);
+        keeper->complete(entry_.record.target()->path);
       }
       return leave_target(why.message);
     }
-    // A file of the store may have been deleted since its last chunk was written.
-    const bool is_store_fault = why.code == ErrorCode::kIo && context_.cache &&
-                                entry_.record.in_store() && ++repairs_ <= kMaxRepairs;
-    if ((why.code == ErrorCode::kCorrupt || is_store_fault) && !context_.is_stopping())
-      return check();
-    // A failed write of the file stamps is no reason to stop serving data that has passed its
-    // check.
-    const bool is_intact = context_.cache && entry_.is_complete() &&
-                           why.code != ErrorCode::kCorrupt && !context_.is_stopping();
-    if (is_intact && !is_suspect_ && is_hosted_with_data()) {
+    repairs_ += next == Recovery::kCheck && why.code == ErrorCode::kIo;
+    if (next == Recovery::kCheck) return check();
+    if (next == Recovery::kServeOn) {
       stage_.begin(Step::kServing);
       return complete_consumers(until);
     }
     fail(Problem::of(why), why);
-    return is_intact ? look() : void();
+    return next == Recovery::kLook ? look() : void();
   }
   if (context_.cache) entry_.record.verified_at = context_.cache->clock().seconds(net::Loop::now());
   entry_.record.state = State::kComplete;
@@ -823,7 +831,7 @@ void Transfer::complete_consumers(std::uint64_t until) {
     // Seeded paths from several folders do not form one tree that could be copied.
     for (const auto& [name, place] : entry_.record.parts())
       if (name != place) path.clear();
-    const bool moves = entry_.record.is_at_target() && needs_store();
+    const bool moves = entry_.record.target() != nullptr && needs_store();
     for (const auto& consumer : consumers_.all(is_due)) {
       if (moves && !(download_ && download_->keeper() == consumer)) continue;
       consumers_.open(*consumer);
@@ -843,7 +851,7 @@ void Transfer::serve(std::shared_ptr<const ChunkReader> files) {
   entry_.problem = {};
   if (context_.cache) context_.cache->remove_damaged(entry_);  // left by a crash
   const Layout layout = entry_.manifest->layout();
-  const bool is_cached = context_.cache && entry_.record.in_store();
+  const bool is_cached = context_.cache && !entry_.record.is_seeded();
   const auto verified = std::make_shared<VerifiedChunks>(VerifiedChunks::Config{
       layout,
       [manifest = entry_.manifest](ChunkIndex chunk) { return manifest->chunk_hashes[chunk]; },
@@ -865,7 +873,7 @@ void Transfer::serve(std::shared_ptr<const ChunkReader> files) {
 void Transfer::host() {
   node::SessionHandlers handlers;
   handlers.on_source_failed = [this](const Error& why) {
-    if (entry_.record.in_store()) return;  // see watch_damage()
+    if (!entry_.record.is_seeded()) return;  // see watch_damage()
     net::log_warn(why.message);
     if (why.code == ErrorCode::kCorrupt)
       entry_.problem = Problem::of(why);  // other errors may pass
@@ -889,6 +897,7 @@ void Transfer::unhost() {
   damage_watch_.reset();
   if (!download_ && swarm_ != nullptr) context_.network.node().drop(swarm_->id());
   download_.reset();
+  if (entry_.record.target() != nullptr && !entry_.is_complete()) entry_.record.move_to_store();
   swarm_ = nullptr;
 }
 
@@ -899,6 +908,13 @@ void Transfer::fail(Problem problem, const Error& why) {
   blob_attempts_.reset();
   consumers_.fail(why);
   update();
+}
+
+void Transfer::fail_and_serve_on(Problem problem, const Error& why) {
+  stage_.begin(Step::kServing);
+  entry_.problem = std::move(problem);
+  consumers_.fail_reads(why);
+  consumers_.fail(why, awaits_result);
 }
 
 void Transfer::fail_unreadable(const Error& why) {
@@ -942,6 +958,11 @@ Activity Transfer::activity() const {
 
 ContentReport Transfer::report() const {
   ContentReport report{entry_.record, activity(), entry_.problem.text, entry_.problem.kind};
+  report.manifest = entry_.manifest;
+  report.repairs = entry_.repairs;
+  report.is_repairing = entry_.is_repairing;
+  report.counted_bytes = entry_.counted_bytes();
+  report.partial_bytes = entry_.partial_bytes;
   if (context_.cache)
     report.idle_seconds =
         context_.cache->clock().idle_seconds(entry_.record.used_at, net::Loop::now());

@@ -18,6 +18,7 @@
 #include "engine/context.h"
 #include "engine/download/blob_attempts.h"
 #include "engine/download/download.h"
+#include "engine/recovery.h"
 #include "engine/storage.h"
 #include "net/inbox.h"
 #include "net/lifetime.h"
@@ -116,10 +117,12 @@ class Transfer {
   bool needs_store() const;
   void leave_target(const std::string& why);
 
+  Situation situation(Situation::Event event, const Error& why) const;
   void look();
   void on_looked(Found found);
   void check();
   void on_checked(Result<std::vector<FileStamp>> outcome);
+  void set_aside();
   void check_stamps();
   std::function<void(const Error&)> watch_damage();
   void handle_damage();
@@ -136,6 +139,7 @@ class Transfer {
   bool is_hosted_with_data() const;
   void unhost();
   void fail(Problem problem, const Error& why);
+  void fail_and_serve_on(Problem problem, const Error& why);
   void fail_unreadable(const Error& why);
 
   Context& context_;

@@ -333,7 +333,7 @@ class UrlResolver::Resolution {
   // A whole version is worth its hard links, since new hosts can then get it from this one.
   void on_compared(const BlobSource& blob, const Comparison& found) {
     if (found.is_cached || (stored(blob) != nullptr && stored(blob)->entry().is_complete() &&
-                            !stored(blob)->entry().record.is_at_target()))
+                            stored(blob)->entry().record.in_store()))
       return check_access(blob, found.held);
     if (request_.pin) return check_access(blob, Bitfield(found.held.size()));
     *listing_ = *blob.listing;

@@ -65,7 +65,7 @@ class DrainSession : public agent::Session {
     std::vector<std::string> titles;
     for (const engine::ContentReport& report : engine_.report())
       if (drains_ && !report.is_replica && !owners_of(report.record).empty())
-        titles.push_back(engine_.entry(report.record.content)->title());
+        titles.push_back(report.record.title());
     return titles;
   }
 

@@ -70,7 +70,7 @@ Result<StoredState> load_state(const engine::Catalog& catalog) {
 std::vector<std::shared_ptr<void>> keep_all(engine::LocalEngine& agent) {
   std::vector<std::shared_ptr<void>> marks;
   for (const engine::ContentReport& report : agent.report())
-    if (report.record.in_store())
+    if (!report.record.is_seeded())
       marks.push_back(agent.keep(report.record.content, "an unknown owner"));
   return marks;
 }

@@ -14,17 +14,17 @@
 namespace p2p::replica {
 
 Result<Item> item_of(const engine::LocalEngine& engine, const ContentId& content) {
-  const engine::CacheEntry* const found = engine.entry(content);
-  if (found == nullptr)
+  const auto found = engine.report(content);
+  if (!found)
     return Error{ErrorCode::kLimit,
                  "content " + content.short_hex() +
                      " was evicted from this host's store; raise its --max-size"};
-  const engine::CacheEntry& entry = *found;
+  const engine::ContentReport& entry = *found;
   const engine::EntryRecord& record = entry.record;
   if (!record.is_blob() && entry.manifest) return Item{content, record.bytes};
-  if (!entry.is_complete() || !entry.manifest)
+  if (!entry.record.is_complete() || !entry.manifest)
     return Error{ErrorCode::kUsage,
-                 "this host has only a part of " + entry.title() + "; pass its link or URL"};
+                 "this host has only a part of " + entry.record.title() + "; pass its link or URL"};
   if (access_of(record, engine.network()) != engine::Access::kKey)
     return Error{ErrorCode::kUsage,
                  record.name +
@@ -89,9 +89,9 @@ StoredCopy::StoredCopy(engine::LocalEngine& engine, const StartCopy& start,
 
 void StoredCopy::prepare(std::size_t index) {
   const Item& item = request_->items[index];
-  const engine::CacheEntry* const entry = engine_.entry(item.content);
+  const auto entry = engine_.report(item.content);
   // The engine reads the manifest of a complete entry from the disk.
-  if (!item.blob || !item.blob->is_folder || (entry != nullptr && entry->is_complete()))
+  if (!item.blob || !item.blob->is_folder || (entry && entry->record.is_complete()))
     return open(index, nullptr);
   engine_.notes().find_manifest(
       item.content, lifetime_.guard([this, index, &item](std::shared_ptr<const Manifest> folder) {
@@ -115,10 +115,10 @@ void StoredCopy::open(std::size_t index, std::shared_ptr<const Manifest> folder)
 
 void StoredCopy::on_complete(std::size_t index) {
   const Item& item = request_->items[index];
-  const engine::CacheEntry* const entry = engine_.entry(item.content);
-  if (entry == nullptr) return;  // on_failed follows
+  const auto entry = engine_.report(item.content);
+  if (!entry) return;  // on_failed follows
   // A path may be deleted at any time, so it is no replica.
-  if (!entry->record.in_store())
+  if (entry->record.is_seeded())
     return engine_.seeder().copy_to_cache(
         item.content, lifetime_.guard([this](const Status& copied) { on_stored(copied); }));
   if (item.blob && item.blob->fingerprint &&
@@ -144,9 +144,9 @@ void StoredCopy::fail(const Error& why) {
 
 bool StoredCopy::is_intact() const {
   return std::ranges::all_of(request_->items, [&](const Item& item) {
-    const engine::CacheEntry* const entry = engine_.entry(item.content);
-    return entry != nullptr && entry->is_complete() && entry->record.in_store() &&
-           entry->problem.kind == engine::Problem::Kind::kNone;
+    const auto entry = engine_.report(item.content);
+    return entry && entry->record.is_complete() && !entry->record.is_seeded() &&
+           entry->problem_kind == engine::Problem::Kind::kNone;
   });
 }
 

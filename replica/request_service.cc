@@ -43,7 +43,7 @@ Status read_data(const engine::LocalEngine& engine, const ReplicateOrder& order,
     }
     if (order.key.empty()) {
       request.id = request_id(content);
-      request.name = engine.entry(content)->record.name;
+      request.name = engine.report(content)->record.name;
     }
     request.items.push_back(std::move(item));
   }
@@ -72,7 +72,7 @@ Result<Change> change_of(const engine::LocalEngine& engine, const ReplicateOrder
   P2P_TRY(read_data(engine, order, request));
   change.is_only_source =
       !order.stored.empty() && (!engine.config().is_daemon ||
-                                engine.entry(request.items.front().content)->record.is_transient);
+                                engine.report(request.items.front().content)->record.is_transient);
   // A planner would close the session on a request that it cannot decode.
   Request checked = request;
   if (!change.text.empty() && !request.is_withdrawn()) checked.items = {{{}, 0, Item::Blob()}};
@@ -99,7 +99,7 @@ class ReplicateSession : public agent::Session {
       if (!requester_) end(why);
     };
     for (const ContentId& id : order_.stored)
-      if (engine_.entry(id) != nullptr && engine_.entry(id)->record.is_blob())
+      if (engine_.report(id) && engine_.report(id)->record.is_blob())
         sources_.push_back(engine_.open({engine::StoredSource{id.hex()}}, events));
     if (sources_.empty()) submit();
   }
@@ -144,10 +144,10 @@ class ReplicateSession : public agent::Session {
   // Otherwise each agent in turn would fail on it, and the cluster would get the blame.
   std::optional<Error> find_changed_path() const {
     for (const ContentId& id : order_.stored) {
-      if (engine_.entry(id) == nullptr) continue;
-      const engine::CacheEntry& entry = *engine_.entry(id);
-      if (!entry.record.in_store() && entry.problem.kind == engine::Problem::Kind::kDamaged)
-        return Error{ErrorCode::kCorrupt, entry.problem.text};
+      const auto entry = engine_.report(id);
+      if (entry && entry->record.is_seeded() &&
+          entry->problem_kind == engine::Problem::Kind::kDamaged)
+        return Error{ErrorCode::kCorrupt, entry->problem};
     }
     return std::nullopt;
   }

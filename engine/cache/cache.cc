@@ -59,7 +59,7 @@ std::filesystem::path Cache::data_of(const EntryRecord& record) const {
 
 // Pending changes come first: an entry that was just removed may still be on the disk.
 void Cache::look(const EntryRecord& record, std::function<void(Found)> done) {
-  const auto is_new = std::make_shared<bool>(record.in_store() && !record.is_at_target());
+  const auto is_new = std::make_shared<bool>(record.in_store());
   const auto probe = [is_new, id = record.content](const Catalog& catalog) {
     std::error_code failure;
     *is_new = *is_new &&
@@ -91,14 +91,16 @@ std::function<Status(const std::stop_token&)> Cache::preparer(const ContentId& i
       };
 }
 
-OpenStore Cache::opener(const EntryRecord& record, Resume resume) const {
-  return [catalog = catalog_, prepare = preparer(record.content, resume), record, resume](
+OpenStore Cache::opener(const CacheEntry& entry, Resume resume) const {
+  const EntryRecord& record = entry.record;
+  const auto salvage = entry.former_target.empty() ? catalog_->damaged_of(record.content)
+                                                   : std::filesystem::path(entry.former_target);
+  return [catalog = catalog_, prepare = preparer(record.content, resume), record, resume, salvage](
              const auto& manifest, StoreOptions options) -> Result<std::unique_ptr<DownloadStore>> {
     P2P_TRY(prepare(options.resume_job.stop));
     options.keeps_links = true;
     options.trusts_journal = resume == Resume::kTrust;
-    if (!record.is_blob()) options.salvage = catalog->damaged_of(record.content);
-    if (!record.is_blob() && !record.only_copy.empty()) options.salvage = record.only_copy;
+    if (!record.is_blob()) options.salvage = salvage;
     P2P_ASSIGN(std::unique_ptr<DownloadStore> store,
                Store::open(manifest, record.content, catalog->data_of(record), options));
     return store;
@@ -184,7 +186,7 @@ void Cache::remove(const CacheEntry& entry, OnDone done) {
 }
 
 void Cache::index(const CacheEntry& entry, FileIds ids) {
-  if (!keeps_records_ || !entry.record.in_store() || entry.record.is_at_target()) return;
+  if (!keeps_records_ || !entry.record.in_store()) return;
   const auto made = std::make_shared<std::shared_ptr<const FileIndex>>();
   change(
       [made, record = entry.record, manifest = entry.manifest,
@@ -238,7 +240,7 @@ void Cache::evict_chunks(CacheEntry& entry, const Bitfield& chunks,
 
 std::uint64_t Cache::disk_bytes(const CacheEntry& entry) const {
   const EntryRecord& record = entry.record;
-  if (!record.in_store()) return 0;
+  if (record.is_seeded()) return 0;
   const std::uint64_t damaged = entry.has_damaged ? record.stored_bytes() : 0;
   if (!entry.is_complete() && !entry.is_unknown) return damaged + entry.partial_bytes;
   return damaged + (entry.is_linked ? 0 : record.stored_bytes());

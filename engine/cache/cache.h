@@ -119,7 +119,7 @@ class Cache : public Storage {
 
   std::filesystem::path data_of(const EntryRecord& record) const override;
   void look(const EntryRecord& record, std::function<void(Found)> done) override;
-  OpenStore opener(const EntryRecord& record, Resume resume) const override;
+  OpenStore opener(const CacheEntry& entry, Resume resume) const override;
   void seal(const CacheEntry& entry, std::optional<std::vector<FileStamp>> as_checked,
             OnSealed done) override;
   void check_stamps(const CacheEntry& entry, std::function<void(bool)> done) override;

@@ -190,7 +190,7 @@ Found Catalog::look(const EntryRecord& record) const {
     if (!files) found.problem = std::move(files).error();
   }
   found.has_data = may_exist(data_of(record));
-  if (!found.has_data && record.in_store())
+  if (!found.has_data && !record.is_seeded())
     found.partial_bytes = disk_bytes_of(path_in(folder_, id, kPartial));
   return found;
 }
@@ -264,12 +264,11 @@ Result<std::unique_ptr<FileSet>> Catalog::seal(
     const std::optional<std::vector<FileStamp>>& as_checked) const {
   // Without it nobody could read what is sealed here after a restart.
   if (!load_manifest(record)) P2P_TRY(save_manifest(record.content, encode_manifest(*manifest)));
-  if (record.in_store() && !record.is_at_target())
-    P2P_TRY(make_read_only(*manifest, folder_of(record.content), kData));
+  if (record.in_store()) P2P_TRY(make_read_only(*manifest, folder_of(record.content), kData));
   P2P_ASSIGN(auto files,
              FileSet::open(manifest, data_of(record), read_mode(record.tree()), record.parts()));
   P2P_ASSIGN(std::vector<FileStamp> stamps, files->take_stamps());
-  if (std::array<std::uint8_t, 1> first{}; record.is_at_target() && record.bytes > 0)
+  if (std::array<std::uint8_t, 1> first{}; record.target() != nullptr && record.bytes > 0)
     P2P_TRY(files->read(0, 0, first));  // the agent's user may not be allowed to
   if (as_checked && *as_checked != stamps)
     return Error{ErrorCode::kCorrupt, data_of(record).string() + " changed during verification"};
@@ -420,8 +419,8 @@ fs::path Catalog::damaged_of(const ContentId& content) const {
 }
 
 fs::path Catalog::data_of(const EntryRecord& record) const {
-  if (record.is_at_target()) return record.only_copy;
-  return record.in_store() ? path_in(folder_, record.content, kData) : fs::path(record.source());
+  if (record.target() != nullptr && record.is_complete()) return record.target()->path;
+  return record.is_seeded() ? fs::path(record.source()) : path_in(folder_, record.content, kData);
 }
 
 }  // namespace p2p::engine

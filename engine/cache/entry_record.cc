@@ -1,13 +1,10 @@
 #include "engine/cache/entry_record.h"
 
 #include <algorithm>
-#include <nlohmann/json.hpp>
+#include <span>
 
-#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
-#include "crypto/sha256.h"
 #include "engine/options_json.h"
-#include "engine/request.h"
 #include "net/exact_json.h"
 
 namespace p2p::engine {
@@ -24,58 +21,64 @@ constexpr int kVersion = 1;
 constexpr std::string_view kStates[] = {"wanted", "partial", "complete"};        // by State
 constexpr std::string_view kBlobKinds[] = {"open", "closed", "url", "listing"};  // by BlobKind
 
-// Throws where it is no list of addresses.
-std::vector<HostPort> addresses_of(const nlohmann::json& json) {
-  if (json.size() > kMaxLinkAddresses) throw InvalidJsonValue({ErrorCode::kLimit, "too many"});
-  return json.get<std::vector<HostPort>>();
+[[noreturn]] void reject_record() { throw InvalidJsonValue({ErrorCode::kMalformed, "invalid"}); }
+
+template <typename Enum>
+void name_field(auto& f, const char* key, Enum& value, std::span<const std::string_view> names) {
+  std::string name(names[static_cast<std::size_t>(value)]);
+  f(key, name);
+  if (std::ranges::count(names, name) == 0) reject_record();
+  value = static_cast<Enum>(std::ranges::find(names, name) - names.begin());
 }
 
-// The keys that a record shares with a request.
-void detached_fields(auto&& f, EntryRecord& r) {
-  parts_field(f, "detached_parts", r.detached_parts);
+void blob_fields(auto&& f, StoredBlob& r) {
+  std::string manifest = r.manifest ? r.manifest->hex() : "";
+  f("sha256", r.digest);
+  name_field(f, "kind", r.kind, kBlobKinds);
+  f("manifest", manifest);
+  r.manifest = id_of_hex<ContentId>(manifest);
+  P2P_KEYS(kOptional, edition);
+  f("public", r.is_public, Presence::kOptional);
+}
+
+// All but the kind. Its conversions work in both directions, so a writer needs a copy of the
+// record.
+void record_fields(auto&& f, EntryRecord& r) {
+  int version = kVersion;
+  std::string psk = r.psk.reveal();
+  bool is_pinned = r.is_pinned(), has_reserve = !r.predates_reserve && !kReadsJson<decltype(f)>;
+  f("version", version);
+  name_field(f, "state", r.state, kStates);
+  f("psk", psk);
+  f("pinned", is_pinned);
+  f("reserve", has_reserve, Presence::kSparse);
+  f("transient", r.is_transient, Presence::kSparse);
   f("limits", r.detached_limits, Presence::kSparse);
+  parts_field(f, "detached_parts", r.detached_parts);
+  P2P_KEYS(kRequired, has_link_secret, trackers, seeders, members, name, bytes, added, last_used);
+  P2P_KEYS(kSparse, hole_bytes, pins, pin_volumes, verified_at, used_at, spare_paths);
+  const auto secret = Secret::parse(psk);
+  if (version != kVersion || !secret) reject_record();
+  r.psk = *secret;
+  r.predates_reserve = !has_reserve;
+  if (!is_pinned) r.pins.clear();
+  if (is_pinned && r.pins.empty()) r.pins[kLegacyOwner];
 }
 
-// Throws as above.
-std::optional<EntryRecord> record_of(const nlohmann::json& json) {
+EntryRecord record_of(const nlohmann::json& json) {
   EntryRecord record;
-  if (json.at("version").get<int>() != kVersion) return std::nullopt;
-  const auto state = std::ranges::find(kStates, json.at("state").get<std::string>());
-  const auto psk = Secret::parse(json.at("psk").get<std::string>());
-  if (state == std::end(kStates) || !psk) return std::nullopt;
-  record.state = static_cast<EntryRecord::State>(state - kStates);
-  record.psk = *psk;
-  record.has_link_secret = json.at("has_link_secret").get<bool>();
-  record.trackers = addresses_of(json.at("trackers"));
-  record.seeders = addresses_of(json.at("seeders"));
-  record.members = addresses_of(json.at("members"));
-  record.name = json.at("name").get<std::string>();
-  record.bytes = json.at("bytes").get<std::uint64_t>();
-  record.hole_bytes = std::min(record.bytes, json.value("hole_bytes", std::uint64_t{0}));
-  if (json.at("pinned").get<bool>()) record.pins = json.value("pins", Pins{{kLegacyOwner, 0}});
-  record.pin_volumes = json.value("pin_volumes", record.pin_volumes);
-  record.verified_at = std::max<std::int64_t>(json.value("verified_at", std::int64_t{0}), 0);
-  record.added = json.at("added").get<std::int64_t>();
-  record.last_used = json.at("last_used").get<std::int64_t>();
+  record_fields(JsonReader{json}, record);
+  if (std::max({record.trackers.size(), record.seeders.size(), record.members.size()}) >
+      kMaxLinkAddresses)
+    reject_record();
+  record.hole_bytes = std::min(record.bytes, record.hole_bytes);
+  record.verified_at = std::max<std::int64_t>(record.verified_at, 0);
   if (auto seeded = json.get<SeededPath>(); !seeded.path.empty()) record.kind = std::move(seeded);
-  record.spare_paths = json.value("spare_paths", record.spare_paths);
-  if (const auto used = json.find("used_at"); used != json.end())
-    record.used_at = used->get<std::int64_t>();
-  record.only_copy = json.value("only_copy", "");
-  if (!record.only_copy.empty()) record.state = EntryRecord::State::kComplete;
-  record.predates_reserve = !json.value("reserve", false);
-  record.is_transient = json.value("transient", false);
-  detached_fields(JsonReader{json}, record);
-  if (const auto blob = json.find("blob"); blob != json.end()) {
-    const auto digest = parse_sha256(blob->at("sha256").get<std::string>());
-    const auto kind = std::find(std::begin(kBlobKinds), std::end(kBlobKinds),
-                                blob->at("kind").get<std::string>());
-    if (!digest || kind == std::end(kBlobKinds)) return std::nullopt;
-    const std::string manifest = absl::HexStringToBytes(blob->at("manifest").get<std::string>());
-    record.kind =
-        StoredBlob{*digest, static_cast<BlobKind>(kind - std::begin(kBlobKinds)),
-                   ContentId::from_bytes(bytes_of(manifest)),
-                   blob->value("edition", std::uint64_t{0}), blob->value("public", false)};
+  if (json.contains("blob"))
+    blob_fields(JsonReader{json.at("blob")}, record.kind.emplace<StoredBlob>());
+  if (const std::string target = json.value("only_copy", ""); !target.empty()) {
+    record.move_to_target(target);
+    record.state = EntryRecord::State::kComplete;
   }
   return record;
 }
@@ -86,7 +89,7 @@ std::vector<std::string> owners_of(const EntryRecord& record) {
   std::vector<std::string> owners;
   for (const auto& [owner, release] : record.pins)
     owners.push_back(release == 0 ? owner : absl::StrCat(owner, ", release ", release));
-  if (!record.in_store()) owners.push_back(kSeedOwner + record.source());
+  if (record.is_seeded()) owners.push_back(kSeedOwner + record.source());
   for (const SeededPath& spare : record.spare_paths) owners.push_back(kSeedOwner + spare.path);
   return owners;
 }
@@ -101,47 +104,29 @@ std::string_view state_name(EntryRecord::State state) {
   return kStates[static_cast<std::size_t>(state)];
 }
 
-std::string encode_record(const EntryRecord& record) {
-  nlohmann::json json = {
-      {"version", kVersion},         {"state", std::string(state_name(record.state))},
-      {"psk", record.psk.reveal()},  {"has_link_secret", record.has_link_secret},
-      {"trackers", record.trackers}, {"seeders", record.seeders},
-      {"members", record.members},   {"name", record.name},
-      {"bytes", record.bytes},       {"pinned", record.is_pinned()},
-      {"added", record.added},       {"last_used", record.last_used}};
-  json.update(nlohmann::json(SeededPath{record.source(), record.tree(), record.parts()}));
-  if (!record.spare_paths.empty()) json["spare_paths"] = record.spare_paths;
-  if (record.is_pinned()) json["pins"] = record.pins;
-  for (const auto& [owner, volume] : record.pin_volumes)
-    if (record.pins.contains(owner)) json["pin_volumes"][owner] = volume;
-  // An earlier agent would download a complete entry without data into its store.
-  if (record.is_at_target()) json.update({{"only_copy", record.only_copy}, {"state", "partial"}});
-  if (record.verified_at > 0) json["verified_at"] = record.verified_at;
-  if (record.used_at) json["used_at"] = *record.used_at;
-  if (record.hole_bytes > 0) json["hole_bytes"] = record.hole_bytes;
-  if (!record.predates_reserve) json["reserve"] = true;
-  if (record.is_transient) json["transient"] = true;
-  detached_fields(JsonWriter{json}, const_cast<EntryRecord&>(record));
-  if (const StoredBlob* const blob = record.blob())
-    json["blob"] = {{"sha256", blob->digest.hex()},
-                    {"kind", kBlobKinds[static_cast<std::size_t>(blob->kind)]},
-                    {"manifest", blob->manifest ? blob->manifest->hex() : ""},
-                    {"edition", blob->edition},
-                    {"public", blob->is_public}};
+std::string encode_record(EntryRecord record) {
+  nlohmann::json json = SeededPath{record.source(), record.tree(), record.parts()};
+  if (record.target() != nullptr && record.is_complete()) {
+    json["only_copy"] = record.target()->path;
+    // An earlier agent would download a complete entry without data into its store.
+    record.state = EntryRecord::State::kPartial;
+  }
+  std::erase_if(record.pin_volumes,
+                [&](const auto& one) { return !record.pins.contains(one.first); });
+  record_fields(JsonWriter{json}, record);
+  if (record.is_blob()) blob_fields(JsonWriter{json["blob"]}, *record.blob());
   return dump_exact(json, 2) + "\n";
 }
 
 Result<EntryRecord> decode_record(std::string_view text, const ContentId& content) {
-  const Error malformed{ErrorCode::kMalformed,
-                        "the record of content " + content.hex() +
-                            " is corrupt, or was written by another version of p2p"};
   try {
-    auto record = record_of(parse_exact(text));
-    if (!record) return malformed;
-    record->content = content;
-    return *std::move(record);
+    EntryRecord record = record_of(parse_exact(text));
+    record.content = content;
+    return record;
   } catch (const nlohmann::json::exception&) {
-    return malformed;
+    return Error{ErrorCode::kMalformed,
+                 "the record of content " + content.hex() +
+                     " is corrupt, or was written by another version of p2p"};
   }
 }
 

@@ -5,6 +5,7 @@
 #include <map>
 #include <optional>
 #include <string>
+#include <utility>
 #include <variant>
 #include <vector>
 
@@ -42,8 +43,15 @@ struct SeededPath {
   FileSet::Parts parts = {};
 };
 
-// A content may move between the store and a seeded path. It never becomes a blob, nor the reverse.
-using EntryKind = std::variant<StoredContent, StoredBlob, SeededPath>;
+// The target of a fetch with `--copy none`. The download writes there, and the entry is served from
+// there while it is intact. The agent never changes it.
+struct TargetCopy {
+  std::string path;  // empty until it is complete
+  std::optional<StoredBlob> blob;
+};
+
+// A content may move between these places. It never becomes a blob, nor the reverse.
+using EntryKind = std::variant<StoredContent, StoredBlob, SeededPath, TargetCopy>;
 
 // The owner of the pins of `p2p pin`, `--pin` and `seed`.
 inline constexpr char kOperator[] = "operator";
@@ -78,9 +86,6 @@ struct EntryRecord {
   std::optional<std::int64_t> used_at;
   std::int64_t verified_at = 0;  // when all its data was last hashed, by the same clock
   EntryKind kind;
-  // The target of a fetch with `--copy none`. A complete entry is served from there while it is
-  // intact, and a download into the store reuses it. The agent never changes it.
-  std::string only_copy;
   // Other paths that were seeded with this content. The first takes over when `kind` has no data.
   std::vector<SeededPath> spare_paths;
   // Selections of a kPartial entry that are fetched without a client, also after a restart.
@@ -91,19 +96,32 @@ struct EntryRecord {
   bool is_transient = false;  // removed with its last handle and its last pin
 
   bool is_pinned() const { return !pins.empty(); }
-  bool in_store() const { return !std::holds_alternative<SeededPath>(kind); }
+  bool is_complete() const { return state == State::kComplete; }
+  bool is_seeded() const { return std::holds_alternative<SeededPath>(kind); }
+  const TargetCopy* target() const { return std::get_if<TargetCopy>(&kind); }
+  bool in_store() const { return !is_seeded() && target() == nullptr; }
   bool is_blob() const { return blob() != nullptr; }
-  const StoredBlob* blob() const { return std::get_if<StoredBlob>(&kind); }
+  const StoredBlob* blob() const {
+    return target() != nullptr && target()->blob ? &*target()->blob
+                                                 : std::get_if<StoredBlob>(&kind);
+  }
+  StoredBlob* blob() { return const_cast<StoredBlob*>(std::as_const(*this).blob()); }
+  // These two keep the blob.
+  void move_to_target(std::string path) {
+    kind = TargetCopy{std::move(path), is_blob() ? std::optional(*blob()) : std::nullopt};
+  }
+  void move_to_store() { kind = is_blob() ? EntryKind(*blob()) : StoredContent(); }
   // These three are empty unless it is a SeededPath.
-  std::string source() const { return in_store() ? "" : std::get<SeededPath>(kind).path; }
-  TreeOptions tree() const { return in_store() ? TreeOptions() : std::get<SeededPath>(kind).tree; }
+  std::string source() const { return is_seeded() ? std::get<SeededPath>(kind).path : ""; }
+  TreeOptions tree() const { return is_seeded() ? std::get<SeededPath>(kind).tree : TreeOptions(); }
   FileSet::Parts parts() const {
-    return in_store() ? FileSet::Parts() : std::get<SeededPath>(kind).parts;
+    return is_seeded() ? std::get<SeededPath>(kind).parts : FileSet::Parts();
   }
-  bool is_at_target() const {
-    return state == State::kComplete && in_store() && !only_copy.empty();
+  std::uint64_t stored_bytes() const { return target() != nullptr ? 0 : bytes - hole_bytes; }
+  // For the log: "model (f96c01ab)".
+  std::string title() const {
+    return (name.empty() ? "content" : name) + " (" + content.short_hex() + ")";
   }
-  std::uint64_t stored_bytes() const { return is_at_target() ? 0 : bytes - hole_bytes; }
 };
 
 // The owners of its pins and seeded paths, for people.
@@ -117,7 +135,7 @@ OwnerKind kind_of_owner(std::string_view owner);
 std::string_view state_name(EntryRecord::State state);
 
 // JSON that includes the secret. Readers skip unknown fields, so new ones need no new version.
-std::string encode_record(const EntryRecord& record);
+std::string encode_record(EntryRecord record);
 // Errors: kMalformed.
 Result<EntryRecord> decode_record(std::string_view text, const ContentId& content);
 // Recovers the name, size, path and pin of a record that decode_record() refuses. The result is

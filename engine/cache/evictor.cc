@@ -39,7 +39,7 @@ std::uint64_t evictable_bytes(Transfer& transfer) {
 // A seeded path reserves space while it is copied into the store.
 bool is_growing(const Transfer& transfer) {
   const CacheEntry& entry = transfer.entry();
-  return entry.record.in_store() ? transfer.step() == Step::kFetching : entry.reserved_bytes > 0;
+  return entry.record.is_seeded() ? entry.reserved_bytes > 0 : transfer.step() == Step::kFetching;
 }
 
 bool shares_with_request(const Contents& contents, const FileLedger& files, const ContentId& id) {
@@ -88,7 +88,7 @@ bool Evictor::needs_lower_reserve() {
                         space->free_bytes < least_free(full.bytes_on(space->total_bytes));
   if (is_short && std::ranges::any_of(contents_.all(), [](const auto& each) {
         const EntryRecord& record = each.second->entry().record;
-        return record.predates_reserve && record.in_store() && !record.is_pinned();
+        return record.predates_reserve && !record.is_seeded() && !record.is_pinned();
       }))
     return true;
   for (const auto& [id, transfer] : contents_.all())
@@ -108,45 +108,17 @@ bool Evictor::has_spare_disk(std::uint64_t bytes) const {
                        incoming_bytes() + limits_.min_free.bytes_on(space->total_bytes);
 }
 
-// Finding the links costs a system call for each entry, and matters only for evictions.
 void Evictor::measure(std::uint64_t needed_bytes, std::function<void()> then) {
-  if (needed_bytes == 0 || !then) return measure(needed_bytes, true, std::move(then));
-  measure(needed_bytes, false, [this, needed_bytes, then = std::move(then)] {
-    has_spare_disk(needed_bytes) ? then() : measure(needed_bytes, true, then);
-  });
-}
-
-void Evictor::measure(std::uint64_t needed_bytes, bool finds_links, std::function<void()> then) {
-  // The first file of an entry tells whether a user's copy has hard links to it.
-  std::vector<std::tuple<ContentId, std::filesystem::path, std::size_t>> stored;
-  for (const auto& [id, transfer] : contents_.all()) {
-    if (!finds_links) break;
-    const CacheEntry& entry = transfer->entry();
-    if (!entry.record.in_store() || !entry.is_complete() || !entry.manifest ||
-        entry.record.is_at_target())
-      continue;
-    const auto& files = entry.manifest->entries;
-    const auto first = std::ranges::find_if(files, &p2p::Entry::size_bytes);
-    if (first == files.end()) continue;
-    const auto index = cache_.files().index_of(id);
-    const auto number = static_cast<std::size_t>(first - files.begin());
-    const std::filesystem::path data = cache_.data_of(entry.record);
-    stored.emplace_back(
-        id, first->path.empty() ? data : data / first->path,
-        index && number < index->size() ? cache_.files().names_of((*index)[number]) : 1);
-  }
   auto deliver = inbox_.sender<Measurement>(
-      [this, finds_links, then = std::move(then)](const Measurement& now) {
-        measured_ = {now.disk, now.freed_bytes};
-        if (finds_links)
-          for (const auto& [id, transfer] : contents_.all())
-            transfer->entry().is_linked = now.linked.contains(id);
-        if (then) then();
+      [this, needed_bytes, then = std::move(then)](const Measurement& now) {
+        measured_ = now;
+        // Finding the links costs a system call for each entry, and matters only for evictions.
+        needed_bytes > 0 && has_spare_disk(needed_bytes) ? then() : find_links(then);
       });
   thread_.post(
       [catalog = cache_.catalog(), removals = cache_.pending_removals(), reclaim = reclaim_,
        min_free = limits_.min_free, incoming = reclaim_ ? incoming_bytes() : 0, needed_bytes,
-       stored = std::move(stored), deliver = std::move(deliver)] {
+       deliver = std::move(deliver)] {
         Measurement now;
         const auto probe = [&] {
           now.disk = disk_space_at(catalog->folder());
@@ -161,10 +133,40 @@ void Evictor::measure(std::uint64_t needed_bytes, bool finds_links, std::functio
             reclaim(lack);
             probe();
           }
+        deliver(now);
+      },
+      [] {});
+}
+
+void Evictor::find_links(std::function<void()> then) {
+  // The first file of an entry tells whether a user's copy has hard links to it.
+  std::vector<std::tuple<ContentId, std::filesystem::path, std::size_t>> stored;
+  for (const auto& [id, transfer] : contents_.all()) {
+    const CacheEntry& entry = transfer->entry();
+    if (!entry.record.in_store() || !entry.is_complete() || !entry.manifest) continue;
+    const auto& files = entry.manifest->entries;
+    const auto first = std::ranges::find_if(files, &p2p::Entry::size_bytes);
+    if (first == files.end()) continue;
+    const auto index = cache_.files().index_of(id);
+    const auto number = static_cast<std::size_t>(first - files.begin());
+    const std::filesystem::path data = cache_.data_of(entry.record);
+    stored.emplace_back(
+        id, first->path.empty() ? data : data / first->path,
+        index && number < index->size() ? cache_.files().names_of((*index)[number]) : 1);
+  }
+  const auto deliver =
+      inbox_.sender<std::set<ContentId>>([this, then = std::move(then)](const auto& linked) {
+        for (const auto& [id, transfer] : contents_.all())
+          transfer->entry().is_linked = linked.contains(id);
+        if (then) then();
+      });
+  thread_.post(
+      [stored = std::move(stored), deliver] {
+        std::set<ContentId> linked;
         for (const auto& [id, path, names] : stored)
           if (struct stat status{}; lstat(path.c_str(), &status) == 0 && status.st_nlink > names)
-            now.linked.insert(id);
-        deliver(now);
+            linked.insert(id);
+        deliver(std::move(linked));
       },
       [] {});
 }
@@ -222,7 +224,7 @@ std::vector<Kept> Evictor::kept(View view, const CacheEntry* except) const {
   std::vector<Kept> all;
   for (const auto& [id, transfer] : contents_.all()) {
     const CacheEntry& entry = transfer->entry();
-    if ((!entry.record.in_store() && !is_growing(*transfer)) || &entry == except) continue;
+    if ((entry.record.is_seeded() && !is_growing(*transfer)) || &entry == except) continue;
     Kept one{id, entry.counted_bytes(), view == View::kSizes ? 0 : cache_.disk_bytes(entry)};
     one.idle_seconds = cache_.clock().idle_seconds(entry.record.used_at, now);
     one.last_used = entry.record.last_used;
@@ -239,7 +241,7 @@ std::vector<Kept> Evictor::kept(View view, const CacheEntry* except) const {
 
 RetentionLimits Evictor::retention() const {
   std::size_t seeded = 0;
-  for (const auto& [id, transfer] : contents_.all()) seeded += !transfer->entry().record.in_store();
+  for (const auto& [id, transfer] : contents_.all()) seeded += transfer->entry().record.is_seeded();
   return {limits_.max_bytes, limits_.max_idle_seconds, kMaxContents - seeded, kMaxBlobs};
 }
 
@@ -465,7 +467,8 @@ void Evictor::borrow_older(CacheEntry& entry) {
   if (entry.record.bytes < kMinOlderBytes) return;
   std::vector<Version> complete;
   for (const auto& [id, transfer] : contents_.all())
-    if (const CacheEntry& other = transfer->entry(); other.record.in_store() && other.is_complete())
+    if (const CacheEntry& other = transfer->entry();
+        !other.record.is_seeded() && other.is_complete())
       complete.emplace_back(version_of(other.record)).resembles =
           other.manifest && !other.record.is_blob() && resembles(*entry.manifest, *other.manifest);
   entry.borrowed = older_versions(version_of(entry.record), std::move(complete));

@@ -102,7 +102,7 @@ class Evictor {
  private:
   enum class View { kSizes, kDisk, kDiskAtBest };
   std::vector<Kept> kept(View view, const CacheEntry* except = nullptr) const;
-  void measure(std::uint64_t needed_bytes, bool finds_links, std::function<void()> then);
+  void find_links(std::function<void()> then);
   // Whether this much more fits on the disk, with the reserve intact.
   bool has_spare_disk(std::uint64_t bytes) const;
   RetentionLimits retention() const;
@@ -124,7 +124,6 @@ class Evictor {
   struct Measurement {
     std::optional<DiskSpace> disk;
     std::uint64_t freed_bytes = 0;  // by removals until then
-    std::set<ContentId> linked = {};
   };
   Measurement measured_;
   bool is_checking_reserve_ = false, is_below_reserve_ = false;

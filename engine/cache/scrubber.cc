@@ -48,7 +48,7 @@ void Scrubber::tick(std::int64_t interval_seconds) {
   const CacheEntry* oldest = nullptr;
   for (const auto& [id, transfer] : contents_.all()) {
     const CacheEntry& entry = transfer->entry();
-    if (is_due(entry.record.verified_at) && entry.record.in_store() && transfer->is_kept() &&
+    if (is_due(entry.record.verified_at) && !entry.record.is_seeded() && transfer->is_kept() &&
         transfer->step() == Step::kServing &&
         (oldest == nullptr || entry.record.verified_at < oldest->record.verified_at))
       oldest = &entry;
@@ -75,7 +75,7 @@ void Scrubber::on_scrubbed(const ContentId& id, const Status& outcome) {
     return;
   }
   if (Transfer* const transfer = contents_.get(id);
-      transfer != nullptr && transfer->entry().record.in_store()) {
+      transfer != nullptr && !transfer->entry().record.is_seeded()) {
     transfer->entry().record.verified_at = context_.cache->clock().seconds(net::Loop::now());
     transfer->entry().is_dirty = true;
     if (!outcome) {

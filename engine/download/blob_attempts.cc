@@ -69,7 +69,7 @@ void BlobAttempts::on_complete(const BlobFetch& finished, CacheEntry& entry, Cac
   Bytes encoded = encode_manifest(*whole);
   entry.manifest = std::move(whole);
   entry.proofs = finished.proofs();
-  std::get<StoredBlob>(entry.record.kind).manifest = content_id_of(encoded);
+  entry.record.blob()->manifest = content_id_of(encoded);
   cache.change([id = entry.record.content, encoded = std::move(encoded),
                 proofs = entry.proofs](const Catalog& catalog) -> Status {
     P2P_TRY(catalog.save_proofs(id, *proofs));

@@ -89,8 +89,8 @@ Download::Download(Context& context, const Storage& storage, CacheEntry& entry,
       on_end_(std::move(on_end)),
       blob_(std::move(blob)),
       disk_(context, storage.data_of(entry.record),
-            keeper_ ? opener_of(*keeper_) : storage.opener(entry.record, resume),
-            std::move(on_damage), [this](const Status& status) { end(status); }),
+            keeper_ ? opener_of(*keeper_) : storage.opener(entry, resume), std::move(on_damage),
+            [this](const Status& status) { end(status); }),
       reservation_(context, evictor_, entry, consumers,
                    [this](Consumer& consumer, const Error& why) { give_up(consumer, why); }),
       stalls_(context.network.config().stall_timeout, net::Loop::now()),
@@ -103,7 +103,6 @@ Download::Download(Context& context, const Storage& storage, CacheEntry& entry,
   if (blob_) session.may_read_origin = blob_->has_origin();
   session.schedule.prefers_order = blob_ != nullptr;
   session.book.ramps = !blob_ && !consumers.any(is_impatient);
-  entry.bypasses_store = keeper_ != nullptr;
   swarm_ = &node.host(std::move(session), session_handlers());
   node.announce(*swarm_, context.network.owners_of(entry.record));
   for (const HostPort& seeder : entry.record.seeders)
@@ -125,7 +124,7 @@ Download::~Download() {
   lifetime_.end();
   end(Error{ErrorCode::kInterrupted, "cancelled: the content is no longer needed"});
   if (blob_) disk_.revoke_offers();
-  if (std::exchange(entry_.bypasses_store, false)) entry_.partial_bytes = 0;
+  if (keeper_) entry_.partial_bytes = 0;  // they are at its target
   entry_.borrowed.clear();
   context_.network.node().drop(swarm_->id());
 }
@@ -588,7 +587,7 @@ void Download::finish() {
         consumer->warn(entry_.record.name + ": " + warning);
     consumers_.set_checked();
     // The holder of a replica has no listing.
-    if (auto& stored = std::get<StoredBlob>(entry_.record.kind); stored.edition == 0)
+    if (auto& stored = *entry_.record.blob(); stored.edition == 0)
       stored.edition = swarm_->session().edition();
     commit();
   });

@@ -7,6 +7,7 @@ p2p_test(engine
   durable_handle_test.cc
   engine_random_test.cc
   entry_record_test.cc
+  recovery_test.cc
   fetch_wait_test.cc
   file_ledger_test.cc
   local_engine_test.cc

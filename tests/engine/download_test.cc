@@ -26,9 +26,8 @@ constexpr std::size_t kSize = 4'000'000;
 // Opens its store only once the test says so.
 struct GatedCache : engine::Cache {
   using Cache::Cache;
-  engine::OpenStore opener(const engine::EntryRecord& record,
-                           engine::Resume resume) const override {
-    return [open = Cache::opener(record, resume), wait = gate](auto manifest, auto options) {
+  engine::OpenStore opener(const engine::CacheEntry& entry, engine::Resume resume) const override {
+    return [open = Cache::opener(entry, resume), wait = gate](auto manifest, auto options) {
       if (wait.valid()) wait.wait();
       return open(manifest, options);
     };
@@ -209,8 +208,8 @@ TEST_CASE("a resumed blob is checked against its SHA-256, and discarded on a mis
   {
     const Bytes stored = is_stale ? Bytes(kChunk, 1) : content.bytes;
     const auto proofs = std::make_shared<ChunkProofs>(content.id, 1);
-    const auto store = host.cache->opener(host.entry.record, engine::Resume::kNothing)(
-        manifest, {.proofs = proofs});
+    const auto store =
+        host.cache->opener(host.entry, engine::Resume::kNothing)(manifest, {.proofs = proofs});
     proofs->vouch(0, chunk_digest(stored));
     REQUIRE((store && (*store)->write_chunk(0, stored)));
   }

@@ -40,7 +40,7 @@ TEST_CASE("what is remembered of a content comes back as it was") {
   CHECK(read->seeders == record.seeders);
   CHECK(read->bytes == record.bytes);
   CHECK(read->used_at == 56);
-  CHECK_FALSE(read->in_store());
+  CHECK_FALSE(!read->is_seeded());
 }
 
 TEST_CASE("a record that was cut off anywhere is refused") {
@@ -116,8 +116,8 @@ TEST_CASE("an only copy is saved in a state that earlier agents do not download"
   EntryRecord record = example();
   record.kind = StoredContent();
   record.state = EntryRecord::State::kComplete;
-  record.only_copy = "/models/m";
+  record.move_to_target("/models/m");
   const std::string text = encode_record(record);
   CHECK_THAT(text, Catch::Contains(R"("state": "partial")"));
-  CHECK(decode_record(text, record.content)->is_at_target());
+  CHECK(decode_record(text, record.content)->target()->path == "/models/m");
 }

@@ -227,8 +227,8 @@ class Host {
   }
   void run_until_reserved(const Release& release) {
     run_until([&] {
-      const CacheEntry* const entry = agent_.entry(release.id());
-      return entry != nullptr && entry->reserved_bytes > 0;
+      const auto entry = agent_.report(release.id());
+      return entry && entry->counted_bytes > 0;
     });
   }
   // It was looked at, and nobody fetches it from here.

@@ -357,7 +357,7 @@ TEST_CASE(
     const std::function<void()> poll = [&] {
       if (host.stored_bytes() == 0 && !copied) return host.loop().post(poll);
       CHECK(host.stored_bytes() == 2 * kMiB);
-      CHECK_FALSE(host.agent().entry(release.id())->record.in_store());
+      CHECK_FALSE(host.agent().report(release.id())->record.in_store());
       action();
     };
     host.loop().post(poll);
@@ -366,7 +366,7 @@ TEST_CASE(
   SECTION("undisturbed") {
     copy_and([] {});
     CHECK(copied->has_value());
-    CHECK(host.report_of(release)->record.in_store());
+    CHECK(!host.report_of(release)->record.is_seeded());
     CHECK(host.stored_bytes() == 2 * kMiB);
     return;
   }
@@ -432,7 +432,7 @@ TEST_CASE("what is seeded and lies in the store already stays there, as its path
   host.run_until([&] { return answer.has_value(); });
   REQUIRE(answer->has_value());
   CHECK((*answer)->content == release.id());
-  CHECK(host.report_of(release)->record.in_store());
+  CHECK(!host.report_of(release)->record.is_seeded());
   CHECK(host.report_of(release)->record.is_pinned());
 }
 
