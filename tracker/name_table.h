@@ -63,7 +63,7 @@ struct NameView {
 };
 
 // A ReportsRequest after this id asks how long the owner has been running. An owner of version
-// 95243c0 responds without an entry, as no id is higher.
+// 0.1.0 responds without an entry, as no id is higher.
 PeerId uptime_cursor();
 std::optional<Duration> uptime_in(const Reports& response);
 

@@ -17,7 +17,7 @@ from upstream import PASSWORD, USER, basic
 from web import Web
 
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path.append(str(HERE.parents[1] / "tools/cluster"))
+sys.path.append(str(HERE.parents[1] / "tools/lab/cluster"))
 import containerd  # noqa: E402
 
 

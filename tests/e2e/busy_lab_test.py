@@ -12,7 +12,7 @@ import unittest
 
 from harness import BINARY, DEADLINE
 
-TOOLS = pathlib.Path(__file__).resolve().parents[2] / "tools"
+TOOLS = pathlib.Path(__file__).resolve().parents[2] / "tools/lab"
 sys.path += [str(TOOLS / "cluster"), str(TOOLS / "bench")]
 
 import busy_loads  # noqa: E402

@@ -12,7 +12,7 @@ import unittest
 
 from harness import BINARY, DEADLINE
 
-TOOL = pathlib.Path(__file__).resolve().parents[2] / "tools/cluster/cluster.py"
+TOOL = pathlib.Path(__file__).resolve().parents[2] / "tools/lab/cluster/cluster.py"
 SCENARIOS = TOOL.parents[1] / "scenarios"
 SKIPPED = 77
 sys.path.insert(0, str(TOOL.parent))

@@ -186,10 +186,10 @@ class Json(Hosts):
         def found(pattern, path):
             return re.findall(pattern, (ROOT / path).read_text(), re.S)
 
-        names = dict(found(r'\{Cause::(\w+), "(\w+)"\}', "base/result.cc"))
-        values = re.findall(r"^  (k\w+),", found(r"enum class Cause \{(.*?)\};", "base/result.h")[0], re.M)
+        names = dict(found(r'\{Cause::(\w+), "(\w+)"\}', "lib/base/result.cc"))
+        values = re.findall(r"^  (k\w+),", found(r"enum class Cause \{(.*?)\};", "lib/base/result.h")[0], re.M)
         self.assertEqual({"kUnknown", *names}, set(values))
-        fallbacks = set(found(r'\{k\w+, "(\w+)",', "base/exit_code.h")) - {"ok"}
+        fallbacks = set(found(r'\{k\w+, "(\w+)",', "lib/base/exit_code.h")) - {"ok"}
         self.assertEqual(documented("causes"), fallbacks | set(names.values()))
 
     def test_names_that_are_not_utf8_give_valid_json(self):

@@ -14,7 +14,7 @@ from archives import USER, Archives, HostOf, needs_root
 from harness import BINARY
 from random_tree import HOLE, RandomTree, rsync_differences, snapshot, write_tree
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "tools/bench"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "tools/lab/bench"))
 
 import update_kills  # noqa: E402
 

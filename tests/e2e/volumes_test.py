@@ -49,7 +49,7 @@ class Volumes(EndToEnd):
         self.random_file("a/file", 1)
         done = self.with_mount("volume", "a lab/disk", sys.executable, "-Bc",
                                "import trees; trees.remove_tree('a'); trees.remove_tree('a lab')",
-                               env={"PYTHONPATH": str(ROOT / "tools/cluster")})
+                               env={"PYTHONPATH": str(ROOT / "tools/lab/cluster")})
         self.assertIn("disk is a mount point", done.stderr)
         self.assertFalse((self.folder / "a").exists())
 

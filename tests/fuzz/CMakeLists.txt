@@ -30,7 +30,7 @@ if(P2P_FUZZ)
   # The targets need only these sources of three libraries that take long to compile.
   set(parts agent/caller_json.cc agent/fetch_json.cc agent/grant.cc agent/read_channel.cc agent/revocation_list.cc
             agent/target_channel.cc engine/cache/disk_reserve.cc images/hub_path.cc images/login_file.cc images/name.cc)
-  list(TRANSFORM parts PREPEND ${CMAKE_SOURCE_DIR}/)
+  list(TRANSFORM parts PREPEND ${CMAKE_SOURCE_DIR}/lib/)
   add_library(fuzz_parts OBJECT ${parts})
   target_link_libraries(fuzz_parts PRIVATE p2p_net p2p_origin)
   p2p_unity(fuzz_parts)

@@ -5,7 +5,7 @@
 #include <functional>
 #include <map>
 
-#include "tools/sim/cluster_scenarios.h"
+#include "tools/lab/sim/cluster_scenarios.h"
 
 using namespace p2p;
 using namespace p2p::sim;

@@ -8,8 +8,8 @@
 #include "crypto/rendezvous.h"
 #include "gossip/ownership.h"
 #include "tests/gossip/one_member.h"
-#include "tools/sim/cluster_scenarios.h"
-#include "tools/sim/cluster_world.h"
+#include "tools/lab/sim/cluster_scenarios.h"
+#include "tools/lab/sim/cluster_world.h"
 
 using namespace p2p;
 using namespace p2p::gossip;

@@ -2,9 +2,9 @@
 
 #include "base/units.h"
 #include "tests/replica/samples.h"
-#include "tools/sim/replica_lifecycle.h"
-#include "tools/sim/replica_scenarios.h"
-#include "tools/sim/replica_world.h"
+#include "tools/lab/sim/replica_lifecycle.h"
+#include "tools/lab/sim/replica_scenarios.h"
+#include "tools/lab/sim/replica_world.h"
 
 using namespace p2p;
 using namespace p2p::replica;

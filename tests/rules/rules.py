@@ -63,13 +63,22 @@ LIBRARIES = [
     ),
     (
         re.compile(r"CLI/"),
-        re.compile(r"tools/(p2p/parser/parser|sim/\w*main)\.cc"),
+        re.compile(r"tools/(p2p/parser/parser|lab/sim/\w*main)\.cc"),
         "CLI11 is slow to compile: declare flags with tools/p2p/parser/command_spec.h",
     ),
     (re.compile(r"spdlog/"), re.compile(r"net/|tools/"), "logging belongs to net/ and tools/"),
 ]
 
 SOURCE_SUFFIXES = {".h", ".cc"}
+# The other rooms are in lib/, which is on the include path. The rules name all as #include does.
+AT_ROOT = CORES | {"crypto", "tools", "tests"}
+
+# The product's lines: C++ without tests and labs. A commit that raises this says why in its message.
+LINE_BUDGET = 121294
+NOT_PRODUCT = ("tests/", "tools/lab/")
+
+TOUR = "docs/tour.md"
+TOUR_STOP = re.compile(r"`([\w:]+)` in \[[^]]+\]\(\.\./([^)]+)\)")
 
 # Chunks have one name. (A block is something else: what a cipher or a hash works on.)
 OTHER_NOUN = re.compile(r"piece", re.IGNORECASE)
@@ -99,6 +108,7 @@ REPEAT_TEST = re.compile(rf"std::exchange\([^,;]+,\s*({OPERAND}{MESSAGE})\)\s*!=
 AGENT_REQUEST = re.compile(r'[{\[]\s*"op"')
 # Services use the queries of LocalEngine.
 ENGINE_INTERNAL = re.compile(r'\bengine::(Transfer|Context|Contents)\b|"engine/(transfer|context|contents)\.h"')
+CACHE_ENTRY = re.compile(r"\bCacheEntry\b")
 SECOND_SEEDER = re.compile(r"\b(engine::Seed|class Seed|TransientSeed|seed_through)\b")
 
 INCLUDE = re.compile(r'\s*#\s*include\s*([<"])([^>"]+)[>"]')
@@ -110,7 +120,7 @@ def check_include(path, quote, header):
     if first in ROOMS and first != room and first not in ROOMS[room]:
         yield f"{room}/ may not include {header}"
     if quote == '"' and first not in ROOMS and first != "absl":
-        yield f'"{header}" is no path from the root of the checkout'
+        yield f'"{header}" is no path from the root of the checkout or from lib/'
     if room == "tests":
         return
     for pattern, allowed, reason in LIBRARIES:
@@ -130,6 +140,8 @@ def check_source_line(path, line):
         yield "a command builds no request for the agent: use the operation's typed client"
     if not path.startswith(("engine/", "tests/engine/")) and ENGINE_INTERNAL.search(line):
         yield "this is private to engine/: use a query of LocalEngine"
+    if not path.startswith(("engine/", "tests/")) and CACHE_ENTRY.search(line):
+        yield "CacheEntry is private to engine/: read a ContentReport"
     if SECOND_SEEDER.search(line):
         yield "seed by Engine::seed()"
     if OTHER_NOUN.search(line):
@@ -149,17 +161,37 @@ def check_file(path, text):
             yield code.count("\n", 0, found.start()) + 1, "an error's message is for people: test its code or its cause"
 
 
-def check_tree(root):
+def in_checkout(path):
+    return path if path.split("/", 1)[0] in AT_ROOT else f"lib/{path}"
+
+
+def check_tour(root, text):
+    for function, path in TOUR_STOP.findall(text):
+        definition = re.compile(rf"^\w.*\b{function}\(", re.M)
+        if not (root / path).is_file() or not definition.search((root / path).read_text(encoding="utf-8")):
+            yield f"{TOUR}: {path} does not define {function}"
+    if len(TOUR_STOP.findall(text)) != len(re.findall(r"`\w+::\w+`", text)):
+        yield f"{TOUR}: a function lacks the link to its file"
+
+
+def check_tree(root, budget=LINE_BUDGET):
     problems = []
+    product_lines = 0
     for room in ROOMS:
-        for file in sorted((root / room).rglob("*")):
+        for file in sorted((root / in_checkout(room)).rglob("*")):
             if file.is_file() and file.suffix in SOURCE_SUFFIXES:
-                path = file.relative_to(root).as_posix()
-                for line, problem in check_file(path, file.read_text(encoding="utf-8")):
-                    problems.append(f"{path}:{line}: {problem}")
+                path, text = file.relative_to(root).as_posix(), file.read_text(encoding="utf-8")
+                product_lines += 0 if path.startswith(NOT_PRODUCT) else text.count("\n")
+                problems += [f"{path}:{line}: {problem}" for line, problem in check_file(path.removeprefix("lib/"), text)]
+    problems += [f"lib/{each.name}: is not in ROOMS" for each in root.glob("lib/*") if each.name not in ROOMS.keys() - AT_ROOT]
+    if product_lines > budget:
+        problems.append(f"the product has {product_lines} lines, above LINE_BUDGET: remove {product_lines - budget}, or raise it with a reason")
+    if (root / TOUR).is_file():
+        problems += check_tour(root, (root / TOUR).read_text(encoding="utf-8"))
     return problems
 
 
+SELF_TEST_BUDGET = 600
 # path, text, and a part of the message that must appear (None: allowed).
 SELF_TESTS = [
     ("tools/p2p/a.cc", 'agent.ask({{"op", "gc"}});\n', "typed client"),
@@ -236,7 +268,16 @@ SELF_TESTS = [
     ("peer/a.h", "// Pieces are here.\n", "never piece"),
     ("peer/a.cc", "auto now = std::chrono::steady_clock::now();\n", "no clock"),
     ("net/a.cc", "auto now = std::chrono::steady_clock::now();\n", None),
-    ("peer/a.cc", "\n" * 600, None),
+    ("agent/a.cc", "const engine::CacheEntry* entry;\n", "read a ContentReport"),
+    ("unknown/a.cc", "", "is not in ROOMS"),
+    ("peer/a.cc", "\n" * SELF_TEST_BUDGET, None),
+    ("net/a.h", "\n" * (SELF_TEST_BUDGET + 1), "above LINE_BUDGET"),
+    ("tools/lab/sim/a.cc", "\n" * (SELF_TEST_BUDGET + 1), None),
+    ("tests/a.cc", "\n" * (SELF_TEST_BUDGET + 1), None),
+    (TOUR, "`A::b` in [a.cc](../peer/a.cc)", "does not define A::b"),
+    (TOUR, "`A::b` in [tour.md](../docs/tour.md)", "does not define A::b"),
+    (TOUR, "void A::b() {}\n`A::b` in [tour.md](../docs/tour.md)", None),
+    (TOUR, "`A::b` in a.cc", "lacks the link"),
 ]
 
 
@@ -244,10 +285,10 @@ def self_test():
     failures = 0
     for path, text, expected in SELF_TESTS:
         with tempfile.TemporaryDirectory() as folder:
-            file = Path(folder, path)
+            file = Path(folder, path if path == TOUR else in_checkout(path))
             file.parent.mkdir(parents=True)
             file.write_text(text, encoding="utf-8")
-            problems = check_tree(Path(folder))
+            problems = check_tree(Path(folder), SELF_TEST_BUDGET)
         as_expected = not problems if expected is None else any(expected in p for p in problems)
         if not as_expected:
             failures += 1
@@ -259,7 +300,7 @@ def self_test():
 def main(arguments):
     if arguments == ["--self-test"]:
         return 0 if self_test() else 1
-    if len(arguments) != 1 or not Path(arguments[0], "base").is_dir():
+    if len(arguments) != 1 or not Path(arguments[0], TOUR).is_file():
         print(__doc__, file=sys.stderr)
         return 2
     problems = check_tree(Path(arguments[0]))

@@ -14,7 +14,7 @@ add_test(NAME "sim: the benchmark's tapes play to the same actions" COMMAND p2p-
 set_tests_properties("sim: the benchmark's tapes play to the same actions" PROPERTIES LABELS sim TIMEOUT ${P2P_TEST_TIMEOUT})
 
 # The lab and the simulator read the same files.
-file(GLOB scenarios CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tools/scenarios/*.toml)
+file(GLOB scenarios CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tools/lab/scenarios/*.toml)
 foreach(file ${scenarios})
   get_filename_component(name ${file} NAME_WE)
   add_test(NAME "sim: scenario ${name} completes" COMMAND p2p-sim --scenario ${file})

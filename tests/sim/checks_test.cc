@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "peer/messages.h"
-#include "tools/sim/world.h"
+#include "tools/lab/sim/world.h"
 
 using namespace p2p;
 using namespace p2p::sim;

@@ -9,9 +9,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "base/random.h"
-#include "tools/sim/report.h"
-#include "tools/sim/scenario.h"
-#include "tools/sim/world.h"
+#include "tools/lab/sim/report.h"
+#include "tools/lab/sim/scenario.h"
+#include "tools/lab/sim/world.h"
 
 using namespace p2p;
 using namespace p2p::sim;

@@ -1,4 +1,4 @@
-#include "tools/sim/event_queue.h"
+#include "tools/lab/sim/event_queue.h"
 
 #include <algorithm>
 #include <catch2/catch.hpp>

@@ -1,4 +1,4 @@
-#include "tools/sim/follow_world.h"
+#include "tools/lab/sim/follow_world.h"
 
 #include <catch2/catch.hpp>
 #include <random>

@@ -1,5 +1,5 @@
 // The simulator's incremental shares against an exact solver that starts from nothing each time.
-#include "tools/sim/links.h"
+#include "tools/lab/sim/links.h"
 
 #include <algorithm>
 #include <catch2/catch.hpp>

@@ -1,4 +1,4 @@
-#include "tools/sim/report.h"
+#include "tools/lab/sim/report.h"
 
 #include <algorithm>
 #include <catch2/catch.hpp>

@@ -1,9 +1,9 @@
-#include "tools/sim/rollout_world.h"
+#include "tools/lab/sim/rollout_world.h"
 
 #include <catch2/catch.hpp>
 
 #include "tests/release/rollout_fixtures.h"
-#include "tools/sim/rollout_properties.h"
+#include "tools/lab/sim/rollout_properties.h"
 
 using namespace p2p;
 using namespace p2p::sim;

@@ -1,4 +1,4 @@
-#include "tools/sim/scenario.h"
+#include "tools/lab/sim/scenario.h"
 
 #include <unistd.h>
 
@@ -13,7 +13,7 @@
 #include <string>
 
 #include "absl/strings/str_format.h"
-#include "tools/sim/world.h"
+#include "tools/lab/sim/world.h"
 
 using namespace p2p;
 using namespace p2p::sim;

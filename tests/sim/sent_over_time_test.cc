@@ -1,5 +1,5 @@
 // What was sent is counted whole, however long it takes.
-#include "tools/sim/sent_over_time.h"
+#include "tools/lab/sim/sent_over_time.h"
 
 #include <catch2/catch.hpp>
 #include <numeric>

@@ -1,10 +1,10 @@
 // A recorded swarm, told the same again, does the same again.
-#include "tools/sim/tape.h"
+#include "tools/lab/sim/tape.h"
 
 #include <catch2/catch.hpp>
 #include <chrono>
 
-#include "tools/sim/world.h"
+#include "tools/lab/sim/world.h"
 
 using namespace p2p;
 using namespace p2p::sim;

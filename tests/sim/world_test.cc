@@ -1,12 +1,12 @@
 // Small clusters, one fault at a time: they complete, and what goes wrong is noticed.
-#include "tools/sim/world.h"
+#include "tools/lab/sim/world.h"
 
 #include <algorithm>
 #include <catch2/catch.hpp>
 #include <functional>
 #include <string>
 
-#include "tools/sim/report.h"
+#include "tools/lab/sim/report.h"
 
 using namespace p2p;
 using namespace p2p::sim;

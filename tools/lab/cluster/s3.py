@@ -1,0 +1,123 @@
+#!/usr/bin/env python3
+"""Measures `p2p fetch s3://` ("this") beside s5cmd with its defaults ("other"), against a MinIO server, which checks signatures.
+
+  capped       one host, 1 GiB, 700 Mbit/s for each connection, which is about what S3 gives
+  capped-slow  the same at 160 Mbit/s, where a small machine's CPU is not the limit
+  small        one host, a prefix of 5,000 objects of 16 KiB
+  cluster      8 hosts with agents, a prefix of 20 shards; every link has 100 Mbit/s, the server's too
+  memory       an agent with 32 ranges in flight
+
+Needs root, and minio and s5cmd, which it installs from conda-forge if micromamba is there.
+Exit code 1: a fetch failed, timed out or gave wrong bytes. 77: the lab cannot run here.
+"""
+
+import argparse
+import dataclasses
+import functools
+import pathlib
+import sys
+
+sys.dont_write_bytecode = True
+
+from comparison import OTHER, THIS, Comparison, Figures, Trial  # noqa: E402
+from lab import TRACKER_PORT  # noqa: E402
+from s3_testbed import BUCKET, TRACKER, Load, S3Testbed, find_tools  # noqa: E402
+from testbed import Command, executable, positive, run_lab  # noqa: E402
+
+BUILD = pathlib.Path(__file__).resolve().parents[3] / "build"
+ROWS = {
+    "capped": Load(objects=1, mib=1024, connection_mbit=700),
+    "capped-slow": Load(objects=1, mib=1024, connection_mbit=160),
+    "small": Load(objects=5000, mib=78.125),
+    "cluster": Load(objects=20, mib=160, hosts=8, mbit=100, uses_agents=True),
+    "memory": Load(objects=1, mib=1024, connection_mbit=40, uses_agents=True, flags=("--origin-connections", "32")),
+}
+COLUMNS = {"last_s": "last, s", "last_by_bound": "last/bound", "copies": "copies read", "connections": "connections",
+           "agent_mib": "agent, MiB", "cpu_idle": "CPU idle"}
+
+
+def start_agents(bed: S3Testbed, binary: str) -> dict[str, list[object]]:
+    """Returns the flags by which each host's command reaches its agent."""
+    flags: list[object] = []
+    if len(bed.hosts) > 1:
+        key, address = bed.work / "cluster.key", f"{bed.network.address(TRACKER)}:{TRACKER_PORT}"
+        bed.output_of(Command(TRACKER, [binary, "keygen", "-o", key]))
+        (bed.folder / f"{TRACKER}.log").unlink(missing_ok=True)
+        bed.start(TRACKER, TRACKER, binary, "tracker", "--listen", address, "--cluster-key", key)
+        bed.wait_until(TRACKER, lambda: address in bed.log_of(TRACKER))
+        flags = ["--tracker", address, "--cluster-key", key]
+    sockets = {host: bed.work / f"{host}.sock" for host in bed.hosts}
+    for host, socket in sockets.items():
+        bed.start(host, host, binary, "agent", "--store", bed.work / f"store-{host}", "--socket", socket, *flags, *bed.load.flags)
+    for host, socket in sockets.items():
+        bed.wait_until(host, lambda: bed.run_on(host, binary, "status", "--agent", socket).returncode == 0)
+    return {host: ["--agent", socket] for host, socket in sockets.items()}
+
+
+def peak_mib(pid: int) -> float:
+    return int(pathlib.Path(f"/proc/{pid}/status").read_text().partition("VmHWM:")[2].split()[0]) / 1024
+
+
+def run_p2p(bed: S3Testbed, binary: str, _logs: pathlib.Path | None) -> Figures:
+    url = f"s3://{BUCKET}/data/{bed.names[0] if len(bed.names) == 1 else ''}"
+    with bed.trial():
+        alone: list[object] = ["--no-agent", *bed.load.flags]
+        flags = start_agents(bed, binary) if bed.load.uses_agents else dict.fromkeys(bed.hosts, alone)
+        figures = bed.measure([Command(host, [binary, "fetch", url, "-o", bed.copy_on(host), "--quiet", *flags[host]]) for host in bed.hosts])
+        if bed.load.uses_agents:
+            figures["agent_mib"] = max(peak_mib(bed.processes[host].pid) for host in bed.hosts)
+        return figures
+
+
+def run_s5cmd(bed: S3Testbed, flags: list[str], _logs: pathlib.Path | None) -> Figures:
+    name, end = (bed.names[0], "") if len(bed.names) == 1 else ("*", "/")
+    with bed.trial():
+        return bed.measure([Command(host, [bed.tools["s5cmd"], "--log", "error", "cp", *flags, f"s3://{BUCKET}/data/{name}",
+                                           f"{bed.copy_on(host)}{end}"]) for host in bed.hosts])
+
+
+def load_of(row: str, options: argparse.Namespace) -> Load:
+    load = ROWS[row]
+    return dataclasses.replace(load, mib=options.mib or load.mib, objects=options.objects if options.objects and load.objects > 1 else load.objects,
+                               hosts=options.hosts if options.hosts and load.hosts > 1 else load.hosts)
+
+
+def run(options: argparse.Namespace) -> int:
+    tools = find_tools(options.tools)
+    table = Comparison(COLUMNS, options.rounds, options.json, None)
+    for row in options.rows or ROWS:
+        load = load_of(row, options)
+        with S3Testbed(load, tools, options.folder, options.keep_logs / row if options.keep_logs else None) as bed:
+            bed.start_server()
+            trials: dict[str, Trial] = {THIS: functools.partial(run_p2p, bed, options.binary)}
+            if row != "memory" and not options.no_s5cmd:
+                trials[OTHER] = functools.partial(run_s5cmd, bed, [])
+            if row.startswith("capped") and not options.no_s5cmd:
+                trials["s5cmd -c 32 -p 16"] = functools.partial(run_s5cmd, bed, ["-c", "32", "-p", "16"])
+            table.run(row, str(load), trials)
+    return int(table.failed)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("rows", nargs="*", metavar="ROW", help="all by default")
+    parser.add_argument("--binary", type=executable, default=str(BUILD / "release/bin/p2p"))
+    parser.add_argument("--tools", type=pathlib.Path, default=BUILD / "s3-tools", metavar="FOLDER", help="conda environment with minio and s5cmd")
+    parser.add_argument("--rounds", type=positive(int), default=3, help="runs of each contender; the figures are medians (default: 3)")
+    parser.add_argument("--no-s5cmd", action="store_true", help="measure only p2p; s5cmd takes five minutes in the cluster row")
+    parser.add_argument("--mib", type=positive(float), help="total that each host fetches")
+    parser.add_argument("--objects", type=positive(int), help="in the rows with a prefix")
+    parser.add_argument("--hosts", type=positive(int), help="in the cluster row")
+    parser.add_argument("--folder", default="/dev/shm", help="for objects, stores and copies (default: %(default)s)")
+    parser.add_argument("--keep-logs", type=pathlib.Path, metavar="FOLDER", help="keep the logs of each row in a subfolder")
+    parser.add_argument("--json", action="store_true", help="one JSON line for each row and contender")
+    options = parser.parse_intermixed_args()
+    if unknown := set(options.rows) - set(ROWS):
+        parser.error(f"there is no row {', '.join(sorted(unknown))}")
+    if not pathlib.Path(options.folder).is_dir():
+        parser.error(f"{options.folder} is not a folder")
+    return run_lab("s3", lambda: run(options))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,411 @@
+// World: hosts that run the product's own cores (announcer, peer book, manifest fetch, swarm; the
+// seeders and the tracker an owner each) over simulated links, in virtual time. Everything follows
+// from the scenario and its seed.
+//
+// A host runs one session for each content. Sessions have their own cores and connections, and
+// share the host's process, links and disk. world_hosts.cc starts and stops hosts.
+//
+// What stands for the product's shell is in world_sessions.cc (connections and messages),
+// world_owners.cc (discovery), world_data.cc (chunks on links and disks) and world_origin.cc (what
+// is read from an origin); world_faults.cc kills,
+// restarts and lies. Messages take the latency and no bandwidth: the product sends them ahead of
+// chunk data. A dial takes five latencies (TCP, then the three handshake messages), as in the
+// product.
+//
+// Everything that a core does is held against what it may do (Broken names what was broken):
+// - only verified chunks are advertised, and sent;
+// - no honest peer breaks the protocol in another's eyes, which covers requests for what the other
+//   side lacks, more requests than it may have, and chunks that nobody asked for; nobody honest is
+//   banned;
+// - bytes that are requested and not here stay within the window's cap; no queue grows past its
+// cap;
+// - every peer that is alive, and no liar, completes.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <cstdio>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <span>
+#include <stdexcept>
+#include <string>
+#include <vector>
+
+#include "absl/container/inlined_vector.h"
+#include "base/cache.h"
+#include "base/random.h"
+#include "content/bitfield.h"
+#include "peer/manifest_fetch.h"
+#include "peer/messages.h"
+#include "peer/origin_turn.h"
+#include "peer/peer_book.h"
+#include "peer/swarm.h"
+#include "tools/lab/sim/event_queue.h"
+#include "tools/lab/sim/links.h"
+#include "tools/lab/sim/scenario.h"
+#include "tools/lab/sim/sent_over_time.h"
+#include "tools/lab/sim/slots.h"
+#include "tools/lab/sim/tape.h"
+#include "tracker/announcer.h"
+#include "tracker/owner.h"
+
+namespace p2p::sim {
+
+using HostIndex = std::uint32_t;
+using SessionIndex = std::uint32_t;  // one content on one host; see World::session_of()
+using EndIndex = std::uint32_t;      // one side of a connection; the other side is the index ^ 1
+using ChunkList = absl::InlinedVector<ChunkIndex, 4>;
+
+// An invariant does not hold. The text says which, where and when.
+class Broken : public std::runtime_error {
+ public:
+  using std::runtime_error::runtime_error;
+};
+
+struct HostReport {
+  bool seeder = false, slow = false, liar = false;
+  bool wants_part = false;
+  bool killed = false;  // or named by an event that the scenario lists
+  std::uint32_t rack = 0;
+  Time arrived = kNever;
+  Time completed = kNever;  // its last fetch
+};
+
+struct SessionReport {
+  bool seeds = false;     // the host has the content from the start
+  double sent_bytes = 0;  // of chunks, whole or not
+  Time started = kNever;  // when the fetch was requested
+  Time completed = kNever;
+};
+
+class World {
+ public:
+  // `tape`: where one host's swarm is recorded; not owned.
+  explicit World(const Scenario& scenario, Tape* tape = nullptr);
+  ~World();
+  // Writes what happens to chunks and peers as lines of text, for plots; not owned.
+  void set_trace(std::FILE* file) { trace_file_ = file; }
+  // For tests of the checks, so that they can be a faulty core: what is done in place of each
+  // action of a swarm.
+  using Tamper = std::function<std::vector<peer::SwarmAction>(HostIndex, peer::SwarmAction&&)>;
+  void set_tamper(Tamper tamper) { tamper_ = std::move(tamper); }
+
+  // Until all who should are complete, or until `limit`. Throws Broken.
+  void run(Duration limit);
+
+  // Those that should be complete and are not, with their neighbours: up to `most` of them.
+  std::string describe_unfinished(std::size_t most) const;
+
+  const Scenario& scenario() const { return scenario_; }
+  std::vector<HostReport> hosts() const;
+  const SessionReport& session_report(HostIndex host, ContentIndex content) const {
+    return sessions_[session_of(host, content)].report;
+  }
+  Time now() const { return now_; }
+  std::uint64_t trace_hash() const { return trace_hash_; }
+  std::uint64_t events() const { return events_done_; }
+  std::uint64_t events_of(EventKind kind) const { return by_kind_[static_cast<std::size_t>(kind)]; }
+  std::uint64_t links_solved() const { return links_.solved(); }
+  // Of chunks, by peers; duplicates are those that came in vain. After run().
+  std::uint64_t received_bytes() const { return received_bytes_; }
+  std::uint64_t duplicate_bytes() const { return duplicate_bytes_; }
+  double cross_rack_bytes() const { return cross_rack_bytes_; }
+  const SentOverTime& sent_over_time() const { return sent_over_time_; }
+
+ private:
+  static constexpr std::uint16_t kFirstPort = 7000;
+
+  // In Core, Session and End, the fields that most events use come first.
+
+  // The state of a session that is lost when its host is killed.
+  struct alignas(kCacheLineBytes) Core {
+    std::unique_ptr<peer::Swarm> swarm;             // from when the manifest is here
+    std::unique_ptr<peer::ManifestFetch> manifest;  // until then
+    std::unique_ptr<peer::PeerBook> book;
+    std::unique_ptr<tracker::Announcer> announcer;
+    std::uint32_t life = 0;
+    std::uint32_t on_way = 0;  // chunks asked for and not here, of the giver's choice too
+    peer::Hunger hunger = peer::Hunger::kFed;
+    bool book_dirty = true;       // it may have actions,
+    bool announcer_dirty = true;  // and so may it; outer_wake is to be computed again
+    Time outer_wake = kNever;     // of both
+    Time wake_at = kNever;
+    std::unique_ptr<peer::OriginTurn> turn;        // where the content lies at an origin
+    std::optional<EndIndex> origin;                // that sends to this host, while it reads
+    ChunkIndex read_from = 0;                      // what it reads next
+    Time next_look = kNever;                       // for chunks that are nowhere
+    std::vector<EndIndex> ends;                    // open ones
+    std::vector<std::uint32_t> owner_connections;  // of the announcer, by owner; 0: none
+  };
+  struct alignas(kCacheLineBytes) Session {
+    std::unique_ptr<Core> core;  // while it runs
+    HostIndex host = 0;
+    ContentIndex content = 0;
+    Bitfield verified;  // what is on its disk; empty until it has the manifest
+    SessionReport report;
+  };
+  // The state that a running host's sessions share. It outlives their cores.
+  struct Process {
+    peer::Scheduler scheduler;
+    PeerId id;
+  };
+  struct alignas(kCacheLineBytes) Host {
+    std::unique_ptr<Process> process;  // while it is alive
+    std::uint32_t rack = 0;
+    LinkId up, down;
+    std::uint32_t lives = 0;
+    HostReport report;
+    std::uint32_t unfinished = 0;  // fetches, including those that start later
+    bool seeds = false;            // at least one content, so it never leaves
+    bool loses_chunks = false;
+    Time disk_free_at{};
+    Endpoint endpoint;  // of this life
+  };
+  struct Content {
+    Layout layout;
+    Bytes manifest;
+    ContentId id;
+    SwarmId swarm;
+    std::uint64_t first_chunk = 0;  // traces number the chunks of all contents consecutively
+  };
+  struct Send {
+    ChunkIndex chunk;
+    std::uint32_t length;
+  };
+  struct alignas(kCacheLineBytes) End {
+    SessionIndex session;
+    std::uint32_t life = 0;
+    bool open = false;
+    bool joined = false;
+    bool dialled = false;    // by this side
+    std::uint32_t told = 0;  // bytes of the first send that the receiver has been told of
+    ChunkList expected;      // to be received here
+    // What this side sends: the first of the queue is on the links.
+    absl::InlinedVector<Send, 2> queue;
+    double left = 0;  // bytes of the first that have not gone out
+    double rate = 0;
+    Time updated{};
+    Time scheduled = kNever;          // its kFlowEnd
+    Time progress_at = kNever;        // its kProgress
+    Time last_arrival = Time::min();  // of a message at this side
+    Time next_peers = Time::min();
+    Endpoint endpoint;  // where this side dialled
+    std::optional<peer::Chunks> early;
+    ChunkList dropped;  // may still come, and are thrown away
+    // Requests of this side for kAnyChunk that are not answered, and how many of them are
+    // cancelled.
+    std::uint32_t anys = 0, cancelled_anys = 0;
+  };
+  struct OwnerInFlight {
+    std::uint32_t connection;
+    tracker::Message message;
+  };
+  // The tracker (the first, where there is one), or a seeder that answers announces.
+  struct OwnerNode {
+    std::unique_ptr<tracker::Owner> owner;  // none while the tracker is down
+    Time wake_at = kNever;
+  };
+  // Between a host's announcer and an owner.
+  struct OwnerConnection {
+    SessionIndex session;
+    std::uint32_t life;
+    std::uint32_t owner;
+    bool open = true;
+  };
+
+  // world.cc
+  void dispatch(const Event& event);
+  void add_content(ContentIndex index);
+  void start_session(SessionIndex index);
+  void start_swarm(SessionIndex index, Bitfield have);
+  // Also the other sessions of the host that its scheduler wakes.
+  void drain(SessionIndex index);
+  void drain_session(SessionIndex index);
+  bool drain_book(SessionIndex index);
+  bool drain_manifest(SessionIndex index);
+  void on_session_timer(SessionIndex index);
+  void act(SessionIndex index, peer::SwarmAction& action);
+  void completed(SessionIndex index);
+  bool has_all_it_wants(SessionIndex index) const;
+  void note(std::uint64_t value) {
+    trace_hash_ = (trace_hash_ ^ value) * 0x100000001b3u;
+    trace_hash_ ^= trace_hash_ >> 29;
+  }
+  [[noreturn]] void broken(SessionIndex session, const std::string& what) const;
+  bool is_alive(EndIndex end) const {
+    const Session& session = sessions_[ends_[end].session];
+    return session.core && session.core->life == ends_[end].life;
+  }
+
+  SessionIndex session_of(HostIndex host, ContentIndex content) const {
+    return content * static_cast<SessionIndex>(hosts_.size()) + host;
+  }
+  const Session& session_at(EndIndex end) const { return sessions_[ends_[end].session]; }
+  const Host& host_at(EndIndex end) const { return hosts_[session_at(end).host]; }
+  const Content& content_of(SessionIndex index) const {
+    return contents_[sessions_[index].content];
+  }
+  // Zero while the host is down.
+  PeerId id_at(EndIndex end) const {
+    return host_at(end).process ? host_at(end).process->id : PeerId{};
+  }
+  // Faults spare a seeded content, since it may be the only copy.
+  bool lies_at(EndIndex end) const {
+    return host_at(end).report.liar && !session_at(end).report.seeds;
+  }
+  bool loses_chunks_at(EndIndex end) const {
+    return host_at(end).loses_chunks && !session_at(end).report.seeds;
+  }
+  Bitfield wanted_by(SessionIndex index) const;
+  std::string name_of(SessionIndex index) const;
+
+  Tape* tape_of(SessionIndex index) const {
+    return tape_ != nullptr && tape_->host() == index ? tape_ : nullptr;
+  }
+  // Every input of a host's swarm comes in here.
+  template <typename... Parameters, typename... Arguments>
+  void tell_swarm(SessionIndex index, void (peer::Swarm::*input)(Parameters...),
+                  const Arguments&... arguments) {
+    (*sessions_[index].core->swarm.*input)(arguments..., now_);
+    if (Tape* tape = tape_of(index))
+      tape->add([=, now = now_](peer::Swarm& swarm) { (swarm.*input)(arguments..., now); });
+  }
+
+  // To tell it something.
+  static tracker::Announcer& announcer_of(Core& core) {
+    core.announcer_dirty = true;
+    return *core.announcer;
+  }
+
+  // world_hosts.cc
+  void on_arrive(HostIndex index);
+  void start_fetch(SessionIndex index);
+  void start_host(HostIndex index);
+  void on_host_complete(HostIndex index);
+  void leave(HostIndex index);
+  void end_process(HostIndex index);
+  std::vector<SessionIndex> running_sessions(HostIndex index) const;
+
+  // world_fetch.cc
+  void fetch_ahead() const;
+  const peer::Swarm* swarm_of(EndIndex end) const;
+  ChunkIndex chunk_of(const Event& event) const;
+
+  // world_sessions.cc
+  void dial(SessionIndex index, const Endpoint& endpoint);
+  void on_dial_arrived(EndIndex end);
+  void send(EndIndex from, peer::Message&& message);
+  void on_message(EndIndex end, peer::Message& message);
+  void on_join(EndIndex end);
+  void on_bye(EndIndex end, const peer::Bye& bye);
+  void enter_swarm(EndIndex end);
+  void say_bye(EndIndex end, peer::Bye bye);
+  void part(EndIndex end, bool for_good);
+  void shut(EndIndex end);
+  void close_end(EndIndex end);
+  void on_closed(EndIndex end);
+  void check_sent(EndIndex end, const peer::Message& message);
+  bool has(SessionIndex session, ChunkIndex chunk) const {
+    const Bitfield& verified = sessions_[session].verified;
+    return chunk < verified.size() && verified.test(chunk);
+  }
+  Time arrival(EndIndex to);
+
+  // world_owners.cc
+  void start_owners();
+  void start_announcer(SessionIndex index);
+  bool drain_announcer(SessionIndex index);
+  void drain_owner(std::uint32_t owner);
+  void on_owner_up(SessionIndex session, std::uint32_t owner, std::uint32_t life);
+  void on_owner_gone(std::uint32_t connection);
+  void on_owner_lost(std::uint32_t connection);
+  void on_to_owner(const OwnerInFlight& message);
+  void on_from_owner(const OwnerInFlight& message);
+  void on_owner_timer(std::uint32_t owner);
+  void send_owner(EventKind kind, std::uint32_t connection, tracker::Message message);
+  void on_tracker_down();
+  void on_tracker_up();
+  void drop_owner_connection(std::uint32_t connection);
+  OwnerConnection& owner_connection(std::uint32_t connection) {
+    return owner_connections_[connection - 1];
+  }
+
+  // world_data.cc
+  void begin_send(EndIndex end, ChunkIndex chunk);
+  void stop_send(EndIndex end, ChunkIndex chunk);
+  void start_flow(EndIndex end);
+  void next_send(EndIndex end);
+  void advance(EndIndex end);
+  void schedule_end(EndIndex end);
+  void drop_queue(EndIndex end);
+  std::string zone_of(HostIndex index) const;
+  HostIndex host_of(const Endpoint& endpoint) const;
+  void settle_flows();
+  void fetch_changed(std::span<const FlowId> flows) const;
+  void on_flow_end(EndIndex end);
+  void on_progress(EndIndex end);
+  void on_chunk_arrived(EndIndex to, ChunkIndex chunk, std::uint32_t bytes);
+  void on_verified(EndIndex to, ChunkIndex chunk, std::uint32_t life);
+  void deliver_data(EndIndex to, ChunkIndex chunk, std::uint32_t bytes);
+  void expect(EndIndex end, ChunkIndex chunk);
+  bool expect_no_more(EndIndex end, ChunkIndex chunk);
+  void drop_expected(EndIndex end, ChunkIndex chunk);
+  void note_asked(EndIndex end, const peer::Message& message);
+  void note_answer(EndIndex end, const peer::Message& message);
+  void forget_asked(EndIndex end);
+  void check_window(SessionIndex session) const;
+
+  // world_origin.cc
+  void start_turn(SessionIndex index);
+  bool drain_turn(SessionIndex index);
+  void look_for_missing(SessionIndex index);
+  void read_on(SessionIndex index);
+  void end_reading(SessionIndex index);
+  bool is_of_origin(EndIndex end) const {
+    return scenario_.origin && session_at(end).host >= scenario_.peers;
+  }
+  void on_read(EndIndex to, ChunkIndex chunk);
+
+  // world_faults.cc
+  void plan_faults();
+  void plan_events(Time from);
+  void on_listed(const ListedEvent& event);
+  void kill(HostIndex index);
+  void restart(HostIndex index);
+  void check_cap(SessionIndex session, const char* what, std::size_t size, std::size_t cap) const;
+  void collect(Core& core);
+
+  Scenario scenario_;
+  std::vector<Content> contents_;
+  Random random_;
+  Random loss_random_;
+  Time now_{};
+  Time end_of_time_ = kNever;
+  EventQueue events_;
+  Links links_;
+  std::vector<LinkId> rack_up_, rack_down_;
+  std::vector<Host> hosts_;        // peers first, then seeders
+  std::vector<Session> sessions_;  // after hosts_: cores are destroyed before their process
+  Blocks<End> ends_;
+  Slots<peer::Message> in_flight_;
+  Slots<OwnerInFlight> owner_in_flight_;
+
+  std::vector<OwnerNode> owners_;
+  std::uint32_t tracker_lives_ = 0;
+  std::vector<OwnerConnection> owner_connections_;  // by connection - 1
+
+  std::uint32_t unfinished_ = 0;  // peers that should complete and have not
+  std::uint64_t trace_hash_ = 0xcbf29ce484222325u;
+  std::uint64_t events_done_ = 0;
+  std::array<std::uint64_t, static_cast<std::size_t>(EventKind::kCount)> by_kind_{};
+  std::uint64_t received_bytes_ = 0, duplicate_bytes_ = 0;
+  double cross_rack_bytes_ = 0;
+  SentOverTime sent_over_time_;
+  Tape* tape_;
+  std::FILE* trace_file_ = nullptr;
+  Tamper tamper_;
+};
+
+}  // namespace p2p::sim

@@ -1,0 +1,89 @@
+// Fetches what the next events need into the cache. In a large swarm each event is at another host,
+// and a simulator would do little but wait for memory.
+#include "base/cache.h"
+#include "tools/lab/sim/world.h"
+
+namespace p2p::sim {
+namespace {
+
+// How many events before its turn each step is taken; a step needs what the one before it fetched.
+constexpr std::size_t kEndAhead = 18;
+constexpr std::size_t kSessionAhead = 15;
+constexpr std::size_t kCoreAhead = 12;
+constexpr std::size_t kHandleAhead = 10;
+constexpr std::size_t kSwarmAhead = 8;
+constexpr std::size_t kIndexAhead = 6;
+constexpr std::size_t kNeighbourAhead = 3;
+constexpr std::size_t kBitsAhead = 1;
+static_assert(kEndAhead < EventQueue::kAhead);
+
+bool is_of_end(const Event& event) {
+  return event.kind() <= EventKind::kClosed || event.kind() == EventKind::kDialArrived;
+}
+
+}  // namespace
+
+// That the event is about; kAnyChunk where it is about none.
+ChunkIndex World::chunk_of(const Event& event) const {
+  if (event.kind() != EventKind::kMessage) return event.b;
+  const auto* have = std::get_if<peer::Have>(&in_flight_[event.b]);
+  return have != nullptr && !have->chunks.empty() ? have->chunks.front() : peer::kAnyChunk;
+}
+
+const peer::Swarm* World::swarm_of(EndIndex end) const {
+  const Session& session = sessions_[ends_[end].session];
+  return session.core ? session.core->swarm.get() : nullptr;
+}
+
+void World::fetch_ahead() const {
+  const auto with_end = [&](std::size_t ahead, auto&& step) {
+    const Event* event = events_.ahead(ahead);
+    if (event != nullptr && is_of_end(*event)) step(event->a, *event);
+  };
+  with_end(kEndAhead, [&](EndIndex end, const Event& event) {
+    fetch_into_cache(&ends_[end], kCacheLineBytes);
+    if (event.kind() == EventKind::kMessage) {
+      fetch_into_cache(&in_flight_[event.b], sizeof(peer::Message));
+    } else if (event.kind() != EventKind::kData) {
+      fetch_into_cache(&ends_[end].left, kCacheLineBytes);
+      fetch_into_cache(&ends_[end ^ 1], kCacheLineBytes);
+    }
+  });
+  with_end(kSessionAhead, [&](EndIndex end, const Event& event) {
+    fetch_into_cache(&sessions_[ends_[end].session], kCacheLineBytes);
+    if (event.kind() != EventKind::kFlowEnd && event.kind() != EventKind::kChunkArrived) return;
+    links_.fetch(end);
+    fetch_into_cache(&sessions_[ends_[end].session].report, sizeof(SessionReport));
+    fetch_into_cache(&sessions_[ends_[end ^ 1].session], 2 * kCacheLineBytes);
+  });
+  with_end(kCoreAhead, [&](EndIndex end, const Event& event) {
+    fetch_into_cache(sessions_[ends_[end].session].core.get(), kCacheLineBytes);
+    if (event.kind() == EventKind::kFlowEnd || event.kind() == EventKind::kChunkArrived) {
+      fetch_into_cache(&host_at(end), kCacheLineBytes);
+      fetch_into_cache(&host_at(end ^ 1), kCacheLineBytes);
+    }
+    if (event.kind() != EventKind::kMessage) return;
+    if (const auto* have = std::get_if<peer::Have>(&in_flight_[event.b]))
+      fetch_into_cache(have->chunks.data(), sizeof(ChunkIndex));
+  });
+  with_end(kHandleAhead, [&](EndIndex end, const Event&) {
+    fetch_into_cache(swarm_of(end), sizeof(peer::Swarm));
+  });
+  with_end(kSwarmAhead, [&](EndIndex end, const Event&) {
+    if (const peer::Swarm* swarm = swarm_of(end)) swarm->fetch();
+  });
+  with_end(kIndexAhead, [&](EndIndex end, const Event&) {
+    if (const peer::Swarm* swarm = swarm_of(end)) swarm->fetch_index(end + 1);
+  });
+  with_end(kNeighbourAhead, [&](EndIndex end, const Event& event) {
+    if (const peer::Swarm* swarm = swarm_of(end)) swarm->fetch_neighbour(end + 1, chunk_of(event));
+  });
+  with_end(kBitsAhead, [&](EndIndex end, const Event& event) {
+    const peer::Swarm* swarm = swarm_of(end);
+    if (swarm == nullptr) return;
+    swarm->fetch_bits(end + 1, chunk_of(event));
+    sessions_[ends_[end].session].verified.fetch(chunk_of(event));
+  });
+}
+
+}  // namespace p2p::sim
