@@ -151,8 +151,8 @@ Result<QueryResult> answer_query(net::SteppedLoop& loop, const QueryRequest& req
   node::QueryConfig config;
   config.keys = keys;
   // With the same bounds as --patience.
-  P2P_TRY(parse_seconds(std::to_string(to_seconds(request.timeout))));
-  config.timeout = request.timeout;
+  P2P_ASSIGN(const double seconds, parse_seconds(std::to_string(request.timeout)));
+  config.timeout = from_seconds(seconds);
   config.join = request.join;
   config.known = request.known;
   if (request.op == "lookup") return query_peers(loop, config, request);
@@ -164,7 +164,7 @@ Result<QueryResult> answer_query(net::SteppedLoop& loop, const QueryRequest& req
 
 QueryRequest query_request(const ClusterQuery& query) {
   QueryRequest request{.op = kQueryOps[static_cast<std::size_t>(query.kind)],
-                       .timeout = from_seconds(query.timeout_seconds),
+                       .timeout = query.timeout_seconds,
                        .join = query.join,
                        .trackers = query.trackers,
                        .members = query.join,

@@ -151,7 +151,7 @@ struct NameRequest {
 // See agent/queries.h. Each op has only its own keys.
 struct QueryRequest {
   std::string op;
-  Duration timeout{};
+  double timeout = 0;  // in seconds; an invalid one is refused
   std::size_t page_rows = 0;
   std::vector<HostPort> join, trackers, host_trackers, members;
   std::vector<Endpoint> known;

@@ -165,7 +165,11 @@ TEST_CASE("for want of space the older version goes first, then what is damaged"
     std::filesystem::resize_file(disk.place_of(next) / "damaged", kMiB);
     {
       Host host(disk, most * kMiB);
-      host.run_until_reserved(next);
+      // The damaged copy counts from the start, so only the result shows the reservation.
+      host.run_until([&] {
+        return host.report_of(old).has_value() == (most == 7) &&
+               host.stored_bytes() == (most - 1) * kMiB;
+      });
       CHECK(host.report_of(old).has_value() == (most == 7));
       CHECK(host.report_of(next)->activity == Activity::kFetching);
       CHECK(host.stored_bytes() == (most - 1) * kMiB);
