@@ -3,6 +3,7 @@ add_library(p2p_net STATIC
   address.cc
   address_watch.cc
   bandwidth.cc
+  byte_stream.cc
   chunk_buffer.cc
   chunk_inbox.cc
   cluster_keys.cc

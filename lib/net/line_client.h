@@ -6,7 +6,7 @@
 #include <optional>
 #include <string_view>
 
-#include "net/loop.h"
+#include "net/byte_stream.h"
 #include "os/rooted.h"
 
 namespace p2p::net {
@@ -23,13 +23,14 @@ class LineClient {
 
   LineClient(Loop& loop, Fd socket, OnLine on_line);
   LineClient(const LineClient&) = delete;
-  ~LineClient();
+  ~LineClient() { *is_gone_ = true; }
 
-  void send(std::string_view line);
+  void send(std::string_view line) { stream_.write(std::string(line) + "\n"); }
 
  private:
-  struct State;
-  State* state_;  // freed by its close callback
+  const std::shared_ptr<bool> is_gone_ = std::make_shared<bool>(false);
+  std::string unread_;
+  ByteStream stream_;
 };
 
 }  // namespace p2p::net

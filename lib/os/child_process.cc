@@ -48,6 +48,8 @@ Result<ChildProcess> ChildProcess::start(std::vector<std::string> arguments,
     posix_spawn_file_actions_adddup2(&actions, options.input, STDIN_FILENO);
   else
     posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
+  if (options.errors >= 0)
+    posix_spawn_file_actions_adddup2(&actions, options.errors, STDERR_FILENO);
   if (options.silent)
     posix_spawn_file_actions_addopen(&actions, STDERR_FILENO, "/dev/null", O_WRONLY, 0);
   posix_spawn_file_actions_adddup2(&actions, options.output >= 0 ? options.output : STDERR_FILENO,

@@ -25,6 +25,7 @@ struct ChildOptions {
   bool silent = false;  // discard its output, which otherwise goes to our stderr
   int output = -1;      // if set, the descriptor that becomes its stdout
   int input = -1;       // if set, the descriptor that replaces /dev/null as its stdin
+  int errors = -1;      // if set, the descriptor that becomes its stderr
 };
 
 class ChildProcess {
@@ -39,6 +40,7 @@ class ChildProcess {
   // Terminates a running child and waits for it. Daemons that a finished child left behind go on.
   ~ChildProcess();
 
+  pid_t id() const { return id_; }
   // The exit code, or 128 plus the number of the fatal signal. Nothing while the child runs.
   std::optional<int> poll();
   int wait();
