@@ -7,10 +7,11 @@ add_library(p2p_tools STATIC
   p2p/parser/config_text.cc
   p2p/parser/help_text.cc
   p2p/parser/parser.cc
+  p2p/parser/service_config.cc
   p2p/parser/usage_errors.cc
   p2p/parser/variables.cc
 )
-target_link_libraries(p2p_tools PUBLIC p2p_base p2p_content PRIVATE lib_toml CLI11::CLI11)
+target_link_libraries(p2p_tools PUBLIC p2p_base p2p_content PRIVATE lib_toml CLI11::CLI11 nlohmann_json::nlohmann_json)
 # Each of these includes a large header-only library.
 p2p_compile_alone(p2p/parser/config_text.cc p2p/parser/parser.cc)
 
@@ -18,6 +19,8 @@ p2p_compile_alone(p2p/parser/config_text.cc p2p/parser/parser.cc)
 add_executable(p2p
   p2p/agent_command.cc
   p2p/completion_command.cc
+  p2p/cp_command.cc
+  p2p/cp_host_command.cc
   p2p/doctor_command.cc
   p2p/doctor_source.cc
   p2p/engine_choice.cc
@@ -36,6 +39,8 @@ add_executable(p2p
   p2p/image_replication.cc
   p2p/images_command.cc
   p2p/images_options.cc
+  p2p/host_setup.cc
+  p2p/init_command.cc
   p2p/inspect_command.cc
   p2p/json_output.cc
   p2p/keys_command.cc
@@ -48,6 +53,7 @@ add_executable(p2p
   p2p/names.cc
   p2p/network_options.cc
   p2p/node_command.cc
+  p2p/operator_keys.cc
   p2p/options.cc
   p2p/origin_replication.cc
   p2p/piped_file.cc
@@ -78,10 +84,20 @@ add_executable(p2p
   p2p/tree_flags.cc
   p2p/verify_command.cc
   p2p/version_command.cc
+  ${CMAKE_CURRENT_BINARY_DIR}/service_units.cc
 )
+foreach(service agent tracker)
+  file(READ deploy/systemd/p2p-${service}.service ${service}_unit)
+  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS deploy/systemd/p2p-${service}.service)
+endforeach()
+file(CONFIGURE OUTPUT service_units.cc @ONLY CONTENT [[
+#include "tools/p2p/service_units.h"
+const char* const p2p::cli::kAgentUnit = R"unit(@agent_unit@)unit";
+const char* const p2p::cli::kTrackerUnit = R"unit(@tracker_unit@)unit";
+]])
 # What strangers' bytes reach has no table of functions that can be written to.
 target_link_options(p2p PRIVATE -Wl,-z,relro,-z,now)
-target_link_libraries(p2p PRIVATE p2p_agent p2p_commit p2p_doctor p2p_release p2p_replica p2p_images p2p_images_setup p2p_mount p2p_tools nlohmann_json::nlohmann_json)
+target_link_libraries(p2p PRIVATE p2p_agent p2p_commit p2p_copy p2p_doctor p2p_release p2p_replica p2p_images p2p_images_setup p2p_mount p2p_tools nlohmann_json::nlohmann_json)
 add_subdirectory(lab/sim)
 add_subdirectory(lab/bench)
 add_subdirectory(deploy)

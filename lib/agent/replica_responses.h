@@ -58,9 +58,11 @@ struct ListedAgent {
   std::string name, address, zone, version, state, problem;
   std::uint64_t last_seen_seconds = 0, space_bytes = 0, used_bytes = 0, replicas = 0;
   std::optional<std::uint64_t> free_bytes = {};
+  bool enforces_operators = false;
   friend void json_fields(auto& f, ListedAgent& r) {
     P2P_KEYS(kRequired, name, address, zone, version, state, problem, last_seen_seconds,
              space_bytes, used_bytes, replicas, free_bytes);
+    P2P_KEYS(kOptional, enforces_operators);
   }
 };
 
@@ -69,9 +71,10 @@ struct ClusterSummary {
   struct Planner {
     std::string address, state_problem;
     std::int64_t clock_ahead_seconds = 0;
-    bool knows_hosts = false;
+    bool knows_hosts = false, enforces_operators = false;
     friend void json_fields(auto& f, Planner& r) {
       P2P_KEYS(kRequired, address, state_problem, clock_ahead_seconds, knows_hosts);
+      P2P_KEYS(kSparse, enforces_operators);
     }
   };
   std::uint64_t hosts = 0, space_bytes = 0, used_bytes = 0;
@@ -79,9 +82,11 @@ struct ClusterSummary {
   bool settled = false;
   std::vector<Planner> planners = {};  // that have responded
   std::uint32_t retired_followers = 0, running_followers = 0;
+  std::vector<std::string> operators = {};
   friend void json_fields(auto& f, ClusterSummary& r) {
     P2P_KEYS(kRequired, hosts, space_bytes, used_bytes, time, settled);
     P2P_KEYS(kOptional, planners, retired_followers, running_followers);
+    P2P_KEYS(kSparse, operators);
   }
 };
 

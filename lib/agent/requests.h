@@ -193,6 +193,7 @@ struct ReplicateRequest {
   // Empty for the operator. An agent of version 0.2 knows no other owner.
   std::string owner = {}, owner_key = {};
   bool is_by_operator = false;  // a command before version 0.3 does not say so
+  std::string signer = {};      // the seed of the key that signs in a cluster with operators
 
   friend void json_fields(auto& f, ReplicateRequest& r) {
     bool all = r.copies == UINT32_MAX;
@@ -203,7 +204,7 @@ struct ReplicateRequest {
     f("timeout", r.timeout_seconds, Presence::kOptional);
     f("operator", r.is_by_operator, Presence::kSparse);
     P2P_KEYS(kOptional, zone, purge, wait, trackers, bytes, name, text, image, resolved);
-    P2P_KEYS(kSparse, link, stored, key, owner, owner_key);
+    P2P_KEYS(kSparse, link, stored, key, owner, owner_key, signer);
   }
 };
 
@@ -219,8 +220,10 @@ struct HostsRequest {
   bool requests = false;  // list those too
   // Retires the dead hosts of this name, and of this address if there is one. Only they are listed.
   std::string retire = {}, address = {};
-  Duration timeout{};  // for the first response; 0: the default
+  Duration timeout{};       // for the first response; 0: the default
+  std::string signer = {};  // as in ReplicateRequest
   friend void json_fields(auto& f, HostsRequest& r) {
+    P2P_KEYS(kSparse, signer);
     P2P_KEYS(kOptional, trackers, requests, retire, address, timeout);
   }
 };

@@ -47,7 +47,7 @@ Status Network::start(bool is_daemon) {
   if (is_seeder || (gossip && !gossip->observer)) {
     tracker::OwnerConfig owner;
     owner.own_swarms_only = !gossip;  // a member owns what the hash table assigns to it
-    owner.trust_advertised = gossip && gossip->is_closed;
+    owner.trust_advertised = config_.trusts_advertised || (gossip && gossip->is_closed);
     node_->answer_announces(owner);
   }
   if (gossip) P2P_TRY(node_->join_cluster(*gossip, config_.listen ? addresses().front().port : 0));

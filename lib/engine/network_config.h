@@ -33,6 +33,8 @@ struct NetworkConfig {
   Duration stall_timeout = std::chrono::minutes(2);
   bool trusts_peers = false;  // --trust-peers; see engine/access.h
   unsigned origin_connections = kDefaultOriginConnections;
+  // Peers may announce through a tunnel, so a seeder hands out the addresses that they advertise.
+  bool trusts_advertised = false;
 };
 
 }  // namespace p2p::engine

@@ -12,6 +12,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/time/clock.h"
 #include "base/plain_text.h"
+#include "crypto/derived_key.h"
 #include "os/private_file.h"
 
 namespace p2p::release {
@@ -134,6 +135,12 @@ NameLink PublisherKey::link_of(const std::string& name, std::vector<HostPort> tr
                                std::vector<HostPort> members) const {
   return {name, appointment_.root, std::move(trackers), name_secret(names_, name),
           std::move(members)};
+}
+
+Secret PublisherKey::replica_signer() const {
+  Hasher hasher = Hasher::derive("p2p 1 replica signer");
+  hasher.update(names_.view());
+  return key_of(hasher);
 }
 
 SignedRecord PublisherKey::sign(const NameLink& link, std::uint64_t number, ByteView text) const {

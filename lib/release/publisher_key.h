@@ -31,6 +31,10 @@ class PublisherKey {
                    std::vector<HostPort> members) const;
   SignedRecord sign(const NameLink& link, std::uint64_t number, ByteView text) const;
   const Appointment& appointment() const { return appointment_; }
+  // The seed of the key that signs replica requests. It stays the same when the signing key is
+  // replaced, and cannot sign a release, so the agent may have it.
+  Secret replica_signer() const;
+  SignerId operator_id() const { return Signer::from_seed(replica_signer()).id(); }
 
  private:
   PublisherKey(Appointment appointment, const Secret& signer, const Secret& names)

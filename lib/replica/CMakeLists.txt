@@ -1,5 +1,6 @@
 # Formats and decisions, without I/O: all that the simulator and the fuzz targets link.
 add_library(p2p_replica_core STATIC
+  authority.cc
   holder.cc
   holder_file.cc
   lister.cc

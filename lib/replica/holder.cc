@@ -209,7 +209,22 @@ void Holder::set_clock(HostClock clock) {
 
 // ---- orders ----
 
+// A planner that checks no signatures responds to each report with its own version again.
+bool Holder::refuses(Session& session, const RequestPtr& request) {
+  const auto known = slots_.find(request->id);
+  if (known == slots_.end()) return !authority_.admits(*request);
+  const Request& own = *known->second.request;
+  if (!request->supersedes(own) || authority_.replaces(*request, own, clock_.unix_time))
+    return false;
+  if (std::exchange(session.refused[request->id], request->version) != request->version) {
+    session.unreported.insert(request->id);
+    actions_.emplace_back(Refusal{request});
+  }
+  return true;
+}
+
 void Holder::on_order(Session& session, const Order& order, Time now) {
+  if (refuses(session, order.request)) return;
   const RequestId id = order.request->id;
   Slot& slot = merge(order.request, now);
   session.unreported.insert(id);
@@ -234,6 +249,7 @@ void Holder::on_order(Session& session, const Order& order, Time now) {
     for (auto& [key, each] : sessions_) {
       each.unreported.erase(oldest);
       each.released.erase(oldest);
+      each.refused.erase(oldest);
     }
   }
 }
@@ -242,8 +258,8 @@ Holder::Slot& Holder::merge(const RequestPtr& request, Time now) {
   const auto [found, is_added] = slots_.try_emplace(request->id, Slot{request});
   Slot& slot = found->second;
   if (!is_added) {
-    if (!request->supersedes(*slot.request)) {
-      if (slot.request->owner.empty() && *request == *slot.request) slot.request = request;
+    if (!authority_.replaces(*request, *slot.request, clock_.unix_time)) {
+      if (authority_.completes(*request, *slot.request)) slot.request = request;
       return slot;
     }
     withdrawals_.erase({slot.request->version, request->id});

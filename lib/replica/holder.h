@@ -4,6 +4,7 @@
 //   StartCopy   respond with on_complete() or on_failed(); on_damaged() if it is complete no more
 //   DropCopy    the data becomes an ordinary cache entry
 //   Purge       evict the data, or respond with on_kept() why it stays for now
+//   Refusal     log that a version lacks its signature
 //   Save        write stored() to disk, and respond with on_saved()
 //
 // A change is reported after the attempt to save it. A copy that was once complete is dropped only
@@ -22,6 +23,7 @@
 #include <vector>
 
 #include "base/backoff.h"
+#include "replica/authority.h"
 #include "replica/holder_file.h"
 #include "replica/placement.h"
 #include "replica/stream.h"
@@ -57,8 +59,11 @@ struct DropCopy {
 struct Purge {
   RequestPtr request;
 };
+struct Refusal {
+  RequestPtr request;
+};
 struct Save {};
-using HolderAction = std::variant<StartCopy, DropCopy, Purge, Save>;
+using HolderAction = std::variant<StartCopy, DropCopy, Purge, Refusal, Save>;
 
 class Holder : public Client {
  public:
@@ -121,12 +126,14 @@ class Holder : public Client {
     std::optional<Pong> pong = std::nullopt;
     std::int64_t clock_lag = 0;  // seconds that the planner's clock is behind
     std::map<RequestId, Time> released = {};
+    std::map<RequestId, std::uint64_t> refused = {};  // the last such version
   };
 
   void update_hello();
   void watch_expiry(Slot& slot, std::optional<std::int64_t> at_uptime = std::nullopt);
   StartCopy start_of(const Slot& slot) const;
   void on_order(Session& session, const Order& order, Time now);
+  bool refuses(Session& session, const RequestPtr& request);
   Slot& merge(const RequestPtr& request, Time now);
   void hold(Slot& slot, Time now);
   void set_state(Slot& slot, CopyState state);
@@ -136,6 +143,7 @@ class Holder : public Client {
   std::optional<StartCopy> next_start();
 
   Hello hello_;
+  const Authority authority_{hello_.operators};
   Health health_;
   HostClock clock_;
   std::uint64_t space_;

@@ -100,7 +100,9 @@ Hello hello_of(const engine::LocalEngine& agent, const HolderConfig& config) {
           config.space,
           config.grace,
           0,
-          kProgramVersion};
+          kProgramVersion,
+          Role::kHolder,
+          config.operators};
 }
 
 }  // namespace
@@ -203,6 +205,9 @@ void HolderService::drain() {
         net::log_info("no longer keeping a replica of " + dropped.mapped()->request().name);
     } else if (const auto* purge = std::get_if<Purge>(&*action)) {
       holder_.on_kept(purge->request->id, purge_items(agent_, *purge->request));
+    } else if (const auto* refusal = std::get_if<Refusal>(&*action)) {
+      net::log_warn("refused a change of " + refusal->request->title() +
+                    ": it lacks the signature of an operator or of the request's maker");
     } else {
       save();
     }
@@ -374,7 +379,7 @@ AgentReplicas::AgentReplicas(engine::LocalEngine& agent, agent::Control& control
   if (network.config().gossip)
     network.node().owner_service()->keep_state(agent.cache().catalog()->folder() / "control");
   if (!network.config().cluster_keys.empty()) {
-    if (network.config().gossip) planner_.emplace(network.node());
+    if (network.config().gossip) planner_.emplace(network.node(), config_.operators);
     control.serve<agent::DrainRequest>(
         [this](const auto& request, const agent::Tell& tell) -> agent::Started {
           if (!holder_) return Error{ErrorCode::kIo, loading_.warning()};

@@ -25,6 +25,7 @@ struct HolderConfig {
   Duration grace = kDefaultGrace;
   // Called for each complete copy of an image, also at startup. May be null.
   std::function<void(const Request&)> on_image = nullptr;
+  Operators operators = {};
 };
 
 // kUsage if the agent cannot offer this much space.

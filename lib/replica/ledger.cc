@@ -7,6 +7,7 @@
 #include "absl/strings/str_join.h"
 #include "base/counted.h"
 #include "base/units.h"
+#include "replica/authority.h"
 
 namespace p2p::replica {
 namespace {
@@ -104,6 +105,22 @@ std::string hosts_with_purged_data(const Ledger& ledger, const Entry& entry) {
   return absl::StrJoin(reasons, "; ");
 }
 
+// A command would otherwise wait for these hosts for ever.
+void note_refusing_hosts(const Ledger& ledger, const Entry& entry, Tally& tally) {
+  HostNotes refusing;
+  for (const auto& [number, copy] : entry.copies)
+    if (const Host& host = ledger.hosts.at(number);
+        host.is_up && !copy.has_version && !host.hello.operators.empty() &&
+        std::ranges::count(host.hello.operators, entry.request->seal->signer) == 0 &&
+        !Authority(host.hello.operators).is_authorized(*entry.request))
+      refusing.add(host, " has another list of operators, and keeps it");
+  std::vector<std::string> reasons;
+  refusing.append_to(reasons);
+  if (reasons.empty()) return;
+  tally.shortage = Shortage::kNoSpace;
+  tally.reason = reasons.front();
+}
+
 bool is_handed_over(const Host& host, const Copy& copy) {
   return host.hello.space == 0 && copy.verdict == Verdict::kRelease;
 }
@@ -183,6 +200,7 @@ Tally explain_copies(const Ledger& ledger, const Entry& entry, Time now) {
   if (tally.complete >= tally.wanted) {
     if (!request.is_withdrawn()) tally.reason = unmoved_copies(ledger, entry);
     if (request.purges) tally.reason = hosts_with_purged_data(ledger, entry);
+    if (request.is_withdrawn() && request.seal) note_refusing_hosts(ledger, entry, tally);
     return tally;
   }
   tally.shortage = Shortage::kPending;
@@ -255,7 +273,8 @@ HostRow row_of(const Ledger& ledger, HostNumber number, Time now) {
       .free_bytes = host.health.free_bytes,
       .space = hello.space,
       .used = host.footprint.bytes(),
-      .problem = host.health.problem};
+      .problem = host.health.problem,
+      .enforces = !hello.operators.empty()};
   for (const RequestId& id : host.requests)
     if (const Copy& copy = ledger.entries.at(id).copies.at(number); !is_handed_over(host, copy))
       row.replicas += copy.state == CopyState::kComplete;

@@ -48,6 +48,7 @@ struct Copy {
   Verdict verdict = Verdict::kNone;  // the last one in this session
   bool has_version = false;          // the host has reported the current request
   bool has_expired = false;
+  bool was_contested = false;  // the host has reported a later version, which was refused
   Check check = Check::kNone;
   std::string problem = {};
 

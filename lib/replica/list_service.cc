@@ -4,6 +4,7 @@
 #include <nlohmann/json.hpp>
 
 #include "engine/network.h"
+#include "replica/authority.h"
 #include "replica/lister.h"
 #include "replica/planner_links.h"
 #include "replica/request_service.h"
@@ -42,6 +43,13 @@ class ListSession : public agent::Session {
 
   void send_rows() {
     const Listing& listing = *lister_.outcome();
+    for (const auto& [session, response] : lister_.responses())
+      if (response.overview.is_refused)
+        return tell_(Error{ErrorCode::kRefused,
+                           "retiring a host needs an operator's key, and a clock within 10 minutes "
+                           "of the tracker's; run this where `p2p init` was run, or pass "
+                           "--operator-key FILE",
+                           Cause::kPermissionDenied});
     for (std::size_t sent = 0; next_row_ < listing.rows.size() + listing.hosts.size();
          ++next_row_, ++sent) {
       if (sent >= kLocationsAtOnce) return timer_.arm(net::Loop::now() + kListingPause);
@@ -64,12 +72,13 @@ class ListSession : public agent::Session {
     };
     const Overview& best = lister_.outcome()->overview;
     agent::ClusterSummary end{best.hosts, best.space, best.used, seconds(best), best.is_settled};
+    for (const SignerId& id : best.operators) end.operators.push_back(id.hex());
     for (const auto& [session, response] : lister_.responses()) {
       const Overview& overview = response.overview;
       const auto age = static_cast<std::int64_t>(to_seconds(net::Loop::now() - response.received));
       end.planners.push_back({links_.address_of(session), overview.state_problem,
                               seconds(overview) + age - engine::wall_clock_seconds(),
-                              overview.knows_hosts});
+                              overview.knows_hosts, overview.enforces});
       end.retired_followers += overview.retired_followers;
       end.running_followers += overview.running_followers;
     }
@@ -91,6 +100,8 @@ agent::Started start_listing(engine::LocalEngine& engine, Query::Extra extra,
   Query query{.text = request.retire, .extra = extra, .address = request.address};
   if (extra == Query::Extra::kNone || request.requests) query.kind = Query::Kind::kPage;
   if (extra == Query::Extra::kHosts && !query.text.empty()) query.extra = Query::Extra::kRetire;
+  if (const auto seed = Secret::parse(request.signer))
+    sign_retire_order(query, Signer::from_seed(*seed), engine::wall_clock_seconds());
   const ContactWatch watch =
       request.timeout > Duration::zero() ? ContactWatch(request.timeout) : ContactWatch();
   return std::make_unique<ListSession>(engine.network().node(), std::move(trackers), query, watch,

@@ -28,6 +28,8 @@ void message_fields(Fields& fields, Any& message) {
     if (!fields.has_more(2)) return;
     fields.clipped(message.version, kMaxVersionBytes, "version");
     fields.number(message.role, Role::kStopping, "role");
+    if (fields.has_more(1, !message.operators.empty()))
+      fields.packed(message.operators, kMaxOperators, "operators");
   } else if constexpr (std::is_same_v<Type, Report>) {
     request_field(fields, message.request);
     fields.number(message.state, CopyState::kNoSource, "state");
@@ -62,6 +64,11 @@ void message_fields(Fields& fields, Any& message) {
     if (!fields.has_more(2)) return;
     fields.number(message.extra, Query::Extra::kRetire, "extra");
     fields.clipped(message.address, kMaxHostLabelBytes, "address");
+    if (!fields.has_more(3, message.seal.has_value())) return;
+    auto& seal = fields.present(message.seal);
+    fields.number(seal.unix_time, kMaxUnixMs, "unix_time");
+    fields.id(seal.signer, "signer");
+    fields.id(seal.signature, "signature");
   } else if constexpr (std::is_same_v<Type, Tally>) {
     request_field(fields, message.request);
     for (auto* count :
@@ -86,6 +93,10 @@ void message_fields(Fields& fields, Any& message) {
     fields.clipped(message.state_problem, kMaxReasonBytes, "state_problem");
     fields.number(message.retired_followers, UINT32_MAX, "retired_followers");
     fields.number(message.running_followers, UINT32_MAX, "running_followers");
+    if (!fields.has_more(3, !message.operators.empty())) return;
+    fields.packed(message.operators, kMaxOperators, "operators");
+    fields.flag(message.enforces, "enforces");
+    fields.flag(message.is_refused, "is_refused");
   } else if constexpr (std::is_same_v<Type, Health>) {
     for (auto* bytes : {&message.free_bytes, &message.capacity, &message.roomy_capacity})
       fields.number(*bytes, UINT64_MAX, "bytes");
@@ -99,6 +110,7 @@ void message_fields(Fields& fields, Any& message) {
       fields.number(*bytes, UINT64_MAX, "bytes");
     fields.number(message.replicas, UINT32_MAX, "replicas");
     fields.clipped(message.problem, kMaxProblemBytes, "problem");
+    if (fields.has_more(1, message.enforces)) fields.flag(message.enforces, "enforces");
   }
 }
 

@@ -30,6 +30,9 @@ inline constexpr Duration kMaxGrace = std::chrono::hours(24 * 30);
 // A store has space for 1,000 contents, and the host's own fetches need some of it.
 inline constexpr std::size_t kMaxReplicasOfHost = 800;
 
+inline constexpr std::size_t kMaxOperators = 32;
+using Operators = std::vector<SignerId>;  // sorted
+
 // A host that has missed this many pings is down.
 inline constexpr int kMissedPings = 3;
 constexpr Duration ping_interval(Duration grace) {
@@ -60,6 +63,7 @@ struct Hello {
   // Since 0.3:
   std::string version = {};
   Role role = Role::kHolder;
+  Operators operators = {};  // since 0.4
   bool operator==(const Hello&) const = default;
 };
 
@@ -146,6 +150,13 @@ struct Query {
   };
   Extra extra = Extra::kNone;
   std::string address = {};  // with kRetire: only the host at this address
+  // Since 0.4, with kRetire:
+  struct Seal {
+    std::int64_t unix_time;
+    SignerId signer;
+    Signature signature;
+  };
+  std::optional<Seal> seal = std::nullopt;
 };
 
 enum class Shortage : std::uint8_t {
@@ -179,6 +190,7 @@ struct HostRow {
   std::uint64_t silent_seconds = 0, free_bytes = UINT64_MAX, space = 0, used = 0;
   std::uint32_t replicas = 0;
   std::string problem = {};
+  bool enforces = false;  // it has a list of operators; since 0.4
 };
 
 struct Overview {
@@ -192,6 +204,10 @@ struct Overview {
   std::string state_problem = {};  // why its control state is not on disk
   // For kRetire: the host's reports on names that were removed, and those of running followers.
   std::uint32_t retired_followers = 0, running_followers = 0;
+  // Since 0.4:
+  Operators operators = {};  // its own, or else those of a host
+  bool enforces = false;     // it has its own
+  bool is_refused = false;   // a kRetire, for lack of an operator's signature
 };
 
 // A message's number is its position here, from 1.

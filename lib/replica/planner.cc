@@ -32,8 +32,12 @@ bool is_counted(const Host& host) { return host.session && host.hello.role != Ro
 
 }  // namespace
 
-Planner::Planner(Clock clock, const std::vector<RequestPtr>& saved, Log log)
-    : clock_(clock), started_(clock.now), active_since_(clock.now), next_check_(clock.now) {
+Planner::Planner(Clock clock, const std::vector<RequestPtr>& saved, Log log, Operators operators)
+    : clock_(clock),
+      started_(clock.now),
+      authority_(std::move(operators)),
+      active_since_(clock.now),
+      next_check_(clock.now) {
   restore(saved);
   changes_ = 0;
   log_ = std::move(log);
@@ -188,6 +192,7 @@ Status Planner::on_hello(SessionId id, Session& session, const Hello& hello) {
       Copy& copy = ledger_.entries.at(key).copies.at(*session.host);
       copy.verdict = Verdict::kNone;
       copy.check = Copy::Check::kNone;
+      copy.was_contested = false;
     }
   }
   Host& host = ledger_.hosts.at(*session.host);
@@ -247,13 +252,17 @@ void Planner::on_report(HostNumber number, const Report& report) {
   const RequestId& id = report.request->id;
   const bool is_known = ledger_.entries.contains(id);
   // Planners may each have accepted requests up to the limit.
-  if (!is_known && request_count() >= 2 * kMaxRequests) return;
+  if (!is_known && (request_count() >= 2 * kMaxRequests || !authority_.admits(*report.request)))
+    return;
   Entry& entry =
       merge(report.request, is_known ? "as " + host.hello.label.text() + " reports" : "");
   if (!is_known) hold(entry, host.hello.grace);
-  const bool is_current = !entry.request->supersedes(*report.request);
+  const bool is_current = *entry.request == *report.request;
+  const bool is_contested = report.request->supersedes(*entry.request);
   CopyState state = report.state;
   if (!is_current && has_failed(state)) state = CopyState::kNone;
+  // Unless the host checks signatures, it keeps its version, and would be chosen again and again.
+  if (is_contested && state == CopyState::kNone) state = CopyState::kFailed;
   if (state == CopyState::kComplete && report.request->items != entry.request->items)
     state = CopyState::kFetching;
   if (report.state != CopyState::kComplete && is_current)
@@ -266,7 +275,11 @@ void Planner::on_report(HostNumber number, const Report& report) {
   if (report.is_verified && copy.check == Copy::Check::kOrdered) copy.check = Copy::Check::kPassed;
   if (!copy.takes_space()) copy.verdict = Verdict::kNone;
   host.unconfirmed.erase(id);
-  if (!is_current) order(entry, number);
+  if (is_contested) copy.problem = "it has a version of the request that lacks a signature";
+  const bool was_contested = std::exchange(copy.was_contested, is_contested);
+  if (is_contested && !was_contested)
+    log_refusal(*report.request, "that " + host.hello.label.text() + " reports");
+  if (!is_current && !(is_contested && was_contested)) order(entry, number);
   dirty_.insert(id);
   // Every agent stores every purge, which is too much to keep track of.
   if (is_current && entry.request->purges && copy.problem.empty() &&
@@ -383,7 +396,13 @@ Status Planner::on_submit(const Submit& submit) {
   const bool adds = !request.is_withdrawn() &&
                     (known == ledger_.entries.end() || known->second.request->is_withdrawn());
   if (adds && request_count() >= kMaxRequests) return {};  // the requester sees that it is missing
-  Entry& entry = merge(submit.request, "by " + submit.sender);
+  const std::string by = "by " + submit.sender;
+  const bool is_admitted = known != ledger_.entries.end() || authority_.admits(request);
+  if (!is_admitted || request.supersedes(*merge(submit.request, by).request)) {
+    log_refusal(request, by);
+    return {};
+  }
+  Entry& entry = ledger_.entries.at(request.id);
   if (*entry.request != request) return {};
   entry.hold_until = entry.short_hold_until = Time::min();
   // The content is wanted again, so a host that has yet to hear of its purge must not evict it.
@@ -407,8 +426,8 @@ Entry& Planner::merge(const RequestPtr& request, const std::string& by) {
   const RequestId& id = request->id;
   const auto [found, is_added] = ledger_.entries.try_emplace(id, Entry{request});
   Entry& entry = found->second;
-  if (!is_added && !request->supersedes(*entry.request)) {
-    if (entry.request->owner.empty() && *request == *entry.request) entry.request = request;
+  if (!is_added && !authority_.replaces(*request, *entry.request, clock_.unix_time())) {
+    if (authority_.completes(*request, *entry.request)) entry.request = request;
     return entry;
   }
   const std::uint32_t before = is_added ? 0 : entry.request->copies;
@@ -418,7 +437,11 @@ Entry& Planner::merge(const RequestPtr& request, const std::string& by) {
                     request->purges           ? "purged"
                     : request->is_withdrawn() ? "withdrawn"
                                               : absl::StrCat("lowered to ", request->copies),
-                    " ", by));
+                    " ", by, authority_.signer_text(*request)));
+  else if (log_ && !by.empty() && !is_added && !authority_.operators().empty() &&
+           weakens(*request, *entry.request))
+    log_(false, absl::StrCat("the zone, expiry or data of ", request->title(), " was changed ", by,
+                             authority_.signer_text(*request)));
   ++changes_;
   // Other owners now depend on their own copies. These can still be repaired from the ones that go.
   if (before > 0 && request->is_withdrawn() && !request->purges && request->content())
@@ -459,6 +482,12 @@ Entry& Planner::merge(const RequestPtr& request, const std::string& by) {
   }
   dirty_.insert(id);
   return entry;
+}
+
+void Planner::log_refusal(const Request& request, const std::string& by) const {
+  if (log_)
+    log_(true, absl::StrCat("refused a change of ", request.title(), " ", by,
+                            ": it lacks the signature of an operator or of the request's maker"));
 }
 
 // Does nothing unless the host had a complete copy that was still needed.
@@ -715,6 +744,7 @@ void Planner::on_query(Session& session, const Query& query) {
   std::set<ContentId> contents = {ContentId{query.id.bytes}};
   const auto add = [&](Entry& entry) {
     found.insert(entry.request->id);
+    if (const auto content = entry.request->content()) contents.insert(*content);
     plan_if_outdated(entry);
     session.replies.emplace_back(explain_copies(ledger_, entry, clock_.now));
   };
@@ -723,21 +753,31 @@ void Planner::on_query(Session& session, const Query& query) {
     if (query.kind == Kind::kPage && entry.request->is_withdrawn()) continue;
     if (query.kind == Kind::kByText && !entry.request->matches(query.text)) continue;
     add(entry);
-    if (const auto content = entry.request->content()) contents.insert(*content);
     if (query.kind != Kind::kPage) continue;
     for (Location& location : locations_of(ledger_, entry))
       session.replies.emplace_back(std::move(location));
   }
-  if (query.extra == Query::Extra::kOwners)
+  if (query.extra == Query::Extra::kOwners) {
+    for (auto& [id, entry] : entries)
+      if (entry.request->base() == query.id && !found.contains(id)) add(entry);
     for (auto& [id, entry] : entries)
       if (const auto content = entry.request->content();
           content && contents.contains(*content) && !found.contains(id))
         add(entry);
+  }
   const bool has_more = query.kind == Kind::kPage && each != entries.end();
   if (query.extra == Query::Extra::kHosts && !has_more)
     for (HostRow& row : hosts()) session.replies.emplace_back(std::move(row));
-  if (query.extra == Query::Extra::kRetire) retire(session, query);
+  const bool retires = query.extra == Query::Extra::kRetire;
+  const bool is_refused = retires && !authority_.may_retire(query, clock_.unix_time());
+  if (retires && !is_refused) retire(session, query);
+  if (retires && log_ && !authority_.operators().empty())
+    log_(is_refused, is_refused
+                         ? "refused to retire " + query.text + ": no operator has signed that"
+                         : absl::StrCat("retiring ", query.text, ", signed by operator ",
+                                        query.seal->signer.short_hex()));
   Overview end = overview();
+  end.is_refused = is_refused;
   end.has_more = has_more;
   session.replies.emplace_back(end);
 }
@@ -767,17 +807,33 @@ std::vector<RequestPtr> Planner::requests() const {
 std::vector<HostRow> Planner::hosts() const {
   std::vector<HostRow> rows;
   rows.reserve(ledger_.hosts.size() + gone_.size());
-  for (const auto& [number, host] : ledger_.hosts)
-    rows.push_back(row_of(ledger_, number, clock_.now));
+  const Operators& operators = known_operators();
+  for (const auto& [number, host] : ledger_.hosts) {
+    HostRow& row = rows.emplace_back(row_of(ledger_, number, clock_.now));
+    if (host.hello.operators != operators)
+      absl::StrAppend(&row.problem, row.problem.empty() ? "" : "; ",
+                      row.enforces ? "it has another list of operators"
+                                   : "it does not enforce operators' signatures");
+  }
   for (const auto& [id, gone] : gone_)
     rows.emplace_back(gone.row).silent_seconds =
         static_cast<std::uint64_t>(std::max(to_seconds(clock_.now - gone.heard), 0.0));
   return rows;
 }
 
+// Commands must sign for the hosts, even if this planner checks nothing.
+const Operators& Planner::known_operators() const {
+  if (authority_.operators().empty())
+    for (const auto& [number, host] : ledger_.hosts)
+      if (!host.hello.operators.empty()) return host.hello.operators;
+  return authority_.operators();
+}
+
 Overview Planner::overview() const {
   Overview overview{static_cast<std::uint32_t>(hosts_up_), 0, 0, clock_.unix_ms, is_settled()};
   overview.knows_hosts = true;
+  overview.operators = known_operators();
+  overview.enforces = !authority_.operators().empty();
   for (const auto& [number, host] : ledger_.hosts) {
     if (!host.is_up) continue;
     overview.space += host.hello.space;

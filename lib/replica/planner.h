@@ -25,6 +25,7 @@
 #include <set>
 #include <utility>
 
+#include "replica/authority.h"
 #include "replica/ledger.h"
 
 namespace p2p::replica {
@@ -51,10 +52,11 @@ struct Clock {
 
 class Planner {
  public:
-  // Gets each lost copy, expiry, withdrawal and purge.
+  // Gets each lost copy, expiry, withdrawal, purge and refusal.
   using Log = std::function<void(bool is_loss, const std::string& text)>;
 
-  explicit Planner(Clock clock, const std::vector<RequestPtr>& saved = {}, Log log = nullptr);
+  explicit Planner(Clock clock, const std::vector<RequestPtr>& saved = {}, Log log = nullptr,
+                   Operators operators = {});
   // Merges requests from a file that has only now been read.
   void restore(const std::vector<RequestPtr>& saved);
 
@@ -78,6 +80,7 @@ class Planner {
   // The requests with fewer complete copies than wanted.
   const std::set<RequestId>& short_requests() const { return short_; }
   const Ledger& ledger() const { return ledger_; }
+  const Authority& authority() const { return authority_; }
 
  private:
   struct Session {
@@ -109,10 +112,12 @@ class Planner {
   void remove_host(HostNumber number, HostRow::State state);
   void hold(Entry& entry, Duration grace);
   bool is_settled() const;
+  const Operators& known_operators() const;
 
-  // Returns the entry of the request's id, with the newer of the two versions.
+  // Returns the entry of the request's id, with the version that counts.
   // `by` names the origin of a change, for the log.
   Entry& merge(const RequestPtr& request, const std::string& by);
+  void log_refusal(const Request& request, const std::string& by) const;
   void log_loss(const Entry& entry, HostNumber number, const std::string& why) const;
   void forget_old_withdrawals();
   void set_state(Entry& entry, HostNumber number, CopyState state);
@@ -131,6 +136,7 @@ class Planner {
 
   Clock clock_;
   const Time started_;
+  const Authority authority_;
   Log log_;
   std::uint64_t changes_ = 0;
   Time active_since_;  // of the first session, or of the first host after there was none

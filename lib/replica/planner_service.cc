@@ -41,15 +41,17 @@ bool share_a_key(ByteView hints, ByteView others) {
 
 }  // namespace
 
-PlannerService::PlannerService(node::Node& node)
+PlannerService::PlannerService(node::Node& node, Operators operators)
     : node_(node), key_hints_(key_hints_of(node)), timer_(node.loop(), [this] {
         planner_->on_timeout(clock_now());
         drain();
       }) {
-  planner_.emplace(clock_now(), std::vector<RequestPtr>(),
-                   [](bool is_loss, const std::string& text) {
-                     is_loss ? net::log_warn(text) : net::log_info(text);
-                   });
+  planner_.emplace(
+      clock_now(), std::vector<RequestPtr>(),
+      [](bool is_loss, const std::string& text) {
+        is_loss ? net::log_warn(text) : net::log_info(text);
+      },
+      std::move(operators));
   load();
   node.owner_service()->set_replica_owner(this);
   timer_.arm(planner_->next_timeout());
@@ -117,7 +119,8 @@ Status PlannerService::read(SessionId id, const tracker::ReplicaFrame& frame) {
                            .text();
     }
     if (const auto* query = std::get_if<Query>(&message);
-        query && query->extra == Query::Extra::kRetire)
+        query && query->extra == Query::Extra::kRetire &&
+        planner_->authority().may_retire(*query, clock.unix_time()))
       session.retired = owner.retire_followers(query->text);
     P2P_TRY(planner_->on_message(id, message, clock));
   }

@@ -29,7 +29,7 @@ class PlannerService : public node::ReplicaOwner {
  public:
   // The node must answer announces, and only under a cluster key. Both must live while the loop
   // runs. The requests are saved in the state folder of the node's OwnerService, if it has one.
-  explicit PlannerService(node::Node& node);
+  PlannerService(node::Node& node, Operators operators);
 
   void on_frame(tracker::ConnectionId id, const tracker::ReplicaFrame& frame) override;
   void on_closed(tracker::ConnectionId id) override;

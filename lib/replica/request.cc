@@ -50,8 +50,15 @@ void request_fields(auto& fields, auto& request) {
               [&](auto& item) { fields.record("item", [&] { item_fields(fields, item); }); });
   fields.flag(request.is_image, "is_image");
   fields.number(request.resolved, kMaxExpiry, "resolved");
-  if (fields.has_more(1, !request.owner.empty()))
+  if (fields.has_more(1, !request.owner.empty() || request.seal))
     fields.text(request.owner, kMaxOwnerBytes, "owner");
+  if (!fields.has_more(1, request.seal.has_value())) return;
+  fields.record("seal", [&] {
+    auto& seal = fields.present(request.seal);
+    fields.id(seal.base, "base");
+    fields.id(seal.signer, "signer");
+    fields.id(seal.signature, "signature");
+  });
 }
 
 bool can_be_fetched(const Request& request) {
@@ -83,9 +90,9 @@ std::string Request::owner_text() const {
 }
 
 bool Request::matches(const std::string& text) const {
-  return name == text ||
-         (text.size() >= kMinIdDigits &&
-          (id.hex().starts_with(text) || (content() && content()->hex().starts_with(text))));
+  return name == text || (text.size() >= kMinIdDigits &&
+                          (id.hex().starts_with(text) || base().hex().starts_with(text) ||
+                           (content() && content()->hex().starts_with(text))));
 }
 
 bool Request::operator==(const Request& other) const {
@@ -100,6 +107,7 @@ bool Request::supersedes(const Request& other) const {
   if (version != other.version) return version > other.version;
   const auto without_owner = [](Request request) {
     request.owner.clear();
+    request.seal.reset();
     return request.encode();
   };
   return *this != other && without_owner(*this) > without_owner(other);

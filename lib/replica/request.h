@@ -14,6 +14,7 @@
 #include "base/id.h"
 #include "base/result.h"
 #include "content/blob.h"
+#include "crypto/signature.h"
 
 namespace p2p {
 class FieldReader;
@@ -72,7 +73,17 @@ struct Request {
   // For display. Empty if an earlier version made the request: for the operator, or before 0.3.0
   // for a name. Version 0.2 drops it, so comparisons ignore it.
   std::string owner = {};
+  // In a cluster with operators; see replica/authority.h. Version 0.3 drops it, so comparisons
+  // ignore it too.
+  struct Seal {
+    RequestId base;  // the id that the request would have if an operator had made it
+    SignerId signer;
+    Signature signature;
+    bool operator==(const Seal&) const = default;
+  };
+  std::optional<Seal> seal = std::nullopt;
 
+  const RequestId& base() const { return seal ? seal->base : id; }
   bool is_withdrawn() const { return copies == 0; }
   bool is_for_all() const { return copies == kAllHosts; }
   std::uint64_t bytes() const;
@@ -81,7 +92,7 @@ struct Request {
   std::string owner_text() const;
   // For the log: "build (5be1c07a)".
   std::string title() const { return name + " (" + id.short_hex() + ")"; }
-  // Whether `text` is its name, or a prefix of its id or its content's id.
+  // Whether `text` is its name, or a prefix of its id, its base or its content's id.
   bool matches(const std::string& text) const;
   // A total order on the requests of one id.
   bool supersedes(const Request& other) const;

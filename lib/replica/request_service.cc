@@ -68,6 +68,7 @@ Result<Change> change_of(const engine::LocalEngine& engine, const ReplicateOrder
                 .needs_all = !order.owner_key.empty(),
                 .sender = host_name(),
                 .is_by_operator = order.is_by_operator};
+  if (const auto seed = Secret::parse(order.signer)) change.signer = Signer::from_seed(*seed);
   Request& request = change.request;
   P2P_TRY(read_data(engine, order, request));
   change.is_only_source =
@@ -159,12 +160,11 @@ class ReplicateSession : public agent::Session {
     // This agent may not report to the trackers that the command has named.
     if (order_.purge) purge_items(engine_, *outcome->request);
     const RequestPtr& previous = requester_->previous();
-    agent::ReplicateResult result{row_of(*outcome), order_.purge,
-                                  previous && !previous->is_withdrawn()};
+    agent::ReplicateResult result{row_of(*outcome), order_.purge, requester_->was_requested()};
     for (const RequestPtr& other : requester_->others())
-      result.other_owners.push_back(
-          {other->id.hex(), other->owner_text(),
-           other->owner.empty() && other->id == request_id(*other->content()) && !previous});
+      result.other_owners.push_back({other->id.hex(), other->owner_text(),
+                                     other->owner.empty() && other->content() &&
+                                         other->id == request_id(*other->content()) && !previous});
     tell_(agent::event_of("done", result));
   }
 

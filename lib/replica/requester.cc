@@ -28,7 +28,8 @@ std::string copies_text(const Tally& tally) {
 // A command acts for the operator, unless it is given the id of another owner's request.
 RequestId target_of(const Request& request, const std::string& text) {
   const auto content = request.content();
-  return content && !request.id.hex().starts_with(text) ? request_id(*content) : request.id;
+  if (request.id.hex().starts_with(text)) return request.id;
+  return content && !request.base().hex().starts_with(text) ? request_id(*content) : request.base();
 }
 
 // An active request is preferred to withdrawn ones of the same name.
@@ -76,11 +77,8 @@ void Requester::on_closed(SessionId id, Time) { sessions_.erase(id); }
 std::optional<Message> Requester::poll(SessionId id) {
   Session& session = sessions_.at(id);
   if (outcome_) return std::nullopt;
-  if (submitted_ && change_.request.purges && session.overridden < others_.size()) {
-    Request purge = others_[session.overridden++]->withdrawn();
-    purge.purges = true;
-    return Submit{std::make_shared<const Request>(std::move(purge)), false, change_.sender};
-  }
+  if (session.overridden < overrides_.size())
+    return Submit{overrides_[session.overridden++], false, change_.sender};
   if (std::exchange(session.owes_submit, false))
     return Submit{submitted_, change_.waits && !failure_, change_.sender,
                   change_.is_only_source && submitted_->version == first_version_};
@@ -182,6 +180,12 @@ void Requester::decide(Time now) {
         (previous_->expires == 0 || previous_->expires > next->expires))
       earlier_expiry_ = std::exchange(next->expires, previous_->expires);
   }
+  if (const Status allowed = check_rights(*next, Authority(best->overview.operators)); !allowed) {
+    outcome_ = allowed.error();
+    return;
+  }
+  if (next->is_withdrawn()) override_others(replaced_);
+  if (change_.request.purges) override_others(others_);
   first_version_ = next->version;
   submit(*std::move(next));
 }
@@ -206,8 +210,20 @@ Result<Request> Requester::next_version(const Overview& overview) {
           Cause::kNotFound};
     request.id = target_of(*data, change_.text);
   }
+  base_ = data && data->id == request.id ? data->base() : request.id;
+  signs_ = change_.signer && !overview.operators.empty();
+  const bool is_operator =
+      signs_ && Authority(overview.operators).is_operator(change_.signer->id());
+  const bool has_own_id = signs_ && !is_operator && request.id == base_;
+  if (has_own_id) request.id = request_id(base_, change_.signer->id());
   if (const auto same = found.find(request.id); same != found.end()) previous_ = same->second;
   if (!data && request.is_withdrawn()) data = previous_;
+  for (const auto& [id, other] : found) {
+    if (id == request.id || other->is_withdrawn()) continue;
+    const bool is_same_base = other->base() == base_;
+    if (is_same_base && request.is_withdrawn() && (!data || data->items.empty())) data = other;
+    if (is_same_base && is_operator && request.id == base_) replaced_.push_back(other);
+  }
   if (data) {
     request.name = data->name;
     request.is_image = data->is_image;
@@ -218,9 +234,10 @@ Result<Request> Requester::next_version(const Overview& overview) {
   }
   if (change_.is_by_operator && request.content() && request.id == request_id(*request.content()))
     request.owner = "operator";
+  if (has_own_id && change_.is_by_operator) request.owner = "a user on " + change_.sender;
   for (const auto& [id, other] : found)
-    if (id != request.id && !other->is_withdrawn() && other->content() &&
-        other->content() == request.content())
+    if (id != request.id && !other->is_withdrawn() && std::ranges::count(replaced_, other) == 0 &&
+        (other->base() == base_ || (other->content() && other->content() == request.content())))
       others_.push_back(other);
   if (request.name.empty() && !others_.empty()) request.name = others_.front()->name;
   // A withdrawal must not cancel a purge for the hosts that have yet to hear of it.
@@ -228,6 +245,48 @@ Result<Request> Requester::next_version(const Overview& overview) {
     return *previous_;
   request.version = std::max(overview.unix_ms, previous_ ? previous_->version + 1 : 0);
   return request;
+}
+
+// The planners would refuse most of this too, but could not say why.
+Status Requester::check_rights(const Request& request, const Authority& authority) const {
+  if (authority.operators().empty() || (signs_ && authority.is_operator(change_.signer->id())))
+    return {};
+  const auto refuse = [](const std::string& what) {
+    return Error{
+        ErrorCode::kRefused,
+        what +
+            " needs an operator's key; run this as the user of `p2p init` on its host, or pass "
+            "--operator-key FILE",
+        Cause::kPermissionDenied};
+  };
+  if (change_.request.purges) return refuse("a purge");
+  const bool is_own = signs_ && request.id == request_id(base_, change_.signer->id());
+  std::vector<RequestPtr> weakened;
+  if (!is_own && previous_) weakened = {previous_};
+  // Without a request of its own, the command means the one that is there, unless it brings data.
+  if (is_own && !change_.is_only_source && (!previous_ || previous_->is_withdrawn()))
+    weakened = others_;
+  for (const RequestPtr& other : weakened) {
+    Request wanted = request;
+    if (is_own) wanted.items = other->items;
+    if (other->base() == base_ && weakens(wanted, *other))
+      return refuse(absl::StrCat(other->name, " is replicated for ", other->owner_text(),
+                                 ", so unless you made that request, a weaker one"));
+  }
+  return {};
+}
+
+void Requester::override_others(const std::vector<RequestPtr>& requests) {
+  for (const RequestPtr& other : requests) {
+    Request withdrawal = other->withdrawn();
+    withdrawal.purges = change_.request.purges;
+    overrides_.push_back(sealed(std::move(withdrawal), other->base()));
+  }
+}
+
+RequestPtr Requester::sealed(Request request, const RequestId& base) const {
+  if (signs_) request = sign_request(std::move(request), base, *change_.signer);
+  return std::make_shared<const Request>(std::move(request));
 }
 
 std::int64_t Requester::expiry(const Overview& overview) const {
@@ -256,9 +315,14 @@ bool Requester::update_lease(const Tally& tally, const Overview& overview, Time 
 }
 
 void Requester::submit(Request request) {
-  submitted_ = std::make_shared<const Request>(std::move(request));
+  submitted_ = sealed(std::move(request), base_);
+  for (auto& [id, session] : sessions_) session.owes_submit = true;
+  query_again();
+}
+
+void Requester::query_again() {
   for (auto& [id, session] : sessions_) {
-    session.owes_submit = session.owes_query = true;
+    session.owes_query = true;
     session.is_outdated = session.is_queried;
     session.answer.reset();
   }
@@ -266,9 +330,17 @@ void Requester::submit(Request request) {
 
 void Requester::follow(const Answer& answer, Time now) {
   if (answer.tallies.empty() || submitted_->supersedes(*answer.tallies.front().request)) {
+    const bool is_known =
+        !answer.tallies.empty() && !answer.tallies.front().request->is_withdrawn();
     outcome_ = failure_.value_or(
-        Error{ErrorCode::kLimit, absl::StrCat("the cluster has reached its limit of ", kMaxRequests,
-                                              " replica requests; withdraw some")});
+        answer.overview.enforces && (is_known || submitted_->is_withdrawn())
+            ? Error{ErrorCode::kRefused,
+                    signs_ ? "a tracker or member has refused the signature; give all the same "
+                             "--operators"
+                           : "the cluster has operators, and this command cannot sign; upgrade it"}
+            : Error{ErrorCode::kLimit,
+                    absl::StrCat("the cluster has reached its limit of ", kMaxRequests,
+                                 " replica requests; withdraw some")});
     return;
   }
   const Tally& tally = answer.tallies.front();
@@ -289,12 +361,21 @@ void Requester::follow(const Answer& answer, Time now) {
   if (update_lease(tally, answer.overview, now)) return;
   if (submitted_->is_withdrawn()) {
     if (is_stored && tally.complete + tally.fetching == 0) outcome_ = tally;
+    if (tally.shortage == Shortage::kNoSpace)
+      outcome_ =
+          Error{ErrorCode::kRefused,
+                absl::StrCat("withdrew the request for ", submitted_->name, ", but ", tally.reason,
+                             "; correct `operators` there, and restart the agent")};
     return;
   }
   const bool has_own = tally.complete >= change_.request.copies;
   if (has_own || tally.shortage == Shortage::kNone || tally.shortage == Shortage::kPending) {
     short_since_ = kNever;
     if (!is_stored || !(has_own || tally.shortage == Shortage::kNone || !change_.waits)) return;
+    if (!replaced_.empty() && overrides_.empty()) {
+      override_others(replaced_);
+      return query_again();
+    }
     if (earlier_expiry_ == 0 || *tally.request != *submitted_) {
       outcome_ = tally;
       return;

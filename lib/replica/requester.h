@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "replica/authority.h"
 #include "replica/stream.h"
 
 namespace p2p::replica {
@@ -31,6 +32,7 @@ struct Change {
   bool needs_all = false;
   std::string sender = {};      // this host's name
   bool is_by_operator = false;  // a command of an earlier version may be a publisher instead
+  std::optional<Signer> signer = std::nullopt;  // used if the cluster has operators
 };
 
 // Makes, changes or withdraws one request, and follows its copies. It does no I/O.
@@ -39,7 +41,8 @@ struct Change {
 //   2. It submits the next version to all of them, and polls.
 //   3. If the cluster cannot hold the copies, it restores what was there before.
 //
-// The requests of other owners for the same content stay, unless the change is a purge.
+// The requests of other owners for the same content stay, unless the change is a purge. In a
+// cluster with operators, each other signer has its own request, which an operator's replaces.
 //
 // The requester believes the planner that knows the most hosts. outcome() is set once.
 class Requester : public Client {
@@ -60,6 +63,9 @@ class Requester : public Client {
   const std::optional<Tally>& progress() const { return progress_; }
   // Null if the planners knew no request of this id.
   const RequestPtr& previous() const { return previous_; }
+  bool was_requested() const {
+    return (previous_ && !previous_->is_withdrawn()) || !replaced_.empty();
+  }
   // The active requests of other owners, from before the change.
   const std::vector<RequestPtr>& others() const { return others_; }
   bool has_submitted() const { return submitted_ != nullptr; }
@@ -75,7 +81,7 @@ class Requester : public Client {
     bool owes_submit = false, owes_query = true, is_queried = false;
     bool is_outdated = false;        // the open query was sent before the last Submit
     bool asks_for_operator = false;  // in place of its own request, which is unknown
-    std::size_t overridden = 0;      // of `others_`
+    std::size_t overridden = 0;      // of `overrides_`
     std::vector<Tally> incoming = {};
     std::optional<Answer> answer = std::nullopt;
   };
@@ -83,8 +89,12 @@ class Requester : public Client {
   const Answer* best_answer(Time now) const;
   void decide(Time now);
   Result<Request> next_version(const Overview& overview);
+  Status check_rights(const Request& request, const Authority& authority) const;
+  void override_others(const std::vector<RequestPtr>& requests);
+  RequestPtr sealed(Request request, const RequestId& base) const;
   std::int64_t expiry(const Overview& overview) const;
   void submit(Request request);
+  void query_again();
   bool update_lease(const Tally& tally, const Overview& overview, Time now);
   void follow(const Answer& answer, Time now);
   void take_back(Error why, Time now);
@@ -94,6 +104,10 @@ class Requester : public Client {
   std::map<SessionId, Session> sessions_;
   RequestPtr previous_, submitted_;
   std::vector<RequestPtr> others_;
+  std::vector<RequestPtr> replaced_;   // active requests of other signers with the same base
+  std::vector<RequestPtr> overrides_;  // withdrawals of those, or purges
+  RequestId base_;
+  bool signs_ = false;
   std::uint64_t first_version_ = 0;  // that was submitted
   std::optional<Tally> progress_;
   std::optional<Error> failure_;  // set while the request is taken back

@@ -53,18 +53,18 @@ agent::ListedRequest::Holder row_of(const Location& location) {
 
 agent::ListedAgent row_of(const HostRow& row) {
   constexpr std::array kStates = {"up", "draining", "stopping", "down", "retired"};
-  return {
-      .name = row.host.name,
-      .address = row.host.address,
-      .zone = row.host.zone,
-      .version = row.version,
-      .state = kStates.at(static_cast<std::size_t>(row.state)),
-      .problem = row.problem,
-      .last_seen_seconds = row.silent_seconds,
-      .space_bytes = row.space,
-      .used_bytes = row.used,
-      .replicas = row.replicas,
-      .free_bytes = row.free_bytes == UINT64_MAX ? std::nullopt : std::optional(row.free_bytes)};
+  return {.name = row.host.name,
+          .address = row.host.address,
+          .zone = row.host.zone,
+          .version = row.version,
+          .state = kStates.at(static_cast<std::size_t>(row.state)),
+          .problem = row.problem,
+          .last_seen_seconds = row.silent_seconds,
+          .space_bytes = row.space,
+          .used_bytes = row.used,
+          .replicas = row.replicas,
+          .free_bytes = row.free_bytes == UINT64_MAX ? std::nullopt : std::optional(row.free_bytes),
+          .enforces_operators = row.enforces};
 }
 
 }  // namespace p2p::replica

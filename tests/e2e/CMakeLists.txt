@@ -84,6 +84,8 @@ add_library(slow_disk MODULE slow_disk.cc)
 add_library(loop_watch MODULE loop_watch.cc)
 # They are preloaded into the shell of a --then command too, which has no sanitizer runtime.
 set_target_properties(slow_disk loop_watch PROPERTIES COMPILE_OPTIONS -O1 LINK_OPTIONS "")
+add_e2e_classes(cp Targets Failures Tunnels)
+add_e2e_classes(init Setup Operators)
 add_e2e_classes(rollout Pipeline OpenCluster)
 add_e2e_classes(halts Outages Canaries Trackers Publishers)
 add_e2e_classes(orders Waves Numbers History Leases Visibility Beside95243c0 Beside724bd89 Beside6581126)

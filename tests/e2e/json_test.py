@@ -17,6 +17,8 @@ from replicas_images_test import APP, Registry
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 # `keys` only groups its subcommands.
 WITHOUT_JSON = {"agent", "completion", "keys"}
+# By cp_test.py and init_test.py, which have the hosts for them.
+CHECKED_ELSEWHERE = {"cp", "init", "join"}
 # The keys below these are those of the agent's protocol, and owners.
 OPAQUE = {"understands", "pins"}
 
@@ -83,7 +85,7 @@ class Json(Hosts):
             self.assertEqual(process.stop(), OK)
             self.check(name, process)
         self.assertIn(self.result("version")[0]["version"], self.run_p2p("--version").first_line())
-        self.assertEqual(set(commands()) - self.seen, WITHOUT_JSON | ({"mount", "umount"} if NO_FUSE else set()))
+        self.assertEqual(set(commands()) - self.seen, WITHOUT_JSON | CHECKED_ELSEWHERE | ({"mount", "umount"} if NO_FUSE else set()))
 
     def check_keys(self):
         self.assertEqual(len(self.result("keygen")[0]["key"]), 43)

@@ -175,7 +175,7 @@ class Configuration(EndToEnd):
         tracker.wait_line(tracker.err, lambda line: "open to all" in line)
 
     def test_a_flag_that_does_not_exist_is_refused_by_its_name(self):
-        for text, what in (("[tracker]\nlistne = \"127.0.0.1:0\"\n", "flag tracker.listne"), ("port = 7\n", "flag port"),
+        for text, what in (("[tracker]\nlistne = \"127.0.0.1:0\"\n", "flag tracker.listne"), ("prot = 7\n", "flag prot"),
                            ("[trakcer]\nzone = \"x\"\n", "command trakcer")):
             result = self.start_configured("tracker", text)
             self.assertEqual(result.wait(), USAGE)

@@ -104,6 +104,48 @@ class Tasks(EndToEnd):
     def ask_agent(self, *arguments):
         return self.run_p2p(*arguments, "--agent", self.socket, env={"P2P_NO_AGENT": ""})
 
+    def test_copy_to_many_hosts(self):
+        ssh = self.folder / "bin/ssh"
+        ssh.write_text(f'#!/bin/sh\nshift $(($# - 2))\nmkdir -p {self.folder}/"$1" && cd {self.folder}/"$1" && exec sh\n')
+        ssh.chmod(0o755)
+        self.values = {"FOLDER": str(self.source), "'web[01-20]:/srv'": "web[01-02]:srv"}
+        for _ in range(2):
+            self.random_file(self.source / "config.json", 100)
+            process = self.start_next()
+            self.assertEqual(process.wait(), OK, process.error_text())
+            self.assert_same(self.source, self.folder / "web02/srv/FOLDER")
+
+    def test_make_a_cluster(self):
+        """Without root's services, as clusters.md describes it."""
+        if os.geteuid() == 0 and os.path.exists("/run/systemd/system"):
+            self.lines = []
+            self.skipTest("would set up this machine's services")
+        self.lines = [re.sub(r"^first\$ sudo", "here$", re.sub(r"^other\$ sudo", "there$", line)) for line in self.lines]
+        del self.env["P2P_LISTEN"], self.env["P2P_NO_AGENT"]
+        self.env |= {"P2P_AGENT": "agent.sock", "P2P_SOCKET": "agent.sock"}
+
+        def run_next(host):
+            self.env["XDG_CONFIG_HOME"] = str(host)
+            process = self.start_next()
+            self.assertEqual(process.wait(), OK, process.error_text())
+            return process
+
+        for host in (self.here, self.there):
+            (host / "p2p").mkdir()
+            (host / "p2p/tracker.toml").write_text(f'[tracker]\nlisten = "{self.address}"\n')
+            (host / "p2p/agent.toml").write_text(f'[agent]\nlisten = "127.0.0.1:{free_port()}"\nsocket = "{host}/agent.sock"\n'
+                                                 f'store = "{host}/store"\n')
+        self.values["'INVITE'"] = shlex.split(run_next(self.here).first_line())[-1]
+        self.start("tracker", "--config", self.here / "p2p/tracker.toml").first_line()
+        run_next(self.there)
+        for host in (self.here, self.there):
+            agent = self.start("agent", "--config", host / "p2p/agent.toml")
+            agent.wait_line(agent.err, lambda line: "started an agent" in line)
+        self.values["LINK"] = run_next(self.here).first_line()
+        run_next(self.there)
+        self.assert_same(self.source, self.there / "FOLDER")
+        self.assertEqual(run_next(self.here).out[1:3][-1].count(" up "), 1)
+
     def test_send_a_file_or_folder(self):
         self.seed_next()
         for target in (self.there / "FOLDER", self.srv / "FOLDER", self.srv / "new"):

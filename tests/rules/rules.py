@@ -38,8 +38,9 @@ ROOMS = {
     "replica": BELOW_ENGINE | {"engine", "agent"},
     "images": {"base", "crypto", "os", "content", "net", "http", "origin", "engine", "agent"},
     "doctor": BELOW_ENGINE | {"engine", "mount", "agent", "release"},
-    "tools": BELOW_ENGINE | {"engine", "mount", "agent", "release", "replica", "images", "doctor"},
-    "tests": BELOW_ENGINE | {"engine", "mount", "agent", "release", "replica", "images", "doctor", "tools"},
+    "copy": BELOW_ENGINE | {"engine", "agent"},
+    "tools": BELOW_ENGINE | {"engine", "mount", "agent", "release", "replica", "images", "doctor", "copy"},
+    "tests": BELOW_ENGINE | {"engine", "mount", "agent", "release", "replica", "images", "doctor", "copy", "tools"},
 }
 
 # Libraries that one room hides from the others: header, then where it may be included. Tests may
@@ -74,7 +75,7 @@ SOURCE_SUFFIXES = {".h", ".cc"}
 AT_ROOT = CORES | {"crypto", "tools", "tests"}
 
 # The product's lines: C++ without tests and labs. A commit that raises this says why in its message.
-LINE_BUDGET = 121294
+LINE_BUDGET = 124813
 NOT_PRODUCT = ("tests/", "tools/lab/")
 
 TOUR = "docs/tour.md"

@@ -37,6 +37,7 @@
 #include "tools/p2p/http_options.h"
 #include "tools/p2p/images_options.h"
 #include "tools/p2p/limit_options.h"
+#include "tools/p2p/operator_keys.h"
 #include "tools/p2p/parser/command_line.h"
 #include "tools/p2p/table_text.h"
 
@@ -55,7 +56,7 @@ constexpr Duration kDrainTime = std::chrono::seconds(10);
 struct AgentDaemonOptions : NetworkOptions {
   std::string store, socket, max_size, http, metrics, grants;
   std::string min_free = engine::kDefaultMinFree;
-  std::vector<std::string> http_hosts;
+  std::vector<std::string> http_hosts, operators;
   bool refuses_legacy_grants = false;
   double max_idle_seconds = 0, scrub_seconds = engine::kDefaultScrubSeconds;
   std::string replica_space;
@@ -171,6 +172,7 @@ nlohmann::json fixed_settings(const AgentDaemonOptions& options) {
           {"gossip", options.gossip.gossip},
           {"join", options.gossip.join},
           {"replica-grace", options.replica_grace_seconds},
+          {"operators", options.operators},
           {"trust-peers", options.trusts_peers},
           {"origin-connections", options.origin_connections}};
 }
@@ -248,6 +250,7 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
                                  {first.blob->digest, first.bytes, request.resolved});
   };
   P2P_ASSIGN(holder.space, replica_space_of(options, agent, config.limits));
+  P2P_ASSIGN(holder.operators, operators_of(options.operators, !options.cluster_key.empty()));
   holder.grace = from_seconds(options.replica_grace_seconds);
   replica::AgentReplicas replicas(agent, control, std::move(holder));
   agent::serve_fetches(control, agent);
@@ -425,6 +428,7 @@ void add_agent(CommandSpec& app, Run& run) {
       ->transform(read_grace_time)
       ->type_name("TIME")
       ->group(FlagGroup::kReplicas);
+  add_operators_option(*command, options->operators);
   add_list_option(*command, "--tracker", options->trackers, "A tracker of the cluster")
       ->type_name("HOST[:PORT]");
   command

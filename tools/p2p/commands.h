@@ -29,6 +29,8 @@ namespace p2p::cli {
 
 using Run = std::function<int()>;
 
+void add_cp(CommandSpec& app, Run& run);
+void add_cp_host(CommandSpec& app, Run& run);
 void add_seed(CommandSpec& app, Run& run);
 void add_fetch(CommandSpec& app, Run& run);
 void add_publish(CommandSpec& app, Run& run);
@@ -51,6 +53,8 @@ void add_members(CommandSpec& app, Run& run);
 void add_reachability(CommandSpec& app, Run& run);
 void add_doctor(CommandSpec& app, Run& run);
 void add_lookup(CommandSpec& app, Run& run);
+void add_init(CommandSpec& app, Run& run);
+void add_join(CommandSpec& app, Run& run);
 void add_keygen(CommandSpec& app, Run& run);
 void add_keys(CommandSpec& app, Run& run);
 void add_inspect(CommandSpec& app, Run& run);

@@ -8,6 +8,7 @@
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/hosts_command.h"
 #include "tools/p2p/json_output.h"
+#include "tools/p2p/operator_keys.h"
 #include "tools/p2p/table_text.h"
 
 namespace p2p::cli {
@@ -115,6 +116,9 @@ Result<int> retire_host(const DrainOptions& options) {
                     Cause::kInUse};
   // A member that is no longer a planner takes every host for dead.
   if (is_running && !is_dead) return is_up;
+  if (!known.cluster.operators.empty()) {
+    P2P_ASSIGN(query.signer, signer_for(options, agent));
+  }
   P2P_ASSIGN(const agent::ClusterListing retired, read_hosts(query, options, agent));
   const auto followers = retired.cluster.retired_followers;
   const bool has_follower = retired.cluster.running_followers != 0;
@@ -157,6 +161,7 @@ void add_drain(CommandSpec& app, Run& run) {
       ->transform(seconds_from(0))
       ->type_name("TIME");
   command->add_flag("--undo", options->undo, "Let this host take replicas again");
+  add_operator_key_option(*command, *options);
   add_planner_options(*command, *options);
   add_json_flag(*command, options->json, kJsonEventsHelp)->envname("P2P_JSON");
   command->footer("Example:\n  p2p drain --timeout 20m\n  p2p drain --undo\n  p2p drain web-9");

@@ -1,4 +1,6 @@
 // p2p fetch: from a link to the content in its place.
+#include "tools/p2p/fetch_command.h"
+
 #include <unistd.h>
 
 #include <algorithm>
@@ -32,20 +34,6 @@
 
 namespace p2p::cli {
 namespace {
-
-struct FetchOptions : NetworkOptions {
-  SourceOptions source;
-  std::string output;
-  std::vector<std::string> older;
-  PartPatterns part;
-  double timeout_seconds = 30;
-  std::optional<double> linger_seconds;
-  bool json = false, overwrite = false, same_owner = false, dry_run = false;
-  Placement placement;
-  // These need the agent.
-  bool store_only = false, detach = false, pin = false;
-  CopyMode copy = CopyMode::kAuto;
-};
 
 // A JSON line about twice a second is plenty for a machine.
 constexpr Duration kJsonInterval = std::chrono::milliseconds(500);
@@ -166,6 +154,7 @@ class FetchRun {
  private:
   void on_open() {
     is_final_ = true;
+    if (options_.on_open) options_.on_open(*handle_->manifest());
     const Part* const part = handle_->part();
     if (const auto& target = job_.request.target) {
       line_.wipe();
@@ -283,7 +272,38 @@ class FetchRun {
   Status outcome_;
 };
 
-Status check_target_flags(const FetchOptions& options, bool has_target) {
+Result<engine::Request> fetch_request(const FetchOptions& options) {
+  const bool stays_in_store = options.store_only || options.detach;
+  if (stays_in_store && !options.output.empty())
+    return Error{ErrorCode::kUsage,
+                 absl::StrCat(options.detach ? "--detach" : "--store-only",
+                              " fetches only into the agent's store, and cannot write -o ",
+                              options.output, "; omit -o, and later run `p2p fetch LINK -o ",
+                              options.output, "` to copy it from the store")};
+  engine::Request request;
+  request.reads = options.output == "-";
+  if (request.reads && options.json)
+    return Error{ErrorCode::kUsage, "--json and -o - would both write to stdout"};
+  P2P_TRY(check_write_options(options, !stays_in_store && !request.reads));
+  Placement placement = options.placement;
+  placement.restore = options.same_owner ? Restore::kAll : Restore::kUnprivileged;
+  if (!stays_in_store && !request.reads)
+    request.target = {std::nullopt, options.overwrite && !placement.updates, options.copy,
+                      placement};
+  if (request.target && !options.output.empty()) request.target->output = options.output;
+  request.part = options.part;
+  // A variable or a configuration file may set --from for all fetches.
+  if (origin_of("--from") == "--from" || !(origin::is_url(options.source.text) || options.detach))
+    request.older = engine::older_at({options.older.begin(), options.older.end()});
+  request.timeout = from_seconds(options.timeout_seconds);
+  request.pin = options.pin;
+  request.detach = options.detach;
+  return request;
+}
+
+}  // namespace
+
+Status check_write_options(const WriteOptions& options, bool has_target) {
   const Placement& placement = options.placement;
   for (const auto& [is_given, flag] :
        {std::pair(placement.updates, "--update"), std::pair(placement.allocates, "--allocate"),
@@ -306,35 +326,6 @@ Status check_target_flags(const FetchOptions& options, bool has_target) {
                  "--update and --overwrite cannot be combined: --update replaces changed files, "
                  "--overwrite the whole target"};
   return {};
-}
-
-Result<engine::Request> fetch_request(const FetchOptions& options) {
-  const bool stays_in_store = options.store_only || options.detach;
-  if (stays_in_store && !options.output.empty())
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat(options.detach ? "--detach" : "--store-only",
-                              " fetches only into the agent's store, and cannot write -o ",
-                              options.output, "; omit -o, and later run `p2p fetch LINK -o ",
-                              options.output, "` to copy it from the store")};
-  engine::Request request;
-  request.reads = options.output == "-";
-  if (request.reads && options.json)
-    return Error{ErrorCode::kUsage, "--json and -o - would both write to stdout"};
-  P2P_TRY(check_target_flags(options, !stays_in_store && !request.reads));
-  Placement placement = options.placement;
-  placement.restore = options.same_owner ? Restore::kAll : Restore::kUnprivileged;
-  if (!stays_in_store && !request.reads)
-    request.target = {std::nullopt, options.overwrite && !placement.updates, options.copy,
-                      placement};
-  if (request.target && !options.output.empty()) request.target->output = options.output;
-  request.part = options.part;
-  // A variable or a configuration file may set --from for all fetches.
-  if (origin_of("--from") == "--from" || !(origin::is_url(options.source.text) || options.detach))
-    request.older = engine::older_at({options.older.begin(), options.older.end()});
-  request.timeout = from_seconds(options.timeout_seconds);
-  request.pin = options.pin;
-  request.detach = options.detach;
-  return request;
 }
 
 Result<int> fetch(const FetchOptions& options) {
@@ -366,7 +357,45 @@ Result<int> fetch(const FetchOptions& options) {
   }
 }
 
-}  // namespace
+FlagSpec* add_write_options(CommandSpec& command, WriteOptions& options) {
+  FlagSpec* const overwrite =
+      command.add_flag("--overwrite", options.overwrite,
+                       "Replace an existing target; only a folder replaces a folder");
+  command
+      .add_flag(
+          "--update", options.placement.updates,
+          "Update an existing copy in place: replace only the files that differ, each atomically")
+      ->group(FlagGroup::kUpdate)
+      ->frequent();
+  command
+      .add_flag("--delete", options.placement.deletes,
+                "With --update: delete files that are not in the content")
+      ->group(FlagGroup::kUpdate)
+      ->frequent();
+  command
+      .add_option(
+          "--max-delete", options.placement.max_deletes,
+          "With --delete: fail, and change nothing, if more files and folders would be deleted")
+      ->type_name("N")
+      ->range(0, UINT32_MAX)
+      ->group(FlagGroup::kUpdate);
+  command.add_flag("--dry-run", options.dry_run, "With --update: only list what would change")
+      ->group(FlagGroup::kUpdate);
+  command
+      .add_flag("--rehash", options.placement.rehashes,
+                "With --update: also hash the files that look unchanged since the last update")
+      ->group(FlagGroup::kUpdate);
+  command
+      .add_flag("--same-owner", options.same_owner,
+                "Restore the owners, setuid bits, capabilities and ACLs of a content that was "
+                "seeded with --archive. Needs root, and a publisher that you trust")
+      ->group(FlagGroup::kWriting);
+  command
+      .add_flag("--allocate", options.placement.allocates,
+                "Allocate disk space for zeros instead of writing sparse files")
+      ->group(FlagGroup::kWriting);
+  return overwrite;
+}
 
 void add_fetch(CommandSpec& app, Run& run) {
   auto options = std::make_shared<FetchOptions>();
@@ -417,43 +446,7 @@ void add_fetch(CommandSpec& app, Run& run) {
       ->envname("P2P_PIN")
       ->group(FlagGroup::kAgent);
   add_copy_option(*command, options->copy, true);
-  command
-      ->add_flag("--overwrite", options->overwrite,
-                 "Replace an existing target; only a folder replaces a folder")
-      ->envname("P2P_OVERWRITE");
-  command
-      ->add_flag(
-          "--update", options->placement.updates,
-          "Update an existing copy in place: replace only the files that differ, each atomically")
-      ->group(FlagGroup::kUpdate)
-      ->frequent();
-  command
-      ->add_flag("--delete", options->placement.deletes,
-                 "With --update: delete files that are not in the content")
-      ->group(FlagGroup::kUpdate)
-      ->frequent();
-  command
-      ->add_option(
-          "--max-delete", options->placement.max_deletes,
-          "With --delete: fail, and change nothing, if more files and folders would be deleted")
-      ->type_name("N")
-      ->range(0, UINT32_MAX)
-      ->group(FlagGroup::kUpdate);
-  command->add_flag("--dry-run", options->dry_run, "With --update: only list what would change")
-      ->group(FlagGroup::kUpdate);
-  command
-      ->add_flag("--rehash", options->placement.rehashes,
-                 "With --update: also hash the files that look unchanged since the last update")
-      ->group(FlagGroup::kUpdate);
-  command
-      ->add_flag("--same-owner", options->same_owner,
-                 "Restore the owners, setuid bits, capabilities and ACLs of a content that was "
-                 "seeded with --archive. Needs root, and a publisher that you trust")
-      ->group(FlagGroup::kWriting);
-  command
-      ->add_flag("--allocate", options->placement.allocates,
-                 "Allocate disk space for zeros instead of writing sparse files")
-      ->group(FlagGroup::kWriting);
+  add_write_options(*command, *options)->envname("P2P_OVERWRITE");
   command->footer(
       "Example:\n"
       "  p2p fetch 'p2p://...#...' -o /srv/big.iso --linger 5m\n"

@@ -41,6 +41,10 @@ Result<int> show_hosts(const HostsOptions& options) {
   if (!listing.cluster.settled && listing.cluster.hosts != 0)
     net::log_warn(
         "the tracker or member has just started, and some agents may not have reported yet");
+  for (const auto& planner : listing.cluster.planners)
+    if (!listing.cluster.operators.empty() && !planner.enforces_operators)
+      net::log_warn("the tracker or member " + planner.address +
+                    " does not enforce operators' signatures; give it --operators");
   std::ranges::sort(listing.hosts, {}, [](const agent::ListedAgent& host) {
     return std::pair(host.name, host.address);
   });

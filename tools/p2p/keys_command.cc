@@ -6,6 +6,7 @@
 #include "base/exit_code.h"
 #include "crypto/keyring.h"
 #include "os/key_file.h"
+#include "release/publisher_key.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/standard_streams.h"
@@ -26,9 +27,15 @@ void print_key(const KeysOptions& options, const std::string& id, bool is_in_use
 }
 
 Result<int> list_keys(const KeysOptions& options) {
-  P2P_ASSIGN(const KeyFile file, KeyFile::read(options.file));
-  for (std::size_t i = 0; i < file.keys().size(); ++i)
-    print_key(options, hint_text(file.keys().hint(i)), i == 0);
+  const auto file = KeyFile::read(options.file);
+  if (!file) {
+    const auto signing = release::PublisherKey::read(options.file);
+    if (!signing) return file.error();
+    print_key(options, signing->operator_id().hex(), false);
+    return kOk;
+  }
+  for (std::size_t i = 0; i < file->keys().size(); ++i)
+    print_key(options, hint_text(file->keys().hint(i)), i == 0);
   return kOk;
 }
 
@@ -96,7 +103,10 @@ void add_keys(CommandSpec& app, Run& run) {
       "These steps rotate the key of a running cluster. A file holds up to 4 keys, one per line, "
       "and peers with any of them are accepted. Grants end with their key: reissue them before the "
       "last step.");
-  add_edit(*keys, run, "list", "Print the id of each key; the first is in use", list_keys, options);
+  add_edit(
+      *keys, run, "list",
+      "Print the id of each key; the first is in use. Also takes a publisher's or operator's key",
+      list_keys, options);
   add_edit(*keys, run, "add", "Add a key without using it yet, and print its id", add_key, options)
       ->add_option("KEY", options->key,
                    "The key, or - to read it from stdin, as a key that starts with '-' requires. A "

@@ -52,6 +52,7 @@ void build(CommandSpec& app, Globals& globals, Run& run) {
       ->ignore_case();
   app.footer(
       "Example:\n"
+      "  p2p cp ./model 'gpu[01-16]:/data'  copies it to these hosts by ssh\n"
       "  here:   p2p seed big.iso           prints a link\n"
       "  there:  p2p fetch 'p2p://...'      downloads it, on any number of hosts\n\n"
       "Run `p2p COMMAND --help` for a command's flags. Flags can also be set in the file of "
@@ -60,6 +61,8 @@ void build(CommandSpec& app, Globals& globals, Run& run) {
   app.start_command_group("Transfer files");
   add_seed(app, run);
   add_fetch(app, run);
+  add_cp(app, run);
+  add_cp_host(app, run);
   add_mount(app, run);
   add_umount(app, run);
   add_inspect(app, run);
@@ -88,6 +91,8 @@ void build(CommandSpec& app, Globals& globals, Run& run) {
   add_members(app, run);
   add_reachability(app, run);
   app.start_command_group("Setup");
+  add_init(app, run);
+  add_join(app, run);
   add_keygen(app, run);
   add_keys(app, run);
   add_completion(app, run);

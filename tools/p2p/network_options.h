@@ -28,6 +28,9 @@ struct NetworkOptions {
   AgentOptions agent;
   bool trusts_peers = false;
   unsigned origin_connections = engine::kDefaultOriginConnections;
+  // For replica requests; see tools/p2p/operator_keys.h.
+  std::string operator_key = {};
+  std::optional<Secret> signer = std::nullopt;
 };
 
 // --agent and, for commands that can do without one, --no-agent.

@@ -12,6 +12,7 @@
 #include "tools/p2p/commands.h"
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/json_output.h"
+#include "tools/p2p/operator_keys.h"
 
 namespace p2p::cli {
 namespace {
@@ -22,6 +23,7 @@ constexpr Duration kSettled = std::chrono::seconds(10);
 struct NodeOptions {
   GossipOptions gossip;
   std::string listen, advertised, cluster_key;
+  std::vector<std::string> operators;
   bool json = false;
 };
 
@@ -46,6 +48,7 @@ Result<int> run_node(const NodeOptions& options) {
     P2P_ASSIGN(config.listen, parse_listen(options.listen));
   }
   const bool open = !config.gossip.is_closed;
+  P2P_ASSIGN(const replica::Operators operators, operators_of(options.operators, !open));
   const std::uint16_t port = config.gossip.listen.port;
   node::TableDaemon daemon(loop, std::move(config));
   keys.set_on_change([&](const Keyring& ring) { daemon.set_cluster_keys(ring); });
@@ -54,7 +57,7 @@ Result<int> run_node(const NodeOptions& options) {
     daemon.node().owner_service()->keep_state(
         state ? Result<std::filesystem::path>(*state / "members" / std::to_string(port)) : state);
   std::optional<replica::PlannerService> planner;
-  if (!open) planner.emplace(daemon.node());
+  if (!open) planner.emplace(daemon.node(), operators);
   loop.on_termination([&](int) { daemon.stop(); });
   print_listening(local, options.json);
   net::log_info("gossip member listening on " + local.to_string() +
@@ -81,6 +84,7 @@ void add_node(CommandSpec& app, Run& run) {
   add_file_option(
       *command, "--cluster-key", options->cluster_key,
       "Cluster key file, made by `p2p keygen`, which members must have; reloaded when it changes");
+  add_operators_option(*command, options->operators);
   add_json_flag(*command, options->json, "Print the address as JSON");
   command->footer(
       "Example:\n  p2p node --gossip 0.0.0.0:7946\n"

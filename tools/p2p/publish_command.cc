@@ -140,13 +140,14 @@ std::string with_line_breaks(const std::string& key) {
   return text;
 }
 
-Result<release::Publisher> open_publisher(const PublishOptions& options,
+Result<release::Publisher> open_publisher(PublishOptions& options,
                                           const std::optional<agent::Client>& agent,
                                           const ListChange& change) {
   P2P_ASSIGN(const auto key,
              is_key_in_variable("--key", options.key)
                  ? release::PublisherKey::parse(with_line_breaks(options.key), origin_of("--key"))
                  : release::PublisherKey::read(options.key));
+  options.seed.signer = key.replica_signer();
   P2P_ASSIGN(const NameLink link, link_to_publish(options, key, agent));
   P2P_ASSIGN(auto owners,
              name_owners(link, options.seed, agent, from_seconds(options.timeout_seconds)));

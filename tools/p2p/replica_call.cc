@@ -4,12 +4,15 @@
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "agent/socket_path.h"
 #include "base/counted.h"
 #include "base/units.h"
 #include "net/log.h"
 #include "replica/request.h"
 #include "tools/p2p/engine_choice.h"
+#include "tools/p2p/host_setup.h"
 #include "tools/p2p/json_output.h"
+#include "tools/p2p/operator_keys.h"
 #include "tools/p2p/parser/variables.h"
 
 namespace p2p::cli {
@@ -128,6 +131,7 @@ Status check_can_replicate(const NetworkOptions& options, const std::optional<ag
     P2P_TRY(replica::check_agent(*agent, op));
     has_owners |= agent->status().gossip || !agent->status().trackers.empty();
   } else if (options.cluster_key.empty()) {
+    if (joined_folder() && !options.agent.never) return agent::no_agent_error();
     return Error{ErrorCode::kUsage,
                  "replicas need a cluster key: pass --cluster-key FILE, or use this host's agent"};
   }
@@ -164,6 +168,7 @@ Result<nlohmann::json> run_order(replica::ReplicateOrder order, const NetworkOpt
                                  const std::optional<agent::Client>& agent,
                                  const OnReplicaEvent& on_event) {
   order.trackers = with_tracker_ports(options.trackers);
+  P2P_ASSIGN(order.signer, signer_for(options, agent));
   const auto start = [&](const agent::Callee& callee, agent::CallHandlers handlers) {
     return replica::start_order(callee, order, std::move(handlers));
   };

@@ -9,6 +9,7 @@
 #include "tools/p2p/fetch_progress.h"
 #include "tools/p2p/image_replication.h"
 #include "tools/p2p/json_output.h"
+#include "tools/p2p/operator_keys.h"
 #include "tools/p2p/origin_replication.h"
 
 namespace p2p::cli {
@@ -193,6 +194,7 @@ void add_replicate(CommandSpec& app, Run& run) {
   command->add_flag("--wait", options->wait, "Wait until all replicas are on disk")
       ->envname("P2P_REPLICATE_WAIT");
   add_copies_time_options(*command, options->copies);
+  add_operator_key_option(*command, *options);
   command
       ->add_flag("--purge", options->purge,
                  "With --copies 0: also withdraw the requests of releases, and evict the content "

@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "agent/agent_engine.h"
+#include "agent/socket_path.h"
 #include "base/exit_code.h"
 #include "base/units.h"
 #include "content/pasted_link.h"
@@ -16,6 +17,7 @@
 #include "engine/network.h"
 #include "net/key_file_watch.h"
 #include "net/log.h"
+#include "os/key_file.h"
 #include "os/rooted.h"
 #include "storage/scan.h"
 #include "storage/seed_state.h"
@@ -23,9 +25,11 @@
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/flag_warnings.h"
 #include "tools/p2p/gossip_options.h"
+#include "tools/p2p/host_setup.h"
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/limit_options.h"
 #include "tools/p2p/network_options.h"
+#include "tools/p2p/operator_keys.h"
 #include "tools/p2p/parser/variables.h"
 #include "tools/p2p/piped_file.h"
 #include "tools/p2p/progress_line.h"
@@ -248,6 +252,7 @@ class SeedRun {
     replica::ReplicateOrder order = copies_order(options_.copies);
     order.stored = {link.content};
     order.wait = true;
+    P2P_ASSIGN(order.signer, signer_for(options_, callee_.agent));
     order.trackers = with_tracker_ports(options_.trackers);
     if (order.trackers.empty() && !callee_.agent)
       for (const HostPort& tracker : link.trackers) order.trackers.push_back(tracker.to_string());
@@ -341,20 +346,43 @@ Result<std::optional<agent::Client>> agent_for_seed(const SeedOptions& options, 
   return none;
 }
 
+// On a host of `p2p join`, the agent cannot read a private home folder or /tmp. This process can
+// bring such files to the cluster itself.
+bool take_cluster_of(const agent::Client& agent, SeedOptions& options) {
+  const auto folder = joined_folder();
+  const auto keys = read_cluster_keys(folder ? *folder / kClusterKeyName : "");
+  if (!keys || !shares_key(agent, *keys) || demands_agent(options.agent)) return false;
+  options.cluster_key = *folder / kClusterKeyName;
+  for (const auto& tracker : agent.status().trackers)
+    options.trackers.push_back(tracker.to_string());
+  return true;
+}
+
 Result<int> seed_what_is_there(const SeedOptions& given) {
   SeedOptions options = given;
   if (options.link.empty()) options.link = link_of_environment(options);
   const bool stays =
       options.paths.size() > 1 && !demands_agent(options.agent) && !wants_copies(options);
   P2P_ASSIGN(const auto agent, agent_for_seed(options, stays));
+  if (!agent && options.cluster_key.empty() && options.link.empty() && joined_folder() &&
+      !options.agent.never && !agent_listens(options.agent))
+    net::log_warn("this host is in a cluster, but the link will work without the cluster key: " +
+                  agent::no_agent_error().message);
   if (wants_copies(options))
     P2P_TRY(check_can_replicate(options, agent, !agent && !options.link.empty()));
   auto run = std::make_unique<SeedRun>(options, agent, stays);
   Status started = run->start();
-  if (!started && agent && stays && started.error().code != ErrorCode::kInterrupted &&
+  if (!started && agent && started.error().code != ErrorCode::kInterrupted &&
+      (stays || (started.error().code == ErrorCode::kIo &&
+                 (!options.on_link || wants_copies(options)) && joined_folder())) &&
       walk_paths({options.paths.begin(), options.paths.end()},
                  {options.name, true, options.tree})) {
-    warn_of_bypass(started.error().message);
+    if (take_cluster_of(*agent, options))
+      net::log_info("seeding from this process, since the agent cannot read the files");
+    else if (stays)
+      warn_of_bypass(started.error().message);
+    else
+      return started.error();
     run = std::make_unique<SeedRun>(options, std::nullopt, stays);
     started = run->start();
   }
@@ -445,6 +473,7 @@ void add_seed(CommandSpec& app, Run& run) {
                     "Replicate to this many agents, or all, and exit once the replicas are on disk")
       ->group(FlagGroup::kReplicas);
   add_copies_time_options(*command, options->copies);
+  add_operator_key_option(*command, *options);
   add_seeding_options(*command, *options);
   add_json_flag(*command, options->json, kJsonEventsHelp);
   command->footer(

@@ -24,6 +24,7 @@
 #include "tools/p2p/gossip_options.h"
 #include "tools/p2p/http_options.h"
 #include "tools/p2p/json_output.h"
+#include "tools/p2p/operator_keys.h"
 #include "tools/p2p/standard_streams.h"
 
 namespace p2p::cli {
@@ -31,7 +32,7 @@ namespace {
 
 struct TrackerOptions {
   std::string listen, cluster_key, store, store_password_file, http, metrics;
-  std::vector<std::string> http_hosts;
+  std::vector<std::string> http_hosts, operators;
   unsigned handshakes_per_second = net::kHandshakesPerSecond;
   bool json = false;
 };
@@ -94,6 +95,7 @@ Result<int> track(const TrackerOptions& options) {
   net::KeyFileWatch keys(loop, options.cluster_key);
   P2P_ASSIGN(config.cluster_keys, read_cluster_keys(options.cluster_key));
   const bool open = config.cluster_keys.empty();
+  P2P_ASSIGN(const replica::Operators operators, operators_of(options.operators, !open));
   if (config.http && !open)
     config.http->more_metrics = [&](http::MetricsText& text) {
       http::add_key_file_metric(text, keys.problem());
@@ -105,7 +107,7 @@ Result<int> track(const TrackerOptions& options) {
   if (config.listen.port != 0)
     daemon.node().owner_service()->keep_state(state_folder_of(config.listen));
   std::optional<replica::PlannerService> planner;
-  if (!open) planner.emplace(daemon.node());
+  if (!open) planner.emplace(daemon.node(), operators);
   // Nothing else is changed without a restart; and it must not end the tracker.
   loop.on_signal(SIGHUP, [&](int) {
     notify_service(ServiceState::kReloading);
@@ -176,6 +178,7 @@ void add_tracker(CommandSpec& app, Run& run) {
   add_file_option(
       *command, "--cluster-key", options->cluster_key,
       "Cluster key file, made by `p2p keygen`, which peers must have; reloaded when it changes");
+  add_operators_option(*command, options->operators);
   add_flag_option(*command, "--store", options->store,
                   "Keep the peer lists in Redis, at redis://HOST:PORT. Trackers can share them, "
                   "and they survive a restart")

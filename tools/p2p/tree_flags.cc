@@ -14,14 +14,7 @@ namespace p2p::cli {
 namespace {
 
 Result<std::vector<std::string>> read_ignore_file(const std::string& path) {
-  std::string text(kMaxIgnoreFileBytes + 1, '\0');
-  std::ifstream file(path, std::ios::binary);
-  if (file) file.read(text.data(), static_cast<std::streamsize>(text.size()));
-  if (!file.is_open() || file.bad())
-    return Error{ErrorCode::kUsage,
-                 absl::StrCat("--exclude-from: cannot read ", path, ": ", std::strerror(errno)),
-                 cause_of_errno(errno)};
-  text.resize(static_cast<std::size_t>(file.gcount()));
+  P2P_ASSIGN(const std::string text, read_flag_file("--exclude-from", path, kMaxIgnoreFileBytes));
   auto patterns = parse_ignore_file(text);
   if (patterns) return patterns;
   return Error{ErrorCode::kUsage,
@@ -48,6 +41,19 @@ void warn_of_patterns_with_root(const std::vector<std::string>& patterns, const 
 }
 
 }  // namespace
+
+Result<std::string> read_flag_file(const char* flag, const std::string& path,
+                                   std::size_t max_bytes) {
+  std::string text(max_bytes + 1, '\0');
+  std::ifstream file(path, std::ios::binary);
+  if (file) file.read(text.data(), static_cast<std::streamsize>(text.size()));
+  if (!file.is_open() || file.bad())
+    return Error{ErrorCode::kUsage,
+                 absl::StrCat(flag, ": cannot read ", path, ": ", std::strerror(errno)),
+                 cause_of_errno(errno)};
+  text.resize(static_cast<std::size_t>(file.gcount()));
+  return text;
+}
 
 void add_selection_flags(CommandSpec& command, TreeFlags& flags) {
   command

@@ -15,6 +15,10 @@ struct TreeFlags {
   bool dereference = false, archive = false;
 };
 
+// The file may be a pipe. Of a longer one, it returns `max_bytes` and one more.
+Result<std::string> read_flag_file(const char* flag, const std::string& path,
+                                   std::size_t max_bytes);
+
 // --exclude, --exclude-from and --dereference.
 void add_selection_flags(CommandSpec& command, TreeFlags& flags);
 // Those and --archive.

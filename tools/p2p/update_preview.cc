@@ -61,13 +61,6 @@ Result<std::shared_ptr<const Manifest>> manifest_for_preview(const Job& job,
   return found.manifest;
 }
 
-const char* word_for(Change change) {
-  return change == Change::kAdd       ? "add"
-         : change == Change::kReplace ? "replace"
-         : change == Change::kDelete  ? "delete"
-                                      : "metadata";
-}
-
 void print_change(const UpdatePlan::Line& line, bool as_json) {
   if (!as_json)
     return print(absl::StrFormat("%-8s %s%s\n", word_for(line.change),
@@ -80,6 +73,21 @@ void print_change(const UpdatePlan::Line& line, bool as_json) {
 }
 
 }  // namespace
+
+const char* word_for(Change change) {
+  return change == Change::kAdd       ? "add"
+         : change == Change::kReplace ? "replace"
+         : change == Change::kDelete  ? "delete"
+                                      : "metadata";
+}
+
+std::vector<std::string> notes_of(const UpdatePlan& plan, std::uint64_t max_deletes) {
+  std::vector<std::string> notes = plan.notes();
+  if (plan.surplus().all.size() > max_deletes)
+    notes.emplace(notes.begin(),
+                  "the update would fail, since it deletes more than --max-delete allows");
+  return notes;
+}
 
 // Users of rsync write `-o DIR/` or `-o .` for the folder itself.
 void warn_of_new_subfolder(const engine::Target& target, const Manifest& manifest) {
@@ -116,9 +124,7 @@ Status preview_update(Job job, const NetworkOptions& options, bool as_json) {
   const bool may_download = url == nullptr || origin::scheme_of(url->url) == origin::Scheme::kWeb;
   P2P_ASSIGN(const auto plan, plan_update(std::move(job), options, may_download));
   const std::filesystem::path& path = plan->target();
-  if (plan->surplus().all.size() > max_deletes)
-    net::log_warn("the update would fail, since it deletes more than --max-delete allows");
-  for (const std::string& note : plan->notes()) net::log_warn(note);
+  for (const std::string& note : notes_of(*plan, max_deletes)) net::log_warn(note);
   for (const UpdatePlan::Line& line : plan->lines()) print_change(line, as_json);
   const UpdateCounts counts = plan->counts();
   if (as_json) {

@@ -6,6 +6,11 @@
 
 namespace p2p::cli {
 
+// "add", "replace", "delete" or "metadata".
+const char* word_for(Change change);
+// The warnings of a dry run.
+std::vector<std::string> notes_of(const UpdatePlan& plan, std::uint64_t max_deletes);
+
 // Warns if an update would create a folder inside the one that -o names.
 void warn_of_new_subfolder(const engine::Target& target, const Manifest& manifest);
 

@@ -8,6 +8,10 @@ clusterKey:
   # Set it wherever the chart is rendered without access to the cluster, as by Argo CD: each rendering would generate another key.
   existingSecret: ""
 
+# Only these keys may weaken the replica requests of others, purge, or retire a host. `p2p keys list FILE` prints a key's id.
+# Empty: any node may.
+operators: []
+
 # The registries to mirror, each as HOST, or HOST=URL if it is reached elsewhere or by plain HTTP. There is no wildcard.
 # Empty: the well-known public registries, and that of `image`.
 registries: []

@@ -113,6 +113,9 @@ spec:
             --images, "127.0.0.1:{{ $ports.mirror }}",
             --registry, {{ include "p2p.registries" . }},
             {{- end }}
+            {{- with .Values.operators }}
+            --operators, {{ join "," . | quote }},
+            {{- end }}
             {{- range .Values.agent.extraArgs }}
             {{ quote . }},
             {{- end }}

@@ -52,6 +52,9 @@ spec:
           args: [
             tracker, --listen, ":7000", --metrics, ":9090", --http, "127.0.0.1:9091",
             --http-host, "{{ $name }},{{ $name }}.{{ $namespace }},{{ $name }}.{{ $namespace }}.svc,{{ $name }}.{{ $namespace }}.svc.{{ $.Values.clusterDomain }}",
+            {{- with $.Values.operators }}
+            --operators, {{ join "," . | quote }},
+            {{- end }}
             {{- range $.Values.tracker.extraArgs }}
             {{ quote . }},
             {{- end }}

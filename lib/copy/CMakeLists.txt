@@ -1,0 +1,15 @@
+# Formats and decisions, without I/O: all that the fuzz targets link.
+add_library(p2p_copy_core STATIC
+  coordinator.cc
+  frames.cc
+  host_list.cc
+)
+target_link_libraries(p2p_copy_core PUBLIC p2p_net)
+
+add_library(p2p_copy STATIC
+  bootstrap.cc
+  remote_shell.cc
+  target_choice.cc
+  tunnel.cc
+)
+target_link_libraries(p2p_copy PUBLIC p2p_copy_core p2p_engine)

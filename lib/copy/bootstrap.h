@@ -1,0 +1,32 @@
+// The shell script that finds or installs p2p on a host, and runs `p2p cp-host` there.
+//
+// The script is one compound command, so sh reads all of it before it prints anything, and nothing
+// after it. It prints lines that begin with kMarker; a login may print others before.
+//
+//   send               it reads the binary from stdin; again if that folder is full
+//   unsupported TEXT   it ends
+//   ready              from `p2p cp-host`: frames follow in both directions
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "base/result.h"
+#include "base/time.h"
+
+namespace p2p::copy {
+
+inline constexpr std::string_view kMarker = "p2p-cp: ";
+inline constexpr int kMaxUploads = 3;
+
+// This program, and how to run it elsewhere.
+struct Bootstrap {
+  // A host ends after `timeout` without a frame, unless that is 0.
+  static Result<Bootstrap> make(Duration timeout);
+
+  std::vector<std::string> local_command;
+  std::string script;  // it has none of the user's text
+  std::string binary;
+};
+
+}  // namespace p2p::copy

@@ -1,0 +1,99 @@
+// Coordinator: runs one `p2p cp`. It has no sockets, threads or clock.
+//
+// Each participant is a `p2p cp-host` behind a shell: number 0 is the source, the others are hosts.
+//
+//   1. Call on_timeout() at once, and then every kCoordinatorTick. It calls `start`.
+//   2. For each started shell, call on_activity() whenever bytes move, on_ready() once p2p runs
+//      there, then on_frame(), and on_closed() at any point.
+//   3. When is_finished(), close all shells.
+//
+// The handlers must not call back.
+#pragma once
+
+#include <functional>
+#include <set>
+#include <vector>
+
+#include "copy/messages.h"
+
+namespace p2p::copy {
+
+inline constexpr Duration kCoordinatorTick = std::chrono::milliseconds(100);
+inline constexpr Duration kPingInterval = std::chrono::seconds(1);
+// By default, sshd on a jump host drops connections above this many handshakes.
+inline constexpr std::size_t kHandshakesAtOnce = 10;
+// A shell that has been silent for this long lets another one start.
+inline constexpr Duration kHandshakeSlotTime = std::chrono::seconds(1);
+// In stall timeouts: hosts that respond fail if none of them has got on for this long.
+inline constexpr int kStuckTimeouts = 4;
+
+class Coordinator {
+ public:
+  struct Plan {
+    std::vector<std::string> names;  // of the participants
+    SeedJob seed;
+    FetchJob fetch;    // without its source
+    Duration timeout;  // for a silent participant; 0: none
+  };
+  struct Handlers {
+    std::function<void(std::size_t)> start, kill;
+    std::function<void(std::size_t, const Frame&)> send;
+    std::function<void(std::size_t, const PendingChange&)> on_change;
+    std::function<void(std::size_t, const Result<Done>&)> on_outcome;  // once for each host
+    std::function<void(const std::string&)> warn;
+  };
+  struct Totals {
+    std::size_t hosts = 0, done = 0, failed = 0;
+    std::uint64_t bytes = 0, total = 0;  // of the hosts that have not failed; or of the hashing
+  };
+
+  Coordinator(Plan plan, Handlers handlers, Time now);
+
+  void on_timeout(Time now);
+  void on_activity(std::size_t number, Time now) { members_[number].heard = now; }
+  void on_ready(std::size_t number, Time now);
+  void on_frame(std::size_t number, Frame frame, Time now);
+  void on_closed(std::size_t number, const Error& why);
+
+  bool is_finished() const;
+  // Ends the job; the hosts that were at work get no outcome.
+  const std::optional<Error>& source_failure() const { return source_failure_; }
+  const std::optional<Seeding>& source() const { return source_; }
+  Totals totals() const;
+
+ private:
+  enum class State { kQueued, kStarting, kReady, kClosed };
+  struct Member {
+    State state = State::kQueued;
+    Time heard = {};
+    bool is_done = false, has_failed = false, is_tunnelled = false;
+    Progress progress = {};
+    std::set<std::uint32_t> streams = {};  // of its tunnel
+  };
+
+  void start_more(Time now);
+  void send_job(std::size_t number, Time now);
+  void forward(std::size_t number, Frame frame);
+  void send(std::size_t number, const Frame& frame);
+  void on_message(std::size_t number, const Seeding& seeding, Time now);
+  void on_message(std::size_t number, const Progress& progress, Time now);
+  void on_message(std::size_t number, const Listening& listening, Time now);
+  void on_message(std::size_t number, const Probed& probed, Time now);
+  void on_message(std::size_t number, const PendingChange& change, Time now);
+  void on_message(std::size_t number, const Done& done, Time now);
+  void on_message(std::size_t number, const Failed& failed, Time now);
+
+  Plan plan_;
+  const Handlers handlers_;
+  std::vector<Member> members_;
+  std::size_t started_ = 0, ended_ = 0;
+  std::optional<Seeding> source_;
+  std::optional<Error> source_failure_;
+  Time next_ping_, progressed_;
+  // For a warning, each host tests whether it reaches the first.
+  std::optional<std::pair<std::size_t, Endpoint>> first_;
+  std::set<std::size_t> probing_;
+  bool has_warned_ = false;
+};
+
+}  // namespace p2p::copy

@@ -1,0 +1,123 @@
+// The messages between `p2p cp` and `p2p cp-host`. Unknown ops and keys are skipped.
+//
+//   source   gets SeedJob; sends Progress, and Seeding or Failed
+//   host     gets FetchJob; sends Progress, Listening, any Changes, and Done or Failed
+//
+// A host gets a Probe at any time after its job, and responds with Probed. Both kinds go on serving
+// until their stdin ends.
+#pragma once
+
+#include "agent/fetch_json.h"
+#include "copy/frames.h"
+#include "net/exact_json.h"
+
+namespace p2p::copy {
+
+struct SeedJob {
+  static constexpr const char* kOp = "seed";
+  std::string path, name = {};
+  TreeOptions tree = {};
+  bool rehash = false;
+  std::uint16_t port = 0;
+  friend void json_fields(auto& f, SeedJob& r) {
+    P2P_KEYS(kOptional, path, name, tree, rehash, port);
+  }
+};
+
+struct Seeding {
+  static constexpr const char* kOp = "seeding";
+  Link link = {};
+  std::string name = {};
+  bool is_folder = false;
+  std::uint64_t bytes = 0;
+  friend void json_fields(auto& f, Seeding& r) {
+    P2P_KEYS(kRequired, link, name, is_folder, bytes);
+  }
+};
+
+struct FetchJob {
+  static constexpr const char* kOp = "fetch";
+  Seeding source;
+  std::string path;
+  bool is_copy_itself = false;  // else a folder goes into `path`
+  PartPatterns part;
+  Placement placement;
+  bool same_owner = false, overwrite = false, dry_run = false;
+  std::uint16_t port = 0;
+  friend void json_fields(auto& f, FetchJob& job) {
+    {
+      FetchJob& r = job;
+      P2P_KEYS(kOptional, source, path, is_copy_itself, part, same_owner, overwrite, dry_run, port);
+    }
+    Placement& r = job.placement;
+    P2P_KEYS(kOptional, allocates, updates, deletes, rehashes, max_deletes);
+  }
+};
+
+struct Progress {
+  static constexpr const char* kOp = "progress";
+  std::uint64_t bytes = 0, total = 0;  // hashed by the source, or verified by a host
+  std::uint64_t disk_blocks = 0;       // read and written, which shows that a long sync is at work
+  bool operator==(const Progress&) const = default;
+  friend void json_fields(auto& f, Progress& r) { P2P_KEYS(kOptional, bytes, total, disk_blocks); }
+};
+
+struct Listening {
+  static constexpr const char* kOp = "listening";
+  Endpoint address;
+  bool is_tunnelled = false;  // it cannot reach the source
+  friend void json_fields(auto& f, Listening& r) { P2P_KEYS(kRequired, address, is_tunnelled); }
+};
+
+struct Probe {
+  static constexpr const char* kOp = "probe";
+  Endpoint address;
+  friend void json_fields(auto& f, Probe& r) { P2P_KEYS(kRequired, address); }
+};
+
+struct Probed {
+  static constexpr const char* kOp = "probed";
+  bool is_reachable = false;
+  friend void json_fields(auto& f, Probed& r) { P2P_KEYS(kRequired, is_reachable); }
+};
+
+// A line of a dry run.
+struct PendingChange {
+  static constexpr const char* kOp = "change";
+  std::string change, path, detail;
+  friend void json_fields(auto& f, PendingChange& r) { P2P_KEYS(kOptional, change, path, detail); }
+};
+
+struct Done {
+  static constexpr const char* kOp = "done";
+  std::string path;
+  std::uint64_t bytes_fetched = 0;
+  std::optional<UpdateCounts> updated = std::nullopt;  // if the target existed
+  friend void json_fields(auto& f, Done& r) { P2P_KEYS(kOptional, path, bytes_fetched, updated); }
+};
+
+struct Failed {
+  static constexpr const char* kOp = "failed";
+  int exit_code = 0;
+  std::string message, cause;
+  friend void json_fields(auto& f, Failed& r) { P2P_KEYS(kRequired, exit_code, message, cause); }
+};
+
+inline Frame frame_of(const nlohmann::json& message) {
+  return {Frame::Type::kMessage, 0, dump_exact(message)};
+}
+
+// Calls `handler` with the message, if it is one of `Messages`. Errors: kMalformed.
+template <typename... Messages>
+Status dispatch(const Frame& frame, const auto& handler) {
+  try {
+    const nlohmann::json json = parse_exact(frame.payload);
+    const auto op = json.at("op").get<std::string>();
+    ((op == Messages::kOp ? handler(json.get<Messages>()) : void()), ...);
+    return {};
+  } catch (const nlohmann::json::exception&) {
+    return Error{ErrorCode::kMalformed, "p2p on the other side sent an invalid message"};
+  }
+}
+
+}  // namespace p2p::copy

@@ -1,0 +1,93 @@
+#include "copy/target_choice.h"
+
+#include <cstdlib>
+
+#include "os/private_file.h"
+#include "storage/folders.h"
+#include "storage/place.h"
+
+namespace p2p::copy {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr const char* kUpdatePartial = ".p2p-update.p2p-partial";
+
+// The engine would put the copy into a path that ends in "/", "." or "..".
+fs::path with_own_name(fs::path path, std::error_code& failure) {
+  if (!path.has_filename()) path = path.parent_path();
+  return path.filename() == "." || path.filename() == ".." ? fs::canonical(path, failure) : path;
+}
+
+}  // namespace
+
+fs::path expand_home(const std::string& path) {
+  const char* const home = std::getenv("HOME");
+  if (home != nullptr && (path == "~" || path.starts_with("~/"))) return home + path.substr(1);
+  return path.empty() ? "." : path;
+}
+
+std::string typed_name(const fs::path& source) {
+  const fs::path name = (source.has_filename() ? source : source.parent_path()).filename();
+  return name == "." || name == ".." ? "" : name;
+}
+
+Result<TargetChoice> choose_target(const FetchJob& job) {
+  std::error_code failure, ignored;
+  const fs::path path = expand_home(job.path);
+  const bool is_inside = !job.is_copy_itself && (job.source.is_folder || !path.has_filename() ||
+                                                 fs::is_directory(path, ignored));
+  const fs::path place = is_inside ? path / job.source.name : with_own_name(path, failure);
+  if (!failure && !job.dry_run && place.has_parent_path())
+    fs::create_directories(place.parent_path(), failure);
+  if (failure) return system_error("create", path, failure.value());
+  if (!job.source.is_folder && fs::is_directory(place, ignored))
+    return Error{ErrorCode::kExists, place.string() + " is a folder, which no file can replace"};
+  const fs::file_status found = fs::symlink_status(place, failure);
+  if (!fs::status_known(found)) return system_error("stat", place, failure.value());
+
+  TargetChoice choice{{.output = place, .placement = job.placement}};
+  Placement& placement = choice.target.placement;
+  placement.restore = job.same_owner ? Restore::kAll : Restore::kUnprivileged;
+  // Whoever can write to PATH could direct an update at any other folder.
+  choice.is_symlink = is_inside && job.source.is_folder && fs::is_symlink(found);
+  if (!fs::exists(found) || (placement.updates && !choice.is_symlink)) return choice;
+  const Fd folder = fs::is_directory(found) ? open_folder(place) : Fd();
+  choice.only_compares = !folder || !check_empty(folder, kUpdatePartial, place);
+  placement.updates = true;
+  placement.deletes |= job.overwrite && choice.only_compares;
+  return choice;
+}
+
+bool exposes_private_files(const UpdatePlan& plan) {
+  const auto& archive = plan.manifest().archive;
+  if (!archive) return false;
+  const auto is_exposed = [](const struct stat& found, const Metadata& wanted) {
+    return (wanted.mode & S_IROTH) == 0 &&
+           (found.st_mode & ~wanted.mode & (S_IRGRP | S_IROTH)) != 0;
+  };
+  for (std::size_t i = 0; i < archive->entries.size(); ++i)
+    if (plan.part().chosen[i] && is_exposed(plan.found(i), archive->entries[i])) return true;
+  const std::vector<std::string_view> folders = parent_folders(plan.manifest());
+  for (std::size_t i = 0; i < folders.size(); ++i)
+    if (struct stat found{}; stat((plan.target() / folders[i]).c_str(), &found) == 0 &&
+                             is_exposed(found, archive->folders[i]))
+      return true;
+  return false;
+}
+
+Error explain_difference(const TargetChoice& choice, const UpdatePlan& plan) {
+  const std::string place = plan.target();
+  if (const auto lock = lock_file(plan.target() / kUpdatePartial / "lock");
+      !lock && lock.error().code == ErrorCode::kExists)
+    return {ErrorCode::kExists, place + " is being written by another process", Cause::kInUse};
+  return {
+      ErrorCode::kExists,
+      place +
+          (exposes_private_files(plan) ? " already exists, with modes that expose private files; "
+                                       : " already exists, and differs; ") +
+          (choice.is_symlink ? "it is a symlink, so name its target with -T to update that"
+                             : "pass --update or --overwrite")};
+}
+
+}  // namespace p2p::copy

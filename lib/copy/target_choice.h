@@ -1,0 +1,30 @@
+// Where and how `p2p cp` writes on a host. These functions block on the disk.
+#pragma once
+
+#include "copy/messages.h"
+#include "storage/update_plan.h"
+
+namespace p2p::copy {
+
+// Replaces a leading "~" by the home folder. An empty path is the working folder.
+std::filesystem::path expand_home(const std::string& path);
+
+// The last component, even of a symlink such as "current". Empty for "." and "..".
+std::string typed_name(const std::filesystem::path& source);
+
+struct TargetChoice {
+  engine::Target target;       // its output is the copy itself
+  bool only_compares = false;  // `target` is then for an UpdatePlan
+  bool is_symlink = false;
+};
+
+// A folder becomes PATH/NAME, and so does a file if PATH is a folder or ends in a slash. Without
+// --update, an existing target is only compared. Creates missing parent folders.
+Result<TargetChoice> choose_target(const FetchJob& job);
+
+// Whether others can read something at the target that they cannot read in the archive.
+bool exposes_private_files(const UpdatePlan& plan);
+// The error for a target that was compared and differs. Cause::kInUse if it is being written.
+Error explain_difference(const TargetChoice& choice, const UpdatePlan& plan);
+
+}  // namespace p2p::copy

@@ -1,0 +1,95 @@
+#include "replica/authority.h"
+
+#include "base/fields.h"
+#include "crypto/digest.h"
+
+namespace p2p::replica {
+namespace {
+
+Digest signed_digest(Request request, const RequestId& base) {
+  request.owner.clear();
+  request.seal.reset();
+  Hasher hasher = Hasher::derive("p2p 1 replica signature");
+  hasher.update(base.view());
+  hasher.update(request.encode());
+  return hasher.finish();
+}
+
+Digest signed_digest(const Query& query, std::int64_t unix_time) {
+  Hasher hasher = Hasher::derive("p2p 1 retire signature");
+  hasher.update(FieldWriter::encode([&](FieldWriter& fields) {
+    fields.text(query.text, 0, "");
+    fields.text(query.address, 0, "");
+    fields.numbers("", unix_time);
+  }));
+  return hasher.finish();
+}
+
+}  // namespace
+
+RequestId request_id(const RequestId& base, const SignerId& maker) {
+  Hasher hasher = Hasher::derive("p2p 1 replica maker");
+  hasher.update(base.view());
+  hasher.update(maker.view());
+  return {hasher.finish().bytes};
+}
+
+Request sign_request(Request request, const RequestId& base, const Signer& signer) {
+  request.seal = {base, signer.id(), signer.sign(signed_digest(request, base).view())};
+  return request;
+}
+
+void sign_retire_order(Query& query, const Signer& signer, std::int64_t unix_time) {
+  query.seal = {unix_time, signer.id(), signer.sign(signed_digest(query, unix_time).view())};
+}
+
+bool weakens(const Request& next, const Request& before) {
+  return !before.is_withdrawn() &&
+         (next.copies < before.copies || next.zone != before.zone || next.items != before.items ||
+          (next.expires != 0 && (before.expires == 0 || next.expires < before.expires)));
+}
+
+bool Authority::is_authorized(const Request& request) const {
+  if (operators_.empty()) return true;
+  const auto& seal = request.seal;
+  // A purge evicts everybody's copies.
+  return seal &&
+         (is_operator(seal->signer) ||
+          (!request.purges && request.id == request_id(seal->base, seal->signer))) &&
+         is_signed_by(seal->signer, signed_digest(request, seal->base).view(), seal->signature);
+}
+
+bool Authority::may_follow(const Request& later, const Request& earlier,
+                           std::int64_t unix_time) const {
+  const bool has_expired = earlier.expires != 0 && earlier.expires <= unix_time;
+  return (!later.purges && (has_expired || !weakens(later, earlier))) || is_authorized(later);
+}
+
+bool Authority::replaces(const Request& next, const Request& known, std::int64_t unix_time) const {
+  if (next.supersedes(known)) return may_follow(next, known, unix_time);
+  return next != known && !next.purges && !weakens(next, known) &&
+         !may_follow(known, next, unix_time);
+}
+
+bool Authority::completes(const Request& next, const Request& known) const {
+  if (next != known) return false;
+  if (next.seal == known.seal) return known.owner.empty();
+  return next.seal && is_authorized(next);
+}
+
+bool Authority::may_retire(const Query& query, std::int64_t unix_time) const {
+  const auto& seal = query.seal;
+  return operators_.empty() ||
+         (seal && is_operator(seal->signer) &&
+          std::abs(seal->unix_time - unix_time) <= kRetireOrderSeconds &&
+          is_signed_by(seal->signer, signed_digest(query, seal->unix_time).view(),
+                       seal->signature));
+}
+
+std::string Authority::signer_text(const Request& request) const {
+  if (operators_.empty() || !request.seal || !is_authorized(request)) return "";
+  return (is_operator(request.seal->signer) ? ", signed by operator " : ", signed by its maker ") +
+         request.seal->signer.short_hex();
+}
+
+}  // namespace p2p::replica

@@ -1,0 +1,42 @@
+"""`p2p cp` to three hosts, whose shells run on this machine. They keep one target across all steps."""
+
+import os
+
+from data import CONTENTS, FOLDERS, read_tree, summary, write_tree
+from e2e import EXISTS, OK, UNREACHABLE
+from host import HOSTS
+from plan import YES_NO, step
+from steps.updates import ENDINGS, OWN, files_at
+from verdict import BYTES, DEADLINE, DESTROYS, EXIT_CODE, require
+
+RECEIVERS = ("a", "b", "c")
+SHELL = """sh -c 'cd "$RECEIVERS/$0" && exec "$1"'"""
+
+
+@step(1, host=HOSTS, item=FOLDERS, update=YES_NO, dead=("no", "no", "yes"), kill=ENDINGS)
+def copy_to_hosts(world, host, item, update, dead, kill):
+    require(host.tested and b"--rsh" in host.run("cp", "--help").out)
+    root, source = world.folder / "receivers", world.new_path(host.folder) / "app"
+    write_tree(source, CONTENTS[item])
+    if not root.exists():
+        for name in RECEIVERS:
+            write_tree(root / name, OWN)
+        (root / "bin").mkdir()
+        (root / "bin/p2p").symlink_to(host.binary["path"])
+    before = {name: files_at(root / name / "app") for name in RECEIVERS}
+    shell = f"RECEIVERS={root} PATH={root}/bin:{os.defpath} {SHELL}"
+    process = host.run("cp", source, ",".join(RECEIVERS + ("dead",) * (dead == "yes")) + ":.", "--rsh", shell,
+                       *["--update", "--delete"] * (update == "yes"), seconds=DEADLINE if kill == "never" else float(kill))
+    wanted = CONTENTS[item]
+    for name in RECEIVERS:
+        found = files_at(root / name / "app")
+        detail = f"{name} had {summary(before[name])}, has {summary(found)}\n{process}"
+        host.check(read_tree(root / name / "logs") == {"today": OWN["logs/today"]}, DESTROYS, "cp changed a neighbour of its target", detail)
+        if kill != "never":
+            continue  # the hosts may still be stopping
+        is_refused = update == "no" and before[name] and not wanted.items() <= before[name].items()
+        host.check(is_refused or (found == wanted if update == "yes" else wanted.items() <= found.items()), BYTES,
+                   "cp left a host without its copy", detail)
+        host.check(process.code != OK or wanted.items() <= found.items(), BYTES, "exit code 0 with wrong bytes for cp", detail)
+    allowed = (UNREACHABLE,) if dead == "yes" else (OK,)
+    host.check(kill != "never" or process.code in allowed + (EXISTS, 1) * (update == "no"), EXIT_CODE, f"exit code {process.code} of cp", process)

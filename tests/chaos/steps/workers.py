@@ -1,0 +1,69 @@
+"""A cluster of its own from `p2p init`, in which a worker tries to destroy the replicas of others."""
+
+import json
+import shutil
+import signal
+
+from data import CONTENTS, FOLDERS, read_tree, write_tree
+from e2e import OK
+from plan import YES_NO, step
+from processes import Daemon
+from verdict import KEPT, LIVENESS, check, eventually, require
+
+ATTACKS = {"purge": ("0", "--purge"), "withdraw": ("0",), "lower": ("1",), "expire": ("2", "--for", "1s")}
+
+
+def configure(host, service, **settings):
+    file = host.folder / ".config/p2p" / f"{service}.toml"
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text(f"[{service}]\n" + "".join(f'{name} = "{value}"\n' for name, value in settings.items()))
+    return Daemon(host, lambda: [service, "--config", file], "an agent with" if service == "agent" else "info")
+
+
+@step(0.2, item=FOLDERS, attack=tuple(ATTACKS), amnesia=YES_NO)
+def worker_purges_and_replays(world, item, attack, amnesia):
+    """The worker replays an operator's purge from a backup of its store. `amnesia`: to a tracker that has lost its state."""
+    first, holder, worker = hosts = [world.new_host() for _ in range(3)]
+    require(b"--advertise" in first.run("init", "--help").out and not first.run("init", "--help").code)
+    tracker = configure(first, "tracker", listen=first.http)
+    agents = [configure(host, "agent", listen=host.listen, socket=host.socket, store=host.store,
+                        **{"replica-space": "0" if host is worker else "8MiB"}) for host in hosts]
+    invite = json.loads(first.succeed("init", "--json").out)["invite"]
+    try:
+        tracker.start()
+        for host, agent in zip(hosts, agents):
+            host.succeed("join", invite)
+            agent.start()
+        source, backup = first.folder / "app", worker.folder / "backup"
+        write_tree(source, CONTENTS[item])
+
+        def replicate():
+            seeded = []
+            check(eventually(lambda: seeded.append(first.run("seed", source, "--copies", "2")) or seeded[-1].code == OK), LIVENESS,
+                  "an operator cannot replicate", seeded[-1])
+            return seeded[-1].out.decode().strip()
+
+        link = replicate()
+        first.succeed("replicate", link, "--copies", "0", "--purge")
+        check(eventually((worker.store / "replicas").exists), LIVENESS, "a worker does not hear of a purge", agents[2].process)
+        shutil.copy(worker.store / "replicas", backup)
+        agents[2].stop(signal.SIGKILL)
+        replicate()
+        shutil.copy(backup, worker.store / "replicas")
+        if amnesia == "yes":
+            tracker.stop(signal.SIGKILL)
+            shutil.rmtree(first.folder / ".local/state/p2p/trackers")
+            tracker.start()
+        agents[2].start()
+        check(eventually(lambda: b'"complete":2' in first.run("replicas", "--json").out), KEPT, "a replayed purge has ended a request",
+              tracker.process)
+        process = worker.run("replicate", link, "--copies", *ATTACKS[attack])
+        check(process.code != OK, KEPT, f"a worker may {attack} the replicas of an operator", process)
+        for host in (first, holder):
+            host.succeed("gc")
+            check([read_tree(data) for data in host.store.glob("contents/*/data")] == [CONTENTS[item]], KEPT,
+                  "a worker has destroyed a replica", host.run("list"))
+    finally:
+        for daemon in (*agents, tracker):
+            if daemon.up:
+                daemon.stop(signal.SIGKILL)

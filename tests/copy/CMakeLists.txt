@@ -1,0 +1,1 @@
+p2p_test(copy coordinator_test.cc host_list_test.cc)

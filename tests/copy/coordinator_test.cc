@@ -1,0 +1,94 @@
+#include "copy/coordinator.h"
+
+#include <catch2/catch.hpp>
+#include <map>
+
+#include "base/random.h"
+
+using namespace p2p;
+using namespace p2p::copy;
+using namespace std::chrono_literals;
+
+namespace {
+
+struct TestCopy {
+  explicit TestCopy(std::size_t hosts)
+      : core(
+            {std::vector<std::string>(hosts + 1, "h"), {}, {}, 30s},
+            {[this](std::size_t) { ++started; }, [](std::size_t) {},
+             [this](std::size_t to, const Frame& frame) { last[to] = frame; }, nullptr,
+             [this](std::size_t host, const Result<Done>& outcome) { is_ok[host] = bool(outcome); },
+             nullptr},
+            now) {
+    core.on_timeout(now);
+    core.on_ready(0, now);
+    core.on_frame(0, frame_of(Seeding{{}, "name", false, 100}), now);
+  }
+  void run(Duration time, std::initializer_list<std::size_t> responding) {
+    for (const Time until = now + time; now < until; core.on_timeout(now += kCoordinatorTick))
+      for (const std::size_t each : responding) core.on_activity(each, now);
+  }
+
+  Time now;
+  std::size_t started = 0;
+  std::map<std::size_t, Frame> last;
+  std::map<std::size_t, bool> is_ok;
+  Coordinator core;
+};
+
+}  // namespace
+
+TEST_CASE("few shells start at once, and silent ones make way") {
+  TestCopy test(1000);
+  CHECK(test.started == 1 + kHandshakesAtOnce);
+  test.core.on_ready(1, test.now);
+  CHECK(test.started == 2 + kHandshakesAtOnce);
+  test.run(kHandshakeSlotTime, {});
+  CHECK(test.started == 2 + 2 * kHandshakesAtOnce);
+}
+
+TEST_CASE("a silent host fails, and so does one that responds without progress") {
+  TestCopy test(3);
+  for (const std::size_t host : {1, 2, 3}) test.core.on_ready(host, test.now);
+  test.core.on_frame(1, frame_of(Done{}), test.now);
+  test.run(31s, {0, 2});
+  CHECK(test.is_ok == std::map<std::size_t, bool>{{1, true}, {3, false}});
+  test.core.on_frame(2, frame_of(Progress{1, 100}), test.now);
+  test.run(kStuckTimeouts * 30s, {0, 2});
+  CHECK_FALSE(test.core.is_finished());
+  test.run(1s, {0, 2});
+  CHECK((test.core.is_finished() && !test.is_ok.at(2)));
+}
+
+TEST_CASE("the streams of a host that fails are closed at the source") {
+  TestCopy test(2);
+  test.core.on_ready(2, test.now);
+  test.core.on_frame(2, {Frame::Type::kOpen, 7}, test.now);
+  const std::uint64_t stream = test.last[0].stream;
+  test.core.on_frame(0, {Frame::Type::kData, stream, "x"}, test.now);
+  CHECK(test.last[2] == Frame{Frame::Type::kData, 7, "x"});
+  test.core.on_frame(2, {Frame::Type::kMessage, 0, "{"}, test.now);
+  CHECK(test.last[0] == Frame{Frame::Type::kClose, stream});
+  CHECK_FALSE(test.is_ok.at(2));
+}
+
+TEST_CASE("frames are read as written, however they are cut") {
+  Random random(2);
+  std::vector<Frame> written, read;
+  std::string bytes;
+  while (written.size() < 200)
+    bytes += written
+                 .emplace_back(Frame{Frame::Type(random.below(6)), random.below(1000),
+                                     std::string(random.below(40), 'x')})
+                 .encode();
+  FrameReader reader;
+  for (std::size_t at = 0, size = 0; at < bytes.size(); at += size) {
+    reader.add(bytes.substr(at, size = random.below(70)));
+    while (const auto frame = reader.next().value()) read.push_back(*frame);
+  }
+  CHECK((read == written));
+  reader.add(
+      Frame{Frame::Type::kData, 0, std::string(kMaxFramePayloadBytes + 1, 'x')}.encode().substr(
+          0, 20));
+  CHECK_FALSE(reader.next());
+}

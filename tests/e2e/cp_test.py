@@ -1,0 +1,197 @@
+"""`p2p cp` through a stand-in for ssh: each host is a folder, and its shell runs on this machine."""
+
+import os
+import pathlib
+import shutil
+import signal
+import subprocess
+import sys
+import unittest
+
+from harness import BINARY, EXISTS, FAILED, INTERRUPTED, OK, UNREACHABLE, USAGE, EndToEnd
+from hosts import MIB, wait_until
+from json_test import documented, keys_in
+from wire import Origin
+
+RSH = r"""#!/bin/sh
+home=$HOSTS/$1
+case $1 in
+  dead*) echo "ssh: connect to host $1 port 22: No route to host" >&2; exit 255 ;;
+  stuck*) exec sleep 100 ;;
+esac
+mkdir -p "$home/tmp" && cd "$home" || exit
+[ ! -e login ] || . ./login
+printf 'Welcome to %s' "$1"
+shift
+HOME=$home TMPDIR=$home/tmp XDG_STATE_HOME=$home/state XDG_CACHE_HOME=${CACHE:-$HOSTS/cache} exec $ENTER "$@"
+"""
+
+
+class Copies(EndToEnd):
+    def setUp(self):
+        super().setUp()
+        self.hosts = self.folder / "hosts"
+        self.rsh = self.folder / "rsh"
+        self.rsh.write_text(RSH)
+        self.rsh.chmod(0o755)
+        self.env |= {"HOSTS": str(self.hosts), "TMPDIR": str(self.folder), "PATH": "/usr/sbin:/usr/bin:/bin", "no_proxy": "127.0.0.1"}
+        self.source = self.folder / "model"
+        self.random_file("model/weights", 3 * MIB)
+        self.random_file("model/sub/token", 100).chmod(0o600)
+
+    def start_cp(self, *arguments):
+        return self.start("cp", *arguments, "--rsh", self.rsh, "--json")
+
+    def cp(self, *arguments, code=OK):
+        """Returns the result of each host."""
+        self.process = self.start_cp(*arguments)
+        self.assertEqual(self.process.wait(), code, (self.process.error_text(), self.process.out))
+        if code == OK:
+            self.assertLessEqual(keys_in(self.process.json_lines()), documented("cp"))
+        return {event["host"]: event for event in self.process.json_lines() if event["event"] == "host"}
+
+    def login(self, host, script):
+        (self.hosts / host).mkdir(parents=True, exist_ok=True)
+        (self.hosts / host / "login").write_text(script)
+
+    def leftovers(self):
+        """The processes whose working folder is this test's."""
+        found = []
+        for link in pathlib.Path("/proc").glob("[0-9]*/cwd"):
+            try:
+                if link.readlink().is_relative_to(self.folder):
+                    found.append((link.parent / "cmdline").read_bytes())
+            except OSError:
+                pass
+        return found
+
+
+class Targets(Copies):
+    def test_a_folder_goes_into_the_path_and_stays_private(self):
+        for path in ("data", "data/", "~/data"):
+            results = self.cp(f"{self.source}/", f"gpu[08-10],user@a:{path}")
+            self.assertEqual(list(sorted(results)), ["gpu08", "gpu09", "gpu10", "user@a"])
+            for host in results:
+                self.assert_same(self.source, self.hosts / host / "data/model")
+                self.assertEqual((self.hosts / host / "data/model/sub/token").stat().st_mode & 0o777, 0o600)
+        self.assertEqual(self.process.json_lines()[-1]["unchanged"], 4)
+        self.assertEqual(len(list(self.hosts.glob("cache/p2p/bin/*"))), 1)
+        self.assertEqual(self.leftovers(), [])
+
+    def test_a_file_follows_the_rule_of_scp(self):
+        file = self.source / "weights"
+        (self.hosts / "a/there").mkdir(parents=True)
+        for path, place in [("there", "there/weights"), ("new/", "new/weights"), ("name", "name"), ("", "weights")] * 2:
+            self.cp(file, f"a:{path}")
+            self.assert_same(file, self.hosts / "a" / place)
+        self.cp(file, "a:there", "-T", code=EXISTS)
+
+    def test_only_update_or_overwrite_changes_a_copy_and_never_its_neighbours(self):
+        self.cp(self.source, "a,b:.")
+        copy, neighbour = self.hosts / "a/model", self.random_file("hosts/a/other", 10)
+        (copy / "sub/token").write_bytes(b"x" * 100)
+        (copy / "extra").touch()
+        results = self.cp(self.source, "a,b:.", code=EXISTS)
+        self.assertEqual([results[host]["ok"] for host in "ab"], [False, True])
+        self.assertEqual(sorted(os.listdir(copy)), ["extra", "sub", "weights"])
+        self.cp(self.source, "a,b:.", "--update", "--delete", "--dry-run")
+        self.assertEqual([(each["host"], each["change"], each["path"]) for each in self.process.json_lines()
+                          if each["event"] == "change" and each["change"] != "metadata"], [("a", "delete", "extra"), ("a", "replace", "sub/token")])
+        self.assertEqual((copy / "sub/token").read_bytes(), b"x" * 100)
+        for flags in (["--update", "--delete"], ["--overwrite"]):
+            (copy / "extra").touch()
+            self.cp(self.source, "a,b:.", *flags)
+            self.assert_same(self.source, copy)
+        self.assertTrue(neighbour.exists())
+
+    def test_the_typed_name_the_excludes_and_private_modes_count(self):
+        (self.folder / "current").symlink_to(self.source)
+        self.cp("current/", "a:.")
+        log = self.random_file("hosts/a/current/own.log", 10)
+        self.cp("current", "a:.", "--update", "--delete", "--exclude", "*.log")
+        self.assertEqual((log.exists(), self.process.error_text()), (True, ""))
+        (log.parent / "sub/token").chmod(0o644)
+        self.assertIn("private", self.cp("current", "a:.", code=EXISTS)["a"]["message"])
+
+    def test_a_symlink_does_not_divert_a_delete(self):
+        precious = self.random_file("hosts/a/other/precious", 10)
+        (self.hosts / "a/model").symlink_to("other")
+        self.cp(self.source, "a:.", "--update", "--delete", code=EXISTS)
+        self.assertEqual(os.listdir(precious.parent), ["precious"])
+
+    def test_hosts_may_share_the_target(self):
+        for flags in ([], [], ["--update"]):
+            self.cp(self.source, f"h[1-4]:{self.folder}/nfs", *flags)
+            self.assert_same(self.source, self.folder / "nfs/model")
+
+    def test_paths_and_names_stay_text(self):
+        path = "a b/$(touch x)'\"`touch x`;*\n"
+        self.cp(self.source, f"a:{path}", "-T")
+        self.assert_same(self.source, self.hosts / "a" / path)
+        self.assertFalse((self.hosts / "a/x").exists())
+        for hosts in ("a;touch", "$(id)", "a[2-1]", ""):
+            self.cp(self.source, f"{hosts}:x", code=USAGE)
+
+    def test_sources_on_a_host_at_a_url_and_behind_a_link(self):
+        shutil.copytree(self.source, self.hosts / "first/model")
+        (self.folder / "nodes").write_bytes(b"# rack 1\r\na slots=4\r\n\r\nb\r\na\r\n")
+        self.assertEqual(sorted(self.cp("first:model", ":one", "--hosts", "nodes")), ["a", "b"])
+        self.assert_same(self.source, self.hosts / "b/one/model")
+        self.cp(self.seed(self.source, "--archive")[1], "a,b:two")
+        self.assert_same(self.source, self.hosts / "b/two/model")
+        origin = Origin(self.source / "weights")
+        self.addCleanup(origin.close)
+        self.cp(origin.url, "a,b:three/weights")
+        self.assert_same(self.source / "weights", self.hosts / "b/three/weights")
+        self.assertEqual(list(self.folder.glob("p2p-cp-*")), [])
+        self.cp("first:absent", "a:four", code=FAILED)
+
+
+class Failures(Copies):
+    def test_dead_and_stuck_hosts_delay_no_other(self):
+        results = self.cp(self.source, "dead,stuck[1-11],a:.", "--stall-timeout", "8", code=UNREACHABLE)
+        self.assertEqual([(host, each["ok"]) for host, each in results.items()][:2], [("dead", False), ("a", True)])
+        self.assertIn("No route to host", results["dead"]["message"])
+        self.assertEqual(results["stuck11"]["cause"], "timeout")
+        self.assertEqual(self.leftovers(), [])
+
+    def test_no_process_stays_after_a_signal(self):
+        for number, code in ((signal.SIGINT, INTERRUPTED), (signal.SIGKILL, -signal.SIGKILL)):
+            process = self.start_cp(self.source, "a,b,stuck:.")
+            process.wait_line(process.out, lambda line: '"done":2' in line)
+            self.assertEqual(process.stop(number), code)
+            wait_until(lambda: not self.leftovers(), "all processes have ended")
+
+    def test_a_host_ends_when_its_connection_falls_silent(self):
+        with subprocess.Popen([BINARY, "cp-host", "1", "1"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as host:
+            self.assertTrue(host.stdout.read().startswith(b"\np2p-cp: ready\n"))
+
+    def test_a_host_that_cannot_run_the_binary_gets_a_remedy_or_another_folder(self):
+        self.login("sparc", 'mkdir bin; echo "echo Linux sparc64" >bin/uname; chmod +x bin/uname; PATH=$PWD/bin:$PATH CACHE=$PWD')
+        self.login("no-cache", "CACHE=/dev/null")
+        self.login("installed", f"mkdir bin; ln -s {BINARY} bin/p2p; PATH=$PWD/bin:$PATH CACHE=$PWD")
+        results = self.cp(self.source, "sparc,no-cache,installed:.", code=FAILED)
+        self.assertEqual([host for host, each in results.items() if not each["ok"]], ["sparc"])
+        self.assertRegex(results["sparc"]["message"], "sparc64.*install p2p")
+        self.assertEqual([path.parts[-4] for path in self.hosts.glob("*/*/*/p2p-*")], ["no-cache"])
+
+
+@unittest.skipIf(subprocess.run(["unshare", "--net", "true"], capture_output=True).returncode, "needs network namespaces")
+class Tunnels(Copies):
+    ISOLATED = ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
+
+    def test_hosts_that_cannot_reach_the_source_share_what_comes_through_ssh(self):
+        site = subprocess.Popen([*self.ISOLATED, sys.executable, "-uc", "print(); input()"], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                                env=self.env)
+        self.addCleanup(site.communicate, b"\n")
+        site.stdout.readline()
+        self.env["ENTER"] = f"nsenter --net=/proc/{site.pid}/ns/net"
+        self.cp(self.source, "a,b,c:.")
+        self.assert_same(self.source, self.hosts / "c/model")
+        self.assertEqual(self.process.error_text(), "")
+
+    def test_hosts_that_reach_nobody_each_get_a_copy_with_a_warning(self):
+        self.rsh.write_text(RSH.replace("$ENTER", """unshare --net sh -c 'ip link set lo up && exec "$@"' sh"""))
+        self.cp(self.source, "a,b:.")
+        self.assert_same(self.source, self.hosts / "b/model")
+        self.assertIn("--port", self.process.error_text())

@@ -1,0 +1,178 @@
+"""`p2p init` and `p2p join` without systemd, and what workers and operators may do in such a cluster."""
+
+import json
+import os
+import re
+import shlex
+import signal
+import unittest
+
+from harness import BINARY, EXISTS, MALFORMED, OK, REFUSED, UNREACHABLE, free_port
+from hosts import MIB, Host, Hosts, wait_until
+from json_test import documented
+
+
+@unittest.skipIf(os.geteuid() == 0 and os.path.exists("/run/systemd/system"), "would set up this machine's services")
+class Cluster(Hosts):
+    def setUp(self):
+        super().setUp()
+        self.source = self.random_folder("app", MIB // 4)
+        self.first = self.new_host("first")
+        self.invite = shlex.split(self.first.run("init").first_line())[-1]
+        self.tracker_process = self.start_tracker(self.first)
+
+    def new_host(self, name):
+        """An operator has chosen its ports."""
+        host = Host(self, name)
+        host.config = host.folder / "config/p2p"
+        host.config.mkdir(parents=True)
+        host.env = {"XDG_CONFIG_HOME": str(host.config.parent), "XDG_STATE_HOME": str(host.folder / "state"),
+                    "P2P_AGENT": str(host.folder / "agent.sock")}
+        (host.config / "agent.toml").write_text(f'[agent] # mine\nlisten = "127.0.0.1:{free_port()}"\nreplica_grace = "2s"\n'
+                                                f'socket = "{host.env["P2P_AGENT"]}"')
+        (host.config / "tracker.toml").write_text(f'[tracker]\nlisten = "127.0.0.1:{free_port()}"\n')
+        return host
+
+    def start_tracker(self, host):
+        tracker = host.start("tracker", "--config", host.config / "tracker.toml")
+        tracker.first_line()
+        return tracker
+
+    def run_agent(self, host):
+        host.agent = host.start("agent", "--config", host.config / "agent.toml")
+        host.agent.wait_line(host.agent.err, lambda line: "started an agent" in line)
+        wait_until(lambda: host.run("status", "--json").json_lines()[0]["replicas"]["planners"], "the agent reports", host.agent)
+        return host
+
+    def worker(self, name):
+        host = self.new_host(name)
+        host.run("join", self.invite)
+        return self.run_agent(host)
+
+    def files(self, host):
+        return {path.name: path.read_text() for path in host.config.iterdir()}
+
+    def copies(self):
+        return sorted(row["wanted"] for row in self.first.run("replicas", "--json").json_lines())
+
+    def assert_exits(self, code, host, *arguments):
+        process = host.start(*arguments)
+        self.assertEqual(process.wait(), code, process.error_text())
+        return process.error_text()
+
+
+class Setup(Cluster):
+    def test_commands_need_no_flag_and_both_are_safe_to_repeat(self):
+        hosts = [self.run_agent(self.first), self.worker("b")]
+        link = hosts[1].run("seed", self.source, "--copies", 2).first_line()
+        self.assertNotIn("#", link)
+        self.first.run("fetch", link, "-o", self.first.folder / "got")
+        self.assert_same(self.source, self.first.folder / "got")
+        self.assertEqual([row["enforces_operators"] for row in hosts[1].run("hosts", "--json").json_lines()], [True, True])
+        before = list(map(self.files, hosts))
+        [printed] = self.first.run("init", "--json").json_lines()
+        self.assertEqual((printed["invite"], set(printed)), (self.invite, documented("init")))
+        hosts[1].run("join", self.invite)
+        self.assertEqual(list(map(self.files, hosts)), before)
+        self.assertNotIn("operator.key", before[1])
+
+    def test_another_cluster_is_left_alone(self):
+        other = self.new_host("other")
+        other_invite = json.loads(other.run("init", "--json").first_line())["invite"]
+        worker = self.worker("b")
+        before = self.files(worker)
+        self.assert_exits(EXISTS, worker, "join", other_invite)
+        self.assert_exits(EXISTS, worker, "init")
+        self.assertEqual(self.files(worker), before)
+
+    def test_join_changes_nothing_unless_the_cluster_accepts_it(self):
+        host = self.new_host("b")
+        before = self.files(host)
+        self.assert_exits(MALFORMED, host, "join", self.invite[:-5])
+        self.assert_exits(REFUSED, host, "join", self.invite[:-43] + "A" * 43)
+        self.tracker_process.stop()
+        port = self.invite.split("#")[0].rsplit(":", 1)[1]
+        self.assertIn(f"TCP port {port}", self.assert_exits(UNREACHABLE, host, "join", self.invite))
+        self.assertEqual(self.files(host), before)
+
+    def test_a_second_tracker_reaches_the_others_by_its_invite(self):
+        second = self.new_host("b")
+        invite = json.loads(second.run("join", self.invite, "--with-tracker", "--json").first_line())["invite"]
+        self.start_tracker(second)
+        self.first.run("join", invite)
+        self.assertEqual(len(self.run_agent(self.first).run("status", "--json").json_lines()[0]["trackers"]), 2)
+
+    def test_seed_warns_before_it_prints_an_open_link(self):
+        del self.first.env["P2P_AGENT"]
+        seed = self.first.start("seed", self.source, "--listen", "127.0.0.1:0")
+        seed.wait_line(seed.err, lambda line: "without the cluster key" in line)
+
+
+class Operators(Cluster):
+    def setUp(self):
+        super().setUp()
+        self.run_agent(self.first)
+        self.maker, self.other = self.worker("maker"), self.worker("other")
+        self.link = self.maker.run("seed", self.source, "--copies", 2).first_line()
+
+    def test_only_its_maker_and_an_operator_weaken_a_request(self):
+        request = self.first.run("replicas", "--json").json_lines()[0]["id"]
+        for name in (self.link, "app", request):
+            for flags in ([0], [1], [0, "--purge"], [2, "--for", "1h"], [2, "--zone", "z"]):
+                self.assert_exits(REFUSED, self.other, "replicate", name, "--copies", *flags)
+        self.assert_exits(REFUSED, self.maker, "replicate", self.link, "--copies", 0, "--purge")
+        self.other.run("replicate", self.link, "--copies", 3, "--wait")
+        self.assertEqual(self.copies(), [2, 3])
+        self.other.run("replicate", self.link, "--copies", 0)
+        self.assertEqual(self.copies(), [2])
+        self.first.run("replicate", "app", "--copies", 1)
+        self.assertEqual(self.copies(), [1])
+        self.assert_exits(REFUSED, self.maker, "replicate", self.link, "--copies", 0)
+        self.other.run("replicate", self.link, "--copies", 0, "--purge", "--operator-key", self.first.config / "operator.key")
+        wait_until(lambda: not any(host.listed() for host in (self.first, self.other)), "the content is purged")
+        signer = self.first.run("keys", "list", self.first.config / "operator.key").first_line()[:8]
+        self.tracker_process.wait_line(self.tracker_process.err, lambda line: "purged" in line and f"signed by operator {signer}" in line)
+
+    def test_a_publisher_withdraws_its_own_from_any_host_and_an_expiry_needs_nobody(self):
+        self.maker.run("replicate", self.link, "--copies", 2, "--for", "1s")
+        wait_until(lambda: not self.copies(), "the request has expired")
+        self.maker.run("keygen", "--publisher", "-o", "ci.key")
+        self.maker.run("publish", "app", self.source, "--key", "ci.key", "--copies", 1)
+        self.other.run("publish", "app", self.random_folder("next", 1000), "--key", "ci.key", "--copies", 2, "--start-over")
+        self.assertEqual(self.copies(), [2])
+
+    def test_only_an_operator_retires_a_host(self):
+        address = self.other.run("status", "--json").json_lines()[0]["addresses"][0]
+        self.other.agent.stop(signal.SIGKILL)
+        wait_until(lambda: "down" in [row["state"] for row in self.first.run("hosts", "--json").json_lines()], "the host is down")
+        self.assert_exits(REFUSED, self.maker, "drain", address)
+        self.assert_exits(OK, self.first, "drain", address)
+
+    def test_a_holder_with_another_list_is_named(self):
+        self.first.run("replicate", "app", "--copies", 3, "--wait")
+        self.other.agent.stop()
+        config = self.other.config / "agent.toml"
+        config.write_text(re.sub("[0-9a-f]{64}", "0" * 64, config.read_text()))
+        self.assertIn("other `operators`", self.other.run("join", self.invite).error_text())
+        self.run_agent(self.other)
+        self.assertIn("another list of operators", self.assert_exits(REFUSED, self.first, "replicate", "app", "--copies", 0))
+
+    @unittest.skipUnless(os.geteuid() == 0, "needs root")
+    def test_seed_and_publish_bring_files_that_the_agent_cannot_read(self):
+        self.maker.agent.stop()
+        os.chown(self.source, 1, 1)
+        self.source.chmod(0o700)
+        self.maker.agent = self.maker.start("--bounding-set=-dac_override,-dac_read_search", BINARY, "agent", "--config",
+                                            self.maker.config / "agent.toml", binary="setpriv")
+        self.maker.agent.wait_line(self.maker.agent.err, lambda line: "started an agent" in line)
+        self.assertNotIn("#", self.maker.start("seed", self.source).first_line())
+        self.maker.run("keygen", "--publisher", "-o", "ci.key")
+        self.maker.run("publish", "app", self.source, "--key", "ci.key", "--copies", 1)
+
+    def test_hosts_shows_who_does_not_enforce(self):
+        self.other.agent.stop()
+        config = self.other.config / "agent.toml"
+        config.write_text(config.read_text().replace("operators", "#operators"))
+        self.run_agent(self.other)
+        rows = self.first.run("hosts", "--json").json_lines()
+        self.assertEqual(["does not enforce" in row["problem"] for row in rows if not row["enforces_operators"]], [True])

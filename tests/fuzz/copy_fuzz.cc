@@ -1,0 +1,29 @@
+// A list of hosts gives plain names, and no output of a host crashes `p2p cp`.
+#include <cstddef>
+#include <cstdint>
+
+#include "copy/coordinator.h"
+#include "copy/host_list.h"
+
+extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
+  const std::string_view text = p2p::text_of(p2p::ByteView(data, size));
+  p2p::copy::HostList hosts;
+  (void)hosts.add_file(text);
+  for (const std::string& name : hosts.names())
+    P2P_CHECK(!name.empty() && name[0] != '-' &&
+              name.find_first_of(" ;$`'\"") == std::string::npos);
+  for (const std::size_t sender : {0, 1}) {
+    const auto ignore = [](const auto&...) {};
+    p2p::copy::Coordinator core({{"", "a"}, {}, {}, {}},
+                                {ignore, ignore, ignore, ignore, ignore, ignore}, {});
+    core.on_timeout({});
+    core.on_ready(0, {});
+    core.on_ready(1, {});
+    p2p::copy::FrameReader reader;
+    reader.add(text);
+    for (auto frame = reader.next(); frame && *frame; frame = reader.next())
+      core.on_frame(sender, **frame, {});
+    P2P_CHECK(core.totals().done + core.totals().failed <= 1);
+  }
+  return 0;
+}

@@ -1,0 +1,110 @@
+#include "replica/authority.h"
+
+#include <catch2/catch.hpp>
+
+#include "replica/holder.h"
+#include "replica/planner.h"
+#include "tests/replica/samples.h"
+
+using namespace p2p;
+using namespace p2p::replica;
+using namespace p2p::replica::test;
+
+namespace {
+
+struct Keys {
+  Signer boss = Signer::random(), maker = Signer::random(), worker = Signer::random();
+  RequestId base = content_request(1, 1).id;
+
+  Request version(std::uint64_t number, std::uint32_t copies, const Signer* signer,
+                  bool purges = false) const {
+    Request request = content_request(1, copies, 100, number);
+    request.id = request_id(base, maker.id());
+    request.purges = purges;
+    return signer ? sign_request(request, base, *signer) : request;
+  }
+  // What a worker can send in place of version 5 with two copies.
+  std::vector<Request> forgeries() const {
+    std::vector<Request> all = {
+        version(9, 0, nullptr),      version(9, 1, &worker),     version(9, 0, &worker, true),
+        version(9, 0, &maker, true), version(4, 0, &boss, true), version(4, 0, &boss, true),
+        version(9, 3, nullptr),      version(9, 3, nullptr),     version(4, 3, nullptr)};
+    all[5].version = 9;  // a replay under a later version
+    all[6].expires = all[8].expires = 1;
+    all[7].zone = "elsewhere";
+    return all;
+  }
+};
+
+// Returns the number of messages until both are quiet.
+int exchange(Planner& planner, Holder& holder) {
+  int count = 0;
+  for (int before = -1; count != before && count < 1000;) {
+    before = count;
+    while (const auto action = holder.poll_action())
+      if (std::holds_alternative<Save>(*action)) holder.on_saved({}, {});
+    for (; const auto message = holder.poll(1); ++count)
+      REQUIRE(planner.on_message(1, *message, {}));
+    planner.on_timeout({});
+    for (; const auto message = planner.poll(1); ++count) holder.on_message(1, *message, {});
+  }
+  return count;
+}
+
+}  // namespace
+
+TEST_CASE("only an operator or the maker weakens a request") {
+  const Keys keys;
+  const Authority authority({keys.boss.id()});
+  const Request known = keys.version(5, 2, &keys.maker);
+  for (const Request& forged : keys.forgeries()) CHECK_FALSE(authority.replaces(forged, known, 0));
+  for (const Request& next : {keys.version(6, 0, &keys.maker), keys.version(6, 0, &keys.boss, true),
+                              keys.version(6, 3, nullptr)}) {
+    CHECK(authority.replaces(*Request::decode(next.encode()), known, 0));
+    CHECK_FALSE(authority.replaces(known, next, 0));
+  }
+  Request expiring = known;
+  expiring.expires = 100;
+  CHECK_FALSE(authority.replaces(expiring.withdrawn(), expiring, 99));
+  CHECK(authority.replaces(expiring.withdrawn(), expiring, 100));
+  CHECK(authority.completes(known, keys.version(5, 2, nullptr)));
+  CHECK_FALSE(authority.completes(keys.version(5, 2, &keys.worker), known));
+}
+
+TEST_CASE("a holder keeps its copy whatever its planner has merged") {
+  const Keys keys;
+  const Operators operators = {keys.boss.id()};
+  const RequestPtr genuine = shared(keys.version(5, 2, &keys.maker));
+  for (const bool enforces : {false, true})
+    for (const Request& forged : keys.forgeries()) {
+      Planner planner({}, {}, nullptr, enforces ? operators : Operators());
+      REQUIRE(
+          planner.on_message(2, Submit{shared(forged)}, {}));  // before it hears of the genuine one
+      Hello host = hello(1);
+      host.operators = operators;
+      Holder holder(host, {{{genuine, true}}}, {});
+      holder.on_complete(genuine->id);
+      holder.on_connected(1, {});
+      CHECK(exchange(planner, holder) < 20);
+      CHECK(holder.count(CopyState::kComplete) == 1);
+      CHECK(*holder.stored().requests.at(0).request == *genuine);
+      if (enforces && forged.is_withdrawn()) CHECK(*planner.requests().at(0) == *genuine);
+    }
+}
+
+TEST_CASE("an order to retire counts only for its host and its time") {
+  const Keys keys;
+  const Authority authority({keys.boss.id()});
+  Query query{.text = "web-9", .extra = Query::Extra::kRetire};
+  CHECK_FALSE(authority.may_retire(query, 0));
+  sign_retire_order(query, keys.worker, 0);
+  CHECK_FALSE(authority.may_retire(query, 0));
+  sign_retire_order(query, keys.boss, 0);
+  CHECK(authority.may_retire(std::get<Query>(**decode(encode(query))), kRetireOrderSeconds));
+  CHECK_FALSE(authority.may_retire(query, kRetireOrderSeconds + 1));
+  query.text = "web-8";
+  CHECK_FALSE(authority.may_retire(query, 0));
+  Hello many = hello(1);
+  many.operators.resize(kMaxOperators + 1);
+  CHECK_FALSE(decode(encode(many)));
+}

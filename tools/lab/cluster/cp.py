@@ -1,0 +1,106 @@
+#!/usr/bin/env python3
+"""`p2p cp` to hosts with real sshd, beside parallel scp, parallel rsync and pdcp (root).
+
+    cp.py [--hosts 16] [--mib 256] [--mbit 100] [--rounds 3] [--only p2p]
+
+The time counts from the command's start, with p2p's binary cached on the hosts. The bound is the size divided by the rate.
+"""
+
+import argparse
+import filecmp
+import os
+import pathlib
+import shlex
+import shutil
+import statistics
+import sys
+
+import network
+from scenario import Link
+from testbed import Command, Testbed, executable, positive, run_lab
+from lab import Failed
+
+SOURCE = "source"
+MOST_BOUNDS, MOST_COPIES = 1.25, 1.3
+
+
+def start_sshd(bed: Testbed, hosts: list[str]) -> pathlib.Path:
+    """Each host has its own folder at the same path, `home`. Returns a folder with an ssh that reaches them."""
+    folder = bed.folder
+    for name in ("user-key", "host-key"):
+        network.run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(folder / name))
+    (folder / "sshd.conf").write_text(f"HostKey {folder}/host-key\nAuthorizedKeysFile {folder}/user-key.pub\nStrictModes no\nPidFile none\n"
+                                      f"SetEnv HOME={folder}/home\nSubsystem sftp internal-sftp\n")
+    (folder / "ssh.conf").write_text("".join(f"Host {host}\nHostName {bed.network.address(host)}\n" for host in hosts) +
+                                     f"Host *\nIdentityFile {folder}/user-key\nUserKnownHostsFile {folder}/known\n"
+                                     "StrictHostKeyChecking accept-new\nLogLevel error\nKexAlgorithms curve25519-sha256\n")
+    for name in ("home", "bin", *hosts):
+        (folder / name).mkdir()
+    (folder / "bin/ssh").write_text(f'#!/bin/sh\nexec {shutil.which("ssh")} -F {folder}/ssh.conf "$@"\n')
+    (folder / "bin/ssh").chmod(0o755)
+    for host in hosts:
+        bed.start(host, host, "unshare", "--mount", "sh", "-c",
+                  f"mount -t tmpfs none /run && mkdir /run/sshd && mount --bind {folder}/{host} {folder}/home && "
+                  f"exec /usr/sbin/sshd -De -f {folder}/sshd.conf")
+    for host in hosts:
+        bed.wait_until(host, lambda: "listening" in bed.log_of(host))
+    return folder / "bin"
+
+
+def contenders(binary: str, file: pathlib.Path, target: pathlib.Path, hosts: list[str], ssh: pathlib.Path) -> dict[str, list[str]]:
+    def in_parallel(command: str) -> list[str]:
+        return ["sh", "-c", f"printf '%s\\n' {' '.join(hosts)} | xargs -P 0 -I HOST {command} {shlex.quote(str(file))} HOST:{target}"]
+
+    return {"p2p": [binary, "cp", str(file), f"{','.join(hosts)}:{target}"],
+            "scp": in_parallel(f"scp -q -S {ssh}"),
+            "rsync": in_parallel("rsync"),
+            "pdcp": ["pdcp", "-R", "ssh", "-w", ",".join(hosts), str(file), str(target)]}
+
+
+def measure(options: argparse.Namespace) -> int:
+    hosts = [f"host{number}" for number in range(options.hosts)]
+    rate, size = options.mbit * 1e6 / 8, int(options.mib * (1 << 20))
+    with Testbed(network.Network({name: Link(rate, rate) for name in (SOURCE, *hosts)}), options.folder, None) as bed:
+        programs = start_sshd(bed, hosts)
+        variables = {"PATH": f"{programs}:{os.environ['PATH']}"}
+        file = bed.folder / "data"
+        bed.output_of(Command(SOURCE, [options.binary, "cp", bed.folder / "ssh.conf", f"{','.join(hosts)}:~/"], variables))
+        print("| command | seconds | times the bound | copies that the source sent |\n|---|---|---|---|")
+        code = 0
+        for name, words in contenders(options.binary, file, bed.folder / "home/data", hosts, programs / "ssh").items():
+            if options.only and name not in options.only:
+                continue
+            times, copies = [], []
+            for _ in range(options.rounds):
+                file.write_bytes(os.urandom(size))
+                before = bed.network.counters()[SOURCE][0]
+                times += bed.run_together([Command(SOURCE, words, variables)], 60 + 2 * len(hosts) * size / rate)
+                copies.append((bed.network.counters()[SOURCE][0] - before) / size)
+                for host in hosts:
+                    if not filecmp.cmp(file, bed.folder / host / "data", shallow=False):
+                        raise Failed(f"{name} left wrong bytes on {host}")
+                    (bed.folder / host / "data").unlink()
+            bounds, sent = statistics.median(times) * rate / size, statistics.median(copies)
+            print(f"| {name} | {statistics.median(times):.1f} | {bounds:.2f} | {sent:.2f} |", flush=True)
+            if name == "p2p" and options.check and (bounds > MOST_BOUNDS or sent > MOST_COPIES):
+                print(f"cp: missed the target of {MOST_BOUNDS} times the bound and {MOST_COPIES} copies", file=sys.stderr)
+                code = 1
+        return code
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--binary", type=executable, default=str(pathlib.Path(__file__).resolve().parents[3] / "build/release/bin/p2p"))
+    parser.add_argument("--hosts", type=positive(int), default=16)
+    parser.add_argument("--mib", type=positive(float), default=256)
+    parser.add_argument("--mbit", type=positive(float), default=100)
+    parser.add_argument("--rounds", type=positive(int), default=3)
+    parser.add_argument("--only", action="append", choices=("p2p", "scp", "rsync", "pdcp"))
+    parser.add_argument("--check", action="store_true", help="fail if p2p misses its target")
+    parser.add_argument("--folder", default="/dev/shm", help="for the files of all hosts (default: %(default)s)")
+    options = parser.parse_args()
+    return run_lab("cp", lambda: measure(options))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,36 @@
+// What `p2p fetch` does, for commands that do more with the copy.
+#pragma once
+
+#include <filesystem>
+#include <memory>
+
+#include "tools/p2p/engine_choice.h"
+
+namespace p2p::cli {
+
+// How a copy is written.
+struct WriteOptions {
+  Placement placement;
+  bool overwrite = false, same_owner = false, dry_run = false;
+};
+// All of these flags; --overwrite is returned.
+FlagSpec* add_write_options(CommandSpec& command, WriteOptions& options);
+Status check_write_options(const WriteOptions& options, bool has_target = true);
+
+struct FetchOptions : NetworkOptions, WriteOptions {
+  SourceOptions source;
+  std::string output;
+  std::vector<std::string> older;
+  PartPatterns part;
+  double timeout_seconds = 30;
+  std::optional<double> linger_seconds;
+  bool json = false;
+  // These need the agent.
+  bool store_only = false, detach = false, pin = false;
+  CopyMode copy = CopyMode::kAuto;
+  std::function<void(const Manifest&)> on_open = nullptr;
+};
+
+Result<int> fetch(const FetchOptions& options);
+
+}  // namespace p2p::cli

@@ -1,0 +1,194 @@
+#include "tools/p2p/host_setup.h"
+
+#include <endian.h>
+#include <grp.h>
+#include <linux/posix_acl.h>
+#include <linux/posix_acl_xattr.h>
+#include <pwd.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdlib>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/strings/str_replace.h"
+#include "net/log.h"
+#include "os/child_process.h"
+#include "os/disk_space.h"
+#include "os/private_file.h"
+#include "os/state_folder.h"
+#include "tools/p2p/service_units.h"
+
+namespace p2p::cli {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr const char* kJoinedName = "joined";
+constexpr const char* kSystemFolder = "/etc/p2p";
+constexpr const char* kTarballFolder = "/usr/local/etc/p2p";
+constexpr const char* kServiceUser = "p2p";
+constexpr std::uint64_t kMaxUnitBytes = std::uint64_t{1} << 20;
+
+bool is_there(const fs::path& path) { return access(path.c_str(), F_OK) == 0; }
+
+fs::path user_config_folder() {
+  if (const char* xdg = std::getenv("XDG_CONFIG_HOME"); xdg && *xdg == '/')
+    return fs::path(xdg) / "p2p";
+  const char* const home = std::getenv("HOME");
+  return home && *home == '/' ? fs::path(home) / ".config/p2p" : fs::path();
+}
+
+// In systemd's order of precedence.
+std::optional<fs::path> installed_unit(const std::string& service) {
+  for (const fs::path prefix : {"/etc", "/usr/local/lib", "/usr/lib", "/lib"})
+    if (fs::path unit = prefix / "systemd/system" / ("p2p-" + service + ".service"); is_there(unit))
+      return unit;
+  return std::nullopt;
+}
+
+Status run_program(const std::vector<std::string>& arguments) {
+  P2P_ASSIGN(ChildProcess child, ChildProcess::start(arguments, {}));
+  if (child.wait() == 0) return {};
+  return Error{ErrorCode::kIo, "`" + absl::StrJoin(arguments, " ") + "` failed"};
+}
+
+// The services' user cannot run a program from a home folder or from /tmp.
+Result<fs::path> program_for_services() {
+  std::error_code failure;
+  const fs::path self = fs::read_symlink("/proc/self/exe", failure);
+  if (failure) return system_error("find", "this program", failure.value());
+  const fs::path folder = self.parent_path(), installed = "/usr/local/bin/p2p";
+  if (folder == "/usr/bin" || folder == installed.parent_path()) return self;
+  P2P_TRY(run_program({"install", "-D", "-m", "755", self, installed}));
+  return installed;
+}
+
+// Gives the user the group's access, since a new group counts only from the next login. The list is
+// in the kernel's format; see <linux/posix_acl_xattr.h>.
+bool allow_as_group(const fs::path& path, uid_t user) {
+  struct stat status {};
+  if (stat(path.c_str(), &status) != 0) return false;
+  const auto entry = [&](std::uint16_t tag, int shift, std::uint32_t id = ACL_UNDEFINED_ID) {
+    return posix_acl_xattr_entry{htole16(tag), htole16((status.st_mode >> shift) & 7), htole32(id)};
+  };
+  const struct {
+    posix_acl_xattr_header header;
+    posix_acl_xattr_entry entries[5];
+  } list{{htole32(POSIX_ACL_XATTR_VERSION)},
+         {entry(ACL_USER_OBJ, 6), entry(ACL_USER, 3, user), entry(ACL_GROUP_OBJ, 3),
+          entry(ACL_MASK, 3), entry(ACL_OTHER, 0)}};
+  return lsetxattr(path.c_str(), "system.posix_acl_access", &list, sizeof list, 0) == 0;
+}
+
+}  // namespace
+
+std::optional<fs::path> joined_folder() {
+  for (const fs::path& folder :
+       {user_config_folder(), fs::path(kSystemFolder), fs::path(kTarballFolder)})
+    if (!folder.empty() && is_there(folder / kJoinedName)) return folder;
+  return std::nullopt;
+}
+
+Result<HostSetup> HostSetup::find() {
+  HostSetup setup;
+  setup.has_services_ = geteuid() == 0 && is_there("/run/systemd/system");
+  setup.folder_ = setup.has_services_ ? kSystemFolder : user_config_folder();
+  if (setup.folder_.empty())
+    return Error{ErrorCode::kUsage, "no folder for the configuration; set HOME or XDG_CONFIG_HOME"};
+  if (!setup.has_services_) return setup;
+  if (const auto unit = installed_unit("agent")) {
+    P2P_ASSIGN(const std::string text, read_whole_file(*unit, kMaxUnitBytes));
+    const auto reads = [&](const char* folder) {
+      return text.find(absl::StrCat("--config ", folder, "/agent.toml")) != std::string::npos;
+    };
+    if (reads(kTarballFolder))
+      setup.folder_ = kTarballFolder;
+    else if (!reads(kSystemFolder))
+      return Error{ErrorCode::kExists,
+                   unit->string() +
+                       " does not read /etc/p2p/agent.toml; configure that service by "
+                       "hand, or remove it"};
+  }
+  const char* const name = std::getenv("SUDO_USER");
+  if (const passwd* const user = name ? getpwnam(name) : nullptr; user && user->pw_uid != 0) {
+    setup.caller_ = name;
+    setup.caller_id_ = user->pw_uid;
+  }
+  return setup;
+}
+
+std::uint64_t HostSetup::free_bytes() const {
+  const auto state = state_folder();
+  fs::path place = has_services_ || !state ? "/var/lib/p2p" : *state;
+  while (!is_there(place) && place.has_relative_path()) place = place.parent_path();
+  return disk_space_at(place).value_or(DiskSpace()).free_bytes;
+}
+
+Status HostSetup::prepare() {
+  umask(022);
+  std::error_code failure;
+  fs::create_directories(folder_, failure);
+  if (failure) return system_error("create", folder_, failure.value());
+  if (!has_services_) return {};
+  if (getpwnam(kServiceUser) == nullptr)
+    P2P_TRY(run_program({"useradd", "--system", "--user-group", "--home-dir", "/var/lib/p2p",
+                         "--shell", "/usr/sbin/nologin", kServiceUser}));
+  const group* const found = getgrnam(kServiceUser);
+  if (found == nullptr) return Error{ErrorCode::kIo, "the user p2p has no group p2p; create it"};
+  group_ = found->gr_gid;
+  return {};
+}
+
+Status HostSetup::write(const fs::path& path, const std::string& text, Readers readers) const {
+  if (!is_there(path)) {
+    P2P_TRY(write_private_file(path, text, Replace::kNo));
+    return share(path, readers);
+  }
+  std::error_code ignored;  // a symlink stays one
+  return write_private_file(fs::canonical(path, ignored), text, Replace::kKeepingPermissions);
+}
+
+Status HostSetup::share(const fs::path& path, Readers readers) const {
+  if (!has_services_) return {};
+  const mode_t mode = readers == Readers::kAll ? 0644 : readers == Readers::kServices ? 0640 : 0600;
+  if (chown(path.c_str(), readers == Readers::kCaller ? caller_id_ : 0,
+            readers == Readers::kServices ? group_ : 0) != 0 ||
+      chmod(path.c_str(), mode) != 0)
+    return system_error("set the permissions of", path, errno);
+  return {};
+}
+
+Status HostSetup::start(const std::string& service, bool restarts) const {
+  const std::string unit = "p2p-" + service + ".service";
+  if (!installed_unit(service)) {
+    P2P_ASSIGN(const fs::path program, program_for_services());
+    P2P_TRY(write("/etc/systemd/system/" + unit,
+                  absl::StrReplaceAll(
+                      service == "agent" ? kAgentUnit : kTrackerUnit,
+                      {{"/usr/bin/p2p", program.string()}, {kSystemFolder, folder_.string()}}),
+                  Readers::kAll));
+  }
+  P2P_TRY(run_program({"systemctl", "daemon-reload"}));
+  P2P_TRY(run_program({"systemctl", "--quiet", "enable", unit}));
+  const Status started = run_program({"systemctl", restarts ? "restart" : "start", unit});
+  if (started) return {};
+  return started.error().reworded(started.error().message + "; see `journalctl -u " + unit + "`");
+}
+
+Status HostSetup::finish(const fs::path& socket) const {
+  if (!caller_.empty()) {
+    // usermod does not know the users of a directory service.
+    if (const Status added = run_program({"gpasswd", "--add", caller_, kServiceUser}); !added)
+      net::log_warn(added.error().message + "; add " + caller_ + " to the group p2p");
+    (void)allow_as_group(folder_ / kClusterKeyName, caller_id_);
+    if (!allow_as_group(socket, caller_id_))
+      net::log_warn(caller_ + " can use the agent after the next login");
+  }
+  return write(folder_ / kJoinedName, "`p2p init` or `p2p join` has set up this folder.\n",
+               Readers::kAll);
+}
+
+}  // namespace p2p::cli

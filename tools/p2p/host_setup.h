@@ -1,0 +1,54 @@
+// HostSetup: the files, the user and the services that `p2p init` and `p2p join` set up.
+#pragma once
+
+#include <sys/types.h>
+
+#include <filesystem>
+#include <optional>
+#include <string>
+
+#include "base/result.h"
+
+namespace p2p::cli {
+
+inline constexpr char kOperatorKeyName[] = "operator.key";
+inline constexpr char kClusterKeyName[] = "cluster.key";
+
+// The configuration folder, if one of those commands has been run for this user or this host.
+std::optional<std::filesystem::path> joined_folder();
+
+class HostSetup {
+ public:
+  enum class Readers { kAll, kServices, kCaller };  // the caller is the user behind sudo
+
+  // For systemd's services if root runs this, otherwise for the user. It changes nothing.
+  static Result<HostSetup> find();
+
+  bool has_services() const { return has_services_; }
+  const std::filesystem::path& folder() const { return folder_; }
+  std::filesystem::path config_of(const std::string& service) const {
+    return folder_ / (service + ".toml");
+  }
+  // The free space on the disk of the agent's default store.
+  std::uint64_t free_bytes() const;
+
+  // Makes the folder, and the services' user. Call it before the following.
+  Status prepare();
+  Status write(const std::filesystem::path& path, const std::string& text, Readers readers) const;
+  Status share(const std::filesystem::path& path, Readers readers) const;
+  // Installs the unit if it is missing, enables it, and returns once the service is ready.
+  Status start(const std::string& service, bool restarts) const;
+  // Lets the caller use the agent, also before the next login, and marks the host as joined.
+  Status finish(const std::filesystem::path& socket) const;
+
+ private:
+  HostSetup() = default;
+
+  bool has_services_ = false;
+  std::filesystem::path folder_;
+  std::string caller_;  // empty: this process's own user
+  uid_t caller_id_ = 0;
+  gid_t group_ = 0;
+};
+
+}  // namespace p2p::cli
