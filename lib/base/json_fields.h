@@ -144,7 +144,11 @@ struct adl_serializer<std::optional<Value>> {
     out = value ? json(*value) : json();
   }
   static void from_json(const json& in, std::optional<Value>& value) {
-    in.is_null() ? value.reset() : void(value = in.get<Value>());
+    if (in.is_null()) return value.reset();
+    // Not get() or emplace(): clang may take a nested struct for one without a default constructor.
+    Value read{};
+    adl_serializer<Value>::from_json(in, read);
+    value = std::move(read);
   }
 };
 

@@ -356,15 +356,15 @@ agent::HolderStatus HolderService::status() const {
 void HolderService::add_metrics(http::MetricsText& metrics) const {
   const agent::HolderStatus now = status();
   metrics.gauge("p2p_agent_replicas", "Replicas assigned to this agent, by state.");
-  metrics.sample(now.complete, {{"state", "complete"}});
-  metrics.sample(now.fetching, {{"state", "fetching"}});
-  metrics.sample(now.failed, {{"state", "failed"}});
+  metrics.sample(static_cast<double>(now.complete), {{"state", "complete"}});
+  metrics.sample(static_cast<double>(now.fetching), {{"state", "fetching"}});
+  metrics.sample(static_cast<double>(now.failed), {{"state", "failed"}});
   metrics.gauge("p2p_agent_replica_bytes", "Size of the replicas assigned to this agent.")
-      .sample(now.used_bytes);
+      .sample(static_cast<double>(now.used_bytes));
   metrics.gauge("p2p_agent_replica_space_bytes", "Replica space that this agent offers.")
-      .sample(now.space_bytes);
+      .sample(static_cast<double>(now.space_bytes));
   metrics.gauge("p2p_agent_replica_planners", "Trackers and members that this agent reports to.")
-      .sample(now.planners);
+      .sample(static_cast<double>(now.planners));
   metrics.gauge("p2p_agent_draining", "1 from `p2p drain` until `p2p drain --undo`.")
       .sample(holder_.is_draining() ? 1 : 0);
 }

@@ -166,7 +166,7 @@ void Evictor::find_links(std::function<void()> then) {
         for (const auto& [id, path, names] : stored)
           if (struct stat status{}; lstat(path.c_str(), &status) == 0 && status.st_nlink > names)
             linked.insert(id);
-        deliver(std::move(linked));
+        deliver(linked);
       },
       [] {});
 }
