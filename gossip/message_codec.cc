@@ -25,7 +25,7 @@ void self_fields(auto& fields, auto& self) {
   fields.numbers("service port", self.service_port);
 }
 
-// Of Ping and Ack.
+// The fields of Ping and Ack.
 void probe_fields(auto& fields, auto& probe) {
   self_fields(fields, probe.self);
   fields.number(probe.you.incarnation, kMaxIncarnation, "your incarnation");
@@ -69,7 +69,7 @@ void bucket_fields(auto& fields, auto& bucket) {
   fields.packed(bucket.marks, kMaxMarks, "marks");
 }
 
-// Of Listing and Want. The buckets ascend, so that a receiver scans each only once.
+// The buckets of Listing and Want ascend, so that a receiver scans each only once.
 void marks_fields(auto& fields, auto& packet) {
   fields.numbers("salt", packet.salt);
   std::pair<int, std::uint32_t> last(-1, 0);

@@ -281,9 +281,9 @@ inline constexpr const char* kImagesHoldOp = "images_hold";
 // The keys of each request, beside "op".
 using Requests = std::map<std::string, std::set<std::string>>;
 
-// Of the first released agent, which does not tell them. All later ones have them too.
+// The requests of the first released agent, which lists none. Later agents have them too.
 const Requests& first_requests();
-// Of this version.
+// The requests of this version.
 Requests own_requests();
 // A hash of own_requests().
 const std::string& own_requests_tag();

@@ -13,7 +13,7 @@ void json_fields(auto& f, ListedContent& r) {
            bytes_per_second, open, pinned, in_use, replica, owners, pins);
 }
 
-// Of pin, unpin and rm.
+// The response to pin, unpin and rm.
 void json_fields(auto& f, Changed& r) {
   P2P_KEYS(kOptional, id, owners);
   f("pinned_content", r.pinned_title, Presence::kSparse);

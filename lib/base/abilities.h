@@ -1,4 +1,4 @@
-// What a side of a conversation understands beyond the first release of version 0.1.0. Each side
+// The capabilities that a peer has beyond the first release of version 0.1.0. Each side
 // tells its own in the handshake, so that a later version says new things only to those who
 // understand them; docs/protocol.md, "Rules for changes", says how.
 #pragma once

@@ -25,7 +25,7 @@
 
 namespace p2p {
 
-// Of a record, including those that a later version appends. Its head then takes one byte.
+// Limits the elements of a record, also those of later versions. Its head then takes one byte.
 inline constexpr std::uint32_t kMaxMessageElements = 15;
 
 // A field list takes its record as `Is<Type> auto&`, which is const for a writer.

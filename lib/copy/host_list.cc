@@ -38,7 +38,7 @@ bool parse_range_end(const std::string& text, int& number) {
          absl::SimpleAtoi(text, &number);
 }
 
-// What a pair of brackets stands for. The first number of a range gives the width.
+// Returns the values in a pair of brackets. The first number of a range gives the width.
 Result<std::vector<std::string>> expand_brackets(const std::string& inside,
                                                  std::string_view pattern) {
   if (std::ranges::count(inside, ':') > 1) return std::vector{inside};  // an IPv6 address

@@ -49,7 +49,7 @@ Result<TargetChoice> choose_target(const FetchJob& job) {
   TargetChoice choice{{.output = place, .placement = job.placement}};
   Placement& placement = choice.target.placement;
   placement.restore = job.same_owner ? Restore::kAll : Restore::kUnprivileged;
-  // Whoever can write to PATH could direct an update at any other folder.
+  // Any user who can write to PATH could direct an update at any other folder.
   choice.is_symlink = is_inside && job.source.is_folder && fs::is_symlink(found);
   if (!fs::exists(found) || (placement.updates && !choice.is_symlink)) return choice;
   const Fd folder = fs::is_directory(found) ? open_folder(place) : Fd();

@@ -1,4 +1,4 @@
-// Where and how `p2p cp` writes on a host. These functions block on the disk.
+// The target of `p2p cp` on a host. These functions block on the disk.
 #pragma once
 
 #include "copy/messages.h"

@@ -1,4 +1,4 @@
-// What a Transfer does after a step that may have found a fault. It does no I/O.
+// A Transfer's next action after a step that may have found a fault. It does no I/O.
 #pragma once
 
 #include "base/result.h"

@@ -23,7 +23,7 @@ struct Keys {
     request.purges = purges;
     return signer ? sign_request(request, base, *signer) : request;
   }
-  // What a worker can send in place of version 5 with two copies.
+  // Forgeries that a worker can send in place of version 5 with two copies.
   std::vector<Request> forgeries() const {
     std::vector<Request> all = {
         version(9, 0, nullptr),      version(9, 1, &worker),     version(9, 0, &worker, true),

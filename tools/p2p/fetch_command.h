@@ -1,4 +1,4 @@
-// What `p2p fetch` does, for commands that do more with the copy.
+// The body of `p2p fetch`, for commands that do more with the copy.
 #pragma once
 
 #include <filesystem>

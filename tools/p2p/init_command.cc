@@ -40,7 +40,7 @@ struct JoinOptions {
   bool with_tracker = false, json = false;
 };
 
-// What this host has been given so far.
+// The configuration and keys that this host has already.
 struct HostFiles {
   HostSetup setup;
   ServiceConfig agent, tracker;
