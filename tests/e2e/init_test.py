@@ -7,7 +7,7 @@ import shlex
 import signal
 import unittest
 
-from harness import BINARY, EXISTS, MALFORMED, OK, REFUSED, UNREACHABLE, free_port
+from harness import BINARY, EXISTS, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE, free_port
 from hosts import MIB, Host, Hosts, wait_until
 from json_test import documented
 
@@ -106,6 +106,19 @@ class Setup(Cluster):
         del self.first.env["P2P_AGENT"]
         seed = self.first.start("seed", self.source, "--listen", "127.0.0.1:0")
         seed.wait_line(seed.err, lambda line: "without the cluster key" in line)
+
+    def test_a_cluster_has_at_most_32_operators(self):
+        ids = [f"{number + 1:064x}" for number in range(33)]
+        self.tracker_process.stop()
+        for service, ready in (("tracker", lambda process: process.first_line()),
+                               ("agent", lambda process: process.wait_line(process.err, lambda line: "started an agent" in line))):
+            command = (service, "--config", self.first.config / f"{service}.toml", "--operators")
+            self.assertIn("--operators: at most 32 are allowed", self.assert_exits(USAGE, self.first, *command, ",".join(ids)))
+            ready(self.first.start(*command, ",".join(ids[:32])))
+        wait_until(lambda: [row["enforces_operators"] for row in self.first.run("hosts", "--json").json_lines()] == [True], "the agent reports")
+        joined = self.new_host("b")
+        joined.run("join", self.invite)
+        self.assertCountEqual(re.findall("[0-9a-f]{64}", (joined.config / "agent.toml").read_text()), ids[:32])
 
 
 class Operators(Cluster):

@@ -510,6 +510,29 @@ class Chart(Kubernetes):
         self.assertEqual(set(value_of("--registry", pod_named(documents, "p2p-agent")).split(",")),
                          {*os.listdir(self.folder / "etc/containerd/certs.d"), "own.example:5000"})
 
+    def test_operators_reach_every_tracker_and_agent_and_change_nothing_else(self):
+        operators = ["1" * 64, "ab" * 32]  # YAML would read the first as a number
+        values = {"tracker": {"count": 2}, "clusterKey": {"existingSecret": "mine"}}
+        unset = self.render(values)
+        self.assertNotIn("--operators", json.dumps(unset))
+        for ids in (operators[:1], operators):
+            documents = self.render({**values, "operators": ids})
+            for name in ("p2p-tracker", "p2p-tracker-2", "p2p-agent"):
+                pod = pod_named(documents, name)
+                self.assertEqual(value_of("--operators", pod), ",".join(ids), name)
+                arguments = pod["containers"][0]["args"]
+                place = arguments.index("--operators")
+                del arguments[place:place + 2]
+            self.assertEqual(documents, unset)
+
+    def test_operators_are_at_most_32_whole_ids(self):
+        ids = [f"{number:064x}" for number in range(33)]
+        self.assertEqual(value_of("--operators", pod_named(self.render({"operators": ids[:32]}), "p2p-agent")).split(","), ids[:32])
+        for wrong in (ids, [ids[0][:8]], ids[0]):
+            done = self.helm({"operators": wrong})
+            self.assertNotEqual(done.returncode, 0, wrong)
+            self.assertIn("operators", done.stderr)
+
     def test_each_distribution_gets_its_folder_and_privileges_only_for_a_restart(self):
         for version, values, folder, privileged in (
                 ("v1.33.1+k3s1", {}, "/var/lib/rancher/k3s/agent/etc/containerd", False),
