@@ -19,6 +19,8 @@ The steps, each on what the ones before left:
   pipeline   the hosts follow a name; fresh machines publish a good, a bad and a fixed release with --copies 3 --wait
   upgrade    deploy.sh upgrades the tracker and all hosts from the package of each release, with the seeder gone: stores, pins,
              replicas and rollouts in their canary stage must survive; needs the released binaries in P2P_RELEASED
+  init       on three hosts with new disks, a user runs `sudo p2p init` and `sudo p2p join`, from the bare binary and from the
+             package; commands then need no flag, also after a restart and a power cut, and only the operator can purge
 
 Every copy is compared with what was released. Needs root and Linux, mmdebstrap, Ansible, an ssh client and Prometheus; where
 it cannot run it says why and exits with 77. Exit code 1: a step went wrong, and how; what the programs said is in the file
@@ -35,6 +37,7 @@ import os
 import pathlib
 import random
 import re
+import shlex
 import shutil
 import signal
 import subprocess
@@ -55,7 +58,7 @@ from trees import remove_tree  # noqa: E402
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 DEPLOY = ROOT / "tools/deploy"
 LOG = ROOT / "build/lab/deploy.log"  # of a run that failed
-DISK_FULL, ROLLOUT_FAILED = 6, 10  # exit codes of p2p
+REFUSED, DISK_FULL, ROLLOUT_FAILED = 5, 6, 10  # exit codes of p2p
 MIN_HOSTS = 3  # `absent` switches two off
 TRACKER_PORT, AGENT_HTTP_PORT, TRACKER_HTTP_PORT, PROMETHEUS_PORT = 7000, 7948, 9090, 9091
 APP = "/srv/app"
@@ -113,18 +116,9 @@ class Lab:
         # Playbooks and scripts find the binary in PATH, whatever its own name is.
         (self.folder / "bin").mkdir()
         (self.folder / "bin/p2p").symlink_to(self.binary)
-        base = host.base_system(self.debian)
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", self.folder / "key"], check=True)
         self.hosts = {}
-        for name in ["tracker", *self.names]:
-            one = host.Host(self.network, name, base, self.folder / name, (self.folder / "key.pub").read_text())
-            self.hosts[name] = one
-            self.cleanup.callback(one.switch_off)
-            one.switch_on()
-        for one in self.hosts.values():
-            one.wait_until_up()
-        (self.folder / "known_hosts").write_text(
-            "".join(f"{one.address} {one.public_key}\n" for one in self.hosts.values()))
+        self.boot_new(["tracker", *self.names])
         (self.folder / "ssh_config").write_text(
             "".join(f"Host {name}\n  HostName {one.address}\n" for name, one in self.hosts.items()) +
             f"Host *\n  User {host.USER}\n  IdentityFile {self.folder}/key\n  UserKnownHostsFile {self.folder}/known_hosts\n"
@@ -132,6 +126,22 @@ class Lab:
         self.on_control(self.binary, "keygen", "-o", self.folder / "cluster.key")
         self._write_inventory()
         (self.folder / "hosts").write_text("".join(f"{name}\n" for name in self.names))
+
+    def boot_new(self, names: list[str]) -> None:
+        """Boots these hosts from new disks, in place of any that had their names."""
+        base = host.base_system(self.debian)
+        for name in names:
+            if name in self.hosts:
+                self.hosts[name].switch_off()
+                remove_tree(self.folder / name)
+            one = host.Host(self.network, name, base, self.folder / name, (self.folder / "key.pub").read_text())
+            self.hosts[name] = one
+            self.cleanup.callback(one.switch_off)
+            one.switch_on()
+        for name in names:
+            self.hosts[name].wait_until_up()
+        (self.folder / "known_hosts").write_text(
+            "".join(f"{one.address} {one.public_key}\n" for one in self.hosts.values()))
 
     def _write_inventory(self):
         hosts = "\n".join(f"{name} ansible_host={self.hosts[name].address}" for name in self.names)
@@ -679,7 +689,159 @@ def upgrade(lab: Lab) -> str:
     return "kept " + "; ".join(kept)
 
 
-STEPS = (install, first, again, absent, rollback, full, killed, metrics, ssh, pipeline, upgrade)
+class Login:
+    """One ssh connection of the ordinary user. All its commands have the groups that the user had when it began."""
+
+    TIMEOUT_S = 90
+
+    def __init__(self, lab: Lab, name: str) -> None:
+        self.lab, self.name, self.host = lab, name, lab.hosts[name]
+        socket = pathlib.Path(tempfile.mkdtemp(dir=lab.folder)) / "ssh"
+        self.ssh = ("ssh", "-F", lab.folder / "ssh_config", "-S", socket)
+        connection = lab.start_on_control(*self.ssh, "-M", "-N", name)
+        lab.cleanup.callback(connection.wait)
+        lab.cleanup.callback(connection.kill)
+        wait_for(socket.exists, 30, f"{name}: the user cannot log in")
+
+    def run(self, command: str, code: int = 0) -> str:
+        """Returns the stdout of a command that must exit with `code`."""
+        start = self.lab.log.tell()
+        process = self.lab.start_on_control(*self.ssh, self.name, f"timeout {self.TIMEOUT_S} {command}", stdout=subprocess.PIPE)
+        output = process.communicate()[0]
+        self.lab.log.write(output)
+        said = (self.lab.folder / "log").read_bytes()[start:].decode().split("\n", 2)[-1].strip()
+        check(process.returncode == code, f"{self.name}: `{command}` exits with {process.returncode}, not {code}: {said[-500:]}")
+        return output.decode()
+
+    def listed(self, command: str) -> list[dict]:
+        return [json.loads(line) for line in self.run(f"p2p {command} --json").splitlines()]
+
+
+class InitAndJoin:
+    """The first host has the binary in PATH. The second has it in the user's home, and adds a tracker. The third has the package."""
+
+    def __init__(self, lab: Lab) -> None:
+        self.lab = lab
+        self.names = lab.names[:3]
+        self.units = dict(zip(self.names, (["p2p-agent", "p2p-tracker"], ["p2p-agent", "p2p-tracker"], ["p2p-agent"])))
+        lab.boot_new(self.names)
+        self.logins = self.log_in()
+        self.folders = 0
+
+    def log_in(self) -> list[Login]:
+        return [Login(self.lab, name) for name in self.names]
+
+    def run(self) -> None:
+        first, second, third = self.logins
+        shutil.copy(self.lab.binary, first.host.path("/usr/local/bin/p2p"))
+        shutil.copy(self.lab.binary, second.host.path(f"/home/{host.USER}/p2p"))
+        shutil.copy(self.lab.package, third.host.path("/root/p2p.deb"))
+        third.run("sudo dpkg -i /root/p2p.deb")
+        invite = self.set_up()
+        with self.during("after init and join"):
+            self.check_cluster(self.logins)
+            self.check_purge()
+        with self.during("repeating init and join"):
+            before = self.state()
+            check(self.set_up() == invite, "the invite is another")
+            changed = {key for key, _ in before.items() ^ self.state().items()}
+            check(not changed, f"these changed: {sorted(changed)}")
+        for login in self.logins:
+            login.run("sudo systemctl restart p2p-agent")
+        with self.during("after a restart of the agents, in a new login"):
+            self.check_cluster(self.log_in())
+        with self.during("after a restart of the agents, in the login that ran sudo"):
+            for login in self.logins:
+                check("p2p" not in login.run("id -Gn").split(), f"{login.name}: this login has the group p2p, so it proves nothing")
+            self.check_cluster(self.logins)
+        with self.during("after a power cut"):
+            for login in self.logins:
+                login.host.switch_off()
+                login.host.switch_on()
+            for login in self.logins:
+                login.host.wait_until_up()
+                with contextlib.suppress(subprocess.CalledProcessError):  # any failed unit makes the system "degraded"
+                    login.host.run("systemctl", "is-system-running", "--wait")
+            self.check_cluster(self.log_in())
+
+    @staticmethod
+    @contextlib.contextmanager
+    def during(stage: str) -> Iterator[None]:
+        try:
+            yield
+        except Failed as error:
+            raise Failed(f"{stage}: {error}") from error
+
+    def set_up(self) -> str:
+        """Returns the command that joins with both trackers."""
+        first, second, third = self.logins
+        join = first.run("sudo p2p init").strip()
+        check(shlex.split(join)[:2] == ["p2p", "join"], f"init prints {join!r}")
+        join_both = second.run(f"sudo ./{join} --with-tracker").strip()
+        check(all(login.host.address in join_both for login in (first, second)), f"join --with-tracker prints {join_both!r}")
+        for login in (third, first):
+            login.run(f"sudo {join_both}")
+        return join_both
+
+    def state(self) -> dict[str, str]:
+        """The files that init and join write, and the run of each service."""
+        found = {}
+        for name, units in self.units.items():
+            one = self.lab.hosts[name]
+            files = one.run("find", "/etc/p2p", "/etc/systemd/system", "/etc/passwd", "/etc/group", "/usr/local/bin", "-type", "f",
+                            "-printf", "%p %U:%G %m ", "-exec", "sha256sum", "{}", ";")
+            found |= {f"{name}:{line.split()[0]}": line for line in files.splitlines()}
+            found |= {f"{name}:{unit}": one.run("systemctl", "show", "-p", "InvocationID", unit) for unit in units}
+        return found
+
+    def check_cluster(self, logins: list[Login]) -> None:
+        """Each host's user seeds a new folder, and the others fetch it."""
+        for login in logins:
+            for unit in ("p2p-agent", "p2p-tracker"):
+                state = set(login.run(f"systemctl show -p ActiveState -p UnitFileState -p User {unit}").split())
+                runs = {"ActiveState=active", "UnitFileState=enabled"}
+                check(state == {*runs, "User=p2p"} if unit in self.units[login.name] else not state & runs, f"{login.name}: {unit} has {state}")
+            login.run("p2p status")
+            wait_for(lambda: [(row["state"], row["enforces_operators"]) for row in login.listed("hosts")] == [("up", True)] * len(logins),
+                     60, f"{login.name}: `p2p hosts` does not list {len(logins)} hosts that are up and enforce the operators")
+        for seeder, copies in zip(logins, (2, 2, 1)):  # with one copy, a fetch must use the network
+            name, link = self.seed(seeder, copies)
+            for fetcher in (login for login in logins if login is not seeder):
+                fetcher.run(f"p2p fetch {link} -o {name}")
+                self.lab.on_control("diff", "-r", *(login.host.path(f"/home/{host.USER}/{name}") for login in (seeder, fetcher)))
+
+    def seed(self, login: Login, copies: int) -> tuple[str, str]:
+        """Returns the name of a new folder in the user's home, and its link as a shell word."""
+        self.folders += 1
+        name = f"folder-{self.folders}"
+        login.run(f"mkdir {name} && head -c 1M /dev/urandom >{name}/data")
+        link = login.run(f"p2p seed {name} --copies {copies}").strip()
+        check(link.startswith("p2p://") and "#" not in link, f"{login.name}: seed prints {link!r}, which is no link of a closed cluster")
+        check(len(self.holders(name)) >= copies, f"{login.name}: seed has ended, and only {self.holders(name)} have a replica")
+        return name, shlex.quote(link)
+
+    def holders(self, content: str) -> list[str]:
+        return [name for name in self.names
+                if any(each["name"] == content and each["replica"] for each in Upgrade.listed(self.lab.hosts[name], "list"))]
+
+    def check_purge(self) -> None:
+        operator, *workers = self.logins
+        name, link = self.seed(operator, 2)
+        purge, holders = f"p2p replicate {link} --copies 0 --purge", self.holders(name)
+        for worker in workers:
+            worker.run(purge, REFUSED)
+            worker.run(f"sudo {purge}", REFUSED)
+        check(self.holders(name) == holders, f"after the refused purges, the replicas are on {self.holders(name)}, not {holders}")
+        operator.run(purge)
+        wait_for(lambda: not self.holders(name), 60, "the operator's purge leaves replicas")
+
+
+def init(lab: Lab) -> str:
+    InitAndJoin(lab).run()
+    return "three hosts need no flag, also after a restart and a power cut; a repeat changes nothing; only the operator purges"
+
+
+STEPS = (install, first, again, absent, rollback, full, killed, metrics, ssh, pipeline, upgrade, init)
 
 
 def wait_for(holds, seconds, complaint):
@@ -693,7 +855,8 @@ def parse_arguments(arguments):
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--until", metavar="STEP", choices=[step.__name__ for step in STEPS], default=STEPS[-1].__name__,
                         help="the last step that is done")
-    parser.add_argument("--only", metavar="STEP", choices=["pipeline", "upgrade"], help="after `install`, do this step alone")
+    parser.add_argument("--only", metavar="STEP", choices=["pipeline", "upgrade", "init"],
+                        help="do this step alone, after `install` if it needs that")
     parser.add_argument("--upgrade-from", choices=released_package.VERSIONS, help="upgrade from this release only")
     parser.add_argument("--hosts", type=int, default=20)
     parser.add_argument("--package", default=next(iter(glob.glob(str(ROOT / "build/deb/*.deb"))), None))
@@ -733,7 +896,7 @@ def main(arguments):
         start = time.monotonic()
         with Lab(options, folder) as lab:
             print(f"  {'boot':9} {time.monotonic() - start:5.0f} s  {len(lab.hosts)} hosts", flush=True)
-            for step in (step for step in STEPS if step is install or options.only in (None, step.__name__)):
+            for step in (step for step in STEPS if options.only in (None, step.__name__) or (step is install and options.only != "init")):
                 start = time.monotonic()
                 told = step(lab)
                 print(f"  {step.__name__:9} {time.monotonic() - start:5.0f} s  {told}", flush=True)
