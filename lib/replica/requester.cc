@@ -167,27 +167,39 @@ void Requester::decide(Time now) {
       sessions_, [](const auto& each) { return each.second.answer.has_value(); });
   if (!has_all && now - settled_since_ < kAnswerTime) return;
   if (submitted_) return follow(*best, now);
+  role_ = role_in(best->overview);
   auto next = next_version(best->overview);
   if (!next) {
     outcome_ = next.error();
     return;
   }
+  const bool is_active = previous_ && !previous_->is_withdrawn();
   if (!next->is_withdrawn()) {
-    if (change_.is_only_source && (!previous_ || previous_->is_withdrawn())) leased_at_ = now;
+    // Without a signature, the final version could not expire before the lease.
+    const bool may_lease = role_ != Role::kUnsigned || change_.lifetime == Duration::zero() ||
+                           change_.lifetime >= kLease;
+    if (change_.is_only_source && !is_active && may_lease) leased_at_ = now;
     next->expires = expiry(best->overview);
-    // A concurrent command may restore this request after it has failed.
-    if (previous_ && !previous_->is_withdrawn() && next->expires != 0 &&
-        (previous_->expires == 0 || previous_->expires > next->expires))
-      earlier_expiry_ = std::exchange(next->expires, previous_->expires);
   }
-  if (const Status allowed = check_rights(*next, Authority(best->overview.operators)); !allowed) {
+  if (const Status allowed = check_rights(*next); !allowed) {
     outcome_ = allowed.error();
     return;
   }
+  // A concurrent command may restore this request after it has failed.
+  if (is_active && !next->is_withdrawn() && next->expires != 0 &&
+      (previous_->expires == 0 || previous_->expires > next->expires))
+    earlier_expiry_ = std::exchange(next->expires, previous_->expires);
   if (next->is_withdrawn()) override_others(replaced_);
   if (change_.request.purges) override_others(others_);
   first_version_ = next->version;
   submit(*std::move(next));
+}
+
+Requester::Role Requester::role_in(const Overview& overview) const {
+  if (overview.operators.empty()) return Role::kUnrestricted;
+  if (!change_.signer) return Role::kUnsigned;
+  return Authority(overview.operators).is_operator(change_.signer->id()) ? Role::kOperator
+                                                                         : Role::kSigner;
 }
 
 Result<Request> Requester::next_version(const Overview& overview) {
@@ -211,10 +223,7 @@ Result<Request> Requester::next_version(const Overview& overview) {
     request.id = target_of(*data, change_.text);
   }
   base_ = data && data->id == request.id ? data->base() : request.id;
-  signs_ = change_.signer && !overview.operators.empty();
-  const bool is_operator =
-      signs_ && Authority(overview.operators).is_operator(change_.signer->id());
-  const bool has_own_id = signs_ && !is_operator && request.id == base_;
+  const bool has_own_id = role_ == Role::kSigner && request.id == base_;
   if (has_own_id) request.id = request_id(base_, change_.signer->id());
   if (const auto same = found.find(request.id); same != found.end()) previous_ = same->second;
   if (!data && request.is_withdrawn()) data = previous_;
@@ -222,7 +231,7 @@ Result<Request> Requester::next_version(const Overview& overview) {
     if (id == request.id || other->is_withdrawn()) continue;
     const bool is_same_base = other->base() == base_;
     if (is_same_base && request.is_withdrawn() && (!data || data->items.empty())) data = other;
-    if (is_same_base && is_operator && request.id == base_) replaced_.push_back(other);
+    if (is_same_base && role_ == Role::kOperator && request.id == base_) replaced_.push_back(other);
   }
   if (data) {
     request.name = data->name;
@@ -248,9 +257,8 @@ Result<Request> Requester::next_version(const Overview& overview) {
 }
 
 // The planners would refuse most of this too, but could not say why.
-Status Requester::check_rights(const Request& request, const Authority& authority) const {
-  if (authority.operators().empty() || (signs_ && authority.is_operator(change_.signer->id())))
-    return {};
+Status Requester::check_rights(const Request& request) const {
+  if (role_ == Role::kUnrestricted || role_ == Role::kOperator) return {};
   const auto refuse = [](const std::string& what) {
     return Error{
         ErrorCode::kRefused,
@@ -260,7 +268,8 @@ Status Requester::check_rights(const Request& request, const Authority& authorit
         Cause::kPermissionDenied};
   };
   if (change_.request.purges) return refuse("a purge");
-  const bool is_own = signs_ && request.id == request_id(base_, change_.signer->id());
+  const bool is_own =
+      role_ == Role::kSigner && request.id == request_id(base_, change_.signer->id());
   std::vector<RequestPtr> weakened;
   if (!is_own && previous_) weakened = {previous_};
   // Without a request of its own, the command means the one that is there, unless it brings data.
@@ -285,7 +294,8 @@ void Requester::override_others(const std::vector<RequestPtr>& requests) {
 }
 
 RequestPtr Requester::sealed(Request request, const RequestId& base) const {
-  if (signs_) request = sign_request(std::move(request), base, *change_.signer);
+  if (role_ == Role::kOperator || role_ == Role::kSigner)
+    request = sign_request(std::move(request), base, *change_.signer);
   return std::make_shared<const Request>(std::move(request));
 }
 
@@ -335,9 +345,10 @@ void Requester::follow(const Answer& answer, Time now) {
     outcome_ = failure_.value_or(
         answer.overview.enforces && (is_known || submitted_->is_withdrawn())
             ? Error{ErrorCode::kRefused,
-                    signs_ ? "a tracker or member has refused the signature; give all the same "
-                             "--operators"
-                           : "the cluster has operators, and this command cannot sign; upgrade it"}
+                    change_.signer
+                        ? "a tracker or member has refused the signature; give all the same "
+                          "--operators"
+                        : "the cluster has operators, and this command cannot sign; upgrade it"}
             : Error{ErrorCode::kLimit,
                     absl::StrCat("the cluster has reached its limit of ", kMaxRequests,
                                  " replica requests; withdraw some")});
@@ -346,7 +357,7 @@ void Requester::follow(const Answer& answer, Time now) {
   const Tally& tally = answer.tallies.front();
   const bool is_stored = tally.witnesses >= std::min(kConfirmations, answer.overview.hosts);
   if (failure_) {
-    if (is_stored) outcome_ = *failure_;
+    if (is_stored) outcome_ = taken_back_;
     return;
   }
   if (!includes(*tally.request, *submitted_, change_.request.copies)) {
@@ -397,8 +408,10 @@ void Requester::follow(const Answer& answer, Time now) {
 
 void Requester::take_back(Error why, Time now) {
   const bool restores = previous_ && !previous_->is_withdrawn();
-  why.message += restores ? ". The earlier request remains active" : ". The request was withdrawn";
-  failure_ = std::move(why);
+  taken_back_ = why.reworded(why.message + (restores ? ". The earlier request remains active"
+                                                     : ". The request was withdrawn"));
+  failure_ =
+      why.reworded(why.message + ". The request may remain active; `p2p replicas` shows its state");
   deadline_ = now + kTakeBackTime;
   Request before = restores ? *previous_ : submitted_->withdrawn();
   before.version = submitted_->version + 1;

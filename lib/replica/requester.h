@@ -72,6 +72,8 @@ class Requester : public Client {
   const std::optional<Result<Tally>>& outcome() const { return outcome_; }
 
  private:
+  // kUnrestricted: the cluster has no operators.
+  enum class Role { kUnrestricted, kOperator, kSigner, kUnsigned };
   struct Answer {
     std::vector<Tally> tallies;
     Overview overview;
@@ -88,8 +90,9 @@ class Requester : public Client {
 
   const Answer* best_answer(Time now) const;
   void decide(Time now);
+  Role role_in(const Overview& overview) const;
   Result<Request> next_version(const Overview& overview);
-  Status check_rights(const Request& request, const Authority& authority) const;
+  Status check_rights(const Request& request) const;
   void override_others(const std::vector<RequestPtr>& requests);
   RequestPtr sealed(Request request, const RequestId& base) const;
   std::int64_t expiry(const Overview& overview) const;
@@ -107,10 +110,11 @@ class Requester : public Client {
   std::vector<RequestPtr> replaced_;   // active requests of other signers with the same base
   std::vector<RequestPtr> overrides_;  // withdrawals of those, or purges
   RequestId base_;
-  bool signs_ = false;
+  Role role_ = Role::kUnrestricted;
   std::uint64_t first_version_ = 0;  // that was submitted
   std::optional<Tally> progress_;
   std::optional<Error> failure_;  // set while the request is taken back
+  Error taken_back_;              // replaces it once the planners confirm that
   Time next_query_, deadline_;
   Time settled_since_ = kNever, short_since_ = kNever;
   std::optional<Time> leased_at_;

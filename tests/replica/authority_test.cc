@@ -4,6 +4,7 @@
 
 #include "replica/holder.h"
 #include "replica/planner.h"
+#include "replica/requester.h"
 #include "tests/replica/samples.h"
 
 using namespace p2p;
@@ -107,4 +108,42 @@ TEST_CASE("an order to retire counts only for its host and its time") {
   Hello many = hello(1);
   many.operators.resize(kMaxOperators + 1);
   CHECK_FALSE(decode(encode(many)));
+}
+
+TEST_CASE("a command without a signature leaves nothing that it cannot change") {
+  const Keys keys;
+  const Overview overview{.hosts = 3,
+                          .unix_ms = 1'000'000,
+                          .is_settled = true,
+                          .operators = {keys.boss.id()},
+                          .enforces = true};
+  Requester requester({.request = content_request(1, 2),
+                       .lifetime = std::chrono::seconds(60),
+                       .waits = true,
+                       .is_only_source = true},
+                      {});
+  requester.on_connected(1, {});
+  // Returns what the requester submits after the planner has answered with this request.
+  const auto answer = [&](const RequestPtr& known) {
+    while (requester.poll(1)) continue;
+    if (known) requester.on_message(1, Tally{known}, {});
+    requester.on_message(1, overview, {});
+    const auto next = requester.poll(1);
+    return next && std::holds_alternative<Submit>(*next) ? std::get<Submit>(*next).request
+                                                         : nullptr;
+  };
+  SECTION("an earlier expiry is refused at once") {
+    CHECK(answer(std::make_shared<Request>(content_request(1, 2))) == nullptr);
+    REQUIRE(requester.outcome());
+    CHECK(requester.outcome()->error().cause == Cause::kPermissionDenied);
+  }
+  SECTION("a short request has no longer lease, and is not reported as withdrawn") {
+    const RequestPtr submitted = answer(nullptr);
+    REQUIRE(submitted);
+    CHECK(submitted->expires == 1060);
+    requester.give_up({ErrorCode::kInterrupted, "interrupted"}, {});
+    answer(submitted);
+    REQUIRE(requester.outcome());
+    CHECK_THAT(requester.outcome()->error().message, Catch::Contains("may remain active"));
+  }
 }
