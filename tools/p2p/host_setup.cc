@@ -49,8 +49,8 @@ std::optional<fs::path> installed_unit(const std::string& service) {
   return std::nullopt;
 }
 
-Status run_program(const std::vector<std::string>& arguments) {
-  P2P_ASSIGN(ChildProcess child, ChildProcess::start(arguments, {}));
+Status run_program(const std::vector<std::string>& arguments, const ChildOptions& options = {}) {
+  P2P_ASSIGN(ChildProcess child, ChildProcess::start(arguments, options));
   if (child.wait() == 0) return {};
   return Error{ErrorCode::kIo, "`" + absl::StrJoin(arguments, " ") + "` failed"};
 }
@@ -67,8 +67,9 @@ Result<fs::path> program_for_services() {
 }
 
 // Gives the user the group's access, since a new group counts only from the next login. The list is
-// in the kernel's format; see <linux/posix_acl_xattr.h>.
-bool allow_as_group(const fs::path& path, uid_t user) {
+// in the kernel's format; see <linux/posix_acl_xattr.h>. `for_successors`: it is the default of the
+// file's folder.
+bool allow_as_group(const fs::path& path, uid_t user, bool for_successors = false) {
   struct stat status {};
   if (stat(path.c_str(), &status) != 0) return false;
   const auto entry = [&](std::uint16_t tag, int shift, std::uint32_t id = ACL_UNDEFINED_ID) {
@@ -80,7 +81,9 @@ bool allow_as_group(const fs::path& path, uid_t user) {
   } list{{htole32(POSIX_ACL_XATTR_VERSION)},
          {entry(ACL_USER_OBJ, 6), entry(ACL_USER, 3, user), entry(ACL_GROUP_OBJ, 3),
           entry(ACL_MASK, 3), entry(ACL_OTHER, 0)}};
-  return lsetxattr(path.c_str(), "system.posix_acl_access", &list, sizeof list, 0) == 0;
+  return lsetxattr((for_successors ? path.parent_path() : path).c_str(),
+                   for_successors ? "system.posix_acl_default" : "system.posix_acl_access", &list,
+                   sizeof list, 0) == 0;
 }
 
 }  // namespace
@@ -181,9 +184,12 @@ Status HostSetup::start(const std::string& service, bool restarts) const {
 Status HostSetup::finish(const fs::path& socket) const {
   if (!caller_.empty()) {
     // usermod does not know the users of a directory service.
-    if (const Status added = run_program({"gpasswd", "--add", caller_, kServiceUser}); !added)
+    if (const Status added =
+            run_program({"gpasswd", "--add", caller_, kServiceUser}, {.silent = true});
+        !added)
       net::log_warn(added.error().message + "; add " + caller_ + " to the group p2p");
     (void)allow_as_group(folder_ / kClusterKeyName, caller_id_);
+    if (socket.parent_path() == "/run/p2p") (void)allow_as_group(socket, caller_id_, true);
     if (!allow_as_group(socket, caller_id_))
       net::log_warn(caller_ + " can use the agent after the next login");
   }

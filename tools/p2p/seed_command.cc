@@ -365,7 +365,7 @@ Result<int> seed_what_is_there(const SeedOptions& given) {
       options.paths.size() > 1 && !demands_agent(options.agent) && !wants_copies(options);
   P2P_ASSIGN(const auto agent, agent_for_seed(options, stays));
   if (!agent && options.cluster_key.empty() && options.link.empty() && joined_folder() &&
-      !options.agent.never && !agent_listens(options.agent))
+      !wants_copies(options) && !options.agent.never && !agent_listens(options.agent))
     net::log_warn("this host is in a cluster, but the link will work without the cluster key: " +
                   agent::no_agent_error().message);
   if (wants_copies(options))
