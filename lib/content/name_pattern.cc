@@ -10,6 +10,7 @@
 #include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
 #include "base/plain_text.h"
+#include "base/shell_word.h"
 #include "content/path_rules.h"
 
 namespace p2p {
@@ -69,10 +70,6 @@ std::string literal_pattern(std::string_view text) {
   return pattern;
 }
 
-std::string single_quoted(const std::string& text) {
-  return absl::StrCat("'", absl::StrReplaceAll(text, {{"'", "'\\''"}}), "'");
-}
-
 // The brackets keep the shell from dropping a final newline.
 std::string printf_word(const std::string& pattern) {
   std::string format;
@@ -85,7 +82,7 @@ std::string printf_word(const std::string& pattern) {
     else
       format += c;
   }
-  return absl::StrCat("\"$(printf ", single_quoted(format), ")\"");
+  return absl::StrCat("\"$(printf ", shell_quoted(format), ")\"");
 }
 
 }  // namespace
@@ -194,7 +191,7 @@ std::string exclude_argument(std::string_view path) {
   const std::string_view name = path.substr(path.rfind('/') + 1);
   std::string pattern = "/" + literal_pattern(path.substr(0, path.size() - name.size()));
   const std::string last = literal_pattern(name);
-  if (check_name(name)) return single_quoted(pattern + last);
+  if (check_name(name)) return shell_quoted(pattern + last);
   // One unprintable byte between ASCII characters is never valid, so a class matches no good name.
   // Two in a row could be a UTF-8 character.
   const auto are_unprintable = [](char a, char b) {
@@ -203,7 +200,7 @@ std::string exclude_argument(std::string_view path) {
   if (std::adjacent_find(last.begin(), last.end(), are_unprintable) != last.end())
     return printf_word(pattern + last);
   for (const char c : last) pattern += is_unprintable(c) ? "[![:print:]]" : std::string(1, c);
-  return single_quoted(pattern);
+  return shell_quoted(pattern);
 }
 
 }  // namespace p2p

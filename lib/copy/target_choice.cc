@@ -4,6 +4,7 @@
 
 #include "os/private_file.h"
 #include "storage/folders.h"
+#include "storage/partial_folder.h"
 #include "storage/place.h"
 
 namespace p2p::copy {
@@ -11,7 +12,7 @@ namespace {
 
 namespace fs = std::filesystem;
 
-constexpr const char* kUpdatePartial = ".p2p-update.p2p-partial";
+std::string update_partial() { return PartialFolder::name_for(PartialFolder::kUpdateName); }
 
 // The engine would put the copy into a path that ends in "/", "." or "..".
 fs::path with_own_name(fs::path path, std::error_code& failure) {
@@ -53,7 +54,7 @@ Result<TargetChoice> choose_target(const FetchJob& job) {
   choice.is_symlink = is_inside && job.source.is_folder && fs::is_symlink(found);
   if (!fs::exists(found) || (placement.updates && !choice.is_symlink)) return choice;
   const Fd folder = fs::is_directory(found) ? open_folder(place) : Fd();
-  choice.only_compares = !folder || !check_empty(folder, kUpdatePartial, place);
+  choice.only_compares = !folder || !check_empty(folder, update_partial(), place);
   placement.updates = true;
   placement.deletes |= job.overwrite && choice.only_compares;
   return choice;
@@ -78,7 +79,7 @@ bool exposes_private_files(const UpdatePlan& plan) {
 
 Error explain_difference(const TargetChoice& choice, const UpdatePlan& plan) {
   const std::string place = plan.target();
-  if (const auto lock = lock_file(plan.target() / kUpdatePartial / "lock");
+  if (const auto lock = lock_file(plan.target() / update_partial() / "lock");
       !lock && lock.error().code == ErrorCode::kExists)
     return {ErrorCode::kExists, place + " is being written by another process", Cause::kInUse};
   return {

@@ -30,6 +30,8 @@ class PartialFolder {
   static constexpr const char* kData = "data";
   static constexpr const char* kJournal = "journal";
   static constexpr const char* kOld = "old";
+  // Stands for NAME in the partial folder that an update keeps inside its target.
+  static constexpr const char* kUpdateName = "p2p-update";
 
   // Is a folder of this name one?
   static bool is_name_of_one(std::string_view name);

@@ -38,8 +38,6 @@ namespace {
 
 namespace fs = std::filesystem;
 
-constexpr const char* kUpdateName = "p2p-update";
-
 Error appeared(const fs::path& target) {
   return Error{ErrorCode::kExists,
                target.string() + " was created during the fetch; choose another target with -o"};
@@ -560,7 +558,7 @@ Status Store::Impl::open_update() {
     return faccessat(update->root().get(), PartialFolder::name_for(name).c_str(), F_OK, 0) == 0;
   };
   if (is_folder() && !(is_mount_point(update->root().get()) && has_partial(target_name)))
-    partial_name = kUpdateName;
+    partial_name = PartialFolder::kUpdateName;
   if (update->lines().empty() && !has_outdated_part_record() && !has_partial(partial_name))
     return end_unchanged();
   if (is_folder()) staged_manifest = with_staged_names(*manifest);

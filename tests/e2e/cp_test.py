@@ -170,8 +170,12 @@ class Failures(Copies):
         self.login("sparc", 'mkdir bin; echo "echo Linux sparc64" >bin/uname; chmod +x bin/uname; PATH=$PWD/bin:$PATH CACHE=$PWD')
         self.login("no-cache", "CACHE=/dev/null")
         self.login("installed", f"mkdir bin; ln -s {BINARY} bin/p2p; PATH=$PWD/bin:$PATH CACHE=$PWD")
-        results = self.cp(self.source, "sparc,no-cache,installed:.", code=FAILED)
-        self.assertEqual([host for host, each in results.items() if not each["ok"]], ["sparc"])
+        # The loader rejects the binary for want of a symbol version, as it does on a host with an old glibc.
+        self.login("old", r"""mkdir bin; printf '#!/bin/sh\n/usr/bin/head "$@" | sed s/GLIBC_2.34/GLIBC_9.99/' >bin/head; chmod +x bin/head
+                              PATH=$PWD/bin:$PATH CACHE=$PWD""")
+        results = self.cp(self.source, "sparc,old,no-cache,installed:.", code=FAILED)
+        self.assertEqual(sorted(host for host, each in results.items() if not each["ok"]), ["old", "sparc"])
+        self.assertRegex(results["old"]["message"], "needs glibc 2.34.*GLIBC_9.99.*install a p2p")
         self.assertRegex(results["sparc"]["message"], "sparc64.*install p2p")
         self.assertEqual([path.parts[-4] for path in self.hosts.glob("*/*/*/p2p-*")], ["no-cache"])
 

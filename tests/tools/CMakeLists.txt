@@ -1,3 +1,4 @@
 p2p_test(tools
   config_text_test.cc
+  service_config_test.cc
 )

@@ -34,6 +34,7 @@
 #include "tools/p2p/commands.h"
 #include "tools/p2p/engine_choice.h"
 #include "tools/p2p/gossip_options.h"
+#include "tools/p2p/host_setup.h"
 #include "tools/p2p/http_options.h"
 #include "tools/p2p/images_options.h"
 #include "tools/p2p/limit_options.h"
@@ -43,9 +44,6 @@
 
 namespace p2p::cli {
 namespace {
-
-// Links name it, and are to be good for longer than one run of the agent.
-constexpr std::uint16_t kUsualAgentPort = 7947;
 
 // A smaller store was hardly meant.
 constexpr std::uint64_t kLeastLikelyStore = 1024 * 1024;

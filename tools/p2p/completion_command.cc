@@ -8,6 +8,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
 #include "base/exit_code.h"
+#include "base/shell_word.h"
 #include "tools/p2p/commands.h"
 #include "tools/p2p/parser/command_tree.h"
 #include "tools/p2p/standard_streams.h"
@@ -15,11 +16,7 @@
 namespace p2p::cli {
 namespace {
 
-// A word that the shell takes as it is. Bash and zsh know no way to have ' within it; fish takes a
-// backslash as well.
-std::string quoted(const std::string& text) {
-  return absl::StrCat("'", absl::StrReplaceAll(text, {{"'", "'\\''"}}), "'");
-}
+// Unlike other shells, fish has escapes within single quotes.
 std::string fish_quoted(const std::string& text) {
   return absl::StrCat("'", absl::StrReplaceAll(text, {{"\\", "\\\\"}, {"'", "\\'"}}), "'");
 }
@@ -119,13 +116,13 @@ std::string bash_script(const Command& program) {
       flags.insert(flags.end(), flag.names.begin(), flag.names.end());
       if (flag.value.empty()) continue;
       for (const std::string& name : accepted_names(flag))
-        values.push_back(absl::StrCat("[", name, "]=", quoted(bash_value(flag))));
+        values.push_back(absl::StrCat("[", name, "]=", shell_quoted(bash_value(flag))));
     }
     for (const Parameter& argument : command->arguments)
-      arguments.push_back(quoted(bash_value(argument)));
-    absl::StrAppend(&script, "    ", quoted(command->name()),
-                    ")\n      commands=", quoted(names_of(command->commands)),
-                    "\n      flags=", quoted(absl::StrJoin(flags, " ")), "\n      values=(",
+      arguments.push_back(shell_quoted(bash_value(argument)));
+    absl::StrAppend(&script, "    ", shell_quoted(command->name()),
+                    ")\n      commands=", shell_quoted(names_of(command->commands)),
+                    "\n      flags=", shell_quoted(absl::StrJoin(flags, " ")), "\n      values=(",
                     absl::StrJoin(values, " "), ")\n      arguments=(",
                     absl::StrJoin(arguments, " "), ")\n      ;;\n");
   }
@@ -173,14 +170,14 @@ std::string zsh_flag(const Parameter& flag) {
     const std::string once =
         flag.repeats ? "*" : absl::StrCat("(", absl::StrJoin(flag.names, " "), ")");
     absl::StrAppend(&lines, " \\\n    ",
-                    quoted(absl::StrCat(once, name, joint, "[", zsh_escaped(flag.help), "]",
-                                        flag.value.empty() ? "" : zsh_value(flag))));
+                    shell_quoted(absl::StrCat(once, name, joint, "[", zsh_escaped(flag.help), "]",
+                                              flag.value.empty() ? "" : zsh_value(flag))));
   }
   // With '!' zsh recognises a flag and does not offer it.
   if (!flag.old_name.empty())
     absl::StrAppend(
         &lines, " \\\n    ",
-        quoted("!" + flag.old_name + (flag.value.empty() ? "" : "=" + zsh_value(flag))));
+        shell_quoted("!" + flag.old_name + (flag.value.empty() ? "" : "=" + zsh_value(flag))));
   return lines;
 }
 
@@ -196,8 +193,8 @@ std::string zsh_commands(const Command& command) {
       "    command)\n"
       "      commands=(\n";
   for (const Command& below : command.commands)
-    absl::StrAppend(&text, "        ", quoted(absl::StrCat(below.words.back(), ":", below.help)),
-                    "\n");
+    absl::StrAppend(&text, "        ",
+                    shell_quoted(absl::StrCat(below.words.back(), ":", below.help)), "\n");
   text +=
       "      )\n"
       "      _describe -t commands command commands ;;\n"
@@ -220,10 +217,11 @@ std::string zsh_script(const Command& program) {
     for (const Parameter& flag : flags_at(*command, program)) script += zsh_flag(flag);
     for (std::size_t i = 0; i < command->arguments.size(); ++i) {
       const Parameter& argument = command->arguments[i];
-      absl::StrAppend(&script, " \\\n    ",
-                      quoted(argument.repeats ? absl::StrCat("*", zsh_value(argument))
-                                              : absl::StrCat(i + 1, argument.required ? "" : ":",
-                                                             zsh_value(argument))));
+      absl::StrAppend(
+          &script, " \\\n    ",
+          shell_quoted(argument.repeats ? absl::StrCat("*", zsh_value(argument))
+                                        : absl::StrCat(i + 1, argument.required ? "" : ":",
+                                                       zsh_value(argument))));
     }
     script += command->commands.empty() ? "\n" : zsh_commands(*command);
     script += "}\n";

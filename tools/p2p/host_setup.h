@@ -3,6 +3,7 @@
 
 #include <sys/types.h>
 
+#include <cstdint>
 #include <filesystem>
 #include <optional>
 #include <string>
@@ -11,6 +12,8 @@
 
 namespace p2p::cli {
 
+// The port is fixed, since links name it and outlive a run of the agent.
+inline constexpr std::uint16_t kUsualAgentPort = 7947;
 inline constexpr char kOperatorKeyName[] = "operator.key";
 inline constexpr char kClusterKeyName[] = "cluster.key";
 

@@ -1,13 +1,12 @@
 // p2p init and p2p join: set up a host of a closed cluster that has operators.
 #include <algorithm>
-#include <cstring>
 #include <memory>
 
-#include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
 #include "base/hex_id.h"
+#include "base/shell_word.h"
 #include "base/units.h"
 #include "content/pasted_link.h"
 #include "doctor/network_probes.h"
@@ -31,7 +30,6 @@ namespace {
 // An invite is written as a link: the operator's id, the trackers, and the cluster key.
 constexpr const char* kInviteScheme = "p2p-invite://";
 constexpr const char* kUsualTrackerListen = ":7000";
-constexpr const char* kUsualAgentListen = ":7947";
 constexpr Duration kJoinTimeout = std::chrono::seconds(5);
 constexpr std::size_t kMaxInviteBytes = 2 * kMaxLinkBytes;
 
@@ -126,12 +124,6 @@ Status complete_config(ServiceConfig& config, bool is_agent, const HostFiles& ho
   return config.extend("tracker", missing);
 }
 
-std::string shell_word(const std::string& path) {
-  const auto is_plain = [](char c) { return absl::ascii_isalnum(c) || std::strchr("/._-", c); };
-  if (std::ranges::all_of(path, is_plain)) return path;
-  return "'" + absl::StrReplaceAll(path, {{"'", R"('\'')"}}) + "'";
-}
-
 // Prints the invite, if this host has a tracker.
 Status set_up_host(const JoinOptions& options, HostFiles& host, const Cluster& cluster) {
   using Readers = HostSetup::Readers;
@@ -155,7 +147,7 @@ Status set_up_host(const JoinOptions& options, HostFiles& host, const Cluster& c
     if (setup.has_services())
       P2P_TRY(setup.start(service, !text.empty()));
     else
-      commands.push_back(absl::StrCat("p2p ", service, " --config ", shell_word(file)));
+      commands.push_back(absl::StrCat("p2p ", service, " --config ", shell_word(file.string())));
   }
   const std::string socket = host.agent.first("socket");
   P2P_TRY(setup.finish(socket.empty() ? "/run/p2p/agent.sock" : socket));
@@ -252,7 +244,8 @@ Result<std::vector<std::string>> check_cluster(const Link& invite, const HostFil
   doctor::NetworkSetup network{.trackers = invite.trackers, .timeout = kJoinTimeout};
   P2P_ASSIGN(network.keys, Keyring::of({*invite.secret}));
   const std::string listen = host.agent.first("listen");
-  P2P_ASSIGN(network.listen, parse_listen(listen.empty() ? kUsualAgentListen : listen));
+  P2P_ASSIGN(network.listen,
+             parse_listen(listen.empty() ? absl::StrCat(":", kUsualAgentPort) : listen));
   auto loop = std::make_unique<net::SteppedLoop>();
   P2P_ASSIGN(const doctor::NetworkFacts facts, doctor::probe_network(*loop, network));
   loop.reset();

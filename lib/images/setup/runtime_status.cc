@@ -12,6 +12,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
+#include "base/shell_word.h"
 #include "images/name.h"
 #include "images/setup/runtime_parts.h"
 #include "os/private_file.h"
@@ -108,17 +109,9 @@ void describe_set_up(RuntimeFiles& files, const MirrorSetup& setup, RuntimeStatu
   }
 }
 
-std::string shell_argument(const std::string& text) {
-  const auto is_plain = [](char c) {
-    return absl::ascii_isalnum(static_cast<unsigned char>(c)) || absl::StrContains("_-./:=", c);
-  };
-  if (std::ranges::all_of(text, is_plain)) return text;
-  return absl::StrCat("'", absl::StrReplaceAll(text, {{"'", "'\\''"}}), "'");
-}
-
 std::string setup_command(const fs::path& root, const MirrorSetup& setup) {
-  std::string command = "p2p images setup --mirror " + shell_argument(setup.mirror);
-  if (root != "/") absl::StrAppend(&command, " --root ", shell_argument(root.string()));
+  std::string command = "p2p images setup --mirror " + shell_word(setup.mirror);
+  if (root != "/") absl::StrAppend(&command, " --root ", shell_word(root.string()));
   const auto is_same = [&](const std::string& name, const RegistryAddress& usual) {
     return name == usual.name && (!setup.urls.contains(name) || setup.urls.at(name) == usual.url);
   };
@@ -127,7 +120,7 @@ std::string setup_command(const fs::path& root, const MirrorSetup& setup) {
     const auto url = setup.urls.find(name);
     absl::StrAppend(
         &command, " --registry ",
-        shell_argument(url == setup.urls.end() ? name : absl::StrCat(name, "=", url->second)));
+        shell_word(url == setup.urls.end() ? name : absl::StrCat(name, "=", url->second)));
   }
   return command;
 }
