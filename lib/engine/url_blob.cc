@@ -216,9 +216,9 @@ Result<BlobSource> blob_of(const UrlSource& source, origin::Listing listing) {
   else
     blob.digest = file->sha256.value_or(url_digest(listing.location, file->state.etag, blob.bytes));
   identify_objects(listing, blob);
-  blob.awaits_check = scheme != origin::Scheme::kS3 || has_digests || !blob.resumes;
+  blob.awaits_check = scheme != origin::Scheme::kBucket || has_digests || !blob.resumes;
   if (scheme != origin::Scheme::kWeb) listing.has_ranges = true;
-  if (scheme == origin::Scheme::kS3 || listing.is_folder)
+  if (scheme == origin::Scheme::kBucket || listing.is_folder)
     listing.first_connections = origin::kObjectStoreConnections;
   blob.listing = std::make_shared<const origin::Listing>(std::move(listing));
   return blob;

@@ -105,7 +105,7 @@ Result<UrlListing> list_url(origin::Client& client, const UrlSource& source,
   const origin::Caller caller = source.caller ? *source.caller : origin::Caller();
   const auto scheme = origin::scheme_of(source.url);
   UrlListing found;
-  if (scheme != origin::Scheme::kS3 && scheme != origin::Scheme::kHub) {
+  if (scheme != origin::Scheme::kBucket && scheme != origin::Scheme::kHub) {
     P2P_ASSIGN(found.listing, origin::list_web(client, source.url, caller, source.sha256, options));
     return found;
   }
@@ -123,7 +123,7 @@ Result<UrlListing> list_url(origin::Client& client, const UrlSource& source,
     return Error{ErrorCode::kLimit, absl::StrCat(source.url, " has more than ", kMaxEntries,
                                                  " objects; select fewer with --only or --except")};
   };
-  const auto list = scheme == origin::Scheme::kS3 ? origin::list_s3 : origin::list_hub;
+  const auto list = scheme == origin::Scheme::kBucket ? origin::list_bucket : origin::list_hub;
   P2P_ASSIGN(found.listing, list(client, source.url, caller, options));
   if (source.sha256) P2P_TRY(apply_sha256(found.listing, source));
   if (part.empty()) return found;

@@ -11,6 +11,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "base/percent_decoding.h"
+#include "crypto/digest.h"
 #include "origin/aws_providers.h"
 #include "origin/environment.h"
 #include "origin/headers.h"
@@ -280,11 +281,23 @@ std::optional<NetrcLogin> find_netrc_login(std::string_view text, const std::str
   return entry;
 }
 
+Result<Digest> identity_of(const Caller& caller, const std::stop_token& stop) {
+  Hasher hasher = Hasher::derive("p2p 1 caller");
+  const auto add = [&](const std::string& field) {
+    hasher.update(bytes_of(absl::StrCat(field.size(), ":", field)));
+  };
+  for (const auto& [name, value] : caller.headers) add(absl::StrCat(name, ":", value));
+  if (!caller.aws) return hasher.finish();
+  P2P_ASSIGN(const AwsCredentials keys, caller.aws->get(stop));
+  for (const std::string& field : {keys.key_id, keys.secret, keys.session_token}) add(field);
+  return hasher.finish();
+}
+
 Result<Caller> caller_for(const std::string& url, const CallerOptions& options) {
   Caller caller;
   P2P_ASSIGN(caller.headers, headers_of_options(options.headers));
   // The URL is checked first, so that a typing error does not run a credential process.
-  if (scheme_of(url) == Scheme::kS3) {
+  if (scheme_of(url) == Scheme::kBucket) {
     P2P_TRY(parse_s3_url(url));
     P2P_TRY(add_s3_settings(options.is_anonymous, caller));
   } else if (scheme_of(url) == Scheme::kHub) {

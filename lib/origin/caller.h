@@ -9,6 +9,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/id.h"
 #include "origin/client.h"
 
 namespace p2p::origin {
@@ -55,6 +56,9 @@ struct Caller {
   std::string default_login;
   std::string netrc_problem;  // why the file could not be read; it stays in the command
 };
+
+// Equal for callers that an object store cannot tell apart. It reveals no secret. May block.
+Result<Digest> identity_of(const Caller& caller, const std::stop_token& stop);
 
 struct CallerOptions {
   std::vector<std::string> headers;  // "Name: value", or "@FILE" with one on each line

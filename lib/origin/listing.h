@@ -83,8 +83,8 @@ struct ListOptions {
 
 // These block. On success the origin has let the caller read the single file, or one of the
 // folder's. Errors: kRefused, kUsage (nothing is there), kUnreachable, kMalformed, kLimit.
-Result<Listing> list_s3(Client& client, const std::string& url, const Caller& caller,
-                        const ListOptions& options);
+Result<Listing> list_bucket(Client& client, const std::string& url, const Caller& caller,
+                            const ListOptions& options);
 Result<Listing> list_hub(Client& client, const std::string& url, const Caller& caller,
                          const ListOptions& options);
 

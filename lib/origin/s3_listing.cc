@@ -149,7 +149,7 @@ Result<S3Url> parse_s3_url(const std::string& url) {
   const Error invalid{ErrorCode::kUsage,
                       "invalid S3 URL; write s3://BUCKET/KEY or s3://BUCKET/PREFIX/, with only "
                       "letters, digits, '.', '-' and '_' in BUCKET"};
-  if (scheme_of(url) != Scheme::kS3) return invalid;
+  if (scheme_of(url) != Scheme::kBucket) return invalid;
   const std::string rest = url.substr(std::string_view("s3://").size());
   const std::size_t slash = rest.find('/');
   S3Url parsed{rest.substr(0, slash), slash == std::string::npos ? "" : rest.substr(slash + 1)};
@@ -248,8 +248,8 @@ Result<S3Page> parse_s3_page(std::string_view xml) {
   return page;
 }
 
-Result<Listing> list_s3(Client& client, const std::string& url, const Caller& caller,
-                        const ListOptions& options) {
+Result<Listing> list_bucket(Client& client, const std::string& url, const Caller& caller,
+                            const ListOptions& options) {
   P2P_ASSIGN(const S3Url parsed, parse_s3_url(url));
   P2P_ASSIGN(const auto bucket, S3Bucket::create(parsed.bucket, caller));
   Listing listing{.request = bucket->request(parsed.key),

@@ -1,5 +1,5 @@
 // The URLs and listings of S3.
-// list_s3() is declared in origin/listing.h.
+// list_bucket() is declared in origin/listing.h.
 #pragma once
 
 #include <string>

@@ -73,7 +73,7 @@ std::optional<Scheme> scheme_of(std::string_view text) {
   if (end == text.npos) return std::nullopt;
   const std::string name = absl::AsciiStrToLower(std::string(text.substr(0, end)));
   if (name == "http" || name == "https") return Scheme::kWeb;
-  if (name == "s3") return Scheme::kS3;
+  if (name == "s3") return Scheme::kBucket;
   if (name == "hf") return Scheme::kHub;
   return std::nullopt;
 }

@@ -9,7 +9,7 @@
 
 namespace p2p::origin {
 
-enum class Scheme { kWeb, kS3, kHub };
+enum class Scheme { kWeb, kBucket, kHub };
 
 // http:// and https://, s3://, and hf://. Nothing for any other text.
 std::optional<Scheme> scheme_of(std::string_view text);

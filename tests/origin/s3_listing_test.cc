@@ -41,7 +41,7 @@ Caller signing_caller(const std::string& endpoint, int last = 1) {
 Result<Listing> list(const std::string& url, const ScriptedServer& server,
                      const ListOptions& options = {}) {
   Client client;
-  return list_s3(client, url, signing_caller(server.url()), options);
+  return list_bucket(client, url, signing_caller(server.url()), options);
 }
 
 Reply first_byte() {
@@ -158,7 +158,7 @@ TEST_CASE("an anonymous caller reads an empty object") {
   });
   Client client;
   const Listing listing =
-      value_of(list_s3(client, "s3://bucket/empty", {.endpoint = server.url()}, {}));
+      value_of(list_bucket(client, "s3://bucket/empty", {.endpoint = server.url()}, {}));
   CHECK(listing.objects.at(0).bytes() == 0);
   CHECK_FALSE(listing.needs_credentials);
   CHECK_FALSE(server.asked().at(0).has("authorization"));
@@ -279,7 +279,7 @@ TEST_CASE("a request survives a wrong region, a wrong clock and an expired token
   });
   Client client;
   const Listing listing =
-      value_of(list_s3(client, "s3://bucket/a", signing_caller(server.url(), 2), {}));
+      value_of(list_bucket(client, "s3://bucket/a", signing_caller(server.url(), 2), {}));
   CHECK(value_of(client.perform(listing.request, {})).status == 206);
   CHECK(server.asked().size() == 5);
   check_error(list("s3://bucket/a", server), ErrorCode::kRefused, "renew the AWS credentials");

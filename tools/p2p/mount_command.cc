@@ -178,7 +178,7 @@ Result<int> mount_link(const MountCommandOptions& options) {
   if (job.agent) P2P_TRY(prefer_own_cache(options, job));
   // No later check can reject what S3 has sent, so its objects are shown at once.
   if (const auto* const url = std::get_if<engine::UrlSource>(&job.request.source))
-    job.is_blob = url->sha256 || origin::scheme_of(url->url) != origin::Scheme::kS3;
+    job.is_blob = url->sha256 || origin::scheme_of(url->url) != origin::Scheme::kBucket;
   if (job.is_blob) job.request.demand = engine::Demand::kNow;
 
   mount::MountOptions how;
