@@ -30,8 +30,11 @@ struct Seeding {
   std::string name = {};
   bool is_folder = false;
   std::uint64_t bytes = 0;
+  // A host that shares the source's disk finds the same inode at this real path.
+  std::string path = {};
+  std::uint64_t inode = 0;
   friend void json_fields(auto& f, Seeding& r) {
-    P2P_KEYS(kRequired, link, name, is_folder, bytes);
+    P2P_KEYS(kRequired, link, name, is_folder, bytes, path, inode);
   }
 };
 

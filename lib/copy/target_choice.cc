@@ -1,5 +1,6 @@
 #include "copy/target_choice.h"
 
+#include <algorithm>
 #include <cstdlib>
 
 #include "os/private_file.h"
@@ -18,6 +19,30 @@ std::string update_partial() { return PartialFolder::name_for(PartialFolder::kUp
 fs::path with_own_name(fs::path path, std::error_code& failure) {
   if (!path.has_filename()) path = path.parent_path();
   return path.filename() == "." || path.filename() == ".." ? fs::canonical(path, failure) : path;
+}
+
+bool is_within(const fs::path& inner, const fs::path& outer) {
+  return std::mismatch(outer.begin(), outer.end(), inner.begin(), inner.end()).first == outer.end();
+}
+
+Status check_overlap(const FetchJob& job, const fs::path& place) {
+  std::error_code ignored;
+  const fs::path target = fs::weakly_canonical(fs::absolute(place, ignored), ignored);
+  const auto refuse = [&](const char* why) {
+    return Error{ErrorCode::kUsage, place.string() + why};
+  };
+  const bool deletes = job.source.is_folder && (job.overwrite || job.placement.deletes);
+  if (target.empty()) return {};
+  if (deletes && is_within(fs::canonical(expand_home("~"), ignored), target))
+    return refuse(" contains the home folder, which this would delete; name another path");
+  struct stat source {};
+  if (stat(job.source.path.c_str(), &source) != 0 || source.st_ino != job.source.inode ||
+      target == job.source.path)
+    return {};
+  if (is_within(target, job.source.path)) return refuse(" is inside the source; name another path");
+  if (deletes && is_within(job.source.path, target))
+    return refuse(" contains the source, which this would delete; name another path");
+  return {};
 }
 
 }  // namespace
@@ -39,6 +64,7 @@ Result<TargetChoice> choose_target(const FetchJob& job) {
   const bool is_inside = !job.is_copy_itself && (job.source.is_folder || !path.has_filename() ||
                                                  fs::is_directory(path, ignored));
   const fs::path place = is_inside ? path / job.source.name : with_own_name(path, failure);
+  if (!failure) P2P_TRY(check_overlap(job, place));
   if (!failure && !job.dry_run && place.has_parent_path())
     fs::create_directories(place.parent_path(), failure);
   if (failure) return system_error("create", path, failure.value());
@@ -49,6 +75,7 @@ Result<TargetChoice> choose_target(const FetchJob& job) {
 
   TargetChoice choice{{.output = place, .placement = job.placement}};
   Placement& placement = choice.target.placement;
+  placement.is_exact = true;
   placement.restore = job.same_owner ? Restore::kAll : Restore::kUnprivileged;
   // Any user who can write to PATH could direct an update at any other folder.
   choice.is_symlink = is_inside && job.source.is_folder && fs::is_symlink(found);
@@ -60,19 +87,20 @@ Result<TargetChoice> choose_target(const FetchJob& job) {
   return choice;
 }
 
-bool exposes_private_files(const UpdatePlan& plan) {
+bool has_wrong_modes(const UpdatePlan& plan) {
   const auto& archive = plan.manifest().archive;
   if (!archive) return false;
-  const auto is_exposed = [](const struct stat& found, const Metadata& wanted) {
-    return (wanted.mode & S_IROTH) == 0 &&
-           (found.st_mode & ~wanted.mode & (S_IRGRP | S_IROTH)) != 0;
+  const auto is_wrong = [](const struct stat& found, const Metadata& wanted) {
+    return (wanted.mode & ~found.st_mode & S_IXUSR) != 0 ||
+           ((wanted.mode & S_IROTH) == 0 &&
+            (found.st_mode & ~wanted.mode & (S_IRGRP | S_IROTH)) != 0);
   };
   for (std::size_t i = 0; i < archive->entries.size(); ++i)
-    if (plan.part().chosen[i] && is_exposed(plan.found(i), archive->entries[i])) return true;
+    if (plan.part().chosen[i] && is_wrong(plan.found(i), archive->entries[i])) return true;
   const std::vector<std::string_view> folders = parent_folders(plan.manifest());
   for (std::size_t i = 0; i < folders.size(); ++i)
     if (struct stat found{}; stat((plan.target() / folders[i]).c_str(), &found) == 0 &&
-                             is_exposed(found, archive->folders[i]))
+                             is_wrong(found, archive->folders[i]))
       return true;
   return false;
 }
@@ -82,13 +110,12 @@ Error explain_difference(const TargetChoice& choice, const UpdatePlan& plan) {
   if (const auto lock = lock_file(plan.target() / update_partial() / "lock");
       !lock && lock.error().code == ErrorCode::kExists)
     return {ErrorCode::kExists, place + " is being written by another process", Cause::kInUse};
-  return {
-      ErrorCode::kExists,
-      place +
-          (exposes_private_files(plan) ? " already exists, with modes that expose private files; "
-                                       : " already exists, and differs; ") +
-          (choice.is_symlink ? "it is a symlink, so name its target with -T to update that"
-                             : "pass --update or --overwrite")};
+  return {ErrorCode::kExists,
+          place +
+              (has_wrong_modes(plan) ? " already exists, with other modes; "
+                                     : " already exists, and differs; ") +
+              (choice.is_symlink ? "it is a symlink, so name its target with -T to update that"
+                                 : "pass --update or --overwrite")};
 }
 
 }  // namespace p2p::copy

@@ -19,11 +19,13 @@ struct TargetChoice {
 };
 
 // A folder becomes PATH/NAME, and so does a file if PATH is a folder or ends in a slash. Without
-// --update, an existing target is only compared. Creates missing parent folders.
+// --update, an existing target is only compared. Creates missing parent folders. Refuses a target
+// within the source, and to delete from a folder that has the source or the home.
 Result<TargetChoice> choose_target(const FetchJob& job);
 
-// Whether others can read something at the target that they cannot read in the archive.
-bool exposes_private_files(const UpdatePlan& plan);
+// Whether others can read something at the target that they cannot read in the archive, or a
+// program is not executable there.
+bool has_wrong_modes(const UpdatePlan& plan);
 // The error for a target that was compared and differs. Cause::kInUse if it is being written.
 Error explain_difference(const TargetChoice& choice, const UpdatePlan& plan);
 

@@ -227,11 +227,14 @@ Result<Request> Requester::next_version(const Overview& overview) {
   if (has_own_id) request.id = request_id(base_, change_.signer->id());
   if (const auto same = found.find(request.id); same != found.end()) previous_ = same->second;
   if (!data && request.is_withdrawn()) data = previous_;
+  // An operator who brings the data may not know that others have requested it too.
+  const bool replaces_all = role_ == Role::kOperator && request.id == base_ &&
+                            (!change_.text.empty() || request.is_withdrawn());
   for (const auto& [id, other] : found) {
     if (id == request.id || other->is_withdrawn()) continue;
     const bool is_same_base = other->base() == base_;
     if (is_same_base && request.is_withdrawn() && (!data || data->items.empty())) data = other;
-    if (is_same_base && role_ == Role::kOperator && request.id == base_) replaced_.push_back(other);
+    if (is_same_base && replaces_all) replaced_.push_back(other);
   }
   if (data) {
     request.name = data->name;
@@ -263,8 +266,8 @@ Status Requester::check_rights(const Request& request) const {
     return Error{
         ErrorCode::kRefused,
         what +
-            " needs an operator's key; run this as the user of `p2p init` on its host, or pass "
-            "--operator-key FILE",
+            " needs the key of one of the cluster's `operators`; pass it as --operator-key FILE, "
+            "or run this as the user of `p2p init` on the host that has it",
         Cause::kPermissionDenied};
   };
   if (change_.request.purges) return refuse("a purge");
@@ -273,7 +276,8 @@ Status Requester::check_rights(const Request& request) const {
   std::vector<RequestPtr> weakened;
   if (!is_own && previous_) weakened = {previous_};
   // Without a request of its own, the command means the one that is there, unless it brings data.
-  if (is_own && !change_.is_only_source && (!previous_ || previous_->is_withdrawn()))
+  if (is_own && !change_.is_only_source &&
+      (!previous_ || (previous_->is_withdrawn() && !request.is_withdrawn())))
     weakened = others_;
   for (const RequestPtr& other : weakened) {
     Request wanted = request;

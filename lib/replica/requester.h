@@ -42,7 +42,8 @@ struct Change {
 //   3. If the cluster cannot hold the copies, it restores what was there before.
 //
 // The requests of other owners for the same content stay, unless the change is a purge. In a
-// cluster with operators, each other signer has its own request, which an operator's replaces.
+// cluster with operators, each other signer has its own request, which an operator's replaces if
+// it is a withdrawal or has a `text`.
 //
 // The requester believes the planner that knows the most hosts. outcome() is set once.
 class Requester : public Client {

@@ -80,7 +80,9 @@ Result<fs::path> place_of(const std::optional<fs::path>& output, const Manifest&
 
 Status check_unambiguous(const std::optional<fs::path>& output, const Manifest& manifest,
                          const Placement& placement) {
-  if (!placement.deletes || !output || manifest.root != Manifest::Root::kFolder) return {};
+  if (!placement.deletes || placement.is_exact || !output ||
+      manifest.root != Manifest::Root::kFolder)
+    return {};
   if (placement.url_copy && placement.url_copy->objects().manifest) return {};  // it has checked
   std::error_code ignored;
   const fs::path outer = (fs::absolute(*output, ignored) / "").lexically_normal().parent_path(),

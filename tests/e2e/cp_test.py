@@ -8,7 +8,7 @@ import subprocess
 import sys
 import unittest
 
-from harness import BINARY, EXISTS, FAILED, INTERRUPTED, OK, UNREACHABLE, USAGE, EndToEnd
+from harness import BINARY, CORRUPT, EXISTS, FAILED, INTERRUPTED, OK, UNREACHABLE, USAGE, EndToEnd
 from hosts import MIB, wait_until
 from json_test import documented, keys_in
 from wire import Origin
@@ -113,6 +113,24 @@ class Targets(Copies):
         (log.parent / "sub/token").chmod(0o644)
         self.assertIn("private", self.cp("current", "a:.", code=EXISTS)["a"]["message"])
 
+    def test_no_flag_deletes_the_source_the_home_or_excluded_files(self):
+        inner = self.random_file("model/staging/model/w", 10).parent
+        for flags in (["--overwrite"], ["--update", "--delete"]):
+            self.assertIn("contains the source", self.cp(inner, f"a:{self.folder}", *flags, code=USAGE)["a"]["message"])
+            self.assertIn("contains the home", self.cp(inner, "a:", "-T", *flags, code=USAGE)["a"]["message"])
+        self.assertIn("inside the source", self.cp(self.source, f"a:{self.source}/new", code=USAGE)["a"]["message"])
+        self.assertEqual(sorted(os.listdir(self.source)), ["staging", "sub", "weights"])
+        log = self.random_file("hosts/a/model/model/own.log", 10)
+        for flag in ("--except", "--exclude"):
+            surplus = self.random_file("hosts/a/model/surplus", 10)
+            self.cp(self.source, "a:", "--overwrite", flag, "*.log")
+            self.assertEqual((log.exists(), surplus.exists()), (True, False))
+
+    def test_a_program_that_is_not_executable_differs(self):
+        self.cp(self.source, "a:")
+        (self.source / "weights").chmod(0o755)
+        self.cp(self.source, "a:", code=EXISTS)
+
     def test_a_symlink_does_not_divert_a_delete(self):
         precious = self.random_file("hosts/a/other/precious", 10)
         (self.hosts / "a/model").symlink_to("other")
@@ -161,6 +179,10 @@ class Failures(Copies):
             process.wait_line(process.out, lambda line: '"done":2' in line)
             self.assertEqual(process.stop(number), code)
             wait_until(lambda: not self.leftovers(), "all processes have ended")
+
+    def test_a_source_that_changes_ends_the_copy(self):
+        self.login("late", f"sleep 2; dd if=/dev/zero of={self.source}/weights bs=1k count=100 conv=notrunc status=none")
+        self.cp(self.source, "late:.", code=CORRUPT)
 
     def test_a_host_ends_when_its_connection_falls_silent(self):
         with subprocess.Popen([BINARY, "cp-host", "1", "1"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as host:

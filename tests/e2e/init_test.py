@@ -136,8 +136,11 @@ class Operators(Cluster):
         self.assert_exits(REFUSED, self.maker, "replicate", self.link, "--copies", 0, "--purge")
         self.other.run("replicate", self.link, "--copies", 3, "--wait")
         self.assertEqual(self.copies(), [2, 3])
-        self.other.run("replicate", self.link, "--copies", 0)
+        for _ in range(2):
+            self.other.run("replicate", self.link, "--copies", 0)
         self.assertEqual(self.copies(), [2])
+        self.first.run("seed", self.source, "--copies", 1)
+        self.assertEqual(self.copies(), [1, 2])
         self.first.run("replicate", "app", "--copies", 1)
         self.assertEqual(self.copies(), [1])
         self.assert_exits(REFUSED, self.maker, "replicate", self.link, "--copies", 0)

@@ -331,9 +331,13 @@ Result<copy::Coordinator::Plan> plan_copy(const CopyOptions& options, bool is_st
   P2P_ASSIGN(plan.seed.tree,
              read_tree_flags(options.tree_flags, std::vector(is_local ? 1 : 0, plan.seed.path)));
   plan.seed.tree.archive = true;
-  // As in rsync, what is excluded is not deleted either.
-  if (auto& except = plan.fetch.part.except; options.placement.deletes)
+  // As in rsync, what is excluded is not deleted either. Only an update can keep it.
+  if (auto& except = plan.fetch.part.except; options.placement.deletes || options.overwrite)
     except.insert(except.begin(), plan.seed.tree.excludes.begin(), plan.seed.tree.excludes.end());
+  if (options.overwrite && !plan.fetch.part.empty()) {
+    plan.fetch.overwrite = false;
+    plan.fetch.placement.updates = plan.fetch.placement.deletes = true;
+  }
   return plan;
 }
 

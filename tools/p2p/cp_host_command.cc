@@ -101,10 +101,19 @@ class CopyHost {
     if (timeout_ != Duration::zero() && now - heard_ > timeout_) return leave();
     rusage usage{};
     getrusage(RUSAGE_SELF, &usage);
-    // Waiting for a lock writes too.
+    // An attempt that fails again writes too.
     if (!is_waiting_)
       disk_blocks_ = static_cast<std::uint64_t>(usage.ru_inblock + usage.ru_oublock);
     send(copy::Progress{bytes_, total_, disk_blocks_});
+    // Hosts that have not been told would wait for the lost chunks.
+    if (seed_)
+      for (const engine::ContentReport& source : engine_->report())
+        if (source.problem_kind == engine::Problem::Kind::kDamaged ||
+            source.problem_kind == engine::Problem::Kind::kChanged)
+          return fail(
+              {ErrorCode::kCorrupt,
+               source.record.source() + " changed while it was copied; run the command again",
+               Cause::kSourceChanged});
     report_timer_.arm(now + kHostReportInterval);
   }
 
@@ -149,10 +158,15 @@ class CopyHost {
     request.link = Link{content_id_of(encode_manifest(*manifest)), {}, {}, Secret::random()};
     request.scan = std::make_shared<Scan>(std::move(scan));
     engine::SeedEvents events{.on_warning = net::log_warn};
-    events.on_seeded = [this, manifest](const Result<engine::Seeded>& seeded) {
+    std::error_code ignored;
+    const std::string real = std::filesystem::canonical(path, ignored);
+    struct stat source {};
+    stat(real.c_str(), &source);
+    events.on_seeded = [this, manifest, real,
+                        inode = source.st_ino](const Result<engine::Seeded>& seeded) {
       if (!seeded) return fail(seeded.error());
       send(copy::Seeding{seeded->link, manifest->name, manifest->root == Manifest::Root::kFolder,
-                         manifest->layout().total_bytes});
+                         manifest->layout().total_bytes, real, inode});
     };
     seed_ = engine_->seed(std::move(request), std::move(events));
     return {};
@@ -216,9 +230,9 @@ class CopyHost {
 
   void open(const engine::Target& target) {
     engine::Events events;
-    events.on_open = [this] { is_waiting_ = false; };
     events.on_progress = [this](const engine::FetchProgress& progress) {
-      bytes_ = progress.bytes_verified;
+      is_waiting_ &= progress.bytes_verified <= bytes_;
+      bytes_ = std::max<std::uint64_t>(bytes_, progress.bytes_verified);
       total_ = progress.bytes_total;
     };
     events.on_complete = [this](const engine::FetchProgress& done) {
@@ -255,8 +269,7 @@ class CopyHost {
           P2P_ASSIGN(auto plan, plan_update(job, {}, may_download));
           UpdateCounts counts = plan->counts();
           if (!overwrites) counts.metadata = 0;
-          if (choice.only_compares &&
-              (counts != UpdateCounts() || copy::exposes_private_files(*plan)))
+          if (choice.only_compares && (counts != UpdateCounts() || copy::has_wrong_modes(*plan)))
             *difference = copy::explain_difference(choice, *plan);
           return plan;
         },
@@ -266,7 +279,7 @@ class CopyHost {
           if (!job_.overwrite || why.code != ErrorCode::kExists) return on_failed(why);
           engine::Target target = choice.target;
           target.placement = {target.placement.restore, target.placement.allocates};
-          target.overwrite = true;
+          target.placement.is_exact = target.overwrite = true;
           open(target);
         });
   }

@@ -55,7 +55,8 @@ Result<ServiceConfig> read_service_config(const HostSetup& setup, const std::str
 
 Error in_other_cluster(const std::filesystem::path& file) {
   return {ErrorCode::kExists,
-          absl::StrCat("this host is set up for another cluster by ", file.string(),
+          absl::StrCat("this host is set up for another cluster, or with a newer key, by ",
+                       file.string(),
                        "; nothing was changed. To leave that cluster, stop its services, and move "
                        "that folder and the agent's store away")};
 }
@@ -88,6 +89,8 @@ Result<HostPort> own_tracker(const JoinOptions& options, const HostFiles& host) 
     return HostPort{address.to_string(), listen.port};
   }
   P2P_ASSIGN(const auto given, parse_advertised({options.advertised}));
+  if (const auto address = IpAddress::parse(given.front().host); address && address->is_any())
+    return Error{ErrorCode::kUsage, "--advertise needs an address that other hosts can reach"};
   return HostPort{given.front().host, given.front().port != 0 ? given.front().port : listen.port};
 }
 
@@ -187,10 +190,10 @@ Result<int> init_cluster(const JoinOptions& given) {
                   host.tracker.get("operators")};
   // The operator's key is written first, so it tells an interrupted run from another cluster.
   if (!host.keys.empty() && !has_operator_key && cluster.operators.empty())
-    return Error{
-        ErrorCode::kExists,
-        absl::StrCat("this host is in a cluster already, by ", host.key_file.string(),
-                     "; nothing was changed. `p2p init` on its first host prints the invite")};
+    return Error{ErrorCode::kExists,
+                 absl::StrCat("this host is in a cluster already, by ", host.key_file.string(),
+                              "; nothing was changed. `p2p init` prints the invite on a host whose "
+                              "tracker.toml has `operators`")};
   if (host.agent.get("tracker").empty() || !options.advertised.empty()) {
     P2P_ASSIGN(cluster.trackers.emplace_back(), own_tracker(options, host));
   }
@@ -199,11 +202,15 @@ Result<int> init_cluster(const JoinOptions& given) {
       P2P_TRY(host.setup.prepare());
       P2P_TRY(release::PublisherKey::make(operator_key, ""));
       P2P_TRY(host.setup.share(operator_key, HostSetup::Readers::kCaller));
-      net::log_info("made the operator's key " + operator_key.string() +
-                    " and its root key; back up the first, and keep the second offline");
+      net::log_info(
+          "made the operator's key " + operator_key.string() +
+          "; back it up. The .root file beside it is needed only if that key also publishes names");
     }
     P2P_ASSIGN(const auto key, release::PublisherKey::read(operator_key));
     cluster.operators = {key.operator_id().hex()};
+  } else if (!has_operator_key) {
+    net::log_warn("this host has no " + operator_key.string() +
+                  ", so an operator's commands need --operator-key here");
   }
   P2P_TRY(set_up_host(options, host, cluster));
   return kOk;
@@ -234,9 +241,9 @@ Error explain_refused_join(const doctor::Contact& tracker) {
   if (tracker.outcome == kWrongKey || tracker.outcome == kOpenCluster)
     return {ErrorCode::kRefused,
             name + " does not accept the invite's key; `p2p init` there prints the current invite"};
-  return {ErrorCode::kUnreachable, absl::StrCat("cannot reach ", name, ": ", tracker.detail,
-                                                ". Check that it runs, and that TCP port ", port,
-                                                " is open there; nothing was changed")};
+  return {ErrorCode::kUnreachable,
+          absl::StrCat("cannot reach ", name, ": ", tracker.detail,
+                       ". Check that it runs, and that TCP port ", port, " is open there")};
 }
 
 // Returns the operators that the trackers have now, which may have changed since the invite.
