@@ -241,6 +241,14 @@ void Swarm::on_chunk_corrupt(ConnectionId connection, ChunkIndex chunk, Time now
   finish_input(now);
 }
 
+void Swarm::on_chunk_passed_on(ConnectionId connection, ChunkIndex chunk,
+                               std::vector<ChunkIndex> reading, Time now) {
+  parts_->ledger.on_verified(parts_->state.neighbours.find(connection), chunk, now);
+  parts_->requester.set_reading(std::move(reading), true, now);
+  parts_->ledger.on_misfit(nullptr, chunk, now);
+  finish_input(now);
+}
+
 void Swarm::on_chunk_misfit(ConnectionId connection, ChunkIndex chunk, Time now) {
   ++parts_->state.stats.misfit_chunks;
   parts_->ledger.on_misfit(parts_->state.neighbours.find(connection), chunk, now);

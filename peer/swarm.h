@@ -61,6 +61,10 @@ class Swarm {
   // A chunk came in whole, matched its hash and is on disk; also when it was dropped since, or its
   // connection is gone.
   void on_chunk_verified(ConnectionId connection, ChunkIndex chunk, Time now);
+  // The same for a chunk that the shell does not keep: it is not advertised, and may be requested
+  // again. `reading` replaces the chunks of set_reading() with `only`.
+  void on_chunk_passed_on(ConnectionId connection, ChunkIndex chunk,
+                          std::vector<ChunkIndex> reading, Time now);
   void on_chunk_corrupt(ConnectionId connection, ChunkIndex chunk, Time now);
   // The same where what was known of the chunk may be at fault: nobody is. It is asked for again,
   // whole.

@@ -357,7 +357,10 @@ std::unique_ptr<engine::Handle> AgentEngine::open(engine::Request request, engin
   // The first released agent reports no settings, and does not say whether a content is a folder.
   return open_target_writer(loop_,
                             {open_remote, agent_gone(), knows_trees(client_),
-                             client_.status().settings.has_value(), client_.status().store},
+                             client_.status().settings.has_value(), client_.status().store,
+                             !client_.is_remote() && client_.knows(TargetRequest::kOp)
+                                 ? RequestSpace(std::bind_front(request_space, client_))
+                                 : nullptr},
                             std::move(request), std::move(events));
 }
 

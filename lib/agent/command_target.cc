@@ -92,6 +92,7 @@ class CommandStore final : public DownloadStore {
   Status commit() override {
     P2P_TRY(call({Op::kCommit}));
     auto files = FileSet::open(manifest_, target_, FileSet::Mode::kRead);
+    if (files) (*files)->keep_no_descriptors();
     const std::unique_lock lock(mutex_);
     if (files) placed_ = *std::move(files);
     return {};

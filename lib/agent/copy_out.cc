@@ -156,31 +156,12 @@ CopyOut with_usable_files(CopyOut job) {
   return job;
 }
 
-Status wait_for_space(const CopyOut& job, const std::filesystem::path& target, std::uint64_t bytes,
-                      const std::stop_token& stop) {
-  const auto folder = is_mount_point(AT_FDCWD, target) ? target : target.parent_path() / ".";
-  const Time deadline = net::Loop::now() + kEvictionTimeout;
-  for (; !stop.stop_requested(); std::this_thread::sleep_for(kEvictionPoll)) {
-    const auto disk = disk_space_at(folder);
-    if (!disk) return {};
-    // Also for a copy that fits: the agent keeps its disk reserve.
-    const bool will_fit = job.request_space && job.request_space(disk->device, bytes);
-    if (bytes <= disk->free_bytes) return {};
-    if (!will_fit || net::Loop::now() >= deadline)
-      return Error{ErrorCode::kDiskFull,
-                   absl::StrCat("no space for ", target.string(), ": the copy needs ",
-                                format_bytes(bytes), " and ", format_bytes(disk->free_bytes),
-                                " is free; free some space and run the same command again")};
-  }
-  return Error{ErrorCode::kInterrupted, "interrupted"};
-}
-
 Status copy_bytes(const CopyOut& job, Store& store, const std::stop_token& stop) {
   Bitfield chunks = missing_at_target(store, *job.manifest);
   if (!job.written.none()) chunks -= job.written;
   if (chunks.none()) return {};
-  P2P_TRY(
-      wait_for_space(job, store.target(), bytes_of_chunks(job.manifest->layout(), chunks), stop));
+  P2P_TRY(wait_for_space(job.request_space, store.target(),
+                         bytes_of_chunks(job.manifest->layout(), chunks), stop));
   return copy_chunks(job, chunks, store, stop);
 }
 
@@ -202,7 +183,9 @@ Result<CopyMode> fill_target(const CopyOut& job, Store& store, const std::stop_t
     return store.copy_from(job.data, mode, [&](std::uint64_t) { return !stop.stop_requested(); });
   };
   const bool is_auto = job.target.copy == CopyMode::kAuto;
-  const char* const obstacle = store.why_not_shared(job.target.copy);
+  const char* const obstacle = job.is_seeded && job.target.copy == CopyMode::kLink
+                                   ? "the agent serves them from a path that its user may change"
+                                   : store.why_not_shared(job.target.copy);
   if (obstacle != nullptr && !is_auto && job.target.copy != CopyMode::kCopy)
     net::log_warn(
         absl::StrCat("--copy: the files are not ", verb_of(job.target.copy), ": ", obstacle));
@@ -242,6 +225,25 @@ Result<std::shared_ptr<Store>> open_target(const CopyOut& job, const std::stop_t
   options.checks_space = false;  // clones and links need none
   P2P_ASSIGN(auto store, engine::open_target(job.target, job.manifest, job.content, options));
   return std::shared_ptr<Store>(std::move(store));
+}
+
+Status wait_for_space(const RequestSpace& request_space, const std::filesystem::path& target,
+                      std::uint64_t bytes, const std::stop_token& stop) {
+  const auto folder = is_mount_point(AT_FDCWD, target) ? target : target.parent_path() / ".";
+  const Time deadline = net::Loop::now() + kEvictionTimeout;
+  for (; !stop.stop_requested(); std::this_thread::sleep_for(kEvictionPoll)) {
+    const auto disk = disk_space_at(folder);
+    if (!disk) return {};
+    // Also for a copy that fits: the agent keeps its disk reserve.
+    const bool will_fit = request_space && request_space(disk->device, bytes);
+    if (bytes <= disk->free_bytes) return {};
+    if (!will_fit || net::Loop::now() >= deadline)
+      return Error{ErrorCode::kDiskFull,
+                   absl::StrCat("no space for ", target.string(), ": the copy needs ",
+                                format_bytes(bytes), " and ", format_bytes(disk->free_bytes),
+                                " is free; free some space and run the same command again")};
+  }
+  return Error{ErrorCode::kInterrupted, "interrupted"};
 }
 
 Bitfield missing_at_target(const Store& store, const Manifest& manifest) {

@@ -12,6 +12,9 @@
 
 namespace p2p::agent {
 
+// As request_space(). Null for an older agent.
+using RequestSpace = std::function<bool(std::uint64_t device, std::uint64_t bytes)>;
+
 struct CopyOut {
   ContentId content;
   std::shared_ptr<const Manifest> manifest;
@@ -22,8 +25,7 @@ struct CopyOut {
   std::filesystem::path stored_manifest;
   // Used if `data` is empty, inaccessible or damaged. Null for an older agent.
   std::function<Result<std::shared_ptr<ByteSource>>()> open_bytes = nullptr;
-  // As request_space(). Null for an older agent.
-  std::function<bool(std::uint64_t device, std::uint64_t bytes)> request_space = nullptr;
+  RequestSpace request_space = nullptr;
   // From open_target(), if that was called before the fetch.
   std::shared_ptr<Store> store = nullptr;
   Bitfield written = {};  // to that store, during the download
@@ -31,6 +33,9 @@ struct CopyOut {
 
 // Needs the first four fields of `job`. For an update this hashes the target. Blocks.
 Result<std::shared_ptr<Store>> open_target(const CopyOut& job, const std::stop_token& stop);
+// Lets the agent evict for a target on its disk. kDiskFull if the bytes still do not fit. Blocks.
+Status wait_for_space(const RequestSpace& request_space, const std::filesystem::path& target,
+                      std::uint64_t bytes, const std::stop_token& stop);
 // The chunks that a copy must bring.
 Bitfield missing_at_target(const Store& store, const Manifest& manifest);
 

@@ -12,6 +12,7 @@
 #include "os/disk_space.h"
 #include "os/reflink.h"
 #include "storage/journal.h"
+#include "storage/url_copy.h"
 
 namespace p2p::agent {
 namespace {
@@ -47,8 +48,8 @@ class OnlyCopy {
  public:
   using Op = TargetCall::Op;
 
-  OnlyCopy(const engine::Target& target, std::stop_token stop)
-      : target_(target), stop_(std::move(stop)) {}
+  OnlyCopy(const engine::Target& target, const RequestSpace& request_space, std::stop_token stop)
+      : target_(target), request_space_(request_space), stop_(std::move(stop)) {}
 
   Result<std::size_t> handle(const TargetCall& call, MutableBytes slot) {
     Result<std::size_t> length =
@@ -89,6 +90,11 @@ class OnlyCopy {
     options.trusts_journal = false;
     options.edition = opening.edition;
     options.proofs = proofs_;
+    if (const auto& copy = target_.placement.url_copy) options.ids = copy->ids_in(manifest);
+    options.make_space = [request_space = request_space_, stop = stop_](
+                             const std::filesystem::path& target, std::uint64_t bytes) {
+      (void)wait_for_space(request_space, target, bytes, stop);
+    };
     store_.reset();  // that of an earlier download holds the lock
     failure_ = {};
     P2P_ASSIGN(store_,
@@ -138,6 +144,7 @@ class OnlyCopy {
   }
 
   const engine::Target& target_;
+  const RequestSpace& request_space_;
   const std::stop_token stop_;
   std::atomic<bool> is_placed_ = false;
   std::shared_mutex mutex_;  // guards the rest
@@ -194,10 +201,10 @@ EarlyCopy copy_during_download(const CopyOut& job, const std::filesystem::path& 
   return {};
 }
 
-Result<EarlyCopy> serve_only_copy(const engine::Target& target, const ConnectTarget& connect,
-                                  const std::stop_token& stop) {
+Result<EarlyCopy> serve_only_copy(const engine::Target& target, const RequestSpace& request_space,
+                                  const ConnectTarget& connect, const std::stop_token& stop) {
   P2P_ASSIGN(const Fd socket, connect());
-  OnlyCopy copy(target, stop);
+  OnlyCopy copy(target, request_space, stop);
   serve_target_calls(socket, kOnlyCopyThreads, std::bind_front(&OnlyCopy::handle, &copy), stop);
   return copy.outcome();
 }

@@ -2,9 +2,12 @@
 
 #include <utility>
 
+#include "base/units.h"
 #include "engine/background_jobs.h"
 #include "net/disk_thread.h"
 #include "net/inbox.h"
+#include "net/log.h"
+#include "os/disk_space.h"
 #include "os/state_file.h"
 #include "storage/place.h"
 #include "storage/update_plan.h"
@@ -14,6 +17,16 @@ namespace {
 
 // When a read of the copy is cut off, the inner handle gets this long to report why.
 constexpr Duration kReasonTimeout = std::chrono::seconds(2);
+
+// Whether an update of this size would fit only without its copy in the store. Blocks.
+bool fits_only_once(const CopySource& source, const std::filesystem::path& target,
+                    std::uint64_t bytes) {
+  constexpr std::uint64_t kRecordBytes = kMiB;
+  const auto disk = disk_space_at(target), store = disk_space_at(source.folder);
+  return bytes > 0 && disk && (!store || store->device == disk->device) &&
+         2 * bytes + kRecordBytes > disk->free_bytes &&
+         !source.request_space(disk->device, 2 * bytes + kRecordBytes);
+}
 
 class TargetWriter final : public engine::ProxyHandle {
  public:
@@ -47,6 +60,7 @@ class TargetWriter final : public engine::ProxyHandle {
           ErrorCode::kUsage,
           "--copy none needs all files of a link; leave out --only and --except, or --copy"};
     const auto* const link = std::get_if<Link>(&request_.source);
+    if (request_.compare && may_skip_store()) check_space_after_comparison();
     if (link == nullptr || is_only_copy()) return fetch();
     content_ = link->content;
     if (!request_.part.empty() && !request_.pin)
@@ -57,6 +71,36 @@ class TargetWriter final : public engine::ProxyHandle {
     P2P_ASSIGN(Manifest known, decode_manifest(*request_.known_manifest));
     compare_target(std::make_shared<const Manifest>(std::move(known)));
     return {};
+  }
+
+  bool may_skip_store() const {
+    return source_.request_space && request_.target->placement.updates && !is_only_copy() &&
+           !request_.pin && (request_.part.empty() || request_.is_content_selected());
+  }
+
+  // Fails the request before its download, so that skip_store() can repeat it.
+  void check_space_after_comparison() {
+    request_.compare =
+        [compare = request_.compare, source = source_, output = request_.target->output,
+         is_checked = std::make_shared<std::atomic<bool>>()](
+            const ObjectList& objects, const std::stop_token& stop) -> Result<Bitfield> {
+      P2P_ASSIGN(Bitfield held, compare(objects, stop));
+      std::uint64_t bytes = 0;
+      for (ChunkIndex i = held.next_clear(0); i < held.size(); i = held.next_clear(i + 1))
+        bytes += objects.manifest->entries[i].size_bytes;
+      if (!is_checked->exchange(true) &&
+          fits_only_once(source, intended_place(output, *objects.manifest), bytes))
+        return Error{ErrorCode::kDiskFull, "no space for a copy in the store"};
+      return held;
+    };
+  }
+
+  Status skip_store() {
+    net::log_info("the agent's store has no space for the update, so it goes only to the target");
+    if (const auto store = std::exchange(store_, nullptr)) (void)store->discard();
+    request_.target->copy = CopyMode::kNone;
+    request_.chunk_ranges.clear();
+    return fetch();
   }
 
   // A file goes into an existing folder, and a folder does not. The download must not evict other
@@ -86,19 +130,26 @@ class TargetWriter final : public engine::ProxyHandle {
   }
 
   void compare_target(const std::shared_ptr<const Manifest>& manifest) {
+    const auto is_tight = std::make_shared<bool>();
     jobs_.run<std::shared_ptr<Store>>(
-        [job = CopyOut{content_, manifest, *request_.target, request_.part},
+        [job = CopyOut{content_, manifest, *request_.target, request_.part}, is_tight,
+         source = source_, may_skip = may_skip_store(),
          stop = stop_.get_token()]() -> Result<std::shared_ptr<Store>> {
           if (!Store::is_updated(intended_place(job.target.output, *job.manifest),
                                  job.target.placement))
             return std::shared_ptr<Store>();
-          return open_target(job, stop);
+          P2P_ASSIGN(auto store, open_target(job, stop));
+          *is_tight =
+              may_skip && fits_only_once(source, store->target(),
+                                         bytes_of_chunks(job.manifest->layout(),
+                                                         missing_at_target(*store, *job.manifest)));
+          return store;
         },
-        [this, manifest](Result<std::shared_ptr<Store>> store) {
+        [this, manifest, is_tight](Result<std::shared_ptr<Store>> store) {
           has_failed_at_target_ = !store;
           if (!store) return check(store.error());
           store_ = *std::move(store);
-          check(store_ ? fetch_missing(manifest) : fetch());
+          check(*is_tight ? skip_store() : store_ ? fetch_missing(manifest) : fetch());
         });
   }
 
@@ -144,6 +195,8 @@ class TargetWriter final : public engine::ProxyHandle {
       if (!is_copying_) check(copy(done));
     };
     events.on_failed = [this](const Error& why) {
+      if (why.code == ErrorCode::kDiskFull && may_skip_store() && !is_copying_)
+        return check(skip_store());
       lost_ = why;
       stop_early_.request_stop();
       if (!is_copying_) check(why);  // a copy from the cache's files can finish alone
@@ -153,7 +206,8 @@ class TargetWriter final : public engine::ProxyHandle {
     inner_->on_needs_target = [this] {
       checks_target_ = false;
       if (const ConnectTarget connect = inner_->target_channel(); connect && is_only_copy())
-        run_early(std::bind_front(serve_only_copy, *request_.target, connect));
+        run_early(
+            std::bind_front(serve_only_copy, *request_.target, source_.request_space, connect));
     };
     return {};
   }

@@ -31,6 +31,7 @@ struct CopySource {
   bool takes_chunk_ranges = true;
   bool reports_is_folder = true;
   std::filesystem::path folder = {};
+  RequestSpace request_space = nullptr;  // null unless the cache can download into a target
 };
 
 std::unique_ptr<engine::Handle> open_target_writer(net::Loop& loop, CopySource source,

@@ -13,6 +13,7 @@ add_library(p2p_content STATIC
   manifest_codec.cc
   name_pattern.cc
   object_list.cc
+  object_table.cc
   outline.cc
   part.cc
   partial_chunk.cc

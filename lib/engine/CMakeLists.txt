@@ -11,6 +11,7 @@ add_library(p2p_engine STATIC
   cache/older.cc
   cache/retention.cc
   cache/scrubber.cc
+  changed_objects.cc
   consumer.cc
   consumers.cc
   contents.cc
@@ -26,6 +27,7 @@ add_library(p2p_engine STATIC
   download/progress_meter.cc
   download/repeat_fill.cc
   download/reservation.cc
+  download/sibling_search.cc
   download/stall_detector.cc
   durable_handle.cc
   fetch_progress.cc
@@ -44,6 +46,8 @@ add_library(p2p_engine STATIC
   storage.cc
   stored_trees.cc
   stream.cc
+  siblings.cc
+  swarm_tap.cc
   transfer.cc
   url_blob.cc
   url_resolver.cc

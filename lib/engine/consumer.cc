@@ -114,7 +114,9 @@ void Consumer::complete(const std::filesystem::path& path) {
 void Consumer::fail(const Error& why) {
   if (state_ == State::kFailed || state_ == State::kClosed) return;
   state_ = State::kFailed;
-  if (events_.on_failed) post([why](const Events& events) { events.on_failed(why); });
+  Error told = why;
+  if (why.cause == Cause::kSourceChanged && on_source_changed) on_source_changed(told);
+  if (events_.on_failed) post([told](const Events& events) { events.on_failed(told); });
   if (reader_) reader_->close(why);
 }
 

@@ -60,9 +60,10 @@ class Consumer : public std::enable_shared_from_this<Consumer> {
   ContentId content;
   // Set while it belongs to a transfer, or its URL is resolved.
   std::function<void()> on_close, on_interrupt;
-  std::uint64_t number = 0;  // in order of arrival
-  Time since;                // of the arrival
-  std::optional<Part> part;  // the selected files, once the manifest is known
+  std::function<void(Error&)> on_source_changed;  // before such a failure, which it may reword
+  std::uint64_t number = 0;                       // in order of arrival
+  Time since;                                     // of the arrival
+  std::optional<Part> part;                       // the selected files, once the manifest is known
   // The chunks of that part in a cache. Nothing: the consumer waits for the whole download.
   std::optional<Bitfield> chunks;
   bool has_space = false;   // its selection is reserved in the cache

@@ -141,6 +141,29 @@ Result<Transfer*> Contents::entry_for(const ContentId& id, Request& request) {
   return nullptr;
 }
 
+bool Contents::take_over_files(CacheEntry& entry, const Request& request) {
+  const std::uint64_t selection = std::get<BlobSource>(request.source).selection;
+  if (selection == 0 || request.demand != Demand::kNow) return false;
+  const CacheEntry* largest = nullptr;
+  for (const auto& [id, transfer] : transfers_)
+    if (const CacheEntry& other = transfer->entry();
+        other.record.is_blob() && other.record.blob()->selection == selection &&
+        !other.is_complete() && !other.is_repairing && other.record.in_store() &&
+        !transfer->is_replica() && (request.pin || !other.record.is_pinned()) &&
+        !transfer->consumers().any(&Consumer::wants_files) &&
+        other.partial_bytes > (largest != nullptr ? largest->partial_bytes : 0))
+      largest = &other;
+  if (largest == nullptr) return false;
+  const ContentId earlier = largest->record.content, heir = entry.record.content;
+  entry.record.added = largest->record.added;  // see ObjectTable::started
+  entry.partial_bytes = std::exchange(get(earlier)->entry().partial_bytes, 0);
+  context_.cache->change(
+      [=](const Catalog& catalog) { return catalog.move_partial(earlier, heir); });
+  context_.network.pass_on_stores(earlier, heir);
+  remove(earlier);
+  return true;
+}
+
 void Contents::remove(ContentId id, OnDone done) {
   Transfer& transfer = *transfers_.at(id);
   const CacheEntry entry = transfer.entry();
@@ -231,7 +254,7 @@ std::vector<FileSource> Contents::sources_for(const EntryRecord& record) const {
   std::vector<const CacheEntry*> served;
   for (const auto& [id, transfer] : transfers_)
     if (context_.cache && id != record.content && transfer->step() == Step::kServing &&
-        !transfer->entry().record.is_seeded())
+        transfer->entry().record.in_store())
       served.push_back(&transfer->entry());
   // Spares each single file a look at all the others.
   const Transfer* const own = get(record.content);

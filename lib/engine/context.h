@@ -24,6 +24,8 @@ using OnFetcherGone = std::function<void(const ContentId&, const node::Fetcher&,
 class Cache;
 class Evictor;
 class Network;
+class Siblings;
+class SwarmTap;
 struct OriginHost;
 
 // The blobs that most recently failed their SHA-256 check; see Assurance::mismatches.
@@ -57,10 +59,14 @@ struct Context {
   std::shared_ptr<std::atomic<unsigned>> forwarded_files = nullptr;  // see OriginHost
   // The owners for which the cluster keeps a content on this host; see LocalEngine::keep().
   std::multimap<ContentId, std::string> replicas = {};
+  Siblings* siblings = nullptr;
+  std::map<ContentId, std::weak_ptr<SwarmTap>> taps = {};  // an open one hosts that swarm
   Counters counters = {};
   Mismatches mismatches = {};
   std::stop_source stop = std::stop_source();
 
+  // Frees the swarm of this content, if a tap has it.
+  void close_tap(const ContentId& id);
   bool is_stopping() const { return stop.stop_requested(); }
   Error stopping_error() const {
     return {ErrorCode::kInterrupted, is_daemon ? "the agent is stopping" : "interrupted"};

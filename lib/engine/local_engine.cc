@@ -12,6 +12,7 @@
 #include "engine/cache/cache.h"
 #include "engine/network.h"
 #include "engine/notes.h"
+#include "engine/siblings.h"
 #include "engine/storage.h"
 #include "engine/url_blob.h"
 #include "engine/url_resolver.h"
@@ -101,9 +102,11 @@ LocalEngine::LocalEngine(net::Loop& loop, EngineConfig config)
                      set_pinned(id, {false, owner}, nullptr);
                    }),
       notes_(std::make_unique<Notes>(context_, contents_)),
+      siblings_(std::make_unique<Siblings>(context_, contents_, *notes_)),
       urls_(std::make_unique<UrlResolver>(context_, contents_, *notes_)),
       tick_timer_(loop, [this] { tick(); }),
       drain_timer_(loop, [this] { drain(); }) {
+  context_.siblings = siblings_.get();
   context_.origin_host =
       std::make_shared<OriginHost>(OriginHost{config_.origins, config_.network.origin_connections});
   context_.on_fetcher_gone = lifetime_.guard([this](const auto&... arguments) {
@@ -242,6 +245,7 @@ Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
   if (blob != nullptr)
     P2P_TRY(check_blob_size(*blob, consumer->wants_only_copy() ? nullptr : context_.evictor));
   notes_->end_question(id);
+  context_.close_tap(id);
   P2P_ASSIGN(Transfer * transfer, contents_.entry_for(id, request));
   if (transfer != nullptr && request.target) {
     if (transfer->consumers().any())
@@ -250,7 +254,7 @@ Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
     contents_.remove(id);
     transfer = nullptr;
   }
-  const bool is_added = transfer == nullptr;
+  bool is_added = transfer == nullptr;
   if (is_added) {
     if (evictor_)
       P2P_TRY(evictor_->admit(blob != nullptr));
@@ -264,6 +268,8 @@ Status LocalEngine::try_attach(const std::shared_ptr<Consumer>& consumer) {
         &contents_.add(id, std::move(storage),
                        blob != nullptr ? StoredBlob{blob->digest, blob->kind()} : EntryKind());
     transfer->entry().record.is_transient = true;  // until a request stores data in a cache
+    if (blob != nullptr && context_.cache && !consumer->wants_only_copy())
+      is_added = !contents_.take_over_files(transfer->entry(), request);
   }
   // Otherwise the other hosts that use this link could not fetch from here.
   if (const auto* const link = std::get_if<Link>(&request.source);
@@ -534,6 +540,7 @@ void LocalEngine::tick() {
   network_->tick();
   seeder_.tick();
   for (const auto& [id, transfer] : contents_.all()) transfer->tick();
+  siblings_->update_offers();
   if (scrubber_) scrubber_->tick(limits().scrub_seconds);
   if (evictor_ && ticks_ % kTicksPerTidy == 0) tidy();
   if (evictor_ && ticks_ % kTicksPerClockSave == 0) context_.cache->save_clock();

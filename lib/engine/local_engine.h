@@ -151,6 +151,7 @@ class LocalEngine : public Engine {
   Seeder seeder_;
   FolderPins folder_pins_;
   const std::unique_ptr<Notes> notes_;
+  const std::unique_ptr<Siblings> siblings_;
   const std::unique_ptr<UrlResolver> urls_;
   std::map<const LocalSeed*, OnFetcherGone> fetcher_watchers_;
   net::Timer tick_timer_, drain_timer_;

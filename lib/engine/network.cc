@@ -128,6 +128,12 @@ std::function<void()> Network::wait_until_closed(const ContentId& content) const
   };
 }
 
+void Network::pass_on_stores(const ContentId& content, const ContentId& heir) {
+  while (auto store =
+             content == heir ? decltype(open_stores_)::node_type() : open_stores_.extract(content))
+    open_stores_.emplace(heir, std::move(store.mapped()));
+}
+
 void Network::tick() {
   node_->refresh_announcers();
   std::erase_if(open_stores_, [](const auto& store) { return store.second.expired(); });

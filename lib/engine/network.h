@@ -43,6 +43,8 @@ class Network {
   std::shared_ptr<const void> store_token(const ContentId& content);
   // For a worker thread: blocks until the stores that are open now have released their locks.
   std::function<void()> wait_until_closed(const ContentId& content) const;
+  // A download of `heir` takes over the files of `content`, and so waits for its stores too.
+  void pass_on_stores(const ContentId& content, const ContentId& heir);
   // Each disk job of a download holds this token, since it may outlive the download.
   const std::shared_ptr<const void>& disk_job_token() const { return disk_job_token_; }
   bool has_disk_jobs() const { return disk_job_token_.use_count() > 1; }

@@ -45,7 +45,8 @@ void Notes::offer(const ContentId& id, Bytes note) {
   notes_[id] = {swarm.id(), next_number_++};
 }
 
-void Notes::ask(const ContentId& id, OnAnswer done, const std::vector<HostPort>& trackers) {
+void Notes::ask(const ContentId& id, OnAnswer done, const std::vector<HostPort>& trackers,
+                Wait wait) {
   if (const auto open = questions_.find(id); open != questions_.end())
     return open->second.waiting.push_back(std::move(done));
   Network& network = context_.network;
@@ -56,13 +57,14 @@ void Notes::ask(const ContentId& id, OnAnswer done, const std::vector<HostPort>&
       notes_.contains(id) || (transfer != nullptr && transfer->step() != Step::kIdle);
   if (is_hosted || context_.is_stopping() || !network.can_find_peers(record) || !free_space())
     return context_.loop.post(lifetime_.guard([done] { done(std::nullopt); }));
+  context_.close_tap(id);
   const Secret psk = network.public_psk();
   Question& question = questions_[id];
   question.waiting.push_back(std::move(done));
   question.asked = std::make_unique<node::PeerQuestion>(
       network.node(),
       node::QuestionConfig{id, swarm_id_of(id, psk), psk, network.owners_of(record),
-                           kQuestionTimeout},
+                           kQuestionTimeout, wait == Wait::kOnlyForKnownPeers},
       [this, id, &question](const std::optional<Bytes>& answer) {
         context_.loop.post(
             question.lifetime.guard([this, id, answer] { end_question(id, answer); }));

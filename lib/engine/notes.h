@@ -21,11 +21,18 @@ inline constexpr Duration kQuestionTimeout = std::chrono::seconds(3);
 class Notes {
  public:
   using OnAnswer = std::function<void(const std::optional<Bytes>&)>;
+  enum class Wait { kForNewPeers, kOnlyForKnownPeers };
 
   Notes(Context& context, const Contents& contents) : context_(context), contents_(contents) {}
 
   // Replaces an earlier note of this id. Beyond kMaxNotes the oldest note is dropped.
   void offer(const ContentId& id, Bytes note);
+  void withdraw(const ContentId& id);
+  bool is_offering(const ContentId& id) const { return notes_.contains(id); }
+  bool is_asking(const ContentId& id) const { return questions_.contains(id); }
+  // Asks the peers at the engine's trackers and at these.
+  void ask(const ContentId& id, OnAnswer done, const std::vector<HostPort>& trackers = {},
+           Wait wait = Wait::kForNewPeers);
   // A note that cannot be verified, from peers whose claims are accepted (engine/access.h).
   // `subject` is for the log.
   void ask_claim(const ContentId& id, const std::string& subject, const OnAnswer& done);
@@ -49,11 +56,8 @@ class Notes {
     net::Lifetime lifetime;
   };
 
-  void withdraw(const ContentId& id);
   // Drops the oldest note if needed. False if questions take all the space.
   bool free_space();
-  // Asks the peers at the engine's trackers and at these.
-  void ask(const ContentId& id, OnAnswer done, const std::vector<HostPort>& trackers = {});
 
   Context& context_;
   const Contents& contents_;

@@ -15,7 +15,7 @@ Recovery after_look(const Situation& now) {
   if (now.is_stopping) return kStop;
   if (!now.is_complete && !now.has_consumers) return kRest;
   if (is_in_doubt) return kWait;
-  if (now.place == Place::kTarget) return kLeaveTarget;
+  if (now.place == Place::kTarget) return is_lost || now.has_consumers ? kLeaveTarget : kWait;
   if (now.has_manifest && now.has_data) return kCheck;
   if (now.place == Place::kSeededPath)
     return now.has_manifest || now.has_consumers ? kLeavePath : kFail;
@@ -40,8 +40,9 @@ Recovery after_download(const Situation& now) {
   const bool is_store_fault = now.is_readable ? now.is_suspect || now.code == ErrorCode::kCorrupt ||
                                                     now.code == ErrorCode::kIo
                                               : now.is_blob && now.code == ErrorCode::kExists;
-  const bool retries = is_store_fault && now.has_cache && now.place == Place::kStore &&
-                       !now.was_cancelled && now.has_consumers && now.may_repair;
+  const bool retries = is_store_fault && now.cause != Cause::kSourceChanged && now.has_cache &&
+                       now.place == Place::kStore && !now.was_cancelled && now.has_consumers &&
+                       now.may_repair;
   return retries ? kLook : kFail;
 }
 

@@ -3,6 +3,7 @@
 
 #include <filesystem>
 #include <functional>
+#include <map>
 #include <optional>
 #include <string>
 #include <variant>
@@ -26,6 +27,7 @@ struct Listing;
 namespace p2p::engine {
 
 class RemoteTarget;
+struct ObjectPlace;
 
 // An http(s)://, s3:// or hf:// URL.
 struct UrlSource {
@@ -64,6 +66,9 @@ struct BlobSource {
   // A hash of the objects' modification times, or 0. Version 0.2 leaves them out of `digest`, and
   // this one does so while it can; see date_blob().
   std::uint64_t edition = 0;
+  std::uint64_t selection = 0;  // see StoredBlob
+  // The objects that were read with the listing, by path. May be null.
+  std::shared_ptr<const std::map<std::string, ObjectPlace>> spooled = nullptr;
 
   BlobKind kind() const {
     if (is_listing) return BlobKind::kListing;

@@ -123,6 +123,7 @@ bool Transfer::adopt(const Request& request) {
           lacks_keys(context_.cache->files().index_of(record.content)))
         context_.cache->index(entry_, blob->ids);
       stored.edition = blob->edition;
+      stored.selection = blob->selection;
       stored.is_public |= !blob->is_closed;
     }
   }
@@ -396,6 +397,18 @@ void Transfer::leave_target(const std::string& why) {
   consumers_.any(needs_data) ? download() : remove_if_disposable();
 }
 
+// After a move into the store has failed. If the target is damaged, it is left again.
+bool Transfer::return_to_target() {
+  if (entry_.former_target.empty() || is_kept() || context_.is_stopping()) return false;
+  context_.cache->remove_data(entry_);
+  entry_.partial_bytes = 0;
+  entry_.record.move_to_target(entry_.former_target);
+  entry_.record.state = State::kComplete;
+  save();
+  look();
+  return true;
+}
+
 // ---- stored data ----
 
 Situation Transfer::situation(Situation::Event event, const Error& why) const {
@@ -648,7 +661,6 @@ void Transfer::download(bool is_new) {
   const auto keepers = consumers_.all(&Consumer::wants_only_copy);
   const auto keeper =
       keepers.empty() || needs_store() || entry_.is_repairing ? nullptr : keepers.front();
-  if (keeper && entry_.partial_bytes > 0) context_.cache->remove_data(entry_);
   keeper ? record.move_to_target("") : record.move_to_store();
   stage_.begin(Step::kFetching);
   download_ = std::make_unique<Download>(
@@ -756,8 +768,10 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
     }
     return look();
   }
-  entry_.record.is_transient |= download_->keeper() && entry_.record.spare_paths.empty();
+  entry_.record.is_transient |= download_->keeper() && entry_.record.spare_paths.empty() &&
+                                (download_->has_opened_target() || entry_.partial_bytes == 0);
   fail(is_fault ? Problem::of(why) : Problem(), why);
+  if (return_to_target()) return;
   if (next == Recovery::kRemove) std::function<void()>{remove_}();
 }
 
@@ -948,6 +962,18 @@ std::optional<FetchSample> Transfer::sample() const {
 }
 
 bool Transfer::is_writing() const { return download_ && download_->sample().is_writing; }
+
+std::vector<Digest> Transfer::file_keys() const {
+  std::vector<Digest> keys;
+  if (const FileIds ids = download_ && download_->blob() ? download_->blob()->ids() : nullptr) {
+    for (const FileId& id : *ids) keys.push_back(id.key);
+  } else if (const auto index = context_.cache && entry_.is_complete()
+                                    ? context_.cache->files().index_of(entry_.record.content)
+                                    : nullptr) {
+    for (const IndexedFile& file : *index) keys.push_back(file.key);
+  }
+  return keys;
+}
 
 Activity Transfer::activity() const {
   if (stage_.is(Step::kChecking)) return Activity::kChecking;

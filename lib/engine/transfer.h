@@ -79,6 +79,8 @@ class Transfer {
   // Nothing unless data is being fetched, checked or sealed.
   std::optional<FetchSample> sample() const;
   bool is_writing() const;
+  // Of a blob, by entry of its manifest. Empty while they are not known.
+  std::vector<Digest> file_keys() const;
 
   // `is_new`: the storage is known to have nothing of the content.
   void attach(const std::shared_ptr<Consumer>& consumer, bool is_new = false);
@@ -116,6 +118,7 @@ class Transfer {
   bool leave_path(const Error& why);
   bool needs_store() const;
   void leave_target(const std::string& why);
+  bool return_to_target();
 
   Situation situation(Situation::Event event, const Error& why) const;
   void look();

@@ -8,6 +8,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
+#include "absl/strings/strip.h"
 #include "base/units.h"
 #include "content/path_rules.h"
 #include "crypto/digest.h"
@@ -25,22 +26,6 @@ constexpr char kFallbackName[] = "download";
 constexpr std::size_t kMaxListedNames = 10;
 
 std::string valid_name(const std::string& name) { return check_name(name) ? name : kFallbackName; }
-
-// A pattern that matches the path, and can stand between single quotes.
-std::string pattern_for(std::string_view path) {
-  std::string pattern;
-  for (const absl::string_view name : absl::StrSplit(std::string(path), '/')) {
-    pattern += '/';
-    for (const char each : name)
-      if (!absl::ascii_isprint(static_cast<unsigned char>(each)) || each == '\'' || each == '\\')
-        pattern += '*';
-      else if (each == '*' || each == '?' || each == '[' || name == "." || name == "..")
-        pattern += {'[', each, ']'};
-      else
-        pattern += each;
-  }
-  return pattern;
-}
 
 struct PlacedObject {
   std::string path;  // see local_path()
@@ -171,6 +156,25 @@ std::string local_path(std::string_view key) {
   return path.append(key);
 }
 
+std::string pattern_for(std::string_view path) {
+  std::string pattern;
+  for (const absl::string_view name : absl::StrSplit(std::string(path), '/')) {
+    pattern += '/';
+    for (const char each : name)
+      if (!absl::ascii_isprint(static_cast<unsigned char>(each)) || each == '\'' || each == '\\')
+        pattern += '*';
+      else if (each == '*' || each == '?' || each == '[' || name == "." || name == "..")
+        pattern += {'[', each, ']'};
+      else
+        pattern += each;
+  }
+  return pattern;
+}
+
+std::string url_of_name(const std::string& name) {
+  return std::string(absl::StripSuffix(name, kChangedFiles));
+}
+
 std::string display_name(const std::string& url) {
   return origin::scheme_of(url) == origin::Scheme::kWeb ? origin::shown_url(url) : url;
 }
@@ -245,6 +249,12 @@ Checksum digest_of(const origin::Object& object) {
 FileIds ids_of(const BlobSource& blob) {
   if (blob.ids || blob.is_url || blob.is_listing) return blob.ids;
   return std::make_shared<std::vector<FileId>>(1, FileId::of_digest(blob.digest));
+}
+
+Error as_change(const origin::Listing& listing, const Error& failure) {
+  if (!listing.has_access_by_object || failure.cause != Cause::kNotFound) return failure;
+  return {ErrorCode::kCorrupt, "an object was deleted after the listing: " + failure.message,
+          Cause::kSourceChanged};
 }
 
 std::shared_ptr<const origin::Listing> listing_of(const BlobSource& blob) {

@@ -17,6 +17,13 @@ std::string local_path(std::string_view key);
 // The URL for logs and lists, without credentials.
 std::string display_name(const std::string& url);
 
+// Ends the name of a blob that has only the objects that a target lacks.
+inline constexpr char kChangedFiles[] = " (changed files)";
+// The name of an entry without that.
+std::string url_of_name(const std::string& name);
+// A pattern that matches the path, and can stand between single quotes.
+std::string pattern_for(std::string_view path);
+
 // A public file that is known by its digest. It is read from `url` if no peer has it.
 BlobSource public_blob(const UrlSource& source, const std::string& url, std::uint64_t bytes);
 
@@ -33,6 +40,9 @@ bool is_other_edition(const EntryRecord& stored, const BlobSource& blob);
 Checksum digest_of(const origin::Object& object);
 // Null if only the chunk hashes of a peer can identify the files.
 FileIds ids_of(const BlobSource& blob);
+
+// Makes an object that has vanished from a bucket's listing a Cause::kSourceChanged.
+Error as_change(const origin::Listing& listing, const Error& failure);
 
 // The listing by which a download reads and checks the blob.
 std::shared_ptr<const origin::Listing> listing_of(const BlobSource& blob);

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
 #include "base/units.h"
 #include "content/part.h"
 #include "content/unmatched_patterns.h"
@@ -11,6 +12,7 @@
 #include "engine/background_jobs.h"
 #include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
+#include "engine/changed_objects.h"
 #include "engine/download/origin_reader.h"
 #include "engine/network.h"
 #include "engine/notes.h"
@@ -30,6 +32,7 @@ namespace {
 
 constexpr Duration kWaitReportInterval = std::chrono::seconds(1);
 constexpr Duration kListingRetryPause = std::chrono::seconds(1);
+constexpr Duration kNextAttemptTime = std::chrono::seconds(10);
 constexpr unsigned kMaxAccessChecks = 32;  // at once
 
 // On the disk that gets the file, since /var/tmp may be small.
@@ -47,6 +50,13 @@ bool has_spool_space(const std::filesystem::path& folder, std::uint64_t before, 
   if (bytes > (limit > 0 ? limit : kMaxBlobBytes)) return false;
   const auto disk = bytes / kMiB > before / kMiB ? disk_space_at(folder) : std::nullopt;
   return !disk || bytes <= disk->free_bytes;
+}
+
+std::uint64_t selection_of(const UrlSource& source, const PartPatterns& part) {
+  const std::string text =
+      absl::StrCat(display_name(source.url), "\n", source.caller ? source.caller->endpoint : "",
+                   "\n", absl::StrJoin(part.only, "\n"), "\n\n", absl::StrJoin(part.except, "\n"));
+  return get_u64(chunk_digest(bytes_of(text)).bytes.data()) | 1;
 }
 
 struct Comparison {
@@ -155,6 +165,8 @@ class UrlResolver::Resolution {
   void start() {
     consumer_->on_close = [this] { stop_.request_stop(); };
     report_timer_.arm(net::Loop::now() + kWaitReportInterval);
+    if (const auto found = resolver_.outdated_.find(selection_); found != resolver_.outdated_.end())
+      outdated_ = found->second;
     // Only the server can say that a file is public. Until it has, credentials must not fill a
     // public entry.
     const bool is_public = has_digest_on_web() && !has_credentials();
@@ -248,12 +260,39 @@ class UrlResolver::Resolution {
     for (const std::string& warning : UnmatchedPatterns(found.unmatched).warnings(source_.url))
       consumer_->warn(warning);
     listing_ = std::make_shared<origin::Listing>(std::move(found.listing));
+    if (outdated_.first_listing) return spool_changed_objects();
     if (listing_->is_folder || listing_->objects.front().state.bytes) return make_blob();
     if (!source_.sha256 || listing_->needs_credentials) return spool();
     ask_peers([this](std::optional<std::uint64_t> bytes) {
       listing_->objects.front().state.bytes = bytes;
       bytes ? make_blob() : spool();
     });
+  }
+
+  void spool_changed_objects() {
+    activity_ = "reading the changed objects of ";
+    jobs_.run<ObjectChanges>(
+        [client = context_.origins, listing = listing_, first = outdated_.first_listing,
+         folder = spool_folder(context_, request_), stop = stop_.get_token()] {
+          return spool_changes(*client, *listing, *first, folder, stop);
+        },
+        [this](Result<ObjectChanges> changes) {
+          if (!changes) return end(changes.error());
+          changes_ = *std::move(changes);
+          if (!changes_.warning.empty()) consumer_->warn(changes_.warning);
+          make_blob();
+        });
+  }
+
+  void prepare_next_attempt(const BlobSource& blob) {
+    consumer_->on_source_changed = resolver_.lifetime_.guard(
+        [&resolver = resolver_, &consumer = *consumer_, selection = selection_,
+         advice = changes_.advice,
+         first = outdated_.first_listing ? outdated_.first_listing : blob.listing](Error& why) {
+          resolver.outdated_[selection] = {first, consumer.content};
+          resolver.outdated_timer_.arm(net::Loop::now() + kNextAttemptTime);
+          why.message += advice;
+        });
   }
 
   // Chunks need the length, and only the end of the body tells it.
@@ -291,7 +330,11 @@ class UrlResolver::Resolution {
   }
 
   void on_blob(BlobSource blob) {
-    if (is_delta_) blob.name += " (changed files)";
+    if (is_delta_) blob.name += kChangedFiles;
+    if (!is_delta_ && origin::scheme_of(source_.url) == origin::Scheme::kBucket)
+      prepare_next_attempt(blob);
+    if (blob.folder) blob.selection = selection_;
+    if (!changes_.spooled.empty()) blob.spooled = std::make_shared<ObjectPlaces>(changes_.spooled);
     BlobSource dated = blob;
     const std::string why_alone = apply_trust(blob);
     if (const Transfer* const same = stored(blob);
@@ -361,7 +404,9 @@ class UrlResolver::Resolution {
     if (!is_from_origin && blob.listing->started) blob.listing->started->take();
     std::vector<std::size_t> objects;
     for (ChunkIndex i = 0; blob.listing->has_access_by_object && i < held.size(); ++i)
-      if (!held.test(i) && blob.listing->objects[i].bytes() > 0) objects.push_back(i);
+      if (const origin::Object& object = blob.listing->objects[i];
+          !held.test(i) && object.bytes() > 0 && !changes_.spooled.contains(object.path))
+        objects.push_back(i);
     // The download itself checks each object then. An agent may go on with the credentials of a
     // later caller.
     if (is_from_origin && !context_.is_daemon && !objects.empty())
@@ -374,10 +419,25 @@ class UrlResolver::Resolution {
         net::lower_limit(context_.origin_host->connections, request_.limits.origin_connections);
     jobs_.run<BlobSource>(
         [client = context_.origins, blob = std::move(blob), objects, options = waiting_options(),
-         connections =
-             std::min(kMaxAccessChecks, static_cast<unsigned>(most))]() -> Result<BlobSource> {
-          P2P_TRY(
-              origin::check_object_access(*client, *blob.listing, objects, connections, options));
+         allowed = resolver_.allowed_, caller = source_.caller,
+         connections = std::min(kMaxAccessChecks,
+                                static_cast<unsigned>(most))]() mutable -> Result<BlobSource> {
+          P2P_ASSIGN(const Digest identity,
+                     origin::identity_of(caller ? *caller : origin::Caller(), options.stop));
+          std::vector<std::uint64_t> tags;
+          std::erase_if(objects, [&](std::size_t i) {
+            const Digest& key = (*blob.ids)[i].key;
+            if (key == Digest()) return false;
+            const std::uint64_t tag = allowed->tag(identity, key);
+            if (allowed->has(tag)) return true;
+            tags.push_back(tag);
+            return false;
+          });
+          if (const Status checked = origin::check_object_access(*client, *blob.listing, objects,
+                                                                 connections, options);
+              !checked)
+            return as_change(*blob.listing, checked.error());
+          allowed->add(std::move(tags));
           return blob;
         },
         [this](const Result<BlobSource>& allowed) { end(allowed); });
@@ -415,10 +475,15 @@ class UrlResolver::Resolution {
   // Destroys this.
   void end(const Result<BlobSource>& blob) {
     const auto consumer = consumer_;
+    Context& context = context_;
+    const ContentId earlier = outdated_.content;
     const auto done = std::exchange(done_, nullptr);
     consumer->on_close = nullptr;
     resolver_.pending_.remove_if([this](const Resolution& each) { return &each == this; });
     if (!blob) return consumer->fail(blob.error());
+    // In a cache the two have folders of their own.
+    if (!context.cache)
+      context.network.pass_on_stores(earlier, blob_id(blob->digest, blob->kind()));
     consumer->request.source = *blob;
     done();
   }
@@ -428,7 +493,10 @@ class UrlResolver::Resolution {
   const std::shared_ptr<Consumer> consumer_;
   const Request& request_;
   const UrlSource source_;
+  const std::uint64_t selection_ = selection_of(source_, request_.part);
   std::function<void()> done_;
+  Outdated outdated_;  // without a listing, unless this is a further attempt
+  ObjectChanges changes_;
   std::shared_ptr<origin::Listing> listing_;
   std::optional<UrlListing> recalled_;  // stands in for a hub that is down
   std::vector<std::string> unmatched_;  // see ObjectList

@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "engine/allowed_reads.h"
 #include "engine/contents.h"
 #include "engine/request.h"
 #include "net/disk_thread.h"
@@ -46,6 +47,16 @@ class UrlResolver {
   Context& context_;
   Contents& contents_;
   Notes& notes_;
+  const std::shared_ptr<AllowedReads> allowed_ = std::make_shared<AllowedReads>();
+  // By selection: downloads that have just failed since an object has changed. A request that
+  // follows at once is their next attempt.
+  struct Outdated {
+    std::shared_ptr<const origin::Listing> first_listing;
+    ContentId content;
+  };
+  std::map<std::uint64_t, Outdated> outdated_;
+  net::Timer outdated_timer_{context_.loop, [this] { outdated_.clear(); }};
+  net::Lifetime lifetime_;
   net::DiskThread threads_{kThreads};
   std::list<Resolution> pending_;
 };

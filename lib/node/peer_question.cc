@@ -23,6 +23,7 @@ PeerQuestion::PeerQuestion(Node& node, const QuestionConfig& config,
   handlers.on_source_failed = [](const Error&) {};
   handlers.on_problem = [](const std::string&, peer::Problem, ChunkIndex) {};
   handlers.on_turn = [](bool) {};
+  if (config.ends_if_alone) handlers.on_alone = [this] { end(std::nullopt); };
   HostedSwarm& swarm = node.host(std::move(session), std::move(handlers));
   timer_.arm(net::Loop::now() + config.time);
   node.announce(swarm, config.owners);

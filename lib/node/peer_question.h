@@ -16,6 +16,7 @@ struct QuestionConfig {
   Secret psk;
   LinkOwners owners;
   Duration time{0};
+  bool ends_if_alone = false;  // as soon as the owners know no peer
 };
 
 class PeerQuestion {

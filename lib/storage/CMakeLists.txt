@@ -1,5 +1,7 @@
 add_library(p2p_storage STATIC
   differences.cc
+  earlier_download.cc
+  fetch_turn.cc
   file_index.cc
   file_set.cc
   hash_cache.cc

@@ -467,6 +467,8 @@ void FileSet::release_folder() {
   impl_->held_folder = nullptr;
 }
 
+void FileSet::keep_no_descriptors() { impl_->open.keep_none(); }
+
 const MountPoint& FileSet::mount() const { return impl_->mount; }
 
 Status FileSet::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const {

@@ -60,6 +60,8 @@ class FileSet : public ChunkReader {
   // Its folder may be closed from now on, and is opened again by the name that it has now. Those
   // from open() that only read have done so. Not while others read.
   void release_folder();
+  // Then each read opens its files, so that they can be deleted or unmounted at any other time.
+  void keep_no_descriptors();
   ~FileSet() override;
 
   Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const override;

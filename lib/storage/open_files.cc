@@ -40,10 +40,14 @@ void set_open_file_budget(std::size_t descriptors) {
   closed = all().shrink(descriptors);
 }
 
-OpenFiles::~OpenFiles() {
+OpenFiles::~OpenFiles() { keep_none(); }
+
+void OpenFiles::keep_none() {
+  keeps_ = false;
   std::list<Kept> closed;
   const std::lock_guard lock(all().mutex);
   for (const auto& [key, kept] : own_) closed.splice(closed.end(), all().recent, kept);
+  own_.clear();
 }
 
 std::shared_ptr<const Fd> OpenFiles::find(Key key) {
@@ -55,6 +59,7 @@ std::shared_ptr<const Fd> OpenFiles::find(Key key) {
 }
 
 std::shared_ptr<const Fd> OpenFiles::keep(Key key, std::shared_ptr<const Fd> fd) {
+  if (!keeps_) return fd;
   std::list<Kept> closed;
   const std::lock_guard lock(all().mutex);
   if (const auto found = own_.find(key); found != own_.end()) return found->second->fd;

@@ -32,6 +32,8 @@ class OpenFiles {
   // Keeps it open under the key, unless another has done so meanwhile; returns that which is kept.
   std::shared_ptr<const Fd> keep(Key key, std::shared_ptr<const Fd> fd);
   void close(Key key);
+  // Closes its own, and keeps none from now on. Not while others use it.
+  void keep_none();
   // Of all in the process: there are no more descriptors to be had.
   static void close_all();
 
@@ -43,6 +45,7 @@ class OpenFiles {
 
  private:
   friend struct AllOpenFiles;
+  bool keeps_ = true;
   std::unordered_map<Key, std::list<Kept>::iterator> own_;  // guarded by the mutex of all
 };
 

@@ -18,7 +18,6 @@ namespace {
 namespace fs = std::filesystem;
 
 constexpr const char* kLock = "lock";
-constexpr const char* kOwner = "content";
 constexpr const char* kReplacing = "replacing";
 constexpr const char* kEdition = "edition";
 constexpr const char* kProbe = "probe";
@@ -138,7 +137,7 @@ Status PartialFolder::claim(const ContentId& content, bool keeps_links) {
   P2P_ASSIGN(const bool ours, is_of(content));
   P2P_ASSIGN(const bool used_up, is_used_up(keeps_links));
   // The journal first, so that it never speaks of what is gone; the owner last.
-  if (!ours || used_up) P2P_TRY(clear());
+  if (!ours || used_up) P2P_TRY(used_up ? clear() : set_aside());
   for (const char* name : {kReplacing, kFilling})
     P2P_TRY(remove_tree_at(folder_.get(), name, path_));
   if (ours) return {};
@@ -150,8 +149,28 @@ Status PartialFolder::claim_edition(std::uint64_t edition) {
   P2P_ASSIGN(const auto noted, read_small_file(folder_, kEdition, kMaxNoteBytes, path_));
   const std::string text = std::to_string(edition);
   if (noted && text_of(*noted) == text) return {};
-  if (noted) P2P_TRY(clear());
+  if (noted) P2P_TRY(set_aside());
   return replace_small_file(folder_, kEdition, bytes_of(text), path_);
+}
+
+// If an earlier download is still there, the present one has ended before it got any data.
+Status PartialFolder::set_aside() const {
+  const int folder = folder_.get();
+  const std::string made = absl::StrCat(kEarlier, ".new");
+  if (faccessat(folder, kObjects, F_OK, 0) != 0 || faccessat(folder, kEarlier, F_OK, 0) == 0 ||
+      is_unsynced())
+    return clear();
+  P2P_TRY(remove_tree_at(folder, made, path_));
+  P2P_ASSIGN(const auto owner, read_small_file(folder_, kOwner, kMaxNoteBytes, path_));
+  mkdirat(folder, made.c_str(), 0700);
+  if (const Opened aside = try_open_beneath(folder, made, O_RDONLY | O_DIRECTORY, 0);
+      aside.fd && owner && replace_small_file(aside.fd, kOwner, *owner, path_)) {
+    for (const char* name : {kJournal, kObjects, kData})
+      renameat(folder, name, aside.fd.get(), name);
+    renameat(folder, made.c_str(), folder, kEarlier);
+    P2P_TRY(sync_fd(folder, path_));  // the journal must not return beside other data
+  }
+  return clear();
 }
 
 Bytes PartialFolder::read_journal() const {
@@ -173,7 +192,8 @@ Status PartialFolder::remove_journal() const {
 
 Status PartialFolder::clear() const {
   P2P_TRY(remove_journal());
-  for (const char* name : {kData, kUnsynced}) P2P_TRY(remove_tree_at(folder_.get(), name, path_));
+  for (const char* name : {kObjects, kData, kUnsynced})
+    P2P_TRY(remove_tree_at(folder_.get(), name, path_));
   return {};
 }
 
@@ -228,7 +248,7 @@ Status PartialFolder::remove() {
   // is gone, and the folder is then theirs.
   // The data before the note on which it is: it may be an old target, half removed by a crash.
   for (const std::string name :
-       {kData, kOld, kJournal, kReplacing, kFilling, kProbe, kEdition, kOwner})
+       {kData, kOld, kEarlier, kObjects, kJournal, kReplacing, kFilling, kProbe, kEdition, kOwner})
     for (const char* suffix : {"", ".new"})
       P2P_TRY(remove_tree_at(folder_.get(), name + suffix, path_));
   P2P_TRY(remove_tree_at(folder_.get(), kLock, path_));

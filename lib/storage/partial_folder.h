@@ -7,6 +7,8 @@
 //   edition    of a blob from S3, in decimal
 //   data       the file or folder, as far as it has been fetched
 //   journal    storage/journal.h; for a blob, storage/journal.h
+//   objects    of a folder from an origin; see storage/earlier_download.h
+//   earlier    the content, objects, data and journal of the download before this one
 //   data.new   is there from a failed sync on: nobody knows whether the disk has what the journal
 //              does not name, whatever the kernel still shows, and it is fetched anew
 //   replacing  the number (inode) of `data`, from just before it changes places with an old target
@@ -30,6 +32,9 @@ class PartialFolder {
   static constexpr const char* kData = "data";
   static constexpr const char* kJournal = "journal";
   static constexpr const char* kOld = "old";
+  static constexpr const char* kOwner = "content";
+  static constexpr const char* kObjects = "objects";
+  static constexpr const char* kEarlier = "earlier";
   // Stands for NAME in the partial folder that an update keeps inside its target.
   static constexpr const char* kUpdateName = "p2p-update";
 
@@ -52,10 +57,10 @@ class PartialFolder {
   // False if the file system has no locks, so that another host may be writing here too.
   bool is_exclusive() const { return !lock_stand_in_; }
 
-  // Makes it the content's: what is of another is removed.
+  // Makes it the content's: what is of another is removed, or set aside if it lists its objects.
   // `keeps_links`: in a store, a second name of the data is that of another entry.
   Status claim(const ContentId& content, bool keeps_links = false);
-  // Removes the data of another edition of a blob; see engine::BlobSource.
+  // The same for the data of another edition of a blob; see engine::BlobSource.
   Status claim_edition(std::uint64_t edition);
 
   // Nothing, where the journal is not there or cannot be read.
@@ -89,6 +94,7 @@ class PartialFolder {
 
  private:
   Status lock(const std::filesystem::path& target);
+  Status set_aside() const;
   Status refuse_foreign() const;
   bool is_named_still() const;
   Result<bool> is_of(const ContentId& content) const;

@@ -68,13 +68,26 @@ class FileSharer {
       if (!entries_[i].is_file()) continue;
       stamps.push_back(matches_[i].is_usable && !stop_.stop_requested() ? link(i, partial, cursor)
                                                                         : FileStamp());
-      if (stamps.back().size_bytes == entries_[i].size_bytes) continue;
-      for (std::uint64_t chunk = starts_[i] / chunk_bytes_; chunk * chunk_bytes_ < starts_[i + 1];
-           ++chunk)
-        shared.hashes[chunk] = {};
+      if (stamps.back().size_bytes != entries_[i].size_bytes) clear_hashes(i, shared.hashes);
     }
     shared.index = index_of_stored(*job_.manifest, stamps);
     return shared;
+  }
+
+  Result<std::vector<Digest>> take(const PartialFolder& partial) {
+    match_all();
+    std::vector<Digest> hashes = opened_.empty() ? std::vector<Digest>() : hash_chunks();
+    if (stop_.stop_requested()) return Error{ErrorCode::kInterrupted, "interrupted"};
+    FolderCursor cursor(partial.fd().get());
+    for (std::size_t i = 0; i < entries_.size(); ++i) {
+      if (!matches_[i].is_usable) continue;
+      const auto [folder, name] = place_of(i, partial, cursor);
+      // A file that is there already is a link to the same object.
+      if (faccessat(folder, name.c_str(), F_OK, 0) != 0 &&
+          renameat(AT_FDCWD, matches_[i].from.path().c_str(), folder, name.c_str()) != 0)
+        clear_hashes(i, hashes);
+    }
+    return hashes;
   }
 
  private:
@@ -146,12 +159,16 @@ class FileSharer {
 
   bool try_match(std::size_t entry, const Candidate& candidate) {
     const Opened file = candidate.open();
-    if (!file.fd || stamp_of(file.status).size_bytes != entries_[entry].size_bytes) return false;
-    if (job_.ids
-            ? candidate.indexed().key == Digest() && !has_checksum(file, (*job_.ids)[entry], stop_)
-            : !has_stored_mode(entry, file) || !has_sampled_chunks(entry, file))
-      return false;
     const FileSource& source = *candidate.source;
+    const std::uint64_t bytes =
+        source.is_partial ? candidate.file().size_bytes : stamp_of(file.status).size_bytes;
+    if (!file.fd || bytes != entries_[entry].size_bytes) return false;
+    // This host will sign the file's chunks, and any peer may have sent those of a public file.
+    const Digest& key = candidate.indexed().key;
+    const bool is_unproven = key == Digest() || (source.is_partial && !FileId::is_of_version(key));
+    if (job_.ids ? is_unproven && !has_checksum(file, (*job_.ids)[entry], stop_)
+                 : !has_stored_mode(entry, file) || !has_sampled_chunks(entry, file))
+      return false;
     if (!opened_.contains(&source)) {
       auto files = FileSet::open(source.manifest, source.data, FileSet::Mode::kRead);
       if (!files) return false;
@@ -194,7 +211,7 @@ class FileSharer {
         last.source = from.source;
         last.chunk = chunk;
         last.bytes.resize(layout.length_of(chunk));
-        if (!source.files->read(chunk, 0, last.bytes) ||
+        if (manifest.chunk_hashes[chunk] == Digest() || !source.files->read(chunk, 0, last.bytes) ||
             chunk_digest(last.bytes) != manifest.chunk_hashes[chunk])
           last.bytes.clear();
       }
@@ -217,9 +234,11 @@ class FileSharer {
     for (std::size_t i = first; starts_[i] < to; ++i) {
       const std::uint64_t at = std::max(from, starts_[i]), end = std::min(to, starts_[i + 1]);
       Match& match = matches_[i];
-      if (at < end && !(match.is_usable && read_verified(match.from, at - starts_[i],
+      if (at == end || (match.is_usable && read_verified(match.from, at - starts_[i],
                                                          bytes.subspan(at - from, end - at), last)))
-        match.is_usable = is_complete = false;
+        continue;
+      is_complete = false;
+      if (match.is_usable && !match.from.source->is_partial) match.is_usable = false;
     }
     if (!is_complete) return {};
     const Digest hash = chunk_digest(bytes);
@@ -250,14 +269,25 @@ class FileSharer {
            bytes_at(one, end - starts_[entry], tail) == bytes_at(other, end - starts_[entry], tail);
   }
 
+  void clear_hashes(std::size_t entry, std::vector<Digest>& hashes) const {
+    for (std::uint64_t chunk = starts_[entry] / chunk_bytes_;
+         chunk * chunk_bytes_ < starts_[entry + 1]; ++chunk)
+      hashes[chunk] = {};
+  }
+
+  // Makes the file's folder. Returns that, or -1, and its name there.
+  std::pair<int, std::string> place_of(std::size_t entry, const PartialFolder& partial,
+                                       FolderCursor& cursor) const {
+    const std::string path = stored_path(entries_[entry], PartialFolder::kData);
+    if (cursor.open(folder_part(path)) < 0)
+      (void)make_folders_beneath(partial.fd().get(), path, false, {});
+    return {cursor.open(folder_part(path)), name_part(path)};
+  }
+
   // Returns the stamp of the new name, or an empty one.
   FileStamp link(std::size_t entry, const PartialFolder& partial, FolderCursor& cursor) const {
     const Match& match = matches_[entry];
-    const std::string path = stored_path(entries_[entry], PartialFolder::kData),
-                      name = name_part(path);
-    if (cursor.open(folder_part(path)) < 0)
-      (void)make_folders_beneath(partial.fd().get(), path, false, {});
-    const int folder = cursor.open(folder_part(path));
+    const auto [folder, name] = place_of(entry, partial, cursor);
     const Opened file = match.from.open();
     if (folder < 0 || !file.fd || stamp_of(file.status) != match.stamp) return {};
     const Opened present = try_open_beneath(folder, name, O_RDONLY, 0);
@@ -311,6 +341,11 @@ std::shared_ptr<const SharedFiles> share_files(const SharingJob& job, const std:
   auto shared = FileSharer(job, stop).run();
   if (!shared || std::ranges::none_of(shared->index, &IndexedFile::stamp)) return nullptr;
   return std::make_shared<const SharedFiles>(*std::move(shared));
+}
+
+Result<std::vector<Digest>> take_files(const SharingJob& job, const PartialFolder& partial,
+                                       const std::stop_token& stop) {
+  return FileSharer(job, stop).take(partial);
 }
 
 FileIndex index_of_stored(const Manifest& manifest, const std::vector<FileStamp>& stamps) {

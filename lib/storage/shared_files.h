@@ -15,13 +15,14 @@
 
 namespace p2p {
 
-// A complete entry of the store.
+// A complete entry of the store, or an earlier download.
 struct FileSource {
   std::filesystem::path data;
   std::shared_ptr<const Manifest> manifest;
   std::shared_ptr<const FileIndex> index;  // by entry
   // How its files may be found: by the two kinds of keys, and by reading them.
   bool by_version = false, by_digest = false, by_bytes = false;
+  bool is_partial = false;  // it lacks chunks, and has not passed its final check
 
   bool offers(const Digest& key) const {
     return key != Digest() && (FileId::is_of_version(key) ? by_version : by_digest);
@@ -52,6 +53,13 @@ struct SharingJob {
 // Null if nothing is shared; the download then reports any fault of the disk. Reads each shared
 // file once, and verifies it against the chunk hashes of its source. Blocks.
 std::shared_ptr<const SharedFiles> share_files(const SharingJob& job, const std::stop_token& stop);
+
+class PartialFolder;
+
+// Moves the files of the job's partial source into the data of `partial`, even incomplete ones.
+// Returns hashes as in SharedFiles, or nothing if there is no such file. Errors: kInterrupted.
+Result<std::vector<Digest>> take_files(const SharingJob& job, const PartialFolder& partial,
+                                       const std::stop_token& stop);
 
 // The index of a store's entry, without keys. `stamps` has one for each file; size 0 leaves it out.
 FileIndex index_of_stored(const Manifest& manifest, const std::vector<FileStamp>& stamps);

@@ -7,6 +7,7 @@
 #include <numeric>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
 #include "storage/partial_folder.h"
 
 namespace p2p {
@@ -74,6 +75,13 @@ Status StagedTree::reopen() {
     if (has_failed) return system_error("reopen", shown_ / path, errno);
   }
   return {};
+}
+
+std::shared_ptr<const Manifest> with_staged_names(const Manifest& manifest) {
+  auto staged = std::make_shared<Manifest>(manifest);
+  for (std::size_t i = 0; i < staged->entries.size(); ++i)
+    staged->entries[i].path = absl::StrCat(".", i, ".p2p-staged");
+  return staged;
 }
 
 }  // namespace p2p

@@ -41,4 +41,7 @@ class StagedTree {
   FolderCursor cursor_;
 };
 
+// An update stages its files inside the target, where a glob for the real names must not find them.
+std::shared_ptr<const Manifest> with_staged_names(const Manifest& manifest);
+
 }  // namespace p2p

@@ -23,6 +23,7 @@
 #include "crypto/digest.h"
 #include "os/disk_space.h"
 #include "os/mounts.h"
+#include "storage/earlier_download.h"
 #include "storage/holes.h"
 #include "storage/journal.h"
 #include "storage/partial_folder.h"
@@ -68,14 +69,6 @@ int rename_with(int from, const char* old_name, int to, const char* new_name, un
 bool has_holes(const struct stat& status) {
   constexpr off_t kBlockBytes = 512;  // of st_blocks
   return status.st_blocks * kBlockBytes < status.st_size;
-}
-
-// An update stages its files inside the target, where a glob for the real names must not find them.
-std::shared_ptr<const Manifest> with_staged_names(const Manifest& manifest) {
-  auto staged = std::make_shared<Manifest>(manifest);
-  for (std::size_t i = 0; i < staged->entries.size(); ++i)
-    staged->entries[i].path = absl::StrCat(".", i, ".p2p-staged");
-  return staged;
 }
 
 // A plain fetch into a volume, and an update by version 0.2, stage under the real names.
@@ -132,14 +125,32 @@ Status Store::Impl::prepare() {
                                      0600, partial.path()));
     proof_journal.emplace(std::move(file), partial.path() / PartialFolder::kJournal, content);
   }
-  P2P_ASSIGN(const bool found, open_data());
+  P2P_ASSIGN(bool found, open_data());
   if (found && staged_manifest != manifest) rename_staged(*manifest, *staged_manifest, data);
+  P2P_ASSIGN(const std::vector<Digest> carried, take_earlier_files());
+  found |= !carried.empty();
   if (found && options.keeps_links)
     P2P_TRY(files->keep_shared(absl::StrCat(is_folder() ? "../" : "", PartialFolder::kOld)));
   else if (found && manifest->archive)
     P2P_TRY(staged_tree().reopen());
-  P2P_TRY(found ? find_resumed() : check_space(Bitfield(zeros.size())));
+  P2P_TRY(found ? find_resumed(carried) : check_space(Bitfield(zeros.size())));
   return access(options.salvage.c_str(), F_OK) == 0 ? salvage() : Status();
+}
+
+// Returns the hashes of the chunks that those files complete, or nothing.
+Result<std::vector<Digest>> Store::Impl::take_earlier_files() {
+  std::vector<Digest> hashes;
+  const bool has_objects = options.ids && options.proofs && is_folder() && zeros.size() > 1;
+  if (auto earlier = has_objects ? earlier_download(partial) : std::nullopt) {
+    P2P_ASSIGN(hashes,
+               take_files({content, {}, staged_manifest, options.ids, {*std::move(earlier)}},
+                          partial, options.resume_job.stop));
+  }
+  P2P_TRY(remove_tree_at(partial.fd().get(), PartialFolder::kEarlier, partial.path()));
+  // The list only saves downloads.
+  if (has_objects)
+    (void)save_objects(partial, content, {manifest, options.ids}, staged_manifest != manifest);
+  return hashes;
 }
 
 Status Store::Impl::salvage() {
@@ -229,6 +240,7 @@ std::uint64_t Store::Impl::missing_bytes(Bitfield stored) const {
 Status Store::Impl::check_space(Bitfield stored) const {
   if (!options.checks_space) return {};
   const std::uint64_t missing = missing_bytes(std::move(stored));
+  if (options.make_space) options.make_space(target, missing);
   struct statvfs space {};
   // Where the file system does not say, the writes will tell.
   if (fstatvfs(partial.fd().get(), &space) != 0 || space.f_blocks == 0) return {};
@@ -240,11 +252,12 @@ Status Store::Impl::check_space(Bitfield stored) const {
                             " is free; free some space and run the same command again")};
 }
 
-Status Store::Impl::find_resumed() {
+Status Store::Impl::find_resumed(const std::vector<Digest>& carried) {
   const ChunkIndex count = manifest->layout().chunk_count();
   P2P_ASSIGN(const FileSet::OnDisk found, files->look_at_disk());
   P2P_TRY(check_space(found.any));
-  if (options.shared) P2P_TRY(adopt_shared(found));
+  if (options.shared) P2P_TRY(adopt(options.shared->hashes, found));
+  P2P_TRY(adopt(carried, found));
   if (proof_journal) return resume_blob(found);
   Bitfield trusted(count);
   if (auto journal = decode_journal(partial.read_journal(), content, count))
@@ -268,9 +281,9 @@ Status Store::Impl::find_resumed() {
   return {};
 }
 
-Status Store::Impl::adopt_shared(const FileSet::OnDisk& found) {
-  for (ChunkIndex i = 0; i < resumed.size(); ++i) {
-    const Digest& hash = options.shared->hashes[i];
+Status Store::Impl::adopt(const std::vector<Digest>& hashes, const FileSet::OnDisk& found) {
+  for (ChunkIndex i = 0; i < hashes.size(); ++i) {
+    const Digest& hash = hashes[i];
     if (hash == Digest() || !found.whole.test(i)) continue;
     if (proof_journal && options.proofs->vouch(i, hash))
       P2P_TRY(proof_journal->write(i, *options.proofs->find(i)));

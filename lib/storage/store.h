@@ -18,6 +18,7 @@
 #include "base/result.h"
 #include "content/chunk_reader.h"
 #include "content/manifest.h"
+#include "content/object_list.h"
 #include "content/part.h"
 #include "storage/download_store.h"
 #include "storage/file_set.h"
@@ -58,6 +59,10 @@ struct StoreOptions {
   bool keeps_links = false;
   std::shared_ptr<const SharedFiles> shared = nullptr;  // its chunks are not hashed again
   std::uint64_t edition = 0;                            // see PartialFolder::claim_edition()
+  FileIds ids = nullptr;  // of a blob's objects; see storage/earlier_download.h
+  // Called before the check of space, with the bytes that the target still needs. May block.
+  std::function<void(const std::filesystem::path& target, std::uint64_t bytes)> make_space =
+      nullptr;
 };
 
 // How the files of a copy come to be. kClone: they share their data until one is written to

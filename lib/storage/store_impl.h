@@ -87,10 +87,11 @@ struct Store::Impl {
   Result<bool> open_data();
   Status check_owners() const;
   std::uint64_t missing_bytes(Bitfield stored) const;
-  Status adopt_shared(const FileSet::OnDisk& found);
+  Status adopt(const std::vector<Digest>& hashes, const FileSet::OnDisk& found);
+  Result<std::vector<Digest>> take_earlier_files();
   Status verify_staged();
   Status check_space(Bitfield stored) const;
-  Status find_resumed();
+  Status find_resumed(const std::vector<Digest>& carried);
   Status salvage();
   Status resume_blob(const FileSet::OnDisk& found);
   // With `chunks`, other data need not be synced.

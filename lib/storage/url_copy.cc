@@ -77,6 +77,13 @@ Result<Bitfield> UrlCopy::compare(const ObjectList& objects, const std::stop_tok
   return held;
 }
 
+FileIds UrlCopy::ids_in(const Manifest& fetched) const {
+  if (!objects_.manifest) return nullptr;
+  const auto ids = std::make_shared<std::vector<FileId>>();
+  for (const Entry& entry : fetched.entries) ids->push_back((*objects_.ids)[number_of(entry)]);
+  return ids;
+}
+
 Part UrlCopy::missing_in(const Manifest& fetched) const {
   Part part = empty_part(fetched);
   for (std::size_t i = 0; i < fetched.entries.size(); ++i)

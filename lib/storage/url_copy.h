@@ -29,6 +29,8 @@ class UrlCopy {
   const PartPatterns& patterns() const { return patterns_; }
   // Its manifest is null before compare().
   const ObjectList& objects() const { return objects_; }
+  // Those of the fetched content. Null before compare().
+  FileIds ids_in(const Manifest& fetched) const;
   // The entries of the fetched content that compare() did not find.
   Part missing_in(const Manifest& fetched) const;
 

@@ -11,6 +11,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
+#include "absl/strings/str_join.h"
 #include "agent/fetch_json.h"
 #include "base/exit_code.h"
 #include "base/units.h"
@@ -18,7 +19,9 @@
 #include "engine/durable_handle.h"
 #include "engine/stream.h"
 #include "net/log.h"
+#include "net/stepped_loop.h"
 #include "origin/url.h"
+#include "storage/fetch_turn.h"
 #include "storage/place.h"
 #include "storage/seed_state.h"
 #include "storage/url_copy.h"
@@ -40,6 +43,9 @@ constexpr Duration kJsonInterval = std::chrono::milliseconds(500);
 // Without --linger, peers that still fetch from this process are served for this long. In a
 // simulated swarm with slow hosts, the last of the others finished a third sooner.
 constexpr Duration kCourtesy = std::chrono::seconds(2);
+// Each attempt keeps the files of the one before.
+constexpr unsigned kMaxListingAttempts = 5;
+constexpr Duration kMaxTurnPause = std::chrono::milliseconds(200);
 // Maximum number of selected files to list.
 constexpr std::size_t kShownFiles = 20;
 
@@ -124,20 +130,12 @@ std::string granted_text(const engine::FetchProgress& done) {
 // Shows a fetch, and ends when its output is complete.
 class FetchRun {
  public:
-  FetchRun(const FetchOptions& options, const Job& job) : options_(options), job_(job) {}
+  FetchRun(const FetchOptions& options, const Job& job, FetchTurn* turn)
+      : options_(options), job_(job), turn_(turn) {}
 
   Status run() {
     P2P_ASSIGN(engine_, make_engine(loop_, options_, job_.agent, job_.members()));
-    const engine::Events events{[this] { on_open(); },
-                                [this](const auto& progress) { on_progress(progress); },
-                                [this](const auto& wait) { on_waiting(wait); },
-                                [this](const auto& done) { on_complete(done); },
-                                [this](const Error& why) { on_failed(why); }};
-    // A slow pipe may be read for long after the download, and across a restart of the agent.
-    const auto same_agent = [this] { return engine_.get(); };
-    handle_ = job_.agent && job_.request.reads
-                  ? engine::open_durable(loop_, same_agent, job_.request, events)
-                  : engine_->open(job_.request, events);
+    open();
     on_interrupt(loop_, [this] {
       is_interrupted_ = true;
       if (stream_) return end(Error{ErrorCode::kInterrupted, "interrupted"});
@@ -152,6 +150,29 @@ class FetchRun {
   bool was_interrupted() const { return is_interrupted_; }
 
  private:
+  void open() {
+    const engine::Events events{[this] { on_open(); },
+                                [this](const auto& progress) { on_progress(progress); },
+                                [this](const auto& wait) { on_waiting(wait); },
+                                [this](const auto& done) { on_complete(done); },
+                                [this](const Error& why) { on_failed(why); }};
+    // A slow pipe may be read for long after the download, and across a restart of the agent.
+    const auto same_agent = [this] { return engine_.get(); };
+    handle_.reset();
+    handle_ = job_.agent && job_.request.reads
+                  ? engine::open_durable(loop_, same_agent, job_.request, events)
+                  : engine_->open(job_.request, events);
+  }
+
+  // An agent before 0.4.0 would download all objects again.
+  bool may_list_again(const Error& why) const {
+    const auto* const url = std::get_if<engine::UrlSource>(&job_.request.source);
+    return why.cause == Cause::kSourceChanged && url != nullptr &&
+           origin::scheme_of(url->url) == origin::Scheme::kBucket && !job_.request.reads &&
+           !is_complete_ && !is_interrupted_ && attempts_ < kMaxListingAttempts &&
+           (!job_.agent || job_.agent->knows("replicate", "signer"));
+  }
+
   void on_open() {
     is_final_ = true;
     if (options_.on_open) options_.on_open(*handle_->manifest());
@@ -200,6 +221,7 @@ class FetchRun {
 
   void on_complete(engine::FetchProgress done) {
     is_complete_ = true;
+    if (turn_ != nullptr) turn_->release();
     if (options_.detach) {
       if (options_.json) print_json({{"event", "detached"}, {"id", handle_->content().hex()}});
       return end({});
@@ -226,6 +248,13 @@ class FetchRun {
   }
 
   void on_failed(const Error& why) {
+    if (may_list_again(why)) {
+      line_.wipe();
+      net::log_info(
+          "an object has changed since the listing; keeping the others, and listing again");
+      ++attempts_;
+      return open();
+    }
     is_final_ |= handle_ && handle_->has_failed_at_target();
     end(is_complete_ && !stream_ ? Status() : why);
   }
@@ -261,6 +290,7 @@ class FetchRun {
 
   const FetchOptions& options_;
   const Job& job_;
+  FetchTurn* const turn_;  // null without a target
   FetchLine line_;
   net::Loop loop_;
   std::unique_ptr<engine::Engine> engine_;
@@ -268,9 +298,41 @@ class FetchRun {
   std::unique_ptr<engine::Stream> stream_;
   net::Timer linger_timer_{loop_, [this] { end({}); }};
   Time next_progress_, next_waiting_;
+  unsigned attempts_ = 1;
   bool is_final_ = false, is_complete_ = false, is_interrupted_ = false;
   Status outcome_;
 };
+
+// Workers often start the same fetch at once. The first does it, and the others then find it done.
+Result<FetchTurn> wait_for_turn(Job& job, const FetchOptions& options) {
+  engine::Target& target = *job.request.target;
+  const auto* const link = std::get_if<Link>(&job.request.source);
+  const auto* const url = std::get_if<engine::UrlSource>(&job.request.source);
+  const std::string source = link != nullptr  ? link->content.hex()
+                             : url != nullptr ? url->url
+                                              : options.source.text;
+  FetchTurn turn(target.output.value_or("."),
+                 absl::StrCat(source, "\n", absl::StrJoin(options.part.only, "\n"), "\n\n",
+                              absl::StrJoin(options.part.except, "\n")));
+  if (turn.try_take()) return turn;
+  net::log_info("waiting for another process that fetches the same to the same place");
+  for (net::SteppedLoop loop; !turn.try_take();)
+    P2P_TRY(loop.run_until(net::Loop::now() + kMaxTurnPause * Secret::random().view()[0] / 256,
+                           [] { return false; }));
+  job.planned = net::Loop::now();
+  if (target.placement.updates) return turn;
+  Job update = job;
+  update.request.target->placement.updates = true;
+  update.request.target->placement.deletes = target.overwrite;
+  track_objects(update.request);
+  const auto plan = plan_update(std::move(update), options, job.agent.has_value());
+  if (!plan && plan.error().code == ErrorCode::kInterrupted) return plan.error();
+  if (plan && (*plan)->root() && (*plan)->counts() == UpdateCounts()) {
+    target.placement.updates = true;
+    target.overwrite = false;
+  }
+  return turn;
+}
 
 Result<engine::Request> fetch_request(const FetchOptions& options) {
   const bool stays_in_store = options.store_only || options.detach;
@@ -336,6 +398,10 @@ Result<int> fetch(const FetchOptions& options) {
   if (options.store_only || options.detach || options.pin) use = AgentUse::kRequired;
   P2P_ASSIGN(Job job, plan_job(options.source, request, options, use));
   if (request.target && !job.agent) warn_of_no_effect("--copy", "without an agent");
+  std::optional<FetchTurn> turn;
+  if (request.target && !options.dry_run) {
+    P2P_ASSIGN(turn, wait_for_turn(job, options));
+  }
   if (options.placement.updates) job.request.known_manifest = kept_manifest(job.request.source);
   track_objects(job.request);
   if (options.dry_run) {
@@ -343,7 +409,7 @@ Result<int> fetch(const FetchOptions& options) {
     return kOk;
   }
   for (;;) {
-    auto fetching = std::make_unique<FetchRun>(options, job);
+    auto fetching = std::make_unique<FetchRun>(options, job, turn ? &*turn : nullptr);
     const Status fetched = fetching->run();
     const bool is_final = fetching->is_final(), was_interrupted = fetching->was_interrupted();
     fetching.reset();  // its loop would take the signals during a pause

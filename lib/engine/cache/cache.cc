@@ -186,7 +186,7 @@ void Cache::remove(const CacheEntry& entry, OnDone done) {
 }
 
 void Cache::index(const CacheEntry& entry, FileIds ids) {
-  if (!keeps_records_ || !entry.record.in_store()) return;
+  if (!keeps_records_ || entry.record.is_seeded()) return;
   const auto made = std::make_shared<std::shared_ptr<const FileIndex>>();
   change(
       [made, record = entry.record, manifest = entry.manifest,

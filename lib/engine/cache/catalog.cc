@@ -267,6 +267,7 @@ Result<std::unique_ptr<FileSet>> Catalog::seal(
   if (record.in_store()) P2P_TRY(make_read_only(*manifest, folder_of(record.content), kData));
   P2P_ASSIGN(auto files,
              FileSet::open(manifest, data_of(record), read_mode(record.tree()), record.parts()));
+  if (record.target() != nullptr) files->keep_no_descriptors();
   P2P_ASSIGN(std::vector<FileStamp> stamps, files->take_stamps());
   if (std::array<std::uint8_t, 1> first{}; record.target() != nullptr && record.bytes > 0)
     P2P_TRY(files->read(0, 0, first));  // the agent's user may not be allowed to
@@ -298,7 +299,9 @@ std::shared_ptr<const FileIndex> Catalog::update_index(const EntryRecord& record
                                                        FileIds ids) const {
   const auto hashes = load_hashes(record.content);
   if (!hashes) return nullptr;
-  FileIndex index = index_of_stored(manifest, hashes->stamps);
+  // The files of a target take no space here, and only their keys count.
+  FileIndex index =
+      index_of_stored(manifest, record.in_store() ? hashes->stamps : std::vector<FileStamp>());
   const auto old = load_index(record);
   if (const StoredBlob* const blob = record.blob();
       blob != nullptr && blob->kind <= BlobKind::kClosed)
@@ -334,6 +337,7 @@ Result<std::unique_ptr<FileSet>> Catalog::open_files(
                                    [](const auto& each) { return each.is_file(); });
   P2P_ASSIGN(auto opened, FileSet::open(std::move(manifest), data_of(record),
                                         read_mode(record.tree()), record.parts()));
+  if (record.target() != nullptr) opened->keep_no_descriptors();
   auto hashes = load_hashes(record.content);
   if (hashes && hashes->stamps.size() == static_cast<std::size_t>(files)) {
     opened->expect_stamps(std::move(hashes->stamps));
@@ -357,6 +361,14 @@ Status Catalog::remove_data(const ContentId& content) const {
   P2P_TRY(remove_damaged(content));
   P2P_TRY(move_away(path_in(folder_, content, kPartial), content));
   return move_away(path_in(folder_, content, kData), content);
+}
+
+Status Catalog::move_partial(const ContentId& from, const ContentId& to) const {
+  P2P_TRY(make_place(to));
+  const fs::path partial = path_in(folder_, from, kPartial);
+  if (rename(partial.c_str(), path_in(folder_, to, kPartial).c_str()) == 0 || errno == ENOENT)
+    return {};
+  return system_error("rename", partial, errno);
 }
 
 Status Catalog::reopen(const ContentId& content, const Manifest& manifest, bool is_shared) const {

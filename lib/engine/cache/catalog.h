@@ -118,6 +118,8 @@ class Catalog {
   // Turns the data back into an unfinished download, so that a repair needs no second copy. Fails
   // if a file has a hard link, which may be a user's copy, unless `is_shared` with other entries.
   Status reopen(const ContentId& content, const Manifest& manifest, bool is_shared) const;
+  // Gives the unfinished download of one content to another that has none.
+  Status move_partial(const ContentId& from, const ContentId& to) const;
   // As remove(), of all that is there of its data in the store.
   Status remove_data(const ContentId& content) const;
   Status empty_removed(const OnFreed& on_freed = nullptr) const;

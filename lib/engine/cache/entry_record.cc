@@ -39,6 +39,7 @@ void blob_fields(auto&& f, StoredBlob& r) {
   r.manifest = id_of_hex<ContentId>(manifest);
   P2P_KEYS(kOptional, edition);
   f("public", r.is_public, Presence::kOptional);
+  P2P_KEYS(kSparse, selection);
 }
 
 // All but the kind. Its conversions work in both directions, so a writer needs a copy of the

@@ -1,6 +1,7 @@
 #include "engine/download/blob_attempts.h"
 
 #include <algorithm>
+#include <future>
 
 #include "absl/strings/str_cat.h"
 #include "crypto/digest.h"
@@ -11,6 +12,37 @@
 #include "net/log.h"
 
 namespace p2p::engine {
+namespace {
+
+// A blob that moves from a target into the store is read from there.
+ObjectPlaces places_at_former_target(const Cache& cache, const CacheEntry& entry,
+                                     const origin::Listing& listing) {
+  EntryRecord record = entry.record;
+  record.move_to_target(entry.former_target);
+  record.state = EntryRecord::State::kComplete;
+  const auto files =
+      std::make_shared<std::shared_future<Result<std::unique_ptr<FileSet>>>>(std::async(
+          std::launch::deferred, &Catalog::open_files, cache.catalog(), record, entry.manifest));
+  const auto source = std::make_shared<ObjectSource>(
+      ObjectSource::Kind::kStore,
+      [files, chunk_bytes = entry.manifest->chunk_bytes](std::uint64_t offset, MutableBytes out,
+                                                         const std::stop_token&) -> Status {
+        if (!files->get()) return Error{};
+        for (std::size_t count = 0; !out.empty(); offset += count, out = out.subspan(count)) {
+          count = std::min(out.size(), chunk_bytes - offset % chunk_bytes);
+          P2P_TRY(
+              (*files->get())->read(offset / chunk_bytes, offset % chunk_bytes, out.first(count)));
+        }
+        return {};
+      });
+  ObjectPlaces places;
+  std::uint64_t end = 0;
+  for (const origin::Object& object : listing.objects)
+    places[object.path] = {source, std::exchange(end, end + object.bytes())};
+  return places;
+}
+
+}  // namespace
 
 Result<std::unique_ptr<BlobFetch>> BlobAttempts::next(Context& context, const CacheEntry& entry,
                                                       const Consumers& consumers) const {
@@ -41,17 +73,26 @@ Result<std::unique_ptr<BlobFetch>> BlobAttempts::next(Context& context, const Ca
   config.ids = ids_of(source);
   config.claimed = folder;
   config.refused = refused_;
+  config.borrows = borrows_;
+  if (source.spooled) config.places = *source.spooled;
+  if (borrows_ && !entry.former_target.empty() && entry.manifest)
+    config.places.merge(places_at_former_target(*context.cache, entry, *config.listing));
   config.resumes = source.resumes;
   config.awaits_check = source.awaits_check;
   if (!source.origin.url.empty()) {
     config.origin = context.origin_host;
     config.origin_only = refused_.size() + 1 >= kMaxBlobAttempts;
   }
-  return std::make_unique<BlobFetch>(context.loop, std::move(config), record.content);
+  return std::make_unique<BlobFetch>(context, std::move(config), entry);
 }
 
 // The signer with the fewest chunks is the most likely to have lied.
 bool BlobAttempts::may_retry(const BlobFetch& failed, const std::string& name, const Error& why) {
+  if (failed.borrowed_bytes() > 0 && std::exchange(borrows_, false)) {
+    net::log_warn(
+        absl::StrCat(name, ": ", why.message, "; retrying without the files of other versions"));
+    return true;
+  }
   const auto signers = failed.proofs()->signers();
   if (signers.empty() || refused_.size() + 1 >= kMaxBlobAttempts) return false;
   refused_.insert(

@@ -22,10 +22,11 @@ class BlobAttempts {
   bool may_retry(const BlobFetch& failed, const std::string& name, const Error& why);
   // Gives the entry the hashes and proofs of a finished download, and saves them.
   void on_complete(const BlobFetch& finished, CacheEntry& entry, Cache& cache);
-  void reset() { refused_.clear(); }
+  void reset() { *this = {}; }
 
  private:
   RefusedSigners refused_;
+  bool borrows_ = true;
 };
 
 }  // namespace p2p::engine

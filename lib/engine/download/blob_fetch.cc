@@ -18,11 +18,14 @@ Duration random_part(Duration whole) { return whole * Secret::random().view()[0]
 
 }  // namespace
 
-BlobFetch::BlobFetch(net::Loop& loop, BlobConfig config, const ContentId& content)
-    : loop_(loop),
+BlobFetch::BlobFetch(Context& context, BlobConfig config, const CacheEntry& entry)
+    : context_(context),
+      loop_(context.loop),
+      entry_(entry),
       config_(std::move(config)),
       layout_(config_.manifest->layout()),
-      proofs_(std::make_shared<ChunkProofs>(content, layout_.chunk_count(), config_.refused)),
+      proofs_(std::make_shared<ChunkProofs>(entry.record.content, layout_.chunk_count(),
+                                            config_.refused)),
       shortcut_(random_part(peer::kShortcutJitter)) {}
 
 void BlobFetch::start(node::SwarmSession& session, const net::ContentIo& io,
@@ -37,6 +40,12 @@ void BlobFetch::start(node::SwarmSession& session, const net::ContentIo& io,
                                                 session.bandwidth()->limits().origin_connections) >
                                    1);
   if (has_origin()) fallback_.emplace(net::Loop::now(), random_part(peer::kStallJitter));
+  const ObjectPlaces places = std::exchange(config_.places, {});
+  for (std::size_t i = 0; i < config_.listing->objects.size(); ++i)
+    if (const auto place = places.find(config_.listing->objects[i].path); place != places.end())
+      sources_->set(i, place->second);
+  if (has_origin() && config_.ids && config_.borrows)
+    search_.emplace(context_, entry_, config_.ids, session, sources_, [this] { update_reader(); });
   update_reader();
 }
 
@@ -123,24 +132,24 @@ void BlobFetch::update_reader() {
                           : shortcut_.is_active() && !failure_ ? Reading::kUrgent
                                                                : Reading::kNothing;
   if (std::exchange(reading_, reading) != reading) reader_.reset();
-  if (reader_ || reading == Reading::kNothing) return;
-  Bitfield chunks = wanted();
-  if (chunks.none()) return;
+  if (reading == Reading::kNothing) return;
+  Bitfield chunks = reader_ ? Bitfield() : wanted();
+  if (!reader_ && chunks.none()) return;
+  if ((search_ && !search_->update(net::Loop::now())) || reader_) return;
   OriginReader::Handlers handlers;
   handlers.on_chunk = [this](ChunkIndex chunk) { on_read(chunk); };
   handlers.on_end = [this](const Status& read) { on_end(read); };
   reader_ = std::make_unique<OriginReader>(
       loop_,
       OriginReader::Config{config_.origin, config_.listing, layout_, writer_, proofs_,
-                           session_->bandwidth(), received_bytes_, reuse_},
+                           session_->bandwidth(), received_bytes_, reuse_, sources_},
       std::move(chunks), std::move(handlers));
   reader_->set_urgent(urgent_);
 }
 
 void BlobFetch::on_read(ChunkIndex chunk) {
   const PartialChunk* const partial = reuse_ ? reuse_->partial_of(chunk) : nullptr;
-  origin_bytes_ +=
-      partial != nullptr ? bytes_of_ranges(partial->missing) : layout_.length_of(chunk);
+  read_bytes_ += partial != nullptr ? bytes_of_ranges(partial->missing) : layout_.length_of(chunk);
   failure_.reset();
   session_->on_chunk_read(chunk);
 }
@@ -167,9 +176,9 @@ void BlobFetch::on_end(const Status& read) {
 }
 
 bool BlobFetch::is_resumable() const {
-  // Without a digest, the chunks belong to an ETag that the origin has replaced.
+  // Without a digest, the chunks of a single file belong to an ETag that the origin has replaced.
   const bool is_outdated =
-      failure_ && failure_->code == ErrorCode::kCorrupt &&
+      !config_.listing->is_folder && failure_ && failure_->code == ErrorCode::kCorrupt &&
       std::ranges::none_of(config_.listing->objects, &origin::Object::has_digest);
   return config_.resumes && !is_mismatch() && !is_outdated;
 }
@@ -177,6 +186,8 @@ bool BlobFetch::is_resumable() const {
 void BlobFetch::stop() {
   fallback_.reset();
   reader_.reset();
+  search_.reset();
+  sources_->clear();
 }
 
 FileIds BlobFetch::ids() const {

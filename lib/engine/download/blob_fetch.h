@@ -9,6 +9,7 @@
 
 #include "engine/download/blob_check.h"
 #include "engine/download/origin_reader.h"
+#include "engine/download/sibling_search.h"
 #include "node/swarm/swarm_session.h"
 #include "peer/origin_fallback.h"
 #include "storage/store.h"
@@ -32,11 +33,13 @@ struct BlobConfig {
   FileIds ids = nullptr;
   // Without ids: the manifest as a peer has it, whose chunk hashes find the files in the cache.
   std::shared_ptr<const Manifest> claimed = nullptr;
+  ObjectPlaces places = {};  // objects that need not be read from the origin
+  bool borrows = true;       // other blobs are searched for its objects
 };
 
 class BlobFetch {
  public:
-  BlobFetch(net::Loop& loop, BlobConfig config, const ContentId& content);
+  BlobFetch(Context& context, BlobConfig config, const CacheEntry& entry);
 
   const Manifest& manifest() const { return *config_.manifest; }
   const origin::Listing& listing() const { return *config_.listing; }
@@ -75,7 +78,11 @@ class BlobFetch {
   bool reading() const { return reader_ != nullptr; }
   bool awaits_quota() const { return reader_ && reader_->awaits_quota(); }
   // Of what was read so far.
-  std::uint64_t origin_bytes() const { return origin_bytes_; }
+  std::uint64_t origin_bytes() const {
+    return read_bytes_ - std::min(read_bytes_, borrowed_bytes());
+  }
+  const ObjectSources& sources() const { return *sources_; }
+  std::uint64_t borrowed_bytes() const { return sources_->store_bytes + sources_->peer_bytes; }
   // Also counts incomplete and skipped chunks, which can take minutes under a low rate limit.
   std::uint64_t received_bytes() const { return *received_bytes_; }
   // Why the origin gave nothing when it was last asked.
@@ -90,8 +97,10 @@ class BlobFetch {
   bool bypasses_peers() const;
   Bitfield wanted() const;
 
+  Context& context_;
   net::Loop& loop_;
-  const BlobConfig config_;
+  const CacheEntry& entry_;
+  BlobConfig config_;
   const Layout layout_;
   const std::shared_ptr<ChunkProofs> proofs_;
   const std::shared_ptr<std::atomic<std::uint64_t>> received_bytes_ =
@@ -105,9 +114,11 @@ class BlobFetch {
   std::vector<ChunkIndex> urgent_;
   peer::OriginShortcut shortcut_;
   Reading reading_ = Reading::kNothing;
+  const std::shared_ptr<ObjectSources> sources_ = std::make_shared<ObjectSources>();
+  std::optional<SiblingSearch> search_;
   std::unique_ptr<OriginReader> reader_;
   bool turn_ = false, is_waiting_ = false, is_mismatch_ = false;
-  std::uint64_t origin_bytes_ = 0;
+  std::uint64_t read_bytes_ = 0;
   std::optional<Error> failure_;
   std::optional<Sha256> digest_;
   Time next_look_ = Time::min();

@@ -124,7 +124,7 @@ Download::~Download() {
   lifetime_.end();
   end(Error{ErrorCode::kInterrupted, "cancelled: the content is no longer needed"});
   if (blob_) disk_.revoke_offers();
-  if (keeper_) entry_.partial_bytes = 0;  // they are at its target
+  if (has_opened_target()) entry_.partial_bytes = 0;  // they are at its target
   entry_.borrowed.clear();
   context_.network.node().drop(swarm_->id());
 }
@@ -193,8 +193,8 @@ void Download::on_manifest(Bytes encoded) {
   const auto is_no_plain_fetch = [](const Consumer& each) {
     return !each.is_guest() && (each.request.demand != Demand::kNow || !each.request.is_whole());
   };
-  if (evictor_ != nullptr && !older_ && !blob_ && !consumers_.any(is_no_plain_fetch))
-    evictor_->borrow_older(entry_);
+  if (context_.evictor != nullptr && !older_ && !blob_ && !consumers_.any(is_no_plain_fetch))
+    context_.evictor->borrow_older(entry_);
   if (evictor_ != nullptr &&
       (blob_ ? has_unfinished_ && blob_->is_resumable() : !consumers_.any(is_no_plain_fetch)))
     share_files();
@@ -224,8 +224,8 @@ void Download::share_files() {
 
 void Download::open_store() {
   // The reservation may have evicted the borrowed versions.
-  if (evictor_ != nullptr)
-    if (OlderVersions older = evictor_->older_versions_of(entry_))
+  if (context_.evictor != nullptr)
+    if (OlderVersions older = context_.evictor->older_versions_of(entry_))
       search_older(std::move(older), OldSearch::Need::kOptional);
   if (older_) older_->on_manifest(entry_.manifest, swarm_->session());
   const Selection& selection = reservation_.selection();
@@ -237,6 +237,7 @@ void Download::open_store() {
   if (!selected_.all()) options.selected = selected_;
   options.resumes = !blob_ || blob_->is_resumable();
   if (blob_ && options.resumes) options.proofs = blob_->proofs();
+  if (blob_) options.ids = blob_->ids();
   // In a cache, each edition has an entry of its own.
   if (blob_ && evictor_ == nullptr) options.edition = entry_.record.blob()->edition;
   options.checks_space = evictor_ == nullptr && has_unfinished_;
@@ -246,6 +247,8 @@ void Download::open_store() {
 void Download::on_store_open() {
   const DownloadStore& store = *disk_.store();
   const Bitfield& wanted = disk_.wanted();
+  // Only now, since the target might have been refused.
+  if (keeper_ && entry_.partial_bytes > 0) context_.cache->remove_data(entry_);
   meter_.on_open(store, wanted, disk_.shared().get());
   const FetchProgress found = progress();
   if (const std::uint64_t resumed = found.bytes_reused - found.bytes_zero - found.bytes_older;
@@ -632,6 +635,10 @@ FetchProgress Download::progress() const {
   if (repeats_) now.bytes_repeated += repeats_->composed_bytes();
   if (blob_) {
     now.bytes_origin = blob_->origin_bytes();
+    now.bytes_fetched += blob_->sources().peer_bytes;
+    now.bytes_older += blob_->sources().store_bytes;
+    now.bytes_reused += blob_->sources().store_bytes;
+    if (now.bytes_fetched > 0) now.peers_met = std::max<std::size_t>(now.peers_met, 1);
     now.sha256 = blob_->digest();
   }
   return now;

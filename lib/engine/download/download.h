@@ -64,6 +64,7 @@ class Download {
   node::HostedSwarm& swarm() const { return *swarm_; }
   const BlobFetch* blob() const { return blob_.get(); }
   const std::shared_ptr<Consumer>& keeper() const { return keeper_; }
+  bool has_opened_target() const { return keeper_ && disk_.store(); }
   bool is_hopeful() const { return stalls_.is_hopeful(); }
   FetchProgress progress() const;
   FetchSample sample() const;

@@ -5,11 +5,13 @@
 #include <map>
 #include <mutex>
 #include <optional>
+#include <set>
 #include <thread>
 #include <utility>
 
 #include "base/units.h"
 #include "crypto/digest.h"
+#include "engine/url_blob.h"
 #include "net/chunk_buffer.h"
 #include "net/log.h"
 #include "origin/read_file.h"
@@ -34,6 +36,7 @@ constexpr Duration kReconnectPause = std::chrono::milliseconds(100);
 // The first connection waits this long for another one's response, before it leaves the rest to it.
 constexpr Duration kFirstRangeTimeout = std::chrono::seconds(3);
 constexpr Duration kFirstRangePoll = std::chrono::milliseconds(10);
+constexpr std::uint64_t kSourceBlockBytes = 256 * kKiB;
 constexpr std::size_t kMaxKeptRedirects = 64;
 // Servers behind one name may each have an ETag of their own. A file counts as replaced only after
 // this many responses in a row have had another one.
@@ -82,6 +85,18 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
     return std::clamp(std::min(by_time, ranges.unleased_bytes() / 2) / window.size(),
                       kMinRangeBytes, kMaxRangeBytes);
   }
+  void set_wanted(Bitfield chunks) {
+    wanted = std::move(chunks);
+    ranges.set_wanted(wanted -= spoiled);
+  }
+  void on_changed(std::size_t object, const Error& why) {
+    if (change) change = why;
+    changed.insert(object);
+    for (std::uint64_t chunk = ranges.start_of(object) / config.layout.chunk_bytes;
+         chunk * config.layout.chunk_bytes < ranges.end_of(object); ++chunk)
+      spoiled.set(static_cast<ChunkIndex>(chunk));
+    set_wanted(wanted);
+  }
   std::optional<Lease> lease() {
     const auto range = ranges.take(range_bytes());
     if (!range) return std::nullopt;
@@ -98,6 +113,10 @@ struct OriginReader::Job : std::enable_shared_from_this<Job> {
   // All below is guarded by the mutex.
   OriginReader* reader;  // null once it is gone
   peer::OriginRanges ranges;
+  Bitfield wanted;
+  std::set<std::size_t> changed;                  // objects whose listed version is gone
+  Bitfield spoiled{config.layout.chunk_count()};  // their chunks
+  Status change;                                  // of the first
   peer::OriginWindow window;
   bool has_ranges;                // by what the origin says
   bool has_served_range = false;  // that begins within an object
@@ -123,6 +142,8 @@ class OriginReader::Connection {
   enum class Cut { kNone, kRangeEnded, kYielded, kStoreFailed };
 
   Status read_range();
+  Status read_origin(const origin::Request& request);
+  Status read_source(const ObjectPlace& place);
   origin::Request make_request();
   Status on_answer(const origin::Answer& answer);
   Status on_retry(std::optional<Duration> retry_after);
@@ -183,6 +204,11 @@ bool OriginReader::Connection::can_recover(const Error& failure) {
     job_->keeps_redirects &= has_advanced;
     return true;
   }
+  if (const Error why = as_change(*config_.listing, failure);
+      config_.listing->has_access_by_object && why.cause == Cause::kSourceChanged) {
+    job_->on_changed(lease_.range.object, why);
+    return true;
+  }
   if (failure.code == ErrorCode::kCorrupt) {
     const origin::FileState& state = object().state;
     if (!state.lacks_digest && has_advanced) return true;  // the digest decides in the end
@@ -222,6 +248,41 @@ Status OriginReader::Connection::read_range() {
   cut_ = Cut::kNone;
   position_ = slice_first_ = slice_end_ = lease_.range.first;
   const origin::Request request = make_request();
+  const ObjectPlace place = config_.sources->find(lease_.range.object);
+  std::unique_lock lock(job_->mutex);
+  const bool has_changed = job_->changed.contains(lease_.range.object);
+  lock.unlock();
+  const Status read = has_changed    ? read_source({})
+                      : place.source ? read_source(place)
+                                     : read_origin(request);
+  const Status stored = end_slice();
+  lock.lock();
+  job_->ranges.give_back(position_, lease_.range.end);
+  return stored ? read : stored;
+}
+
+// Without a source it fills the begun chunks of a changed object, which frees their buffers. After
+// a failure of the source, the rest of the range is leased again.
+Status OriginReader::Connection::read_source(const ObjectPlace& place) {
+  for (Bytes block; position_ < request_end_;) {
+    block.resize(std::min(kSourceBlockBytes, request_end_ - position_));
+    if (const auto& source = place.source) {
+      if (!source->read(place.offset + position_ - start_, block, stop_)) {
+        if (!stop_.stop_requested()) source->has_failed = true;
+        break;
+      }
+      *config_.received_bytes += block.size();
+      if (source->kind == ObjectSource::Kind::kStore) config_.sources->store_bytes += block.size();
+      if (source->kind == ObjectSource::Kind::kPeers) config_.sources->peer_bytes += block.size();
+      const std::lock_guard lock(job_->mutex);
+      job_->window.on_bytes(block.size());
+    }
+    P2P_TRY(on_bytes(block));
+  }
+  return {};
+}
+
+Status OriginReader::Connection::read_origin(const origin::Request& request) {
   origin::pause_for(requested_ - net::Loop::now(), stop_);
   const origin::Listing& listing = *config_.listing;
   const auto take = [this](ByteView bytes) -> Status {
@@ -235,12 +296,8 @@ Status OriginReader::Connection::read_range() {
                           [this](Duration pause) { on_quota(pause); }};
   if (position_ > 0) hooks.started.reset();
   origin::FileState state = object().state;
-  const Status read = origin::read_file(*config_.host->client, request, state, position_ - start_,
-                                        take, stop_, {}, std::move(hooks));
-  const Status stored = end_slice();
-  const std::lock_guard lock(job_->mutex);
-  job_->ranges.give_back(position_, lease_.range.end);
-  return stored ? read : stored;
+  return origin::read_file(*config_.host->client, request, state, position_ - start_, take, stop_,
+                           {}, std::move(hooks));
 }
 
 Status OriginReader::Connection::on_answer(const origin::Answer& answer) {
@@ -348,6 +405,7 @@ Status OriginReader::Connection::end_slice() {
   if (buffer_ == nullptr) job_->ranges.give_back(first, position_);
   if (buffer_ == nullptr || !job_->ranges.deliver(chunk, position_ - first)) return {};
   const auto whole = job_->buffers.extract(chunk);
+  if (job_->spoiled.test(chunk)) return {};
   lock.unlock();
   Status stored =
       store(chunk, MutableBytes(whole.mapped()->payload(), config_.layout.length_of(chunk)));
@@ -371,7 +429,7 @@ OriginReader::OriginReader(net::Loop& loop, Config config, Bitfield wanted, Hand
       job_(std::make_shared<Job>(loop, *this, std::move(config))),
       threads_(job_->config.host->connections) {
   ++job_->config.host->readers;
-  job_->ranges.set_wanted(std::move(wanted));
+  job_->set_wanted(std::move(wanted));
   tick(net::Loop::now());
 }
 
@@ -423,7 +481,9 @@ void OriginReader::open_connections() {
     if (!lease) {
       // Behind the chunks that are still on their way to the loop.
       if (--job_->connections == 0)
-        job_->tell([](OriginReader& reader) { std::function(reader.handlers_.on_end)({}); });
+        job_->tell([change = job_->change](OriginReader& reader) {
+          std::function(reader.handlers_.on_end)(change);
+        });
       return;
     }
     lock.unlock();
@@ -437,7 +497,7 @@ void OriginReader::on_connection_end(const Status& outcome) {
 
 void OriginReader::set_wanted(Bitfield wanted) {
   const std::lock_guard lock(job_->mutex);
-  job_->ranges.set_wanted(std::move(wanted));
+  job_->set_wanted(std::move(wanted));
 }
 
 void OriginReader::set_urgent(std::vector<ChunkIndex> chunks) {

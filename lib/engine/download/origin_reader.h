@@ -14,6 +14,7 @@
 #include "content/bitfield.h"
 #include "content/chunk_proofs.h"
 #include "content/chunk_reader.h"
+#include "engine/download/object_sources.h"
 #include "net/bandwidth.h"
 #include "net/disk_thread.h"
 #include "net/loop.h"
@@ -45,10 +46,12 @@ class OriginReader {
     std::shared_ptr<net::Bandwidth> bandwidth;                   // whose download limits apply
     std::shared_ptr<std::atomic<std::uint64_t>> received_bytes;  // counts bytes as they arrive
     std::shared_ptr<const ReusePlan> reuse = nullptr;  // of a partial chunk, only the rest is read
+    std::shared_ptr<ObjectSources> sources = std::make_shared<ObjectSources>();
   };
   struct Handlers {
     std::function<void(ChunkIndex)> on_chunk;  // it is on disk
-    // All wanted chunks were read, or the origin or the disk has failed.
+    // All wanted chunks were read, or the origin or the disk has failed. An object of a folder that
+    // has changed is reported only after all others were read.
     std::function<void(const Status&)> on_end;
   };
   // Starts at once. Handlers are called on the loop, never within a call, and may destroy this.

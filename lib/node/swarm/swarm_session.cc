@@ -257,6 +257,7 @@ void SwarmSession::drop_chunks(const Bitfield& chunks) {
 
 void SwarmSession::on_alone() {
   is_alone_ = true;
+  if (handlers_.on_alone) handlers_.on_alone();
   turn_->on_alone(net::Loop::now());
   drain();
 }
@@ -481,8 +482,10 @@ void SwarmSession::on_early(net::ConnectionId id, Neighbour& neighbour,
 void SwarmSession::on_join(net::ConnectionId id, Neighbour& neighbour, const peer::Join& join) {
   if (neighbour.joined) return say_bye(id, {peer::ByeReason::kViolation, "duplicate Join message"});
   if (join.version != peer::kProtocolVersion) return say_bye(id, other_version_bye());
+  // Chunks that are passed on get no check against the ETags, which an undated peer would need.
   if (join.swarm != id_under(neighbour.opened.psk) ||
-      (join.edition != 0 && config_.edition != 0 && join.edition != config_.edition))
+      ((join.edition != 0 || !config_.keeps_chunks) && config_.edition != 0 &&
+       join.edition != config_.edition))
     return say_bye(id, {peer::ByeReason::kNotServed, ""});
   if (extras_.contains(id) || (join.extra && !neighbour.dialled))
     return on_extra_join(id, neighbour);
@@ -671,6 +674,10 @@ void SwarmSession::on_verdict(const net::Event& event, bool closing) {
   const Time now = net::Loop::now();
   swarm_->set_unwritten(--unwritten_);
   if (const auto* verified = std::get_if<net::ChunkVerified>(&event.what)) {
+    if (!config_.keeps_chunks) {
+      std::erase(reading_, verified->chunk);
+      return swarm_->on_chunk_passed_on(id, verified->chunk, reading_, now);
+    }
     const bool is_older = io_->reuse && io_->reuse->partial_of(verified->chunk) != nullptr;
     if (!swarm_->have().test(verified->chunk))
       (is_older ? known_bytes_ : repeated_bytes_) += verified->known_bytes;

@@ -39,6 +39,8 @@ struct SessionConfig {
   std::optional<bool> may_read_origin = std::nullopt;
   std::string shown_name = {};  // of a blob, to those who may know names
   std::uint64_t edition = 0;    // see peer::Join
+  // False: the writer passes each chunk on, which then leaves the chunks of set_reading().
+  bool keeps_chunks = true;
 };
 
 // A neighbour that lacks some of the content.
@@ -73,6 +75,8 @@ struct SessionHandlers {
   std::function<void(bool reads)> on_turn = nullptr;
   // Where not null: a neighbour that lacked something has all of it now, or is gone before that.
   std::function<void(const Fetcher&, bool complete)> on_fetcher_gone = nullptr;
+  // Where not null: the owners know no other peer of a blob.
+  std::function<void()> on_alone = nullptr;
 };
 
 // For who has an older version.

@@ -1,0 +1,34 @@
+// ObjectTable: tells a peer with another listing where its objects lie in a blob.
+#pragma once
+
+#include <cstdint>
+#include <utility>
+#include <vector>
+
+#include "content/blob.h"
+#include "crypto/sha256.h"
+
+namespace p2p {
+
+// Of one note. Its tables have the largest objects, at 45 bytes each.
+inline constexpr std::size_t kMaxNoteTables = 8, kMaxNoteObjects = 100'000;
+
+struct ObjectTable {
+  Sha256 digest;
+  BlobKind kind = BlobKind::kUrl;  // or kListing
+  std::uint64_t bytes = 0, edition = 0;
+  // The Unix time at which its download began; 0 if it is complete. A download reads only from
+  // earlier ones, so that none wait for each other.
+  std::int64_t started = 0;
+  bool is_public = false;
+  std::vector<std::pair<Digest, std::uint64_t>> offsets = {};  // by file key
+
+  ContentId content() const { return blob_id(digest, kind); }
+  bool operator==(const ObjectTable&) const = default;
+};
+
+Bytes encode_object_tables(const std::vector<ObjectTable>& tables);
+// Errors: kMalformed.
+Result<std::vector<ObjectTable>> decode_object_tables(ByteView bytes);
+
+}  // namespace p2p

@@ -1,0 +1,65 @@
+// ObjectSources: where the objects of a blob can be read in place of its origin. Thread-safe.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <memory>
+#include <mutex>
+#include <stop_token>
+#include <string>
+#include <vector>
+
+#include "base/bytes.h"
+#include "base/result.h"
+
+namespace p2p::engine {
+
+struct ObjectSource {
+  enum class Kind { kSpool, kStore, kPeers };  // a spool has what the origin has just sent
+  // Fills the buffer from this offset on. Blocks, but not for ever. Thread-safe.
+  using Read = std::function<Status(std::uint64_t, MutableBytes, const std::stop_token&)>;
+
+  ObjectSource(Kind its_kind, Read its_read) : kind(its_kind), read(std::move(its_read)) {}
+
+  const Kind kind;
+  const Read read;
+  std::atomic<bool> has_failed = false;  // final
+};
+
+struct ObjectPlace {
+  std::shared_ptr<ObjectSource> source;  // null: the origin
+  std::uint64_t offset = 0;
+};
+
+// By the objects' paths.
+using ObjectPlaces = std::map<std::string, ObjectPlace>;
+
+class ObjectSources {
+ public:
+  void set(std::size_t object, ObjectPlace place) {
+    const std::lock_guard lock(mutex_);
+    if (object >= places_.size()) places_.resize(object + 1);
+    places_[object] = std::move(place);
+  }
+  // Never a source that has failed.
+  ObjectPlace find(std::size_t object) const {
+    const std::lock_guard lock(mutex_);
+    const ObjectPlace place = object < places_.size() ? places_[object] : ObjectPlace();
+    return place.source && !place.source->has_failed ? place : ObjectPlace();
+  }
+  void clear() {
+    const std::lock_guard lock(mutex_);
+    places_.clear();
+  }
+
+  // Read so far, by the kind of source.
+  std::atomic<std::uint64_t> store_bytes = 0, peer_bytes = 0;
+
+ private:
+  mutable std::mutex mutex_;
+  std::vector<ObjectPlace> places_;  // guarded by mutex_
+};
+
+}  // namespace p2p::engine

@@ -1,0 +1,140 @@
+#include "engine/download/sibling_search.h"
+
+#include <algorithm>
+
+#include "engine/access.h"
+#include "engine/download/old_search.h"
+#include "engine/network.h"
+#include "engine/siblings.h"
+
+namespace p2p::engine {
+namespace {
+
+constexpr Duration kFirstSearchPause = std::chrono::seconds(1);
+constexpr Duration kMaxSearchPause = std::chrono::minutes(1);
+
+// Null if the entry cannot be read now. It stays in use as long as the result.
+std::shared_ptr<ObjectSource> open_entry(net::Loop& loop, Transfer& transfer) {
+  const auto guest = std::make_shared<Consumer>(
+      loop, Request{.source = StoredSource(), .demand = Demand::kOnRead, .reads = true}, Events());
+  transfer.attach(guest);
+  if (!guest->reader()) {
+    guest->fail({});
+    return nullptr;
+  }
+  return std::make_shared<ObjectSource>(
+      ObjectSource::Kind::kStore, [reader = guest->reader()](std::uint64_t offset, MutableBytes out,
+                                                             const std::stop_token& stop) {
+        return BlockingRead(*reader, offset, out).wait(kTapTimeout, stop).value_or(Error{});
+      });
+}
+
+}  // namespace
+
+SiblingSearch::SiblingSearch(Context& context, const CacheEntry& entry, FileIds ids,
+                             const node::SwarmSession& session,
+                             std::shared_ptr<ObjectSources> sources, std::function<void()> on_ready)
+    : context_(context),
+      entry_(entry),
+      ids_(std::move(ids)),
+      session_(session),
+      sources_(std::move(sources)),
+      on_ready_(std::move(on_ready)),
+      topics_(topics_of(entry.record.name)),
+      pause_(kFirstSearchPause) {}
+
+bool SiblingSearch::update(Time now) {
+  if (topics_.empty()) return true;
+  if (std::erase_if(taps_, [](const auto& tap) { return !tap->is_open(); }) > 0) next_search_ = now;
+  if (questions_ > 0 || now < next_search_) return is_ready_;
+  Wanted objects = wanted();
+  if (context_.is_daemon && !search_store(objects)) return is_ready_;
+  next_search_ = now + std::exchange(pause_, std::min(2 * pause_, kMaxSearchPause));
+  const Network& network = context_.network;
+  if (bytes_of(objects) < kMinSearchedBytes || entry_.record.psk != network.public_psk() ||
+      !accepts_claims(network.config()) || !network.can_find_peers({}))
+    return is_ready_ = true;
+  questions_ = topics_.size();
+  for (const std::string& topic : topics_)
+    context_.siblings->ask(topic, lifetime_.guard([this](std::vector<ObjectTable> tables) {
+      use_peers(std::move(tables));
+      if ((--questions_ == 0 || wanted().empty()) && !std::exchange(is_ready_, true)) on_ready_();
+    }));
+  return is_ready_;
+}
+
+SiblingSearch::Wanted SiblingSearch::wanted() const {
+  const Manifest& manifest = *entry_.manifest;
+  Wanted objects;
+  for (std::uint64_t i = 0, end = 0; i < ids_->size(); ++i) {
+    const std::uint64_t first = std::exchange(end, end + manifest.entries[i].size_bytes);
+    const std::uint64_t missing =
+        session_.swarm().have().next_clear(static_cast<ChunkIndex>(first / manifest.chunk_bytes));
+    if (first < end && missing * manifest.chunk_bytes < end && !sources_->find(i).source)
+      objects.emplace((*ids_)[i].key, i);
+  }
+  return objects;
+}
+
+std::uint64_t SiblingSearch::bytes_of(const Wanted& objects) const {
+  std::uint64_t bytes = 0;
+  for (const auto& [key, object] : objects) bytes += entry_.manifest->entries[object].size_bytes;
+  return bytes;
+}
+
+bool SiblingSearch::is_usable(const ObjectTable& table) const {
+  const EntryRecord& own = entry_.record;
+  const ContentId id = table.content();
+  return id != own.content && !tried_.contains(id) &&
+         std::pair(table.started, id) < std::pair(own.added, own.content);
+}
+
+// False while an earlier download of the same folder is still opening its files.
+bool SiblingSearch::search_store(Wanted& wanted) {
+  for (const auto& [id, transfer] : context_.siblings->contents().all()) {
+    const EntryRecord& other = transfer->entry().record;
+    if (wanted.empty() || !other.is_blob() || transfer->swarm() == nullptr) continue;
+    ObjectTable table = table_of(*transfer, SIZE_MAX);
+    FileSource rights;
+    allow_sharing(rights, other, entry_.record, context_.network);
+    std::erase_if(table.offsets, [&](const auto& each) {
+      return !rights.offers(each.first) || !wanted.contains(each.first);
+    });
+    if (table.offsets.empty() || !is_usable(table)) continue;
+    if (transfer->step() == Step::kFetching && !transfer->consumers().is_readable()) return false;
+    if (const auto source = open_entry(context_.loop, *transfer)) assign(table, source, wanted);
+  }
+  return true;
+}
+
+void SiblingSearch::use_peers(std::vector<ObjectTable> tables) {
+  Wanted objects = wanted();
+  // The peer has forwarded some tables, and those that are complete are the quickest.
+  std::ranges::stable_partition(tables, [](const ObjectTable& each) { return each.started == 0; });
+  for (const ObjectTable& table : tables) {
+    // As in allow_sharing(): anyone can state the digest of a private file.
+    if (!is_usable(table) ||
+        (table.kind == BlobKind::kListing && !table.is_public && entry_.record.blob()->is_public))
+      continue;
+    Wanted common;
+    for (const auto& [key, offset] : table.offsets)
+      if (const auto found = objects.find(key); found != objects.end()) common.insert(*found);
+    if (bytes_of(common) < kMinSearchedBytes) continue;
+    if (const auto tap =
+            context_.siblings->tap(table, topics_.front(), session_.bandwidth()->limits()))
+      assign(table, taps_.emplace_back(tap)->source(), objects, tap.get());
+  }
+}
+
+void SiblingSearch::assign(const ObjectTable& table, const std::shared_ptr<ObjectSource>& source,
+                           Wanted& wanted, SwarmTap* tap) {
+  tried_.insert(table.content());
+  for (const auto& [key, offset] : table.offsets)
+    while (const auto object = wanted.extract(key)) {
+      sources_->set(object.mapped(), {source, offset});
+      if (tap != nullptr)
+        tap->will_read(offset, entry_.manifest->entries[object.mapped()].size_bytes);
+    }
+}
+
+}  // namespace p2p::engine
