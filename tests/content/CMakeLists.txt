@@ -9,6 +9,7 @@ p2p_test(
   manifest_codec_test.cc
   manifest_test.cc
   part_test.cc
+  object_table_test.cc
   pasted_link_test.cc
   path_rules_test.cc
   segments_test.cc

@@ -18,5 +18,6 @@ p2p_test(engine
   retention_test.cc
   selection_random_test.cc
   selection_test.cc
+  siblings_test.cc
   stall_detector_test.cc
 )
