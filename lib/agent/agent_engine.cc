@@ -123,8 +123,8 @@ class RemoteHandle final : public CachedHandle {
     P2P_TRY(check_request(request_));
     P2P_TRY(check_version(client_, request_));
     if (const auto* const url = std::get_if<engine::UrlSource>(&request_.source);
-        url != nullptr && url->caller && url->caller->aws) {
-      relay_.emplace(loop_, url->caller->aws, checked([this](auto credentials) -> Status {
+        url != nullptr && url->caller && url->caller->credentials) {
+      relay_.emplace(loop_, url->caller->credentials, checked([this](auto credentials) -> Status {
                        if (!credentials) return credentials.error();
                        credentials_ = *credentials;
                        if (!connection_) return send();
@@ -323,7 +323,7 @@ class RemoteHandle final : public CachedHandle {
   Error manifest_error_;  // why that file could not be read
   engine::FetchProgress progress_;
   bool is_ready_ = false, was_queued_ = false;
-  std::optional<origin::AwsCredentials> credentials_;
+  std::optional<origin::Credentials> credentials_;
   net::Timer queue_timer_{loop_, [this] { check(send()); }};
   Duration silence_{0};
   net::Timer channel_timer_{loop_, [this] { check_channel(); }};

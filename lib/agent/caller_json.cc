@@ -9,14 +9,14 @@ constexpr Duration kCredentialCheck = std::chrono::seconds(1);
 
 }  // namespace
 
-Result<origin::AwsCredentials> RelayedCredentials::get(const std::stop_token& stop) {
+Result<origin::Credentials> RelayedCredentials::get(const std::stop_token& stop) {
   std::unique_lock lock(mutex_);
   changed_.wait_for(lock, stop, kRenewalTimeout, [this] { return !is_renewing_; });
   is_renewing_ = false;
   return credentials_;
 }
 
-void RelayedCredentials::on_expired(const origin::AwsCredentials& rejected) {
+void RelayedCredentials::on_expired(const origin::Credentials& rejected) {
   const std::lock_guard lock(mutex_);
   if (rejected == credentials_ && request_renewal_ && !std::exchange(is_renewing_, true))
     request_renewal_();
@@ -27,7 +27,7 @@ void RelayedCredentials::set_renewal(std::function<void()> request) {
   request_renewal_ = std::move(request);
 }
 
-void RelayedCredentials::set(origin::AwsCredentials credentials) {
+void RelayedCredentials::set(origin::Credentials credentials) {
   const std::lock_guard lock(mutex_);
   credentials_ = std::move(credentials);
   is_renewing_ = false;
@@ -45,12 +45,12 @@ CredentialRelay::CredentialRelay(net::Loop& loop, std::shared_ptr<origin::Creden
 
 void CredentialRelay::poll() {
   const auto rejected = std::exchange(rejected_, std::nullopt);
-  jobs_.run<origin::AwsCredentials>(
+  jobs_.run<origin::Credentials>(
       [source = source_, rejected, stop = stop_.get_token()] {
         if (rejected) source->on_expired(*rejected);
         return source->get(stop);
       },
-      [this, rejected, report = on_change_](const Result<origin::AwsCredentials>& now) {
+      [this, rejected, report = on_change_](const Result<origin::Credentials>& now) {
         timer_.arm(net::Loop::now() + kCredentialCheck);
         // After a failed renewal the last credentials may still work.
         if (now ? std::exchange(last_, *now) != *now || rejected : !last_) report(now);

@@ -12,9 +12,12 @@
 
 namespace p2p::origin {
 
-void json_fields(auto& f, AwsCredentials& r) { P2P_KEYS(kRequired, key_id, secret, session_token); }
+void json_fields(auto& f, Credentials& r) {
+  P2P_KEYS(kRequired, key_id, secret, session_token);
+  P2P_KEYS(kSparse, sas);
+}
 
-// Without the AWS credentials, which may block and have a key of their own in a request.
+// Without a store's credentials, which may block and have a key of their own in a request.
 void json_fields(auto& f, Caller& r) {
   P2P_KEYS(kSparse, headers, login, endpoint, region, addressing_style);
   auto certificates = r.certificates ? std::optional(*r.certificates) : std::nullopt;
@@ -30,20 +33,20 @@ namespace p2p::agent {
 // A request that was rejected as expired waits this long for the command's new credentials.
 inline constexpr Duration kRenewalTimeout = std::chrono::seconds(10);
 
-// The AWS credentials that the command has sent last. Only the command can renew them.
+// The credentials that the command has sent last. Only the command can renew them.
 class RelayedCredentials : public origin::CredentialSource {
  public:
-  Result<origin::AwsCredentials> get(const std::stop_token& stop) override;
-  void on_expired(const origin::AwsCredentials& rejected) override;
+  Result<origin::Credentials> get(const std::stop_token& stop) override;
+  void on_expired(const origin::Credentials& rejected) override;
 
-  void set(origin::AwsCredentials credentials);
+  void set(origin::Credentials credentials);
   // `request` asks the command for other credentials. It is called on any thread.
   void set_renewal(std::function<void()> request);
 
  private:
   std::mutex mutex_;
   std::condition_variable_any changed_;
-  origin::AwsCredentials credentials_;
+  origin::Credentials credentials_;
   std::function<void()> request_renewal_;
   bool is_renewing_ = false;
 };
@@ -52,7 +55,7 @@ class RelayedCredentials : public origin::CredentialSource {
 class CredentialRelay {
  public:
   // Gets an error only if there are no credentials at first. It may destroy the relay.
-  using OnChange = std::function<void(const Result<origin::AwsCredentials>&)>;
+  using OnChange = std::function<void(const Result<origin::Credentials>&)>;
 
   CredentialRelay(net::Loop& loop, std::shared_ptr<origin::CredentialSource> source,
                   OnChange on_change);
@@ -67,7 +70,7 @@ class CredentialRelay {
 
   const std::shared_ptr<origin::CredentialSource> source_;
   const OnChange on_change_;
-  std::optional<origin::AwsCredentials> last_, rejected_;
+  std::optional<origin::Credentials> last_, rejected_;
   net::Timer timer_;
   std::stop_source stop_;
   engine::BackgroundJobs jobs_;

@@ -26,9 +26,9 @@ Result<engine::Source> source_of(const FetchRequest& fetch) {
   if (fetch.aws) {
     const auto credentials = std::make_shared<RelayedCredentials>();
     credentials->set(*fetch.aws);
-    caller->aws = credentials;
+    caller->credentials = credentials;
   }
-  return engine::Source(engine::UrlSource{*fetch.url, sha256, caller});
+  return engine::Source(engine::UrlSource{origin::without_sas(*fetch.url), sha256, caller});
 }
 
 }  // namespace
@@ -46,6 +46,8 @@ FetchRequest FetchRequest::of(const engine::Request& request, const std::vector<
     const origin::Caller caller = url->caller ? *url->caller : origin::Caller();
     if (!nlohmann::json(caller).empty() || origin::scheme_of(url->url) != origin::Scheme::kWeb)
       fetch.caller = caller;
+    const auto bucket = origin::parse_bucket_url(url->url);
+    fetch.gs_or_az = bucket && bucket->store != origin::Store::kS3;
     // A detached request is written to disk.
     if (!request.detach) fetch.default_login = caller.default_login;
   } else {

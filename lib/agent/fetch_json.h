@@ -63,7 +63,8 @@ struct FetchRequest {
   std::optional<std::string> link, url, id;
   std::string sha256, default_login, demand;
   std::optional<origin::Caller> caller;
-  std::optional<origin::AwsCredentials> aws;  // also in further lines
+  std::optional<origin::Credentials> aws;  // of any store; also in further lines
+  bool gs_or_az = false;                   // the URL needs an agent that knows these stores
   std::optional<std::vector<Layout>> older;
   bool compare = false, only_copy = false;
   // Released commands take any event that they do not know for the last one.
@@ -71,8 +72,8 @@ struct FetchRequest {
   std::optional<bool> store_only;  // it has no target, and does not read; not said before 0.3
 
   friend void json_fields(auto& f, FetchRequest& r) {
-    P2P_KEYS(kSparse, link, url, id, sha256, default_login, demand, caller, aws, older, compare,
-             only_copy, tell_waiting, tell_open);
+    P2P_KEYS(kSparse, link, url, id, sha256, default_login, demand, caller, aws, gs_or_az, older,
+             compare, only_copy, tell_waiting, tell_open);
     P2P_KEYS(kHint, tell_queued, store_only);
     option_fields(f, r.options);
   }

@@ -58,7 +58,7 @@ class FetchSession : public Session {
     tells_open_ = fetch.tell_open;
     request_.reads |= tells_open_;
     if (const auto* const url = std::get_if<engine::UrlSource>(&request_.source))
-      credentials_ = std::static_pointer_cast<RelayedCredentials>(url->caller->aws);
+      credentials_ = std::static_pointer_cast<RelayedCredentials>(url->caller->credentials);
     if (credentials_)
       credentials_->set_renewal(std::bind_front(
           inbox_.sender<std::string>([this](const std::string& event) { send(event.c_str()); }),
@@ -85,7 +85,7 @@ class FetchSession : public Session {
 
   Status on_message(const nlohmann::json& message) override {
     if (message.contains("aws") && credentials_) {
-      credentials_->set(message.at("aws").get<origin::AwsCredentials>());
+      credentials_->set(message.at("aws").get<origin::Credentials>());
       return {};
     }
     if (!message.contains("ping")) return Session::on_message(message);

@@ -73,7 +73,9 @@ void find_password(Text word, Spans& found) {
   Text login = word.substr(0, end);
   const std::size_t scheme = login.find("://");
   if (scheme != Text::npos) {
-    if (login.substr(0, scheme).ends_with("p2p")) return;
+    // These have a name or a container before the '@'.
+    for (const Text each : {"p2p", "abfs", "abfss", "wasb", "wasbs"})
+      if (login.substr(0, scheme).ends_with(each)) return;
     login.remove_prefix(scheme + 3);
   }
   const std::size_t colon = login.find(':'), slash = login.find('/');

@@ -12,7 +12,7 @@ namespace {
 
 bool has_credentials(const UrlSource& source) {
   const origin::Caller caller = source.caller ? *source.caller : origin::Caller();
-  return caller.aws || !caller.headers.empty() ||
+  return caller.credentials || !caller.headers.empty() ||
          (origin::scheme_of(source.url) == origin::Scheme::kWeb &&
           origin::may_have_credentials(source.url, caller));
 }

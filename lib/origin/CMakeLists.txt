@@ -3,10 +3,14 @@ add_library(p2p_origin STATIC
   aws_config.cc
   aws_providers.cc
   aws_signature.cc
+  azure.cc
+  bucket.cc
   caller.cc
   client.cc
+  credentials.cc
   document.cc
   environment.cc
+  google.cc
   headers.cc
   hub_listing.cc
   listing.cc

@@ -4,9 +4,7 @@
 
 #include <algorithm>
 #include <array>
-#include <condition_variable>
 #include <ctime>
-#include <mutex>
 #include <set>
 #include <utility>
 
@@ -15,8 +13,6 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/time.h"
-#include "base/backoff.h"
-#include "base/random.h"
 #include "origin/aws_signature.h"
 #include "origin/document.h"
 #include "origin/environment.h"
@@ -28,80 +24,12 @@
 namespace p2p::origin {
 namespace {
 
-class RenewingCredentials : public CredentialSource {
- public:
-  RenewingCredentials(IssuedCredentials first, CredentialProvider provider,
-                      std::function<WallTime()> now)
-      : provider_(std::move(provider)), now_(std::move(now)) {
-    accept(std::move(first));
-  }
-
-  Result<AwsCredentials> get(const std::stop_token& stop) override {
-    std::unique_lock lock(mutex_);
-    if (!renewed_.wait(lock, stop, [this] { return !is_renewing_ || is_usable(); }))
-      return Error{ErrorCode::kInterrupted, "interrupted"};
-    if (!is_renewing_ && now_() >= renew_at_) {
-      is_renewing_ = true;
-      lock.unlock();
-      auto issued = provider_(stop);
-      lock.lock();
-      is_renewing_ = false;
-      renewed_.notify_all();
-      if (issued) {
-        accept(*std::move(issued));
-      } else if (stop.stop_requested()) {
-        return issued.error();
-      } else {
-        failure_ = issued.error();
-        renew_at_ = now_() + kRenewalPause;
-      }
-    }
-    if (failure_ && !is_usable()) return *failure_;
-    // If they only seem to have expired, our clock is wrong. The server decides.
-    return current_.credentials;
-  }
-
-  void on_expired(const AwsCredentials& rejected) override {
-    const std::lock_guard lock(mutex_);
-    if (rejected != current_.credentials || rejected == rejected_) return;
-    rejected_ = rejected;
-    renew_at_ = now_();
-  }
-
- private:
-  bool is_usable() const {
-    return current_.credentials != rejected_ && (!current_.expiry || now_() < *current_.expiry);
-  }
-
-  void accept(IssuedCredentials issued) {
-    current_ = std::move(issued);
-    failure_.reset();
-    const WallTime now = now_();
-    if (!is_usable())
-      renew_at_ = now + kRenewalPause;
-    else if (current_.expiry)
-      renew_at_ = *current_.expiry - std::min(kRenewalMargin, (*current_.expiry - now) / 2);
-    else
-      renew_at_ = WallTime::max();
-  }
-
-  const CredentialProvider provider_;
-  const std::function<WallTime()> now_;
-  std::mutex mutex_;
-  std::condition_variable_any renewed_;
-  IssuedCredentials current_;
-  AwsCredentials rejected_;
-  WallTime renew_at_;
-  std::optional<Error> failure_;  // of the last renewal
-  bool is_renewing_ = false;
-};
-
 constexpr Duration kLocalRoleTimeout = std::chrono::seconds(2);
 constexpr Duration kLocalRoleRetryTime = std::chrono::seconds(3);
 constexpr Duration kStsRetryTime = std::chrono::seconds(10);
 constexpr int kContainerRoleAttempts = 3, kStsAttempts = 5;
 
-Result<IssuedCredentials> issued_from(AwsCredentials credentials, const std::string& expiration) {
+Result<IssuedCredentials> issued_from(Credentials credentials, const std::string& expiration) {
   if (credentials.key_id.empty() || credentials.secret.empty())
     return Error{ErrorCode::kMalformed, "the result lacks AccessKeyId or SecretAccessKey"};
   IssuedCredentials issued{std::move(credentials)};
@@ -117,17 +45,6 @@ Result<IssuedCredentials> issued_from(AwsCredentials credentials, const std::str
   return Error{ErrorCode::kMalformed, "Expiration is not a time such as 2030-01-31T12:00:00Z"};
 }
 
-Result<std::string> read_token_file(const std::string& path) {
-  P2P_ASSIGN(std::string token, read_settings(path, kMaxCredentialBytes));
-  absl::StripAsciiWhitespace(&token);
-  return token;
-}
-
-// A proxy cannot reach a link-local service, and must not see its credentials.
-ClientOptions local_role_options(Duration timeout) {
-  return {.connect_time = timeout, .stall_time = timeout, .uses_proxies = false};
-}
-
 bool lacks_credentials(const Document& document) {
   return document.answer.status != 200 || !parse_credentials_json(document.body, false);
 }
@@ -141,39 +58,20 @@ Error role_status_error(int status) {
           absl::StrCat("the service responded with status ", status)};
 }
 
-// Null: this place has no credentials.
-using FoundSource = Result<std::shared_ptr<CredentialSource>>;
+std::string aws_from(const std::string& place) { return "AWS credentials from " + place; }
 
-FoundSource no_source() { return std::shared_ptr<CredentialSource>(); }
-
-Error credentials_error(const std::string& place, const Error& error) {
-  return error.reworded(
-      absl::StrCat("cannot get AWS credentials from ", place, ": ", error.message));
-}
-
-FoundSource start_source(const std::string& place, CredentialProvider provider,
-                         std::optional<IssuedCredentials> first = std::nullopt) {
-  auto named =
-      [place, get = std::move(provider)](const std::stop_token& stop) -> Result<IssuedCredentials> {
-    auto issued = get(stop);
-    if (!issued) return credentials_error(place, issued.error());
-    return issued;
-  };
-  if (first) return renewing_credentials(*std::move(first), std::move(named));
-  P2P_ASSIGN(IssuedCredentials issued, named({}));
-  return renewing_credentials(std::move(issued), std::move(named));
-}
-
-FoundSource fixed_source(const std::string& place, AwsCredentials credentials) {
+FoundSource fixed_source(const std::string& place, Credentials credentials) {
   // Values from a file or a secret store often end in a newline.
   for (std::string* each : {&credentials.key_id, &credentials.secret, &credentials.session_token})
     *each = std::string(trim_spaces(*each));
   if (credentials.key_id.empty()) return no_source();
   if (credentials.secret.empty())
     return credentials_error(
-        place, {ErrorCode::kUsage, "the access key id is set, but the secret access key is not"});
-  return start_source(
-      place, [credentials](const std::stop_token&) { return IssuedCredentials{credentials}; });
+        aws_from(place),
+        {ErrorCode::kUsage, "the access key id is set, but the secret access key is not"});
+  return start_source(aws_from(place), [credentials](const std::stop_token&) {
+    return IssuedCredentials{credentials};
+  });
 }
 
 FoundSource source_of_variables() {
@@ -190,7 +88,7 @@ FoundSource source_of_container() {
                            first_variable({"AWS_CONTAINER_AUTHORIZATION_TOKEN"}),
                            first_variable({"AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"})};
   if (role.url.empty()) return no_source();
-  return start_source("the container's role", [role](const std::stop_token& stop) {
+  return start_source(aws_from("the container's role"), [role](const std::stop_token& stop) {
     return get_container_role(role, stop);
   });
 }
@@ -212,7 +110,7 @@ class CredentialChain {
  private:
   static std::string place_of(const std::string& name) { return "the profile '" + name + "'"; }
   static Error invalid(const std::string& name, const std::string& problem) {
-    return credentials_error(place_of(name), {ErrorCode::kUsage, problem});
+    return credentials_error(aws_from(place_of(name)), {ErrorCode::kUsage, problem});
   }
   static Error unsupported(const std::string& name, const std::string& feature) {
     return invalid(name,
@@ -239,7 +137,7 @@ class CredentialChain {
       const std::string arn = setting("AWS_ROLE_ARN", "role_arn");
       if (arn.empty())
         return credentials_error(
-            "the web identity",
+            aws_from("the web identity"),
             {ErrorCode::kUsage, "set AWS_ROLE_ARN, or role_arn in the profile"});
       return of_sts({.arn = arn,
                      .session_name = setting("AWS_ROLE_SESSION_NAME", "role_session_name"),
@@ -249,7 +147,7 @@ class CredentialChain {
     if (const std::string command = value("credential_process");
         !command.empty() && !config_.has_key_in_credentials_file(name))
       return start_source(
-          "credential_process of " + place_of(name),
+          aws_from("credential_process of " + place_of(name)),
           [command](const std::stop_token& stop) { return run_credential_process(command, stop); });
     if (!has_key && (profile.contains("sso_session") || profile.contains("sso_start_url")))
       return unsupported(name, "IAM Identity Center (SSO)");
@@ -300,7 +198,7 @@ class CredentialChain {
     if (role.endpoint.empty())
       role.endpoint = absl::StrCat(is_fips ? "https://sts-fips." : "https://sts.", role.region, ".",
                                    aws_domain(role.region));
-    return start_source("the role " + role.arn,
+    return start_source(aws_from("the role " + role.arn),
                         [role](const std::stop_token& stop) { return assume_role(role, stop); });
   }
 
@@ -331,7 +229,7 @@ class CredentialChain {
       attempts = 1;
     auto first = get_instance_role(role, {});
     for (; attempts > 1 && !(first && *first); --attempts) first = get_instance_role(role, {});
-    if (!first) return credentials_error(place, first.error());
+    if (!first) return credentials_error(aws_from(place), first.error());
     if (!*first) return no_source();
     const auto renew = [role](const std::stop_token& stop) -> Result<IssuedCredentials> {
       P2P_ASSIGN(auto issued, get_instance_role(role, stop));
@@ -339,7 +237,7 @@ class CredentialChain {
         return Error{ErrorCode::kUnreachable, "the metadata service no longer offers a role"};
       return *std::move(issued);
     };
-    return start_source(place, renew, *std::move(first));
+    return start_source(aws_from(place), renew, *std::move(first));
   }
 
   const AwsConfig& config_;
@@ -348,17 +246,6 @@ class CredentialChain {
 };
 
 }  // namespace
-
-WallTime wall_time() {
-  return std::chrono::time_point_cast<std::chrono::seconds>(std::chrono::system_clock::now());
-}
-
-std::shared_ptr<CredentialSource> renewing_credentials(IssuedCredentials first,
-                                                       CredentialProvider provider,
-                                                       std::function<WallTime()> now) {
-  return std::make_shared<RenewingCredentials>(std::move(first), std::move(provider),
-                                               std::move(now));
-}
 
 Result<IssuedCredentials> parse_credentials_json(const std::string& text, bool is_of_process) {
   const nlohmann::json json = parse_untrusted_json(text);
@@ -468,7 +355,7 @@ Result<IssuedCredentials> assume_role(const AssumedRole& role, const std::stop_t
   std::string token, advice;
   if (role.source) {
     add("ExternalId", role.external_id);
-    P2P_ASSIGN(const AwsCredentials credentials, role.source->get(stop));
+    P2P_ASSIGN(const Credentials credentials, role.source->get(stop));
     token = credentials.session_token;
     advice = advice_on_credentials(credentials);
     P2P_TRY(sign_request(request, credentials, {role.region, "sts", now}));

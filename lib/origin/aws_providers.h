@@ -1,44 +1,17 @@
-// The programs and services that issue temporary AWS credentials, and the cache that renews these
-// before they expire. Calls block, and their errors quote no credentials.
+// The programs and services that issue temporary AWS credentials. Calls block, and their errors
+// quote no credentials.
 #pragma once
 
 #include <chrono>
-#include <cstddef>
-#include <functional>
 #include <memory>
 #include <optional>
 #include <stop_token>
 #include <string>
 
 #include "origin/aws_config.h"
-#include "origin/caller.h"
+#include "origin/credentials.h"
 
 namespace p2p::origin {
-
-using WallTime = std::chrono::sys_seconds;
-
-// Credentials are renewed this long before they expire, or after half their life if that is later.
-inline constexpr std::chrono::seconds kRenewalMargin{600};
-// The pause after a renewal that failed, or that gave expired credentials.
-inline constexpr std::chrono::seconds kRenewalPause{10};
-
-struct IssuedCredentials {
-  AwsCredentials credentials;
-  std::optional<WallTime> expiry = std::nullopt;
-};
-
-// May block. Calls do not overlap.
-using CredentialProvider = std::function<Result<IssuedCredentials>(const std::stop_token&)>;
-
-WallTime wall_time();
-
-// While a renewal runs or fails, callers get the previous credentials until those expire.
-std::shared_ptr<CredentialSource> renewing_credentials(IssuedCredentials first,
-                                                       CredentialProvider provider,
-                                                       std::function<WallTime()> now = wall_time);
-
-// Real ones have 1 to 4 KiB.
-inline constexpr std::size_t kMaxCredentialBytes = std::size_t{64} * 1024;
 
 // The JSON of a credential process, or of a container or instance role.
 Result<IssuedCredentials> parse_credentials_json(const std::string& text, bool is_of_process);

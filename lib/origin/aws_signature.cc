@@ -6,25 +6,19 @@
 #include <vector>
 
 #include "absl/strings/ascii.h"
-#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "absl/time/time.h"
 #include "crypto/sha256.h"
 #include "origin/environment.h"
+#include "origin/headers.h"
 #include "origin/url.h"
 
 namespace p2p::origin {
 namespace {
 
 constexpr char kSigningAlgorithm[] = "AWS4-HMAC-SHA256";
-
-void replace_header(Headers& headers, const std::string& name, std::string value) {
-  std::erase_if(headers,
-                [&](const auto& each) { return absl::EqualsIgnoreCase(each.first, name); });
-  headers.emplace_back(name, std::move(value));
-}
 
 std::string canonical_query(const std::string& query) {
   std::vector<std::pair<std::string, std::string>> parameters;
@@ -51,7 +45,7 @@ std::map<std::string, std::string> canonical_headers(const Headers& headers) {
 
 }  // namespace
 
-std::string advice_on_credentials(const AwsCredentials& credentials) {
+std::string advice_on_credentials(const Credentials& credentials) {
   for (const auto& [name, value] : {std::pair("the AWS access key id", &credentials.key_id),
                                     {"the AWS secret access key", &credentials.secret},
                                     {"the AWS session token", &credentials.session_token}})
@@ -59,8 +53,7 @@ std::string advice_on_credentials(const AwsCredentials& credentials) {
   return {};
 }
 
-Status sign_request(Request& request, const AwsCredentials& credentials,
-                    const SigningScope& scope) {
+Status sign_request(Request& request, const Credentials& credentials, const SigningScope& scope) {
   const auto url = split_url(request.url);
   if (!url) return Error{ErrorCode::kUsage, "cannot sign a request with an invalid URL"};
   if ((credentials.key_id + credentials.session_token).find_first_of("\r\n") != std::string::npos)

@@ -17,9 +17,9 @@ struct SigningScope {
 // Adds Host, Authorization and the x-amz-* headers of the signature. The URL's path and query must
 // be encoded as by encode_path() and encode_component(). The signature covers the host, the body,
 // and the Content-Type, Range and x-amz-* lines of request.headers.
-Status sign_request(Request& request, const AwsCredentials& credentials, const SigningScope& scope);
+Status sign_request(Request& request, const Credentials& credentials, const SigningScope& scope);
 
 // See advice_on_credential().
-std::string advice_on_credentials(const AwsCredentials& credentials);
+std::string advice_on_credentials(const Credentials& credentials);
 
 }  // namespace p2p::origin

@@ -13,7 +13,9 @@
 #include "base/percent_decoding.h"
 #include "crypto/digest.h"
 #include "origin/aws_providers.h"
+#include "origin/azure.h"
 #include "origin/environment.h"
+#include "origin/google.h"
 #include "origin/headers.h"
 #include "origin/hub_listing.h"
 #include "origin/s3_listing.h"
@@ -76,11 +78,6 @@ class NetrcWords {
 
   std::string_view rest_;
 };
-
-bool has_header_named(const Headers& headers, const char* name) {
-  return std::any_of(headers.begin(), headers.end(),
-                     [&](const auto& each) { return absl::EqualsIgnoreCase(each.first, name); });
-}
 
 // As in curl, "Name:" sends nothing and "Name;" sends an empty value. Errors quote nothing of the
 // line: without its name, it is a bare secret.
@@ -150,10 +147,6 @@ Status load_certificates(const std::string& path, const char* setting, const std
                absl::StrCat(pem ? "there are no certificates in " + path : pem.error().message,
                             "; ", setting, " must name a PEM file"),
                Cause::kCertificate};
-}
-
-Status load_default_certificates(const std::string& url, Caller& caller) {
-  return load_certificates(first_variable({"SSL_CERT_FILE"}), "SSL_CERT_FILE", url, caller);
 }
 
 // As for curl --netrc-optional, an unreadable file is no error: the server may need no login.
@@ -244,8 +237,8 @@ Status add_s3_settings(bool is_anonymous, Caller& caller) {
   P2P_TRY(bundle.empty()
               ? load_default_certificates(caller.endpoint, caller)
               : load_certificates(bundle, "AWS_CA_BUNDLE or ca_bundle", caller.endpoint, caller));
-  if (is_anonymous || has_header_named(caller.headers, "Authorization")) return {};
-  P2P_ASSIGN(caller.aws, find_aws_credentials(config, caller.certificates));
+  if (is_anonymous) return {};
+  P2P_ASSIGN(caller.credentials, find_aws_credentials(config, caller.certificates));
   return {};
 }
 
@@ -281,15 +274,20 @@ std::optional<NetrcLogin> find_netrc_login(std::string_view text, const std::str
   return entry;
 }
 
+Status load_default_certificates(const std::string& url, Caller& caller) {
+  return load_certificates(first_variable({"SSL_CERT_FILE"}), "SSL_CERT_FILE", url, caller);
+}
+
 Result<Digest> identity_of(const Caller& caller, const std::stop_token& stop) {
   Hasher hasher = Hasher::derive("p2p 1 caller");
   const auto add = [&](const std::string& field) {
     hasher.update(bytes_of(absl::StrCat(field.size(), ":", field)));
   };
   for (const auto& [name, value] : caller.headers) add(absl::StrCat(name, ":", value));
-  if (!caller.aws) return hasher.finish();
-  P2P_ASSIGN(const AwsCredentials keys, caller.aws->get(stop));
-  for (const std::string& field : {keys.key_id, keys.secret, keys.session_token}) add(field);
+  if (!caller.credentials) return hasher.finish();
+  P2P_ASSIGN(const Credentials keys, caller.credentials->get(stop));
+  for (const std::string& field : {keys.key_id, keys.secret, keys.session_token, keys.sas})
+    add(field);
   return hasher.finish();
 }
 
@@ -298,8 +296,12 @@ Result<Caller> caller_for(const std::string& url, const CallerOptions& options) 
   P2P_ASSIGN(caller.headers, headers_of_options(options.headers));
   // The URL is checked first, so that a typing error does not run a credential process.
   if (scheme_of(url) == Scheme::kBucket) {
-    P2P_TRY(parse_s3_url(url));
-    P2P_TRY(add_s3_settings(options.is_anonymous, caller));
+    P2P_ASSIGN(const BucketUrl parsed, parse_bucket_url(url));
+    const bool is_anonymous =
+        options.is_anonymous || has_header_named(caller.headers, "Authorization");
+    P2P_TRY(parsed.store == Store::kS3       ? add_s3_settings(is_anonymous, caller)
+            : parsed.store == Store::kGoogle ? add_google_settings(is_anonymous, caller)
+                                             : add_azure_settings(parsed, is_anonymous, caller));
   } else if (scheme_of(url) == Scheme::kHub) {
     P2P_TRY(parse_hub_url(url));
     P2P_TRY(add_hub_settings(options.is_anonymous, caller));

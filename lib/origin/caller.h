@@ -30,9 +30,12 @@ inline constexpr std::size_t kMaxCertificateBytes = std::size_t{1536} * 1024;
 // All --header values together. Servers accept 8 to 64 KiB.
 inline constexpr std::size_t kMaxCallerHeaderBytes = std::size_t{64} * 1024;
 
-struct AwsCredentials {
+// For an object store. Azure's account key is a `secret`, with the account as its `key_id`. An
+// OAuth token of Google or Azure is a `session_token`.
+struct Credentials {
   std::string key_id, secret, session_token;
-  bool operator==(const AwsCredentials&) const = default;
+  std::string sas = {};  // Azure's shared access signature, as a query
+  bool operator==(const Credentials&) const = default;
 };
 
 // Thread-safe.
@@ -40,18 +43,18 @@ class CredentialSource {
  public:
   virtual ~CredentialSource() = default;
   // Cheap, except when it renews the credentials, which it does well before they expire.
-  virtual Result<AwsCredentials> get(const std::stop_token& stop) = 0;
+  virtual Result<Credentials> get(const std::stop_token& stop) = 0;
   // A server has rejected these as expired: the next get() renews them, if it can.
-  virtual void on_expired(const AwsCredentials&) {}
+  virtual void on_expired(const Credentials&) {}
 };
 
 struct Caller {
   Headers headers;    // of --header, and a hub's token
   std::string login;  // the Authorization value that netrc has for the URL's host
   std::shared_ptr<const std::string> certificates;  // see Request
-  std::string endpoint;  // the base URL of the hub or the S3 service; empty: the public one
-  std::string region, addressing_style;   // of S3, as in ~/.aws/config; may be empty
-  std::shared_ptr<CredentialSource> aws;  // null: requests are not signed
+  std::string endpoint;  // the base URL of the hub or the store; empty: the public hub, or AWS
+  std::string region, addressing_style;           // of S3, as in ~/.aws/config; may be empty
+  std::shared_ptr<CredentialSource> credentials;  // null: requests to a store are not signed
   // Without `login`: that of netrc's default entry. It is sent only if the URL itself gets a 401.
   std::string default_login;
   std::string netrc_problem;  // why the file could not be read; it stays in the command
@@ -59,6 +62,9 @@ struct Caller {
 
 // Equal for callers that an object store cannot tell apart. It reveals no secret. May block.
 Result<Digest> identity_of(const Caller& caller, const std::stop_token& stop);
+
+// Sets the caller's certificates from SSL_CERT_FILE, for requests to `url`.
+Status load_default_certificates(const std::string& url, Caller& caller);
 
 struct CallerOptions {
   std::vector<std::string> headers;  // "Name: value", or "@FILE" with one on each line

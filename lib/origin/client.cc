@@ -289,6 +289,11 @@ bool goes_anywhere(std::string_view name) {
   return lower.starts_with("if-") || std::find(kOpen.begin(), kOpen.end(), lower) != kOpen.end();
 }
 
+std::string Request::range() const {
+  if (end_byte) return absl::StrCat(first_byte, "-", *end_byte - 1);
+  return first_byte > 0 ? absl::StrCat(first_byte, "-") : "";
+}
+
 std::string_view Answer::header(std::string_view name) const {
   for (const auto& [key, value] : headers)
     if (key == name) return value;
@@ -372,6 +377,7 @@ class Client::Exchange : public Response {
       const std::function<void(const Answer&)>& on_redirect);
 
   const Answer& answer() const override { return answer_; }
+  Answer& answer() { return answer_; }
   Status read(const std::function<Status(ByteView)>& on_body, const std::stop_token& stop) override;
   // The first `bytes` of the body or more, if it has them. They stay for read(), as does an error.
   std::string_view peek(std::size_t bytes, const std::stop_token& stop) {
@@ -463,10 +469,7 @@ void Client::Exchange::set_up(const Request& request, const Url& url, bool is_fi
   set(CURLOPT_WRITEFUNCTION, &body_callback);
   set(CURLOPT_WRITEDATA, static_cast<void*>(this));
   if (request.head) set(CURLOPT_NOBODY, 1L);
-  if (request.end_byte)
-    set(CURLOPT_RANGE, absl::StrCat(request.first_byte, "-", *request.end_byte - 1).c_str());
-  else if (request.first_byte > 0)
-    set(CURLOPT_RANGE, absl::StrCat(request.first_byte, "-").c_str());
+  if (const std::string range = request.range(); !range.empty()) set(CURLOPT_RANGE, range.c_str());
   if (!request.method.empty()) {
     set(CURLOPT_CUSTOMREQUEST, request.method.c_str());
     set(CURLOPT_POSTFIELDSIZE_LARGE, static_cast<curl_off_t>(request.body.size()));
@@ -768,6 +771,8 @@ Result<std::unique_ptr<Response>> Client::open(
                  authorizer->on_rejected(sent, exchange->answer(),
                                          exchange->peek(kInspectedBodyBytes, stop)));
       if (repeats && retries < kMaxAuthorizerRetries) continue;
+    } else if (authorizer != nullptr) {
+      P2P_TRY(authorizer->on_accepted(sent, exchange->answer()));
     }
     return {std::move(exchange)};
   }

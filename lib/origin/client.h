@@ -63,6 +63,13 @@ struct Request {
   // If the server redirects anonymous callers to a registry, that one stands in for it: it gets a
   // bearer token, and its response does not count as redirected.
   bool follows_to_registry = false;
+  // For the authorizer of an object store: the object's key or the listed prefix, and the ETag that
+  // the object must have, if that is known.
+  std::string key = {}, version = {};
+  bool is_listing = false;
+
+  // As in the Range header, without "bytes="; empty for the whole file.
+  std::string range() const;
 };
 
 struct Answer {
@@ -92,6 +99,8 @@ class Authorizer {
   // Called for a final status of 300 or more. True repeats the request, and an error ends it.
   virtual Result<bool> on_rejected(const Request& sent, const Answer& answer,
                                    std::string_view body) = 0;
+  // Called for a lower status. It may translate the headers.
+  virtual Status on_accepted(const Request& /*sent*/, Answer&) { return {}; }
   // Called if an attempt gets no response, unless it was stopped.
   virtual void on_failure(const Error&) {}
 };

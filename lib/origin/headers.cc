@@ -7,6 +7,7 @@
 #include <string>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
@@ -137,6 +138,17 @@ bool has_strong_date(const Answer& answer) {
   return modified && now && *now - *modified >= kStrongDateSeconds;
 }
 
+bool has_header_named(const Headers& headers, const char* name) {
+  return std::any_of(headers.begin(), headers.end(),
+                     [&](const auto& each) { return absl::EqualsIgnoreCase(each.first, name); });
+}
+
+void replace_header(Headers& headers, const std::string& name, std::string value) {
+  std::erase_if(headers,
+                [&](const auto& each) { return absl::EqualsIgnoreCase(each.first, name); });
+  headers.emplace_back(name, std::move(value));
+}
+
 Status HeaderReader::add(std::string_view line) {
   bytes_ += line.size();
   if (bytes_ > kMaxHeaderBytes)
@@ -175,6 +187,9 @@ Status HeaderReader::finish() {
       body = bytes;
     }
   }
+  // Azurite's response to a range of an empty blob.
+  if (answer_.status == 206 && answer_.header("content-range") == "bytes 0--1/0")
+    answer_.status = 416;
   const auto range = parse_content_range(answer_.header("content-range"));
   if (expects_part_ && answer_.status == 200 && range && range->first && range->end &&
       (!body || *body == *range->end - *range->first))

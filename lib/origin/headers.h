@@ -18,6 +18,10 @@ inline constexpr std::size_t kMaxHeaderBytes = 256 * 1024;
 // The characters of a header's name, and of other tokens (RFC 9110, 5.6.2).
 bool is_token_char(char c);
 
+// These ignore the case of `name`.
+bool has_header_named(const Headers& headers, const char* name);
+void replace_header(Headers& headers, const std::string& name, std::string value);
+
 struct ContentRange {
   // Of a part: its first byte, and the one behind its last.
   std::optional<std::uint64_t> first, end;

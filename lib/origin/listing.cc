@@ -65,9 +65,16 @@ std::int64_t seconds_of_date(const std::string& date) {
   return std::max<std::int64_t>(absl::ToUnixSeconds(time), 0);
 }
 
+std::string http_date(std::int64_t seconds) {
+  return absl::FormatTime("%a, %d %b %Y %H:%M:%S GMT", absl::FromUnixSeconds(seconds),
+                          absl::UTCTimeZone());
+}
+
 Request Listing::request_for(const Object& object) const {
   Request one = request;
   one.url += encode_path(object.path);
+  one.key += object.path;
+  one.version = object.state.etag;
   return one;
 }
 

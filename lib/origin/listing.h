@@ -10,11 +10,13 @@
 #include <vector>
 
 #include "base/id.h"
+#include "crypto/checksum.h"
 #include "origin/caller.h"
 #include "origin/read_file.h"
 
 namespace p2p::origin {
 
+class Bucket;
 class S3Checksums;
 class StartedRead;
 
@@ -30,6 +32,7 @@ struct Object {
   std::string git_hash = {};  // in hexadecimal
   std::int64_t modified = 0;  // Unix time, if it is part of the version
   bool is_archived = false;   // by its storage class; it may have been restored
+  Checksum checksum = {};     // if the store lists one; S3 does not
 
   std::uint64_t bytes() const { return *state.bytes; }
   bool has_digest() const { return sha256 || !git_hash.empty(); }
@@ -59,23 +62,32 @@ struct Listing {
   unsigned first_connections = 1;
   std::shared_ptr<S3Checksums> checksums = nullptr;  // null for other origins
   std::shared_ptr<const HubTree> tree =
-      nullptr;  // null unless the hub has just listed public files
+      nullptr;                               // null unless the hub has just listed public files
+  std::shared_ptr<Bucket> bucket = nullptr;  // null unless the origin is an object store
 
+  // With an ETag, the object's request is for that version only.
   Request request_for(const Object& object) const;
 };
+
+// The object at `path` as a listing of its store would state it, from a successful response to its
+// request. It lacks the length if the response does. If it is a folder marker, its path gains a
+// '/'.
+Object object_of(const Listing& listing, std::string path, const Answer& answer);
 
 // Percent-encodes all but '/' and the unreserved characters of RFC 3986.
 std::string encode_path(std::string_view path);
 
 // The Unix time of an HTTP date, or 0.
 std::int64_t seconds_of_date(const std::string& date);
+std::string http_date(std::int64_t seconds);
 
 struct ListOptions {
   Duration timeout{};  // see open_with_retries()
   std::stop_token stop = {};
   // Called for each object of a folder. False leaves it out, and an error ends the listing.
   std::function<Result<bool>(const Object&)> keeps = nullptr;
-  // False: an S3 prefix is only listed, and the caller checks access to the objects that it needs.
+  // False: a bucket's prefix is only listed, and the caller checks access to the objects that it
+  // needs.
   bool checks_access = true;
   // If set, list_hub() sends no request, and asks this for the HubTree::files of a key.
   std::function<std::optional<std::string>(const std::string& key)> stored_tree = nullptr;

@@ -5,13 +5,9 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_split.h"
-#include "absl/strings/strip.h"
 #include "absl/time/time.h"
-#include "base/percent_decoding.h"
 #include "origin/aws_config.h"
 #include "origin/aws_signature.h"
-#include "origin/document.h"
 #include "origin/read_file.h"
 #include "origin/retry.h"
 #include "origin/s3_listing.h"
@@ -31,73 +27,74 @@ bool is_expiry_code(const std::string& code) {
   return code == "ExpiredToken" || code == "TokenRefreshRequired";
 }
 
-}  // namespace
+class S3Bucket : public Bucket {
+ public:
+  S3Bucket(const BucketUrl& url, const Caller& caller)
+      : Bucket(url, caller,
+               s3_bucket_url(url.bucket, caller.endpoint, caller.region, caller.addressing_style)),
+        region_(caller.region) {}
 
-Result<std::shared_ptr<S3Bucket>> S3Bucket::create(const std::string& name, const Caller& caller) {
-  P2P_TRY(check_s3_settings(caller));
-  Caller checked = caller;
-  if (!caller.endpoint.empty()) {
-    P2P_ASSIGN(checked.endpoint, normalize_endpoint(caller.endpoint, "the S3 endpoint"));
+  // The same for all regions and addressing styles.
+  std::string location(std::string_view key) const override;
+  std::string page_query(const std::string& prefix, bool is_probe) const override {
+    return absl::StrCat("list-type=2&encoding-type=url&prefix=", encode_component(prefix),
+                        is_probe ? "&max-keys=1" : "");
   }
-  if (checked.region.empty() || checked.region == "aws-global") checked.region = "us-east-1";
-  return std::make_shared<S3Bucket>(name, std::move(checked));
-}
+  Result<Page> parse_page(std::string_view body) const override { return parse_s3_page(body); }
+  void describe(const Answer& answer, Object& object) const override {
+    object.modified = seconds_of_date(std::string(answer.header("last-modified")));
+  }
 
-S3Bucket::S3Bucket(std::string name, Caller caller)
-    : name_(std::move(name)),
-      caller_(std::move(caller)),
-      first_url_(url_in(caller_.region)),
-      region_(caller_.region) {}
+ private:
+  Status sign(Request& request, const Credentials& credentials) override;
+  Refusal refusal_of(const Answer& answer, std::string_view body,
+                     const Credentials& credentials) const override {
+    auto fields = xml_fields(body);
+    const std::string code = fields["Code"];
+    return {code, fields["Message"], advice_for(code, answer.status, credentials),
+            is_expiry_code(code)};
+  }
+  std::optional<bool> adapt(const Request& sent, const Answer& answer,
+                            std::string_view body) override;
 
-std::string S3Bucket::url_in(const std::string& region) const {
-  return s3_bucket_url(name_, caller_.endpoint, region, caller_.addressing_style);
-}
+  std::string url_in(const std::string& region) const {
+    return s3_bucket_url(url_.bucket, caller_.endpoint, region, caller_.addressing_style);
+  }
+  bool adopt_region(const Request& sent, const std::string& region);
+  bool adopt_time(const Request& sent, const Answer& answer);
+  std::string advice_for(const std::string& code, int status, const Credentials& credentials) const;
 
-Request S3Bucket::request(std::string_view key, const std::string& query) {
-  return {.url = absl::StrCat(first_url_, encode_path(key), query.empty() ? "" : "?", query),
-          .headers = caller_.headers,
-          // A redirect of AWS needs a new signature. Other services redirect to presigned URLs.
-          .follows_redirects = !caller_.endpoint.empty(),
-          .keeps_dot_segments = true,
-          .authorizer = shared_from_this(),
-          .certificates = caller_.certificates,
-          .wants_stored_bytes = query.empty()};
-}
+  std::string region_;
+  std::int64_t clock_offset_ = 0;  // seconds that the server is ahead
+};
 
 std::string S3Bucket::location(std::string_view key) const {
   // Bucket names are unique within a partition of AWS.
   const std::string partition =
       absl::StrCat("https://s3.", caller_.region.starts_with("us-gov-") ? "us-gov." : "",
                    aws_domain(caller_.region));
-  return absl::StrCat(caller_.endpoint.empty() ? partition : caller_.endpoint, "/", name_, "/",
-                      encode_path(key));
+  return absl::StrCat(caller_.endpoint.empty() ? partition : caller_.endpoint, "/", url_.bucket,
+                      "/", encode_path(key));
 }
 
-Status S3Bucket::authorize(Request& request, const std::stop_token& stop) {
-  AwsCredentials credentials;
-  if (caller_.aws) {
-    P2P_ASSIGN(credentials, caller_.aws->get(stop));
-  }
+Status S3Bucket::sign(Request& request, const Credentials& credentials) {
   SigningScope scope{.service = "s3"};
   {
     const std::lock_guard lock(mutex_);
     scope.region = region_;
     scope.time = std::time(nullptr) + clock_offset_;
-    if (expired_ && expired_->first == credentials) return expired_->second;
-    last_used_ = credentials;
   }
-  // A URL that an earlier response has redirected to is presigned.
-  if (!request.url.starts_with(first_url_)) return {};
-  request.url.replace(0, first_url_.size(), url_in(scope.region));
-  return caller_.aws ? sign_request(request, credentials, scope) : Status();
+  request.url.replace(0, root_.size(), url_in(scope.region));
+  return caller_.credentials ? sign_request(request, credentials, scope) : Status();
 }
 
 // Compares with what was sent, since a parallel request may have adopted the region already.
 bool S3Bucket::adopt_region(const Request& sent, const std::string& region) {
   if (!is_aws_region(region)) return false;
-  const bool was_used = sent.url.starts_with(url_in(region)) &&
-                        (!caller_.aws || absl::StrContains(sent_header(sent, "Authorization"),
-                                                           "/" + region + "/s3/"));
+  const bool was_used =
+      sent.url.starts_with(url_in(region)) &&
+      (!caller_.credentials ||
+       absl::StrContains(sent_header(sent, "Authorization"), "/" + region + "/s3/"));
   if (was_used) return false;
   const std::lock_guard lock(mutex_);
   region_ = region;
@@ -118,18 +115,8 @@ bool S3Bucket::adopt_time(const Request& sent, const Answer& answer) {
   return true;
 }
 
-// The next attempt then has renewed credentials, or fails with `error`.
-void S3Bucket::note_expiry(const Request& sent, Error error) {
-  std::unique_lock lock(mutex_);
-  const AwsCredentials credentials = last_used_;
-  if (credentials.session_token != sent_header(sent, "x-amz-security-token")) return;
-  expired_.emplace(credentials, std::move(error));
-  lock.unlock();
-  caller_.aws->on_expired(credentials);
-}
-
-Result<bool> S3Bucket::on_rejected(const Request& sent, const Answer& answer,
-                                   std::string_view body) {
+std::optional<bool> S3Bucket::adapt(const Request& sent, const Answer& answer,
+                                    std::string_view body) {
   const int status = answer.status;
   const bool is_final = status == 400 || status == 401 || status == 403 || status == 404;
   if (!is_final && status != 301 && status != 302 && status != 307) return false;
@@ -140,24 +127,19 @@ Result<bool> S3Bucket::on_rejected(const Request& sent, const Answer& answer,
     if (adopt_region(sent, region.empty() ? fields["Region"] : region)) return true;
     if (is_final && adopt_time(sent, answer)) return true;
     if (is_transient_aws_code(code)) return pause_for(RetryLimits().first_pause, {});
-    if (caller_.aws && is_expiry_code(code)) {
-      note_expiry(sent, error_for(sent, answer, body));
-      return true;
-    }
   }
-  if (!is_final || code == "IllegalLocationConstraintException") return false;
-  return error_for(sent, answer, body);
+  if (code == "IllegalLocationConstraintException") return false;
+  return std::nullopt;
 }
 
-std::string S3Bucket::advice_for(const std::string& code, int status) const {
+std::string S3Bucket::advice_for(const std::string& code, int status,
+                                 const Credentials& credentials) const {
   if (is_expiry_code(code)) return "renew the AWS credentials";
   if (code == "RequestTimeTooSkewed") return "set this host's clock";
   if (code == "InvalidObjectState") return "restore the object from its archive first";
   // Servers differ in the code that they give to a malformed credential.
-  if (status == 400 || status == 401 || status == 403) {
-    const std::lock_guard lock(mutex_);
-    if (std::string advice = advice_on_credentials(last_used_); !advice.empty()) return advice;
-  }
+  if (status == 400 || status == 401 || status == 403)
+    if (std::string advice = advice_on_credentials(credentials); !advice.empty()) return advice;
   if (code == "InvalidAccessKeyId" || code == "InvalidToken" || code == "InvalidTokenId")
     return "check the AWS credentials, AWS_SESSION_TOKEN for a temporary key, and AWS_ENDPOINT_URL";
   if (code == "SignatureDoesNotMatch") return "check the secret access key";
@@ -165,40 +147,19 @@ std::string S3Bucket::advice_for(const std::string& code, int status) const {
   if (status / 100 == 3 || code == "AuthorizationHeaderMalformed" ||
       code == "IllegalLocationConstraintException")
     return "set AWS_REGION to the bucket's region, and check AWS_ENDPOINT_URL";
-  if (status != 401 && status != 403 && (status != 400 || caller_.aws)) return {};
-  return caller_.aws ? "the credentials need s3:GetObject, and s3:ListBucket for a prefix"
-                     : "the request was not signed: set AWS_PROFILE, or AWS_ACCESS_KEY_ID and "
-                       "AWS_SECRET_ACCESS_KEY";
+  if (status != 401 && status != 403 && (status != 400 || caller_.credentials)) return {};
+  return caller_.credentials
+             ? "the credentials need s3:GetObject, and s3:ListBucket for a prefix"
+             : "the request was not signed: set AWS_PROFILE, or AWS_ACCESS_KEY_ID and "
+               "AWS_SECRET_ACCESS_KEY";
 }
 
-Error S3Bucket::error_for(const Request& request, const Answer& answer,
-                          std::string_view body) const {
-  auto fields = xml_fields(body);
-  const std::string code = fields["Code"];
-  std::vector<std::string> secrets;
-  for (const auto& [name, value] : request.headers)
-    if (name != "Host") secrets.push_back(value);
+}  // namespace
 
-  const UrlParts url = split_url(request.url).value_or(UrlParts());
-  const std::size_t root = split_url(first_url_).value_or(UrlParts()).path.size();
-  std::string key = url.path.substr(std::min(root, url.path.size()));
-  for (absl::string_view parameter : absl::StrSplit(url.query, '&'))
-    if (absl::ConsumePrefix(&parameter, "prefix=")) key = std::string(parameter);
-  key = percent_decoded(key).value_or(key);
-  std::string message =
-      absl::StrCat(url.query.empty() ? "cannot read " : "cannot list ", S3Url{name_, key}.text(),
-                   " at ", url.authority(), ": status ", answer.status);
-  if (!code.empty()) absl::StrAppend(&message, " ", quote_server(code, secrets));
-  if (!fields["Message"].empty())
-    absl::StrAppend(&message, " (", quote_server(fields["Message"], secrets), ")");
-  std::string advice =
-      is_transient(answer.status) ? advice_on_busy(answer) : advice_for(code, answer.status);
-  if (code == "NoSuchKey" && absl::StrContains(key, '*'))
-    advice = "for a wildcard, fetch the prefix with --only PATTERN";
-  if (!advice.empty()) absl::StrAppend(&message, "; ", advice);
-  const bool is_refusal = is_expiry_code(code) || code == "InvalidToken";  // these come with 400
-  return {is_refusal ? ErrorCode::kRefused : error_code_for_status(answer.status), message,
-          cause_of_status(answer.status)};
+Result<std::shared_ptr<Bucket>> open_s3_bucket(const BucketUrl& url, Caller caller) {
+  P2P_TRY(check_s3_settings(caller));
+  if (caller.region.empty() || caller.region == "aws-global") caller.region = "us-east-1";
+  return {std::make_shared<S3Bucket>(url, caller)};
 }
 
 }  // namespace p2p::origin

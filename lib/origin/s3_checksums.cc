@@ -8,8 +8,8 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "origin/bucket.h"
 #include "origin/document.h"
-#include "origin/s3_listing.h"
 #include "origin/url.h"
 
 namespace p2p::origin {
@@ -31,7 +31,7 @@ bool take_part_count(std::string& text, std::uint32_t& parts) {
 
 // The N of an ETag that ends in "-N", or 0.
 std::uint32_t part_count_of_etag(const Answer& answer) {
-  std::string etag = normalize_s3_etag(answer.header("etag"));
+  std::string etag = normalize_etag(answer.header("etag"));
   if (!etag.empty()) etag.pop_back();
   std::uint32_t parts = 0;
   return take_part_count(etag, parts) ? parts : 0;
@@ -95,7 +95,7 @@ Result<std::vector<std::uint64_t>> part_sizes(Client& client, const Request& req
 
 // A server that encrypts objects makes their ETags itself.
 Checksum unproven_md5(const Answer& answer) {
-  const Checksum md5 = md5_of_etag(normalize_s3_etag(answer.header("etag")));
+  const Checksum md5 = md5_of_etag(normalize_etag(answer.header("etag")));
   const bool is_encrypted =
       !answer.header("x-amz-server-side-encryption").empty() ||
       !answer.header("x-amz-server-side-encryption-customer-algorithm").empty();
@@ -142,7 +142,7 @@ Checksum md5_of_etag(std::string_view etag) {
 
 Checksum stated_checksum(const Answer& answer) {
   using enum Checksum::Kind;
-  Checksum md5 = md5_of_etag(normalize_s3_etag(answer.header("etag")));
+  Checksum md5 = md5_of_etag(normalize_etag(answer.header("etag")));
   for (const auto& [name, kind] : {std::pair("crc64nvme", kCrc64Nvme),
                                    {"crc32c", kCrc32c},
                                    {"crc32", kCrc32},
@@ -168,9 +168,10 @@ Checksum stated_checksum(const Answer& answer) {
 }
 
 Status S3Checksums::on_response(const Object& object, const Answer& answer) {
-  const std::string etag = normalize_s3_etag(answer.header("etag"));
+  const std::string etag = normalize_etag(answer.header("etag"));
   if (!etag.empty() && !object.state.etag.empty() && etag != object.state.etag)
     return object_changed(object);
+  if (are_listed_) return {};
   Checksum checksum = stated_checksum(answer);
   const bool has_checksum = checksum.kind != Checksum::Kind::kNone;
   const std::string_view modified = answer.header("last-modified");
@@ -192,6 +193,7 @@ std::optional<S3Checksums::Expected> S3Checksums::known(const Object& object) {
 
 Result<S3Checksums::Expected> S3Checksums::find(Client& client, const Request& request,
                                                 const Object& object, const ListOptions& options) {
+  if (are_listed_) return Expected{object.checksum};
   if (!known(object)) {
     P2P_ASSIGN(const Answer answer, head_object(client, request, object, options));
     P2P_TRY(on_response(object, answer));

@@ -1,7 +1,7 @@
 // S3Checksums: collects the checksums that an S3 service states for the objects of one listing.
 //
 // S3 sends a checksum only with a whole object, or for HEAD. So a host that has read ranges, or
-// got the object from peers, sends a HEAD request. Thread-safe.
+// got the object from peers, sends a HEAD request. Other stores list their checksums. Thread-safe.
 #pragma once
 
 #include <map>
@@ -40,6 +40,9 @@ class S3Checksums {
     bool is_tentative() const { return has_guessed_parts || may_be_whole; }
   };
 
+  // `are_listed`: Object::checksum is all that the store has.
+  explicit S3Checksums(bool are_listed = false) : are_listed_(are_listed) {}
+
   // Takes note of a successful response. kCorrupt if the object has changed since an earlier one.
   Status on_response(const Object& object, const Answer& answer);
   // Blocks, unless a response has settled it. kCorrupt if the object was replaced or deleted.
@@ -58,6 +61,7 @@ class S3Checksums {
   Result<Expected> add_parts(Client& client, const Request& request, const Object& object,
                              Expected expected, const ListOptions& options);
 
+  const bool are_listed_;
   std::mutex mutex_;
   std::map<std::string, Known> known_;  // by path
 };

@@ -7,10 +7,12 @@
 #include <vector>
 
 #include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
+#include "base/percent_decoding.h"
 #include "origin/listing.h"
 
 namespace p2p::origin {
@@ -66,16 +68,117 @@ bool is_presigning_parameter(const std::string& parameter) {
          std::ranges::find(kNames, name) != kNames.end();
 }
 
+constexpr std::size_t kMaxBucketBytes = 255;
+
+std::string scheme_name(std::string_view text) {
+  const std::size_t end = text.find("://");
+  return end == text.npos ? "" : absl::AsciiStrToLower(std::string(text.substr(0, end)));
+}
+
+// The blob endpoint of the storage account at this host; empty if it is none. Only Azure's domains
+// count, since the host gets the caller's token.
+std::string azure_blob_host(const std::string& host) {
+  const std::string account = host.substr(0, host.find('.'));
+  if (account.empty() || !std::ranges::all_of(account, absl::ascii_isalnum)) return {};
+  for (const char* cloud : {"windows.net", "usgovcloudapi.net", "chinacloudapi.cn"})
+    for (const char* service : {".blob.core.", ".dfs.core."})
+      if (absl::EqualsIgnoreCase(host, account + service + cloud))
+        return absl::AsciiStrToLower(account) + ".blob.core." + cloud;
+  return {};
+}
+
+// The https:// URL of a container or folder, as azcopy takes it. That of a blob is a web URL, and
+// so is a call of Azure's API.
+std::optional<BucketUrl> parse_azure_folder(std::string_view url) {
+  const auto parts = split_url(url);
+  if (!parts || parts->scheme != "https" || !parts->login.empty() || parts->path.size() < 2)
+    return std::nullopt;
+  const std::string host = azure_blob_host(parts->authority()), query = "&" + parts->query + "&";
+  const auto has = [&](const char* parameter) { return absl::StrContains(query, parameter); };
+  if (host.empty() || has("&comp=") || has("&restype=") || has("&resource=")) return std::nullopt;
+  std::string path = percent_decoded(parts->path.substr(1)).value_or("");
+  if (path.ends_with("/*")) path.pop_back();
+  // With a dot, it is a blob of the root container.
+  if (path.find_first_of("/.") == path.npos && has("&sr=c&")) path += '/';
+  if (!path.ends_with('/')) return std::nullopt;
+  const std::size_t slash = path.find('/');
+  return BucketUrl{Store::kAzure, path.substr(0, slash), path.substr(slash + 1), host,
+                   parts->query};
+}
+
+std::optional<Store> store_of(std::string_view text) {
+  const std::string name = scheme_name(text);
+  if (name == "s3") return Store::kS3;
+  if (name == "gs" || name == "gcs") return Store::kGoogle;
+  for (const char* each : {"az", "azure", "abfs", "abfss", "wasb", "wasbs"})
+    if (name == each) return Store::kAzure;
+  return parse_azure_folder(text) ? std::optional(Store::kAzure) : std::nullopt;
+}
+
 }  // namespace
 
 std::optional<Scheme> scheme_of(std::string_view text) {
-  const std::size_t end = text.find("://");
-  if (end == text.npos) return std::nullopt;
-  const std::string name = absl::AsciiStrToLower(std::string(text.substr(0, end)));
+  if (store_of(text)) return Scheme::kBucket;
+  const std::string name = scheme_name(text);
   if (name == "http" || name == "https") return Scheme::kWeb;
-  if (name == "s3") return Scheme::kBucket;
   if (name == "hf") return Scheme::kHub;
   return std::nullopt;
+}
+
+std::string BucketUrl::text_for(const std::string& other_key) const {
+  constexpr std::array kSchemes = {"s3://", "gs://", "az://"};
+  return absl::StrCat(kSchemes.at(static_cast<std::size_t>(store)), host, host.empty() ? "" : "/",
+                      bucket, "/", other_key);
+}
+
+Result<BucketUrl> parse_bucket_url(std::string_view url) {
+  const auto store = store_of(url);
+  const bool is_azure = store == Store::kAzure;
+  const auto folder = parse_azure_folder(url);
+  BucketUrl parsed = folder.value_or(BucketUrl{store.value_or(Store::kS3)});
+  if (store && !folder) {
+    url.remove_prefix(url.find("://") + 3);
+    if (const std::size_t query = url.rfind('?');
+        is_azure && query != url.npos && is_presigned(url.substr(query))) {
+      parsed.sas = url.substr(query + 1);
+      url = url.substr(0, query);
+    }
+    const auto take_segment = [&] {
+      std::string segment = take_front(url, url.find('/'));
+      take_front(url, 1);
+      return segment;
+    };
+    parsed.bucket = take_segment();
+    const std::size_t at = parsed.bucket.find('@');
+    if (is_azure) parsed.host = azure_blob_host(parsed.bucket.substr(at + 1));
+    if (!parsed.host.empty())
+      parsed.bucket = at == url.npos ? take_segment() : parsed.bucket.substr(0, at);
+    parsed.key = url;
+  }
+  const auto is_allowed = [&](unsigned char each) {
+    return absl::ascii_isalnum(each) || each == '-' ||
+           (is_azure ? each == '$' : each == '.' || each == '_');
+  };
+  // A key that ends like a SAS would be taken for one when text() is parsed.
+  const std::string tail = parsed.key.substr(std::min(parsed.key.rfind('?'), parsed.key.size()));
+  if (!parsed.bucket.empty() && parsed.bucket.size() <= kMaxBucketBytes &&
+      parsed.bucket.front() != '.' && std::ranges::all_of(parsed.bucket, is_allowed) &&
+      !(is_azure && is_presigned(tail)))
+    return parsed;
+  const char* const scheme = store == Store::kGoogle ? "gs" : "s3";
+  return Error{ErrorCode::kUsage,
+               is_azure
+                   ? "invalid Azure URL; write az://CONTAINER/PATH or "
+                     "az://ACCOUNT.blob.core.windows.net/CONTAINER/PATH"
+                   : absl::StrCat("invalid bucket URL; write ", scheme, "://BUCKET/KEY or ", scheme,
+                                  "://BUCKET/PREFIX/, with only letters, digits, '.', '-' and "
+                                  "'_' in BUCKET")};
+}
+
+std::string without_sas(const std::string& url) {
+  if (store_of(url) != Store::kAzure) return url;
+  const auto parsed = parse_bucket_url(url);
+  return parsed ? parsed->text() : url.substr(0, url.find('?'));
 }
 
 bool is_presigned(std::string_view url) {
@@ -102,8 +205,8 @@ std::string UrlParts::authority() const {
 
 std::optional<UrlParts> split_url(std::string_view url) {
   UrlParts parts;
-  if (scheme_of(url) != Scheme::kWeb) return std::nullopt;
-  parts.scheme = absl::AsciiStrToLower(std::string(url.substr(0, url.find(':'))));
+  parts.scheme = scheme_name(url);
+  if (parts.scheme != "http" && parts.scheme != "https") return std::nullopt;
   url = url.substr(0, url.find('#')).substr(parts.scheme.size() + 3);
   const std::string authority = take_front(url, url.find_first_of("/?"));
   const std::size_t at = authority.find('@');

@@ -11,9 +11,32 @@ namespace p2p::origin {
 
 enum class Scheme { kWeb, kBucket, kHub };
 
-// http:// and https://, s3://, and hf://. Nothing for any other text.
+// http:// and https://, the URLs of parse_bucket_url(), and hf://. Nothing for any other text.
 std::optional<Scheme> scheme_of(std::string_view text);
 inline bool is_url(std::string_view text) { return scheme_of(text).has_value(); }
+
+enum class Store { kS3, kGoogle, kAzure };
+
+struct BucketUrl {
+  Store store = Store::kS3;
+  std::string bucket;
+  std::string key = {};   // literal, as the stores' tools take it: '%', '?' and '#' mean themselves
+  std::string host = {};  // Azure's "ACCOUNT.blob.core.windows.net", if the URL names it
+  std::string sas = {};
+
+  bool is_prefix() const { return key.empty() || key.ends_with('/'); }
+  // In one spelling, and without the SAS.
+  std::string text() const { return text_for(key); }
+  std::string text_for(const std::string& other_key) const;
+};
+
+// s3://, gs:// and az://BUCKET/KEY. For Azure also az://HOST/CONTAINER/KEY, abfs[s]:// and
+// wasb[s]://CONTAINER@HOST/KEY, and the https:// URL of a folder; each may end in "?SAS".
+Result<BucketUrl> parse_bucket_url(std::string_view url);
+
+// Turns a URL of Azure into its BucketUrl::text(), and leaves other text as it is. The SAS belongs
+// to the Caller from then on, so the URL of a bucket is never secret in the engine.
+std::string without_sas(const std::string& url);
 
 // Whether the query has a signature of S3, Google Cloud Storage, Azure or CloudFront. Such servers
 // reject a request that also has an Authorization header.

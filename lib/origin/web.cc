@@ -138,7 +138,10 @@ Error status_error(const Request& request, const Probe& probe, bool has_default)
             absl::StrCat("cannot read ", what, "; ", advice_on_busy(probe.answer)), cause};
   return {ErrorCode::kUsage,
           absl::StrCat(cause == Cause::kNotFound ? "file not found at " : "cannot read ", what,
-                       netrc_advice(request)),
+                       netrc_advice(request),
+                       probe.answer.header("x-ms-error-code") == "BlobNotFound"
+                           ? ". For a folder, end the path with '/'"
+                           : ""),
           cause};
 }
 

@@ -22,13 +22,16 @@ struct XmlReader {
 
   static XmlReader& of(void* self) { return *static_cast<XmlReader*>(self); }
 
-  static void on_start(void* self, const XML_Char* qualified_name, const XML_Char**) {
+  static void on_start(void* self, const XML_Char* qualified_name, const XML_Char** attributes) {
     XmlReader& reader = of(self);
     const std::string_view name = qualified_name;
     reader.path.append("/").append(name.substr(name.rfind(':') + 1));
     reader.text.clear();
     if (++reader.depth > kMaxNesting || reader.path.size() > kMaxXmlPathBytes)
       XML_StopParser(reader.parser, XML_FALSE);
+    else
+      for (; *attributes != nullptr; attributes += 2)
+        reader.on_element(reader.path + "/@" + attributes[0], attributes[1]);
   }
   static void on_end(void* self, const XML_Char*) {
     XmlReader& reader = of(self);

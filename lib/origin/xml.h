@@ -1,4 +1,4 @@
-// Reads the XML documents of S3 and STS with Expat.
+// Reads the XML documents of S3, STS and Azure with Expat.
 #pragma once
 
 #include <functional>
@@ -11,8 +11,9 @@
 namespace p2p::origin {
 
 // Calls `on_element` at the end of each element, with its path ("/Error/Code", without namespace
-// prefixes) and the text after its last child. kMalformed: not well-formed, nested deeper than
-// kMaxNesting, or with a DOCTYPE, which could declare entities.
+// prefixes) and the text after its last child; before that, for each attribute ("/Name/@Encoded").
+// kMalformed: not well-formed, nested deeper than kMaxNesting, or with a DOCTYPE, which could
+// declare entities.
 Status read_xml(std::string_view text,
                 const std::function<void(const std::string& path, std::string text)>& on_element);
 

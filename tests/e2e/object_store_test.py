@@ -207,7 +207,7 @@ class Bucket(ObjectStore):
         host = self.caller()
         self.assert_refused(host.start("fetch", "s3://bucket/data/*.txt"), (USAGE, "--only"))
         self.assert_refused(host.start("fetch", "s3://bucket/data/", "--profile", "x"), (USAGE, "AWS_PROFILE"))
-        self.assert_refused(host.start("fetch", "gs://bucket/data/"), (MALFORMED, "AWS_ENDPOINT_URL"))
+        self.assert_refused(host.start("fetch", "r2://bucket/data/"), (MALFORMED, "AWS_ENDPOINT_URL"))
         self.s3.respond = lambda request: request.reply(429, headers={"Retry-After": 3600})
         self.assert_refused(host.start("fetch", "s3://bucket/data/", "--patience", 1000), (UNREACHABLE, "asks to retry after 1"))
         host.env["AWS_ENDPOINT_URL"] = self.s3.url.replace("http", "https")

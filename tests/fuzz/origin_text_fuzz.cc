@@ -7,7 +7,9 @@
 #include "base/percent_decoding.h"
 #include "origin/aws_config.h"
 #include "origin/aws_providers.h"
+#include "origin/azure.h"
 #include "origin/caller.h"
+#include "origin/google.h"
 #include "origin/headers.h"
 #include "origin/hub_listing.h"
 #include "origin/s3_listing.h"
@@ -25,7 +27,9 @@ void check_urls(const std::string& text) {
     P2P_CHECK(*normalize_endpoint(*endpoint, "") == *endpoint);
     P2P_CHECK(split_url(s3_bucket_url("bucket", *endpoint, "region", "virtual")).has_value());
   }
-  if (const auto url = parse_s3_url(text)) {
+  if (const auto url = parse_bucket_url(text)) {
+    const auto again = parse_bucket_url(url->text());
+    P2P_CHECK(again && again->text() == url->text() && again->sas.empty());
     const auto parts =
         split_url(s3_bucket_url(url->bucket, "", "region", "") + encode_path(url->key));
     P2P_CHECK(parts && parts->host.ends_with("s3.region.amazonaws.com") && parts->query.empty());
@@ -38,6 +42,10 @@ void check_settings(const std::string& text) {
   if (const auto login = find_netrc_login(text, "host", "user")) P2P_CHECK(login->user == "user");
   (void)parse_aws_file(text);
   (void)split_shell_words(text);
+  (void)parse_connection_string(text);
+  if (const auto token = parse_token(text, {}))
+    P2P_CHECK(token->expiry <= WallTime() + kMaxTokenLife &&
+              token->credentials.session_token.find('\n') == std::string::npos);
   if (const auto issued = parse_credentials_json(text, true))
     P2P_CHECK(!issued->credentials.secret.empty());
 }
@@ -50,6 +58,8 @@ void check_objects(const std::vector<Object>& objects) {
 
 void check_responses(const std::string& text) {
   if (const auto page = parse_s3_page(text)) check_objects(page->objects);
+  if (const auto page = parse_google_page(text)) check_objects(page->objects);
+  if (const auto page = parse_azure_page(text)) check_objects(page->objects);
   if (const auto entries = parse_hub_entries(text)) check_objects(*entries);
   if (const auto revision = parse_hub_revision(text))
     P2P_CHECK(encode_component(revision->commit) == revision->commit);

@@ -10,6 +10,7 @@ p2p_test(origin
   caller_test.cc
   certificate.cc
   client_test.cc
+  cloud_stores_test.cc
   headers_test.cc
   hub_listing_test.cc
   nginx_test.cc

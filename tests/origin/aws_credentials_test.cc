@@ -30,9 +30,9 @@ constexpr char kRoleJson[] =
 
 Result<Caller> s3_caller() { return caller_for("s3://bucket/key", {}); }
 
-AwsCredentials found_credentials() {
+Credentials found_credentials() {
   const Caller caller = value_of(s3_caller());
-  return caller.aws ? value_of(caller.aws->get({})) : AwsCredentials{"anonymous"};
+  return caller.credentials ? value_of(caller.credentials->get({})) : Credentials{"anonymous"};
 }
 
 Reply sts_reply(const std::string& key_id) {
@@ -50,19 +50,19 @@ TEST_CASE("AWS variables win over the profile, and the credentials file over the
   home.write(".aws/config",
              "[default]\naws_access_key_id=config\naws_secret_access_key=s\naws_session_token=t\n"
              "[profile  \"my dev\"]\naws_access_key_id=dev\naws_secret_access_key=s\n");
-  CHECK(found_credentials() == AwsCredentials{"config", "s", "t"});
+  CHECK(found_credentials() == Credentials{"config", "s", "t"});
   home.write(".aws/credentials",
              "\xEF\xBB\xBF[default] ; note\r\nAWS_ACCESS_KEY_ID = file\r\naws_secret_access_key = "
              "a=#b\r\n");
-  CHECK(found_credentials() == AwsCredentials{"file", "a=#b", ""});
+  CHECK(found_credentials() == Credentials{"file", "a=#b", ""});
   home.set("AWS_PROFILE", "my dev");
   CHECK(found_credentials().key_id == "dev");
   home.set("AWS_ACCESS_KEY_ID", "variable");
   check_error(s3_caller(), ErrorCode::kUsage, "the secret access key is not");
   home.set("AWS_SECRET_ACCESS_KEY", "s\n");
   home.set("AWS_SESSION_TOKEN", "t");
-  CHECK(found_credentials() == AwsCredentials{"variable", "s", "t"});
-  CHECK(value_of(caller_for("s3://bucket/key", {.is_anonymous = true})).aws == nullptr);
+  CHECK(found_credentials() == Credentials{"variable", "s", "t"});
+  CHECK(value_of(caller_for("s3://bucket/key", {.is_anonymous = true})).credentials == nullptr);
   home.set("AWS_PROFILE", "missing");
   check_error(s3_caller(), ErrorCode::kUsage, "'missing' does not exist");
 }
@@ -72,10 +72,10 @@ TEST_CASE("AWS credentials lose the white space that the AWS CLI trims, and noth
   home.write(".aws/credentials",
              "[default]\naws_access_key_id\u00a0=\u00a0 id\u3000\u00a0\naws_secret_access_key = "
              "\"s\" # note\naws_session_token = t\u200b\n");
-  CHECK(found_credentials() == AwsCredentials{"id", "\"s\" # note", "t\u200b"});
+  CHECK(found_credentials() == Credentials{"id", "\"s\" # note", "t\u200b"});
   home.set("AWS_ACCESS_KEY_ID", "\u202fid\u00a0\n");
   home.set("AWS_SECRET_ACCESS_KEY", "\u00e0");  // ends in the same byte as a no-break space
-  CHECK(found_credentials() == AwsCredentials{"id", "\u00e0", ""});
+  CHECK(found_credentials() == Credentials{"id", "\u00e0", ""});
 }
 
 TEST_CASE("a credentials file that cannot be looked up is not taken for a missing one") {
@@ -184,7 +184,7 @@ TEST_CASE("a credential process runs without a shell, and its failures are repor
   };
   set_script(
       R"(echo "{\"Version\": 1, \"AccessKeyId\": \"$1\", \"SecretAccessKey\": \"s\", \"SessionToken\": \"t\"}")");
-  CHECK(found_credentials() == AwsCredentials{"$HOME x", "s", "t"});
+  CHECK(found_credentials() == Credentials{"$HOME x", "s", "t"});
   set_script("echo SECRET; exit 3");
   check_error(s3_caller(), ErrorCode::kRefused, "exited with code 3");
   set_script("echo SECRET");
@@ -225,8 +225,8 @@ TEST_CASE("a web identity is exchanged at STS, and its file is read again for a 
   home.set("AWS_WEB_IDENTITY_TOKEN_FILE", home.write("token", "first\n"));
   home.set("AWS_ROLE_ARN", "arn:aws:iam::1:role/a");
   home.set("AWS_ROLE_SESSION_NAME", "job");
-  const auto source = value_of(s3_caller()).aws;
-  CHECK(value_of(source->get({})) == AwsCredentials{"first", "s", "t"});
+  const auto source = value_of(s3_caller()).credentials;
+  CHECK(value_of(source->get({})) == Credentials{"first", "s", "t"});
   REQUIRE(sts.asked().size() == 1);
   const Asked asked = sts.asked()[0];
   CHECK(asked.body ==
@@ -282,7 +282,7 @@ TEST_CASE("a container's role is read with its token and without a proxy") {
   home.set("AWS_CONTAINER_AUTHORIZATION_TOKEN", "SECRET");
   check_error(s3_caller(), ErrorCode::kRefused, "the container's role");
   home.set("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", home.write("token", "right\n"));
-  CHECK(found_credentials() == AwsCredentials{"role", "SECRET", "t"});
+  CHECK(found_credentials() == Credentials{"role", "SECRET", "t"});
   CHECK(proxy.connections() == 0);
 
   CHECK(is_container_role_url("https://roles.example/"));
@@ -310,7 +310,7 @@ TEST_CASE("an instance's role is read by IMDSv2, or by version 1 where that is a
   CHECK(found_credentials().key_id == "anonymous");
   CHECK(service.connections() == 0);
   home.set("AWS_EC2_METADATA_DISABLED", "false");
-  CHECK(found_credentials() == AwsCredentials{"role", "SECRET", "t"});
+  CHECK(found_credentials() == Credentials{"role", "SECRET", "t"});
   CHECK(service.asked().size() == 3);
   has_role = false;
   CHECK(found_credentials().key_id == "anonymous");

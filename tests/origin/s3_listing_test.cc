@@ -9,9 +9,9 @@
 #include "base/random.h"
 #include "origin/aws_providers.h"
 #include "origin/aws_signature.h"
+#include "origin/bucket.h"
 #include "origin/document.h"
 #include "origin/listing.h"
-#include "origin/s3_bucket.h"
 #include "tests/origin/results.h"
 #include "tests/origin/scripted_server.h"
 
@@ -35,7 +35,7 @@ Caller signing_caller(const std::string& endpoint, int last = 1) {
     return IssuedCredentials{{"key", "SECRET", absl::StrCat("SECRET-token-", number)}};
   };
   const IssuedCredentials first = provider({});
-  return {.endpoint = endpoint, .aws = renewing_credentials(first, provider)};
+  return {.endpoint = endpoint, .credentials = renewing_credentials(first, provider)};
 }
 
 Result<Listing> list(const std::string& url, const ScriptedServer& server,
@@ -106,12 +106,12 @@ TEST_CASE("a bucket is addressed by subdomain or by path") {
   CHECK(s3_bucket_url("data", "http://127.0.0.1:1", "r", "virtual") == "http://127.0.0.1:1/data/");
   for (const char* url :
        {"s3://", "s3:///key", "s3://../key", "s3://a b/key", "s3://id:SECRET@bucket/key", "s3:/a"})
-    check_error(parse_s3_url(url), ErrorCode::kUsage, "write s3://BUCKET/KEY");
+    check_error(parse_bucket_url(url), ErrorCode::kUsage, "write s3://BUCKET/KEY");
 }
 
 TEST_CASE("an object's location does not depend on the caller's region or addressing style") {
   const auto location = [](const Caller& caller) {
-    return value_of(S3Bucket::create("data", caller))->location("a b");
+    return value_of(open_bucket({Store::kS3, "data"}, caller))->location("a b");
   };
   CHECK(location({}) == location({.region = "eu-west-1", .addressing_style = "path"}));
   CHECK(location({}) != location({.region = "cn-north-1"}));
@@ -121,7 +121,7 @@ TEST_CASE("an object's location does not depend on the caller's region or addres
 }
 
 TEST_CASE("a redirect of AWS moves requests to the bucket's region") {
-  const auto bucket = value_of(S3Bucket::create("data", {}));
+  const auto bucket = value_of(open_bucket({Store::kS3, "data"}, {}));
   const auto authorized = [&] {
     Request request = bucket->request("key");
     REQUIRE(bucket->authorize(request, {}));
@@ -230,9 +230,9 @@ TEST_CASE("any key survives a listing") {
 }
 
 TEST_CASE("an object without a usable ETag is identified by its time") {
-  CHECK(normalize_s3_etag("abc-2") == "\"abc-2\"");
-  for (const char* etag : {"", "\"\"", "W/\"a\"", "a\r\nb"}) CHECK(normalize_s3_etag(etag).empty());
-  const S3Page parsed = value_of(
+  CHECK(normalize_etag("abc-2") == "\"abc-2\"");
+  for (const char* etag : {"", "\"\"", "W/\"a\"", "a\r\nb"}) CHECK(normalize_etag(etag).empty());
+  const Page parsed = value_of(
       parse_s3_page(page({},
                          "<Contents><Key>a</Key><Size>1</"
                          "Size><LastModified>2013-05-24T00:00:00.5Z</LastModified></Contents>")));

@@ -20,12 +20,16 @@ class TestHome {
     std::vector<std::string> names;
     for (char** each = environ; *each != nullptr; ++each) {
       const std::string line = *each;
-      for (const char* prefix : {"AWS_", "HF_", "HUGGING_", "NETRC=", "SSL_CERT_", "XDG_CACHE_"})
+      for (const char* prefix :
+           {"AWS_", "HF_", "HUGGING_", "NETRC=", "SSL_CERT_", "XDG_CACHE_", "AZURE_", "IDENTITY_",
+            "GOOGLE_", "CLOUDSDK_", "STORAGE_EMULATOR_"})
         if (line.starts_with(prefix)) names.push_back(line.substr(0, line.find('=')));
     }
     for (const std::string& name : names) set(name, std::nullopt);
     set("HOME", folder_.path().string());
     set("AWS_EC2_METADATA_DISABLED", "true");
+    set("NO_GCE_CHECK", "true");
+    set("AZURE_POD_IDENTITY_AUTHORITY_HOST", "none://");  // no request can be sent there
   }
   TestHome(const TestHome&) = delete;
   ~TestHome() {

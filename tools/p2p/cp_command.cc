@@ -371,7 +371,7 @@ void add_cp(CommandSpec& app, Run& run) {
   CommandSpec* command = app.add_subcommand("cp", "Copy a file or folder to many hosts by ssh");
   command
       ->add_option("SOURCE", options->source.text,
-                   "A path; HOST:PATH; a link; or an https://, s3:// or hf:// URL")
+                   "A path; HOST:PATH; a link; or an https://, s3://, gs://, az:// or hf:// URL")
       ->required();
   command
       ->add_option(

@@ -43,11 +43,11 @@ Status resolve_source(const SourceOptions& source, const NetworkOptions& options
   if (origin::is_url(text)) {
     P2P_ASSIGN(origin::Caller caller,
                origin::caller_for(text, {source.headers, source.is_anonymous}));
-    request.source = engine::UrlSource{text, parse_sha256(source.sha256),
+    request.source = engine::UrlSource{origin::without_sas(text), parse_sha256(source.sha256),
                                        std::make_shared<const origin::Caller>(std::move(caller))};
     return {};
   }
-  for (const char* scheme : {"s3a://", "s3n://", "gs://", "az://", "abfs://", "oss://", "r2://"})
+  for (const char* scheme : {"s3a://", "s3n://", "oss://", "r2://"})
     if (text.starts_with(scheme))
       return Error{ErrorCode::kMalformed, std::string(scheme) +
                                               " is not supported; write s3://, and set "
@@ -122,7 +122,7 @@ void add_source_options(CommandSpec& command, SourceOptions& options,
       ->group(FlagGroup::kOrigin);
   command
       .add_flag("--no-sign-request", options.is_anonymous,
-                "Request the URL anonymously: without AWS credentials, a hub token or netrc")
+                "Request the URL anonymously: without a store's credentials, a hub token or netrc")
       ->group(FlagGroup::kOrigin);
 }
 

@@ -256,9 +256,9 @@ void add_inspect(CommandSpec& app, Run& run) {
   CommandSpec* command =
       app.add_subcommand("inspect", "Show what a link contains, or the id that a path would get");
   command
-      ->add_option(
-          "LINK-OR-PATH", options->subject,
-          "A link, an s3:// or hf:// URL, a file, a folder, or a name or id from `p2p list`")
+      ->add_option("LINK-OR-PATH", options->subject,
+                   "A link, an s3://, gs://, az:// or hf:// URL, a file, a folder, or a name or id "
+                   "from `p2p list`")
       ->required();
   add_flag_option(*command, "--chunk-size", options->chunk_size,
                   "For a path: the chunk size, as in `p2p seed`")

@@ -176,7 +176,7 @@ Result<int> mount_link(const MountCommandOptions& options) {
   P2P_ASSIGN(Job job,
              plan_job(options.source, std::move(request), options, AgentUse::kIfCompatible));
   if (job.agent) P2P_TRY(prefer_own_cache(options, job));
-  // No later check can reject what S3 has sent, so its objects are shown at once.
+  // No later check can reject what a bucket has sent, so its objects are shown at once.
   if (const auto* const url = std::get_if<engine::UrlSource>(&job.request.source))
     job.is_blob = url->sha256 || origin::scheme_of(url->url) != origin::Scheme::kBucket;
   if (job.is_blob) job.request.demand = engine::Demand::kNow;

@@ -71,7 +71,7 @@ std::function<void()> read_url(const engine::Request& request, const ReadContext
 
 Result<nlohmann::json> replicate_url(const ReplicateOptions& options, replica::ReplicateOrder order,
                                      const OnReplicaEvent& on_event) {
-  const std::string& url = options.source.text;
+  const std::string url = origin::without_sas(options.source.text);
   const bool is_web = origin::scheme_of(url) == origin::Scheme::kWeb;
   // Presigned URLs of one object have the same key. Other parameters count, but may be secret too.
   const std::string key = is_web ? origin::without_credentials(url) : url;
@@ -181,7 +181,8 @@ void add_replicate(CommandSpec& app, Run& run) {
       "replicate", "Keep replicas of a content on agents, and replace lost ones");
   command
       ->add_option("SOURCE", options->source.text,
-                   "A link; an https://, s3:// or hf:// URL; an image with its tag; a name or id "
+                   "A link; an https://, s3://, gs://, az:// or hf:// URL; an image with its tag; "
+                   "a name or id "
                    "from `p2p list` or `p2p replicas`; or - to read it from stdin")
       ->required();
   add_copies_option(*command, options->copies,

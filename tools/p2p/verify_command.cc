@@ -11,6 +11,7 @@
 #include "content/pasted_link.h"
 #include "crypto/digest.h"
 #include "net/terminal_text.h"
+#include "origin/url.h"
 #include "storage/differences.h"
 #include "storage/folders.h"
 #include "storage/part_record.h"
@@ -197,9 +198,9 @@ Result<int> verify_url(Job job, const TreeOptions& tree, const VerifyOptions& op
                              : line.change == Change::kDelete ? "extra: "
                                                               : "different: ") +
                             net::terminal_text(line.path));
-  return tell_verdict(
-      options, differences, {},
-      (tree.excludes.empty() ? "all files of " : "the selected files of ") + options.subject);
+  return tell_verdict(options, differences, {},
+                      (tree.excludes.empty() ? "all files of " : "the selected files of ") +
+                          origin::without_sas(options.subject));
 }
 
 Result<int> verify_in_store(const VerifyOptions& options) {
@@ -246,7 +247,8 @@ void add_verify(CommandSpec& app, Run& run) {
       app.add_subcommand("verify", "Check a file, a folder or the agent's copy against a link");
   command
       ->add_option("LINK", options->subject,
-                   "The link, an s3:// or hf:// URL, a name or id from `p2p list`, or - to read it "
+                   "The link, an s3://, gs://, az:// or hf:// URL, a name or id from `p2p list`, "
+                   "or - to read it "
                    "from stdin")
       ->required()
       ->envname("P2P_LINK");

@@ -1,0 +1,267 @@
+#include "origin/bucket.h"
+
+#include <algorithm>
+#include <set>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/escaping.h"
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "origin/azure.h"
+#include "origin/document.h"
+#include "origin/google.h"
+#include "origin/retry.h"
+#include "origin/s3_bucket.h"
+#include "origin/s3_checksums.h"
+
+namespace p2p::origin {
+namespace {
+
+class Lister {
+ public:
+  Lister(Client& client, const Listing& listing, const BucketUrl& url, const ListOptions& options)
+      : client_(client),
+        listing_(listing),
+        bucket_(*listing.bucket),
+        url_(url),
+        options_(options) {}
+
+  Result<std::vector<Object>> list_object() {
+    const Error is_prefix{ErrorCode::kUsage,
+                          absl::StrCat(url_.text(), " is a prefix, not an object; write ",
+                                       url_.text(), "/ to fetch the objects under it")};
+    const auto probed = get(get_first_byte, bucket_.request(url_.key));
+    if (!probed && probed.error().code == ErrorCode::kUsage) {
+      const auto page = get_page(url_.key + "/", "", true);
+      if (page && !page->objects.empty()) return is_prefix;
+    }
+    if (!probed) return probed.error();
+    Object object = object_of(listing_, "", probed->answer);
+    if (!object.path.empty()) return is_prefix;
+    if (!object.state.bytes)
+      return Error{ErrorCode::kMalformed, "the server does not state the size of " + url_.text()};
+    // The response to a range may lack the checksum. S3Checksums requests that of S3 later.
+    if (url_.store != Store::kS3 && object.checksum == Checksum() && object.bytes() > 0) {
+      Request head = listing_.request_for(object);
+      head.head = true;
+      if (const auto whole = get_document(client_, head, options_.timeout, options_.stop))
+        object.checksum = object_of(listing_, "", whole->answer).checksum;
+    }
+    return std::vector{std::move(object)};
+  }
+
+  Result<std::vector<Object>> list_prefix() {
+    std::vector<Object> objects;
+    std::set<std::string> positions;
+    bool exists = false;
+    for (std::string position;;) {
+      P2P_ASSIGN(Page page, get_page(url_.key, position, false));
+      exists = exists || !page.objects.empty();
+      for (Object& object : page.objects) P2P_TRY(add(std::move(object), objects));
+      if (!page.next) break;
+      position = *page.next;
+      if (position.empty() || !positions.insert(position).second)
+        return malformed("the listing does not advance to its next page");
+    }
+    if (!exists)
+      return Error{ErrorCode::kUsage, "there are no objects under " + url_.text(),
+                   Cause::kNotFound};
+    // The right to list does not include the right to read.
+    const auto file = std::find_if(objects.begin(), objects.end(),
+                                   [](const Object& each) { return !each.path.ends_with('/'); });
+    if (options_.checks_access && file != objects.end())
+      P2P_TRY(get(get_first_byte, bucket_.request(url_.key + file->path)));
+    return objects;
+  }
+
+ private:
+  using Getter =
+      std::function<Result<Document>(Client&, const Request&, Duration, const std::stop_token&)>;
+
+  Result<Document> get(const Getter& getter, const Request& request) {
+    P2P_ASSIGN(Document document, getter(client_, request, options_.timeout, options_.stop));
+    if (url_.store == Store::kS3 &&
+        (document.answer.status / 100 == 3 || document.answer.status == 400)) {
+      // Not every redirect names the region, but the response to HeadBucket does.
+      Request head = bucket_.request("");
+      head.head = true;
+      (void)client_.perform(head, {}, options_.stop);
+      P2P_ASSIGN(document, getter(client_, request, options_.timeout, options_.stop));
+    }
+    if (document.answer.status == 200 || document.answer.status == 206) return document;
+    return bucket_.error_for(request, document.answer, document.body);
+  }
+
+  Result<Page> get_page(const std::string& prefix, const std::string& position, bool is_probe) {
+    const auto getter = [](auto&&... arguments) { return get_document(arguments...); };
+    P2P_ASSIGN(
+        const Document document,
+        get(getter, bucket_.request(prefix, bucket_.page_query(prefix, is_probe) + position)));
+    auto page = bucket_.parse_page(document.body);
+    if (page) return page;
+    return malformed(page.error().message + "; check " +
+                     (url_.store == Store::kS3 ? "AWS_ENDPOINT_URL" : "the endpoint"));
+  }
+
+  Status add(Object object, std::vector<Object>& objects) const {
+    if (!object.path.starts_with(url_.key))
+      return malformed("the listing has a key outside the prefix");
+    object.path.erase(0, url_.key.size());
+    if (object.path.empty()) return {};  // the marker of the folder itself
+    P2P_ASSIGN(const bool is_kept, options_.keeps ? options_.keeps(object) : true);
+    if (is_kept) objects.push_back(std::move(object));
+    return {};
+  }
+
+  Error malformed(const std::string& problem) const {
+    return {ErrorCode::kMalformed, absl::StrCat("cannot list ", url_.text(), ": ", problem)};
+  }
+
+  Client& client_;
+  const Listing& listing_;
+  Bucket& bucket_;
+  const BucketUrl& url_;
+  const ListOptions& options_;
+};
+
+}  // namespace
+
+std::string normalize_etag(std::string_view etag) {
+  if (etag.starts_with("W/")) return {};
+  if (etag.size() >= 2 && etag.starts_with('"') && etag.ends_with('"'))
+    etag = etag.substr(1, etag.size() - 2);
+  const auto is_allowed = [](unsigned char each) {
+    return absl::ascii_isgraph(each) && each != '"';
+  };
+  if (etag.empty() || !std::all_of(etag.begin(), etag.end(), is_allowed)) return {};
+  return '"' + std::string(etag) + '"';
+}
+
+Checksum decode_checksum(Checksum::Kind kind, std::string_view base64) {
+  Checksum checksum{kind};
+  const bool is_base64 = absl::Base64Unescape(std::string(base64), &checksum.value);
+  return is_base64 && checksum.has_valid_length() ? checksum : Checksum();
+}
+
+Bucket::Bucket(BucketUrl url, Caller caller, std::string root)
+    : url_(std::move(url)), caller_(std::move(caller)), root_(std::move(root)) {}
+
+Request Bucket::request(const std::string& key, const std::string& query) {
+  return {.url = root_ + (query.empty() ? encode_path(key) : "?" + query),
+          .headers = caller_.headers,
+          // A redirect of AWS needs a new signature. Other S3 services redirect to presigned URLs.
+          .follows_redirects = !caller_.endpoint.empty(),
+          .keeps_dot_segments = true,
+          .authorizer = shared_from_this(),
+          .certificates = caller_.certificates,
+          .wants_stored_bytes = query.empty(),
+          .key = key,
+          .is_listing = !query.empty()};
+}
+
+Credentials Bucket::last_used() const {
+  const std::lock_guard lock(mutex_);
+  return last_used_;
+}
+
+Status Bucket::authorize(Request& request, const std::stop_token& stop) {
+  Credentials credentials;
+  if (caller_.credentials) {
+    P2P_ASSIGN(credentials, caller_.credentials->get(stop));
+  }
+  {
+    const std::lock_guard lock(mutex_);
+    if (expired_ && expired_->first == credentials) return expired_->second;
+    last_used_ = credentials;
+  }
+  // A URL that an earlier response has redirected to is presigned.
+  return request.url.starts_with(root_) ? sign(request, credentials) : Status();
+}
+
+Result<bool> Bucket::on_rejected(const Request& sent, const Answer& answer, std::string_view body) {
+  if (const auto repeats = adapt(sent, answer, body)) return *repeats;
+  const int status = answer.status;
+  if (status == 412)
+    return Error{ErrorCode::kCorrupt,
+                 url_.text_for(sent.key) + " changed while it was read. Fetch or mount it again",
+                 Cause::kSourceChanged};
+  if (status != 400 && status != 401 && status != 403 && status != 404 && status != 409)
+    return false;
+  const Credentials used = last_used();
+  Error error = error_for(sent, answer, body);
+  if (!caller_.credentials || !answer.redirected_to.empty() ||
+      !refusal_of(answer, body, used).is_expiry)
+    return error;
+  // The next attempt has renewed credentials, or fails. A parallel request may have renewed them.
+  if (std::ranges::any_of(sent.headers, [&](const auto& header) {
+        return header.second.ends_with(used.session_token);
+      })) {
+    std::unique_lock lock(mutex_);
+    expired_.emplace(used, std::move(error));
+    lock.unlock();
+    caller_.credentials->on_expired(used);
+  }
+  return true;
+}
+
+Error Bucket::error_for(const Request& request, const Answer& answer, std::string_view body) const {
+  const Credentials used = last_used();
+  Refusal refusal = refusal_of(answer, body, used);
+  std::vector<std::string> secrets = {used.session_token, used.sas};
+  for (const auto& [name, value] : request.headers)
+    if (name != "Host") secrets.push_back(value);
+  std::string message = absl::StrCat(
+      request.is_listing ? "cannot list " : "cannot read ", url_.text_for(request.key), " at ",
+      split_url(request.url).value_or(UrlParts()).authority(), ": status ", answer.status);
+  if (!refusal.code.empty()) absl::StrAppend(&message, " ", quote_server(refusal.code, secrets));
+  if (!refusal.message.empty())
+    absl::StrAppend(&message, " (", quote_server(refusal.message, secrets), ")");
+  if (is_transient(answer.status)) refusal.advice = advice_on_busy(answer);
+  if (answer.status == 404 && refusal.advice.empty() && absl::StrContains(request.key, '*'))
+    refusal.advice = "for a wildcard, fetch the prefix with --only PATTERN";
+  if (!refusal.advice.empty()) absl::StrAppend(&message, "; ", refusal.advice);
+  // S3 refuses a token with status 400, and Azure an anonymous or archived read with 409.
+  const bool is_refused =
+      refusal.is_expiry || refusal.code == "InvalidToken" || answer.status == 409;
+  return {is_refused ? ErrorCode::kRefused : error_code_for_status(answer.status), message,
+          cause_of_status(answer.status)};
+}
+
+Result<std::shared_ptr<Bucket>> open_bucket(const BucketUrl& url, Caller caller) {
+  if (!caller.endpoint.empty() || url.store != Store::kS3) {
+    P2P_ASSIGN(caller.endpoint, normalize_endpoint(caller.endpoint, "the store's endpoint"));
+  }
+  if (url.store == Store::kS3) return open_s3_bucket(url, std::move(caller));
+  return url.store == Store::kGoogle ? open_google_bucket(url, caller)
+                                     : open_azure_container(url, caller);
+}
+
+Object object_of(const Listing& listing, std::string path, const Answer& answer) {
+  Object object{std::move(path), {answer.file_bytes, normalize_etag(answer.header("etag"))}};
+  if (object.state.etag.empty()) object.state.last_modified = answer.header("last-modified");
+  object.state.lacks_digest = true;
+  if (listing.bucket) listing.bucket->describe(answer, object);
+  return object;
+}
+
+Result<Listing> list_bucket(Client& client, const std::string& url, const Caller& caller,
+                            const ListOptions& options) {
+  P2P_ASSIGN(const BucketUrl parsed, parse_bucket_url(url));
+  P2P_ASSIGN(const auto bucket, open_bucket(parsed, caller));
+  Listing listing{.request = bucket->request(parsed.key),
+                  .location = bucket->location(parsed.key),
+                  .name = last_segment(parsed.text()),
+                  .is_folder = parsed.is_prefix(),
+                  .needs_credentials = caller.credentials != nullptr || !caller.headers.empty(),
+                  .has_access_by_object = parsed.is_prefix(),
+                  .checksums = std::make_shared<S3Checksums>(parsed.store != Store::kS3),
+                  .bucket = bucket};
+  static constexpr char kChecksumMode[] = "x-amz-checksum-mode";
+  if (parsed.store == Store::kS3 && !has_header_named(caller.headers, kChecksumMode))
+    listing.request.headers.emplace_back(kChecksumMode, "ENABLED");
+  Lister lister(client, listing, parsed, options);
+  P2P_ASSIGN(listing.objects, parsed.is_prefix() ? lister.list_prefix() : lister.list_object());
+  return listing;
+}
+
+}  // namespace p2p::origin

@@ -1,0 +1,66 @@
+// The cache that renews an object store's credentials before they expire, and the requests for
+// OAuth tokens. Calls block, and their errors quote no credentials.
+#pragma once
+
+#include <chrono>
+#include <functional>
+#include <map>
+
+#include "origin/caller.h"
+
+namespace p2p::origin {
+
+using WallTime = std::chrono::sys_seconds;
+
+// Credentials are renewed this long before they expire, or after half their life if that is later.
+inline constexpr std::chrono::seconds kRenewalMargin{600};
+// The pause after a renewal that failed, or that gave expired credentials.
+inline constexpr std::chrono::seconds kRenewalPause{10};
+
+struct IssuedCredentials {
+  Credentials credentials;
+  std::optional<WallTime> expiry = std::nullopt;
+};
+
+// May block. Calls do not overlap.
+using CredentialProvider = std::function<Result<IssuedCredentials>(const std::stop_token&)>;
+
+WallTime wall_time();
+
+// While a renewal runs or fails, callers get the previous credentials until those expire.
+std::shared_ptr<CredentialSource> renewing_credentials(IssuedCredentials first,
+                                                       CredentialProvider provider,
+                                                       std::function<WallTime()> now = wall_time);
+
+// Real ones have 1 to 4 KiB.
+inline constexpr std::size_t kMaxCredentialBytes = std::size_t{64} * 1024;
+
+Result<std::string> read_token_file(const std::string& path);
+
+// A proxy cannot reach a link-local service, and must not see its credentials.
+ClientOptions local_role_options(Duration timeout);
+
+// Null: this place has no credentials.
+using FoundSource = Result<std::shared_ptr<CredentialSource>>;
+inline FoundSource no_source() { return std::shared_ptr<CredentialSource>(); }
+
+// `what` is like "AWS credentials from the profile 'dev'".
+Error credentials_error(const std::string& what, const Error& error);
+// Gets the first credentials, unless they are given, and renews them by the provider.
+FoundSource start_source(const std::string& what, CredentialProvider provider,
+                         std::optional<IssuedCredentials> first = std::nullopt);
+
+// The JSON of an OAuth token. It is renewed after kMaxTokenLife at the latest.
+inline constexpr std::chrono::seconds kMaxTokenLife{24 * 3600};
+Result<IssuedCredentials> parse_token(std::string_view text, WallTime now);
+
+using Form = std::map<std::string, std::string>;
+// Posts the form to the request's URL.
+Result<IssuedCredentials> exchange_for_token(Request request, const Form& form,
+                                             const std::stop_token& stop);
+
+// The tokens of a cloud's metadata service. Unless `is_required`, it is null if the service is
+// missing or has no identity for this host.
+FoundSource metadata_source(const std::string& what, Request request, bool is_required);
+
+}  // namespace p2p::origin

@@ -1,0 +1,197 @@
+#include "origin/google.h"
+
+#include <ctime>
+
+#include "absl/strings/escaping.h"
+#include "absl/strings/match.h"
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+#include "absl/strings/strip.h"
+#include "crypto/rsa.h"
+#include "origin/credentials.h"
+#include "origin/environment.h"
+#include "origin/headers.h"
+#include "origin/json_fields.h"
+
+namespace p2p::origin {
+namespace {
+
+constexpr std::int64_t kAssertionSeconds = 3600;  // the longest life that Google accepts
+
+class GoogleBucket : public Bucket {
+ public:
+  GoogleBucket(const BucketUrl& url, const Caller& caller)
+      : Bucket(url, caller, absl::StrCat(caller.endpoint, "/", url.bucket, "/")) {}
+
+  std::string page_query(const std::string& prefix, bool is_probe) const override {
+    return absl::StrCat("prefix=", encode_component(prefix), is_probe ? "&maxResults=1" : "",
+                        "&prettyPrint=false&fields=",
+                        encode_component("kind,nextPageToken,items(name,size,generation,crc32c)"));
+  }
+  Result<Page> parse_page(std::string_view body) const override { return parse_google_page(body); }
+
+  void describe(const Answer& answer, Object& object) const override {
+    for (const auto& [name, value] : answer.headers)
+      for (absl::string_view hash : absl::StrSplit(value, absl::ByAnyChar(", ")))
+        if (name == "x-goog-hash" && absl::ConsumePrefix(&hash, "crc32c="))
+          object.checksum = decode_checksum(Checksum::Kind::kCrc32c, std::string(hash));
+  }
+
+  Status on_accepted(const Request& sent, Answer& answer) override {
+    if (sent.is_listing) return {};
+    const std::string_view stored = answer.header("x-goog-stored-content-encoding");
+    if (!stored.empty() && (stored == "gzip") != (answer.header("content-encoding") == "gzip"))
+      return Error{ErrorCode::kMalformed,
+                   absl::StrCat("cannot read ", url_.text_for(sent.key),
+                                ": the server or a proxy has changed its compression")};
+    std::uint64_t bytes = 0;
+    if (!answer.file_bytes &&
+        absl::SimpleAtoi(std::string(answer.header("x-goog-stored-content-length")), &bytes))
+      answer.file_bytes = bytes;
+    replace_header(answer.headers, "etag", normalize_etag(answer.header("x-goog-generation")));
+    return {};
+  }
+
+ private:
+  Status sign(Request& request, const Credentials& credentials) override {
+    const std::string objects = absl::StrCat("/storage/v1/b/", url_.bucket, "/o");
+    if (caller_.credentials)
+      replace_header(request.headers, "Authorization", "Bearer " + credentials.session_token);
+    if (request.is_listing) {
+      request.url.replace(0, root_.size(), caller_.endpoint + objects);
+      return {};
+    }
+    request.url = absl::StrCat(caller_.endpoint, "/download", objects, "/",
+                               encode_component(request.key), "?alt=media");
+    // The condition also keeps caches from serving an older version of a public object.
+    if (const std::string& version = request.version; !version.empty())
+      request.url +=
+          "&ifGenerationMatch=" + encode_component(version.substr(1, version.size() - 2));
+    std::erase_if(request.headers, [](const auto& header) { return header.first == "If-Range"; });
+    // Otherwise Google decompresses an object that is stored with gzip, and ignores its ranges.
+    replace_header(request.headers, "Accept-Encoding", "gzip");
+    request.wants_stored_bytes = false;
+    return {};
+  }
+
+  Refusal refusal_of(const Answer& answer, std::string_view body,
+                     const Credentials&) const override {
+    // A download's error is plain text.
+    Refusal refusal{
+        .message = json_text(json_member(parse_untrusted_json(body), "error"), "message"),
+        .is_expiry = answer.status == 401};
+    if (refusal.message.empty() && !body.starts_with('<'))
+      refusal.message = body.substr(0, body.find('\n'));
+    if (answer.status != 401 && answer.status != 403) return refusal;
+    refusal.advice =
+        !caller_.credentials
+            ? "no Google credentials were used: set GOOGLE_APPLICATION_CREDENTIALS, or "
+              "run `gcloud auth application-default login`"
+        : refusal.is_expiry ? "renew the Google credentials"
+                            : "the credentials need roles/storage.objectViewer";
+    return refusal;
+  }
+};
+
+// The form by which a service account or a user of gcloud gets a token.
+Result<Form> google_grant(const nlohmann::json& file, const std::string& token_url) {
+  const auto field = [&](const char* key) { return json_text(file, key); };
+  if (field("type") == "authorized_user")
+    return Form{{"grant_type", "refresh_token"},
+                {"client_id", field("client_id")},
+                {"client_secret", field("client_secret")},
+                {"refresh_token", field("refresh_token")}};
+  if (field("type") != "service_account")
+    return Error{
+        ErrorCode::kUsage,
+        "it is not a JSON file of the type service_account or authorized_user; for another "
+        "type, pass a token by --header @FILE, as 'Authorization: Bearer TOKEN'"};
+  const std::int64_t now = std::time(nullptr);
+  const nlohmann::json header = {
+      {"alg", "RS256"}, {"typ", "JWT"}, {"kid", field("private_key_id")}};
+  const nlohmann::json claims = {{"iss", field("client_email")},
+                                 {"scope", "https://www.googleapis.com/auth/devstorage.read_only"},
+                                 {"aud", token_url},
+                                 {"iat", now},
+                                 {"exp", now + kAssertionSeconds}};
+  const std::string text =
+      absl::WebSafeBase64Escape(header.dump()) + "." + absl::WebSafeBase64Escape(claims.dump());
+  const auto signature = sign_rs256(field("private_key"), text);
+  if (!signature) return Error{ErrorCode::kUsage, "its private_key is not an RSA key in PEM"};
+  return Form{{"grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"},
+              {"assertion", text + "." + absl::WebSafeBase64Escape(*signature)}};
+}
+
+FoundSource find_google_credentials(const std::shared_ptr<const std::string>& certificates) {
+  const std::string named = first_variable({"GOOGLE_APPLICATION_CREDENTIALS"});
+  const std::string path =
+      expand_home(!named.empty() ? named
+                                 : first_variable({"CLOUDSDK_CONFIG"}, "~/.config/gcloud") +
+                                       "/application_default_credentials.json");
+  // An error would quote the key as a path.
+  if (absl::StrContains(named, '{'))
+    return Error{ErrorCode::kUsage,
+                 "GOOGLE_APPLICATION_CREDENTIALS must be the path of a key file, not its contents"};
+  P2P_ASSIGN(const std::string text,
+             named.empty() ? read_optional_settings(path) : read_settings(path));
+  if (!named.empty() || !text.empty())
+    return start_source(
+        "Google credentials from " + path,
+        [text, certificates](const std::stop_token& stop) -> Result<IssuedCredentials> {
+          const nlohmann::json file = parse_untrusted_json(text);
+          std::string url = json_text(file, "token_uri");
+          if (url.empty()) url = "https://oauth2.googleapis.com/token";
+          P2P_ASSIGN(const Form form, google_grant(file, url));
+          return exchange_for_token({.url = url, .certificates = certificates}, form, stop);
+        });
+  if (absl::EqualsIgnoreCase(first_variable({"NO_GCE_CHECK"}), "true")) return no_source();
+  const std::string host = first_variable({"GCE_METADATA_HOST"}, "169.254.169.254");
+  return metadata_source(
+      "Google credentials from the metadata server",
+      {.url = "http://" + host + "/computeMetadata/v1/instance/service-accounts/default/token",
+       .headers = {{"Metadata-Flavor", "Google"}}},
+      false);
+}
+
+}  // namespace
+
+std::shared_ptr<Bucket> open_google_bucket(const BucketUrl& url, const Caller& caller) {
+  return std::make_shared<GoogleBucket>(url, caller);
+}
+
+Result<Page> parse_google_page(std::string_view text) {
+  const nlohmann::json json = parse_untrusted_json(text);
+  if (json_text(json, "kind") != "storage#objects")
+    return Error{ErrorCode::kMalformed, "the response is not a bucket listing"};
+  Page page;
+  for (const nlohmann::json& item : json_member(json, "items")) {
+    Object object{json_text(item, "name"),
+                  {0, normalize_etag(json_text(item, "generation")), "", true}};
+    if (object.path.empty() || object.state.etag.empty() ||
+        !absl::SimpleAtoi(json_text(item, "size"), &*object.state.bytes))
+      return Error{ErrorCode::kMalformed,
+                   "an object in the listing lacks its name, generation or size"};
+    object.checksum = decode_checksum(Checksum::Kind::kCrc32c, json_text(item, "crc32c"));
+    page.objects.push_back(std::move(object));
+  }
+  if (const std::string token = json_text(json, "nextPageToken"); !token.empty())
+    page.next = "&pageToken=" + encode_component(token);
+  return page;
+}
+
+Status add_google_settings(bool is_anonymous, Caller& caller) {
+  const std::string emulator = first_variable({"STORAGE_EMULATOR_HOST"});
+  const char* const variable =
+      emulator.empty() ? "CLOUDSDK_API_ENDPOINT_OVERRIDES_STORAGE" : "STORAGE_EMULATOR_HOST";
+  std::string url = first_variable({variable}, "https://storage.googleapis.com");
+  if (!emulator.empty() && !absl::StrContains(url, "://")) url.insert(0, "http://");
+  P2P_ASSIGN(url, normalize_endpoint(url, variable));
+  caller.endpoint = std::string(absl::StripSuffix(url, "/storage/v1"));
+  P2P_TRY(load_default_certificates(caller.endpoint, caller));
+  if (is_anonymous || !emulator.empty()) return {};
+  P2P_ASSIGN(caller.credentials, find_google_credentials(caller.certificates));
+  return {};
+}
+
+}  // namespace p2p::origin
