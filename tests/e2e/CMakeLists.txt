@@ -4,6 +4,7 @@ set(topics
   address
   agent
   busy_lab
+  cloud_clients
   cluster
   completion
   content
@@ -84,6 +85,7 @@ add_library(slow_disk MODULE slow_disk.cc)
 add_library(loop_watch MODULE loop_watch.cc)
 # They are preloaded into the shell of a --then command too, which has no sanitizer runtime.
 set_target_properties(slow_disk loop_watch PROPERTIES COMPILE_OPTIONS -O1 LINK_OPTIONS "")
+add_e2e_classes(cloud_store GoogleStorage AzureStorage Beside6581126)
 add_e2e_classes(cp Targets Failures Tunnels)
 add_e2e_classes(init Setup Operators)
 add_e2e_classes(rollout Pipeline OpenCluster)
