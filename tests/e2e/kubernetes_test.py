@@ -573,6 +573,15 @@ class Chart(Kubernetes):
         self.assertTrue((self.folder / "model/state/ready").exists())
         self.assertEqual([pod.stop() for pod in pods], [OK, OK])
 
+    def test_a_model_gets_what_workload_identity_needs(self):
+        cases = (("gs://b/m/", "id", False, None), ("gs://b/m/", "", True, None), ("s3://b/m/", "id", True, None), ("az://c/m/", "", True, None),
+                 ("az://c/m/", "id", True, "true"), ("https://a.blob.core.windows.net/c/m/", "id", True, "true"))
+        documents = self.render({"models": [{"name": f"m{i}", "source": case[0], "serviceAccount": case[1]} for i, case in enumerate(cases)]})
+        pods = {each["metadata"]["name"]: each["spec"]["template"] for each in documents if each["kind"] == "DaemonSet"}
+        for i, case in enumerate(cases):
+            pod = pods[f"p2p-model-m{i}"]
+            self.assertEqual((pod["spec"]["hostNetwork"], pod["metadata"]["labels"].get("azure.workload.identity/use")), case[2:], case)
+
     def test_the_replica_space_follows_the_store_and_may_fill_it(self):
         for store, expected in (({"maxSize": "10GiB"}, "2GiB"), ({"maxSize": "1Gi", "replicaSpace": "1024MiB", "minFree": "5GB"}, "1024MiB")):
             self.assertEqual(value_of("--replica-space", pod_named(self.render({"store": store}), "p2p-agent")), expected)

@@ -49,12 +49,12 @@ grants:
 # Each is kept once on each selected node, within store.maxSize. Pods mount it read-only, by a claim with its name.
 models: []
 #  - name: llama
-#    source: hf://org/model@REVISION # or s3://, a link, or the link of a name
+#    source: hf://org/model@REVISION # or s3://, gs://, az://, a link, or the link of a name
 #    namespaces: [default] # that get the claim; they must exist
 #    nodeSelector: {pool: gpu} # cannot be changed later
-#    secret: hub-token # in the chart's namespace. Its keys become variables: HF_TOKEN, AWS_..., or P2P_LINK in place of source
-#    serviceAccount: "" # for a cloud role
-#    extraArgs: [--except, original/] # of `p2p fetch`; patterns are for s3:// and hf://
+#    secret: hub-token # in the chart's namespace. Its keys become variables: HF_TOKEN, AWS_..., AZURE_..., or P2P_LINK in place of source
+#    serviceAccount: "" # in the chart's namespace, for a cloud role or workload identity
+#    extraArgs: [--except, original/] # of `p2p fetch`; patterns are for buckets and hf://
 #    refreshSeconds: 600 # how often a branch, a prefix or a name is checked for a new version
 
 # The key of a taint that your node pools give to new nodes. It is removed once the node pulls through the mirror.

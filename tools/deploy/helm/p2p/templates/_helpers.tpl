@@ -44,7 +44,7 @@ imagePullSecrets: {{ toJson . }}
 {{/* The fields of the pods that run on every node. */}}
 {{- define "p2p.nodePod" -}}
 {{ include "p2p.pod" . }}
-hostNetwork: true
+hostNetwork: {{ not .usesPodNetwork }}
 nodeSelector: {{ toJson .Values.agent.nodeSelector }}
 {{- $tolerations := .Values.agent.tolerations | default list }}
 {{- with .Values.startupTaint }}{{ $tolerations = append $tolerations (dict "key" . "operator" "Exists") }}{{ end }}

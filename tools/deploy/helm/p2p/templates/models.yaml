@@ -26,6 +26,7 @@ priorityClassName: {{ quote . }}
 {{- $selector := merge (dict) (.nodeSelector | default dict) ($.Values.agent.nodeSelector | default dict) (dict "kubernetes.io/os" "linux") }}
 {{- $values := deepCopy $.Values }}
 {{- $_ := set $values.agent "nodeSelector" $selector }}
+{{- $identity := and .serviceAccount .source | default "" }}
 ---
 apiVersion: apps/v1
 kind: DaemonSet
@@ -40,8 +41,12 @@ spec:
     metadata:
       labels:
         {{- include "p2p.labels" $name | nindent 8 }}
+        {{- if regexMatch "^(az|abfs|wasb|https://[a-z0-9]+[.](blob|dfs)[.]core[.])" $identity }}
+        azure.workload.identity/use: "true"
+        {{- end }}
     spec:
-      {{- include "p2p.nodePod" (dict "Values" $values) | nindent 6 }}
+      {{- /* On GKE, a pod in the host network gets the identity of its node. */}}
+      {{- include "p2p.nodePod" (dict "Values" $values "usesPodNetwork" (regexMatch "^gc?s://" $identity)) | nindent 6 }}
       {{- with .serviceAccount }}
       serviceAccountName: {{ quote . }}
       {{- end }}
