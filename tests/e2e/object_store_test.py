@@ -41,6 +41,11 @@ class ObjectStore(Hosts):
         host.got = host.folder / "got"
         return host.start_agent(*self.network_flags) if agent else host
 
+    @staticmethod
+    def log_in(host, key_id):
+        host.env |= {"AWS_ACCESS_KEY_ID": key_id, "AWS_SECRET_ACCESS_KEY": S3.secret_of(key_id), "AWS_SESSION_TOKEN": S3.token_of(key_id)}
+        return host
+
     def assert_has(self, folder, files):
         self.assertEqual({str(path.relative_to(folder)): digest(path.read_bytes()) for path in files_in(folder)},
                          {name: digest(data) for name, data in files.items()})
@@ -61,11 +66,6 @@ class Bucket(ObjectStore):
         host = self.host(agent)
         host.env["AWS_ENDPOINT_URL"] = self.s3.url
         return self.log_in(host, key_id) if key_id else host
-
-    @staticmethod
-    def log_in(host, key_id):
-        host.env |= {"AWS_ACCESS_KEY_ID": key_id, "AWS_SECRET_ACCESS_KEY": S3.secret_of(key_id), "AWS_SESSION_TOKEN": S3.token_of(key_id)}
-        return host
 
     def callers(self, key_id="ann"):
         return self.caller(key_id), self.caller(key_id, agent=True)
@@ -153,9 +153,7 @@ class Bucket(ObjectStore):
         wait_until(self.s3.holding.is_set, "the response stalls", fetch)
         data = self.s3.files["data/big.bin"] = os.urandom(len(self.files["big.bin"]))
         self.s3.release()
-        if fetch.wait() != OK:
-            self.assert_refused(fetch, (CORRUPT, "changed"))
-            host.run("fetch", "s3://bucket/data/big.bin", "-o", host.got)
+        self.assertEqual(fetch.wait(), OK, fetch.error_text())
         self.assertEqual(digest(host.got.read_bytes()), digest(data))
 
     def test_a_key_never_leaves_the_target(self):

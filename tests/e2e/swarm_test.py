@@ -103,14 +103,15 @@ class Resume(EndToEnd):
         self.assertLessEqual(done["bytes_fetched"], size - before + 8 * chunk)
         self.assertFalse([name for name in os.listdir(self.folder) if "partial" in name])
 
-    def test_two_fetches_into_one_target_are_refused(self):
+    def test_two_fetches_into_one_target_take_turns(self):
         source = self.random_file("source.bin", 8 * MIB)
         _, link = self.seed_behind(Proxy(bytes_per_second=4 * MIB), source)
         first = self.fetch(link, self.folder / "got")
         first.wait_line(first.out, lambda line: '"progress"' in line)
         second = self.fetch(link, self.folder / "got")
-        self.assertEqual(second.wait(), EXISTS, second.error_text())
         self.assert_fetched(first, source, self.folder / "got")
+        self.assert_fetched(second, source, self.folder / "got")
+        self.assertEqual(second.json_lines()[-1]["bytes_fetched"], 0)
 
 
 class Liars(EndToEnd):

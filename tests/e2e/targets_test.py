@@ -126,7 +126,8 @@ class FileSystems(Targets):
         binary = self.refusing(errno.ENOSYS, "flock")
         first = self.update(link, binary=binary)
         wait_until(lambda: list(self.got.rglob("*.p2p-staged")), "a file is staged", first)
-        self.assert_refused(self.update(link, binary=binary), (EXISTS, "another process"))
+        # The very same fetch would wait for its turn.
+        self.assert_refused(self.update(link, "--except", "b.bin", binary=binary), (EXISTS, "another process"))
         first.stop(signal.SIGKILL)
         relay.release()
         self.assertEqual(self.update(link, binary=binary).wait(), OK)

@@ -1,0 +1,323 @@
+"""Prefixes and models that change while hosts read them: a changed object never costs the others."""
+
+import os
+import re
+import shlex
+import signal
+import threading
+import time
+import unittest
+
+from harness import CORRUPT, OK, REFUSED, flip_bytes
+from hosts import CHUNK, MIB, SAMPLE_BYTES, SAMPLE_STEP, files_in, samples, wait_until
+from object_stores import Hub, etag_of
+from released_test import OLD, Versions, for_each
+from sync_test import OBJECT, PREFIX, PROBES, Synced
+
+README = 1000
+MAX_LISTINGS = 5
+# What the origin sends for a gap of two chunks. A lone connection asks for the rest of an object and hangs up, which the mock notices too late.
+GAP = 2 * CHUNK + OBJECT
+# Whether the host has an agent, and the flags of its command.
+ALONE, AGENT, ONLY_COPY = (False, ()), (True, ()), (True, ("--copy", "none"))
+
+
+def cases(*each):
+    return for_each(lambda: each)
+
+
+class Live(Synced):
+    def setUp(self):
+        super().setUp()
+        self.put("README.md", os.urandom(README))
+        self.requests, self.listings = [], 0  # the names of the objects that were asked for, in any way
+        self.on_read = {}  # by name: called before a GET that is no access check. If it returns True, it has answered.
+        self._respond, self.s3.respond = self.s3.respond, self.respond
+
+    def respond(self, request):
+        name = request.decoded.removeprefix("/bucket/data/")
+        if "list-type" in request.query:
+            self.listings += "continuation-token" not in request.query
+        else:
+            self.requests.append(name)
+        is_read = request.command == "GET" and request.headers["Range"] != "bytes=0-0"
+        if not (is_read and name in self.on_read and self.on_read[name](request) is True):
+            self._respond(request)
+
+    def before_first_read(self, name, change):
+        def once(_):
+            if self.on_read.pop(name, None):
+                change()
+        self.on_read[name] = once
+
+    def total(self):
+        return sum(map(len, self.files.values()))
+
+    def change_readme(self):
+        """Its size changes, which moves all other objects within the chunks. Returns that size."""
+        self.put("README.md", os.urandom(len(self.files["README.md"]) + 1))
+        return len(self.files["README.md"])
+
+    def assert_reads(self, host, *arguments, reads):
+        before = self.s3.sent
+        fetch = host.run("fetch", *arguments)
+        self.assertAlmostEqual(self.s3.sent - before, reads, delta=PROBES)
+        return fetch
+
+
+class Peers(Live):
+    def holder(self, *flags, agent_flags=()):
+        self.start_cluster(key=True)
+        host = self.host().start_agent(*self.network_flags, *agent_flags)
+        self.sync(host, *flags, reads=self.total())
+        return host
+
+    def test_a_readme_changes_between_three_hosts(self):
+        self.holder()
+        for _ in range(2):
+            self.sync(self.host(agent=True), reads=self.change_readme())
+        self.assertLess(self.s3.sent, 1.1 * self.total())
+
+    def test_parts_of_a_prefix_come_from_a_peer_unless_they_are_small(self):
+        self.put("small", os.urandom(100_000))
+        self.holder()
+        objects = {name: data for name, data in self.files.items() if name.startswith("d/")}
+        for arguments, files, reads in (((PREFIX, "--only", "[12].bin"), {name: objects[name] for name in ("d/1.bin", "d/2.bin")}, 0),
+                                        ((PREFIX + "d/",), {name[2:]: data for name, data in objects.items()}, 0),
+                                        ((PREFIX + "d/3.bin",), {".": objects["d/3.bin"]}, 0),
+                                        ((PREFIX + "small",), {".": self.files["small"]}, 100_000)):
+            with self.subTest(arguments=arguments):
+                host = self.host(agent=True)
+                self.assert_reads(host, *arguments, "-o", host.got, reads=reads)
+                self.assert_has(host.got, files)
+                host.agent.stop()
+
+    def test_a_command_without_an_agent_borrows_from_a_target(self):
+        self.holder("--copy", "none")
+        self.sync(self.host(), *self.network_flags, reads=self.change_readme())
+
+    def test_a_restarted_holder_still_lends(self):
+        holder = self.holder()
+        holder.agent.stop(signal.SIGKILL)
+        holder.restart_agent()
+        wait_until(lambda: holder.listed()[PREFIX]["activity"] == "serving", "the prefix is served", holder.agent)
+        self.sync(self.host(agent=True), reads=self.change_readme())
+
+    def test_a_peer_lends_while_it_downloads(self):
+        self.start_cluster(key=True)
+        first, second = self.host(agent=True), self.host(agent=True)
+        arrived, gate = threading.Event(), threading.Event()
+        self.addCleanup(gate.set)
+        self.before_first_read("d/4.bin", lambda: (arrived.set(), gate.wait()))
+        old, fetches = dict(self.files), [first.start("fetch", PREFIX, "-o", first.got, "--origin-connections", 1)]
+        wait_until(arrived.is_set, "the first host has four objects", *fetches)
+        self.change_readme()
+        time.sleep(1 - time.time() % 1)  # of two downloads that start in the same second, either may count as the earlier
+        fetches.append(second.start("fetch", PREFIX, "-o", second.got))
+        wait_until(lambda: self.files["d/1.bin"][:SAMPLE_BYTES] in samples(second.store), "the second host has an object", *fetches)
+        gate.set()
+        self.assertEqual([each.wait() for each in fetches], [OK, OK])
+        self.assert_has(first.got, old)
+        self.assert_has(second.got, self.files)
+        self.assertLess(self.s3.sent, 1.1 * self.total())
+
+    def test_the_origin_takes_over_from_a_dead_holder(self):
+        holder, host = self.holder(agent_flags=("--up-limit", "700kB/s")), self.host(agent=True)
+        self.change_readme()
+        before, wanted = self.s3.sent, samples(holder.got)
+        fetch = host.start("fetch", PREFIX, "-o", host.got)
+        wait_until(lambda: host.bytes_on_disk(wanted) >= OBJECT, "a part is borrowed", fetch)
+        holder.agent.stop(signal.SIGKILL)
+        self.assertEqual(fetch.wait(), OK, fetch.error_text())
+        self.assert_has(host.got, self.files)
+        self.assertTrue(2 * README < self.s3.sent - before < self.total() - OBJECT / 2, self.s3.sent - before)
+
+    def test_two_revisions_of_a_model_share_their_files(self):
+        self.start_cluster(key=True)
+        hub = self.own(Hub(dict(self.files)))
+        self.env["HF_ENDPOINT"] = hub.url
+        self.sync(self.host(agent=True), source="hf://org/model")
+        self.change_readme()
+        self.put("d/2.bin")
+        hub.push(self.files)
+        self.sync(self.host(agent=True), source="hf://org/model")
+        self.assertAlmostEqual(hub.storage.sent, 7 * OBJECT, delta=PROBES)
+
+    def test_a_peer_does_not_replace_the_right_to_read(self):
+        self.start_cluster(key=True)
+        self.s3.is_public, self.s3.denied["eve"] = False, {"data/d/3.bin"}
+        self.sync(self.log_in(self.host(agent=True), "ann"))
+        self.change_readme()
+        for host, flags in ((self.host(agent=True), ()), (self.host(), self.network_flags)):
+            for url in (PREFIX, PREFIX + "d/", PREFIX + "d/3.bin"):
+                self.assert_refused(self.log_in(host, "eve").start("fetch", url, "-o", host.got, *flags), (REFUSED, "3.bin"))
+            self.assertFalse(host.got.exists())
+            self.assertNotIn(self.files["d/3.bin"][:SAMPLE_BYTES], samples(host.folder))
+        self.sync(self.log_in(self.host(agent=True), "bob"), reads=README + 1)
+
+    def test_without_a_key_only_a_trusting_host_borrows(self):
+        self.start_cluster()
+        self.sync(self.host().start_agent(*self.network_flags, "--trust-peers"))
+        self.change_readme()
+        self.sync(self.host(agent=True), reads=self.total())
+        self.sync(self.host().start_agent(*self.network_flags, "--trust-peers"), reads=self.change_readme())
+
+
+class Changes(Live):
+    @cases(ALONE, AGENT, ONLY_COPY, (False, ("--update",)), (True, ("--update",)), (True, ("--store-only",)))
+    def test_changed_new_and_deleted_objects_cost_only_themselves(self, agent, flags):
+        host = self.host(agent)
+        self.put("d/2.log", b"first")
+        self.put("d/4.tmp", b"soon gone")
+        if "--update" in flags:
+            (host.got / "d").mkdir(parents=True)
+            (host.got / "d/0.bin").write_bytes(b"outdated")
+        self.before_first_read("d/2.log", lambda: (self.put("d/2.log", b"the second"), self.put("d/3.new", b"new")))
+        self.before_first_read("d/4.tmp", lambda: self.drop("d/4.tmp"))
+        fetch = host.run("fetch", PREFIX, *flags, *(() if "--store-only" in flags else ("-o", host.got)))
+        self.assertRegex(fetch.error_text(), r"these objects changed after the listing.*: d/2.log, d/3.new \(new\), d/4.tmp \(deleted\)")
+        self.assertEqual(self.listings, 2)
+        self.assertLess(self.s3.sent, self.total() + 2 * GAP)
+        if "--store-only" in flags:
+            self.sync(host, reads=0)
+        self.assert_has(host.got, self.files)
+        self.assertEqual(list(host.folder.rglob("*.p2p-partial")), [])
+
+    @cases(ALONE, AGENT)
+    def test_a_log_that_changes_at_each_read_is_delivered_in_one_version(self, agent, flags):
+        host = self.host(agent)
+        self.put("d/2.log", os.urandom(5000))
+        self.on_read["d/2.log"] = lambda _: self.put("d/2.log", os.urandom(len(self.files["d/2.log"]) + 10))
+        self.assertRegex(host.run("fetch", PREFIX, "-o", host.got, *flags).error_text(), "changed after the listing.*: d/2.log")
+        self.assert_has(host.got, self.files)
+        self.assertEqual(self.listings, 2)
+        self.assertLess(self.s3.sent, self.total() + GAP)
+
+    @cases(ALONE, AGENT, ONLY_COPY)
+    def test_an_object_that_is_never_whole_is_named_and_the_others_are_kept(self, agent, flags):
+        def change_midway(request):
+            self.put("d/2.log", os.urandom(2000))
+            if "If-Match" in request.headers or "Range" in request.headers:
+                return False
+            request.begin(200, 2000, {"ETag": etag_of(self.files["d/2.log"]), "Accept-Ranges": "bytes"})
+            request.wfile.write(self.files["d/2.log"][:1000])
+            request.close_connection = True
+            return True
+
+        host = self.host(agent)
+        self.put("d/2.log", os.urandom(2000))
+        self.on_read["d/2.log"] = change_midway
+        fetch = host.start("fetch", PREFIX, "-o", host.got, *flags)
+        self.assert_refused(fetch, (CORRUPT, "--except '/d/2.log'"))
+        self.assertEqual((self.listings, host.got.exists()), (MAX_LISTINGS, False))
+        self.assertLess(self.s3.sent, self.total() + MAX_LISTINGS * CHUNK + GAP)
+        before = self.s3.sent
+        del self.files["d/2.log"]
+        self.sync(host, *flags, *shlex.split(re.search("--except '.*'", fetch.error_text())[0]))
+        self.assertLess(self.s3.sent - before, GAP)
+
+    @cases(ALONE, AGENT)
+    def test_stdout_never_starts_over(self, agent, _):
+        host, old = self.host(agent), os.urandom(MIB)
+        self.put("large", old)
+        self.s3.hold_at(MIB // 2)
+        with open(host.got, "wb") as output:
+            fetch = host.start("fetch", PREFIX + "large", "-o", "-", stdout=output)
+        wait_until(self.s3.holding.is_set, "the response stalls", fetch)
+        self.put("large", os.urandom(MIB))
+        self.s3.release()
+        self.assert_refused(fetch, (CORRUPT, "changed"))
+        self.assertTrue(old.startswith(host.got.read_bytes()))
+
+    @cases(ALONE, AGENT)
+    def test_a_model_stays_on_its_commit(self, agent, _):
+        hub, moved = self.own(Hub(self.files)), self.own(Hub({name: os.urandom(len(data)) for name, data in self.files.items()}))
+        self.env["HF_ENDPOINT"] = hub.url
+        host, respond = self.host(agent), hub.respond
+        hub.storage.hold_at(OBJECT)
+        fetch = host.start("fetch", "hf://org/model", "-o", host.got)
+        wait_until(hub.storage.holding.is_set, "the response stalls", fetch)
+        hub.respond = lambda request: (respond if hub.commit in request.path else moved.respond)(request)
+        hub.storage.release()
+        self.assertEqual(fetch.wait(), OK, fetch.error_text())
+        self.assert_has(host.got, self.files)
+        self.assertEqual(moved.sent + moved.storage.sent, 0)
+
+
+class Resume(Live):
+    def interrupt(self, host, flags, number):
+        """Ends a fetch in the middle of a large object, and changes the README. Returns the bytes that are left."""
+        self.put("large", os.urandom(2 * MIB))
+        self.s3.hold_at(self.total() - MIB)
+        fetch = host.start("fetch", PREFIX, "-o", host.got, "--origin-connections", 1, *flags)
+        last = self.files["large"][MIB - CHUNK - SAMPLE_STEP:][:SAMPLE_BYTES]
+        wait_until(lambda: self.s3.holding.is_set() and last in samples(host.folder), "half of the large object is on the disk", fetch)
+        restarts = host.agent and number == signal.SIGKILL
+        if restarts:
+            host.agent.process.send_signal(signal.SIGSTOP)  # so that it does not see the command end
+        fetch.stop(number)
+        if restarts:
+            host.agent.stop(number)
+            host.restart_agent()
+        self.s3.release()
+        return MIB + self.change_readme()
+
+    @cases(*((*way, number) for way in (ALONE, AGENT, ONLY_COPY) for number in (signal.SIGINT, signal.SIGKILL)))
+    def test_a_fetch_resumes_under_another_listing(self, agent, flags, number):
+        host = self.host(agent)
+        left, before = self.interrupt(host, flags, number), self.s3.sent
+        self.sync(host, "--origin-connections", 1, *flags)
+        self.assertLess(self.s3.sent - before, left + 2 * CHUNK + GAP)
+
+    @cases(ALONE, AGENT, ONLY_COPY)
+    def test_a_corrupt_byte_of_the_kept_files_is_not_delivered(self, agent, flags):
+        host = self.host(agent)
+        self.interrupt(host, flags, signal.SIGKILL)
+        self.s3.ranges.clear()
+        for name in ("d/2.bin", "large"):
+            kept, = (path for path in files_in(host.folder) if path.is_file() and path.read_bytes().startswith(self.files[name][:100]))
+            flip_bytes(kept, [OBJECT // 2])
+        self.sync(host, "--origin-connections", 1, *flags)
+        self.assertEqual({path.removeprefix("/bucket/data/") for path, _ in self.s3.ranges}, {"README.md", "d/0.bin", "d/2.bin", "large"})
+
+
+class AccessChecks(Live):
+    def test_only_the_same_credentials_skip_them_and_only_after_a_listing(self):
+        self.s3.is_public, self.s3.denied["eve"] = False, {"data/d/3.bin"}
+        host = self.host(agent=True)
+        for key_id, asked in (("ann", self.files), ("ann", ()), ("bob", self.files), ("bob", ()), ("ann", ())):
+            self.requests.clear()
+            self.sync(self.log_in(host, key_id), "--overwrite")
+            self.assertEqual(set(self.requests), set(asked), key_id)
+        self.assertAlmostEqual(self.s3.sent, self.total(), delta=PROBES)
+        denied = ("fetch", PREFIX, "-o", host.folder / "denied")
+        for _ in range(2):
+            self.assert_refused(self.log_in(host, "eve").start(*denied), (REFUSED, "3.bin"))
+        self.log_in(host, "ann").env["AWS_SECRET_ACCESS_KEY"] = "wrong"
+        self.assert_refused(host.start(*denied), (REFUSED, "SignatureDoesNotMatch"))
+        self.s3.respond = lambda request: request.reply(403) if "list-type" in request.query else self.respond(request)
+        self.assert_refused(self.log_in(host, "ann").start(*denied), (REFUSED, "403"))
+        self.s3.respond, self.s3.denied["ann"] = self.respond, {"data/d/1.bin"}
+        self.put("d/1.bin")
+        self.sync(self.log_in(host, "bob"), "--overwrite")
+        self.assert_refused(self.log_in(host, "ann").start(*denied), (REFUSED, "1.bin"))  # she has read only its earlier version
+        self.assertFalse((host.folder / "denied").exists())
+
+
+class Beside6581126(Versions, Live):
+    commit = "6581126"
+
+    def test_a_released_holder_does_no_harm(self):
+        del self.host  # the attribute of Versions hides the method
+        self.start_cluster(key=True)
+        with self.by(OLD):
+            self.sync(old := self.host(agent=True))
+        self.change_readme()
+        self.sync(self.host(agent=True))
+        self.sync(self.host(agent=True), reads=self.change_readme())
+        self.sync(old, "--overwrite", reads=0)
+        self.assertLess(self.s3.sent, 2.1 * self.total())
+
+
+if __name__ == "__main__":
+    unittest.main()

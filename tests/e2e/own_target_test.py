@@ -1,0 +1,239 @@
+"""A target belongs to its user: `--copy none`, `--copy link`, several commands for one place, and updates on small disks."""
+
+import contextlib
+import os
+import pathlib
+import shutil
+import signal
+import subprocess
+import threading
+import unittest
+
+from builds import Builds
+from harness import BINARY, EXISTS, LIMIT, OK
+from hosts import CHUNK, MIB, files_in, samples, wait_until
+from live_objects_test import Live, cases
+from sync_test import OBJECT, PREFIX, stored_bytes
+
+URL, LINK = "prefix", "link"
+NONE = ("--copy", "none")
+
+
+def open_files(process):
+    paths = []
+    for descriptor in pathlib.Path(f"/proc/{process.process.pid}/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            paths.append(descriptor.readlink())
+    return paths
+
+
+def inodes(folder):
+    return {path.stat().st_ino for path in files_in(folder)}
+
+
+class Sources(Live):
+    def write_files(self):
+        folder = self.folder / os.urandom(4).hex() / "model"
+        for name, data in self.files.items():
+            (folder / name).parent.mkdir(parents=True, exist_ok=True)
+            (folder / name).write_bytes(data)
+        return folder
+
+    def serve(self, kind, hold_at=None):
+        """Returns what counts the bytes of the present files, and their source."""
+        if kind == LINK:
+            return self.serve_link(self.write_files(), hold_at)
+        self.s3.sent = 0
+        self.s3.hold_at(hold_at)
+        return self.s3, PREFIX
+
+    def host_on_disk(self, size):
+        """Its store and its target share a disk of this size."""
+        host = self.host()
+        (disk := host.folder / "disk").mkdir()
+        if subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "none", disk], capture_output=True).returncode:
+            self.skipTest("cannot mount a tmpfs")
+        self.addCleanup(subprocess.run, ["umount", "-l", disk], capture_output=True)
+        host.store, host.got = disk / "store", disk / "got"
+        return host
+
+
+class OnlyCopy(Sources):
+    launcher = Builds.launcher
+
+    def assert_serves(self, source):
+        """A new host gets the files, and not from their origin."""
+        self.sync(peer := self.host(agent=True), source=source, reads=0)
+        peer.agent.stop()
+
+    @cases((URL,), (LINK,))
+    def test_the_agent_keeps_no_descriptor_of_an_idle_target(self, kind):
+        self.start_cluster(key=True)
+        host, (_, source) = self.host(agent=True), self.serve(kind)
+        self.sync(host, *NONE, source=source)
+        if kind == LINK:
+            self.stop_seeder()
+        self.assert_serves(source)
+        wait_until(lambda: not any(path.is_relative_to(host.got) or ".got." in str(path) for path in open_files(host.agent)),
+                   "the target is closed", host.agent)
+        self.assertEqual(stored_bytes(host), 0)
+
+    @cases((URL,), (LINK,))
+    def test_the_agent_evicts_for_a_target_on_its_disk(self, kind):
+        host = self.host_on_disk(4 * MIB).start_agent("--min-free", 0)
+        self.s3.files["old"] = os.urandom(5 * MIB // 2)
+        host.run("fetch", "s3://bucket/old", "--store-only")
+        origin, source = self.serve(kind)
+        self.sync(host, *NONE, source=source)
+        self.assertEqual([each["source"] for each in host.listed().values()], [str(host.got)])
+        self.assertLess(origin.sent, 1.05 * self.total())
+
+    @cases((URL,), (LINK,))
+    def test_the_next_version_reuses_the_store_or_an_earlier_target(self, kind):
+        host = self.host(agent=True)
+        content = self.sync(host, source=self.serve(kind)[1])["id"]
+        for number, flags in enumerate((NONE, NONE, ("--copy", "copy"))):
+            earlier, host.got = host.got, host.folder / f"version{number}"
+            self.change_readme()
+            origin, source = self.serve(kind)
+            outdated, content = content, self.sync(host, *flags, source=source)["id"]
+            self.assertLess(origin.sent, OBJECT, f"version {number}")
+            self.assertFalse(inodes(host.got) & (inodes(earlier) | inodes(host.store)))
+            host.run("rm", outdated)
+            shutil.rmtree(earlier)
+
+    def test_store_only_takes_a_url_from_the_target(self):
+        for url, files in ((PREFIX, self.files), (PREFIX + "d/1.bin", {".": self.files["d/1.bin"]})):
+            host = self.host(agent=True)
+            host.run("fetch", url, "-o", host.got, *NONE)
+            self.assert_reads(host, url, "--store-only", reads=0)
+            self.assert_has(host.got, files)
+            shutil.rmtree(host.got) if host.got.is_dir() else host.got.unlink()
+            self.assert_reads(host, url, "-o", host.got, reads=0)
+            self.assert_has(host.got, files)
+
+    @cases((URL,), (LINK,))
+    def test_a_pin_that_does_not_fit_leaves_the_target_served(self, kind):
+        self.start_cluster(key=True)
+        host, (_, source) = self.host().start_agent(*self.network_flags, "--max-size", "1MiB"), self.serve(kind)
+        self.sync(host, *NONE, source=source)
+        if kind == LINK:
+            self.stop_seeder()
+        self.assert_refused(host.start("fetch", source, "--store-only", "--pin"), (LIMIT, "max-size"))
+        self.assertEqual([(each["source"], each["state"], each["pinned"]) for each in host.listed().values()], [(str(host.got), "complete", False)])
+        self.assert_serves(source)
+
+    @cases((URL,), (LINK,))
+    def test_a_refused_target_leaves_the_partial_download(self, kind):
+        host, (origin, source) = self.host(agent=True), self.serve(kind, hold_at=MIB)
+        wanted = samples(self.write_files())
+        fetch = host.start("fetch", source, "--store-only", "--origin-connections", 1)
+        wait_until(lambda: host.bytes_on_disk(wanted) >= MIB - 3 * CHUNK, "half is in the store", fetch)
+        fetch.stop(signal.SIGINT)
+        wait_until(lambda: all(each["activity"] != "fetching" for each in host.listed().values()), "the download has ended", host.agent)
+        origin.reset() if kind == LINK else origin.release()
+        taken = self.random_file("taken/mine", 10).parent
+        self.assert_refused(host.start("fetch", source, "-o", taken, *NONE), (EXISTS, "already exists"))
+        self.assertEqual(os.listdir(taken), ["mine"])
+        before = origin.sent
+        self.sync(host, source=source)
+        self.assertLess(origin.sent - before, self.total() - MIB + 5 * CHUNK)
+
+    def test_a_target_that_is_unreadable_at_a_restart_is_served_once_it_is_readable(self):
+        self.start_cluster(key=True)
+        host = self.host(agent=True)
+        self.sync(host, *NONE)
+        host.agent.stop()
+        host.got.chmod(0)
+        self.addCleanup(host.got.chmod, 0o755)
+        drops = ("setpriv", "--bounding-set", "-dac_override,-dac_read_search") if os.geteuid() == 0 else ()
+        host.restart_agent(binary=self.launcher("unprivileged", *drops, BINARY))
+        wait_until(lambda: "Permission denied" in str(host.listed()[PREFIX]), "the agent has tried to read it", host.agent)
+        host.got.chmod(0o755)
+        wait_until(lambda: host.listed()[PREFIX]["activity"] == "serving", "it is served again", host.agent)
+        self.assert_serves(PREFIX)
+
+
+class Links(Sources):
+    def assert_copied(self, host, source, writable):
+        """The user of the files in `writable` cannot change what `--copy link` delivers."""
+        linked = host.folder / "linked"
+        self.assertRegex(host.run("fetch", source, "-o", linked, "--copy", "link").error_text(), "not (hard.)?linked|copying the content")
+        self.assert_has(linked, self.files)
+        self.assertFalse(inodes(linked) & inodes(writable))
+
+    def test_a_seeded_path_is_copied(self):
+        host, folder = self.host(agent=True), self.write_files()
+        for path in files_in(folder):
+            path.chmod(0o444)  # its owner can undo that
+        self.assert_copied(host, host.run("seed", folder).first_line(), folder)
+
+    @cases((URL,), (LINK,))
+    def test_an_only_copy_is_copied(self, kind):
+        host, (origin, source) = self.host(agent=True), self.serve(kind)
+        self.sync(host, *NONE, source=source)
+        self.assert_copied(host, source, host.got)
+        self.assertLess(origin.sent, 1.05 * self.total())
+
+    def test_a_file_of_the_store_that_was_made_writable_is_copied(self):
+        self.sync(host := self.host(agent=True), "--copy", "link")
+        self.assertLessEqual(inodes(host.got), inodes(host.store))
+        (host.got / "d/3.bin").chmod(0o644)
+        self.assert_copied(host, PREFIX, host.got / "d/3.bin")
+
+
+class Turns(Sources):
+    def start_held(self, host, kind, flags, count):
+        """Starts commands of which all but the first wait. Returns them, the origin, and what lets that go on."""
+        origin, source = self.serve(kind, hold_at=MIB if kind == LINK else None)
+        arrived, gate = threading.Event(), threading.Event()
+        self.addCleanup(gate.set)
+        self.before_first_read("d/4.bin", lambda: (arrived.set(), gate.wait()))
+        fetches = [host.start("fetch", source, "-o", host.got, *flags)]
+        wait_until(origin.is_holding if kind == LINK else arrived.is_set, "the download stalls", *fetches)
+        fetches += [host.start("fetch", source, "-o", host.got, *flags) for _ in range(count - 1)]
+        for each in fetches[1:]:
+            each.wait_line(each.err, lambda line: "waiting for another process" in line)
+        return fetches, origin, origin.release if kind == LINK else gate.set
+
+    @cases(*((kind, agent, flags) for kind in (URL, LINK) for agent in (False, True) for flags in ((), ("--update",), ("--overwrite",))),
+           (URL, True, NONE))
+    def test_all_succeed_with_one_download(self, kind, agent, flags):
+        host = self.host(agent)
+        if flags in (("--update",), ("--overwrite",)):
+            self.random_file(host.got / "d/0.bin", 10)
+        fetches, origin, release = self.start_held(host, kind, flags, 3)
+        release()
+        self.assertEqual([each.wait() for each in fetches], [OK] * 3, [each.error_text() for each in fetches])
+        self.assert_has(host.got, self.files)
+        self.assertLess(origin.sent, 1.05 * self.total())
+
+    @cases((URL, False), (LINK, True))
+    def test_a_waiter_takes_over_and_another_source_does_not_wait(self, kind, agent):
+        host = self.host(agent)
+        host.got.mkdir()
+        (first, *others), origin, release = self.start_held(host, kind, ("--update",), 3)
+        self.s3.files["other/file"] = b"other"
+        self.assert_refused(host.start("fetch", "s3://bucket/other/", "-o", host.got, "--update"), (EXISTS, "being fetched by another process"))
+        first.stop(signal.SIGKILL)
+        release()
+        self.assertEqual([each.wait() for each in others], [OK] * 2, [each.error_text() for each in others])
+        self.assert_has(host.got, self.files)
+        self.assertLess(origin.sent, 1.7 * self.total())
+
+
+class SmallDisks(Sources):
+    @cases((URL,), (LINK,))
+    def test_an_update_through_an_agent_needs_its_space_only_once(self, kind):
+        host = self.host_on_disk(7 * MIB)
+        self.put("large", os.urandom(2 * MIB))
+        self.sync(host, source=self.serve(kind)[1])
+        self.put("large", os.urandom(2 * MIB))
+        origin, source = self.serve(kind)
+        self.sync(host.start_agent(), "--update", source=source)
+        self.assertLess(origin.sent, 2 * MIB + 3 * CHUNK)
+        self.assertTrue(all(path.stat().st_nlink == 1 for path in files_in(host.got)))
+
+
+if __name__ == "__main__":
+    unittest.main()
