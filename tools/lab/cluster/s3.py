@@ -48,7 +48,7 @@ def start_agents(bed: S3Testbed, binary: str) -> dict[str, list[object]]:
         flags = ["--tracker", address, "--cluster-key", key]
     sockets = {host: bed.work / f"{host}.sock" for host in bed.hosts}
     for host, socket in sockets.items():
-        bed.start(host, host, binary, "agent", "--store", bed.work / f"store-{host}", "--socket", socket, *flags, *bed.load.flags)
+        bed.start(host, host, binary, "agent", "--store", bed.store_on(host), "--socket", socket, *flags, *bed.load.flags)
     for host, socket in sockets.items():
         bed.wait_until(host, lambda: bed.run_on(host, binary, "status", "--agent", socket).returncode == 0)
     return {host: ["--agent", socket] for host, socket in sockets.items()}

@@ -26,6 +26,9 @@ KEY_ID, SECRET = "lab-key", "lab-secret"
 FAST_MBIT = 20_000.0
 TIMEOUT_S = 600
 ESTABLISHED = "01"
+MIB = 2**20
+
+Tree = dict[str, bytes]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -40,7 +43,7 @@ class Load:
 
     @property
     def object_bytes(self) -> int:
-        return max(1, int(self.mib * 2**20 / self.objects))
+        return max(1, int(self.mib * MIB / self.objects))
 
     @property
     def size(self) -> int:
@@ -49,6 +52,10 @@ class Load:
     def __str__(self) -> str:
         cap = f", {self.connection_mbit:g} Mbit/s for each connection" if self.connection_mbit else ""
         return f"{self.hosts} host(s), {self.objects} object(s), {self.mib:g} MiB, links of {self.mbit:g} Mbit/s{cap}"
+
+
+def read_tree(root: pathlib.Path) -> Tree:
+    return {str(path.relative_to(root)): path.read_bytes() for path in root.rglob("*") if path.is_file()}
 
 
 def find_tools(folder: pathlib.Path, more: Mapping[str, str] = {}) -> dict[str, str]:
@@ -106,7 +113,8 @@ class S3Testbed(Testbed):
     def trial(self) -> Iterator[None]:
         """Removes the processes and files of one contender, but keeps the server."""
         servers = set(self.processes)
-        self.work.mkdir()
+        for host in self.hosts:
+            self.disk_of(host).mkdir(parents=True)
         try:
             yield
         finally:
@@ -115,7 +123,25 @@ class S3Testbed(Testbed):
             remove_tree(self.work)
 
     def copy_on(self, host: str) -> pathlib.Path:
-        return self.work / f"copy-{host}"
+        return self.disk_of(host) / "copy"
+
+    def store_on(self, host: str) -> pathlib.Path:
+        return self.disk_of(host) / "store"
+
+    def disk_of(self, host: str) -> pathlib.Path:
+        return self.work / f"disk-{host}"
+
+    def change_objects(self, prefix: str, changes: Mapping[str, bytes | None]) -> None:
+        """None deletes an object."""
+        lines = []
+        for number, (name, data) in enumerate(changes.items()):
+            (self.work / f"upload-{number}").write_bytes(data or b"")
+            lines.append(f"rm --raw '{prefix}{name}'" if data is None else f"cp --raw '{self.work}/upload-{number}' '{prefix}{name}'")
+        (self.work / "commands").write_text("\n".join(lines) + "\n")
+        self.output_of(Command(SERVER, [self.tools["s5cmd"], "--log", "error", "run", self.work / "commands"]))
+
+    def s5cmd_sync(self, host: str, prefix: str) -> Command:
+        return Command(host, [self.tools["s5cmd"], "--log", "error", "sync", "--delete", f"{prefix}*", f"{self.work}/other-{host}/"])
 
     def measure(self, commands: Sequence[Command]) -> Figures:
         """Runs a command on each host, and verifies the copies."""

@@ -5,17 +5,21 @@
   alone      the same on one host without an agent
   many       one host without an agent, 100,000 objects of 1 KiB
   hub        a model of 20 files on a mock hub, through an agent, beside `hf download`
-  histories  no figures: compares the copies of both programs in random histories of a prefix
+  readme     3 hosts fetch a prefix one after another, and its README changes in between
+  log        a prefix with a log that is rewritten twice a second, over a link of 100 Mbit/s
+  again      a host copies 1,000 objects of 1 KiB out of its store again
+  urls       3 hosts each fetch the same 100 URLs of 64 KiB
+  histories  no figures: in random histories of a prefix, compares p2p with s5cmd, and on small disks with p2p without an agent
 
-Needs root, and minio, s5cmd and hf, which it installs from conda-forge if micromamba is there.
+Needs root, nginx, and minio, s5cmd and hf, which it installs from conda-forge if micromamba is there.
 Exit code 1: a fetch failed, or a copy differs. 77: the lab cannot run here.
 """
 
 import argparse
 import collections
+import dataclasses
 import os
 import pathlib
-import random
 import shutil
 import statistics
 import sys
@@ -26,40 +30,22 @@ sys.path.append(str(pathlib.Path(__file__).resolve().parents[3] / "tests/e2e"))
 
 import network  # noqa: E402
 from object_stores import Hub  # noqa: E402
+from origin_log import PORTS  # noqa: E402
 from s3 import BUILD, start_agents  # noqa: E402
-from s3_testbed import BUCKET, SERVER, TIMEOUT_S, Load, S3Testbed, find_tools  # noqa: E402
+from s3_testbed import BUCKET, MIB, SERVER, TIMEOUT_S, Load, S3Testbed, find_tools, read_tree  # noqa: E402
+from sync_histories import compare_histories  # noqa: E402
+from sync_origin import ORDERS, measure_again, measure_log, measure_readme, measure_urls  # noqa: E402
 from testbed import Command, Failed, executable, positive, run_lab  # noqa: E402
-from trees import remove_tree  # noqa: E402
 
 ROWS = {"agents": Load(20, 40, hosts=3, uses_agents=True), "alone": Load(20, 40), "many": Load(100_000, 100_000 / 1024),
-        "hub": Load(1, 1, uses_agents=True), "histories": Load(1, 1, hosts=2, uses_agents=True)}
-NAMES = ("a", "b.bin", "c d+%41", "sub/a", "sub/deep/grüße", "sub.txt", "z/last")
-SIZES = (0, 1, 1000, 1000, 65_536, 70_000, 70_000, 300_000)
-MIB = 2**20
-
-Tree = dict[str, bytes]
-
-
-def read_tree(root: pathlib.Path) -> Tree:
-    return {str(path.relative_to(root)): path.read_bytes() for path in root.rglob("*") if path.is_file()}
+        "hub": Load(1, 1, uses_agents=True), "readme": Load(20, 40, hosts=3, uses_agents=True),
+        "log": Load(20, 40, mbit=100, uses_agents=True), "again": Load(1000, 1000 / 1024, uses_agents=True),
+        "urls": Load(100, 100 / 16, hosts=3, uses_agents=True), "histories": Load(1, 1, hosts=2, uses_agents=True)}
 
 
 def stored_bytes(bed: S3Testbed) -> int:
-    files = (path.stat() for path in (bed.work / f"store-{bed.hosts[0]}").rglob("*") if path.is_file())
+    files = (path.stat() for path in bed.store_on(bed.hosts[0]).rglob("*") if path.is_file())
     return sum({status.st_ino: status.st_size for status in files}.values())
-
-
-def change_objects(bed: S3Testbed, prefix: str, changes: dict[str, bytes | None]) -> None:
-    lines = []
-    for number, (name, data) in enumerate(changes.items()):
-        (bed.work / f"upload-{number}").write_bytes(data or b"")
-        lines.append(f"rm --raw '{prefix}{name}'" if data is None else f"cp --raw '{bed.work}/upload-{number}' '{prefix}{name}'")
-    (bed.work / "commands").write_text("\n".join(lines) + "\n")
-    bed.output_of(Command(SERVER, [bed.tools["s5cmd"], "--log", "error", "run", bed.work / "commands"]))
-
-
-def s5cmd_sync(bed: S3Testbed, host: str, prefix: str) -> Command:
-    return Command(host, [bed.tools["s5cmd"], "--log", "error", "sync", "--delete", f"{prefix}*", f"{bed.work}/other-{host}/"])
 
 
 def print_costs(rounds: int, changes: dict[str, Callable[[], object]], run: dict[str, Callable[[], list[float]]], headings: str) -> None:
@@ -76,7 +62,14 @@ def print_costs(rounds: int, changes: dict[str, Callable[[], object]], run: dict
         print(f"  {change:16}{name:6}", *(f"{statistics.median(column):13.2f}" for column in zip(*runs)), flush=True)
 
 
-def measure_prefix(bed: S3Testbed, fetch: dict[str, list[object]], options: argparse.Namespace) -> None:
+def start_updates(bed: S3Testbed, binary: str) -> dict[str, list[object]]:
+    """Returns each host's command, without the URL."""
+    flags = start_agents(bed, binary) if bed.load.uses_agents else {}
+    return {host: [binary, "fetch", "-o", bed.copy_on(host), "--update", "--delete", *flags.get(host, ["--no-agent"])] for host in bed.hosts}
+
+
+def measure_prefix(bed: S3Testbed, options: argparse.Namespace) -> None:
+    fetch = start_updates(bed, options.binary)
     prefix, size = f"s3://{BUCKET}/data/", bed.load.object_bytes
     for host in bed.hosts:  # s5cmd would take minutes for the first copy of many objects
         shutil.copytree(bed.sources, bed.work / f"other-{host}", copy_function=shutil.copyfile)
@@ -88,18 +81,18 @@ def measure_prefix(bed: S3Testbed, fetch: dict[str, list[object]], options: argp
         return [seconds, (after[SERVER][0] - before[SERVER][0]) / MIB, max(after[host][1] - before[host][1] for host in bed.hosts) / MIB,
                 (stored_bytes(bed) - stored) / MIB]
 
-    print_costs(options.rounds, {"no change": lambda: None, "one changed": lambda: change_objects(bed, prefix, {bed.names[0]: os.urandom(size - 7)}),
-                                 "one added": lambda: change_objects(bed, prefix, {"new": os.urandom(size)}),
-                                 "one deleted": lambda: change_objects(bed, prefix, {"new": None})},
+    print_costs(options.rounds, {"no change": lambda: None, "one changed": lambda: bed.change_objects(prefix, {bed.names[0]: os.urandom(size - 7)}),
+                                 "one added": lambda: bed.change_objects(prefix, {"new": os.urandom(size)}),
+                                 "one deleted": lambda: bed.change_objects(prefix, {"new": None})},
                 {"p2p": lambda: cost([Command(host, [*fetch[host], prefix]) for host in bed.hosts]),
-                 "s5cmd": lambda: cost([s5cmd_sync(bed, host, prefix) for host in bed.hosts])},
+                 "s5cmd": lambda: cost([bed.s5cmd_sync(host, prefix) for host in bed.hosts])},
                 "      seconds   origin, MiB received, MiB   stored, MiB")
     if any(read_tree(bed.copy_on(host)) != read_tree(bed.work / f"other-{host}") for host in bed.hosts):
         raise Failed("the copies of p2p and s5cmd differ")
 
 
-def measure_hub(bed: S3Testbed, fetch: dict[str, list[object]], options: argparse.Namespace) -> None:
-    host = bed.hosts[0]
+def measure_hub(bed: S3Testbed, options: argparse.Namespace) -> None:
+    host, fetch = bed.hosts[0], start_updates(bed, options.binary)
     with network.inside(bed.network.namespace(host)):
         hub = Hub({f"shard-{number}.bin": os.urandom(2 * MIB) for number in range(20)})
     hub.storage.url = hub.storage.url.replace("127.0.0.1", "localhost")  # hf tells a CDN from the hub by its host name
@@ -118,52 +111,21 @@ def measure_hub(bed: S3Testbed, fetch: dict[str, list[object]], options: argpars
         raise Failed("the copy differs from the model")
 
 
-def compare_history(bed: S3Testbed, fetch: dict[str, list[object]], seed: int) -> None:
-    rng, prefix = random.Random(seed), f"s3://{BUCKET}/history-{seed}/"
-    objects: Tree = {}
-    theirs = bed.work / f"other-{SERVER}"
-    for step in range(rng.randint(2, 5)):
-        changes: dict[str, bytes | None] = {} if objects else {"stays": b"both programs refuse an empty prefix"}
-        for name in rng.sample(NAMES, rng.randint(1, 3 if objects else len(NAMES))):
-            same_size = rng.randbytes(len(objects.get(name, b"new")))
-            changes[name] = rng.choice([None, same_size, rng.randbytes(rng.choice(SIZES)), rng.choice([bytes(70_000), *objects.values()])])
-        change_objects(bed, prefix, changes)
-        objects = {name: data for name, data in (objects | changes).items() if data is not None}
-        host = rng.choice(bed.hosts)
-        command, ours = [*fetch[host], prefix], bed.copy_on(host)
-        if rng.random() < 0.3:
-            command[command.index("--agent"):-1] = ["--no-agent"]
-        elif rng.random() < 0.2:
-            bed.output_of(Command(host, [command[0], "gc", *command[-3:-1]]))
-        for copy in (ours, theirs) if rng.random() < 0.3 else ():
-            copy.mkdir(exist_ok=True)
-            (copy / "a").unlink(missing_ok=True)
-            (copy / "stray").write_text("surplus")
-        bed.run_together([Command(host, command), s5cmd_sync(bed, SERVER, prefix)], TIMEOUT_S)
-        for program, copy in (("p2p", ours), ("s5cmd", theirs)):
-            if wrong := sorted({name for name, _ in read_tree(copy).items() ^ objects.items()}):
-                raise Failed(f"--seed {seed}, step {step + 1}: the copy of {program} differs in {wrong}")
-    for copy in (theirs, *map(bed.copy_on, bed.hosts)):
-        remove_tree(copy, ignore_errors=True)
-
-
-def compare_histories(bed: S3Testbed, fetch: dict[str, list[object]], options: argparse.Namespace) -> None:
-    for seed in range(options.seed, options.seed + options.histories):
-        compare_history(bed, fetch, seed)
-    print(f"  {options.histories} histories from seed {options.seed}: the copies are equal")
-
-
 def run(options: argparse.Namespace) -> int:
     for row in options.rows or ROWS:
         tools = find_tools(options.tools, {"hf": "huggingface_hub"} if row == "hub" else {})
         print(row, flush=True)
-        with S3Testbed(ROWS[row], tools, options.folder, None) as bed:
+        load = ROWS[row]
+        if row == "urls":
+            load = dataclasses.replace(load, hosts=options.hosts or load.hosts, mib=load.objects * options.kib / 1024 if options.kib else load.mib)
+        with S3Testbed(load, tools, options.folder, options.keep_logs / row if options.keep_logs else None) as bed:
             bed.start_server()
+            if row == "urls":  # starts new agents for each figure
+                measure_urls(bed, options)
+                continue
             with bed.trial():
-                flags = start_agents(bed, options.binary) if bed.load.uses_agents else {}
-                fetch = {host: [options.binary, "fetch", "-o", bed.copy_on(host), "--update", "--delete", *flags.get(host, ["--no-agent"])]
-                         for host in bed.hosts}
-                {"hub": measure_hub, "histories": compare_histories}.get(row, measure_prefix)(bed, fetch, options)
+                {"hub": measure_hub, "readme": measure_readme, "log": measure_log, "again": measure_again,
+                 "histories": compare_histories}.get(row, measure_prefix)(bed, options)
     return 0
 
 
@@ -175,6 +137,11 @@ def main() -> int:
     parser.add_argument("--rounds", type=positive(int), default=3, help="of each change; the figures are medians (default: 3)")
     parser.add_argument("--histories", type=positive(int), default=500, help="(default: 500)")
     parser.add_argument("--seed", type=int, default=1, help="of the first history (default: 1)")
+    parser.add_argument("--hosts", type=positive(int), help="in the urls row")
+    parser.add_argument("--kib", type=positive(int), help="of each file in the urls row")
+    parser.add_argument("--server", action="append", choices=PORTS, help="in the urls row; may be repeated (default: all)")
+    parser.add_argument("--order", action="append", choices=ORDERS, help="in the urls row; may be repeated (default: all)")
+    parser.add_argument("--keep-logs", type=pathlib.Path, metavar="FOLDER", help="keep the logs of each row in a subfolder")
     parser.add_argument("--folder", default="/dev/shm", help="for objects, stores and copies (default: %(default)s)")
     options = parser.parse_intermixed_args()
     if unknown := set(options.rows) - set(ROWS):
