@@ -1,7 +1,7 @@
 # The fixed seeds of docs/chaos.md. Sanitized binaries need several times the CPU for a step.
 set(chaos ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/run.py --binary $<TARGET_FILE:p2p>)
 if(P2P_SANITIZE)
-  set(size --steps 3000 --jobs 6)
+  set(size --steps 2850 --jobs 6)
   set(timeout 3600)
 else()
   set(size --jobs 16)

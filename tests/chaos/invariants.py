@@ -1,15 +1,18 @@
 """Checks that run after every step. Each reports a fault once, so that a scenario can continue."""
 
+import contextlib
 import json
 import os
 
-from data import read_tree, summary
+from data import files_below, read_tree, summary
 from steps.fetch import collect_fetch
 from steps.replicas import intact_on
-from verdict import BYTES, DAEMONS, DESTROYS, KEPT, SILENT, Violation, eventually
+from verdict import BYTES, DAEMONS, DESTROYS, KEPT, LIVENESS, SILENT, Violation, eventually
 
 # Far above the needs of a few small contents. VmHWM is in KiB.
 USAGE_LIMITS = {"VmHWM": 400 * 1024, "Threads": 200, "files": 500}
+# Seconds after which no peer is still reading a target.
+IDLE_AFTER = 15
 
 
 def daemons_run_within_limits(world):
@@ -37,6 +40,40 @@ def user_files_are_unchanged(world):
         if (found := read_tree(path)) != tree:
             del world.model.user_files[path]
             raise Violation(DESTROYS, "a user's file changed", f"{path} had {summary(tree)}, and now has {summary(found)}")
+
+
+def agents_let_go_of_targets(world):
+    targets = world.model.copies["none"]
+    for host in {host for host, _ in targets if host.tested and host.agent.up}:
+        roots = tuple(f"{target}/" for owner, target in targets if owner is host)
+
+        def held():
+            return [path for path in host.agent.open_paths() if f"{path.removesuffix(' (deleted)')}/".startswith(roots)]
+
+        if not eventually(lambda: not held(), IDLE_AFTER):
+            targets -= {pair for pair in targets if pair[0] is host}
+            raise Violation(LIVENESS, "an agent holds a descriptor in an idle --copy none target", held())
+
+
+def shared_inodes(root):
+    """(device, inode) -> the mode, for each file that has another name."""
+    found = {}
+    for path in files_below(root) or [root]:
+        with contextlib.suppress(FileNotFoundError):
+            if (status := path.stat()).st_nlink > 1 and path.is_file():
+                found[status.st_dev, status.st_ino] = status.st_mode
+    return found
+
+
+def links_share_nothing_writable(world):
+    model = world.model
+    for host, target in list(model.copies["link"]):
+        if shared := host.tested and shared_inodes(target):
+            own = (model.user_files.keys() | {path for _, path in model.copies["none"]}) - model.linked - {target}  # seeded paths too
+            others = [path for path in own if shared.keys() & shared_inodes(path).keys()]
+            if others or any(mode & 0o222 for mode in shared.values()):
+                model.copies["link"].remove((host, target))
+                raise Violation(DESTROYS, "a --copy link file shares its inode with a seeded or writable file", f"{target} with {others}")
 
 
 def followers_run_published_releases(world):
@@ -76,5 +113,5 @@ def logs_are_json(world):
                 daemon.host.check(False, SILENT, "--log-format json wrote a plain line", line)
 
 
-INVARIANTS = (daemons_run_within_limits, finished_fetches_are_right, user_files_are_unchanged, followers_run_published_releases,
-              references_have_copies, hosts_follow_orders, logs_are_json)
+INVARIANTS = (daemons_run_within_limits, finished_fetches_are_right, user_files_are_unchanged, agents_let_go_of_targets,
+              links_share_nothing_writable, followers_run_published_releases, references_have_copies, hosts_follow_orders, logs_are_json)

@@ -1,5 +1,6 @@
 """What the test knows from the steps so far, and so which operations must succeed. It never asks p2p."""
 
+import collections
 import math
 import time
 
@@ -19,6 +20,7 @@ class Model:
 
         self.user_files = {}  # path -> the tree that must be there
         self.linked = set()  # paths for which the user asked for hard links, or was warned of them
+        self.copies = collections.defaultdict(set)  # a value of --copy -> each (host, target) that has ever had it
         self.mtimes = {}  # (item, file) -> the time that mounts show
 
         self.links = {}  # item -> its newest link

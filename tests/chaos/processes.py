@@ -118,6 +118,15 @@ class Daemon:
         self.process.popen.send_signal(signal.SIGCONT)
         self.state = "up"
 
+    def open_paths(self):
+        """That of a deleted file ends in " (deleted)"."""
+        paths = []
+        with contextlib.suppress(OSError):  # it has just ended
+            for entry in os.scandir(f"/proc/{self.process.popen.pid}/fd"):
+                with contextlib.suppress(FileNotFoundError):
+                    paths.append(os.readlink(entry))
+        return paths
+
     def usage(self):
         """Peak memory in KiB, threads, and open files. Only for a process that has not been reaped."""
         proc = pathlib.Path(f"/proc/{self.process.popen.pid}")

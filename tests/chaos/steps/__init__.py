@@ -1,8 +1,8 @@
 """Importing this package registers all steps. It also has the fixed steps that open and close each scenario."""
 
 from data import ITEMS
-from steps import (access, busy, copies, disk, doubts, fetch, fleet, hostile, messages, mounts, names, objects, outages, outcomes,  # noqa: F401
-                   owners, replicas, rollouts, scrub, store, targets, updates, web, workers)
+from steps import (access, busy, copies, disk, doubts, fetch, fleet, hostile, messages, mounts, names, objects, only_copies,  # noqa: F401
+                   outages, outcomes, owners, prefixes, replicas, rollouts, scrub, store, targets, updates, web, workers)
 
 OPENING = [f"seed item={item}" for item in ITEMS]
 

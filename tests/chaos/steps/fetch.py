@@ -10,6 +10,7 @@ from verdict import BYTES, DEADLINE, DESTROYS, LIVENESS, SILENT, require
 
 VIA = ("agent", "agent", "agent", "alone")
 SLOTS = ("1", "2")
+COPIES = ("auto", "auto", "none", "link")
 
 Running = collections.namedtuple("Running", "process item via target")
 
@@ -21,6 +22,16 @@ def target_of(host, item, slot):
 def fetch_arguments(world, host, item, via):
     require(item in world.model.links and (via == "alone" or host.agent.up))
     return ["fetch", world.model.links[item], *host.via(via), *["--linger", "0"] * (via == "alone")]
+
+
+def copy_flags(host, via, copy, target):
+    """Also notes the target for the invariants."""
+    if via != "agent" or not host.tested or copy == "auto":
+        return []
+    host.world.model.copies[copy].add((host, target))
+    if copy == "link":
+        host.world.model.linked.add(target)
+    return ["--copy", copy]
 
 
 def check_target(host, process, target, allowed, what, before=None):
@@ -55,18 +66,20 @@ def fetch(world, host, item, via, slot, copy, old):
         model.linked.discard(target)
     else:
         arguments += ["--overwrite", *["--from", target] * (old == "reuse" and host.tested)]
-    if via == "agent" and host is not model.seeder(item):  # seeded paths are on another file system
-        arguments += ["--copy", copy if host.tested or copy != "none" else "auto"]
+    arguments += copy_flags(host, via, copy, target)
+    if via == "agent" and not host.tested and host is not model.seeder(item):  # seeded paths are on another file system
+        arguments += ["--copy", copy if copy != "none" else "auto"]
         if copy == "link":
             model.linked.add(target)
     fetch_into(world, host, item, target, lambda: host.transfer(*arguments, must=model.must_get(host, item, via)))
 
 
-@step(3, host=HOSTS, item=ITEMS, via=VIA, slot=SLOTS, after=("0.01", "0.02", "0.05", "0.2"))
-def kill_fetch(world, host, item, via, slot, after):
+@step(3, host=HOSTS, item=ITEMS, via=VIA, slot=SLOTS, after=("0.01", "0.02", "0.05", "0.2"), copy=COPIES)
+def kill_fetch(world, host, item, via, slot, after, copy):
     """A later fetch into the same slot resumes."""
     target = target_of(host, item, slot)
     arguments = [*fetch_arguments(world, host, item, via), "-o", target, "--overwrite", *["--down-limit", "1MB/s"] * (via == "alone")]
+    arguments += copy_flags(host, via, copy, target)
     fetch_into(world, host, item, target, lambda: host.run(*arguments, seconds=float(after)))
 
 

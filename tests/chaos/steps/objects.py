@@ -8,7 +8,7 @@ from e2e import OK, object_stores
 from host import HOSTS
 from origin import HUB_TOKEN, REPOSITORIES, corrupt, is_private
 from plan import RARELY, step
-from steps.fetch import VIA, check_target
+from steps.fetch import COPIES, VIA, check_target, copy_flags
 from verdict import ACCESS, require
 
 SELECTIONS = ("all", "all", "file", "only")
@@ -29,11 +29,12 @@ def undetectable(origin, tree):
     return [dict(zip(tree, each)) for each in itertools.product(*choices)]
 
 
-def fetch_url(world, host, via, arguments, variables, allowed_trees, is_denied):
+def fetch_url(world, host, via, copy, arguments, variables, allowed_trees, is_denied):
     """`allowed_trees` is called after the fetch. Only the command gets the `variables`."""
     require(host.tested and not host.released and (via == "alone" or host.agent.up))
     target = host.disk / "objects"
     arguments = ["fetch", *arguments, "-o", target, *host.via(via), *["--linger", "0", *world.discovery_flags] * (via == "alone")]
+    arguments += copy_flags(host, via, copy, target)
     must = world.model.must_download(host, via) and not is_denied
     remove(target)
     with unittest.mock.patch.dict(host.env, variables):
@@ -46,19 +47,19 @@ def fetch_url(world, host, via, arguments, variables, allowed_trees, is_denied):
     check_target(host, process, target, allowed_trees(), arguments[1].partition(":")[0] + "://")
 
 
-@step(6, host=HOSTS, via=VIA, selection=SELECTIONS, caller=("ann", "ann", "bob", "anonymous", "eve"))
-def fetch_from_s3(world, host, via, selection, caller):
+@step(6, host=HOSTS, via=VIA, selection=SELECTIONS, caller=("ann", "ann", "bob", "anonymous", "eve"), copy=COPIES)
+def fetch_from_s3(world, host, via, selection, caller, copy):
     """Eve may list the bucket, but not read main.bin."""
     origin, s3 = world.origin, object_stores.S3
     variables = {"AWS_ENDPOINT_URL": origin.s3.url, "AWS_EC2_METADATA_DISABLED": "true"}
     if caller != "anonymous":
         variables |= {"AWS_ACCESS_KEY_ID": caller, "AWS_SECRET_ACCESS_KEY": s3.secret_of(caller), "AWS_SESSION_TOKEN": s3.token_of(caller)}
     arguments, tree = select("s3://bucket/data/", origin.current("bucket"), selection)
-    fetch_url(world, host, via, arguments, variables, lambda: undetectable(origin, tree), caller == "eve")
+    fetch_url(world, host, via, copy, arguments, variables, lambda: undetectable(origin, tree), caller == "eve")
 
 
-@step(5, host=HOSTS, via=VIA, selection=SELECTIONS, item=REPOSITORIES, anonymous=RARELY)
-def fetch_from_hub(world, host, via, selection, item, anonymous):
+@step(5, host=HOSTS, via=VIA, selection=SELECTIONS, item=REPOSITORIES, anonymous=RARELY, copy=COPIES)
+def fetch_from_hub(world, host, via, selection, item, anonymous, copy):
     variables = {"HF_ENDPOINT": world.origin.hubs[item].url, "HF_TOKEN": "" if anonymous == "yes" else HUB_TOKEN}
     arguments, tree = select("hf://org/model/", world.origin.current(item), selection)
-    fetch_url(world, host, via, arguments, variables, lambda: [tree], anonymous == "yes" and is_private(item))
+    fetch_url(world, host, via, copy, arguments, variables, lambda: [tree], anonymous == "yes" and is_private(item))

@@ -7,7 +7,7 @@ from data import CHUNK, CONTENTS, FOLDERS, noise, program, read_tree, remove, su
 from e2e import LIMIT, OK
 from host import HOSTS
 from plan import RARELY, YES_NO, step
-from steps.fetch import VIA, fetch_arguments
+from steps.fetch import COPIES, VIA, copy_flags, fetch_arguments
 from steps.objects import undetectable
 from verdict import BYTES, DESTROYS, eventually, require
 
@@ -45,12 +45,12 @@ def update_from_link(world, host, item, via, delete, kill):
     update(host, fetch_arguments(world, host, item, via), lambda: [CONTENTS[item]], world.model.must_get(host, item, via), delete, kill)
 
 
-@step(9, host=HOSTS, item=("bucket", "bucket", "repository"), via=VIA, delete=("yes", "yes", "no", "0"), kill=ENDINGS, rehash=RARELY)
-def update_from_url(world, host, item, via, delete, kill, rehash):
+@step(9, host=HOSTS, item=("bucket", "bucket", "repository"), via=VIA, delete=("yes", "yes", "no", "0"), kill=ENDINGS, rehash=RARELY, copy=COPIES)
+def update_from_url(world, host, item, via, delete, kill, rehash, copy):
     require(via == "alone" or host.agent.up)
     origin, tree = world.origin, world.origin.current(item)
     arguments = ["fetch", "s3://bucket/data/" if item == "bucket" else "hf://org/model", *host.via(via), *["--rehash"] * (rehash == "yes"),
-                 *["--linger", "0", *world.discovery_flags] * (via == "alone")]
+                 *["--linger", "0", *world.discovery_flags] * (via == "alone"), *copy_flags(host, via, copy, host.disk / "synced")]
     with unittest.mock.patch.dict(host.env, AWS_ENDPOINT_URL=origin.s3.url, AWS_EC2_METADATA_DISABLED="true",
                                   HF_ENDPOINT=origin.hubs["repository"].url):
         update(host, arguments, lambda: undetectable(origin, tree) if item == "bucket" else [tree],

@@ -1,0 +1,134 @@
+"""Prefixes that change while they are read or between two hosts, and workers that share a target. Each step has a bucket of its own."""
+
+import contextlib
+import threading
+import unittest.mock
+
+from data import CHUNK, CONTENTS, noise, read_tree, remove, summary
+from e2e import OK, object_stores
+from host import HOSTS
+from plan import YES_NO, step
+from steps.fetch import COPIES, VIA, check_target, copy_flags, fetch_arguments
+from verdict import BYTES, DEADLINE, LIVENESS, SILENT, check, eventually, require
+
+WORKERS = 3
+SHARD_BYTES = 9 * CHUNK  # two of them are worth a search among peers
+
+
+class Bucket(object_stores.S3):
+    """Calls `on_request(name, is_read)` before each response for an object. No two responses overlap."""
+
+    def __init__(self, world, sizes):
+        super().__init__({})
+        self.is_public, self.on_request = True, lambda name, is_read: None
+        self.prefix, self.versions, self._turn = f"{world.new_path(world.folder).name}/", {}, threading.RLock()
+        self.source = f"s3://bucket/{self.prefix}"
+        self.variables = {"AWS_ENDPOINT_URL": self.url, "AWS_EC2_METADATA_DISABLED": "true"}
+        for name, size in sizes.items():
+            self.put(name, size)
+
+    def put(self, name, size):
+        """None deletes the object."""
+        versions, key = self.versions.setdefault(name, []), self.prefix + name
+        with self._turn:
+            versions.append(None if size is None else noise.__wrapped__(f"{key} {len(versions)}", size))
+            self.files = {each: data for each, data in (self.files | {key: versions[-1]}).items() if data is not None}
+            self.times[key] = 1e9 + len(versions)
+
+    def tree(self):
+        return {key.removeprefix(self.prefix): data for key, data in self.files.items()}
+
+    def respond(self, request):
+        with self._turn:
+            if "list-type" not in request.query:
+                self.on_request(request.decoded.partition(self.prefix)[2], request.command == "GET" and request.headers["Range"] != "bytes=0-0")
+            super().respond(request)
+
+    def arguments(self, host, via):
+        """Like "alone", "apart" uses no agent, but it also meets no peers."""
+        return ["fetch", self.source, *host.via(via), *["--linger", "0"] * (via != "agent"), *host.world.discovery_flags * (via == "alone")]
+
+    def fetch(self, host, via, target, *flags):
+        """Only once, since the command itself must try again."""
+        with unittest.mock.patch.dict(host.env, self.variables):
+            return host.run(*self.arguments(host, via), "-o", target, *flags, "--patience", DEADLINE)
+
+
+def can_fetch(host, via):
+    return host.tested and not host.released and host.world.model.can_receive(host, via)
+
+
+@step(1, host=HOSTS, via=VIA, copy=COPIES, update=YES_NO, file=("log", "b.bin"), how=("changes", "grows", "vanishes", "flickers"),
+      when=("read", "check", "other"))
+def fetch_changing_prefix(world, host, via, copy, update, file, how, when):
+    """The object changes at its own read, at the first request for any object, or at the read of another. One that flickers does so each time."""
+    require(can_fetch(host, via))
+    target, sizes = world.new_path(host.disk), {"a.bin": 2 * CHUNK + 10, "b.bin": CHUNK + 20, "log": 100, "z/last.bin": CHUNK}
+    with contextlib.closing(Bucket(world, sizes)) as bucket:
+        def change(name, is_read):
+            is_due = when == "check" or is_read and (name == file) == (when == "read")
+            if is_due and (how == "flickers" or len(bucket.versions[file]) == 1):
+                bucket.put(file, {"vanishes": None, "grows": sizes[file] + CHUNK}.get(how, sizes[file]))
+
+        bucket.on_request = change
+        process = bucket.fetch(host, via, target, *copy_flags(host, via, copy, target), *["--update"] * (update == "yes"))
+    world.model.required += 1
+    check(process.code == OK, LIVENESS, "one changing object fails the fetch of a prefix", process)
+    found = read_tree(target) or {}
+    is_whole = found.keys() <= sizes.keys() and all(found.get(name) in versions for name, versions in bucket.versions.items())
+    check(is_whole, BYTES, "a file is no whole version of its object", f"{target} has {summary(found)}\n{process}")
+    check(found.get(file) == bucket.versions[file][0] or file in process.err.partition("changed after the listing")[2], SILENT,
+          "an object that changed after the listing is not named", process)
+    remove(target)
+
+
+@step(0.7, host=HOSTS, first=HOSTS, copy=COPIES, change=("replace", "add", "delete"))
+def fetch_other_listing(world, host, first, copy, change):
+    """A small object changes after the `first` host has fetched the prefix. In a calm cluster, the origin sends the others once."""
+    first, model = world.hosts[first], world.model
+    require(can_fetch(host, "agent") and can_fetch(first, "agent"))
+    must_share = model.is_calm() and not model.rotated and all(daemon.host.tested for daemon in world.services.values())
+
+    def shares():
+        targets = [world.new_path(each.disk) for each in (first, host)]
+        with contextlib.closing(Bucket(world, {"README": 100, "one.bin": SHARD_BYTES, "two.bin": SHARD_BYTES})) as bucket:
+            for each, target in zip((first, host), targets):
+                if target is targets[1]:
+                    bucket.put("NOTES" if change == "add" else "README", None if change == "delete" else 200)
+                sent = bucket.sent
+                process = bucket.fetch(each, "agent", target, *copy_flags(each, "agent", copy, target))
+                check(process.code == OK, LIVENESS, "the fetch of a prefix fails beside another listing", process)
+                check_target(each, process, target, [bucket.tree()], "another listing")
+        for target in targets:
+            remove(target)
+        return bucket.sent - sent < CHUNK
+
+    model.required += 1
+    check(eventually(lambda: shares() or not must_share), LIVENESS, "hosts with different listings do not share their objects")
+
+
+@step(1.5, host=HOSTS, via=(*VIA, "both"), copy=COPIES, item=("prefix", "prefix", "app-1", "disk"), flag=("update", "overwrite", "none"))
+def fetch_by_workers(world, host, via, copy, item, flag):
+    """The bucket responds once the other workers wait. With a link, one may start after the first has ended, and so needs a flag."""
+    ways = [("agent", "alone")[number % 2] if via == "both" else via for number in range(WORKERS)]
+    require(all(can_fetch(host, way) and (item == "prefix" or flag != "none" and world.model.must_get(host, item, way)) for way in ways))
+    require(item == "prefix" or world.model.keys_settled())
+    target, may_respond = world.new_path(host.disk), threading.Event()
+    with contextlib.closing(Bucket(world, {"a.bin": 2 * CHUNK, "b/c.bin": CHUNK + 1})) as bucket:
+        bucket.on_request = lambda *_: may_respond.wait(DEADLINE)
+        commands = [[*(bucket.arguments(host, way) if item == "prefix" else fetch_arguments(world, host, item, way)), "-o", target,
+                     *copy_flags(host, way, copy, target), *[f"--{flag}"] * (flag != "none"), "--patience", DEADLINE] for way in ways]
+        with unittest.mock.patch.dict(host.env, bucket.variables):
+            workers = [host.start(*command) for command in commands]
+        if item == "prefix":
+            eventually(lambda: sum(each.code is not None or "waiting for another process" in each.err for each in workers) >= WORKERS - 1)
+        may_respond.set()
+        for worker in workers:
+            host.check_exit(worker.finish(DEADLINE))
+    world.model.required += 1
+    for worker in workers:
+        check(worker.code == OK, LIVENESS, "a worker fails beside another that fetches the same", worker)
+    check_target(host, workers[0], target, [bucket.tree() if item == "prefix" else CONTENTS[item]], "several workers")
+    size = sum(map(len, bucket.files.values()))
+    check(bucket.sent < size + CHUNK, LIVENESS, "workers with one target download it again", f"{bucket.sent} bytes for {size}")
+    remove(target)
