@@ -31,10 +31,12 @@ struct ReplicateResult : RequestRow {
   };
   bool purged = false, was_requested = false;
   std::vector<Other> other_owners = {};
+  std::vector<std::string> replaced = {};  // the owners whose requests an operator has replaced
   friend void json_fields(auto& f, ReplicateResult& r) {
     json_fields(f, static_cast<RequestRow&>(r));
     P2P_KEYS(kRequired, purged, was_requested);
     P2P_KEYS(kOptional, other_owners);
+    P2P_KEYS(kSparse, replaced);
   }
 };
 

@@ -67,7 +67,8 @@ Result<Change> change_of(const engine::LocalEngine& engine, const ReplicateOrder
                 .timeout = duration(order.timeout_seconds),
                 .needs_all = !order.owner_key.empty(),
                 .sender = host_name(),
-                .is_by_operator = order.is_by_operator};
+                .is_by_operator = order.is_by_operator,
+                .is_seed = order.is_seed};
   if (const auto seed = Secret::parse(order.signer)) change.signer = Signer::from_seed(*seed);
   Request& request = change.request;
   P2P_TRY(read_data(engine, order, request));
@@ -165,6 +166,8 @@ class ReplicateSession : public agent::Session {
       result.other_owners.push_back({other->id.hex(), other->owner_text(),
                                      other->owner.empty() && other->content() &&
                                          other->id == request_id(*other->content()) && !previous});
+    for (const RequestPtr& other : requester_->replaced())
+      result.replaced.push_back(other->owner_text());
     tell_(agent::event_of("done", result));
   }
 

@@ -227,9 +227,7 @@ Result<Request> Requester::next_version(const Overview& overview) {
   if (has_own_id) request.id = request_id(base_, change_.signer->id());
   if (const auto same = found.find(request.id); same != found.end()) previous_ = same->second;
   if (!data && request.is_withdrawn()) data = previous_;
-  // An operator who brings the data may not know that others have requested it too.
-  const bool replaces_all = role_ == Role::kOperator && request.id == base_ &&
-                            (!change_.text.empty() || request.is_withdrawn());
+  const bool replaces_all = role_ == Role::kOperator && request.id == base_ && !change_.is_seed;
   for (const auto& [id, other] : found) {
     if (id == request.id || other->is_withdrawn()) continue;
     const bool is_same_base = other->base() == base_;

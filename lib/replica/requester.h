@@ -32,6 +32,7 @@ struct Change {
   bool needs_all = false;
   std::string sender = {};      // this host's name
   bool is_by_operator = false;  // a command of an earlier version may be a publisher instead
+  bool is_seed = false;         // its user may not know that others have requested the data too
   std::optional<Signer> signer = std::nullopt;  // used if the cluster has operators
 };
 
@@ -42,8 +43,8 @@ struct Change {
 //   3. If the cluster cannot hold the copies, it restores what was there before.
 //
 // The requests of other owners for the same content stay, unless the change is a purge. In a
-// cluster with operators, each other signer has its own request, which an operator's replaces if
-// it is a withdrawal or has a `text`.
+// cluster with operators, each other signer has its own request, which an operator's replaces
+// unless it is a seed.
 //
 // The requester believes the planner that knows the most hosts. outcome() is set once.
 class Requester : public Client {
@@ -69,6 +70,7 @@ class Requester : public Client {
   }
   // The active requests of other owners, from before the change.
   const std::vector<RequestPtr>& others() const { return others_; }
+  const std::vector<RequestPtr>& replaced() const { return replaced_; }
   bool has_submitted() const { return submitted_ != nullptr; }
   const std::optional<Result<Tally>>& outcome() const { return outcome_; }
 

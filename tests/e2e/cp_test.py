@@ -111,7 +111,7 @@ class Targets(Copies):
         self.cp("current", "a:.", "--update", "--delete", "--exclude", "*.log")
         self.assertEqual((log.exists(), self.process.error_text()), (True, ""))
         (log.parent / "sub/token").chmod(0o644)
-        self.assertIn("private", self.cp("current", "a:.", code=EXISTS)["a"]["message"])
+        self.assertIn("other modes", self.cp("current", "a:.", code=EXISTS)["a"]["message"])
 
     def test_no_flag_deletes_the_source_the_home_or_excluded_files(self):
         inner = self.random_file("model/staging/model/w", 10).parent

@@ -141,7 +141,7 @@ class Operators(Cluster):
         self.assertEqual(self.copies(), [2])
         self.first.run("seed", self.source, "--copies", 1)
         self.assertEqual(self.copies(), [1, 2])
-        self.first.run("replicate", "app", "--copies", 1)
+        self.assertIn("replaces the request for a user", self.first.run("replicate", "app", "--copies", 1).error_text())
         self.assertEqual(self.copies(), [1])
         self.assert_exits(REFUSED, self.maker, "replicate", self.link, "--copies", 0)
         self.other.run("replicate", self.link, "--copies", 0, "--purge", "--operator-key", self.first.config / "operator.key")

@@ -250,6 +250,7 @@ class SeedRun {
 
   Status replicate(const Link& link) {
     replica::ReplicateOrder order = copies_order(options_.copies);
+    order.is_seed = true;
     order.stored = {link.content};
     order.wait = true;
     P2P_ASSIGN(order.signer, signer_for(options_, callee_.agent));
