@@ -18,7 +18,11 @@ std::uint32_t age_of(Time said, Time now) {
 }  // namespace
 
 OriginTurn::OriginTurn(const PeerId& self, bool may_read, Time now)
-    : self_(self), may_read_(may_read), vacant_(now + kSourceFirst), progress_(now) {}
+    : self_(self),
+      may_read_(may_read),
+      started_(now),
+      vacant_(now + kSourceFirst),
+      progress_(now) {}
 
 void OriginTurn::say(ConnectionId connection, const Source& source) {
   actions_.emplace_back(SendMessage{connection, source});
@@ -77,6 +81,11 @@ void OriginTurn::on_alone(Time now) {
 
 void OriginTurn::expect_no_source(Time now) {
   if (!has_source(now)) vacant_ = std::min(vacant_, now + kTurnStep);
+}
+
+void OriginTurn::on_joining(Time now) {
+  if (neighbours_.empty() && !is_first_)
+    vacant_ = std::max(vacant_, std::min(now + kTurnStep, started_ + kSourceGone));
 }
 
 void OriginTurn::set_missing(bool missing, Time now) {

@@ -58,6 +58,9 @@ class OriginTurn {
   void on_alone(Time now);
   // Peers have just failed this host for another blob, so it waits less for a source.
   void expect_no_source(Time now);
+  // A connection to a peer is still being made, which takes seconds on a busy host. Without a
+  // neighbour, the first turn waits for it, up to kSourceGone from the start.
+  void on_joining(Time now);
   // Is there a chunk that neither this peer nor a neighbour has?
   void set_missing(bool missing, Time now);
   // This peer, or a neighbour, has a chunk that it had not.
@@ -88,6 +91,7 @@ class OriginTurn {
 
   const PeerId self_;
   const bool may_read_;
+  const Time started_;
   std::map<ConnectionId, PeerId> neighbours_;
   std::optional<Heard> heard_;  // never this peer
   std::set<PeerId> idle_;       // sources that brought nothing

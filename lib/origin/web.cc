@@ -19,6 +19,9 @@
 namespace p2p::origin {
 namespace {
 
+// For a larger file it pays to find out whether the server has ranges that it does not announce.
+constexpr std::uint64_t kMaxUnprobedBytes = std::uint64_t{16} * 1024 * 1024;
+
 struct Probe {
   Answer answer;
   std::unique_ptr<Response> whole;  // if the answer begins the whole file
@@ -50,7 +53,7 @@ Result<Probe> probe_by_range(Client& client, const Request& request, const ListO
   first_byte.end_byte = 1;
   P2P_ASSIGN(Probe probe, probe_by_get(client, first_byte, options));
   if (probe.whole || (probe.has_ranges() && probe.answer.file_bytes) ||
-      is_transient(probe.answer.status))
+      probe.answer.status == 304 || is_transient(probe.answer.status))
     return probe;
   // An empty file has no such range, and some servers reject all ranges.
   return probe_by_get(client, request, options);
@@ -77,8 +80,15 @@ Result<Probe> probe_file(Client& client, const Request& request, bool has_digest
   // Without ranges, a GET starts the whole download. It can be left out unless the ETag selects
   // stored data: the download itself fails if it disagrees with HEAD.
   if (has_digest && !needs_get && head.answer.header("accept-ranges") != "bytes") return head;
-  auto get = probe_by_range(client, request, {.stop = options.stop});
-  if (!get || is_transient(get->answer.status)) return head;  // the download retries
+  // A server without ranges would send the file to each host. Status 304 proves as much.
+  Request first_byte = request;
+  const std::string version(strong_etag(head.answer));
+  if (head.answer.header("accept-ranges") != "bytes" && !version.empty() &&
+      head.answer.file_bytes < kMaxUnprobedBytes)
+    first_byte.headers.emplace_back("If-None-Match", version);
+  auto get = probe_by_range(client, first_byte, {.stop = options.stop});
+  // The download retries after a failure.
+  if (!get || get->answer.status == 304 || is_transient(get->answer.status)) return head;
   // Servers behind a load balancer may each have an ETag of their own, which is then no version.
   const std::string_view etag = strong_etag(get->answer);
   if (!has_digest && is_file(get->answer) && etag != strong_etag(head.answer)) {

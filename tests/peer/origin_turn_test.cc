@@ -161,6 +161,15 @@ TEST_CASE("The first peer reads at once, also if others connect before it is rea
   }
 }
 
+TEST_CASE("A slow handshake delays the first turn, but only for a time") {
+  Turns turns(1, 1);
+  for (const Time end = turns.now + kSourceGone - 200ms; turns.now < end; turns.run(100ms))
+    turns.turn(0).on_joining(turns.now);
+  CHECK(turns.readers().empty());
+  for (int i = 0; i < 4; ++i, turns.run(100ms)) turns.turn(0).on_joining(turns.now);
+  CHECK(turns.readers().size() == 1);
+}
+
 TEST_CASE("Peers do not pass a failing origin back and forth") {
   Turns turns(3, 1);
   turns.connect_all();

@@ -100,6 +100,8 @@ SwarmSession::SwarmSession(net::Loop& loop, net::Transport& transport, SessionSc
         const Time now = net::Loop::now();
         book_.on_timeout(now);
         if (outline_fetch_) outline_fetch_->on_timeout(now);
+        if (turn_ && !scheduler_.are_peers_missing() && !(dials_.empty() && neighbours_.empty()))
+          turn_->on_joining(now);
         if (turn_) turn_->on_timeout(now);
         repeats_.on_timeout(now);
         if (swarm_)
