@@ -94,7 +94,7 @@ class RemoteHandle final : public CachedHandle {
     job.stored_manifest = stored_manifest_;
     job.is_seeded = !job.data.empty() && job.data.parent_path() != stored_manifest_.parent_path();
     if (!swarm_) return {};
-    if (!client_.is_remote()) job.request_space = std::bind_front(request_space, client_);
+    if (!client_.is_remote()) job.request_space = std::bind_front(request_space, client_, false);
     job.open_bytes = [open = bytes_, client = client_,
                       token = token_]() -> Result<std::shared_ptr<ByteSource>> {
       if (open) return {open};
@@ -355,13 +355,12 @@ std::unique_ptr<engine::Handle> AgentEngine::open(engine::Request request, engin
   };
   if (!request.target) return open_remote(std::move(request), std::move(events));
   // The first released agent reports no settings, and does not say whether a content is a folder.
-  return open_target_writer(loop_,
-                            {open_remote, agent_gone(), knows_trees(client_),
-                             client_.status().settings.has_value(), client_.status().store,
-                             !client_.is_remote() && client_.knows(TargetRequest::kOp)
-                                 ? RequestSpace(std::bind_front(request_space, client_))
-                                 : nullptr},
-                            std::move(request), std::move(events));
+  CopySource source{open_remote, agent_gone(), knows_trees(client_),
+                    client_.status().settings.has_value(), client_.status().store};
+  if (!client_.is_remote() && client_.knows(TargetRequest::kOp))
+    source.request_space =
+        std::bind_front(request_space, client_, request.target->placement.deletes);
+  return open_target_writer(loop_, std::move(source), std::move(request), std::move(events));
 }
 
 }  // namespace p2p::agent

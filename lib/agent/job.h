@@ -13,6 +13,9 @@ namespace p2p::agent {
 // False if the agent is too old for Request::limits, and ignores them.
 bool takes_limits(const Client& client);
 
+// Each attempt keeps the files of the one before.
+inline constexpr unsigned kMaxListingAttempts = 5;
+
 struct Job {
   engine::Request request;
   std::optional<Client> agent;  // nothing: this process
@@ -35,6 +38,9 @@ struct Job {
   // After a failure before any output: prepares another attempt, without the agent or after a
   // pause, or returns the error to report. Blocks.
   Status retry(const Error& failure);
+  // After this many attempts: whether to repeat the request at once, and at the same engine, since
+  // an object of a bucket has changed. It logs that.
+  bool lists_again(const Error& failure, unsigned attempts) const;
   // Adds what only the command knows to an engine's error.
   Error explain(Error failure) const;
 };

@@ -80,7 +80,11 @@ struct CopyInRequest {
 struct SpaceRequest {
   static constexpr const char* kOp = "make_room";
   std::uint64_t device = 0, bytes = 0;
-  friend void json_fields(auto& f, SpaceRequest& r) { P2P_KEYS(kRequired, device, bytes); }
+  bool deletes = false;  // an update, which may delete hard links to the store
+  friend void json_fields(auto& f, SpaceRequest& r) {
+    P2P_KEYS(kRequired, device, bytes);
+    P2P_KEYS(kSparse, deletes);
+  }
 };
 
 struct VerifyRequest {
@@ -194,6 +198,7 @@ struct ReplicateRequest {
   std::string owner = {}, owner_key = {};
   bool is_by_operator = false;  // a command before version 0.3 does not say so
   std::string signer = {};      // the seed of the key that signs in a cluster with operators
+  bool is_seed = false;
 
   friend void json_fields(auto& f, ReplicateRequest& r) {
     bool all = r.copies == UINT32_MAX;
@@ -204,7 +209,7 @@ struct ReplicateRequest {
     f("timeout", r.timeout_seconds, Presence::kOptional);
     f("operator", r.is_by_operator, Presence::kSparse);
     P2P_KEYS(kOptional, zone, purge, wait, trackers, bytes, name, text, image, resolved);
-    P2P_KEYS(kSparse, link, stored, key, owner, owner_key, signer);
+    P2P_KEYS(kSparse, link, stored, key, owner, owner_key, signer, is_seed);
   }
 };
 

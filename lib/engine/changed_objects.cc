@@ -45,13 +45,8 @@ class ObjectSpool {
     P2P_TRY(origin::read_file(client_, listing_.request_for({object.path}), state, 0, append, stop,
                               {}, std::move(hooks)));
     if (!first) return Error{};
-    origin::Object read = {
-        object.path,
-        state,
-        std::nullopt,
-        {},
-        origin::seconds_of_date(std::string(first->header("last-modified")))};  // TEMP
-    if (read.state.bytes != bytes) return Error{};
+    origin::Object read = origin::object_of(listing_, object.path, *first);
+    if (read.state.bytes != bytes || read.path != object.path) return Error{};
     if (listing_.checksums) P2P_TRY(listing_.checksums->on_response(read, *first));
     object = std::move(read);
     return ObjectPlace{source_, std::exchange(size_, size_ + bytes)};

@@ -9,6 +9,7 @@
 #include "engine/access.h"
 #include "engine/cache/cache.h"
 #include "engine/cache/evictor.h"
+#include "engine/cache/older.h"
 #include "engine/network.h"
 #include "net/log.h"
 
@@ -142,14 +143,15 @@ Result<Transfer*> Contents::entry_for(const ContentId& id, Request& request) {
 }
 
 bool Contents::take_over_files(CacheEntry& entry, const Request& request) {
-  const std::uint64_t selection = std::get<BlobSource>(request.source).selection;
-  if (selection == 0 || request.demand != Demand::kNow) return false;
+  const BlobSource& blob = std::get<BlobSource>(request.source);
+  if (blob.selection == 0 || request.demand != Demand::kNow) return false;
   const CacheEntry* largest = nullptr;
   for (const auto& [id, transfer] : transfers_)
     if (const CacheEntry& other = transfer->entry();
-        other.record.is_blob() && other.record.blob()->selection == selection &&
-        !other.is_complete() && !other.is_repairing && other.record.in_store() &&
-        !transfer->is_replica() && (request.pin || !other.record.is_pinned()) &&
+        other.record.is_blob() && other.record.blob()->selection == blob.selection &&
+        other.partial_bytes <= kMaxOlderRatio * blob.bytes && !other.is_complete() &&
+        !other.is_repairing && other.record.in_store() && !transfer->is_replica() &&
+        (request.pin || !other.record.is_pinned()) &&
         !transfer->consumers().any(&Consumer::wants_files) &&
         other.partial_bytes > (largest != nullptr ? largest->partial_bytes : 0))
       largest = &other;

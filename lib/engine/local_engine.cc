@@ -132,6 +132,7 @@ Status LocalEngine::start() {
   context_.on_sealed = [this](const EntryRecord& record) {
     if (record.is_pinned() && record.is_blob() && record.blob()->kind == BlobKind::kUrl)
       remove_other_versions(contents_, record.blob()->digest, true);
+    if (record.is_blob() && record.blob()->selection != 0) siblings_->update_offers();
   };
   P2P_TRY(network_->start(config_.is_daemon));
   network_->on_new_keys([this](const Keyring&) { contents_.on_keys_changed(); });

@@ -107,9 +107,10 @@ class LocalEngine : public Engine {
   StoreSpace space() const { return evictor_->space(); }
   void set_limits(const CacheLimits& limits);
   void remove_unused(std::function<void(std::uint64_t bytes)> done);
-  void make_space_for_copy(std::uint64_t device, std::uint64_t bytes,
+  void make_space_for_copy(std::uint64_t device, std::uint64_t bytes, bool deletes,
                            std::function<void(bool)> done) {
-    evictor_->measure(0, [=, this] { done(evictor_->make_space_for_copy(device, bytes)); });
+    evictor_->measure(0,
+                      [=, this] { done(evictor_->make_space_for_copy(device, bytes, deletes)); });
   }
 
   net::Loop& loop() const { return context_.loop; }

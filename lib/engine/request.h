@@ -29,7 +29,7 @@ namespace p2p::engine {
 class RemoteTarget;
 struct ObjectPlace;
 
-// An http(s)://, s3:// or hf:// URL.
+// The URL of a web server, a bucket or a hub.
 struct UrlSource {
   std::string url;
   std::optional<Sha256> sha256 = std::nullopt;

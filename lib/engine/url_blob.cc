@@ -105,7 +105,9 @@ FileId id_of(const origin::Listing& listing, const origin::Object& object) {
   const std::string version =
       absl::StrCat(listing.location, origin::encode_path(object.path), "\n", object.state.etag,
                    "\n", object.bytes(), "\n", object.modified);
-  return {FileId::key_of_version(version), origin::md5_of_etag(object.state.etag), object.modified};
+  return {FileId::key_of_version(version),
+          object.checksum != Checksum() ? object.checksum : origin::md5_of_etag(object.state.etag),
+          object.modified};
 }
 
 // Some gateways give every file the same ETag.

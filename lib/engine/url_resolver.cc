@@ -333,7 +333,8 @@ class UrlResolver::Resolution {
     if (is_delta_) blob.name += kChangedFiles;
     if (!is_delta_ && origin::scheme_of(source_.url) == origin::Scheme::kBucket)
       prepare_next_attempt(blob);
-    if (blob.folder) blob.selection = selection_;
+    // The run after a failure may leave out the object that has caused it.
+    if (blob.folder) blob.selection = selection_of(source_, {request_.part.only, {}});
     if (!changes_.spooled.empty()) blob.spooled = std::make_shared<ObjectPlaces>(changes_.spooled);
     BlobSource dated = blob;
     const std::string why_alone = apply_trust(blob);
@@ -375,8 +376,9 @@ class UrlResolver::Resolution {
 
   // A whole version is worth its hard links, since new hosts can then get it from this one.
   void on_compared(const BlobSource& blob, const Comparison& found) {
-    if (found.is_cached || (stored(blob) != nullptr && stored(blob)->entry().is_complete() &&
-                            stored(blob)->entry().record.in_store()))
+    if ((found.is_cached && !consumer_->wants_only_copy()) ||
+        (stored(blob) != nullptr && stored(blob)->entry().is_complete() &&
+         stored(blob)->entry().record.in_store()))
       return check_access(blob, found.held);
     if (request_.pin) return check_access(blob, Bitfield(found.held.size()));
     *listing_ = *blob.listing;

@@ -597,8 +597,9 @@ Status Store::Impl::end_unchanged() {
 Status Store::Impl::free_space_for_update() {
   constexpr std::uint64_t kRecordBytes = std::uint64_t{64} * 1024;  // of the partial folder
   if (update->surplus().all.empty()) return {};
-  const auto disk = disk_space_at(target);
   const std::uint64_t needed = missing_bytes(Bitfield(zeros.size()));
+  if (options.make_space) options.make_space(target, needed);
+  const auto disk = disk_space_at(target);
   if (!disk || (needed + kRecordBytes <= disk->free_bytes && partial.fd()) ||
       needed > disk->free_bytes + surplus_bytes(*update))
     return {};

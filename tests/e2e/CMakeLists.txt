@@ -94,6 +94,8 @@ add_e2e_classes(orders Waves Numbers History Leases Visibility Beside95243c0 Bes
 add_e2e_classes(archive Privileges Releases Beside95243c0)
 add_e2e_classes(update RandomTrees Kills)
 add_e2e_classes(sync Prefixes RightBytes Store Beside724bd89 Beside6581126)
+add_e2e_classes(live_objects Peers Changes Resume AccessChecks Beside6581126)
+add_e2e_classes(own_target OnlyCopy Links Turns SmallDisks)
 add_e2e_classes(targets Deletes FileSystems)
 add_e2e_classes(one_pass EarlyCopy OnlyCopy Connections)
 add_e2e_classes(damage Contents Blobs)

@@ -1,5 +1,6 @@
 p2p_test(engine
   catalog_test.cc
+  changed_objects_test.cc
   chunk_prefetcher_test.cc
   clock_test.cc
   disk_reserve_test.cc

@@ -217,8 +217,8 @@ TEST_CASE("a resumed blob is checked against its SHA-256, and discarded on a mis
   const origin::Listing listing{.objects = {{"", {kChunk}, digest}}};
   host.entry.record.kind = engine::StoredBlob{digest};
   host.blob = std::make_unique<engine::BlobFetch>(
-      loop, engine::BlobConfig{std::make_shared<const origin::Listing>(listing), manifest},
-      content.id);
+      host.context, engine::BlobConfig{std::make_shared<const origin::Listing>(listing), manifest},
+      host.entry);
   CHECK(host.run() == (is_stale ? Ending::kFailed : Ending::kComplete));
   CHECK(host.outcome->has_resumed);
   CHECK(host.download->blob()->is_mismatch() == is_stale);

@@ -1,10 +1,11 @@
-// Bytes that are taken for an object list or for the body of a file index are its one encoding, and
-// any header gives a usable checksum or none.
+// Bytes that are taken for an object list, object tables or the body of a file index are its one
+// encoding, and any header gives a usable checksum or none.
 #include <cstddef>
 #include <cstdint>
 
 #include "base/check.h"
 #include "content/checked_record.h"
+#include "content/object_table.h"
 #include "origin/s3_checksums.h"
 #include "storage/file_index.h"
 
@@ -12,6 +13,8 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   const p2p::Bytes bytes(data, data + size), subject(32);
   if (const auto list = p2p::decode_object_list(bytes))
     P2P_CHECK(p2p::encode_object_list(*list) == bytes);
+  if (const auto tables = p2p::decode_object_tables(bytes))
+    P2P_CHECK(p2p::encode_object_tables(*tables) == bytes);
 
   const p2p::Bytes record = p2p::wrap_record({"", {'p', '2', 'p', 'f'}, 1, ""}, subject, bytes);
   if (const auto index = p2p::decode_file_index(record, subject))

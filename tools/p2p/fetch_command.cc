@@ -43,8 +43,6 @@ constexpr Duration kJsonInterval = std::chrono::milliseconds(500);
 // Without --linger, peers that still fetch from this process are served for this long. In a
 // simulated swarm with slow hosts, the last of the others finished a third sooner.
 constexpr Duration kCourtesy = std::chrono::seconds(2);
-// Each attempt keeps the files of the one before.
-constexpr unsigned kMaxListingAttempts = 5;
 constexpr Duration kMaxTurnPause = std::chrono::milliseconds(200);
 // Maximum number of selected files to list.
 constexpr std::size_t kShownFiles = 20;
@@ -164,15 +162,6 @@ class FetchRun {
                   : engine_->open(job_.request, events);
   }
 
-  // An agent before 0.4.0 would download all objects again.
-  bool may_list_again(const Error& why) const {
-    const auto* const url = std::get_if<engine::UrlSource>(&job_.request.source);
-    return why.cause == Cause::kSourceChanged && url != nullptr &&
-           origin::scheme_of(url->url) == origin::Scheme::kBucket && !job_.request.reads &&
-           !is_complete_ && !is_interrupted_ && attempts_ < kMaxListingAttempts &&
-           (!job_.agent || job_.agent->knows("replicate", "signer"));
-  }
-
   void on_open() {
     is_final_ = true;
     if (options_.on_open) options_.on_open(*handle_->manifest());
@@ -248,13 +237,7 @@ class FetchRun {
   }
 
   void on_failed(const Error& why) {
-    if (may_list_again(why)) {
-      line_.wipe();
-      net::log_info(
-          "an object has changed since the listing; keeping the others, and listing again");
-      ++attempts_;
-      return open();
-    }
+    if (!is_complete_ && !is_interrupted_ && job_.lists_again(why, attempts_++)) return open();
     is_final_ |= handle_ && handle_->has_failed_at_target();
     end(is_complete_ && !stream_ ? Status() : why);
   }
@@ -470,7 +453,8 @@ void add_fetch(CommandSpec& app, Run& run) {
   command
       ->add_option(
           "LINK", options->source.text,
-          "A link; an https://, s3:// or hf:// URL, which one host downloads for all; a "
+          "A link; an https://, s3://, gs://, az:// or hf:// URL, which one host downloads for "
+          "all; a "
           "name or id from `p2p list`; or - or @/PATH to read a link or URL from stdin or a file")
       ->required()
       ->envname("P2P_LINK");

@@ -49,25 +49,34 @@ std::string with_patterns(std::string name, const PartPatterns& part) {
   return name;
 }
 
-std::function<void()> read_url(const engine::Request& request, const ReadContext& context) {
-  struct Read {
-    FetchLine line;
-    std::unique_ptr<engine::Handle> handle;
-  };
-  const auto owner = std::make_shared<Read>();
-  Read* const read = owner.get();  // events end with its handle
-  engine::Events events;
-  events.on_progress = [read](const auto& progress) { read->line.on_progress(progress); };
-  events.on_waiting = [read](const auto& wait) { read->line.on_waiting(wait); };
-  events.on_complete = [read, context](const auto&) {
-    read->line.wipe();
-    context.order.stored = {read->handle->content()};
-    context.on_read({});
-  };
-  events.on_failed = context.on_read;
-  read->handle = context.engine.open(request, std::move(events));
-  return [owner] { owner->handle->interrupt(); };
-}
+// Reads a URL into the store of this host.
+class UrlRead {
+ public:
+  UrlRead(const Job& job, const ReadContext& context) : job_(job), context_(context) { open(); }
+  void interrupt() { handle_->interrupt(); }
+
+ private:
+  void open() {
+    engine::Events events;
+    events.on_progress = [this](const auto& progress) { line_.on_progress(progress); };
+    events.on_waiting = [this](const auto& wait) { line_.on_waiting(wait); };
+    events.on_complete = [this](const auto&) {
+      line_.wipe();
+      context_.order.stored = {handle_->content()};
+      context_.on_read({});
+    };
+    events.on_failed = [this](const Error& why) {
+      job_.lists_again(why, attempts_++) ? open() : context_.on_read(why);
+    };
+    handle_ = context_.engine.open(job_.request, std::move(events));
+  }
+
+  const Job& job_;
+  const ReadContext context_;
+  FetchLine line_;
+  std::unique_ptr<engine::Handle> handle_;
+  unsigned attempts_ = 1;
+};
 
 Result<nlohmann::json> replicate_url(const ReplicateOptions& options, replica::ReplicateOrder order,
                                      const OnReplicaEvent& on_event) {
@@ -88,9 +97,11 @@ Result<nlohmann::json> replicate_url(const ReplicateOptions& options, replica::R
   wanted.is_replica = true;
   P2P_ASSIGN(const Job job, plan_job(options.source, wanted, options, AgentUse::kIfRunning));
   P2P_TRY(check_can_replicate(options, job.agent));
-  return replicate_origin(
-      options, job.agent, std::move(order), options.limit, on_event,
-      [&](const ReadContext& context) { return read_url(job.request, context); });
+  return replicate_origin(options, job.agent, std::move(order), options.limit, on_event,
+                          [&](const ReadContext& context) {
+                            return std::bind_front(&UrlRead::interrupt,
+                                                   std::make_shared<UrlRead>(job, context));
+                          });
 }
 
 // This host needs only the manifest, for the name and the size.
@@ -169,6 +180,8 @@ Result<int> replicate(const ReplicateOptions& given) {
   P2P_ASSIGN(const nlohmann::json done, run(options, order, [&](const nlohmann::json& event) {
                progress.on_progress(event);
              }));
+  for (const std::string& owner : done.get<agent::ReplicateResult>().replaced)
+    net::log_warn("this replaces the request for " + owner);
   progress.on_done(done);
   return kOk;
 }
@@ -182,8 +195,7 @@ void add_replicate(CommandSpec& app, Run& run) {
   command
       ->add_option("SOURCE", options->source.text,
                    "A link; an https://, s3://, gs://, az:// or hf:// URL; an image with its tag; "
-                   "a name or id "
-                   "from `p2p list` or `p2p replicas`; or - to read it from stdin")
+                   "a name or id from `p2p list` or `p2p replicas`; or - to read it from stdin")
       ->required();
   add_copies_option(*command, options->copies,
                     "Number of replicas. all: one on every agent with --replica-space, including "

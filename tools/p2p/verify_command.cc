@@ -248,8 +248,7 @@ void add_verify(CommandSpec& app, Run& run) {
   command
       ->add_option("LINK", options->subject,
                    "The link, an s3://, gs://, az:// or hf:// URL, a name or id from `p2p list`, "
-                   "or - to read it "
-                   "from stdin")
+                   "or - to read it from stdin")
       ->required()
       ->envname("P2P_LINK");
   command

@@ -400,11 +400,19 @@ void Evictor::enforce_limits() {
   if (!std::exchange(is_checking_reserve_, true)) measure(0, [this] { check_reserve(); });
 }
 
-bool Evictor::make_space_for_copy(std::uint64_t device, std::uint64_t bytes) {
+bool Evictor::make_space_for_copy(std::uint64_t device, std::uint64_t bytes, bool deletes) {
   const auto space = disk();
   if (!space || space->device != device || bytes > space->total_bytes) return false;
   const auto victims =
       free_space(kept(View::kDisk), {}, {.missing_bytes = bytes, .free_bytes = space->free_bytes});
+  if (!victims && deletes) {
+    // They count as pending removals, so the copy waits until they are gone.
+    for (const Kept& each : kept(View::kSizes))
+      if (!each.pinned && !each.in_use &&
+          std::exchange(contents_.get(each.content)->entry().is_linked, false))
+        evict({each.content}, " for an update of a hard-linked copy");
+    return make_space_for_copy(device, bytes, false);
+  }
   if (!victims) {
     // The copy may now take hard links instead, but only to files that have no other name.
     for (const Kept& each : kept(View::kSizes))

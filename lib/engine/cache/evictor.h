@@ -87,7 +87,9 @@ class Evictor {
   // Frees space for one more entry. Errors: kLimit.
   Status admit(bool is_blob);
   // Frees space for a copy outside the cache. False if it goes to another device or cannot fit.
-  bool make_space_for_copy(std::uint64_t device, std::uint64_t bytes);
+  // `deletes`: the copy is about to delete files, which frees nothing while the cache has links to
+  // them.
+  bool make_space_for_copy(std::uint64_t device, std::uint64_t bytes, bool deletes);
   void enforce_limits();
   void evict_unused();
 

@@ -169,7 +169,9 @@ void BlobFetch::on_end(const Status& read) {
   reader_.reset();
   if (read) return;
   failure_ = read.error();
-  net::log_warn(absl::StrCat("cannot read a file from its origin: ", read.error().message));
+  // A command lists a bucket again, or else reports the change itself.
+  if (failure_->cause != Cause::kSourceChanged)
+    net::log_warn(absl::StrCat("cannot read a file from its origin: ", failure_->message));
   fallback_->on_origin_failed(net::Loop::now());
   session_->leases().set_helping(false);
   if (std::exchange(turn_, false)) session_->on_reading_failed();
