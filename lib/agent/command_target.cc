@@ -9,6 +9,7 @@
 #include "content/zeros.h"
 #include "storage/file_set.h"
 #include "storage/journal.h"
+#include "storage/shared_files.h"
 
 namespace p2p::agent {
 namespace {
@@ -57,6 +58,7 @@ class CommandStore final : public DownloadStore {
     for (ChunkIndex i = resumed_.next_set(0); i < resumed_.size(); i = resumed_.next_set(i + 1))
       if (manifest_->chunk_hashes[i] == Digest() && !(proofs_ && restore_proof(i)))
         resumed_.reset(i);
+    if (options.shared && proofs_) adopt_held(options.shared->hashes);
     return {};
   }
 
@@ -75,6 +77,7 @@ class CommandStore final : public DownloadStore {
   Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const override {
     const std::shared_lock lock(mutex_);
     if (placed_) return placed_->read(chunk, offset, out);
+    if (held_.test(chunk)) return held_files_->read(chunk, offset, out);
     return call({Op::kRead, chunk, offset, static_cast<std::uint32_t>(out.size())}, {}, {},
                 [&](ByteView result) -> Status {
                   if (result.size() != out.size()) return invalid_target_result();
@@ -84,7 +87,7 @@ class CommandStore final : public DownloadStore {
   }
 
   Status checkpoint(const Bitfield& verified) override {
-    return call({Op::kCheckpoint}, verified.to_wire());
+    return call({Op::kCheckpoint}, (Bitfield(verified) -= held_).to_wire());
   }
   Status discard() override { return call({Op::kDiscard}); }
 
@@ -107,6 +110,17 @@ class CommandStore final : public DownloadStore {
     return caller->call(what, data, more, on_result);
   }
 
+  // These chunks lie in files that the update leaves as they are, so the command has none of them.
+  void adopt_held(const std::vector<Digest>& hashes) {
+    auto files = FileSet::open(manifest_, target_, FileSet::Mode::kRead);
+    if (!files) return;
+    held_files_ = *std::move(files);
+    held_files_->keep_no_descriptors();
+    for (ChunkIndex i = 0; i < hashes.size(); ++i)
+      if (hashes[i] != Digest() && !resumed_.test(i) && proofs_->vouch(i, hashes[i])) held_.set(i);
+    resumed_ |= held_;
+  }
+
   Status restore_proof(ChunkIndex chunk) {
     return call({Op::kProof, chunk}, {}, {}, [&](ByteView shared) -> Status {
       P2P_ASSIGN(const ProvenChunk proven,
@@ -121,7 +135,8 @@ class CommandStore final : public DownloadStore {
   const std::shared_ptr<ChunkProofs> proofs_;
   const Bitfield zeros_;
   const MountPoint mount_;
-  Bitfield resumed_;
+  Bitfield resumed_, held_{zeros_.size()};
+  std::unique_ptr<FileSet> held_files_;
   std::filesystem::path target_;
   mutable std::shared_mutex mutex_;
   std::unique_ptr<FileSet> placed_;  // guarded by mutex_

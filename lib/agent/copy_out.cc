@@ -178,14 +178,26 @@ bool is_only_linked_copy(const CopyOut& job, const Part* part) {
   return true;
 }
 
+// Null unless someone may write to the files, which would change a hard-linked copy.
+const char* why_writable(const CopyOut& job) {
+  if (job.is_seeded) return "the agent serves them from a path that its user may change";
+  const auto is_writable = [&](const Entry& entry) {
+    struct stat status {};
+    return entry.is_file() &&
+           stat((entry.path.empty() ? job.data : job.data / entry.path).c_str(), &status) == 0 &&
+           (status.st_mode & 0222) != 0;
+  };
+  return std::ranges::any_of(job.manifest->entries, is_writable) ? "one has been made writable"
+                                                                 : nullptr;
+}
+
 Result<CopyMode> fill_target(const CopyOut& job, Store& store, const std::stop_token& stop) {
   const auto share = [&](CopyMode mode) {
     return store.copy_from(job.data, mode, [&](std::uint64_t) { return !stop.stop_requested(); });
   };
   const bool is_auto = job.target.copy == CopyMode::kAuto;
-  const char* const obstacle = job.is_seeded && job.target.copy == CopyMode::kLink
-                                   ? "the agent serves them from a path that its user may change"
-                                   : store.why_not_shared(job.target.copy);
+  const char* obstacle = store.why_not_shared(job.target.copy);
+  if (obstacle == nullptr && job.target.copy == CopyMode::kLink) obstacle = why_writable(job);
   if (obstacle != nullptr && !is_auto && job.target.copy != CopyMode::kCopy)
     net::log_warn(
         absl::StrCat("--copy: the files are not ", verb_of(job.target.copy), ": ", obstacle));

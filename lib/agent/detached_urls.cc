@@ -56,6 +56,7 @@ void DetachedUrls::open(const std::string& line) {
   auto request = saved_request(line);
   if (!request) return on_failed(line, request.error());
   request->detach = request->reads = false;
+  std::get<engine::UrlSource>(request->source).is_retry = fetches_.at(line).has_changed;
   request->is_background = true;
   engine::Events events;
   events.on_open = [this, line] { on_open(line); };
@@ -82,7 +83,8 @@ void DetachedUrls::on_failed(const std::string& line, const Error& why) {
   fetch.handle.reset();
   for (const OnAccepted& done : std::exchange(fetch.waiting, {})) done(why);
   if (engine_.stopping()) return;
-  if (fetch.is_saved && (why.code == ErrorCode::kUnreachable || why.cause == Cause::kSourceChanged))
+  fetch.has_changed = why.cause == Cause::kSourceChanged;
+  if (fetch.is_saved && (why.code == ErrorCode::kUnreachable || fetch.has_changed))
     return retry_timer_.arm(net::Loop::now() + kDetachedRetryPause);
   if (!fetches_.extract(line).mapped().is_saved) return;
   net::log_warn("a detached fetch failed: " + why.message);

@@ -28,6 +28,7 @@ class DetachedUrls {
   struct Fetch {
     std::unique_ptr<engine::Handle> handle;  // null until the next retry
     std::vector<OnAccepted> waiting;
+    bool has_changed = false;  // its last attempt has failed on a changed object
     bool is_saved = false;
   };
 

@@ -86,15 +86,17 @@ Status Job::retry(const Error& failure) {
   return {};
 }
 
-bool Job::lists_again(const Error& failure, unsigned attempts) const {
+std::optional<engine::Request> Job::next_listing(const Error& failure, unsigned attempts) const {
   const auto* const url = std::get_if<engine::UrlSource>(&request.source);
   // An agent before 0.4.0 would download all objects again.
   if (failure.cause != Cause::kSourceChanged || url == nullptr ||
       origin::scheme_of(url->url) != origin::Scheme::kBucket || request.reads ||
-      attempts >= kMaxListingAttempts || (agent && !agent->knows("fetch", "gs_or_az")))
-    return false;
+      attempts >= kMaxListingAttempts || (agent && !agent->knows("fetch", "is_retry")))
+    return std::nullopt;
   net::log_info("an object has changed since the listing; listing again, and keeping the others");
-  return true;
+  engine::Request next = request;
+  std::get<engine::UrlSource>(next.source).is_retry = true;
+  return next;
 }
 
 Error Job::explain(Error failure) const {

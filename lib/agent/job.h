@@ -38,9 +38,9 @@ struct Job {
   // After a failure before any output: prepares another attempt, without the agent or after a
   // pause, or returns the error to report. Blocks.
   Status retry(const Error& failure);
-  // After this many attempts: whether to repeat the request at once, and at the same engine, since
-  // an object of a bucket has changed. It logs that.
-  bool lists_again(const Error& failure, unsigned attempts) const;
+  // After this many attempts: the request to send to the same engine at once, if an object of a
+  // bucket has changed.
+  std::optional<engine::Request> next_listing(const Error& failure, unsigned attempts) const;
   // Adds what only the command knows to an engine's error.
   Error explain(Error failure) const;
 };

@@ -1,5 +1,6 @@
 #include "agent/target_writer.h"
 
+#include <atomic>
 #include <utility>
 
 #include "base/units.h"
@@ -28,6 +29,18 @@ bool fits_only_once(const CopySource& source, const std::filesystem::path& targe
          !source.request_space(disk->device, 2 * bytes + kRecordBytes);
 }
 
+// After the comparison with the URL's objects. Blocks.
+Status check_url_target(const engine::Target& target,
+                        const std::shared_ptr<const Manifest>& manifest) {
+  const std::filesystem::path place = intended_place(target.output, *manifest);
+  if (target.placement.max_deletes != UINT64_MAX && Store::is_updated(place, target.placement)) {
+    const auto plan = UpdatePlan::make(manifest, place, {.placement = target.placement});
+    return plan ? Status() : plan.error();
+  }
+  const engine::FetchProgress known{manifest->name, manifest->root == Manifest::Root::kFolder};
+  return check_target(target, &known);
+}
+
 class TargetWriter final : public engine::ProxyHandle {
  public:
   TargetWriter(net::Loop& loop, CopySource source, engine::Request request, engine::Events events)
@@ -38,7 +51,7 @@ class TargetWriter final : public engine::ProxyHandle {
 
   std::shared_ptr<ByteSource> bytes() override { return inner_ ? inner_->bytes() : nullptr; }
 
-  bool has_failed_at_target() const override { return has_failed_at_target_; }
+  bool has_failed_at_target() const override { return has_failed_at_target_ || *is_refused_; }
 
   void interrupt() override {
     stop_.request_stop();
@@ -60,7 +73,7 @@ class TargetWriter final : public engine::ProxyHandle {
           ErrorCode::kUsage,
           "--copy none needs all files of a link; leave out --only and --except, or --copy"};
     const auto* const link = std::get_if<Link>(&request_.source);
-    if (request_.compare && may_skip_store()) check_space_after_comparison();
+    if (request_.compare) check_after_comparison();
     if (link == nullptr || is_only_copy()) return fetch();
     content_ = link->content;
     if (!request_.part.empty() && !request_.pin)
@@ -78,18 +91,24 @@ class TargetWriter final : public engine::ProxyHandle {
            !request_.pin && (request_.part.empty() || request_.is_content_selected());
   }
 
-  // Fails the request before its download, so that skip_store() can repeat it.
-  void check_space_after_comparison() {
-    request_.compare =
-        [compare = request_.compare, source = source_, output = request_.target->output,
-         is_checked = std::make_shared<std::atomic<bool>>()](
-            const ObjectList& objects, const std::stop_token& stop) -> Result<Bitfield> {
+  // Fails the request before its download evicts or pins anything: if the target will be refused,
+  // or for skip_store() to repeat it.
+  void check_after_comparison() {
+    request_.compare = [compare = request_.compare, source = source_, target = *request_.target,
+                        is_refused = is_refused_,
+                        checks_space = std::make_shared<std::atomic<bool>>(may_skip_store())](
+                           const ObjectList& objects,
+                           const std::stop_token& stop) -> Result<Bitfield> {
       P2P_ASSIGN(Bitfield held, compare(objects, stop));
+      if (const Status allowed = check_url_target(target, objects.manifest); !allowed) {
+        *is_refused = true;
+        return allowed.error();
+      }
       std::uint64_t bytes = 0;
       for (ChunkIndex i = held.next_clear(0); i < held.size(); i = held.next_clear(i + 1))
         bytes += objects.manifest->entries[i].size_bytes;
-      if (!is_checked->exchange(true) &&
-          fits_only_once(source, intended_place(output, *objects.manifest), bytes))
+      if (checks_space->exchange(false) &&
+          fits_only_once(source, intended_place(target.output, *objects.manifest), bytes))
         return Error{ErrorCode::kDiskFull, "no space for a copy in the store"};
       return held;
     };
@@ -316,6 +335,7 @@ class TargetWriter final : public engine::ProxyHandle {
   std::shared_ptr<Store> store_;                    // of an update, until the copy begins
   bool checks_target_ = source_.reports_is_folder;  // at the first progress report
   bool is_copying_ = false, has_retried_ = false, has_failed_at_target_ = false;
+  const std::shared_ptr<std::atomic<bool>> is_refused_ = std::make_shared<std::atomic<bool>>();
   std::optional<Error> lost_;
   net::Timer cut_off_timer_{loop_, [this] { check(source_.lost); }};
   std::optional<engine::FetchProgress> fetched_;

@@ -17,8 +17,8 @@ struct ObjectTable {
   Sha256 digest;
   BlobKind kind = BlobKind::kUrl;  // or kListing
   std::uint64_t bytes = 0, edition = 0;
-  // The Unix time at which its download began; 0 if it is complete. A download reads only from
-  // earlier ones, so that none wait for each other.
+  // The Unix time in milliseconds at which its download began; 0 if it is complete. A download
+  // reads only from earlier ones, so that none wait for each other.
   std::int64_t started = 0;
   bool is_public = false;
   std::vector<std::pair<Digest, std::uint64_t>> offsets = {};  // by file key

@@ -9,6 +9,7 @@
 #include "base/time.h"
 #include "content/chunk_proofs.h"
 #include "content/manifest.h"
+#include "content/object_list.h"
 #include "engine/report.h"
 
 namespace p2p::engine {
@@ -33,7 +34,9 @@ struct CacheEntry {
   std::uint64_t reserved_bytes = 0;  // the size that is reserved for the selected chunks
   std::uint64_t read_bytes = 0;      // the same with on-demand reads; the Evictor may take it back
   std::string former_target;         // a download into the store reuses its intact chunks
-  std::vector<ContentId> borrowed;   // older versions that the download reads
+  FileIds ids;  // of the objects of an unfinished blob, if a request has brought them
+  std::int64_t started_ms = 0;      // see ObjectTable::started
+  std::vector<ContentId> borrowed;  // older versions that the download reads
 
   bool is_complete() const { return record.is_complete(); }
   std::string title() const { return record.title(); }

@@ -67,7 +67,6 @@ class ObjectSpool {
 };
 
 std::string warning_of(const std::map<std::string, const char*>& changes) {
-  if (changes.empty()) return {};
   std::vector<std::string> names;
   for (const auto& [path, how] : changes)
     if (names.size() < kMaxNamedChanges) names.push_back(path + how);
@@ -123,7 +122,10 @@ Result<ObjectChanges> spool_changes(origin::Client& client, origin::Listing& lis
     }
   }
   std::erase_if(listing.objects, [](const origin::Object& each) { return !each.state.bytes; });
-  if (listing.is_folder) changes.warning = warning_of(named);
+  if (!named.empty())
+    changes.warning = listing.is_folder
+                          ? warning_of(named)
+                          : listing.name + " changed while it was read; fetching its new version";
   return changes;
 }
 

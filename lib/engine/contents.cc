@@ -1,6 +1,7 @@
 #include "engine/contents.h"
 
 #include <algorithm>
+#include <set>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
@@ -12,6 +13,7 @@
 #include "engine/cache/older.h"
 #include "engine/network.h"
 #include "net/log.h"
+#include "origin/url.h"
 
 namespace p2p::engine {
 namespace {
@@ -33,6 +35,22 @@ void drop_excess(std::vector<Left>& all) {
                                  ", above the agent's limit of ", most,
                                  "; the rest are not served"));
   }
+}
+
+// The data of an unfinished download that the other does not take over is lost, so it must be
+// mostly the same. After a restart, only its URL and patterns tell.
+bool is_earlier_listing(const CacheEntry& earlier, const BlobSource& blob) {
+  if (earlier.record.blob()->selection == 0) return false;
+  if (earlier.record.blob()->selection == blob.selection)
+    return earlier.partial_bytes <= kMaxOlderRatio * blob.bytes;
+  if (!earlier.ids || !earlier.manifest || earlier.ids->size() != earlier.manifest->entries.size())
+    return false;
+  std::set<Digest> keys;
+  for (const FileId& id : *blob.ids) keys.insert(id.key);
+  std::uint64_t common = 0;
+  for (std::size_t i = 0; i < earlier.ids->size(); ++i)
+    if (keys.contains((*earlier.ids)[i].key)) common += earlier.manifest->entries[i].size_bytes;
+  return earlier.record.bytes <= kMaxOlderRatio * common;
 }
 
 void warn_about_access(const Contents& contents, const Network& network) {
@@ -148,16 +166,16 @@ bool Contents::take_over_files(CacheEntry& entry, const Request& request) {
   const CacheEntry* largest = nullptr;
   for (const auto& [id, transfer] : transfers_)
     if (const CacheEntry& other = transfer->entry();
-        other.record.is_blob() && other.record.blob()->selection == blob.selection &&
-        other.partial_bytes <= kMaxOlderRatio * blob.bytes && !other.is_complete() &&
-        !other.is_repairing && other.record.in_store() && !transfer->is_replica() &&
+        other.record.is_blob() && !other.is_complete() && !other.is_repairing &&
+        other.record.in_store() && !transfer->is_replica() &&
         (request.pin || !other.record.is_pinned()) &&
         !transfer->consumers().any(&Consumer::wants_files) &&
-        other.partial_bytes > (largest != nullptr ? largest->partial_bytes : 0))
+        other.partial_bytes > (largest != nullptr ? largest->partial_bytes : 0) &&
+        is_earlier_listing(other, blob))
       largest = &other;
   if (largest == nullptr) return false;
   const ContentId earlier = largest->record.content, heir = entry.record.content;
-  entry.record.added = largest->record.added;  // see ObjectTable::started
+  entry.started_ms = largest->started_ms;
   entry.partial_bytes = std::exchange(get(earlier)->entry().partial_bytes, 0);
   context_.cache->change(
       [=](const Catalog& catalog) { return catalog.move_partial(earlier, heir); });
@@ -182,7 +200,8 @@ Transfer* Contents::get(const ContentId& id) const {
   return found == transfers_.end() ? nullptr : found->second.get();
 }
 
-Result<ContentId> Contents::find(const std::string& text) const {
+Result<ContentId> Contents::find(const std::string& given) const {
+  const std::string text = origin::without_sas(given);
   const net::ClusterKeys& keys = context_.network.node().transport().cluster_keys();
   std::vector<const EntryRecord*> found;
   std::string advice = "; `p2p list` shows its contents";
@@ -223,10 +242,11 @@ Result<ContentId> Contents::find(const std::string& text) const {
 }
 
 Result<std::vector<ContentId>> Contents::find_all(const std::string& text) const {
+  const std::string name = origin::without_sas(text);
   std::vector<ContentId> blobs;
   for (const auto& [id, transfer] : transfers_)
     if (const EntryRecord& record = transfer->entry().record;
-        record.is_blob() && record.name == text)
+        record.is_blob() && record.name == name)
       blobs.push_back(id);
   if (!blobs.empty()) return blobs;
   P2P_ASSIGN(const ContentId one, find(text));
@@ -252,11 +272,12 @@ std::optional<std::uint64_t> Contents::bytes_of_file(const Sha256& digest) const
   return std::nullopt;
 }
 
-std::vector<FileSource> Contents::sources_for(const EntryRecord& record) const {
+std::vector<FileSource> Contents::sources_for(const EntryRecord& record, bool with_targets) const {
   std::vector<const CacheEntry*> served;
   for (const auto& [id, transfer] : transfers_)
     if (context_.cache && id != record.content && transfer->step() == Step::kServing &&
-        transfer->entry().record.in_store())
+        (transfer->entry().record.in_store() ||
+         (with_targets && transfer->entry().record.target() != nullptr)))
       served.push_back(&transfer->entry());
   // Spares each single file a look at all the others.
   const Transfer* const own = get(record.content);

@@ -41,15 +41,16 @@ class Contents {
   const std::map<ContentId, std::unique_ptr<Transfer>>& all() const { return transfers_; }
   // By what `p2p list` and a tracker's page show: a name, a seeded path, or a prefix of the content
   // id (in hex, or as in a link) or of the swarm id. kUsage unless exactly one content matches.
-  Result<ContentId> find(const std::string& text) const;
+  Result<ContentId> find(const std::string& given) const;
   // The same, but the name of an image gives all its blobs.
   Result<std::vector<ContentId>> find_all(const std::string& text) const;
   // The length of a public blob that is stored or being fetched.
   std::optional<std::uint64_t> bytes_of_blob(const Sha256& digest) const;
   // The same for a public file in any entry.
   std::optional<std::uint64_t> bytes_of_file(const Sha256& digest) const;
-  // The entries whose files an entry with this record may share, the newest first.
-  std::vector<FileSource> sources_for(const EntryRecord& record) const;
+  // The entries whose files an entry with this record may share, the newest first. The files of
+  // targets must not be linked.
+  std::vector<FileSource> sources_for(const EntryRecord& record, bool with_targets = false) const;
   // Shared files count once.
   std::uint64_t stored_bytes() const;
 

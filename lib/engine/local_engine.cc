@@ -132,6 +132,12 @@ Status LocalEngine::start() {
   context_.on_sealed = [this](const EntryRecord& record) {
     if (record.is_pinned() && record.is_blob() && record.blob()->kind == BlobKind::kUrl)
       remove_other_versions(contents_, record.blob()->digest, true);
+    // An update has replaced the version that was served from there.
+    if (record.target() != nullptr)
+      for (const auto& [id, transfer] : contents_.all())
+        if (const TargetCopy* const other = transfer->entry().record.target();
+            other != nullptr && id != record.content && other->path == record.target()->path)
+          transfer->check_files();
     if (record.is_blob() && record.blob()->selection != 0) siblings_->update_offers();
   };
   P2P_TRY(network_->start(config_.is_daemon));

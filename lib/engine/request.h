@@ -34,6 +34,7 @@ struct UrlSource {
   std::string url;
   std::optional<Sha256> sha256 = std::nullopt;
   std::shared_ptr<const origin::Caller> caller = nullptr;  // null: no credentials or settings
+  bool is_retry = false;  // the same request has just failed with Cause::kSourceChanged
 };
 
 // A name or an id, as `p2p list` shows it.
@@ -67,6 +68,9 @@ struct BlobSource {
   // this one does so while it can; see date_blob().
   std::uint64_t edition = 0;
   std::uint64_t selection = 0;  // see StoredBlob
+  // For an only copy: the ids of the objects that its target has already, and empty ones for the
+  // others. May be null.
+  FileIds held = nullptr;
   // The objects that were read with the listing, by path. May be null.
   std::shared_ptr<const std::map<std::string, ObjectPlace>> spooled = nullptr;
 

@@ -52,7 +52,7 @@ ObjectTable table_of(const Transfer& transfer, std::size_t most_objects) {
                     blob.kind,
                     entry.record.bytes,
                     blob.edition,
-                    entry.is_complete() ? 0 : entry.record.added,
+                    entry.is_complete() ? 0 : entry.started_ms,
                     blob.is_public};
   const std::vector<Digest> keys = transfer.file_keys();
   if (!entry.manifest || keys.size() != entry.manifest->entries.size()) return table;

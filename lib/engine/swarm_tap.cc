@@ -177,7 +177,8 @@ void SwarmTap::tick() {
   const node::SwarmSession& session = swarm_->session();
   const std::uint64_t before = std::exchange(received_bytes_, session.received_bytes());
   if (received_bytes_ > before || !window_->is_awaited()) progressed_ = now;
-  if (now - progressed_ >= kTapTimeout) return close();
+  const bool has_peer = session.neighbours() > 0 || session.dialing();
+  if (now - progressed_ >= (has_peer ? kTapTimeout : 2 * kTapTick)) return close();
   steer();
   timer_.arm(now + kTapTick);
 }

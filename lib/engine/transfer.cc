@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
 #include "base/units.h"
 #include "content/verified_chunks.h"
 #include "engine/access.h"
@@ -71,6 +72,7 @@ Transfer::Transfer(Context& context, std::shared_ptr<Storage> storage, const Con
   entry_.record.content = id;
   entry_.record.state = State::kPartial;
   entry_.record.added = wall_clock_seconds();
+  entry_.started_ms = absl::ToUnixMillis(absl::Now());
 }
 
 Transfer::~Transfer() { unhost(); }
@@ -124,6 +126,7 @@ bool Transfer::adopt(const Request& request) {
         context_.cache->index(entry_, blob->ids);
       stored.edition = blob->edition;
       stored.selection = blob->selection;
+      if (!entry_.is_complete()) entry_.ids = blob->ids;
       stored.is_public |= !blob->is_closed;
     }
   }
@@ -755,7 +758,10 @@ void Transfer::on_download_failed(const Download::Outcome& outcome) {
   // A missing replica is reported by its request, and only as long as that exists.
   const bool is_missing_replica =
       is_only_for_replicas_ && Problem::of(why).kind == Problem::Kind::kNotFetched;
-  const bool is_fault = outcome.kind != Ending::kDismissed && !is_missing_replica;
+  // The request is repeated with a new listing.
+  const bool is_outdated =
+      why.cause == Cause::kSourceChanged && blob != nullptr && blob->listing().bucket;
+  const bool is_fault = outcome.kind != Ending::kDismissed && !is_missing_replica && !is_outdated;
   context_.counters.failed += is_fault;
   if (is_fault && context_.is_daemon)
     net::log_warn(absl::StrCat("the fetch of ", entry_.title(), " failed: ", why.message));
@@ -811,6 +817,7 @@ void Transfer::on_sealed(std::uint64_t until, Result<std::unique_ptr<FileSet>> s
   entry_.record.state = State::kComplete;
   entry_.record.detached_parts.clear();
   entry_.is_repairing = false;
+  entry_.ids = nullptr;
   if (context_.on_sealed) context_.on_sealed(entry_.record);
   entry_.problem = {};
   if (context_.cache) context_.cache->remove_damaged(entry_);

@@ -255,7 +255,9 @@ FileIds ids_of(const BlobSource& blob) {
 
 Error as_change(const origin::Listing& listing, const Error& failure) {
   if (!listing.has_access_by_object || failure.cause != Cause::kNotFound) return failure;
-  return {ErrorCode::kCorrupt, "an object was deleted after the listing: " + failure.message,
+  return {ErrorCode::kCorrupt,
+          "a listed object is gone: " + failure.message +
+              ". If it stays in the listing, leave it out with --except",
           Cause::kSourceChanged};
 }
 

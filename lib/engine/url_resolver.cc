@@ -32,7 +32,7 @@ namespace {
 
 constexpr Duration kWaitReportInterval = std::chrono::seconds(1);
 constexpr Duration kListingRetryPause = std::chrono::seconds(1);
-constexpr Duration kNextAttemptTime = std::chrono::seconds(10);
+constexpr Duration kNextAttemptTime = std::chrono::minutes(1);
 constexpr unsigned kMaxAccessChecks = 32;  // at once
 
 // On the disk that gets the file, since /var/tmp may be small.
@@ -165,7 +165,8 @@ class UrlResolver::Resolution {
   void start() {
     consumer_->on_close = [this] { stop_.request_stop(); };
     report_timer_.arm(net::Loop::now() + kWaitReportInterval);
-    if (const auto found = resolver_.outdated_.find(selection_); found != resolver_.outdated_.end())
+    if (const auto found = resolver_.outdated_.find(selection_);
+        found != resolver_.outdated_.end() && source_.is_retry)
       outdated_ = found->second;
     // Only the server can say that a file is public. Until it has, credentials must not fill a
     // public entry.
@@ -364,7 +365,7 @@ class UrlResolver::Resolution {
     set_access(wanted, blob, context_.network);
     jobs_.run<Comparison>(
         [compare = request_.compare, objects = ObjectList{manifest_of(blob), blob.ids, unmatched_},
-         sources = resolver_.contents_.sources_for(wanted),
+         sources = resolver_.contents_.sources_for(wanted, consumer_->wants_only_copy()),
          stop = stop_.get_token()]() -> Result<Comparison> {
           P2P_ASSIGN(const Bitfield held, compare(objects, stop));
           return Comparison{held, have_objects(sources, objects.ids, held)};
@@ -375,10 +376,18 @@ class UrlResolver::Resolution {
   }
 
   // A whole version is worth its hard links, since new hosts can then get it from this one.
-  void on_compared(const BlobSource& blob, const Comparison& found) {
-    if ((found.is_cached && !consumer_->wants_only_copy()) ||
-        (stored(blob) != nullptr && stored(blob)->entry().is_complete() &&
-         stored(blob)->entry().record.in_store()))
+  void on_compared(BlobSource blob, const Comparison& found) {
+    const bool is_complete = stored(blob) != nullptr && stored(blob)->entry().is_complete();
+    if (consumer_->wants_only_copy() && !found.held.none()) {
+      const auto held = std::make_shared<std::vector<FileId>>(*blob.ids);
+      for (ChunkIndex i = found.held.next_clear(0); i < held->size();
+           i = found.held.next_clear(i + 1))
+        (*held)[i] = {};
+      blob.held = held;
+    }
+    // An only copy that is this version already need not be read to update itself.
+    if (is_complete ? stored(blob)->entry().record.in_store() || found.held.none()
+                    : found.is_cached)
       return check_access(blob, found.held);
     if (request_.pin) return check_access(blob, Bitfield(found.held.size()));
     *listing_ = *blob.listing;

@@ -48,8 +48,7 @@ class UrlResolver {
   Contents& contents_;
   Notes& notes_;
   const std::shared_ptr<AllowedReads> allowed_ = std::make_shared<AllowedReads>();
-  // By selection: downloads that have just failed since an object has changed. A request that
-  // follows at once is their next attempt.
+  // By selection: downloads that have just failed since an object has changed.
   struct Outdated {
     std::shared_ptr<const origin::Listing> first_listing;
     ContentId content;

@@ -55,6 +55,12 @@ class FileSharer {
         (!job_.ids &&
          std::ranges::all_of(shared.hashes, [](const Digest& hash) { return hash == Digest(); })))
       return SharedFiles();
+    std::vector<FileStamp> stamps;
+    for (std::size_t i = 0; !job_.links && i < entries_.size(); ++i)
+      if (entries_[i].is_file())
+        stamps.push_back(matches_[i].is_usable ? matches_[i].stamp : FileStamp());
+    if (!job_.links)
+      return SharedFiles{index_of_stored(*job_.manifest, stamps), shared.hashes, true};
     if (job_.prepare) P2P_TRY(job_.prepare(stop_));
     const Fd parent = open_folder(job_.data.parent_path());
     P2P_ASSIGN(PartialFolder partial, PartialFolder::open(parent, job_.data.parent_path(),
@@ -62,7 +68,6 @@ class FileSharer {
     P2P_TRY(partial.claim(job_.content, true));
     if (partial.is_unsynced()) return SharedFiles();
 
-    std::vector<FileStamp> stamps;
     FolderCursor cursor(partial.fd().get());
     for (std::size_t i = 0; i < entries_.size(); ++i) {
       if (!entries_[i].is_file()) continue;

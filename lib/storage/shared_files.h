@@ -48,6 +48,7 @@ struct SharingJob {
   std::vector<FileSource> sources;  // the newest first
   // Called before anything is written. Blocks until the folder of `data` is ready.
   std::function<Status(const std::stop_token&)> prepare = nullptr;
+  bool links = true;  // false: the download has the files already, and needs only their hashes
 };
 
 // Null if nothing is shared; the download then reports any fault of the disk. Reads each shared

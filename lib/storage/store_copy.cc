@@ -120,10 +120,6 @@ class Store::Impl::Copier {
                    Cause::kPermissionDenied};
     if (!file.fd || static_cast<std::uint64_t>(file.status.st_size) != entry.size_bytes)
       return damaged(folder ? source_ / name : source_);
-    // The user of an earlier link may have changed its mode.
-    if (mode_ == CopyMode::kLink && (file.status.st_mode & 0222) != 0)
-      return Error{ErrorCode::kCorrupt,
-                   (folder ? source_ / name : source_).string() + " is writable"};
     if (folder) P2P_TRY(make_folders_beneath(root, entry.path, false, shown));
     const int failure =
         mode_ == CopyMode::kLink ? link(file.fd, root, target) : clone(file.fd, root, target);

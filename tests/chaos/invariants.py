@@ -1,5 +1,6 @@
 """Checks that run after every step. Each reports a fault once, so that a scenario can continue."""
 
+import collections
 import contextlib
 import json
 import os
@@ -56,13 +57,14 @@ def agents_let_go_of_targets(world):
 
 
 def shared_inodes(root):
-    """(device, inode) -> the mode, for each file that has another name."""
-    found = {}
+    """(device, inode) -> the mode, for each file that has a name outside `root`."""
+    found, names = {}, collections.Counter()
     for path in files_below(root) or [root]:
         with contextlib.suppress(FileNotFoundError):
             if (status := path.stat()).st_nlink > 1 and path.is_file():
-                found[status.st_dev, status.st_ino] = status.st_mode
-    return found
+                found[status.st_dev, status.st_ino] = status
+                names[status.st_dev, status.st_ino] += 1
+    return {inode: status.st_mode for inode, status in found.items() if status.st_nlink > names[inode]}
 
 
 def links_share_nothing_writable(world):

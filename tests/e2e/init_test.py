@@ -143,7 +143,8 @@ class Operators(Cluster):
         self.assertEqual(self.copies(), [1, 2])
         self.assertIn("replaces the request for a user", self.first.run("replicate", "app", "--copies", 1).error_text())
         self.assertEqual(self.copies(), [1])
-        self.assert_exits(REFUSED, self.maker, "replicate", self.link, "--copies", 0)
+        self.maker.run("replicate", self.link, "--copies", 0)
+        self.assertEqual(self.copies(), [1])
         self.other.run("replicate", self.link, "--copies", 0, "--purge", "--operator-key", self.first.config / "operator.key")
         wait_until(lambda: not any(host.listed() for host in (self.first, self.other)), "the content is purged")
         signer = self.first.run("keys", "list", self.first.config / "operator.key").first_line()[:8]

@@ -243,6 +243,12 @@ class Changes(Live):
         self.assert_has(host.got, self.files)
         self.assertEqual(moved.sent + moved.storage.sent, 0)
 
+    def test_a_later_command_is_no_further_attempt(self):
+        host = self.host(agent=True)
+        self.before_first_read("d/4.bin", lambda: self.put("d/4.bin"))
+        self.sync(host)
+        self.assertNotIn("changed after", self.assert_reads(host, PREFIX, "-o", host.got, "--update", reads=0).error_text())
+
 
 class Resume(Live):
     def interrupt(self, host, flags, number):
@@ -267,6 +273,12 @@ class Resume(Live):
         host = self.host(agent)
         left, before = self.interrupt(host, flags, number), self.s3.sent
         self.sync(host, "--origin-connections", 1, *flags)
+        self.assertLess(self.s3.sent - before, left + 2 * CHUNK + GAP)
+
+    def test_a_fetch_resumes_with_other_patterns(self):
+        host = self.host(agent=True)
+        left, before = self.interrupt(host, (), signal.SIGINT), self.s3.sent
+        self.sync(host, "--origin-connections", 1, "--only", "*")
         self.assertLess(self.s3.sent - before, left + 2 * CHUNK + GAP)
 
     @cases(ALONE, AGENT, ONLY_COPY)

@@ -102,6 +102,34 @@ class OnlyCopy(Sources):
             host.run("rm", outdated)
             shutil.rmtree(earlier)
 
+    def test_an_updated_target_is_served_as_the_whole_new_version(self):
+        self.start_cluster(key=True)
+        host = self.host(agent=True)
+        self.sync(host, *NONE)
+        for change, size in ((lambda: self.put("d/2.bin"), OBJECT), (lambda: self.drop("d/0.bin"), 0), (lambda: None, 0)):
+            change()
+            self.sync(host, "--update", "--delete", *NONE, reads=size)
+            wait_until(lambda: len(host.run("list", "--json").json_lines()) == 1, "the old version is gone", host.agent)
+            self.assert_serves(PREFIX)
+        self.assertEqual((list(host.listed()), stored_bytes(host)), ([PREFIX], 0))
+
+    def test_a_target_that_was_edited_without_a_trace_is_no_source(self):
+        host = self.host(agent=True)
+        self.sync(host, *NONE)
+        before = (path := host.got / "d/3.bin").stat()
+        path.write_bytes(bytes(OBJECT))
+        os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+        host.got = host.folder / "second"
+        self.sync(host, "--overwrite")
+
+    def test_a_refused_fetch_of_a_url_downloads_and_pins_nothing(self):
+        host = self.host(agent=True)
+        host.got.mkdir()
+        (host.got / "mine").touch()
+        for code, flags in ((EXISTS, ()), (LIMIT, ("--update", "--delete", "--max-delete", 0))):
+            self.assertEqual(host.start("fetch", PREFIX, "-o", host.got, "--pin", *flags).wait(), code)
+        self.assertEqual((host.listed(), self.s3.sent), ({}, 0))
+
     def test_store_only_takes_a_url_from_the_target(self):
         for url, files in ((PREFIX, self.files), (PREFIX + "d/1.bin", {".": self.files["d/1.bin"]})):
             host = self.host(agent=True)

@@ -21,6 +21,7 @@
 #include "net/log.h"
 #include "net/stepped_loop.h"
 #include "origin/url.h"
+#include "os/state_file.h"
 #include "storage/fetch_turn.h"
 #include "storage/place.h"
 #include "storage/seed_state.h"
@@ -133,7 +134,7 @@ class FetchRun {
 
   Status run() {
     P2P_ASSIGN(engine_, make_engine(loop_, options_, job_.agent, job_.members()));
-    open();
+    open(job_.request);
     on_interrupt(loop_, [this] {
       is_interrupted_ = true;
       if (stream_) return end(Error{ErrorCode::kInterrupted, "interrupted"});
@@ -148,7 +149,7 @@ class FetchRun {
   bool was_interrupted() const { return is_interrupted_; }
 
  private:
-  void open() {
+  void open(const engine::Request& request) {
     const engine::Events events{[this] { on_open(); },
                                 [this](const auto& progress) { on_progress(progress); },
                                 [this](const auto& wait) { on_waiting(wait); },
@@ -157,9 +158,8 @@ class FetchRun {
     // A slow pipe may be read for long after the download, and across a restart of the agent.
     const auto same_agent = [this] { return engine_.get(); };
     handle_.reset();
-    handle_ = job_.agent && job_.request.reads
-                  ? engine::open_durable(loop_, same_agent, job_.request, events)
-                  : engine_->open(job_.request, events);
+    handle_ = job_.agent && request.reads ? engine::open_durable(loop_, same_agent, request, events)
+                                          : engine_->open(request, events);
   }
 
   void on_open() {
@@ -237,7 +237,9 @@ class FetchRun {
   }
 
   void on_failed(const Error& why) {
-    if (!is_complete_ && !is_interrupted_ && job_.lists_again(why, attempts_++)) return open();
+    if (const auto next =
+            is_complete_ || is_interrupted_ ? std::nullopt : job_.next_listing(why, attempts_++))
+      return open(*next);
     is_final_ |= handle_ && handle_->has_failed_at_target();
     end(is_complete_ && !stream_ ? Status() : why);
   }
@@ -297,6 +299,7 @@ Result<FetchTurn> wait_for_turn(Job& job, const FetchOptions& options) {
   FetchTurn turn(target.output.value_or("."),
                  absl::StrCat(source, "\n", absl::StrJoin(options.part.only, "\n"), "\n\n",
                               absl::StrJoin(options.part.except, "\n")));
+  const bool was_absent = target.output && !may_exist(*target.output);
   if (turn.try_take()) return turn;
   net::log_info("waiting for another process that fetches the same to the same place");
   for (net::SteppedLoop loop; !turn.try_take();)
@@ -304,16 +307,20 @@ Result<FetchTurn> wait_for_turn(Job& job, const FetchOptions& options) {
                            [] { return false; }));
   job.planned = net::Loop::now();
   if (target.placement.updates) return turn;
-  Job update = job;
-  update.request.target->placement.updates = true;
-  update.request.target->placement.deletes = target.overwrite;
-  track_objects(update.request);
-  const auto plan = plan_update(std::move(update), options, job.agent.has_value());
-  if (!plan && plan.error().code == ErrorCode::kInterrupted) return plan.error();
-  if (plan && (*plan)->root() && (*plan)->counts() == UpdateCounts()) {
-    target.placement.updates = true;
-    target.overwrite = false;
+  // A bucket may have changed since the other process listed it.
+  bool updates =
+      was_absent && url != nullptr && origin::scheme_of(url->url) != origin::Scheme::kWeb;
+  if (!updates) {
+    Job update = job;
+    update.request.target->placement.updates = true;
+    update.request.target->placement.deletes = target.overwrite;
+    track_objects(update.request);
+    const auto plan = plan_update(std::move(update), options, job.agent.has_value());
+    if (!plan && plan.error().code == ErrorCode::kInterrupted) return plan.error();
+    updates = plan && (*plan)->root() && (*plan)->counts() == UpdateCounts();
   }
+  target.placement.updates = updates;
+  target.overwrite &= !updates;
   return turn;
 }
 

@@ -52,11 +52,13 @@ std::string with_patterns(std::string name, const PartPatterns& part) {
 // Reads a URL into the store of this host.
 class UrlRead {
  public:
-  UrlRead(const Job& job, const ReadContext& context) : job_(job), context_(context) { open(); }
+  UrlRead(const Job& job, const ReadContext& context) : job_(job), context_(context) {
+    open(job.request);
+  }
   void interrupt() { handle_->interrupt(); }
 
  private:
-  void open() {
+  void open(const engine::Request& request) {
     engine::Events events;
     events.on_progress = [this](const auto& progress) { line_.on_progress(progress); };
     events.on_waiting = [this](const auto& wait) { line_.on_waiting(wait); };
@@ -66,9 +68,10 @@ class UrlRead {
       context_.on_read({});
     };
     events.on_failed = [this](const Error& why) {
-      job_.lists_again(why, attempts_++) ? open() : context_.on_read(why);
+      const auto next = job_.next_listing(why, attempts_++);
+      next ? open(*next) : context_.on_read(why);
     };
-    handle_ = context_.engine.open(job_.request, std::move(events));
+    handle_ = context_.engine.open(request, std::move(events));
   }
 
   const Job& job_;

@@ -482,8 +482,8 @@ void Evictor::borrow_older(CacheEntry& entry) {
   entry.borrowed = older_versions(version_of(entry.record), std::move(complete));
 }
 
-std::vector<FileSource> Evictor::sources_for(const EntryRecord& record) const {
-  return contents_.sources_for(record);
+std::vector<FileSource> Evictor::sources_for(const EntryRecord& record, bool with_targets) const {
+  return contents_.sources_for(record, with_targets);
 }
 
 OlderVersions Evictor::older_versions_of(const CacheEntry& entry) const {

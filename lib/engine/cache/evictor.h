@@ -98,7 +98,7 @@ class Evictor {
   // Opens these on a worker thread. Null if there are none.
   OlderVersions older_versions_of(const CacheEntry& entry) const;
   // The entries whose files this one may share.
-  std::vector<FileSource> sources_for(const EntryRecord& record) const;
+  std::vector<FileSource> sources_for(const EntryRecord& record, bool with_targets = false) const;
   std::set<ContentId> borrowed() const;
 
  private:

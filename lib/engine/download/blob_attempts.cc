@@ -15,14 +15,14 @@ namespace p2p::engine {
 namespace {
 
 // A blob that moves from a target into the store is read from there.
-ObjectPlaces places_at_former_target(const Cache& cache, const CacheEntry& entry,
-                                     const origin::Listing& listing) {
-  EntryRecord record = entry.record;
-  record.move_to_target(entry.former_target);
-  record.state = EntryRecord::State::kComplete;
-  const auto files =
-      std::make_shared<std::shared_future<Result<std::unique_ptr<FileSet>>>>(std::async(
-          std::launch::deferred, &Catalog::open_files, cache.catalog(), record, entry.manifest));
+ObjectPlaces places_at_former_target(const CacheEntry& entry, const origin::Listing& listing) {
+  const auto open = [manifest = entry.manifest, path = entry.former_target] {
+    auto opened = FileSet::open(manifest, path, FileSet::Mode::kRead);
+    if (opened) (*opened)->expect_anything();  // so each chunk is verified
+    return opened;
+  };
+  const auto files = std::make_shared<std::shared_future<Result<std::unique_ptr<FileSet>>>>(
+      std::async(std::launch::deferred, open));
   const auto source = std::make_shared<ObjectSource>(
       ObjectSource::Kind::kStore,
       [files, chunk_bytes = entry.manifest->chunk_bytes](std::uint64_t offset, MutableBytes out,
@@ -76,7 +76,7 @@ Result<std::unique_ptr<BlobFetch>> BlobAttempts::next(Context& context, const Ca
   config.borrows = borrows_;
   if (source.spooled) config.places = *source.spooled;
   if (borrows_ && !entry.former_target.empty() && entry.manifest)
-    config.places.merge(places_at_former_target(*context.cache, entry, *config.listing));
+    config.places.merge(places_at_former_target(entry, *config.listing));
   config.resumes = source.resumes;
   config.awaits_check = source.awaits_check;
   if (!source.origin.url.empty()) {

@@ -62,6 +62,7 @@ void Checkpointer::share(CacheEntry& entry, SharingJob job, std::function<void()
     return prepare(stop);
   };
   const auto found = std::make_shared<std::shared_ptr<const SharedFiles>>();
+  const bool links = job.links;
   state_ = State::kSharing;
   run(
       net::Loop::Job::kOpen,
@@ -69,10 +70,10 @@ void Checkpointer::share(CacheEntry& entry, SharingJob job, std::function<void()
         *found = share_files(job, stop);
         token->reset();
       },
-      [this, found, &entry, done = std::move(done)] {
+      [this, found, links, &entry, done = std::move(done)] {
         state_ = State::kNew;
         shared_ = *found;
-        if (!shared_) return done();
+        if (!shared_ || !links) return done();
         std::uint64_t bytes = 0;
         for (const IndexedFile& file : shared_->index) bytes += file.bytes;
         entry.partial_bytes = std::max(entry.partial_bytes, bytes);

@@ -198,6 +198,7 @@ void Download::on_manifest(Bytes encoded) {
   if (evictor_ != nullptr &&
       (blob_ ? has_unfinished_ && blob_->is_resumable() : !consumers_.any(is_no_plain_fetch)))
     share_files();
+  if (keeper_ && blob_ && blob_->is_resumable()) hash_held_files();
   if (blob_ && context_.cache && disk_.state() != DiskState::kSharing)
     context_.cache->remove_damaged(entry_);
   update();
@@ -220,6 +221,20 @@ void Download::share_files() {
     update();
     consumers_.notify_change();
   });
+}
+
+// The target is then served as the whole new version. Its command's word is not enough for that, so
+// the hashes are those of the entries that have the same objects.
+void Download::hash_held_files() {
+  const auto* const source = std::get_if<BlobSource>(&keeper_->request.source);
+  if (source == nullptr || !source->held) return;
+  disk_.share(entry_,
+              {entry_.record.content, disk_.path(), entry_.manifest, source->held,
+               context_.evictor->sources_for(entry_.record, true), nullptr, false},
+              [this] {
+                update();
+                consumers_.notify_change();
+              });
 }
 
 void Download::open_store() {
@@ -287,7 +302,8 @@ void Download::on_store_open() {
 void Download::start_transfer(Bitfield have, std::shared_ptr<const ReusePlan> reuse) {
   node::SwarmSession& session = swarm_->session();
   if (!reuse) entry_.borrowed.clear();
-  if (!reuse && disk_.shared()) reuse = disk_.shared()->plan(*entry_.manifest, disk_.store());
+  if (!reuse && disk_.shared() && !keeper_)
+    reuse = disk_.shared()->plan(*entry_.manifest, disk_.store());
   const auto io =
       std::make_shared<net::ContentIo>(net::ContentIo{entry_.manifest, meter_.layout()});
   io->reuse = std::move(reuse);

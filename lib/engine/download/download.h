@@ -73,6 +73,7 @@ class Download {
   node::SessionHandlers session_handlers();
   void on_manifest(Bytes encoded);
   void share_files();
+  void hash_held_files();
   void open_store();
   void on_store_open();
   void start_transfer(Bitfield have, std::shared_ptr<const ReusePlan> reuse);

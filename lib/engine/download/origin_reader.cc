@@ -205,7 +205,7 @@ bool OriginReader::Connection::can_recover(const Error& failure) {
     return true;
   }
   if (const Error why = as_change(*config_.listing, failure);
-      config_.listing->has_access_by_object && why.cause == Cause::kSourceChanged) {
+      config_.listing->bucket && why.cause == Cause::kSourceChanged) {
     job_->on_changed(lease_.range.object, why);
     return true;
   }

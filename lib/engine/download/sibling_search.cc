@@ -48,8 +48,12 @@ bool SiblingSearch::update(Time now) {
   if (std::erase_if(taps_, [](const auto& tap) { return !tap->is_open(); }) > 0) next_search_ = now;
   if (questions_ > 0 || now < next_search_) return is_ready_;
   Wanted objects = wanted();
-  if (context_.is_daemon && !search_store(objects)) return is_ready_;
-  next_search_ = now + std::exchange(pause_, std::min(2 * pause_, kMaxSearchPause));
+  first_search_ = std::min(first_search_, now);
+  if (context_.is_daemon && !search_store(objects, now - first_search_ < kMaxSearchPause))
+    return is_ready_;
+  // While a host asks, it offers nothing. So two must not keep asking at the same time.
+  next_search_ = now + pause_ / 2 + pause_ * Secret::random().view()[0] / 256;
+  pause_ = std::min(2 * pause_, kMaxSearchPause);
   const Network& network = context_.network;
   if (bytes_of(objects) < kMinSearchedBytes || entry_.record.psk != network.public_psk() ||
       !accepts_claims(network.config()) || !network.can_find_peers({}))
@@ -86,11 +90,11 @@ bool SiblingSearch::is_usable(const ObjectTable& table) const {
   const EntryRecord& own = entry_.record;
   const ContentId id = table.content();
   return id != own.content && !tried_.contains(id) &&
-         std::pair(table.started, id) < std::pair(own.added, own.content);
+         std::pair(table.started, id) < std::pair(entry_.started_ms, own.content);
 }
 
-// False while an earlier download of the same folder is still opening its files.
-bool SiblingSearch::search_store(Wanted& wanted) {
+// False if it may wait, and an earlier download of the objects is still opening its files.
+bool SiblingSearch::search_store(Wanted& wanted, bool may_wait) {
   for (const auto& [id, transfer] : context_.siblings->contents().all()) {
     const EntryRecord& other = transfer->entry().record;
     if (wanted.empty() || !other.is_blob() || transfer->swarm() == nullptr) continue;
@@ -101,7 +105,8 @@ bool SiblingSearch::search_store(Wanted& wanted) {
       return !rights.offers(each.first) || !wanted.contains(each.first);
     });
     if (table.offsets.empty() || !is_usable(table)) continue;
-    if (transfer->step() == Step::kFetching && !transfer->consumers().is_readable()) return false;
+    if (may_wait && transfer->step() == Step::kFetching && !transfer->consumers().is_readable())
+      return false;
     if (const auto source = open_entry(context_.loop, *transfer)) assign(table, source, wanted);
   }
   return true;

@@ -40,7 +40,7 @@ class SiblingSearch {
   Wanted wanted() const;
   std::uint64_t bytes_of(const Wanted& objects) const;
   bool is_usable(const ObjectTable& table) const;
-  bool search_store(Wanted& wanted);
+  bool search_store(Wanted& wanted, bool may_wait);
   void use_peers(std::vector<ObjectTable> tables);
   void assign(const ObjectTable& table, const std::shared_ptr<ObjectSource>& source, Wanted& wanted,
               SwarmTap* tap = nullptr);
@@ -57,7 +57,7 @@ class SiblingSearch {
   std::size_t questions_ = 0;
   bool is_ready_ = false;
   Duration pause_;
-  Time next_search_ = Time::min();
+  Time first_search_ = kNever, next_search_ = Time::min();
   net::Lifetime lifetime_;
 };
 
