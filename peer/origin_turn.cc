@@ -84,7 +84,7 @@ void OriginTurn::expect_no_source(Time now) {
 }
 
 void OriginTurn::on_joining(Time now) {
-  if (neighbours_.empty() && !is_first_)
+  if (std::ssize(neighbours_) < kMostTurns && !heard_ && !is_first_)
     vacant_ = std::max(vacant_, std::min(now + kTurnStep, started_ + kSourceGone));
 }
 

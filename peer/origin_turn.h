@@ -58,8 +58,8 @@ class OriginTurn {
   void on_alone(Time now);
   // Peers have just failed this host for another blob, so it waits less for a source.
   void expect_no_source(Time now);
-  // A connection to a peer is still being made, which takes seconds on a busy host. Without a
-  // neighbour, the first turn waits for it, up to kSourceGone from the start.
+  // A connection to a peer is still being made, which takes seconds on a busy host. Among few
+  // neighbours, the first turn waits for it, up to kSourceGone from the start.
   void on_joining(Time now);
   // Is there a chunk that neither this peer nor a neighbour has?
   void set_missing(bool missing, Time now);

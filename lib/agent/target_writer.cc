@@ -21,12 +21,12 @@ constexpr Duration kReasonTimeout = std::chrono::seconds(2);
 
 // Whether an update of this size would fit only without its copy in the store. Blocks.
 bool fits_only_once(const CopySource& source, const std::filesystem::path& target,
-                    std::uint64_t bytes) {
+                    std::uint64_t bytes, const std::stop_token& stop) {
   constexpr std::uint64_t kRecordBytes = kMiB;
   const auto disk = disk_space_at(target), store = disk_space_at(source.folder);
   return bytes > 0 && disk && (!store || store->device == disk->device) &&
          2 * bytes + kRecordBytes > disk->free_bytes &&
-         !source.request_space(disk->device, 2 * bytes + kRecordBytes);
+         !wait_for_space(source.request_space, target, 2 * bytes + kRecordBytes, stop);
 }
 
 // After the comparison with the URL's objects. Blocks.
@@ -108,7 +108,7 @@ class TargetWriter final : public engine::ProxyHandle {
       for (ChunkIndex i = held.next_clear(0); i < held.size(); i = held.next_clear(i + 1))
         bytes += objects.manifest->entries[i].size_bytes;
       if (checks_space->exchange(false) &&
-          fits_only_once(source, intended_place(target.output, *objects.manifest), bytes))
+          fits_only_once(source, intended_place(target.output, *objects.manifest), bytes, stop))
         return Error{ErrorCode::kDiskFull, "no space for a copy in the store"};
       return held;
     };
@@ -161,7 +161,8 @@ class TargetWriter final : public engine::ProxyHandle {
           *is_tight =
               may_skip && fits_only_once(source, store->target(),
                                          bytes_of_chunks(job.manifest->layout(),
-                                                         missing_at_target(*store, *job.manifest)));
+                                                         missing_at_target(*store, *job.manifest)),
+                                         stop);
           return store;
         },
         [this, manifest, is_tight](Result<std::shared_ptr<Store>> store) {

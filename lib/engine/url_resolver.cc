@@ -363,15 +363,21 @@ class UrlResolver::Resolution {
     activity_ = "comparing the target with ";
     EntryRecord wanted{.kind = StoredBlob{.kind = blob.kind(), .is_public = !blob.is_closed}};
     set_access(wanted, blob, context_.network);
+    const auto find_sources = [this, wanted] {
+      return resolver_.contents_.sources_for(wanted, consumer_->wants_only_copy());
+    };
+    const std::vector<FileSource> sources = find_sources();
     jobs_.run<Comparison>(
         [compare = request_.compare, objects = ObjectList{manifest_of(blob), blob.ids, unmatched_},
-         sources = resolver_.contents_.sources_for(wanted, consumer_->wants_only_copy()),
-         stop = stop_.get_token()]() -> Result<Comparison> {
+         sources, stop = stop_.get_token()]() -> Result<Comparison> {
           P2P_ASSIGN(const Bitfield held, compare(objects, stop));
           return Comparison{held, have_objects(sources, objects.ids, held)};
         },
-        [this, blob](const Result<Comparison>& found) {
-          found ? on_compared(blob, *found) : end(found.error());
+        [this, blob, find_sources, count = sources.size()](Result<Comparison> found) {
+          if (!found) return end(found.error());
+          // The command may have had entries evicted for its target.
+          found->is_cached &= found->held.none() || find_sources().size() >= count;
+          on_compared(blob, *found);
         });
   }
 

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "absl/strings/str_cat.h"
 #include "crypto/digest.h"
 #include "storage/folders.h"
 
@@ -24,8 +25,9 @@ FetchTurn::FetchTurn(const std::filesystem::path& place, const std::string& sour
   if (!real.has_filename()) real = real.parent_path();
   for (const auto& [folder, name] :
        {std::pair(real.parent_path(), real.filename().string()), std::pair(real, std::string())})
-    locks_.emplace_back(open_folder(folder),
-                        get_u64(chunk_digest(bytes_of(name + "/" + source)).bytes.data()) >> 2);
+    locks_.emplace_back(
+        open_folder(folder),
+        get_u64(chunk_digest(bytes_of(absl::StrCat(name, "/", source))).bytes.data()) >> 2);
 }
 
 // A folder cannot be opened for an exclusive lock. So each takes a shared one, and then looks for

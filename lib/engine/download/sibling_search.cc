@@ -115,7 +115,8 @@ bool SiblingSearch::search_store(Wanted& wanted, bool may_wait) {
 void SiblingSearch::use_peers(std::vector<ObjectTable> tables) {
   Wanted objects = wanted();
   // The peer has forwarded some tables, and those that are complete are the quickest.
-  std::ranges::stable_partition(tables, [](const ObjectTable& each) { return each.started == 0; });
+  std::stable_partition(tables.begin(), tables.end(),
+                        [](const ObjectTable& each) { return each.started == 0; });
   for (const ObjectTable& table : tables) {
     // As in allow_sharing(): anyone can state the digest of a private file.
     if (!is_usable(table) ||

@@ -112,6 +112,8 @@ class History:
         wrong = differences(read_tree(self.bed.work / f"other-{SERVER}"), self.objects)
         self.check(not wrong, f"the copy of s5cmd differs in {wrong}")
         way: list[object] = ["--no-agent"] if self.rng.random() < 0.2 else ["--copy", self.copy, *self.agents[host]]
+        if way == ["--no-agent"] and self.free_bytes:  # such a fetch does not make the agent evict
+            self.bed.output_of(Command(host, [self.binary, "gc", *self.agents[host]]))
         expected, code = self.fetch(host, alone, [*flags, "--no-agent"]).returncode, self.fetch(host, ours, [*flags, *way]).returncode
         if expected and not code and self.copy != "none":  # hard links to an older version take no space
             self.outcomes["fit only with an agent"] += 1
