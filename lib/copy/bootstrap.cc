@@ -30,13 +30,13 @@ works() { [ "$("$1" cp-host @ARGUMENTS@ --check </dev/null 2>/dev/null)" = '
 @MARKER@ready' ]; }
 run() { if works "$1"; then exec "$1" cp-host @ARGUMENTS@; fi; }
 own() { [ -O "$1" ] && [ ! -h "$1" ]; }
-refuse() { say "unsupported $*"; exit 1; }
+new=
+refuse() { rm -f "$new"; say "unsupported $*"; exit 1; }
 set -- "${XDG_CACHE_HOME:-$HOME/.cache}/p2p/bin" "${TMPDIR:-/tmp}/p2p-bin-$(id -u)" "/var/tmp/p2p-bin-$(id -u)"
 for folder; do if own "$folder"; then run "$folder/@NAME@"; fi; done
 run p2p
 [ "$(uname -sm)" = '@SYSTEM@' ] ||
   refuse "it runs $(uname -sm), and this p2p is for @SYSTEM@; install p2p 0.4.0 or later for that system in its PATH"
-new=
 trap 'rm -f "$new"' EXIT
 trap 'exit 1' HUP INT PIPE TERM
 for folder; do
