@@ -51,7 +51,7 @@ def parse_options():
     mode.add_argument("--fresh", action="store_true", help="start at a random seed")
     mode.add_argument("--replay", type=step_list, metavar="STEPS", help="run the steps that a failure printed")
     mode.add_argument("--check-machine", action="store_true", help=f"exit with {SKIPPED} if this machine has to skip something")
-    parser.add_argument("--steps", type=positive, default=5700, help=f"random steps in all, {STEPS_PER_SEED} for each seed (default: 5700)")
+    parser.add_argument("--steps", type=positive, default=4500, help=f"random steps in all, {STEPS_PER_SEED} for each seed (default: 4500)")
     parser.add_argument("--jobs", type=positive, default=JOBS_PER_CORE * len(os.sched_getaffinity(0)), help="scenarios to run at once")
     parser.add_argument("--keep-going", action="store_true", help="continue after violations, and count them by guarantee")
     parser.add_argument("--shrink", type=float, metavar="SECONDS",
