@@ -129,8 +129,8 @@ std::function<void()> Network::wait_until_closed(const ContentId& content) const
 }
 
 void Network::pass_on_stores(const ContentId& content, const ContentId& heir) {
-  while (auto store =
-             content == heir ? decltype(open_stores_)::node_type() : open_stores_.extract(content))
+  if (content == heir) return;
+  while (auto store = open_stores_.extract(content))
     open_stores_.emplace(heir, std::move(store.mapped()));
 }
 

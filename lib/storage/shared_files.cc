@@ -56,11 +56,12 @@ class FileSharer {
          std::ranges::all_of(shared.hashes, [](const Digest& hash) { return hash == Digest(); })))
       return SharedFiles();
     std::vector<FileStamp> stamps;
-    for (std::size_t i = 0; !job_.links && i < entries_.size(); ++i)
-      if (entries_[i].is_file())
-        stamps.push_back(matches_[i].is_usable ? matches_[i].stamp : FileStamp());
-    if (!job_.links)
+    if (!job_.links) {
+      for (std::size_t i = 0; i < entries_.size(); ++i)
+        if (entries_[i].is_file())
+          stamps.push_back(matches_[i].is_usable ? matches_[i].stamp : FileStamp());
       return SharedFiles{index_of_stored(*job_.manifest, stamps), shared.hashes, true};
+    }
     if (job_.prepare) P2P_TRY(job_.prepare(stop_));
     const Fd parent = open_folder(job_.data.parent_path());
     P2P_ASSIGN(PartialFolder partial, PartialFolder::open(parent, job_.data.parent_path(),
