@@ -10,7 +10,7 @@
 
 namespace p2p {
 
-// Of one note. Its tables have the largest objects, at 45 bytes each.
+// These limits apply to one note. Its tables list the largest objects, at 45 bytes each.
 inline constexpr std::size_t kMaxNoteTables = 8, kMaxNoteObjects = 100'000;
 
 struct ObjectTable {

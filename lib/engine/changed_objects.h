@@ -1,4 +1,4 @@
-// What the next attempt does about the objects of a bucket that have changed during a download.
+// A retried download first reads the bucket's objects that changed during the previous attempt.
 #pragma once
 
 #include <filesystem>

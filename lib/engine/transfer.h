@@ -79,7 +79,7 @@ class Transfer {
   // Nothing unless data is being fetched, checked or sealed.
   std::optional<FetchSample> sample() const;
   bool is_writing() const;
-  // Of a blob, by entry of its manifest. Empty while they are not known.
+  // Returns a key for each entry of a blob's manifest, or nothing while the keys are unknown.
   std::vector<Digest> file_keys() const;
 
   // `is_new`: the storage is known to have nothing of the content.

@@ -32,7 +32,7 @@ struct StoredBlob {
   std::optional<ContentId> manifest = std::nullopt;  // the id of its manifest, once it is complete
   std::uint64_t edition = 0;                         // see BlobSource
   bool is_public = false;                            // the origin has served it without credentials
-  // Of a folder: a hash of its URL and patterns, which all its listings have in common. Else 0.
+  // All listings of a folder share this hash of its URL and patterns. Other blobs have 0.
   std::uint64_t selection = 0;
 };
 

@@ -75,7 +75,7 @@ struct SessionHandlers {
   std::function<void(bool reads)> on_turn = nullptr;
   // Where not null: a neighbour that lacked something has all of it now, or is gone before that.
   std::function<void(const Fetcher&, bool complete)> on_fetcher_gone = nullptr;
-  // Where not null: the owners know no other peer of a blob.
+  // This optional handler runs when the owners know no other peer of a blob.
   std::function<void()> on_alone = nullptr;
 };
 
