@@ -80,6 +80,7 @@ add_subdirectory(replica)
 add_subdirectory(images)
 add_subdirectory(doctor)
 add_subdirectory(copy)
+add_subdirectory(kube)
 add_subdirectory(tools)
 add_subdirectory(sim)
 add_subdirectory(fuzz)
@@ -93,4 +94,4 @@ add_subdirectory(upgrade)
 p2p_common_headers(base_tests crypto_tests os_tests content_tests storage_tests release_tests replica_tests
                    tracker_tests gossip_tests peer_tests net_tests http_tests
                    redis_tests origin_tests mount_tests node_tests engine_tests agent_tests images_tests tools_tests sim_tests
-                   images_setup_tests doctor_tests copy_tests ALSO <catch2/catch.hpp>)
+                   images_setup_tests doctor_tests copy_tests kube_tests ALSO <catch2/catch.hpp>)

@@ -27,6 +27,7 @@ struct PlainRequest {
 };
 using ListRequest = PlainRequest<"list">;
 using GcRequest = PlainRequest<"gc">;
+using StopRequest = PlainRequest<"stop">;  // as SIGTERM, for a client in another container
 using HolderStatusRequest = PlainRequest<"replica_status">;
 using MirrorStatusRequest = PlainRequest<"images">;
 

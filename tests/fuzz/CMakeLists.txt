@@ -25,7 +25,7 @@ file(CONFIGURE OUTPUT ${unity} @ONLY CONTENT "@headers@\n@bodies@FuzzTargets fuz
 
 add_executable(p2p_fuzz ${unity} select_target.cc)
 target_compile_options(p2p_fuzz PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-subobject-linkage>)
-target_link_libraries(p2p_fuzz PRIVATE p2p_copy_core p2p_gossip p2p_net p2p_origin p2p_release_core p2p_replica_core p2p_tools)
+target_link_libraries(p2p_fuzz PRIVATE p2p_copy_core p2p_gossip p2p_kube_core p2p_net p2p_origin p2p_release_core p2p_replica_core p2p_tools)
 if(P2P_FUZZ)
   # The targets need only these sources of three libraries that take long to compile.
   set(parts agent/caller_json.cc agent/fetch_json.cc agent/grant.cc agent/read_channel.cc agent/revocation_list.cc

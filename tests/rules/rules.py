@@ -39,8 +39,9 @@ ROOMS = {
     "images": {"base", "crypto", "os", "content", "net", "http", "origin", "engine", "agent"},
     "doctor": BELOW_ENGINE | {"engine", "mount", "agent", "release"},
     "copy": BELOW_ENGINE | {"engine", "agent"},
-    "tools": BELOW_ENGINE | {"engine", "mount", "agent", "release", "replica", "images", "doctor", "copy"},
-    "tests": BELOW_ENGINE | {"engine", "mount", "agent", "release", "replica", "images", "doctor", "copy", "tools"},
+    "kube": BELOW_ENGINE | {"engine", "agent"},
+    "tools": BELOW_ENGINE | {"engine", "mount", "agent", "release", "replica", "images", "doctor", "copy", "kube"},
+    "tests": BELOW_ENGINE | {"engine", "mount", "agent", "release", "replica", "images", "doctor", "copy", "kube", "tools"},
 }
 
 # Libraries that one room hides from the others: header, then where it may be included. Tests may
@@ -75,7 +76,7 @@ SOURCE_SUFFIXES = {".h", ".cc"}
 AT_ROOT = CORES | {"crypto", "tools", "tests"}
 
 # The product's lines: C++ without tests and labs. A commit that raises this says why in its message.
-LINE_BUDGET = 127910
+LINE_BUDGET = 130224
 NOT_PRODUCT = ("tests/", "tools/lab/")
 
 TOUR = "docs/tour.md"

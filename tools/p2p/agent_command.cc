@@ -309,6 +309,11 @@ Result<int> run_agent(const AgentDaemonOptions& options) {
                      with_origin(done.error().message));
     notify_service(ServiceState::kReady);
   });
+  control.serve<agent::StopRequest>([](const auto&, const agent::Tell& tell) {
+    tell(nlohmann::json::object());
+    std::raise(SIGTERM);
+    return nullptr;
+  });
   on_interrupt(loop, [&] {
     notify_service(ServiceState::kStopping);
     names.on_stopping();

@@ -45,6 +45,7 @@ void add_mount(CommandSpec& app, Run& run);
 void add_umount(CommandSpec& app, Run& run);
 void add_tracker(CommandSpec& app, Run& run);
 void add_agent(CommandSpec& app, Run& run);
+void add_kubernetes(CommandSpec& app, Run& run);
 void add_grant(CommandSpec& app, Run& run);
 void add_images(CommandSpec& app, Run& run);
 void add_store_commands(CommandSpec& app, Run& run);

@@ -84,6 +84,7 @@ void build(CommandSpec& app, Globals& globals, Run& run) {
   add_agent(app, run);
   add_tracker(app, run);
   add_node(app, run);
+  add_kubernetes(app, run);
   app.start_command_group("Diagnostics");
   add_doctor(app, run);
   add_hosts(app, run);

@@ -1,0 +1,167 @@
+#include "kube/api.h"
+
+#include "absl/strings/str_cat.h"
+#include "base/backoff.h"
+#include "origin/document.h"
+#include "origin/environment.h"
+#include "origin/retry.h"
+#include "origin/url.h"
+
+namespace p2p::kube {
+namespace {
+
+constexpr Duration kRequestTimeout = std::chrono::seconds(5);
+// The server ends each watch after this time, so a longer silence shows a dead connection.
+constexpr int kWatchSeconds = 60;
+// A Node with its list of images has up to some 50 KiB.
+constexpr int kPageObjects = 100;
+
+origin::ClientOptions client_options(const std::filesystem::path& credentials, Duration silence) {
+  return {.ca_file = credentials / "ca.crt",
+          .connect_time = kRequestTimeout,
+          .stall_time = silence,
+          .uses_proxies = false};
+}
+
+Error refusal(int status, std::string_view body) {
+  const auto parsed = parse_json(body);
+  return {origin::error_code_for_status(status),
+          absl::StrCat("the API server responded with ", status, ": ",
+                       origin::quote_server(parsed ? text_at(*parsed, "message") : "", {})),
+          status == 410 ? Cause::kSourceChanged : Cause::kUnknown};
+}
+
+}  // namespace
+
+Api::Api(const std::filesystem::path& credentials)
+    : token_(credentials / "token"),
+      client_(client_options(credentials, 3 * kRequestTimeout)),
+      watch_client_(
+          client_options(credentials, std::chrono::seconds(kWatchSeconds) + 3 * kRequestTimeout)) {}
+
+Result<origin::Request> Api::request_for(const std::string& path) const {
+  std::string host = origin::first_variable({"KUBERNETES_SERVICE_HOST"});
+  if (host.empty()) return Error{ErrorCode::kUsage, "KUBERNETES_SERVICE_HOST is not set"};
+  if (host.find(':') != std::string::npos) host = "[" + host + "]";
+  P2P_ASSIGN(const std::string token, origin::read_settings(token_));  // the kubelet renews it
+  const std::string port = origin::first_variable({"KUBERNETES_SERVICE_PORT"}, "443");
+  return origin::Request{
+      .url = absl::StrCat("https://", host, ":", port, path),
+      .headers = {{"Authorization", "Bearer " + std::string(origin::trim_spaces(token))}},
+      .follows_redirects = false};
+}
+
+Result<Observed> Api::get(const std::string& path, const std::stop_token& stop) {
+  P2P_ASSIGN(const origin::Request request, request_for(path));
+  P2P_ASSIGN(const auto document, origin::get_document(client_, request, kRequestTimeout, stop));
+  if (document.answer.status == 404) return Observed();
+  if (document.answer.status != 200) return refusal(document.answer.status, document.body);
+  P2P_ASSIGN(nlohmann::json object, parse_json(document.body));
+  return Observed(std::in_place, std::move(object));
+}
+
+Result<bool> Api::apply(const Change& change, const std::stop_token& stop) {
+  using enum Change::Kind;
+  // RBAC can limit a server-side apply to certain names, but not a POST.
+  P2P_ASSIGN(origin::Request request,
+             request_for(change.path + (change.kind == kCreate ? "?fieldManager=p2p" : "")));
+  request.method = change.kind == kDelete ? "DELETE" : "PATCH";
+  request.body = change.body.dump();
+  request.headers.emplace_back("Content-Type",
+                               change.kind == kCreate       ? "application/apply-patch+yaml"
+                               : change.kind == kMergePatch ? "application/merge-patch+json"
+                               : change.kind == kJsonPatch  ? "application/json-patch+json"
+                                                            : "application/json");
+  P2P_ASSIGN(const auto document, origin::get_document(client_, request, kRequestTimeout, stop));
+  const int status = document.answer.status;
+  if (status / 100 == 2) return true;
+  // For kCreate, 404 means that the namespace is missing.
+  if (change.kind != kCreate && (status == 404 || status == 409)) return false;
+  return refusal(status, document.body);
+}
+
+Status Api::watch(const std::string& path, const std::function<Status(std::string_view)>& on_bytes,
+                  const std::stop_token& stop) {
+  P2P_ASSIGN(const origin::Request request,
+             request_for(absl::StrCat(
+                 path, "&watch=true&allowWatchBookmarks=true&timeoutSeconds=", kWatchSeconds)));
+  P2P_ASSIGN(const auto response, watch_client_.open(request, stop));
+  const int status = response->answer().status;
+  if (status != 200) return refusal(status, "");
+  return response->read([&](ByteView bytes) { return on_bytes(text_of(bytes)); }, stop);
+}
+
+template <typename Object>
+Watch<Object>::Watch(Api& api, const std::string& collection, const std::string& selector,
+                     Wakeup& wakeup)
+    : api_(api),
+      collection_(collection),
+      path_(absl::StrCat(collection, "?", selector)),
+      wakeup_(wakeup),
+      thread_(std::bind_front(&Watch::run, this)) {
+  wakeup.wait(kRequestTimeout, {});  // so that the first pass usually has the objects
+}
+
+template <typename Object>
+auto Watch<Object>::objects() -> Result<std::shared_ptr<const Objects>> {
+  const std::lock_guard lock(mutex_);
+  if (!health_) return health_.error().prefixed("cannot watch " + collection_ + ": ");
+  if (!snapshot_) snapshot_ = std::make_shared<const Objects>(cache_.objects());
+  return snapshot_;
+}
+
+template <typename Object>
+void Watch<Object>::run(const std::stop_token& stop) {
+  using Clock = std::chrono::steady_clock;
+  Random random(static_cast<std::uint64_t>(Clock::now().time_since_epoch().count()));
+  Backoff backoff(std::chrono::milliseconds(500), std::chrono::seconds(15));
+  do {
+    const auto start = Clock::now();
+    const Status ended = list_and_watch(stop);
+    if (Clock::now() - start > kRequestTimeout) backoff.reset();
+    if (ended || ended.error().cause == Cause::kSourceChanged) continue;
+    const std::lock_guard lock(mutex_);
+    health_ = ended;
+    wakeup_.notify();
+  } while (origin::pause_for(with_jitter(backoff.next(), random), stop));
+}
+
+template <typename Object>
+Status Watch<Object>::list_and_watch(const std::stop_token& stop) {
+  ObjectCache<Object> listed;
+  std::string token;
+  do {
+    P2P_ASSIGN(const Observed page,
+               api_.get(absl::StrCat(path_, "&limit=", kPageObjects,
+                                     "&continue=", origin::encode_component(token)),
+                        stop));
+    P2P_ASSIGN(token, listed.add_page(page.value_or(nlohmann::json())));
+  } while (!token.empty());
+  {
+    const std::lock_guard lock(mutex_);
+    cache_ = std::move(listed);
+    health_ = {};
+    snapshot_.reset();
+  }
+  wakeup_.notify();
+  const auto on_bytes = [this](std::string_view bytes) -> Status {
+    const std::lock_guard lock(mutex_);
+    P2P_ASSIGN(const bool has_changed, cache_.add_events(bytes));
+    if (!has_changed) return {};
+    snapshot_.reset();
+    wakeup_.notify();
+    return {};
+  };
+  // The pause slows the loop if a server ends each watch at once.
+  do {
+    cache_.on_new_watch();
+    P2P_TRY(api_.watch(path_ + "&resourceVersion=" + origin::encode_component(cache_.version()),
+                       on_bytes, stop));
+  } while (origin::pause_for(std::chrono::milliseconds(200), stop));
+  return {};
+}
+
+template class Watch<Node>;
+template class Watch<Pod>;
+
+}  // namespace p2p::kube

@@ -1,0 +1,63 @@
+// A client of the Kubernetes API server for a process in a pod. Calls block, and are thread-safe.
+#pragma once
+
+#include <filesystem>
+#include <functional>
+#include <mutex>
+#include <thread>
+
+#include "kube/cluster_plan.h"
+#include "kube/loop.h"
+#include "origin/client.h"
+
+namespace p2p::kube {
+
+class Api {
+ public:
+  // `credentials` is a folder with the files token and ca.crt.
+  explicit Api(const std::filesystem::path& credentials);
+
+  Result<Observed> get(const std::string& path, const std::stop_token& stop);
+  // Returns false if the object has changed or gone since it was read.
+  Result<bool> apply(const Change& change, const std::stop_token& stop);
+  // Passes on the events of a watch until the server ends it.
+  Status watch(const std::string& path, const std::function<Status(std::string_view)>& on_bytes,
+               const std::stop_token& stop);
+
+ private:
+  Result<origin::Request> request_for(const std::string& path) const;
+
+  std::filesystem::path token_;
+  origin::Client client_, watch_client_;
+};
+
+// Keeps a collection of objects current on a thread of its own, and wakes the loop when it changes.
+template <typename Object>
+class Watch {
+ public:
+  using Objects = std::map<std::string, Object>;
+
+  // `selector` is a query, such as "labelSelector=a".
+  Watch(Api& api, const std::string& collection, const std::string& selector, Wakeup& wakeup);
+
+  // An error until the first list is complete, and while the server cannot be watched.
+  Result<std::shared_ptr<const Objects>> objects();
+
+ private:
+  void run(const std::stop_token& stop);
+  Status list_and_watch(const std::stop_token& stop);
+
+  Api& api_;
+  const std::string collection_, path_;
+  Wakeup& wakeup_;
+  std::mutex mutex_;
+  ObjectCache<Object> cache_;
+  Status health_ = Error{ErrorCode::kUnreachable, "waiting for the API server"};
+  std::shared_ptr<const Objects> snapshot_;  // null after a change
+  std::jthread thread_;
+};
+
+extern template class Watch<Node>;
+extern template class Watch<Pod>;
+
+}  // namespace p2p::kube

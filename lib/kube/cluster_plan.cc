@@ -1,0 +1,216 @@
+#include "kube/cluster_plan.h"
+
+#include "absl/strings/str_cat.h"
+
+namespace p2p::kube {
+namespace {
+
+using nlohmann::json;
+
+bool is_being_deleted(const json& object) {
+  return !text_at(object, "metadata.deletionTimestamp").empty();
+}
+
+// Helm would delete an object if an earlier revision had one of that name.
+json metadata_of(const ClaimPlace& place, const std::string& name) {
+  return {{"name", name},
+          {"labels",
+           {{"app.kubernetes.io/name", "p2p-model-" + place.model.name},
+            {"app.kubernetes.io/part-of", "p2p"}}},
+          {"annotations", {{"helm.sh/resource-policy", "keep"}}}};
+}
+
+// Unlike a hostPath, a local volume stays the same folder when a container restarts, and is
+// read-only whatever the pod asks for. Its capacity is required, but not enforced.
+json wanted_volume(const ClaimPlace& place) {
+  return {{"apiVersion", "v1"},
+          {"kind", "PersistentVolume"},
+          {"metadata", metadata_of(place, place.volume_name())},
+          {"spec",
+           {{"accessModes", {"ReadOnlyMany"}},
+            {"capacity", {{"storage", "1Gi"}}},
+            {"persistentVolumeReclaimPolicy", "Retain"},
+            {"claimRef", {{"namespace", place.space}, {"name", place.model.name}}},
+            {"local", {{"path", place.model.path}}},
+            {"mountOptions", {"ro"}},
+            {"nodeAffinity", {{"required", {{"nodeSelectorTerms", place.model.node_terms}}}}}}}};
+}
+
+json wanted_claim(const ClaimPlace& place) {
+  return {{"apiVersion", "v1"},
+          {"kind", "PersistentVolumeClaim"},
+          {"metadata", metadata_of(place, place.model.name)},
+          {"spec",
+           {{"accessModes", {"ReadOnlyMany"}},
+            {"resources", {{"requests", {{"storage", "1Gi"}}}}},
+            {"storageClassName", ""},
+            {"volumeName", place.volume_name()}}}};
+}
+
+// The API server adds defaults, so an object may have more keys than are wanted.
+bool has_fields(const json& object, const json& wanted) {
+  if (!wanted.is_object()) return object == wanted;
+  for (const auto& [key, value] : wanted.items())
+    if (!has_fields(field_at(object, key), value)) return false;
+  return true;
+}
+
+// Kubernetes delays the deletion while pods use the object, and starts no new ones meanwhile. Those
+// pods do not depend on it: their mounts stay, and it is created again at once.
+Plan finish_deletion(const json& object, const std::string& path, const std::string& title,
+                     const char* finalizer) {
+  const json& all = field_at(object, "metadata.finalizers");
+  json others = json::array();
+  for (const json& each : all)
+    if (each != finalizer) others.push_back(each);
+  if (others == all)
+    return {.problems = {absl::StrCat(title, " is being deleted, and waits for ", all.dump())}};
+  const json metadata = {{"resourceVersion", text_at(object, "metadata.resourceVersion")},
+                         {"finalizers", others}};
+  return {{{Change::Kind::kMergePatch,
+            path,
+            {{"metadata", metadata}},
+            "finish the deletion of " + title}}};
+}
+
+Change remove_taint(const std::string& name, const Node& node, const std::string& key) {
+  // From the last to the first, so that the indexes stay valid. The tests fail if they have moved.
+  json patch = json::array();
+  for (std::size_t index = node.taints.size(); index-- > 0;) {
+    if (node.taints[index] != key) continue;
+    const std::string path = absl::StrCat("/spec/taints/", index);
+    patch.push_back({{"op", "test"}, {"path", path + "/key"}, {"value", key}});
+    patch.push_back({{"op", "remove"}, {"path", path}});
+  }
+  return {Change::Kind::kJsonPatch, "/api/v1/nodes/" + name, patch,
+          absl::StrCat("remove the taint ", key, " from the node ", name)};
+}
+
+// The pods of one workload on one node.
+struct PodState {
+  bool has_started = false, is_ready = false;
+};
+using NodePods = std::map<std::string, PodState>;
+
+json label_changes(const std::vector<ModelVolume>& models, const Node& node, const NodePods& pods) {
+  json changes = json::object();
+  for (const auto& [key, value] : node.labels)
+    if (key.starts_with(kModelLabelPrefix)) changes[key] = nullptr;
+  for (const ModelVolume& model : models) {
+    const auto pod = pods.find("p2p-model-" + model.name);
+    const char* state = pod == pods.end() ? "absent" : pod->second.is_ready ? "ready" : "pending";
+    const std::string key = std::string(kModelLabelPrefix) + model.name;
+    const auto label = node.labels.find(key);
+    if (label != node.labels.end() && label->second == state)
+      changes.erase(key);
+    else
+      changes[key] = state;
+  }
+  return changes;
+}
+
+}  // namespace
+
+std::string ClaimPlace::volume_path() const { return "/api/v1/persistentvolumes/" + volume_name(); }
+
+std::string ClaimPlace::claim_path() const {
+  return absl::StrCat("/api/v1/namespaces/", space, "/persistentvolumeclaims/", model.name);
+}
+
+std::string ClaimPlace::owner_path() const {
+  return "/apis/rbac.authorization.k8s.io/v1/clusterroles/" + volume_name();
+}
+
+Plan plan_claim(const ClaimPlace& place, const Observed& claim, const Observed& volume) {
+  const std::string claim_title = absl::StrCat("the claim ", place.space, "/", place.model.name);
+  const std::string volume_title = "the volume " + place.volume_name();
+  if (claim && text_at(*claim, "spec.volumeName") != place.volume_name())
+    return {.problems = {claim_title + " is not p2p's; delete it, or rename the model"}};
+  if (claim && is_being_deleted(*claim))
+    return finish_deletion(*claim, place.claim_path(), claim_title, "kubernetes.io/pvc-protection");
+  if (volume && is_being_deleted(*volume))
+    return finish_deletion(*volume, place.volume_path(), volume_title,
+                           "kubernetes.io/pv-protection");
+
+  // A claim that has been bound accepts only a volume with its uid, and a volume with the uid of a
+  // deleted claim accepts no other.
+  const std::string uid = claim ? text_at(*claim, "metadata.uid") : "";
+  const std::string phase = claim ? text_at(*claim, "status.phase") : "";
+  json wanted = wanted_volume(place);
+  const bool awaits_binding =
+      phase == "Pending" && volume && text_at(*volume, "spec.claimRef.uid").empty();
+  if (!awaits_binding && claim) wanted["spec"]["claimRef"]["uid"] = uid;
+  if (!volume)
+    return {{{Change::Kind::kCreate, place.volume_path(), wanted, "create " + volume_title}}};
+  // A volume's path and node affinity are immutable. A policy may set the fields that do not
+  // matter.
+  for (const char* key : {"capacity", "persistentVolumeReclaimPolicy"}) wanted["spec"].erase(key);
+  if (!has_fields(field_at(*volume, "spec"), wanted["spec"]) ||
+      !text_at(*volume, "spec.storageClassName").empty() ||
+      (!claim && !text_at(*volume, "spec.claimRef.uid").empty()))
+    return {
+        {{Change::Kind::kDelete,
+          place.volume_path(),
+          {{"preconditions", {{"resourceVersion", text_at(*volume, "metadata.resourceVersion")}}}},
+          "replace " + volume_title}}};
+  if (!claim)
+    return {{{Change::Kind::kCreate, place.claim_path(), wanted_claim(place),
+              "create " + claim_title}}};
+  if (phase != "Bound") return {.problems = {claim_title + " is not bound yet"}};
+  return {};
+}
+
+void set_owner(json& object, const json& owner) {
+  object["metadata"]["ownerReferences"] = {{{"apiVersion", text_at(owner, "apiVersion")},
+                                            {"kind", text_at(owner, "kind")},
+                                            {"name", text_at(owner, "metadata.name")},
+                                            {"uid", text_at(owner, "metadata.uid")}}};
+}
+
+Plan plan_nodes(const std::vector<ModelVolume>& models, const std::string& startup_taint,
+                const std::map<std::string, Node>& nodes, const std::map<std::string, Pod>& pods) {
+  std::map<std::string, NodePods> by_node;
+  for (const auto& [name, pod] : pods) {
+    PodState& state = by_node[pod.node][pod.workload];
+    state.has_started |= pod.has_started;
+    state.is_ready |= pod.is_ready;
+  }
+  // Taints go first, since pods are waiting for them.
+  Plan plan;
+  for (const auto& [name, node] : nodes) {
+    if (startup_taint.empty() || std::ranges::count(node.taints, startup_taint) == 0) continue;
+    // That pod's start-up probe passes once the node pulls through the mirror. It may not be Ready
+    // until the taint is gone, since the trackers and the cluster's DNS may be waiting for a node.
+    const auto setup = by_node[name].find("p2p-containerd");
+    if (setup == by_node[name].end())
+      plan.problems.push_back(absl::StrCat(
+          "the node ", name, " keeps the taint ", startup_taint,
+          ", since it has no p2p-containerd pod; check agent.nodeSelector and agent.tolerations"));
+    else if (setup->second.has_started)
+      plan.changes.push_back(remove_taint(name, node, startup_taint));
+  }
+  for (const auto& [name, node] : nodes)
+    if (const json labels = label_changes(models, node, by_node[name]); !labels.empty())
+      plan.changes.push_back({Change::Kind::kMergePatch,
+                              "/api/v1/nodes/" + name,
+                              {{"metadata", {{"labels", labels}}}},
+                              absl::StrCat("label the node ", name, " with ", labels.dump())});
+  return plan;
+}
+
+std::string check_chart_object(const std::string& title, const Observed& object) {
+  if (!object || is_being_deleted(*object))
+    return title + " was deleted; run helm upgrade, or sync the chart";
+  const auto count = [&](const char* path) {
+    const json& number = field_at(*object, path);
+    return number.is_number_unsigned() ? number.get<std::uint64_t>() : 0;
+  };
+  // A pod that cannot be created does not turn unready, so nothing else would show this.
+  if (text_at(*object, "kind") == "Deployment"
+          ? count("status.replicas") == 0
+          : count("status.currentNumberScheduled") < count("status.desiredNumberScheduled"))
+    return title + " lacks pods; see kubectl describe";
+  return {};
+}
+
+}  // namespace p2p::kube

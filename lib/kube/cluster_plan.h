@@ -1,0 +1,71 @@
+// The controller's decisions. Each function compares what the chart's values want with what the API
+// server has, and returns the next requests. None keeps state, so after a failure, a conflict or a
+// restart the caller reads the objects again, and repeats the call.
+#pragma once
+
+#include <optional>
+
+#include "base/json_fields.h"
+#include "kube/objects.h"
+
+namespace p2p::kube {
+
+// Followed by a model's name. The value is "ready", "pending", or "absent" if the node has no pod
+// of that model.
+inline constexpr std::string_view kModelLabelPrefix = "p2p-model/";
+
+struct Change {
+  enum class Kind { kCreate, kMergePatch, kJsonPatch, kDelete };
+  Kind kind;
+  std::string path;
+  nlohmann::json body;
+  std::string what;  // such as "create the claim default/llama"
+};
+
+struct Plan {
+  std::vector<Change> changes = {};
+  std::vector<std::string> problems = {};
+};
+
+struct ModelVolume {
+  std::string name, path;
+  std::vector<std::string> namespaces;
+  nlohmann::json node_terms;  // the volume's nodeSelectorTerms
+  friend void json_fields(auto& f, ModelVolume& r) {
+    P2P_KEYS(kRequired, name, path, namespaces, node_terms);
+  }
+};
+
+// A model's claim in one namespace.
+struct ClaimPlace {
+  const ModelVolume& model;
+  std::string space;
+
+  std::string volume_name() const { return "p2p-model-" + model.name + "." + space; }
+  std::string volume_path() const;
+  std::string claim_path() const;
+  // The chart's ClusterRole for this claim. It owns the claim and its volume, so that Kubernetes
+  // deletes them when the values no longer have them, whichever tool applies the chart.
+  std::string owner_path() const;
+};
+
+// Nothing stands for an object that does not exist.
+using Observed = std::optional<nlohmann::json>;
+
+// The claim must be read before the volume, since Kubernetes binds them in the opposite order.
+// An empty plan means that the claim is bound to the right volume.
+Plan plan_claim(const ClaimPlace& place, const Observed& claim, const Observed& volume);
+// Call it on the body of a kCreate change.
+void set_owner(nlohmann::json& object, const nlohmann::json& owner);
+
+// Labels each node with the state of the models, and removes the start-up taint, if one is given,
+// from the nodes that pull through the mirror.
+Plan plan_nodes(const std::vector<ModelVolume>& models, const std::string& startup_taint,
+                const std::map<std::string, Node>& nodes, const std::map<std::string, Pod>& pods);
+
+// What is wrong with an object of the chart, such as "DaemonSet p2p-agent"; empty if nothing. The
+// controller does not restore these: the right to create a privileged DaemonSet is root on all
+// nodes, and it would undo what Helm deletes.
+std::string check_chart_object(const std::string& title, const Observed& object);
+
+}  // namespace p2p::kube

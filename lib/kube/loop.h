@@ -1,0 +1,77 @@
+// The loop that every container of the Helm chart runs, except for agents and trackers. It is
+// level-triggered: each pass of a role looks at the world, and corrects what differs from the
+// chart's values. So the process may be killed at any time.
+#pragma once
+
+#include <condition_variable>
+#include <filesystem>
+#include <memory>
+#include <mutex>
+#include <nlohmann/json.hpp>
+#include <stop_token>
+#include <string>
+#include <vector>
+
+#include "base/result.h"
+#include "base/time.h"
+
+namespace p2p::kube {
+
+// Ends the pause between two passes. Thread-safe.
+class Wakeup {
+ public:
+  void notify();
+  void wait(Duration limit, const std::stop_token& stop);
+
+ private:
+  std::mutex mutex_;
+  std::condition_variable_any changed_;
+  bool is_set_ = false;
+};
+
+struct Pass {
+  // What the role could not correct. The pod's readiness probe prints it, which makes it an event.
+  std::vector<std::string> problems = {};
+  Duration pause{};
+  bool is_last = false;  // a last pass with problems fails the process
+
+  void add(const Status& result) {
+    if (!result) problems.push_back(result.error().message);
+  }
+};
+
+class Role {
+ public:
+  virtual ~Role() = default;
+  virtual Pass reconcile(Time now) = 0;
+};
+
+struct RoleContext {
+  nlohmann::json settings;             // from the chart; an invalid one throws
+  std::vector<std::string> arguments;  // for the command of p2p that the role runs
+  Wakeup& wakeup;
+  std::stop_token stop;
+};
+
+using MakeRole = std::unique_ptr<Role> (*)(const RoleContext&);
+
+// The cluster's one controller: claims, labels and taints.
+std::unique_ptr<Role> controller_role(const RoleContext& context);
+// After an uninstall: removes the labels, and waits until the nodes are restored.
+std::unique_ptr<Role> uninstall_role(const RoleContext& context);
+// Before an agent starts: its zone and its CA certificates.
+std::unique_ptr<Role> prepare_role(const RoleContext& context);
+// Beside each agent: its zone, its drain, and the versions of models that are no longer used.
+std::unique_ptr<Role> node_role(const RoleContext& context);
+// The agent's preStop hook: waits for the drain of a node that is leaving.
+std::unique_ptr<Role> pre_stop_role(const RoleContext& context);
+// Keeps containerd configured for the mirror. Stopping it undoes nothing.
+std::unique_ptr<Role> containerd_role(const RoleContext& context);
+// Keeps one model on this node.
+std::unique_ptr<Role> model_role(const RoleContext& context);
+
+// Runs until the role's last pass, SIGTERM or SIGINT. If the settings have a "report", that file
+// holds "ok" or the problems. Call it before any thread is started.
+Status run_role(MakeRole make, nlohmann::json settings, std::vector<std::string> arguments);
+
+}  // namespace p2p::kube

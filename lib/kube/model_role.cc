@@ -1,0 +1,164 @@
+#include <future>
+
+#include "absl/strings/str_cat.h"
+#include "agent/store_client.h"
+#include "base/redact.h"
+#include "crypto/sha256.h"
+#include "kube/loop.h"
+#include "kube/model_folder.h"
+#include "kube/objects.h"
+#include "kube/own_command.h"
+#include "net/log.h"
+#include "net/loop.h"
+#include "origin/environment.h"
+#include "os/remove_tree.h"
+
+namespace p2p::kube {
+namespace {
+
+constexpr Duration kFileCheckInterval = std::chrono::seconds(1);
+// For a model with very many files, the pause is this many times as long as a check.
+constexpr int kFileCheckPauseRatio = 50;
+constexpr Duration kPinCheckInterval = std::chrono::seconds(10);
+// Without a peer for this long, a repair falls back to the source.
+constexpr double kRepairTimeoutSeconds = 5;
+
+struct ModelSettings {
+  std::string name, root, socket;
+  Duration refresh{};
+  friend void json_fields(auto& f, ModelSettings& r) {
+    P2P_KEYS(kRequired, name, root, socket, refresh);
+  }
+};
+
+// What `sha256sum` printed for version 0.3.0, so that an upgraded pod is Ready without its origin.
+std::string hash_of_source(const std::vector<std::string>& flags) {
+  std::string lines = origin::first_variable({"P2P_LINK"}) + "\n";
+  for (const std::string& flag : flags) lines += flag + "\n";
+  return sha256_of(bytes_of(lines)).hex() + "  -\n";
+}
+
+// A job runs on a thread of its own, so that the files are also checked during a long download.
+class Model : public Role {
+ public:
+  explicit Model(const RoleContext& context)
+      : settings_(context.settings),
+        flags_(context.arguments),
+        source_hash_(hash_of_source(flags_)),
+        wakeup_(context.wakeup),
+        stop_(context.stop),
+        folder_(settings_.root),
+        plan_(settings_.refresh) {}
+
+  Pass reconcile(Time now) override {
+    if (job_.valid() && job_.wait_for(Duration::zero()) == std::future_status::ready) {
+      const Status result = job_.get();
+      if (!result) net::log_warn(redact_secrets(result.error().message));
+      plan_.on_job_ended(result, now);
+    }
+    Pass pass{.pause = kFileCheckInterval};
+    pass.add(check(now, pass));
+    return pass;
+  }
+
+ private:
+  Status check(Time now, Pass& pass) {
+    P2P_ASSIGN(const Fd lock, folder_.lock());
+    P2P_ASSIGN(hold_, folder_.hold(settings_.name));  // the file may have been deleted
+    const Time start = net::Loop::now();
+    P2P_ASSIGN(ModelState state, folder_.state_of(settings_.name, source_hash_));
+    pass.pause = std::max(pass.pause, kFileCheckPauseRatio * (net::Loop::now() - start));
+    if (now >= pin_check_at_ && !job_.valid()) {
+      pin_check_at_ = now + kPinCheckInterval;
+      const auto agent = agent::Client::at(settings_.socket);
+      const Result<bool> has_pin = agent ? is_pinned(*agent, state.version) : true;
+      state.lacks_pin = has_pin && !*has_pin;
+    }
+    const ModelStep step = plan_.next(state, now);
+    if (!step.problem.empty()) pass.problems.push_back(step.problem);
+    if (step.withdraws) pass.add(folder_.withdraw(settings_.name, state.version));
+    if (!step.job) return {};
+    std::packaged_task<Status()> task(std::bind_front(&Model::run, this, *step.job));
+    job_ = task.get_future();
+    worker_ = std::jthread([this, task = std::move(task)]() mutable {
+      task();
+      wakeup_.notify();
+    });
+    return {};
+  }
+
+  Status run(const ModelJob& job) const {
+    P2P_ASSIGN(const agent::Client agent, agent::Client::at(settings_.socket));
+    if (!job.repair.empty()) {
+      const auto verified = agent::verify_stored(agent, job.repair, kRepairTimeoutSeconds);
+      // A version without a stamp has no other evidence.
+      if (verified ? verified->repaired : verified.error().code == ErrorCode::kCorrupt) {
+        P2P_ASSIGN(const Fd lock, folder_.lock());
+        P2P_TRY(folder_.withdraw(settings_.name, job.repair));
+      }
+      if (verified) return install(job.repair, "", agent);
+      net::log_warn("cannot repair the model from peers: " + verified.error().message);
+    }
+    std::vector<std::string> words = {"fetch", "--store-only"};
+    words.insert(words.end(), flags_.begin(), flags_.end());
+    P2P_ASSIGN(const nlohmann::json done, fetch(std::move(words)));
+    return install(text_at(done, "id"), source_hash_, agent);
+  }
+
+  Result<nlohmann::json> fetch(std::vector<std::string> words) const {
+    P2P_ASSIGN(nlohmann::json last, run_own_command(std::move(words), stop_));
+    if (text_at(last, "event") == "done") return last;
+    const std::string reason = text_at(last, "message");
+    return Error{ErrorCode::kIo, reason.empty() ? "p2p fetch was killed" : reason};
+  }
+
+  Status install(const std::string& version, const std::string& source_hash,
+                 const agent::Client& agent) const {
+    {
+      P2P_ASSIGN(const Fd lock, folder_.lock());
+      P2P_ASSIGN(const Integrity integrity, folder_.integrity_of(version));
+      if (integrity == Integrity::kIntact)
+        return folder_.publish(settings_.name, version, source_hash, agent);
+    }
+    P2P_TRY(stage(version));
+    P2P_ASSIGN(const Fd lock, folder_.lock());
+    P2P_TRY(folder_.install(settings_.name, version));
+    return folder_.publish(settings_.name, version, source_hash, agent);
+  }
+
+  // Verifies every byte that it links.
+  Status stage(const std::string& version) const {
+    const std::filesystem::path staging = folder_.staging(settings_.name),
+                                files = staging / "model";
+    P2P_TRY(remove_tree(staging));
+    P2P_ASSIGN(const nlohmann::json stored, fetch({"fetch", version, "--store-only"}));
+    // A single file gets a folder around it.
+    const bool is_folder = field_at(stored, "folder") == true;
+    std::error_code error;
+    std::filesystem::create_directories(is_folder ? staging : files, error);
+    if (error) return system_error("create", staging, error.value());
+    P2P_TRY(
+        fetch({"fetch", version, "--copy", "link", "--output", is_folder ? files : files / ""}));
+    return {};
+  }
+
+  const ModelSettings settings_;
+  const std::vector<std::string> flags_;
+  const std::string source_hash_;
+  Wakeup& wakeup_;
+  const std::stop_token stop_;
+  const ModelFolder folder_;
+  ModelPlan plan_;
+  Fd hold_;
+  Time pin_check_at_ = Time::min();
+  std::future<Status> job_;
+  std::jthread worker_;
+};
+
+}  // namespace
+
+std::unique_ptr<Role> model_role(const RoleContext& context) {
+  return std::make_unique<Model>(context);
+}
+
+}  // namespace p2p::kube

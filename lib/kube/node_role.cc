@@ -1,0 +1,237 @@
+// The roles in an agent's pod.
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+#include "agent/replica_responses.h"
+#include "kube/api.h"
+#include "kube/model_folder.h"
+#include "net/log.h"
+#include "net/loop.h"
+#include "origin/environment.h"
+#include "os/atomic_file.h"
+#include "os/remove_tree.h"
+#include "os/state_file.h"
+
+namespace p2p::kube {
+namespace {
+
+constexpr Duration kNodeInterval = std::chrono::seconds(2);
+constexpr Duration kCollectInterval = std::chrono::seconds(10);
+// On a new node, kube-proxy may not be running yet.
+constexpr Duration kFirstZoneTimeout = std::chrono::seconds(30);
+
+struct NodeSettings {
+  std::string credentials;  // empty if the pod may not read its node
+  std::string root, socket, proc;
+  std::string models;              // a file with their names
+  std::string zone_label, config;  // `config` is the agent's file
+  bool follows_zone = false;       // false if a flag or a variable overrides that file
+  Duration drain_timeout{};        // 0: no drain
+  std::vector<std::string> certificates;
+  std::string bundle;
+  friend void json_fields(auto& f, NodeSettings& r) {
+    P2P_KEYS(kOptional, credentials, root, socket, proc, models, zone_label, config, follows_zone,
+             drain_timeout, certificates, bundle);
+  }
+};
+
+std::string own_node_name() { return origin::first_variable({"NODE_NAME"}); }
+
+// Nothing if the node was deleted.
+Result<std::optional<Node>> read_own_node(const NodeSettings& settings,
+                                          const std::stop_token& stop) {
+  const auto found = Api(settings.credentials).get("/api/v1/nodes/" + own_node_name(), stop);
+  if (!found) return found.error().prefixed("cannot read the node " + own_node_name() + ": ");
+  return *found ? std::optional(Node::of(**found)) : std::nullopt;
+}
+
+std::string zone_of(const Node& node, const NodeSettings& settings) {
+  const auto label = node.labels.find(settings.zone_label);
+  return label == node.labels.end() ? "" : label->second;
+}
+
+Status write_zone(const NodeSettings& settings, const std::string& zone) {
+  const std::string line = zone.empty() ? "" : "zone = " + nlohmann::json(zone).dump() + "\n";
+  return write_file_atomically(settings.config, "[agent]\n" + line, {.mode = 0644});
+}
+
+// Starts or undoes the drain, and does not wait for it.
+Status steer_drain(const NodeSettings& settings, const agent::Client& agent, bool is_leaving) {
+  // Version 0.3.0 has the same file.
+  const std::filesystem::path marker = settings.root + "/state/drained-by-hook";
+  P2P_ASSIGN(const bool is_ours, path_exists(marker));
+  if (!is_leaving && !is_ours) return {};
+  P2P_ASSIGN(const auto status, agent.ask_for<agent::HolderStatus>(agent::HolderStatusRequest()));
+  const DrainStep step = plan_drain(is_leaving, status.draining, is_ours);
+  if (step == DrainStep::kUndo) {
+    P2P_TRY(agent.ask(agent::DrainRequest{.undo = true}));
+    net::log_info("the node is back in service, and takes replicas again");
+    return remove_tree(marker);
+  }
+  if (step == DrainStep::kNone) return {};
+  // A full disk must not prevent the drain.
+  std::error_code ignored;
+  std::filesystem::create_directories(marker.parent_path(), ignored);
+  const Status marked = write_file_atomically(marker, "");
+  net::log_info("the node is leaving; moving its replicas to other nodes");
+  // The drain outlasts the request, and the next pass sees whether it has started.
+  (void)agent.ask(agent::DrainRequest{.timeout = std::chrono::milliseconds(1)});
+  return marked;
+}
+
+// The agent starts even if the node cannot be read.
+class Prepare : public Role {
+ public:
+  explicit Prepare(const RoleContext& context)
+      : settings_(context.settings),
+        stop_(context.stop),
+        deadline_(net::Loop::now() + kFirstZoneTimeout) {}
+
+  Pass reconcile(Time now) override {
+    Pass pass{.pause = kNodeInterval, .is_last = true};
+    pass.add(join_certificates());
+    if (settings_.zone_label.empty()) return pass;
+    const auto node = read_own_node(settings_, stop_);
+    if (node && *node) {
+      pass.add(write_zone(settings_, zone_of(**node, settings_)));
+    } else if (!may_exist(settings_.config)) {
+      net::log_warn(node ? "this node does not exist" : node.error().message);
+      pass.is_last = now >= deadline_;
+      if (pass.is_last) pass.add(write_zone(settings_, ""));
+    }
+    return pass;
+  }
+
+ private:
+  // SSL_CERT_FILE replaces the image's roots, so it needs them all in one file.
+  Status join_certificates() const {
+    std::string bundle;
+    for (const std::string& path : settings_.certificates)
+      if (const auto text = read_state_file(path, origin::kMaxSettingsBytes); text && *text)
+        bundle += **text + "\n";
+    return write_file_atomically(settings_.bundle, bundle, {.mode = 0644});
+  }
+
+  const NodeSettings settings_;
+  const std::stop_token stop_;
+  const Time deadline_;
+};
+
+class PreStop : public Role {
+ public:
+  explicit PreStop(const RoleContext& context) : settings_(context.settings), stop_(context.stop) {}
+
+  Pass reconcile(Time /*now*/) override {
+    Pass pass{.is_last = true};
+    if (const auto agent = agent::Client::at(settings_.socket)) pass.add(drain(*agent));
+    return pass;
+  }
+
+ private:
+  // The node's loop gets SIGTERM at the same time, and may not have started the drain.
+  Status drain(const agent::Client& agent) const {
+    P2P_ASSIGN(const auto node, read_own_node(settings_, stop_));
+    if (node && !node->is_leaving) return {};
+    const Status started = steer_drain(settings_, agent, true);
+    P2P_TRY(agent.ask(agent::DrainRequest{.timeout = settings_.drain_timeout}));
+    return started;
+  }
+
+  const NodeSettings settings_;
+  const std::stop_token stop_;
+};
+
+class NodeLoop : public Role {
+ public:
+  explicit NodeLoop(const RoleContext& context)
+      : settings_(context.settings), api_(settings_.credentials), folder_(settings_.root) {
+    if (!settings_.credentials.empty())
+      node_.emplace(api_, "/api/v1/nodes", "fieldSelector=metadata.name%3D" + own_node_name(),
+                    context.wakeup);
+  }
+
+  Pass reconcile(Time now) override {
+    Pass pass{.pause = kNodeInterval};
+    // The agent's container has probes of its own.
+    const auto agent = agent::Client::at(settings_.socket);
+    if (!agent || agent->status().stopping) return {.pause = kNodeInterval / 4};
+    pass.add(follow_node(*agent));
+    if (now >= collect_at_) {
+      collected_ = collect(*agent, now);
+      collect_at_ = now + kCollectInterval;
+    }
+    pass.add(collected_);
+    return pass;
+  }
+
+ private:
+  Status follow_node(const agent::Client& agent) {
+    if (!node_) return steer_drain(settings_, agent, false);
+    P2P_ASSIGN(const auto nodes, node_->objects());
+    const Node* node = nodes->empty() ? nullptr : &nodes->begin()->second;
+    const bool is_leaving = node == nullptr || node->is_leaving;
+    P2P_TRY(
+        steer_drain(settings_, agent, is_leaving && settings_.drain_timeout > Duration::zero()));
+    if (node == nullptr || !settings_.follows_zone) return {};
+    const std::string zone = zone_of(*node, settings_);
+    if (zone == agent.status().zone) {
+      restarted_for_.reset();
+      return {};
+    }
+    if (restarted_for_ == zone)
+      return Error{ErrorCode::kIo,
+                   absl::StrCat("the node's zone is '", zone, "', but the agent has started with '",
+                                agent.status().zone, "'")};
+    // An agent cannot change its zone while it runs. The kubelet starts it again.
+    net::log_info("the node's zone is now '" + zone + "'; restarting the agent");
+    P2P_TRY(write_zone(settings_, zone));
+    P2P_TRY(agent.ask(agent::StopRequest()));
+    restarted_for_ = zone;
+    return {};
+  }
+
+  Status collect(const agent::Client& agent, Time now) {
+    if (!folder_.exists()) return {};
+    std::optional<std::set<std::string>> listed;
+    if (const auto text = read_state_file(settings_.models, origin::kMaxSettingsBytes);
+        text && *text)
+      listed = std::set<std::string>(absl::StrSplit(**text, ','));
+    {
+      P2P_ASSIGN(const Fd lock, folder_.lock());
+      P2P_ASSIGN(ModelInventory inventory, folder_.inventory());
+      for (const std::string& model : collector_.expired_models(inventory, listed, now)) {
+        P2P_TRY(folder_.remove_model(model));
+        inventory.models.erase(model);
+      }
+      P2P_ASSIGN(const auto unused,
+                 unmounted(Collector::unlinked_versions(inventory), settings_.proc));
+      for (const std::string& version : collector_.expired_versions(unused, now))
+        P2P_TRY(folder_.remove_version(version, agent));
+    }
+    return folder_.empty_trash();
+  }
+
+  const NodeSettings settings_;
+  Api api_;
+  std::optional<Watch<Node>> node_;
+  std::optional<std::string> restarted_for_;
+  const ModelFolder folder_;
+  Collector collector_;
+  Status collected_;
+  Time collect_at_ = Time::min();
+};
+
+}  // namespace
+
+std::unique_ptr<Role> prepare_role(const RoleContext& context) {
+  return std::make_unique<Prepare>(context);
+}
+
+std::unique_ptr<Role> node_role(const RoleContext& context) {
+  return std::make_unique<NodeLoop>(context);
+}
+
+std::unique_ptr<Role> pre_stop_role(const RoleContext& context) {
+  return std::make_unique<PreStop>(context);
+}
+
+}  // namespace p2p::kube

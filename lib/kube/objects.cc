@@ -1,0 +1,143 @@
+#include "kube/objects.h"
+
+#include <algorithm>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "base/json_depth.h"
+
+namespace p2p::kube {
+namespace {
+
+using nlohmann::json;
+
+const json& list_at(const json& object, std::string_view path) {
+  static const json none = json::array();
+  const json& list = field_at(object, path);
+  return list.is_array() ? list : none;
+}
+
+std::map<std::string, std::string> labels_of(const json& object) {
+  std::map<std::string, std::string> labels;
+  if (const json& all = field_at(object, "metadata.labels"); all.is_object())
+    for (const auto& [key, value] : all.items())
+      if (value.is_string()) labels[key] = value.get<std::string>();
+  return labels;
+}
+
+json ready_condition(const json& object) {
+  for (const json& condition : list_at(object, "status.conditions"))
+    if (text_at(condition, "type") == "Ready") return condition;
+  return {};
+}
+
+// The DaemonSet controller assigns a pod to its node by this affinity.
+std::string intended_node(const json& pod) {
+  for (const json& term :
+       list_at(pod,
+               "spec.affinity.nodeAffinity."
+               "requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms"))
+    for (const json& match : list_at(term, "matchFields"))
+      for (const json& name : list_at(match, "values"))
+        if (name.is_string()) return name.get<std::string>();
+  return {};
+}
+
+}  // namespace
+
+Result<json> parse_json(std::string_view text) {
+  json parsed = is_nested_too_deeply(text) ? json() : json::parse(text, nullptr, false);
+  if (!parsed.is_object()) return Error{ErrorCode::kMalformed, "expected a JSON object"};
+  return parsed;
+}
+
+const json& field_at(const json& object, std::string_view path) {
+  static const json none;
+  const std::size_t dot = path.find('.');
+  const auto found = object.find(path.substr(0, dot));
+  if (found == object.end()) return none;
+  return dot == std::string_view::npos ? *found : field_at(*found, path.substr(dot + 1));
+}
+
+std::string text_at(const json& object, std::string_view path) {
+  const json& text = field_at(object, path);
+  return text.is_string() ? text.get<std::string>() : std::string();
+}
+
+Node Node::of(const json& object) {
+  Node node{.labels = labels_of(object)};
+  for (const json& taint : list_at(object, "spec.taints"))
+    node.taints.push_back(text_at(taint, "key"));
+  const auto has_taint = [&](const char* key) { return std::ranges::count(node.taints, key) > 0; };
+  // The kubelet has no field for a graceful shutdown, only this text.
+  const json ready = ready_condition(object);
+  const bool shuts_down = absl::StrContains(text_at(ready, "reason") + text_at(ready, "message"),
+                                            "node is shutting down");
+  node.is_leaving = field_at(object, "spec.unschedulable") == true || shuts_down ||
+                    !text_at(object, "metadata.deletionTimestamp").empty() ||
+                    has_taint("ToBeDeletedByClusterAutoscaler") ||
+                    has_taint("karpenter.sh/disrupted");
+  return node;
+}
+
+Pod Pod::of(const json& object) {
+  Pod pod{labels_of(object)["app.kubernetes.io/name"], text_at(object, "spec.nodeName")};
+  if (pod.node.empty()) pod.node = intended_node(object);
+  if (!text_at(object, "metadata.deletionTimestamp").empty()) return pod;
+  const json& containers = list_at(object, "status.containerStatuses");
+  const auto has_started = [](const json& status) { return field_at(status, "started") == true; };
+  pod.has_started =
+      !containers.empty() && std::all_of(containers.begin(), containers.end(), has_started);
+  pod.is_ready = text_at(ready_condition(object), "status") == "True";
+  return pod;
+}
+
+template <typename Object>
+Result<std::string> ObjectCache<Object>::add_page(const json& page) {
+  version_ = text_at(page, "metadata.resourceVersion");
+  if (version_.empty()) return Error{ErrorCode::kMalformed, "the list has no resourceVersion"};
+  for (const json& item : list_at(page, "items"))
+    objects_[text_at(item, "metadata.name")] = Object::of(item);
+  return text_at(page, "metadata.continue");
+}
+
+template <typename Object>
+Result<bool> ObjectCache<Object>::add_events(std::string_view bytes) {
+  bool has_changed = false;
+  while (!bytes.empty()) {
+    const std::size_t end = bytes.find('\n');
+    partial_.append(bytes.substr(0, end));
+    if (partial_.size() > kMaxWatchEventBytes)
+      return Error{ErrorCode::kLimit,
+                   absl::StrCat("a watch event is larger than ", kMaxWatchEventBytes, " bytes")};
+    if (end == std::string_view::npos) break;
+    bytes.remove_prefix(end + 1);
+    P2P_ASSIGN(const bool is_change, add_event(std::exchange(partial_, {})));
+    has_changed |= is_change;
+  }
+  return has_changed;
+}
+
+template <typename Object>
+Result<bool> ObjectCache<Object>::add_event(std::string_view line) {
+  P2P_ASSIGN(const json event, parse_json(line));
+  const std::string type = text_at(event, "type");
+  const json& object = field_at(event, "object");
+  if (type == "ERROR")
+    return Error{ErrorCode::kIo, "the watch has failed: " + text_at(object, "message"),
+                 field_at(object, "code") == 410 ? Cause::kSourceChanged : Cause::kUnknown};
+  const std::string version = text_at(object, "metadata.resourceVersion");
+  if (version.empty()) return Error{ErrorCode::kMalformed, "a watch event has no resourceVersion"};
+  version_ = version;
+  const std::string name = text_at(object, "metadata.name");
+  if (type == "DELETED") return objects_.erase(name) > 0;
+  if (type != "ADDED" && type != "MODIFIED") return false;
+  const auto [place, is_new] = objects_.try_emplace(name);
+  const Object before = std::exchange(place->second, Object::of(object));
+  return is_new || before != place->second;
+}
+
+template class ObjectCache<Node>;
+template class ObjectCache<Pod>;
+
+}  // namespace p2p::kube

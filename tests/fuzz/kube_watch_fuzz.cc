@@ -1,0 +1,27 @@
+// No response of an API server crashes the controller, or makes it send a body that is not JSON.
+#include <cstddef>
+#include <cstdint>
+
+#include "base/bytes.h"
+#include "kube/cluster_plan.h"
+
+extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
+  using namespace p2p::kube;
+  const std::string_view text = p2p::text_of(p2p::ByteView(data, size));
+  ObjectCache<Node> nodes;
+  ObjectCache<Pod> pods;
+  (void)nodes.add_events(text);
+  (void)pods.add_events(text);
+  const std::vector<ModelVolume> models = {{"m", "/p", {"ns"}, {}}};
+  std::vector<Plan> plans = {plan_nodes(models, "start", nodes.objects(), pods.objects())};
+  if (const auto event = parse_json(text.substr(0, text.find('\n')))) {
+    const Observed object(std::in_place, field_at(*event, "object"));
+    (void)nodes.add_page(*object);
+    (void)check_chart_object("it", object);
+    plans.push_back(plan_claim({models[0], "ns"}, object, object));
+    plans.push_back(plan_claim({models[0], "ns"}, {}, object));
+  }
+  for (const Plan& plan : plans)
+    for (const Change& change : plan.changes) P2P_CHECK(nlohmann::json::accept(change.body.dump()));
+  return 0;
+}

@@ -1,0 +1,155 @@
+#include "kube/cluster_plan.h"
+
+#include <catch2/catch.hpp>
+
+#include "base/random.h"
+
+using namespace p2p;
+using namespace p2p::kube;
+using nlohmann::json;
+
+namespace {
+
+// An API server and a volume binder for one claim, which pods are using.
+struct FakeCluster {
+  ModelVolume model{"m", "/a/claims/m", {"ns"}, json::array({"terms"})};
+  Observed claim, volume;
+  int uids = 0;
+
+  Plan plan() const { return plan_claim({model, "ns"}, claim, volume); }
+
+  void apply(const Change& change) {
+    const bool is_claim = change.path == ClaimPlace{model, "ns"}.claim_path();
+    Observed& object = is_claim ? claim : volume;
+    REQUIRE((change.kind == Change::Kind::kCreate) != object.has_value());
+    if (change.kind == Change::Kind::kDelete) return remove(object);
+    if (change.kind == Change::Kind::kMergePatch) {
+      REQUIRE(change.body["metadata"]["finalizers"].empty());
+      return object.reset();
+    }
+    object.emplace(change.body);
+    (*object)["metadata"]["uid"] = std::to_string(++uids);
+    (*object)["metadata"]["finalizers"] = {is_claim ? "kubernetes.io/pvc-protection"
+                                                    : "kubernetes.io/pv-protection"};
+    (*object)["status"]["phase"] = "Pending";
+  }
+
+  static void remove(Observed& object) {
+    if (object) (*object)["metadata"]["deletionTimestamp"] = "now";
+  }
+
+  void run_binder() {
+    if (!claim) return;
+    const std::string uid = text_at(*claim, "metadata.uid");
+    const bool is_new = text_at(*claim, "status.phase") == "Pending";
+    const std::string wanted = volume ? text_at(*volume, "spec.claimRef.uid") : "none";
+    const bool binds = wanted == uid || (is_new && wanted.empty());
+    if (binds) (*volume)["spec"]["claimRef"]["uid"] = uid;
+    if (binds || !is_new) (*claim)["status"]["phase"] = binds ? "Bound" : "Lost";
+  }
+
+  void converge() {
+    for (int step = 0; step < 8 && !plan().changes.empty(); ++step) apply(plan().changes.front());
+    run_binder();
+  }
+};
+
+}  // namespace
+
+TEST_CASE("a claim becomes usable after any deletions, changes of values and interruptions") {
+  for (std::uint64_t seed = 0; seed < 300; ++seed) {
+    CAPTURE(seed);
+    Random random(seed);
+    FakeCluster cluster;
+    for (auto events = random.below(40); events > 0; --events) {
+      const auto kind = random.below(12);
+      if (kind == 0) FakeCluster::remove(cluster.claim);
+      if (kind == 1) FakeCluster::remove(cluster.volume);
+      if (kind == 2) cluster.model.path += "x";
+      if (kind == 3) cluster.model.node_terms.push_back("more");
+      if (kind == 4) (random.below(2) == 0 ? cluster.claim : cluster.volume).reset();
+      if (kind == 5 || kind == 6) cluster.run_binder();
+      if (const Plan plan = cluster.plan(); kind > 6 && !plan.changes.empty())
+        cluster.apply(plan.changes.front());
+    }
+    cluster.converge();
+    const Plan plan = cluster.plan();
+    REQUIRE((plan.changes.empty() && plan.problems.empty()));
+    CHECK(text_at(*cluster.claim, "status.phase") == "Bound");
+    CHECK(text_at(*cluster.volume, "spec.local.path") == cluster.model.path);
+    CHECK(field_at(*cluster.volume, "spec.nodeAffinity.required.nodeSelectorTerms") ==
+          cluster.model.node_terms);
+  }
+}
+
+TEST_CASE("a change of the volume keeps the claim") {
+  FakeCluster cluster;
+  cluster.converge();
+  const json claim = *cluster.claim;
+  (*cluster.volume)["spec"]["persistentVolumeReclaimPolicy"] = "Delete";
+  CHECK(cluster.plan().changes.empty());
+  cluster.model.path = "/b/claims/m";
+  cluster.converge();
+  CHECK(*cluster.claim == claim);
+  CHECK(text_at(*cluster.volume, "spec.local.path") == "/b/claims/m");
+}
+
+TEST_CASE("the claims and finalizers of others are reported and left alone") {
+  FakeCluster cluster;
+  cluster.converge();
+  FakeCluster::remove(cluster.claim);
+  (*cluster.claim)["metadata"]["finalizers"].push_back("backup");
+  const json left = cluster.plan().changes.at(0).body["metadata"]["finalizers"];
+  CHECK(left == json::array({"backup"}));
+  (*cluster.claim)["metadata"]["finalizers"] = left;
+  CHECK(cluster.plan().changes.empty());
+  CHECK_THAT(cluster.plan().problems.at(0), Catch::Matchers::Contains("backup"));
+  (*cluster.claim)["metadata"]["finalizers"] = {"kubernetes.io/pvc-protection"};
+  (*cluster.claim)["spec"]["volumeName"] = "database";
+  CHECK(cluster.plan().changes.empty());
+  CHECK_THAT(cluster.plan().problems.at(0), Catch::Matchers::Contains("ns/m is not p2p's"));
+}
+
+TEST_CASE("labels follow the pods of the models, and go with their model") {
+  const std::vector<ModelVolume> models = {{"a", "", {}, {}}, {"b", "", {}, {}}, {"c", "", {}, {}}};
+  const std::map<std::string, Pod> pods = {{"old", {"p2p-model-a", "n"}},
+                                           {"new", {"p2p-model-a", "n", true, true}},
+                                           {"b", {"p2p-model-b", "n", true, false}},
+                                           {"c", {"p2p-model-c", "other", true, true}}};
+  Node node{.labels = {{"pool", "x"}, {"p2p-model/b", "ready"}, {"p2p-model/gone", "ready"}}};
+  json labels =
+      plan_nodes(models, "", {{"n", node}}, pods).changes.at(0).body["metadata"]["labels"];
+  CHECK(labels == json{{"p2p-model/a", "ready"},
+                       {"p2p-model/b", "pending"},
+                       {"p2p-model/c", "absent"},
+                       {"p2p-model/gone", nullptr}});
+  labels.erase("p2p-model/gone");
+  node.labels = labels;
+  CHECK(plan_nodes(models, "", {{"n", node}}, pods).changes.empty());
+}
+
+TEST_CASE("the start-up taint goes once the node pulls through the mirror, and no other") {
+  const std::map<std::string, Node> nodes = {{"n", {.taints = {"start", "gpu", "start"}}}};
+  CHECK(plan_nodes({}, "start", nodes, {}).problems.size() == 1);
+  const Plan waiting = plan_nodes({}, "start", nodes, {{"p", {"p2p-containerd", "n"}}});
+  CHECK((waiting.changes.empty() && waiting.problems.empty()));
+  const json patch =
+      plan_nodes({}, "start", nodes, {{"p", {"p2p-containerd", "n", true}}}).changes.at(0).body;
+  const json before =
+      json::parse(R"({"spec": {"taints": [{"key": "start"}, {"key": "gpu"}, {"key": "start"}]}})");
+  CHECK(before.patch(patch) == json::parse(R"({"spec": {"taints": [{"key": "gpu"}]}})"));
+  CHECK_THROWS(json::parse(R"({"spec": {"taints": [{"key": "a"}, {"key": "b"}, {"key": "c"}]}})")
+                   .patch(patch));
+}
+
+TEST_CASE("an object of the chart is reported if it is gone or lacks pods") {
+  const auto is_fine = [](const char* text) {
+    return check_chart_object("it", Observed(std::in_place, json::parse(text))).empty();
+  };
+  CHECK_FALSE(check_chart_object("it", {}).empty());
+  CHECK_FALSE(is_fine(R"({"metadata": {"deletionTimestamp": "now"}})"));
+  CHECK_FALSE(is_fine(R"({"kind": "Deployment", "status": {}})"));
+  CHECK_FALSE(is_fine(R"({"status": {"desiredNumberScheduled": 2, "currentNumberScheduled": 1}})"));
+  CHECK(is_fine(R"({"kind": "Deployment", "status": {"replicas": 1}})"));
+  CHECK(is_fine(R"({"kind": "Service"})"));
+}
