@@ -23,7 +23,6 @@ set(topics
   node_setup
   json
   keys
-  kubernetes
   limits
   man
   mirror
@@ -87,6 +86,7 @@ add_library(loop_watch MODULE loop_watch.cc)
 set_target_properties(slow_disk loop_watch PROPERTIES COMPILE_OPTIONS -O1 LINK_OPTIONS "")
 add_e2e_classes(cloud_store GoogleStorage AzureStorage Beside6581126)
 add_e2e_classes(cp Targets Failures Tunnels)
+add_e2e_classes(kubernetes Manifests Models Setup Drain Chart Volumes Image)
 add_e2e_classes(init Setup Operators)
 add_e2e_classes(rollout Pipeline OpenCluster)
 add_e2e_classes(halts Outages Canaries Trackers Publishers)

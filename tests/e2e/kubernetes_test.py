@@ -1,6 +1,7 @@
 """The Helm chart, the plain manifests and the image, without a cluster. `./dev lab kubernetes` runs them on one."""
 
 import base64
+import contextlib
 import http.server
 import json
 import os
@@ -14,13 +15,12 @@ import stat
 import subprocess
 import sys
 import threading
-import time
 import unittest
 
 import yaml
 
 from command_help import all_commands, command_help
-from harness import BINARY, DEADLINE, FAILED, OK, REFUSED, UNREACHABLE, EndToEnd, free_port
+from harness import BINARY, DEADLINE, FAILED, OK, REFUSED, EndToEnd, free_port
 from hosts import wait_until
 from http_test import get
 from mount_test import what_is_missing
@@ -115,11 +115,11 @@ class Kubernetes(EndToEnd):
         folders = {mount["mountPath"]: self.folder / volumes[mount["name"]] for mount in container["volumeMounts"]}
         for folder in folders.values():
             folder.mkdir(parents=True, exist_ok=True)
-        folders["/host"] = self.folder / "node"
+        folders |= {"/host/proc": pathlib.Path("/proc"), "/host": self.folder / "node"}
 
         def local(text):
             text = re.sub(r"\$\((\w+)\)", lambda found: variables.get(found[1], found[0]), text)
-            text = re.sub(rf"(?<![\w/])({'|'.join(folders)})(?=/|$)", lambda found: str(folders[found[1]]), text)
+            text = re.sub(rf"(?<![\w/])({'|'.join(folders)})(?=[/\"]|$)", lambda found: str(folders[found[1]]), text)
             text = re.sub(r"p2p-tracker\.p2p\.svc(?=:)", "127.0.0.1", text)
             return re.sub(rf"(^|:)({'|'.join(map(str, self.ports))})$", lambda found: f"{found[1]}{self.ports[int(found[2])]}", text)
 
@@ -133,7 +133,11 @@ class Kubernetes(EndToEnd):
         if hook:
             container = container["lifecycle"][hook]["exec"]
         program, *arguments = container.get("command", [BINARY])
-        return self.start(*arguments, *map(local, container.get("args", [])), env=variables, binary=program)
+        return self.start(*map(local, arguments + container.get("args", [])), env=variables, binary=program)
+
+    def await_report(self, process, text, path):
+        report = self.folder / path / "status"
+        wait_until(lambda: report.exists() and re.search(text, report.read_text()), f"the report has {text}", process)
 
     def start_tracker(self):
         tracker = self.start_container(pod_named(manifest("tracker.yaml"), "p2p-tracker"), "tracker", "tracker")
@@ -142,8 +146,9 @@ class Kubernetes(EndToEnd):
 
     def start_agent(self):
         pod = pod_named(manifest("agent.yaml"), "p2p-agent")
-        self.write("pod/config/agent.toml", "")
-        self.assertEqual(self.start_container(pod, "certificates").wait(), OK)
+        if not (self.folder / "pod/config/agent.toml").exists():
+            self.write("pod/config/agent.toml", "")
+        self.assertEqual(self.start_container(pod, "prepare").wait(), OK)
         agent = self.start_container(pod, "agent")
         agent.wait_line(agent.err, lambda line: "an agent with" in line)
         return agent
@@ -161,7 +166,10 @@ class Kubernetes(EndToEnd):
                 mounted = {mount["name"] for each in containers_of(pod) for mount in each.get("volumeMounts", [])}
                 self.assertLessEqual(mounted, {volume["name"] for volume in pod.get("volumes", [])})
                 for each in containers_of(pod):
-                    arguments = ["images", "setup"] * (each["name"] == "setup") + each.get("args", [])
+                    arguments = each.get("args", [])
+                    if "kubernetes" in arguments:
+                        passed_on = arguments[arguments.index("--") + 1:] if "--" in arguments else []
+                        arguments = {"setup": ["images", "setup"], "model": ["fetch"]}.get(each["name"], []) + passed_on
                     command = max((words for words in commands if tuple(arguments[:len(words)]) == words), key=len)
                     self.assertLessEqual({word for word in arguments if word.startswith("--")}, {*commands[command], *commands[()]})
                     # Debian 12's client is older than sidecar containers.
@@ -282,8 +290,7 @@ class Models(Kubernetes):
             self.assertFalse(os.path.ismount(folder))
 
 
-@needs("curl", "jq")
-class Scripts(Kubernetes):
+class Setup(Kubernetes):
     CONFIG = "version = 2\n"
 
     def start_setup(self, systemctl):
@@ -294,15 +301,15 @@ class Scripts(Kubernetes):
         os.mknod(running, stat.S_IFSOCK | 0o600)
         os.utime(running, (0, 0))
         self.stub("nsenter", f'case "$*" in *restart*) echo restart >>restarts; {systemctl};; esac')
-        self.stub("sleep", "exec /bin/sleep 0.1")
         return self.start_container(pod_named(manifest("containerd.yaml"), "p2p-containerd"), "setup", "setup")
 
     def test_setup_restarts_containerd_once_reports_problems_and_stays_until_the_cleanup(self):
         setup = self.start_setup("/bin/sleep 0.1; touch node/run/containerd/containerd.sock")
         for expected, remedy in (("does not respond", self.start_agent), ("reaches no tracker", self.start_tracker)):
-            setup.wait_line(setup.out, lambda line: expected in line)
+            self.await_report(setup, expected, "setup/state")
+            self.assertEqual((self.folder / "setup/state/started").exists(), remedy == self.start_tracker)
             remedy()
-        setup.wait_line(setup.out, lambda line: line == "ok")
+        self.await_report(setup, "^ok$", "setup/state")
         self.assertEqual(setup.stop(), OK)
         self.assertEqual((self.folder / "restarts").read_text(), "restart\n")
         self.assertIn(f"127.0.0.1:{self.ports[7949]}", (self.config.parent / "certs.d/registry.example/hosts.toml").read_text())
@@ -311,60 +318,57 @@ class Scripts(Kubernetes):
 
     def test_setup_rolls_back_if_containerd_does_not_start(self):
         setup = self.start_setup("! grep -q config_path node/etc/containerd/config.toml")
-        setup.wait_line(setup.out, lambda line: "was rolled back" in line)
+        self.await_report(setup, "was rolled back", "setup/state")
         self.assertEqual(((self.folder / "restarts").read_text(), self.config.read_text()), ("restart\n" * 2, self.CONFIG))
 
-    def test_the_zone_is_that_of_the_label_and_stays_while_the_api_is_down(self):
-        self.write("pod/credentials/token", "token")
-        pod = pod_named(manifest("agent.yaml"), "p2p-agent")
-        for response, expected in (('{"metadata": {}}', "[agent]\n"),
-                                   ('{"metadata": {"labels": {"topology.kubernetes.io/zone": "a"}}}', '[agent]\nzone = "a"\n'),
-                                   ("", '[agent]\nzone = "a"\n')):
-            self.stub("curl", f"echo '{response}' | grep .")
-            self.assertEqual(self.start_container(pod, "zone").wait(), OK)
-            self.assertEqual((self.folder / "pod/config/agent.toml").read_text(), expected)
 
-
-class MockServer(http.server.ThreadingHTTPServer):
-    """Responds to a GET of `path` with `response`, a status and a body."""
+class MockApi(http.server.ThreadingHTTPServer):
+    """Has the node n1, for a get, a list and a watch. `node` is its object, None if it was deleted, or the status of a failure."""
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             server = self.server
-            status, body = server.response if (self.path, self.headers["Authorization"]) == server.expected else (400, "")
-            self.send_response(status)
-            self.send_header("Content-Length", str(len(body)))
-            self.end_headers()
-            self.wfile.write(body.encode())
-            server.requests.release()
+            if "watch=true" in self.path:
+                with server.changed:
+                    server.changed.wait_for(lambda: not self.path.count(f"resourceVersion={server.version}&"), DEADLINE)
+            node, version = server.node, {"resourceVersion": str(server.version)}
+            status = 401 if self.headers["Authorization"] != "Bearer token" else node if isinstance(node, int) else 200
+            items = [{**node, "metadata": {"name": "n1", **version, **node.get("metadata", {})}}] if isinstance(node, dict) else []
+            if self.path == "/api/v1/nodes/n1":
+                status, body = (404, {}) if node is None else (status, items and items[0])
+            elif "watch=true" in self.path:
+                body = {"type": "MODIFIED", "object": items[0]} if items else {"type": "ERROR", "object": {"code": 410}}
+            else:
+                body = {"metadata": version, "items": items}
+            with contextlib.suppress(OSError):
+                self.send_response(status)
+                self.send_header("Content-Length", str(len(json.dumps(body)) + 1))
+                self.end_headers()
+                self.wfile.write(json.dumps(body).encode() + b"\n")
 
         def log_message(self, *_):
             pass
 
-    def __init__(self, test, port, path, authorization=None, tls=None):
-        super().__init__(("127.0.0.1", port), self.Handler)
-        self.expected, self.response, self.requests = (path, authorization), (503, ""), threading.Semaphore(0)
-        if tls:
-            self.socket = tls.wrap_socket(self.socket, server_side=True)
+    def __init__(self, test, tls):
+        super().__init__(("127.0.0.1", 0), self.Handler)
+        self.node, self.version, self.changed = {}, 1, threading.Condition()
+        self.socket = tls.wrap_socket(self.socket, server_side=True)
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
         test.addCleanup(self.server_close)
         test.addCleanup(self.shutdown)
+        test.addCleanup(self.set_node, 503)
 
-    def await_requests(self, count):
-        while self.requests.acquire(blocking=False):
-            pass
-        for _ in range(count):
-            assert self.requests.acquire(timeout=DEADLINE), "no request came"
+    def set_node(self, node):
+        with self.changed:
+            self.node, self.version = node, self.version + 1
+            self.changed.notify_all()
 
 
-@needs("curl", "jq", "openssl")
+@needs("openssl")
 class Drain(Kubernetes):
-    """The agent's lifecycle hooks, with a mock of the API server."""
+    """The other containers of an agent's pod, with a mock of the API server."""
 
     CORDONED = {"spec": {"unschedulable": True}}
-    IN_SERVICE = {"spec": {"taints": [{"key": "nvidia.com/gpu", "effect": "NoSchedule"}]},
-                  "status": {"conditions": [{"type": "Ready", "status": "True", "reason": "KubeletReady"}]}}
-    DRAIN = "drain --quiet --timeout 240s"
 
     def setUp(self):
         super().setUp()
@@ -373,84 +377,18 @@ class Drain(Kubernetes):
                         "-keyout", self.folder / "api.key", "-out", certificate], check=True, capture_output=True)
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(certificate, self.folder / "api.key")
-        self.api = MockServer(self, 0, "/api/v1/nodes/n1", "Bearer token", tls)
-        self.env.update(KUBERNETES_SERVICE_HOST="127.0.0.1", KUBERNETES_SERVICE_PORT=str(self.api.server_port),
-                        P2P_AGENT=str(self.folder / "node/run/p2p/agent.sock"))
+        self.api = MockApi(self, tls)
+        self.env.update(KUBERNETES_SERVICE_HOST="127.0.0.1", KUBERNETES_SERVICE_PORT=str(self.api.server_port))
+        self.pod = pod_named(manifest("agent.yaml"), "p2p-agent")
         self.marker = self.folder / "node/var/lib/p2p/state/drained-by-hook"
-        self.addCleanup(self.marker.unlink, missing_ok=True)  # ends the background loop
-        self.stub("sleep", "exec /bin/sleep 0.1")
 
-    def set_node(self, node):
-        self.api.response = (node, "") if isinstance(node, int) else (200, json.dumps(node))
+    def pre_stop(self):
+        return self.start_container(self.pod, "agent", hook="preStop").wait()
 
-    def hook(self, name):
-        return self.start_container(pod_named(manifest("agent.yaml"), "p2p-agent"), "agent", hook=name).wait()
+    def is_draining(self):
+        return "\np2p_agent_draining 1\n" in get(self.ports[7948], "/metrics")[1]
 
-    def mock_agent(self, metrics="p2p_agent_draining 0", exit_code=OK):
-        self.agent = MockServer(self, self.ports[7948], "/metrics")
-        self.agent.response = (200, f"# TYPE p2p_agent_draining gauge\n{metrics}\n")
-        (self.folder / "bin/p2p").unlink()
-        self.stub("p2p", f'echo "$*" >>calls; exit {exit_code}')
-        self.write("calls", "")
-
-    def calls(self):
-        lines = (self.folder / "calls").read_text().splitlines()
-        self.write("calls", "")
-        return lines
-
-    def await_undo(self):
-        deadline = time.monotonic() + DEADLINE
-        while self.marker.exists():
-            self.assertLess(time.monotonic(), deadline, "the drain was not undone")
-            time.sleep(0.05)
-
-    def test_only_a_node_that_is_going_away_is_drained(self):
-        def not_ready(message):
-            return {"status": {"conditions": [{"type": "Ready", "status": "False", "reason": "KubeletNotReady", "message": message}]}}
-
-        self.mock_agent()
-        leaving = [self.CORDONED, 404, {"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}}, not_ready("[PLEG, node is shutting down]"),
-                   *({"spec": {"taints": [{"key": "a"}, {"key": key}]}} for key in ("ToBeDeletedByClusterAutoscaler", "karpenter.sh/disrupted"))]
-        staying = [{}, self.IN_SERVICE, not_ready("container runtime is down"),
-                   {"spec": {"taints": [{"key": "DeletionCandidateOfClusterAutoscaler"}]}}]
-        for nodes, expected in ((staying, (OK, [], False)), ([403, 500], (FAILED, [], False)), (leaving, (OK, [self.DRAIN], True))):
-            for node in nodes:
-                with self.subTest(node=node):
-                    self.set_node(node)
-                    self.assertEqual((self.hook("preStop"), self.calls(), self.marker.exists()), expected)
-
-    def test_a_drain_that_timed_out_is_undone_once_the_agent_is_up_and_the_node_in_service(self):
-        self.mock_agent(exit_code=UNREACHABLE)
-        self.set_node(self.CORDONED)
-        self.assertEqual((self.hook("preStop"), self.calls()), (UNREACHABLE, [self.DRAIN]))
-        self.stub("p2p", 'echo "$*" >>calls')
-        self.agent.response = (503, "")
-        self.assertEqual(self.hook("postStart"), OK)
-        self.agent.await_requests(2)
-        self.agent.response = (200, "p2p_agent_draining 1\n")
-        for node in (self.CORDONED, 500):
-            self.set_node(node)
-            self.api.await_requests(3)
-            self.assertEqual(self.calls(), [])
-        self.set_node(self.IN_SERVICE)
-        self.await_undo()
-        self.assertEqual(self.calls(), ["drain --undo"])
-
-    def test_the_drain_of_an_operator_is_awaited_and_not_undone(self):
-        self.mock_agent("p2p_agent_draining 1")
-        self.set_node(self.CORDONED)
-        self.assertEqual((self.hook("preStop"), self.calls(), self.marker.exists()), (OK, [self.DRAIN], False))
-        self.set_node(self.IN_SERVICE)
-        self.assertEqual((self.hook("postStart"), self.calls()), (OK, []))
-
-    def test_an_agent_that_cannot_drain_or_does_not_respond_just_stops(self):
-        self.mock_agent("p2p_agent_peers 0")
-        self.set_node(self.CORDONED)
-        for response in (self.agent.response, (503, "")):
-            self.agent.response = response
-            self.assertEqual((self.hook("preStop"), self.calls(), self.marker.exists()), (OK, [], False))
-
-    def test_a_real_agent_hands_over_its_replica_and_returns_to_service(self):
+    def test_replicas_move_when_the_taint_appears_and_the_drain_ends_with_it(self):
         self.start_tracker()
         agent = self.start_agent()
         key = ("--cluster-key", self.secrets / "p2p-cluster/cluster.key", "--tracker", f"127.0.0.1:{self.ports[7000]}")
@@ -460,20 +398,55 @@ class Drain(Kubernetes):
         other = self.start("agent", "--store", "other", "--socket", "other.sock", "--listen", "127.0.0.1:0", "--replica-space", "1MiB",
                            "--metrics", f"127.0.0.1:{port}", *key)
         other.wait_line(other.err, lambda line: "an agent with" in line)
-        self.set_node(self.CORDONED)
-        self.assertEqual(self.hook("preStop"), OK)
-        self.assertIn('\np2p_agent_replicas{state="complete"} 1\n', get(port, "/metrics")[1])
-        self.assertEqual(agent.stop(), OK)
-        self.assertEqual(self.hook("postStart"), OK)
+        loop = self.start_container(self.pod, "node")
+        self.await_report(loop, "^ok$", "pod/report")
+        self.api.set_node({"spec": {"taints": [{"key": "karpenter.sh/disrupted"}]}})
+        wait_until(lambda: '\np2p_agent_replicas{state="complete"} 1\n' in get(port, "/metrics")[1], "the other node has the replica", loop)
+        self.assertEqual([self.pre_stop(), loop.stop(), agent.stop()], [OK] * 3)
         self.start_agent()
-        self.assertIn("\np2p_agent_draining 1\n", get(self.ports[7948], "/metrics")[1])
-        self.set_node(self.IN_SERVICE)
-        self.await_undo()
-        self.assertIn("\np2p_agent_draining 0\n", get(self.ports[7948], "/metrics")[1])
+        self.api.set_node(500)
+        loop = self.start_container(self.pod, "node")
+        self.await_report(loop, "responded with 500", "pod/report")
+        self.assertTrue(self.is_draining())
+        self.api.set_node({})
+        wait_until(lambda: not self.is_draining() and not self.marker.exists(), "the drain is undone", loop)
+
+    def test_the_hook_drains_a_node_that_is_leaving_and_fails_if_it_cannot_tell(self):
+        self.assertEqual(self.pre_stop(), OK)  # without an agent
+        self.start_tracker()
+        self.start_agent()
+        for node, expected in (({}, (OK, False)), (403, (FAILED, False)), (None, (OK, True))):
+            self.api.set_node(node)
+            self.assertEqual((self.pre_stop(), self.is_draining()), expected, node)
+        self.assertTrue(self.marker.exists())
+
+    def test_the_drain_of_an_operator_is_not_undone(self):
+        self.start_tracker()
+        self.start_agent()
+        self.on_agent("drain", "--json")
+        self.api.set_node(self.CORDONED)
+        self.assertEqual(self.pre_stop(), OK)
+        self.api.set_node({})
+        self.await_report(self.start_container(self.pod, "node"), "^ok$", "pod/report")
+        self.assertTrue(self.is_draining())
+
+    def test_the_zone_follows_the_label_and_stays_while_the_api_is_down(self):
+        def in_zone(zone):
+            return {"metadata": {"labels": {"topology.kubernetes.io/zone": zone}}}
+
+        self.api.set_node(in_zone("a"))
+        agent = self.start_agent()
+        self.assertEqual(json.loads(self.on_agent("status", "--json"))["zone"], "a")
+        loop = self.start_container(self.pod, "node")
+        self.await_report(loop, "^ok$", "pod/report")
+        self.api.set_node(in_zone("b"))
+        self.assertEqual(agent.wait(), OK)
+        self.api.set_node(403)
+        self.start_agent()
+        self.assertEqual(json.loads(self.on_agent("status", "--json"))["zone"], "b")
 
 
-@needs("helm")
-class Chart(Kubernetes):
+class Rendering(Kubernetes):
     def helm(self, values, *flags):
         file = self.write("values.json", json.dumps({"image": "own.example:5000/p2p:1", **values}))
         return subprocess.run(["helm", "template", "p2p", CHART, "--namespace=007", f"--values={file}", *flags], env=self.env,
@@ -484,6 +457,9 @@ class Chart(Kubernetes):
         self.assertEqual(done.returncode, 0, done.stderr)
         return [document for document in yaml.safe_load_all(done.stdout) if document]
 
+
+@needs("helm")
+class Chart(Rendering):
     def test_the_plain_manifests_and_the_version_are_current(self):
         check = self.start(ROOT / "tools/kubernetes/manifests.py", "--check", binary=sys.executable)
         self.assertEqual(check.wait(), OK, check.error_text())
@@ -493,7 +469,7 @@ class Chart(Kubernetes):
     def test_all_values_and_none_give_valid_objects(self):
         everything, nothing = self.render(EVERYTHING), self.render(NOTHING)
         self.assert_well_formed(everything + nothing)
-        self.assertEqual({each["kind"] for each in nothing}, {"DaemonSet", "Deployment", "Service", "ServiceAccount"})
+        self.assertEqual({each["kind"] for each in nothing}, {"ConfigMap", "DaemonSet", "Deployment", "Role", "RoleBinding", "Service", "ServiceAccount"})
         self.assertEqual([pod_of(each)["imagePullSecrets"] for each in everything if pod_of(each)], [[{"name": "login"}]] * 9)
         agent = pod_named(everything, "p2p-agent")
         self.assertEqual(value_of("--tracker", agent).split(","), ["t.example:7000", *(f"p2p-tracker{n}.007.svc:7000" for n in ("", "-2", "-3"))])
@@ -552,26 +528,37 @@ class Chart(Kubernetes):
                 text = self.helm({"store": keep}, f"--set=uninstallHooks={hooks}").stdout
                 self.assertEqual(("--undo\"" in text, "[rm, -rf" in text), (hooks == "true", hooks == "true" and False in keep.values()))
 
-    @needs("jq")
-    def test_a_model_follows_its_source_and_unused_versions_go(self):
-        self.start_tracker()
-        self.start_agent()
-        self.stub("sleep", "exec /bin/sleep 0.1")
-        source = self.random_file("weights", 100_000)
-        origin = Origin(source)
-        self.addCleanup(origin.close)
-        documents = self.render({"models": [{"name": "llama", "source": origin.url}]})
-        pods = [self.start_container(pod_named(documents, f"p2p-{name}"), container, container)
-                for name, container in (("model-llama", "model"), ("collector", "collector"))]
-        claims = self.folder / "node/var/lib/p2p/claims"
-        for _ in range(2):
-            wait_until(lambda: (claims / "llama").exists() and (claims / "llama/weights").read_bytes() == source.read_bytes(), "it is there", *pods)
-            self.assertEqual((claims / "llama/weights").stat().st_nlink, 2)
-            origin.replace(self.random_file("weights", 100_000))
-        wait_until(lambda: sum("deleted version" in line for line in pods[1].out) == 2, "the old versions are deleted", *pods)
-        self.assertEqual([len(os.listdir(claims / name)) for name in (".versions", ".pins")], [1, 1])
-        self.assertTrue((self.folder / "model/state/ready").exists())
-        self.assertEqual([pod.stop() for pod in pods], [OK, OK])
+    def test_only_the_controller_may_write_and_only_to_nodes_and_the_claims_of_models(self):
+        documents = [each for each in self.render(EVERYTHING) if "helm.sh/hook" not in each["metadata"].get("annotations", {})]
+        users = {each["roleRef"]["name"]: each["subjects"][0]["name"] for each in documents if "roleRef" in each}
+        writes = {(users[each["metadata"]["name"]], *rule["resources"], *rule.get("resourceNames", [])) for each in documents
+                  for rule in each.get("rules", []) if set(rule["verbs"]) - {"get", "list", "watch"}}
+        self.assertEqual(writes, {("p2p-controller", *each) for each in (
+            ["nodes"], ["persistentvolumeclaims", "a"], ["persistentvolumes", "p2p-model-a.x"], ["persistentvolumes", "p2p-model-a.7"])})
+
+    def test_models_change_no_pod_of_an_agent_and_no_immutable_object(self):
+        without, with_model = (self.render({"models": models}) for models in ([], EVERYTHING["models"]))
+        self.assertEqual(pod_named(without, "p2p-agent"), pod_named(with_model, "p2p-agent"))
+        self.assertEqual([each for each in with_model if each["kind"].startswith("PersistentVolume")], [])
+
+    def test_a_volume_is_only_where_the_agents_are(self):
+        linux, served = ("kubernetes.io/os", "In", ["linux"]), ("p2p-model/m", "NotIn", ["absent"])
+        terms = [{"matchExpressions": [{"key": "gpu", "operator": "Exists", "values": []}]}, {"matchFields": [{"key": "metadata.name"}]}]
+        for agent, expected in (({}, [[linux]]), ({"tolerations": []}, [[linux, served]]),
+                                ({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}}},
+                                 [[linux, served, ("gpu", "Exists")], [linux, served]])):
+            pod = pod_named(self.render({"agent": agent, "models": [{"name": "m", "source": "hf://a/b"}]}), "p2p-controller")
+            model, = json.loads(value_of("controller", pod))["models"]
+            self.assertEqual([[tuple(each.values()) for each in term["matchExpressions"]] for term in model["node_terms"]], expected)
+
+    def test_an_upgrade_first_has_every_pod_validated(self):
+        documents = self.render(EVERYTHING, "--is-upgrade")
+        checked = [pod_of(each) for each in documents if each["kind"] == "ReplicaSet" and each["spec"]["replicas"] == 0]
+        self.assertCountEqual(checked, [pod_of(each) for each in documents if pod_of(each) and "annotations" not in each["metadata"]])
+
+    def test_a_zone_in_the_agents_flags_is_not_fought(self):
+        for agent, expected in (({}, True), ({"extraArgs": ["--zone=a"]}, False), ({"extraEnv": [{"name": "P2P_ZONE", "value": "a"}]}, False)):
+            self.assertIs(json.loads(pod_named(self.render({"agent": agent}), "p2p-agent")["containers"][1]["args"][-1])["follows_zone"], expected)
 
     def test_a_model_gets_what_workload_identity_needs(self):
         cases = (("gs://b/m/", "id", False, None), ("gs://b/m/", "", True, None), ("s3://b/m/", "id", True, None), ("az://c/m/", "", True, None),
@@ -592,11 +579,12 @@ class Chart(Kubernetes):
             with self.subTest(**values):
                 documents, drains = self.render(values), seconds > 30
                 pod = pod_named(documents, "p2p-agent")
-                agent, = pod["containers"]
+                agent, _ = pod["containers"]
                 self.assertEqual(pod["terminationGracePeriodSeconds"], seconds)
                 self.assertEqual(["lifecycle" in agent, "credentials" in str(agent["volumeMounts"])], [drains] * 2)
                 reads_nodes = drains or "zoneLabel" not in values
-                self.assertEqual(["ClusterRole" in {each["kind"] for each in documents}, "credentials" in str(pod["volumes"])], [reads_nodes] * 2)
+                roles = [each["metadata"]["name"] for each in documents if each["kind"] == "ClusterRole"]
+                self.assertEqual(["p2p-agent" in roles, "credentials" in str(pod["volumes"])], [reads_nodes] * 2)
 
     def test_each_tracker_can_have_a_claim_and_stays_a_deployment(self):
         for keep in (False, True):
@@ -616,7 +604,9 @@ class Chart(Kubernetes):
             self.assertEqual(self.render(values, f"--set=agent.drain=null,{missing}=null"), self.render(values))
 
     def test_bad_values_are_refused_by_name(self):
-        for values, expected in (({"image": ""}, "--set image="), ({"registry": []}, "registry"), ({"store": {"path": "/"}}, "path"),
+        for values, expected in (({"image": ""}, "--set image="), ({"image": "a.example/p2p:0.3.0"}, "needs an image of version"),
+                                 ({"models": [{"name": "m", "secret": "s", "namespaces": [f"{n:063}" for n in range(2000)]}]}, "too many"),
+                                 ({"priorityClass": {"name": "system-p2p"}}, "reserved"), ({"registry": []}, "registry"), ({"store": {"path": "/"}}, "path"),
                                  ({"registries": ["https://a.example"]}, "without a scheme"), ({"store": {"maxSize": "much"}}, "maxSize"),
                                  ({"tracker": {"count": 0}}, "tracker.external"), ({"caCertificates": "ca.crt"}, "caCertificates"),
                                  ({"store": {"maxSize": "10GB", "replicaSpace": "10GiB"}}, "cannot be larger"),
@@ -637,8 +627,80 @@ class Chart(Kubernetes):
                 self.assertIn(expected, done.stderr)
 
 
+@needs("helm")
+class Volumes(Rendering):
+    """A model's pod, and the collector in the agent's pod."""
+
+    def setUp(self):
+        super().setUp()
+        self.claims = self.folder / "node/var/lib/p2p/claims"
+        self.start_tracker()
+        self.agent = self.start_agent()
+
+    def start_model(self, source, **more):
+        self.documents = self.render({"zoneLabel": "", "models": [{"name": "llama", "source": source, **more}]})
+        return self.start_container(pod_named(self.documents, "p2p-model-llama"), "model", "model")
+
+    def await_file(self, pod, source):
+        def has_it():
+            with contextlib.suppress(FileNotFoundError):
+                return (self.claims / "llama" / source.name).read_bytes() == source.read_bytes()
+
+        wait_until(has_it, "new pods get the file", pod)
+        self.await_report(pod, "^ok$", "model/state")
+
+    def test_a_model_follows_its_source_and_goes_with_its_pin_once_it_is_removed(self):
+        source = self.random_file("weights", 100_000)
+        origin = Origin(source)
+        self.addCleanup(origin.close)
+        model = self.start_model(origin.url, refreshSeconds=1)
+        self.await_file(model, source)
+        origin.replace(self.random_file("weights", 100_000))
+        self.await_file(model, source)
+        self.assertEqual((self.claims / "llama/weights").stat().st_nlink, 2)
+        self.assertEqual((model.stop(), len(os.listdir(self.claims / ".versions"))), (OK, 2))
+        self.write("pod/models/names", "")
+        loop = self.start_container(pod_named(self.documents, "p2p-agent"), "node")
+        wait_until(lambda: not os.listdir(self.claims / ".versions"), "the versions are deleted", loop)
+        self.assertEqual(loop.stop(), OK)
+        self.assertEqual([name for name in os.listdir(self.claims) if not name.startswith(".")] + os.listdir(self.claims / ".pins"), [])
+        self.assertIn("\np2p_agent_contents_pinned 0\n", get(self.ports[7948], "/metrics")[1])
+
+    def test_new_pods_wait_while_a_corrupt_model_cannot_be_repaired(self):
+        source, port = self.random_file("model-v1/weights", 300_000), free_port()
+        seed = ("seed", source.parent, "--no-agent", "--listen", f"127.0.0.1:{port}", "--cluster-key", self.secrets / "p2p-cluster/cluster.key")
+        seeder = self.start(*seed)
+        model = self.start_model(seeder.first_line())
+        self.await_file(model, source)
+        seeder.stop()
+        version = (self.claims / "llama").resolve()
+        mounted, before = version.stat().st_ino, (version / "weights").stat()
+        (version / "weights").chmod(0o644)
+        with open(version / "weights", "r+b") as file:
+            file.write(b"rot")
+        (version / "weights").chmod(before.st_mode)
+        os.utime(version / "weights", ns=(before.st_atime_ns, before.st_mtime_ns))
+        self.run_p2p("verify", version.name, "--stall-timeout", 1, "--agent", self.folder / "node/run/p2p/agent.sock")
+        self.await_report(model, "corrupt", "model/state")
+        self.assertFalse((self.claims / "llama").exists())
+        self.start(*seed).first_line()
+        self.await_file(model, source)
+        self.assertEqual((self.claims / "llama").stat().st_ino, mounted)
+
+    def test_a_model_of_version_0_3_is_ready_without_its_origin_and_its_agent(self):
+        self.agent.stop()
+        self.write(f"node/var/lib/p2p/claims/.versions/{'1' * 64}/weights", "weights")
+        (self.claims / "llama").symlink_to(f".versions/{'1' * 64}")
+        recorded = subprocess.run(["sha256sum"], input="hf://org/model\n--except\na b\n", capture_output=True, text=True).stdout
+        self.write("node/var/lib/p2p/claims/.sources/llama", recorded)
+        for flags, expected in ((["--except", "a b"], "^ok$"), ([], "new pods get the previous version")):
+            model = self.start_model("hf://org/model", extraArgs=flags)
+            self.await_report(model, expected, "model/state")
+            self.assertEqual((model.stop(), (self.claims / "llama/weights").read_text()), (OK, "weights"))
+
+
 class Image(EndToEnd):
-    def test_it_has_what_the_mirror_mounts_and_the_scripts_need(self):
+    def test_it_has_what_the_mirror_mounts_and_the_released_chart_need(self):
         self.assertLessEqual({"ca-certificates", "libcurl4", "fuse3", "curl", "jq", "util-linux"}, set(image.packages()))
         self.assertRegex(image.CONTAINERFILE.read_text(), r"apt-get install .* \$PACKAGES")
 

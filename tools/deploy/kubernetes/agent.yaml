@@ -30,7 +30,7 @@ metadata:
     app.kubernetes.io/name: p2p-agent
     app.kubernetes.io/part-of: p2p
 rules:
-  - {apiGroups: [""], resources: [nodes], verbs: [get]}
+  - {apiGroups: [""], resources: [nodes], verbs: [get, list, watch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -95,39 +95,12 @@ spec:
           volumeMounts:
             - {name: state, mountPath: /var/lib/p2p}
             - {name: socket, mountPath: /run/p2p}
-        - name: zone
+        - name: prepare
           image: "registry.example/p2p:0.4.0"
           imagePullPolicy: IfNotPresent
-          command:
-            - sh
-            - -c
-            - |
-              # Prints a resource of the Kubernetes API; further arguments go to curl. The token goes through a pipe, so that no process list shows it.
-              api() {
-                host=$KUBERNETES_SERVICE_HOST resource=$1
-                shift
-                case $host in *:*) host="[$host]" ;; esac
-                printf 'Authorization: Bearer %s' "$(cat "$CREDENTIALS/token")" |
-                  curl -fsS --max-time 5 --noproxy '*' --cacert "$CREDENTIALS/ca.crt" -H @- "https://$host:$KUBERNETES_SERVICE_PORT$resource" "$@"
-              }
-              # Writes the node's zone to the agent's configuration. The agent starts even if the node cannot be read.
-              deadline=$(($(date +%s) + 30)) # on a new node, kube-proxy may not be running yet
-              until node=$(api "/api/v1/nodes/$NODE_NAME"); do
-                if [ -e "$CONFIG" ] || [ "$(date +%s)" -ge "$deadline" ]; then
-                  echo "cannot read the node $NODE_NAME; the agent keeps its last zone, or has none" >&2
-                  touch "$CONFIG"
-                  exit 0
-                fi
-                sleep 2
-              done
-              printf '%s' "$node" | jq -r '"[agent]", (.metadata.labels[env.ZONE_LABEL] // "" | select(. != "") | "zone = \(@json)")' >"$CONFIG"
-              grep zone "$CONFIG" || echo "the node $NODE_NAME has no label $ZONE_LABEL; the agent has no zone"
-            - sh
+          args: [kubernetes, prepare, "{\"bundle\":\"/config/ca.crt\",\"certificates\":[\"/etc/ssl/certs/ca-certificates.crt\",\"/certificates/ca.crt\",\"/host/etc/ssl/certs/ca-certificates.crt\",\"/host/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem\"],\"config\":\"/config/agent.toml\",\"credentials\":\"/credentials\",\"zone_label\":\"topology.kubernetes.io/zone\"}"]
           env:
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
-            - {name: ZONE_LABEL, value: "topology.kubernetes.io/zone"}
-            - {name: CREDENTIALS, value: /credentials}
-            - {name: CONFIG, value: /config/agent.toml}
           resources:
             requests: {cpu: 1m, memory: 16Mi}
             limits: {memory: 128Mi}
@@ -139,36 +112,8 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           volumeMounts:
+            - {name: config, mountPath: /config}
             - {name: credentials, mountPath: /credentials, readOnly: true}
-            - {name: config, mountPath: /config}
-        - name: certificates
-          image: "registry.example/p2p:0.4.0"
-          imagePullPolicy: IfNotPresent
-          command:
-            - sh
-            - -c
-            - |
-              # Joins those of the given PEM files that exist, since SSL_CERT_FILE replaces the image's roots.
-              for file; do
-                if [ -r "$file" ]; then cat "$file" && echo; fi
-              done >"$BUNDLE"
-            - sh
-          args: [/etc/ssl/certs/ca-certificates.crt, /certificates/ca.crt,
-                 /host/etc/ssl/certs/ca-certificates.crt, /host/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem]
-          env:
-            - {name: BUNDLE, value: /config/ca.crt}
-          resources:
-            requests: {cpu: 1m, memory: 16Mi}
-            limits: {memory: 128Mi}
-          securityContext:
-            runAsNonRoot: true
-            runAsUser: 10001
-            runAsGroup: 10001
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          volumeMounts:
-            - {name: config, mountPath: /config}
             - {name: etc, mountPath: /host/etc, readOnly: true}
       containers:
         - name: agent
@@ -189,9 +134,6 @@ spec:
             - {name: XDG_STATE_HOME, value: /var/lib/p2p/state}
             - {name: SSL_CERT_FILE, value: /config/ca.crt}
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
-            - {name: CREDENTIALS, value: /credentials}
-            - {name: METRICS_PORT, value: "7948"}
-            - {name: DRAIN_TIMEOUT, value: "240"}
             - name: no_proxy
               value: "localhost,127.0.0.1,::1,$(NODE_ADDRESS),.svc,.cluster.local"
           ports:
@@ -201,93 +143,7 @@ spec:
           lifecycle:
             preStop:
               exec:
-                command:
-                  - sh
-                  - -c
-                  - |
-                    # Prints a resource of the Kubernetes API; further arguments go to curl. The token goes through a pipe, so that no process list shows it.
-                    api() {
-                      host=$KUBERNETES_SERVICE_HOST resource=$1
-                      shift
-                      case $host in *:*) host="[$host]" ;; esac
-                      printf 'Authorization: Bearer %s' "$(cat "$CREDENTIALS/token")" |
-                        curl -fsS --max-time 5 --noproxy '*' --cacert "$CREDENTIALS/ca.crt" -H @- "https://$host:$KUBERNETES_SERVICE_PORT$resource" "$@"
-                    }
-                    # Exists while a drain is the preStop hook's. A drain that an operator has started is not undone.
-                    marker=$XDG_STATE_HOME/drained-by-hook
-
-                    # Prints "leaving" or "staying". Fails if the node cannot be read.
-                    node_state() {
-                      node=$(api "/api/v1/nodes/$NODE_NAME" 2>&1) || case $node in
-                        *"error: 404"*) echo leaving && return ;;
-                        *) echo "cannot read the node $NODE_NAME: $node" >&2 && return 1 ;;
-                      esac
-                      printf '%s' "$node" | jq -er 'if .spec.unschedulable or .metadata.deletionTimestamp
-                        or any(.spec.taints[]?.key; IN("ToBeDeletedByClusterAutoscaler", "karpenter.sh/disrupted"))
-                        or any(.status.conditions[]?; .type == "Ready" and ("\(.reason) \(.message)" | contains("node is shutting down")))
-                        then "leaving" else "staying" end'
-                    }
-
-                    # Prints 1 if the agent is draining, 0 if not, and nothing if it cannot drain, as in version 0.2. Fails if it does not respond.
-                    draining() {
-                      host=$NODE_ADDRESS
-                      case $host in *:*) host="[$host]" ;; esac
-                      metrics=$(curl -fs --max-time 5 --noproxy '*' "http://$host:$METRICS_PORT/metrics") || return
-                      printf '%s' "$metrics" | jq -Rr 'select(startswith("p2p_agent_draining ")) | split(" ")[1]'
-                    }
-                    # Moves the replicas to other nodes if this one is going away. A failure becomes an event of the pod, which stops all the same.
-                    was_draining=$(draining) && [ -n "$was_draining" ] || exit 0
-                    state=$(node_state) || exit 1
-                    [ "$state" = leaving ] || exit 0
-                    [ "$was_draining" = 1 ] || { mkdir -p "$XDG_STATE_HOME" && touch "$marker"; }
-                    exec p2p drain --quiet --timeout "${DRAIN_TIMEOUT}s"
-                  - sh
-            postStart:
-              exec:
-                command:
-                  - sh
-                  - -c
-                  - |
-                    # Prints a resource of the Kubernetes API; further arguments go to curl. The token goes through a pipe, so that no process list shows it.
-                    api() {
-                      host=$KUBERNETES_SERVICE_HOST resource=$1
-                      shift
-                      case $host in *:*) host="[$host]" ;; esac
-                      printf 'Authorization: Bearer %s' "$(cat "$CREDENTIALS/token")" |
-                        curl -fsS --max-time 5 --noproxy '*' --cacert "$CREDENTIALS/ca.crt" -H @- "https://$host:$KUBERNETES_SERVICE_PORT$resource" "$@"
-                    }
-                    # Exists while a drain is the preStop hook's. A drain that an operator has started is not undone.
-                    marker=$XDG_STATE_HOME/drained-by-hook
-
-                    # Prints "leaving" or "staying". Fails if the node cannot be read.
-                    node_state() {
-                      node=$(api "/api/v1/nodes/$NODE_NAME" 2>&1) || case $node in
-                        *"error: 404"*) echo leaving && return ;;
-                        *) echo "cannot read the node $NODE_NAME: $node" >&2 && return 1 ;;
-                      esac
-                      printf '%s' "$node" | jq -er 'if .spec.unschedulable or .metadata.deletionTimestamp
-                        or any(.spec.taints[]?.key; IN("ToBeDeletedByClusterAutoscaler", "karpenter.sh/disrupted"))
-                        or any(.status.conditions[]?; .type == "Ready" and ("\(.reason) \(.message)" | contains("node is shutting down")))
-                        then "leaving" else "staying" end'
-                    }
-
-                    # Prints 1 if the agent is draining, 0 if not, and nothing if it cannot drain, as in version 0.2. Fails if it does not respond.
-                    draining() {
-                      host=$NODE_ADDRESS
-                      case $host in *:*) host="[$host]" ;; esac
-                      metrics=$(curl -fs --max-time 5 --noproxy '*' "http://$host:$METRICS_PORT/metrics") || return
-                      printf '%s' "$metrics" | jq -Rr 'select(startswith("p2p_agent_draining ")) | split(" ")[1]'
-                    }
-                    # Undoes the preStop hook's drain once the node is back in service: the DaemonSet also replaces a pod on a node that is still leaving.
-                    # The loop runs in the background, because a postStart hook blocks the container's probes, and kills the container if it fails.
-                    while [ -e "$marker" ]; do
-                      if is_draining=$(draining); then
-                        [ -n "$is_draining" ] || break # the marker stays for a later version
-                        [ "$(node_state)" = staying ] && p2p drain --undo && rm -f "$marker" && break
-                      fi
-                      sleep 10
-                    done </dev/null >/dev/null 2>&1 &
-                  - sh
+                command: [p2p, kubernetes, pre-stop, "{\"credentials\":\"/credentials\",\"drain_timeout\":240,\"root\":\"/var/lib/p2p\",\"socket\":\"/run/p2p/agent.sock\"}"]
           startupProbe: # a large store on a slow disk may take minutes to open
             httpGet: {path: /healthz, port: metrics}
             periodSeconds: 2
@@ -314,6 +170,33 @@ spec:
             - {name: key, mountPath: /etc/p2p, readOnly: true}
             - {name: config, mountPath: /config, readOnly: true}
             - {name: credentials, mountPath: /credentials, readOnly: true}
+        - name: node
+          image: "registry.example/p2p:0.4.0"
+          imagePullPolicy: IfNotPresent
+          args: [--log-format, json, kubernetes, node, "{\"config\":\"/config/agent.toml\",\"credentials\":\"/credentials\",\"drain_timeout\":240,\"follows_zone\":true,\"models\":\"/models/names\",\"proc\":\"/host/proc\",\"report\":\"/state/status\",\"root\":\"/var/lib/p2p\",\"socket\":\"/run/p2p/agent.sock\",\"zone_label\":\"topology.kubernetes.io/zone\"}"]
+          env:
+            - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+          readinessProbe:
+            exec: {command: [sh, -c, "grep -qx ok /state/status || ! cat /state/status"]}
+            timeoutSeconds: 5
+          resources:
+            requests: {cpu: 1m, memory: 16Mi}
+            limits: {memory: 256Mi}
+          securityContext:
+            runAsNonRoot: true
+            runAsUser: 10001
+            runAsGroup: 10001
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: state, mountPath: /var/lib/p2p}
+            - {name: socket, mountPath: /run/p2p}
+            - {name: config, mountPath: /config}
+            - {name: report, mountPath: /state}
+            - {name: models, mountPath: /models, readOnly: true}
+            - {name: proc, mountPath: /host/proc, readOnly: true} # shows which versions of models are mounted
+            - {name: credentials, mountPath: /credentials, readOnly: true}
       volumes:
         - name: state
           hostPath: {path: "/var/lib/p2p", type: DirectoryOrCreate}
@@ -323,6 +206,12 @@ spec:
           secret: {secretName: "p2p-cluster", defaultMode: 0440}
         - name: config
           emptyDir: {}
+        - name: report
+          emptyDir: {}
+        - name: models
+          configMap: {name: p2p-models, optional: true}
+        - name: proc
+          hostPath: {path: /proc, type: Directory}
         - name: credentials
           projected:
             sources:

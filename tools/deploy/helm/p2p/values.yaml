@@ -50,15 +50,14 @@ grants:
 models: []
 #  - name: llama
 #    source: hf://org/model@REVISION # or s3://, gs://, az://, a link, or the link of a name
-#    namespaces: [default] # that get the claim; they must exist
-#    nodeSelector: {pool: gpu} # cannot be changed later
+#    namespaces: [default] # that get the claim
+#    nodeSelector: {pool: gpu}
 #    secret: hub-token # in the chart's namespace. Its keys become variables: HF_TOKEN, AWS_..., AZURE_..., or P2P_LINK in place of source
 #    serviceAccount: "" # in the chart's namespace, for a cloud role or workload identity
 #    extraArgs: [--except, original/] # of `p2p fetch`; patterns are for buckets and hf://
 #    refreshSeconds: 600 # how often a branch, a prefix or a name is checked for a new version
 
 # The key of a taint that your node pools give to new nodes. It is removed once the node pulls through the mirror.
-# The p2p-containerd pods then get the permission to patch nodes.
 startupTaint: ""
 
 containerd:
@@ -78,10 +77,10 @@ agent:
     requests: {cpu: 100m, memory: 64Mi}
     limits: {memory: 512Mi}
   maxUnavailable: 10%
-  # A pod that stops on a node that is cordoned, being removed or shutting down first moves its replicas to other nodes.
+  # A node that is cordoned, being removed or shutting down moves its replicas to other nodes.
   drain:
     enabled: auto # true, false, or auto: unless zoneLabel is empty, since it needs the same permission to read nodes
-    timeoutSeconds: 240 # the pod's grace period is 45 s longer
+    timeoutSeconds: 240 # how long a pod that stops waits for that; its grace period is 45 s longer
   podAnnotations: {}
   # These also apply to the pods that set up containerd and restore the nodes.
   nodeSelector: {kubernetes.io/os: linux}
@@ -102,6 +101,7 @@ tracker:
     requests: {cpu: 100m, memory: 64Mi}
     limits: {memory: 512Mi} # 15,000 agents take less than 100 MiB
   podAnnotations: {}
+  # These also apply to the controller.
   nodeSelector: {kubernetes.io/os: linux}
   tolerations: []
 

@@ -83,23 +83,68 @@ resources:
   limits: {memory: 128Mi}
 {{- end }}
 
-{{- define "p2p.withoutDirectives" -}}
-{{ regexReplaceAll "(?m)^# shellcheck .*\n" . "" }}
+{{/* The words that run a role of `p2p kubernetes`, from (list ROLE SETTINGS [ARGUMENTS]). lib/kube/loop.h describes the roles. */}}
+{{- define "p2p.role" -}}
+kubernetes, {{ first . }}, {{ index . 1 | toJson | toJson }}
+{{- if gt (len .) 2 }}, "--"{{ range last . }}, {{ toString . | toJson }}{{ end }}{{ end }}
 {{- end }}
 
-{{/* A command that runs the given scripts of files/. The container's args become their arguments. */}}
-{{- define "p2p.script" -}}
-command:
-  - sh
-  - -c
-  - |
-    {{- range rest . }}
-    {{- (first $).Files.Get (print "files/" .) | include "p2p.withoutDirectives" | trim | nindent 4 }}
-    {{- end }}
-  - sh
+{{/* Passes while a role reports no problem. Otherwise it prints the problem, and the kubelet makes that an event. */}}
+{{- define "p2p.reportProbe" -}}
+exec: {command: [sh, -c, "grep -qx ok /state/status || ! cat /state/status"]}
+timeoutSeconds: 5
 {{- end }}
 
-{{/* A volume for files/api.sh, so that only the container that mounts it has a token. */}}
+{{/* Not empty if agents drain. After `helm upgrade --reuse-values` from version 0.2, agent.drain is missing. */}}
+{{- define "p2p.drains" -}}
+{{- $value := dig "enabled" "auto" (.Values.agent.drain | default dict) | toString }}
+{{- if or (eq $value "true") (and (eq $value "auto") .Values.zoneLabel) }}yes{{ end }}
+{{- end }}
+
+{{/*
+A model's PersistentVolume, from (list ROOT MODEL), as JSON for the controller. Its node affinity comes from the values, and not from where
+the model has arrived, so that an autoscaler can add a node for a pod that needs it.
+*/}}
+{{- define "p2p.modelVolume" -}}
+{{- $agent := (first .).Values.agent }}
+{{- $model := last . }}
+{{- $common := list }}
+{{- range $key, $value := include "p2p.modelSelector" . | fromJson }}
+{{- $common = append $common (dict "key" $key "operator" "In" "values" (list $value)) }}
+{{- end }}
+{{- $required := dig "requiredDuringSchedulingIgnoredDuringExecution" "nodeSelectorTerms" list ($agent.nodeAffinity | default dict) }}
+{{- /* A volume can name neither taints nor a node's fields, so the controller labels the nodes that these exclude. */}}
+{{- if or $required (not (has (dict "operator" "Exists") ($agent.tolerations | default list))) }}
+{{- $common = append $common (dict "key" (print "p2p-model/" $model.name) "operator" "NotIn" "values" (list "absent")) }}
+{{- end }}
+{{- $terms := list }}
+{{- range $required | default (list dict) }}
+{{- $all := $common }}
+{{- range .matchExpressions }}
+{{- $all = append $all (empty .values | ternary (pick . "key" "operator") (pick . "key" "operator" "values")) }}
+{{- end }}
+{{- $terms = append $terms (dict "matchExpressions" $all) }}
+{{- end }}
+{{- $path := printf "%s/claims/%s" (first .).Values.store.path $model.name }}
+{{- dict "name" $model.name "path" $path "namespaces" ($model.namespaces | default (list "default")) "node_terms" $terms | toJson }}
+{{- end }}
+
+{{- define "p2p.modelSelector" -}}
+{{ merge (dict) ((last .).nodeSelector | default dict) ((first .).Values.agent.nodeSelector | default dict) (dict "kubernetes.io/os" "linux") | toJson }}
+{{- end }}
+
+{{/* The objects of (list ROOT TEMPLATE...), as a JSON list. */}}
+{{- define "p2p.objects" -}}
+{{- $objects := list }}
+{{- range rest . }}
+{{- range include (printf "%s/%s.yaml" (first $).Template.BasePath .) (first $) | splitList "\n---\n" }}
+{{- with fromYaml . }}{{ if .kind }}{{ $objects = append $objects . }}{{ end }}{{ end }}
+{{- end }}
+{{- end }}
+{{- toJson $objects }}
+{{- end }}
+
+{{/* A volume for the API's credentials, so that only the container that mounts it has a token. */}}
 {{- define "p2p.credentialsVolume" -}}
 - name: credentials
   projected:

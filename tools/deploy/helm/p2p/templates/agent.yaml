@@ -11,12 +11,12 @@
 {{- end }}
 {{- if not $trackers }}{{ fail "agents need a tracker: set tracker.count or tracker.external" }}{{ end }}
 {{- $annotations := dict "prometheus.io/scrape" "true" "prometheus.io/port" (toString $ports.metrics) }}
-{{- /* After `helm upgrade --reuse-values` from version 0.2, agent.drain is missing. */}}
-{{- $drain := .Values.agent.drain | default dict }}
-{{- $drainSeconds := int ($drain.timeoutSeconds | default 240) }}
-{{- $drains := dig "enabled" "auto" $drain }}
-{{- if eq (toString $drains) "auto" }}{{ $drains = not (empty .Values.zoneLabel) }}{{ end }}
+{{- $drains := include "p2p.drains" . | empty | not }}
+{{- $drainSeconds := (.Values.agent.drain | default dict).timeoutSeconds | default 240 | int }}
 {{- $readsNode := or .Values.zoneLabel $drains }}
+{{- $node := dict "root" "/var/lib/p2p" "socket" "/run/p2p/agent.sock" "credentials" (empty $readsNode | ternary "" "/credentials") "drain_timeout" ($drains | ternary $drainSeconds 0) }}
+{{- $zone := dict "zone_label" .Values.zoneLabel "config" "/config/agent.toml" }}
+{{- $setsZone := list .Values.agent.extraArgs .Values.agent.extraEnv | toJson | regexMatch "\"--zone[\"=]|\"P2P_(AGENT_)?ZONE\"" }}
 {{- if $drains }}
 {{- $_ := set $annotations "cluster-autoscaler.kubernetes.io/enable-ds-eviction" "true" }}
 {{- end }}
@@ -60,32 +60,19 @@ spec:
           volumeMounts:
             - {name: state, mountPath: /var/lib/p2p}
             - {name: socket, mountPath: /run/p2p}
-        {{- if .Values.zoneLabel }}
-        - name: zone
+        - name: prepare
           {{- include "p2p.image" . | nindent 10 }}
-          {{- include "p2p.script" (list . "api.sh" "zone.sh") | nindent 10 }}
+          {{- $files := list "/etc/ssl/certs/ca-certificates.crt" "/certificates/ca.crt" "/host/etc/ssl/certs/ca-certificates.crt" "/host/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem" }}
+          args: [{{ include "p2p.role" (list "prepare" (merge (dict "certificates" $files "bundle" "/config/ca.crt") $zone (pick $node "credentials"))) }}]
           env:
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
-            - {name: ZONE_LABEL, value: {{ quote .Values.zoneLabel }}}
-            - {name: CREDENTIALS, value: /credentials}
-            - {name: CONFIG, value: /config/agent.toml}
           {{- include "p2p.smallResources" . | nindent 10 }}
           {{- include "p2p.unprivileged" . | nindent 10 }}
           volumeMounts:
+            - {name: config, mountPath: /config}
+            {{- if .Values.zoneLabel }}
             - {name: credentials, mountPath: /credentials, readOnly: true}
-            - {name: config, mountPath: /config}
-        {{- end }}
-        - name: certificates
-          {{- include "p2p.image" . | nindent 10 }}
-          {{- include "p2p.script" (list . "certificates.sh") | nindent 10 }}
-          args: [/etc/ssl/certs/ca-certificates.crt, /certificates/ca.crt,
-                 /host/etc/ssl/certs/ca-certificates.crt, /host/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem]
-          env:
-            - {name: BUNDLE, value: /config/ca.crt}
-          {{- include "p2p.smallResources" . | nindent 10 }}
-          {{- include "p2p.unprivileged" . | nindent 10 }}
-          volumeMounts:
-            - {name: config, mountPath: /config}
+            {{- end }}
             {{- if .Values.trustNodeCertificates }}
             - {name: etc, mountPath: /host/etc, readOnly: true}
             {{- end }}
@@ -126,9 +113,6 @@ spec:
             - {name: SSL_CERT_FILE, value: /config/ca.crt}
             {{- if $drains }}
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
-            - {name: CREDENTIALS, value: /credentials}
-            - {name: METRICS_PORT, value: {{ quote $ports.metrics }}}
-            - {name: DRAIN_TIMEOUT, value: {{ quote $drainSeconds }}}
             {{- end }}
             {{- with .Values.proxy.https }}
             - {name: https_proxy, value: {{ quote . }}}
@@ -151,10 +135,7 @@ spec:
           lifecycle:
             preStop:
               exec:
-                {{- include "p2p.script" (list . "api.sh" "node.sh" "pre-stop.sh") | nindent 16 }}
-            postStart:
-              exec:
-                {{- include "p2p.script" (list . "api.sh" "node.sh" "post-start.sh") | nindent 16 }}
+                command: [p2p, {{ include "p2p.role" (list "pre-stop" $node) }}]
           {{- end }}
           startupProbe: # a large store on a slow disk may take minutes to open
             httpGet: {path: /healthz, port: metrics}
@@ -178,6 +159,28 @@ spec:
             {{- if $drains }}
             - {name: credentials, mountPath: /credentials, readOnly: true}
             {{- end }}
+        - name: node
+          {{- include "p2p.image" . | nindent 10 }}
+          {{- $own := dict "report" "/state/status" "proc" "/host/proc" "models" "/models/names" "follows_zone" (and (not $setsZone) (not (empty .Values.zoneLabel))) }}
+          args: [--log-format, json, {{ include "p2p.role" (list "node" (merge $own $node $zone)) }}]
+          env:
+            - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+          readinessProbe:
+            {{- include "p2p.reportProbe" . | nindent 12 }}
+          resources:
+            requests: {cpu: 1m, memory: 16Mi}
+            limits: {memory: 256Mi}
+          {{- include "p2p.unprivileged" . | nindent 10 }}
+          volumeMounts:
+            - {name: state, mountPath: /var/lib/p2p}
+            - {name: socket, mountPath: /run/p2p}
+            - {name: config, mountPath: /config}
+            - {name: report, mountPath: /state}
+            - {name: models, mountPath: /models, readOnly: true}
+            - {name: proc, mountPath: /host/proc, readOnly: true} # shows which versions of models are mounted
+            {{- if $readsNode }}
+            - {name: credentials, mountPath: /credentials, readOnly: true}
+            {{- end }}
       volumes:
         - name: state
           hostPath: {path: {{ quote $store.path }}, type: DirectoryOrCreate}
@@ -187,6 +190,12 @@ spec:
           secret: {secretName: {{ include "p2p.keySecret" . }}, defaultMode: 0440}
         - name: config
           emptyDir: {}
+        - name: report
+          emptyDir: {}
+        - name: models
+          configMap: {name: p2p-models, optional: true}
+        - name: proc
+          hostPath: {path: /proc, type: Directory}
         {{- if $readsNode }}
         {{- include "p2p.credentialsVolume" . | nindent 8 }}
         {{- end }}
@@ -212,7 +221,7 @@ metadata:
   labels:
     {{- include "p2p.labels" "p2p-agent" | nindent 4 }}
 rules:
-  - {apiGroups: [""], resources: [nodes], verbs: [get]}
+  - {apiGroups: [""], resources: [nodes], verbs: [get, list, watch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -5,7 +5,8 @@ annotations:
   helm.sh/hook: post-delete
   helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 {{- end }}
-{{- if and (include "p2p.hasHooks" .) (or .Values.containerd.setup (include "p2p.deletesStores" .)) }}
+{{- $restores := or .Values.containerd.setup (include "p2p.deletesStores" .) }}
+{{- if and (include "p2p.hasHooks" .) (or $restores .Values.models) }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -17,7 +18,7 @@ metadata:
   {{- include "p2p.cleanupHook" . | nindent 2 }}
 rules:
   - {apiGroups: [apps], resources: [daemonsets], resourceNames: [p2p-cleanup], verbs: [get]}
-  - {apiGroups: [""], resources: [pods], verbs: [list]}
+  - {apiGroups: [""], resources: [pods], verbs: [list, watch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -26,6 +27,22 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: p2p-cleanup}
 subjects:
   - {kind: ServiceAccount, name: p2p-cleanup, namespace: {{ quote .Release.Namespace }}}
+{{- if .Values.models }}
+{{- $hook := omit (include "p2p.cleanupHook" . | fromYaml) "namespace" }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {{ toJson $hook }}
+rules: # to remove the models' labels
+  - {apiGroups: [""], resources: [nodes], verbs: [list, watch, patch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {{ toJson $hook }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: p2p-cleanup}
+subjects:
+  - {kind: ServiceAccount, name: p2p-cleanup, namespace: {{ quote .Release.Namespace }}}
+{{- end }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -61,11 +78,10 @@ spec:
       containers:
         - name: await
           {{- include "p2p.image" . | nindent 10 }}
-          {{- include "p2p.script" (list . "api.sh" "await-cleanup.sh") | nindent 10 }}
-          env:
-            - {name: NAMESPACE, value: {{ quote .Release.Namespace }}}
-            - {name: TIMEOUT, value: {{ int .Values.uninstallTimeoutSeconds | quote }}}
-            - {name: CREDENTIALS, value: /credentials}
+          {{- $settings := dict "credentials" "/credentials" "timeout" (int .Values.uninstallTimeoutSeconds) "edits_nodes" (not (empty .Values.models)) }}
+          {{- $_ := set $settings "pods" (printf "/api/v1/namespaces/%s/pods" .Release.Namespace) }}
+          {{- $_ := set $settings "cleanup" (empty $restores | ternary "" (printf "/apis/apps/v1/namespaces/%s/daemonsets/p2p-cleanup" .Release.Namespace)) }}
+          args: [{{ include "p2p.role" (list "uninstall" $settings) }}]
           {{- include "p2p.smallResources" . | nindent 10 }}
           {{- include "p2p.unprivileged" . | nindent 10 }}
           volumeMounts:

@@ -95,7 +95,8 @@ metadata:
   {{- end }}
 spec:
   accessModes: [ReadWriteOnce]
-  {{- with $persistence.storageClass }}
+  {{- /* A class that the values no longer name cannot be removed. */}}
+  {{- with $persistence.storageClass | default (dig "spec" "storageClassName" "" (lookup "v1" "PersistentVolumeClaim" $namespace $name)) }}
   storageClassName: {{ quote . }}
   {{- end }}
   resources:

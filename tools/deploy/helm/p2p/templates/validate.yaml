@@ -50,5 +50,13 @@
 {{- end }}
 
 {{- if and .Values.startupTaint (not (and .Values.mirror.enabled .Values.containerd.setup)) }}
-{{- fail "startupTaint needs mirror.enabled and containerd.setup, since the pod that sets up containerd removes the taint" }}
+{{- fail "startupTaint needs mirror.enabled and containerd.setup, since it is removed once the node pulls through the mirror" }}
+{{- end }}
+
+{{- with regexFind ":v?0[.][123][.]0(@|$)" .Values.image }}
+{{- fail (printf "this chart needs an image of version %s or later; also --set image=REGISTRY/p2p:TAG" $.Chart.AppVersion) }}
+{{- end }}
+
+{{- if and .Values.priorityClass.create (hasPrefix "system-" (toString .Values.priorityClass.name)) }}
+{{- fail "priorityClass.name: the prefix system- is reserved; to use such a class, set priorityClass.create=false" }}
 {{- end }}

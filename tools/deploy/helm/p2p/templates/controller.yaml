@@ -1,0 +1,119 @@
+{{- /* Labels must also go after the last model, so it edits nodes wherever the chart has any object outside its namespace. */}}
+{{- $editsNodes := or .Values.models .Values.startupTaint .Values.zoneLabel (include "p2p.drains" .) .Values.priorityClass.create | empty | not }}
+{{- $namespace := .Release.Namespace }}
+{{- $paths := dict }}
+{{- $rules := list }}
+{{- $clusterRules := list (dict "apiGroups" (list "") "resources" (list "nodes") "verbs" (list "list" "watch" "patch")) }}
+{{- range include "p2p.objects" (list . "agent" "containerd" "models" "monitoring" "priorityclass" "tracker") | fromJsonArray }}
+{{- if not (hasPrefix "rbac." .apiVersion) }}
+{{- $resource := print (lower .kind) (hasSuffix "s" .kind | ternary "es" "s") }}
+{{- $isCore := eq .apiVersion "v1" }}
+{{- $rule := dict "apiGroups" (list ($isCore | ternary "" (dir .apiVersion))) "resources" (list $resource) "resourceNames" (list .metadata.name) "verbs" (list "get") }}
+{{- if .metadata.namespace }}
+{{- $rules = append $rules $rule }}
+{{- $resource = printf "namespaces/%s/%s" $namespace $resource }}
+{{- else }}
+{{- $clusterRules = append $clusterRules $rule }}
+{{- end }}
+{{- $_ := set $paths (print .kind " " .metadata.name) (printf "/%s/%s/%s/%s" ($isCore | ternary "api" "apis") .apiVersion $resource .metadata.name) }}
+{{- end }}
+{{- end }}
+{{- $models := list }}
+{{- range .Values.models }}{{ $models = append $models (include "p2p.modelVolume" (list $ .) | fromJson) }}{{ end }}
+{{- $settings := dict "models" $models "objects" $paths "startup_taint" (.Values.startupTaint | default "") "edits_nodes" $editsNodes }}
+{{- $_ := merge $settings (dict "pods" (printf "/api/v1/namespaces/%s/pods" $namespace) "credentials" "/credentials" "report" "/state/status") }}
+{{- if gt (len (toJson $settings)) 131000 }}
+{{- fail "models: too many models and namespaces; their description must fit into one argument of 128 KiB" }}
+{{- end }}
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  {{- include "p2p.metadata" (list . "p2p-controller") | nindent 2 }}
+spec:
+  replicas: 1
+  strategy: # an old pod would work towards the old values while the new one reports a problem
+    rollingUpdate: {maxSurge: 0, maxUnavailable: 1}
+  selector:
+    matchLabels: {app.kubernetes.io/name: p2p-controller}
+  template:
+    metadata:
+      labels:
+        {{- include "p2p.labels" "p2p-controller" | nindent 8 }}
+    spec: # without the chart's PriorityClass, since it has to report when that is missing
+      {{- include "p2p.pod" . | nindent 6 }}
+      serviceAccountName: p2p-controller
+      hostNetwork: true # the pod network may be waiting for the start-up taint to go
+      nodeSelector: {{ toJson .Values.tracker.nodeSelector }}
+      tolerations:
+        - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 30}
+        {{- with .Values.startupTaint }}
+        - {key: {{ quote . }}, operator: Exists}
+        - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoSchedule}
+        {{- end }}
+        {{- range .Values.tracker.tolerations }}
+        - {{ toJson . }}
+        {{- end }}
+      securityContext:
+        fsGroup: 10001
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: controller
+          {{- include "p2p.image" . | nindent 10 }}
+          args: [--log-format, json, {{ include "p2p.role" (list "controller" $settings) }}]
+          readinessProbe:
+            {{- include "p2p.reportProbe" . | nindent 12 }}
+            periodSeconds: 5
+          resources:
+            requests: {cpu: 1m, memory: 32Mi}
+            limits: {memory: 512Mi}
+          {{- include "p2p.unprivileged" . | nindent 10 }}
+          volumeMounts:
+            - {name: state, mountPath: /state}
+            - {name: credentials, mountPath: /credentials, readOnly: true}
+      volumes:
+        - name: state
+          emptyDir: {}
+        {{- include "p2p.credentialsVolume" . | nindent 8 }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  {{- include "p2p.metadata" (list . "p2p-controller") | nindent 2 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  {{- include "p2p.metadata" (list . "p2p-controller") | nindent 2 }}
+rules:
+  - {apiGroups: [""], resources: [pods], verbs: [list, watch]}
+  {{- range $rules }}
+  - {{ toJson . }}
+  {{- end }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  {{- include "p2p.metadata" (list . "p2p-controller") | nindent 2 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: p2p-controller}
+subjects:
+  - {kind: ServiceAccount, name: p2p-controller, namespace: {{ quote $namespace }}}
+{{- if $editsNodes }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: p2p-controller
+  labels:
+    {{- include "p2p.labels" "p2p-controller" | nindent 4 }}
+rules: {{ toJson $clusterRules }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: p2p-controller
+  labels:
+    {{- include "p2p.labels" "p2p-controller" | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: p2p-controller}
+subjects:
+  - {kind: ServiceAccount, name: p2p-controller, namespace: {{ quote $namespace }}}
+{{- end }}

@@ -1,0 +1,63 @@
+{{- /*
+Refuses an upgrade that the API server would reject halfway through.
+Only the server can validate a pod, so each goes first to a hook without replicas, which is deleted again.
+*/}}
+{{- if and .Release.IsUpgrade (include "p2p.hasHooks" .) }}
+{{- $count := 0 }}
+{{- range include "p2p.objects" (list . "agent" "containerd" "controller" "models" "tracker") | fromJsonArray }}
+{{- with (.spec | default dict).template }}
+{{- $count = add1 $count }}
+{{- $labels := dict "app.kubernetes.io/name" (print "p2p-check-" $count) }}
+---
+apiVersion: apps/v1
+kind: ReplicaSet
+metadata:
+  name: p2p-check-{{ $count }}
+  namespace: {{ quote $.Release.Namespace }}
+  labels: {{ merge (dict) $labels ($.Values.monitoring.labels | default dict) ($.Values.monitoring.dashboardLabels | default dict) | toJson }}
+  annotations:
+    helm.sh/hook: pre-upgrade
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  replicas: 0
+  selector: {matchLabels: {{ toJson $labels }}}
+  template: {{ dict "metadata" (set .metadata "labels" $labels) "spec" .spec | toJson }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* Immutable fields. */}}
+{{- with .Values.priorityClass }}
+{{- if .create }}
+{{- $live := lookup "scheduling.k8s.io/v1" "PriorityClass" "" (.name | default "p2p") }}
+{{- if and $live (ne (int $live.value) (int .value)) }}
+{{- fail (printf "priorityClass.value cannot change from %d; also choose another priorityClass.name" (int $live.value)) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- $persistence := .Values.tracker.persistence | default dict }}
+{{- range $name := $persistence.enabled | default false | ternary (include "p2p.trackers" . | fromJsonArray) list }}
+{{- with lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $name }}
+{{- $class := .spec.storageClassName | default "" }}
+{{- $advice := printf "turn tracker.persistence off, and delete the claim %s first" $name }}
+{{- if and $persistence.storageClass (ne $persistence.storageClass $class) }}
+{{- fail (printf "tracker.persistence.storageClass cannot change from %q; %s" $class $advice) }}
+{{- end }}
+{{- $size := .spec.resources.requests.storage }}
+{{- $growth := subf (include "p2p.quantity" ($persistence.size | default "1Gi")) (include "p2p.quantity" $size) }}
+{{- if $growth }}
+{{- if not (and (gt $growth 0.0) $class (eq .status.phase "Bound") (lookup "storage.k8s.io/v1" "StorageClass" "" $class).allowVolumeExpansion) }}
+{{- fail (printf "tracker.persistence.size cannot change from %s, unless it grows and the storage class allows that; %s" $size $advice) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "p2p.quantity" -}}
+{{- $bytes := regexFind "^[0-9.]+" (toString .) }}
+{{- range until (get (dict "" 0 "k" 1 "K" 1 "M" 2 "G" 3 "T" 4 "P" 5) (regexFind "[kKMGTP]" (toString .))) }}
+{{- $bytes = mulf $bytes (hasSuffix "i" (toString $) | ternary 1024 1000) }}
+{{- end }}
+{{- printf "%.0f" (float64 $bytes) }}
+{{- end }}
