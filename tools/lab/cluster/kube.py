@@ -4,6 +4,7 @@
 {steps}
 
 Each step installs the chart first if it needs it. The lab changes no global setting, and removes the cluster however it ends.
+`./dev lab kubernetes random --help` describes a faster lab, which changes a cluster at random.
 Needs root. Exit code 0: all passed. 1: a step failed. 77: the lab cannot run here.
 """
 
@@ -17,7 +18,8 @@ import time
 
 sys.dont_write_bytecode = True
 
-from kube_cluster import Cluster, search_path  # noqa: E402
+from kube_cluster import PROGRAMS, Cluster  # noqa: E402
+from kube_control import search_path  # noqa: E402
 from kube_steps import IMAGE, ROOT, STEPS, Lab  # noqa: E402
 from testbed import Failed, executable, run_lab  # noqa: E402
 
@@ -53,7 +55,7 @@ private.example has the same images, for user:secret. The logs of the registries
 
 
 def run(options: argparse.Namespace) -> int:
-    path = search_path(options.programs.resolve())
+    path = search_path(options.programs.resolve(), PROGRAMS)
     image = options.image or build_image(options)
     failed = False
     with Cluster(path, options.ipv6, LOGS) as cluster:

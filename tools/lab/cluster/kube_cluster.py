@@ -4,32 +4,23 @@ registry.example is open; private.example has the same images, and requires LOGI
 """
 
 import json
-import os
 import pathlib
 import re
 import resource
 import shlex
-import shutil
 import signal
-import sys
 import time
-from collections.abc import Callable
-from typing import Any
 
 import host
 import network
-from scenario import Link
-from testbed import STOP_SIGNALS, Command, Failed, Testbed
+from kube_control import CONTROL, ControlPlane
+from testbed import STOP_SIGNALS, Command
 
 HERE = pathlib.Path(__file__).resolve().parent
-CONTROL, NODES, REGISTRIES = "control", ("n1", "n2"), ("registry", "private")
+NODES, REGISTRIES = ("n1", "n2"), ("registry", "private")
 LOGIN = ("user", "secret")
-LINK_RATE = 1e9 / 8
-TIMEOUT_S = 300
 CNI_FOLDER = "/usr/lib/cni"
-CONDA_PACKAGES = ("etcd", "kubernetes-client", "kubernetes-helm", "kubernetes-server")
-PROGRAMS = ("containerd", "dnsmasq", "docker-registry", "etcd", "helm", "htpasswd", "iptables", "kube-apiserver", "kube-controller-manager",
-            "kube-proxy", "kube-scheduler", "kubectl", "kubelet", "openssl", "runc", "skopeo", f"{CNI_FOLDER}/bridge")
+PROGRAMS = ("containerd", "dnsmasq", "docker-registry", "htpasswd", "iptables", "kube-proxy", "kubelet", "runc", "skopeo", f"{CNI_FOLDER}/bridge")
 CONTAINERD_CONFIG = f"""version = 2
 [plugins."io.containerd.grpc.v1.cri"]
   sandbox_image = "registry.example/pause:1"
@@ -56,22 +47,6 @@ while :; do
 done"""
 
 
-def search_path(folder: pathlib.Path) -> str:
-    """Returns a PATH with all programs. Installs those of conda-forge into `folder` if they are missing."""
-    path = os.pathsep.join(["/usr/local/sbin", str(folder / "bin"), os.environ.get("PATH", os.defpath), "/usr/sbin", "/sbin"])
-
-    def missing() -> list[str]:
-        return [name for name in PROGRAMS if not shutil.which(name, path=path)]
-
-    if missing() and shutil.which("micromamba"):
-        print(f"installing {', '.join(CONDA_PACKAGES)} from conda-forge into {folder}", file=sys.stderr)
-        action = "install" if (folder / "conda-meta").is_dir() else "create"
-        network.run("micromamba", action, "-y", "-q", "-p", str(folder), "-c", "conda-forge", *CONDA_PACKAGES)
-    if missing():
-        raise network.CannotRun(f"it needs {', '.join(missing())}; with micromamba in PATH it installs Kubernetes, Helm and etcd itself")
-    return path
-
-
 def parent_cgroups() -> list[pathlib.Path]:
     """For each hierarchy, the cgroup below which the nodes get theirs."""
     root = pathlib.Path("/sys/fs/cgroup")
@@ -85,19 +60,16 @@ def parent_cgroups() -> list[pathlib.Path]:
     return [host.unified_cgroups()]
 
 
-class Cluster(Testbed):
+class Cluster(ControlPlane):
     """n1 has a zone label, and its containerd has no config_path. n2 has a taint, no zone label, and a config_path."""
 
     def __init__(self, path: str, ipv6: bool, logs: pathlib.Path) -> None:
         self._parent_cgroups = parent_cgroups()
         for parent in self._parent_cgroups:
             host.remove_dead_cgroups(parent)
-        super().__init__(network.Network({name: Link(LINK_RATE, LINK_RATE) for name in (CONTROL, *REGISTRIES, *NODES)}), "/tmp", logs)
-        self.ipv6 = ipv6
-        self.services = "fd00:96::/112" if ipv6 else "10.96.0.0/24"
+        super().__init__(path, (*REGISTRIES, *NODES), logs, ipv6)
         self.certificate = self.folder / "registry.crt"
         self.door = self.folder / "on"  # `on HOST COMMAND...` runs a command on the control plane or a node
-        self._environment = {"PATH": path, "HOME": str(self.folder), "KUBECONFIG": str(self.folder / "kubeconfig")}
 
     def __exit__(self, *_: object) -> None:
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
@@ -108,32 +80,11 @@ class Cluster(Testbed):
             super().__exit__()
             signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
-    def address(self, name: str) -> str:
-        return f"fd00:77::{self.network.names.index(name) + 1}" if self.ipv6 else self.network.address(name)
-
     def pod_range(self, node: str) -> str:
         return f"fd00:78:0:{node[1:]}::/64" if self.ipv6 else f"10.78.{node[1:]}.0/24"
 
     def on(self, name: str, *words: object) -> str:
         return self.output_of(Command(CONTROL, (self.door, name, *words)))
-
-    def kubectl(self, *words: object) -> str:
-        return self.on(CONTROL, "kubectl", *words)
-
-    def get(self, *words: object) -> Any:
-        return json.loads(self.kubectl("get", "--output=json", *words))
-
-    def wait_for(self, what: str, condition: Callable[[], object]) -> None:
-        """A command that fails counts as "not yet"."""
-        deadline, last = time.monotonic() + TIMEOUT_S, ""
-        while time.monotonic() < deadline:
-            try:
-                if condition():
-                    return
-            except Failed as problem:
-                last = f": {problem}"
-            time.sleep(1)
-        raise Failed(f"timed out after {TIMEOUT_S} s waiting for {what}{last}")
 
     def push(self, archive: pathlib.Path, name: str) -> None:
         self.on(CONTROL, "skopeo", "--insecure-policy", "copy", "--quiet", f"oci-archive:{archive}", f"docker://registry.example/{name}")
@@ -152,7 +103,7 @@ class Cluster(Testbed):
     def start_registries(self) -> None:
         for name in (CONTROL, *NODES) if self.ipv6 else ():
             self.output_of(Command(name, ("ip", "address", "add", f"{self.address(name)}/64", "dev", "eth0", "nodad")))
-        self._make_certificate("registry", [f"DNS:{name}.example" for name in REGISTRIES])
+        self.make_certificate("registry", [f"DNS:{name}.example" for name in REGISTRIES])
         (self.folder / "hosts").write_text("".join(f"{self.network.address(name)} {name}.example\n" for name in REGISTRIES) + "127.0.0.1 localhost\n")
         (self.folder / "users").write_text(self.output_of(Command(CONTROL, ("htpasswd", "-Bbn", *LOGIN))))
         self.door.write_text(f"""#!/bin/sh
@@ -173,32 +124,12 @@ exec nsenter --net=/run/netns/{self.network.namespace(CONTROL)} unshare --mount 
             "http": {"addr": ":443", "tls": {"certificate": str(self.certificate), "key": str(self.folder / "registry.key")}}}
         if name == "private":
             config["auth"] = {"htpasswd": {"realm": name, "path": str(self.folder / "users")}}
-        self.start(name, name, "docker-registry", "serve", self._write_json(f"{name}.json", config))
+        self.start(name, name, "docker-registry", "serve", self.write_json(f"{name}.json", config))
         self.wait_for(name, lambda: self.on(CONTROL, "curl", "-si", "--cacert", self.certificate, f"https://{name}.example/v2/"))
 
     def start_kubernetes(self) -> None:
         """The registry must have the image pause:1."""
-        address = self.address(CONTROL)
-        certificate, key = self._make_certificate("api", [f"IP:{address}", "IP:fd00:96::1", "IP:10.96.0.1"])
-        (self.folder / "tokens").write_text("admin,admin,1,system:masters\n")
-        server = f"https://[{address}]:6443" if self.ipv6 else f"https://{address}:6443"
-        kubeconfig = self._write_json("kubeconfig", {
-            "apiVersion": "v1", "kind": "Config", "current-context": "lab", "users": [{"name": "lab", "user": {"token": "admin"}}],
-            "clusters": [{"name": "lab", "cluster": {"server": server, "certificate-authority": str(certificate)}}],
-            "contexts": [{"name": "lab", "context": {"cluster": "lab", "user": "lab"}}]})
-        kubeconfig.chmod(0o600)
-        self.start("etcd", CONTROL, "etcd", f"--data-dir={self.folder}/etcd", "--unsafe-no-fsync", "--listen-peer-urls=http://127.0.0.1:2380",
-                   "--listen-client-urls=http://127.0.0.1:2379", "--advertise-client-urls=http://127.0.0.1:2379")
-        self.start("apiserver", CONTROL, "kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", f"--advertise-address={address}",
-                   f"--tls-cert-file={certificate}", f"--tls-private-key-file={key}", f"--token-auth-file={self.folder}/tokens",
-                   f"--service-account-key-file={key}", f"--service-account-signing-key-file={key}", f"--service-account-issuer={server}",
-                   f"--service-cluster-ip-range={self.services}", "--authorization-mode=RBAC", "--allow-privileged",
-                   "--kubelet-preferred-address-types=InternalIP", "--watch-cache=false")  # the cache needs a recent etcd
-        self.wait_for("the API server", lambda: self.kubectl("get", "--raw=/readyz"))
-        common = (f"--kubeconfig={kubeconfig}", "--leader-elect=false", "--secure-port=0")
-        self.start("scheduler", CONTROL, "kube-scheduler", *common)
-        self.start("controllers", CONTROL, "kube-controller-manager", *common, f"--root-ca-file={certificate}",
-                   f"--flex-volume-plugin-dir={self.folder}/plugins")
+        self.start_control_plane()
         self.start("dns", CONTROL, "unshare", "--pid", "--fork", "--kill-child", f"--wd={self.folder}", "sh", "-c", DNS)
         for node in NODES:
             self._install_node(node)
@@ -207,16 +138,6 @@ exec nsenter --net=/run/netns/{self.network.namespace(CONTROL)} unshare --mount 
         self.wait_for("the controllers", lambda: self.kubectl("get", "serviceaccount/default"))
         self.kubectl("label", "node/n1", "topology.kubernetes.io/zone=zone-a")
         self.kubectl("taint", "nodes", "n2", "dedicated=gpu:NoSchedule")
-
-    def _write_json(self, name: str, value: object) -> pathlib.Path:
-        (self.folder / name).write_text(json.dumps(value))
-        return self.folder / name
-
-    def _make_certificate(self, name: str, subjects: list[str]) -> tuple[pathlib.Path, pathlib.Path]:
-        certificate, key = self.folder / f"{name}.crt", self.folder / f"{name}.key"
-        self.output_of(Command(CONTROL, ("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", f"/CN={name}", "-out", certificate,
-                                         "-keyout", key, "-addext", f"subjectAltName={','.join(subjects)}")))
-        return certificate, key
 
     def _install_node(self, node: str) -> None:
         folder = self.folder / node
@@ -234,14 +155,14 @@ exec nsenter --net=/run/netns/{self.network.namespace(CONTROL)} unshare --mount 
             (folder / name).write_text(text)
         (folder / "sbin/systemctl").chmod(0o755)
         score = int(pathlib.Path("/proc/self/oom_score_adj").read_text())
-        self._write_json(f"{node}/kubelet.json", {
+        self.write_json(f"{node}/kubelet.json", {
             "apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", "clusterDomain": "cluster.local",
             "clusterDNS": [self.address(CONTROL)], "syncFrequency": "10s", "volumePluginDir": "/var/lib/plugins",
             "authentication": {"anonymous": {"enabled": True}, "webhook": {"enabled": False}}, "authorization": {"mode": "AlwaysAllow"},
             # The machine's memory, disk and limits are not the kubelet's to manage.
             "cgroupsPerQOS": False, "enforceNodeAllocatable": [], "failCgroupV1": False, "failSwapOn": False, "imageGCHighThresholdPercent": 100,
             "evictionHard": {"memory.available": "0%"}, "oomScoreAdj": score, "maxOpenFiles": resource.getrlimit(resource.RLIMIT_NOFILE)[1]})
-        self._write_json(f"{node}/kube-proxy.json", {
+        self.write_json(f"{node}/kube-proxy.json", {
             "apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration", "oomScoreAdj": score,
             "clientConnection": {"kubeconfig": self._environment["KUBECONFIG"]}, "clusterCIDR": "fd00:78::/48" if self.ipv6 else "10.78.0.0/16",
             "conntrack": {"maxPerCore": 0}})  # the size of that table is global

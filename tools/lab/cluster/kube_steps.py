@@ -4,6 +4,7 @@ import base64
 import dataclasses
 import hashlib
 import json
+import lzma
 import os
 import pathlib
 import subprocess
@@ -11,7 +12,8 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from kube_cluster import CONTROL, LINK_RATE, LOGIN, NODES, TIMEOUT_S, Cluster
+from kube_cluster import LOGIN, NODES, Cluster
+from kube_control import CONTROL, LINK_RATE, TIMEOUT_S, extract_chart
 from testbed import Command, Failed
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
@@ -22,7 +24,7 @@ from oci import Image, Layer, digest, tar_of  # noqa: E402
 CHART, MANIFESTS = ROOT / "tools/deploy/helm/p2p", ROOT / "tools/deploy/kubernetes"
 IMAGE = "registry.example/p2p:0.4.0"
 NAMESPACE = json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "p2p"}})
-RELEASED = "95243c0"
+RELEASED, LAST_RELEASE = "95243c0", "6581126"
 DATA_BYTES = 16 << 20  # of each test image and model
 ONE_COPY = 1.25  # allows for ranges that two nodes both read
 SLOW_RATE = DATA_BYTES / 60
@@ -153,12 +155,12 @@ class Lab:
 
     # ---- models
 
-    def new_model(self) -> tuple[str, str]:
+    def new_model(self, copies: int = 1) -> tuple[str, str]:
         """Seeds a model on n1. Returns its grant, and the SHA-256 of its weights."""
         path = f"/var/lib/p2p/{self.unique('model')}"
         self.on_agent("n1", "sh", "-c", f"mkdir {path} && head -c {DATA_BYTES} /dev/urandom >{path}/weights")
         checksum = hashlib.sha256((self.cluster.folder / f"n1{path}/weights").read_bytes()).hexdigest()
-        link = self.on_agent("n1", "p2p", "seed", path, "--copies", "1")
+        link = self.on_agent("n1", "p2p", "seed", path, "--copies", str(copies))
         self.on_agent("n1", "rm", "-r", path)
         return self.on_agent("n1", "p2p", "grant", link, "--for", "1h"), checksum
 
@@ -255,7 +257,7 @@ def mount(lab: Lab) -> str:
 
 
 def claims(lab: Lab) -> str:
-    """three `restricted` pods share one copy of an entry of `models`; an update leaves them alone"""
+    """three `restricted` pods share one copy of an entry of `models`; it is repaired, and neither an update nor a new volume disturbs them"""
     cluster, namespace = lab.cluster, "--namespace=serving"
     lab.need_chart()
     cluster.kubectl("create", "namespace", "serving")
@@ -272,7 +274,7 @@ def claims(lab: Lab) -> str:
     def start(*names: str) -> None:
         lab.apply("".join(json.dumps({**pod, "metadata": {"name": name}}) for name in names), namespace)
 
-    (first, first_sum), (second, second_sum) = lab.new_model(), lab.new_model()
+    (first, first_sum), (second, second_sum) = lab.new_model(copies=2), lab.new_model()
     serve("p2p://" + "A" * 43)
     start(*"abc")
     cluster.wait_for("a pod to wait for its model", lambda: "FailedMount" in cluster.kubectl(namespace, "events"))
@@ -284,8 +286,22 @@ def claims(lab: Lab) -> str:
     inodes |= {int(cluster.kubectl(namespace, "exec", name, "--", "stat", "-c%i", "/model/weights")) for name in "abc"}
     check(len(inodes) == 1, f"the store and the pods have {len(inodes)} copies")
     check("Read-only" in cluster.kubectl(namespace, "exec", "a", "--", "sh", "-c", "touch /model/new 2>&1; true"), "the mount is writable")
-    serve(second)
+    cluster.kubectl("wait", "node/n2", WAIT, "--for=jsonpath={.metadata.labels.p2p-model/llama}=ready")
+    weights = root / "claims/llama/weights"
+    before = weights.stat()
+    with open(weights, "r+b") as file:
+        file.write(b"rot")
+    os.utime(weights, ns=(before.st_atime_ns, before.st_mtime_ns))
+    lab.on_agent("n2", "p2p", "verify", weights.resolve().parent.name)
+    start("repaired")
+    for name in ("repaired", "a"):
+        lab.check_weights(namespace, name, "/model", first_sum)
+    cluster.kubectl("label", "node/n2", "tier=fast")
+    lab.upgrade("models[0].name=llama", "models[0].namespaces={serving}", "models[0].nodeSelector.tier=fast",
+                f"models[0].source={second.partition('#')[0]}")
     lab.await_rollout()
+    check("fast" in json.dumps(cluster.get("persistentvolume/p2p-model-llama.serving")), "the volume has its old node affinity")
+    cluster.kubectl(namespace, "delete", "persistentvolumeclaim/llama", WAIT)
     start("d")
     lab.check_weights(namespace, "d", "/model", second_sum)
     unused = root / "claims/.versions/unused"
@@ -300,22 +316,25 @@ def claims(lab: Lab) -> str:
     lab.helm("upgrade", str(CHART), "--reuse-values", "--set-json=models=[]")
     cluster.wait_for("the unused versions to go", lambda: not os.listdir(unused.parent))
     check('"pinned":true' not in lab.on_agent("n2", "p2p", "list", "--json"), "a pin is left")
-    return "the pods waited, shared the store's inode, and kept their version through an update and a restart; unused versions were deleted"
+    check("llama" not in cluster.kubectl("get", "nodes,persistentvolumes", "--show-labels"), "a label or a volume is left")
+    return ("the pods waited, shared the store's inode, got a repair, and kept their version through an update, a new volume, a new claim "
+            "and a restart; unused versions were deleted")
 
 
 def taint(lab: Lab) -> str:
-    """the start-up taint is removed, and no other"""
+    """the start-up taint is removed, also if it comes back, and no other"""
+    cluster = lab.cluster
     lab.need_chart()
-    lab.cluster.kubectl("taint", "nodes", "n2", "p2p.example/starting:NoSchedule")
     lab.upgrade("startupTaint=p2p.example/starting")
+    for _ in range(2):
+        cluster.kubectl("taint", "nodes", "n2", "p2p.example/starting:NoSchedule")
+        cluster.wait_for("the taint to go", lambda: [each["key"] for each in cluster.get("node/n2")["spec"]["taints"]] == ["dedicated"])
     lab.await_rollout()
-    taints = [each["key"] for each in lab.cluster.get("node/n2")["spec"]["taints"]]
-    check(taints == ["dedicated"], f"n2 has the taints {taints}")
     return "n2 kept only its own taint"
 
 
 def drain(lab: Lab) -> str:
-    """a cordoned node hands over its only replica when its agent is evicted"""
+    """a cordoned node hands over its only replica while its agent still runs"""
     cluster = lab.cluster
     lab.need_chart()
     _, checksum = lab.new_model()
@@ -327,12 +346,13 @@ def drain(lab: Lab) -> str:
     before = holders()
     check(len(before) == 1, f"the model is on {before}")
     cluster.kubectl("cordon", before[0])
+    cluster.wait_for("the hand-over", lambda: set(holders()) - set(before))
     cluster.kubectl("--namespace=p2p", "delete", "pod", lab.pod("p2p-agent", before[0])["metadata"]["name"], WAIT)
-    check(set(holders()) - set(before), "the agent has stopped without handing over its replica")
     cluster.kubectl("uncordon", before[0])
     lab.await_rollout()
     cluster.wait_for("the end of the drain", lambda: "draining" not in lab.on_agent("n1", "p2p", "hosts"))
-    return f"the other node had the right bytes before the agent of {before[0]} ended"
+    check("FailedPreStopHook" not in cluster.kubectl("--namespace=p2p", "events"), "the preStop hook has failed")
+    return f"the other node had the right bytes after the cordon of {before[0]}"
 
 
 def upgrade(lab: Lab) -> str:
@@ -505,6 +525,44 @@ def template(lab: Lab) -> str:
     return f"the store outlived the upgrade and the deletion; {shared}"
 
 
+def released(lab: Lab) -> str:
+    """an upgrade from the chart and the image of the last release, its rollback, and an uninstall, under a pod with a model"""
+    cluster, namespace = lab.cluster, "--namespace=default"
+    archive = pathlib.Path(os.environ.get("P2P_RELEASED", ROOT.parent / "shared/release")) / f"p2p-{LAST_RELEASE}.xz"
+    check(archive.exists(), f"there is no released binary at {archive}; P2P_RELEASED may name its folder")
+    if lab.installed:
+        lab.uninstall()
+    binary = Layer.of(tar_of({"usr/bin/p2p": lzma.decompress(archive.read_bytes())}), level=1)
+    lab.push(dataclasses.replace(lab.image, layers=(lab.image.layers[0], binary)), "p2p:0.3.0")
+    chart = extract_chart(LAST_RELEASE, cluster.folder)
+    lab.helm("install", str(chart), "--create-namespace", "--set=image=registry.example/p2p:0.3.0,store.keepOnUninstall=false")
+    lab.await_rollout()
+    grant, checksum = lab.new_model()
+    lab.helm("upgrade", str(chart), "--reuse-values", f"--set=models[0].name=llama,models[0].source={grant.partition('#')[0]}")
+    pod = json.loads(cluster.kubectl("create", "--dry-run=client", "--output=json", f"--filename={MANIFESTS / 'claim.yaml'}"))
+
+    def start_pod(name: str) -> object:
+        lab.await_rollout()
+        lab.apply(json.dumps({**pod, "metadata": {"name": name}}), namespace)
+        for each in (name, "first"):
+            lab.check_weights(namespace, each, "/model", checksum)
+        found = cluster.get(namespace, "persistentvolumes,persistentvolumeclaims")["items"]
+        return [(each["metadata"]["uid"], each["metadata"].get("deletionTimestamp")) for each in found]
+
+    before = start_pod("first")
+    upgrade = ("upgrade", str(CHART), "--reuse-values", f"--set=image={IMAGE}")
+    for number, command in enumerate((upgrade, ("rollback",), upgrade)):
+        lab.helm(*command)
+        check(start_pod(f"later-{number}") == before, f"helm {command[0]} has replaced the claim or its volume")
+    lab.upgrade("agent.tolerations[0].key=dedicated", "agent.tolerations[0].operator=Exists")
+    check(start_pod("last") != before, "the volume was not replaced")
+    cluster.kubectl(namespace, "delete", "pods", "--all", WAIT)
+    lab.uninstall()
+    cluster.wait_for("the claim, its volume and the labels to go",
+                     lambda: "llama" not in cluster.kubectl(namespace, "get", "nodes,persistentvolumes,persistentvolumeclaims", "--show-labels"))
+    return f"the claim and the pods of {LAST_RELEASE} outlived an upgrade, a rollback and a new volume; the uninstall left no claim or label"
+
+
 def plain(lab: Lab) -> str:
     """kubectl apply of the plain manifests, over the released ones"""
     cluster = lab.cluster
@@ -514,11 +572,11 @@ def plain(lab: Lab) -> str:
     key = base64.urlsafe_b64encode(os.urandom(32)).decode().rstrip("=")
     cluster.kubectl("--namespace=p2p", "delete", "secret/p2p-cluster", "--ignore-not-found")
     cluster.kubectl("--namespace=p2p", "create", "secret", "generic", "p2p-cluster", f"--from-literal=cluster.key={key}")
-    released = [subprocess.run(["git", "-c", "safe.directory=*", "-C", ROOT, "show", f"{RELEASED}:tools/deploy/kubernetes/{name}.yaml"],
-                               capture_output=True, text=True).stdout for name in ("tracker", "agent")]
-    has_released = all(released) and not cluster.ipv6
+    earlier = [subprocess.run(["git", "-c", "safe.directory=*", "-C", ROOT, "show", f"{RELEASED}:tools/deploy/kubernetes/{name}.yaml"],
+                              capture_output=True, text=True).stdout for name in ("tracker", "agent")]
+    has_released = all(earlier) and not cluster.ipv6
     paths = [MANIFESTS / f"{name}.yaml" for name in ("tracker", "agent", "containerd")]
-    for texts in ([released] if has_released else []) + [[path.read_text() for path in paths]]:
+    for texts in ([earlier] if has_released else []) + [[path.read_text() for path in paths]]:
         lab.apply("---\n".join(texts).replace("p2p:0.1.0", "p2p:0.4.0"))
         lab.await_rollout()
     shared = lab.pull_shared()
@@ -530,4 +588,4 @@ def plain(lab: Lab) -> str:
 
 STEPS: dict[str, Callable[[Lab], str]] = {step.__name__: step for step in (
     install, public, private, warm, model, mount, claims, taint, drain, upgrade, reboot, outage, rotation, broken, uninstall, unreachable,
-    interrupted, template, plain)}
+    interrupted, template, released, plain)}
