@@ -296,6 +296,7 @@ def claims(lab: Lab) -> str:
     start("repaired")
     for name in ("repaired", "a"):
         lab.check_weights(namespace, name, "/model", first_sum)
+    lab.on_agent("n1", "p2p", "replicate", first.partition("#")[0], "--copies", "0")  # with a copy on each node, none could drain
     cluster.kubectl("label", "node/n2", "tier=fast")
     lab.upgrade("models[0].name=llama", "models[0].namespaces={serving}", "models[0].nodeSelector.tier=fast",
                 f"models[0].source={second.partition('#')[0]}")
