@@ -17,6 +17,8 @@ namespace fs = std::filesystem;
 
 constexpr const char* kKey = "registry-mirrors";
 constexpr const char* kHub = "docker.io";
+// JSON has no comments, so this file says which entry of registry-mirrors is ours.
+constexpr const char* kEntryRecord = "/etc/docker/p2p-mirror";
 constexpr std::string_view kJsonWhitespace = " \t\r\n";
 
 // ---- flags of the daemon ----
@@ -234,21 +236,82 @@ std::string without_mirror(const std::string& text, const std::string& url) {
   return count == 1 ? without(text, mirrors->begin, mirrors->end) : without(text, begin, end);
 }
 
+// The URLs that earlier runs have added. Earlier versions left no record, but the same URL in the
+// hosts.toml files, so this must be called before those change.
+Result<std::vector<std::string>> earlier_mirrors(RuntimeFiles& files) {
+  P2P_ASSIGN(std::vector<std::string> urls, mirrors_in_hosts(files, kDockerHostsRoot));
+  P2P_ASSIGN(const std::optional<std::string> record, files.read(kEntryRecord));
+  const std::string text = record.value_or("");
+  for (const absl::string_view line : absl::StrSplit(text, '\n'))
+    if (absl::StartsWith(line, "http://")) urls.emplace_back(line);
+  return urls;
+}
+
+// A reload keeps the value of a key that has left the file (daemon/reload.go). BuildKit reads the
+// mirrors at the start or, in later versions, caches them for each repository.
+void note_change(const nlohmann::json& config, RuntimeNotes& notes) {
+  if (!config.contains(kKey)) {
+    notes.command = kRestartDocker;
+    return;
+  }
+  notes.command = "systemctl reload docker";
+  notes.lines.emplace_back(
+      "`docker build` may keep the previous mirrors until dockerd restarts, since a reload does "
+      "not update BuildKit");
+}
+
 Status take_out_of_config(RuntimeFiles& files, const MirrorSetup& setup, RuntimeNotes& notes) {
   const auto flags = config_place(files);
   const fs::path place = flags ? *flags : fs::path(kDockerConfig);
+  P2P_ASSIGN(const std::vector<std::string> earlier, earlier_mirrors(files));
+  files.remove(kEntryRecord);
   P2P_ASSIGN(const std::optional<std::string> old, files.read(place));
   if (!old || is_blank(*old)) return {};
   const std::string shown = files.shown(place).string();
   P2P_TRY(read_object(*old, shown));
   std::string text = without_mirror(*old, "http://" + setup.mirror);
+  for (const std::string& url : earlier) text = without_mirror(text, url);
   if (text == *old) return {};
   P2P_ASSIGN(const nlohmann::json rest, read_object(text, shown));
   if (rest.empty() && !files.has_backup(place))
     files.remove(place);
   else
     files.replace(place, rest.empty() ? "{}" + line_end_of(text) : text);
-  notes.command = "systemctl reload docker";
+  note_change(rest, notes);
+  return {};
+}
+
+Status add_to_config(RuntimeFiles& files, const MirrorSetup& setup, RuntimeNotes& notes) {
+  P2P_ASSIGN(const fs::path place, config_place(files));
+  const std::string shown = files.shown(place).string(), url = "http://" + setup.mirror;
+  P2P_ASSIGN(const std::vector<std::string> earlier, earlier_mirrors(files));
+  P2P_ASSIGN(const std::optional<std::string> old, files.read(place));
+  std::string text = old.value_or("");
+  P2P_ASSIGN(nlohmann::json expected, read_object(text, shown));
+  nlohmann::json& mirrors = expected[kKey];
+  if (mirrors.is_null()) mirrors = nlohmann::json::array();
+  const auto is_url = [&](const nlohmann::json& each) { return each == url || each == url + "/"; };
+  if (!mirrors.is_array() || std::none_of(mirrors.begin(), mirrors.end(), is_url)) {
+    const std::vector<Member> members = is_blank(text) ? std::vector<Member>() : members_of(text);
+    const Member* there = mirrors_of(members);
+    const auto unfit =
+        Error{ErrorCode::kMalformed,
+              absl::StrCat(shown, ":", there ? line_at(text, there->begin) : 1, ": ", kKey,
+                           " must be a list of URLs, like [", toml_quoted(url), "]")};
+    if (!mirrors.is_array() || (there && text[there->value] != '[')) return unfit;
+    mirrors.insert(mirrors.begin(), url);
+    text = with_mirror(text, url);
+    const auto now = read_object(text, shown);
+    if (!now || *now != expected) return unfit;
+  }
+  const std::string with_earlier = text;
+  for (const std::string& each : earlier)
+    if (each != url) text = without_mirror(text, each);
+  if (text == old) return {};
+  files.replace(place, text);
+  if (text != with_earlier) files.skip_backup(place);
+  files.replace(kEntryRecord, absl::StrCat(std::string(kSetupMark), "\n", url, "\n"));
+  note_change(expected, notes);
   return {};
 }
 
@@ -314,31 +377,7 @@ Result<RuntimeNotes> set_up_docker(RuntimeFiles& files, const MirrorSetup& setup
   if (has_hub ? !restriction.empty() : setup.prunes) {
     P2P_TRY(take_out_of_config(files, setup, notes));
   } else if (has_hub) {
-    P2P_ASSIGN(const fs::path place, config_place(files));
-    const std::string shown = files.shown(place).string(), url = "http://" + setup.mirror;
-    P2P_ASSIGN(const std::optional<std::string> old, files.read(place));
-    const std::string text = old.value_or("");
-    P2P_ASSIGN(nlohmann::json expected, read_object(text, shown));
-    nlohmann::json& mirrors = expected[kKey];
-    if (mirrors.is_null()) mirrors = nlohmann::json::array();
-    const auto is_url = [&](const nlohmann::json& each) {
-      return each == url || each == url + "/";
-    };
-    if (!mirrors.is_array() || std::none_of(mirrors.begin(), mirrors.end(), is_url)) {
-      const std::vector<Member> members = is_blank(text) ? std::vector<Member>() : members_of(text);
-      const Member* there = mirrors_of(members);
-      const auto unfit =
-          Error{ErrorCode::kMalformed,
-                absl::StrCat(shown, ":", there ? line_at(text, there->begin) : 1, ": ", kKey,
-                             " must be a list of URLs, like [", toml_quoted(url), "]")};
-      if (!mirrors.is_array() || (there && text[there->value] != '[')) return unfit;
-      mirrors.insert(mirrors.begin(), url);
-      std::string changed = with_mirror(text, url);
-      const auto now = read_object(changed, shown);
-      if (!now || *now != expected) return unfit;
-      files.replace(place, std::move(changed));
-      notes.command = "systemctl reload docker";
-    }
+    P2P_TRY(add_to_config(files, setup, notes));
   }
   // From version 29 on. The mirror of docker.io is in daemon.json, which counts where it has no
   // folder here.
@@ -365,8 +404,8 @@ Result<RuntimeNotes> set_up_docker(RuntimeFiles& files, const MirrorSetup& setup
 
 Result<RuntimeNotes> take_out_of_docker(RuntimeFiles& files, const MirrorSetup& setup) {
   RuntimeNotes notes;
-  P2P_TRY(take_out_of_hosts(files, kDockerHostsRoot));
   P2P_TRY(take_out_of_config(files, setup, notes));
+  P2P_TRY(take_out_of_hosts(files, kDockerHostsRoot));
   return notes;
 }
 

@@ -324,6 +324,12 @@ void RuntimeFiles::replace(const fs::path& path, std::string text) {
   files_[*place].after = std::move(text);
 }
 
+void RuntimeFiles::skip_backup(const fs::path& path) {
+  const auto place = place_of(path);
+  P2P_CHECK(place.has_value());
+  files_[*place].is_restored = true;
+}
+
 void RuntimeFiles::remove(const fs::path& path, Removal removal) {
   const auto place = place_of(path);
   P2P_CHECK(place.has_value());

@@ -52,6 +52,8 @@ class RuntimeFiles {
 
   // Of a file that was read.
   void replace(const std::filesystem::path& path, std::string text);
+  // For a change that replaces only what this program has put into the file.
+  void skip_backup(const std::filesystem::path& path);
   // Of a file that this program made and that says nothing else: no copy of it is kept. With
   // kWithFolder its folder goes too where nothing else is in it.
   enum class Removal { kAlone, kWithFolder };

@@ -236,6 +236,15 @@ Result<bool> has_other_hosts(RuntimeFiles& files, const fs::path& folder) {
   return toml.at({"host"}).size() > (our_host(toml) != nullptr ? 1u : 0u);
 }
 
+Result<std::vector<std::string>> mirrors_in_hosts(RuntimeFiles& files, const fs::path& root) {
+  P2P_ASSIGN(const std::vector<std::string> names, files.list(root));
+  std::vector<std::string> urls;
+  for (const std::string& name : names)
+    if (const auto toml = read_toml(files, root / name / kHostsFile); toml && our_host(*toml))
+      urls.push_back(our_host(*toml)->path[1]);
+  return urls;
+}
+
 Status take_out_of_hosts(RuntimeFiles& files, const fs::path& root) {
   P2P_ASSIGN(const std::vector<std::string> names, files.list(root));
   for (const std::string& name : names) P2P_TRY(take_out_of_folder(files, root / name));

@@ -57,6 +57,9 @@ Status set_up_hosts(RuntimeFiles& files, const std::vector<std::filesystem::path
                     const MirrorSetup& setup, RuntimeNotes& notes);
 // Whether the folder lists a host that this program did not add.
 Result<bool> has_other_hosts(RuntimeFiles& files, const std::filesystem::path& folder);
+// The URLs of the hosts that this program has added in the folders of a root.
+Result<std::vector<std::string>> mirrors_in_hosts(RuntimeFiles& files,
+                                                  const std::filesystem::path& root);
 Status take_out_of_folder(RuntimeFiles& files, const std::filesystem::path& folder);
 // Of all folders of a root.
 Status take_out_of_hosts(RuntimeFiles& files, const std::filesystem::path& root);

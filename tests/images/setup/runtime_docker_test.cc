@@ -9,6 +9,7 @@ using namespace p2p::images::setup::test;
 namespace {
 
 constexpr const char* kConfig = "/etc/docker/daemon.json";
+constexpr const char* kRecord = "/etc/docker/p2p-mirror";
 using Paths = std::vector<std::string>;
 
 }  // namespace
@@ -30,7 +31,7 @@ TEST_CASE("daemon.json is extended as it is written") {
   for (const auto& [before, after] : cases) {
     RuntimeHost host;
     host.write(kConfig, before);
-    CHECK(host.change(Runtime::kDocker) == Paths{kConfig});
+    CHECK(host.change(Runtime::kDocker) == Paths{kConfig, kRecord});
     CHECK(host.read(kConfig) == after);
     CHECK(host.notes.command == "systemctl reload docker");
     CHECK(host.change(Runtime::kDocker).empty());
@@ -40,12 +41,31 @@ TEST_CASE("daemon.json is extended as it is written") {
 TEST_CASE("Docker without a configuration gets one, with a hosts.toml for other registries") {
   RuntimeHost host;
   host.setup.registries = {"docker.io", "quay.io"};
-  const Paths both = {"/etc/docker/certs.d/quay.io/hosts.toml", kConfig};
+  const Paths both = {"/etc/docker/certs.d/quay.io/hosts.toml", kConfig, kRecord};
   CHECK(host.change(Runtime::kDocker) == both);
   CHECK(host.read(kConfig) == "{\n  \"registry-mirrors\": [\"http://127.0.0.1:7949\"]\n}\n");
   CHECK(host.undo(Runtime::kDocker) == both);
   CHECK_FALSE(host.has(kConfig));
   CHECK_FALSE(host.has("/etc/docker/certs.d/quay.io"));
+}
+
+TEST_CASE("a changed mirror replaces only our entry, and undo needs no address") {
+  const std::string before = R"({"registry-mirrors": ["http://127.0.0.1:5000"]})";
+  const bool has_record = GENERATE(true, false);
+  RuntimeHost host;
+  host.write(kConfig, before);
+  if (!has_record) host.setup.registries.emplace_back("quay.io");
+  host.change(Runtime::kDocker);
+  if (!has_record) std::filesystem::remove(host.place(kRecord));  // as earlier versions left it
+  host.setup.mirror = "127.0.0.1:8000";
+  host.change(Runtime::kDocker);
+  CHECK(host.read(kConfig) ==
+        R"({"registry-mirrors": ["http://127.0.0.1:8000", "http://127.0.0.1:5000"]})");
+  host.setup.mirror = "127.0.0.1:7949";
+  host.undo(Runtime::kDocker);
+  CHECK(host.notes.command == "systemctl reload docker");  // the key stays
+  CHECK(host.read(kConfig) == before);
+  CHECK_FALSE(host.has(kRecord));
 }
 
 TEST_CASE("a flag of dockerd that says the same is refused, with its line") {
@@ -57,7 +77,7 @@ TEST_CASE("a flag of dockerd that says the same is refused, with its line") {
   CHECK(contains(host.refusal(Runtime::kDocker), "docker.service:3: "));
   // A drop-in that starts the list of commands anew.
   host.write(drop_in, "[Service]\nExecStart=\nExecStart=/usr/bin/dockerd\n# --registry-mirror\n");
-  CHECK(host.change(Runtime::kDocker) == Paths{kConfig});
+  CHECK(host.change(Runtime::kDocker) == Paths{kConfig, kRecord});
   host.write("/etc/default/docker", "DOCKER_OPTS=\"--registry-mirror http://a\"\n");
   CHECK(contains(host.refusal(Runtime::kDocker), "default/docker:1: "));
 }
@@ -66,7 +86,7 @@ TEST_CASE("the file that dockerd gets by its flag is the one that counts") {
   RuntimeHost host;
   host.write("/etc/systemd/system/docker.service",
              "[Service]\nExecStart=/usr/bin/dockerd --config-file \"/srv/docker.json\" -D\n");
-  CHECK(host.change(Runtime::kDocker) == Paths{"/srv/docker.json"});
+  CHECK(host.change(Runtime::kDocker) == Paths{kRecord, "/srv/docker.json"});
 }
 
 TEST_CASE("a daemon.json that is none is an error with its line") {
@@ -122,7 +142,7 @@ TEST_CASE("any JSON is extended and given back") {
     CAPTURE(before);
     RuntimeHost host;
     host.write(kConfig, before);
-    REQUIRE(host.change(Runtime::kDocker) == Paths{kConfig});
+    REQUIRE(host.change(Runtime::kDocker) == Paths{kConfig, kRecord});
     REQUIRE(host.change(Runtime::kDocker).empty());
     host.undo(Runtime::kDocker);
     REQUIRE(host.read(kConfig) == before);
