@@ -199,7 +199,7 @@ std::string metrics_text(engine::LocalEngine& agent,
     peers += report.peers;
     rate += report.rate;
     pinned += report.record.is_pinned();
-    problems += !report.problem.empty();
+    problems += !report.problem.empty() && !report.is_problem_over;
   }
   http::MetricsText metrics;
   metrics.gauge("p2p_agent_contents", "Contents in the store, by state.");
@@ -208,7 +208,9 @@ std::string metrics_text(engine::LocalEngine& agent,
                    {{"activity", activity_name(activity)}});
   metrics.gauge("p2p_agent_contents_pinned", "Pinned contents.")
       .sample(static_cast<double>(pinned));
-  metrics.gauge("p2p_agent_contents_with_problems", "Contents whose last fetch or check failed.")
+  metrics
+      .gauge("p2p_agent_contents_with_problems",
+             "Contents that failed a check, or that are pinned and failed to download.")
       .sample(static_cast<double>(problems));
   metrics.gauge("p2p_agent_store_bytes", "Size of all contents in the store.")
       .sample(static_cast<double>(agent.stored_bytes()));

@@ -52,6 +52,8 @@ struct ContentReport {
   std::uint64_t counted_bytes = 0, partial_bytes = 0;
   unsigned repairs = 0;
   bool is_repairing = false;
+  // The problem only says why a fetch ended, and no pin or replica still needs the content.
+  bool is_problem_over = false;
 };
 
 // Since the engine started.

@@ -433,6 +433,11 @@ void Seeder::end_copy(const ContentId& id, const Status& outcome) {
 // One check at a time for each path, since its disk may hang.
 void Seeder::check_paths(std::function<void()> done) {
   const Time now = net::Loop::now();
+  std::erase_if(damaged_, [this](const auto& each) {
+    const Transfer* const transfer = contents_.get(each.first);
+    return transfer == nullptr || (transfer->step() == Step::kServing &&
+                                   transfer->entry().problem.kind == Problem::Kind::kNone);
+  });
   for (const auto& [id, transfer] : contents_.all()) {
     CacheEntry& entry = transfer->entry();
     if (!entry.record.is_seeded() || entry.is_unknown) continue;
@@ -443,6 +448,8 @@ void Seeder::check_paths(std::function<void()> done) {
             absl::StrCat("the disk with ", entry.record.source(), " is not responding")};
       continue;
     }
+    if (!done && entry.problem.kind == Problem::Kind::kDamaged && entry.manifest)
+      check_damaged(id, entry);
     run_job(context_.loop, entry.record.source(), net::Loop::Job::kShort,
             std::bind_front(check_path, entry.record, entry.manifest),
             lifetime_.guard([this, id = id](const Status& seen) {
@@ -453,6 +460,29 @@ void Seeder::check_paths(std::function<void()> done) {
   if (!done) return;
   waiting_for_checks_.push_back(std::move(done));
   context_.loop.post(lifetime_.guard([this] { tick(); }));
+}
+
+// The user may have restored the files. They are hashed once after each change, but only when two
+// checks in a row find the same stamps, so that a file that is being written is left alone.
+void Seeder::check_damaged(const ContentId& id, const CacheEntry& entry) {
+  const auto take = [record = entry.record,
+                     manifest = entry.manifest]() -> Result<std::vector<FileStamp>> {
+    P2P_ASSIGN(const auto files,
+               FileSet::open(manifest, record.source(), read_mode(record.tree()), record.parts()));
+    return files->take_stamps();
+  };
+  const auto compare = [this, id](const Result<std::vector<FileStamp>>& stamps) {
+    Transfer* const transfer = contents_.get(id);
+    if (!stamps || transfer == nullptr || transfer->entry().problem.kind != Problem::Kind::kDamaged)
+      return;
+    Damaged& damaged = damaged_[id];
+    if (damaged.stamps != *stamps)
+      damaged = {*stamps};
+    else if (!std::exchange(damaged.is_verified, true))
+      transfer->step() == Step::kIdle ? transfer->restore() : transfer->verify();
+  };
+  run_job(context_.loop, entry.record.source(), net::Loop::Job::kShort, take,
+          lifetime_.guard(compare));
 }
 
 void Seeder::tick() {

@@ -42,10 +42,16 @@ class Seeder {
   void on_copied(const CacheEntry& source, Status outcome);
   void end_copy(const ContentId& id, const Status& outcome);
   void on_path_checked(const ContentId& id, const Status& seen);
+  void check_damaged(const ContentId& id, const CacheEntry& entry);
 
   Context& context_;
   Contents& contents_;
   std::map<ContentId, Time> checks_;  // that are running, with their start
+  struct Damaged {
+    std::vector<FileStamp> stamps;
+    bool is_verified = false;  // with these stamps
+  };
+  std::map<ContentId, Damaged> damaged_;
   std::vector<std::function<void()>> waiting_for_checks_;
   std::map<ContentId, std::vector<OnDone>> copies_;  // to the cache, with their callers
   net::Lifetime lifetime_;

@@ -994,6 +994,8 @@ ContentReport Transfer::report() const {
   report.manifest = entry_.manifest;
   report.repairs = entry_.repairs;
   report.is_repairing = entry_.is_repairing;
+  report.is_problem_over =
+      !entry_.is_complete() && !is_kept() && !entry_.is_unknown && !entry_.is_unreadable;
   report.counted_bytes = entry_.counted_bytes();
   report.partial_bytes = entry_.partial_bytes;
   if (context_.cache)

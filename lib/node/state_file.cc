@@ -11,6 +11,8 @@ namespace {
 
 constexpr Duration kWriteRetry = std::chrono::seconds(5);
 constexpr Duration kLastWriteTimeout = std::chrono::seconds(5);
+// A corrupt file is replaced at once, so it is reported only long enough for an alert to be seen.
+constexpr Duration kCorruptionNoticeTime = std::chrono::hours(1);
 
 Status make_private_folders(const std::filesystem::path& folder) {
   if (std::error_code ignored;
@@ -40,13 +42,15 @@ StateFile::~StateFile() {
 }
 
 void StateFile::load(std::function<Status(ByteView)> decode) {
+  loaded_at_ = net::Loop::now();
   save();  // finds an unwritable folder before anything depends on it
   file_.load(
       [decode = std::move(decode)](std::string_view text) { return decode(bytes_of(text)); });
 }
 
 std::string StateFile::problem() const {
-  if (health_.is_down() || file_.found() != net::SavedState::Found::kCorrupt)
+  if (health_.is_down() || file_.found() != net::SavedState::Found::kCorrupt ||
+      net::Loop::now() - loaded_at_ >= kCorruptionNoticeTime)
     return health_.warning();
   return absl::StrCat("the control state in ", file_.path().string(),
                       " was unusable at the last start (", file_.problem().message,

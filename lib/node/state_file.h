@@ -35,7 +35,7 @@ class StateFile {
   // `then` runs once the present state is on disk, the write has failed, or kStateWait is over.
   void save(std::function<void()> then = nullptr);
 
-  // Empty unless the last write has failed, or the file was corrupt when this process started.
+  // Empty unless the last write has failed, or the file was found corrupt in the last hour.
   std::string problem() const;
   bool is_unreadable() const { return !file_.readable(); }
 
@@ -50,6 +50,7 @@ class StateFile {
   net::SavedState file_;
   const std::function<Bytes()> encode_;
   net::ServiceHealth health_;
+  Time loaded_at_{};
   bool is_dirty_ = false;
   Time next_write_ = Time::min();  // kNever during a write
   Callbacks waiting_, writing_;

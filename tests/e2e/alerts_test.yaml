@@ -314,3 +314,16 @@ tests:
           - exp_labels: {severity: info}
             exp_annotations: {summary: "Some hosts have been fetching for six hours. The tracker's page shows which."}
       - {alertname: P2pFetchesNotFinishing, eval_time: 361m, exp_alerts: []}
+
+  - name: an agent has fetched a part, and serves it
+    interval: 1m
+    input_series:
+      - {series: 'p2p_tracker_peers{instance="a", complete="false"}', values: 1x365}
+      - {series: 'p2p_agent_contents{instance="b", activity="fetching"}', values: 1x360 0x5}
+    alert_rule_test:
+      - alertname: P2pFetchesNotFinishing
+        eval_time: 360m
+        exp_alerts:
+          - exp_labels: {severity: info}
+            exp_annotations: {summary: "Some hosts have been fetching for six hours. The tracker's page shows which."}
+      - {alertname: P2pFetchesNotFinishing, eval_time: 361m, exp_alerts: []}

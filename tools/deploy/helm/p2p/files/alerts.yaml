@@ -100,7 +100,8 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} will soon run out of file descriptors."}
       - alert: P2pFetchesNotFinishing
-        expr: sum(p2p_tracker_peers{complete="false"}) > 0
+        # An agent that serves only a part of a content stays an incomplete peer after its fetch.
+        expr: sum(p2p_tracker_peers{complete="false"}) > 0 unless sum(p2p_agent_contents{activity="fetching"}) == 0
         for: 6h
         labels: {severity: info}
         annotations: {summary: "Some hosts have been fetching for six hours. The tracker's page shows which."}
