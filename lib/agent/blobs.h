@@ -28,6 +28,11 @@ struct NameRecord {
   // The status and headers that clients need from a hub's response. Empty for an image tag.
   std::map<std::string, std::string> fields = {};
   bool is_fixed = false;  // the name can never stand for anything else
+
+  // The origin has deleted the name, or no longer shows it to everybody. Such a record has neither
+  // a digest nor fields, so earlier versions serve nothing for it either.
+  static NameRecord withdrawal(std::int64_t told) { return {{}, 0, told}; }
+  bool is_withdrawal() const { return digest == Sha256() && fields.empty(); }
 };
 
 class Blobs {

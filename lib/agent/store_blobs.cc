@@ -1,7 +1,9 @@
 #include "agent/store_blobs.h"
 
 #include <algorithm>
+#include <array>
 #include <nlohmann/json.hpp>
+#include <tuple>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -18,10 +20,24 @@ namespace {
 constexpr std::int64_t kClockSeconds = 300;
 constexpr std::uint64_t kMaxNamesBytes = std::uint64_t{4} * 1024 * 1024;
 
-ContentId name_id(const std::string& name) {
-  Hasher hasher = Hasher::derive("p2p 1 name at an origin");
+// A question takes the first peer's note. Withdrawals have a swarm of their own, so that the many
+// hosts with an outdated record cannot hide the one that has seen the withdrawal.
+ContentId note_id(const std::string& name, bool is_withdrawal) {
+  Hasher hasher = is_withdrawal ? Hasher::derive("p2p 1 withdrawn name")
+                                : Hasher::derive("p2p 1 name at an origin");
   hasher.update(bytes_of(name));
   return ContentId{hasher.finish().bytes};
+}
+
+// A withdrawn name may be that of a private image, so its note does not reveal it.
+std::string note_name(const std::string& name, bool is_withdrawal) {
+  return is_withdrawal ? note_id(name, true).hex() : name;
+}
+
+// Within one second, a withdrawal wins.
+bool is_newer(const NameRecord& record, const NameRecord& other) {
+  return std::pair(record.told, record.is_withdrawal()) >
+         std::pair(other.told, other.is_withdrawal());
 }
 
 // Detects damage on the disk, which could turn the record of one tag into that of another.
@@ -68,7 +84,7 @@ StoreBlobs::StoreBlobs(net::Loop& loop, engine::LocalEngine& agent)
     : loop_(loop),
       agent_(agent),
       file_(loop, agent.cache().catalog()->folder() / "names", kMaxNamesBytes),
-      timer_(loop, [this] { end_late_questions(); }) {
+      timer_(loop, [this] { end_questions(); }) {
   file_.load(std::bind_front(&StoreBlobs::restore, this), [this] { save(); });
 }
 
@@ -112,91 +128,124 @@ void StoreBlobs::remember(const std::string& name, const NameRecord& record) {
   if (learn(name, record)) save();
 }
 
-void StoreBlobs::remember_unless_older(const std::string& name, const NameRecord& record) {
+void StoreBlobs::remember_replica(const std::string& name, const NameRecord& record) {
   const auto found = names_.find(name);
-  if (found == names_.end() || found->second.own.told <= record.told) remember(name, record);
+  if (found == names_.end() || !is_newer(found->second.own, record)) remember(name, record);
+  Name& known = names_.at(name);
+  known.replica = blob_id(record.digest, BlobKind::kOpen);
+  offer(name, known);
 }
 
-void StoreBlobs::offer(const std::string& name, const NameRecord& record) {
-  agent_.notes().offer(name_id(name), encode_name_record(name, record));
+void StoreBlobs::offer(const std::string& name, const Name& known) {
+  const bool is_withdrawal = known.own.is_withdrawal();
+  agent_.notes().offer(note_id(name, is_withdrawal),
+                       encode_name_record(note_name(name, is_withdrawal), known.own),
+                       known.replica);
 }
 
-// A model has many records and an image has one, so each kind may keep half of the space.
+// A model has many records and an image has one, so each kind may keep half of the space. Every
+// private pull leaves a withdrawal, so those displace only half of the tags.
 void StoreBlobs::evict() {
-  const auto is_tag = [](const auto& each) { return each.second.own.fields.empty(); };
-  const bool evicts_tag = 2 * std::ranges::count_if(names_, is_tag) > std::ssize(names_);
-  names_.erase(std::ranges::min_element(names_, {}, [&](const auto& each) {
-    return std::pair(is_tag(each) != evicts_tag, each.second.own.told);
-  }));
+  enum Kind { kHubResponse, kTag, kWithdrawal };
+  const auto kind_of = [](const Name& known) {
+    return known.own.is_withdrawal() ? kWithdrawal : known.own.fields.empty() ? kTag : kHubResponse;
+  };
+  std::array<std::size_t, 3> counts{};
+  for (const auto& [name, known] : names_) ++counts.at(kind_of(known));
+  const Kind evicted = 2 * counts[kHubResponse] >= names_.size() ? kHubResponse
+                       : counts[kWithdrawal] > counts[kTag]      ? kWithdrawal
+                                                                 : kTag;
+  const auto oldest = std::ranges::min_element(names_, {}, [&](const auto& each) {
+    const Name& known = each.second;
+    return std::tuple(agent_.notes().is_replica(known.replica), kind_of(known) != evicted,
+                      known.own.told);
+  });
+  agent_.notes().withdraw(note_id(oldest->first, oldest->second.own.is_withdrawal()));
+  names_.erase(oldest);
 }
 
 // Returns whether the record is worth saving.
 bool StoreBlobs::learn(const std::string& name, const NameRecord& record) {
   if (names_.size() == engine::kMaxNotes && !names_.contains(name)) evict();
-  const auto [known, is_new] = names_.try_emplace(name, Name{record});
-  const NameRecord old = std::exchange(known->second, Name{record}).own;
+  const auto [entry, is_new] = names_.try_emplace(name, Name{record});
+  Name& known = entry->second;
+  const NameRecord old = std::exchange(known, Name{record, known.replica}).own;
+  if (old.is_withdrawal() != record.is_withdrawal())
+    agent_.notes().withdraw(note_id(name, old.is_withdrawal()));
   const bool is_news = is_new || old.digest != record.digest || old.fields != record.fields;
   // Peers compare times, so they need the latest one.
-  if (is_news || (!record.is_fixed && old.told != record.told)) offer(name, record);
+  if (is_news || (!record.is_fixed && old.told != record.told)) offer(name, known);
   return is_news || old.told / kClockSeconds != record.told / kClockSeconds;
 }
 
 void StoreBlobs::look_up(const std::string& name, OnName done) {
   const auto found = names_.find(name);
-  if (found == names_.end())
-    return agent_.notes().ask_claim(
-        name_id(name), name, [done = std::move(done), name](const std::optional<Bytes>& answer) {
-          done(answer ? decode_name_record(*answer, name) : std::nullopt);
-        });
+  if (found == names_.end() ||
+      (!found->second.own.is_fixed && net::Loop::now() >= found->second.next_question))
+    return ask_peers(name, std::move(done));
   const Name& known = found->second;
-  if (!known.own.is_fixed && net::Loop::now() >= known.next_question)
-    return ask_for_newer(name, std::move(done));
   loop_.post([done = std::move(done), record = known.newer.value_or(known.own)] { done(record); });
 }
 
-// A host cannot offer a note and ask for it at once, so the question is kept short.
-void StoreBlobs::ask_for_newer(const std::string& name, OnName done) {
+void StoreBlobs::ask_peers(const std::string& name, OnName done) {
   const auto [question, is_new] =
       questions_.try_emplace(name, Question{net::Loop::now() + kNewerRecordTime});
   question->second.waiting.push_back(std::move(done));
   if (!is_new) return;
-  if (questions_.size() == 1) timer_.arm(question->second.until);
-  agent_.notes().end_question(name_id(name));
-  agent_.notes().ask_claim(
-      name_id(name), name, lifetime_.guard([this, name](const std::optional<Bytes>& answer) {
-        const auto record = answer ? decode_name_record(*answer, name) : std::nullopt;
-        if (const auto found = names_.find(name); found != names_.end() && record) {
-          Name& known = found->second;
-          if (record->told > known.newer.value_or(known.own).told) known.newer = record;
-        }
-        end_question(name);
-      }));
+  using Wait = engine::Notes::Wait;
+  const auto ask = [&](bool is_withdrawal, bool Question::*awaited, Wait wait) {
+    const auto on_note = [=, this](const std::optional<Bytes>& note) {
+      on_response(name, awaited,
+                  note ? decode_name_record(*note, note_name(name, is_withdrawal)) : std::nullopt);
+    };
+    agent_.notes().ask_claim(note_id(name, is_withdrawal), name, lifetime_.guard(on_note), wait);
+  };
+  // This goes first, since the tracker may delay the second announce.
+  ask(true, &Question::awaits_withdrawal, Wait::kOnlyForKnownPeers);
+  // A host cannot offer a note and ask for it at once. It goes on offering a withdrawal.
+  agent_.notes().withdraw(note_id(name, false));
+  ask(false, &Question::awaits_record, Wait::kForNewPeers);
+  end_questions();
+}
+
+void StoreBlobs::on_response(const std::string& name, bool Question::*awaited,
+                             const std::optional<NameRecord>& record) {
+  const auto found = questions_.find(name);
+  if (found == questions_.end()) return;
+  Question& question = found->second;
+  question.*awaited = false;
+  if (record && record->is_fixed) question.awaits_withdrawal = false;
+  if (record && (!question.newest || is_newer(*record, *question.newest))) question.newest = record;
+  end_questions();
+}
+
+// Once there is any record, a question ends at its deadline even if a response is missing.
+void StoreBlobs::end_questions() {
+  std::vector<std::string> ended;
+  Time next = kNever;
+  for (const auto& [name, question] : questions_) {
+    const bool is_late = question.until <= net::Loop::now();
+    if ((!question.awaits_record && !question.awaits_withdrawal) ||
+        (is_late && (question.newest || names_.contains(name))))
+      ended.push_back(name);
+    else if (!is_late)
+      next = std::min(next, question.until);
+  }
+  timer_.arm(next);
+  for (const std::string& name : ended) end_question(name);
 }
 
 void StoreBlobs::end_question(const std::string& name) {
   const auto question = questions_.extract(name);
-  if (!question) return;
-  std::optional<NameRecord> record;
+  std::optional<NameRecord> record = question.mapped().newest;
   if (const auto found = names_.find(name); found != names_.end()) {
     Name& known = found->second;
+    if (record && is_newer(*record, known.newer.value_or(known.own))) known.newer = record;
     known.next_question = net::Loop::now() + kNewerRecordInterval;
     record = known.newer.value_or(known.own);
-    offer(name, known.own);
+    if (!known.own.is_withdrawal()) offer(name, known);
   }
   for (const OnName& done : question.mapped().waiting) done(record);
-}
-
-void StoreBlobs::end_late_questions() {
-  std::vector<std::string> late;
-  Time next = kNever;
-  for (const auto& [name, question] : questions_) {
-    if (question.until <= net::Loop::now())
-      late.push_back(name);
-    else
-      next = std::min(next, question.until);
-  }
-  timer_.arm(next);
-  for (const std::string& name : late) end_question(name);
 }
 
 }  // namespace p2p::agent

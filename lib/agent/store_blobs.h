@@ -27,24 +27,30 @@ class StoreBlobs : public Blobs {
   std::uint64_t stored_bytes(const ContentId& blob) const override;
   void remember(const std::string& name, const NameRecord& record) override;
   void look_up(const std::string& name, OnName done) override;
-  // For a record that was not just read from the origin.
-  void remember_unless_older(const std::string& name, const NameRecord& record);
+  // For the record of a replicated image; a newer one stays. The name is evicted last while the
+  // manifest is a replica.
+  void remember_replica(const std::string& name, const NameRecord& record);
 
  private:
   struct Name {
-    NameRecord own;                                  // from the origin
+    NameRecord own;          // from the origin
+    ContentId replica = {};  // the manifest, if an image of this name was replicated here
     std::optional<NameRecord> newer = std::nullopt;  // from a peer; never saved or offered
     Time next_question = Time::min();
   };
   struct Question {
     Time until;
     std::vector<OnName> waiting = {};
+    std::optional<NameRecord> newest = std::nullopt;  // of the responses so far
+    bool awaits_record = true, awaits_withdrawal = true;
   };
 
-  void ask_for_newer(const std::string& name, OnName done);
+  void ask_peers(const std::string& name, OnName done);
+  void on_response(const std::string& name, bool Question::*awaited,
+                   const std::optional<NameRecord>& record);
+  void end_questions();
   void end_question(const std::string& name);
-  void end_late_questions();
-  void offer(const std::string& name, const NameRecord& record);
+  void offer(const std::string& name, const Name& known);
   void evict();
   bool learn(const std::string& name, const NameRecord& record);
   Status restore(std::string_view text);

@@ -1,6 +1,7 @@
 #include "engine/notes.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "crypto/digest.h"
 #include "engine/access.h"
@@ -20,14 +21,14 @@ void Notes::withdraw(const ContentId& id) {
 bool Notes::free_space() {
   if (notes_.size() + questions_.size() < kMaxNotes) return true;
   if (notes_.empty()) return false;
-  const ContentId oldest = std::ranges::min_element(notes_, {}, [](const auto& each) {
-                             return each.second.number;
+  const ContentId oldest = std::ranges::min_element(notes_, {}, [this](const auto& each) {
+                             return std::pair(is_replica(each.second.content), each.second.number);
                            })->first;
   withdraw(oldest);
   return true;
 }
 
-void Notes::offer(const ContentId& id, Bytes note) {
+void Notes::offer(const ContentId& id, Bytes note, const ContentId& content) {
   // A link may name any id, also that of a note, and a swarm cannot be hosted twice.
   if (context_.is_stopping() || contents_.get(id) != nullptr) return;
   end_question(id);
@@ -42,13 +43,16 @@ void Notes::offer(const ContentId& id, Bytes note) {
   node::start_offer(network.node(), swarm,
                     {manifest, manifest->layout(), nullptr, nullptr, std::move(note)},
                     network.owners_of(record));
-  notes_[id] = {swarm.id(), next_number_++};
+  notes_[id] = {swarm.id(), next_number_++, content};
 }
 
 void Notes::ask(const ContentId& id, OnAnswer done, const std::vector<HostPort>& trackers,
                 Wait wait) {
-  if (const auto open = questions_.find(id); open != questions_.end())
-    return open->second.waiting.push_back(std::move(done));
+  if (const auto open = questions_.find(id); open != questions_.end()) {
+    Question& question = open->second;
+    if (!question.answer) return question.waiting.push_back(std::move(done));
+    return context_.loop.post(lifetime_.guard([done, answer = question.answer] { done(answer); }));
+  }
   Network& network = context_.network;
   EntryRecord record;
   add_addresses(record.trackers, trackers);
@@ -66,16 +70,32 @@ void Notes::ask(const ContentId& id, OnAnswer done, const std::vector<HostPort>&
       node::QuestionConfig{id, swarm_id_of(id, psk), psk, network.owners_of(record),
                            kQuestionTimeout, wait == Wait::kOnlyForKnownPeers},
       [this, id, &question](const std::optional<Bytes>& answer) {
-        context_.loop.post(
-            question.lifetime.guard([this, id, answer] { end_question(id, answer); }));
+        context_.loop.post(question.lifetime.guard([this, id, answer] { on_answer(id, answer); }));
       });
 }
 
-void Notes::ask_claim(const ContentId& id, const std::string& subject, const OnAnswer& done) {
+void Notes::on_answer(const ContentId& id, const std::optional<Bytes>& answer) {
+  constexpr Duration kLingerTime = std::chrono::seconds(10);
+  Question& question = questions_.at(id);
+  if (!answer || !question.lingers) return end_question(id, answer);
+  question.answer = answer;
+  question.linger_timer.emplace(context_.loop, [this, id, &question] {
+    context_.loop.post(question.lifetime.guard([this, id] { end_question(id); }));
+  });
+  question.linger_timer->arm(net::Loop::now() + kLingerTime);
+  for (const OnAnswer& done : std::exchange(question.waiting, {}))
+    context_.loop.post(lifetime_.guard([done, answer] { done(answer); }));
+}
+
+void Notes::ask_claim(const ContentId& id, const std::string& subject, const OnAnswer& done,
+                      Wait wait) {
   if (accepts_claims(context_.network.config()))
-    return ask(id, [done](const std::optional<Bytes>& note) {
-      done(note && note->size() <= kMaxClaimBytes ? note : std::nullopt);
-    });
+    return ask(
+        id,
+        [done](const std::optional<Bytes>& note) {
+          done(note && note->size() <= kMaxClaimBytes ? note : std::nullopt);
+        },
+        {}, wait);
   constexpr Duration kHintInterval = std::chrono::minutes(1);
   if (context_.network.can_find_peers({}) && net::Loop::now() >= next_hint_) {
     next_hint_ = net::Loop::now() + kHintInterval;
@@ -108,11 +128,14 @@ void Notes::find_blob(const Sha256& digest, std::function<void(std::optional<std
                       const std::vector<HostPort>& trackers) {
   if (const auto bytes = contents_.bytes_of_blob(digest))
     return context_.loop.post(lifetime_.guard([done, bytes] { done(bytes); }));
-  const auto on_answer = [this, digest, done](const std::optional<Bytes>& answer) {
+  const auto on_note = [this, digest, done](const std::optional<Bytes>& answer) {
     const auto manifest = answer ? decode_manifest(*answer) : Error{};
     done(manifest ? manifest->layout().total_bytes : contents_.bytes_of_blob(digest));
   };
-  ask(blob_id(digest, BlobKind::kOpen), on_answer, trackers);
+  const ContentId id = blob_id(digest, BlobKind::kOpen);
+  ask(id, on_note, trackers);
+  if (const auto question = questions_.find(id); question != questions_.end())
+    question->second.lingers = true;
 }
 
 }  // namespace p2p::engine

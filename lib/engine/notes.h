@@ -25,8 +25,10 @@ class Notes {
 
   Notes(Context& context, const Contents& contents) : context_(context), contents_(contents) {}
 
-  // Replaces an earlier note of this id. Beyond kMaxNotes the oldest note is dropped.
-  void offer(const ContentId& id, Bytes note);
+  // Replaces an earlier note of this id. Beyond kMaxNotes the oldest note is dropped, but last of
+  // all one whose `content` is a replica.
+  void offer(const ContentId& id, Bytes note, const ContentId& content = {});
+  bool is_replica(const ContentId& content) const { return context_.replicas.contains(content); }
   void withdraw(const ContentId& id);
   bool is_offering(const ContentId& id) const { return notes_.contains(id); }
   bool is_asking(const ContentId& id) const { return questions_.contains(id); }
@@ -35,7 +37,8 @@ class Notes {
            Wait wait = Wait::kForNewPeers);
   // A note that cannot be verified, from peers whose claims are accepted (engine/access.h).
   // `subject` is for the log.
-  void ask_claim(const ContentId& id, const std::string& subject, const OnAnswer& done);
+  void ask_claim(const ContentId& id, const std::string& subject, const OnAnswer& done,
+                 Wait wait = Wait::kForNewPeers);
   // The length of a public blob that this engine or a peer has.
   void find_blob(const Sha256& digest, std::function<void(std::optional<std::uint64_t>)> done,
                  const std::vector<HostPort>& trackers = {});
@@ -49,12 +52,20 @@ class Notes {
   struct Note {
     SwarmId swarm;
     std::uint64_t number;
+    ContentId content;
   };
   struct Question {
     std::unique_ptr<node::PeerQuestion> asked;
     std::vector<OnAnswer> waiting;
+    // An answered question for a blob stays announced for a while. Trackers allow announces by a
+    // host's number of swarms, so a new host could not look for many layers otherwise.
+    bool lingers = false;
+    std::optional<Bytes> answer;
+    std::optional<net::Timer> linger_timer;
     net::Lifetime lifetime;
   };
+
+  void on_answer(const ContentId& id, const std::optional<Bytes>& answer);
 
   // Drops the oldest note if needed. False if questions take all the space.
   bool free_space();

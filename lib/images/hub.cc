@@ -79,6 +79,13 @@ std::string credentials_hash(const Call& call) {
   return text.empty() ? "" : sha256_of(bytes_of(text)).hex();
 }
 
+// Whether the response proves that anonymous callers cannot have what was requested. A 401 may be
+// about the caller's own token, and a 403 may come from a firewall.
+bool is_not_public(const Call& call, const origin::Answer& answer) {
+  return answer.status == 404 || answer.header("x-error-code") == "GatedRepo" ||
+         (answer.status == 401 && credentials_hash(call).empty());
+}
+
 HubResponse whole_response(http::HttpHeaders headers, SharedText body) {
   return {200, std::move(headers), sha256_of(bytes_of(*body)), body->size(), body};
 }
@@ -162,8 +169,10 @@ void Hub::refuse(Call& call, const Refused& refused) {
     call.reply.text(502, refused.why);
 }
 
-// Whether everybody may read all of the repository; nothing if the hub does not say.
-std::optional<bool> Hub::is_open(const Call& call, const std::string& repository) {
+// Whether everybody may read all of the repository; nothing if the hub does not say. Withdraws the
+// revision of a closed repository, since a caller with a token sees no refusal.
+std::optional<bool> Hub::is_open(const Call& call, const std::string& repository,
+                                 const std::string& revision) {
   if (credentials_hash(call).empty()) return true;
   std::unique_lock lock(mutex_);
   if (visibility_.find(repository) == nullptr)
@@ -171,23 +180,28 @@ std::optional<bool> Hub::is_open(const Call& call, const std::string& repository
   const std::shared_ptr<Visibility> known = *visibility_.find(repository);
   lock.unlock();
   const std::lock_guard asking(known->mutex);
-  if (net::Loop::now() < known->until) return known->is_open;
-  const UpstreamReply reply = upstream_.open(
-      {absl::StrCat(url_, "/", api_path_of(repository), "?expand=gated&expand=private")},
-      {Wait::kUntilSilent}, call.stop);
-  if (call.stop.stop_requested()) return false;
-  const bool is_busy = reply.is_unavailable();
-  known->until = net::Loop::now() + (is_busy ? kUnknownVisibilityTime : kAccessTime);
-  known->is_open = std::nullopt;
-  if (is_busy || reply.status() == 401 || reply.status() == 403) known->is_open = false;
-  if (reply.status() == 200)
-    if (const SharedText body = read_body(*reply.response, kMaxRelayedWholeBytes, call.stop))
-      known->is_open = parse_repository_info(*body).is_open;
+  if (net::Loop::now() >= known->until) ask_visibility(call, repository, *known);
+  if (known->is_closed) memory_.withdraw_revision(repository, revision);
   return known->is_open;
 }
 
+void Hub::ask_visibility(const Call& call, const std::string& repository, Visibility& known) {
+  const UpstreamReply reply = upstream_.open(
+      {absl::StrCat(url_, "/", api_path_of(repository), "?expand=gated&expand=private")},
+      {Wait::kUntilSilent}, call.stop);
+  const bool is_busy = reply.is_unavailable();
+  if (!call.stop.stop_requested())
+    known.until = net::Loop::now() + (is_busy ? kUnknownVisibilityTime : kAccessTime);
+  known.is_open = std::nullopt;
+  if (is_busy || reply.status() == 401 || reply.status() == 403) known.is_open = false;
+  if (reply.status() == 200)
+    if (const SharedText body = read_body(*reply.response, kMaxRelayedWholeBytes, call.stop))
+      known.is_open = parse_repository_info(*body).is_open;
+  known.is_closed = known.is_open == false && !is_busy && reply.status() != 403;
+}
+
 bool Hub::is_public_file(const Call& call, const HubPath& path, const HubFile& file) {
-  if (const auto is_all_open = is_open(call, path.repository)) return *is_all_open;
+  if (const auto is_all_open = is_open(call, path.repository, path.revision)) return *is_all_open;
   if (call.request.head) return false;  // it only decides whether the file is remembered
   origin::Request request = plain_request(call);
   request.head = true;
@@ -199,7 +213,7 @@ bool Hub::is_public_file(const Call& call, const HubPath& path, const HubFile& f
 }
 
 void Hub::remember_small(const Call& call, const HubPath& path, const HubFile& file) {
-  if (is_open(call, path.repository).value_or(false))
+  if (is_open(call, path.repository, path.revision).value_or(false))
     memory_.remember_file(path, file.header("x-repo-commit"),
                           whole_response(file.headers, file.body));
 }
@@ -252,9 +266,12 @@ std::optional<HubFile> Hub::describe(Call& call, const HubPath& path) {
       return forward_file(call, path, {}), std::nullopt;
     }
     // Libraries probe for optional files, and must get the same result during an outage.
-    if (answer.status == 404 && answer.header("x-error-code") == "EntryNotFound" &&
-        is_open(call, path.repository).value_or(false))
-      memory_.remember_file(path, commit, {404, file.headers});
+    if (answer.status == 404 && answer.header("x-error-code") == "EntryNotFound") {
+      if (is_open(call, path.repository, path.revision).value_or(false))
+        memory_.remember_file(path, commit, {404, file.headers});
+    } else if (is_not_public(call, answer)) {
+      memory_.withdraw_revision(path.repository, path.revision);
+    }
     return relay(call, *std::move(reply), {urls_}), std::nullopt;
   }
 }
@@ -364,14 +381,18 @@ void Hub::answer_api(Call& call, std::string_view path) {
   if (!call.request.method.empty())
     absl::StrAppend(&key, " ", sha256_of(bytes_of(call.request.body)).hex());
   Recall recall;
-  if (api && is_read) recall = [&] { return memory_.recall_api(key); };
+  if (api && is_read) recall = [&] { return memory_.recall_api(key, *api); };
   auto reply = open(call, request_of(call), recall);
   if (!reply) return;
+  if (recall && reply->response && is_not_public(call, reply->response->answer())) {
+    memory_.withdraw_api(key);
+    memory_.withdraw_revision(api->repository, api->revision);
+  }
   const http::HttpHeaders headers =
       reply->response ? reply->response->answer().headers : http::HttpHeaders();
   const auto on_whole = [&](SharedText body) {
     body = without_xet(std::move(body));
-    if (!recall || !is_open(call, api->repository).value_or(false)) return body;
+    if (!recall || !is_open(call, api->repository, api->revision).value_or(false)) return body;
     memory_.remember_api(key, whole_response(headers, body));
     if (!api->revision.empty())
       memory_.remember_revision(api->repository, api->revision,

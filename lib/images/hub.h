@@ -66,6 +66,7 @@ class Hub {
 
   static bool is_asked(std::string_view raw_path) { return raw_path.starts_with("/hf/"); }
   UpstreamReport health() const { return upstream_.report(); }
+  void recheck() { upstream_.recheck(); }
   void answer(Call& call);
 
  private:
@@ -77,6 +78,7 @@ class Hub {
   struct Visibility {
     std::mutex mutex;  // held during the request
     std::optional<bool> is_open;
+    bool is_closed = false;  // the hub has said so, and was not just busy
     Time until = Time::min();
   };
 
@@ -97,7 +99,9 @@ class Hub {
   void send_large(Call& call, const HubPath& path, const HubFile& file);
   void remember_small(const Call& call, const HubPath& path, const HubFile& file);
 
-  std::optional<bool> is_open(const Call& call, const std::string& repository);
+  std::optional<bool> is_open(const Call& call, const std::string& repository,
+                              const std::string& revision);
+  void ask_visibility(const Call& call, const std::string& repository, Visibility& known);
   bool is_public_file(const Call& call, const HubPath& path, const HubFile& file);
 
   const std::string url_;

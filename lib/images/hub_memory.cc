@@ -30,6 +30,11 @@ std::string HubMemory::record_name(const HubPath& path, const std::string& commi
   return absl::StrCat(name_of(path), "@", commit);
 }
 
+std::string HubMemory::branch_name(const std::string& repository,
+                                   const std::string& revision) const {
+  return absl::StrCat(hub_, "/", repository, "@", revision);
+}
+
 void HubMemory::remember(const std::string& name, const std::string& blob_name,
                          const HubResponse& response, bool is_fixed) {
   agent::NameRecord record{response.digest, response.bytes, engine::wall_clock_seconds()};
@@ -64,8 +69,7 @@ void HubMemory::remember_file(const HubPath& path, const std::string& commit,
 void HubMemory::remember_revision(const std::string& repository, const std::string& revision,
                                   const std::string& commit) {
   if (is_commit(revision) || !is_commit(commit)) return;
-  remember(absl::StrCat(hub_, "/", repository, "@", revision), "", {200, {{kCommitHeader, commit}}},
-           false);
+  remember(branch_name(repository, revision), "", {200, {{kCommitHeader, commit}}}, false);
 }
 
 void HubMemory::remember_api(const std::string& request, const HubResponse& response) {
@@ -73,8 +77,25 @@ void HubMemory::remember_api(const std::string& request, const HubResponse& resp
   remember(name, name.substr(0, name.find_first_of("? ")), response, false);
 }
 
+void HubMemory::withdraw(const std::string& name) {
+  if (name.size() <= kMaxHubRecordBytes)
+    parts_.waiting->remember(name, agent::NameRecord::withdrawal(engine::wall_clock_seconds()));
+}
+
+void HubMemory::withdraw_revision(const std::string& repository, const std::string& revision) {
+  if (!revision.empty() && !is_commit(revision)) withdraw(branch_name(repository, revision));
+}
+
+void HubMemory::withdraw_api(const std::string& request) {
+  withdraw(absl::StrCat(hub_, "/", request));
+}
+
+std::optional<agent::NameRecord> HubMemory::look_up(const std::string& name) {
+  return parts_.waiting->look_up(name, net::Loop::now() + kOutageSearchTime);
+}
+
 std::optional<HubMemory::Recalled> HubMemory::recall(const std::string& name) {
-  const auto record = parts_.waiting->look_up(name, net::Loop::now() + kOutageSearchTime);
+  const auto record = look_up(name);
   if (!record || !record->fields.contains("status")) return std::nullopt;
   Recalled recalled{
       {record->fields.at("status") == "200" ? 200 : 404, {}, record->digest, record->bytes},
@@ -88,16 +109,21 @@ std::optional<HubMemory::Recalled> HubMemory::recall(const std::string& name) {
 std::optional<HubMemory::Recalled> HubMemory::recall_file(const HubPath& path) {
   if (is_commit(path.revision)) return recall(record_name(path, path.revision));
   if (!parts_.serves_remembered_tags) return std::nullopt;
-  const auto branch = recall(absl::StrCat(hub_, "/", path.repository, "@", path.revision));
+  const auto branch = recall(branch_name(path.repository, path.revision));
   if (!branch || branch->response.headers.empty()) return std::nullopt;
   auto file = recall(record_name(path, branch->response.headers.front().second));
   if (!file) return std::nullopt;
   return Recalled{std::move(file->response), branch->movable_name, branch->told};
 }
 
-std::optional<HubMemory::Recalled> HubMemory::recall_api(const std::string& request) {
+std::optional<HubMemory::Recalled> HubMemory::recall_api(const std::string& request,
+                                                         const HubApiPath& path) {
   if (!parts_.serves_remembered_tags) return std::nullopt;
-  return recall(absl::StrCat(hub_, "/", request));
+  auto response = recall(absl::StrCat(hub_, "/", request));
+  if (!response || path.revision.empty() || is_commit(path.revision)) return response;
+  // The response names the branch's commit, and another request may have seen the withdrawal.
+  const auto branch = look_up(branch_name(path.repository, path.revision));
+  return branch && branch->is_withdrawal() ? std::nullopt : response;
 }
 
 }  // namespace p2p::images

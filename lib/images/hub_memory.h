@@ -42,6 +42,10 @@ class HubMemory {
   // `request`: its path and query, and the hash of its body if it has one.
   void remember_api(const std::string& request, const HubResponse& response);
 
+  // The hub no longer shows these to everybody. A commit is never withdrawn, like a digest.
+  void withdraw_revision(const std::string& repository, const std::string& revision);
+  void withdraw_api(const std::string& request);
+
   // The response, with the name and age to log if it depends on a branch or tag.
   struct Recalled {
     HubResponse response;
@@ -49,10 +53,13 @@ class HubMemory {
     std::int64_t told = 0;
   };
   std::optional<Recalled> recall_file(const HubPath& path);
-  std::optional<Recalled> recall_api(const std::string& request);
+  std::optional<Recalled> recall_api(const std::string& request, const HubApiPath& path);
 
  private:
   std::string record_name(const HubPath& path, const std::string& commit) const;
+  std::string branch_name(const std::string& repository, const std::string& revision) const;
+  void withdraw(const std::string& name);
+  std::optional<agent::NameRecord> look_up(const std::string& name);
   void remember(const std::string& name, const std::string& blob_name, const HubResponse& response,
                 bool is_fixed);
   std::optional<Recalled> recall(const std::string& name);

@@ -135,7 +135,7 @@ void ImageService::remember_tag(const std::string& name, BlobKind kind,
   if (kind != BlobKind::kOpen || !image || image->digest) return;
   // The requester's clock may be ahead, and peers reject a record of the future.
   manifest.told = std::min(manifest.told, engine::wall_clock_seconds());
-  blobs_.remember_unless_older(image->to_string(), manifest);
+  blobs_.remember_replica(image->to_string(), manifest);
 }
 
 // ---- clients ----

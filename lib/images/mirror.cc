@@ -21,6 +21,7 @@ namespace {
 
 inline constexpr char kRegistryVersionHeader[] = "Docker-Distribution-Api-Version";
 inline constexpr char kRegistryVersion[] = "registry/2.0";
+constexpr Duration kRecheckTick = std::chrono::seconds(1);
 
 // `code`: an error code of the distribution specification.
 void send_registry_error(http::HttpReply& reply, int status, std::string_view code,
@@ -195,10 +196,19 @@ void send_registry_error(http::HttpReply& reply, int status, std::string_view co
 
 }  // namespace
 
-Mirror::Mirror(MirrorParts parts, const MirrorConfig& config)
+Mirror::Mirror(net::Loop& loop, MirrorParts parts, const MirrorConfig& config)
     : parts_(std::move(parts)),
       source_(std::make_shared<Source>(parts_, config.registries)),
-      hub_(config.hub.empty() ? nullptr : std::make_shared<Hub>(config.hub, parts_)) {}
+      hub_(config.hub.empty() ? nullptr : std::make_shared<Hub>(config.hub, parts_)),
+      recheck_timer_(loop, [this] { recheck(); }) {
+  recheck();
+}
+
+void Mirror::recheck() {
+  source_->recheck();
+  if (hub_) hub_->recheck();
+  recheck_timer_.arm(net::Loop::now() + kRecheckTick);
+}
 
 Result<std::unique_ptr<Mirror>> Mirror::start(net::Loop& loop, agent::Blobs& blobs,
                                               const std::shared_ptr<origin::Client>& client,
@@ -207,6 +217,7 @@ Result<std::unique_ptr<Mirror>> Mirror::start(net::Loop& loop, agent::Blobs& blo
   const auto counter = std::make_shared<Counter>();
   const Forwarder forwarder(counter, config.limits);
   std::unique_ptr<Mirror> made(new Mirror(
+      loop,
       {client, waiting, counter, forwarder,
        std::make_shared<BlobSender>(waiting, forwarder, counter), config.serves_remembered_tags},
       config));
@@ -340,9 +351,10 @@ void MirrorService::add_metrics(http::MetricsText& metrics) const {
   for (std::size_t i = 0; i < std::size(kRefusals); ++i)
     metrics.sample(static_cast<double>(counts.refusals[i]),
                    {{"reason", refusal_name(kRefusals[i])}});
-  metrics.gauge("p2p_images_upstream_up",
-                "1 if the last request to a registry or hub got a response, 0 if it failed. Absent "
-                "before the first request.");
+  metrics.gauge(
+      "p2p_images_upstream_up",
+      "0 from a failed request to a registry or hub until a request or probe succeeds. Absent "
+      "before the first request.");
   for (const UpstreamReport& each : mirror_->upstreams())
     metrics.sample(each.health.is_down() ? 0 : 1, {{"kind", each.kind}, {"upstream", each.name}});
 }

@@ -56,7 +56,8 @@ class Mirror {
   const std::shared_ptr<Source>& source() const { return source_; }
 
  private:
-  Mirror(MirrorParts parts, const MirrorConfig& config);
+  Mirror(net::Loop& loop, MirrorParts parts, const MirrorConfig& config);
+  void recheck();
   void handle(const http::HttpRequest& request, http::HttpReply reply);
 
   const MirrorParts parts_;
@@ -65,6 +66,7 @@ class Mirror {
   // One for each connection, and as many for requests whose clients have just gone.
   net::DiskThread threads_{2 * net::kMostHttp};
   std::unique_ptr<http::HttpServer> server_;
+  net::Timer recheck_timer_;
 };
 
 // Runs a registry mirror on the agent's store, and serves its socket ops and metrics.

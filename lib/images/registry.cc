@@ -52,6 +52,28 @@ Registry::Registry(RegistryAddress address, const std::shared_ptr<origin::Client
                            kRegistryDownTime},
           address_.is_encrypted(), client, address_.scope_of(""))) {}
 
+UpstreamReport Registry::report() const {
+  UpstreamReport own = upstream_.report();
+  if (const auto tokens = tokens_->server().report();
+      tokens.health.is_down() && !own.health.is_down())
+    own.health = tokens.health;
+  return own;
+}
+
+void Registry::recheck() {
+  upstream_.recheck();
+  tokens_->server().recheck();
+}
+
+// `reply`: to an anonymous request. A challenge proves nothing while the token server fails, and a
+// 403 without a token may come from a firewall.
+bool Registry::proves_not_public(const UpstreamReply& reply, const std::string& repository) const {
+  if (reply.status() == 404) return true;  // some registries hide a private repository that way
+  if (!is_denied(reply)) return false;
+  return !tokens_->authorization(repository).empty() ||
+         (reply.status() == 401 && !tokens_->server().report().health.is_down());
+}
+
 origin::Request Registry::request_for(const Item& item, const Caller& caller) const {
   const ImageName& name = item.name;
   origin::Request request{.follows_to_registry = true};
@@ -85,9 +107,8 @@ UpstreamReply Registry::open_anonymously(origin::Request request, const std::str
     if (!url || !may_renew) return reply;
     const auto failure = tokens_->renew(repository, token, *url, options.wait, stop);
     if (failure && (failure->is_down() || failure->fault == UpstreamReply::Fault::kSilent)) {
-      const std::string why = "its token server failed: " + failure->why;
-      upstream_.on_failure(why);
-      return {nullptr, failure->is_down() ? UpstreamReply::Fault::kDown : failure->fault, why};
+      return {nullptr, failure->is_down() ? UpstreamReply::Fault::kDown : failure->fault,
+              "its token server failed: " + failure->why};
     }
     may_renew = false;
     if (failure) return reply;
@@ -121,7 +142,7 @@ std::variant<Described, UpstreamReply> Registry::describe_by(const Open& open, c
                                                              const Caller& caller) const {
   origin::Request request = request_for(item, caller);
   request.head = true;
-  const bool was_failing = upstream_.report().health.is_down();
+  const bool was_failing = report().health.is_down();
   const Time began = net::Loop::now();
   UpstreamReply reply = open(request);
   if (reply.status() == 200) {
@@ -151,8 +172,8 @@ std::variant<Described, UpstreamReply> Registry::describe_by(const Open& open, c
   return described;
 }
 
-std::variant<Described, UpstreamReply> Registry::describe(const Item& item, const Caller& caller,
-                                                          Wait wait) {
+std::variant<Described, UpstreamReply> Registry::describe(
+    const Item& item, const Caller& caller, Wait wait, const std::function<void()>& on_not_public) {
   const std::string& repository = item.name.repository;
   const bool has_login = !caller.authorization.empty();
   const Upstream::Options options{wait, !item.is_manifest};
@@ -169,12 +190,14 @@ std::variant<Described, UpstreamReply> Registry::describe(const Item& item, cons
       return outcome;
     }
     const auto& reply = std::get<UpstreamReply>(outcome);
+    is_private = proves_not_public(reply, repository);
+    if (is_private) on_not_public();
     // A runtime shows its login only after the challenge that its own request would get.
     const bool needs_challenge = !tokens_->authorization(repository).empty() &&
                                  (is_denied(reply) || (item.is_manifest && reply.status() == 429));
     if (!has_login && !needs_challenge) return outcome;
-    // Some registries hide a private repository behind 404.
-    is_private = is_denied(reply) || reply.status() == 404;
+  } else {
+    on_not_public();
   }
   Caller accepted = caller;
   const auto open = [&](const origin::Request& request) {
@@ -190,7 +213,7 @@ std::variant<Described, UpstreamReply> Registry::describe(const Item& item, cons
 }
 
 std::optional<Described> Registry::describe_public(const Item& item, const Caller& caller) const {
-  if (!is_public(item.name.repository).value_or(false) || upstream_.report().health.is_down())
+  if (!is_public(item.name.repository).value_or(false) || report().health.is_down())
     return std::nullopt;
   Described described{.digest = item.name.digest, .bytes = item.bytes};
   complete(described, item, caller);

@@ -57,8 +57,14 @@ class Registry {
   const RegistryAddress& address() const { return address_; }
   Upstream& upstream() { return upstream_; }
 
-  std::variant<Described, UpstreamReply> describe(const Item& item, const Caller& caller,
-                                                  Wait wait);
+  // The registry is down while its token server is.
+  UpstreamReport report() const;
+  // See Upstream::recheck().
+  void recheck();
+
+  // Calls `on_not_public` if the registry has said that the item is absent or needs a login.
+  std::variant<Described, UpstreamReply> describe(const Item& item, const Caller& caller, Wait wait,
+                                                  const std::function<void()>& on_not_public);
   // Without a request: nothing unless the repository is known to be public and the registry to be
   // up. The item needs a digest.
   std::optional<Described> describe_public(const Item& item, const Caller& caller) const;
@@ -81,6 +87,7 @@ class Registry {
   UpstreamReply open_as_caller(const origin::Request& request, const std::string& repository,
                                std::string& authorization, const Upstream::Options& options,
                                const std::stop_token& stop);
+  bool proves_not_public(const UpstreamReply& reply, const std::string& repository) const;
   origin::Request request_for(const Item& item, const Caller& caller) const;
   void complete(Described& described, Item item, const Caller& caller) const;
   std::optional<bool> is_public(const std::string& repository) const;

@@ -8,6 +8,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "crypto/sha256.h"
+#include "engine/notes.h"
 #include "engine/report.h"
 #include "images/buffer.h"
 
@@ -62,6 +63,15 @@ bool accepts_index(const Caller& caller) {
          absl::StrContains(caller.accept, "manifest.list");
 }
 
+// A registry responds with 404 to a client that does not take the format of a tag's manifest.
+bool accepts_all_formats(const Caller& caller) {
+  constexpr const char* kFormats[] = {"oci.image.index", "oci.image.manifest", "manifest.list.v2",
+                                      "distribution.manifest.v2"};
+  return caller.accept.empty() || std::ranges::all_of(kFormats, [&](const char* format) {
+           return absl::StrContains(caller.accept, format);
+         });
+}
+
 Refused to_be_forwarded(const std::string& why) {
   return {Refusal::kFailed, why, nullptr, "", true};
 }
@@ -87,8 +97,12 @@ Registry* Source::registry(const std::string& name) const {
 std::vector<UpstreamReport> Source::health() const {
   std::vector<UpstreamReport> reports;
   reports.reserve(registries_.size());
-  for (const auto& [name, registry] : registries_) reports.push_back(registry->upstream().report());
+  for (const auto& [name, registry] : registries_) reports.push_back(registry->report());
   return reports;
+}
+
+void Source::recheck() {
+  for (const auto& [name, registry] : registries_) registry->recheck();
 }
 
 std::string Source::key_of(const ImageName& name, const Sha256& digest) {
@@ -120,7 +134,11 @@ std::variant<Described, UpstreamReply> Source::describe(Registry& registry, Item
   if (before) item.bytes = before->bytes;
   if (before && !before->is_closed)
     if (auto described = registry.describe_public(item, caller)) return *std::move(described);
-  return registry.describe(item, caller, wait);
+  return registry.describe(item, caller, wait, [&] {
+    if (!item.name.digest && accepts_all_formats(caller))
+      parts_.waiting->remember(item.name.to_string(),
+                               agent::NameRecord::withdrawal(engine::wall_clock_seconds()));
+  });
 }
 
 std::optional<FoundManifest> Source::cached(const engine::BlobSource& blob) {
@@ -206,6 +224,7 @@ Outcome<FoundManifest> Source::manifest(const ImageName& name, const Caller& cal
     const bool is_silent = failure->fault == UpstreamReply::Fault::kSilent;
     if (is_silent || failure->is_down())
       tag = parts_.waiting->look_up(name.to_string(), search_deadline(name, *failure));
+    if (tag && tag->is_withdrawal()) tag.reset();
     if (tag && !failure->response) told = describe(*listed, {true, name}, caller, Wait::kUntilDown);
   }
   auto* const failure = std::get_if<UpstreamReply>(&told);
@@ -222,7 +241,7 @@ Outcome<FoundManifest> Source::from_cluster(const ImageName& name,
   // A digest means the same bytes whatever the registry would say, so a rate limit will do too.
   if (!failure.is_unavailable()) return std::move(failure).refusal();
   if (!name.digest && !(tag && failure.is_down())) return missed(name, std::move(failure));
-  const Time until = search_deadline(name, failure);
+  const Time until = search_deadline(name, failure, tag.has_value());
   auto found =
       read_from_cluster(name.digest ? *name.digest : tag->digest, image_of(name), until, caller);
   if (!found) return missed(name, std::move(failure));
@@ -245,10 +264,27 @@ std::optional<FoundManifest> Source::read_from_cluster(const Sha256& digest,
                                                        const Caller& caller) {
   engine::BlobSource blob{digest, 0, {}, image};
   if (auto found = cached(blob)) return found;
-  const auto bytes = parts_.waiting->find({digest}, until).front();
+  const auto bytes = find({digest}, until).front();
   if (!bytes || *bytes > kMaxImageManifestBytes) return std::nullopt;
   blob.bytes = *bytes;
   return parse(blob, parts_.sender->read(blob, kPeersOnlyTime, caller.stop), "");
+}
+
+// A question that has timed out may never have left the queue, so it is repeated if time allows.
+std::vector<std::optional<std::uint64_t>> Source::find(const std::vector<Sha256>& digests,
+                                                       Time until) {
+  for (;;) {
+    const Time began = net::Loop::now();
+    auto sizes = parts_.waiting->find(digests, until);
+    const Time now = net::Loop::now();
+    if (std::ranges::all_of(sizes, [](const auto& size) { return size.has_value(); })) {
+      const std::lock_guard lock(mutex_);
+      last_found_ = now;
+      return sizes;
+    }
+    if (now - began < engine::kQuestionTimeout / 2 || now + engine::kQuestionTimeout > until)
+      return sizes;
+  }
 }
 
 // Whether the cluster has all that this host needs of the image.
@@ -263,16 +299,21 @@ bool Source::is_complete(FoundManifest image, Time until, const Caller& caller) 
   std::vector<Sha256> digests;
   for (const BlobInfo& blob : image.manifest->blobs)
     if (!blob.is_elsewhere) digests.push_back(blob.digest);
-  const auto sizes = parts_.waiting->find(digests, until);
+  const auto sizes = find(digests, until);
   return !image.manifest->names_others &&
          std::ranges::all_of(sizes, [](const auto& size) { return size.has_value(); });
 }
 
-Time Source::search_deadline(const ImageName& name, const UpstreamReply& failure) const {
+Time Source::search_deadline(const ImageName& name, const UpstreamReply& failure,
+                             bool has_tag) const {
   const Time now = net::Loop::now();
-  if (failure.response && failure.is_down()) return now + kOutageSearchTime;
-  const bool is_new_digest = name.digest && !known(name);
+  const auto before = known(name);
+  if (failure.is_down() && (has_tag || (before && !before->is_closed)))
+    return now + kQueuedSearchTime;
   const std::lock_guard lock(mutex_);
+  if (failure.is_down() && (failure.response || now < last_found_ + kQueuedSearchTime))
+    return now + kOutageSearchTime;
+  const bool is_new_digest = name.digest && !before;
   const Time* const miss = misses_.find(name.registry + "/" + name.repository);
   const bool is_repeated = is_new_digest && miss != nullptr && now < *miss + kMissMemory;
   return now + (is_repeated ? kRepeatedSearchTime : kUnreachableSearchTime);
@@ -298,10 +339,10 @@ Outcome<FoundBlob> Source::blob(const ImageName& name, const Caller& caller, Wai
   if (!failure.is_unavailable()) return std::move(failure).refusal();
   const auto before = known(name);
   // A runtime that got the manifest here may have no other way.
-  const Time until = before && !before->is_closed && !caller.retries_upstream
-                         ? net::Loop::now() + kOutageSearchTime
-                         : search_deadline(name, failure);
-  const auto bytes = parts_.waiting->find({*name.digest}, until).front();
+  Time until = search_deadline(name, failure);
+  if (before && !before->is_closed && !caller.retries_upstream)
+    until = std::max(until, net::Loop::now() + kOutageSearchTime);
+  const auto bytes = find({*name.digest}, until).front();
   if (!bytes) return missed(name, std::move(failure));
   // A manifest's length counts before a peer's.
   return FoundBlob{{*name.digest, before ? before->bytes : *bytes, {}, image_of(name)}, true};

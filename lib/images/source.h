@@ -25,12 +25,16 @@ inline constexpr int kMaxIndexDepth = 3;
 // A manifest that the swarm has not delivered in this time is read from the registry.
 inline constexpr Duration kSwarmManifestTime = std::chrono::seconds(1);
 // How long peers are searched while the registry fails. If it cannot be reached, the fault may be
-// this host's and the runtime may have a way of its own, so the search is shorter. After a miss
-// it is shorter still for the rest of that pull.
+// this host's and the runtime may have a way of its own, so the search for an unknown image is
+// shorter. After a miss it is shorter still for the rest of that pull.
 inline constexpr Duration kOutageSearchTime = std::chrono::seconds(4);
 inline constexpr Duration kUnreachableSearchTime = std::chrono::milliseconds(800);
 inline constexpr Duration kRepeatedSearchTime = std::chrono::milliseconds(100);
 inline constexpr Duration kMissMemory = std::chrono::seconds(5);
+// Each search is an announce, and trackers allow a host with few swarms only a few per second. So
+// a new host's searches queue up. The parts of a known image get this long, and for as long after a
+// success no search is shortened.
+inline constexpr Duration kQueuedSearchTime = std::chrono::seconds(10);
 
 Refused not_listed(const ImageName& name);
 
@@ -67,6 +71,8 @@ class Source {
   // Null if it is not listed.
   Registry* registry(const std::string& name) const;
   std::vector<UpstreamReport> health() const;
+  // See Upstream::recheck().
+  void recheck();
 
   Outcome<FoundManifest> manifest(const ImageName& name, const Caller& caller, Wait wait);
   // What is needed to open the blob with the name's digest.
@@ -101,8 +107,10 @@ class Source {
                                       UpstreamReply failure, const Caller& caller);
   std::optional<FoundManifest> read_from_cluster(const Sha256& digest, const std::string& image,
                                                  Time until, const Caller& caller);
+  std::vector<std::optional<std::uint64_t>> find(const std::vector<Sha256>& digests, Time until);
   bool is_complete(FoundManifest image, Time until, const Caller& caller);
-  Time search_deadline(const ImageName& name, const UpstreamReply& failure) const;
+  Time search_deadline(const ImageName& name, const UpstreamReply& failure,
+                       bool has_tag = false) const;
   Refused missed(const ImageName& name, UpstreamReply failure);
 
   const MirrorParts parts_;
@@ -114,6 +122,7 @@ class Source {
   // By repository and digest: so the repository's registry has named them.
   Recent<std::string, Known> known_{kMaxKnownBlobs};
   Recent<std::string, Time> misses_{kMaxKnownRepositories};  // by repository
+  Time last_found_ = Time::min();                            // in the cluster
 };
 
 }  // namespace p2p::images

@@ -49,6 +49,8 @@ class Tokens {
         scope_prefix_(std::move(scope_prefix)),
         server_(std::move(server), std::move(client)) {}
 
+  Upstream& server() { return server_; }
+
   // The value of an Authorization header; empty if there is no valid token.
   std::string authorization(const std::string& repository) const;
   // The URL of a new token, if the response is a refusal that asks for one.

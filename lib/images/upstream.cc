@@ -27,6 +27,8 @@ constexpr Duration kTrialInterval = std::chrono::seconds(3);
 constexpr Duration kFaultMemory = std::chrono::minutes(1);
 // A failure that comes sooner, such as a refused connection, costs too little to be remembered.
 constexpr Duration kQuickFailure = std::chrono::seconds(1);
+// The pauses between the pings of a failing server grow with the outage, up to this.
+constexpr Duration kMaxRecheckInterval = std::chrono::minutes(1);
 
 bool is_http_url(std::string_view url) {
   return url.starts_with("https://") || url.starts_with("http://");
@@ -81,6 +83,9 @@ struct Upstream::State {
 
   // These need the mutex.
   void on_response(Time began);
+  void on_outcome(const UpstreamReply& reply);
+  UpstreamReply reply_of(Result<std::unique_ptr<origin::Response>> opened, Time began,
+                         bool is_from_storage);
   Fault on_error(const Error& error, Time began);
   Time deadline(Wait wait, Time now);
   UpstreamReply silence(Time since);
@@ -97,6 +102,8 @@ struct Upstream::State {
   bool is_pinging = false;
   Time slow_until = Time::min(), storage_down_until = Time::min();
   Time trial_began = Time::min();
+  Time recheck_at = kNever;
+  std::string recheck_url;
 };
 
 void Upstream::State::on_response(Time began) {
@@ -105,6 +112,23 @@ void Upstream::State::on_response(Time began) {
   last_response = now;
   silent_since.reset();
   is_unreachable = false;
+}
+
+void Upstream::State::on_outcome(const UpstreamReply& reply) {
+  const Time now = net::Loop::now();
+  reply.is_unavailable() ? health.on_failure(reply.why, now) : health.on_success(now);
+  recheck_at = now + std::clamp(health.down_for(now), kTrialInterval, kMaxRecheckInterval);
+}
+
+UpstreamReply Upstream::State::reply_of(Result<std::unique_ptr<origin::Response>> opened,
+                                        Time began, bool is_from_storage) {
+  if (!opened)
+    return {nullptr, is_from_storage ? Fault::kOther : on_error(opened.error(), began),
+            opened.error().message, "", opened.error().cause};
+  if (!is_from_storage) on_response(began);
+  UpstreamReply reply{*std::move(opened)};
+  reply.why = absl::StrCat(config.name, " responded with status ", reply.status());
+  return reply;
 }
 
 Fault Upstream::State::on_error(const Error& error, Time began) {
@@ -143,20 +167,8 @@ void Upstream::State::run(origin::Request request, Pending& pending) {
     lock.lock();
   }
   if (pending.stop.stop_requested()) return;
-  UpstreamReply reply;
-  if (opened) {
-    reply.response = *std::move(opened);
-    reply.why = absl::StrCat(config.name, " responded with status ", reply.status());
-    if (pending.storage.empty()) on_response(pending.began);
-  } else {
-    reply.fault = pending.storage.empty() ? on_error(opened.error(), pending.began) : Fault::kOther;
-    reply.why = opened.error().message;
-    reply.cause = opened.error().cause;
-  }
-  if (reply.is_unavailable())
-    health.on_failure(reply.why, net::Loop::now());
-  else
-    health.on_success(net::Loop::now());
+  UpstreamReply reply = reply_of(std::move(opened), pending.began, !pending.storage.empty());
+  on_outcome(reply);
   pending.reply = std::move(reply);
   pending.changed.notify_all();
 }
@@ -165,12 +177,11 @@ void Upstream::State::run_pings(const std::string& url) {
   const std::stop_token stop = ended.get_token();
   do {
     const Time began = net::Loop::now();
-    const auto opened = client->open({.url = url, .head = true, .follows_redirects = false}, stop);
+    auto opened = client->open({.url = url, .head = true, .follows_redirects = false}, stop);
     const std::lock_guard lock(mutex);
-    if (opened)
-      on_response(began);
-    else
-      on_error(opened.error(), began);
+    if (stop.stop_requested()) return;
+    const UpstreamReply reply = reply_of(std::move(opened), began, false);
+    if (health.is_down()) on_outcome(reply);
     is_pinging = silent_since.has_value();
     if (!is_pinging) return;
   } while (origin::pause_for(kTrialInterval, stop));
@@ -194,7 +205,7 @@ UpstreamReply Upstream::State::silence(Time since) {
   const bool is_down = is_unreachable || now - *silent_since >= config.down_time;
   UpstreamReply reply{nullptr, is_down ? Fault::kDown : Fault::kSilent,
                       config.name + " is not responding"};
-  health.on_failure(reply.why, now);
+  on_outcome(reply);
   return reply;
 }
 
@@ -214,6 +225,7 @@ UpstreamReply Upstream::open(origin::Request request, const Options& options,
   pending->storage_since = began;
 
   std::unique_lock lock(state.mutex);
+  state.recheck_url = ping_url;
   const Time deadline = options.storage.empty() ? state.deadline(options.wait, began) : kNever;
   if (deadline <= began) return state.silence(began);
   if (deadline != kNever && !state.silent_since && began >= state.slow_until)
@@ -265,9 +277,12 @@ void Upstream::ping(const std::string& url) {
   threads_.post([state = state_, url] { state->run_pings(url); }, [] {});
 }
 
-void Upstream::on_failure(std::string_view reason) {
-  const std::lock_guard lock(state_->mutex);
-  state_->health.on_failure(reason, net::Loop::now());
+void Upstream::recheck() {
+  std::unique_lock lock(state_->mutex);
+  if (!state_->health.is_down() || net::Loop::now() < state_->recheck_at) return;
+  const std::string url = state_->recheck_url;
+  lock.unlock();
+  ping(url);
 }
 
 UpstreamReport Upstream::report() const {

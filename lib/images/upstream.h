@@ -113,8 +113,9 @@ class Upstream {
   ~Upstream();
 
   UpstreamReply open(origin::Request request, const Options& options, const std::stop_token& stop);
-  // For a failure that open() cannot see.
-  void on_failure(std::string_view reason);
+  // Call regularly; does not block. Pings a failing server now and then, so that its recovery shows
+  // without another request.
+  void recheck();
   UpstreamReport report() const;
 
  private:

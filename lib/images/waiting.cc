@@ -63,7 +63,10 @@ Result<std::shared_ptr<engine::Reader>> Waiting::open(engine::BlobSource order, 
   using Opened = Result<std::shared_ptr<engine::Reader>>;
   const auto answer = std::make_shared<Answer<Opened>>();
   post([this, answer, order = std::move(order), on_found = std::move(on_found)]() mutable {
-    if (on_found && !order.is_closed)
+    // A blob without an origin was just found, and another search would cost two announces.
+    if (on_found && order.origin.url.empty())
+      on_found();
+    else if (on_found && !order.is_closed)
       blobs_->find(order.digest, [on_found = std::move(on_found)](const auto& bytes) {
         if (bytes) on_found();
       });

@@ -3,6 +3,7 @@
 set(topics
   address
   agent
+  alert_recovery
   busy_lab
   cloud_clients
   cluster
@@ -18,6 +19,7 @@ set(topics
   health
   help
   http
+  images_docker
   images_policy
   images_setup
   node_setup
@@ -104,7 +106,7 @@ add_e2e_classes(replicas Commands Origins Faults Gossip Beside95243c0 Beside724b
 add_e2e_classes(retention References Folders Seeds Purges Drain Damage ControlState HostsAndDoctor Beside724bd89 Upgraded724bd89
                 Upgraded6581126)
 add_e2e_classes(state_files Table Store Cluster Tracker Member Follower Deployment Publisher Seed Update Part Resume ResumeUrl Doubts)
-add_e2e_classes(replicas_images Public Private)
+add_e2e_classes(replicas_images Public AirGap Private)
 add_e2e_classes(access Rotation KeyFile Closing Beside1cb07e5 Beside95243c0 Beside724bd89 Beside6581126)
 add_e2e_classes(matrix Path Stdout Store Detached Mount Http Follow Options)
 add_e2e_classes(engine Commands Limits LimitsWithASmallStore Parts Resume OriginDown Mounts AsRoot)

@@ -5,6 +5,7 @@ import contextlib
 import http.client
 import os
 import threading
+import time
 
 from harness import DEADLINE, free_port
 from hosts import MIB, Host, Hosts, http_get, wait_until
@@ -40,6 +41,10 @@ class Scenario(Hosts):
 
     def fail_with(self, status):
         self.upstream.quirk = lambda handler: handler.respond(status)
+
+    def restart(self, host):
+        host.agent.stop()
+        host.restart_agent()
 
     def wait_stored(self, host):
         wait_until(lambda: all(each["state"] == "complete" for each in host.run("list", "--json").json_lines()), "all is stored")
@@ -118,6 +123,51 @@ class Registries(Scenario):
             self.wait_stored(host)
             after_pull()
 
+    def test_a_withdrawn_tag_does_not_return_from_any_host(self):
+        self.start_cluster(key=True)
+        holders, witness = [self.agent(name) for name in "abc"], self.agent("witness")
+        manifest, blobs = self.upstream.push()
+        for host in holders:
+            self.pull(host, manifest, blobs)
+        self.fail_with(404)
+        self.assertEqual(self.get(witness, "manifests/v1").status, 404)
+        withdrawn = int(time.time())
+        self.fail_with(503)
+        self.restart(witness)
+        new = self.agent("new")
+        for host in (witness, new, holders[0]):
+            self.assertEqual(self.get(host, "manifests/v1").status, 503)
+        self.assertEqual(self.get(new, f"manifests/sha256:{sha256(manifest)}").body, manifest)
+
+        wait_until(lambda: time.time() >= withdrawn + 1, "a record can be newer")
+        self.upstream.quirk = lambda _: False
+        self.pull(holders[1], manifest, blobs)
+        self.fail_with(503)
+        self.pull(holders[1], manifest, blobs)
+
+    def test_only_a_clear_refusal_withdraws_a_tag(self):
+        host, tokens = self.agent("a"), Upstream()
+        self.addCleanup(tokens.close)
+        challenge = {"WWW-Authenticate": f'Bearer realm="{tokens.url}/token"'}
+        old_client = {"Accept": "application/vnd.docker.distribution.manifest.v2+json"}
+        image = self.upstream.push()
+        for why, status, headers, token_status, client, is_withdrawn in (
+                ("deleted", 404, {}, None, {}, True),
+                ("a format that the client does not take", 404, {}, None, old_client, False),
+                ("a firewall", 403, {}, None, {}, False),
+                ("private, with passwords", 401, {"WWW-Authenticate": 'Basic realm="r"'}, None, {}, True),
+                ("a busy token server", 401, challenge, 429, {}, False),
+                ("private, with no anonymous token", 401, challenge, 403, {}, True),
+                ("private, with a useless token", 403, challenge, 200, {}, True)):
+            with self.subTest(why):
+                self.upstream.quirk = lambda _: False
+                self.pull(host, *image)
+                self.upstream.quirk = lambda handler: handler.respond(status, headers)
+                tokens.quirk = lambda handler: handler.respond(token_status, body=b'{"token": "t"}')
+                self.assertEqual(self.get(host, "manifests/v1", **client).status, status)
+                self.fail_with(503)
+                self.assertEqual(self.get(host, "manifests/v1").status, 503 if is_withdrawn else 200)
+
 
 class Hubs(Scenario):
     def setUp(self):
@@ -152,6 +202,30 @@ class Hubs(Scenario):
         peer = self.agent("b")
         wait_until(lambda: request(peer.mirror, f"/hf/org/model/resolve/{self.upstream.commit}/weights.bin").body == self.files["weights.bin"],
                    "a peer has the file")
+
+    def test_a_withdrawn_branch_does_not_return(self):
+        host, info, file = self.agent("a"), "/hf/api/models/org/model/revision/main", "/hf/org/model/resolve/main/config.json"
+        self.upstream.upload({"config.json": b"{}"})
+
+        def answer(status, code=None):
+            return lambda handler: handler.respond(status, {"X-Error-Code": code} if code else {})
+
+        for why, quirk, path, headers, is_withdrawn in (
+                ("deleted, seen by a file", answer(404, "RevisionNotFound"), file, {}, True),
+                ("deleted, seen by the API", answer(404, "RevisionNotFound"), info, TOKEN, True),
+                ("private", answer(401, "RepoNotFound"), file, {}, True),
+                ("gated", answer(403, "GatedRepo"), file, TOKEN, True),
+                ("a wrong token", answer(401), file, TOKEN, False),
+                ("a firewall", answer(403), info, {}, False),
+                ("private, seen by its owner", lambda handler: not handler.headers["Authorization"] and handler.respond(401), file, TOKEN, True)):
+            with self.subTest(why):
+                self.upstream.quirk = lambda _: False
+                snapshot(host.mirror, "/hf")
+                self.upstream.quirk = quirk
+                request(host.mirror, path, **headers)
+                self.fail_with(503)
+                self.assertEqual([request(host.mirror, each).status for each in (info, file)], [503 if is_withdrawn else 200] * 2)
+        self.assertEqual(request(host.mirror, file.replace("main", self.upstream.commit)).body, b"{}")
 
     def test_a_fetch_through_the_mirror_reuses_files_and_survives_an_outage(self):
         host = self.agent("a")

@@ -3,15 +3,19 @@
 import base64
 import json
 import os
+import signal
 import subprocess
 import threading
 import time
+import unittest
+import unittest.mock
 import urllib.parse
 
 from harness import DEADLINE, REFUSED, UNREACHABLE, USAGE, free_port
-from hosts import files_in, wait_until
+from hosts import files_in, http_get, wait_until
 from images_setup_test import needs
 from replicas_test import Cluster
+from retention_test import A_YEAR_AHEAD, FAKETIME
 from upstream import MANIFEST, Upstream, request, sha256
 
 INDEX = "application/vnd.oci.image.index.v1+json"
@@ -116,6 +120,20 @@ class Images(Cluster):
                                f"docker://{host.mirror}/{APP}", f"dir:{target}"],
                               env={**self.env, "no_proxy": "*"}, capture_output=True, text=True, timeout=DEADLINE)
         return done.stderr if done.returncode else {sha256(path.read_bytes()) for path in files_in(target)}
+
+    def start_containerd(self, host):
+        """Returns a function that pulls from the host's mirror alone. Unlike skopeo, containerd shows a mirror its login."""
+        folder = self.folder / "containerd"
+        folder.mkdir()
+        (folder / "config.toml").write_text('version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"]\n')
+        daemon = subprocess.Popen(["containerd", "--config", folder / "config.toml", "--root", folder / "root", "--state", folder / "state",
+                                   "--address", folder / "sock"], stderr=subprocess.DEVNULL)
+        self.addCleanup(daemon.wait)
+        self.addCleanup(daemon.terminate)
+        wait_until((folder / "sock").exists, "containerd listens")
+        fetch = ["ctr", "--address", folder / "sock", "content", "fetch", "--plain-http"]
+        return lambda *flags, image=APP: subprocess.run([*fetch, *flags, f"{host.mirror}/{image}"],
+                                                        env={**self.env, "no_proxy": "*"}, capture_output=True, text=True, timeout=DEADLINE)
 
 
 class Public(Images):
@@ -237,6 +255,74 @@ class Public(Images):
         self.assertEqual(files_in(self.publisher.folder / "tmp"), [])
 
 
+class AirGap(Images):
+    def pull_other_tags(self, host):
+        """More than an agent remembers, all newer than the replicated one."""
+        began = int(time.time())
+        wait_until(lambda: time.time() >= began + 1, "a record can be newer")
+        index = self.registry.push_image("other")[0]
+        for number in range(1010):
+            self.registry.put("other", INDEX, index, f"t{number}")
+            self.assertEqual(self.get(host, f"manifests/t{number}", "other").status, 200)
+
+    def restart_a_year_later(self, holder, swarms):
+        """After a power cut, only the tracker and this holder return. Returns a new host with an empty store."""
+        for process in self.processes:
+            process.stop(signal.SIGKILL)
+        with unittest.mock.patch.dict(self.env, A_YEAR_AHEAD, NO_FAKE_STAT="1"):
+            self.start_tracker()
+            self.wait_reporting(holder.restart_agent())
+            holder.run("gc")
+            new = self.mirror(space=None)
+        wait_until(lambda: f"\np2p_tracker_swarms {swarms}\n".encode() in http_get(self.tracker_http, "/metrics")[1], "all is announced again")
+        return new
+
+    @needs("skopeo", "containerd", "ctr")
+    @unittest.skipUnless(FAKETIME, "needs libfaketime")
+    def test_a_replicated_image_reaches_new_hosts_without_its_registry(self):
+        holder = self.mirror()
+        index, layers = self.registry.push_image()
+        self.warm(APP, "--platform", "all")
+        self.pull_other_tags(holder)
+        self.registry.close()
+        self.assertIn(sha256(layers[OWN][0]), self.skopeo(self.mirror(space=None)))
+        late_holder = self.mirror()
+        wait_until(lambda: self.rows()[APP + " --platform all"]["complete"] == 2, "the new holder has a copy")
+
+        self.registry_flags = ("--registry", f"r.test=https://{'x' * 64}.invalid")  # too long for a DNS label, so no query is sent
+        new = self.restart_a_year_later(holder, swarms=10 + 1000)  # blobs and tags
+        pull = self.start_containerd(new)
+        for image in (APP, f"r.test/app@sha256:{sha256(index)}"):
+            pulled = pull("--platform", f"linux/{OWN}", image=image)
+            self.assertEqual(pulled.returncode, 0, pulled.stderr)
+
+        pulled = self.skopeo(self.restart_a_year_later(late_holder, swarms=10 + 1), "--all")
+        for layer, in layers.values():
+            self.assertIn(sha256(layer), pulled)
+
+    @needs("skopeo")
+    def test_a_new_host_finds_many_layers_within_the_announce_rate(self):
+        self.mirror()
+        layers = self.registry.push_image(shared=[os.urandom(1000) for _ in range(25)])[1][OWN]
+        self.warm()
+        self.registry.close()
+        pulled = self.skopeo(self.mirror(space=None))
+        for layer in layers:
+            self.assertIn(sha256(layer), pulled)
+
+    def test_a_replica_does_not_revive_a_withdrawn_tag(self):
+        holder = self.mirror()
+        index = self.registry.push_image()[0]
+        self.warm()
+        del self.registry.resources["/v2/app/manifests/v1"]
+        self.assertEqual(self.get(holder, "manifests/v1").status, 404)
+        self.registry.go_down()
+        holder.agent.stop()
+        self.wait_reporting(holder.restart_agent())
+        self.assertEqual(self.get(holder, "manifests/v1").status, 503)
+        self.assertEqual(self.get(holder, f"manifests/sha256:{sha256(index)}").body, index)
+
+
 class Private(Images):
     def setUp(self):
         super().setUp()
@@ -248,20 +334,6 @@ class Private(Images):
         written += [process.error_text().encode() for process in self.processes]
         secrets = [PASSWORD, AUTH, REFRESH_TOKEN, *(token.split()[1] for token in self.registry.tokens)]
         self.assertEqual([secret for secret in secrets if any(secret.encode() in each for each in written)], [])
-
-    def start_containerd(self, host):
-        """Returns a function that pulls from the host's mirror alone. Unlike skopeo, containerd shows a mirror its login."""
-        folder = self.folder / "containerd"
-        folder.mkdir()
-        (folder / "config.toml").write_text('version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"]\n')
-        daemon = subprocess.Popen(["containerd", "--config", folder / "config.toml", "--root", folder / "root", "--state", folder / "state",
-                                   "--address", folder / "sock"], stderr=subprocess.DEVNULL)
-        self.addCleanup(daemon.wait)
-        self.addCleanup(daemon.terminate)
-        wait_until((folder / "sock").exists, "containerd listens")
-        fetch = ["ctr", "--address", folder / "sock", "content", "fetch", "--plain-http"]
-        return lambda *flags: subprocess.run([*fetch, *flags, f"{host.mirror}/{APP}"],
-                                             env={**self.env, "no_proxy": "*"}, capture_output=True, text=True, timeout=DEADLINE)
 
     @needs("skopeo", "containerd", "ctr")
     def test_a_warmed_image_still_needs_a_login(self):

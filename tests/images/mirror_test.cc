@@ -199,7 +199,8 @@ TEST_CASE("closed images need a login at each request") {
   for (const auto& order : world.host.get([](auto& blobs) { return blobs.orders(); }))
     CHECK(order.is_closed);
   CHECK(world.registry.count("GET /token [") == 0);  // it is the caller who logs in there
-  CHECK(world.host.get([](auto& blobs) { return blobs.names(); }).empty());
+  for (const auto& [name, record] : world.host.get([](auto& blobs) { return blobs.names(); }))
+    CHECK(record.is_withdrawal());
 
   // It is here now, and still for nobody else.
   CHECK(world.host.ask(manifest).status == 401);
