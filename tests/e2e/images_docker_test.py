@@ -3,6 +3,7 @@
 import ctypes
 import json
 import os
+import pathlib
 import shutil
 import signal
 import subprocess
@@ -48,12 +49,8 @@ class Docker(Scenario):
     def set_up(self, *flags):
         """Also does what the command advises. Returns the output."""
         said = "\n".join(filter(None, self.publisher.run("images", "setup", "--docker", "--registry", "docker.io", *flags).out))
-        if "run: systemctl restart docker" in said:
-            self.dockerd.stop()
-            self.start_dockerd()
-        else:
-            self.assertIn("run: systemctl reload docker", said)
-            self.dockerd.process.send_signal(signal.SIGHUP)
+        self.assertIn("run: systemctl reload docker", said)
+        self.dockerd.process.send_signal(signal.SIGHUP)
         return said
 
     def wait_mirrors(self, *hosts):
@@ -81,7 +78,9 @@ class Docker(Scenario):
             self.wait_mirrors(host)
             self.assertTrue(self.pulls())
             self.assertGreater(self.metric(host, "p2p_images_requests_total"), 0)
-        self.assertIn("stops its containers", self.set_up("--undo"))
+        self.set_up("--undo")
         self.wait_mirrors()
         self.assertFalse(self.pulls())
-        self.assertEqual(set(os.listdir("/etc/docker")) - {"key.json"}, set())
+        self.assertEqual(json.loads(pathlib.Path("/etc/docker/daemon.json").read_text()), {"registry-mirrors": []})
+        self.set_up("--mirror", first.mirror)
+        self.wait_mirrors(first)

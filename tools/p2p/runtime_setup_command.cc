@@ -155,11 +155,8 @@ void print_setup(const SetupOptions& options, const MirrorSetup& setup,
   if (options.dry_run && !outcome.changes.empty())
     print("dry run: no file was changed\n");
   else if (!outcome.commands.empty())
-    print(
-        absl::StrCat("To apply this, run: ", absl::StrJoin(outcome.commands, " && "),
-                     std::ranges::count(outcome.commands, images::setup::kRestartDocker) > 0
-                         ? "\nRestarting Docker stops its containers, unless live-restore is on.\n"
-                         : "\nRunning containers are not affected.\n"));
+    print(absl::StrCat("To apply this, run: ", absl::StrJoin(outcome.commands, " && "),
+                       "\nRunning containers are not affected.\n"));
 }
 
 Result<int> set_up(const SetupOptions& options) {

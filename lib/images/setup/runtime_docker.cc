@@ -220,7 +220,7 @@ std::string without(const std::string& text, std::size_t begin, std::size_t end)
   return text.substr(0, begin) + text.substr(end);
 }
 
-std::string without_mirror(const std::string& text, const std::string& url) {
+std::string without_mirror(const std::string& text, const std::string& url, bool keeps_key) {
   const std::vector<Member> members = members_of(text);
   const Member* mirrors = mirrors_of(members);
   if (!mirrors || text[mirrors->value] != '[') return text;
@@ -233,7 +233,8 @@ std::string without_mirror(const std::string& text, const std::string& url) {
     if (text[at] == ',') at = skip_blanks(text, at + 1);
   }
   if (end == 0) return text;
-  return count == 1 ? without(text, mirrors->begin, mirrors->end) : without(text, begin, end);
+  return count == 1 && !keeps_key ? without(text, mirrors->begin, mirrors->end)
+                                  : without(text, begin, end);
 }
 
 // The URLs that earlier runs have added. Earlier versions left no record, but the same URL in the
@@ -247,13 +248,8 @@ Result<std::vector<std::string>> earlier_mirrors(RuntimeFiles& files) {
   return urls;
 }
 
-// A reload keeps the value of a key that has left the file (daemon/reload.go). BuildKit reads the
-// mirrors at the start or, in later versions, caches them for each repository.
-void note_change(const nlohmann::json& config, RuntimeNotes& notes) {
-  if (!config.contains(kKey)) {
-    notes.command = kRestartDocker;
-    return;
-  }
+// BuildKit reads the mirrors at the start or, in later versions, caches them for each repository.
+void note_change(RuntimeNotes& notes) {
   notes.command = "systemctl reload docker";
   notes.lines.emplace_back(
       "`docker build` may keep the previous mirrors until dockerd restarts, since a reload does "
@@ -269,15 +265,21 @@ Status take_out_of_config(RuntimeFiles& files, const MirrorSetup& setup, Runtime
   if (!old || is_blank(*old)) return {};
   const std::string shown = files.shown(place).string();
   P2P_TRY(read_object(*old, shown));
-  std::string text = without_mirror(*old, "http://" + setup.mirror);
-  for (const std::string& url : earlier) text = without_mirror(text, url);
+  // A reload keeps the value of a key that has left the file (daemon/reload.go), and a restart
+  // would stop containers. So a running dockerd gets an empty list.
+  P2P_ASSIGN(const std::optional<std::string> pid, files.read("/run/docker.pid"));
+  std::string text = without_mirror(*old, "http://" + setup.mirror, pid.has_value());
+  for (const std::string& url : earlier) text = without_mirror(text, url, pid.has_value());
   if (text == *old) return {};
   P2P_ASSIGN(const nlohmann::json rest, read_object(text, shown));
   if (rest.empty() && !files.has_backup(place))
     files.remove(place);
   else
     files.replace(place, rest.empty() ? "{}" + line_end_of(text) : text);
-  note_change(rest, notes);
+  note_change(notes);
+  if (!rest.contains(kKey))
+    notes.lines.emplace_back(
+        "found no running dockerd; if there is one, it keeps the mirror until it restarts");
   return {};
 }
 
@@ -306,12 +308,12 @@ Status add_to_config(RuntimeFiles& files, const MirrorSetup& setup, RuntimeNotes
   }
   const std::string with_earlier = text;
   for (const std::string& each : earlier)
-    if (each != url) text = without_mirror(text, each);
+    if (each != url) text = without_mirror(text, each, true);
   if (text == old) return {};
   files.replace(place, text);
   if (text != with_earlier) files.skip_backup(place);
   files.replace(kEntryRecord, absl::StrCat(std::string(kSetupMark), "\n", url, "\n"));
-  note_change(expected, notes);
+  note_change(notes);
   return {};
 }
 

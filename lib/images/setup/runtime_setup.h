@@ -64,8 +64,6 @@ std::vector<RuntimeStatus> runtime_status(const std::filesystem::path& root,
                                           const MirrorSetup& setup);
 
 inline constexpr const char* kRestartContainerd = "systemctl restart containerd";
-// Unlike the other commands, this one stops containers.
-inline constexpr const char* kRestartDocker = "systemctl restart docker";
 // Whether containerd was started before an earlier set-up changed its configuration. False if
 // neither its socket nor its process is visible beneath the root.
 bool containerd_awaits_restart(const std::filesystem::path& root, const MirrorSetup& setup);
