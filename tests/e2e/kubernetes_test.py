@@ -469,7 +469,8 @@ class Chart(Rendering):
     def test_all_values_and_none_give_valid_objects(self):
         everything, nothing = self.render(EVERYTHING), self.render(NOTHING)
         self.assert_well_formed(everything + nothing)
-        self.assertEqual({each["kind"] for each in nothing}, {"ConfigMap", "DaemonSet", "Deployment", "Role", "RoleBinding", "Service", "ServiceAccount"})
+        self.assertEqual({each["kind"] for each in nothing},
+                         {"ConfigMap", "DaemonSet", "Deployment", "Role", "RoleBinding", "Service", "ServiceAccount"})
         self.assertEqual([pod_of(each)["imagePullSecrets"] for each in everything if pod_of(each)], [[{"name": "login"}]] * 9)
         agent = pod_named(everything, "p2p-agent")
         self.assertEqual(value_of("--tracker", agent).split(","), ["t.example:7000", *(f"p2p-tracker{n}.007.svc:7000" for n in ("", "-2", "-3"))])
@@ -606,7 +607,8 @@ class Chart(Rendering):
     def test_bad_values_are_refused_by_name(self):
         for values, expected in (({"image": ""}, "--set image="), ({"image": "a.example/p2p:0.3.0"}, "needs an image of version"),
                                  ({"models": [{"name": "m", "secret": "s", "namespaces": [f"{n:063}" for n in range(2000)]}]}, "too many"),
-                                 ({"priorityClass": {"name": "system-p2p"}}, "reserved"), ({"registry": []}, "registry"), ({"store": {"path": "/"}}, "path"),
+                                 ({"priorityClass": {"name": "system-p2p"}}, "reserved"),
+                                 ({"registry": []}, "registry"), ({"store": {"path": "/"}}, "path"),
                                  ({"registries": ["https://a.example"]}, "without a scheme"), ({"store": {"maxSize": "much"}}, "maxSize"),
                                  ({"tracker": {"count": 0}}, "tracker.external"), ({"caCertificates": "ca.crt"}, "caCertificates"),
                                  ({"store": {"maxSize": "10GB", "replicaSpace": "10GiB"}}, "cannot be larger"),

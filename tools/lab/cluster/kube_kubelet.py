@@ -75,10 +75,11 @@ class Container:
         self.started_at = 0.0
         self._probed: tuple[float, object] = (0.0, None)
         fields = {"status.hostIP": pod.address, "spec.nodeName": pod.node}
-        self._variables = {"PATH": "/opt/bin:/usr/bin:/usr/sbin", "KUBERNETES_SERVICE_HOST": pod.kubelet.plane.address(CONTROL),
-                           "KUBERNETES_SERVICE_PORT": "6443"}
+        self._variables: dict[str, str] = {"PATH": "/opt/bin:/usr/bin:/usr/sbin", "KUBERNETES_SERVICE_HOST": pod.kubelet.plane.address(CONTROL),
+                                           "KUBERNETES_SERVICE_PORT": "6443"}
         for each in spec.get("env", []):
-            self._variables[each["name"]] = fields[each["valueFrom"]["fieldRef"]["fieldPath"]] if "valueFrom" in each else self._expand(each.get("value", ""))
+            source = each.get("valueFrom")
+            self._variables[each["name"]] = fields[source["fieldRef"]["fieldPath"]] if source else self._expand(each.get("value", ""))
 
     def _expand(self, text: str) -> str:
         return re.sub(r"\$\((\w+)\)", lambda found: self._variables.get(found[1], found[0]), text)
@@ -86,8 +87,9 @@ class Container:
     def spawn(self, command: list[str], captures: bool = False) -> "subprocess.Popen[bytes]":
         kubelet = self.pod.kubelet
         words: list[object] = ["bwrap", "--die-with-parent", "--ro-bind", "/usr", "/usr", "--dev", "/dev", "--proc", "/proc", "--dir", "/etc",
-                               "--dir", "/opt/bin", "--dir", "/var/lib", "--dir", "/run", "--dir", "/host", "--ro-bind", kubelet.binary, "/opt/bin/p2p",
-                               "--ro-bind", kubelet.plane.folder / "hosts", "/etc/hosts", "--unshare-uts", "--hostname", self.pod.node]
+                               "--dir", "/opt/bin", "--dir", "/var/lib", "--dir", "/run", "--dir", "/host", "--unshare-uts",
+                               "--hostname", self.pod.node, "--ro-bind", kubelet.binary, "/opt/bin/p2p",
+                               "--ro-bind", kubelet.plane.folder / "hosts", "/etc/hosts"]
         words += [] if self.pod.spec.get("hostPID") else ["--unshare-pid", "--as-pid-1"]
         for name in ("bin", "lib", "lib64"):
             words += ["--symlink", f"usr/{name}", f"/{name}"]
@@ -142,11 +144,11 @@ class Pod:
     def __init__(self, kubelet: "Kubelet", pod: Json) -> None:
         self.kubelet, self.spec, self.metadata, self.path = kubelet, pod["spec"], pod["metadata"], path_of(pod)
         self.node: str = self.spec["nodeName"]
-        self.address = kubelet.plane.address(self.node)
+        self.address: str = kubelet.plane.address(self.node)
         self.workload: str = self.metadata.get("labels", {}).get("app.kubernetes.io/name", "app")
         self.folder = kubelet.root(self.node) / "pods" / self.metadata["uid"]
         self.volumes: dict[str, pathlib.Path] = {}
-        self.empty_dirs = [self.folder / volume["name"] for volume in self.spec.get("volumes", []) if "emptyDir" in volume]
+        self.empty_dirs: list[pathlib.Path] = [self.folder / volume["name"] for volume in self.spec.get("volumes", []) if "emptyDir" in volume]
         self._is_fake = self.workload.startswith("p2p-tracker")
         self.containers = [] if self._is_fake else [Container(self, each) for each in self.spec["containers"]]
         self._helpers: list[subprocess.Popen[bytes] | None] = []

@@ -129,8 +129,8 @@ class Driver:
             raise Failed(f"the upgrade has failed: {output[-600:]}")
 
     def random_model(self, name: str) -> Json:
-        return {"name": name, "source": self.random.choice(list(self.sources)), "namespaces": self.random.sample(NAMESPACES, self.random.randint(1, 2)),
-                "nodeSelector": self.random.choice([{}, {}, {"gpu": "yes"}])}
+        return {"name": name, "source": self.random.choice(list(self.sources)),
+                "namespaces": self.random.sample(NAMESPACES, self.random.randint(1, 2)), "nodeSelector": self.random.choice([{}, {}, {"gpu": "yes"}])}
 
     def change_value(self) -> str:
         section, key = self.random.choice(list(CHOICES))
@@ -184,7 +184,8 @@ class Driver:
             self.api.call("DELETE", f"/api/v1/persistentvolumes/p2p-model-{name}.{namespace}")
         if is_taken and self.api.call("GET", f"/api/v1/namespaces/{namespace}"):
             time.sleep(0.2)
-            self.api.call("POST", claims, {"metadata": {"name": name}, "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}})
+            spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+            self.api.call("POST", claims, {"metadata": {"name": name}, "spec": spec})
             self.settle()
             self.api.call("DELETE", f"{claims}/{name}")
         return f"{namespace}/{name}{' and its volume' * with_volume}{', then taken' * is_taken}"
@@ -221,7 +222,8 @@ class Driver:
         self.api.call("POST", f"/api/v1/namespaces/{namespace}/pods", {"metadata": {"name": name}, "spec": {
             "automountServiceAccountToken": False, "volumes": [{"name": "model", "persistentVolumeClaim": {"claimName": model["name"]}}],
             "tolerations": [{"key": key, "operator": "Exists"} for key in (STARTUP_TAINT, DEDICATED["key"], *LEAVING_TAINTS)],
-            "containers": [{"name": "app", "image": "app", "command": ["sleep", "infinity"], "volumeMounts": [{"name": "model", "mountPath": "/model"}]}]}})
+            "containers": [{"name": "app", "image": "app", "command": ["sleep", "infinity"],
+                            "volumeMounts": [{"name": "model", "mountPath": "/model"}]}]}})
         return f"{name} with {namespace}/{model['name']}"
 
     # ---- nodes
@@ -236,7 +238,8 @@ class Driver:
         os.mknod(root / "run/containerd/containerd.sock", stat.S_IFSOCK)
         # n1 always has room for the trackers and the controller.
         self.api.call("POST", "/api/v1/nodes", {
-            "metadata": {"name": name, "labels": {"kubernetes.io/os": "linux", "kubernetes.io/hostname": name, "gpu": self.random.choice(["yes", "no"]),
+            "metadata": {"name": name, "labels": {"kubernetes.io/os": "linux", "kubernetes.io/hostname": name,
+                                                  "gpu": self.random.choice(["yes", "no"]),
                                                   "pool": "a" if name == NODES[0] else self.random.choice("ab")}},
             "spec": {"taints": [{"key": STARTUP_TAINT, "effect": "NoSchedule"}]},
             "status": {"capacity": {"cpu": "8", "memory": "8Gi", "pods": "50"}, "conditions": [{"type": "Ready", "status": "True"}]}})
@@ -252,9 +255,10 @@ class Driver:
 
     def relabel_node(self) -> str:
         name = self.random.choice(NODES)
-        key, values = self.random.choice([(ZONE, ["z1", "z2", None]), ("gpu", ["yes", "no"]), (f"p2p-model/{MODELS[0]}", ["ready", "absent", None]),
-                                          ("pool", ["a"] if name == NODES[0] else ["a", "b"])])
-        labels = {key: self.random.choice(values)}
+        choices: dict[str, list[str | None]] = {ZONE: ["z1", "z2", None], "gpu": ["yes", "no"], f"p2p-model/{MODELS[0]}": ["ready", "absent", None],
+                                                "pool": ["a"] if name == NODES[0] else ["a", "b"]}
+        key = self.random.choice(list(choices))
+        labels = {key: self.random.choice(choices[key])}
         self.api.call("PATCH", f"/api/v1/nodes/{name}", {"metadata": {"labels": labels}})
         return f"{name} {labels}"
 
@@ -329,7 +333,8 @@ def drive(driver: Driver, steps: int) -> int:
 
 def run(options: argparse.Namespace) -> int:
     path = search_path(options.programs.resolve(), ["bwrap", "setpriv"])
-    with ControlPlane(path, NODES, ROOT / f"build/lab/kubernetes-logs/seed-{options.seed}") as plane, network.inside(plane.network.namespace(CONTROL)):
+    logs = ROOT / f"build/lab/kubernetes-logs/seed-{options.seed}"
+    with ControlPlane(path, NODES, logs) as plane, network.inside(plane.network.namespace(CONTROL)):
         plane.start_control_plane(["--disable-admission-plugins=TaintNodesByCondition"], [
             "--controllers=*,-node-lifecycle-controller", "--pvclaimbinder-sync-period=1s", "--kube-api-qps=200", "--kube-api-burst=400"])
         driver = Driver(plane, options)
