@@ -9,7 +9,7 @@ include(unity.cmake)
 add_compile_options($<$<CONFIG:RelWithDebInfo,Sanitize>:-Og> $<$<CONFIG:RelWithDebInfo>:-g0>)
 add_compile_definitions(CATCH_CONFIG_FAST_COMPILE)
 add_library(catch_main STATIC support/catch_main.cc)
-target_link_libraries(catch_main PUBLIC Catch2::Catch2)
+target_link_libraries(catch_main PUBLIC Catch2::Catch2 PRIVATE p2p_crypto)
 # A test name that ctest mangles, such as one with a semicolon, must fail and not pass without running.
 if(Catch2_VERSION VERSION_LESS 3)
   set(P2P_CATCH_OPTIONS EXTRA_ARGS --warn NoTests)

@@ -4,6 +4,7 @@
 #include <cstdlib>
 #include <iostream>
 
+#include "crypto/keys.h"
 #include "tests/support/skip.h"
 
 namespace {
@@ -20,6 +21,7 @@ void p2p::test::skip(const std::string& reason) {
 
 int main(int argc, char* argv[]) {
   std::signal(SIGPIPE, SIG_IGN);  // as p2p does: the other side of a socket may go at any time
+  p2p::init_crypto();             // before any thread, since its first use is not thread-safe
   Catch::Session session;
   const int count = session.run(argc, argv);
 #if CATCH_VERSION_MAJOR == 2
