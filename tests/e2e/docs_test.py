@@ -95,6 +95,16 @@ class Docs(EndToEnd):
                     with self.subTest(page=page.name, line=line):
                         self.assertIn(flag, flags[known])
 
+    def test_the_python_example_tells_success_from_failure(self):
+        example = re.search(r"^```python\n(.*?)^```", (ROOT / "docs/json.md").read_text(), re.M | re.S)[1]
+        link = self.start("seed", self.random_file("weights", 1000), "--listen", "127.0.0.1:0").first_line()
+        path = os.pathsep.join([os.path.dirname(os.path.abspath(BINARY)), os.environ["PATH"]])
+        fetched = self.start("-c", example, link, env={"PATH": path}, binary=sys.executable)
+        self.assertEqual((fetched.first_line(), fetched.wait()), ("fetched 1000 bytes to model", 0))
+        refused = self.start("-c", example, link, env={"PATH": path}, binary=sys.executable)
+        self.assertEqual(refused.wait(), 1)
+        self.assertIn("failed with ", refused.error_text())
+
     def test_the_index_of_commands_is_current(self):
         self.assertEqual(REFERENCE.read_text(), regenerated_reference(self.env),
                          f"docs/reference.md is stale; rewrite it with: P2P_BINARY={BINARY} python3 tests/e2e/docs_test.py --write")
