@@ -130,7 +130,17 @@ void StoreBlobs::remember(const std::string& name, const NameRecord& record) {
 
 void StoreBlobs::remember_replica(const std::string& name, const NameRecord& record) {
   const auto found = names_.find(name);
-  if (found == names_.end() || !is_newer(found->second.own, record)) remember(name, record);
+  const bool is_new = found == names_.end();
+  if (is_new || !is_newer(found->second.own, record)) remember(name, record);
+  // A replica outlives its holders, so a withdrawal of its tag has to move with it.
+  const auto on_note = [this, name](const std::optional<Bytes>& note) {
+    const auto seen = note ? decode_name_record(*note, note_name(name, true)) : std::nullopt;
+    const auto own = names_.find(name);
+    if (seen && own != names_.end() && is_newer(*seen, own->second.own)) remember(name, *seen);
+  };
+  if (is_new)
+    agent_.notes().ask_claim(note_id(name, true), name, lifetime_.guard(on_note),
+                             engine::Notes::Wait::kOnlyForKnownPeers);
   Name& known = names_.at(name);
   known.replica = blob_id(record.digest, BlobKind::kOpen);
   offer(name, known);

@@ -321,6 +321,11 @@ class AirGap(Images):
         self.wait_reporting(holder.restart_agent())
         self.assertEqual(self.get(holder, "manifests/v1").status, 503)
         self.assertEqual(self.get(holder, f"manifests/sha256:{sha256(index)}").body, index)
+        successor = self.mirror()
+        wait_until(lambda: self.rows()[APP]["complete"] == 2, "the new holder has a copy")
+        wait_until(lambda: any("0" * 64 in path.read_text() for path in successor.folder.rglob("names")), "it has saved the withdrawal")
+        holder.agent.stop(signal.SIGKILL)
+        self.assertEqual(self.get(successor, "manifests/v1").status, 503)
 
 
 class Private(Images):
