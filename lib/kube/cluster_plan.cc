@@ -198,9 +198,15 @@ Plan plan_nodes(const std::vector<ModelVolume>& models, const std::string& start
   return plan;
 }
 
-std::string check_chart_object(const std::string& title, const Observed& object) {
+std::string check_chart_object(const ChartObject& wanted, const Observed& object) {
+  const std::string& title = wanted.title;
   if (!object || is_being_deleted(*object))
     return title + " was deleted; run helm upgrade, or sync the chart";
+  for (const auto& [path, value] : wanted.fields)
+    if (const json& found = field_at(*object, path);
+        found != value && !(found.empty() && value.empty()))
+      return absl::StrCat(title, " has the ", path, " ", found.dump(),
+                          ", and not that of the values; delete it, and run helm upgrade");
   const auto count = [&](const char* path) {
     const json& number = field_at(*object, path);
     return number.is_number_unsigned() ? number.get<std::uint64_t>() : 0;

@@ -63,9 +63,15 @@ void set_owner(nlohmann::json& object, const nlohmann::json& owner);
 Plan plan_nodes(const std::vector<ModelVolume>& models, const std::string& startup_taint,
                 const std::map<std::string, Node>& nodes, const std::map<std::string, Pod>& pods);
 
-// What is wrong with an object of the chart, such as "DaemonSet p2p-agent"; empty if nothing. The
-// controller does not restore these: the right to create a privileged DaemonSet is root on all
-// nodes, and it would undo what Helm deletes.
-std::string check_chart_object(const std::string& title, const Observed& object);
+struct ChartObject {
+  std::string title, path;                            // the title is like "DaemonSet p2p-agent"
+  std::map<std::string, nlohmann::json> fields = {};  // that it must have, by their paths
+  friend void json_fields(auto& f, ChartObject& r) { P2P_KEYS(kRequired, title, path, fields); }
+};
+
+// What is wrong with an object of the chart; empty if nothing. The controller does not restore
+// these: the right to create a privileged DaemonSet is root on all nodes, and it would undo what
+// Helm deletes.
+std::string check_chart_object(const ChartObject& wanted, const Observed& object);
 
 }  // namespace p2p::kube

@@ -16,7 +16,7 @@ struct ControllerSettings {
   std::string credentials, pods, startup_taint;  // `pods` is the path of that collection
   bool edits_nodes = false;
   std::vector<ModelVolume> models;
-  std::map<std::string, std::string> objects;  // their paths by title
+  std::vector<ChartObject> objects;
   friend void json_fields(auto& f, ControllerSettings& r) {
     P2P_KEYS(kRequired, credentials, pods, startup_taint, edits_nodes, models, objects);
   }
@@ -91,10 +91,10 @@ class Controller : public Role {
   }
 
   Status check_objects() {
-    for (const auto& [title, path] : settings_.objects) {
-      const Result<Observed> object = api_.get(path, stop_);
-      if (!object) return object.error().prefixed("cannot read " + title + ": ");
-      if (const std::string problem = check_chart_object(title, *object); !problem.empty())
+    for (const ChartObject& wanted : settings_.objects) {
+      const Result<Observed> object = api_.get(wanted.path, stop_);
+      if (!object) return object.error().prefixed("cannot read " + wanted.title + ": ");
+      if (const std::string problem = check_chart_object(wanted, *object); !problem.empty())
         polled_.problems.push_back(problem);
     }
     return {};
@@ -112,7 +112,7 @@ class Controller : public Role {
         P2P_ASSIGN(const Observed owner, api_.get(place.owner_path(), stop_));
         if (!owner)
           return Error{ErrorCode::kIo,
-                       check_chart_object("ClusterRole " + place.volume_name(), {})};
+                       check_chart_object({"ClusterRole " + place.volume_name(), ""}, {})};
         set_owner(change.body, *owner);
       }
       Pass own;

@@ -65,7 +65,7 @@ void Wakeup::wait(Duration limit, const std::stop_token& stop) {
 }
 
 Status run_role(MakeRole make, nlohmann::json settings, std::vector<std::string> arguments) {
-  const std::stop_source source;
+  std::stop_source source;
   const std::stop_token stop = source.get_token();
   const std::jthread signals = stop_on_signal(source);
   const std::string report = text_at(settings, "report");
@@ -83,6 +83,7 @@ Status run_role(MakeRole make, nlohmann::json settings, std::vector<std::string>
     const Pass pass = role->reconcile(net::Loop::now());
     if (stop.stop_requested()) break;
     const std::string summary = summary_of(pass.problems);
+    if (pass.is_last) source.request_stop();  // the role may have a job running
     if (pass.is_last) return pass.problems.empty() ? Status() : Error{ErrorCode::kIo, summary};
     if (summary != status) {
       pass.problems.empty() ? net::log_info(summary) : net::log_warn(summary);

@@ -104,6 +104,11 @@ Status move_tree(const fs::path& from, const fs::path& to) {
 
 bool ModelFolder::exists() const { return may_exist(folder_); }
 
+bool ModelFolder::is_root_deleted() const {
+  struct stat status {};
+  return stat(folder_.parent_path().c_str(), &status) == 0 && status.st_nlink == 0;
+}
+
 Result<Fd> ModelFolder::lock() const {
   for (const char* name : {".versions", ".stamps", ".pins", ".sources"}) {
     std::error_code error;

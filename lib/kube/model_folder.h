@@ -29,6 +29,8 @@ class ModelFolder {
       : folder_(root / "claims"), contents_(root / "store/contents") {}
 
   bool exists() const;
+  // Whether the root was deleted on the node. A container's mount then stays empty and unwritable.
+  bool is_root_deleted() const;
   // Creates what is missing, and excludes all other users until the result is closed. The functions
   // below need the lock, except for the last two.
   Result<Fd> lock() const;

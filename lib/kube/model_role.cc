@@ -51,6 +51,8 @@ class Model : public Role {
         plan_(settings_.refresh) {}
 
   Pass reconcile(Time now) override {
+    if (folder_.is_root_deleted())
+      return {{"store.path was deleted on this node; restarting, to mount it again"}, {}, true};
     if (job_.valid() && job_.wait_for(Duration::zero()) == std::future_status::ready) {
       const Status result = job_.get();
       if (!result) net::log_warn(redact_secrets(result.error().message));

@@ -150,6 +150,9 @@ class NodeLoop : public Role {
   }
 
   Pass reconcile(Time now) override {
+    // Only a new pod runs the init container that gives the folder to our user.
+    if (folder_.is_root_deleted())
+      return {{"store.path was deleted on this node; delete this pod"}, kNodeInterval};
     Pass pass{.pause = kNodeInterval};
     // The agent's container has probes of its own.
     const auto agent = agent::Client::at(settings_.socket);

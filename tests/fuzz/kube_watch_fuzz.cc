@@ -17,7 +17,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   if (const auto event = parse_json(text.substr(0, text.find('\n')))) {
     const Observed object(std::in_place, field_at(*event, "object"));
     (void)nodes.add_page(*object);
-    (void)check_chart_object("it", object);
+    (void)check_chart_object({"it", "", {{"spec.selector", {}}}}, object);
     plans.push_back(plan_claim({models[0], "ns"}, object, object));
     plans.push_back(plan_claim({models[0], "ns"}, {}, object));
   }

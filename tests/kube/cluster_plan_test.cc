@@ -142,14 +142,16 @@ TEST_CASE("the start-up taint goes once the node pulls through the mirror, and n
                    .patch(patch));
 }
 
-TEST_CASE("an object of the chart is reported if it is gone or lacks pods") {
+TEST_CASE("an object of the chart is reported if it is gone, was edited or lacks pods") {
+  static const ChartObject wanted{"it", "", {{"spec.selector", json::object()}}};
   const auto is_fine = [](const char* text) {
-    return check_chart_object("it", Observed(std::in_place, json::parse(text))).empty();
+    return check_chart_object(wanted, Observed(std::in_place, json::parse(text))).empty();
   };
-  CHECK_FALSE(check_chart_object("it", {}).empty());
+  CHECK_FALSE(check_chart_object(wanted, {}).empty());
   CHECK_FALSE(is_fine(R"({"metadata": {"deletionTimestamp": "now"}})"));
   CHECK_FALSE(is_fine(R"({"kind": "Deployment", "status": {}})"));
   CHECK_FALSE(is_fine(R"({"status": {"desiredNumberScheduled": 2, "currentNumberScheduled": 1}})"));
   CHECK(is_fine(R"({"kind": "Deployment", "status": {"replicas": 1}})"));
+  CHECK_FALSE(is_fine(R"({"spec": {"selector": {"x": "y"}}})"));
   CHECK(is_fine(R"({"kind": "Service"})"));
 }

@@ -30,6 +30,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       priorityClassName: "p2p"
       hostPID: true # to run the node's systemctl
+      serviceAccountName: default # if this were left out, the API server would keep an earlier name
       containers:
         - name: setup
           image: "registry.example/p2p:0.4.0"

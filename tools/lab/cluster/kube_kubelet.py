@@ -94,6 +94,7 @@ class Container:
         for name in ("bin", "lib", "lib64"):
             words += ["--symlink", f"usr/{name}", f"/{name}"]
         for mount in self.spec.get("volumeMounts", []):
+            self.pod.volumes[mount["name"]].mkdir(parents=True, exist_ok=True)  # as containerd does
             words += ["--ro-bind" if mount.get("readOnly") else "--bind", self.pod.volumes[mount["name"]], mount["mountPath"]]
         user = self.spec.get("securityContext", {}).get("runAsUser", 0)
         words += ["setpriv", f"--reuid={user}", f"--regid={user}", "--groups=10001", "--pdeathsig=KILL", *command]

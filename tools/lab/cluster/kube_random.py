@@ -101,6 +101,9 @@ class Driver:
     def settle(self) -> None:
         self.wait(self.rule.violations)
 
+    def await_event(self, text: str) -> None:
+        self.wait(lambda: [f"no event says: {text}"] * (not self.rule.is_reported(text)))
+
     def run(self, *words: object) -> tuple[int, str]:
         """Keeps the kubelets going meanwhile. Returns the exit code and the output."""
         (self.plane.folder / "command.log").write_text("")
@@ -170,8 +173,17 @@ class Driver:
         kind, name, namespace = self.random.choice([each for each in names if each[1] not in ("p2p-controller", "p2p-cleanup")])
         self.plane.kubectl(f"--namespace={namespace}", "delete", kind, name, "--wait=false", "--ignore-not-found")
         if not kind.startswith("PersistentVolume"):
-            self.wait(lambda: [f"no event says that {kind} {name} was deleted"] * (not self.rule.is_reported(f"{kind} {name} was deleted")))
+            self.await_event(f"{kind} {name} was deleted")
             self.must_upgrade()
+        return f"{kind} {name}"
+
+    def edit_object(self) -> str:
+        kind, name, patch = self.random.choice([("Service", "p2p-tracker", {"selector": {"x": "y"}}),
+                                                ("DaemonSet", "p2p-agent", {"template": {"spec": {"nodeSelector": {"gpu": "yes"}}}})])
+        self.plane.kubectl("--namespace=p2p", "patch", kind, name, "--type=merge", f"--patch={json.dumps({'spec': patch})}")
+        self.await_event(f"{kind} {name} has the spec.")
+        self.plane.kubectl("--namespace=p2p", "delete", kind, name)
+        self.must_upgrade()
         return f"{kind} {name}"
 
     def delete_claim(self) -> str:
@@ -297,6 +309,20 @@ class Driver:
             {"delete": file, "unlink": link, "hosts.toml": self.kubelet.root(node) / "etc/containerd/certs.d/docker.io/hosts.toml"}[kind].unlink()
         return f"{kind} of {model['name']} on {node}"
 
+    def delete_store(self) -> str:
+        node = self.random.choice([node["metadata"]["name"] for node in self.api.items("/api/v1/nodes") if self.rule.has_agent(node)])
+        is_whole, pods = self.random.random() < 0.5, [pod for pod in self.kubelet.pods.values() if pod.node == node]
+        folder = self.kubelet.root(node) / self.values["store"]["path"][1:] / ("" if is_whole else "store")
+        for pod in pods * is_whole:
+            if pod.workload == "app":
+                self.api.call("DELETE", pod.path)
+        while folder.exists():
+            shutil.rmtree(folder, ignore_errors=True)
+        if is_whole:
+            self.await_event("store.path was deleted")
+            self.api.call("DELETE", next(pod.path for pod in pods if pod.workload == "p2p-agent"))
+        return f"{folder.name} on {node}"
+
     def remove_all_models(self) -> str:
         for pod in self.kubelet.listed:
             if pod["metadata"]["namespace"] != "p2p" and not is_deleted(pod):
@@ -311,7 +337,8 @@ class Driver:
 
 WEIGHTS: dict[Callable[[Driver], str], int] = {
     Driver.change_value: 3, Driver.change_model: 4, Driver.reject_value: 1, Driver.delete_object: 3, Driver.delete_claim: 3, Driver.delete_pod: 3,
-    Driver.toggle_namespace: 1, Driver.start_app: 3, Driver.replace_node: 2, Driver.relabel_node: 5, Driver.taint_node: 6, Driver.corrupt_file: 5}
+    Driver.toggle_namespace: 1, Driver.start_app: 3, Driver.replace_node: 2, Driver.relabel_node: 5, Driver.taint_node: 6, Driver.corrupt_file: 5,
+    Driver.edit_object: 1, Driver.delete_store: 1}
 
 
 def drive(driver: Driver, steps: int) -> int:

@@ -536,7 +536,8 @@ def released(lab: Lab) -> str:
     binary = Layer.of(tar_of({"usr/bin/p2p": lzma.decompress(archive.read_bytes())}), level=1)
     lab.push(dataclasses.replace(lab.image, layers=(lab.image.layers[0], binary)), "p2p:0.3.0")
     chart = extract_chart(LAST_RELEASE, cluster.folder)
-    lab.helm("install", str(chart), "--create-namespace", "--set=image=registry.example/p2p:0.3.0,store.keepOnUninstall=false")
+    lab.helm("install", str(chart), "--create-namespace", "--set=image=registry.example/p2p:0.3.0,store.keepOnUninstall=false",
+             "--set=startupTaint=p2p.example/starting")
     lab.await_rollout()
     grant, checksum = lab.new_model()
     lab.helm("upgrade", str(chart), "--reuse-values", f"--set=models[0].name=llama,models[0].source={grant.partition('#')[0]}")

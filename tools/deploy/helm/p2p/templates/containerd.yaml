@@ -25,6 +25,7 @@ spec:
       {{- if $restarts }}
       hostPID: true # to run the node's systemctl
       {{- end }}
+      serviceAccountName: default # if this were left out, the API server would keep an earlier name
       containers:
         - name: setup
           {{- include "p2p.image" . | nindent 10 }}

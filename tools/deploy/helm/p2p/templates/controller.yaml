@@ -1,7 +1,7 @@
 {{- /* Labels must also go after the last model, so it edits nodes wherever the chart has any object outside its namespace. */}}
 {{- $editsNodes := or .Values.models .Values.startupTaint .Values.zoneLabel (include "p2p.drains" .) .Values.priorityClass.create | empty | not }}
 {{- $namespace := .Release.Namespace }}
-{{- $paths := dict }}
+{{- $objects := list }}
 {{- $rules := list }}
 {{- $clusterRules := list (dict "apiGroups" (list "") "resources" (list "nodes") "verbs" (list "list" "watch" "patch")) }}
 {{- range include "p2p.objects" (list . "agent" "containerd" "models" "monitoring" "priorityclass" "tracker") | fromJsonArray }}
@@ -15,12 +15,20 @@
 {{- else }}
 {{- $clusterRules = append $clusterRules $rule }}
 {{- end }}
-{{- $_ := set $paths (print .kind " " .metadata.name) (printf "/%s/%s/%s/%s" ($isCore | ternary "api" "apis") .apiVersion $resource .metadata.name) }}
+{{- /* Keys that an edit or a failed upgrade has added to these outlast later upgrades. Other fields may have a policy's changes. */}}
+{{- $fields := dict }}
+{{- if eq .kind "Service" }}{{ $fields = dict "spec.selector" .spec.selector }}{{ end }}
+{{- if eq .kind "DaemonSet" }}
+{{- $fields = dict "spec.template.spec.nodeSelector" .spec.template.spec.nodeSelector }}
+{{- if not .spec.template.spec.affinity }}{{ $_ := set $fields "spec.template.spec.affinity" dict }}{{ end }}
+{{- end }}
+{{- $path := printf "/%s/%s/%s/%s" ($isCore | ternary "api" "apis") .apiVersion $resource .metadata.name }}
+{{- $objects = append $objects (dict "title" (print .kind " " .metadata.name) "path" $path "fields" $fields) }}
 {{- end }}
 {{- end }}
 {{- $models := list }}
 {{- range .Values.models }}{{ $models = append $models (include "p2p.modelVolume" (list $ .) | fromJson) }}{{ end }}
-{{- $settings := dict "models" $models "objects" $paths "startup_taint" (.Values.startupTaint | default "") "edits_nodes" $editsNodes }}
+{{- $settings := dict "models" $models "objects" $objects "startup_taint" (.Values.startupTaint | default "") "edits_nodes" $editsNodes }}
 {{- $_ := merge $settings (dict "pods" (printf "/api/v1/namespaces/%s/pods" $namespace) "credentials" "/credentials" "report" "/state/status") }}
 {{- if gt (len (toJson $settings)) 131000 }}
 {{- fail "models: too many models and namespaces; their description must fit into one argument of 128 KiB" }}

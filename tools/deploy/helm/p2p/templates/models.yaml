@@ -27,9 +27,7 @@ spec:
     spec:
       {{- /* On GKE, a pod in the host network gets the identity of its node. */}}
       {{- include "p2p.nodePod" (dict "Values" $values "usesPodNetwork" (regexMatch "^gc?s://" $identity)) | nindent 6 }}
-      {{- with .serviceAccount }}
-      serviceAccountName: {{ quote . }}
-      {{- end }}
+      serviceAccountName: {{ .serviceAccount | default "default" | quote }} # if this were left out, the API server would keep an earlier name
       {{- with $.Values.agent.nodeAffinity }}
       affinity: {nodeAffinity: {{ toJson . }}}
       {{- end }}

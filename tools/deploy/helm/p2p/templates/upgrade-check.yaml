@@ -5,6 +5,7 @@ Only the server can validate a pod, so each goes first to a hook without replica
 {{- if and .Release.IsUpgrade (include "p2p.hasHooks" .) }}
 {{- $count := 0 }}
 {{- range include "p2p.objects" (list . "agent" "containerd" "controller" "models" "tracker") | fromJsonArray }}
+{{- $name := .metadata.name }}
 {{- with (.spec | default dict).template }}
 {{- $count = add1 $count }}
 {{- $labels := dict "app.kubernetes.io/name" (print "p2p-check-" $count) }}
@@ -12,7 +13,7 @@ Only the server can validate a pod, so each goes first to a hook without replica
 apiVersion: apps/v1
 kind: ReplicaSet
 metadata:
-  name: p2p-check-{{ $count }}
+  name: {{ $name }}.upgrade-check
   namespace: {{ quote $.Release.Namespace }}
   labels: {{ merge (dict) $labels ($.Values.monitoring.labels | default dict) ($.Values.monitoring.dashboardLabels | default dict) | toJson }}
   annotations:
