@@ -119,8 +119,8 @@ class Rule:
             folder = self.model_folder(name, model).resolve()
             if read_files(folder) != self.sources[model["source"]]:
                 yield Fault(f"new pods on {name} do not get the files of {model['name']}")
-            elif folder.name not in pinned:
-                yield Fault(f"{model['name']} is not pinned on {name}")
+            elif folder.name not in pinned or not (folder.parents[2] / f"store/contents/{folder.name}/data").exists():
+                yield Fault(f"{model['name']} is not pinned in the store of {name}")
 
     def _claim_faults(self, nodes: list[Json]) -> Iterator[Fault]:
         namespaces = {each["metadata"]["name"] for each in self.api.items("/api/v1/namespaces") if not is_deleted(each)}
