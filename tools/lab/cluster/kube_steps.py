@@ -429,8 +429,9 @@ def rotation(lab: Lab) -> str:
         patch = {"data": {"cluster.key": base64.b64encode(text).decode()}}
         cluster.kubectl("--namespace=p2p", "patch", "secret/p2p-cluster", f"--patch={json.dumps(patch)}")
         for pod in cluster.get("pods", "--namespace=p2p")["items"]:
-            for file in cluster.folder.glob(f"*/var/lib/kubelet/pods/{pod['metadata']['uid']}/volumes/*/key/cluster.key"):
-                cluster.wait_for("the kubelet to update the key", lambda: file.read_bytes() == text)
+            if any(volume["name"] == "key" for volume in pod["spec"]["volumes"]):
+                read = ("--namespace=p2p", "exec", pod["metadata"]["name"], "--", "cat", "/etc/p2p/cluster.key")
+                cluster.wait_for("the kubelet to update the key", lambda: cluster.kubectl(*read).encode() == text)
     lab.upgrade()
     lab.helm("rollback")
     check(lab.key() == new, "Helm changed the key")
