@@ -85,7 +85,7 @@ Status run_role(MakeRole make, nlohmann::json settings, std::vector<std::string>
     const std::string summary = summary_of(pass.problems);
     if (pass.is_last) source.request_stop();  // the role may have a job running
     if (pass.is_last) return pass.problems.empty() ? Status() : Error{ErrorCode::kIo, summary};
-    if (summary != status) {
+    if (summary != status && !report.empty()) {
       pass.problems.empty() ? net::log_info(summary) : net::log_warn(summary);
       // On a full disk, a missing report fails the probe; a stale one might pass it.
       const Status written = write_report(report, summary);

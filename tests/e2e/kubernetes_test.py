@@ -689,6 +689,20 @@ class Volumes(Rendering):
         self.await_file(model, source)
         self.assertEqual((self.claims / "llama").stat().st_ino, mounted)
 
+    def test_an_unreadable_stamp_is_reported_and_a_corrupt_one_is_made_again(self):
+        source = self.random_file("model-v1/weights", 1000)
+        model = self.start_model(self.on_agent("seed", source.parent))
+        self.await_file(model, source)
+        stamp, = (self.claims / ".stamps").iterdir()
+        right = stamp.read_text()
+        (self.folder / "loop").symlink_to(stamp.name)
+        (self.folder / "loop").rename(stamp)
+        self.await_report(model, stamp.name, "model/state")
+        self.assertTrue(stamp.is_symlink() and (self.claims / "llama/weights").exists())
+        self.write("corrupt", "corrupt").rename(stamp)
+        wait_until(lambda: len(stamp.read_text()) == len(right), "the stamp is made again", model)
+        self.await_file(model, source)
+
     def test_a_model_of_version_0_3_is_ready_without_its_origin_and_its_agent(self):
         self.agent.stop()
         self.write(f"node/var/lib/p2p/claims/.versions/{'1' * 64}/weights", "weights")

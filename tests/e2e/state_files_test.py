@@ -61,7 +61,8 @@ FILES = [File(*each) for each in (  # `row` is how its row in docs/formats.md be
     ("[proof journal]", "ResumeUrl", ".got.p2p-partial/journal", STATE),
 )]
 # These rows describe the files above, or no file.
-OTHER_ROWS = ("manifest with", "manifest of an [archive]", "key `", "keys `", "the blob kind", "a mount's cache", "marker of", "a user's grants",
+OTHER_ROWS = ("models of the Helm chart",  # kubernetes_test.Volumes
+              "manifest with", "manifest of an [archive]", "key `", "keys `", "the blob kind", "a mount's cache", "marker of", "a user's grants",
               "signature of", "a user's key")
 
 
