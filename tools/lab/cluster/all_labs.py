@@ -33,6 +33,7 @@ LABS = {
     "follow": ["follow.py", "--hosts=4", "--kills=20"],
     "deploy": ["deploy.py", "--hosts=3"],
     "kubernetes": ["kube.py", "install", "public", "model", "uninstall"],
+    "kubernetes-random": ["kube_random.py", "--steps=20"],
 }
 
 
