@@ -7,10 +7,6 @@ namespace {
 
 using nlohmann::json;
 
-bool is_being_deleted(const json& object) {
-  return !text_at(object, "metadata.deletionTimestamp").empty();
-}
-
 // Helm would delete an object if an earlier revision had one of that name.
 json metadata_of(const ClaimPlace& place, const std::string& name) {
   return {{"name", name},

@@ -69,9 +69,9 @@ struct ChartObject {
   friend void json_fields(auto& f, ChartObject& r) { P2P_KEYS(kRequired, title, path, fields); }
 };
 
-// What is wrong with an object of the chart; empty if nothing. The controller does not restore
-// these: the right to create a privileged DaemonSet is root on all nodes, and it would undo what
-// Helm deletes.
+// Returns the problem of a chart's object, or "". The controller does not restore
+// these objects: the right to create a privileged DaemonSet is root on all nodes, and it would undo
+// what Helm deletes.
 std::string check_chart_object(const ChartObject& wanted, const Observed& object);
 
 }  // namespace p2p::kube

@@ -83,8 +83,10 @@ Status run_role(MakeRole make, nlohmann::json settings, std::vector<std::string>
     const Pass pass = role->reconcile(net::Loop::now());
     if (stop.stop_requested()) break;
     const std::string summary = summary_of(pass.problems);
-    if (pass.is_last) source.request_stop();  // the role may have a job running
-    if (pass.is_last) return pass.problems.empty() ? Status() : Error{ErrorCode::kIo, summary};
+    if (pass.is_last) {
+      source.request_stop();  // the role may have a job running
+      return pass.problems.empty() ? Status() : Error{ErrorCode::kIo, summary};
+    }
     if (summary != status && !report.empty()) {
       pass.problems.empty() ? net::log_info(summary) : net::log_warn(summary);
       // On a full disk, a missing report fails the probe; a stale one might pass it.

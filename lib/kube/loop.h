@@ -30,7 +30,7 @@ class Wakeup {
 };
 
 struct Pass {
-  // What the role could not correct. The pod's readiness probe prints it, which makes it an event.
+  // Faults that the role could not correct. The readiness probe prints them, which makes an event.
   std::vector<std::string> problems = {};
   Duration pause{};
   bool is_last = false;  // a last pass with problems fails the process

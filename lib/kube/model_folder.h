@@ -31,8 +31,8 @@ class ModelFolder {
   bool exists() const;
   // Whether the root was deleted on the node. A container's mount then stays empty and unwritable.
   bool is_root_deleted() const;
-  // Creates what is missing, and excludes all other users until the result is closed. The functions
-  // below need the lock, except for the last two.
+  // Creates the missing folders, and excludes all other users until the result is closed. The
+  // functions below need the lock, except for the last two.
   Result<Fd> lock() const;
 
   // Tells the collector that the model is wanted, until the result is closed.

@@ -31,7 +31,8 @@ struct ModelSettings {
   }
 };
 
-// What `sha256sum` printed for version 0.3.0, so that an upgraded pod is Ready without its origin.
+// The format is that of `sha256sum` in version 0.3.0, so an upgraded pod is Ready without its
+// origin.
 std::string hash_of_source(const std::vector<std::string>& flags) {
   std::string lines = origin::first_variable({"P2P_LINK"}) + "\n";
   for (const std::string& flag : flags) lines += flag + "\n";

@@ -37,7 +37,7 @@ inline constexpr Duration kKeepWithoutPod = std::chrono::hours(24);
 // A kubelet may have resolved a model's symlink, and not yet mounted the version.
 inline constexpr Duration kKeepUnmounted = std::chrono::seconds(10);
 
-// What a node has of all models.
+// The models and versions on one node.
 struct ModelInventory {
   struct Model {
     std::string version;  // empty if it has none

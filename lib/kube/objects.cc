@@ -64,6 +64,10 @@ std::string text_at(const json& object, std::string_view path) {
   return text.is_string() ? text.get<std::string>() : std::string();
 }
 
+bool is_being_deleted(const json& object) {
+  return !text_at(object, "metadata.deletionTimestamp").empty();
+}
+
 Node Node::of(const json& object) {
   Node node{.labels = labels_of(object)};
   for (const json& taint : list_at(object, "spec.taints"))
@@ -74,8 +78,7 @@ Node Node::of(const json& object) {
   const bool shuts_down = absl::StrContains(text_at(ready, "reason") + text_at(ready, "message"),
                                             "node is shutting down");
   node.is_leaving = field_at(object, "spec.unschedulable") == true || shuts_down ||
-                    !text_at(object, "metadata.deletionTimestamp").empty() ||
-                    has_taint("ToBeDeletedByClusterAutoscaler") ||
+                    is_being_deleted(object) || has_taint("ToBeDeletedByClusterAutoscaler") ||
                     has_taint("karpenter.sh/disrupted");
   return node;
 }
@@ -83,7 +86,7 @@ Node Node::of(const json& object) {
 Pod Pod::of(const json& object) {
   Pod pod{labels_of(object)["app.kubernetes.io/name"], text_at(object, "spec.nodeName")};
   if (pod.node.empty()) pod.node = intended_node(object);
-  if (!text_at(object, "metadata.deletionTimestamp").empty()) return pod;
+  if (is_being_deleted(object)) return pod;
   const json& containers = list_at(object, "status.containerStatuses");
   const auto has_started = [](const json& status) { return field_at(status, "started") == true; };
   pod.has_started =

@@ -20,6 +20,7 @@ Result<nlohmann::json> parse_json(std::string_view text);
 // `path` has keys with dots between them, like "metadata.name". Null if there is no such field.
 const nlohmann::json& field_at(const nlohmann::json& object, std::string_view path);
 std::string text_at(const nlohmann::json& object, std::string_view path);
+bool is_being_deleted(const nlohmann::json& object);
 
 struct Node {
   static Node of(const nlohmann::json& object);

@@ -1,5 +1,5 @@
-// p2p kubernetes: what the Helm chart's containers run. Its arguments belong to the chart of the
-// same version, and are no interface for users.
+// p2p kubernetes: the command of the Helm chart's containers. Its arguments belong to the chart of
+// the same version, and are no interface for users.
 #include <sys/stat.h>
 
 #include "base/exit_code.h"
