@@ -13,7 +13,7 @@ Only the server can validate a pod, so each goes first to a hook without replica
 apiVersion: apps/v1
 kind: ReplicaSet
 metadata:
-  name: {{ $name }}.upgrade-check
+  name: {{ $name }}-upgrade-check
   namespace: {{ quote $.Release.Namespace }}
   labels: {{ merge (dict) $labels ($.Values.monitoring.labels | default dict) ($.Values.monitoring.dashboardLabels | default dict) | toJson }}
   annotations:
