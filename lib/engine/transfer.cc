@@ -152,38 +152,28 @@ bool Transfer::adopt(const Request& request) {
          (!is_same_swarm(record, before) || (has_more && download_ && !download_->is_hopeful()));
 }
 
-// A content that was seeded again, or closed, has a new secret. An idle mount or a detached fetch
-// by the old link must not keep a fetch from using it, nor must a fetch whose link is rejected.
+// A content that was seeded again, or closed, has a new secret, and its old link must not block
+// the new one. So a download without a source uses the link of the newest request. A fetch by the
+// current link first gets the time to find its peers.
 bool Transfer::may_change_swarm() const {
   if (entry_.record.is_blob() || !entry_.record.has_link_secret || !stage_.is(Step::kFetching))
     return false;
   if (download_->is_hopeful() || (consumers_.is_readable() && consumers_.have().all()))
     return false;
-  const bool is_rejected =
-      std::ranges::any_of(swarm_->announcers(), &node::AnnounceClient::any_refused);
   return !consumers_.any([&](const Consumer& each) {
     const auto* const link = std::get_if<Link>(&each.request.source);
     if (link == nullptr) return !each.is_guest();
-    return (!is_rejected && each.has_handle() && each.request.demand == Demand::kNow &&
-            is_same_swarm(entry_.record, *link, context_.network));
+    return each.has_handle() && each.request.demand == Demand::kNow &&
+           download_->time_without_source() < kRefusedTimeout &&
+           is_same_swarm(entry_.record, *link, context_.network);
   });
 }
 
-// Moves to the swarm of a fetch that arrived while it could not be changed. Without one, it moves
-// when the last request with the current secret has left.
 void Transfer::follow_requests() {
   if (!may_change_swarm()) return;
-  std::shared_ptr<Consumer> newest, fetch;
-  bool is_in_swarm = false;
-  for (const auto& each : consumers_.all()) {
-    const auto* const link = std::get_if<Link>(&each->request.source);
-    if (link == nullptr) continue;
-    newest = each;
-    if (each->has_handle() && each->request.demand == Demand::kNow) fetch = each;
-    is_in_swarm |= is_same_swarm(entry_.record, *link, context_.network);
-  }
-  if (const auto next = fetch || is_in_swarm ? fetch : newest; next && adopt(next->request))
-    restart();
+  const auto by_link = consumers_.all(
+      [](const Consumer& each) { return std::holds_alternative<Link>(each.request.source); });
+  if (!by_link.empty() && adopt(by_link.back()->request)) restart();
 }
 
 void Transfer::add_detached(PartPatterns part) {

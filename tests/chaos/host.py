@@ -133,12 +133,12 @@ class Host:
         check(attempts[-1].code == OK, LIVENESS, f"exit code {attempts[-1].code} in {self.world.step} although it has a source", attempts[-1])
         return attempts[-1]
 
-    def retry(self, attempt, must, rule):
+    def retry(self, attempt, must, rule, detail=lambda: ""):
         """For HTTP clients and readers of mounts, which retry by themselves. `attempt(timeout)` returns whether it succeeded."""
         if not must:
             return attempt(SHORT_WAIT)
         self.world.model.required += 1
-        check(eventually(lambda: attempt(DEADLINE / 2)), LIVENESS, rule, f"host {self.name}")
+        check(eventually(lambda: attempt(DEADLINE / 2)), LIVENESS, rule, f"host {self.name} {detail()}")
         return True
 
     def get(self, address, path, timeout=SHORT_WAIT, headers=None):

@@ -222,6 +222,19 @@ class Connections(Fetching):
         stale.stop()
         self.assert_fetched(fetch, self.source, self.got)
 
+    def test_a_stale_link_that_nobody_rejects_gives_way_too(self):
+        self.key_flags = ()
+        self.start_cluster()
+        gone, seeder, host = self.agent("gone"), self.agent("seeder"), self.agent("fetcher")
+        old = gone.run("seed", self.source).first_line()
+        gone.agent.stop()
+        stale = host.start("fetch", old, "--store-only", "--patience", "0")
+        wait_until(host.listed, "the fetch has reached the agent", stale)
+        link = seeder.run("seed", self.source).first_line()
+        host.run("inspect", link)
+        self.assert_fetched(host.start("fetch", link, "-o", self.got), self.source, self.got)
+        self.assertEqual(stale.wait(), OK)
+
     def test_commands_beyond_the_limit_wait(self):
         self.host.start_agent(*self.network_flags, preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (192, 192)))
         relay, link = self.serve_link(self.source, hold_at=MIB)

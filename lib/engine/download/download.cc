@@ -486,7 +486,12 @@ void Download::apply_timeout(Consumer& consumer) {
       consumer.is_waiting() && (consumer.request.demand == Demand::kNow || !consumer.is_open());
   if (may_fail) {
     const bool is_resumable = keeps_data() && (context_.cache || consumer.request.target);
-    if (const auto why = stalls_.verdict(timeout, consumer.since, is_resumable))
+    const auto why = stalls_.verdict(timeout, consumer.since, is_resumable);
+    // The rejection of another request's link says nothing about this one.
+    const auto* const link = std::get_if<Link>(&consumer.request.source);
+    if (why &&
+        (why->code != ErrorCode::kRefused || link == nullptr || !entry_.record.has_link_secret ||
+         is_same_swarm(entry_.record, *link, context_.network)))
       return give_up(consumer, *why);
   } else if (consumer.reader() && consumers_.is_readable()) {
     consumer.reader()->review([&](ChunkIndex chunk, Time& since) {

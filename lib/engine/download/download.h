@@ -66,6 +66,7 @@ class Download {
   const std::shared_ptr<Consumer>& keeper() const { return keeper_; }
   bool has_opened_target() const { return keeper_ && disk_.store(); }
   bool is_hopeful() const { return stalls_.is_hopeful(); }
+  Duration time_without_source() const { return stalls_.time_without_source(); }
   FetchProgress progress() const;
   FetchSample sample() const;
 

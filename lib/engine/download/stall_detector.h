@@ -58,6 +58,7 @@ class StallDetector {
 
   // The download makes progress, or has a source that has not stalled.
   bool is_hopeful() const { return is_hopeful_; }
+  Duration time_without_source() const { return now_ - last_hopeful_; }
   // Why a request that has waited `since` then gives up now. A `timeout` of 0 never expires.
   // `is_resumable`: the message says that the verified chunks are kept.
   std::optional<Error> verdict(Duration timeout, Time since, bool is_resumable) const;

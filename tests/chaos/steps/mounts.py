@@ -53,7 +53,7 @@ def mount(world, host, item, via, lazy):
     require(world.has_fuse and host.tested and host not in world.mounts and item in world.model.links and (via == "alone" or host.agent.up))
     require(via == "agent" or not host.released)  # its mount has no --no-agent
     mounted = Mount(host, item, via, [*host.via(via), *["--on-demand"] * (lazy == "yes")])
-    if host.retry(mounted.try_start, world.model.must_get(host, item, via), "mount fails although it has a source"):
+    if host.retry(mounted.try_start, world.model.must_get(host, item, via), "mount fails although it has a source", lambda: mounted.process):
         world.mounts[host] = mounted
         check_times(world.model, mounted)
     else:
