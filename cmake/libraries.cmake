@@ -78,6 +78,11 @@ pkg_check_modules(fuse3 REQUIRED fuse3)
 add_library(lib_fuse_headers INTERFACE)
 target_include_directories(lib_fuse_headers SYSTEM INTERFACE ${fuse3_INCLUDE_DIRS})
 
+# And libgcrypt.
+find_path(GCRYPT_INCLUDE_DIR gcrypt.h REQUIRED)
+add_library(lib_gcrypt_headers INTERFACE)
+target_include_directories(lib_gcrypt_headers SYSTEM INTERFACE ${GCRYPT_INCLUDE_DIR})
+
 # BLAKE3: libblake3-dev where the system has it, else upstream's C sources as librust-blake3-dev carries them.
 find_path(BLAKE3_INCLUDE_DIR blake3.h)
 find_library(BLAKE3_LIBRARY blake3)

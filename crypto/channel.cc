@@ -10,6 +10,7 @@
 
 #include "base/check.h"
 #include "crypto/bulk_gcm.h"
+#include "crypto/ocb.h"
 
 namespace p2p {
 namespace {
@@ -67,8 +68,9 @@ struct FrameParts {
 class FrameKey {
  public:
   FrameKey(Cipher cipher, const Secret& key) : cipher_(cipher), key_(key) {
-    if (cipher == Cipher::kChaCha20Poly1305) return;
-    P2P_CHECK(cipher == Cipher::kAes256Gcm && has_aes_instructions());
+    P2P_CHECK(cipher != Cipher::kAes256Ocb || is_ocb_available());
+    if (cipher != Cipher::kAes256Gcm) return;
+    P2P_CHECK(has_aes_instructions());
     if (!crypto_aead_aes256gcm_is_available()) return;
     P2P_CHECK(crypto_aead_aes256gcm_beforenm(&aes_, key.view().data()) == 0);
   }
@@ -78,7 +80,9 @@ class FrameKey {
 
   void encrypt(const FrameParts& frame, std::uint64_t counter) {
     const Nonce nonce = nonce_of(counter);
-    if (is_bulk(frame))
+    if (cipher_ == Cipher::kAes256Ocb)
+      ocb_encrypt(key_, nonce, frame.header, frame.body, frame.tag);
+    else if (is_bulk(frame))
       bulk(BulkGcm::Direction::kEncrypt).encrypt(nonce, frame.header, frame.body, frame.tag);
     else if (cipher_ == Cipher::kAes256Gcm)
       crypto_aead_aes256gcm_encrypt_detached_afternm(
@@ -92,6 +96,8 @@ class FrameKey {
 
   bool decrypt(const FrameParts& frame, std::uint64_t counter) {
     const Nonce nonce = nonce_of(counter);
+    if (cipher_ == Cipher::kAes256Ocb)
+      return ocb_decrypt(key_, nonce, frame.header, frame.body, frame.tag);
     if (is_bulk(frame))
       return bulk(BulkGcm::Direction::kDecrypt).decrypt(nonce, frame.header, frame.body, frame.tag);
     if (cipher_ == Cipher::kAes256Gcm)
@@ -122,12 +128,14 @@ class FrameKey {
 static_assert(alignof(FrameKey) >= 16, "libsodium needs its AES context on 16 bytes");
 
 std::string_view cipher_name(Cipher cipher) {
+  if (cipher == Cipher::kAes256Ocb) return "AES-256-OCB";
   return cipher == Cipher::kAes256Gcm ? "AES-256-GCM" : "ChaCha20-Poly1305";
 }
 
 std::vector<Cipher> available_ciphers() {
-  if (has_aes_instructions()) return {Cipher::kAes256Gcm, Cipher::kChaCha20Poly1305};
-  return {Cipher::kChaCha20Poly1305};
+  if (!has_aes_instructions()) return {Cipher::kChaCha20Poly1305};
+  if (!is_ocb_available()) return {Cipher::kAes256Gcm, Cipher::kChaCha20Poly1305};
+  return {Cipher::kAes256Ocb, Cipher::kAes256Gcm, Cipher::kChaCha20Poly1305};
 }
 
 Result<FrameHeader> parse_frame_header(ByteView bytes) {

@@ -20,9 +20,11 @@
 
 namespace p2p {
 
-enum class Cipher : std::uint8_t { kAes256Gcm = 1, kChaCha20Poly1305 = 2 };
-std::string_view cipher_name(Cipher cipher);  // "AES-256-GCM", "ChaCha20-Poly1305"
-std::vector<Cipher> available_ciphers();      // best first; AES only where the instructions are
+enum class Cipher : std::uint8_t { kAes256Gcm = 1, kChaCha20Poly1305 = 2, kAes256Ocb = 3 };
+// Part of the key derivation, such as "AES-256-GCM".
+std::string_view cipher_name(Cipher cipher);
+// Fastest first. AES needs the CPU's instructions, and OCB also libgcrypt.
+std::vector<Cipher> available_ciphers();
 
 inline constexpr std::size_t kFrameHeaderBytes = 4;
 inline constexpr std::size_t kFrameTagBytes = 16;
@@ -46,8 +48,8 @@ Result<FrameHeader> parse_frame_header(ByteView bytes);
 class FrameKey;
 
 // One direction's key and frame counter. Movable, not copyable: two copies would reuse nonces. One
-// key may seal 2^64-1 frames; AES-GCM's own bound (2^48 blocks with a margin of 2^-33) is 4 PiB a
-// connection, so there is no rekeying. No call allocates or copies the body. Not thread-safe: it
+// key may seal 2^64-1 frames; the bound of both AES modes (2^48 blocks with a margin of 2^-33) is 4 PiB a
+// connection, so there is no rekeying. No call copies the body. Not thread-safe: it
 // belongs to the lane of its connection.
 class Sealer {
  public:

@@ -74,15 +74,17 @@ TEST_CASE("the body is opened where it lies, without a copy") {
 }
 
 TEST_CASE("frames are on the wire as the format says") {
-  // Made with another implementation of both ciphers: key 00 01 ... 1f.
+  // Made with another implementation of each cipher: key 00 01 ... 1f.
   const auto check = [](Cipher cipher, const char* first, const char* second) {
-    if (!available(cipher)) return skip("this machine has no AES instructions");
+    if (!available(cipher)) return skip("this machine has no AES instructions, or no libgcrypt");
     Sealer sealer(cipher, counting_key());
     CHECK(to_hex(seal(sealer, FrameKind::kMessage, bytes_of("first frame"))) == first);
     CHECK(to_hex(seal(sealer, FrameKind::kData, bytes_of("second frame, data"))) == second);
   };
   check(Cipher::kAes256Gcm, "0000000b68d5c7adc10ce5cf69c5cc661bb35c9c3fd96ba78d0b355226f5a1",
         "8000001266b3dc932a9010787c4f3c5cc0865e9661feab96e4fa8edc76afbd7cc7f95d8320f5");
+  check(Cipher::kAes256Ocb, "0000000b3229fe1e47e164804b9104563a4d66e2952df502912768c6f42a8b",
+        "8000001287e8bf2bca8e9fa387618d5d0f4a5534d95f324000499d9f4fe127663a19590d34ea");
   check(Cipher::kChaCha20Poly1305, "0000000b7ed13042d9c6c0a3720c3964aa2c8230c5a438f8992b2a01f23a6c",
         "800000121a391fb65f6e981c5f10134a9f3473736490cf6b0fcfee5407ea3edbdd13b9b7f50c");
 }

@@ -56,6 +56,7 @@ LIBRARIES = [
     (re.compile(r"fuse"), re.compile(r"mount/\w+\.cc"), "libfuse3 belongs to the sources of mount/"),
     (re.compile(r"sodium(\.h|/)"), re.compile(r"crypto/"), "libsodium belongs to crypto/"),
     (re.compile(r"openssl/"), re.compile(r"crypto/"), "OpenSSL belongs to crypto/"),
+    (re.compile(r"gcrypt\.h"), re.compile(r"crypto/ocb\.cc"), "libgcrypt belongs to crypto/ocb.cc"),
     (re.compile(r"blake3\.h"), re.compile(r"crypto/"), "BLAKE3 belongs to crypto/"),
     (re.compile(r"msgpack(\.h|/)"), re.compile(r"base/fields\.cc|tests/"), "msgpack belongs to base/fields.cc"),
     (

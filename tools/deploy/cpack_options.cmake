@@ -23,7 +23,7 @@ if(CPACK_GENERATOR STREQUAL "DEB")
     set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS ON)
   endif()
   # The t64 names are those of Debian 13 and Ubuntu 24.04.
-  set(CPACK_DEBIAN_PACKAGE_RECOMMENDS "libcurl4t64 | libcurl4 | libcurl3t64-gnutls | libcurl3-gnutls, ca-certificates")
+  set(CPACK_DEBIAN_PACKAGE_RECOMMENDS "libcurl4t64 | libcurl4 | libcurl3t64-gnutls | libcurl3-gnutls, ca-certificates, libgcrypt20")
   set(CPACK_DEBIAN_PACKAGE_SUGGESTS fuse3)
   set(CPACK_DEBIAN_PACKAGE_CONTROL_STRICT_PERMISSION ON)
   set(CPACK_DEBIAN_PACKAGE_CONTROL_EXTRA postinst prerm postrm conffiles)
@@ -48,7 +48,7 @@ elseif(CPACK_GENERATOR STREQUAL "RPM")
   # libcurl is named by its soname, which libcurl-minimal provides too.
   set(CPACK_RPM_SPEC_MORE_DEFINE "%define _build_id_links none
 %define _binary_payload w9.zstdio
-Recommends: libcurl.so.4()(64bit), ca-certificates
+Recommends: libcurl.so.4()(64bit), ca-certificates, libgcrypt
 Suggests: fuse3, fuse3-libs")
   set(CPACK_RPM_USER_FILELIST "%config(noreplace) /etc/p2p/agent.toml" "%config(noreplace) /etc/p2p/tracker.toml"
                               "%license /usr/share/doc/p2p/copyright")

@@ -55,7 +55,7 @@ class Frame {
 void send_file(const char* source, int socket, std::size_t size) {
   const int file = open(source, O_RDONLY | O_CLOEXEC);
   if (file < 0) fail(source);
-  p2p::Sealer sealer(p2p::available_ciphers().front(), p2p::Secret());
+  p2p::Sealer sealer(p2p::Cipher::kAes256Gcm, p2p::Secret());
   Frame frame;
   for (std::size_t at = 0; at < size;) {
     const std::size_t body = std::min(frame_bytes, size - at);
@@ -76,7 +76,7 @@ void send_file(const char* source, int socket, std::size_t size) {
 void receive_file(const char* target, int socket, std::size_t size) {
   const int file = open(target, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
   if (file < 0) fail(target);
-  p2p::Opener opener(p2p::available_ciphers().front(), p2p::Secret());
+  p2p::Opener opener(p2p::Cipher::kAes256Gcm, p2p::Secret());
   p2p::Hasher hasher;
   std::size_t hashed = 0;
   Frame frame;
