@@ -39,7 +39,7 @@ inline constexpr std::size_t kReadBufferBytes = 2 * kReadBytes;
 // holds one chunk (chunk_inbox.h), and whole ones wait to be written. While these fill the window
 // (SwarmConfig::max_window_bytes) nothing more is asked for (Swarm::set_unwritten): so they are two
 // windows at most, and what was overdue. Going out: two blocks for each connection
-// (Outbox::kAheadBytes).
+// (Outbox::next_read()).
 
 // Handshakes of one address (base/rate_limiter.h). One costs a fraction of a millisecond, so that
 // an address takes a hundredth of a core. After a rest it has the handshakes of so many seconds at

@@ -128,9 +128,10 @@ struct Connection::Reading {
 };
 
 void Connection::read_ahead() {
-  while (const auto block = io_ ? outbox_.next_read(io_->layout) : std::nullopt) {
-    BufferRef buffer =
-        lane_.buffers()->take(std::min<std::size_t>(Outbox::kBlockBytes, io_->layout.chunk_bytes));
+  const auto block_bytes = std::clamp(static_cast<std::uint32_t>(pace_.ahead_bytes()),
+                                      Outbox::kMinBlockBytes, Outbox::kMaxBlockBytes);
+  while (const auto block = io_ ? outbox_.next_read(io_->layout, block_bytes) : std::nullopt) {
+    BufferRef buffer = lane_.buffers()->take(std::min(block_bytes, io_->layout.chunk_bytes));
     const bool slow =
         !peer_load_.is_set && (pace_.is_slow() || link_.is_slow().value_or(last_link_was_slow));
     std::optional<Effort> effort;
@@ -178,7 +179,7 @@ void Connection::pump() {
   read_ahead();
   // To wait for bandwidth is no pause: the pace is to be that of the limit.
   if (!can_write() || held_up_) return;
-  if (!watches_drain_) pace_.on_idle();
+  if (!watches_drain_) outbox_.empty() ? pace_.on_idle() : pace_.on_disk_wait();
   if (!outbox_.empty()) return;
   out_ = {};  // an idle connection holds no memory
   filled_ = {};

@@ -65,15 +65,15 @@ std::vector<ByteRange> Outbox::ranges_of(const Outgoing& sending, std::uint32_t 
   return found;
 }
 
-std::optional<Outbox::Block> Outbox::next_read(const Layout& layout) {
+std::optional<Outbox::Block> Outbox::next_read(const Layout& layout, std::uint32_t block_bytes) {
   if (reads_ == kMaxReads) return std::nullopt;
   std::uint32_t ahead = 0;
   for (Outgoing& sending : chunks_) {
     ahead += sending.asked - sending.taken;
-    if (ahead >= kAheadBytes) return std::nullopt;
+    if (ahead >= 2 * block_bytes) return std::nullopt;
     const std::uint32_t left = length_of(sending, layout) - sending.asked;
     if (left == 0) continue;
-    const std::uint32_t bytes = std::min(left, kBlockBytes);
+    const std::uint32_t bytes = std::min(left, block_bytes);
     Block block{sending.chunk, sending.asked, bytes, ranges_of(sending, sending.asked, bytes)};
     sending.asked += block.bytes;
     ++reads_;

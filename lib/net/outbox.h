@@ -21,10 +21,9 @@ namespace p2p::net {
 
 class Outbox {
  public:
-  // Chunks are read in blocks of this size or less, and sealed and sent from where they were read.
-  static constexpr std::uint32_t kBlockBytes = 256 * 1024;
-  // So much is read before it can be sent, so that neither the disk nor the network waits.
-  static constexpr std::uint32_t kAheadBytes = 2 * kBlockBytes;
+  // Chunks are read in blocks, and encrypted and sent from where they were read. Each block wakes
+  // two threads, so a fast connection uses large ones.
+  static constexpr std::uint32_t kMinBlockBytes = 256 * 1024, kMaxBlockBytes = 1024 * 1024;
   // Reads under way; those for chunks that were taken back since count too.
   static constexpr int kMaxReads = 2;
 
@@ -55,8 +54,9 @@ class Outbox {
   bool drop_chunk(ChunkIndex chunk);
   void drop_chunks() { chunks_.clear(); }
 
-  // What is to be read next, which counts as under way from now on; nothing while enough is.
-  std::optional<Block> next_read(const Layout& layout);
+  // What is to be read next, which counts as under way from now on; nothing while two blocks are
+  // ahead of the network.
+  std::optional<Block> next_read(const Layout& layout, std::uint32_t block_bytes = kMinBlockBytes);
   // It was read, to the start of the buffer's payload. Every next_read() is answered by this, or by
   // on_unreadable(). `parts` is the result of pack(), if the block was compressed.
   void on_read(const Block& block, const BufferRef& buffer,

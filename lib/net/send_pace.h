@@ -15,7 +15,9 @@ namespace p2p::net {
 class SendPace {
  public:
   static constexpr std::size_t kLeastBytes = 8 * 1024;
-  static constexpr std::size_t kMostBytes = 256 * 1024;
+  static constexpr std::size_t kMostBytes = 2 * 1024 * 1024;
+  // A connection with less ahead is slow.
+  static constexpr std::size_t kFastBytes = 256 * 1024;
   // Before anything is measured.
   static constexpr std::size_t kFirstBytes = 32 * 1024;
   // What is ahead lasts about this long.
@@ -36,14 +38,13 @@ class SendPace {
   std::size_t frame_bytes() const { return std::max(frame_bytes_, ahead_bytes_); }
 
   // Does the network take less than about 16 MB a second? False before anything is measured.
-  bool is_slow() const { return measured_ && ahead_bytes_ < kMostBytes; }
+  bool is_slow() const { return measured_ && ahead_bytes_ < kFastBytes; }
 
   // A write begins, after another or after a pause.
   void on_write(Time now) {
     if (busy_) return;
     busy_ = true;
-    since_ = now;
-    bytes_ = 0;
+    begin_sample(now);
   }
   // The kernel took this much. Returns whether ahead_bytes() changed.
   bool on_written(std::size_t bytes, Time now) {
@@ -55,9 +56,11 @@ class SendPace {
       return std::bit_ceil(
           static_cast<std::size_t>(std::clamp<double>(rate * to_seconds(time), kLeastBytes, most)));
     };
+    const bool is_lower_bound = has_awaited_disk_;
+    begin_sample(now);
+    if (is_lower_bound && bytes_in(kAhead, kMostBytes) < std::max(ahead_bytes_, kFastBytes))
+      return false;
     frame_bytes_ = bytes_in(kFrameTime, kEfficientFrameBytes);
-    since_ = now;
-    bytes_ = 0;
     measured_ = true;
     return std::exchange(ahead_bytes_, bytes_in(kAhead, kMostBytes)) != ahead_bytes_;
   }
@@ -65,10 +68,19 @@ class SendPace {
   bool on_drained(Time now) { return busy_ && bytes_ >= kLeastBytes && on_written(0, now); }
   // Nothing is left to write: the time until the next is not the network's.
   void on_idle() { busy_ = false; }
+  // The next data is still being read, as it often is on a link that is faster than the reads. The
+  // sample goes on, but can only show that the link is fast.
+  void on_disk_wait() { has_awaited_disk_ = true; }
 
  private:
+  void begin_sample(Time now) {
+    since_ = now;
+    bytes_ = 0;
+    has_awaited_disk_ = false;
+  }
+
   std::size_t ahead_bytes_ = kFirstBytes, frame_bytes_ = kFirstBytes;
-  bool busy_ = false, measured_ = false;
+  bool busy_ = false, measured_ = false, has_awaited_disk_ = false;
   Time since_;
   std::size_t bytes_ = 0;
 };

@@ -57,7 +57,7 @@ std::size_t send_ranges(const Bytes& chunk, const std::vector<ByteRange>& ranges
   Outbox outbox;
   outbox.push_chunk(1, ranges);
   while (const auto block = outbox.next_read(kTwoChunks)) {
-    const auto buffer = std::make_shared<ChunkBuffer>(Outbox::kBlockBytes);
+    const auto buffer = std::make_shared<ChunkBuffer>(Outbox::kMinBlockBytes);
     std::uint8_t* to = buffer->payload();
     for (const ByteRange& range : block->ranges)
       to = std::copy_n(&chunk[range.offset], range.bytes, to);
@@ -153,7 +153,7 @@ TEST_CASE("the frames of a run of zeros are written together, in order with mess
   Outbox outbox;
   outbox.push_chunk(1);
   while (const auto block = outbox.next_read(kTwoChunks)) {
-    const auto buffer = std::make_shared<ChunkBuffer>(Outbox::kBlockBytes);
+    const auto buffer = std::make_shared<ChunkBuffer>(Outbox::kMinBlockBytes);
     const MutableBytes bytes(buffer->payload(), block->bytes);
     std::ranges::fill(bytes, 0);
     outbox.on_read(*block, buffer, compress(bytes, {}, Effort::kZerosOnly));

@@ -152,8 +152,8 @@ TEST_CASE("only so much is read ahead, also for chunks that are taken back as fa
     line.outbox.push_chunk(0);
   }
   CHECK(reads.size() == Outbox::kMaxReads);
-  CHECK(reads[0].bytes == Outbox::kBlockBytes);
-  CHECK(reads[1].offset == Outbox::kBlockBytes);
+  CHECK(reads[0].bytes == Outbox::kMinBlockBytes);
+  CHECK(reads[1].offset == Outbox::kMinBlockBytes);
 }
 
 TEST_CASE("what is read for a chunk that was taken back meanwhile is not sent twice") {
@@ -263,4 +263,23 @@ TEST_CASE("a connection whose writes never block is measured when the kernel has
   // The tail of a write that was measured already is no sample.
   pace.on_drained(start + std::chrono::seconds(1));
   CHECK(pace.frame_bytes() == SendPace::kEfficientFrameBytes);
+}
+
+TEST_CASE(
+    "a link that is faster than the disk is seen to be fast, and a slow disk is no slow link") {
+  SendPace pace;
+  Time now = Time::min() + std::chrono::hours(1);
+  const auto run = [&](std::size_t bytes_per_millisecond) {
+    for (int i = 0; i < 100; ++i) {
+      pace.on_write(now);
+      pace.on_written(bytes_per_millisecond, now);
+      pace.on_disk_wait();
+      now += std::chrono::milliseconds(1);
+    }
+    return pace.ahead_bytes();
+  };
+  CHECK(run(1000) == SendPace::kFirstBytes);
+  CHECK(run(1'000'000) == SendPace::kMostBytes);
+  CHECK(run(1000) == SendPace::kMostBytes);
+  CHECK_FALSE(pace.is_slow());
 }
