@@ -9,11 +9,16 @@ Nothing of it leads out of this machine.
 
 Ways: "straight" from the registry; "p2p" through the agents; "killed": the agent that reads from the registry is killed when
 half of the image has come; "late": one more host, after "p2p", with the registry switched off, by the image's tag.
+
+Through agents the time is split: `start` is when the median host has the manifest and the config, and `first layer` and `last byte` are
+when all hosts have one layer and all layers. After that containerd only stores the rest; it unpacks nothing here. If `CPU idle` is near
+0, the run measured this machine's CPUs and not the links.
 """
 
 from __future__ import annotations
 
 import argparse
+import datetime
 import functools
 import gzip
 import hashlib
@@ -21,6 +26,7 @@ import json
 import os
 import pathlib
 import re
+import statistics
 import subprocess
 import sys
 import time
@@ -31,6 +37,7 @@ import comparison
 import containerd
 import network
 import scenario
+from lab import cpu_times
 from testbed import START_TIMEOUT_S, Failed, Testbed, executable, positive, run_lab
 from trees import remove_tree
 
@@ -39,7 +46,9 @@ IMAGE, TAG = "team/app", "v1"
 # A pull may take this many times the bound, and this much longer.
 PATIENCE_FACTOR, PATIENCE_S = 20, 60
 WAYS = ("straight", "p2p", "killed", "late")
-COLUMNS = {"last_s": "last, s", "last_by_bound": "last/bound", "median_s": "median, s", "registry_copies": "copies sent"}
+COLUMNS = {"last_s": "last, s", "last_by_bound": "last/bound", "median_s": "median, s", "registry_copies": "copies sent",
+           "start_s": "start, s", "first_layer_s": "first layer, s", "last_byte_by_bound": "last byte/bound", "agents_cpu_s": "agents' CPU, s",
+           "cpu_idle": "CPU idle"}
 MANIFEST_TYPE = "application/vnd.oci.image.manifest.v1+json"
 CONFIG_TYPE = "application/vnd.oci.image.config.v1+json"
 LAYER_TYPE = "application/vnd.oci.image.layer.v1.tar+gzip"
@@ -128,8 +137,8 @@ class Lab(Testbed):
         return folder
 
     def start_agent(self, host: str) -> None:
-        self.start(f"agent-{host}", host, self.binary, "agent", "--store", self.folder / f"store-{host}", "--socket",
-                   self.folder / f"{host}.sock", "--listen", f"{self.network.address(host)}:{AGENT_PORT}", "--tracker",
+        self.start(f"agent-{host}", host, self.binary, "--log-format", "json", "agent", "--store", self.folder / f"store-{host}",
+                   "--socket", self.folder / f"{host}.sock", "--listen", f"{self.network.address(host)}:{AGENT_PORT}", "--tracker",
                    f"{self.network.address('tracker')}:{TRACKER_PORT}", "--images", f"127.0.0.1:{MIRROR_PORT}",
                    "--registry", f"{self.registry()}=http://{self.registry()}", "--cluster-key", self.key)
         self.wait_for(host, f"http://127.0.0.1:{MIRROR_PORT}/v2/")
@@ -160,10 +169,27 @@ class Lab(Testbed):
                 return host
         return None
 
+    def agents_cpu_s(self) -> float:
+        stats = [pathlib.Path(f"/proc/{process.pid}/stat").read_text() for name, process in self.processes.items() if name.startswith("agent-")]
+        return sum(int(ticks) for stat in stats for ticks in stat.rpartition(")")[2].split()[11:13]) / os.sysconf("SC_CLK_TCK")
+
+    def split_time(self, hosts: list[str], began: float, bound_s: float) -> dict[str, float]:
+        """From the agents' logs. A host fetches the manifest and the config before the layers."""
+        ends = []
+        for host in hosts:
+            lines = [json.loads(line) for line in self.log_of(f"agent-{host}").splitlines() if '"fetched blob' in line]
+            times = [datetime.datetime.fromisoformat(line["time"]).timestamp() - began for line in lines]
+            ends.append([each for each in times if each > 0])
+        if any(len(each) != self.options.layers + 2 for each in ends):
+            raise Failed("an agent has not logged each blob of the image once")
+        return {"start_s": statistics.median(each[1] for each in ends), "first_layer_s": max(each[2] for each in ends),
+                "last_byte_by_bound": max(each[-1] for each in ends) / bound_s}
+
     def pull_all(self, hosts: list[str], mirror: bool, image_bytes: int, kill_reader: bool = False) -> dict[str, Any]:
         bound_s = image_bytes / self.rate
         before = self.network.counters()
-        began = time.monotonic()
+        (idle, ticks), cpu_s = cpu_times(), self.agents_cpu_s()
+        began, began_at = time.monotonic(), time.time()
         pulls = {host: self.pull(host, mirror) for host in hosts}
         done: dict[str, float] = {}
         killed: str | None = None
@@ -185,7 +211,10 @@ class Lab(Testbed):
             time.sleep(0.02)
         if kill_reader and killed is None:
             raise Failed("no agent reads from the registry")
-        after = self.network.counters()
+        after, (idle_after, ticks_after) = self.network.counters(), cpu_times()
+        costs = {"cpu_idle": (idle_after - idle) / max(1, ticks_after - ticks)}
+        if mirror and not kill_reader:
+            costs |= {"agents_cpu_s": self.agents_cpu_s() - cpu_s, **self.split_time(hosts, began_at, bound_s)}
         times = sorted(done.values())
         others = [took for host, took in done.items() if host != killed]
         if self.options.timeline:
@@ -193,7 +222,7 @@ class Lab(Testbed):
         return {"hosts": len(hosts), "bound_s": bound_s, "first_s": times[0], "median_s": times[len(times) // 2],
                 "last_s": max(others), "last_by_bound": max(others) / bound_s,
                 "registry_copies": (after["registry"][0] - before["registry"][0]) / image_bytes, "killed": killed,
-                "killed_s": done[killed] if killed else None}
+                "killed_s": done[killed] if killed else None, **costs}
 
     def show_timeline(self, samples: list[tuple[float, dict[str, tuple[int, int]]]]) -> None:
         """How much of its link each host used, second by second: what it sent and was sent."""
@@ -235,6 +264,8 @@ class Figures(dict[str, dict[str, Any]]):
             print(f"{'way':10}{'hosts':>6}{'bound':>9}{'first':>9}{'median':>9}{'last':>9}{'last/bound':>12}{'copies sent':>13}")
         print(f"{way:10}{each['hosts']:6}{each['bound_s']:8.1f}s{each['first_s']:8.1f}s{each['median_s']:8.1f}s"
               f"{each['last_s']:8.1f}s{each['last_by_bound']:12.2f}{each['registry_copies']:13.2f}", flush=True)
+        if "start_s" in each:
+            print(f"{'':10}" + "; ".join(f"{COLUMNS[key]} {each[key]:.2f}" for key in list(COLUMNS)[4:]), flush=True)
         if each["killed"]:
             print(f"{'':10}the host whose agent was killed: {each['killed_s']:.1f} s", flush=True)
 
