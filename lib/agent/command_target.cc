@@ -1,5 +1,7 @@
 #include "agent/command_target.h"
 
+#include <fcntl.h>
+
 #include <algorithm>
 #include <climits>
 #include <shared_mutex>
@@ -20,6 +22,44 @@ constexpr Duration kOfferTimeout = std::chrono::milliseconds(20);
 Error invalid_target_result() {
   return {ErrorCode::kMalformed, "invalid response from the command that writes the target"};
 }
+
+// Reads the chunks that the command has written, without a call for each. That fails if the agent's
+// user may not read the files.
+class StagedChunks {
+ public:
+  explicit StagedChunks(ChunkIndex chunks) : written_(chunks) {}
+
+  // `staged`: see Store::open_staged().
+  void open(const std::shared_ptr<const Manifest>& manifest, Fd staged) {
+    if (!staged) return;
+    const std::unique_lock lock(mutex_);
+    if (manifest->root == Manifest::Root::kFile) {
+      file_ = std::move(staged);  // its folder is private
+      files_ = FileSet::open_at(manifest, Fd(::open("/proc/self/fd", O_PATH | O_CLOEXEC)),
+                                absl::StrCat(file_.get()), {}, FileSet::Mode::kFollow);
+    } else {
+      files_ = FileSet::open_at(manifest, std::move(staged), {}, {}, FileSet::Mode::kRead);
+    }
+    files_->keep_no_descriptors();
+  }
+  void close() {
+    const std::unique_lock lock(mutex_);
+    files_.reset();
+    file_ = {};
+  }
+
+  void on_written(ChunkIndex chunk) { written_[chunk] = true; }
+  bool read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const {
+    const std::shared_lock lock(mutex_);
+    return files_ && written_[chunk] && files_->read(chunk, offset, out);
+  }
+
+ private:
+  std::vector<std::atomic<bool>> written_;
+  mutable std::shared_mutex mutex_;  // guards the rest
+  Fd file_;
+  std::unique_ptr<FileSet> files_;
+};
 
 // The command's Store. The engine verifies all that it reads from it.
 class CommandStore final : public DownloadStore {
@@ -70,14 +110,23 @@ class CommandStore final : public DownloadStore {
 
   Status write_chunk(ChunkIndex chunk, ByteView bytes) override {
     const auto proven = proofs_ ? proofs_->find(chunk) : std::nullopt;
-    return call({Op::kWrite, chunk}, bytes,
-                proven ? encode_proof_record(content_, chunk, *proven) : Bytes());
+    // The command skips chunks of zeros, so their files may not exist yet.
+    const bool is_stored = !zeros_.test(chunk);
+    const bool is_first = is_stored && !has_written_.exchange(true);
+    Fd staged;
+    P2P_TRY(call({Op::kWrite, chunk, is_first ? TargetCall::kWantsStaged : 0}, bytes,
+                 proven ? encode_proof_record(content_, chunk, *proven) : Bytes(), nullptr,
+                 &staged));
+    if (is_first) staged_.open(manifest_, std::move(staged));
+    if (is_stored) staged_.on_written(chunk);
+    return {};
   }
 
   Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const override {
     const std::shared_lock lock(mutex_);
     if (placed_) return placed_->read(chunk, offset, out);
     if (held_.test(chunk)) return held_files_->read(chunk, offset, out);
+    if (staged_.read(chunk, offset, out)) return {};
     return call({Op::kRead, chunk, offset, static_cast<std::uint32_t>(out.size())}, {}, {},
                 [&](ByteView result) -> Status {
                   if (result.size() != out.size()) return invalid_target_result();
@@ -89,10 +138,14 @@ class CommandStore final : public DownloadStore {
   Status checkpoint(const Bitfield& verified) override {
     return call({Op::kCheckpoint}, (Bitfield(verified) -= held_).to_wire());
   }
-  Status discard() override { return call({Op::kDiscard}); }
+  Status discard() override {
+    staged_.close();
+    return call({Op::kDiscard});
+  }
 
   // The command ends now, so the agent reads the target itself. If it may not, sealing fails.
   Status commit() override {
+    staged_.close();
     P2P_TRY(call({Op::kCommit}));
     auto files = FileSet::open(manifest_, target_, FileSet::Mode::kRead);
     if (files) (*files)->keep_no_descriptors();
@@ -103,11 +156,11 @@ class CommandStore final : public DownloadStore {
 
  private:
   Status call(TargetCall what, ByteView data = {}, ByteView more = {},
-              const TargetCaller::OnResult& on_result = nullptr) const {
+              const TargetCaller::OnResult& on_result = nullptr, Fd* file = nullptr) const {
     const auto caller = caller_.lock();
     if (!caller)
       return Error{ErrorCode::kInterrupted, "the command that writes the target has ended"};
-    return caller->call(what, data, more, on_result);
+    return caller->call(what, data, more, on_result, file);
   }
 
   // These chunks lie in files that the update leaves as they are, so the command has none of them.
@@ -137,6 +190,8 @@ class CommandStore final : public DownloadStore {
   const MountPoint mount_;
   Bitfield resumed_, held_{zeros_.size()};
   std::unique_ptr<FileSet> held_files_;
+  std::atomic<bool> has_written_ = false;
+  StagedChunks staged_{zeros_.size()};
   std::filesystem::path target_;
   mutable std::shared_mutex mutex_;
   std::unique_ptr<FileSet> placed_;  // guarded by mutex_

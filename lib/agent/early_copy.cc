@@ -61,6 +61,11 @@ class OnlyCopy {
     return length;
   }
 
+  Fd open_staged() {
+    const std::shared_lock lock(mutex_);
+    return store_ ? store_->open_staged() : Fd();
+  }
+
   Result<EarlyCopy> outcome() const {
     if (is_placed_) return EarlyCopy{store_, {}, true};
     P2P_TRY(failure_);
@@ -205,7 +210,8 @@ Result<EarlyCopy> serve_only_copy(const engine::Target& target, const RequestSpa
                                   const ConnectTarget& connect, const std::stop_token& stop) {
   P2P_ASSIGN(const Fd socket, connect());
   OnlyCopy copy(target, request_space, stop);
-  serve_target_calls(socket, kOnlyCopyThreads, std::bind_front(&OnlyCopy::handle, &copy), stop);
+  serve_target_calls(socket, kOnlyCopyThreads, std::bind_front(&OnlyCopy::handle, &copy), stop,
+                     std::bind_front(&OnlyCopy::open_staged, &copy));
   return copy.outcome();
 }
 

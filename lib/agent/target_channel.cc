@@ -1,13 +1,16 @@
 #include "agent/target_channel.h"
 
+#include <fcntl.h>
 #include <poll.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
 #include <algorithm>
 
+#include "absl/strings/str_cat.h"
 #include "base/exit_code.h"
 #include "net/loop.h"
+#include "os/descriptor_passing.h"
 #include "os/on_threads.h"
 
 namespace p2p::agent {
@@ -16,13 +19,26 @@ namespace {
 constexpr std::size_t kMaxTargetErrorBytes = std::size_t{16} * 1024;
 
 // The socket never holds more calls than there are slots, so it takes each at once and whole.
-bool send_call(const Fd& socket, const TargetCall& call) {
-  return ::send(socket.get(), &call, sizeof call, MSG_NOSIGNAL | MSG_DONTWAIT) == sizeof call;
+bool send_call(const Fd& socket, const TargetCall& call, const Fd& file = {}) {
+  const ByteView bytes(reinterpret_cast<const std::uint8_t*>(&call), sizeof call);
+  return send_with_descriptor(socket, bytes, file, MSG_DONTWAIT);
 }
 
-bool receive_call(const Fd& socket, TargetCall& call, int flags) {
-  return TEMP_FAILURE_RETRY(recv(socket.get(), &call, sizeof call, flags)) == sizeof call &&
-         call.slot < kTargetSlots && call.bytes <= kTargetSlotBytes;
+bool receive_call(const Fd& socket, TargetCall& call, Fd& file, int flags) {
+  const MutableBytes bytes(reinterpret_cast<std::uint8_t*>(&call), sizeof call);
+  return receive_with_descriptor(socket, bytes, file, flags) && call.slot < kTargetSlots &&
+         call.bytes <= kTargetSlotBytes;
+}
+
+bool has_next_call(const Fd& socket) {
+  int bytes = 0;
+  return ioctl(socket.get(), FIONREAD, &bytes) != 0 || bytes > 0;
+}
+
+// Closing any other descriptor may wait for its file system.
+Fd as_path_only(Fd file) {
+  if (!file) return {};
+  return Fd(open(absl::StrCat("/proc/self/fd/", file.get()).c_str(), O_PATH | O_CLOEXEC));
 }
 
 MutableBytes slot_in(const SharedMemory& memory, const TargetCall& call) {
@@ -39,13 +55,14 @@ std::shared_ptr<TargetCaller> TargetCaller::start(Fd socket) {
 TargetCaller::TargetCaller(Fd socket, std::unique_ptr<SharedMemory> memory)
     : socket_(std::move(socket)), memory_(std::move(memory)) {}
 
-Status TargetCaller::call(TargetCall call, ByteView data, ByteView more,
-                          const OnResult& on_result) {
+Status TargetCaller::call(TargetCall call, ByteView data, ByteView more, const OnResult& on_result,
+                          Fd* file) {
   const bool is_sent = send(call, Use::kCalled, data, more, kNever);
   std::unique_lock lock(mutex_);
   Slot& slot = slots_[call.slot];
   if (!is_sent || !wait(lock, kNever, [&] { return slot.use == Use::kReturned; }))
     return Error{ErrorCode::kInterrupted, "the command that writes the target has ended"};
+  if (file != nullptr) *file = std::move(slot.file);
   lock.unlock();
   const ByteView result = slot_in(*memory_, call).first(slot.returned.bytes);
   Status outcome;
@@ -55,8 +72,8 @@ Status TargetCaller::call(TargetCall call, ByteView data, ByteView more,
   else if (on_result)
     outcome = on_result(result);
   lock.lock();
-  slot.use = Use::kFree;
-  changed_.notify_all();
+  slot = {};
+  wake();
   return outcome;
 }
 
@@ -68,7 +85,7 @@ void TargetCaller::close(bool confirms) {
   const std::lock_guard lock(mutex_);
   if (!std::exchange(has_ended_, true) && confirms) send_call(socket_, {TargetCall::Op::kConfirm});
   shutdown(socket_.get(), SHUT_RDWR);
-  changed_.notify_all();
+  wake();
 }
 
 bool TargetCaller::send(TargetCall& call, Use use, ByteView data, ByteView more, Time deadline) {
@@ -96,16 +113,25 @@ bool TargetCaller::wait(std::unique_lock<std::mutex>& lock, Time deadline,
   const auto is_pending = [](const Slot& each) {
     return each.use == Use::kPosted || each.use == Use::kCalled;
   };
-  for (bool is_late = false; !is_done(); is_late = net::Loop::now() >= deadline) {
-    if (has_ended_ || is_late) return false;
+  Waiter self{is_done};
+  waiters_.push_back(&self);
+  for (bool is_late = false; !is_done() && !has_ended_ && !is_late;
+       is_late = net::Loop::now() >= deadline) {
     if (!is_receiving_ && std::ranges::any_of(slots_, is_pending))
       receive(lock, deadline);
     else if (deadline == kNever)
-      changed_.wait(lock);
+      self.woken.wait(lock);
     else
-      changed_.wait_for(lock, deadline - net::Loop::now());
+      self.woken.wait_for(lock, deadline - net::Loop::now());
   }
-  return true;
+  std::erase(waiters_, &self);
+  if (!is_receiving_ && !waiters_.empty()) waiters_.front()->woken.notify_one();  // to receive
+  return is_done();
+}
+
+void TargetCaller::wake() {
+  for (Waiter* const each : waiters_)
+    if (has_ended_ || each->is_done()) each->woken.notify_one();
 }
 
 void TargetCaller::receive(std::unique_lock<std::mutex>& lock, Time deadline) {
@@ -116,40 +142,51 @@ void TargetCaller::receive(std::unique_lock<std::mutex>& lock, Time deadline) {
       std::clamp<Duration>(deadline - net::Loop::now(), Duration::zero(), std::chrono::hours(1)));
   const bool has_input = poll(&readable, 1, static_cast<int>(left.count())) > 0;
   TargetCall call;
-  const bool has_call = has_input && receive_call(socket_, call, MSG_DONTWAIT);
+  Fd file;
+  const bool has_call = has_input && receive_call(socket_, call, file, MSG_DONTWAIT);
+  file = as_path_only(std::move(file));
   lock.lock();
   is_receiving_ = false;
   if (has_call && slots_[call.slot].use == Use::kPosted)
     slots_[call.slot].use = Use::kFree;
   else if (has_call && slots_[call.slot].use == Use::kCalled)
-    slots_[call.slot] = {Use::kReturned, call};
+    slots_[call.slot] = {Use::kReturned, call, std::move(file)};
   else if (has_input)
     has_ended_ = true;
-  changed_.notify_all();
+  wake();
 }
 
 bool serve_target_calls(const Fd& socket, unsigned threads, const TargetHandler& handle,
-                        const std::stop_token& stop) {
+                        const std::stop_token& stop, const std::function<Fd()>& open_staged) {
   const std::stop_callback on_stop(stop, [&] { shutdown(socket.get(), SHUT_RDWR); });
   const auto memory = SharedMemory::receive(kTargetSlots * kTargetSlotBytes, socket);
   if (!memory) return false;
   std::mutex receiving;
   bool is_confirmed = false;  // guarded by `receiving`
-  const auto next = [&](TargetCall& call) {
-    const std::lock_guard lock(receiving);
-    if (is_confirmed || !receive_call(socket, call, MSG_WAITALL)) return false;
-    is_confirmed = call.op == TargetCall::Op::kConfirm;
-    return !is_confirmed;
+  const auto respond = [&](TargetCall call) {
+    const MutableBytes slot = slot_in(*memory, call);
+    const Result<std::size_t> length = handle(call, slot);
+    const std::string message =
+        length ? "" : length.error().message.substr(0, kMaxTargetErrorBytes);
+    std::copy(message.begin(), message.end(), slot.begin());
+    call.exit_code = static_cast<std::uint32_t>(length ? kOk : exit_code_of(length.error().code));
+    call.bytes = static_cast<std::uint32_t>(length ? *length : message.size());
+    const bool wants_staged =
+        call.op == TargetCall::Op::kWrite && call.offset == TargetCall::kWantsStaged;
+    // The kernel limits the descriptors in flight, and the agent can do without this one.
+    if (!wants_staged || !open_staged || !send_call(socket, call, open_staged()))
+      send_call(socket, call);
   };
   on_threads(threads, threads, [&] {
-    for (TargetCall call; next(call); send_call(socket, call)) {
-      const MutableBytes slot = slot_in(*memory, call);
-      const Result<std::size_t> length = handle(call, slot);
-      const std::string message =
-          length ? "" : length.error().message.substr(0, kMaxTargetErrorBytes);
-      std::copy(message.begin(), message.end(), slot.begin());
-      call.exit_code = static_cast<std::uint32_t>(length ? kOk : exit_code_of(length.error().code));
-      call.bytes = static_cast<std::uint32_t>(length ? *length : message.size());
+    std::unique_lock lock(receiving);
+    TargetCall call;
+    for (Fd unused; !is_confirmed && receive_call(socket, call, unused, MSG_WAITALL);) {
+      is_confirmed = call.op == TargetCall::Op::kConfirm;
+      if (is_confirmed) return;
+      // Waking the next receiver costs as much as a small write, so a lone write does not.
+      if (call.op != TargetCall::Op::kWrite || has_next_call(socket)) lock.unlock();
+      respond(call);
+      if (!lock.owns_lock()) lock.lock();
     }
   });
   return is_confirmed;

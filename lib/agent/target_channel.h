@@ -1,4 +1,4 @@
-// The channel on which an agent writes to a command's target. The command makes every system call,
+// The channel on which an agent writes to a command's target. The command makes every change,
 // so the files belong to its user. Chunks pass through shared memory, which costs one memcpy().
 //
 // After the greeting the agent sends the memory. Then it sends calls, and the command returns each
@@ -35,6 +35,10 @@ struct TargetCall {
     kCommit,
     kDiscard,
   };
+  // As the offset of kWrite: its return brings the descriptor of Store::open_staged(), if there is
+  // one. Commands of version 0.3 ignore it.
+  static constexpr std::uint32_t kWantsStaged = 1;
+
   Op op = Op::kWrite;
   std::uint32_t chunk = 0, offset = 0;
   std::uint32_t bytes = 0;  // in the slot, in both directions
@@ -58,9 +62,9 @@ class TargetCaller {
   TargetCaller(Fd socket, std::unique_ptr<SharedMemory> memory);
 
   // Blocks until the call returns or the channel ends. The command can still change a result's
-  // bytes.
+  // bytes. `file` gets the descriptor that came with the return.
   Status call(TargetCall call, ByteView data = {}, ByteView more = {},
-              const OnResult& on_result = nullptr);
+              const OnResult& on_result = nullptr, Fd* file = nullptr);
   // Does not wait for the outcome. False if no slot gets free within `timeout`.
   bool post(TargetCall call, ByteView data, Duration timeout);
   // Never blocks. Sends kConfirm first if `confirms`.
@@ -71,17 +75,24 @@ class TargetCaller {
   struct Slot {
     Use use = Use::kFree;
     TargetCall returned;
+    Fd file = {};
+  };
+  // Each is woken alone: small chunks make thousands of calls a second.
+  struct Waiter {
+    const std::function<bool()>& is_done;
+    std::condition_variable woken = {};
   };
 
   bool send(TargetCall& call, Use use, ByteView data, ByteView more, Time deadline);
   bool wait(std::unique_lock<std::mutex>& lock, Time deadline,
             const std::function<bool()>& is_done);
   void receive(std::unique_lock<std::mutex>& lock, Time deadline);
+  void wake();
 
   const Fd socket_;
   const std::unique_ptr<SharedMemory> memory_;
   std::mutex mutex_;  // guards the rest
-  std::condition_variable changed_;
+  std::vector<Waiter*> waiters_;
   std::array<Slot, kTargetSlots> slots_;
   bool is_receiving_ = false, has_ended_ = false;
 };
@@ -90,6 +101,7 @@ class TargetCaller {
 // on `threads` threads. Blocks until the channel ends, and returns whether kConfirm ended it.
 using TargetHandler = std::function<Result<std::size_t>(const TargetCall&, MutableBytes slot)>;
 bool serve_target_calls(const Fd& socket, unsigned threads, const TargetHandler& handle,
-                        const std::stop_token& stop);
+                        const std::stop_token& stop,
+                        const std::function<Fd()>& open_staged = nullptr);
 
 }  // namespace p2p::agent

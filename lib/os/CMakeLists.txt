@@ -1,6 +1,7 @@
 add_library(p2p_os STATIC
   atomic_file.cc
   child_process.cc
+  descriptor_passing.cc
   disk_space.cc
   key_file.cc
   mounts.cc

@@ -870,6 +870,12 @@ Status Store::read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) con
   return impl_->read(chunk, offset, out);
 }
 
+Fd Store::open_staged() const {
+  if (impl_->staged_manifest != impl_->manifest) return {};
+  return Fd(
+      openat(impl_->partial.fd().get(), PartialFolder::kData, O_PATH | O_NOFOLLOW | O_CLOEXEC));
+}
+
 Bitfield chunks_in_few_files(const Manifest& manifest, const Bitfield& chunks) {
   Bitfield few = chunks;
   std::uint64_t end = 0;

@@ -117,6 +117,9 @@ class Store final : public DownloadStore {
   Status write_chunk(ChunkIndex chunk, ByteView verified_bytes) override;
   Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const override;
   const MountPoint& mount() const override;
+  // The file or folder that write_chunk() writes to, opened with O_PATH. Empty for the update of a
+  // folder, whose staged files have other names.
+  Fd open_staged() const;
 
   // Syncs the data, then writes the journal for `verified`, which must have been written before the
   // call. Blocking, may take seconds: for a worker thread. One call at a time.

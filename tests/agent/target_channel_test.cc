@@ -1,5 +1,6 @@
 #include "agent/target_channel.h"
 
+#include <fcntl.h>
 #include <sys/socket.h>
 
 #include <atomic>
@@ -67,6 +68,25 @@ TEST_CASE(
     CHECK(serve_target_calls(ends.command, 1, count, {}) == confirms);
     CHECK(written == kTargetSlots);
   }
+}
+
+TEST_CASE("a write that asks for the staged files gets a descriptor that only names them") {
+  const TargetEnds ends;
+  auto served = std::async(std::launch::async, [&] {
+    return serve_target_calls(
+        ends.command, 2,
+        [](const TargetCall&, MutableBytes) -> Result<std::size_t> { return std::size_t{0}; }, {},
+        [] { return Fd(open("/", O_RDONLY | O_CLOEXEC)); });
+  });
+  Fd unasked, asked;
+  CHECK(ends.caller->call({TargetCall::Op::kWrite}, {}, {}, nullptr, &unasked));
+  CHECK(ends.caller->call({TargetCall::Op::kWrite, 0, TargetCall::kWantsStaged}, {}, {}, nullptr,
+                          &asked));
+  ends.caller->close(true);
+  CHECK(served.get());
+  CHECK_FALSE(unasked);
+  REQUIRE(asked);
+  CHECK((fcntl(asked.get(), F_GETFL) & O_PATH) != 0);
 }
 
 TEST_CASE("random responses of a command stay within their slot") {
