@@ -48,7 +48,8 @@ class StagedChunks {
     file_ = {};
   }
 
-  void on_written(ChunkIndex chunk) { written_[chunk] = true; }
+  // False if it was written before.
+  bool on_written(ChunkIndex chunk) { return !written_[chunk].exchange(true); }
   bool read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const {
     const std::shared_lock lock(mutex_);
     return files_ && written_[chunk] && files_->read(chunk, offset, out);
@@ -76,6 +77,7 @@ class CommandStore final : public DownloadStore {
         mount_(absl::StrCat("/proc/p2p/", content.hex())) {}
 
   Status open(const StoreOptions& options) {
+    (void)await_writes();  // those of an earlier download
     const Bytes encoded = encode_manifest(*manifest_);
     for (std::uint32_t at = 0; at < encoded.size(); at += kMaxChunkBytes)
       P2P_TRY(call({Op::kManifest, 0, at},
@@ -99,6 +101,7 @@ class CommandStore final : public DownloadStore {
       if (manifest_->chunk_hashes[i] == Digest() && !(proofs_ && restore_proof(i)))
         resumed_.reset(i);
     if (options.shared && proofs_) adopt_held(options.shared->hashes);
+    missing_ = resumed_.size() - resumed_.count();
     return {};
   }
 
@@ -108,24 +111,31 @@ class CommandStore final : public DownloadStore {
   // A name of its own gives it threads of its own, so a suspended command delays no other content.
   const MountPoint& mount() const override { return mount_; }
 
+  // The download goes on while the command writes, so a failure may be that of an earlier chunk.
+  // The last write waits for all: only a blocked write shows that the command is suspended.
   Status write_chunk(ChunkIndex chunk, ByteView bytes) override {
     const auto proven = proofs_ ? proofs_->find(chunk) : std::nullopt;
     // The command skips chunks of zeros, so their files may not exist yet.
     const bool is_stored = !zeros_.test(chunk);
-    const bool is_first = is_stored && !has_written_.exchange(true);
-    Fd staged;
-    P2P_TRY(call({Op::kWrite, chunk, is_first ? TargetCall::kWantsStaged : 0}, bytes,
-                 proven ? encode_proof_record(content_, chunk, *proven) : Bytes(), nullptr,
-                 &staged));
-    if (is_first) staged_.open(manifest_, std::move(staged));
-    if (is_stored) staged_.on_written(chunk);
-    return {};
+    const Bytes proof = proven ? encode_proof_record(content_, chunk, *proven) : Bytes();
+    P2P_ASSIGN(const auto caller, channel());
+    if (is_stored && !has_written_.exchange(true)) {
+      Fd staged;
+      P2P_TRY(caller->call({Op::kWrite, chunk, TargetCall::kWantsStaged}, bytes, proof, nullptr,
+                           &staged));
+      staged_.open(manifest_, std::move(staged));
+    } else if (!caller->post({Op::kWrite, chunk}, bytes, Duration::max(), proof)) {
+      return command_has_ended();
+    }
+    const bool is_last = is_stored && staged_.on_written(chunk) && --missing_ == 0;
+    return is_last ? caller->await_posts() : caller->post_failure();
   }
 
   Status read(ChunkIndex chunk, std::uint32_t offset, MutableBytes out) const override {
     const std::shared_lock lock(mutex_);
     if (placed_) return placed_->read(chunk, offset, out);
     if (held_.test(chunk)) return held_files_->read(chunk, offset, out);
+    (void)await_writes(chunk);  // the failure of another chunk is no damage
     if (staged_.read(chunk, offset, out)) return {};
     return call({Op::kRead, chunk, offset, static_cast<std::uint32_t>(out.size())}, {}, {},
                 [&](ByteView result) -> Status {
@@ -136,16 +146,19 @@ class CommandStore final : public DownloadStore {
   }
 
   Status checkpoint(const Bitfield& verified) override {
+    P2P_TRY(await_writes());
     return call({Op::kCheckpoint}, (Bitfield(verified) -= held_).to_wire());
   }
   Status discard() override {
     staged_.close();
+    (void)await_writes();
     return call({Op::kDiscard});
   }
 
   // The command ends now, so the agent reads the target itself. If it may not, sealing fails.
   Status commit() override {
     staged_.close();
+    P2P_TRY(await_writes());
     P2P_TRY(call({Op::kCommit}));
     auto files = FileSet::open(manifest_, target_, FileSet::Mode::kRead);
     if (files) (*files)->keep_no_descriptors();
@@ -155,12 +168,18 @@ class CommandStore final : public DownloadStore {
   }
 
  private:
+  Result<std::shared_ptr<TargetCaller>> channel() const {
+    if (auto caller = caller_.lock()) return caller;
+    return command_has_ended();
+  }
   Status call(TargetCall what, ByteView data = {}, ByteView more = {},
-              const TargetCaller::OnResult& on_result = nullptr, Fd* file = nullptr) const {
-    const auto caller = caller_.lock();
-    if (!caller)
-      return Error{ErrorCode::kInterrupted, "the command that writes the target has ended"};
-    return caller->call(what, data, more, on_result, file);
+              const TargetCaller::OnResult& on_result = nullptr) const {
+    P2P_ASSIGN(const auto caller, channel());
+    return caller->call(what, data, more, on_result);
+  }
+  Status await_writes(std::optional<ChunkIndex> chunk = std::nullopt) const {
+    P2P_ASSIGN(const auto caller, channel());
+    return caller->await_posts(chunk);
   }
 
   // These chunks lie in files that the update leaves as they are, so the command has none of them.
@@ -191,6 +210,7 @@ class CommandStore final : public DownloadStore {
   Bitfield resumed_, held_{zeros_.size()};
   std::unique_ptr<FileSet> held_files_;
   std::atomic<bool> has_written_ = false;
+  std::atomic<ChunkIndex> missing_ = 0;
   StagedChunks staged_{zeros_.size()};
   std::filesystem::path target_;
   mutable std::shared_mutex mutex_;

@@ -45,7 +45,18 @@ MutableBytes slot_in(const SharedMemory& memory, const TargetCall& call) {
   return memory.bytes().subspan(call.slot * kTargetSlotBytes, kTargetSlotBytes);
 }
 
+Status outcome_of(const SharedMemory& memory, const TargetCall& returned) {
+  if (returned.exit_code == 0) return {};
+  const ByteView message = slot_in(memory, returned).first(returned.bytes);
+  return Error{error_code_of(static_cast<int>(returned.exit_code)),
+               std::string(text_of(message).substr(0, kMaxTargetErrorBytes))};
+}
+
 }  // namespace
+
+Error command_has_ended() {
+  return {ErrorCode::kInterrupted, "the command that writes the target has ended"};
+}
 
 std::shared_ptr<TargetCaller> TargetCaller::start(Fd socket) {
   auto memory = SharedMemory::create_and_send(kTargetSlots * kTargetSlotBytes, socket);
@@ -61,24 +72,36 @@ Status TargetCaller::call(TargetCall call, ByteView data, ByteView more, const O
   std::unique_lock lock(mutex_);
   Slot& slot = slots_[call.slot];
   if (!is_sent || !wait(lock, kNever, [&] { return slot.use == Use::kReturned; }))
-    return Error{ErrorCode::kInterrupted, "the command that writes the target has ended"};
+    return command_has_ended();
   if (file != nullptr) *file = std::move(slot.file);
   lock.unlock();
-  const ByteView result = slot_in(*memory_, call).first(slot.returned.bytes);
-  Status outcome;
-  if (slot.returned.exit_code != 0)
-    outcome = Error{error_code_of(static_cast<int>(slot.returned.exit_code)),
-                    std::string(text_of(result).substr(0, kMaxTargetErrorBytes))};
-  else if (on_result)
-    outcome = on_result(result);
+  Status outcome = outcome_of(*memory_, slot.call);
+  if (outcome && on_result) outcome = on_result(slot_in(*memory_, call).first(slot.call.bytes));
   lock.lock();
   slot = {};
   wake();
   return outcome;
 }
 
-bool TargetCaller::post(TargetCall call, ByteView data, Duration timeout) {
-  return send(call, Use::kPosted, data, {}, net::Loop::now() + timeout);
+bool TargetCaller::post(TargetCall call, ByteView data, Duration timeout, ByteView more) {
+  return send(call, Use::kPosted, data, more,
+              timeout == Duration::max() ? kNever : net::Loop::now() + timeout);
+}
+
+Status TargetCaller::await_posts(std::optional<std::uint32_t> chunk) {
+  std::unique_lock lock(mutex_);
+  const auto is_awaited = [chunk, last = sent_](const Slot& each) {
+    return each.use == Use::kPosted && each.number <= last &&
+           each.call.chunk == chunk.value_or(each.call.chunk);
+  };
+  if (!wait(lock, kNever, [&] { return std::ranges::none_of(slots_, is_awaited); }))
+    return command_has_ended();
+  return post_failure_;
+}
+
+Status TargetCaller::post_failure() {
+  const std::lock_guard lock(mutex_);
+  return post_failure_;
 }
 
 void TargetCaller::close(bool confirms) {
@@ -97,8 +120,9 @@ bool TargetCaller::send(TargetCall& call, Use use, ByteView data, ByteView more,
   };
   if (has_ended_ || !wait(lock, deadline, [&] { return first_free() < kTargetSlots; }))
     return false;
+  if (call.op == TargetCall::Op::kOpen) post_failure_ = {};
   call.slot = first_free();
-  slots_[call.slot].use = use;
+  slots_[call.slot] = {use, call, ++sent_};
   lock.unlock();
   std::copy(more.begin(), more.end(),
             std::copy(data.begin(), data.end(), slot_in(*memory_, call).begin()));
@@ -147,12 +171,14 @@ void TargetCaller::receive(std::unique_lock<std::mutex>& lock, Time deadline) {
   file = as_path_only(std::move(file));
   lock.lock();
   is_receiving_ = false;
-  if (has_call && slots_[call.slot].use == Use::kPosted)
-    slots_[call.slot].use = Use::kFree;
-  else if (has_call && slots_[call.slot].use == Use::kCalled)
-    slots_[call.slot] = {Use::kReturned, call, std::move(file)};
-  else if (has_input)
+  if (has_call && slots_[call.slot].use == Use::kPosted) {
+    if (post_failure_) post_failure_ = outcome_of(*memory_, call);
+    slots_[call.slot] = {};
+  } else if (has_call && slots_[call.slot].use == Use::kCalled) {
+    slots_[call.slot] = {Use::kReturned, call, 0, std::move(file)};
+  } else if (has_input) {
     has_ended_ = true;
+  }
   wake();
 }
 

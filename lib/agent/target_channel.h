@@ -8,6 +8,7 @@
 #include <condition_variable>
 #include <functional>
 #include <mutex>
+#include <optional>
 #include <stop_token>
 #include <vector>
 
@@ -52,6 +53,8 @@ struct TargetOpening {
   std::uint32_t resumes, has_proofs;
 };
 
+Error command_has_ended();
+
 // The agent's end. Thread-safe, and it has no thread: one of the waiting callers reads the socket.
 class TargetCaller {
  public:
@@ -66,7 +69,11 @@ class TargetCaller {
   Status call(TargetCall call, ByteView data = {}, ByteView more = {},
               const OnResult& on_result = nullptr, Fd* file = nullptr);
   // Does not wait for the outcome. False if no slot gets free within `timeout`.
-  bool post(TargetCall call, ByteView data, Duration timeout);
+  bool post(TargetCall call, ByteView data, Duration timeout, ByteView more = {});
+  // Waits for the calls that were posted for this chunk, or for any. Then as post_failure().
+  Status await_posts(std::optional<std::uint32_t> chunk = std::nullopt);
+  // The error of the first posted call that has failed since the last kOpen.
+  Status post_failure();
   // Never blocks. Sends kConfirm first if `confirms`.
   void close(bool confirms);
 
@@ -74,7 +81,8 @@ class TargetCaller {
   enum class Use { kFree, kPosted, kCalled, kReturned };
   struct Slot {
     Use use = Use::kFree;
-    TargetCall returned;
+    TargetCall call;  // as sent, and then as returned
+    std::uint64_t number = 0;
     Fd file = {};
   };
   // Each is woken alone: small chunks make thousands of calls a second.
@@ -94,6 +102,8 @@ class TargetCaller {
   std::mutex mutex_;  // guards the rest
   std::vector<Waiter*> waiters_;
   std::array<Slot, kTargetSlots> slots_;
+  std::uint64_t sent_ = 0;
+  Status post_failure_;
   bool is_receiving_ = false, has_ended_ = false;
 };
 

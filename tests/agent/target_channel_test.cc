@@ -89,6 +89,32 @@ TEST_CASE("a write that asks for the staged files gets a descriptor that only na
   CHECK((fcntl(asked.get(), F_GETFL) & O_PATH) != 0);
 }
 
+TEST_CASE("the failure of a posted write is kept until the target is opened again") {
+  const TargetEnds ends;
+  std::atomic<std::uint32_t> handled = 0;
+  auto served = std::async(std::launch::async, [&] {
+    return serve_target_calls(ends.command, 3,
+                              [&](const TargetCall& call, MutableBytes) -> Result<std::size_t> {
+                                ++handled;
+                                if (call.chunk == 50) return Error{ErrorCode::kDiskFull, "full"};
+                                return std::size_t{0};
+                              },
+                              {});
+  });
+  for (std::uint32_t chunk = 0; chunk < 100; ++chunk) {
+    if (chunk == 50) CHECK(ends.caller->await_posts());
+    CHECK(ends.caller->post({TargetCall::Op::kWrite, chunk}, bytes_of("data"), Duration::max()));
+  }
+  const Status awaited = ends.caller->await_posts();
+  CHECK(handled == 100);
+  CHECK((!awaited && awaited.error().code == ErrorCode::kDiskFull));
+  CHECK_FALSE(ends.caller->post_failure());
+  CHECK(ends.caller->call({TargetCall::Op::kOpen}));
+  CHECK(ends.caller->post_failure());
+  ends.caller->close(true);
+  CHECK(served.get());
+}
+
 TEST_CASE("random responses of a command stay within their slot") {
   Random random(1);
   for (int round = 0; round < 300; ++round) {

@@ -167,6 +167,21 @@ class OnlyCopy(Fetching):
         self.assertEqual(first.wait(), OK, first.error_text())
         self.assert_files(self.source, self.got)
 
+    def test_written_chunks_are_served_without_the_command(self):
+        self.host.start_agent(*self.network_flags)
+        other = self.agent("other")
+        for source in (self.source, self.source / "a.bin"):
+            with self.subTest(source.name):
+                _, link = self.serve_link(source, hold_at=MIB // 2)
+                first = self.start_held(link, "--copy", "none")
+                self.stop_seeder()
+                wait_until(lambda: self.host.listed()[source.name]["bytes_verified"] <= bytes_in(self.partial), "all is written", first)
+                first.process.send_signal(signal.SIGSTOP)
+                other.run("fetch", link, "--detach")
+                wait_until(lambda: other.listed()[source.name]["bytes_verified"], "a peer gets a chunk", self.host.agent)
+                first.stop(signal.SIGKILL)
+                shutil.rmtree(self.partial)
+
     def test_the_agent_needs_no_access_to_the_target(self):
         self.folder.chmod(0o755)
         try:
