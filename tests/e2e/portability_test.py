@@ -6,7 +6,7 @@ import shutil
 import unittest
 
 from builds import OLDEST_LIB64, OLDEST_LIBRARIES, Builds, run, symbols_newer_than_oldest_glibc
-from harness import BINARY, USAGE
+from harness import BINARY, OK, USAGE
 
 IS_NEWER_THAN_DEBIAN_12 = tuple(map(int, platform.libc_ver()[1].split("."))) > (2, 36)
 
@@ -45,6 +45,21 @@ class Libcurl(Builds):
         process = self.run_p2p("fetch", origin.url, "-o", "copy", "--no-agent", env={"LD_LIBRARY_PATH": str(self.folder)})
         self.assertEqual(process.wait(), USAGE)
         self.assertRegex(process.error_text(), r"libcurl.*too old.*7\.68")
+
+
+class Libgcrypt(Builds):
+    def test_a_host_without_it_uses_another_cipher(self):
+        if " aes " not in pathlib.Path("/proc/cpuinfo").read_text():
+            self.skipTest("this machine has no AES instructions")
+        mapped = pathlib.Path("/proc/self/maps").read_text().split()
+        shutil.copy(next(path for path in mapped if path.endswith("/libm.so.6")), self.folder / "libgcrypt.so.20")
+        source = self.random_file("file.bin", 300_000)
+        link = self.serve_link(source)[1]
+        for cipher, env in (("AES-256-OCB", {}), ("AES-256-GCM", {"LD_LIBRARY_PATH": str(self.folder)})):
+            process = self.run_p2p("-v", "fetch", link, "-o", cipher, "--no-agent", env=env)
+            self.assertEqual(process.wait(), OK, process.error_text())
+            self.assertIn(f"({cipher})", process.error_text())
+            self.assert_same(source, self.folder / cipher)
 
 
 if __name__ == "__main__":

@@ -9,6 +9,7 @@ import re
 import unittest
 
 from builds import ROOT, Builds, run, symbols_newer_than_oldest_glibc, unpack
+import cp_test
 from harness import BINARY
 
 PACKAGES = ROOT / "build/package"
@@ -59,6 +60,27 @@ class Shipped(Builds):
     def test_the_tarball_seeds_and_fetches(self):
         program = self.program(TARBALL, page_bytes=65536)  # under qemu, as on some arm64 kernels
         self.assert_transfers(program, program)
+
+
+@unittest.skipIf(IS_CROSS, "cp runs its own binary on the hosts")
+class Cp(cp_test.Copies):
+    def assert_copies_with(self, binary):
+        self.binary = str(binary)
+        for host in self.cp(self.source, "a,b:."):
+            self.assert_same(self.source, self.hosts / host / "model")
+        sent, = self.hosts.glob("cache/p2p/bin/*")
+        self.assert_same(binary, sent / "p2p" if sent.is_dir() else sent)
+
+    def test_the_deb(self):
+        self.assert_copies_with(unpack(package(DEB), self.folder / "unpacked") / "bin/p2p")
+
+    @unittest.skipUnless(os.geteuid() == 0, "rpm --root needs root")
+    def test_the_rpm_in_an_empty_root(self):
+        """The root has no shell for the scripts; package_test.py runs those."""
+        rpm = ("rpm", "--root", self.folder / "root")
+        run(*rpm, "--install", "--nodeps", "--noscripts", package(RPM))
+        self.assertEqual(run(*rpm, "--verify", "--nodeps", "p2p"), "")
+        self.assert_copies_with(self.folder / "root/usr/bin/p2p")
 
 
 if __name__ == "__main__":

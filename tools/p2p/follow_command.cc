@@ -149,7 +149,7 @@ void add_follow(CommandSpec& app, Run& run) {
       ->group(FlagGroup::kHealth);
   command
       ->add_flag("--rollback-on-failure", options->rolls_back,
-                 "Roll back to the last good release if --then or --check fails for a new one")
+                 "Return to the previous good release if --then or --check fails for a new one")
       ->envname("P2P_FOLLOW_ROLLBACK_ON_FAILURE")
       ->group(FlagGroup::kHealth);
   add_flag_option(*command, "--keep", options->keep, "Releases to keep, including the current one")

@@ -213,7 +213,7 @@ void add_replicate(CommandSpec& app, Run& run) {
   add_operator_key_option(*command, *options);
   command
       ->add_flag("--purge", options->purge,
-                 "With --copies 0: also withdraw the requests of releases, and evict the content "
+                 "With --copies 0: also withdraw the requests of all owners, and evict the content "
                  "from every agent once it is neither pinned nor in use")
       ->envname("P2P_REPLICATE_PURGE")
       ->group(FlagGroup::kReplicas);

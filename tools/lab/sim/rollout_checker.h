@@ -1,4 +1,4 @@
-// RolloutChecker: the five invariants of rollouts (docs/testing.md), checked against what really
+// RolloutChecker: the invariants of rollouts (docs/testing.md), checked against what really
 // happened in a RolloutWorld. It sees no reports, and shares no decision with the product.
 #pragma once
 
