@@ -22,6 +22,9 @@ class SendPace {
   static constexpr std::size_t kFirstBytes = 32 * 1024;
   // What is ahead lasts about this long.
   static constexpr Duration kAhead = std::chrono::milliseconds(8);
+  // Beyond kFastBytes it lasts only this long: fetchers assume that little is committed when they
+  // cancel a chunk. Above 1 Gbit/s that still saves wake-ups.
+  static constexpr Duration kFastAhead = std::chrono::milliseconds(2);
   // A rate is taken over at least this long.
   static constexpr Duration kMeasured = std::chrono::milliseconds(10);
 
@@ -56,13 +59,14 @@ class SendPace {
       return std::bit_ceil(
           static_cast<std::size_t>(std::clamp<double>(rate * to_seconds(time), kLeastBytes, most)));
     };
+    const std::size_t ahead =
+        std::max(bytes_in(kAhead, kFastBytes), bytes_in(kFastAhead, kMostBytes));
     const bool is_lower_bound = has_awaited_disk_;
     begin_sample(now);
-    if (is_lower_bound && bytes_in(kAhead, kMostBytes) < std::max(ahead_bytes_, kFastBytes))
-      return false;
+    if (is_lower_bound && ahead < std::max(ahead_bytes_, kFastBytes)) return false;
     frame_bytes_ = bytes_in(kFrameTime, kEfficientFrameBytes);
     measured_ = true;
-    return std::exchange(ahead_bytes_, bytes_in(kAhead, kMostBytes)) != ahead_bytes_;
+    return std::exchange(ahead_bytes_, ahead) != ahead_bytes_;
   }
   // The kernel has sent what it took. This measures a connection whose writes never block.
   bool on_drained(Time now) { return busy_ && bytes_ >= kLeastBytes && on_written(0, now); }

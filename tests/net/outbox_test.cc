@@ -207,7 +207,8 @@ TEST_CASE("what is committed ahead follows the rate, from a slow link to a fast 
     return pace.ahead_bytes();
   };
   CHECK(run(1e6) == SendPace::kLeastBytes);
-  CHECK(run(1e9) == SendPace::kMostBytes);
+  CHECK(run(125e6) == SendPace::kFastBytes);
+  CHECK(run(2e9) == SendPace::kMostBytes);
   CHECK(pace.frame_bytes() == SendPace::kMostBytes);
   CHECK(run(7e6) == 64 * 1024);
   run(1e6);
@@ -279,7 +280,7 @@ TEST_CASE(
     return pace.ahead_bytes();
   };
   CHECK(run(1000) == SendPace::kFirstBytes);
-  CHECK(run(1'000'000) == SendPace::kMostBytes);
+  CHECK(run(2'000'000) == SendPace::kMostBytes);
   CHECK(run(1000) == SendPace::kMostBytes);
   CHECK_FALSE(pace.is_slow());
 }

@@ -254,7 +254,7 @@ def section(runs, options):
         met = reached <= most if most else reached >= least
         targets.append(measure.Target(text, f"{reached:.2f}", met))
 
-    target("wall at most 1.25 times the baseline's", Floor.name, "wall", most=1.25)
+    target("wall at most 0.9 times the baseline's", Floor.name, "wall", most=0.9)
     target("CPU at most 1.35 times the baseline's", Floor.name, "cpu", most=1.35)
     target("wall at most curl's over TLS", Curl.name, "wall", most=1.0)
     target("at least 3.5 times as fast as libtorrent", Libtorrent.name, "wall", least=3.5)
@@ -264,7 +264,8 @@ def section(runs, options):
     return measure.Section(
         "Throughput between two processes", ["", "wall, s", "CPU of both ends, s", "wall / p2p's", "CPU / p2p's"], rows, targets,
         f"{options.mib} MiB of random data from the page cache to tmpfs, over loopback; {options.rounds} rounds. "
-        f"p2p moves {mib_per_s:.0f} MiB/s. The baseline is a minimal program that only reads, encrypts, sends, decrypts, hashes and writes.")
+        f"p2p moves {mib_per_s:.0f} MiB/s. The baseline is a minimal program that only reads, encrypts by AES-GCM, sends, "
+        "decrypts, hashes and writes.")
 
 
 def extend(parser):
