@@ -48,9 +48,9 @@ Result<FrameHeader> parse_frame_header(ByteView bytes);
 class FrameKey;
 
 // One direction's key and frame counter. Movable, not copyable: two copies would reuse nonces. One
-// key may seal 2^64-1 frames; the bound of both AES modes (2^48 blocks with a margin of 2^-33) is 4 PiB a
-// connection, so there is no rekeying. No call copies the body. Not thread-safe: it
-// belongs to the lane of its connection.
+// key may seal 2^64-1 frames; the bound of both AES modes (2^48 blocks with a margin of 2^-33) is 4
+// PiB a connection, so there is no rekeying. No call copies the body. Not thread-safe: it belongs
+// to the lane of its connection.
 class Sealer {
  public:
   Sealer(Cipher cipher, const Secret& key);
