@@ -315,8 +315,14 @@ Status LocalEngine::detach(Transfer& transfer, const std::shared_ptr<Consumer>& 
   };
   consumer->content = transfer.entry().record.content;
   // The new request replaces an equal one, so that a cron job does not pile them up.
+  const auto secret_of = [](const Request& each) {
+    const auto* const link = std::get_if<Link>(&each.source);
+    return link != nullptr ? link->secret : std::nullopt;
+  };
   for (const auto& other : transfer.consumers().all())
-    if (other->request.detach && other->request.part == request.part) other->complete({});
+    if (other->request.detach && other->request.part == request.part &&
+        secret_of(other->request) == secret_of(request))
+      other->complete({});
   transfer.attach(std::make_shared<Consumer>(context_.loop, std::move(request), std::move(events)));
   transfer.save([consumer](const Status& saved) {
     saved ? consumer->complete({}) : consumer->fail(saved.error());

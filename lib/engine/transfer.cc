@@ -147,9 +147,13 @@ bool Transfer::adopt(const Request& request) {
     add_addresses(record.members, link->members);
   }
   add_addresses(record.trackers, request.trackers);
-  const bool has_more = record.trackers != before.trackers || record.seeders != before.seeders;
-  return !record.is_blob() &&
-         (!is_same_swarm(record, before) || (has_more && download_ && !download_->is_hopeful()));
+  if (record.is_blob()) return false;
+  has_untried_addresses_ |= record.trackers != before.trackers || record.seeders != before.seeders;
+  return !is_same_swarm(record, before) || needs_other_addresses();
+}
+
+bool Transfer::needs_other_addresses() const {
+  return has_untried_addresses_ && download_ && !download_->is_hopeful();
 }
 
 // A content that was seeded again, or closed, has a new secret, and its old link must not block
@@ -170,6 +174,7 @@ bool Transfer::may_change_swarm() const {
 }
 
 void Transfer::follow_requests() {
+  if (stage_.is(Step::kFetching) && needs_other_addresses()) return restart();
   if (!may_change_swarm()) return;
   const auto by_link = consumers_.all(
       [](const Consumer& each) { return std::holds_alternative<Link>(each.request.source); });
@@ -656,6 +661,7 @@ void Transfer::download(bool is_new) {
       keepers.empty() || needs_store() || entry_.is_repairing ? nullptr : keepers.front();
   keeper ? record.move_to_target("") : record.move_to_store();
   stage_.begin(Step::kFetching);
+  has_untried_addresses_ = false;
   download_ = std::make_unique<Download>(
       context_, *storage_, entry_, consumers_, keeper, *std::move(blob), resume,
       context_.cache ? watch_damage() : nullptr, [this](const Download::Outcome& outcome) {

@@ -126,6 +126,20 @@ class OnlyCopy(Fetching):
         self.host.run("fetch", link, "-o", self.folder / "second")
         self.assert_files(self.source, self.folder / "second")
 
+    def test_a_failed_write_of_a_url_fails_only_its_own_command(self):
+        self.host.start_agent(*self.network_flags)
+        path = self.source / "a.bin"
+        origin = self.serve_url(path, hold_at=MIB // 2)
+        url = (origin.url, "--sha256", hashlib.sha256(path.read_bytes()).hexdigest())
+        first = self.start_held(*url, "--copy", "none")
+        second = self.host.start("fetch", *url, "-o", self.folder / "second", "--json")
+        second.first_line()
+        resource.prlimit(first.process.pid, resource.RLIMIT_FSIZE, (MIB // 2, MIB // 2))
+        origin.release()
+        self.assertEqual(second.wait(), OK, second.error_text())
+        self.assertNotEqual(first.wait(), OK)
+        self.assertEqual((self.folder / "second").read_bytes(), path.read_bytes())
+
     def test_store_only_moves_the_content_into_the_store(self):
         self.host.start_agent(*self.network_flags)
         _, link = self.serve_link(self.source)
@@ -249,6 +263,28 @@ class Connections(Fetching):
         host.run("inspect", link)
         self.assert_fetched(host.start("fetch", link, "-o", self.got), self.source, self.got)
         self.assertEqual(stale.wait(), OK)
+
+    def test_a_seeder_that_is_named_during_a_download_is_tried_when_the_first_is_gone(self):
+        host = Host(self, "fetcher").start_agent(*self.key_flags)
+        first, link = self.seed(self.source, "--no-agent", *self.key_flags, "--up-limit", "200kB/s")
+        host.run("fetch", link, "--detach")
+        wait_until(lambda: host.listed().get("model", {}).get("bytes_verified"), "the download has a source", host.agent)
+        env = {"XDG_STATE_HOME": str(self.folder / "second")}
+        second = self.start("seed", self.source, "--no-agent", *self.key_flags, "--listen", "127.0.0.1:0", env=env)
+        host.run("fetch", second.first_line(), "--detach")
+        first.stop(signal.SIGKILL)
+        wait_until(lambda: host.listed()["model"]["state"] == "complete", "the second seeder delivers", host.agent)
+
+    def test_a_wrong_link_does_not_replace_a_detached_fetch(self):
+        self.key_flags = ()
+        self.start_cluster()
+        seeder, host = self.agent("seeder"), self.agent("fetcher")
+        link = seeder.run("seed", self.source).first_line()
+        seeder.agent.stop()
+        host.run("fetch", link, "--detach")
+        host.run("fetch", f"{link.partition('#')[0]}#{'B' * 42}A", "--detach")
+        seeder.restart_agent()
+        wait_until(lambda: host.listed().get("model", {}).get("state") == "complete", "the right link is used", host.agent)
 
     def test_commands_beyond_the_limit_wait(self):
         self.host.start_agent(*self.network_flags, preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (192, 192)))

@@ -29,12 +29,14 @@ BlobFetch::BlobFetch(Context& context, BlobConfig config, const CacheEntry& entr
       shortcut_(random_part(peer::kShortcutJitter)) {}
 
 void BlobFetch::start(node::SwarmSession& session, const net::ContentIo& io,
-                      std::shared_ptr<const SharedFiles> shared) {
+                      std::shared_ptr<const SharedFiles> shared,
+                      std::function<void(const Error&)> on_store_failed) {
   check_.emplace(loop_, BlobCheck::Config{config_.listing, layout_, io.reader, config_.awaits_check,
                                           has_origin() ? config_.origin->client : nullptr, shared});
   if (shared && shared->is_exact) reuse_ = io.reuse;
   session_ = &session;
   writer_ = io.writer;
+  on_store_failed_ = std::move(on_store_failed);
   session.leases().set_helping(has_origin() && config_.listing->has_ranges && config_.resumes &&
                                net::lower_limit(config_.origin->connections,
                                                 session.bandwidth()->limits().origin_connections) >
@@ -139,6 +141,7 @@ void BlobFetch::update_reader() {
   OriginReader::Handlers handlers;
   handlers.on_chunk = [this](ChunkIndex chunk) { on_read(chunk); };
   handlers.on_end = [this](const Status& read) { on_end(read); };
+  handlers.on_store_failed = on_store_failed_;
   reader_ = std::make_unique<OriginReader>(
       loop_,
       OriginReader::Config{config_.origin, config_.listing, layout_, writer_, proofs_,

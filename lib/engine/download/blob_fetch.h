@@ -49,7 +49,8 @@ class BlobFetch {
   const std::shared_ptr<ChunkProofs>& proofs() const { return proofs_; }
   // When the session's swarm has started.
   void start(node::SwarmSession& session, const net::ContentIo& io,
-             std::shared_ptr<const SharedFiles> shared);
+             std::shared_ptr<const SharedFiles> shared,
+             std::function<void(const Error&)> on_store_failed);
   // As in SessionHandlers.
   void on_turn(bool reads);
   void on_chunk(ChunkIndex chunk);
@@ -107,6 +108,7 @@ class BlobFetch {
       std::make_shared<std::atomic<std::uint64_t>>(0);
   node::SwarmSession* session_ = nullptr;
   std::shared_ptr<ChunkWriter> writer_;
+  std::function<void(const Error&)> on_store_failed_;
   std::optional<peer::OriginFallback> fallback_;  // from start() to stop(), if there is an origin
   std::uint64_t peer_chunks_ = 0;
   std::optional<BlobCheck> check_;

@@ -418,10 +418,13 @@ Status OriginReader::Connection::store(ChunkIndex chunk, MutableBytes bytes) {
     P2P_TRY(config_.reuse->fill(chunk, bytes));
   // If a peer has just sent other bytes for this chunk, the final check decides.
   if (stop_.stop_requested() || !config_.proofs->vouch(chunk, chunk_digest(bytes))) return {};
-  P2P_TRY(config_.writer->write_chunk(chunk, bytes));
+  Status written = config_.writer->write_chunk(chunk, bytes);
   const std::lock_guard lock(job_->mutex);
-  job_->tell([chunk](OriginReader& reader) { std::function(reader.handlers_.on_chunk)(chunk); });
-  return {};
+  job_->tell([chunk, written](OriginReader& reader) {
+    if (written) return std::function(reader.handlers_.on_chunk)(chunk);
+    std::function(reader.handlers_.on_store_failed)(written.error());
+  });
+  return written;
 }
 
 OriginReader::OriginReader(net::Loop& loop, Config config, Bitfield wanted, Handlers handlers)

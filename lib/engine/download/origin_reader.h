@@ -53,6 +53,8 @@ class OriginReader {
     // All wanted chunks were read, or the origin or the disk has failed. An object of a folder that
     // has changed is reported only after all others were read.
     std::function<void(const Status&)> on_end;
+    // A chunk could not be written. It is called before on_end.
+    std::function<void(const Error&)> on_store_failed;
   };
   // Starts at once. Handlers are called on the loop, never within a call, and may destroy this.
   OriginReader(net::Loop& loop, Config config, Bitfield wanted, Handlers handlers);

@@ -63,10 +63,8 @@ std::optional<Error> StallDetector::verdict(Duration timeout, Time since, bool i
         seen_.origin_failure->code == ErrorCode::kUnreachable &&
         (timeout == Duration::zero() || now_ - std::max(last_data_, since) < timeout);
     if (may_recover) return std::nullopt;
-    // Waiting for peers helps neither with a full disk, nor with a version that none has offered.
-    const bool is_final =
-        seen_.origin_failure->code == ErrorCode::kDiskFull ||
-        (seen_.origin_failure->cause == Cause::kSourceChanged && seen_.peers == 0);
+    // Waiting for peers does not help with a version that none has offered.
+    const bool is_final = seen_.origin_failure->cause == Cause::kSourceChanged && seen_.peers == 0;
     if (is_final || waited >= kRefusedTimeout) return seen_.origin_failure;
   }
   if (first_refusal_ != kNever && !search_.has_met_peer &&
