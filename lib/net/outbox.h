@@ -54,8 +54,8 @@ class Outbox {
   bool drop_chunk(ChunkIndex chunk);
   void drop_chunks() { chunks_.clear(); }
 
-  // What is to be read next, which counts as under way from now on; nothing while two blocks are
-  // ahead of the network.
+  // Returns the next block to read, and counts it as under way. Returns nothing while two blocks
+  // are ahead of the network.
   std::optional<Block> next_read(const Layout& layout, std::uint32_t block_bytes = kMinBlockBytes);
   // It was read, to the start of the buffer's payload. Every next_read() is answered by this, or by
   // on_unreadable(). `parts` is the result of pack(), if the block was compressed.
