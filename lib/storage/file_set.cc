@@ -30,11 +30,15 @@ std::int64_t nanoseconds(const timespec& time) {
   return std::int64_t{time.tv_sec} * 1'000'000'000 + time.tv_nsec;
 }
 
-// On NFS, stat() would first flush the file's dirty pages.
-bool is_shorter(const Fd& file, std::uint64_t bytes) {
+// On NFS, stat() would first flush the file's dirty pages. Empty if the file system does not say.
+FileStamp cached_stamp(const Fd& file) {
+  constexpr unsigned kWanted = STATX_SIZE | STATX_MTIME | STATX_INO;
   struct statx status {};
-  return statx(file.get(), "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_SIZE, &status) == 0 &&
-         (status.stx_mask & STATX_SIZE) != 0 && status.stx_size < bytes;
+  if (statx(file.get(), "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, kWanted, &status) != 0 ||
+      (status.stx_mask & kWanted) != kWanted)
+    return {};
+  return {status.stx_size, nanoseconds({status.stx_mtime.tv_sec, status.stx_mtime.tv_nsec}),
+          status.stx_ino};
 }
 
 // Among the open files of a set: its folder. Files are numbers from 0.
@@ -109,12 +113,18 @@ FileStamp stamp_of(const struct stat& status) {
           static_cast<std::uint64_t>(status.st_ino), nanoseconds(status.st_ctim)};
 }
 
+Error changed_during_fetch(const std::filesystem::path& file) {
+  return {ErrorCode::kCorrupt,
+          file.string() + " was changed or removed during the fetch; run the same command again"};
+}
+
 struct FileSet::Impl {
   struct File {
     std::uint64_t start;  // within the content
     std::uint64_t size;
-    std::size_t entry;              // index into the manifest's entries
-    std::uint64_t written_end = 0;  // guarded by its mutex in `writing`
+    std::size_t entry;  // index into the manifest's entries
+    // As this set has found or last written it; guarded by its mutex in `writing`.
+    std::optional<FileStamp> written = std::nullopt;
   };
 
   // A file whose stamp is not the expected one.
@@ -197,7 +207,7 @@ struct FileSet::Impl {
   Result<bool> check(ChunkIndex chunk, MutableBytes bytes) const;
   Result<bool> judge(ChunkIndex chunk, bool good, const std::vector<Seen>& seen) const;
   std::size_t chunks_of(std::size_t file) const;
-  Status look_at_file(int folder, std::size_t file, OnDisk& found) const;
+  Status look_at_file(int folder, std::size_t file, OnDisk& found);
   Result<bool> trim_file(int folder, std::size_t index, const Bitfield& kept) const;
 };
 
@@ -534,6 +544,10 @@ Status FileSet::Impl::unshare(std::size_t file, bool keeps_bytes) {
     return system_error("copy", shown_path(file), failure);
   }
   open.close(file);
+  {
+    const std::lock_guard lock(writing[file % writing.size()]);
+    files[file].written.reset();
+  }
   shared[file] = false;
   return {};
 }
@@ -557,17 +571,31 @@ Result<bool> FileSet::Impl::needs_write(const Span& span, const std::uint8_t* by
 // Null stands for zeros. A write to a file that was truncated would hide the loss in a hole.
 Status FileSet::Impl::write(const Span& span, const Fd& fd, const std::uint8_t* bytes) {
   const std::lock_guard lock(writing[span.file % writing.size()]);
-  std::uint64_t& end = files[span.file].written_end;
-  if (end > 0 && is_shorter(fd, end))
-    return Error{ErrorCode::kCorrupt,
-                 shown_path(span.file).string() +
-                     " was removed or truncated during the fetch; run the same command again"};
+  std::optional<FileStamp>& written = files[span.file].written;
+  const FileStamp now = written ? cached_stamp(fd) : FileStamp();
+  if (now.inode != 0 && now.size_bytes < written->size_bytes)
+    return changed_during_fetch(shown_path(span.file));
   const int failure = bytes != nullptr
                           ? try_write_sparse(fd.get(), {bytes, span.bytes}, span.offset)
                           : try_write_zeros(fd.get(), span.offset, span.bytes);
-  if (failure != 0) return system_error("write", shown_path(span.file), failure);
-  end = std::max(end, span.offset + span.bytes);
-  return {};
+  // After another program's write the stamp stays outdated, for check_written_stamps().
+  if (!written || now == *written) written = cached_stamp(fd);
+  return failure == 0 ? Status() : system_error("write", shown_path(span.file), failure);
+}
+
+Status FileSet::check_written_stamps() const {
+  P2P_ASSIGN(const auto folder, impl_->folder());
+  return in_batches(impl_->files.size(), [&](std::size_t first, std::size_t end) -> Status {
+    Looker looker(folder->get());
+    for (std::size_t i = first; i < end; ++i) {
+      const std::lock_guard lock(impl_->writing[i % impl_->writing.size()]);
+      const std::optional<FileStamp>& written = impl_->files[i].written;
+      struct stat status {};
+      if (written && (looker.look(impl_->path_of(i), status) != 0 || stamp_of(status) != *written))
+        return changed_during_fetch(impl_->shown_path(i));
+    }
+    return {};
+  });
 }
 
 Status FileSet::write(ChunkIndex chunk, ByteView bytes) {
@@ -669,7 +697,7 @@ Result<bool> FileSet::keep_only(const Bitfield& kept) {
     }
     struct stat status {};
     if (is_missing_or_other(looker.look(impl_->path_of(i), status))) continue;
-    impl_->files[i].written_end = 0;
+    impl_->files[i].written.reset();
     impl_->open.close(i);  // an open file keeps its blocks
     P2P_TRY(unlink_beneath(folder->get(), impl_->path_of(i), impl_->root));
   }
@@ -725,8 +753,8 @@ Status FileSet::check_lengths(std::size_t most) const {
   return {};
 }
 
-Status FileSet::Impl::look_at_file(int folder, std::size_t index, OnDisk& found) const {
-  const File& file = files[index];
+Status FileSet::Impl::look_at_file(int folder, std::size_t index, OnDisk& found) {
+  File& file = files[index];
   const std::uint32_t chunk_bytes = layout.chunk_bytes;
   const auto each_chunk = [&](std::uint64_t from, std::uint64_t to, auto&& change) {
     if (from >= to) return;
@@ -742,6 +770,7 @@ Status FileSet::Impl::look_at_file(int folder, std::size_t index, OnDisk& found)
   // What is no file is found when it is written to.
   if (!opened.fd && !is_missing_or_other(opened.error_number))
     return open_error(shown_path(index), opened.error_number);
+  if (opened.fd) file.written = stamp_of(opened.status);
   const auto size = std::min(
       file.size, opened.fd ? static_cast<std::uint64_t>(opened.status.st_size) : std::uint64_t{0});
   each_chunk(size, file.size, [&](ChunkIndex c) { found.whole.reset(c); });
@@ -772,7 +801,7 @@ Status FileSet::check_written() const {
   return {};
 }
 
-Result<FileSet::OnDisk> FileSet::look_at_disk() const {
+Result<FileSet::OnDisk> FileSet::look_at_disk() {
   const ChunkIndex count = impl_->layout.chunk_count();
   P2P_ASSIGN(const auto folder, impl_->folder());
   OnDisk found{Bitfield(count), Bitfield(count, true)};

@@ -41,6 +41,9 @@ struct FileStamp {
 
 FileStamp stamp_of(const struct stat& status);
 
+// kCorrupt, for a file of an unfinished download.
+Error changed_during_fetch(const std::filesystem::path& file);
+
 class FileSet : public ChunkReader {
  public:
   // kFollow reads like kRead, but through symlinks, wherever they lead: for `seed --dereference`.
@@ -70,6 +73,9 @@ class FileSet : public ChunkReader {
   // Writes a whole chunk at its place, with holes for runs of zeros. Errors: kDiskFull, kIo, with
   // the path. Thread-safe.
   Status write(ChunkIndex chunk, ByteView bytes);
+  // Fails for a file whose stamp shows another change than this set's own writes. Its data may be
+  // intact: on a network file system, the server sets a file's time when a write reaches it.
+  Status check_written_stamps() const;
 
   // Syncs the files of these chunks, and the folders that lead to them.
   Status sync(const Bitfield& chunks) const;
@@ -117,7 +123,7 @@ class FileSet : public ChunkReader {
   struct OnDisk {
     Bitfield any, whole;
   };
-  Result<OnDisk> look_at_disk() const;
+  Result<OnDisk> look_at_disk();
 
   // For messages: the file that the chunk begins in, and the files by their number.
   std::filesystem::path path_of(ChunkIndex chunk) const;

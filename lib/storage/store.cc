@@ -292,26 +292,38 @@ Status Store::Impl::adopt(const std::vector<Digest>& hashes, const FileSet::OnDi
   return {};
 }
 
-// Without a lock, a fetch on another host may have replaced or removed the staged data.
+// Hashes the staged data again if another program may have changed it. Without a lock, a fetch on
+// another host may even have replaced the folder, so the data is opened by its path.
 Status Store::Impl::verify_staged() {
-  const Error disturbed{
+  Status suspicion = Error{
       ErrorCode::kExists,
       target.string() + " is being fetched by another process, and its file system has no locks",
       Cause::kInUse};
-  const auto staged = FileSet::open(staged_manifest, partial.data_path(), FileSet::Mode::kRead);
+  if (partial.is_exclusive()) suspicion = files->check_written_stamps();
+  if (suspicion) return {};
   Bitfield chunks = Part{chosen_entries()}.chunks(*manifest);
   if (update) chunks -= update->present();
   if ((chunks -= zeros).none()) return {};
-  bool is_intact = staged.has_value();
-  if (staged)
-    P2P_TRY(hash_chunks(
-        manifest->layout(), **staged, chunks, {}, [&](ChunkIndex i, const Result<Digest>& hash) {
-          const Digest known = options.proofs
-                                   ? options.proofs->find(i).value_or(ProvenChunk()).digest
-                                   : manifest->chunk_hashes[i];
-          return is_intact &= hash && (known == Digest() || *hash == known);
-        }));
-  return is_intact ? Status() : disturbed;
+  const auto staged = FileSet::open(staged_manifest, partial.data_path(), FileSet::Mode::kRead);
+  if (!staged) return suspicion;
+  bool is_intact = true;
+  const Status read = hash_readable_chunks(
+      manifest->layout(), **staged, chunks, {}, [&](ChunkIndex i, const Digest& hash) {
+        const Digest known = options.proofs ? options.proofs->find(i).value_or(ProvenChunk()).digest
+                                            : manifest->chunk_hashes[i];
+        is_intact &= known == Digest() || hash == known;
+      });
+  const bool is_lost =
+      !read && (read.error().code == ErrorCode::kCorrupt || read.error().cause == Cause::kNotFound);
+  return is_lost || !is_intact ? suspicion : read;
+}
+
+// Once somebody has deleted the partial folder, a system error would not tell the user what to do.
+Status Store::Impl::unless_removed(Status outcome) const {
+  struct stat status {};
+  const Fd& folder = data ? data : partial.fd();
+  if (outcome || fstat(folder.get(), &status) != 0 || status.st_nlink > 0) return outcome;
+  return changed_during_fetch(partial.path());
 }
 
 Status Store::Impl::resume_blob(const FileSet::OnDisk& found) {
@@ -371,10 +383,7 @@ Status Store::Impl::repair_file(int root, const Entry& entry) {
   const Opened file = try_open_beneath(root, entry.path, O_RDWR | create, 0666);
   const auto bytes = static_cast<std::uint64_t>(file.status.st_size);
   if (file.error_number == ENOENT || (file.fd && bytes < entry.size_bytes))
-    return Error{
-        ErrorCode::kCorrupt,
-        absl::StrCat(shown.string(),
-                     " was removed or truncated during the fetch; run the same command again")};
+    return changed_during_fetch(shown);
   if (!file.fd) return open_error(shown, file.error_number);
   if (bytes > entry.size_bytes &&
       ftruncate(file.fd.get(), static_cast<off_t>(entry.size_bytes)) != 0)
@@ -484,7 +493,9 @@ Status Store::Impl::restore_staged() {
 
 Status Store::Impl::finish_staging() {
   if (!is_finished) {
-    if (!partial.is_exclusive()) P2P_TRY(verify_staged());
+    // Only once, since the following steps change the files.
+    if (!is_verified) P2P_TRY(verify_staged());
+    is_verified = true;
     P2P_TRY(update ? stage_update() : finish_entries(chosen_entries()));
     if (part && !update) P2P_TRY(note_ends());
   }
@@ -860,7 +871,7 @@ Status Store::write_chunk(ChunkIndex chunk, ByteView verified_bytes) {
   const std::shared_lock lock(impl_->files_mutex);
   // A duplicate that comes in after the end: the same bytes are in place already.
   if (impl_->placed || impl_->is_finished || impl_->zeros.test(chunk)) return {};
-  P2P_TRY(impl_->files->write(chunk, verified_bytes));
+  P2P_TRY(impl_->unless_removed(impl_->files->write(chunk, verified_bytes)));
   if (!impl_->proof_journal) return {};
   const auto proven = impl_->options.proofs->find(chunk);
   return proven ? impl_->proof_journal->write(chunk, *proven) : Status();
@@ -905,7 +916,8 @@ Status Store::checkpoint(const Bitfield& verified) {
   P2P_TRY(impl_->sync_data(&(added -= impl_->synced)));
   impl_->synced = staged;
   if (impl_->proof_journal) return impl_->proof_journal->sync();
-  return impl_->partial.write_journal(encode_journal(impl_->content, staged));
+  return impl_->unless_removed(
+      impl_->partial.write_journal(encode_journal(impl_->content, staged)));
 }
 
 Status Store::evict(const Bitfield& chunks) {
@@ -927,7 +939,7 @@ Status Store::evict(const Bitfield& chunks) {
 Status Store::commit() {
   if (!impl_->parent) return {};  // all is done
   if (!impl_->placed) {
-    P2P_TRY(impl_->finish_staging());
+    P2P_TRY(impl_->unless_removed(impl_->finish_staging()));
     P2P_TRY(impl_->update ? impl_->place_update() : impl_->place());
   }
   P2P_TRY(sync_fd(impl_->parent.get(), impl_->record_folder()));

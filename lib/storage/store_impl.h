@@ -32,6 +32,7 @@ struct Store::Impl {
   Bitfield synced;         // by the checkpoints so far
   bool is_volume = false;  // a mounted folder, which is filled: `parent` is the target itself then
   bool is_shared = false;  // copy_from() has made the files
+  bool is_verified = false;  // commit() has found no other program's writes
   bool is_finished = false;  // the staged files have their final modes, and are only read
   bool linked = false;       // the files are another content's too, and are left as they are
 
@@ -90,6 +91,7 @@ struct Store::Impl {
   Status adopt(const std::vector<Digest>& hashes, const FileSet::OnDisk& found);
   Result<std::vector<Digest>> take_earlier_files();
   Status verify_staged();
+  Status unless_removed(Status outcome) const;
   Status check_space(Bitfield stored) const;
   Status find_resumed(const std::vector<Digest>& carried);
   Status salvage();

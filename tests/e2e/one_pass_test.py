@@ -79,6 +79,22 @@ class EarlyCopy(Fetching):
             self.assertTrue(self.got.read_bytes() == data)
             self.got.unlink()
 
+    def test_a_partial_target_that_is_overwritten_does_not_come_into_place(self):
+        for number, flags in enumerate((["--no-agent", *self.network_flags], ["--copy", "none"], ["--copy", "copy"])):
+            (path := self.folder / str(number)).write_bytes(data := os.urandom(17 * MIB))
+            relay, link = self.serve_link(path, hold_at=8 * MIB)
+            fetch = self.start_held(link, *flags, "--down-limit", "8MB/s")
+            with open(self.partial / "data", "r+b", buffering=0) as file:
+                file.write(os.urandom(len(data)))
+                os.utime(file.fileno(), (0, 0))  # the kernel's clock may not have ticked since p2p's write
+            relay.release()
+            if fetch.wait() != OK:
+                self.assertEqual((fetch.wait(), self.got.exists()), (CORRUPT, False), fetch.error_text())
+                self.assertIn("run the same command again", fetch.error_text())
+                self.host.run("fetch", link, "-o", self.got, *flags)
+            self.assertTrue(self.got.read_bytes() == data)
+            self.got.unlink()
+
 
 class OnlyCopy(Fetching):
     def fetch(self, *arguments):

@@ -205,6 +205,57 @@ TEST_CASE("a commit that failed can be tried again") {
   CHECK(snapshot(temp / "out") == snapshot(temp / "tree"));
 }
 
+TEST_CASE("what another program changes in the partial folder does not come into place") {
+  const TempFolder temp;
+  write_file(temp / "tree" / "big", random_text(300'000, 1));
+  write_file(temp / "tree" / "small", "text");
+  const bool is_folder = GENERATE(false, true), is_resumed = GENERATE(false, true);
+  const std::string how = GENERATE("written", "replaced", "touched");
+  // A later write of the store must not hide the change.
+  const ChunkIndex later = GENERATE(0u, 1u);
+  CAPTURE(is_folder, is_resumed, how, later);
+  const fs::path source = is_folder ? temp / "tree" : temp / "tree" / "big";
+  const Sample sample = sample_of(source);
+  auto store = open_store(sample, temp / "out");
+  for (ChunkIndex i = 0; i < sample.count(); ++i)
+    if (later == 0 || i != later) succeed(store->write_chunk(i, sample.chunks[i]));
+  if (is_resumed) {
+    store.reset();
+    store = open_store(sample, temp / "out");
+  }
+
+  const fs::path data = partial_of(temp / "out") / "data", file = is_folder ? data / "big" : data;
+  const auto time = fs::last_write_time(file);
+  std::string text = read_file(file);
+  if (how != "touched") text[7] ^= 1;
+  write_file(how == "replaced" ? temp / "new" : file, text);
+  if (how == "replaced") fs::rename(temp / "new", file);
+  // The kernel's clock may not have ticked since the store's write.
+  fs::last_write_time(file, how == "replaced" ? time : time + std::chrono::seconds(2));
+  if (later != 0) succeed(store->write_chunk(later, sample.chunks[later]));
+
+  if (how == "touched") {
+    succeed(store->commit());
+  } else {
+    CHECK(error_of(store->commit()).code == ErrorCode::kCorrupt);
+    CHECK_FALSE(is_there(temp / "out"));
+    store.reset();
+    fetch_to(sample, temp / "out");
+  }
+  CHECK(snapshot(temp / "out") == snapshot(source));
+}
+
+TEST_CASE("a fetch whose partial folder was deleted says what to do") {
+  const TempFolder temp;
+  write_file(temp / "tree" / "below" / "file", random_text(300'000, 1));
+  const Sample sample = sample_of(temp / GENERATE("tree", "tree/below/file"));
+  const auto store = open_store(sample, temp / "out");
+  fs::remove_all(partial_of(temp / "out"));
+  for (const Status& outcome : {store->write_chunk(0, sample.chunks[0]),
+                                store->checkpoint(Bitfield(sample.count())), store->commit()})
+    CHECK(error_of(outcome).message.ends_with("run the same command again"));
+}
+
 TEST_CASE("without the newer system calls it all works, too") {
   const TempFolder temp;
   make_tree(temp / "tree");

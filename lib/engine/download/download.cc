@@ -332,7 +332,7 @@ void Download::start_transfer(Bitfield have, std::shared_ptr<const ReusePlan> re
   if (disk_.is_closed()) return;
   phase_ = Phase::kTransfer;
   session.start(io, std::move(have), disk_.wanted());
-  if (blob_) blob_->start(session, *io, disk_.shared(), session_handlers().on_store_failed);
+  if (blob_) blob_->start(session, *io, disk_.shared(), [this](const Error& why) { end(why); });
   if (repeats_) repeats_->tick(net::Loop::now());
   if (session.swarm().is_done()) finish();
 }

@@ -1,12 +1,13 @@
 """The ways to get a content by its link."""
 
 import collections
+import os
 
 from data import CHUNK, CONTENTS, FOLDERS, ITEMS, main_file, read_tree, remove, summary
 from e2e import OK
-from host import HOSTS
+from host import HOSTS, SHORT_WAIT
 from plan import RARELY, YES_NO, step
-from verdict import BYTES, DEADLINE, DESTROYS, LIVENESS, SILENT, require
+from verdict import BYTES, DEADLINE, DESTROYS, LIVENESS, SILENT, eventually, require
 
 VIA = ("agent", "agent", "agent", "alone")
 SLOTS = ("1", "2")
@@ -81,6 +82,27 @@ def kill_fetch(world, host, item, via, slot, after, copy):
     arguments = [*fetch_arguments(world, host, item, via), "-o", target, "--overwrite", *["--down-limit", "1MB/s"] * (via == "alone")]
     arguments += copy_flags(host, via, copy, target)
     fetch_into(world, host, item, target, lambda: host.run(*arguments, seconds=float(after)))
+
+
+@step(1, host=HOSTS, item=ITEMS, via=VIA)
+def overwrite_partial(world, host, item, via):
+    """Another program writes into the data of a running fetch."""
+    require(host.tested and world.model.must_get(host, item, via))
+    target, name = world.new_path(host.folder), main_file(CONTENTS[item])
+    staged = target.with_name(f".{target.name}.p2p-partial") / "data" / name
+    process = host.start(*fetch_arguments(world, host, item, via), "-o", target, "--down-limit", "1MB/s", *["--copy", "none"] * (via == "agent"))
+    eventually(lambda: staged.exists() or target.exists(), 1)
+    try:
+        with open(staged, "r+b", buffering=0) as file:
+            file.write(b"other")
+            os.utime(file.fileno(), (0, 0))  # the kernel's clock may not have ticked since p2p's write
+            was_running = file.read() != CONTENTS[item][name][5:]
+    except FileNotFoundError:
+        was_running = True
+    host.check_exit(process.finish(SHORT_WAIT))
+    if was_running:
+        check_target(host, process, target, [CONTENTS[item]], "a link")
+    remove(target)
 
 
 @step(4, host=HOSTS, item=ITEMS, via=VIA)
