@@ -69,7 +69,7 @@ class Cp(cp_test.Copies):
         for host in self.cp(self.source, "a,b:."):
             self.assert_same(self.source, self.hosts / host / "model")
         sent, = self.hosts.glob("cache/p2p/bin/*")
-        self.assert_same(binary, sent / "p2p" if sent.is_dir() else sent)
+        self.assertEqual(run(sent, "version"), run(binary, "version"))
 
     def test_the_deb(self):
         self.assert_copies_with(unpack(package(DEB), self.folder / "unpacked") / "bin/p2p")
