@@ -32,13 +32,18 @@ std::int64_t nanoseconds(const timespec& time) {
 
 // On NFS, stat() would first flush the file's dirty pages. Empty if the file system does not say.
 FileStamp cached_stamp(const Fd& file) {
-  constexpr unsigned kWanted = STATX_SIZE | STATX_MTIME | STATX_INO;
+  constexpr unsigned kWanted = STATX_SIZE | STATX_MTIME | STATX_CTIME | STATX_INO;
   struct statx status {};
   if (statx(file.get(), "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, kWanted, &status) != 0 ||
       (status.stx_mask & kWanted) != kWanted)
     return {};
   return {status.stx_size, nanoseconds({status.stx_mtime.tv_sec, status.stx_mtime.tv_nsec}),
-          status.stx_ino};
+          status.stx_ino, nanoseconds({status.stx_ctime.tv_sec, status.stx_ctime.tv_nsec})};
+}
+
+// A writer can set the modification time back, but not the change time.
+bool is_untouched(const FileStamp& now, const FileStamp& before) {
+  return now == before && now.ctime_ns == before.ctime_ns;
 }
 
 // Among the open files of a set: its folder. Files are numbers from 0.
@@ -579,7 +584,7 @@ Status FileSet::Impl::write(const Span& span, const Fd& fd, const std::uint8_t* 
                           ? try_write_sparse(fd.get(), {bytes, span.bytes}, span.offset)
                           : try_write_zeros(fd.get(), span.offset, span.bytes);
   // After another program's write the stamp stays outdated, for check_written_stamps().
-  if (!written || now == *written) written = cached_stamp(fd);
+  if (!written || is_untouched(now, *written)) written = cached_stamp(fd);
   return failure == 0 ? Status() : system_error("write", shown_path(span.file), failure);
 }
 
@@ -591,7 +596,8 @@ Status FileSet::check_written_stamps() const {
       const std::lock_guard lock(impl_->writing[i % impl_->writing.size()]);
       const std::optional<FileStamp>& written = impl_->files[i].written;
       struct stat status {};
-      if (written && (looker.look(impl_->path_of(i), status) != 0 || stamp_of(status) != *written))
+      if (written && (looker.look(impl_->path_of(i), status) != 0 ||
+                      !is_untouched(stamp_of(status), *written)))
         return changed_during_fetch(impl_->shown_path(i));
     }
     return {};
@@ -770,7 +776,7 @@ Status FileSet::Impl::look_at_file(int folder, std::size_t index, OnDisk& found)
   // What is no file is found when it is written to.
   if (!opened.fd && !is_missing_or_other(opened.error_number))
     return open_error(shown_path(index), opened.error_number);
-  if (opened.fd) file.written = stamp_of(opened.status);
+  if (opened.fd && !is_shared(index)) file.written = stamp_of(opened.status);
   const auto size = std::min(
       file.size, opened.fd ? static_cast<std::uint64_t>(opened.status.st_size) : std::uint64_t{0});
   each_chunk(size, file.size, [&](ChunkIndex c) { found.whole.reset(c); });

@@ -14,6 +14,7 @@
 #include <string_view>
 #include <utility>
 
+#include "absl/hash/hash.h"
 #include "absl/strings/str_cat.h"
 #include "base/check.h"
 #include "base/hex_id.h"
@@ -31,6 +32,7 @@
 #include "storage/seed_state.h"
 #include "storage/shared_files.h"
 #include "storage/store_impl.h"
+#include "storage/surplus.h"
 #include "storage/target_probe.h"
 #include "storage/url_copy.h"
 
@@ -65,6 +67,8 @@ std::set<std::string, std::less<>> top_names(const Manifest& manifest) {
 int rename_with(int from, const char* old_name, int to, const char* new_name, unsigned flags) {
   return static_cast<int>(syscall(SYS_renameat2, from, old_name, to, new_name, flags));
 }
+
+std::size_t checksum_of(ByteView bytes) { return absl::Hash<std::string_view>()(text_of(bytes)); }
 
 bool has_holes(const struct stat& status) {
   constexpr off_t kBlockBytes = 512;  // of st_blocks
@@ -294,28 +298,37 @@ Status Store::Impl::adopt(const std::vector<Digest>& hashes, const FileSet::OnDi
 
 // Hashes the staged data again if another program may have changed it. Without a lock, a fetch on
 // another host may even have replaced the folder, so the data is opened by its path.
-Status Store::Impl::verify_staged() {
+Status Store::Impl::verify_staged(const Bitfield& written) {
   Status suspicion = Error{
       ErrorCode::kExists,
       target.string() + " is being fetched by another process, and its file system has no locks",
       Cause::kInUse};
   if (partial.is_exclusive()) suspicion = files->check_written_stamps();
   if (suspicion) return {};
-  Bitfield chunks = Part{chosen_entries()}.chunks(*manifest);
-  if (update) chunks -= update->present();
+  Bitfield chunks = written;
   if ((chunks -= zeros).none()) return {};
   const auto staged = FileSet::open(staged_manifest, partial.data_path(), FileSet::Mode::kRead);
   if (!staged) return suspicion;
-  bool is_intact = true;
-  const Status read = hash_readable_chunks(
-      manifest->layout(), **staged, chunks, {}, [&](ChunkIndex i, const Digest& hash) {
-        const Digest known = options.proofs ? options.proofs->find(i).value_or(ProvenChunk()).digest
-                                            : manifest->chunk_hashes[i];
-        is_intact &= known == Digest() || hash == known;
-      });
-  const bool is_lost =
-      !read && (read.error().code == ErrorCode::kCorrupt || read.error().cause == Cause::kNotFound);
-  return is_lost || !is_intact ? suspicion : read;
+  const Layout layout = manifest->layout();
+  Bytes bytes;
+  for (ChunkIndex i = chunks.next_set(0); i < chunks.size(); i = chunks.next_set(i + 1)) {
+    bytes.resize(layout.length_of(i));
+    const Status read = (*staged)->read(i, 0, bytes);
+    if (!read && read.error().code != ErrorCode::kCorrupt && read.error().cause != Cause::kNotFound)
+      return read;
+    const Digest known = hash_of(i);
+    const bool is_intact = known != Digest()
+                               ? chunk_digest(bytes) == known
+                               : checksums[i] == 0 || checksums[i] == checksum_of(bytes);
+    if (!read || !is_intact) return suspicion;
+  }
+  return {};
+}
+
+// Zero for a chunk of a blob, unless the store has its proof.
+Digest Store::Impl::hash_of(ChunkIndex chunk) const {
+  return options.proofs ? options.proofs->find(chunk).value_or(ProvenChunk()).digest
+                        : manifest->chunk_hashes[chunk];
 }
 
 // Once somebody has deleted the partial folder, a system error would not tell the user what to do.
@@ -324,6 +337,18 @@ Status Store::Impl::unless_removed(Status outcome) const {
   const Fd& folder = data ? data : partial.fd();
   if (outcome || fstat(folder.get(), &status) != 0 || status.st_nlink > 0) return outcome;
   return changed_during_fetch(partial.path());
+}
+
+// Files that other programs have left in the data, such as an editor's backups, are not delivered.
+Status Store::Impl::remove_strays() const {
+  P2P_ASSIGN(const Surplus strays, find_surplus(*manifest, {}, {}, data, partial.data_path()));
+  FolderCursor cursor(data.get());
+  for (std::string_view path : strays.all) {
+    path.remove_suffix(path.ends_with('/') ? 1 : 0);
+    P2P_TRY(remove_tree_at(cursor.open(folder_part(path)), name_part(path),
+                           partial.data_path() / folder_part(path)));
+  }
+  return {};
 }
 
 Status Store::Impl::resume_blob(const FileSet::OnDisk& found) {
@@ -417,7 +442,10 @@ StagedTree Store::Impl::staged_tree() {
           is_folder() ? partial.data_path() : partial.path(), restore_job};
 }
 
-Status Store::Impl::finish_entries(const std::vector<bool>& staged) {
+Status Store::Impl::finish_entries(const std::vector<bool>& staged, const Bitfield& written) {
+  // Only once, since the following steps change the files.
+  if (!is_verified) P2P_TRY(verify_staged(written));
+  is_verified = true;
   if (!is_shared && !zeros.none()) {
     Bitfield holes = Part{staged}.chunks(*manifest), others = holes;
     others -= zeros;
@@ -431,6 +459,7 @@ Status Store::Impl::finish_entries(const std::vector<bool>& staged) {
                : repair_file(partial.fd().get(), single);
   }
   const int root = data.get();
+  if (!update) P2P_TRY(remove_strays());
   if (part && !update) P2P_TRY(remove_others());
   Looker looker(root);
   for (std::size_t i = 0, file = 0; i < manifest->entries.size(); ++i) {
@@ -471,7 +500,8 @@ Status Store::Impl::stage_update() {
       return changed_during_update(present_files->path_of(i));
     P2P_TRY(files->write(i, bytes));
   }
-  return finish_entries(staged);
+  return finish_entries(staged,
+                        (Part{chosen_entries()}.chunks(*manifest) -= update->present()) |= chunks);
 }
 
 Status Store::Impl::restore_staged() {
@@ -493,10 +523,8 @@ Status Store::Impl::restore_staged() {
 
 Status Store::Impl::finish_staging() {
   if (!is_finished) {
-    // Only once, since the following steps change the files.
-    if (!is_verified) P2P_TRY(verify_staged());
-    is_verified = true;
-    P2P_TRY(update ? stage_update() : finish_entries(chosen_entries()));
+    const Part chosen{chosen_entries()};
+    P2P_TRY(update ? stage_update() : finish_entries(chosen.chosen, chosen.chunks(*manifest)));
     if (part && !update) P2P_TRY(note_ends());
   }
   if (update || restores()) {
@@ -811,6 +839,7 @@ Result<std::unique_ptr<Store>> Store::open(std::shared_ptr<const Manifest> manif
   impl->restore_job.restore = options.placement.restore;
   impl->resumed = impl->zeros = zero_chunks(*impl->manifest);
   impl->synced = Bitfield(impl->zeros.size());
+  impl->checksums = std::vector<std::atomic<std::size_t>>(impl->zeros.size());
   P2P_TRY(impl->check_owners());
   const bool updates = is_updated(target, options.placement);
   P2P_TRY(updates ? impl->open_update() : impl->open_parent());
@@ -872,6 +901,7 @@ Status Store::write_chunk(ChunkIndex chunk, ByteView verified_bytes) {
   // A duplicate that comes in after the end: the same bytes are in place already.
   if (impl_->placed || impl_->is_finished || impl_->zeros.test(chunk)) return {};
   P2P_TRY(impl_->unless_removed(impl_->files->write(chunk, verified_bytes)));
+  if (impl_->hash_of(chunk) == Digest()) impl_->checksums[chunk] = checksum_of(verified_bytes);
   if (!impl_->proof_journal) return {};
   const auto proven = impl_->options.proofs->find(chunk);
   return proven ? impl_->proof_journal->write(chunk, *proven) : Status();

@@ -1,6 +1,7 @@
 // What a Store is made of, for store.cc and store_copy.cc.
 #pragma once
 
+#include <atomic>
 #include <shared_mutex>
 
 #include "os/rooted.h"
@@ -29,7 +30,8 @@ struct Store::Impl {
   Fd data;              // of a folder content: partial/data, and the target once it is in place
   bool placed = false;  // in its place; only tidying is left to do
   Bitfield resumed, zeros;
-  Bitfield synced;         // by the checkpoints so far
+  Bitfield synced;                                  // by the checkpoints so far
+  std::vector<std::atomic<std::size_t>> checksums;  // of written chunks that have no hash_of()
   bool is_volume = false;  // a mounted folder, which is filled: `parent` is the target itself then
   bool is_shared = false;  // copy_from() has made the files
   bool is_verified = false;  // commit() has found no other program's writes
@@ -90,7 +92,9 @@ struct Store::Impl {
   std::uint64_t missing_bytes(Bitfield stored) const;
   Status adopt(const std::vector<Digest>& hashes, const FileSet::OnDisk& found);
   Result<std::vector<Digest>> take_earlier_files();
-  Status verify_staged();
+  Status verify_staged(const Bitfield& written);
+  Digest hash_of(ChunkIndex chunk) const;
+  Status remove_strays() const;
   Status unless_removed(Status outcome) const;
   Status check_space(Bitfield stored) const;
   Status find_resumed(const std::vector<Digest>& carried);
@@ -100,7 +104,7 @@ struct Store::Impl {
   Status sync_data(const Bitfield* chunks = nullptr);
   Status try_sync_data(const Bitfield* chunks) const;
   StagedTree staged_tree();
-  Status finish_entries(const std::vector<bool>& staged);
+  Status finish_entries(const std::vector<bool>& staged, const Bitfield& written);
   Status restore_staged();
   Status finish_staging();
   Status finish_file(int root, Looker& looker, const Entry& entry);

@@ -210,7 +210,7 @@ TEST_CASE("what another program changes in the partial folder does not come into
   write_file(temp / "tree" / "big", random_text(300'000, 1));
   write_file(temp / "tree" / "small", "text");
   const bool is_folder = GENERATE(false, true), is_resumed = GENERATE(false, true);
-  const std::string how = GENERATE("written", "replaced", "touched");
+  const std::string how = GENERATE("written", "backdated", "replaced", "touched");
   // A later write of the store must not hide the change.
   const ChunkIndex later = GENERATE(0u, 1u);
   CAPTURE(is_folder, is_resumed, how, later);
@@ -228,10 +228,11 @@ TEST_CASE("what another program changes in the partial folder does not come into
   const auto time = fs::last_write_time(file);
   std::string text = read_file(file);
   if (how != "touched") text[7] ^= 1;
+  // The kernel's clock may not have ticked since the store's write.
+  std::this_thread::sleep_for(std::chrono::milliseconds(20));
   write_file(how == "replaced" ? temp / "new" : file, text);
   if (how == "replaced") fs::rename(temp / "new", file);
-  // The kernel's clock may not have ticked since the store's write.
-  fs::last_write_time(file, how == "replaced" ? time : time + std::chrono::seconds(2));
+  if (how == "backdated" || how == "replaced") fs::last_write_time(file, time);
   if (later != 0) succeed(store->write_chunk(later, sample.chunks[later]));
 
   if (how == "touched") {
@@ -243,6 +244,32 @@ TEST_CASE("what another program changes in the partial folder does not come into
     fetch_to(sample, temp / "out");
   }
   CHECK(snapshot(temp / "out") == snapshot(source));
+}
+
+TEST_CASE("a change is also noticed in a blob, whose manifest has no hashes") {
+  const TempFolder temp;
+  Sample sample = file_sample(temp, 200'000);
+  auto blob = std::make_shared<Manifest>(*sample.manifest);
+  std::ranges::fill(blob->chunk_hashes, Digest());
+  sample.manifest = blob;
+  const auto store = open_store(sample, temp / "out");
+  write_missing(*store, sample);
+  const fs::path data = partial_of(temp / "out") / "data";
+  const bool is_changed = GENERATE(false, true);
+  if (is_changed) write_file(data, random_text(200'000, 99));
+  fs::last_write_time(data, fs::last_write_time(data) + std::chrono::seconds(2));
+  CHECK(store->commit().has_value() != is_changed);
+}
+
+TEST_CASE("what another program adds to the partial folder is not delivered") {
+  const TempFolder temp;
+  const Sample sample = sample_of(make_tree(temp / "tree"));
+  const auto store = open_store(sample, temp / "out");
+  write_missing(*store, sample);
+  for (const char* stray : {"a.bak", "b/.large.swp", "new/folder/file"})
+    write_file(partial_of(temp / "out") / "data" / stray, "stray");
+  succeed(store->commit());
+  CHECK(snapshot(temp / "out") == snapshot(temp / "tree"));
 }
 
 TEST_CASE("a fetch whose partial folder was deleted says what to do") {
