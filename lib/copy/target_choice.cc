@@ -96,11 +96,13 @@ bool has_wrong_modes(const UpdatePlan& plan) {
             (found.st_mode & ~wanted.mode & (S_IRGRP | S_IROTH)) != 0);
   };
   for (std::size_t i = 0; i < archive->entries.size(); ++i)
-    if (plan.part().chosen[i] && is_wrong(plan.found(i), archive->entries[i])) return true;
-  const std::vector<std::string_view> folders = parent_folders(plan.manifest());
-  for (std::size_t i = 0; i < folders.size(); ++i)
-    if (struct stat found{}; stat((plan.target() / folders[i]).c_str(), &found) == 0 &&
-                             is_wrong(found, archive->folders[i]))
+    if (plan.part().chosen[i] && plan.manifest().entries[i].kind != Entry::Kind::kEmptyFolder &&
+        is_wrong(plan.found(i), archive->entries[i]))
+      return true;
+  for (const ContentFolder& folder : plan.folders())
+    if (struct stat found{}; folder.metadata != nullptr &&
+                             stat((plan.target() / folder.path).c_str(), &found) == 0 &&
+                             is_wrong(found, *folder.metadata))
       return true;
   return false;
 }

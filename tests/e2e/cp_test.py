@@ -78,6 +78,13 @@ class Targets(Copies):
         self.assertEqual(len(list(self.hosts.glob("cache/p2p/bin/*"))), 1)
         self.assertEqual(self.leftovers(), [])
 
+    def test_an_empty_folder_is_compared_like_any_other(self):
+        (self.source / "empty").mkdir(mode=0o700)
+        for _ in range(2):
+            self.cp(self.source, "a:.")
+        (self.hosts / "a/model/empty").chmod(0o755)
+        self.cp(self.source, "a:.", code=EXISTS)
+
     def test_a_file_follows_the_rule_of_scp(self):
         file = self.source / "weights"
         (self.hosts / "a/there").mkdir(parents=True)
@@ -163,6 +170,15 @@ class Targets(Copies):
         self.assert_same(self.source / "weights", self.hosts / "b/three/weights")
         self.assertEqual(list(self.folder.glob("p2p-cp-*")), [])
         self.cp("first:absent", "a:four", code=FAILED)
+
+    def test_the_link_of_a_cluster_gets_its_key_from_the_agent(self):
+        self.env["P2P_AGENT"] = str(self.folder / "agent.sock")
+        self.cp(self.source, "a:path")  # needs no agent
+        self.run_p2p("keygen", "-o", "key")
+        agent = self.start("agent", "--store", "store", "--socket", self.env["P2P_AGENT"], "--listen", "127.0.0.1:0", "--cluster-key", "key")
+        agent.wait_line(agent.err, lambda line: "an agent with" in line)
+        self.cp(self.run_p2p("seed", self.source).first_line(), "a:link")
+        self.assert_same(self.source, self.hosts / "a/link/model")
 
 
 class Failures(Copies):

@@ -37,6 +37,7 @@ constexpr std::size_t kMaxHostWarnings = 100;
 struct CopyOptions : WriteOptions {
   SourceOptions source;
   std::string destination, hosts_file, rsh, cluster_key;
+  AgentOptions agent;
   TreeFlags tree_flags;
   PartPatterns part;
   unsigned port = 0;
@@ -257,8 +258,11 @@ Result<Stage> stage_source(const CopyOptions& options, copy::SeedJob& seed) {
   fetching.linger_seconds = 0;
   // Only a closed link may need this host's agent, which has the cluster key.
   const auto link = parse_pasted_link(options.source.text);
-  fetching.agent.never = origin::is_url(options.source.text) || (link && link->secret);
-  if (!fetching.agent.never) fetching.cluster_key = options.cluster_key;
+  fetching.agent.never = true;
+  if (!origin::is_url(options.source.text) && !(link && link->secret)) {
+    fetching.agent = options.agent;
+    fetching.cluster_key = options.cluster_key;
+  }
   fetching.on_open = [&](const Manifest& manifest) {
     seed.name = manifest.name;
     seed.tree.archive = manifest.archive.has_value();
@@ -409,6 +413,7 @@ void add_cp(CommandSpec& app, Run& run) {
   add_file_option(*command, "--cluster-key", options->cluster_key,
                   "For a link of a closed cluster as the source; the key stays on this host")
       ->group(FlagGroup::kNetwork);
+  add_agent_options(*command, options->agent, true);
   add_stall_timeout_option(*command, options->timeout_seconds,
                            "Give up on a host that is silent for this long; 0 waits forever");
   add_json_flag(*command, options->json, kJsonEventsHelp);
