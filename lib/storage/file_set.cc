@@ -593,10 +593,13 @@ Status FileSet::check_written_stamps() const {
   return in_batches(impl_->files.size(), [&](std::size_t first, std::size_t end) -> Status {
     Looker looker(folder->get());
     for (std::size_t i = first; i < end; ++i) {
-      const std::lock_guard lock(impl_->writing[i % impl_->writing.size()]);
-      const std::optional<FileStamp>& written = impl_->files[i].written;
+      std::unique_lock lock(impl_->writing[i % impl_->writing.size()]);
+      const std::optional<FileStamp> written = impl_->files[i].written;
+      lock.unlock();
       struct stat status {};
-      if (written && (looker.look(impl_->path_of(i), status) != 0 ||
+      // A file that is too long was there before the first write.
+      if (written && (written->size_bytes > impl_->files[i].size ||
+                      looker.look(impl_->path_of(i), status) != 0 ||
                       !is_untouched(stamp_of(status), *written)))
         return changed_during_fetch(impl_->shown_path(i));
     }

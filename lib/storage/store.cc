@@ -46,6 +46,13 @@ Error appeared(const fs::path& target) {
                target.string() + " was created during the fetch; choose another target with -o"};
 }
 
+Error unlocked(const fs::path& target) {
+  return {
+      ErrorCode::kExists,
+      target.string() + " is being fetched by another process, and its file system has no locks",
+      Cause::kInUse};
+}
+
 // Only from Linux 5.8 on does syncfs() say that something could not be written (syncfs(2)).
 bool syncfs_tells_errors() {
   utsname system{};
@@ -296,15 +303,9 @@ Status Store::Impl::adopt(const std::vector<Digest>& hashes, const FileSet::OnDi
   return {};
 }
 
-// Hashes the staged data again if another program may have changed it. Without a lock, a fetch on
-// another host may even have replaced the folder, so the data is opened by its path.
-Status Store::Impl::verify_staged(const Bitfield& written) {
-  Status suspicion = Error{
-      ErrorCode::kExists,
-      target.string() + " is being fetched by another process, and its file system has no locks",
-      Cause::kInUse};
-  if (partial.is_exclusive()) suspicion = files->check_written_stamps();
-  if (suspicion) return {};
+// Returns `suspicion` unless the chunks are intact. Without a lock, a fetch on another host may
+// even have replaced the folder, so the data is opened by its path.
+Status Store::Impl::verify_staged(const Bitfield& written, const Error& suspicion) {
   Bitfield chunks = written;
   if ((chunks -= zeros).none()) return {};
   const auto staged = FileSet::open(staged_manifest, partial.data_path(), FileSet::Mode::kRead);
@@ -443,9 +444,12 @@ StagedTree Store::Impl::staged_tree() {
 }
 
 Status Store::Impl::finish_entries(const std::vector<bool>& staged, const Bitfield& written) {
+  const Status stamps = partial.is_exclusive() ? files->check_written_stamps() : unlocked(target);
   // Only once, since the following steps change the files.
-  if (!is_verified) P2P_TRY(verify_staged(written));
+  if (!stamps && !is_verified) P2P_TRY(verify_staged(written, stamps.error()));
   is_verified = true;
+  // Then the writes have left each plain file as it should be, which saves a stat() of each.
+  const bool is_fresh = stamps && partial.is_new() && !is_shared && !options.placement.allocates;
   if (!is_shared && !zeros.none()) {
     Bitfield holes = Part{staged}.chunks(*manifest), others = holes;
     others -= zeros;
@@ -466,7 +470,8 @@ Status Store::Impl::finish_entries(const std::vector<bool>& staged, const Bitfie
     const Entry& entry = staged_manifest->entries[i];
     const bool is_own_file = entry.is_file() && !files->is_shared(file++) && !linked;
     if (!staged[i]) continue;
-    if (is_own_file) P2P_TRY(finish_file(root, looker, entry));
+    const bool is_final = is_fresh && entry.kind == Entry::Kind::kFile && entry.size_bytes > 0;
+    if (is_own_file && !is_final) P2P_TRY(finish_file(root, looker, entry));
     if (entry.kind == Entry::Kind::kEmptyFolder)
       P2P_TRY(make_folders_beneath(root, entry.path, true, partial.data_path()));
   }
@@ -970,7 +975,7 @@ Status Store::commit() {
   if (!impl_->parent) return {};  // all is done
   if (!impl_->placed) {
     P2P_TRY(impl_->unless_removed(impl_->finish_staging()));
-    P2P_TRY(impl_->update ? impl_->place_update() : impl_->place());
+    P2P_TRY(impl_->unless_removed(impl_->update ? impl_->place_update() : impl_->place()));
   }
   P2P_TRY(sync_fd(impl_->parent.get(), impl_->record_folder()));
   // With --overwrite the old target is in there.

@@ -92,7 +92,7 @@ struct Store::Impl {
   std::uint64_t missing_bytes(Bitfield stored) const;
   Status adopt(const std::vector<Digest>& hashes, const FileSet::OnDisk& found);
   Result<std::vector<Digest>> take_earlier_files();
-  Status verify_staged(const Bitfield& written);
+  Status verify_staged(const Bitfield& written, const Error& suspicion);
   Digest hash_of(ChunkIndex chunk) const;
   Status remove_strays() const;
   Status unless_removed(Status outcome) const;

@@ -265,6 +265,7 @@ TEST_CASE("what another program adds to the partial folder is not delivered") {
   const TempFolder temp;
   const Sample sample = sample_of(make_tree(temp / "tree"));
   const auto store = open_store(sample, temp / "out");
+  write_file(partial_of(temp / "out") / "data" / "b/large", std::string(5'000'000, 'x'));
   write_missing(*store, sample);
   for (const char* stray : {"a.bak", "b/.large.swp", "new/folder/file"})
     write_file(partial_of(temp / "out") / "data" / stray, "stray");
