@@ -577,15 +577,20 @@ Result<bool> FileSet::Impl::needs_write(const Span& span, const std::uint8_t* by
 Status FileSet::Impl::write(const Span& span, const Fd& fd, const std::uint8_t* bytes) {
   const std::lock_guard lock(writing[span.file % writing.size()]);
   std::optional<FileStamp>& written = files[span.file].written;
-  const FileStamp now = written ? cached_stamp(fd) : FileStamp();
-  if (now.inode != 0 && now.size_bytes < written->size_bytes)
+  const FileStamp before = written ? cached_stamp(fd) : FileStamp();
+  if (before.inode != 0 && before.size_bytes < written->size_bytes)
     return changed_during_fetch(shown_path(span.file));
   const int failure = bytes != nullptr
                           ? try_write_sparse(fd.get(), {bytes, span.bytes}, span.offset)
                           : try_write_zeros(fd.get(), span.offset, span.bytes);
+  const FileStamp after = cached_stamp(fd);
   // After another program's write the stamp stays outdated, for check_written_stamps().
-  if (!written || is_untouched(now, *written)) written = cached_stamp(fd);
-  return failure == 0 ? Status() : system_error("write", shown_path(span.file), failure);
+  if (!written || is_untouched(before, *written)) written = after;
+  if (failure != 0) return system_error("write", shown_path(span.file), failure);
+  // A truncation that had to wait for this write.
+  if (after.inode != 0 && after.size_bytes < std::max(before.size_bytes, span.offset + span.bytes))
+    return changed_during_fetch(shown_path(span.file));
+  return {};
 }
 
 Status FileSet::check_written_stamps() const {
