@@ -126,6 +126,10 @@ bool TargetCaller::send(TargetCall& call, Use use, ByteView data, ByteView more,
   lock.unlock();
   std::copy(more.begin(), more.end(),
             std::copy(data.begin(), data.end(), slot_in(*memory_, call).begin()));
+  // Orders the copy before the slot's next use. The command's return does too, but through another
+  // process, which neither the memory model nor TSan knows.
+  lock.lock();
+  lock.unlock();
   if (!data.empty()) call.bytes = static_cast<std::uint32_t>(data.size() + more.size());
   if (send_call(socket_, call)) return true;
   close(false);
