@@ -549,10 +549,6 @@ Status FileSet::Impl::unshare(std::size_t file, bool keeps_bytes) {
     return system_error("copy", shown_path(file), failure);
   }
   open.close(file);
-  {
-    const std::lock_guard lock(writing[file % writing.size()]);
-    files[file].written.reset();
-  }
   shared[file] = false;
   return {};
 }
