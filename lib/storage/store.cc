@@ -336,7 +336,10 @@ Digest Store::Impl::hash_of(ChunkIndex chunk) const {
 Status Store::Impl::unless_removed(Status outcome) const {
   struct stat status {};
   const Fd& folder = data ? data : partial.fd();
-  if (outcome || fstat(folder.get(), &status) != 0 || status.st_nlink > 0) return outcome;
+  // Some file systems report a link count of 0 for every folder.
+  if (outcome || outcome.error().cause != Cause::kNotFound || fstat(folder.get(), &status) != 0 ||
+      status.st_nlink > 0)
+    return outcome;
   return changed_during_fetch(partial.path());
 }
 
