@@ -39,6 +39,12 @@ class Process:
     def err(self):
         return self._err.read_text(errors="replace")
 
+    def is_idle(self):
+        """Whether each thread is waiting for an event, and so is not in the middle of a write."""
+        with contextlib.suppress(OSError):  # it has just ended
+            return all("\nState:\tS" in (task / "status").read_text() for task in pathlib.Path(f"/proc/{self.popen.pid}/task").iterdir())
+        return False
+
     def new_lines(self):
         """The complete lines of stderr since the previous call."""
         if self._err.stat().st_size == self._seen:

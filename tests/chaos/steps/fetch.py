@@ -86,21 +86,23 @@ def kill_fetch(world, host, item, via, slot, after, copy):
 
 @step(1, host=HOSTS, item=ITEMS, via=VIA)
 def overwrite_partial(world, host, item, via):
-    """Another program writes into the data of a running fetch."""
+    """Another program writes into the data of a running fetch. Guarantee 1 covers that between two of p2p's own writes."""
     require(host.tested and world.model.must_get(host, item, via))
     target, name = world.new_path(host.folder), main_file(CONTENTS[item])
     staged = target.with_name(f".{target.name}.p2p-partial") / "data" / name
     process = host.start(*fetch_arguments(world, host, item, via), "-o", target, "--down-limit", "1MB/s", *["--copy", "none"] * (via == "agent"))
-    eventually(lambda: staged.exists() or target.exists(), 1)
+    eventually(lambda: staged.exists() and process.is_idle() or target.exists(), 1)
     try:
         with open(staged, "r+b", buffering=0) as file:
+            before, was_idle = file.read()[5:], process.is_idle()
+            file.seek(0)
             file.write(b"other")
             os.utime(file.fileno(), (0, 0))  # the kernel's clock may not have ticked since p2p's write
-            was_running = file.read() != CONTENTS[item][name][5:]
+            is_covered = was_idle and process.is_idle() and file.read() == before != CONTENTS[item][name][5:]
     except FileNotFoundError:
-        was_running = True
+        is_covered = True
     host.check_exit(process.finish(SHORT_WAIT))
-    if was_running:
+    if is_covered:
         check_target(host, process, target, [CONTENTS[item]], "a link")
     remove(target)
 
