@@ -6,6 +6,7 @@ import os
 import unittest.mock
 
 from data import CHUNK, read_tree, remove, summary
+from e2e import OK
 from host import HOSTS
 from plan import YES_NO, step
 from processes import Daemon
@@ -28,6 +29,11 @@ def repair_model_volume(world, host, damage, killed):
         def is_ready():
             return read_tree(claims / "m") == bucket.tree() and report.read_text() == "ok\n"
 
+        def remove_version():
+            """A killed pod's own `p2p fetch` may still use it, since no container ends with the pod here."""
+            if not eventually(lambda: host.run("rm", version.name).code == OK):
+                host.succeed("rm", version.name)
+
         start()
         try:
             check(eventually(is_ready), LIVENESS, "a model does not arrive", pod.process)
@@ -45,7 +51,7 @@ def repair_model_volume(world, host, damage, killed):
                     os.utime(weights, ns=(before.st_atime_ns, before.st_mtime_ns))
                     host.run("verify", version.name, "--patience", 0.3)
             elif damage == "rm":
-                host.succeed("rm", version.name)
+                remove_version()
                 weights.unlink()
             else:
                 weights.unlink() if damage == "delete" else (version / "stray").write_text("stray")
@@ -55,5 +61,5 @@ def repair_model_volume(world, host, damage, killed):
             check(read_tree(version) == bucket.tree(), BYTES, "a running pod keeps a corrupt model", summary(read_tree(version)))
         finally:
             pod.stop()
-    host.succeed("rm", version.name)
+    remove_version()
     remove(claims)
