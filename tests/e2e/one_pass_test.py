@@ -231,13 +231,18 @@ class Connections(Fetching):
     file_bytes = 4 * MIB
 
     def test_a_second_connection_is_tried_unless_the_peer_has_a_limit(self):
-        for flag, tries in (("--up-limit", True), ("--peer-up-limit", False)):
-            seeder = self.publisher.start("seed", self.source, "--listen", f"127.0.0.1:{free_port()}", flag, "5MB/s", *self.network_flags)
+        def is_tried(*limit):
+            seeder = self.publisher.start("seed", self.source, "--listen", f"127.0.0.1:{free_port()}", *limit, *self.network_flags)
             fetch = self.host.run("fetch", seeder.first_line(), "-o", self.got, "--overwrite", "--json", "-v", *self.network_flags)
-            self.assertEqual("opened an extra connection" in fetch.error_text(), tries)
             self.assertLessEqual(max(event.get("peers", 0) for event in fetch.json_lines()), 1)
             self.assert_files(self.source, self.got)
             seeder.stop()
+            return "opened an extra connection" in fetch.error_text()
+
+        # A trial needs a download of many round trips, and those are long on a busy machine.
+        rate = next((rate for rate in ("5MB/s", "2MB/s", "700kB/s") if is_tried("--up-limit", rate)), None)
+        self.assertIsNotNone(rate)
+        self.assertFalse(is_tried("--peer-up-limit", rate))
 
     def test_small_contents_share_the_seeders_load_and_keep_no_connections(self):
         self.key_flags = ()

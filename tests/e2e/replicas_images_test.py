@@ -220,6 +220,10 @@ class Public(Images):
             self.assertEqual(self.get(host, f"blobs/sha256:{sha256(layer)}", "other").body, layer)
 
     def test_names_and_errors(self):
+        # A sanitized binary may spend its whole connect timeout on parsing the system's certificates.
+        self.env["SSL_CERT_FILE"] = str(self.folder / "ca.pem")
+        subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=ca", "-keyout", "ca.key", "-out", "ca.pem"],
+                       cwd=self.folder, check=True, capture_output=True)
         host, hub = self.mirror(), ("--registry", f"docker.io={self.registry.url}")
         host.run("seed", self.source, "--name", "build:42")
         host.run("replicate", "build:42", "--copies", 1, "--wait", *hub)

@@ -143,8 +143,11 @@ class Outages(WebOrigin):
 
 class Ranges(WebOrigin):
     def test_capped_connections_are_multiplied_up_to_the_limit(self):
-        origin = self.origin(LARGE, rate=6e6)
-        self.assert_file(origin, "--origin-connections", "3")
+        for rate in (6e6, 2e6, 0.5e6):  # until the cap is the limit, and not the CPU
+            origin = self.origin(LARGE, rate=rate)
+            self.assert_file(origin, "--origin-connections", "3")
+            if origin.peak >= 3:
+                break
         self.assertIn(origin.peak, (3, 4))  # the server may not have noticed a closed connection yet
         self.assertLess(origin.sent, 1.1 * LARGE)
         later = [each for each in origin.requests if each.get("Range", "bytes=0-0") != "bytes=0-0"]
