@@ -27,6 +27,11 @@ constexpr Duration kMeasured = 2s;
 // Where the machine has other things to do for longer than TokenBucket::kBurst, less is sent, and
 // by some more than by others: it may be measured so often. More is never sent.
 constexpr int kMeasurements = 4;
+#ifdef __SANITIZE_THREAD__  // too slow for more on a shared core
+constexpr unsigned kHighestRate = 4'000'000;
+#else
+constexpr unsigned kHighestRate = 20'000'000;
+#endif
 
 enum class Side { kSender, kReceiver };
 
@@ -177,7 +182,7 @@ void check_changes(Side side) {
   constexpr ChunkIndex kCount = kChunks;
   Line line(2, side, process_limit(side, 100'000));
   line.send_chunks(kCount);
-  for (const std::uint64_t limit : {10'000'000u, 2'000'000u, 8'000'000u}) {
+  for (const std::uint64_t limit : {kHighestRate / 2, kHighestRate / 10, kHighestRate / 10 * 4}) {
     CAPTURE(limit);
     line.at(side).set_limits(process_limit(side, limit));
     line.check_rate(limit);
@@ -194,11 +199,7 @@ void check_changes(Side side) {
 
 TEST_CASE("a process sends and receives no faster than its limit, and no slower") {
   const Side side = GENERATE(Side::kSender, Side::kReceiver);
-#ifdef __SANITIZE_THREAD__  // too slow for the higher rate on a shared core
-  const std::uint64_t limit = GENERATE(1'000'000u, 4'000'000u);
-#else
-  const std::uint64_t limit = GENERATE(1'000'000u, 20'000'000u);
-#endif
+  const std::uint64_t limit = GENERATE(1'000'000u, kHighestRate);
   CAPTURE(side, limit);
   Line line(1, side, process_limit(side, limit));
   line.send_chunks();

@@ -124,12 +124,16 @@ struct Fixture {
 }  // namespace
 
 TEST_CASE_METHOD(Fixture, "20,000 contents are announced over 20 connections, none refused") {
+#ifdef __SANITIZE_THREAD__  // on a shared core, the responses to so many would time out
+  constexpr std::size_t kContents = kMaxHostedSwarms / 10, kConnections = 2;
+#else
+  constexpr std::size_t kContents = kMaxHostedSwarms, kConnections = 20;
+#endif
   Tracker tracker(loop, psk);
   Host host(loop);
-  for (std::size_t i = 0; i < kMaxHostedSwarms; ++i)
-    host.announce(i, {address(tracker)}, i % 2 == 0);
-  run_until([&] { return tracker.entries() == kMaxHostedSwarms; });
-  CHECK(tracker.connections() == 20);
+  for (std::size_t i = 0; i < kContents; ++i) host.announce(i, {address(tracker)}, i % 2 == 0);
+  run_until([&] { return tracker.entries() == kContents; });
+  CHECK(tracker.connections() == kConnections);
   CHECK(tracker.stats().refusals == 0);
   // And they leave as quickly, all of them heard.
   for (Host::Content& content : host.contents) content.client->stop();
