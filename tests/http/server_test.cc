@@ -354,21 +354,25 @@ TEST_CASE("a client that goes lets its body go, though nothing is sent") {
 TEST_CASE("a disk that hangs holds up what lies on it, and nothing else") {
   // Its reads do not come back before it is let go.
   struct Hanging : HttpBody {
-    explicit Hanging(std::shared_future<void> until) : heals(std::move(until)) {}
+    Hanging(std::shared_future<void> until, std::atomic<unsigned>& count)
+        : heals(std::move(until)), begun(count) {}
     HttpPull read(MutableBytes, const std::function<void()>&) override {
+      ++begun;
       heals.wait();
       return {HttpPull::What::kFailed};
     }
     MountPoint mount() const override { return "/somewhere"; }
     const std::shared_future<void> heals;
+    std::atomic<unsigned>& begun;
   };
+  std::atomic<unsigned> begun = 0;
   std::promise<void> promise;
   const std::shared_future<void> heals = promise.get_future().share();
   HttpLimits limits;
   limits.connections = 1000;
   const auto answer = [&](const HttpRequest& request, HttpReply reply) {
     if (request.path == "/hangs")
-      reply.stream(200, {}, 10, std::make_shared<Hanging>(heals));
+      reply.stream(200, {}, 10, std::make_shared<Hanging>(heals, begun));
     else
       reply.stream(200, {}, 10, std::make_shared<Counting>(10));
   };
@@ -383,6 +387,9 @@ TEST_CASE("a disk that hangs holds up what lies on it, and nothing else") {
     return head.empty() ? head : head.substr(9, 3);
   };
   for (int i = 0; i < 20; ++i) CHECK(hang() == "200");
+  // A thread that started later would drop the queued reads of the clients that leave below.
+  for (int i = 0; i < 2000 && begun < kHttpBodyThreads; ++i) std::this_thread::sleep_for(10ms);
+  REQUIRE(begun == kHttpBodyThreads);
   CHECK(ask(server.at(), "/").body.size() == 10);
   // Clients that go and come again do not pile up reads behind it without an end.
   std::string status = "200";
