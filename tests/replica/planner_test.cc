@@ -250,8 +250,13 @@ TEST_CASE("a planner limits its requests, withdrawals and hosts") {
   for (std::uint64_t i = 0; i <= kMaxRequests; ++i) submit(content_request(i, 1));
   CHECK(test.planner.request_count() == kMaxRequests);
   CHECK_FALSE(test.tally(content_request(kMaxRequests, 1).id));
-  for (std::uint64_t i = 0; i <= kMaxWithdrawals; ++i)
-    submit(content_request(i, 1, 0, 1 + i).withdrawn());
+  // Most are of unknown requests, since withdrawing a known one scans all others.
+  const auto withdraw = [&](std::uint64_t i) {
+    submit(content_request(i < 100 ? i : kMaxRequests + i, 1, 0, 1 + i).withdrawn());
+  };
+  for (std::uint64_t i = 0; i < kMaxWithdrawals; ++i) withdraw(i);
+  CHECK(test.tally(content_request(0, 1).id));
+  withdraw(kMaxWithdrawals);
   CHECK_FALSE(test.tally(content_request(0, 1).id));
   CHECK(test.tally(content_request(1, 1).id));
 
