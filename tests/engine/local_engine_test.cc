@@ -406,6 +406,24 @@ TEST_CASE("an agent deletes a copy of a seeded path that it had not recorded whe
   CHECK(fs::exists(release.source));
 }
 
+TEST_CASE("a seeded path whose manifest is lost serves a request, however soon after the start") {
+  const OnDisk disk;
+  const Release release = disk.release("thing", kMiB);
+  Host{disk}.seed(release);
+  const fs::path manifest = disk.place_of(release) / "manifest";
+  fs::resize_file(manifest, 1);
+  if (GENERATE(false, true)) fs::remove(manifest);
+  Host host(disk);
+  if (GENERATE(false, true))
+    host.run_until([&] { return !host.report_of(release)->problem.empty(); });
+  Request request{release.link()};
+  request.reads = true;
+  const Tracked fetch(host.agent(), request);
+  fetch.require_complete(host.loop());
+  fetch.check_read(host.loop(), release, 0, kMiB);
+  CHECK(host.report_of(release)->record.is_seeded());
+}
+
 TEST_CASE("an agent that stops gives up what it hashes") {
   const OnDisk disk;
   const fs::path large = disk.store() / "large";
