@@ -29,10 +29,14 @@ def repair_model_volume(world, host, damage, killed):
         def is_ready():
             return read_tree(claims / "m") == bucket.tree() and report.read_text() == "ok\n"
 
+        def is_removed():
+            """A killed pod's own `p2p fetch` may still use the version, since no container ends with the pod here."""
+            rm = host.run("rm", version.name, "--json")
+            check(rm.code == OK or json.loads(rm.out.splitlines()[-1])["cause"] == "in_use", LIVENESS, "rm fails without a reason", rm)
+            return rm.code == OK
+
         def remove_version():
-            """A killed pod's own `p2p fetch` may still use it, since no container ends with the pod here."""
-            if not eventually(lambda: host.run("rm", version.name).code == OK):
-                host.succeed("rm", version.name)
+            check(eventually(is_removed), LIVENESS, "a model stays in use", pod.process)
 
         start()
         try:
