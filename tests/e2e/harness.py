@@ -158,6 +158,12 @@ def free_port():
         return port
 
 
+def make_certificate(certificate, key, name="IP:127.0.0.1"):
+    """Writes a self-signed certificate for `name`, and its key."""
+    subprocess.run([*"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test".split(),
+                    "-addext", f"subjectAltName={name}", "-keyout", key, "-out", certificate], check=True, capture_output=True)
+
+
 class EndToEnd(unittest.TestCase):
     """A folder, a state folder and processes of its own for each test."""
 

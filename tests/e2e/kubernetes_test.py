@@ -20,7 +20,7 @@ import unittest
 import yaml
 
 from command_help import all_commands, command_help
-from harness import BINARY, DEADLINE, FAILED, OK, REFUSED, EndToEnd, free_port
+from harness import BINARY, DEADLINE, FAILED, OK, REFUSED, EndToEnd, free_port, make_certificate
 from hosts import wait_until
 from http_test import get
 from mount_test import what_is_missing
@@ -373,8 +373,7 @@ class Drain(Kubernetes):
     def setUp(self):
         super().setUp()
         certificate = self.write("pod/credentials/token", "token").with_name("ca.crt")
-        subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=api", "-addext", "subjectAltName=IP:127.0.0.1",
-                        "-keyout", self.folder / "api.key", "-out", certificate], check=True, capture_output=True)
+        make_certificate(certificate, self.folder / "api.key")
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(certificate, self.folder / "api.key")
         self.api = MockApi(self, tls)

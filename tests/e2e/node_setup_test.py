@@ -8,7 +8,7 @@ import tempfile
 import tomllib
 import unittest
 
-from harness import BINARY, OK, Process, free_port
+from harness import BINARY, OK, Process, free_port, make_certificate
 from hosts import wait_until
 from images_setup_test import NAME, Setup, needs
 
@@ -59,8 +59,7 @@ class Nodes(Setup):
         port = free_port()
         name, key, certificate = f"private.test:{port}", self.folder / "key", self.folder / "certificate"
         self.write("etc/hosts", "127.0.0.1 private.test localhost\n")
-        self.run_program(*"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=private".split(),
-                         "-addext", "subjectAltName=DNS:private.test", "-keyout", key, "-out", certificate, check=True)
+        make_certificate(certificate, key, "DNS:private.test")
         config = json.loads((self.folder / "registry.yml").read_text())
         config["http"] = {"addr": f"127.0.0.1:{port}", "tls": {"certificate": str(certificate), "key": str(key)}}
         (self.folder / "private.yml").write_text(json.dumps(config))

@@ -11,7 +11,7 @@ import unittest
 import unittest.mock
 import urllib.parse
 
-from harness import DEADLINE, REFUSED, UNREACHABLE, USAGE, free_port
+from harness import DEADLINE, REFUSED, UNREACHABLE, USAGE, free_port, make_certificate
 from hosts import files_in, http_get, wait_until
 from images_setup_test import needs
 from replicas_test import Cluster
@@ -222,8 +222,7 @@ class Public(Images):
     def test_names_and_errors(self):
         # A sanitized binary may spend its whole connect timeout on parsing the system's certificates.
         self.env["SSL_CERT_FILE"] = str(self.folder / "ca.pem")
-        subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=ca", "-keyout", "ca.key", "-out", "ca.pem"],
-                       cwd=self.folder, check=True, capture_output=True)
+        make_certificate(self.folder / "ca.pem", self.folder / "ca.key")
         host, hub = self.mirror(), ("--registry", f"docker.io={self.registry.url}")
         host.run("seed", self.source, "--name", "build:42")
         host.run("replicate", "build:42", "--copies", 1, "--wait", *hub)
