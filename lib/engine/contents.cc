@@ -96,11 +96,15 @@ void Contents::restore(Left left) {
   } else if (entry.record.is_transient && !entry.record.is_pinned()) {
     remove(entry.record.content);
   } else if (context_.is_daemon) {
-    if (entry.record.is_seeded()) context_.cache->remove_data(entry);  // of an unfinished copy
-    // At once, or an early request would evict entries for files that are counted twice.
-    if (!entry.record.is_seeded() && entry.is_complete())
-      context_.cache->files().set(entry.record.content,
-                                  context_.cache->catalog()->load_index(entry.record));
+    const auto& catalog = context_.cache->catalog();
+    if (entry.record.is_seeded()) {
+      context_.cache->remove_data(entry);  // of an unfinished copy
+      // At once, so that even the first request may take a missing manifest for lost.
+      if (const auto held = catalog->load_manifest(entry.record)) entry.manifest = held->manifest;
+    } else if (entry.is_complete()) {
+      // At once, or an early request would evict entries for files that are counted twice.
+      context_.cache->files().set(entry.record.content, catalog->load_index(entry.record));
+    }
     transfer.restore();
   }
 }

@@ -9,7 +9,6 @@
 #include "content/peer_secret.h"
 #include "crypto/digest.h"
 #include "engine/access.h"
-#include "engine/background_jobs.h"
 #include "engine/cache/cache.h"
 #include "engine/network.h"
 #include "engine/notes.h"
@@ -191,36 +190,22 @@ void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
     return urls_->resolve(consumer, [this, consumer] { attach(consumer); });
   const auto* const link = std::get_if<Link>(&request.source);
   if (link == nullptr) return attach(consumer);
-  const CacheEntry* const known = entry(link->content);
-  if (known == nullptr || !known->record.is_seeded() || known->is_unknown || known->manifest ||
-      !known->record.parts().empty())
-    return offer_local_copy(consumer);
-  // The lost manifest of a seeded path can be made again from the path. Just after a start it may
-  // merely not be loaded yet, so the store is asked first.
-  const EntryRecord& record = known->record;
-  const SeedRequest again{{record.source()}, *link,        record.trackers, {},
-                          record.name,       record.tree()};
-  const auto catalog = context_.cache->catalog();
-  run_job(
-      context_.loop, catalog->manifest_path(link->content), net::Loop::Job::kShort,
-      [catalog, id = link->content] { return catalog->load_manifest(id).has_value(); },
-      lifetime_.guard([this, consumer, again](bool is_stored) {
-        if (is_stored || entry(again.link->content) == nullptr) return offer_local_copy(consumer);
-        seeder_.seed(again, [this, consumer](const Result<Link>&) { attach(consumer); });
-      }));
-}
-
-void LocalEngine::offer_local_copy(const std::shared_ptr<Consumer>& consumer) {
-  const Request& request = consumer->request;
+  const Transfer* const known = contents_.get(link->content);
+  // The lost manifest of a seeded path can be made again from the path.
+  if (known != nullptr && known->entry().record.is_seeded() && !known->entry().is_unknown &&
+      !known->entry().manifest && known->entry().record.parts().empty()) {
+    const EntryRecord& record = known->entry().record;
+    return seeder_.seed(
+        {{record.source()}, *link, record.trackers, std::nullopt, record.name, record.tree()},
+        [this, consumer](const Result<Link>&) { attach(consumer); });
+  }
   if (!request.local_copy || !content_of(request)) return attach(consumer);
-  const Link& link = std::get<Link>(request.source);
-  const Transfer* const known = contents_.get(link.content);
   if (known != nullptr && known->entry().is_complete() &&
-      (config_.is_daemon || link.secret || !known->entry().record.has_link_secret) &&
+      (config_.is_daemon || link->secret || !known->entry().record.has_link_secret) &&
       known->step() != Step::kIdle && known->entry().problem.kind == Problem::Kind::kNone)
     return attach(consumer);
   SeedRequest copy{
-      {request.local_copy->path}, link, request.trackers, std::nullopt, request.local_copy->name};
+      {request.local_copy->path}, *link, request.trackers, std::nullopt, request.local_copy->name};
   copy.is_transient = true;
   copy.manifest = request.local_copy->manifest;
   seeder_.seed(copy, [this, consumer](const Result<Link>& seeded) {

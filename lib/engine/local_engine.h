@@ -131,7 +131,6 @@ class LocalEngine : public Engine {
     return transfer != nullptr ? T(std::invoke(of_transfer, *transfer)) : T();
   }
   void resolve(const std::shared_ptr<Consumer>& consumer);
-  void offer_local_copy(const std::shared_ptr<Consumer>& consumer);
   void attach(const std::shared_ptr<Consumer>& consumer);
   Status try_attach(const std::shared_ptr<Consumer>& consumer);
   Result<ContentId> content_of(const Request& request) const;

@@ -136,10 +136,12 @@ bool may_be_intact(const Catalog& catalog, const CacheEntry& seeded, const HashJ
   return checked || !proves_loss(checked.error());
 }
 
-// The seeded path replaces a copy that is not intact, so a doubt is an error.
-Result<bool> has_intact_copy(const Catalog& catalog, const Scanned& scanned, const HashJob& job) {
+// The seeded path replaces a copy that is not intact, so a doubt is an error. An intact copy gets
+// its manifest back if that is lost.
+Result<bool> check_stored_copy(const Catalog& catalog, const Scanned& scanned, const HashJob& job) {
   const ContentId id = content_id_of(scanned.encoded);
   const auto copy = open_checked_source(scanned.scan.manifest, catalog.data_of({id}), job);
+  if (copy && !catalog.load_manifest(id)) P2P_TRY(catalog.save_manifest(id, scanned.encoded));
   if (copy || proves_loss(copy.error())) return copy.has_value();
   return copy.error().reworded(
       absl::StrCat("cannot check the store's copy of this content: ", copy.error().message,
@@ -226,7 +228,7 @@ void Seeder::seed(const SeedRequest& request, OnLink done, const SeedEvents& eve
             options.known = std::make_shared<HashRecord>(*std::move(known));
         P2P_ASSIGN(Scanned scanned, scan_for(request, options));
         if (!catalog) return scanned;
-        P2P_ASSIGN(scanned.is_cached, has_intact_copy(*catalog, scanned, options.job));
+        P2P_ASSIGN(scanned.is_cached, check_stored_copy(*catalog, scanned, options.job));
         for (const CacheEntry& each : earlier)
           if (each.manifest && !has_same_options(each, request, *scanned.scan.manifest) &&
               may_be_intact(*catalog, each, options.job))
@@ -298,12 +300,8 @@ Status Seeder::serve(const SeedRequest& request, Scanned scanned, const SeedEven
     scan.notes.push_back(*std::move(note));
   if (events.on_warning) std::ranges::for_each(scan.notes, events.on_warning);
   const bool keeps_copy = scanned.is_cached && !entry.record.is_seeded() && entry.is_complete();
-  if (keeps_copy && transfer.step() == Step::kIdle) {  // its manifest is lost
-    context_.cache->change([id, encoded = scanned.encoded](const Catalog& catalog) {
-      return catalog.save_manifest(id, encoded);
-    });
-    transfer.restore();
-  }
+  // Its manifest may have been lost until this scan.
+  if (keeps_copy && (transfer.step() == Step::kIdle || !entry.manifest)) transfer.restore();
   if (!keeps_secret && context_.cache && entry.is_complete() && transfer.step() != Step::kIdle)
     contents_.change_access(transfer, context_.network.link_of(seeded));
   const auto link_when_saved = [&] {

@@ -424,6 +424,34 @@ TEST_CASE("a seeded path whose manifest is lost serves a request, however soon a
   CHECK(host.report_of(release)->record.is_seeded());
 }
 
+TEST_CASE("a seed just after the start restores the lost manifest of a stored copy") {
+  const OnDisk disk;
+  Release release = disk.release("thing", kMiB);
+  disk.put(release, State::kComplete);
+  fs::remove(disk.place_of(release) / "manifest");
+  Host host(disk);
+  // The loop stalls, so that the scan tends to end before the agent has looked at its store.
+  host.loop().post([] { std::this_thread::sleep_for(std::chrono::milliseconds(200)); });
+  host.seed(release);
+  REQUIRE(fs::exists(disk.place_of(release) / "manifest"));
+  Tracked(host.agent(), {release.link()}).require_complete(host.loop());
+  CHECK(host.report_of(release)->record.in_store());
+}
+
+TEST_CASE("a seed just after the start keeps the path's earlier seed with other options") {
+  const OnDisk disk;
+  const Release release = disk.release("thing", kMiB);
+  Host{disk}.seed(release);
+  Host host(disk);
+  SeedRequest renamed{{release.source}};
+  renamed.name = "other";
+  bool is_seeded = false;
+  host.agent().seeder().seed(renamed, [&](const Result<Link>& link) { is_seeded = bool(link); });
+  host.run_until([&] { return is_seeded; });
+  REQUIRE(host.report_of(release).has_value());
+  Tracked(host.agent(), {release.link()}).require_complete(host.loop());
+}
+
 TEST_CASE("an agent that stops gives up what it hashes") {
   const OnDisk disk;
   const fs::path large = disk.store() / "large";
