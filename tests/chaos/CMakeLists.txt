@@ -1,10 +1,11 @@
 # The fixed seeds of docs/chaos.md. Sanitized binaries need several times the CPU for a step.
 set(chaos ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/run.py --binary $<TARGET_FILE:p2p>)
+# Where the kernel shares the CPU between sessions (autogroup), each job gets as much as all other tests together.
 if(P2P_SANITIZE)
   set(size --steps 2850 --jobs 6)
   set(timeout 3600)
 else()
-  set(size --jobs 16)
+  set(size --jobs 8)
   set(timeout 1200)
 endif()
 

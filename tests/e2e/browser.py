@@ -1,4 +1,4 @@
-"""Headless Chromium by the WebDriver protocol, as far as the page's test needs it. Debian: chromium, chromium-driver."""
+"""Headless Chromium by the WebDriver protocol, as far as the page's test needs it."""
 
 import base64
 import json
@@ -12,15 +12,16 @@ import urllib.request
 
 from harness import DEADLINE, free_port
 
-FLAGS = ["--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
+BROWSER = "chromium-headless-shell"  # starts with half the CPU time of the full browser
+FLAGS = ["--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
          "--disable-component-update", "--disable-sync", "--hide-scrollbars", "--disable-dev-shm-usage"]
 
 
 def missing():
     """Why there is no browser; nothing where there is one."""
-    for program in ("chromium", "chromedriver"):
+    for program in (BROWSER, "chromedriver"):
         if not shutil.which(program):
-            return f"{program} is not installed (Debian: chromium, chromium-driver)"
+            return f"{program} is not installed (Debian: {BROWSER}, chromium-driver)"
     return None
 
 
@@ -34,9 +35,9 @@ class Browser:
                                        stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, start_new_session=True)
         try:
             self._wait_for_driver()
-            options = {"args": [*FLAGS, f"--user-data-dir={self.profile}"]}
+            options = {"binary": shutil.which(BROWSER), "args": [*FLAGS, f"--user-data-dir={self.profile}"]}
             made = self._call("POST", "/session", {"capabilities": {"alwaysMatch": {
-                "browserName": "chrome", "goog:chromeOptions": options,
+                "browserName": "chrome-headless-shell", "goog:chromeOptions": options,
                 "goog:loggingPrefs": {"browser": "ALL", "performance": "ALL"}}}})
         except BaseException:
             self.close()
