@@ -177,8 +177,9 @@ Result<BucketUrl> parse_bucket_url(std::string_view url) {
 
 std::string without_sas(const std::string& url) {
   if (store_of(url) != Store::kAzure) return url;
-  const auto parsed = parse_bucket_url(url);
-  return parsed ? parsed->text() : url.substr(0, url.find('?'));
+  if (const auto parsed = parse_bucket_url(url)) return parsed->text();
+  // An invalid URL must stay invalid. Without its query it could name a whole container.
+  return url.find('?') == url.npos ? url : "az://";
 }
 
 bool is_presigned(std::string_view url) {

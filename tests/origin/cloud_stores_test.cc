@@ -102,10 +102,13 @@ TEST_CASE("the spellings of an Azure URL name one folder, and lose their SAS") {
         "az://acct.blob.core.windows.net/data/");
   CHECK(value_of(parse_bucket_url("az://$web/what?#%41")).key == "what?#%41");
   CHECK(without_sas("gs://b/a?sig=1") == "gs://b/a?sig=1");
-  for (const char* url : {"az://", "az://a.example/c/?sig=SECRET", "abfs://c@a.example/x",
-                          "az://acct.blob.core.windows.net/", "az://c/a?sig=1?sig=SECRET"}) {
+  for (const char* url :
+       {"az://", "az://a.example/c/?sig=SECRET", "abfs://c@a.example/x",
+        "az://acct.blob.core.windows.net/", "az://c/a?sig=1?sig=SECRET", "abfs://box?x"}) {
+    INFO(url);
     check_error(parse_bucket_url(url), ErrorCode::kUsage, "write az://CONTAINER/PATH");
     CHECK_THAT(without_sas(url), !Contains("SECRET"));
+    check_error(parse_bucket_url(without_sas(url)), ErrorCode::kUsage, "write az://CONTAINER/PATH");
   }
   check_error(parse_bucket_url("gs://" + std::string(256, 'a')), ErrorCode::kUsage, "write gs://");
 }
