@@ -190,7 +190,8 @@ void LocalEngine::resolve(const std::shared_ptr<Consumer>& consumer) {
     return urls_->resolve(consumer, [this, consumer] { attach(consumer); });
   const auto* const link = std::get_if<Link>(&request.source);
   if (link == nullptr) return attach(consumer);
-  const Transfer* const known = contents_.get(link->content);
+  Transfer* const known = contents_.get(link->content);
+  if (known != nullptr && !request.local_copy) known->return_to_path();
   // The lost manifest of a seeded path can be made again from the path.
   if (known != nullptr && known->entry().record.is_seeded() && !known->entry().is_unknown &&
       !known->entry().manifest && known->entry().record.parts().empty()) {

@@ -123,10 +123,11 @@ bool may_be_same(const EntryRecord& record, const std::vector<std::filesystem::p
 bool has_same_options(const CacheEntry& earlier, const SeedRequest& request,
                       const Manifest& manifest) {
   return earlier.record.tree() == request.tree && earlier.record.name == manifest.name &&
-         earlier.manifest->chunk_bytes == manifest.chunk_bytes;
+         (!earlier.manifest || earlier.manifest->chunk_bytes == manifest.chunk_bytes);
 }
 
 bool may_be_intact(const Catalog& catalog, const CacheEntry& seeded, const HashJob& job) {
+  if (!seeded.manifest) return true;
   const EntryRecord& record = seeded.record;
   const FileSet::Mode mode = read_mode(record.tree());
   const auto files = FileSet::open(seeded.manifest, record.source(), mode, record.parts());
@@ -230,7 +231,7 @@ void Seeder::seed(const SeedRequest& request, OnLink done, const SeedEvents& eve
         if (!catalog) return scanned;
         P2P_ASSIGN(scanned.is_cached, check_stored_copy(*catalog, scanned, options.job));
         for (const CacheEntry& each : earlier)
-          if (each.manifest && !has_same_options(each, request, *scanned.scan.manifest) &&
+          if (!has_same_options(each, request, *scanned.scan.manifest) &&
               may_be_intact(*catalog, each, options.job))
             scanned.coexisting.insert(each.record.content);
         return scanned;
@@ -265,8 +266,7 @@ Status Seeder::serve(const SeedRequest& request, Scanned scanned, const SeedEven
     const std::string ended =
         absl::StrCat(path, " has changed: content ", other.short_hex(), " is no longer served");
     net::log_info(ended);
-    if (entry.manifest && !has_same_options(entry, request, *scan.manifest))
-      scan.notes.push_back(ended);
+    if (!has_same_options(entry, request, *scan.manifest)) scan.notes.push_back(ended);
     stale->consumers().fail({ErrorCode::kCorrupt, path + " has changed since it was seeded"});
     contents_.remove(other);
   }
@@ -298,8 +298,12 @@ Status Seeder::serve(const SeedRequest& request, Scanned scanned, const SeedEven
   keep_spare_paths(seeded, entry);
   if (auto note = access_note(request, was_open, seeded, context_.network))
     scan.notes.push_back(*std::move(note));
-  if (events.on_warning) std::ranges::for_each(scan.notes, events.on_warning);
   const bool keeps_copy = scanned.is_cached && !entry.record.is_seeded() && entry.is_complete();
+  if (!keeps_copy && !entry.is_unknown && entry.record.in_store() && entry.record.is_pinned())
+    scan.notes.push_back(absl::StrCat("the store's pinned copy of ", seeded.name,
+                                      " is incomplete or corrupt, so ", path,
+                                      " takes its place; keep that path"));
+  if (events.on_warning) std::ranges::for_each(scan.notes, events.on_warning);
   // Its manifest may have been lost until this scan.
   if (keeps_copy && (transfer.step() == Step::kIdle || !entry.manifest)) transfer.restore();
   if (!keeps_secret && context_.cache && entry.is_complete() && transfer.step() != Step::kIdle)

@@ -284,9 +284,7 @@ void Transfer::tick() {
   handle_damage();
   follow_requests();
   remove_if_disposable();
-  // No peer could replace a seeded path, which may yet come back.
-  if (stage_.is(Step::kIdle) && !entry_.is_complete() && !is_kept() && !consumers_.any())
-    use_spare_path();
+  return_to_path();
 }
 
 void Transfer::stop() {
@@ -317,6 +315,11 @@ bool Transfer::use_spare_path() {
   save();
   look();
   return true;
+}
+
+void Transfer::return_to_path() {
+  if (stage_.is(Step::kIdle) && !entry_.is_complete() && !is_kept() && !consumers_.any())
+    use_spare_path();
 }
 
 bool Transfer::fail_over(const Error& why) {

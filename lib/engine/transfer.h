@@ -101,6 +101,8 @@ class Transfer {
   bool use_spare_path();
   // The same if the seeded path cannot be read. Unless it is lost, it stays as the last spare.
   bool fail_over(const Error& why);
+  // Undoes a failed replacement of a seeded path by a download, since the path may come back.
+  void return_to_path();
   void touch();
   void save(OnDone done = nullptr);
   void tick();

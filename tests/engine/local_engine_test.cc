@@ -452,6 +452,61 @@ TEST_CASE("a seed just after the start keeps the path's earlier seed with other 
   Tracked(host.agent(), {release.link()}).require_complete(host.loop());
 }
 
+TEST_CASE("a seed keeps the path's earlier seed with other options, whose manifest is lost") {
+  const OnDisk disk;
+  const Release release = disk.release("thing", kMiB);
+  Host{disk}.seed(release);
+  fs::remove(disk.place_of(release) / "manifest");
+  Host host(disk);
+  SeedRequest renamed{{release.source}};
+  renamed.name = "other";
+  bool is_seeded = false;
+  host.agent().seeder().seed(renamed, [&](const Result<Link>& link) { is_seeded = bool(link); });
+  host.run_until([&] { return is_seeded; });
+  REQUIRE(host.report_of(release).has_value());
+  Tracked(host.agent(), {release.link()}).require_complete(host.loop());
+}
+
+TEST_CASE("a seeded path that is put back serves the retry of a failed fetch") {
+  const bool has_manifest = GENERATE(true, false);
+  const OnDisk disk;
+  const Release release = disk.release("thing", kMiB);
+  const fs::path moved = release.source.string() + ".moved";
+  Host{disk}.seed(release);
+  fs::rename(release.source, moved);
+  if (!has_manifest) fs::remove(disk.place_of(release) / "manifest");
+  Host host(disk);
+  Request request{release.link()};
+  request.timeout = std::chrono::milliseconds(200);
+  CHECK(Tracked(host.agent(), request).require_failure(host.loop()).code ==
+        ErrorCode::kUnreachable);
+  fs::rename(moved, release.source);
+  Tracked(host.agent(), {release.link()}).require_complete(host.loop());
+  CHECK(host.report_of(release)->record.is_seeded());
+}
+
+TEST_CASE("a seed warns if its path replaces a pinned copy") {
+  const bool is_pinned = GENERATE(false, true), is_intact = GENERATE(false, true);
+  CAPTURE(is_pinned, is_intact);
+  const OnDisk disk;
+  Release release = disk.release("thing", kMiB);
+  disk.put(release, State::kComplete);
+  if (!is_intact) fs::remove_all(disk.place_of(release) / "data");
+  Host host(disk);
+  host.agent().set_pinned(release.id(), {is_pinned}, nullptr);
+  std::vector<std::string> warnings;
+  SeedEvents events;
+  events.on_warning = [&](const std::string& text) { warnings.push_back(text); };
+  bool is_seeded = false;
+  host.agent().seeder().seed(
+      {{release.source}, release.link(), {}, kMinChunkBytes},
+      [&](const Result<Link>& link) { is_seeded = bool(link); }, events);
+  host.run_until([&] { return is_seeded; });
+  CHECK(host.report_of(release)->record.in_store() == is_intact);
+  REQUIRE(warnings.size() == (is_pinned && !is_intact ? 1 : 0));
+  for (const std::string& each : warnings) CHECK_THAT(each, Catch::Contains("pinned copy"));
+}
+
 TEST_CASE("an agent that stops gives up what it hashes") {
   const OnDisk disk;
   const fs::path large = disk.store() / "large";
