@@ -104,14 +104,15 @@ class Bucket(ObjectStore):
     def test_a_far_read_does_not_wait_for_the_host_that_reads_the_origin(self):
         self.start_cluster(key=True)
         data = self.s3.files["large/file"] = os.urandom(32 * MIB)
-        first, second = self.caller(None), self.caller(agent=True)
+        first, second = self.caller(None), self.caller("bob", agent=True)
         first.start_agent(*self.network_flags, "--down-limit", "100kB/s")  # reaches the end after five minutes
         fetch = self.log_in(first, "ann").start("fetch", "s3://bucket/large/", "--store-only")
         wait_until(lambda: self.s3.sent > 1000, "the first host reads", fetch)
         mount = second.mount("s3://bucket/large/", self.folder / "at")
         with open(self.folder / "at/file", "rb") as file:
             self.assertEqual(os.pread(file.fileno(), 100, len(data) - 100), data[-100:])
-        self.assertEqual([start for _, start in self.s3.ranges if 4 * MIB < start < 28 * MIB], [])
+        # Where the first host's further connections start depends on the rate that it has measured.
+        self.assertGreaterEqual(min(self.s3.starts[S3.token_of("bob")]), 28 * MIB)
         mount.stop()
 
     def test_an_empty_folder_does_not_keep_objects_from_being_split(self):

@@ -59,6 +59,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             headers["Content-Range"] = f"bytes {first}-{end - 1}/{len(data)}"
         if self.command == "GET" and end > 1:
             self.server.ranges.append((self.decoded, first))
+            self.server.starts.setdefault(self.headers.get("x-amz-security-token"), []).append(first)
         self.begin(206 if wanted else 200, end - first, headers)
         for at in range(first, end, BLOCK) if self.command != "HEAD" else ():
             block = data[at:min(end, at + BLOCK)]
@@ -84,6 +85,7 @@ class Mock(http.server.ThreadingHTTPServer):
         self.files, self.url = files, f"http://127.0.0.1:{self.server_port}"
         self.sent = 0  # bytes of files
         self.ranges = []  # the path and first byte of each GET of a file, but for probes
+        self.starts = {}  # those first bytes, by the caller's S3 token
         self.holding = threading.Event()
         self._limit, self._lock, self._released = None, threading.Lock(), threading.Event()
         threading.Thread(target=self.serve_forever, args=(poll,), daemon=True).start()
