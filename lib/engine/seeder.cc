@@ -301,7 +301,7 @@ Status Seeder::serve(const SeedRequest& request, Scanned scanned, const SeedEven
   const bool keeps_copy = scanned.is_cached && !entry.record.is_seeded() && entry.is_complete();
   if (!keeps_copy && !entry.is_unknown && entry.record.in_store() && entry.record.is_pinned())
     scan.notes.push_back(absl::StrCat("the store's pinned copy of ", seeded.name,
-                                      " is incomplete or corrupt, so ", path,
+                                      " cannot be served, so ", path,
                                       " takes its place; keep that path"));
   if (events.on_warning) std::ranges::for_each(scan.notes, events.on_warning);
   // Its manifest may have been lost until this scan.

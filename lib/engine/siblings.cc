@@ -118,16 +118,12 @@ void Siblings::offer(const std::string& topic, const Offer& offer) {
 }
 
 void Siblings::ask(const std::string& topic, std::function<void(std::vector<ObjectTable>)> done) {
-  const ContentId id = note_id_of(topic);
-  notes_.withdraw(id);  // the question needs its swarm
-  notes_.ask(
-      id,
-      [this, done = std::move(done)](const std::optional<Bytes>& note) {
-        auto tables = note ? decode_object_tables(*note) : Error{};
-        done(tables ? *std::move(tables) : std::vector<ObjectTable>());
-        update_offers();
-      },
-      {}, Notes::Wait::kOnlyForKnownPeers);
+  notes_.ask_others(note_id_of(topic),
+                    [this, done = std::move(done)](const std::optional<Bytes>& note) {
+                      auto tables = note ? decode_object_tables(*note) : Error{};
+                      done(tables ? *std::move(tables) : std::vector<ObjectTable>());
+                      update_offers();
+                    });
 }
 
 std::shared_ptr<SwarmTap> Siblings::tap(ObjectTable table, const std::string& topic,

@@ -5,6 +5,7 @@
 #include "net/connection.h"
 #include "net/drain_watch.h"
 #include "net/lane.h"
+#include "net/message_part.h"
 #include "net/socket_error.h"
 #include "net/tcp_socket.h"
 
@@ -21,18 +22,6 @@ constexpr std::size_t kDataOverheadBytes = kFrameOverheadBytes + kDataHeaderByte
 // The latest LinkSpeed sample on this lane's thread, for connections that have none yet. At first
 // links count as slow: needless compression costs milliseconds, and missing it can cost seconds.
 thread_local bool last_link_was_slow = true;
-
-// What stands from `offset` on, up to `most` bytes; an empty part past the end.
-template <typename Part>
-Part part_of(const Bytes& encoded, std::uint32_t offset, std::size_t most) {
-  Part part;
-  if (offset >= encoded.size()) return part;
-  part.total_bytes = static_cast<std::uint32_t>(encoded.size());
-  part.offset = offset;
-  const ByteView data = ByteView(encoded).subspan(offset, std::min(most, encoded.size() - offset));
-  part.data.assign(data.begin(), data.end());
-  return part;
-}
 
 // A blob's manifest was encoded before its download. It ends with the chunk hashes, by which the
 // holder of a replica finds the files that it has already.

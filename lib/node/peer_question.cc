@@ -16,6 +16,7 @@ PeerQuestion::PeerQuestion(Node& node, const QuestionConfig& config,
   session.psk = config.psk;
   session.listen_port = node.transport().local().port;
   session.may_read_origin = false;
+  session.interim_note = config.own_note;
   SessionHandlers handlers;
   handlers.on_manifest = [this](Bytes encoded) { end(std::move(encoded)); };
   handlers.on_completed = [] {};

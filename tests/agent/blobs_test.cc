@@ -6,6 +6,7 @@
 #include "content/blob.h"
 #include "crypto/sha256.h"
 #include "engine/http_body.h"
+#include "engine/notes.h"
 #include "tests/engine/hosts.h"
 #include "tests/http/client.h"
 
@@ -238,4 +239,21 @@ TEST_CASE("what is not the file that was wanted is not kept") {
   host.run_until([&] { return host.agent().counters().failed == 1; });
   CHECK(host.agent().report().empty());
   host.run_until([&] { return fs::is_empty(disk.store() / "contents"); });
+}
+
+TEST_CASE("a host answers with its note while it asks for those of others") {
+  Cluster cluster(2);
+  const ContentId id{chunk_digest(bytes_of("topic")).bytes};
+  const Bytes note(peer::kMaxManifestPartBytes + 1, 7);
+  std::optional<std::optional<Bytes>> answer;
+  cluster.hosts[0].agent().notes().ask(id, [&](const std::optional<Bytes>& got) { answer = got; });
+  engine::Notes& notes = cluster.hosts[1].agent().notes();
+  // The loop never runs while the note is offered in the ordinary way.
+  while (!answer) {
+    bool has_ended = false;
+    notes.offer(id, note);
+    notes.ask_others(id, [&](const std::optional<Bytes>&) { has_ended = true; });
+    cluster.run_until([&] { return has_ended; });
+  }
+  CHECK(*answer == note);
 }

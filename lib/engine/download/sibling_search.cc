@@ -51,8 +51,7 @@ bool SiblingSearch::update(Time now) {
   first_search_ = std::min(first_search_, now);
   if (context_.is_daemon && !search_store(objects, now - first_search_ < kMaxSearchPause))
     return is_ready_;
-  // While a host asks, it offers nothing. So two must not keep asking at the same time.
-  next_search_ = now + pause_ / 2 + pause_ * Secret::random().view()[0] / 256;
+  next_search_ = now + pause_;
   pause_ = std::min(2 * pause_, kMaxSearchPause);
   const Network& network = context_.network;
   if (bytes_of(objects) < kMinSearchedBytes || entry_.record.psk != network.public_psk() ||

@@ -5,6 +5,7 @@
 #include "absl/strings/str_cat.h"
 #include "crypto/digest.h"
 #include "net/log.h"
+#include "net/message_part.h"
 
 namespace p2p::node {
 namespace {
@@ -444,7 +445,9 @@ void SwarmSession::on_message(net::ConnectionId id, const net::Opened& from,
   } else if (!neighbour.joined) {
     say_bye(id, {peer::ByeReason::kViolation, "message before Join"});
   } else if (const auto* request = std::get_if<peer::ManifestRequest>(&message)) {
-    swarm_ ? transport_.send_manifest_part(id, request->offset) : send(id, peer::ManifestPart{});
+    swarm_ ? transport_.send_manifest_part(id, request->offset)
+           : send(id, net::part_of<peer::ManifestPart>(config_.interim_note, request->offset,
+                                                       peer::kMaxManifestPartBytes));
   } else if (const auto* part = std::get_if<peer::ManifestPart>(&message)) {
     manifest_bytes_ += part->data.size();
     if (!swarm_) manifest_fetch_.on_part(id, *part, net::Loop::now());

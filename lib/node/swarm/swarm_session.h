@@ -41,6 +41,7 @@ struct SessionConfig {
   std::uint64_t edition = 0;    // see peer::Join
   // False: the writer passes each chunk on, which then leaves the chunks of set_reading().
   bool keeps_chunks = true;
+  Bytes interim_note = {};  // the response to a request for the manifest before start()
 };
 
 // A neighbour that lacks some of the content.
