@@ -1,6 +1,9 @@
 #include "storage/fetch_turn.h"
 
 #include <algorithm>
+#include <condition_variable>
+#include <mutex>
+#include <system_error>
 
 #include "absl/strings/str_cat.h"
 #include "crypto/digest.h"
@@ -9,12 +12,14 @@
 namespace p2p {
 namespace {
 
-// Returns the lock's type afterwards, or F_UNLCK on failure.
-short lock_byte(const std::pair<Fd, std::int64_t>& byte, int command, short type) {
+// For F_OFD_GETLK, returns the length of a conflicting lock, or 0 if there is none or on failure.
+std::int64_t lock_range(const std::pair<Fd, std::int64_t>& start, int command, short type,
+                        std::int64_t length = 1) {
   struct flock lock {
-    .l_type = type, .l_whence = SEEK_SET, .l_start = byte.second, .l_len = 1
+    .l_type = type, .l_whence = SEEK_SET, .l_start = start.second, .l_len = length
   };
-  return fcntl(byte.first.get(), command, &lock) == 0 ? lock.l_type : short{F_UNLCK};
+  if (fcntl(start.first.get(), command, &lock) != 0 || lock.l_type == F_UNLCK) return 0;
+  return std::max<std::int64_t>(lock.l_len, 1);
 }
 
 }  // namespace
@@ -33,13 +38,40 @@ FetchTurn::FetchTurn(const std::filesystem::path& place, const std::string& sour
 // A folder cannot be opened for an exclusive lock. So each takes a shared one, and then looks for
 // that of another.
 bool FetchTurn::try_take() {
-  for (const auto& byte : locks_) lock_byte(byte, F_OFD_SETLK, F_RDLCK);
-  if (std::ranges::all_of(locks_, [](const auto& byte) {
-        return lock_byte(byte, F_OFD_GETLK, F_WRLCK) == F_UNLCK;
-      }))
-    return true;
-  for (const auto& byte : locks_) lock_byte(byte, F_OFD_SETLK, F_UNLCK);
-  return false;
+  for (const auto& byte : locks_) lock_range(byte, F_OFD_SETLK, F_RDLCK);
+  std::int64_t longest = 0;
+  for (const auto& byte : locks_)
+    longest = std::max(longest, lock_range(byte, F_OFD_GETLK, F_WRLCK));
+  if (longest > 0) {
+    if (longest > 1) heartbeat_ = longest;  // one byte may be the attempt of another that waits
+    for (const auto& byte : locks_) lock_range(byte, F_OFD_SETLK, F_UNLCK);
+    return false;
+  }
+  try {
+    sender_ = std::jthread([this](const std::stop_token& stop) { send_heartbeats(stop); });
+  } catch (const std::system_error&) {
+    // At a limit of threads, the others wait only until their timeout.
+  }
+  return true;
+}
+
+void FetchTurn::release() {
+  sender_ = {};
+  locks_.clear();
+}
+
+// A heartbeat is the time, so that it also differs between successive holders.
+void FetchTurn::send_heartbeats(const std::stop_token& stop) {
+  std::mutex mutex;
+  std::unique_lock held(mutex);
+  for (std::condition_variable_any stopped; !stop.stop_requested();) {
+    const auto now =
+        std::chrono::floor<std::chrono::milliseconds>(std::chrono::steady_clock::now());
+    if (!is_stalled_.exchange(false))
+      for (const auto& byte : locks_)
+        lock_range(byte, F_OFD_SETLK, F_RDLCK, now.time_since_epoch().count());
+    stopped.wait_for(held, stop, kTurnHeartbeatInterval, [] { return false; });
+  }
 }
 
 }  // namespace p2p

@@ -5,7 +5,7 @@ import os
 import signal
 import unittest
 
-from harness import CORRUPT, EXISTS, OK, EndToEnd, Proxy, flip_bytes, port_of
+from harness import CORRUPT, EXISTS, OK, UNREACHABLE, EndToEnd, Proxy, flip_bytes, port_of
 
 MIB = 1024 * 1024
 
@@ -105,13 +105,27 @@ class Resume(EndToEnd):
 
     def test_two_fetches_into_one_target_take_turns(self):
         source = self.random_file("source.bin", 8 * MIB)
-        _, link = self.seed_behind(Proxy(bytes_per_second=4 * MIB), source)
+        _, link = self.seed_behind(Proxy(bytes_per_second=MIB), source)
         first = self.fetch(link, self.folder / "got")
         first.wait_line(first.out, lambda line: '"progress"' in line)
-        second = self.fetch(link, self.folder / "got")
+        second = self.fetch(link, self.folder / "got", "--stall-timeout", "4s")  # half the time of the download
         self.assert_fetched(first, source, self.folder / "got")
         self.assert_fetched(second, source, self.folder / "got")
         self.assertEqual(second.json_lines()[-1]["bytes_fetched"], 0)
+
+    def test_a_fetch_stops_waiting_for_one_that_is_stalled_or_suspended(self):
+        seeder, link = self.seed(self.random_file("source.bin", MIB))
+        seeder.stop()
+        for name, timeout in (("stalled", "0"), ("suspended", "1h")):
+            with self.subTest(name):
+                first = self.fetch(link, self.folder / name, "--stall-timeout", timeout)
+                first.wait_line(first.out, lambda line: '"waiting"' in line)
+                if name == "suspended":
+                    first.process.send_signal(signal.SIGSTOP)
+                second = self.fetch(link, self.folder / name, "--stall-timeout", "1s")
+                self.assertEqual(second.wait(), UNREACHABLE, second.error_text())
+                self.assertIn("another process", second.json_lines()[0]["waits_for"])
+                self.assertIn("continuing without it", second.error_text())
 
 
 class Liars(EndToEnd):

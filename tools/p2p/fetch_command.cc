@@ -60,6 +60,12 @@ nlohmann::json to_json(const char* event, const engine::FetchProgress& progress)
   return json;
 }
 
+nlohmann::json to_json(const engine::FetchWait& wait) {
+  nlohmann::json json = wait;
+  json["event"] = "waiting";
+  return json;
+}
+
 // What was chosen, before it is fetched.
 void tell_part(const Manifest& manifest, const Part& part) {
   tell("fetching " + part_text(part.entries, part.chosen.size(), part.bytes) + ":");
@@ -202,10 +208,11 @@ class FetchRun {
   }
 
   void on_waiting(const engine::FetchWait& wait) {
+    // Other waits, as for the disk, are no stall. Without a timeout they cannot be told apart.
+    if (turn_ != nullptr && (wait.gives_up_in || job_.request.timeout == Duration::zero()))
+      turn_->report_stall();
     if (!options_.json) return line_.on_waiting(wait);
-    nlohmann::json json = wait;
-    json["event"] = "waiting";
-    if (is_due(next_waiting_)) print_at_once(json);
+    if (is_due(next_waiting_)) print_at_once(to_json(wait));
   }
 
   void on_complete(engine::FetchProgress done) {
@@ -288,25 +295,47 @@ class FetchRun {
   Status outcome_;
 };
 
-// Workers often start the same fetch at once. The first does it, and the others then find it done.
-Result<FetchTurn> wait_for_turn(Job& job, const FetchOptions& options) {
-  engine::Target& target = *job.request.target;
+// What two fetches to one place must have in common to take turns.
+std::string turn_key(const Job& job, const FetchOptions& options) {
   const auto* const link = std::get_if<Link>(&job.request.source);
   const auto* const url = std::get_if<engine::UrlSource>(&job.request.source);
   const std::string source = link != nullptr  ? link->content.hex()
                              : url != nullptr ? url->url
                                               : options.source.text;
-  FetchTurn turn(target.output.value_or("."),
-                 absl::StrCat(source, "\n", absl::StrJoin(options.part.only, "\n"), "\n\n",
-                              absl::StrJoin(options.part.except, "\n")));
-  const bool was_absent = target.output && !may_exist(*target.output);
-  if (turn.try_take()) return turn;
-  net::log_info("waiting for another process that fetches the same to the same place");
-  for (net::SteppedLoop loop; !turn.try_take();)
-    P2P_TRY(loop.run_until(net::Loop::now() + kMaxTurnPause * Secret::random().view()[0] / 256,
+  return absl::StrCat(source, "\n", absl::StrJoin(options.part.only, "\n"), "\n\n",
+                      absl::StrJoin(options.part.except, "\n"));
+}
+
+// False if the holder makes no progress for the timeout, which may be zero for none.
+Result<bool> take_turn(FetchTurn& turn, Duration timeout, bool is_json) {
+  const engine::FetchWait wait{
+      "waiting for another process that fetches the same to the same place"};
+  if (is_json) print_at_once(to_json(wait));
+  net::log_info(wait.what);
+  std::int64_t heartbeat = turn.heartbeat();
+  Time heard = net::Loop::now();
+  for (net::SteppedLoop loop; !turn.try_take();) {
+    const Time now = net::Loop::now();
+    if (std::exchange(heartbeat, turn.heartbeat()) != turn.heartbeat()) heard = now;
+    if (timeout > Duration::zero() && now - heard > timeout + kTurnHeartbeatInterval) {
+      net::log_warn("the other process makes no progress; continuing without it");
+      return false;
+    }
+    P2P_TRY(loop.run_until(now + kMaxTurnPause * Secret::random().view()[0] / 256,
                            [] { return false; }));
+  }
+  return true;
+}
+
+// Workers often start the same fetch at once. The first does it, and the others then find it done.
+Status wait_for_turn(FetchTurn& turn, Job& job, const FetchOptions& options) {
+  engine::Target& target = *job.request.target;
+  const auto* const url = std::get_if<engine::UrlSource>(&job.request.source);
+  const bool was_absent = target.output && !may_exist(*target.output);
+  if (turn.try_take()) return {};
+  P2P_ASSIGN(const bool has_turn, take_turn(turn, job.request.timeout, options.json));
   job.planned = net::Loop::now();
-  if (target.placement.updates) return turn;
+  if (!has_turn || target.placement.updates) return {};
   // A bucket may have changed since the other process listed it.
   bool updates =
       was_absent && url != nullptr && origin::scheme_of(url->url) != origin::Scheme::kWeb;
@@ -321,7 +350,7 @@ Result<FetchTurn> wait_for_turn(Job& job, const FetchOptions& options) {
   }
   target.placement.updates = updates;
   target.overwrite &= !updates;
-  return turn;
+  return {};
 }
 
 Result<engine::Request> fetch_request(const FetchOptions& options) {
@@ -390,7 +419,8 @@ Result<int> fetch(const FetchOptions& options) {
   if (request.target && !job.agent) warn_of_no_effect("--copy", "without an agent");
   std::optional<FetchTurn> turn;
   if (request.target && !options.dry_run) {
-    P2P_ASSIGN(turn, wait_for_turn(job, options));
+    turn.emplace(job.request.target->output.value_or("."), turn_key(job, options));
+    P2P_TRY(wait_for_turn(*turn, job, options));
   }
   if (options.placement.updates) job.request.known_manifest = kept_manifest(job.request.source);
   track_objects(job.request);
