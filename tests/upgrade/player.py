@@ -178,6 +178,9 @@ class Cluster:
         if "agents" in parts:
             self.start_agents("build", "host")
             self.start_follower()
+        # Commands of 0.1.0 say that nothing has been published until the follower has brought the name back to the tracker.
+        if self.commit == "95243c0" and self.binaries["commands"] == self.job["released"] and "follower" in self.daemons:
+            wait_for(lambda: '"number"' in self.run("releases", self.name_link, "--json").stdout, "the tracker has the name again")
 
     def do_restart(self):
         self.stop("follower", "host")
