@@ -295,7 +295,7 @@ class FetchRun {
   Status outcome_;
 };
 
-// What two fetches to one place must have in common to take turns.
+// Two fetches to one place take turns if their keys are equal.
 std::string turn_key(const Job& job, const FetchOptions& options) {
   const auto* const link = std::get_if<Link>(&job.request.source);
   const auto* const url = std::get_if<engine::UrlSource>(&job.request.source);
