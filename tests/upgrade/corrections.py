@@ -129,6 +129,20 @@ def a_rollback_pins_the_last_two_good_releases(difference):
     return difference.lines[-1] == "publish --back" and difference.fact in pinned and difference.old == "complete" and len(pinned) <= 2
 
 
+@correction("95243c0", "724bd89", "6581126", final=True)
+def a_rollback_keeps_its_fallback_listed(difference):
+    """A full list dropped the release that a rollback restores, and kept a later one that the rollback had marked as failed."""
+    def listed(steps):
+        found = ((re.fullmatch(r"value (\d+)\.content", fact), value) for fact, value in steps[-1]["facts"].items())
+        return {int(number[1]): content for number, content in found if number}
+
+    old, new = listed(difference.old_steps), listed(difference.new_steps)
+    kept, dropped = new.keys() - old.keys(), old.keys() - new.keys()
+    return (difference.lines[-1] == "releases" and "publish --back" in difference.lines and len(kept) == len(dropped) > 0 and
+            max(kept) < min(old) and new[max(kept)] in old.values() and difference.new is None and
+            any(re.match(rf"(key|value) {number}\.", difference.fact) for number in dropped))
+
+
 @correction("6581126")
 def a_pattern_may_contain_a_comma(difference):
     """Version 0.3.0 refused `--except '*,v'`, which 0.2.0 took."""

@@ -68,6 +68,16 @@ class Verdicts(unittest.TestCase):
         self.assertTrue(agrees("new", "other"))
         self.assertFalse(agrees("new", "own"))
 
+    def test_a_listed_release_may_make_way_only_for_the_target_of_a_rollback(self):
+        def agrees(listed):
+            script = ["setup 6581126 releases", "publish --back", "releases"]
+            old, new = ({f"value {number}.content": content for number, content in each.items()} for each in ({2: "b", 3: "a"}, listed))
+            return not compare(script, records({}, old), records({}, new))[0]
+
+        self.assertTrue(agrees({1: "a", 3: "a"}))
+        self.assertFalse(agrees({1: "c", 3: "a"}))
+        self.assertFalse(agrees({3: "a"}))
+
     def test_a_script_must_reach_its_limit_in_its_first_half(self):
         script = ["setup 724bd89 max-size", *["fetch"] * 4]
         self.assertIsNone(check_limit(script, records(stored("a"), stored("b"), stored("c"), stored("d"))))
