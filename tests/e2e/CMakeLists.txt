@@ -113,3 +113,6 @@ add_e2e_classes(engine Commands Limits LimitsWithASmallStore Parts Resume Origin
 add_e2e_classes(released Beside1cb07e5 Agents1cb07e5 Beside95243c0 Agents95243c0 Names95243c0 Stored Stored95243c0
                 Beside724bd89 Agents724bd89 Names724bd89 Stored724bd89
                 Beside6581126 Agents6581126 Names6581126 Stored6581126)
+
+# These start a browser, which times out beside the chaos test; see tests/chaos/CMakeLists.txt.
+set_tests_properties("e2e: page" "e2e: names_elsewhere" "e2e: orders Visibility" PROPERTIES RESOURCE_LOCK autogroups)
