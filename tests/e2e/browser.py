@@ -102,6 +102,20 @@ class Browser:
                           clip={"x": 0, "y": 0, "width": size[0], "height": size[1], "scale": 1})
         path.write_bytes(base64.b64decode(shot["data"]))
 
+    def wait_until_drawn(self, canvas):
+        self.wait_until("const canvas = document.querySelector(arguments[0]);"
+                        "return canvas.getContext('2d').getImageData(0, 0, canvas.width, canvas.height).data.some(Boolean)", canvas)
+
+    def count_layouts(self, script):
+        """How often the browser lays out the page while the script runs."""
+        def layouts():
+            return next(each["value"] for each in self._tell("Performance.getMetrics")["metrics"] if each["name"] == "LayoutCount")
+
+        self._tell("Performance.enable")
+        before = layouts()
+        self.run(script)
+        return layouts() - before
+
     def logs(self, kind):
         return self._call("POST", f"{self.session}/se/log", {"type": kind})
 

@@ -127,6 +127,7 @@ class NamesElsewhere(EndToEnd):
         self.addCleanup(page.close)
         page.open(f"http://127.0.0.1:{port}/")
         page.wait_until("return document.querySelector('#names .release span')?.textContent === 'release 1: 1 current'")
+        page.wait_until_drawn("#names canvas")
 
 
 if __name__ == "__main__":

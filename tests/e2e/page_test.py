@@ -261,6 +261,8 @@ class PageTest(EndToEnd):
         self.open()
         self.browser.wait_until("return document.querySelectorAll('#swarms tbody tr').length === 200")
         self.shot("crowd-list-desktop")
+        self.assertLess(self.browser.count_layouts("draw()"), 20)  # not once for each row
+        self.browser.wait_until_drawn("#swarms tbody tr:last-child canvas")
         self.browser.set_size(360, 740, phone=True)
         self.assert_fits(360)
         self.browser.set_size(1280, 900)
@@ -269,8 +271,7 @@ class PageTest(EndToEnd):
         self.assertIn("800 more peers are not shown", self.browser.text())
         self.assertIn("behind", self.browser.text())
         self.shot("crowd-swarm-desktop")
-        milliseconds = "const begin = performance.now(); draw(); return performance.now() - begin"
-        self.browser.wait_until(f"return (() => {{{milliseconds}}})() < 500")  # a busy machine delays single attempts
+        self.assertLess(self.browser.count_layouts("draw()"), 20)
         self.browser.set_size(360, 740, phone=True)
         self.assert_fits(360)
         self.assert_no_trouble()

@@ -105,23 +105,23 @@ function cell(row, name, className) {
 
 // ---- pictures ----
 
-// The canvas at the screen's resolution; null while it is not shown.
-function brush(canvas, height) {
-  if (height) canvas.style.height = `${height}px`;
+// Clears each canvas at the screen's resolution; null for one that is not shown. All sizes are read
+// first, since a read after a change makes the browser lay out the whole page again.
+function brushes(canvases) {
   const scale = window.devicePixelRatio || 1;
-  const width = Math.round(canvas.clientWidth * scale);
-  const tall = Math.round(canvas.clientHeight * scale);
-  if (width === 0 || tall === 0) return null;
-  if (canvas.width !== width) canvas.width = width;
-  if (canvas.height !== tall) canvas.height = tall;
-  const context = canvas.getContext('2d');
-  context.setTransform(scale, 0, 0, scale, 0, 0);
-  context.clearRect(0, 0, width, tall);
-  return { context, width: canvas.clientWidth, height: canvas.clientHeight };
+  return [...canvases].map((canvas) => [canvas, canvas.clientWidth, canvas.clientHeight]).map(([canvas, width, height]) => {
+    if (width === 0 || height === 0) return null;
+    const [across, down] = [Math.round(width * scale), Math.round(height * scale)];
+    if (canvas.width !== across) canvas.width = across;
+    if (canvas.height !== down) canvas.height = down;
+    const context = canvas.getContext('2d');
+    context.setTransform(scale, 0, 0, scale, 0, 0);
+    context.clearRect(0, 0, across, down);
+    return { context, width, height };
+  });
 }
 
-function drawCurve(canvas, points, withAxes) {
-  const area = brush(canvas);
+function drawCurve(area, points, withAxes) {
   if (!area) return;
   const { context, width, height } = area;
   const left = withAxes ? 44 : 1, right = withAxes ? 12 : 1;
@@ -184,7 +184,8 @@ function labelOf(peer) {
 
 function drawPicture(canvas, rows, chunks) {
   const tall = lineHeight(rows.length);
-  const area = brush(canvas, Math.max(rows.length, 1) * tall + 16);
+  canvas.style.height = `${Math.max(rows.length, 1) * tall + 16}px`;
+  const [area] = brushes([canvas]);
   if (!area) return;
   const { context, width } = area;
   const labelled = tall >= 18 && width > 520;
@@ -251,9 +252,7 @@ function fillSwarmRow(row, swarm) {
   } else {
     setShare(share, swarm.completion);
   }
-  const canvas = curve.firstChild;
-  canvas.setAttribute('aria-label', swarm.completion === null ? 'no fetches yet' : `${percentText(swarm.completion)} fetched`);
-  drawCurve(canvas, swarm.curve, false);
+  curve.firstChild.setAttribute('aria-label', swarm.completion === null ? 'no fetches yet' : `${percentText(swarm.completion)} fetched`);
   setText(peers, swarm.peers.toLocaleString('en'));
   rate.classList.toggle('slow', swarm.no_source);
   setText(rate, swarm.no_source ? 'no source' : swarm.fetching && swarm.reporting ? rateText(swarm.down) : '\u2013');
@@ -274,6 +273,7 @@ function drawList(data) {
   const body = element('swarms').tBodies[0];
   syncRows(body, data.swarms.map((swarm) => swarm.id), makeSwarmRow);
   data.swarms.forEach((swarm, i) => fillSwarmRow(body.children[i], swarm));
+  brushes(body.querySelectorAll('canvas')).forEach((area, i) => drawCurve(area, data.swarms[i].curve, false));
   const unseen = data.swarm_count - data.swarms.length;
   element('more').hidden = unseen <= 0;
   setText(element('more'), `${count(unseen, 'more swarm is', 'more swarms are')} not shown; the list has those with the most fetchers.`);
@@ -405,9 +405,14 @@ function releaseText(release) {
   return `release ${release.number}: ${states.join(', ') || count(release.others, 'host', 'hosts')}`;
 }
 
+function releaseNumbers(name) {
+  const past = name.curve.flatMap(([, hosts]) => hosts.map(([release]) => release));
+  return [...new Set([...past, ...name.releases.map((release) => release.number)])].sort((a, b) => a - b);
+}
+
 // From left to right, as many hosts at each height as run a release; the newest lies at the bottom.
-function drawReleases(canvas, curve, releases) {
-  const area = brush(canvas);
+function drawReleases(area, name) {
+  const { curve } = name, releases = releaseNumbers(name);
   if (!area || curve.length === 0) return;
   const { context, width, height } = area;
   const begin = curve[0][0], span = Math.max(-begin, 1);
@@ -454,8 +459,7 @@ function fillNameRow(row, name) {
   fillRollout(rollout, name.rollout);
   setText(head.querySelector('span'), name.name);
   setText(head.querySelector('small'), count(name.hosts, 'host', 'hosts'));
-  const past = name.curve.flatMap(([, hosts]) => hosts.map(([release]) => release));
-  const releases = [...new Set([...past, ...name.releases.map((release) => release.number)])].sort((a, b) => a - b);
+  const releases = releaseNumbers(name);
   const newest = [...name.releases].reverse();
   syncRows(lines, newest.map((release) => String(release.number)), makeReleaseLine);
   newest.forEach((release, i) => {
@@ -463,10 +467,8 @@ function fillNameRow(row, name) {
     setText(lines.children[i].lastChild, releaseText(release));
     lines.children[i].className = release.failed ? 'release slow' : 'release';
   });
-  const canvas = over.firstChild;
-  canvas.setAttribute('aria-label', newest.map(releaseText).join('; '));
+  over.firstChild.setAttribute('aria-label', newest.map(releaseText).join('; '));
   setText(over.lastChild, name.curve.length ? `last ${timeText(-name.curve[0][0])}` : '');
-  drawReleases(canvas, name.curve, releases);
 }
 
 function drawNames(names) {
@@ -474,6 +476,7 @@ function drawNames(names) {
   const body = element('names').tBodies[0];
   syncRows(body, names.map((name) => name.id), makeNameRow);
   names.forEach((name, i) => fillNameRow(body.children[i], name));
+  brushes(body.querySelectorAll('canvas')).forEach((area, i) => drawReleases(area, names[i]));
 }
 
 // ---- one swarm ----
@@ -581,7 +584,7 @@ function drawSwarm(swarm) {
   drawFacts(swarm);
   const curve = element('curve');
   curve.setAttribute('aria-label', swarm.completion === null ? 'no fetches yet' : `${percentText(swarm.completion)} fetched after ${timeText(swarm.curve.length ? swarm.curve[swarm.curve.length - 1][0] : 0)}`);
-  drawCurve(curve, swarm.curve, true);
+  drawCurve(brushes([curve])[0], swarm.curve, true);
   const rows = [...members.values()];
   drawPicture(element('picture'), rows, swarm.chunks);
   const body = element('members').tBodies[0];
