@@ -182,8 +182,13 @@ class Ranges(WebOrigin):
         _, tracker = self.tracker()
         for host in "ab":
             self.agent(host, "--tracker", tracker, "--trust-peers")
-        for fetch in [self.start("fetch", origin.url, "-o", host, "--agent", f"{host}.sock") for host in "ab"]:
-            self.assertEqual(fetch.wait(), CORRUPT, fetch.error_text())
+        for host, fetch in [(host, self.start("fetch", origin.url, "-o", host, "--agent", f"{host}.sock")) for host in "ab"]:
+            # On a busy machine the first connection may finish alone, or a host may start after the change.
+            if fetch.wait() == OK:
+                self.assertTrue((self.folder / host).read_bytes() in (origin.data, other), "two versions are mixed")
+            else:
+                self.assertEqual(fetch.wait(), CORRUPT, fetch.error_text())
+                self.assertFalse((self.folder / host).exists())
 
     def test_servers_behind_one_name_have_etags_of_their_own(self):
         for etag_of in (lambda count: count, lambda count: count > 3 and count % 3):

@@ -144,7 +144,9 @@ struct Line {
       const double all_reached = std::accumulate(each.begin(), each.end(), 0.0);
       const auto [least, most] = std::minmax_element(each.begin(), each.end());
       CAPTURE(i, each);
-      CHECK(all_reached < all_wanted * (1 + kMargin));
+      // Bytes count when their frame is whole, so each connection may bring some from before.
+      const double begun = static_cast<double>(each.size() * kChunkBytes) / to_seconds(kMeasured);
+      CHECK(all_reached - begun < all_wanted * (1 + kMargin));
       reached = all_reached > all_wanted * (1 - kMargin) &&
                 *least > each_wanted * (1 - each_margin) && *most < each_wanted * (1 + each_margin);
       if (!reached)

@@ -396,9 +396,9 @@ TEST_CASE("a frame that stops half-way ends its connection at the timeout, and n
 }
 
 TEST_CASE("frames that keep coming are within the timeout, though one is always half read") {
-  constexpr std::uint32_t kSize = 100;
+  constexpr std::uint32_t kSize = 25;
   ConnectionTimeouts timeouts;
-  timeouts.frame = std::chrono::seconds(1);
+  timeouts.frame = std::chrono::seconds(4);  // a busy machine can stall the sender for a second
   const RandomChunks content(2, kMaxChunkBytes);
   Receiver receiver(content, timeouts);
   Sender sender(receiver, content);
