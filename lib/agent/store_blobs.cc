@@ -11,7 +11,6 @@
 #include "crypto/digest.h"
 #include "crypto/sha256.h"
 #include "engine/cache/cache.h"
-#include "engine/notes.h"
 
 namespace p2p::agent {
 namespace {
@@ -38,6 +37,11 @@ std::string note_name(const std::string& name, bool is_withdrawal) {
 bool is_newer(const NameRecord& record, const NameRecord& other) {
   return std::pair(record.told, record.is_withdrawal()) >
          std::pair(other.told, other.is_withdrawal());
+}
+
+std::optional<NameRecord> newer_of(const std::optional<NameRecord>& known,
+                                   const std::optional<NameRecord>& other) {
+  return other && (!known || is_newer(*other, *known)) ? other : known;
 }
 
 // Detects damage on the disk, which could turn the record of one tag into that of another.
@@ -125,13 +129,14 @@ std::uint64_t StoreBlobs::stored_bytes(const ContentId& blob) const {
 }
 
 void StoreBlobs::remember(const std::string& name, const NameRecord& record) {
+  if (heard_.find(name) != nullptr) heard_.put(name, {});  // the origin overrules peers
   if (learn(name, record)) save();
 }
 
 void StoreBlobs::remember_replica(const std::string& name, const NameRecord& record) {
   const auto found = names_.find(name);
   const bool is_new = found == names_.end();
-  if (is_new || !is_newer(found->second.own, record)) remember(name, record);
+  if ((is_new || !is_newer(found->second.own, record)) && learn(name, record)) save();
   // A replica outlives its holders, so a withdrawal of its tag has to move with it.
   const auto on_note = [this, name](const std::optional<Bytes>& note) {
     const auto seen = note ? decode_name_record(*note, note_name(name, true)) : std::nullopt;
@@ -179,7 +184,7 @@ bool StoreBlobs::learn(const std::string& name, const NameRecord& record) {
   if (names_.size() == engine::kMaxNotes && !names_.contains(name)) evict();
   const auto [entry, is_new] = names_.try_emplace(name, Name{record});
   Name& known = entry->second;
-  const NameRecord old = std::exchange(known, Name{record, known.replica}).own;
+  const NameRecord old = std::exchange(known.own, record);
   if (old.is_withdrawal() != record.is_withdrawal())
     agent_.notes().withdraw(note_id(name, old.is_withdrawal()));
   const bool is_news = is_new || old.digest != record.digest || old.fields != record.fields;
@@ -188,13 +193,19 @@ bool StoreBlobs::learn(const std::string& name, const NameRecord& record) {
   return is_news || old.told / kClockSeconds != record.told / kClockSeconds;
 }
 
+std::optional<NameRecord> StoreBlobs::newest_of(const std::string& name) const {
+  const auto known = names_.find(name);
+  const Heard* const heard = heard_.find(name);
+  return newer_of(known != names_.end() ? std::optional(known->second.own) : std::nullopt,
+                  heard != nullptr ? heard->newest : std::nullopt);
+}
+
 void StoreBlobs::look_up(const std::string& name, OnName done) {
-  const auto found = names_.find(name);
-  if (found == names_.end() ||
-      (!found->second.own.is_fixed && net::Loop::now() >= found->second.next_question))
-    return ask_peers(name, std::move(done));
-  const Name& known = found->second;
-  loop_.post([done = std::move(done), record = known.newer.value_or(known.own)] { done(record); });
+  const auto record = newest_of(name);
+  const Heard* const heard = heard_.find(name);
+  const bool is_fresh = heard != nullptr && net::Loop::now() < heard->next_question;
+  if (!record || !(record->is_fixed || is_fresh)) return ask_peers(name, std::move(done));
+  loop_.post([done = std::move(done), record] { done(record); });
 }
 
 void StoreBlobs::ask_peers(const std::string& name, OnName done) {
@@ -225,7 +236,7 @@ void StoreBlobs::on_response(const std::string& name, bool Question::*awaited,
   Question& question = found->second;
   question.*awaited = false;
   if (record && record->is_fixed) question.awaits_withdrawal = false;
-  if (record && (!question.newest || is_newer(*record, *question.newest))) question.newest = record;
+  question.newest = newer_of(question.newest, record);
   end_questions();
 }
 
@@ -236,7 +247,7 @@ void StoreBlobs::end_questions() {
   for (const auto& [name, question] : questions_) {
     const bool is_late = question.until <= net::Loop::now();
     if ((!question.awaits_record && !question.awaits_withdrawal) ||
-        (is_late && (question.newest || names_.contains(name))))
+        (is_late && (question.newest || newest_of(name))))
       ended.push_back(name);
     else if (!is_late)
       next = std::min(next, question.until);
@@ -247,14 +258,11 @@ void StoreBlobs::end_questions() {
 
 void StoreBlobs::end_question(const std::string& name) {
   const auto question = questions_.extract(name);
-  std::optional<NameRecord> record = question.mapped().newest;
-  if (const auto found = names_.find(name); found != names_.end()) {
-    Name& known = found->second;
-    if (record && is_newer(*record, known.newer.value_or(known.own))) known.newer = record;
-    known.next_question = net::Loop::now() + kNewerRecordInterval;
-    record = known.newer.value_or(known.own);
-    if (!known.own.is_withdrawal()) offer(name, known);
-  }
+  const auto record = newer_of(newest_of(name), question.mapped().newest);
+  if (record && !record->is_fixed)
+    heard_.put(name, {record, net::Loop::now() + kNewerRecordInterval});
+  const auto known = names_.find(name);
+  if (known != names_.end() && !known->second.own.is_withdrawal()) offer(name, known->second);
   for (const OnName& done : question.mapped().waiting) done(record);
 }
 

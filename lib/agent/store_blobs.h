@@ -7,7 +7,9 @@
 #include <vector>
 
 #include "agent/blobs.h"
+#include "base/recent.h"
 #include "engine/local_engine.h"
+#include "engine/notes.h"
 #include "net/saved_state.h"
 
 namespace p2p::agent {
@@ -35,7 +37,11 @@ class StoreBlobs : public Blobs {
   struct Name {
     NameRecord own;          // from the origin
     ContentId replica = {};  // the manifest, if an image of this name was replicated here
-    std::optional<NameRecord> newer = std::nullopt;  // from a peer; never saved or offered
+  };
+  // Peers respond in any order, so the newest record is kept: a name must not move back. It is
+  // never saved or offered.
+  struct Heard {
+    std::optional<NameRecord> newest = std::nullopt;
     Time next_question = Time::min();
   };
   struct Question {
@@ -45,6 +51,7 @@ class StoreBlobs : public Blobs {
     bool awaits_record = true, awaits_withdrawal = true;
   };
 
+  std::optional<NameRecord> newest_of(const std::string& name) const;
   void ask_peers(const std::string& name, OnName done);
   void on_response(const std::string& name, bool Question::*awaited,
                    const std::optional<NameRecord>& record);
@@ -60,6 +67,7 @@ class StoreBlobs : public Blobs {
   engine::LocalEngine& agent_;
   net::SavedState file_;
   std::map<std::string, Name> names_;
+  Recent<std::string, Heard> heard_{engine::kMaxNotes};
   std::map<std::string, Question> questions_;
   net::Timer timer_;
   net::Lifetime lifetime_;

@@ -9,9 +9,9 @@
 #include <optional>
 #include <string>
 
+#include "base/recent.h"
 #include "images/forwarder.h"
 #include "images/output.h"
-#include "images/recent.h"
 #include "images/upstream.h"
 #include "images/waiting.h"
 #include "net/disk_thread.h"

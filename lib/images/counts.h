@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "base/endpoint.h"
-#include "images/recent.h"
+#include "base/recent.h"
 #include "images/upstream.h"
 
 namespace p2p::images {

@@ -10,7 +10,7 @@
 #include <utility>
 #include <vector>
 
-#include "images/recent.h"
+#include "base/recent.h"
 #include "images/upstream.h"
 
 namespace p2p::images {

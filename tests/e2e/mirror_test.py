@@ -123,6 +123,25 @@ class Registries(Scenario):
             self.wait_stored(host)
             after_pull()
 
+    def test_a_moved_tag_does_not_move_back_in_an_outage(self):
+        self.start_cluster(key=True)
+        outdated, current, reader = (self.agent(name) for name in ("outdated", "current", "reader"))
+        self.pull(outdated, *self.upstream.push([1000]))
+        self.wait_stored(outdated)
+        outdated.agent.stop()
+        time.sleep(1)  # records have whole seconds
+        moved = self.upstream.push([2000])
+        self.pull(current, *moved)
+        self.wait_stored(current)
+        self.fail_with(503)
+        self.pull(reader, *moved)
+        self.wait_stored(reader)
+        current.agent.stop()
+        outdated.restart_agent()
+        self.pull(reader, *moved)
+        time.sleep(10)  # kNewerRecordInterval, after which peers are asked again
+        self.pull(reader, *moved)
+
     def test_a_withdrawn_tag_does_not_return_from_any_host(self):
         self.start_cluster(key=True)
         holders, witness = [self.agent(name) for name in "abc"], self.agent("witness")

@@ -4,8 +4,8 @@
 
 #include "base/limits.h"
 #include "base/random.h"
+#include "base/recent.h"
 #include "images/image_manifest.h"
-#include "images/recent.h"
 #include "images/route.h"
 #include "images/tokens.h"
 #include "tests/images/scripted_registry.h"

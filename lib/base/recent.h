@@ -6,7 +6,7 @@
 #include <map>
 #include <utility>
 
-namespace p2p::images {
+namespace p2p {
 
 // Added to a weight in bytes, so that many tiny entries cannot exceed the limit.
 inline constexpr std::size_t kEntryOverheadBytes = 1024;
@@ -55,4 +55,4 @@ class Recent {
   std::map<Key, typename std::list<Entry>::iterator> places_;
 };
 
-}  // namespace p2p::images
+}  // namespace p2p
