@@ -12,6 +12,7 @@ import unittest
 
 from agent_test import Agents
 from harness import CORRUPT, DEADLINE, OK, REFUSED, UNREACHABLE, USAGE, free_port
+from hosts import wait_until
 
 MIB = 1 << 20
 LARGE = 24 * MIB  # files from 16 MiB on are split
@@ -178,17 +179,34 @@ class Ranges(WebOrigin):
 
     def test_hosts_that_share_a_file_all_end_when_it_is_replaced(self):
         other = os.urandom(LARGE)
-        origin = self.origin(LARGE, lambda request: origin.sent > LARGE / 4 and request.send_file(other, '"two"'), 6e6)
+        replaced = threading.Event()
+
+        def quirk(request):
+            if replaced.is_set():
+                return request.send_file(other, '"two"')
+            write = request.wfile.write
+
+            def write_until_replaced(block):
+                if origin.sent > LARGE / 4:
+                    replaced.wait(DEADLINE)
+                    raise ConnectionError
+                return write(block)
+
+            request.wfile.write, request.close_connection = write_until_replaced, True
+            return False
+
+        origin = self.origin(LARGE, quirk, 6e6)
         _, tracker = self.tracker()
         for host in "ab":
             self.agent(host, "--tracker", tracker, "--trust-peers")
-        for host, fetch in [(host, self.start("fetch", origin.url, "-o", host, "--agent", f"{host}.sock")) for host in "ab"]:
-            # On a busy machine the first connection may finish alone, or a host may start after the change.
-            if fetch.wait() == OK:
-                self.assertTrue((self.folder / host).read_bytes() in (origin.data, other), "two versions are mixed")
-            else:
-                self.assertEqual(fetch.wait(), CORRUPT, fetch.error_text())
-                self.assertFalse((self.folder / host).exists())
+        fetches = {host: self.start("fetch", origin.url, "-o", host, "--agent", f"{host}.sock") for host in "ab"}
+        for host in fetches:
+            wait_until(lambda host=host: any(each["bytes_verified"] for each in self.contents(host).values()), f"{host} has a part of the file")
+        wait_until(lambda: origin.sent > LARGE / 4, "the origin has paused")
+        replaced.set()
+        for host, fetch in fetches.items():
+            self.assertEqual(fetch.wait(), CORRUPT, fetch.error_text())
+            self.assertFalse((self.folder / host).exists())
 
     def test_servers_behind_one_name_have_etags_of_their_own(self):
         for etag_of in (lambda count: count, lambda count: count > 3 and count % 3):
