@@ -187,10 +187,11 @@ bool StoreBlobs::learn(const std::string& name, const NameRecord& record) {
   const NameRecord old = std::exchange(known.own, record);
   if (old.is_withdrawal() != record.is_withdrawal())
     agent_.notes().withdraw(note_id(name, old.is_withdrawal()));
-  const bool is_news = is_new || old.digest != record.digest || old.fields != record.fields;
-  // Peers compare times, so they need the latest one.
-  if (is_news || (!record.is_fixed && old.told != record.told)) offer(name, known);
-  return is_news || old.told / kClockSeconds != record.told / kClockSeconds;
+  // Hosts compare times, so the latest one matters: it may be all that tells of a rollback.
+  const bool is_news = is_new || old.digest != record.digest || old.fields != record.fields ||
+                       (!record.is_fixed && old.told != record.told);
+  if (is_news) offer(name, known);
+  return is_news;
 }
 
 std::optional<NameRecord> StoreBlobs::newest_of(const std::string& name) const {

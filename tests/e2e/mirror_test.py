@@ -142,6 +142,22 @@ class Registries(Scenario):
         time.sleep(10)  # kNewerRecordInterval, after which peers are asked again
         self.pull(reader, *moved)
 
+    def test_the_rollback_of_a_tag_survives_a_restart(self):
+        self.start_cluster(key=True)
+        host, other = self.agent("a"), self.agent("b")
+        good = self.upstream.push([1000])
+        before = dict(self.upstream.resources)
+        self.pull(host, *good)
+        time.sleep(1)  # records have whole seconds
+        self.pull(other, *self.upstream.push([2000]))
+        time.sleep(1)
+        self.upstream.resources.update(before)
+        self.pull(host, *good)
+        self.wait_stored(host)
+        self.restart(host)
+        self.fail_with(503)
+        self.pull(host, *good)
+
     def test_a_withdrawn_tag_does_not_return_from_any_host(self):
         self.start_cluster(key=True)
         holders, witness = [self.agent(name) for name in "abc"], self.agent("witness")
