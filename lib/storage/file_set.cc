@@ -517,7 +517,10 @@ Status FileSet::keep_shared(std::string spare) {
   Looker looker(folder->get());
   for (std::size_t i = 0; i < impl_->files.size(); ++i) {
     struct stat status {};
-    if (looker.look(impl_->path_of(i), status) != 0 || !S_ISREG(status.st_mode) ||
+    const int failure = looker.look(impl_->path_of(i), status);
+    if (cause_of_errno(failure) == Cause::kOutOfResources)
+      return system_error("stat", impl_->shown_path(i), failure);
+    if (failure != 0 || !S_ISREG(status.st_mode) ||
         (status.st_nlink == 1 && (status.st_mode & S_IWUSR) != 0))
       continue;
     if (impl_->shared.empty()) impl_->shared = std::vector<std::atomic<bool>>(impl_->files.size());
@@ -597,11 +600,14 @@ Status FileSet::check_written_stamps() const {
       std::unique_lock lock(impl_->writing[i % impl_->writing.size()]);
       const std::optional<FileStamp> written = impl_->files[i].written;
       lock.unlock();
+      if (!written) continue;
       struct stat status {};
+      const int failure = looker.look(impl_->path_of(i), status);
+      if (failure != 0 && !is_missing_or_other(failure))
+        return system_error("stat", impl_->shown_path(i), failure);
       // A file that is too long was there before the first write.
-      if (written && (written->size_bytes > impl_->files[i].size ||
-                      looker.look(impl_->path_of(i), status) != 0 ||
-                      !is_untouched(stamp_of(status), *written)))
+      if (failure != 0 || written->size_bytes > impl_->files[i].size ||
+          !is_untouched(stamp_of(status), *written))
         return changed_during_fetch(impl_->shown_path(i));
     }
     return {};

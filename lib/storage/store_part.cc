@@ -89,7 +89,11 @@ Status Store::Impl::remove_others() const {
   for (std::size_t i = 0; i < manifest->entries.size(); ++i) {
     const Entry& entry = manifest->entries[i];
     struct stat status {};
-    if (chosen(i) || looker.look(entry.path, status) != 0) continue;
+    if (chosen(i)) continue;
+    const int failure = looker.look(entry.path, status);
+    if (cause_of_errno(failure) == Cause::kOutOfResources)
+      return system_error("stat", partial.data_path() / entry.path, failure);
+    if (failure != 0) continue;
     if (S_ISDIR(status.st_mode)) {
       folders.insert(entry.path);
       continue;

@@ -2,6 +2,7 @@
 #include "storage/file_set.h"
 
 #include <malloc.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include <catch2/catch.hpp>
@@ -271,6 +272,27 @@ TEST_CASE("a source may be reached through links, what is written may not") {
   CHECK(
       contains(error_of(FileSet::open(tree.manifest, temp / "none", FileSet::Mode::kRead)).message,
                "cannot find " + (temp / "none").string()));
+}
+
+TEST_CASE("a lack of descriptors does not pass for a changed or missing file") {
+  const TempFolder temp;
+  fs::create_directories(temp / "tree/deep");
+  fs::create_directories(temp / "out/deep");
+  write_file(temp / "tree/deep/file", random_text(1000, 1));
+  const Sample tree = sample_of(temp / "tree");
+  const auto files = FileSet::open(tree.manifest, temp / "out", FileSet::Mode::kWrite);
+  REQUIRE(files.has_value());
+  REQUIRE((*files)->write(0, tree.chunks[0]).has_value());
+  REQUIRE((*files)->check_written_stamps().has_value());
+  rlimit before{};
+  REQUIRE(getrlimit(RLIMIT_NOFILE, &before) == 0);
+  const rlimit none{0, before.rlim_max};
+  const int failure = setrlimit(RLIMIT_NOFILE, &none);
+  const Status stamps = (*files)->check_written_stamps(), shared = (*files)->keep_shared("spare");
+  setrlimit(RLIMIT_NOFILE, &before);
+  REQUIRE(failure == 0);
+  CHECK(error_of(stamps).cause == Cause::kOutOfResources);
+  CHECK(error_of(shared).cause == Cause::kOutOfResources);
 }
 
 TEST_CASE("a write does not hide that its file was truncated") {
