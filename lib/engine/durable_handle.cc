@@ -157,6 +157,7 @@ class DurableHandle final : public ProxyHandle {
 
   void on_failed(const Error& why) {
     const bool is_lost = why.code == ErrorCode::kInterrupted || why.code == ErrorCode::kUnreachable;
+    const bool is_exhausted = request_.reads && why.cause == Cause::kOutOfResources;
     if (!lost_) lost_at_ = net::Loop::now();
     // Bytes that were read from an unfinished blob must be checked by the download that delivered
     // them.
@@ -164,9 +165,11 @@ class DurableHandle final : public ProxyHandle {
         request_.demand == Demand::kNow && !is_complete_ &&
         (reads_->was_used() || (is_connected_ && why.code == ErrorCode::kUnreachable) ||
          (request_.timeout > Duration::zero() && net::Loop::now() - lost_at_ >= request_.timeout));
-    if (!manifest_ || !is_lost || gives_up) return check(why);
+    if (!manifest_ || !(is_lost || is_exhausted) || gives_up) return check(why);
     if (!std::exchange(lost_, why))
-      net::log_warn("lost the connection to the process that serves the content; reconnecting");
+      net::log_warn(is_lost
+                        ? "lost the connection to the process that serves the content; reconnecting"
+                        : why.message + "; retrying");
     is_connected_ = false;
     reads_->set_source(nullptr);
     inner_.reset();

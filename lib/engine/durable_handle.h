@@ -13,7 +13,8 @@ using FindEngine = std::function<Result<Engine*>()>;
 // As Engine::open(), for a request without a target. After on_open, a lost engine is no failure:
 // the request is reopened until that succeeds, and reads wait meanwhile for at most the request's
 // timeout. on_open and on_complete come once. With Demand::kNow, that holds only from on_complete
-// on; before it, only for an orderly stop while nothing was read.
+// on; before it, only for an orderly stop while nothing was read. For a request that reads, an
+// engine that is out of descriptors or memory counts as lost.
 std::unique_ptr<Handle> open_durable(net::Loop& loop, FindEngine find, Request request,
                                      Events events);
 

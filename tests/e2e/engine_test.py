@@ -3,7 +3,9 @@
 import concurrent.futures
 import http.client
 import os
+import pathlib
 import random
+import resource
 import signal
 import subprocess
 import time
@@ -395,6 +397,22 @@ class Mounts(Scenario):
         self.assert_files(self.source, self.got)
         self.assert_files(self.source, self.at)
         self.assert_copies(self.relay, self.source)
+
+    @unittest.skipIf(b"__asan_init" in pathlib.Path(BINARY).read_bytes(), "UBSan needs a descriptor for its own checks")
+    def test_a_mount_outlasts_its_agents_lack_of_descriptors(self):
+        self.serve_folder()
+        mount = self.host.start_agent().mount(self.link, self.at, "--on-demand")
+        pid = self.host.agent.process.pid
+        before = resource.prlimit(pid, resource.RLIMIT_NOFILE)
+        resource.prlimit(pid, resource.RLIMIT_NOFILE, (3, before[1]))
+        try:
+            read = self.background.submit(self.assert_files, self.source, self.at)
+            self.host.agent.wait_line(self.host.agent.err, lambda line: "failed" in line and "Too many open files" in line)
+        finally:
+            resource.prlimit(pid, resource.RLIMIT_NOFILE, before)
+        read.exception(DEADLINE)  # a read during the fault may fail
+        self.assert_files(self.source, self.at)
+        self.assertEqual(mount.stop(), OK)
 
     def check_several(self, ending, *flags):
         """The first of three mounts ends while most of the content is still missing."""

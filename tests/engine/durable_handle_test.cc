@@ -99,6 +99,18 @@ TEST_CASE_METHOD(FakeEngine, "a durable handle repeats interrupted reads on the 
   CHECK_FALSE(user.has_ended());
 }
 
+TEST_CASE_METHOD(FakeEngine, "a durable handle outlasts an engine's lack of descriptors") {
+  Opened& first = start(Demand::kOnRead);
+  first.events.on_open();
+  first.events.on_failed({ErrorCode::kIo, "too many open files", Cause::kOutOfResources});
+  const StartedRead meanwhile = read();
+  Opened& second = reopened();
+  second.events.on_open();
+  second.reads->answer(meanwhile, bytes_of("data"));
+  CHECK(meanwhile.text() == "data");
+  CHECK_FALSE(user.has_ended());
+}
+
 TEST_CASE_METHOD(FakeEngine, "a durable handle reports failures other than a lost engine") {
   Opened& first = start(Demand::kNow);
   Error why = kLost;
