@@ -17,6 +17,13 @@ import unittest
 from harness import DEADLINE, EXISTS, INTERRUPTED, OK, UNREACHABLE, USAGE, EndToEnd
 
 BLOCK = 4096
+CLONE_NEWNS = 0x00020000
+
+
+def setUpModule():
+    """Another test's new mount namespace would copy a mount, and so keep its process running after `umount`."""
+    if ctypes.CDLL(None).unshare(CLONE_NEWNS) == 0:
+        subprocess.run(["mount", "--make-rprivate", "/"], check=True)
 
 
 def what_is_missing():
