@@ -187,7 +187,8 @@ class Ranges(WebOrigin):
             write = request.wfile.write
 
             def write_until_replaced(block):
-                if origin.sent > LARGE / 4:
+                # Headers and probes pass, so that a host that starts late can still join.
+                if origin.sent > LARGE / 4 and len(block) > 4096:
                     replaced.wait(DEADLINE)
                     raise ConnectionError
                 return write(block)
