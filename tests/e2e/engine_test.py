@@ -236,18 +236,35 @@ class Parts(Scenario):
         wait_until(lambda: self.host.listed()["data"]["state"] == "complete", "the content is whole again")
         self.assert_files(self.source, stored.parent)
 
-    def test_two_parts_at_once_share_one_entry(self):
-        self.serve_folder(2 * MIB, hold_at=MIB)
-        self.host.start_agent()
-        fetches = {name: self.host.start("fetch", self.link, "-o", self.folder / name, "--only", name, "--json") for name in ("a.bin", "b.bin")}
-        for fetch in fetches.values():
-            fetch.first_line()
-        self.relay.release()
+    def start_part(self, name):
+        return self.host.start("fetch", self.link, "-o", self.folder / name, "--only", name, "--json")
+
+    def assert_two_parts(self, fetches, lost_bytes):
+        """The second part restarts the transfer, which loses what is in flight."""
         for name, fetch in fetches.items():
             self.assertEqual(fetch.wait(), OK, fetch.error_text())
             self.assert_files(self.source, self.folder / name, [name])
-        self.assert_copies(self.relay, self.source, least=2 / 3, most=0.7)
+        self.assert_copies(self.relay, self.source, least=2 / 3, most=0.7 + lost_bytes / (6 * MIB))
         self.assertEqual([entry["state"] == "complete" for entry in self.host.listed().values()], [False])
+
+    def test_two_parts_at_once_share_one_entry(self):
+        self.serve_folder(2 * MIB, hold_at=MIB)
+        self.host.start_agent()
+        fetches = {name: self.start_part(name) for name in ("a.bin", "b.bin")}
+        for fetch in fetches.values():
+            fetch.first_line()
+        self.relay.release()
+        self.assert_two_parts(fetches, lost_bytes=MIB)
+
+    def test_a_second_part_keeps_the_progress_of_the_first(self):
+        self.serve_folder(2 * MIB, hold_at=MIB)
+        self.host.start_agent()
+        fetches = {"a.bin": self.start_part("a.bin")}
+        self.wait_held(fetches["a.bin"])
+        fetches["b.bin"] = self.start_part("b.bin")
+        fetches["b.bin"].first_line()
+        self.relay.reset()
+        self.assert_two_parts(fetches, lost_bytes=IN_FLIGHT)
 
     def test_a_part_survives_a_killed_agent_and_is_completed_by_its_listed_name(self):
         self.serve_folder()
