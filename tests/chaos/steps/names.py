@@ -140,7 +140,7 @@ def await_release(world, host):
     require(str(follower.current.resolve()) not in model.damaged_releases)
     model.required += 1
     check(eventually(lambda: read_tree(follower.current) == model.releases[-1]), LIVENESS, "a follower misses the newest release", follower.process)
-    host.transfer("releases", model.name_link, must=True)
+    host.transfer("releases", model.name_link, *([] if follower.via == "agent" else ["--no-agent", *world.key_flags]), must=True)
 
 
 @step(2, host=HOSTS, via=VIA)
