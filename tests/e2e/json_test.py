@@ -12,6 +12,7 @@ import unittest
 from command_help import all_commands, command_help
 from harness import BINARY, CORRUPT, FAILED, OK, UNREACHABLE, USAGE, free_port
 from hosts import NO_FUSE, Host, Hosts, wait_until
+from mount_test import setUpModule  # noqa: F401 (unittest calls it)
 from replicas_images_test import APP, Registry
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
