@@ -510,6 +510,7 @@ void Transfer::on_checked(Result<std::vector<FileStamp>> outcome) {
   const Recovery next = recovery_for(situation(After::kCheckFailed, why));
   if (next == Recovery::kStop) return fail({}, context_.stopping_error());
   if (next == Recovery::kServeOn) return fail_and_serve_on(entry_.problem, why);
+  must_check_ |= next == Recovery::kLeaveTarget;
   if (next == Recovery::kLeaveTarget) return leave_target(why.message);
   if (why.cause != Cause::kOutOfResources)
     net::log_warn(absl::StrCat(

@@ -160,10 +160,10 @@ class Transfer {
   std::stop_source stop_check_;
   // A read has failed. Readers wait until the data is hashed and offered to them anew.
   bool is_suspect_ = false;
-  bool has_untried_addresses_ = false;  // added to the record since the download began
-  bool must_check_ = false;             // its files were unreadable, which look() does not notice
-  bool is_saved_complete_ = false;      // the record on the disk says so
-  bool is_only_for_replicas_ = false;   // all consumers since it last had none
+  bool has_untried_addresses_ = false;      // added to the record since the download began
+  bool must_check_ = false;                 // look() may miss unreadable or corrupt files
+  bool is_saved_complete_ = false;          // the record on the disk says so
+  bool is_only_for_replicas_ = false;       // all consumers since it last had none
   std::optional<net::Inbox> damage_watch_;  // of the chunks that are offered now
   unsigned repairs_ = 0;                    // of the running download
   BlobAttempts blob_attempts_;

@@ -113,13 +113,25 @@ class OnlyCopy(Sources):
             self.assert_serves(PREFIX)
         self.assertEqual((list(host.listed()), stored_bytes(host)), ([PREFIX], 0))
 
-    def test_a_target_that_was_edited_without_a_trace_is_no_source(self):
+    def host_with_edited_target(self):
+        """The edit keeps the file's size and mtime."""
         host = self.host(agent=True)
         self.sync(host, *NONE)
         before = (path := host.got / "d/3.bin").stat()
         path.write_bytes(bytes(OBJECT))
         os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
         host.got = host.folder / "second"
+        return host
+
+    def test_a_target_that_was_edited_without_a_trace_is_no_source(self):
+        self.sync(self.host_with_edited_target(), "--overwrite")
+
+    def test_a_failed_repair_does_not_return_to_a_damaged_target(self):
+        host = self.host_with_edited_target()
+        self.on_read["d/3.bin"] = lambda request: request.reply(403) or True
+        self.assertNotEqual(host.start("fetch", PREFIX, "-o", host.got).wait(), OK)
+        wait_until(lambda: not host.listed(), "the damaged target is no longer listed", host.agent)
+        self.on_read.clear()
         self.sync(host, "--overwrite")
 
     def test_a_refused_fetch_of_a_url_downloads_and_pins_nothing(self):
