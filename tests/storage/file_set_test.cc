@@ -196,6 +196,7 @@ TEST_CASE("who leaves in the middle of chunks of many touched files leaves littl
   const TempFolder temp;
   const std::string text = random_text(4 * kLargeChunkBytes, 1);
   std::vector<std::unique_ptr<FileSet>> all;
+  all.reserve(8);
   for (int i = 0; i < 8; ++i)
     all.push_back(touched_file(temp / std::to_string(i), text, std::chrono::hours(1)));
   Bytes block(1000);
