@@ -116,3 +116,8 @@ add_e2e_classes(released Beside1cb07e5 Agents1cb07e5 Beside95243c0 Agents95243c0
 
 # These start a browser, which times out beside the chaos test; see tests/chaos/CMakeLists.txt.
 set_tests_properties("e2e: page" "e2e: names_elsewhere" "e2e: orders Visibility" PROPERTIES RESOURCE_LOCK autogroups)
+
+# Redis must build a reply of 320 MB within the tracker's timeout, which it cannot among seven sanitized tests.
+if(P2P_SANITIZE)
+  set_tests_properties("e2e: store" PROPERTIES PROCESSORS ${P2P_CORE})
+endif()

@@ -214,7 +214,14 @@ class SeveralPaths(Agents):
 
     def test_too_many_for_the_agent_are_refused_or_served_by_the_command(self):
         self.agent("seeder", *self.key)
-        paths = [self.random_file(f"many/{number:0250}", 1).relative_to(self.folder) for number in range(2200)]
+        # The limit is on the bytes of the paths below their common folder, so long paths reach it with few files.
+        deep = self.folder.joinpath(*["d" * 250] * 10)
+        files = [self.random_file(deep / f"{number:0250}", 1) for number in range(400)]
+        files.append(self.random_file("shallow", 1))
+        paths = [file.relative_to(self.folder) for file in files]
+        (self.folder / "many").mkdir()
+        for file in files:
+            shutil.copy(file, self.folder / "many")
         refused = self.ask("seeder", "seed", *paths)
         self.assertEqual(refused.wait(), LIMIT, refused.error_text())
         seed = self.start("seed", *paths, env={"P2P_AGENT": "seeder.sock"})

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -200,8 +201,9 @@ class Reserve(Cluster):
         self.store_before_the_reserve("ab", 1)
         self.start_agent()
         self.store("cd", 1)
-        self.assertEqual(set(self.host.listed()), set("cd"))
-        self.check_limits_until("evicting c")
+        self.check_limits_until("evicting c")  # or the periodic check has already evicted it
+        self.assertEqual(re.findall(r"evicting (\w) ", self.host.agent.error_text()), list("abc"))
+        wait_until(lambda: set(self.host.listed()) == {"d"}, "only the newest entry is left")
 
     def test_old_entries_on_a_disk_that_has_its_reserve_are_like_others(self):
         self.store_before_the_reserve("abcde", 3)
