@@ -9,3 +9,4 @@ sys.path.append(str(ROOT / "tests/e2e"))
 import object_stores  # noqa: E402,F401
 from harness import (CORRUPT, DISK_FULL, EXISTS, FAILED, LIMIT, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE,  # noqa: E402,F401
                      flip_bytes, free_port, memory_folder)
+from released_binaries import NoBinary, released_binary  # noqa: E402,F401

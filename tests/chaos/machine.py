@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import lzma
 import os
 import pathlib
 import signal
@@ -11,7 +10,7 @@ import sys
 import tempfile
 import threading
 
-from e2e import ROOT, memory_folder
+from e2e import ROOT, NoBinary, memory_folder, released_binary
 from plan import RELEASES
 from verdict import TEST_ERROR
 
@@ -49,7 +48,7 @@ class Machine:
             "tmpfs": self._supports("full disks", no_namespaces or why_not(*self._prefix, "mount", "-t", "tmpfs", "none", scratch)),
             "fuse": self._supports("mounts", no_namespaces or why_not(*self._prefix, sys.executable, "-Bc", FUSE_PROBE, ROOT / "tests/e2e")),
             "faketime": self._faketime(tested),
-            "binaries": {"tested": tested, **dict(self._released(scratch))},
+            "binaries": {"tested": tested, **dict(self._released())},
         }
 
     def _supports(self, feature, obstacle):
@@ -63,16 +62,12 @@ class Machine:
         if self._supports("wrong clocks", not library and "there is no libfaketime") and not binary["sanitized"]:
             return str(library)
 
-    def _released(self, scratch):
-        folder = pathlib.Path(os.environ.get("P2P_RELEASED", ROOT.parent / "shared/release"))
+    def _released(self):
         for commit in RELEASES:
-            archive = (folder.parent if folder.is_file() else folder) / f"p2p-{commit}.xz"
-            if self._supports(f"hosts on {commit}", not archive.exists() and f"there is no {archive}; P2P_RELEASED may name its folder"):
-                binary = scratch / commit / "p2p"
-                binary.parent.mkdir()
-                binary.write_bytes(lzma.decompress(archive.read_bytes()))
-                binary.chmod(0o755)
-                yield commit, describe(binary)
+            try:
+                yield commit, describe(released_binary(commit))
+            except NoBinary as why:
+                self._supports(f"hosts on {commit}", why)
 
     def run(self, **job):
         """Returns the report of scenario.py. May be called from several threads."""

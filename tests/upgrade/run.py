@@ -6,7 +6,6 @@ import collections
 import concurrent.futures as futures
 import hashlib
 import json
-import lzma
 import os
 import pathlib
 import queue
@@ -16,11 +15,10 @@ import shlex
 import signal
 import subprocess
 import sys
-import tempfile
 import time
 
 import scripts
-from shared import NAMESPACES, ROOT, shrink, why_not
+from shared import NAMESPACES, NoBinary, released_binary, shrink, why_not
 from verdicts import check_limit, compare
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -88,7 +86,7 @@ def chosen_scripts(options):
 class Players:
     """Processes of player.py, each in its own namespaces. A player takes one run after another, since starting it costs as much as ten steps."""
 
-    def __init__(self, options, commits, scratch):
+    def __init__(self, options, commits):
         self._options, self._idle, self._all = options, queue.SimpleQueue(), []
         self._prefix = ["unshare", *(["--map-root-user"] if os.geteuid() else []), *NAMESPACES]
         if obstacle := why_not(*self._prefix, "mount", "-t", "tmpfs", "none", "/run"):
@@ -96,20 +94,8 @@ class Players:
         self._faketime = next(map(str, pathlib.Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")), None)
         if not self._faketime:
             raise CannotRun("there is no libfaketime")
-        self._released = {commit: self._unpack(commit, scratch) for commit in commits}
+        self._released = {commit: str(released_binary(commit)) for commit in commits}
         self._recorder = b"".join((HERE / name).read_bytes() for name in ("player.py", "sources.py"))
-
-    @staticmethod
-    def _unpack(commit, scratch):
-        folder = pathlib.Path(os.environ.get("P2P_RELEASED", ROOT.parent / "shared/release"))
-        archive = (folder.parent if folder.is_file() else folder) / f"p2p-{commit}.xz"
-        if not archive.exists():
-            raise CannotRun(f"there is no released binary at {archive}; P2P_RELEASED may name its folder")
-        binary = scratch / commit / "p2p"  # `follow` of 0.1.0 needs this name
-        binary.parent.mkdir()
-        binary.write_bytes(lzma.decompress(archive.read_bytes()))
-        binary.chmod(0o755)
-        return str(binary)
 
     def _play(self, script, tested):
         released = self._released[script[0].split()[1]]
@@ -221,18 +207,17 @@ def main():
     sys.stdout.reconfigure(line_buffering=True)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))
     chosen, started, code = chosen_scripts(options), time.monotonic(), None
-    with tempfile.TemporaryDirectory(prefix="p2p-upgrade-") as scratch:
-        try:
-            players = Players(options, {script[0].split()[1] for script in chosen.values()}, pathlib.Path(scratch))
-        except CannotRun as reason:
-            print(f"SKIPPED: {reason}")
-            return SKIPPED
-        pool = futures.ThreadPoolExecutor(options.jobs)
-        try:
-            code = test(pool, players, options, chosen)
-        finally:
-            pool.shutdown(wait=False, cancel_futures=True)
-            players.close(is_done=code is not None)
+    try:
+        players = Players(options, {script[0].split()[1] for script in chosen.values()})
+    except (CannotRun, NoBinary) as reason:
+        print(f"SKIPPED: {reason}")
+        return SKIPPED
+    pool = futures.ThreadPoolExecutor(options.jobs)
+    try:
+        code = test(pool, players, options, chosen)
+    finally:
+        pool.shutdown(wait=False, cancel_futures=True)
+        players.close(is_done=code is not None)
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
     print(f"{time.monotonic() - started:.0f} s, {usage.ru_utime + usage.ru_stime:.0f} s of CPU")
     return code

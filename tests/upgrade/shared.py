@@ -8,4 +8,5 @@ sys.path += [str(ROOT / "tests/e2e"), str(ROOT / "tests/chaos")]
 
 from harness import DEADLINE, DISK_FULL, EXISTS, LIMIT, OK, REFUSED, UNREACHABLE, USAGE, Process  # noqa: E402,F401
 from machine import NAMESPACES, why_not  # noqa: E402,F401
+from released_binaries import NoBinary, released_binary  # noqa: E402,F401
 from shrink import shrink  # noqa: E402,F401
