@@ -104,7 +104,7 @@ Duration Publication::time_to_settle(const OwnersPoll& poll) const {
   const std::int64_t known_ms =
       std::max(top_.confirmed_ms, static_cast<std::int64_t>(config_.serial / 1000));
   const std::int64_t age_ms = unix_ms() - known_ms;
-  Duration needed = kReconnectTime;
+  Duration needed = config_.reconnect_time;
   if (age_ms >= 0) {
     const Duration outage = std::chrono::milliseconds(age_ms) - uptime;
     needed = outage <= Duration::zero()

@@ -67,7 +67,8 @@ struct PublicationConfig {
   std::int64_t epoch_unix_ms = 0;
   // When this command first reached the owners, if that was in an earlier Publication.
   std::optional<Time> watching_since = std::nullopt;
-  bool has_own_record = false;  // this machine has published under the name before
+  bool has_own_record = false;               // this machine has published under the name before
+  Duration reconnect_time = kReconnectTime;  // the longest wait after an owner's restart
 };
 
 struct Published {

@@ -32,7 +32,8 @@ class Publisher::Job {
   PublicationConfig config() const {
     return {publisher_.link_.name,      publisher_.key_.appointment().serial,
             net::Loop::now(),           unix_time_ms(),
-            publisher_.watching_since_, publisher_.has_own_record_};
+            publisher_.watching_since_, publisher_.has_own_record_,
+            publisher_.reconnect_time_};
   }
 
   SessionRequest request() const {
@@ -114,9 +115,10 @@ Publisher::Publisher(PublisherKey key, NameLink link, OpenSession sessions, Dura
 
 Result<Publisher> Publisher::open(PublisherKey key, NameOwners owners,
                                   const std::optional<std::filesystem::path>& records,
-                                  ListChange change) {
+                                  ListChange change, Duration reconnect_time) {
   P2P_ASSIGN(OpenSession sessions, owners.sessions());
   Publisher publisher(std::move(key), owners.link(), std::move(sessions), owners.timeout());
+  publisher.reconnect_time_ = reconnect_time;
   const auto run = [&](const ListChange& step) -> Result<Published> {
     std::optional<Result<Published>> ended;
     const auto job = publisher.start(owners.loop().loop(), step,

@@ -21,7 +21,7 @@ class Publisher {
   // has appointed a newer key.
   static Result<Publisher> open(PublisherKey key, NameOwners owners,
                                 const std::optional<std::filesystem::path>& records,
-                                ListChange change);
+                                ListChange change, Duration reconnect_time);
 
   const NameLink& link() const { return link_; }
   const OpenSession& sessions() const { return sessions_; }
@@ -48,7 +48,7 @@ class Publisher {
   PublisherKey key_;
   NameLink link_;
   OpenSession sessions_;
-  Duration timeout_;
+  Duration timeout_, reconnect_time_{};
   std::optional<std::filesystem::path> record_file_;
   bool has_own_record_ = false, is_in_doubt_ = false, has_committed_ = false;
   Published plan_;

@@ -11,6 +11,7 @@
 #include "absl/strings/str_replace.h"
 #include "absl/strings/strip.h"
 #include "agent/store_client.h"
+#include "base/units.h"
 #include "os/state_folder.h"
 #include "release/publisher.h"
 #include "storage/walk.h"
@@ -19,6 +20,7 @@
 #include "tools/p2p/json_output.h"
 #include "tools/p2p/names.h"
 #include "tools/p2p/parser/command_line.h"
+#include "tools/p2p/parser/variables.h"
 #include "tools/p2p/publish_references.h"
 #include "tools/p2p/publish_run.h"
 #include "tools/p2p/rollout_plan.h"
@@ -153,8 +155,15 @@ Result<release::Publisher> open_publisher(PublishOptions& options,
   P2P_ASSIGN(auto owners,
              name_owners(link, options.seed, agent, from_seconds(options.timeout_seconds)));
   const auto records = make_state_folder("names");
+  Duration reconnect_time = kReconnectTime;
+  // For tests whose tracker is new; see docs/testing.md.
+  if (const std::string text = variable("P2P_TEST_RECONNECT_TIME"); !text.empty()) {
+    P2P_ASSIGN(const double seconds, parse_seconds(text));
+    reconnect_time = from_seconds(seconds);
+  }
   return release::Publisher::open(key, std::move(owners),
-                                  records ? std::optional(*records) : std::nullopt, change);
+                                  records ? std::optional(*records) : std::nullopt, change,
+                                  reconnect_time);
 }
 
 // Binds a rollback or a promotion to the release that was checked.
