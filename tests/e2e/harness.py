@@ -24,6 +24,23 @@ OK, FAILED, USAGE, MALFORMED, UNREACHABLE, REFUSED, DISK_FULL, EXISTS, CORRUPT, 
 INTERRUPTED = 130
 
 
+class Poll:
+    """Paces a loop that waits for a condition. A costly condition, such as one that starts p2p, is checked less often as the wait goes on."""
+
+    SHORTEST, LONGEST = 0.02, 0.5
+
+    def __init__(self):
+        self._started = self._resumed = time.monotonic()
+
+    def pause(self):
+        """Returns False once DEADLINE has passed."""
+        now = time.monotonic()
+        waited, cost = now - self._started, now - self._resumed
+        time.sleep(max(self.SHORTEST, min(waited / 5, 20 * cost, self.LONGEST)))
+        self._resumed = time.monotonic()
+        return waited <= DEADLINE
+
+
 class Process:
     """A process (p2p unless another is named) with its output collected as it comes."""
 

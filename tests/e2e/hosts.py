@@ -10,10 +10,9 @@ import shutil
 import signal
 import subprocess
 import tempfile
-import time
 import unittest
 
-from harness import BINARY, DEADLINE, OK, EndToEnd, free_port
+from harness import BINARY, DEADLINE, OK, EndToEnd, Poll, free_port
 from mount_test import what_is_missing
 from wire import Origin, Relay
 
@@ -31,14 +30,13 @@ needs_fuse = unittest.skipIf(NO_FUSE, NO_FUSE)
 
 def wait_until(condition, what, *processes):
     """Returns the first true value of `condition`. Fails early if one of the processes has failed."""
-    deadline = time.monotonic() + DEADLINE
+    poll = Poll()
     while not (value := condition()):
         for process in processes:
             if process.process.poll():
                 raise AssertionError(f"exit code {process.wait()} while waiting until {what}: {process.error_text()}")
-        if time.monotonic() > deadline:
+        if not poll.pause():
             raise AssertionError(f"timed out waiting until {what}")
-        time.sleep(0.02)
     return value
 
 

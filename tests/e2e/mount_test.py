@@ -1,6 +1,7 @@
 """p2p mount: a content as a folder, read by real programs."""
 
 import ctypes.util
+import functools
 import mmap
 import os
 import random
@@ -26,6 +27,7 @@ def setUpModule():
         subprocess.run(["mount", "--make-rprivate", "/"], check=True)
 
 
+@functools.cache
 def what_is_missing():
     """Why this host cannot mount; None where it can."""
     try:

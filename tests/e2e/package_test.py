@@ -41,7 +41,7 @@ class Package(EndToEnd):
     def setUpClass(cls):
         folder = pathlib.Path(tempfile.mkdtemp(prefix="p2p-deb-"))
         cls.addClassCleanup(shutil.rmtree, folder, True)
-        cls.deb = pack(BUILD, "DEB", folder / "out")
+        cls.deb = pack(BUILD, "DEB", folder / "out", "-D", "CPACK_DEBIAN_COMPRESSION_TYPE=none")  # xz takes 18 s; shipped_test.py has it
         run("dpkg-deb", "--raw-extract", cls.deb, folder / "root")
         cls.root, cls.control = folder / "root", folder / "root/DEBIAN"
 

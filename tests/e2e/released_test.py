@@ -4,7 +4,6 @@ import contextlib
 import functools
 import itertools
 import json
-import lzma
 import os
 import pathlib
 import re
@@ -13,13 +12,13 @@ import signal
 import socket
 import sys
 import tarfile
-import tempfile
 import time
 import unittest
 
-from harness import BINARY, DEADLINE, MALFORMED, OK, REFUSED, USAGE, Proxy, free_port
+from harness import BINARY, DEADLINE, MALFORMED, OK, REFUSED, USAGE, Poll, Proxy, free_port
 from hosts import IN_FLIGHT, MIB, Host, Hosts, digest, http_get, needs_fuse, samples, wait_release, wait_until
 from object_stores import Hub
+from released_binaries import NoBinary, released_binary
 from store_test import Redis
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -28,7 +27,6 @@ sys.path.insert(0, str(ROOT / "tests/released"))
 import contents  # noqa: E402
 
 OLD, NEW = "released", "new"
-RELEASED = pathlib.Path(os.environ.get("P2P_RELEASED", ROOT.parent / "shared/release"))  # the folder with p2p-COMMIT.xz
 
 
 def for_each(cases):
@@ -69,14 +67,10 @@ class Versions(Hosts):
         cls.binaries = {NEW: BINARY}
         if not cls.commit:
             return
-        compressed = (RELEASED.parent if RELEASED.is_file() else RELEASED) / f"p2p-{cls.commit}.xz"
-        if not compressed.exists():
-            raise unittest.SkipTest(f"there is no released binary at {compressed}; P2P_RELEASED may name its folder")
-        binary = pathlib.Path(tempfile.mkdtemp(prefix="p2p-released-"), "p2p")  # `follow` of 95243c0 needs this name
-        cls.addClassCleanup(shutil.rmtree, binary.parent, True)
-        binary.write_bytes(lzma.decompress(compressed.read_bytes()))
-        binary.chmod(0o755)
-        cls.binaries[OLD] = str(binary)
+        try:
+            cls.binaries[OLD] = str(released_binary(cls.commit))
+        except NoBinary as why:
+            raise unittest.SkipTest(str(why))
 
     def setUp(self):
         super().setUp()
@@ -108,10 +102,9 @@ class Versions(Hosts):
         return {one["name"]: one for one in map(json.loads, self.asked("list", "--json"))}
 
     def wait_stored(self, is_right):
-        deadline = time.monotonic() + DEADLINE
+        poll = Poll()
         while not is_right(stored := self.stored()):
-            self.assertLess(time.monotonic(), deadline, stored)
-            time.sleep(0.05)
+            self.assertTrue(poll.pause(), stored)
         return stored
 
     def assert_no_violation(self, *processes):
@@ -897,6 +890,7 @@ class Stored95243c0(Archive):
 
     def publish(self, *arguments, key="publisher.key"):
         self.publisher.env["XDG_STATE_HOME"] = str(self.folder / "publisher-state")
+        self.publisher.env["P2P_TEST_RECONNECT_TIME"] = "1"  # the tracker is new, and no follower has lost an earlier one
         link = self.publisher.start("publish", "app", *arguments, "--key", key, *self.tracker_flags).first_line()
         self.assertEqual(link, self.link_without_peers("app"))
         return link

@@ -83,7 +83,7 @@ class Secrets(EndToEnd):
         if configuration:
             pathlib.Path(home, "p2p.toml").write_text(configuration)
             env["P2P_CONFIG"] = "p2p.toml"
-        with subprocess.Popen([*self.enter, "env", "-C", home, BINARY, *arguments], env=env, text=True, errors="replace",
+        with subprocess.Popen([*self.enter, f"--wd={home}", BINARY, *arguments], env=env, text=True, errors="replace",
                               stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
             idle = 0
             for _ in range(int(DEADLINE / POLL_SECONDS)):

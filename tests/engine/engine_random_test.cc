@@ -6,6 +6,7 @@
 #include <set>
 
 #include "tests/engine/hosts.h"
+#include "tests/support/file_text.h"
 
 using namespace p2p;
 using namespace p2p::engine;
@@ -19,8 +20,8 @@ constexpr int kSteps = 120;
 constexpr std::uint64_t kReleaseBytes = 3 * kMinChunkBytes + 100;
 
 Bytes bytes_of_file(const fs::path& path) {
-  std::ifstream file(path, std::ios::binary);
-  return {std::istreambuf_iterator<char>(file), {}};
+  const std::string text = p2p::test::file_text(path);
+  return {text.begin(), text.end()};
 }
 
 // The store as a death at this moment leaves it. Files are shared with the first store, since an
@@ -315,9 +316,9 @@ class Life {
 
 }  // namespace
 
-TEST_CASE("whatever an agent is asked for in whatever order, it lives and keeps its word") {
-  for (std::uint64_t seed = 1; seed <= 8; ++seed) {
-    INFO("seed " << seed);
-    Life(seed).live();
-  }
+// Each seed is a test case, so that they run in parallel.
+TEMPLATE_TEST_CASE_SIG(
+    "whatever an agent is asked for in whatever order, it lives and keeps its word", "",
+    ((int seed), seed), 1, 2, 3, 4, 5, 6, 7, 8) {
+  Life(seed).live();
 }

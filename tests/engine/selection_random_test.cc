@@ -159,14 +159,13 @@ class Workload {
 
 }  // namespace
 
-TEST_CASE("random selections end with the right bytes, and survive restarts") {
-  const std::uint64_t seed = GENERATE(range(1, 5));
-  CAPTURE(seed);
+// Each seed is a test case, so that they run in parallel.
+TEMPLATE_TEST_CASE_SIG("random selections end with the right bytes, and survive restarts", "",
+                       ((int seed), seed), 1, 2, 3, 4) {
   Workload(seed, 0).run();
 }
 
-TEST_CASE("random selections keep the limit of a small cache") {
-  const std::uint64_t seed = GENERATE(range(1, 7));
-  CAPTURE(seed);
+TEMPLATE_TEST_CASE_SIG("random selections keep the limit of a small cache", "", ((int seed), seed),
+                       1, 2, 3, 4, 5, 6) {
   Workload(seed, seed % 2 == 0 ? kTotalBytes / 2 : kTotalBytes * 3 / 2).run();
 }

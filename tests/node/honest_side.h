@@ -11,6 +11,7 @@
 #include "engine/local_engine.h"
 #include "net/log.h"
 #include "storage/scan.h"
+#include "tests/support/file_text.h"
 #include "tests/support/temp_folder.h"
 
 namespace p2p::test {
@@ -194,8 +195,8 @@ class Fetcher {
 };
 
 inline Bytes read_file(const std::filesystem::path& path) {
-  std::ifstream file(path, std::ios::binary);
-  return Bytes(std::istreambuf_iterator<char>(file), {});
+  const std::string text = p2p::test::file_text(path);
+  return {text.begin(), text.end()};
 }
 
 // Does an honest peer still get all of it?

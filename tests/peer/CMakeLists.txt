@@ -3,3 +3,5 @@ p2p_test(peer availability_test.cc budget_test.cc busy_test.cc requester_test.cc
          peer_book_test.cc reach_out_test.cc repeats_test.cc request_window_test.cc schedule_test.cc site_test.cc speed_test.cc
          stalled_holder_test.cc swarm_test.cc swarm_world_test.cc
          extra_connections_test.cc origin_leases_test.cc transfer_test.cc upload_queue_test.cc wanted_test.cc zone_test.cc)
+# Its model of the links is most of the tests' run time.
+set_source_files_properties(harness.cc PROPERTIES COMPILE_OPTIONS -O1 SKIP_PRECOMPILE_HEADERS ON)

@@ -15,6 +15,7 @@
 #include "crypto/digest.h"
 #include "storage/scan.h"
 #include "storage/store.h"
+#include "tests/support/file_text.h"
 #include "tests/support/temp_folder.h"
 
 namespace p2p::test {
@@ -42,10 +43,7 @@ inline void write_file(const fs::path& path, std::string_view text, bool executa
   if (executable) fs::permissions(path, fs::perms::owner_exec, fs::perm_options::add);
 }
 
-inline std::string read_file(const fs::path& path) {
-  std::ifstream in(path, std::ios::binary);
-  return {std::istreambuf_iterator<char>(in), std::istreambuf_iterator<char>()};
-}
+inline std::string read_file(const fs::path& path) { return p2p::test::file_text(path); }
 
 inline mode_t mode_of(const fs::path& path) {
   struct stat status {};

@@ -14,6 +14,7 @@ set(CPACK_GENERATOR DEB)
 set(CPACK_SET_DESTDIR ON) # /etc is outside the prefix
 set(CPACK_INSTALL_PREFIX /usr)
 set(CPACK_STRIP_FILES ON)
+set(CPACK_DEBIAN_COMPRESSION_TYPE xz)
 set(CPACK_PACKAGE_NAME p2p)
 set(CPACK_PACKAGE_DESCRIPTION_SUMMARY "peer-to-peer distribution of files, container images and models")
 set(CPACK_PACKAGE_DESCRIPTION

@@ -209,9 +209,11 @@ void FollowWorld::to_host(tracker::ConnectionId id, std::size_t owner,
 
 void FollowWorld::hear(std::size_t number, const tracker::Reports& reports, std::size_t owner) {
   Host& host = hosts_[number];
-  for (const tracker::Reports::Entry& entry : reports.reports)
-    if (const auto report = HostReport::open(entry.sealed, secret_))
-      host.core->on_report(*report, now_, entry.lease);
+  for (const tracker::Reports::Entry& entry : reports.reports) {
+    const auto [opened, is_new] = opened_reports_.try_emplace(std::string(text_of(entry.sealed)));
+    if (is_new) opened->second = HostReport::open(entry.sealed, secret_);
+    if (opened->second) host.core->on_report(*opened->second, now_, entry.lease);
+  }
   host.told[owner] += reports.reports.size();
   if (reports.reports.size() == tracker::kReportsInMessage && host.told[owner] < kMaxJudgedHosts)
     to_owner(number, owner,

@@ -9,8 +9,10 @@
 #include <memory>
 #include <optional>
 #include <queue>
+#include <string>
 #include <vector>
 
+#include "absl/container/flat_hash_map.h"
 #include "base/random.h"
 #include "base/time.h"
 #include "crypto/signature.h"
@@ -110,6 +112,8 @@ class FollowWorld {
   std::vector<OwnerNode> owners_;
   std::vector<Host> hosts_;  // the publisher is the last
   std::vector<Connection> connections_;
+  // Many hosts read the same report, and verifying its signature would be most of the run.
+  absl::flat_hash_map<std::string, std::optional<HostReport>> opened_reports_;
   std::priority_queue<Event, std::vector<Event>, std::greater<>> events_;
   std::uint64_t orders_ = 0;
 };
