@@ -25,11 +25,16 @@ endfunction()
 # to instantiating the templates in our own headers, which a precompiled header does not save. Names in
 # anonymous namespaces must be unique within a target; p2p_compile_alone() exempts a source.
 option(P2P_UNITY "compile each library as one translation unit" ON)
+set(P2P_NO_UNITY "" CACHE STRING "targets to compile file by file and at -Og, so that an edit compiles quickly")
 function(p2p_unity)
   if(NOT P2P_UNITY)
     return()
   endif()
   foreach(target IN LISTS ARGN)
+    if(target IN_LIST P2P_NO_UNITY)
+      target_compile_options(${target} PRIVATE -Og -Wno-maybe-uninitialized)
+      continue()
+    endif()
     set_target_properties(${target} PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 0)
     # It is meant for headers, and a unity file includes sources.
     target_compile_options(${target} PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-subobject-linkage>)
@@ -38,4 +43,13 @@ endfunction()
 
 function(p2p_compile_alone)
   set_source_files_properties(${ARGN} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+endfunction()
+
+# p2p_control_code(TARGET...): these move no data, and -O1 compiles them a fifth faster.
+function(p2p_control_code)
+  foreach(target IN LISTS ARGN)
+    if(NOT target IN_LIST P2P_NO_UNITY)
+      target_compile_options(${target} PRIVATE $<$<CONFIG:RelWithDebInfo>:-O1>)
+    endif()
+  endforeach()
 endfunction()
