@@ -8,6 +8,11 @@ include(unity.cmake)
 # The code under test is compiled as it is shipped. The tests themselves are compiled for a short build.
 add_compile_options($<$<CONFIG:RelWithDebInfo,Sanitize>:-Og> $<$<CONFIG:RelWithDebInfo>:-g0>)
 add_compile_definitions(CATCH_CONFIG_FAST_COMPILE)
+include(CheckLinkerFlag)
+check_linker_flag(CXX -fuse-ld=gold has_gold)
+if(has_gold AND NOT P2P_SANITIZE)
+  add_link_options(-fuse-ld=gold) # links in half the time
+endif()
 add_library(catch_main STATIC support/catch_main.cc)
 target_link_libraries(catch_main PUBLIC Catch2::Catch2 PRIVATE p2p_crypto)
 # A test name that ctest mangles, such as one with a semicolon, must fail and not pass without running.
@@ -26,7 +31,8 @@ if(P2P_SANITIZE)
   set(P2P_PYTHON_TIMEOUT 1200)
 endif()
 
-# `./dev test` runs four entries on each core, since most of them wait. An entry that computes takes all four.
+# Two labels choose what runs. `./dev test quick` leaves out `slow`, and `./dev test` leaves out `extended`.
+# `./dev test` has six slots for each core, since most entries wait. An entry that computes takes four.
 set(P2P_CORE 4)
 set(P2P_WAITING_TESTS agent doctor engine http images net node origin os redis)
 

@@ -2,20 +2,21 @@
 set(chaos ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/run.py --binary $<TARGET_FILE:p2p>)
 # Where the kernel shares the CPU between sessions (autogroup), each job gets as much as all other tests together.
 # Tests with a browser therefore wait for this one, by the resource lock.
-if(P2P_SANITIZE)
-  set(size --steps 2850 --jobs 6)
-  set(timeout 3600)
-else()
-  set(size --jobs 8)
-  set(timeout 1200)
-endif()
+function(add_chaos_test name labels timeout)
+  add_test(NAME "chaos: ${name}" COMMAND ${chaos} ${ARGN} --shrink 60)
+  set_tests_properties("chaos: ${name}" PROPERTIES LABELS "chaos;slow;${labels}" TIMEOUT ${timeout} PROCESSORS ${P2P_CORE} COST 1000
+                                                   RESOURCE_LOCK autogroups)
+endfunction()
 
-add_test(NAME "chaos: fixed seeds" COMMAND ${chaos} --seed 1 ${size} --shrink 60)
-set_tests_properties("chaos: fixed seeds" PROPERTIES LABELS chaos TIMEOUT ${timeout} PROCESSORS ${P2P_CORE} COST 1000
-                                                     RESOURCE_LOCK autogroups)
+if(P2P_SANITIZE)
+  add_chaos_test("fixed seeds" "" 3600 --seed 1 --steps 2850 --jobs 6)
+else()
+  add_chaos_test("fixed seeds" extended 1200 --seed 1 --jobs 8)
+  add_chaos_test("eight of the fixed seeds" "" 1200 --seed 9 --steps 1200 --jobs 8)
+endif()
 
 # Reports the steps that the fixed seeds have to leave out on this machine.
 add_test(NAME "chaos: mounts, full disks and released hosts" COMMAND ${chaos} --check-machine)
-set_tests_properties("chaos: mounts, full disks and released hosts" PROPERTIES LABELS chaos SKIP_RETURN_CODE 77)
+set_tests_properties("chaos: mounts, full disks and released hosts" PROPERTIES LABELS "chaos;slow" SKIP_RETURN_CODE 77)
 
 p2p_python_test("chaos: plans and shrinking" plan_test.py LABELS chaos)

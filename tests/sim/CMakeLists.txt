@@ -7,8 +7,10 @@ target_link_libraries(sim_tests PRIVATE p2p_rollout_sim nlohmann_json::nlohmann_
 target_compile_definitions(sim_tests PRIVATE P2P_SIM_BINARY="$<TARGET_FILE:p2p-sim>")
 add_dependencies(sim_tests p2p-sim)
 
-add_test(NAME "sim: 200 random scenarios with faults complete" COMMAND p2p-sim --random 200 --fresh-seed)
-set_tests_properties("sim: 200 random scenarios with faults complete" PROPERTIES LABELS sim TIMEOUT ${P2P_TEST_TIMEOUT})
+add_test(NAME "sim: 50 random scenarios with faults complete" COMMAND p2p-sim --random 50 --fresh-seed)
+add_test(NAME "sim: 150 further scenarios complete" COMMAND p2p-sim --random 150 --fresh-seed)
+set_tests_properties("sim: 50 random scenarios with faults complete" PROPERTIES LABELS sim TIMEOUT ${P2P_TEST_TIMEOUT} COST 10)
+set_tests_properties("sim: 150 further scenarios complete" PROPERTIES LABELS "sim;slow;extended" TIMEOUT ${P2P_TEST_TIMEOUT})
 
 add_test(NAME "sim: the benchmark's tapes play to the same actions" COMMAND p2p-swarm-bench 10 60 1)
 set_tests_properties("sim: the benchmark's tapes play to the same actions" PROPERTIES LABELS sim TIMEOUT ${P2P_TEST_TIMEOUT})

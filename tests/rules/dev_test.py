@@ -1,0 +1,100 @@
+"""./dev in a scratch repository, where the programs that it would run only record their arguments."""
+
+import os
+import pathlib
+import pty
+import re
+import subprocess
+import tempfile
+import unittest
+
+DEV = pathlib.Path(__file__).resolve().parents[2] / "dev"
+RECORDERS = ("sudo", "cmake", "ctest", "clang-format", "clang-tidy", "micromamba", "helm", "systemctl")
+ANSWERS = {"id": "echo 1000", "dpkg-query": "true", "apt-cache": "echo Candidate: 1"}  # not root, and no package is installed
+LARGE = {"docker-ce", "podman", "chromium-driver", "promtool"}
+
+
+class Scratch(unittest.TestCase):
+    def setUp(self):
+        self.root = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.log = self.root / "calls"
+        for name, body in ({name: f'echo {name} "$@" >>{self.log}' for name in RECORDERS} | ANSWERS).items():
+            # A pipe into sudo must not break.
+            self.write(f"bin/{name}", f'#!/bin/sh\n{body}\n[ "$1" != tee ] || cat >/dev/null\n').chmod(0o755)
+        self.write("dev", DEV.read_text())
+        self.write("build/release/compile_commands.json", "[]")
+
+    def write(self, name, text):
+        path = self.root / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+        return path
+
+    def dev(self, *arguments, typed=None):
+        """Returns what it has run. With `typed`, it runs on a terminal, and self.shown is what appeared there."""
+        self.log.write_text("")
+        ours, theirs = pty.openpty()
+        with open(ours, "r+b", buffering=0) as terminal, open(theirs, "r+b", buffering=0) as device:
+            terminal.write((typed or "").encode())
+            streams = {"stdin": subprocess.DEVNULL, "stderr": device} if typed is None else {"stdin": device, "stderr": device}
+            done = subprocess.run(["bash", self.root / "dev", *arguments], env={"PATH": f"{self.root}/bin:{os.defpath}"}, timeout=60, **streams)
+            device.write(b"END")
+            self.shown = ""
+            while not self.shown.endswith("END"):
+                self.shown += terminal.read(4096).decode()
+        self.assertEqual(done.returncode, 0, self.shown)
+        return self.log.read_text()
+
+
+class Packages(Scratch):
+    def installed(self, *arguments, **options):
+        words = set(" ".join(re.findall(r"apt-get .* install (.*)", self.dev(*arguments, **options))).split())
+        self.assertIn("g++", words)
+        return words & LARGE
+
+    def test_without_a_terminal_all_is_installed(self):
+        self.assertEqual(self.installed("test"), LARGE)
+        self.assertEqual(self.installed("prepare"), LARGE)
+
+    def test_a_yes_installs_them(self):
+        self.assertEqual(self.installed("test", typed="y\n"), LARGE)
+        self.assertRegex(self.shown, "chromium.*docker.*podman.*prometheus")
+
+    def test_a_no_is_remembered(self):
+        self.assertEqual(self.installed("test", typed="n\n"), set())
+        self.assertEqual(self.installed("test", "all", typed="y\n"), set())
+        self.assertNotIn("Install them?", self.shown)
+        self.assertIn("To be asked again", self.shown)
+        self.assertEqual(self.installed("test"), set())
+
+    def test_the_quick_tests_need_none(self):
+        self.assertEqual(self.installed("test", "quick"), set())
+
+
+class Lint(Scratch):
+    def commit(self):
+        for command in ("init -q", "add -A . :!build :!calls", "-c user.name=test -c user.email=test@test commit -q --allow-empty -m test"):
+            subprocess.run(["git", *command.split()], cwd=self.root, check=True, env={"PATH": os.defpath})
+        return subprocess.check_output(["git", "rev-parse", "HEAD"], cwd=self.root, text=True).strip()
+
+    def linted(self, mode):
+        return set(re.findall(r"^clang-tidy .* lib/a/(\w+)\.cc$", self.dev("lint", mode), re.M))
+
+    def test_changed_files_and_all_that_include_them_are_checked(self):
+        first = self.commit()
+        for name, included in {"deep.h": "", "middle.h": "a/deep.h", "user.cc": "a/middle.h", "edited.cc": "", "other.cc": ""}.items():
+            self.write(f"lib/a/{name}", f'#include "{included}"\n')
+        text = re.sub(r"(?<=LINTED_SINCE=)\w+", first, DEV.read_text())
+        self.write("dev", re.sub(r"(?<=LAST_RELEASE=)\w+", self.commit(), text))
+        self.assertEqual(self.linted("changed"), set())
+        for name in ("deep.h", "edited.cc"):
+            self.write(f"lib/a/{name}", "// changed\n")
+        self.assertEqual(self.linted("changed"), {"user", "edited"})
+        self.assertEqual(self.linted("new"), {"user", "edited", "other"})
+        self.write(".clang-tidy", "")
+        self.commit()
+        self.assertEqual(self.linted("changed"), {"user", "edited", "other"})
+
+
+if __name__ == "__main__":
+    unittest.main()
