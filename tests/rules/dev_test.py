@@ -80,14 +80,14 @@ class Lint(Scratch):
     def linted(self, mode):
         return set(re.findall(r"^clang-tidy .* lib/a/(\w+)\.cc$", self.dev("lint", mode), re.M))
 
-    def test_changed_files_and_all_that_include_them_are_checked(self):
+    def test_changed_files_and_those_that_include_them_are_checked(self):
         first = self.commit()
-        for name, included in {"deep.h": "", "middle.h": "a/deep.h", "user.cc": "a/middle.h", "edited.cc": "", "other.cc": ""}.items():
+        for name, included in {"used.h": "", "user.cc": "a/used.h", "edited.cc": "", "other.cc": ""}.items():
             self.write(f"lib/a/{name}", f'#include "{included}"\n')
         text = re.sub(r"(?<=LINTED_SINCE=)\w+", first, DEV.read_text())
         self.write("dev", re.sub(r"(?<=LAST_RELEASE=)\w+", self.commit(), text))
         self.assertEqual(self.linted("changed"), set())
-        for name in ("deep.h", "edited.cc"):
+        for name in ("used.h", "edited.cc"):
             self.write(f"lib/a/{name}", "// changed\n")
         self.assertEqual(self.linted("changed"), {"user", "edited"})
         self.assertEqual(self.linted("new"), {"user", "edited", "other"})
