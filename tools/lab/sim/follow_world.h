@@ -113,7 +113,7 @@ class FollowWorld {
   std::vector<Host> hosts_;  // the publisher is the last
   std::vector<Connection> connections_;
   // Many hosts read the same report, and verifying its signature would be most of the run.
-  absl::flat_hash_map<std::string, std::optional<HostReport>> opened_reports_;
+  absl::flat_hash_map<std::string, std::optional<p2p::HostReport>> opened_reports_;
   std::priority_queue<Event, std::vector<Event>, std::greater<>> events_;
   std::uint64_t orders_ = 0;
 };
