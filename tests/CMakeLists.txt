@@ -32,7 +32,7 @@ if(P2P_SANITIZE)
 endif()
 
 # Two labels choose what runs. `./dev test quick` leaves out `slow`, and `./dev test` leaves out `extended`.
-# `./dev test` has six slots for each core, since most entries wait. An entry that computes takes four.
+# `./dev test` has seven slots for each core, since most entries wait. An entry that computes takes four.
 set(P2P_CORE 4)
 set(P2P_WAITING_TESTS agent doctor engine http images net node origin os redis)
 

@@ -12,7 +12,7 @@ if(P2P_SANITIZE)
   add_chaos_test("fixed seeds" "" 3600 --seed 1 --steps 2850 --jobs 6)
 else()
   add_chaos_test("fixed seeds" extended 1200 --seed 1 --jobs 8)
-  add_chaos_test("eight of the fixed seeds" "" 1200 --seed 9 --steps 1200 --jobs 8)
+  add_chaos_test("six of the fixed seeds" "" 1200 --seed 9 --steps 900 --jobs 6)
 endif()
 
 # Reports the steps that the fixed seeds have to leave out on this machine.

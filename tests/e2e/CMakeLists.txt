@@ -68,26 +68,19 @@ endif()
 
 # For `./dev test quick`: these start no daemon, or do the main job.
 set(quick docs help version content tasks "engine Commands" "state_files Table")
-# These wait for about a minute, so they start first.
-set(long gossip health names settings store swarm "access Rotation" "damage Blobs" "halts Trackers" "orders Leases" "replicas Faults"
-         "released Beside1cb07e5" "released Besidee5ca2ea" "released Storede5ca2ea" "matrix Options" "withdrawal Failures")
 # Of the released binaries, `./dev test` runs only the oldest and the newest as peers.
 set(extended "(Beside|Agents|Names)(95243c0|724bd89|6581126)$")
 
 # `tests` is a file or MODULE.CLASS. By their cost they start before the short tests.
 function(add_e2e_test name tests)
   set(labels e2e)
-  set(cost 100)
   if(NOT name IN_LIST quick)
     list(APPEND labels slow)
   endif()
   if(name MATCHES "${extended}")
     list(APPEND labels extended)
   endif()
-  if(name IN_LIST long)
-    set(cost 200)
-  endif()
-  p2p_python_test("e2e: ${name}" ${tests} COST ${cost})
+  p2p_python_test("e2e: ${name}" ${tests} COST 100)
   set_property(TEST "e2e: ${name}" PROPERTY LABELS ${labels})
 endfunction()
 
