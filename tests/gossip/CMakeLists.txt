@@ -2,6 +2,7 @@ p2p_test(gossip absent_test.cc cluster_test.cc greeting_test.cc listing_test.cc 
          ownership_test.cc probe_test.cc self_test.cc strangers_test.cc suspicion_test.cc support.cc sync_test.cc
          update_queue_test.cc)
 target_link_libraries(gossip_tests PRIVATE p2p_sim)
+add_dependencies(gossip_tests p2p-cluster-sim)
 
 add_test(NAME "gossip: 20 random clusters in chaos come to rest"
          COMMAND p2p-cluster-sim chaos --members 40 --runs 20 --fresh-seed)

@@ -30,19 +30,20 @@ class Scratch(unittest.TestCase):
         path.write_text(text)
         return path
 
-    def dev(self, *arguments, typed=None):
+    def dev(self, *arguments, typed=None, code=0, logged=False):
         """Returns what it has run. With `typed`, it runs on a terminal, and self.shown is what appeared there."""
         self.log.write_text("")
         ours, theirs = pty.openpty()
         with open(ours, "r+b", buffering=0) as terminal, open(theirs, "r+b", buffering=0) as device:
             terminal.write((typed or "").encode())
             streams = {"stdin": subprocess.DEVNULL, "stderr": device} if typed is None else {"stdin": device, "stderr": device}
+            streams |= {"stderr": subprocess.DEVNULL} if logged else {}
             done = subprocess.run(["bash", self.root / "dev", *arguments], env={"PATH": f"{self.root}/bin:{os.defpath}"}, timeout=60, **streams)
             device.write(b"END")
             self.shown = ""
             while not self.shown.endswith("END"):
                 self.shown += terminal.read(4096).decode()
-        self.assertEqual(done.returncode, 0, self.shown)
+        self.assertEqual(done.returncode, code, self.shown)
         return self.log.read_text()
 
 
@@ -63,12 +64,27 @@ class Packages(Scratch):
     def test_a_no_is_remembered(self):
         self.assertEqual(self.installed("test", typed="n\n"), set())
         self.assertEqual(self.installed("test", "all", typed="y\n"), set())
-        self.assertNotIn("Install them?", self.shown)
+        self.assertNotIn("[y/N]", self.shown)
         self.assertIn("To be asked again", self.shown)
         self.assertEqual(self.installed("test"), set())
 
+    def test_it_asks_also_if_the_output_goes_to_a_log(self):
+        self.assertEqual(self.installed("test", typed="n\n", logged=True), set())
+        self.assertRegex(self.shown, "Install .*docker")
+
     def test_the_quick_tests_need_none(self):
         self.assertEqual(self.installed("test", "quick"), set())
+
+
+class Selection(Scratch):
+    def test_a_filter_stays_within_the_library_that_was_built(self):
+        self.write("tests/storage/CMakeLists.txt", "p2p_test(\n  storage a_test.cc)")
+        self.assertRegex(self.dev("test", "unit", "storage", "a|b"), r"(?s)--target storage_tests.* -R \^storage:\.\*\(a\|b\)\n")
+
+    def test_a_mistyped_argument_is_refused(self):
+        self.write("tests/net/CMakeLists.txt", "p2p_test(net a_test.cc)")
+        for arguments in ("unit nett", "unit net -R x", "unit net x y", "quick -LE sim", "--quick", "quik"):
+            self.assertNotIn("--test-dir", self.dev("test", *arguments.split(), code=1))
 
 
 class Lint(Scratch):

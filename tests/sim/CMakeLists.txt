@@ -5,7 +5,7 @@ p2p_compile_alone(world_test.cc)
 p2p_test(sim checks_test.cc contents_test.cc event_queue_test.cc follow_world_test.cc links_test.cc report_test.cc rollout_world_test.cc scenario_test.cc sent_over_time_test.cc tape_test.cc world_test.cc)
 target_link_libraries(sim_tests PRIVATE p2p_rollout_sim nlohmann_json::nlohmann_json)
 target_compile_definitions(sim_tests PRIVATE P2P_SIM_BINARY="$<TARGET_FILE:p2p-sim>")
-add_dependencies(sim_tests p2p-sim)
+add_dependencies(sim_tests p2p-sim p2p-swarm-bench)
 
 add_test(NAME "sim: 50 random scenarios with faults complete" COMMAND p2p-sim --random 50 --fresh-seed)
 add_test(NAME "sim: 150 further scenarios complete" COMMAND p2p-sim --random 150 --fresh-seed)
