@@ -46,6 +46,13 @@ std::uint32_t healthy_seconds(const FleetView::Host& host, bool is_canary_stage,
                     : report.healthy_seconds;
 }
 
+// Before version 0.5, a failed check restarts that time.
+std::optional<Duration> age_on(const Release& release, const FleetView::Host& host, Time now) {
+  if (!is_about(host.report, release) || !host.report.was_healthy) return std::nullopt;
+  return host.report.age > 0 ? std::chrono::seconds(host.report.age - 1) + (now - host.heard)
+                             : std::chrono::seconds(healthy_seconds(host, false, now));
+}
+
 bool replace_other_version(std::map<HostId, FleetView::Host>& hosts, const HostReport& report) {
   const HostId legacy_id{report.host.key, 0};
   const auto other = report.is_legacy() ? hosts.upper_bound(legacy_id) : hosts.find(legacy_id);

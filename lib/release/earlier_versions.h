@@ -24,6 +24,8 @@ bool is_later(const HostReport& report, const HostReport& than);
 // If not, the report holds for as long as its connection.
 bool is_renewed(const HostReport& report);
 std::uint32_t healthy_seconds(const FleetView::Host& host, bool is_canary_stage, Time now);
+// The time since a live host was first healthy on the release; none if it never was.
+std::optional<Duration> age_on(const Release& release, const FleetView::Host& host, Time now);
 
 // A follower that changed its version has left a report under another id. Erases that one, or
 // returns false if it is the later.

@@ -16,6 +16,45 @@ constexpr Duration kReportDelay = std::chrono::seconds(1);
 constexpr std::size_t kMaxNamesInText = 3;
 constexpr const char* kSilentText = "it has stopped responding";
 
+HostReport with_reason(HostReport report, HostStanding standing) {
+  if (standing >= HostStanding::kSilent)
+    report.why = report.has_stopped ? "it or its agent was shut down" : kSilentText;
+  return report;
+}
+
+// Returns false if the host is excused.
+bool count(StageTally& tally, const FleetView::Host& host, HostStanding standing,
+           const Release& release, Time now) {
+  using enum HostStanding;
+  const HostReport& report = host.report;
+  const bool is_canary_stage = tally.stages > 0;
+  const bool is_excused = standing == kGone || standing == kFailed;
+  if (standing == kTroubled || standing == kSilent || (is_excused && is_canary_stage))
+    tally.awaited.push_back(with_reason(report, standing));
+  // New machines come and go, so they do not dilute evidence.
+  if (is_excused || report.is_forked ||
+      (!is_canary_stage && report.is_newcomer && standing != kEvidence && release.hosts > 0)) {
+    ++tally.excused;
+    return false;
+  }
+  ++tally.hosts;
+  tally.waiting += standing == kPending && report.state == FollowerState::kWaiting;
+  tally.evidence += standing == kEvidence;
+  if (standing == kEvidence && tally.failure == nullptr) tally.failure = &report;
+  if (standing != kHealthy) return true;
+  const std::uint32_t healthy = healthy_seconds(host, is_canary_stage, now);
+  tally.healthy_seconds = tally.running++ == 0 ? healthy : std::min(tally.healthy_seconds, healthy);
+  tally.baked += is_canary_stage && healthy >= release.canary->bake_seconds;
+  return true;
+}
+
+// `ages` has one entry for each host: the time since it was first healthy, if it was.
+std::optional<Duration> probation_left(std::vector<std::optional<Duration>> ages) {
+  std::ranges::sort(ages, std::greater());
+  if (ages.empty() || !ages[ages.size() / 2]) return std::nullopt;
+  return std::max(kProbation - *ages[ages.size() / 2], Duration::zero());
+}
+
 }  // namespace
 
 HostReport as_failed(HostReport report) {
@@ -60,7 +99,6 @@ std::string StageTally::text() const {
                   hosts == 1 ? " canary" : " canaries", ", failed on ", evidence);
   if (failure != nullptr)
     absl::StrAppend(&text, ", including ", failure->name, ": ", as_failed(*failure).why);
-  if (unsteady != nullptr) absl::StrAppend(&text, "; ", unsteady->name, ": ", unsteady->why);
   return text;
 }
 
@@ -152,34 +190,17 @@ HostStanding FleetView::standing(const Host& host, const Release& release, Time 
   return is_in_stage || !is_done ? kSilent : kGone;
 }
 
-void FleetView::count(StageTally& tally, const Host& host, HostStanding standing,
-                      const Release& release, Time now) const {
-  using enum HostStanding;
+// Hosts that were unhealthy before, or were shut down, hold up nothing. Nor do new machines that
+// have gone again, or any dead host once the rollout is over.
+bool FleetView::has_switched(const Host& host, HostStanding standing,
+                             const Release& release) const {
   const HostReport& report = host.report;
-  const bool is_canary_stage = tally.stages > 0;
-  const bool is_excused = standing == kGone || standing == kFailed;
-  if (standing == kTroubled || standing == kSilent || (is_excused && is_canary_stage))
-    tally.awaited.emplace_back(report).why = standing < kSilent   ? report.why
-                                             : report.has_stopped ? "it or its agent was shut down"
-                                                                  : kSilentText;
-  // New machines come and go, so they neither delay the probation nor dilute evidence.
-  if (is_excused || report.is_forked ||
-      (!is_canary_stage && report.is_newcomer && standing != kEvidence && release.hosts > 0)) {
-    ++tally.excused;
-    return;
-  }
-  ++tally.hosts;
-  tally.waiting += standing == kPending && report.state == FollowerState::kWaiting;
-  tally.evidence += standing == kEvidence;
-  if (standing == kEvidence && tally.failure == nullptr) tally.failure = &report;
-  if (standing <= kHealthy && report.state != FollowerState::kWaiting && !report.why.empty())
-    tally.unsteady = &report;
-  if (standing != kHealthy) return;
-  const std::uint32_t healthy = healthy_seconds(host, is_canary_stage, now);
-  tally.healthy_seconds = tally.running++ == 0 ? healthy : std::min(tally.healthy_seconds, healthy);
-  tally.baked +=
-      std::chrono::seconds(healthy) >=
-      (is_canary_stage ? std::chrono::seconds(release.canary->bake_seconds) : kProbation);
+  if (standing == HostStanding::kGone &&
+      (!has_died(host) || report.has_just_joined || outcome(release).stage == kRolloutComplete))
+    return false;
+  return is_about(report, release) && knows_attempt(report, release) &&
+         report.runs == report.number && !report.is_newcomer && !report.has_stopped &&
+         standing != HostStanding::kFailed;
 }
 
 StageTally FleetView::tally(const ReleaseList& list, Time now, Absent absent) const {
@@ -193,32 +214,47 @@ StageTally FleetView::tally(const ReleaseList& list, Time now, Absent absent) co
   const bool is_first =
       list.fallback() == nullptr && known.stage != kRolloutComplete &&
       std::ranges::all_of(hosts_, [](const auto& one) { return one.second.report.is_newcomer; });
+  std::vector<std::optional<Duration>> ages[2];  // by HostReport::has_just_joined
   for (const auto& [id, host] : hosts_) {
-    if (plan != nullptr && !is_canary_of(host.report, release)) continue;
+    using enum HostStanding;
+    const HostReport& report = host.report;
+    if (plan != nullptr && !is_canary_of(report, release)) continue;
     HostStanding its = standing(host, release, now);
-    if (is_first && its == HostStanding::kFailed) its = HostStanding::kEvidence;
-    count(plan != nullptr && host.report.stage != known.stage ? earlier : tally, host, its, release,
-          now);
+    if (is_first && its == kFailed) its = kEvidence;
+    if (count(plan != nullptr && report.stage != known.stage ? earlier : tally, host, its, release,
+              now))
+      ages[report.has_just_joined].push_back(its < kSilent ? age_on(release, host, now)
+                                                           : std::nullopt);
+    if (its != kEvidence && !has_switched(host, its, release)) continue;
+    ++tally.switched;
+    if (its != kEvidence && (its >= kTroubled || report.is_unsteady()))
+      tally.ailing.push_back(with_reason(report, its));
   }
 
   if (plan != nullptr) {
-    const auto drawn = [&](std::uint8_t stage) -> std::size_t {
-      return std::min<std::size_t>(plan->drawn(stage), is_whole_ ? SIZE_MAX : kSureSample);
-    };
-    const std::size_t wanted = drawn(known.stage), seen = tally.hosts + tally.excused;
+    const std::size_t most = is_whole_ ? SIZE_MAX : kSureSample, drawn = plan->drawn(known.stage);
+    const std::size_t wanted = std::min(drawn, most), seen = tally.hosts + tally.excused;
     const std::size_t awaited =
         absent == Absent::kAwaited ? std::max({wanted, seen, std::size_t{1}}) - seen : 0;
     tally.lacks_canaries = 10 * (tally.hosts + awaited) < std::max<std::size_t>(9 * wanted, 1);
     if (absent != Absent::kLeftOut) tally.hosts = std::max(tally.hosts, wanted);
-    std::size_t drawn_earlier = 0;
-    for (std::uint8_t stage = 0; stage < known.stage; ++stage) drawn_earlier += drawn(stage);
+    // A sample lacks the healthy hosts of large earlier stages. It would have had the same share of
+    // them as of the open stage.
+    const std::size_t before = plan->drawn_before(known.stage);
+    const std::size_t drawn_earlier = std::max(
+        std::min(before, most), before * std::min(seen, drawn) / std::max<std::size_t>(drawn, 1));
+    if (!is_whole_ && before > kSureSample)
+      tally.switched += drawn_earlier - std::min(drawn_earlier, earlier.hosts);
     tally.has_failed = is_over_a_tenth(tally.evidence, tally.hosts) ||
                        is_over_a_tenth(earlier.evidence, std::max(earlier.hosts, drawn_earlier));
     tally.has_passed = (tally.hosts > 0 || (known.stage > 0 && absent == Absent::kLeftOut)) &&
                        !is_over_a_tenth(tally.hosts - tally.baked, tally.hosts);
   } else {
     tally.has_failed = is_most(tally.evidence, tally.hosts);
-    tally.has_passed = is_most(tally.baked, tally.hosts) && tally.waiting == 0;
+    // Hosts that are added meanwhile do not prolong it.
+    if (known.stage == kFleetStage)
+      tally.probation_left = probation_left(std::move(ages[ages[0].empty()]));
+    tally.has_passed = tally.probation_left == Duration::zero() && tally.waiting == 0;
   }
   // Failed hosts keep their turns, so no other host can switch.
   const auto blocks_queue = [&](std::size_t hosts) {
@@ -229,8 +265,8 @@ StageTally FleetView::tally(const ReleaseList& list, Time now, Absent absent) co
       tally.has_failed && needed > tally.running && needed <= kSureSample)
     tally.needed = static_cast<std::uint16_t>(needed);
   tally.has_failed |= tally.running < known.needed || release.state == ReleaseState::kFailed;
-  tally.has_passed &= !tally.has_failed;
   tally.evidence += earlier.evidence;
+  tally.has_passed &= !tally.has_failed && (plan == nullptr || tally.may_go_on());
   if (tally.failure == nullptr) tally.failure = earlier.failure;
 
   const std::size_t missing = tally.awaited.size() - (plan != nullptr ? tally.excused : 0);
@@ -238,6 +274,10 @@ StageTally FleetView::tally(const ReleaseList& list, Time now, Absent absent) co
       !tally.has_failed && !tally.awaited.empty() &&
       (tally.lacks_canaries || is_over_a_tenth(missing + tally.evidence, tally.hosts) ||
        blocks_queue(missing + tally.evidence));
+  if (!tally.has_failed && !tally.is_halted && !tally.ailing.empty() && !tally.may_go_on()) {
+    tally.is_halted = true;
+    tally.awaited = tally.ailing;
+  }
   tally.is_outage = tally.is_halted && control_group(list, now).is_unhealthy();
   return tally;
 }
@@ -268,14 +308,20 @@ ControlGroup FleetView::control_group(const ReleaseList& list, Time now,
   return group;
 }
 
-bool FleetView::may_be_stable(const ReleaseList& list, Time now) const {
-  std::size_t healthy = 0, hosts = 0;
+std::optional<bool> FleetView::is_established(const ReleaseList& list, const Release& release,
+                                              Time now) const {
+  std::size_t healthy = 0, hosts = 0, failing = 0;
   for (const auto& [id, host] : hosts_) {
-    const bool was_healthy = is_about(host.report, *list.newest()) && host.report.was_healthy;
+    const HostReport& report = host.report;
+    const Release* const runs = list.find(report.runs);
+    const bool was_healthy = is_about(report, *list.newest()) && runs != nullptr &&
+                             runs->content == release.content &&
+                             (report.was_healthy || report.age > 0);
     healthy += was_healthy;
-    hosts += was_healthy || (is_live(host, now) && !host.report.is_newcomer);
+    hosts += was_healthy || (is_live(host, now) && !report.is_newcomer);
+    failing += is_live(host, now) && report.state == FollowerState::kFailed;
   }
-  return hosts == 0 || is_most(healthy, hosts) || outcome(*list.newest()).stage == kRolloutComplete;
+  return hosts + failing > 0 ? std::optional(is_most(healthy, hosts)) : std::nullopt;
 }
 
 void FleetView::apply_progress(ReleaseList& list, Time now,

@@ -40,7 +40,7 @@ struct OwnersPoll {
 inline constexpr std::size_t kMaxJudgedHosts = 80;
 // A limit is needed because any holder of the name's link can sign reports with new keys.
 inline constexpr std::size_t kMaxKnownHosts = 50'000;
-// The bake time of the last stage, that of all hosts.
+// From the moment when most hosts have been healthy on a release. No failed check restarts it.
 inline constexpr Duration kProbation = std::chrono::minutes(10);
 // Time for a live host to react to a signed record, or for a follower to restart.
 inline constexpr Duration kReactionTime = std::chrono::seconds(10);
@@ -78,14 +78,22 @@ struct StageTally {
   std::size_t excused = 0;            // gone, or failed without evidence
   std::uint32_t healthy_seconds = 0;  // the least among the running ones
   const HostReport* failure = nullptr;
-  const HostReport* unsteady = nullptr;  // a canary whose check fails now and then
   std::vector<HostReport> awaited = {};  // the hosts that hold up the stage, each with its `why`
+  // Of all stages: the hosts that have switched, and those of them that are silent or have failed
+  // one of their last three checks, without being evidence.
+  std::size_t switched = 0;
+  std::vector<HostReport> ailing = {};
+  std::optional<Duration> probation_left = {};  // none before the probation, and after it
   bool has_failed = false, has_passed = false;
   bool lacks_canaries = false;
   bool is_halted = false;    // no evidence fails it, but it cannot go on at this moment
   bool is_outage = false;    // the control group fails too
   std::uint16_t needed = 0;  // for the StageOutcome, if the present reports fail the stage
 
+  // The one test of stages, turns and --wait. A host with evidence keeps its turn instead.
+  bool may_go_on(bool is_turn = false) const {
+    return !is_over_a_tenth(ailing.size() + (is_turn ? 0 : evidence), switched);
+  }
   std::string text() const;       // a summary of a canary stage
   std::string halt_text() const;  // the cause and the hosts; empty unless it is halted
 };
@@ -120,10 +128,6 @@ class FleetView {
   bool is_live(const Host& host, Time now) const;
   Duration silence(const Host& host, Time now) const;
   bool is_expected_back(const Host& host, Time now) const;
-  // For a silent host. An owner that has lost its report would not have heard of a shutdown either.
-  bool has_died(const Host& host) const {
-    return !host.report.has_stopped && host.poll + 1 >= polls_;
-  }
   HostStanding standing(const Host& host, const Release& release, Time now) const;
   StageOutcome outcome(const Release& release) const;
 
@@ -134,16 +138,21 @@ class FleetView {
   StageTally tally(const ReleaseList& list, Time now, Absent absent = Absent::kAwaited) const;
   // With `at`, a host is healthy only if its checks have passed from before that time until after.
   ControlGroup control_group(const ReleaseList& list, Time now, std::optional<Time> at = {}) const;
-  // False only if the reports show that most hosts have not been healthy on it.
-  bool may_be_stable(const ReleaseList& list, Time now) const;
+  // Whether most hosts run `release` of the list, and have been healthy on it. None without
+  // reports.
+  std::optional<bool> is_established(const ReleaseList& list, const Release& release,
+                                     Time now) const;
   // Applies the progress that hosts report: a passed last canary stage, and lost orders.
   void apply_progress(ReleaseList& list, Time now, std::optional<std::int64_t> unix_time) const;
   // Also applies evidence, which is final only when a publisher has signed it. Takes any list.
   ReleaseList assess(ReleaseList list, Time now, std::int64_t unix_time) const;
 
  private:
-  void count(StageTally& tally, const Host& host, HostStanding standing, const Release& release,
-             Time now) const;
+  // For a silent host. An owner that has lost its report would not have heard of a shutdown either.
+  bool has_died(const Host& host) const {
+    return !host.report.has_stopped && host.poll + 1 >= polls_;
+  }
+  bool has_switched(const Host& host, HostStanding standing, const Release& release) const;
 
   bool is_whole_;
   std::map<HostId, Host> hosts_;

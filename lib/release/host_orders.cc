@@ -56,10 +56,12 @@ bool HostOrders::has_rejected(const Release& release) const {
 }
 
 void HostOrders::on_switch(const Release& release) {
-  if (!memory_.installed || memory_.installed->content != release.content)
+  if (!memory_.installed || memory_.installed->content != release.content) {
     memory_.previous = std::exchange(memory_.installed, installation_of(release));
-  else if (releases_.find_same(release) != nullptr)
+    memory_.age = 0;
+  } else if (releases_.find_same(release) != nullptr) {
     memory_.installed = installation_of(release);
+  }
 }
 
 void HostOrders::set_current(const std::optional<ContentId>& content) {

@@ -79,6 +79,7 @@ void report_fields(Fields& fields, HostReport& report, ReleaseTag& passed) {
       fields.number(report.outcome.recoveries, kMaxRecoveries, "recoveries");
       fields.list(report.outcome.struck, kMaxReleases, "struck",
                   [&](ReleaseTag& tag) { fields.numbers("struck", tag); });
+      if (fields.has_more(1, report.age > 0)) fields.numbers("age", report.age);
     });
   });
 }
@@ -121,6 +122,7 @@ void memory_fields(Fields& fields, HostMemory& memory) {
     fields.number(memory.turn, tracker::Turn::State::kFailed, "turn");
     fields.numbers("turn", memory.turn_attempt);
     fields.flag(memory.is_newcomer, "newcomer");
+    if (fields.has_more(1, memory.age > 0)) fields.numbers("age", memory.age);
   });
 }
 

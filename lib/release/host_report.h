@@ -83,8 +83,9 @@ struct HostReport {
   ReleaseTag release = 0;
   StageOutcome outcome = {};
   // On the current release: the healthy time without interruption, and the age of the passed check
-  // that ends it. Both are on the host's own steady clock.
+  // that ends it, or kCheckFails unless the last three have passed. Both are on the host's clock.
   std::uint32_t healthy_seconds = 0, checked_ms = kNoCheck;
+  std::uint32_t age = 0;   // see HostMemory::age; 0 before version 0.5
   std::uint32_t zone = 0;  // zone_hash()
   // The last release for which it was a canary, unless that or a later one is promoted.
   std::uint32_t last_canary = 0;
@@ -102,6 +103,7 @@ struct HostReport {
   std::string output = {};       // kFailed: the end of the command's or check's output
 
   bool is_legacy() const { return version == FollowerVersion::k0_1; }
+  bool is_unsteady() const { return was_healthy && checked_ms == kCheckFails; }
 
   // The key in `host` is taken from `key`. Texts over their limits are truncated.
   Bytes seal(const Signer& key, const Secret& name_secret) const;
@@ -154,6 +156,9 @@ struct HostMemory {
   tracker::Turn::State turn = tracker::Turn::State::kNone;  // never kWaiting
   ReleaseTag turn_attempt = 0;
   bool is_newcomer = false;
+  // 1 plus the seconds since it was first healthy on `installed`, up to kProbation; 0: it never
+  // was.
+  std::uint32_t age = 0;
 
   Bytes encode() const;
   static std::optional<HostMemory> decode(ByteView bytes);

@@ -169,8 +169,9 @@ std::set<ContentId> Publication::contents_in_use() const {
   std::set<ContentId> contents;
   for (const auto& [id, host] : fleet_.hosts())
     if (const Release* const runs = top_.find(host.report.runs)) contents.insert(runs->content);
-  if (const auto next = changed(merged()); next && next->fallback() != nullptr)
-    contents.insert(next->fallback()->content);
+  if (const auto next = changed(merged()); next && next->newest() != nullptr)
+    for (const Release* kept : {next->fallback(), next->last_proven()})
+      if (kept != nullptr) contents.insert(kept->content);
   return contents;
 }
 
@@ -208,15 +209,29 @@ Status Publication::prepare(const OwnersPoll& poll) {
                  "for that tracker or for a host"};
   const ReleaseList list = merged();
   const Release* const newest = list.newest();
-  is_stable_ = newest != nullptr && fleet_.may_be_stable(list, now_);
+  is_stable_ = newest != nullptr && fleet_.is_established(list, *newest, now_) != false;
+  for (const Release& one : list.releases)
+    if (one.state == ReleaseState::kPromoted && fleet_.is_established(list, one, now_) == true)
+      established_ = one;
   if (adds_release()) {
     release.time = unix_ms() / 1000;
     release.nonce = static_cast<std::uint32_t>(1 + random_.below(UINT32_MAX));
     if (change_.kind == Kind::kRollBack) return prepare_roll_back(list);
-    if (newest != nullptr && fleet_.tally(list, now_).has_failed) failed_ = {*newest};
-    if (!failed_.empty() && newest->state == ReleaseState::kPromoted)
-      notify(absl::StrCat("release ", newest->number,
-                          " fails on its hosts, and this publish makes that final"));
+    if (newest != nullptr && fleet_.tally(list, now_).has_failed) {
+      // A host that has left it, and is healthy again, shows that there is no outage.
+      const bool is_compared = std::ranges::any_of(fleet_.hosts(), [&](const auto& one) {
+        const HostReport& host = one.second.report;
+        return host.has_rejected && !host.is_newcomer && host.runs != host.number &&
+               host.healthy_seconds > 0 && fleet_.is_live(one.second, now_);
+      });
+      if (established_ != *newest || is_compared) failed_ = {*newest};
+      if (newest->state == ReleaseState::kPromoted)
+        notify(absl::StrCat("release ", newest->number, " fails on its hosts, ",
+                            failed_.empty()
+                                ? "but stays the fallback: most run it, and were healthy on it. If "
+                                  "it is at fault, roll back to the release before it by number"
+                                : "and this publish makes that final"));
+    }
     if (const Release* same = list.find_content(release.content);
         same != nullptr && same->state == ReleaseState::kFailed && !change_.starts_over)
       notify(absl::StrCat("release ", same->number, " of ", config_.name,
@@ -432,10 +447,16 @@ ReleaseList Publication::merged() const {
 // Any release is a better fallback than none. One that a concurrent publisher has just added is
 // healthy nowhere yet.
 void Publication::append(ReleaseList& list, Release release) const {
-  if (list.fallback() != nullptr) {
-    Release& last = list.releases.back();
-    last.is_unproven = last.state == ReleaseState::kPromoted &&
-                       (base_.find_same(last) != nullptr ? !is_stable_ : last.hosts > 0);
+  const Release* const established = established_ ? list.find_same(*established_) : nullptr;
+  const bool has_fallback = list.fallback() != nullptr;
+  for (Release& one : list.releases) {
+    one.has_passed_probation |= fleet_.outcome(one).stage == kRolloutComplete;
+    if (&one == list.newest() && has_fallback)
+      one.is_unproven = base_.find_same(one) != nullptr ? !is_stable_ : one.hosts > 0;
+    else if (established != nullptr && established->state == ReleaseState::kPromoted &&
+             &one >= established)
+      one.is_unproven = &one != established;
+    one.is_unproven &= one.state == ReleaseState::kPromoted && !one.has_passed_probation;
   }
   list.add(std::move(release));
 }

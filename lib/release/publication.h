@@ -77,7 +77,7 @@ struct Published {
   bool is_repeated = false;        // the history had this order already
   // Of a dry run: followers may have the content on disk, even if no peer serves it.
   bool may_be_on_hosts = false;
-  // A dry run lists the contents that hosts run, and the fallback's content after the change.
+  // A dry run lists the contents that hosts run, and the fallback and last proven one after it.
   std::set<ContentId> in_use = {};
 };
 
@@ -154,9 +154,10 @@ class Publication {
   bool is_split_ = false;  // another record has the same rank
   ReleaseList base_;       // the list at the end of the step kRead
   std::optional<Rank> base_rank_;
-  std::vector<ReleaseList> others_;  // of at least its rank
-  std::vector<Release> failed_;      // the releases that this change marks as failed
-  bool is_stable_ = false;           // the newest release of the base may become the fallback
+  std::vector<ReleaseList> others_;     // of at least its rank
+  std::vector<Release> failed_;         // the releases that this change marks as failed
+  std::optional<Release> established_;  // the newest promoted one that most hosts run, healthy once
+  bool is_stable_ = false;              // the newest release of the base may become the fallback
   bool is_repeated_ = false;
   Time forked_at_ = kNever;
   bool owners_are_steady_ = false;  // all have been up since before the base was signed

@@ -95,7 +95,10 @@ void state_fields(Fields& fields, const ReleaseList& list, Release& release) {
   if (!list.origin) return;
   fields.numbers("state", release.promotions, release.hosts, release.max_unavailable,
                  release.restores);
-  if (fields.has_more(1, release.is_unproven)) fields.flag(release.is_unproven, "unproven");
+  if (!fields.has_more(1, release.is_unproven || release.has_passed_probation)) return;
+  fields.flag(release.is_unproven, "unproven");
+  if (fields.has_more(1, release.has_passed_probation))
+    fields.flag(release.has_passed_probation, "proven");
 }
 
 // `list` has the stages and times of the wire, and `bake_seconds` the real bake time.
@@ -241,9 +244,14 @@ const Release* ReleaseList::fallback() const {
   });
 }
 
+const Release* ReleaseList::last_proven() const {
+  return find_last(releases,
+                   [](const Release& one) { return one.is_good() && one.has_passed_probation; });
+}
+
 bool ReleaseList::is_needed(const Release& listed) const {
   const Release* const good = newest()->restores != 0 && fallback() ? fallback() : last_good();
-  return &listed == newest() || &listed == good ||
+  return &listed == newest() || &listed == good || &listed == last_proven() ||
          (good != nullptr && &listed == last_good(good->content));
 }
 
@@ -271,7 +279,7 @@ void ReleaseList::add(Release release) {
       releases.empty() ? std::max<std::uint64_t>(release.number, 1) : releases.back().number + 1;
   if (const Release* same = find_content(release.content)) release.has_copies |= same->has_copies;
   if (release.canary) release.state = ReleaseState::kCanary;
-  release.is_unproven = false;
+  release.is_unproven = release.has_passed_probation = false;
   releases.push_back(std::move(release));
   shrink_to_fit();
 }
@@ -284,7 +292,7 @@ void ReleaseList::shrink_to_fit() {
       releases.erase(spare);
       continue;
     }
-    // Three releases fit once one of them has no note.
+    // The needed releases fit without their notes.
     const auto noted =
         std::ranges::find_if(releases, [](const Release& one) { return !one.note.empty(); });
     P2P_CHECK(noted != releases.end());

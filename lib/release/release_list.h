@@ -44,6 +44,9 @@ struct CanaryStage {
   std::uint32_t drawn(std::uint8_t stage) const {
     return stage == 0 ? canaries : waves[stage - 1].hosts;
   }
+  std::size_t drawn_before(std::uint8_t stage) const {
+    return stage == 0 ? 0 : drawn(stage - 1) + drawn_before(stage - 1);
+  }
   // kFleetStage for a host that is no canary.
   std::uint8_t stage_of(const HostId& host, const ContentId& content,
                         const std::string& host_zone) const;
@@ -139,9 +142,10 @@ struct Release {
   std::uint32_t hosts = 0;            // that were alive when it was published
   std::uint32_t max_unavailable = 0;  // 0: no limit
   std::uint64_t restores = 0;         // the release that a rollback has published again
-  // It was replaced before it had been healthy on most hosts, so it is no fallback. A publisher
-  // before version 0.4 resets this.
+  // Most hosts did not run it, or had not been healthy on it, at a later order. So it is no
+  // fallback. A publisher before version 0.4 resets this, and one before 0.5 the next.
   bool is_unproven = false;
+  bool has_passed_probation = false;  // set by the order that replaces it
 
   void apply(ReleaseEvent event);
   ReleaseTag tag() const;
@@ -173,7 +177,8 @@ struct ReleaseList {
   // The last good release before the newest, or its target. Hosts move only to one of these two.
   const Release* fallback() const;
 
-  // Whether it is the newest release, or one of the last two good ones, which a rollback may need.
+  const Release* last_proven() const;  // the newest promoted release that has passed its probation
+  // Whether a rollback may need it: the newest, the last two good ones, and the last proven one.
   bool is_needed(const Release& listed) const;
 
   // Applies the event to the release with this tag, if it is listed.
@@ -183,8 +188,7 @@ struct ReleaseList {
   // Gives the newest release the state and the limit that it has after an operator's promotion.
   void force(const Release& promoted);
   // Appends the release with the next number, or to an empty list with its own. Drops the oldest
-  // ones that no longer fit, but not the last two good ones: the later of them may still turn out
-  // to be bad.
+  // ones that no longer fit and are not needed.
   void add(Release release);
 
   Bytes encode() const;

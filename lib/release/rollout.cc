@@ -20,6 +20,8 @@ std::uint32_t turn_id(const Release& release) { return release.nonce + release.p
 HostReport as_stopped(HostReport report, const tracker::ShownRollout& shown) {
   report.has_stopped = true;
   ++report.sequence.second;
+  // It cannot tell any more whether its failure in the probation was an outage.
+  report.has_rejected &= !report.was_healthy || report.outcome.stage != kFleetStage;
   // A stopped canary has not completed its bake time, however long its report is watched.
   if (shown.bake_left > 0 && report.state == FollowerState::kCurrent)
     report.state = FollowerState::kFetching;
@@ -31,19 +33,23 @@ HostRollout::HostRollout(RolloutConfig config, HostMemory stored, std::optional<
   HostMemory& memory = orders_.memory();
   if (const std::uint32_t before = std::exchange(memory.machine, config_.host.machine);
       before != memory.machine) {
-    memory.canary_number = memory.canary_tag = 0;
+    memory.canary_number = memory.canary_tag = memory.age = 0;
     memory.turn = TurnState::kNone;
     // The machine that this disk was cloned from was never healthy, so it may have been the cause.
     if (before != 0 && memory.is_newcomer) memory.rejected.clear();
     memory.is_newcomer = before != 0 || !current;
   }
   orders_.set_current(current);
-  is_started_ = is_serving() && memory.turn != TurnState::kSwitching;
+  is_started_ = is_serving() && (memory.turn != TurnState::kSwitching || memory.age > 0);
   // A host that has no release yet reports too, so that it can be drawn for the first one.
   report();
 }
 
 void HostRollout::advance(Time now) {
+  constexpr Duration kSecond = std::chrono::seconds(1);
+  if (std::uint32_t& age = orders_.memory().age; age > 0 && watch_)
+    age = static_cast<std::uint32_t>(std::min(
+        age + (now - Time()) / kSecond - (now_ - Time()) / kSecond, 1 + kProbation / kSecond));
   now_ = now;
   if (healthy_from_ && heartbeat_at_ < now - kMaxHeartbeatDelay)
     healthy_from_ = healthy_until_ = now;
@@ -98,6 +104,8 @@ void HostRollout::on_releases(RecordRank rank, const ReleaseList& releases, Time
   is_unsigned_ = listed->canary.has_value();
   if (is_first || watch_->outcome().attempt != listed->attempt()) {
     watch_.emplace(config_.host, *listed, memory.outcome, memory.canary_number != 0, now);
+    // The same bytes get a new probation.
+    if (!is_first && runs(listed)) memory.age = std::min(memory.age, 1u);
     polled_ = FleetView::Scope::kStatus;
     left_alone_at_ = kNever;
     prefetch_at_ = now;
@@ -178,7 +186,7 @@ void HostRollout::set_target(const std::optional<Release>& chosen) {
     actions_.push_back(RolloutNews{RolloutNews::Kind::kRollingBack, *chosen});
   if (before) config_.legacy_uptime.reset();
   retry_.reset();
-  all_failed_checks_ = 0;
+  failed_commands_ = 0;
   is_in_outage_ = false;
   retry_at_ = suspected_at_ = kNever;
   phase_ = Phase::kFetching;
@@ -219,9 +227,12 @@ void HostRollout::on_staged(Time now) {
 }
 
 // A host that serves nothing, rolls back, or is still down from its last turn takes nothing away by
-// its switch. So the hosts that a release has broken are the first to get the next one.
+// its switch. So the hosts that a release has broken are the first to get the next one. A
+// failure on the fallback may be an outage, which must not lift the limit.
 std::uint32_t HostRollout::turn_limit() const {
-  const bool is_down = !is_serving() || orders_.memory().turn == TurnState::kSwitching;
+  const bool has_worked = orders_.memory().age > 0 && runs(orders_.releases().fallback());
+  const bool is_down =
+      !is_serving() || (orders_.memory().turn == TurnState::kSwitching && !has_worked);
   return is_down || orders_.is_rollback(*target_) ? 0 : target_->max_unavailable;
 }
 
@@ -231,6 +242,9 @@ void HostRollout::pass_gate() {
   const bool is_rollback = orders_.is_rollback(*target_);
   if (gate_.state() != SwitchGate::State::kOpen && !is_rollback) return;
   HostMemory& memory = orders_.memory();
+  // It fails already, and no other host will be left to tell whether that has ended.
+  memory.is_newcomer |= (is_broken_ || failed_checks_ > 0) && !has_control_group() &&
+                        runs(orders_.releases().fallback());
   orders_.on_switch(*target_);
   if (!is_rollback && is_serving()) {
     memory.turn = TurnState::kSwitching;
@@ -240,6 +254,7 @@ void HostRollout::pass_gate() {
   phase_ = Phase::kStarting;
   switched_at_ = now_;
   is_started_ = is_broken_ = false;
+  checks_to_pass_ = 0;
   healthy_from_.reset();
   check_at_ = kNever;
   save_memory();
@@ -276,6 +291,7 @@ void HostRollout::on_installed(const std::optional<Failure>& failure, bool is_cu
   if (is_current) {
     is_started_ = !failure;
     failed_checks_ = 0;
+    failed_commands_ = failure ? failed_commands_ + 1 : 0;
   }
   if (failure) {
     retry_at_ = now + retry_.current();
@@ -302,14 +318,15 @@ void HostRollout::on_checked(const std::optional<Failure>& failure, Time now) {
   check_at_ = now + *config_.check_interval;
   const bool is_of_target = target_ && runs(&*target_) && phase_ != Phase::kFetching;
   failed_checks_ = failure ? failed_checks_ + 1 : 0;
+  checks_to_pass_ = failure ? kFailedChecks : std::max(checks_to_pass_ - 1, 0);
   if (failure) {
-    healthy_from_.reset();
-    config_.legacy_uptime.reset();
     is_broken_ |= failed_checks_ >= kFailedChecks;
+    // Among many canaries, some would otherwise always be beginning again.
+    if (is_broken_ || healthy_until_ < bake_end()) healthy_from_.reset();
+    config_.legacy_uptime.reset();
   }
   if (failure && is_of_target) {
     failure_ = *failure;
-    ++all_failed_checks_;
     if (failed_checks_ == kFailedChecks) fail(*failure, std::nullopt);
     if (failed_checks_ > kFailedChecks) suspect();
   } else if (!failure) {
@@ -325,6 +342,9 @@ void HostRollout::become_healthy() {
   if (!healthy_from_)
     healthy_from_ = now_ - std::exchange(config_.legacy_uptime, {}).value_or(Duration());
   healthy_until_ = now_;
+  memory.age = std::max(memory.age, 1u);
+  // A failure without health before it said nothing about the release, so the host tries again.
+  if (memory.is_newcomer) memory.rejected.clear();
   is_broken_ = is_in_outage_ = memory.is_newcomer = false;
   // It is up again, so it needs a turn for the next release.
   if (target_ && !runs(&*target_) && memory.turn == TurnState::kSwitching)
@@ -333,7 +353,7 @@ void HostRollout::become_healthy() {
     return;
   if (!was_baked && now_ >= bake_end()) {
     heartbeat_at_ = now_;
-    if (watch_->scope(true) != FleetView::Scope::kStatus) watch_->poll_soon(now_);
+    watch_->poll_soon(now_);
   }
   suspected_at_ = kNever;
   std::erase(memory.rejected, target_->tag());
@@ -355,13 +375,19 @@ void HostRollout::fail(const Failure& failure, std::optional<Duration> retry) {
   if (!runs(&*target_)) return;
   is_broken_ = true;
   healthy_from_.reset();
-  suspect();
+  if (failed_commands_ != 1) suspect();
 }
 
 // A failure on the fallback, or after the probation, says nothing about the release.
 bool HostRollout::is_on_trial() const {
   return is_target(*orders_.newest()) ? watch_->outcome().stage != kRolloutComplete
                                       : !runs(orders_.releases().fallback());
+}
+
+// The owners may have been down when it ended, so a failure needs the reports of all hosts.
+bool HostRollout::may_be_past_probation() const {
+  return watch_ && watch_->outcome().stage == kFleetStage &&
+         std::chrono::seconds(orders_.memory().age) > kProbation;
 }
 
 // Otherwise all hosts switch at once, and none is left to compare with.
@@ -375,6 +401,8 @@ bool HostRollout::has_control_group() const {
 void HostRollout::suspect() {
   HostMemory& memory = orders_.memory();
   if (!is_on_trial() || orders_.has_rejected(*target_) || suspected_at_ != kNever) return;
+  // Evidence needs a host that was healthy on an earlier release.
+  memory.is_newcomer |= own_report().has_just_joined && orders_.releases().fallback() != nullptr;
   if (!memory.is_newcomer) {
     memory.turn = TurnState::kSwitching;
     memory.turn_attempt = turn_id(*target_);
@@ -413,20 +441,20 @@ void HostRollout::reject() {
 }
 
 Time HostRollout::bake_end() const {
-  if (!healthy_from_ || !runs(orders_.newest()) || !is_target(*orders_.newest())) return kNever;
-  if (is_baking())
-    return *healthy_from_ + std::chrono::seconds(orders_.newest()->canary->bake_seconds);
-  return watch_->outcome().stage == kFleetStage ? *healthy_from_ + kProbation : kNever;
+  return healthy_from_ && is_baking() && runs(orders_.newest()) && is_target(*orders_.newest())
+             ? *healthy_from_ + std::chrono::seconds(orders_.newest()->canary->bake_seconds)
+             : kNever;
 }
 
 // ---- reports ----
 
 FleetView::Scope HostRollout::poll_scope() const {
-  const bool is_about_to_switch = gate_.state() == SwitchGate::State::kClaiming;
   const bool is_in_doubt = std::min(suspected_at_, left_alone_at_) != kNever;
-  return has_control_group() && (is_in_doubt || (is_broken_ && is_about_to_switch))
-             ? FleetView::Scope::kSample
-             : watch_->scope(runs(orders_.newest()));
+  const bool needs_sample =
+      has_control_group()
+          ? is_in_doubt || (gate_.is_next() && (is_broken_ || !orders_.newest()->canary))
+          : is_in_doubt && may_be_past_probation();
+  return needs_sample ? FleetView::Scope::kSample : watch_->scope(runs(orders_.newest()));
 }
 
 void HostRollout::on_report(const HostReport& report, Time now, const ReportLease& lease) {
@@ -442,11 +470,14 @@ void HostRollout::on_reports_end(const OwnersPoll& poll, Time now) {
   orders_.apply(watch_->outcome());
   if (!has_control_group()) {
     undo_lone_rollback();
-    reject();
+    if (poll.is_settled() || !may_be_past_probation()) reject();
   } else if (scope == FleetView::Scope::kSample && poll.is_settled()) {
     compare_with_control_group();
   }
-  gate_.on_poll_end(poll, now);
+  const bool is_judged =
+      gate_.serial() != 0 && scope != FleetView::Scope::kStatus && is_target(*orders_.newest());
+  gate_.on_poll_end(
+      poll, !is_judged || watch_->fleet().tally(orders_.releases(), now).may_go_on(true), now);
   reconsider();
 }
 
@@ -472,7 +503,7 @@ HostReport HostRollout::own_report() const {
   if (healthy_from_) {
     own.healthy_seconds =
         static_cast<std::uint32_t>((healthy_until_ - *healthy_from_) / std::chrono::seconds(1));
-    if (config_.check_interval)
+    if (config_.check_interval && checks_to_pass_ == 0)
       own.checked_ms =
           1 + static_cast<std::uint32_t>((now_ - healthy_until_) / std::chrono::milliseconds(1));
   }
@@ -481,14 +512,16 @@ HostReport HostRollout::own_report() const {
   own.is_failing = (is_broken_ && !(is_running_it && runs(newest))) ||
                    (!is_running_it && phase_ == Phase::kStarting && is_down &&
                     now_ > switched_at_ + kHostSilence);
-  own.was_healthy = runs(newest) && !memory.is_newcomer && !is_down;
+  own.age = memory.age;
+  own.was_healthy = runs(newest) && memory.age > 0;
   own.has_just_joined = !orders_.current() ||
                         (!memory.previous && runs(newest) && !runs(orders_.releases().fallback()));
   own.has_rejected = orders_.has_rejected(*newest) && left_alone_at_ == kNever;
   if (const bool is_failing_now = is_running_it && phase_ == Phase::kFailed;
       is_failing_now || orders_.has_rejected(*newest)) {
     own.state = FollowerState::kFailed;
-    own.is_unconfirmed = !own.has_rejected && runs(newest) && is_on_trial();
+    own.is_unconfirmed =
+        !own.has_rejected && runs(newest) && (is_on_trial() || failed_commands_ == 1);
     own.why = is_failing_now ? failure_.why : memory.why;
     own.output = is_failing_now ? failure_.output : memory.output;
   } else if (!is_running_it || gate_.state() == SwitchGate::State::kWaiting) {
@@ -500,10 +533,8 @@ HostReport HostRollout::own_report() const {
     own.is_starting = phase_ != Phase::kFetching || gate_.state() != SwitchGate::State::kIdle ||
                       (is_down && runs(newest));
   }
-  if (is_running_it && is_baking() && phase_ != Phase::kFailed &&
-      all_failed_checks_ >= kFailedChecks) {
-    own.why =
-        absl::StrCat(all_failed_checks_, " checks have failed, and each restarts the bake time");
+  if (is_running_it && runs(newest) && phase_ != Phase::kFailed && checks_to_pass_ > 0) {
+    own.why = "one of its last three checks has failed";
     own.output = failure_.output;
   }
   return own;
@@ -515,8 +546,9 @@ SendReport HostRollout::describe() const {
   const HostReport& own = action.report;
   tracker::Turn& turn = action.mark.turn = {memory.turn, config_.host.hash(), memory.turn_attempt};
   if (!watch_) return action;
-  // A broken host that is not in the canary stage must not block it.
-  if (turn.state == TurnState::kSwitching && own.is_failing && orders_.newest()->canary)
+  // A host that was broken before must block neither a canary stage nor the queue.
+  if (turn.state == TurnState::kSwitching &&
+      ((own.is_failing && orders_.newest()->canary) || (own.is_newcomer && is_broken_)))
     turn.state = TurnState::kFailed;
   if (gate_.state() != SwitchGate::State::kIdle && is_serving())
     turn = {
@@ -526,9 +558,12 @@ SendReport HostRollout::describe() const {
 
   const Release& newest = *orders_.newest();
   const bool is_current = own.state == FollowerState::kCurrent;
-  // Healthy hosts of earlier waves would crowd the open one out of the sample.
-  action.is_polled = newest.canary ? own.is_canary && (is_baking() || !is_current)
-                                   : is_unsigned_ && (own.is_canary || is_current);
+  // Healthy hosts of large earlier stages would crowd the open one out of the sample.
+  action.is_polled =
+      newest.canary ? own.is_canary &&
+                          (is_baking() || !is_current || own.is_unsteady() ||
+                           newest.canary->drawn_before(memory.outcome.stage) <= kMaxListedCanaries)
+                    : is_unsigned_ && (own.is_canary || is_current);
   // Under a limit, an owner that the host has left would go on counting its turn.
   action.to_all_owners =
       (action.is_polled && (own.is_canary || config_.host.rank() % std::max(newest.hosts, 1u) <
@@ -589,8 +624,8 @@ void HostRollout::report(bool has_stopped) {
 }
 
 void HostRollout::save_memory() {
-  if (orders_.memory() == saved_memory_) return;
   HostMemory memory = orders_.memory();
+  if (memory.age > 0) memory.age -= (memory.age - 1) % kSavedAgeStep;
   // After a restart, it could no longer ask whether that was an outage.
   if (left_alone_at_ != kNever) std::erase(memory.rejected, orders_.newest()->tag());
   if (memory == saved_memory_) return;
@@ -607,7 +642,9 @@ void HostRollout::stop(Time now) {
 // The release may have cut the host off. The control group is asked once an owner responds again.
 Time HostRollout::lone_rollback_time() const {
   const Time since = std::max(suspected_at_, polled_at_);
-  return config_.rolls_back && !is_in_outage_ && since != kNever ? since + kClaimTimeout : kNever;
+  return config_.rolls_back && !is_in_outage_ && !may_be_past_probation() && since != kNever
+             ? since + kClaimTimeout
+             : kNever;
 }
 
 void HostRollout::undo_lone_rollback() {
@@ -637,8 +674,7 @@ void HostRollout::on_timeout(Time now) {
   const bool polls_turn = gate_.on_timeout(now), polls_stage = watch_->on_timeout(now);
   reconsider();
   // A poll replaces the one before it, and every poll includes the status.
-  if (polls_stage || (polls_turn && gate_.state() == SwitchGate::State::kClaiming))
-    polled_ = poll_scope();
+  if (polls_stage || (polls_turn && gate_.is_next())) polled_ = poll_scope();
   if (polls_stage || polls_turn) {
     polled_at_ = std::min(polled_at_, now);
     actions_.emplace_back(PollReports{polled_});

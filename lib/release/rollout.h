@@ -38,8 +38,11 @@ inline constexpr Duration kInstallHeartbeat = std::chrono::seconds(15);
 inline constexpr Duration kIdleHeartbeat = std::chrono::seconds(30);
 // A canary whose heartbeat is this late was frozen, and begins the bake time again.
 inline constexpr Duration kMaxHeartbeatDelay = std::chrono::seconds(5);
-// This many failed checks in a row fail the host. Each one restarts the bake time.
+// This many failed checks in a row fail the host, and a rollout goes on only after as many passed
+// ones. Each failed check restarts an unfinished bake time.
 inline constexpr int kFailedChecks = 3;
+// HostMemory::age is saved in steps of this many seconds.
+inline constexpr std::uint32_t kSavedAgeStep = 30;
 // While its checks may confirm a canary's failure, a waiting host reports more often: after this
 // time for each host of the fleet.
 inline constexpr Duration kControlHeartbeatPerHost = std::chrono::milliseconds(10);
@@ -157,6 +160,7 @@ class HostRollout {
   void become_healthy();
   void fail(const Failure& failure, std::optional<Duration> retry);
   bool is_on_trial() const;
+  bool may_be_past_probation() const;
   bool has_control_group() const;
   void suspect();
   void compare_with_control_group();
@@ -200,8 +204,8 @@ class HostRollout {
   bool is_broken_ = false;            // its command or check has failed the host
   std::optional<Time> healthy_from_;  // the first and the last passed check without interruption
   Time healthy_until_{};
-  int failed_checks_ = 0;  // in a row
-  int all_failed_checks_ = 0;
+  int failed_checks_ = 0, failed_commands_ = 0;  // in a row
+  int checks_to_pass_ = 0;                       // until the last kFailedChecks have passed
 
   Backoff retry_{kFirstReleaseRetry, kLastReleaseRetry}, prefetch_retry_ = retry_;
 

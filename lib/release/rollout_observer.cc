@@ -71,7 +71,8 @@ RolloutProgress RolloutObserver::on_poll_end(const OwnersPoll& poll, Time now,
     return progress;
   }
 
-  if (const Release* good = list.last_good(release_.content)) progress.last_good = good->number;
+  if (const Release* good = list.last_good(release_.content); good && release_.restores == 0)
+    progress.last_good = good->number;
   const std::optional<CanaryStage>& signed_stage = releases_.newest()->canary;
   if (release_.state == ReleaseState::kPromoted) {
     if (signed_stage) progress.unsigned_event = ReleaseEvent::kPassed;
@@ -92,14 +93,17 @@ RolloutProgress RolloutObserver::on_poll_end(const OwnersPoll& poll, Time now,
     progress.stages = tally.stages;
     progress.bake_seconds = release_.canary->bake_seconds;
     progress.healthy_seconds = std::min(tally.healthy_seconds, *progress.bake_seconds);
-    if (tally.has_failed && now >= settled_at_) {
-      progress.outcome = Outcome::kFailed;
-      progress.unsigned_event = ReleaseEvent::kFailed;
-    }
+    if (tally.has_failed && now >= settled_at_) progress.outcome = Outcome::kFailed;
   } else {
     judge_fleet(progress, tally, missing_hosts(progress, poll, unix_time), now);
   }
-  if (progress.unsigned_event) progress.release.apply(*progress.unsigned_event);
+  if (progress.outcome == Outcome::kFailed && tally.has_failed) {
+    progress.release.apply(ReleaseEvent::kFailed);
+    // An outage looks the same, so only a rollback ends a release that most hosts have run healthy.
+    if (release_.canary || (release_.state == ReleaseState::kPromoted &&
+                            fleet_.is_established(list, release_, now) != true))
+      progress.unsigned_event = ReleaseEvent::kFailed;
+  }
   return progress;
 }
 
@@ -111,22 +115,20 @@ bool RolloutObserver::is_unresponsive(const FleetView::Host& host, Time now) con
          std::min(silence, now - *promoted_at_) > kReactionTime;
 }
 
-void RolloutObserver::sort_hosts(RolloutProgress& progress, Time now) {
+void RolloutObserver::sort_hosts(RolloutProgress& progress, Time now) const {
   using enum HostStanding;
   for (const auto& [id, host] : fleet_.hosts()) {
     const HostReport& report = host.report;
     const auto earlier =
         report.is_starting ? before_renumbering(release_, releases_, report) : std::nullopt;
     const HostStanding standing = fleet_.standing(host, earlier ? *earlier : release_, now);
-    const bool is_alive = fleet_.is_live(host, now);
-    if (is_alive) seen_alive_.insert(id);
     if (standing == kGone || (!earlier && is_unresponsive(host, now)))
       progress.down.push_back(report);
     else if (standing == kTroubled || standing == kFailed || standing == kEvidence)
       progress.failed.push_back(as_failed(report));
-    else if (report.is_forked && is_alive && now - host.state_since > kForkTimeout)
+    else if (report.is_forked && fleet_.is_live(host, now) && now - host.state_since > kForkTimeout)
       progress.failed.emplace_back(report).state = FollowerState::kFailed;
-    else if (standing == kHealthy)
+    else if (standing == kHealthy && !report.is_unsteady())
       ++progress.current;
     else
       progress.pending.push_back(report);
@@ -134,7 +136,8 @@ void RolloutObserver::sort_hosts(RolloutProgress& progress, Time now) {
   }
 }
 
-// Names the hosts that ran the previous release and have not been heard, if most are such.
+// Names the hosts that ran an earlier release and have not been heard, if most are such. They
+// stay missing however many releases follow.
 std::string RolloutObserver::missing_hosts(const RolloutProgress& progress, const OwnersPoll& poll,
                                            std::int64_t unix_time) const {
   const Release* const previous = releases_.fallback();
@@ -147,16 +150,23 @@ std::string RolloutObserver::missing_hosts(const RolloutProgress& progress, cons
   for (const auto& [id, host] : fleet_.hosts()) known += is_old(host.report);
   for (const HostReport& host : progress.down) {
     absent += is_old(host);
-    if (!host.has_stopped && is_old(host) && host.runs >= previous->number)
-      missing.emplace_back(host).why.clear();
+    if (!host.has_stopped && is_old(host) && host.runs > 0) missing.emplace_back(host).why.clear();
   }
-  // Owners that have started since then may never have heard of the hosts.
-  const bool may_lack = poll.longest_uptime && release_.promotions == 0 &&
-                        *poll.longest_uptime < std::chrono::seconds(unix_time - 1 - previous->time);
-  const std::size_t unknown = may_lack ? std::max<std::size_t>(previous->hosts, known) - known : 0;
+  // Owners that have started since a release may never have heard of its hosts.
+  std::size_t unknown = 0;
+  std::uint64_t ran = 0;
+  for (const Release& one : releases_.releases) {
+    if (&one != releases_.newest() && poll.longest_uptime &&
+        *poll.longest_uptime < std::chrono::seconds(unix_time - 1 - one.time)) {
+      unknown = std::max<std::size_t>(one.hosts, known) - known;
+      ran = one.number;
+    }
+    if (one.promotions > 0 && one.number > ran) unknown = 0;
+  }
   if (missing.size() + unknown <= known - absent) return "";
   return absl::StrCat(
-      "halted, waiting for most hosts that ran release ", previous->number, ": ",
+      "halted, waiting for most hosts that ran release ",
+      missing.empty() ? ran : missing.front().runs, ": ",
       missing.empty() ? "" : names_text(missing) + ", which `p2p drain HOST` retires",
       missing.empty() || unknown == 0 ? "" : "; ",
       unknown == 0 ? ""
@@ -164,40 +174,32 @@ std::string RolloutObserver::missing_hosts(const RolloutProgress& progress, cons
                          " that these trackers have not heard of, which --promote leaves out");
 }
 
-// A host that dies after a healthy report is no evidence, unless most do so under this watch.
-bool RolloutObserver::have_most_died(RolloutProgress& progress, Time now) const {
-  const auto has_died = [&](const HostReport& host) {
-    const FleetView::Host& known = fleet_.hosts().at(host.host);
-    return is_about(host, release_) && host.was_healthy && seen_alive_.contains(host.host) &&
-           fleet_.has_died(known) && !fleet_.is_expected_back(known, now);
-  };
-  if (static_cast<std::size_t>(std::ranges::count_if(progress.down, has_died)) <= progress.current)
-    return false;
-  for (const HostReport& host : progress.down)
-    if (has_died(host)) progress.failed.push_back(as_failed(host));
-  std::erase_if(progress.down, has_died);
-  return true;
-}
-
 void RolloutObserver::judge_fleet(RolloutProgress& progress, const StageTally& tally,
                                   const std::string& missing, Time now) const {
-  const bool has_failed =
-      (tally.stage != kRolloutComplete && have_most_died(progress, now)) || tally.has_failed;
+  const bool has_failed = tally.has_failed;
   const std::size_t failed = progress.failed.size();
   const std::size_t hosts = progress.current + failed + progress.pending.size();
+  // Machines that were added meanwhile, and have not been healthy yet, may just be slow to boot.
+  const std::size_t added = std::min<std::size_t>(
+      std::ranges::count_if(
+          progress.failed,
+          [](const HostReport& host) { return host.is_newcomer && host.runs != 0; }),
+      release_.hosts > 0 && hosts > release_.hosts ? hosts - release_.hosts : 0);
+  const bool fails_on_many = is_over_a_tenth(failed - added, hosts - added);
   progress.text = has_failed && failed == 0 ? "it has failed on hosts that are gone"
                   : hosts == 0              ? "no host follows the name yet"
                                             : absl::StrCat("running on ", progress.current, " of ",
                                                            counted(hosts, "host"), ", failed on ", failed);
   const bool is_busy = std::ranges::any_of(progress.pending, [&](const HostReport& host) {
-    return !has_failed || host.state != FollowerState::kWaiting;
+    return host.state != FollowerState::kCurrent &&
+           (!has_failed || host.state != FollowerState::kWaiting);
   });
   const bool is_done = !is_busy && now >= settled_at_;
   // Troubled hosts may yet succeed, or give evidence.
-  if (is_done && (has_failed || (progress.troubled == 0 && is_over_a_tenth(failed, hosts)))) {
+  if (is_done && (has_failed || (progress.troubled == 0 && fails_on_many))) {
     progress.outcome = Outcome::kFailed;
-    if (has_failed) progress.unsigned_event = ReleaseEvent::kFailed;
-  } else if (is_done && hosts > 0 && missing.empty() && !is_over_a_tenth(failed, hosts)) {
+  } else if (is_done && progress.current > 0 && missing.empty() && !fails_on_many &&
+             tally.may_go_on()) {
     progress.outcome = Outcome::kRolledOut;
   } else {
     progress.halted = missing.empty() ? tally.halt_text() : missing;

@@ -2,7 +2,6 @@
 #pragma once
 
 #include <optional>
-#include <set>
 #include <string>
 #include <vector>
 
@@ -17,7 +16,7 @@ struct RolloutProgress {
   Release release;  // in the state that the reports imply
   // An outcome that the signed record does not have yet.
   std::optional<ReleaseEvent> unsigned_event;
-  std::uint64_t last_good = 0;  // where a rollback of this release would go; 0: nowhere
+  std::uint64_t last_good = 0;  // the rollback to advise; 0: none
   std::size_t current = 0;
   std::vector<HostReport> failed, pending, down;  // the other hosts
   std::size_t troubled = 0;  // those of `failed` that are HostStanding::kTroubled
@@ -44,10 +43,9 @@ class RolloutObserver {
 
  private:
   bool is_unresponsive(const FleetView::Host& host, Time now) const;
-  void sort_hosts(RolloutProgress& progress, Time now);
+  void sort_hosts(RolloutProgress& progress, Time now) const;
   std::string missing_hosts(const RolloutProgress& progress, const OwnersPoll& poll,
                             std::int64_t unix_time) const;
-  bool have_most_died(RolloutProgress& progress, Time now) const;
   void judge_fleet(RolloutProgress& progress, const StageTally& tally, const std::string& missing,
                    Time now) const;
 
@@ -56,7 +54,6 @@ class RolloutObserver {
   FleetView fleet_;
   Time started_;
   Time last_poll_;
-  std::set<HostId> seen_alive_;
   Time settled_at_;                  // when the hosts of a restarted owner are back
   std::optional<Time> promoted_at_;  // when waiting hosts can have learnt of the promotion
 };

@@ -100,6 +100,8 @@ void StageWatch::judge(const ReleaseList& list, const OwnersPoll& poll, const Ho
     fleet_.add_outcome({next.attempt, static_cast<std::uint8_t>(next.stage + 1)});
     return begin_stage(now);
   }
+  if (tally.probation_left > Duration::zero())
+    poll_at_ = std::min(poll_at_, now + *tally.probation_left + kMinCanaryPoll);
   if (!tally.has_failed && next.needed > 0 && next.recoveries < kMaxRecoveries) ++next.recoveries;
   next.needed = tally.needed;
   if (poll.is_settled()) fleet_.add_outcome(next);

@@ -9,6 +9,7 @@ namespace p2p {
 namespace {
 
 constexpr Duration kTurnPoll = std::chrono::milliseconds(100);
+constexpr Duration kHeldTurnPoll = std::chrono::seconds(1);
 constexpr Duration kSlowestTurnPoll = std::chrono::seconds(30);
 constexpr Duration kTurnPollRetry = std::chrono::seconds(5);
 // With a higher limit the polls slow down, so that an owner's load stays the same.
@@ -34,7 +35,7 @@ void SwitchGate::move_to(State state, Time poll_at) {
   if (state != State::kClaiming) opens_at_ = kNever;
 }
 
-void SwitchGate::on_poll_end(const OwnersPoll& poll, Time now) {
+void SwitchGate::on_poll_end(const OwnersPoll& poll, bool may_go_on, Time now) {
   if (state_ == State::kIdle || state_ == State::kOpen) return;
   if (limit_ == 0) return move_to(State::kOpen, kNever);
   if (!poll.status) {
@@ -48,8 +49,11 @@ void SwitchGate::on_poll_end(const OwnersPoll& poll, Time now) {
                                (1 + std::min(limit_, status.followers) / kQuickTurns);
   const Time later =
       now + std::min(std::max(by_position, (now - moved_at_) / kStillPolls), kSlowestTurnPoll);
+  is_held_ = !may_go_on;
   if (status.serial != serial_)
     poll_at_ = later;  // the response is older than the request
+  else if (is_held_)
+    move_to(State::kWaiting, std::max(later, now + kHeldTurnPoll));
   else if (!status.is_settled || (state_ == State::kClaiming ? status.taken : position) >= limit_)
     move_to(State::kWaiting, later);
   else

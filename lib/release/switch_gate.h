@@ -5,7 +5,8 @@
 // sees the other, which keeps --max-unavailable without a coordinator.
 //
 //   waiting    until few enough hosts have a turn or wait before this one; only under a limit
-//   claiming   until the owners have the claim. Back to waiting if others were quicker
+//   claiming   until the owners have the claim. Back to waiting if others were quicker,
+//              or if the hosts that have switched are not healthy
 #pragma once
 
 #include <cstdint>
@@ -25,12 +26,17 @@ class SwitchGate {
   // `limit` 0: none.
   void enter(std::uint32_t limit, Time now);
   void leave();
-  void on_poll_end(const OwnersPoll& poll, Time now);
+  // `may_go_on`: see StageTally.
+  void on_poll_end(const OwnersPoll& poll, bool may_go_on, Time now);
   // True if the owners are to be polled.
   bool on_timeout(Time now);
   Time next_timeout() const { return std::min(poll_at_, opens_at_); }
 
   State state() const { return state_; }
+  // Its polls must read the reports, and not only the owners' counts.
+  bool is_next() const {
+    return state_ == State::kClaiming || (state_ == State::kWaiting && is_held_);
+  }
   std::uint32_t limit() const { return limit_; }
   std::uint32_t serial() const { return state_ == State::kIdle || limit_ == 0 ? 0 : serial_; }
   const std::string& why() const { return why_; }
@@ -41,7 +47,8 @@ class SwitchGate {
   State state_ = State::kIdle;
   std::uint32_t limit_ = 0, serial_ = 0;
   std::uint32_t position_ = 0;
-  Time moved_at_{};  // when the position last changed
+  bool is_held_ = false;  // by the health of other hosts
+  Time moved_at_{};       // when the position last changed
   Time poll_at_ = kNever, opens_at_ = kNever;
   std::string why_;
 };

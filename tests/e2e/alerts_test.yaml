@@ -246,6 +246,20 @@ tests:
             exp_annotations: {summary: "The newest release of app fails on 2 of its hosts. `p2p releases` says why."}
       - {alertname: P2pFollowerFailed, eval_time: 6m, exp_alerts: []}
 
+  - name: a release is unhealthy on most hosts
+    interval: 1m
+    input_series:
+      - {series: 'p2p_rollout_hosts{instance="a", name="app", id="ab"}', values: 4x10}
+      - {series: 'p2p_rollout_failed_hosts{instance="a", name="app", id="ab"}', values: 2x2 3x2 0x4}
+    alert_rule_test:
+      - {alertname: P2pReleaseUnhealthy, eval_time: 3m, exp_alerts: []}
+      - alertname: P2pReleaseUnhealthy
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: critical, name: app, id: ab}
+            exp_annotations: {summary: "Most hosts of app are unhealthy, or have fallen back. Look for an outage, or roll back or publish a fix."}
+      - {alertname: P2pReleaseUnhealthy, eval_time: 6m, exp_alerts: []}
+
   - name: a rollout is stuck
     interval: 1m
     input_series:

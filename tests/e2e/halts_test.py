@@ -7,7 +7,7 @@ import unittest
 from harness import LIMIT, OK, free_port
 from hosts import Host, http_get, wait_release, wait_until
 from orders_test import Fleet
-from rollout_test import TIMED_OUT
+from rollout_test import FAILED, TIMED_OUT
 
 
 class Checked(Fleet):
@@ -51,6 +51,33 @@ class Outages(Checked):
         self.end_outage(3)
         wait_until(lambda: self.states() == ["current"] * 3, "all have recovered")
         self.assertEqual((self.runs(*"abc"), self.release_states()), (["two"] * 3, ["promoted", "promoted", "failed", "promoted"]))
+
+
+class Verdicts(Checked):
+    def test_a_deploy_an_outage_and_a_hotfix_fail_no_release(self):
+        self.outage = self.folder / "outage"
+        self.begin("abc", "true", "--check", f"! echo 2>/dev/null >>{self.outage}/$FOLLOWER", "--check-interval", "0.3")
+        self.assert_ends(self.job(self.build("two"), "--wait"), OK)
+        self.assertTrue(500 < self.releases(self.link)[-1]["probation_seconds_left"] <= 600)
+        self.assertIn("its probation ends in", "".join(self.publisher.run("releases", self.link, *self.key_flags).out[:-1]))
+        self.outage.mkdir()
+        wait_until(lambda: self.states() == ["failed"] * 3 and self.release_states()[-1] == "failed", "it shows as failed")
+        self.assert_ends(self.job("--confirm", "--wait"), FAILED)
+        self.assert_ends(self.job(self.build("three"), "--wait"), FAILED, "stays the fallback", "not healthy before it either")
+        self.end_outage(3)
+        wait_until(lambda: self.states() == ["current"] * 3, "all have recovered")
+        wait_release(self.join("new"), 3)
+        self.assertEqual(self.release_states(), ["promoted"] * 3)
+
+    def test_no_host_takes_a_turn_while_another_fails_checks(self):
+        marks = f"{self.folder}/$FOLLOWER.marks"
+        flaps = f"test $P2P_RELEASE_NUMBER = 1 -o -e {self.folder}/go || {{ echo >>{marks}; test $(($(wc -l <{marks}) % 2)) = 1; }}"
+        self.begin("abcd", "sleep 1", "--check", flaps, "--check-interval", "0.2")
+        job = self.job(self.build("two"), "--max-unavailable", "1", "--wait", "--timeout", "6")
+        self.assert_ends(job, TIMED_OUT, "one of its last three checks has failed")
+        self.assertEqual(self.runs(*"abcd"), ["one", "one", "two", "two"])
+        (self.folder / "go").touch()
+        self.assert_ends(self.job("--confirm", "--wait"), OK, "4 of 4")
 
 
 class Fetches(Checked):

@@ -9,7 +9,7 @@ import browser
 from harness import EXISTS, MALFORMED, OK, REFUSED, UNREACHABLE, USAGE, free_port
 from hosts import Host, http_get, wait_release, wait_until
 from released_test import OLD, Versions, both_ways, free_gossip_port
-from rollout_test import FAILED, Rollouts
+from rollout_test import FAILED, TIMED_OUT, Rollouts
 
 
 class Fleet(Rollouts):
@@ -245,7 +245,11 @@ class Leases(Fleet):
         for follower in (*broken, self.followers["b"]):
             follower.stop(signal.SIGKILL)
         wait_until(lambda: self.states() == ["current"] + ["down"] * 4, "their reports have expired")
-        self.assertEqual(self.rollout_findings("a"), {"follower_down"})
+        self.assertEqual(self.rollout_findings("a"), {"follower_down", "stuck"})
+        self.assert_ends(self.job("--confirm", "--wait", "--timeout", "2"), TIMED_OUT, "halted, waiting for", "it has stopped responding")
+        self.followers["b"] = self.join("b")
+        wait_release(self.followers["b"], 2)
+        self.followers["b"].stop()
         self.assert_ends(self.job("--confirm", "--wait"), OK, "running on 1 of 1 host")
         wait_release(self.join("c"), 2)
 

@@ -197,6 +197,49 @@ TEST_CASE("a recorded failure outlasts its hosts, and ends by recovery or promot
   CHECK(newest_state(fleet, list) == ReleaseState::kPromoted);
 }
 
+TEST_CASE("a later stage waits while a host of an earlier one fails checks or is silent") {
+  ReleaseList list = list_of("pc", 1);
+  list.releases.back().canary->waves = {{0, 1}};
+  HostReport first = report_on(*list.newest(), 1, State::kCurrent, 60);
+  HostReport second = report_on(*list.newest(), 2, State::kCurrent, 60);
+  second.stage = second.outcome.stage = 1;
+  bool is_connected = true, passes = false;
+  SECTION("it is healthy") { passes = true; }
+  SECTION("a check has failed") { first.checked_ms = HostReport::kCheckFails; }
+  SECTION("it is silent") { is_connected = false; }
+  SECTION("it was shut down") { passes = first.has_stopped = true; }
+  SECTION("it was unhealthy before") {
+    first.checked_ms = HostReport::kCheckFails;
+    passes = first.is_newcomer = true;
+  }
+  FleetView fleet;
+  fleet.add(first, {}, tracker::Lease{0, is_connected});
+  fleet.add(second, {});
+  const StageTally tally = fleet.tally(list, {});
+  CHECK(tally.has_passed == passes);
+  CHECK_FALSE(tally.has_failed);
+  if (!passes) CHECK_THAT(tally.halt_text(), Catch::Contains("web-1"));
+}
+
+TEST_CASE("the probation counts from when most hosts were healthy, whatever hosts are added") {
+  const ReleaseList list = list_of("pp");
+  FleetView fleet;
+  std::uint32_t host = 0;
+  const auto add = [&](std::uint32_t age, bool has_just_joined) {
+    HostReport report =
+        report_on(*list.newest(), ++host, age > 0 ? State::kCurrent : State::kFetching);
+    report.age = age;
+    report.has_just_joined = has_just_joined;
+    fleet.add(report, {});
+  };
+  add(501, false);
+  add(0, false);
+  CHECK_FALSE(fleet.tally(list, {}).probation_left);
+  add(401, false);
+  for (int added = 0; added < 5; ++added) add(1, true);
+  CHECK(fleet.tally(list, Time() + 10s).probation_left == 190s);
+}
+
 TEST_CASE("waves have their cumulative shares, and the largest plan fits into a record") {
   std::vector<HostReport> fleet = fleet_of(200);
   CanaryStage plan{50, "", kBakeSeconds};
@@ -209,13 +252,15 @@ TEST_CASE("waves have their cumulative shares, and the largest plan fits into a 
   plan.listed.assign(kMaxListedCanaries, UINT32_MAX);
   plan.waves.assign(kMaxCanaryStages - 1, {UINT32_MAX, kMaxKnownHosts});
   ReleaseList list{0, {}, RecordRank{UINT64_MAX, UINT64_MAX}};
-  for (std::uint8_t number : {1, 2, 3})
+  for (std::uint8_t number : {1, 2, 3, 4}) {
     list.add({UINT32_MAX, INT32_MAX, content(number), Secret::random(),
               std::string(kMaxNoteBytes, 'n'), std::string(kMaxContentNameBytes, 'n'),
-              number == 3 ? std::optional(plan) : std::nullopt, ReleaseState::kPromoted, UINT32_MAX,
+              number == 4 ? std::optional(plan) : std::nullopt, ReleaseState::kPromoted, UINT32_MAX,
               true, UINT32_MAX, UINT32_MAX, UINT32_MAX, UINT64_MAX});
+    list.releases.front().has_passed_probation = true;
+  }
   CHECK(ReleaseList::decode(list.encode()).value() == list);
-  CHECK(list.releases.size() == 3);
+  CHECK(list.releases.size() == 4);
 }
 
 TEST_CASE("a view has a limited number of hosts, and keeps updating those") {
@@ -243,8 +288,8 @@ TEST_CASE("a host's report is read by holders of the name's link, and is its own
   given.number = given.runs = UINT64_MAX;
   given.since = std::int64_t{1} << 40;
   given.sequence = {given.since, UINT32_MAX};
-  given.host.machine = given.checked_ms = given.healthy_seconds = given.zone = given.last_canary =
-      UINT32_MAX;
+  given.host.machine = given.age = given.checked_ms = given.healthy_seconds = given.zone =
+      given.last_canary = UINT32_MAX;
   given.outcome = {UINT32_MAX, kFleetStage, UINT16_MAX, kMaxRecoveries,
                    std::vector(kMaxReleases, UINT32_MAX)};
   const Bytes largest = given.seal(key, secret);

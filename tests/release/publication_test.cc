@@ -138,20 +138,91 @@ TEST_CASE("a wait fails on a silent canary, but not on the silence of its owners
   CHECK(progress.failed.at(0).why == "it has stopped responding");
 }
 
-TEST_CASE("a wait fails a release that kills most hosts after their healthy report") {
+TEST_CASE("a wait does not succeed while hosts that have switched are silent or fail checks") {
   const ReleaseList list = list_of("pp");
   RolloutObserver observer(list, *list.newest(), {});
-  const HostReport first = report_on(*list.newest(), 1, FollowerState::kCurrent);
-  const HostReport second = report_on(*list.newest(), 2, FollowerState::kCurrent);
-  RolloutProgress progress;
-  for (Time now{}; progress.outcome == RolloutProgress::Outcome::kRunning; now += 1s) {
-    REQUIRE(now < Time() + 2 * kHostSilence);
-    const auto state =
-        now < Time() + kHostSilence + 1s ? FollowerState::kFetching : FollowerState::kCurrent;
-    progress = poll(observer, {first, second, report_on(*list.newest(), 3, state)}, now);
-  }
-  CHECK(progress.failed.size() == 2);
-  CHECK(progress.unsigned_event == ReleaseEvent::kFailed);
+  HostReport first = report_on(*list.newest(), 1, FollowerState::kCurrent);
+  const bool is_silent = GENERATE(false, true);
+  if (!is_silent) first.checked_ms = HostReport::kCheckFails;
+  const auto progress_at = [&](Time now, bool is_busy) {
+    const auto state = is_busy ? FollowerState::kFetching : FollowerState::kCurrent;
+    first.sequence.second += !is_silent;
+    return poll(observer,
+                {first, report_on(*list.newest(), 2, state), report_on(*list.newest(), 3, state)},
+                now);
+  };
+  Time now{};
+  for (; now < Time() + 2 * kHostSilence; now += 1s)
+    REQUIRE(progress_at(now, now <= Time() + kHostSilence).outcome ==
+            RolloutProgress::Outcome::kRunning);
+  CHECK_THAT(progress_at(now, false).halted, Catch::Contains("web-1"));
+  first = report_on(*list.newest(), 1, FollowerState::kCurrent);
+  CHECK(progress_at(now, false).outcome == RolloutProgress::Outcome::kRolledOut);
+}
+
+TEST_CASE("only a rollback ends a release that most hosts run, and have been healthy on") {
+  ReleaseList list = list_of("pp");
+  list.confirmed_ms = kUnixMs - 1000;
+  const bool was_healthy = GENERATE(false, true), has_fallen_back = GENERATE(false, true);
+  HostReport host = report_on(*list.newest(), 1, FollowerState::kFailed);
+  host.age = was_healthy || has_fallen_back;
+  host.runs -= has_fallen_back;
+  host.was_healthy = was_healthy && !has_fallen_back;
+
+  RolloutObserver observer(list, *list.newest(), {});
+  const RolloutProgress progress = poll(observer, {host}, {});
+  CHECK(progress.outcome == RolloutProgress::Outcome::kFailed);
+  CHECK(progress.release.state == ReleaseState::kFailed);
+  CHECK(progress.unsigned_event.has_value() == !host.was_healthy);
+
+  Job job(publishing(200));
+  job.core.on_record({0, 7}, list);
+  job.core.on_report(host, {});
+  const ReleaseList next = job.next_write()->releases;
+  CHECK(next.find(2)->state ==
+        (host.was_healthy ? ReleaseState::kPromoted : ReleaseState::kFailed));
+  CHECK(next.fallback()->number == host.runs - (!host.was_healthy && !has_fallen_back));
+}
+
+TEST_CASE("the fallback is the release that most hosts run, and the last proven one is kept") {
+  ReleaseList list = list_of("ppppf");
+  list.confirmed_ms = kUnixMs - 1000;
+  list.releases[0].has_passed_probation = list.releases[2].is_unproven = true;
+  HostReport host = report_on(*list.newest(), 1, FollowerState::kWaiting);
+  host.runs = 3;
+  host.age = 1;
+  Job job(publishing(200));
+  job.core.on_record({0, 7}, list);
+  job.core.on_report(host, {});
+  list = ReleaseList::decode(job.next_write()->releases.encode()).value();
+  CHECK(list.fallback()->number == 3);
+  for (std::uint8_t number = 10; number < 20; ++number) list.add({.content = content(number)});
+  CHECK(list.is_needed(list.releases.front()));
+  CHECK(list.releases.front().number == 1);
+}
+
+TEST_CASE("a wait advises no rollback of a rollback") {
+  ReleaseList list = list_of("ppf");
+  list.add({.content = content(2), .restores = 2});
+  RolloutObserver observer(list, *list.newest(), {});
+  const RolloutProgress progress =
+      poll(observer, {report_on(*list.newest(), 1, FollowerState::kFailed)}, {});
+  CHECK(progress.outcome == RolloutProgress::Outcome::kFailed);
+  CHECK(progress.last_good == 0);
+}
+
+TEST_CASE("a further release does not make a silent majority disappear") {
+  ReleaseList list = list_of(GENERATE("pp", "ppp", "pppp"));
+  list.releases[0].hosts = 3;
+  for (Release& release : list.releases) release.time += release.number > 1 ? 10'000 : 0;
+  RolloutObserver observer(list, *list.newest(), {});
+  const bool are_forgotten = GENERATE(false, true);
+  for (std::uint32_t host = 2; host <= 3 && !are_forgotten; ++host)
+    observer.on_report(report_on(list.releases[0], host, FollowerState::kCurrent), {},
+                       tracker::Lease{60'000, false});
+  const auto progress =
+      poll(observer, {report_on(*list.newest(), 1, FollowerState::kCurrent)}, {}, {}, 10'010);
+  CHECK_THAT(progress.halted, Catch::Contains("most hosts that ran release 1"));
 }
 
 TEST_CASE("a wait ends without the hosts that are down, but not without any host") {

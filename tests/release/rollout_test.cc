@@ -46,6 +46,20 @@ struct Host {
     core.on_installed(failure, true, now);
     return installs();
   }
+  std::uint64_t fail_twice() {
+    finish(Failure{"its command failed"});
+    wait(kFirstReleaseRetry);
+    return finish(Failure{"its command failed"});
+  }
+  void run_first_release() {
+    take(list_of("p"));
+    finish();
+  }
+  void fail_one_check() {
+    check_result = Failure{"its check failed"};
+    wait(3s);
+    check_result.reset();
+  }
   std::uint64_t wait(Duration duration) {
     std::uint64_t number = 0;
     const Time end = now + duration;
@@ -216,7 +230,7 @@ TEST_CASE("a host without an owner rolls back by itself, and asks later whether 
   host.core.on_staged(host.now);
   host.wait(kClaimTimeout);
   CHECK(host.has_switched);
-  CHECK(host.finish(Failure{"its command failed"}) == 0);
+  CHECK(host.fail_twice() == 0);
   CHECK(host.wait(kClaimTimeout) == 1);
   CHECK_FALSE(host.sent.report.has_rejected);
 
@@ -259,7 +273,7 @@ TEST_CASE("a canary that has rolled back tries again when the release is promote
   ReleaseList list = list_of("pc");
   Host canary("canary", content(1), {}, true);
   canary.take(list);
-  canary.finish(Failure{"its command failed"});
+  canary.fail_twice();
   CHECK(canary.wait(kFirstCanaryPoll) == 1);
   canary.finish();
   list.apply(list.newest()->tag(), ReleaseEvent::kForced);
@@ -277,7 +291,7 @@ TEST_CASE("a host rolls back only to the fallback of the order") {
   const bool has_none = GENERATE(false, true);
   host.take(has_none ? anew : list_of("ppp"));
   for (int failures = 0; failures < 2; ++failures) {
-    host.finish(Failure{"its command failed"});
+    host.fail_twice();
     host.wait(1min);
     CHECK(host.installing == content(has_none ? 9 : 2));
   }
@@ -367,4 +381,83 @@ TEST_CASE("another host steps in for a wave whose hosts are gone") {
   CHECK(other.hear(canary.sent.report) + other.wait(kHostSilence) == 0);
   CHECK(other.wait(30s) == 2);
   CHECK(other.sent.report.stage == 1);
+}
+
+TEST_CASE("a command that fails once is no evidence, and causes no rollback") {
+  Host host("", content(1), {}, true);
+  host.run_first_release();
+  host.take(list_of("pp"));
+  host.finish(Failure{"its command failed"});
+  CHECK(host.wait(kFirstReleaseRetry - 1ms) == 0);
+  CHECK(host.sent.report.is_unconfirmed);
+  CHECK(host.wait(1ms) == 2);
+  host.finish(Failure{"its command failed"});
+  CHECK(host.wait(1s) == 1);
+  CHECK(host.sent.report.has_rejected);
+}
+
+TEST_CASE("a host is unsteady until three checks have passed, and keeps a completed bake time") {
+  Host canary("canary", content(1), {}, true);
+  ReleaseList list = list_of("pc", 2);
+  canary.take(list);
+  canary.finish();
+  canary.wait(63s);
+  CHECK_FALSE(canary.sent.report.is_unsteady());
+  canary.fail_one_check();
+  canary.wait(6s);
+  CHECK(canary.sent.report.is_unsteady());
+  canary.wait(3s);
+  CHECK_FALSE(canary.sent.report.is_unsteady());
+  CHECK(canary.sent.report.healthy_seconds >= kBakeSeconds);
+}
+
+TEST_CASE("neither failed checks nor a restart begin the probation again") {
+  Host host("", content(1), {}, true);
+  host.run_first_release();
+  host.take(list_of("pp"));
+  host.finish();
+  host.wait(5min - 3s);
+  host.fail_one_check();
+  Host restarted("", content(2), host.memory, true);
+  restarted.take(list_of("pp"));
+  restarted.finish();
+  restarted.fail_one_check();
+  restarted.wait(4min + 50s);
+  CHECK(restarted.memory.outcome.stage == kFleetStage);
+  SECTION("it ends") {
+    restarted.wait(15s);
+    CHECK(restarted.memory.outcome.stage == kRolloutComplete);
+  }
+  SECTION("the owners are down") {
+    restarted.sample.reset();
+    restarted.wait(1min);
+  }
+  restarted.check_result = Failure{"its check failed"};
+  CHECK(restarted.wait(1min) == 0);
+  restarted.sample.emplace();
+  CHECK(restarted.wait(1h) == 0);
+}
+
+TEST_CASE("a host that was not healthy before its switch gives no evidence, and tries again") {
+  const bool is_new = GENERATE(false, true);
+  Host host("", is_new ? std::nullopt : std::optional(content(1)), {}, true);
+  const auto stage = [&] {
+    host.core.on_staged(host.now);
+    host.wait(0s);
+    host.finish();
+  };
+  if (!is_new) {
+    host.run_first_release();
+    host.check_result = Failure{"its check failed"};
+    host.wait(1min);
+  }
+  CHECK(host.take(list_of("pp")) == 2);
+  stage();
+  host.check_result = Failure{"its check failed"};
+  CHECK(host.wait(15s) == 1);
+  CHECK(host.sent.report.is_newcomer);
+  stage();
+  host.check_result.reset();
+  CHECK(host.wait(3s) == 2);
+  CHECK_FALSE(host.sent.report.has_rejected);
 }

@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/time/time.h"
+#include "base/units.h"
 #include "net/log.h"
 #include "net/terminal_text.h"
 #include "release/earlier_versions.h"
@@ -57,6 +58,11 @@ std::vector<ListedHost> hosts_by_name(const release::NameState& state) {
   return hosts;
 }
 
+std::optional<Duration> probation_left(const Release& release, const release::NameState& state) {
+  if (&release != state.releases.newest()) return std::nullopt;
+  return state.fleet.tally(state.releases, net::Loop::now()).probation_left;
+}
+
 nlohmann::json json_of(const Release& release, const release::NameState& state,
                        const std::vector<ListedHost>& all) {
   nlohmann::json hosts = nlohmann::json::array();
@@ -73,6 +79,7 @@ nlohmann::json json_of(const Release& release, const release::NameState& state,
                        {"canary", host.is_canary},
                        {"forked", host.is_forked},
                        {"stopped", host.has_stopped}});
+  const auto left = probation_left(release, state);
   return {{"number", release.number},
           {"time", release.time},
           {"content", release.content.hex()},
@@ -83,6 +90,9 @@ nlohmann::json json_of(const Release& release, const release::NameState& state,
           {"stage", release.canary ? state.fleet.outcome(release).stage + 1 : 0},
           {"stages", release.canary ? release.canary->stages() : 0},
           {"max_unavailable", release.max_unavailable},
+          {"probation_seconds_left",
+           left ? nlohmann::json(std::chrono::ceil<std::chrono::seconds>(*left).count())
+                : nlohmann::json()},
           {"halted", &release == state.releases.newest() ? state.halted : ""},
           {"hosts", std::move(hosts)}};
 }
@@ -173,7 +183,8 @@ Result<int> list_releases(ReleasesOptions options) {
   }
   for (const Release& release : releases)
     if (release.is_unproven && release.state == ReleaseState::kPromoted)
-      print_line("release ", release.number, " was replaced before it was healthy on most hosts");
+      print_line("release ", release.number,
+                 " is no fallback: most hosts did not run it, or were never healthy on it");
   if (const Release& newest = releases.back(); newest.canary)
     print_line("release ", newest.number, ": ",
                state.fleet.tally(state.releases, net::Loop::now()).text());
@@ -181,9 +192,12 @@ Result<int> list_releases(ReleasesOptions options) {
     print_line("release ", newest.number, ": ", state.halted);
   else if (newest.state == ReleaseState::kFailed)
     print_line("release ", newest.number, " has failed: publish a fix, ",
-               state.releases.fallback() ? "roll back, " : "",
+               state.releases.fallback() && newest.restores == 0 ? "roll back, " : "",
                "or send it to all hosts with `p2p publish ", link.name, " --promote ",
                newest.number, "`");
+  if (const auto left = probation_left(releases.back(), state); left > Duration::zero())
+    print_line("release ", releases.back().number, ": its probation ends in ",
+               format_duration(*left));
   release::warn_if_stale(link, state.releases);
   return kOk;
 }

@@ -175,9 +175,13 @@ int RolloutDisplay::finish() {
     absl::StrAppend(&text, ". It stays promoted, because at least half of the hosts are healthy");
   if (std::ranges::any_of(last_.failed, &HostReport::is_forked))
     absl::StrAppend(&text, ". To end the fork, publish a release with --start-over");
-  else if (ending.code == kRolloutFailed && !last_.failed.empty() && last_.current > 0 &&
+  else if (ending.code == kRolloutFailed && !last_.failed.empty() &&
+           (last_.current > 0 || !last_.failed.front().has_just_joined) &&
            std::ranges::all_of(last_.failed, &HostReport::is_newcomer))
     absl::StrAppend(&text, ". The failed hosts were not healthy before it either");
+  else if (ending.code == kRolloutFailed && last_.release.restores != 0)
+    absl::StrAppend(
+        &text, ". It restores an earlier release, so look for an outage; the hosts stay on it");
   else if (ending.code == kRolloutFailed && last_.last_good != 0)
     absl::StrAppend(&text, ". Publish a fix, or roll all hosts back to release ", last_.last_good,
                     " with `p2p publish ", name_, " --rollback ", last_.last_good,

@@ -77,6 +77,11 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The newest release of {{ $labels.name }} fails on {{ $value }} of its hosts. `p2p releases` says why."}
+      - alert: P2pReleaseUnhealthy
+        expr: max by (name, id) (p2p_rollout_failed_hosts / p2p_rollout_hosts) > 0.5
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "Most hosts of {{ $labels.name }} are unhealthy, or have fallen back. Look for an outage, or roll back or publish a fix."}
       - alert: P2pRolloutStuck
         expr: min by (name, id) (p2p_rollout_stalled_seconds) > 1200
         labels: {severity: warning}
