@@ -75,3 +75,20 @@ TEST_CASE(
   CHECK_THROWS_WITH(model.check_target(0, 1, 3, 2), Catch::Contains("neither the order nor"));
   CHECK_THROWS_WITH(model.check_rolled_out(2, 1, 10), Catch::Contains("evidence"));
 }
+
+TEST_CASE(
+    "flaky checks neither stop a rollout nor prolong its probation, at 3 hosts and at 1,000") {
+  using Order = RolloutScript::Order;
+  ScriptCounts counts;
+  for (const std::size_t hosts : {3, 1000}) {
+    CAPTURE(hosts);
+    CHECK_NOTHROW(check_script({.hosts = hosts,
+                                .rolls_back = true,
+                                .orders = {{.plan = Order::Plan::kWaves, .rests = true}},
+                                .has_flaky_checks = true,
+                                .ends_with_flapping = hosts < 10},
+                               counts));
+  }
+  CHECK(counts.probations == 2);
+  CHECK(counts.flapping == 1);
+}

@@ -1,4 +1,4 @@
-"""Two properties of rollouts: harmless events change no outcome, and every rollout ends."""
+"""Properties of rollouts: harmless events change no outcome, every rollout ends, and a release that degrades is caught."""
 
 import contextlib
 import signal
@@ -13,15 +13,18 @@ ROLLOUT_FAILED = 10
 FAILED_CHECKS = 4  # one more than it takes to fail a host
 
 
-def ship_stable(service):
-    """Returns the build and its number, once a publisher can see that it is healthy on all hosts."""
-    ship_fix(service.world, "first", "all")
-
+def await_health(service):
     def is_stable():
         hosts = [host for newest in service.releases()[-1:] for host in newest["hosts"]]
         return sum(host["state"] == "current" and not host["stopped"] for host in hosts) == len(PLACES)
 
     check(eventually(is_stable), LIVENESS, "healthy hosts are not shown as running")
+
+
+def ship_stable(service):
+    """Returns the build and its number, once a publisher can see that it is healthy on all hosts."""
+    ship_fix(service.world, "first", "all")
+    await_health(service)
     return *service.orders.builds[-1], service.releases()[-1]["number"]
 
 
@@ -73,19 +76,25 @@ def disturb(service, event, place):
         end_outage(service)
     elif event == "agent":
         restart(service.agent)
-    else:
+    elif event == "tracker":
         restart(service.trackers[0])
+    elif event == "check":
+        marks = service.marks / follower.host.name
+        marks.touch()
+        eventually(lambda: marks.stat().st_size > 0, DEADLINE / 6)
+        marks.unlink()
 
 
-@step(0.7, event=("restart", "crash", "scale_in", "outage", "agent", "tracker"), plan=("baked", "baked", "all", "waves", "limited"),
+@step(0.7, event=("restart", "crash", "scale_in", "outage", "agent", "tracker", "check", "command"), plan=("baked", "baked", "all", "waves", "limited"),
       quality=("good", "good", "bad"))
 def ship_through(world, event, plan, quality):
     # With all hosts on the release, an outage cannot be told from a bad one.
     require(event != "outage" or (plan, quality) == ("baked", "good"))
+    require(event != "command" or quality == "good")
     service = tested_service(world)
     stable, number = ship_stable(service)
     with expecting(service, stable, number) as allowed:
-        build = service.publish("first", plan, "outage" if event == "outage" else quality, "--wait")
+        build = service.publish("first", plan, {"outage": "outage", "command": "once"}.get(event, quality), "--wait")
         job = service.seeders[-1]
         check(build, LIVENESS, "a release cannot be published to a healthy fleet", job)
         allowed.add(build)
@@ -118,3 +127,66 @@ def roll_back_in_outage(world):
             path.unlink()
         end_outage(service)
         service.await_build(stable)
+
+
+@contextlib.contextmanager
+def without_rollbacks(service):
+    def restart_followers(rolls_back):
+        service.rolls_back = rolls_back
+        for follower in service.followers.values():
+            service.stop(follower, signal.SIGTERM)
+            follower.start()
+
+    restart_followers(False)
+    try:
+        yield
+    finally:
+        restart_followers(True)
+
+
+@step(0.2, plan=("baked", "all"))
+def ship_in_outage(world, plan):
+    service = tested_service(world)
+    with without_rollbacks(service):
+        stable, number = ship_stable(service)
+        with expecting(service, stable, number) as allowed:
+            service.outage.mkdir()
+            try:
+                check(eventually(lambda: service.releases()[-1]["state"] == "failed" and
+                                 sum(host["state"] == "failed" for host in service.releases()[-1]["hosts"]) >= len(PLACES)),
+                      LIVENESS, "an outage in probation is not shown")
+                build = service.publish("first", plan, "good", "--wait")
+                check(build, LIVENESS, "a release cannot be published in an outage", service.seeders[-1])
+                allowed.add(build)
+                eventually(lambda: service.seeders[-1].code is not None, FAILED_CHECKS + 1)
+            finally:
+                end_outage(service)
+            # --wait may have given up, and the hosts have the only copies.
+            service.await_build(build)
+            check(eventually(lambda: service.releases()[-1]["state"] == "promoted"), ORDERS, "an outage fails a good release for good")
+            await_health(service)
+
+
+@step(0.2)
+def degrade_first_canary(world):
+    service = tested_service(world)
+    stable, number = ship_stable(service)
+    with expecting(service, stable, number) as allowed:
+        build = service.publish("first", "stages")
+        check(build, LIVENESS, "a release cannot be published to a healthy fleet", service.seeders[-1])
+        allowed.add(build)
+
+        def reached():
+            service.read_log()
+            return [host for host, builds in service.orders.started.items() if build in builds]
+
+        first = eventually(reached)
+        check(eventually(lambda: len(reached()) > 1), LIVENESS, "the second stage does not begin")
+        marks = service.marks / first[0]
+        marks.touch()
+        try:
+            has_passed = eventually(lambda: len(reached()) > 2, 8)
+        finally:
+            marks.unlink()
+        check(not has_passed, ORDERS, "a stage passes while the first canary fails checks")
+        service.await_build(build)

@@ -17,7 +17,7 @@ PLACES = tuple("0123")  # the first has an agent, and the last may run a release
 MACHINES = ("first", "second", "fresh", "released")
 PLANS = {"all": [], "held": ["--first", "25%", "--well-for", "1h"], "canary": ["--first", "25%", "--well-for", "0"],
          "waves": ["--first", "25%,50%", "--well-for", "0", "--max-unavailable", "1"], "limited": ["--max-unavailable", "2"],
-         "baked": ["--first", "25%", "--well-for", "2"]}
+         "baked": ["--first", "25%", "--well-for", "2"], "stages": ["--first", "25%,50%", "--well-for", "3"]}
 
 
 class Service:
@@ -33,6 +33,9 @@ class Service:
         first.succeed("keygen", "-o", first.folder / "cluster")
         self.log.touch()
         self.outage = first.folder / "outage"  # while this folder exists, each check fails and leaves its host's name there
+        self.marks = first.folder / "marks"
+        self.marks.mkdir()
+        self.rolls_back = True  # for followers that start from now on
         self.key_flags = ["--cluster-key", first.folder / "cluster"]
         self.trackers = [Daemon(host, lambda host=host: ["tracker", "--listen", host.listen, *self.key_flags], "info")
                          for host in (world.new_host(), world.new_host())]
@@ -62,10 +65,13 @@ class Service:
 
         def arguments():
             then = (f"b=$(cat {host.disk}/current/build); echo start {host.name} $b {host.version} >>{self.log}; sleep 0.1; "
-                    f"echo end {host.name} >>{self.log}; case $b in *bad*) false;; *outage*) ! mkdir {self.outage}-$b || mkdir {self.outage}; esac")
-            probe = f"! echo 2>/dev/null >>{self.outage}/{host.name}"
+                    f"echo end {host.name} >>{self.log}; case $b in *bad*) false;; *once*) ! mkdir {self.outage}-$b;; "
+                    f"*outage*) ! mkdir {self.outage}-$b || mkdir {self.outage}; esac")
+            # While its marks exist, a host fails every second check.
+            marks = f"{self.marks}/{host.name}"
+            probe = f"! echo 2>/dev/null >>{self.outage}/{host.name} && {{ test ! -e {marks} || [ $(($(echo >>{marks}; wc -l <{marks}) % 2)) = 0 ]; }}"
             return ["follow", self.link, "--into", host.disk, *via, "--then", "false" if is_broken else then,
-                    *([] if host.released else ["--rollback-on-failure", "--check", probe, "--check-interval", "1"])]
+                    *([] if host.released else ["--rollback-on-failure"] * self.rolls_back + ["--check", probe, "--check-interval", "1"])]
 
         follower = Daemon(host, arguments)
         follower.start()
@@ -132,7 +138,7 @@ def service_of(world):
     return world.service
 
 
-@step(1.5, machine=MACHINES, plan=tuple(PLANS), quality=("good", "good", "bad"))
+@step(1.5, machine=MACHINES, plan=tuple(PLANS)[:-1], quality=("good", "good", "bad"))
 def ship(world, machine, plan, quality):
     service = service_of(world)
     require("--max-unavailable" not in PLANS[plan] or service.has_waves and service.machines[machine].tested)

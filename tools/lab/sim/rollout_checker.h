@@ -22,6 +22,7 @@ enum class Quality : std::uint8_t {
   kDegrades,  // its health check fails after a while
   kKills,     // it takes the host down after a while
   kPanics,    // it takes most hosts down while it starts
+  kFlaps,     // once a later stage has it, the first canary fails two of three checks
 };
 inline Quality quality_of(const ContentId& id) { return static_cast<Quality>(id.bytes.back()); }
 

@@ -66,7 +66,9 @@ int main(int argc, char** argv) {
   }
   std::cout << runs << " histories, " << violations << " with a violation\n"
             << scripts.scripts << " scripts with " << scripts.events << " harmless events; "
-            << scripts.exceptions << " ended otherwise after an ambiguous outage\n";
+            << scripts.exceptions << " ended otherwise after an ambiguous outage\n"
+            << scripts.probations << " probations and " << scripts.flapping
+            << " flapping releases were checked\n";
   if (counts.commands > 0)
     std::cout << "the others: " << counts.commands << " commands, of which "
               << counts.failed_commands << " failed and " << counts.rewrites

@@ -17,13 +17,15 @@ using ScriptEvent = RolloutScript::Event;
 
 constexpr std::uint32_t kScriptBakeSeconds = 12;
 constexpr Duration kRolloutLimit = 15min;
-constexpr Duration kRest = 13min;
+constexpr Duration kRest = 2min;        // after the probation
+constexpr Duration kEarlyOutage = 20s;  // before an order, and again after it
+constexpr double kFlakyShare = 0.01;
 
 // Plays a script, and expects the ends that an operator would: they follow from the orders alone.
 class ScriptRun {
  public:
-  ScriptRun(const RolloutScript& script, std::ostream* trace)
-      : script_(script), fleet_(make_fleet(script.seed, script.owners, trace)) {}
+  ScriptRun(const RolloutScript& script, ScriptCounts& counts, std::ostream* trace)
+      : script_(script), counts_(counts), fleet_(make_fleet(script.seed, script.owners, trace)) {}
 
   void run() {
     for (std::size_t host = 0; host < script_.hosts; ++host) fleet_->add_host(script_.rolls_back);
@@ -31,20 +33,31 @@ class ScriptRun {
     give({});
     await_outcome();
     await_fleet();
+    if (script_.has_flaky_checks) fleet_->fail_checks(kFlakyShare);
+    if (script_.has_broken_host) {
+      fleet_->add_broken_host();
+      fleet_->run_for(40s);
+    }
     for (std::size_t number = 0; number < script_.orders.size(); ++number) {
       const ScriptOrder& order = script_.orders[number];
+      if (order.is_in_outage) {
+        fleet_->fail_dependency(2 * kEarlyOutage);
+        fleet_->run_for(kEarlyOutage);
+      }
       if (!give(order)) continue;
       if (order.rests && !is_bad(order)) {
         await_outcome();
-        fleet_->run_for(kRest);
+        await_probation();
       }
       for (const ScriptEvent& event : script_.events)
         if (event.order == number) schedule(event);
       await_outcome();
       if (!is_bad(order)) await_most_hosts();
+      if (is_bad(order) && order.is_in_outage && number == 0) check_limit();
     }
     fleet_->run_for(std::max<Duration>(quiet_at_ - fleet_->now(), {}));
     await_fleet();
+    if (script_.ends_with_flapping) check_flapping();
   }
 
   bool had_ambiguous_outage() const { return fleet_->had_ambiguous_outage(); }
@@ -79,7 +92,7 @@ class ScriptRun {
     using enum ScriptOrder::Plan;
     ListChange change{ListChange::Kind::kPublish};
     const bool loses_hosts = std::ranges::any_of(script_.events, [](const ScriptEvent& event) {
-      return event.kind == ScriptEvent::Kind::kShutDown || event.kind == ScriptEvent::Kind::kCrash;
+      return event.kind <= ScriptEvent::Kind::kShutDown;
     });
     const bool may_lose_evidence = (!order.waits && order.kind == ScriptOrder::Kind::kDegrades) ||
                                    (loses_hosts && (!order.waits || order.plan == kAll));
@@ -106,6 +119,7 @@ class ScriptRun {
     if (order.plan == kWaves) change.wave_permilles = {600};
     if (order.plan == kLimit) change.release.max_unavailable = 1;
     history_.push_back(next);
+    ordered_at_ = fleet_->now();
     fleet_->order(change, order.waits);
     return true;
   }
@@ -137,7 +151,57 @@ class ScriptRun {
         return fleet_->fail_dependency(event.lasts);
       case kNoFetch:
         return fleet_->fail_fetches(event.lasts);
+      case kCommandFails:
+        return fleet_->fail_next_command(event.target);
+      case kSlowHosts:
+        for (std::size_t host = 0; host < script_.hosts; ++host)
+          fleet_->add_slow_host(script_.rolls_back, event.lasts);
     }
+  }
+
+  bool has_stage_passed(std::uint8_t stage) const {
+    const ReleaseTag attempt = fleet_->history().newest()->attempt();
+    return std::ranges::any_of(fleet_->hosts(), [&](const HostFacts& host) {
+      return host.memory.outcome.attempt == attempt && host.memory.outcome.stage > stage;
+    });
+  }
+
+  void await_probation() {
+    await_most_hosts();
+    const bool is_quiet = (quiet_at_ == Time() || quiet_at_ + kHostSilence < ordered_at_) &&
+                          !fleet_->had_blind_outage();
+    fleet_->run_for(kProbation + kHostSilence);
+    counts_.probations += is_quiet;
+    if (is_quiet && !has_stage_passed(kFleetStage))
+      throw RolloutViolation(9, "the probation does not end");
+    fleet_->run_for(kRest);
+  }
+
+  void check_limit() const {
+    const auto runs_it = [&](const HostFacts& host) {
+      return host.id.machine <= script_.hosts && host.is_up() &&
+             host.current == history_.back().content;
+    };
+    if (script_.events.empty() && std::ranges::count_if(fleet_->hosts(), runs_it) > 1)
+      throw RolloutViolation(10, "an outage lifts --max-unavailable");
+  }
+
+  void check_flapping() {
+    ListChange change{ListChange::Kind::kPublish};
+    change.release.content.bytes.back() = static_cast<std::uint8_t>(Quality::kFlaps);
+    change.release.canary = CanaryStage{200, "", kScriptBakeSeconds};
+    change.wave_permilles = {600};
+    fleet_->run_for(1min);
+    fleet_->order(change, true);
+    fleet_->run_for(5s);
+    const auto plan = fleet_->history().newest()->canary;
+    if (!plan || plan->stages() < 2 || plan->canaries + plan->drawn(1) >= 10 ||
+        script_.has_broken_host)
+      return;
+    ++counts_.flapping;
+    fleet_->run_for(3min);
+    if (has_stage_passed(1) || fleet_->outcome() == RolloutProgress::Outcome::kRolledOut)
+      throw RolloutViolation(10, "a stage passes while the first canary fails most checks");
   }
 
   void await_outcome() {
@@ -146,6 +210,10 @@ class ScriptRun {
       if (fleet_->now() > limit) throw RolloutViolation(9, "--wait does not return");
       fleet_->run_for(1s);
     }
+    // --wait counts a broken host, and gives up on a release that shows as failed.
+    if (fleet_->outcome() == kFailed &&
+        ((script_.has_broken_host && history_.size() > 1) || fleet_->had_blind_outage()))
+      return;
     if (fleet_->outcome() != (history_.back().has_failed ? kFailed : kRolledOut))
       throw RolloutViolation(8, absl::StrCat("--wait is wrong about release ", history_.size()));
   }
@@ -154,7 +222,7 @@ class ScriptRun {
   // `releases --wait` may also see a stage pass some seconds before a host records that.
   void await_most_hosts() {
     const auto is_behind = [&](const HostFacts& host) {
-      return !shut_down_.contains(host.id.machine - 1) &&
+      return !shut_down_.contains(host.id.machine - 1) && !host.is_broken &&
              (host.current != history_.back().content || host.healthy_since > fleet_->now() - 1s);
     };
     const auto is_in_canary_stage = [&] {
@@ -163,7 +231,8 @@ class ScriptRun {
     };
     for (const Time limit = fleet_->now() + kRolloutLimit;
          2 * std::ranges::count_if(fleet_->hosts(), is_behind) >=
-             std::ssize(fleet_->hosts()) - std::ssize(shut_down_) ||
+             std::ssize(fleet_->hosts()) - std::ssize(shut_down_) -
+                 (script_.has_broken_host && history_.size() > 1) ||
          is_in_canary_stage();
          fleet_->run_for(1s))
       if (fleet_->now() > limit) throw RolloutViolation(8, "most hosts lack a good release");
@@ -183,7 +252,7 @@ class ScriptRun {
       const bool may_differ =
           history_.back().has_failed && !script_.rolls_back && host.current &&
           (quality_of(*host.current) != Quality::kGood || list.last_good()->max_unavailable > 0);
-      if (host.is_up() && host.current != last_good().content && !may_differ)
+      if (host.is_up() && !host.is_broken && host.current != last_good().content && !may_differ)
         return absl::StrCat("host ", host.id.machine - 1, " ends on another release");
     }
     return "";
@@ -200,10 +269,11 @@ class ScriptRun {
   }
 
   const RolloutScript& script_;
+  ScriptCounts& counts_;
   std::unique_ptr<ScriptedFleet> fleet_;
   std::vector<Expected> history_;
   std::set<std::size_t> shut_down_;
-  Time quiet_at_{};
+  Time quiet_at_{}, ordered_at_{};
 };
 
 // A host that is silent for longer while it starts or bakes a release counts as killed by it.
@@ -226,28 +296,31 @@ std::vector<ScriptEvent> all_events(std::size_t orders) {
 std::string RolloutScript::text() const {
   constexpr std::array kKinds = {"good", "bad", "degrading", "rollback"};
   constexpr std::array kPlans = {"to all", "with canaries", "limited", "in waves"};
-  constexpr std::array kEvents = {"restart host",    "crash host",    "shut down host", "add host",
-                                  "power off owner", "replace owner", "outage",         "no fetch"};
+  constexpr std::array kEvents = {"restart host", "crash host",      "shut down host",
+                                  "add host",     "power off owner", "replace owner",
+                                  "outage",       "no fetch",        "command fails on host",
+                                  "slow hosts"};
   std::string text = absl::StrCat(hosts, " hosts", rolls_back ? " that roll back, " : ", ", owners,
-                                  " owners; 1: good to all");
+                                  " owners", has_flaky_checks ? ", flaky checks" : "",
+                                  has_broken_host ? ", a broken host" : "", "; 1: good to all");
   for (std::size_t number = 0; number < orders.size(); ++number) {
     const Order& order = orders[number];
     absl::StrAppend(&text, "; ", number + 2, ": ", kKinds.at(static_cast<int>(order.kind)), " ",
                     kPlans.at(static_cast<int>(order.plan)), order.waits ? " --wait" : "",
-                    order.rests ? ", rest" : "");
+                    order.rests ? ", rest" : "", order.is_in_outage ? ", in an outage" : "");
     for (const Event& event : events)
       if (event.order == number)
         absl::StrAppend(&text, " [", kEvents.at(static_cast<int>(event.kind)), " ", event.target,
                         " at ", event.at / 1s, " s for ", event.lasts / 1s, " s]");
   }
-  return text;
+  return ends_with_flapping ? text + "; a flapping release" : text;
 }
 
 void check_script(const RolloutScript& script, ScriptCounts& counts, std::ostream* trace) {
   if (trace != nullptr) *trace << script.text() << "\n";
   ++counts.scripts;
   counts.events += script.events.size();
-  ScriptRun run(script, trace);
+  ScriptRun run(script, counts, trace);
   try {
     run.run();
   } catch (const RolloutViolation& violation) {
@@ -281,6 +354,18 @@ RolloutScript draw_script(std::uint64_t seed) {
     event.lasts = std::max<Duration>(up_to(longest(event.kind)),
                                      event.kind == ScriptEvent::Kind::kOutage ? 6s : 0s);
   }
+  if (random.chance(0.5)) return script;
+  script.has_flaky_checks = random.chance(0.5);
+  script.has_broken_host = random.chance(0.15);
+  script.ends_with_flapping = random.chance(0.1);
+  for (ScriptOrder& order : script.orders)
+    order.is_in_outage = (order.kind == kGood ||
+                          (order.kind == kFails && order.plan == ScriptOrder::Plan::kLimit)) &&
+                         random.chance(0.2);
+  for (const auto kind : {ScriptEvent::Kind::kCommandFails, ScriptEvent::Kind::kSlowHosts})
+    if (random.chance(0.3))
+      script.events.push_back({kind, random.below(script.hosts), random.below(script.orders.size()),
+                               up_to(8s), up_to(60s)});
   return script;
 }
 

@@ -1,8 +1,9 @@
-// Two properties of rollouts, checked on scripts of orders and of events that say nothing about a
+// Properties of rollouts, checked on scripts of orders and of events that say nothing about a
 // release (docs/testing.md):
 //
 //   8  harmless events change no outcome
-//   9  every rollout ends
+//   9  every rollout ends, and so does the probation of a good release
+//   10 a release that degrades on its first canary passes no later stage
 #pragma once
 
 #include <cstdint>
@@ -23,6 +24,7 @@ struct RolloutScript {
     enum class Plan { kAll, kCanary, kLimit, kWaves } plan = Plan::kAll;
     bool waits = true;   // by `publish --wait`; otherwise by `releases --wait`, which signs nothing
     bool rests = false;  // its probation passes before anything else happens
+    bool is_in_outage = false;  // which began before the order, and ends soon after it
   };
   struct Event {
     enum class Kind {
@@ -34,6 +36,8 @@ struct RolloutScript {
       kNewOwner,
       kOutage,  // of a dependency of all hosts
       kNoFetch,
+      kCommandFails,  // once
+      kSlowHosts,     // double the fleet
     } kind = Kind::kRestart;
     std::size_t target = 0;  // a host or an owner
     std::size_t order = 0;
@@ -46,6 +50,8 @@ struct RolloutScript {
   bool rolls_back = false;
   std::vector<Order> orders = {};
   std::vector<Event> events = {};
+  bool has_flaky_checks = false, has_broken_host = false;
+  bool ends_with_flapping = false;  // a last release, for property 10
 
   std::string text() const;
 };
@@ -53,6 +59,7 @@ struct RolloutScript {
 struct ScriptCounts {
   std::uint64_t scripts = 0, events = 0;
   std::uint64_t exceptions = 0;  // ended otherwise after an outage that looks like a bad release
+  std::uint64_t probations = 0, flapping = 0;  // that were checked
 };
 
 // Throws RolloutViolation. `trace`, if set, gets a line for each event.

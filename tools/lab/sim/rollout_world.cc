@@ -52,10 +52,18 @@ class RolloutWorld final : public ScriptedFleet {
 
   Time now() const override { return now_; }
   void add_host(bool rolls_back) override { add_host(rolls_back, false); }
+  void add_broken_host() override { add_host(false, true); }
+  void add_slow_host(bool rolls_back, Duration boot_time) override {
+    add_host(rolls_back);
+    hosts_.back().boots_until = now_ + boot_time;
+  }
+  void fail_checks(double share) override { failing_share_ = share; }
+  void fail_next_command(std::size_t host) override { hosts_[host].fails_next_command = true; }
   void stop_host(std::size_t host, bool is_orderly, std::optional<Duration> restart_after) override;
   void stop_owner(std::size_t owner, bool loses_disk, Duration down_for) override;
   void fail_dependency(Duration duration) override {
     note("a dependency fails for ", to_seconds(duration), " s");
+    if (dependency_outage_until_ < now_) dependency_outage_since_ = now_;
     dependency_outage_until_ = std::max(dependency_outage_until_, now_ + duration);
   }
   void fail_fetches(Duration duration) override {
@@ -73,6 +81,7 @@ class RolloutWorld final : public ScriptedFleet {
   }
   ReleaseList history() const override;
   const std::vector<HostFacts>& hosts() const override { return facts_; }
+  bool had_blind_outage() const override { return had_blind_outage_; }
   bool had_ambiguous_outage() const override { return had_ambiguous_outage_; }
 
  private:
@@ -124,6 +133,11 @@ class RolloutWorld final : public ScriptedFleet {
     Release staged;
     Version version = Version::kNew;
     std::optional<Duration> legacy_uptime;
+    Time boots_until = Time::min();
+    bool passes_next_check = false, fails_next_command = false;
+    bool has_passed_check = false;   // on its current release
+    bool has_left_fallback = false;  // by its last switch
+    int flaps = 0;
   };
   struct Command {
     std::size_t client = 0;
@@ -224,6 +238,8 @@ class RolloutWorld final : public ScriptedFleet {
   void install(std::size_t host, const InstallRelease& action);
   void switch_to(std::size_t host, const Release& release);
   void check(std::size_t host);
+  bool fails_by_chance(std::size_t host);
+  bool flaps(std::size_t host);
   bool fails_by_outage(std::size_t host);
   void note_ambiguity(std::size_t host);
   void end_health(std::size_t host);
@@ -270,8 +286,11 @@ class RolloutWorld final : public ScriptedFleet {
   std::vector<ContentId> contents_;
   std::uint16_t usual_permille_ = static_cast<std::uint16_t>(100 * (1 + random_.below(5)));
   double bad_share_ = random_.unit(), staged_share_ = 0.4 + 0.6 * random_.unit();
-  Time data_outage_until_{}, dependency_outage_until_{};
-  bool has_faults_ = true, is_scripted_ = false, had_ambiguous_outage_ = false;
+  Time data_outage_until_{}, dependency_outage_since_{}, dependency_outage_until_{};
+  double failing_share_ = 0;
+  std::optional<std::size_t> flapping_host_;
+  bool has_faults_ = true, is_scripted_ = false;
+  bool had_blind_outage_ = false, had_ambiguous_outage_ = false;
 };
 
 // ---- owners and connections ----
@@ -397,10 +416,14 @@ void RolloutWorld::poll(std::size_t client, FleetView::Scope scope, const OnRepo
       using enum FleetView::Scope;
       const Owner& one = owners_[owner];
       if (one.outcome) round->reports.emplace_back(one.outcome, std::nullopt);
-      for (const auto& [from, stored] : one.reports)
-        if (scope != kStatus && (stored.is_polled || scope != kCanaries) &&
-            !one.board.is_replaced(peer_of(from)))
-          round->reports.emplace_back(stored.report, lease_of(one, from));
+      std::size_t left = scope == kAll ? SIZE_MAX : scope == kStatus ? 0 : kMaxJudgedHosts;
+      for (const auto& [from, stored] : one.reports) {
+        if (left == 0) break;
+        if ((scope == kCanaries && !stored.is_polled) || one.board.is_replaced(peer_of(from)))
+          continue;
+        round->reports.emplace_back(stored.report, lease_of(one, from));
+        --left;
+      }
       round->end.uptime = std::min(*round->end.uptime, now_ - one.up_since);
       round->end.longest_uptime = std::max(*round->end.longest_uptime, now_ - one.up_since);
       round->end.merge(one.board.status(peer_of(client), now_));
@@ -708,6 +731,9 @@ void RolloutWorld::run_command(std::size_t number) {
     }
     const bool fails = quality == Quality::kFails || facts.is_broken ||
                        (hosts_[number].is_command_pending && fails_by_outage(number));
+    if (hosts_[number].is_command_pending &&
+        std::exchange(hosts_[number].fails_next_command, false) && !fails)
+      return hosts_[number].core->on_installed(Failure{"failed once"}, true, now_);
     set_health(number, !fails);
     if (fails) {
       // Nobody can tell a broken machine from a bad release if it is drawn, or if no host was
@@ -766,10 +792,17 @@ void RolloutWorld::switch_to(std::size_t number, const Release& release) {
     old = facts.kept.erase(old);
   }
   facts.kept.push_back(release.content);
+  const Release* const fallback = host.record->list.fallback();
+  host.has_left_fallback = fallback != nullptr && facts.current == fallback->content;
+  host.has_passed_check = false;
   facts.current = release.content;
   facts.ever_run.insert(release.content);
   host.is_command_pending = true;
   host.switched_at = now_;
+  // The outage may be over, but the host's last check has failed by it.
+  if (quality_of(release.content) != Quality::kGood && host.has_left_fallback &&
+      now_ < dependency_outage_until_ + 10s)
+    note_ambiguity(number);
 }
 
 void RolloutWorld::check(std::size_t number) {
@@ -777,13 +810,31 @@ void RolloutWorld::check(std::size_t number) {
     if (!clients_[client].is_alive || hosts_[number].switched_at != switched) return;
     const bool fails =
         (quality_of(*facts_[number].current) == Quality::kDegrades && now_ - switched > 7s) ||
-        fails_by_outage(number);
+        fails_by_outage(number) || flaps(number) || fails_by_chance(number);
     if (fails) end_health(number);
     if (!fails) facts_[number].healthy_since = std::min(facts_[number].healthy_since, now_);
+    hosts_[number].has_passed_check |= !fails;
     set_health(number, !fails);
     hosts_[number].core->on_checked(fails ? std::optional(Failure{"unwell"}) : std::nullopt, now_);
     drain(number);
   });
+}
+
+bool RolloutWorld::fails_by_chance(std::size_t number) {
+  Host& host = hosts_[number];
+  if (std::exchange(host.passes_next_check, false)) return false;
+  if (now_ < host.boots_until) return true;
+  return host.passes_next_check = failing_share_ > 0 && random_.chance(failing_share_);
+}
+
+bool RolloutWorld::flaps(std::size_t number) {
+  if (quality_of(*facts_[number].current) != Quality::kFlaps) return false;
+  if (!flapping_host_) flapping_host_ = number;
+  const auto is_in_later_stage = [&](const HostFacts& host) {
+    return host.current == facts_[number].current && host.memory.canary_stage > 0;
+  };
+  return flapping_host_ == number && std::ranges::any_of(facts_, is_in_later_stage) &&
+         ++hosts_[number].flaps % 3 != 0;
 }
 
 bool RolloutWorld::fails_by_outage(std::size_t number) {
@@ -810,7 +861,20 @@ void RolloutWorld::note_ambiguity(std::size_t number) {
            runs->state != ReleaseState::kFailed && !host.memory.is_newcomer &&
            quality_of(runs->content) == Quality::kGood;
   });
-  had_ambiguous_outage_ |= !has_others || (is_last_stage && newest.max_unavailable == 0);
+  if (has_others && (!is_last_stage || newest.max_unavailable > 0)) return;
+  had_blind_outage_ = true;
+  std::size_t up = 0, proven = 0;
+  for (std::size_t host = 0; host < facts_.size(); ++host) {
+    up += facts_[host].is_up();
+    proven += facts_[host].is_up() && hosts_[host].has_passed_check &&
+              facts_[host].current == newest.content;
+  }
+  // Hosts that failed on the fallback before the order blame no release, good or bad.
+  const bool was_down = std::max(dependency_outage_since_, own.started) < ordered - 16s &&
+                        quality_of(newest.content) == Quality::kGood && !newest.canary &&
+                        newest.max_unavailable == 0 && newest.restores == 0 &&
+                        hosts_[number].has_left_fallback && !hosts_[number].has_passed_check;
+  had_ambiguous_outage_ |= !was_down && (own.rolls_back || 2 * proven <= up || !is_last_stage);
 }
 
 // ---- operators ----

@@ -36,6 +36,13 @@ class ScriptedFleet {
   virtual void run_for(Duration duration) = 0;
 
   virtual void add_host(bool rolls_back) = 0;
+  // Every command fails on it.
+  virtual void add_broken_host() = 0;
+  // Its checks fail for so long.
+  virtual void add_slow_host(bool rolls_back, Duration boot_time) = 0;
+  // This share of all checks fails from now on, but never two in a row.
+  virtual void fail_checks(double share) = 0;
+  virtual void fail_next_command(std::size_t host) = 0;
   virtual void stop_host(std::size_t host, bool is_orderly,
                          std::optional<Duration> restart_after) = 0;
   virtual void stop_owner(std::size_t owner, bool loses_disk, Duration down_for) = 0;
@@ -50,8 +57,10 @@ class ScriptedFleet {
   // As `p2p releases` shows it.
   virtual ReleaseList history() const = 0;
   virtual const std::vector<HostFacts>& hosts() const = 0;
-  // Whether an outage could not be told from a bad release: no other host was left to compare with,
-  // or a host that rolls back failed in the probation, or while it had no owner.
+  // Whether an outage has hit hosts on the newest release while no other host was left to compare
+  // with, or in its probation. The release may show as failed for so long.
+  virtual bool had_blind_outage() const = 0;
+  // And it hit a host that rolls back, or hosts that had just switched: guarantee 7's exceptions.
   virtual bool had_ambiguous_outage() const = 0;
 };
 std::unique_ptr<ScriptedFleet> make_fleet(std::uint64_t seed, std::size_t owners,
