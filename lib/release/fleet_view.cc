@@ -85,9 +85,10 @@ void OwnersPoll::merge(const tracker::RolloutStatus& of_owner) {
 
 std::string StageTally::halt_text() const {
   if (!is_halted) return "";
-  return absl::StrCat("halted, waiting for ", lacks_canaries ? "another canary in place of " : "",
-                      names_text(awaited),
-                      is_outage ? "; most hosts on the last good release fail too" : "");
+  return absl::StrCat(
+      "halted, waiting for ", lacks_canaries ? "another canary in place of " : "",
+      names_text(awaited),
+      is_outage ? "; half or more of the hosts on the last good release fail too" : "");
 }
 
 std::string StageTally::text() const {

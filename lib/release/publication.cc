@@ -222,7 +222,8 @@ Status Publication::prepare(const OwnersPoll& poll) {
       const bool is_compared = std::ranges::any_of(fleet_.hosts(), [&](const auto& one) {
         const HostReport& host = one.second.report;
         return host.has_rejected && !host.is_newcomer && host.runs != host.number &&
-               host.healthy_seconds > 0 && fleet_.is_live(one.second, now_);
+               !host.is_failing && host.checked_ms != HostReport::kCheckFails &&
+               fleet_.is_live(one.second, now_);
       });
       if (established_ != *newest || is_compared) failed_ = {*newest};
       if (newest->state == ReleaseState::kPromoted)

@@ -195,7 +195,8 @@ Result<int> list_releases(ReleasesOptions options) {
                state.releases.fallback() && newest.restores == 0 ? "roll back, " : "",
                "or send it to all hosts with `p2p publish ", link.name, " --promote ",
                newest.number, "`");
-  if (const auto left = probation_left(releases.back(), state); left > Duration::zero())
+  if (const auto left = probation_left(releases.back(), state);
+      left > Duration::zero() && releases.back().state != ReleaseState::kFailed)
     print_line("release ", releases.back().number, ": its probation ends in ",
                format_duration(*left));
   release::warn_if_stale(link, state.releases);
