@@ -85,7 +85,8 @@ def disturb(service, event, place):
         marks.unlink()
 
 
-@step(0.7, event=("restart", "crash", "scale_in", "outage", "agent", "tracker", "check", "command"), plan=("baked", "baked", "all", "waves", "limited"),
+@step(0.7, event=("restart", "crash", "scale_in", "outage", "agent", "tracker", "check", "command"),
+      plan=("baked", "baked", "all", "waves", "limited"),
       quality=("good", "good", "bad"))
 def ship_through(world, event, plan, quality):
     # With all hosts on the release, an outage cannot be told from a bad one.

@@ -69,7 +69,8 @@ class Service:
                     f"*outage*) ! mkdir {self.outage}-$b || mkdir {self.outage}; esac")
             # While its marks exist, a host fails every second check.
             marks = f"{self.marks}/{host.name}"
-            probe = f"! echo 2>/dev/null >>{self.outage}/{host.name} && {{ test ! -e {marks} || [ $(($(echo >>{marks}; wc -l <{marks}) % 2)) = 0 ]; }}"
+            probe = (f"! echo 2>/dev/null >>{self.outage}/{host.name} && "
+                     f"{{ test ! -e {marks} || [ $(($(echo >>{marks}; wc -l <{marks}) % 2)) = 0 ]; }}")
             return ["follow", self.link, "--into", host.disk, *via, "--then", "false" if is_broken else then,
                     *([] if host.released else ["--rollback-on-failure"] * self.rolls_back + ["--check", probe, "--check-interval", "1"])]
 
