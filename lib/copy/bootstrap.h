@@ -3,11 +3,14 @@
 // The script is one compound command, so sh reads all of it before it prints anything, and nothing
 // after it. It prints lines that begin with kMarker; a login may print others before.
 //
-//   send               it reads the binary from stdin; again if that folder is full
+//   login              the shell runs
+//   send, send gzip    it reads the binary from stdin; again if that folder is full
+//   earlier            it cannot run this binary, and starts the host's p2p with version 1
 //   unsupported TEXT   it ends
 //   ready              from `p2p cp-host`: frames follow in both directions
 #pragma once
 
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -27,6 +30,11 @@ struct Bootstrap {
   std::vector<std::string> local_command;
   std::string script;  // it has none of the user's text
   std::string binary;
+
+  // Empty if this host has no gzip. The first call takes about a second.
+  const std::string& compressed() const;
+
+  mutable std::optional<std::string> gzipped = std::nullopt;
 };
 
 }  // namespace p2p::copy

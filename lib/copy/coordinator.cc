@@ -1,8 +1,10 @@
 #include "copy/coordinator.h"
 
 #include <algorithm>
+#include <tuple>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "base/exit_code.h"
 #include "base/units.h"
@@ -19,17 +21,21 @@ Coordinator::Coordinator(Plan plan, Handlers handlers, Time now)
     : plan_(std::move(plan)),
       handlers_(std::move(handlers)),
       members_(plan_.names.size()),
+      now_(now),
       next_ping_(now),
       progressed_(now) {}
 
 void Coordinator::on_timeout(Time now) {
+  now_ = now;
   const bool pings = now >= next_ping_;
   if (pings) next_ping_ = now + kPingInterval;
   const Duration timeout = plan_.timeout;
   for (std::size_t number = 0; number < started_; ++number) {
     const Member& member = members_[number];
     if (pings) send(number, {});
-    if (timeout == Duration::zero() || member.state == State::kClosed) continue;
+    if (timeout == Duration::zero() || member.state == State::kClosed ||
+        member.state == State::kQueued)
+      continue;
     const auto give_up = [&](const char* what, Duration time) {
       on_closed(number, {ErrorCode::kUnreachable, what + format_duration(time), Cause::kTimeout});
     };
@@ -47,24 +53,65 @@ void Coordinator::on_timeout(Time now) {
 
 void Coordinator::start_more(Time now) {
   auto busy = static_cast<std::size_t>(std::ranges::count_if(members_, [&](const Member& each) {
-    return each.state == State::kStarting && now - each.heard < kHandshakeSlotTime;
+    return each.state == State::kStarting &&
+           (now - each.heard < kHandshakeSlotTime || (plan_.has_jump_host && !each.has_logged_in));
   }));
-  for (; busy < kHandshakesAtOnce && started_ < members_.size() && !source_failure_; ++busy) {
-    members_[started_] = {State::kStarting, now};
-    handlers_.start(started_++);
+  for (; busy < kHandshakesAtOnce && !source_failure_; ++busy) {
+    const bool retries = !retries_.empty() && retries_.begin()->first <= now;
+    if (!retries && started_ == members_.size()) return;
+    const std::size_t number =
+        retries ? retries_.extract(retries_.begin()).value().second : started_++;
+    members_[number] = {
+        .state = State::kStarting, .heard = now, .logins = members_[number].logins + 1};
+    handlers_.start(number);
   }
 }
 
-void Coordinator::on_ready(std::size_t number, Time now) {
+void Coordinator::on_activity(std::size_t number, Time now) {
+  members_[number].heard = now;
+  members_[number].has_logged_in = true;
+}
+
+void Coordinator::on_ready(std::size_t number, Time now, bool is_earlier) {
   if (members_[number].state != State::kStarting) return;
+  if (is_earlier) {
+    const std::string text = "it cannot run this p2p, and its own is version 0.4.0, which ";
+    if (plan_.fetch.up_limit > 0 || plan_.seeds.size() > 1)
+      return on_closed(
+          number, {ErrorCode::kIo, text + "has neither --up-limit nor several sources; upgrade it",
+                   Cause::kUnsupported});
+    if (number > 0 && !plan_.fetch.excludes.empty() &&
+        (plan_.fetch.placement.deletes || plan_.fetch.overwrite)) {
+      // The name is not known yet, so any pattern with a slash may begin with it.
+      const auto is_plain = [](const std::string& each) {
+        return each.find('/') >= each.size() - 1 && !absl::StrContains(each, "**");
+      };
+      if (!std::ranges::all_of(plan_.fetch.excludes, is_plain))
+        return on_closed(
+            number,
+            {ErrorCode::kIo, text + "may delete what these excludes protect in rsync; upgrade it",
+             Cause::kUnsupported});
+    }
+    handlers_.warn(
+        plan_.names[number] + ": " + text +
+        "does not guard against a target that is one level off, or more private than the source");
+  }
   members_[number].state = State::kReady;
-  number == 0 ? send(0, frame_of(plan_.seed)) : send_job(number, now);
+  if (number > 0) send_job(number, now);
+  if (number == 0)
+    for (const SeedJob& job : plan_.seeds) send(0, frame_of(job));
   start_more(now);
 }
 
 void Coordinator::send_job(std::size_t number, Time now) {
   if (!source_) return;
-  send(number, frame_of(plan_.fetch));
+  plan_.fetch.host = plan_.names[number].substr(plan_.names[number].rfind('@') + 1);
+  for (std::size_t i = 0; i < seeded_.size(); ++i) {
+    plan_.fetch.source = seeded_[i];
+    plan_.fetch.has_slash = plan_.seeds[i].has_slash;
+    plan_.fetch.prefix = seeded_.size() > 1 && seeded_[i].is_folder ? seeded_[i].name + "/" : "";
+    send(number, frame_of(plan_.fetch));
+  }
   progressed_ = now;
 }
 
@@ -95,7 +142,15 @@ void Coordinator::forward(std::size_t number, Frame frame) {
 
 void Coordinator::on_message(std::size_t, const Seeding& seeding, Time now) {
   if (source_) return;
-  source_ = plan_.fetch.source = seeding;
+  if (!seeded_names_.insert(seeding.name).second)
+    return on_closed(0, {ErrorCode::kUsage, "two sources are named " + seeding.name +
+                                                ", and one would replace the other"});
+  seeded_.push_back(seeding);
+  if (seeded_.size() < plan_.seeds.size()) return;
+  source_ =
+      seeded_.size() == 1 ? seeding : Seeding{.name = absl::StrCat(seeded_.size(), " sources")};
+  source_->bytes = 0;
+  for (const Seeding& each : seeded_) source_->bytes += each.bytes;
   for (std::size_t number = 1; number < started_; ++number) send_job(number, now);
 }
 
@@ -130,10 +185,14 @@ void Coordinator::on_message(std::size_t number, const PendingChange& change, Ti
 }
 
 void Coordinator::on_message(std::size_t number, const Done& done, Time now) {
-  if (std::exchange(members_[number].is_done, true)) return;
-  ++ended_;
+  Member& member = members_[number];
+  if (member.is_done) return;
   progressed_ = now;
-  handlers_.on_outcome(number, done);
+  member.results.push_back(done);
+  if (member.results.size() < plan_.seeds.size()) return;
+  member.is_done = true;
+  ++ended_;
+  handlers_.on_outcome(number, std::exchange(member.results, {}));
 }
 
 void Coordinator::on_message(std::size_t number, const Failed& failed, Time) {
@@ -144,6 +203,12 @@ void Coordinator::on_closed(std::size_t number, const Error& why) {
   Member& member = members_[number];
   if (std::exchange(member.state, State::kClosed) == State::kClosed) return;
   handlers_.kill(number);
+  if (!member.has_logged_in && why.cause == Cause::kConnectionLost &&
+      member.logins < plan_.login_attempts) {
+    member.state = State::kQueued;
+    retries_.emplace(now_ + kLoginRetryPause * (1 << (member.logins - 1)), number);
+    return;
+  }
   // The source then gives the chunks that it has promised this host to others.
   for (const std::uint32_t stream : std::exchange(member.streams, {}))
     send(0, {Frame::Type::kClose, std::uint64_t{number} << kHostShift | stream});
@@ -161,14 +226,20 @@ bool Coordinator::is_finished() const {
 
 Coordinator::Totals Coordinator::totals() const {
   Totals totals{members_.size() - 1};
+  std::uint64_t most_lacking = 0;
   for (std::size_t number = 1; number < members_.size(); ++number) {
     const Member& member = members_[number];
     totals.done += member.is_done;
     totals.failed += member.has_failed;
     if (member.has_failed || !source_) continue;
-    const std::uint64_t total = member.progress.total > 0 ? member.progress.total : source_->bytes;
+    const std::uint64_t total = member.progress.total > 0 && plan_.seeds.size() == 1
+                                    ? member.progress.total
+                                    : source_->bytes;
     totals.total += total;
-    totals.bytes += member.is_done ? total : std::min(member.progress.bytes, total);
+    const std::uint64_t lacking =
+        member.is_done ? 0 : total - std::min(member.progress.bytes, total);
+    totals.bytes += total - lacking;
+    if (lacking > most_lacking) std::tie(most_lacking, totals.slowest) = std::pair(lacking, number);
   }
   if (!source_)
     totals.bytes = members_[0].progress.bytes, totals.total = members_[0].progress.total;

@@ -2,7 +2,8 @@
 //
 // Each participant is a `p2p cp-host` behind a shell: number 0 is the source, the others are hosts.
 //
-//   1. Call on_timeout() at once, and then every kCoordinatorTick. It calls `start`.
+//   1. Call on_timeout() at once, and then every kCoordinatorTick. It calls `start`, which
+//      replaces an earlier shell of that participant.
 //   2. For each started shell, call on_activity() whenever bytes move, on_ready() once p2p runs
 //      there, then on_frame(), and on_closed() at any point.
 //   3. When is_finished(), close all shells.
@@ -22,8 +23,11 @@ inline constexpr Duration kCoordinatorTick = std::chrono::milliseconds(100);
 inline constexpr Duration kPingInterval = std::chrono::seconds(1);
 // By default, sshd on a jump host drops connections above this many handshakes.
 inline constexpr std::size_t kHandshakesAtOnce = 10;
-// A shell that has been silent for this long lets another one start.
+// A shell that has been silent for this long lets another one start, except behind a jump host.
 inline constexpr Duration kHandshakeSlotTime = std::chrono::seconds(1);
+// Behind a jump host, which others use too, a failed login is tried so often. The pause doubles.
+inline constexpr int kLoginAttempts = 3;
+inline constexpr Duration kLoginRetryPause = std::chrono::seconds(1);
 // In stall timeouts: hosts that respond fail if none of them has got on for this long.
 inline constexpr int kStuckTimeouts = 4;
 
@@ -31,33 +35,40 @@ class Coordinator {
  public:
   struct Plan {
     std::vector<std::string> names;  // of the participants
-    SeedJob seed;
-    FetchJob fetch;    // without its source
+    std::vector<SeedJob> seeds;
+    FetchJob fetch;    // without what depends on the source
     Duration timeout;  // for a silent participant; 0: none
+    bool has_jump_host = false;
+    int login_attempts = 1;
   };
   struct Handlers {
     std::function<void(std::size_t)> start, kill;
     std::function<void(std::size_t, const Frame&)> send;
     std::function<void(std::size_t, const PendingChange&)> on_change;
-    std::function<void(std::size_t, const Result<Done>&)> on_outcome;  // once for each host
+    // Once for each host, with a Done for each source.
+    std::function<void(std::size_t, const Result<std::vector<Done>>&)> on_outcome;
     std::function<void(const std::string&)> warn;
   };
   struct Totals {
     std::size_t hosts = 0, done = 0, failed = 0;
     std::uint64_t bytes = 0, total = 0;  // of the hosts that have not failed; or of the hashing
+    std::size_t slowest = 0;             // the host that lacks most; 0: none
   };
 
   Coordinator(Plan plan, Handlers handlers, Time now);
 
   void on_timeout(Time now);
-  void on_activity(std::size_t number, Time now) { members_[number].heard = now; }
-  void on_ready(std::size_t number, Time now);
+  void on_activity(std::size_t number, Time now);
+  // `is_earlier`: it speaks version 1.
+  void on_ready(std::size_t number, Time now, bool is_earlier = false);
   void on_frame(std::size_t number, Frame frame, Time now);
   void on_closed(std::size_t number, const Error& why);
 
   bool is_finished() const;
   // Ends the job; the hosts that were at work get no outcome.
   const std::optional<Error>& source_failure() const { return source_failure_; }
+  // Once all are seeded. Of several sources, it has only the sum of the bytes, and their number as
+  // the name.
   const std::optional<Seeding>& source() const { return source_; }
   Totals totals() const;
 
@@ -67,6 +78,9 @@ class Coordinator {
     State state = State::kQueued;
     Time heard = {};
     bool is_done = false, has_failed = false, is_tunnelled = false;
+    bool has_logged_in = false;
+    int logins = 0;
+    std::vector<Done> results = {};
     Progress progress = {};
     std::set<std::uint32_t> streams = {};  // of its tunnel
   };
@@ -87,6 +101,10 @@ class Coordinator {
   const Handlers handlers_;
   std::vector<Member> members_;
   std::size_t started_ = 0, ended_ = 0;
+  std::set<std::pair<Time, std::size_t>> retries_;
+  Time now_;
+  std::vector<Seeding> seeded_;
+  std::set<std::string> seeded_names_;
   std::optional<Seeding> source_;
   std::optional<Error> source_failure_;
   Time next_ping_, progressed_;

@@ -11,8 +11,9 @@
 
 namespace p2p::copy {
 
-// A change that the other side must understand needs a new version.
-inline constexpr unsigned kProtocolVersion = 1;
+// A change that the other side must understand needs a new version. A host of version 1 lacks the
+// guards against rsync's habits, and a host accepts both.
+inline constexpr unsigned kProtocolVersion = 2;
 // Above the patterns of one command.
 inline constexpr std::size_t kMaxFramePayloadBytes = std::size_t{8} << 20;
 

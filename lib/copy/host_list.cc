@@ -1,11 +1,13 @@
 #include "copy/host_list.h"
 
 #include <algorithm>
+#include <map>
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
+#include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "base/plain_text.h"
 
@@ -66,7 +68,7 @@ Status check_host_name(const std::string& name) {
   if (name.front() == '-' || name[host] == '-' || !std::ranges::all_of(name, is_plain))
     return invalid_host(name, "a name has letters, digits and . _ - @, and starts with no dash");
   if (std::ranges::count(name, ':') == 1)
-    return invalid_host(name, "set ssh's port in ~/.ssh/config, or by --rsh 'ssh -p PORT'");
+    return invalid_host(name, "set ssh's port by -P, or in ~/.ssh/config");
   return {};
 }
 
@@ -76,6 +78,41 @@ std::optional<RemotePath> split_remote_path(std::string_view text) {
   const std::size_t colon = find_outside_brackets(text, ":/");
   if (colon == std::string_view::npos || text[colon] == '/') return std::nullopt;
   return RemotePath{std::string(text.substr(0, colon)), std::string(text.substr(colon + 1))};
+}
+
+std::string host_ranges(const std::vector<std::string>& names) {
+  constexpr const char* kDigits = "0123456789";
+  // By the text before and after the last number: the first and last number of each range.
+  std::map<std::pair<std::string, std::string>, std::vector<std::pair<std::string, std::string>>>
+      groups;
+  std::vector<std::string> parts;
+  for (const std::string& name : names) {
+    const std::size_t end = name.find_last_of(kDigits) + 1,
+                      begin = end == 0 ? 0 : name.find_last_not_of(kDigits, end - 1) + 1;
+    const std::string number = name.substr(begin, end - begin);
+    if (const std::size_t host = name.rfind('@') + 1; name.find(':') != name.npos) {
+      parts.push_back(absl::StrCat(name.substr(0, host), "[", name.substr(host), "]"));
+    } else if (number.empty() || number.size() > kMaxRangeDigits) {
+      parts.push_back(name);
+    } else {
+      auto& ranges = groups[{name.substr(0, begin), name.substr(end)}];
+      if (!ranges.empty() && number == absl::StrFormat("%0*d", int(ranges.back().first.size()),
+                                                       std::stoi(ranges.back().second) + 1))
+        ranges.back().second = number;
+      else
+        ranges.emplace_back(number, number);
+    }
+  }
+  for (const auto& [around, ranges] : groups) {
+    const std::string numbers =
+        absl::StrJoin(ranges, ",", [](std::string* text, const auto& range) {
+          absl::StrAppend(text, range.first, range.first == range.second ? "" : "-" + range.second);
+        });
+    const bool is_one = numbers == ranges.front().first;
+    parts.push_back(
+        absl::StrCat(around.first, is_one ? "" : "[", numbers, is_one ? "" : "]", around.second));
+  }
+  return absl::StrJoin(parts, ",");
 }
 
 Status HostList::add(std::string_view list) {

@@ -21,6 +21,9 @@ struct RemotePath {
 // Splits HOSTS:PATH at the first colon outside of brackets. Nothing if a slash comes first.
 std::optional<RemotePath> split_remote_path(std::string_view text);
 
+// The names as one list with ranges, which HostList::add() reads.
+std::string host_ranges(const std::vector<std::string>& names);
+
 // Keeps the order, and each host once. A name is safe as an argument of ssh.
 class HostList {
  public:

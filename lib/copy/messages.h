@@ -1,7 +1,8 @@
 // The messages between `p2p cp` and `p2p cp-host`. Unknown ops and keys are skipped.
 //
-//   source   gets SeedJob; sends Progress, and Seeding or Failed
-//   host     gets FetchJob; sends Progress, Listening, any Changes, and Done or Failed
+//   source   gets a SeedJob for each path; sends Progress, and a Seeding for each in order, or
+//   Failed host     gets a FetchJob for each; sends Progress, Listening, any Changes, and a Done
+//   for each, or Failed
 //
 // A host gets a Probe at any time after its job, and responds with Probed. Both kinds go on serving
 // until their stdin ends.
@@ -19,8 +20,10 @@ struct SeedJob {
   TreeOptions tree = {};
   bool rehash = false;
   std::uint16_t port = 0;
+  bool has_slash = false;      // it was typed as rsync's users name the files in a folder
+  std::uint64_t up_limit = 0;  // bytes per second; 0: none
   friend void json_fields(auto& f, SeedJob& r) {
-    P2P_KEYS(kOptional, path, name, tree, rehash, port);
+    P2P_KEYS(kOptional, path, name, tree, rehash, port, has_slash, up_limit);
   }
 };
 
@@ -33,8 +36,10 @@ struct Seeding {
   // A host that shares the source's disk finds the same inode at this real path.
   std::string path = {};
   std::uint64_t inode = 0;
+  std::vector<std::string> sample = {};  // of its paths, by which a host recognizes a copy
   friend void json_fields(auto& f, Seeding& r) {
     P2P_KEYS(kRequired, link, name, is_folder, bytes, path, inode);
+    P2P_KEYS(kOptional, sample);
   }
 };
 
@@ -47,10 +52,17 @@ struct FetchJob {
   Placement placement;
   bool same_owner = false, overwrite = false, dry_run = false;
   std::uint16_t port = 0;
+  std::vector<std::string> excludes = {};  // as in SeedJob
+  bool has_slash = false;                  // likewise
+  std::uint64_t up_limit = 0;              // likewise
+  bool lists = false;                      // it sends the changes also if it makes them
+  std::string prefix = {};                 // of the paths of its changes
+  std::string host = {};                   // as the user has named it
   friend void json_fields(auto& f, FetchJob& job) {
     {
       FetchJob& r = job;
       P2P_KEYS(kOptional, source, path, is_copy_itself, part, same_owner, overwrite, dry_run, port);
+      P2P_KEYS(kOptional, excludes, has_slash, up_limit, lists, prefix, host);
     }
     Placement& r = job.placement;
     P2P_KEYS(kOptional, allocates, updates, deletes, rehashes, max_deletes);
@@ -84,7 +96,7 @@ struct Probed {
   friend void json_fields(auto& f, Probed& r) { P2P_KEYS(kRequired, is_reachable); }
 };
 
-// A line of a dry run.
+// A line of a dry run, or of FetchJob::lists.
 struct PendingChange {
   static constexpr const char* kOp = "change";
   std::string change, path, detail;
@@ -96,7 +108,10 @@ struct Done {
   std::string path;
   std::uint64_t bytes_fetched = 0;
   std::optional<UpdateCounts> updated = std::nullopt;  // if the target existed
-  friend void json_fields(auto& f, Done& r) { P2P_KEYS(kOptional, path, bytes_fetched, updated); }
+  std::optional<UpdateCounts> written = std::nullopt;  // otherwise, or if it was overwritten
+  friend void json_fields(auto& f, Done& r) {
+    P2P_KEYS(kOptional, path, bytes_fetched, updated, written);
+  }
 };
 
 struct Failed {

@@ -35,21 +35,6 @@ Result<std::pair<Fd, Fd>> socket_pair() {
 
 }  // namespace
 
-std::vector<std::string> shell_command(const std::string& rsh, const std::string& host) {
-  if (!rsh.empty()) return {"sh", "-c", rsh + R"( "$@")", "sh", host, "sh"};
-  // Many hosts cannot share the terminal for prompts. The other options keep settings for
-  // interactive logins from breaking the copy.
-  return {"ssh",
-          "-T",
-          "-x",
-          "-oBatchMode=yes",
-          "-oClearAllForwardings=yes",
-          "-oRemoteCommand=none",
-          "-oPermitLocalCommand=no",
-          host,
-          "sh"};
-}
-
 Result<std::unique_ptr<ShellProcesses>> ShellProcesses::make() {
   P2P_ASSIGN(auto ends, socket_pair());
   P2P_ASSIGN(ChildProcess watchdog,
@@ -70,17 +55,23 @@ ShellProcesses::~ShellProcesses() {
 
 Result<const ChildProcess*> ShellProcesses::start(std::vector<std::string> command, const Fd& io,
                                                   const Fd& errors) {
+  // A jump host's ssh does not inherit BatchMode.
+  const bool is_ssh = command.front() == "ssh";
   P2P_ASSIGN(ChildProcess child, ChildProcess::start(std::move(command), {.own_group = true,
                                                                           .output = io.get(),
                                                                           .input = io.get(),
-                                                                          .errors = errors.get()}));
+                                                                          .errors = errors.get(),
+                                                                          .own_session = is_ssh}));
   net::send_all(to_watchdog_, absl::StrCat(child.id(), "\n"));
   return &children_.emplace_back(std::move(child));
 }
 
 RemoteShell::RemoteShell(net::Loop& loop, ShellProcesses& processes, const Bootstrap& bootstrap,
-                         const std::vector<std::string>& command, Handlers handlers)
-    : bootstrap_(bootstrap), handlers_(std::move(handlers)), end_timer_(loop, [this] {
+                         const std::vector<std::string>& command, bool as_root, Handlers handlers)
+    : bootstrap_(bootstrap),
+      as_root_(as_root),
+      handlers_(std::move(handlers)),
+      end_timer_(loop, [this] {
         close();
         if (failure_) return handlers_.on_closed(*failure_);
         std::string text = is_ready_ ? "lost the connection" : "cannot run a shell there";
@@ -103,7 +94,7 @@ Status RemoteShell::start(net::Loop& loop, ShellProcesses& processes,
   errors_.emplace(loop, std::move(errors.first),
                   std::bind_front(&RemoteShell::on_error_line, this));
   is_ssh_ = !command.empty() && command.front() == "ssh";
-  if (!command.empty()) io_->write(bootstrap_.script);
+  if (!command.empty()) io_->write((as_root_ ? "as_root=yes; " : "as_root=; ") + bootstrap_.script);
   return {};
 }
 
@@ -156,9 +147,11 @@ void RemoteShell::on_line(std::string_view line) {
   if (line == "ready") {
     is_ready_ = true;
     last_errors_.clear();  // a banner
-    handlers_.on_ready();
-  } else if (line == "send" && ++uploads_ <= kMaxUploads) {
-    upload_from(0);
+    handlers_.on_ready(is_earlier_);
+  } else if (line.starts_with("send") && ++uploads_ <= kMaxUploads) {
+    upload(line == "send gzip");
+  } else if (line == "login" || line == "earlier") {
+    is_earlier_ = line == "earlier";
   } else {
     fail({ErrorCode::kIo,
           line.starts_with(kUnsupported)
@@ -168,11 +161,19 @@ void RemoteShell::on_line(std::string_view line) {
   }
 }
 
-void RemoteShell::upload_from(std::size_t offset) {
-  if (offset >= bootstrap_.binary.size()) return;
-  io_->write(bootstrap_.binary.substr(offset, kUploadBlockBytes), [this, offset] {
+void RemoteShell::upload(bool may_compress) {
+  const bool compresses = may_compress && !bootstrap_.compressed().empty();
+  const std::string& bytes = compresses ? bootstrap_.compressed() : bootstrap_.binary;
+  io_->write(absl::StrCat(bytes.size(), compresses ? " gzip -dc\n" : " cat\n"));
+  upload_from(bytes, 0);
+}
+
+void RemoteShell::upload_from(const std::string& bytes, std::size_t offset) {
+  uploaded_ = std::min(double(offset) / double(bytes.size()), 1.0);
+  if (offset >= bytes.size()) return;
+  io_->write(bytes.substr(offset, kUploadBlockBytes), [this, &bytes, offset] {
     handlers_.on_activity();
-    upload_from(offset + kUploadBlockBytes);
+    upload_from(bytes, offset + kUploadBlockBytes);
   });
 }
 

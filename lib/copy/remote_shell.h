@@ -15,9 +15,6 @@
 
 namespace p2p::copy {
 
-// The arguments that run sh on a host. `rsh` is a shell command; if it is empty, ssh is used.
-std::vector<std::string> shell_command(const std::string& rsh, const std::string& host);
-
 // Owns the processes of the shells, and ends them even if this one is killed.
 class ShellProcesses {
  public:
@@ -41,7 +38,8 @@ class RemoteShell {
  public:
   // None runs within a call, and none may destroy the shell.
   struct Handlers {
-    std::function<void()> on_activity, on_ready;
+    std::function<void()> on_activity;
+    std::function<void(bool is_earlier)> on_ready;
     std::function<void(Frame)> on_frame;
     std::function<void(const std::string&)> on_warning;
     std::function<void(const Error&)> on_closed;
@@ -49,8 +47,10 @@ class RemoteShell {
 
   // An empty `command` runs p2p on this host. The first three arguments must outlive the shell.
   RemoteShell(net::Loop& loop, ShellProcesses& processes, const Bootstrap& bootstrap,
-              const std::vector<std::string>& command, Handlers handlers);
+              const std::vector<std::string>& command, bool as_root, Handlers handlers);
 
+  // The share of the binary that has been sent, while the host waits for it.
+  std::optional<double> uploaded() const { return io_ && !is_ready_ ? uploaded_ : std::nullopt; }
   void send(const Frame& frame);
   // The other side ends when it sees that. No handler runs afterwards.
   void close();
@@ -62,10 +62,12 @@ class RemoteShell {
   void on_bytes(std::string_view bytes);
   void on_line(std::string_view line);
   void on_error_line(std::optional<std::string_view> line);
-  void upload_from(std::size_t offset);
+  void upload(bool may_compress);
+  void upload_from(const std::string& bytes, std::size_t offset);
   void fail(Error why);
 
   const Bootstrap& bootstrap_;
+  const bool as_root_;
   const Handlers handlers_;
   const ChildProcess* process_ = nullptr;
   std::optional<net::ByteStream> io_;
@@ -74,7 +76,8 @@ class RemoteShell {
   std::deque<std::string> last_errors_;
   FrameReader frames_;
   int uploads_ = 0;
-  bool is_ready_ = false, is_ssh_ = false;
+  std::optional<double> uploaded_;
+  bool is_ready_ = false, is_ssh_ = false, is_earlier_ = false;
   std::optional<Error> failure_;
   net::Timer end_timer_;
 };

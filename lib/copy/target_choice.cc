@@ -1,8 +1,12 @@
 #include "copy/target_choice.h"
 
+#include <unistd.h>
+
 #include <algorithm>
 #include <cstdlib>
 
+#include "absl/strings/str_cat.h"
+#include "copy/rsync_patterns.h"
 #include "os/private_file.h"
 #include "storage/folders.h"
 #include "storage/partial_folder.h"
@@ -12,6 +16,8 @@ namespace p2p::copy {
 namespace {
 
 namespace fs = std::filesystem;
+
+constexpr std::size_t kSampledPaths = 64;
 
 std::string update_partial() { return PartialFolder::name_for(PartialFolder::kUpdateName); }
 
@@ -25,7 +31,7 @@ bool is_within(const fs::path& inner, const fs::path& outer) {
   return std::mismatch(outer.begin(), outer.end(), inner.begin(), inner.end()).first == outer.end();
 }
 
-Status check_overlap(const FetchJob& job, const fs::path& place) {
+Status check_overlap(const FetchJob& job, const fs::path& place, const std::string& login_home) {
   std::error_code ignored;
   const fs::path target = fs::weakly_canonical(fs::absolute(place, ignored), ignored);
   const auto refuse = [&](const char* why) {
@@ -33,8 +39,10 @@ Status check_overlap(const FetchJob& job, const fs::path& place) {
   };
   const bool deletes = job.source.is_folder && (job.overwrite || job.placement.deletes);
   if (target.empty()) return {};
-  if (deletes && is_within(fs::canonical(expand_home("~"), ignored), target))
-    return refuse(" contains the home folder, which this would delete; name another path");
+  for (const std::string& home : {login_home, own_home()})
+    if (const fs::path real = fs::canonical(home, ignored);
+        deletes && !real.empty() && is_within(real, target))
+      return refuse(" contains the home folder, which this would delete; name another path");
   struct stat source {};
   if (stat(job.source.path.c_str(), &source) != 0 || source.st_ino != job.source.inode ||
       target == job.source.path)
@@ -45,11 +53,53 @@ Status check_overlap(const FetchJob& job, const fs::path& place) {
   return {};
 }
 
+// For rsync, "model/" means the files in that folder. Returns a warning, or an empty string.
+Result<std::string> check_level(const FetchJob& job, const fs::path& path) {
+  std::error_code ignored;
+  const auto count_at = [&](const fs::path& folder) {
+    return std::ranges::count_if(job.source.sample, [&](const std::string& each) {
+      return fs::exists(fs::symlink_status(folder / each, ignored));
+    });
+  };
+  const fs::path inner = path / job.source.name;
+  const auto at_path = count_at(path), at_inner = count_at(inner);
+  const auto refuse = [&](const fs::path& written, const fs::path& copy, const char* advice) {
+    return Error{
+        ErrorCode::kUsage,
+        absl::StrCat("this would write ", written.string(), ", but the copy of ", job.source.name,
+                     " seems to be ", copy.string(), "; nothing was changed. ", advice)};
+  };
+  if (job.is_copy_itself) {
+    if ((job.overwrite || job.placement.deletes) && at_inner > 2 * at_path)
+      return refuse(path, inner, "Omit -T, or run the command once without deleting");
+    return std::string();
+  }
+  const bool has_same_name = typed_name(path) == job.source.name ||
+                             fs::canonical(path, ignored).filename() == job.source.name;
+  if (at_path == 0 || (!has_same_name && !job.has_slash)) return std::string();
+  if (at_path > at_inner && (has_same_name || 2 * at_path >= std::ssize(job.source.sample)))
+    return refuse(inner, path, "Pass -T, with the path that is to be the copy");
+  return absl::StrCat("writing ", inner.string(), ", and not the files of the same names in ",
+                      path.string(), "; pass -T to update those");
+}
+
 }  // namespace
 
-fs::path expand_home(const std::string& path) {
+std::vector<std::string> sample_of(const Manifest& content) {
+  std::vector<std::string> sample;
+  const std::size_t all = content.root == Manifest::Root::kFolder ? content.entries.size() : 0,
+                    count = std::min(all, kSampledPaths);
+  for (std::size_t i = 0; i < count; ++i) sample.push_back(content.entries[i * all / count].path);
+  return sample;
+}
+
+std::string own_home() {
   const char* const home = std::getenv("HOME");
-  if (home != nullptr && (path == "~" || path.starts_with("~/"))) return home + path.substr(1);
+  return home != nullptr ? home : "";
+}
+
+fs::path expand_home(const std::string& path, const std::string& home) {
+  if (!home.empty() && (path == "~" || path.starts_with("~/"))) return home + path.substr(1);
   return path.empty() ? "." : path;
 }
 
@@ -58,13 +108,14 @@ std::string typed_name(const fs::path& source) {
   return name == "." || name == ".." ? "" : name;
 }
 
-Result<TargetChoice> choose_target(const FetchJob& job) {
+Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home) {
   std::error_code failure, ignored;
-  const fs::path path = expand_home(job.path);
+  const fs::path path = expand_home(job.path, home);
   const bool is_inside = !job.is_copy_itself && (job.source.is_folder || !path.has_filename() ||
                                                  fs::is_directory(path, ignored));
   const fs::path place = is_inside ? path / job.source.name : with_own_name(path, failure);
-  if (!failure) P2P_TRY(check_overlap(job, place));
+  if (!failure) P2P_TRY(check_overlap(job, place, home));
+  P2P_ASSIGN(std::string warning, check_level(job, path));
   if (!failure && !job.dry_run && place.has_parent_path())
     fs::create_directories(place.parent_path(), failure);
   if (failure) return system_error("create", path, failure.value());
@@ -73,9 +124,13 @@ Result<TargetChoice> choose_target(const FetchJob& job) {
   const fs::file_status found = fs::symlink_status(place, failure);
   if (!fs::status_known(found)) return system_error("stat", place, failure.value());
 
-  TargetChoice choice{{.output = place, .placement = job.placement}};
+  TargetChoice choice{
+      {.output = place, .placement = job.placement}, false, false, std::move(warning)};
   Placement& placement = choice.target.placement;
-  placement.is_exact = true;
+  placement.is_exact = placement.keeps_top = true;
+  P2P_ASSIGN(
+      placement.spared,
+      rsync_readings(job.excludes, job.has_slash && job.is_copy_itself ? "" : job.source.name));
   placement.restore = job.same_owner ? Restore::kAll : Restore::kUnprivileged;
   // Any user who can write to PATH could direct an update at any other folder.
   choice.is_symlink = is_inside && job.source.is_folder && fs::is_symlink(found);
@@ -85,6 +140,20 @@ Result<TargetChoice> choose_target(const FetchJob& job) {
   placement.updates = true;
   placement.deletes |= job.overwrite && choice.only_compares;
   return choice;
+}
+
+engine::Target overwriting(const TargetChoice& choice, const UpdatePlan* plan) {
+  engine::Target target = choice.target;
+  struct stat top {};
+  if (plan != nullptr && !choice.is_symlink && plan->manifest().archive &&
+      plan->manifest().root == Manifest::Root::kFolder &&
+      lstat(target.output->c_str(), &top) == 0 && S_ISDIR(top.st_mode) &&
+      ((top.st_mode & 07777) != plan->manifest().archive->folders[0].mode ||
+       top.st_gid != getegid()))
+    return target;
+  target.placement = {target.placement.restore, target.placement.allocates};
+  target.placement.is_exact = target.overwrite = true;
+  return target;
 }
 
 bool has_wrong_modes(const UpdatePlan& plan) {
@@ -117,7 +186,7 @@ Error explain_difference(const TargetChoice& choice, const UpdatePlan& plan) {
               (has_wrong_modes(plan) ? " already exists, with other modes; "
                                      : " already exists, and differs; ") +
               (choice.is_symlink ? "it is a symlink, so name its target with -T to update that"
-                                 : "pass --update or --overwrite")};
+                                 : "pass --update to replace the files that differ")};
 }
 
 }  // namespace p2p::copy

@@ -6,8 +6,10 @@
 
 namespace p2p::copy {
 
+std::string own_home();
+
 // Replaces a leading "~" by the home folder. An empty path is the working folder.
-std::filesystem::path expand_home(const std::string& path);
+std::filesystem::path expand_home(const std::string& path, const std::string& home = own_home());
 
 // The last component, even of a symlink such as "current". Empty for "." and "..".
 std::string typed_name(const std::filesystem::path& source);
@@ -16,12 +18,21 @@ struct TargetChoice {
   engine::Target target;       // its output is the copy itself
   bool only_compares = false;  // `target` is then for an UpdatePlan
   bool is_symlink = false;
+  std::string warning = {};
 };
 
 // A folder becomes PATH/NAME, and so does a file if PATH is a folder or ends in a slash. Without
 // --update, an existing target is only compared. Creates missing parent folders. Refuses a target
-// within the source, and to delete from a folder that has the source or the home.
-Result<TargetChoice> choose_target(const FetchJob& job);
+// within the source, one that is one level off, and to delete from a folder that has the source or
+// a home: this user's, or `home`, which is the login user's under sudo.
+Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home = own_home());
+
+// Up to 64 paths from all over the content, for Seeding.
+std::vector<std::string> sample_of(const Manifest& content);
+
+// The target of --overwrite for a copy that differs. It is swapped as a whole, unless its top
+// folder would lose its group or mode by that.
+engine::Target overwriting(const TargetChoice& choice, const UpdatePlan* plan);
 
 // Whether others can read something at the target that they cannot read in the archive, or a
 // program is not executable there.

@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <spawn.h>
+#include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -58,7 +59,9 @@ Result<ChildProcess> ChildProcess::start(std::vector<std::string> arguments,
   posix_spawnattr_init(&attributes);
   posix_spawnattr_setflags(&attributes,
                            static_cast<short>(POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETSIGMASK |
-                                              (options.own_group ? POSIX_SPAWN_SETPGROUP : 0)));
+                                              (options.own_session ? POSIX_SPAWN_SETSID
+                                               : options.own_group ? POSIX_SPAWN_SETPGROUP
+                                                                   : 0)));
   sigset_t all, none;
   sigfillset(&all);
   sigdelset(&all, SIGHUP);  // nohup applies to the child too
@@ -105,6 +108,16 @@ std::optional<int> ChildProcess::poll() {
 int ChildProcess::wait() {
   while (id_ != 0) reap(0);
   return exit_code_;
+}
+
+std::optional<std::string> output_of(std::vector<std::string> arguments, int input) {
+  const Fd file(memfd_create("output", MFD_CLOEXEC));
+  auto child = ChildProcess::start(std::move(arguments),
+                                   {.silent = true, .output = file.get(), .input = input});
+  if (!file || !child || child->wait() != 0) return std::nullopt;
+  std::string output(static_cast<std::size_t>(lseek(file.get(), 0, SEEK_END)), '\0');
+  return try_read_all(file.get(), output.data(), output.size(), 0) == 0 ? std::optional(output)
+                                                                        : std::nullopt;
 }
 
 }  // namespace p2p

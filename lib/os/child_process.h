@@ -26,6 +26,8 @@ struct ChildOptions {
   int output = -1;      // if set, the descriptor that becomes its stdout
   int input = -1;       // if set, the descriptor that replaces /dev/null as its stdin
   int errors = -1;      // if set, the descriptor that becomes its stderr
+  // With `own_group`: opening /dev/tty fails, so a prompt cannot stop the child for ever.
+  bool own_session = false;
 };
 
 class ChildProcess {
@@ -55,5 +57,8 @@ class ChildProcess {
   bool own_group_;
   int exit_code_ = 1;
 };
+
+// Runs a program to its end, and returns its stdout. Nothing if it fails.
+std::optional<std::string> output_of(std::vector<std::string> arguments, int input = -1);
 
 }  // namespace p2p

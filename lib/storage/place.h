@@ -5,6 +5,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "base/result.h"
 #include "content/manifest.h"
@@ -26,6 +27,9 @@ struct Placement {
   std::shared_ptr<UrlCopy> url_copy = nullptr;  // set if the source is a URL
   bool is_exact = false;   // the command has one rule for the path; see check_unambiguous()
   bool only_adds = false;  // an update adds missing entries, and fails if an existing one differs
+  // An existing top folder keeps its group and its special bits, and never becomes more open.
+  bool keeps_top = false;
+  std::vector<std::string> spared = {};  // patterns of paths that an update does not delete
 };
 
 // What `fetch -o OUTPUT` means. The content goes into OUTPUT, under its own name, where that ends

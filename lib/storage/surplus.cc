@@ -149,6 +149,7 @@ class SurplusSearch {
     return is_emptied;
   }
 
+  NamePatterns spared;
   Surplus found;
   UnmatchedPatterns unmatched;
 
@@ -169,6 +170,13 @@ class SurplusSearch {
         PartRecord::is_name_of_one(child.name))
       return false;
     if (excepted_.match(path, leads_to_folder)) return false;
+    if (spared.match_itself(path, leads_to_folder)) {
+      if (!std::exchange(has_spared_, true))
+        found.notes.push_back("not deleting " + (shown_ / path).string() +
+                              " and the like, which rsync would exclude; start a pattern with '/' "
+                              "to match only at the top");
+      return false;
+    }
     const bool is_selected = !is_content_folder && filter_.selects(path, child.is_folder);
     if (is_mount_point(folder.get(), child.name)) {
       if (is_selected)
@@ -230,6 +238,7 @@ class SurplusSearch {
   std::filesystem::path shown_;
   struct stat state_ {};  // of this user's state folder
   std::vector<Spelling> spellings_;
+  bool has_spared_ = false;
 };
 
 }  // namespace
@@ -245,17 +254,20 @@ void spare_new_paths(Surplus& surplus, const std::vector<std::string>& earlier) 
 
 Result<Surplus> find_surplus(const Manifest& manifest, const PartPatterns& patterns,
                              const std::vector<std::string>& unmatched, const Fd& target,
-                             const std::filesystem::path& shown) {
+                             const std::filesystem::path& shown,
+                             const std::vector<std::string>& spared) {
   P2P_ASSIGN(PartFilter filter, PartFilter::parse(patterns));
   P2P_ASSIGN(NamePatterns excepted, NamePatterns::parse(patterns.except));
   for (const std::string& pattern : patterns.except) P2P_TRY(check_start(pattern, target, shown));
   SurplusSearch search(manifest, std::move(filter), std::move(excepted), unmatched, shown);
+  P2P_ASSIGN(search.spared, NamePatterns::parse(spared));
   P2P_TRY(search.search(target, "", 0));
   search.unmatched.add(manifest);
   for (const std::string& pattern : search.unmatched.left().except)
     P2P_TRY(check_not_list(pattern, search.found));
   for (const std::string& warning : search.unmatched.warnings("the source or in " + shown.string()))
-    search.found.notes.push_back(warning + ", so it protects nothing from --delete");
+    if (spared.empty())
+      search.found.notes.push_back(warning + ", so it protects nothing from --delete");
   return std::move(search.found);
 }
 

@@ -44,6 +44,22 @@ Error differs(const fs::path& path) {
           path.string() + " already exists, and differs; pass --update to replace it"};
 }
 
+// Group and others lose access only if the archive does not let them in.
+Metadata kept_top(Metadata archived, const Metadata& found, Restore restore) {
+  const mode_t allowed = restorable(archived, true, Restore::kUnprivileged).mode;
+  archived.mode = found.mode;
+  for (const mode_t bits : {S_IRWXG, S_IRWXO})
+    if (const mode_t entry = bits & 0555; (allowed & entry) != entry)
+      archived.mode &= allowed | ~bits;
+  archived.gid = found.gid;
+  std::erase_if(archived.xattrs, [](const Xattr& each) { return !each.name.starts_with("user."); });
+  for (const Xattr& each : found.xattrs)
+    if (restore == Restore::kAll && !each.name.starts_with("user."))
+      archived.xattrs.push_back(each);
+  std::ranges::sort(archived.xattrs);
+  return archived;
+}
+
 std::pair<dev_t, ino_t> inode_of(const struct stat& status) {
   return {status.st_dev, status.st_ino};
 }
@@ -91,7 +107,7 @@ Result<std::unique_ptr<UpdatePlan>> UpdatePlan::make(std::shared_ptr<const Manif
 
 Result<Surplus> UpdatePlan::search_surplus() const {
   if (!placement_.url_copy)
-    return find_surplus(*manifest_, patterns_, patterns_.except, root_, target_);
+    return find_surplus(*manifest_, patterns_, patterns_.except, root_, target_, placement_.spared);
   const ObjectList& objects = placement_.url_copy->objects();
   P2P_ASSIGN(Surplus surplus, find_surplus(objects.manifest ? *objects.manifest : *manifest_,
                                            patterns_, objects.unmatched, root_, target_));
@@ -211,8 +227,10 @@ Status UpdatePlan::look_at_folders() {
     if (placement_.only_adds) folders_.back().metadata = nullptr;
     if (folders_.back().metadata == nullptr || is_left_to_its_owner(folder.path, status)) continue;
     P2P_ASSIGN(const Metadata metadata, read_metadata(fd, status, target_ / shown));
+    if (folder.path.empty() && placement_.keeps_top)
+      folders_.back().metadata = &(top_ = kept_top(*folder.metadata, metadata, placement_.restore));
     std::string difference =
-        metadata_difference(*folder.metadata, metadata, true, placement_.restore);
+        metadata_difference(*folders_.back().metadata, metadata, true, placement_.restore);
     if (!difference.empty())
       folder_lines_.push_back({Change::kMetadata, shown, std::move(difference)});
   }

@@ -121,6 +121,7 @@ class UpdatePlan {
   std::vector<std::uint64_t> ends_;  // of each entry within the content
   std::vector<std::size_t> first_names_;
   std::vector<ContentFolder> folders_;
+  Metadata top_;  // see Placement::keeps_top
   std::vector<Line> folder_lines_;
   Surplus surplus_;
   std::size_t deleted_ = 0;

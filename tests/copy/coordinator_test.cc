@@ -12,14 +12,18 @@ using namespace std::chrono_literals;
 namespace {
 
 struct TestCopy {
-  explicit TestCopy(std::size_t hosts)
-      : core(
-            {std::vector<std::string>(hosts + 1, "h"), {}, {}, 30s},
-            {[this](std::size_t) { ++started; }, [](std::size_t) {},
-             [this](std::size_t to, const Frame& frame) { last[to] = frame; }, nullptr,
-             [this](std::size_t host, const Result<Done>& outcome) { is_ok[host] = bool(outcome); },
-             nullptr},
-            now) {
+  explicit TestCopy(std::size_t hosts, bool has_jump_host = false)
+      : core({std::vector<std::string>(hosts + 1, "h"),
+              {{}},
+              {},
+              30s,
+              has_jump_host,
+              has_jump_host ? kLoginAttempts : 1},
+             {[this](std::size_t) { ++started; }, [](std::size_t) {},
+              [this](std::size_t to, const Frame& frame) { last[to] = frame; }, nullptr,
+              [this](std::size_t host, const auto& outcome) { is_ok[host] = bool(outcome); },
+              nullptr},
+             now) {
     core.on_timeout(now);
     core.on_ready(0, now);
     core.on_frame(0, frame_of(Seeding{{}, "name", false, 100}), now);
@@ -45,6 +49,20 @@ TEST_CASE("few shells start at once, and silent ones make way") {
   CHECK(test.started == 2 + kHandshakesAtOnce);
   test.run(kHandshakeSlotTime, {});
   CHECK(test.started == 2 + 2 * kHandshakesAtOnce);
+}
+
+TEST_CASE("behind a jump host, a login keeps its slot, and is tried again if it is dropped") {
+  TestCopy many(100, true);
+  many.run(10s, {0});
+  CHECK(many.started == 1 + kHandshakesAtOnce);
+
+  TestCopy test(1, true);
+  for (int attempt = 1; attempt <= kLoginAttempts; ++attempt) {
+    CHECK((test.started == 1u + attempt && test.is_ok.empty()));
+    test.core.on_closed(1, {ErrorCode::kUnreachable, "", Cause::kConnectionLost});
+    test.run(5s, {0});
+  }
+  CHECK_FALSE(test.is_ok.at(1));
 }
 
 TEST_CASE("a silent host fails, and so does one that responds without progress") {

@@ -56,3 +56,18 @@ TEST_CASE("no text gives a host that a shell or ssh would interpret") {
         FAIL(text);
   }
 }
+
+TEST_CASE("hosts are written as ranges that give the same hosts") {
+  CHECK(host_ranges({"gpu08", "gpu09", "gpu10", "gpu20", "a", "n1.x", "u@::1"}) ==
+        "a,u@[::1],gpu[08-10,20],n1.x");
+  Random random(5);
+  for (int round = 0; round < 500; ++round) {
+    std::set<std::string> names;
+    for (int count = 0; count < 12; ++count)
+      names.insert(std::string(random.below(2), 'n') + std::string(random.below(2), '0') +
+                   std::to_string(random.below(12)) + std::string(random.below(2), 'x'));
+    HostList hosts;
+    REQUIRE(hosts.add(host_ranges({names.begin(), names.end()})));
+    CHECK(std::set(hosts.names().begin(), hosts.names().end()) == names);
+  }
+}

@@ -1,14 +1,16 @@
 """`p2p cp` through a stand-in for ssh: each host is a folder, and its shell runs on this machine."""
 
+import contextlib
 import os
 import pathlib
+import pty
 import shutil
 import signal
 import subprocess
 import sys
 import unittest
 
-from harness import BINARY, CORRUPT, EXISTS, FAILED, INTERRUPTED, OK, UNREACHABLE, USAGE, EndToEnd
+from harness import BINARY, CORRUPT, EXISTS, FAILED, INTERRUPTED, OK, UNREACHABLE, USAGE, EndToEnd, free_port
 from hosts import MIB, wait_until
 from json_test import documented, keys_in
 from released_test import NEW, OLD, Versions
@@ -182,6 +184,180 @@ class Targets(Copies):
         self.assert_same(self.source, self.hosts / "a/link/model")
 
 
+class Habits(Copies):
+    def said(self, *arguments, code=OK):
+        process = self.run_p2p("cp", *arguments, "--rsh", self.rsh)
+        self.assertEqual(process.wait(), code, process.error_text())
+        return process.error_text()
+
+    def test_a_target_that_is_one_level_off_is_refused(self):
+        self.said("-rpa", "model", "a:srv/")
+        self.assertIn("Pass -T", self.said("model/", "a:srv/model/", "--update", code=USAGE))
+        self.assertIn("Omit -T", self.said("model", "a:srv", "-T", "--update", "--delete", code=USAGE))
+        self.assert_same(self.source, self.hosts / "a/srv/model")
+
+    def test_an_existing_top_folder_keeps_its_group_and_is_never_opened(self):
+        top = self.hosts / "a/project"
+        top.mkdir(parents=True)
+        group = 3000 if os.geteuid() == 0 else os.getegid()
+        os.chown(top, -1, group)
+        top.chmod(0o2770)
+        for number, flags in enumerate(([], ["--update"], ["--overwrite"], ["--update", "--same-owner"])):
+            (self.source / "version").write_text(str(number))
+            self.said("model", "a:project", "-T", *flags)
+            self.assertEqual((top.stat().st_mode & 0o7777, top.stat().st_gid, (top / "version").read_text()), (0o2770, group, str(number)))
+        self.assertIn("project is up to date", self.said("model", "a:project", "-T"))
+        self.source.chmod(0o700)
+        self.said("model", "a:project", "-T", "--update")
+        self.assertEqual(top.stat().st_mode & 0o7777, 0o2700)
+
+    def test_the_summary_has_the_path_and_the_changes(self):
+        self.assertRegex(self.said("model", "a:srv"), "to srv/model on 1 host in .*: 2 added, 0 replaced, 0 deleted")
+        extra = self.random_file("hosts/a/srv/model/checkpoint", 10)
+        self.random_file("model/sub/token", 101)
+        self.assertNotIn("--overwrite", self.said("model", "a:srv", code=EXISTS))
+        self.assertIn("0 added, 1 replaced, 1 deleted", self.said("model", "a:srv", "--overwrite", "--dry-run"))
+        self.assertTrue(extra.exists())
+        self.assertRegex(self.said("model", "a:srv", "--overwrite", "-v"), "(?s)a: delete +checkpoint.*0 added, 1 replaced, 1 deleted")
+
+    def test_an_exclude_that_starts_with_the_name_ships_and_deletes_nothing(self):
+        self.assertIn("write '/sub/token'", self.said("model", "a:", "--exclude", "/model/sub/token", code=USAGE))
+        own = self.random_file("hosts/a/model/logs/own", 10)
+        self.assertIn("not deleting", self.said("model", "a:", "--update", "--delete", "--exclude", "/model/logs"))
+        self.assertTrue(own.exists())
+
+    def test_only_a_source_on_a_host_may_be_copied_to_this_one(self):
+        shutil.copytree(self.source, self.hosts / "a/remote")
+        self.said("a:remote", ".")
+        self.assert_same(self.source, self.folder / "remote")
+        self.said("model", "gpu01", code=USAGE)
+        (self.folder / "nodes").write_text("b")
+        self.said("a:remote", "here", "--hosts", "nodes", code=USAGE)
+
+    def test_a_terminal_shows_the_limited_rate_and_the_slowest_host(self):
+        ours, theirs = pty.openpty()
+        self.addCleanup(os.close, ours)
+        with subprocess.Popen([BINARY, "cp", "model", "a,b:", "--rsh", self.rsh, "--up-limit", "1MB/s"], env=self.env, cwd=self.folder,
+                              stdin=subprocess.DEVNULL, stderr=theirs) as process:
+            os.close(theirs)
+            shown = b""
+            with contextlib.suppress(OSError):
+                while more := os.read(ours, 4096):
+                    shown += more
+        self.assertEqual(process.returncode, OK, shown)
+        self.assertRegex(shown.decode(), r"model \[[#.]+\] \d+ % [\d.]+ [kM]B/s, .* left; 0 of 2 done; slowest: [ab]")
+        self.assertRegex(shown.decode(), r"on 2 hosts in ([2-9]|\d\d)")
+
+    def test_failed_hosts_can_be_pasted(self):
+        self.assertIn("3 of 4 hosts failed: 'dead[08-10]'", self.said("model", "dead[08-10],a:", code=UNREACHABLE))
+
+
+class Sources(Copies):
+    def test_each_of_several_sources_gets_its_name_in_the_folder(self):
+        files = [self.random_file(f"{number}.bin", number * 1000) for number in range(40)]
+        results = self.cp("model", *files, "a,b:new")
+        self.assertEqual(results["a"]["path"], "new/")
+        for source in (self.source, *files):
+            self.assert_same(source, self.hosts / "b/new" / source.name)
+
+    def test_deleting_stays_within_each_source(self):
+        self.random_file("file", 10)
+        self.cp("model", "file", "a:dir")
+        for flags in (["--update", "--delete"], ["--overwrite"]):
+            beside, inside = self.random_file("hosts/a/dir/beside", 10), self.random_file("hosts/a/dir/model/inside", 10)
+            (self.hosts / "a/dir").chmod(0o710)
+            self.cp("model", "file", "a:dir", *flags)
+            self.assertEqual((beside.exists(), inside.exists(), beside.parent.stat().st_mode & 0o777), (True, False, 0o710))
+
+    def test_a_source_that_is_excluded_is_left_out(self):
+        self.random_file("secret.env", 10)
+        self.cp("model", "secret.env", "a:dir", "--exclude", "*.env")
+        self.assertEqual(os.listdir(self.hosts / "a/dir"), ["model"])
+
+    def test_sources_that_cannot_go_together_are_refused_before_any_write(self):
+        self.random_file("other/model", 10)
+        self.random_file("hosts/b/file", 10)
+        for arguments in (["other/model"], ["other", "-T"], ["b:file"], ["https://127.0.0.1:1/file"]):
+            self.cp("model", *arguments, "a:dir", code=USAGE)
+        self.cp("model", "missing", "a:dir", code=FAILED)
+        self.cp("b:file", "b:other", ".", code=USAGE)
+        self.assertFalse((self.hosts / "a/dir").exists())
+
+    def test_the_source_and_a_target_share_a_host_and_the_port(self):
+        self.cp("model", "a,b:", "--port", free_port())
+        self.assertNotIn("warning", self.process.error_text())
+
+
+@unittest.skipUnless(os.geteuid() == 0 and shutil.which("sudo"), "needs root and sudo")
+class Sudo(Copies):
+    """The login is that of nobody, with its own sudoers and root's home in a mount namespace."""
+
+    def setUp(self):
+        super().setUp()
+        if subprocess.run(["unshare", "-m", "true"]).returncode != 0:
+            self.skipTest("there are no mount namespaces")
+        self.folder.chmod(0o755)
+        self.home, self.sudoers = self.hosts / "a", self.folder / "sudoers"
+        for folder in (self.home / "tmp", self.folder / "root"):
+            folder.mkdir(parents=True)
+        subprocess.run(["chown", "-R", "nobody", self.hosts], check=True)
+        self.sudoers.write_text("Defaults !fqdn\nnobody ALL=(ALL) NOPASSWD: ALL\n")
+        self.sudoers.chmod(0o440)
+        (self.folder / "enter").write_text(
+            f"mount --bind {self.sudoers} /etc/sudoers; mount --bind {self.folder}/root /root; mount -t tmpfs -o ro none /var/tmp\n"
+            'exec setpriv --reuid 65534 --regid 65534 --clear-groups "$@"')
+        self.env["ENTER"] = f"unshare -m sh {self.folder}/enter"
+
+    def test_root_writes_where_the_login_user_means(self):
+        self.cp("model", f"a:{self.folder}/system/", code=FAILED)
+        for path, place in ((f"{self.folder}/system/", self.folder / "system"), ("~/one", self.home / "one"), ("two", self.home / "two")):
+            self.cp("model", f"a:{path}", "--sudo")
+            self.assert_same(self.source, place / "model")
+            self.assertEqual((place / "model/sub/token").stat().st_uid, 0)
+        self.assertFalse((self.home / "state").exists())
+        for home in ("~", "/root"):
+            self.cp("model", f"a:{home}", "-T", "--overwrite", "--sudo", code=USAGE)
+
+    def test_root_runs_no_binary_below_a_folder_that_others_can_change(self):
+        self.cp("model", "a:")
+        cached, = self.hosts.glob("cache/p2p/bin/*")
+        cached.write_text(f"#!/bin/sh\ntouch {self.home}/ran\n")
+        (self.hosts / "cache").chmod(0o777)
+        self.cp("model", "a:", "--sudo")
+        self.assertFalse((self.home / "ran").exists())
+
+    def test_a_sudo_that_wants_a_password_fails_at_once(self):
+        self.sudoers.write_text("Defaults !fqdn\nnobody ALL=(ALL) ALL\n")
+        self.assertIn("a password is required", self.cp("model", "a:", "--sudo", code=FAILED)["a"]["message"])
+
+
+@unittest.skipUnless(shutil.which("ssh"), "there is no ssh")
+class Ssh(Copies):
+    """The real ssh only evaluates its configuration, and a stand-in records the login."""
+
+    def setUp(self):
+        super().setUp()
+        ssh = self.folder / "bin/ssh"
+        ssh.parent.mkdir()
+        ssh.write_text(f'#!/bin/sh\ncase $1 in -fN|-O*) exit 0; esac\n[ "$1" != -G ] || exec {shutil.which("ssh")} "$@"\n'
+                       f'echo "$@" >>{self.folder}/logins\nexec {self.rsh} a sh\n')
+        ssh.chmod(0o755)
+        self.env["PATH"] = f"{ssh.parent}:{self.env['PATH']}"
+        (self.folder / "key").write_text("-----BEGIN OPENSSH PRIVATE KEY-----\n")
+        (self.folder / "config").write_text("User me\n")
+
+    def test_the_flags_of_scp_go_to_ssh(self):
+        process = self.run_p2p("cp", "-i", "key", "-P2222", "-o", "Compression=yes", "-J", "me@gate:22", "-F", "config", "model", "a:")
+        self.assertEqual(process.wait(), OK, process.error_text())
+        self.assertRegex((self.folder / "logins").read_text(), "-oForwardAgent=no .*-i key -o Compression=yes -p 2222 -J me@gate:22 -F config a sh")
+
+    def test_the_flags_of_rsync_are_refused(self):
+        for flags in (["-ai", "key"], ["-avP", "22"], ["-i", "config"], ["-P", "model"], ["-o", "model"], ["-J", "model"], ["-F", "model"],
+                      ["-F", "key"], ["-P", "22", "--rsh", "ssh"]):
+            self.assertEqual(self.run_p2p("cp", *flags, "model", "a:").wait(), USAGE, flags)
+        self.assertFalse((self.folder / "logins").exists())
+
+
 class Failures(Copies):
     def test_dead_and_stuck_hosts_delay_no_other(self):
         self.cp(self.source, "first:.")  # caches the binary, which takes long to send if it is sanitized
@@ -206,12 +382,20 @@ class Failures(Copies):
         with subprocess.Popen([BINARY, "cp-host", "1", "1"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as host:
             self.assertTrue(host.stdout.read().startswith(b"\np2p-cp: ready\n"))
 
+    def test_a_cached_binary_that_others_can_change_is_not_run(self):
+        self.cp(self.source, "a:.")
+        cached, = self.hosts.glob("cache/p2p/bin/*")
+        cached.write_text(f"#!/bin/sh\ntouch {self.folder}/ran\n")
+        cached.chmod(0o777)
+        self.cp(self.source, "a:.")
+        self.assertEqual(((self.folder / "ran").exists(), cached.stat().st_mode & 0o777), (False, 0o700))
+
     def test_a_host_that_cannot_run_the_binary_gets_a_remedy_or_another_folder(self):
         self.login("sparc", 'mkdir bin; echo "echo Linux sparc64" >bin/uname; chmod +x bin/uname; PATH=$PWD/bin:$PATH CACHE=$PWD')
         self.login("no-cache", "CACHE=/dev/null")
         self.login("installed", f"mkdir bin; ln -s {BINARY} bin/p2p; PATH=$PWD/bin:$PATH CACHE=$PWD")
         # The loader rejects the binary for want of a symbol version, as it does on a host with an old glibc.
-        self.login("old", r"""mkdir bin; printf '#!/bin/sh\n/usr/bin/head "$@" | sed s/GLIBC_2.34/GLIBC_9.99/' >bin/head; chmod +x bin/head
+        self.login("old", r"""mkdir bin; printf '#!/bin/sh\n/bin/gzip "$@" | sed s/GLIBC_2.34/GLIBC_9.99/' >bin/gzip; chmod +x bin/gzip
                               PATH=$PWD/bin:$PATH CACHE=$PWD""")
         results = self.cp(self.source, "sparc,old,no-cache,installed:.", code=FAILED)
         self.assertEqual(sorted(host for host, each in results.items() if not each["ok"]), ["old", "sparc"])
@@ -246,7 +430,9 @@ class Besidee5ca2ea(Versions, Copies):
 
     def test_hosts_use_their_own_p2p_of_either_version(self):
         for version in (OLD, NEW):
-            self.login(version, f"PATH={pathlib.Path(self.binaries[version]).resolve().parent}:$PATH")
+            # Version 0.4.0 is used only where this one cannot run.
+            self.login(version, 'mkdir -p bin; echo "echo Linux sparc64" >bin/uname; chmod +x bin/uname; '
+                                f"PATH=$PWD/bin:{pathlib.Path(self.binaries[version]).resolve().parent}:$PATH")
         for version in (OLD, NEW):
             with self.by(version):
                 results = self.cp(self.source, f"{OLD},{NEW}:from-{version}/")
@@ -254,3 +440,11 @@ class Besidee5ca2ea(Versions, Copies):
             for host in results:
                 self.assert_same(self.source, self.hosts / host / f"from-{version}/model")
         self.assertEqual(list(self.hosts.glob("cache/p2p/bin/*")), [], "cp has sent its own binary")
+        self.assertIn("does not guard", self.process.error_text())
+        results = self.cp(self.source, f"{OLD},{NEW}:from-{NEW}/", "--update", "--delete", "--exclude", "a/b", code=FAILED)
+        self.assertEqual((results[OLD]["cause"], results[NEW]["ok"]), ("unsupported", True))
+
+    def test_a_host_with_the_released_version_gets_this_one(self):
+        self.login(OLD, f"PATH={pathlib.Path(self.binaries[OLD]).parent}:$PATH")
+        self.cp(self.source, f"{OLD}:")
+        self.assertEqual(len(list(self.hosts.glob("cache/p2p/bin/*"))), 1)

@@ -4,6 +4,7 @@
 
 #include "copy/coordinator.h"
 #include "copy/host_list.h"
+#include "copy/rsync_patterns.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   const std::string_view text = p2p::text_of(p2p::ByteView(data, size));
@@ -12,9 +13,11 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   for (const std::string& name : hosts.names())
     P2P_CHECK(!name.empty() && name[0] != '-' &&
               name.find_first_of(" ;$`'\"") == std::string::npos);
+  (void)p2p::copy::host_ranges(hosts.names());
+  (void)p2p::copy::rsync_readings({std::string(text)}, "name");
   for (const std::size_t sender : {0, 1}) {
     const auto ignore = [](const auto&...) {};
-    p2p::copy::Coordinator core({{"", "a"}, {}, {}, {}},
+    p2p::copy::Coordinator core({{"", "a"}, {{}, {}}, {}, {}},
                                 {ignore, ignore, ignore, ignore, ignore, ignore}, {});
     core.on_timeout({});
     core.on_ready(0, {});

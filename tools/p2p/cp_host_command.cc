@@ -1,15 +1,18 @@
 // p2p cp-host: seeds or fetches for a `p2p cp` that is at the other end of stdin and stdout.
 #include <fcntl.h>
+#include <pwd.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
 #include <atomic>
+#include <deque>
 #include <memory>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "content/path_rules.h"
 #include "copy/bootstrap.h"
+#include "copy/rsync_patterns.h"
 #include "copy/target_choice.h"
 #include "copy/tunnel.h"
 #include "engine/background_jobs.h"
@@ -20,8 +23,9 @@
 #include "net/log.h"
 #include "net/plain_tcp.h"
 #include "node/node.h"
+#include "tools/p2p/cp_target.h"
+#include "tools/p2p/engine_choice.h"
 #include "tools/p2p/standard_streams.h"
-#include "tools/p2p/update_preview.h"
 
 namespace p2p::cli {
 namespace {
@@ -29,13 +33,14 @@ namespace {
 constexpr Duration kHostReportInterval = std::chrono::milliseconds(250);
 // Long enough for one lost SYN.
 constexpr Duration kReachTimeout = std::chrono::milliseconds(1500);
-constexpr Duration kTargetRetryPause = std::chrono::milliseconds(300);
+constexpr std::size_t kSourcesAtOnce = 16;
 // For the journal's last entry, after which the process ends whatever hangs.
 constexpr unsigned kHostExitSeconds = 2;
 
 struct CopyHostOptions {
   unsigned version = 0, timeout_seconds = 0;
   bool only_checks = false;
+  std::string home, connection;  // of the login, which sudo does not pass on
 };
 
 // The handshake tells the source from another process at the same address and port.
@@ -45,18 +50,22 @@ bool reaches_seeder(const HostPort& seeder, const Secret& secret) {
   return socket && net::shake_hands(socket, Handshake::Role::kInitiator, {secret}, kReachTimeout);
 }
 
-// The other hosts are most likely on the network by which ssh has come in.
-IpAddress address_for_hosts() {
-  const char* const connection = std::getenv("SSH_CONNECTION");
-  const std::vector<std::string> words = absl::StrSplit(connection ? connection : "", ' ');
+bool is_own_address(const IpAddress& address) {
+  return !address.is_loopback() && net::source_address({address, 1}) == address;
+}
+
+// srun passes on the variables of the login node, so only an address of this host counts.
+std::optional<IpAddress> address_of_login(const std::string& connection) {
+  const std::vector<std::string> words = absl::StrSplit(connection, ' ');
   const auto address = IpAddress::parse(words.size() > 2 ? words[2] : "");
-  return address && !address->is_loopback() ? *address : net::main_address();
+  return address && is_own_address(*address) ? std::optional(*address) : std::nullopt;
 }
 
 // Lives until the process ends, so no callback outlives it.
 class CopyHost {
  public:
-  explicit CopyHost(Duration timeout) : timeout_(timeout) {}
+  explicit CopyHost(CopyHostOptions options)
+      : options_(std::move(options)), timeout_(std::chrono::seconds(options_.timeout_seconds)) {}
 
   [[noreturn]] void run() {
     loop_.on_termination([this](int) { leave(); });
@@ -76,7 +85,8 @@ class CopyHost {
   void leave() {
     if (std::exchange(is_leaving_, true)) return;
     alarm(kHostExitSeconds);
-    handle_ && !is_complete_ ? handle_->interrupt() : loop_.stop();
+    at_work_ = static_cast<std::size_t>(std::ranges::count_if(targets_, &CopyTarget::interrupt));
+    if (at_work_ == 0) loop_.stop();
   }
 
   void on_input(std::optional<std::string_view> bytes) {
@@ -102,11 +112,11 @@ class CopyHost {
     rusage usage{};
     getrusage(RUSAGE_SELF, &usage);
     // An attempt that fails again writes too.
-    if (!is_waiting_)
+    if (std::ranges::none_of(targets_, &CopyTarget::is_waiting))
       disk_blocks_ = static_cast<std::uint64_t>(usage.ru_inblock + usage.ru_oublock);
     send(copy::Progress{bytes_, total_, disk_blocks_});
     // Hosts that have not been told would wait for the lost chunks.
-    if (seed_)
+    if (!seeds_.empty())
       for (const engine::ContentReport& source : engine_->report())
         if (source.problem_kind == engine::Problem::Kind::kDamaged ||
             source.problem_kind == engine::Problem::Kind::kChanged)
@@ -117,14 +127,15 @@ class CopyHost {
     report_timer_.arm(now + kHostReportInterval);
   }
 
-  Status start_engine(std::uint16_t port, engine::NetworkConfig network) {
+  Status start_engine(std::uint16_t port, std::uint64_t up_limit, engine::NetworkConfig network) {
+    network.limits.up = up_limit;
     network.listen = Endpoint{node::default_listen_endpoint().address, port};
     network.threads = default_threads();
     engine_ = std::make_unique<engine::LocalEngine>(loop_, engine::EngineConfig{network});
     Status started = engine_->start();
     if (started || port == 0) return started;
     net::log_warn(started.error().message + "; using another port, which hosts may not reach");
-    return start_engine(0, std::move(network));
+    return start_engine(0, up_limit, std::move(network));
   }
 
   std::uint16_t port() const { return engine_->network().node().transport().local().port; }
@@ -132,6 +143,11 @@ class CopyHost {
   // ---- the source ----
 
   void start(const copy::SeedJob& job) {
+    seed_jobs_.push_back(job);
+    if (seed_jobs_.size() == 1) scan(job);
+  }
+
+  void scan(const copy::SeedJob& job) {
     const std::filesystem::path path = copy::expand_home(job.path);
     ScanOptions how{.name = job.name.empty() ? copy::typed_name(path) : job.name,
                     .tree = job.tree,
@@ -144,18 +160,24 @@ class CopyHost {
     engine::run_job(
         loop_, path, net::Loop::Job::kLong,
         [=] { return engine::scan_with_kept_hashes({path}, how, use); },
-        [=, this](Result<Scan> scan) {
-          const Status seeded = scan ? seed(job, path, *std::move(scan)) : scan.error();
+        [=, this](Result<Scan> found) {
+          const Status seeded = found ? seed(job, path, *std::move(found)) : found.error();
           if (!seeded) fail(seeded.error());
         });
   }
 
   Status seed(const copy::SeedJob& job, const std::filesystem::path& path, Scan scan) {
-    P2P_TRY(start_engine(job.port, {.answers_announces = true, .trusts_advertised = true}));
+    P2P_ASSIGN(const std::string warning,
+               copy::check_rsync_readings(
+                   job.tree.excludes, job.has_slash ? "" : scan.manifest->name, *scan.manifest));
+    if (!warning.empty()) net::log_warn(warning);
+    if (!engine_)
+      P2P_TRY(start_engine(job.port, job.up_limit,
+                           {.answers_announces = true, .trusts_advertised = true}));
     tunnel_.lead_to(port());
     const auto manifest = scan.manifest;
     engine::SeedRequest request{.paths = {path}, .name = manifest->name, .tree = job.tree};
-    request.link = Link{content_id_of(encode_manifest(*manifest)), {}, {}, Secret::random()};
+    request.link = Link{content_id_of(encode_manifest(*manifest)), {}, {}, secret_};
     request.scan = std::make_shared<Scan>(std::move(scan));
     engine::SeedEvents events{.on_warning = net::log_warn};
     std::error_code ignored;
@@ -166,9 +188,11 @@ class CopyHost {
                         inode = source.st_ino](const Result<engine::Seeded>& seeded) {
       if (!seeded) return fail(seeded.error());
       send(copy::Seeding{seeded->link, manifest->name, manifest->root == Manifest::Root::kFolder,
-                         manifest->layout().total_bytes, real, inode});
+                         manifest->layout().total_bytes, real, inode, copy::sample_of(*manifest)});
+      seed_jobs_.pop_front();
+      if (!seed_jobs_.empty()) this->scan(seed_jobs_.front());
     };
-    seed_ = engine_->seed(std::move(request), std::move(events));
+    seeds_.push_back(engine_->seed(std::move(request), std::move(events)));
     return {};
   }
 
@@ -181,117 +205,101 @@ class CopyHost {
   }
 
   void start(const copy::FetchJob& job) {
-    job_ = job;
-    const Link& link = job_.source.link;
+    const Link& link = job.source.link;
     if (!link.secret || link.seeders.empty() || !check_name(job.source.name))
       return fail({ErrorCode::kMalformed, "the source has sent an invalid link or name"});
-    const auto untried = std::make_shared<std::size_t>(link.seeders.size());
-    for (const HostPort& seeder : link.seeders) {
+    fetch_jobs_.push_back(job);
+    if (job_.source.link.secret) return start_targets();
+    job_ = job;
+    const auto address = address_of_login(options_.connection);
+    // With one address, a name server could only delay the copy.
+    if (address || job.host.empty() || net::host_addresses().size() < 2)
+      return choose_network(address);
+    loop_.resolve({job.host, 1}, [this](const Result<std::vector<Endpoint>>& found) {
+      for (const Endpoint& each : found ? *found : std::vector<Endpoint>())
+        if (is_own_address(each.address)) return choose_network(each.address);
+      choose_network(std::nullopt);
+    });
+  }
+
+  // `named`: this host's address on the network on which the user has named it. The source tells
+  // the other hosts the address from which this one connects.
+  void choose_network(const std::optional<IpAddress>& named) {
+    address_ = named.value_or(net::main_address());
+    std::vector<HostPort> preferred, others;
+    for (const HostPort& seeder : job_.source.link.seeders) {
+      const auto address = IpAddress::parse(seeder.host);
+      (named && address && net::source_address({*address, seeder.port}) == named ? preferred
+                                                                                 : others)
+          .push_back(seeder);
+    }
+    reach_source(preferred, others);
+  }
+
+  // Uses the first of `seeders` that responds; failing that one of `later`, and then the tunnel.
+  void reach_source(const std::vector<HostPort>& seeders, const std::vector<HostPort>& later) {
+    if (seeders.empty() && !later.empty()) return reach_source(later, {});
+    const auto untried = std::make_shared<std::size_t>(seeders.size());
+    for (const HostPort& seeder : seeders) {
       const auto is_reached = std::make_shared<bool>();
-      loop_.work([=, secret = *link.secret] { *is_reached = reaches_seeder(seeder, secret); },
-                 [=, this] {
-                   if (engine_ || (--*untried > 0 && !*is_reached)) return;
-                   if (const Status joined = join_swarm(!*is_reached); !joined)
-                     fail(joined.error());
-                 });
+      loop_.work(
+          [=, secret = *job_.source.link.secret] { *is_reached = reaches_seeder(seeder, secret); },
+          [=, this] {
+            if (engine_ || (--*untried > 0 && !*is_reached)) return;
+            if (!*is_reached && !later.empty()) return reach_source(later, {});
+            job_.source.link.seeders = {seeder};
+            if (const Status joined = join_swarm(!*is_reached); !joined) fail(joined.error());
+          });
     }
   }
 
-  Status use_tunnel() {
+  Result<HostPort> use_tunnel() {
     P2P_ASSIGN(const Endpoint entrance, tunnel_.listen());
     job_.source.link.seeders = {{entrance.address.to_string(), entrance.port}};
-    return {};
+    return job_.source.link.seeders.front();
   }
 
   Status join_swarm(bool is_tunnelled) {
-    const IpAddress address = address_for_hosts();
     engine::NetworkConfig network;
-    if (is_tunnelled) network.advertised = {{address.to_string(), 0}};
-    P2P_TRY(start_engine(job_.port, std::move(network)));
+    if (is_tunnelled) network.advertised = {{address_.to_string(), 0}};
+    // On the source's host, the open port is taken. This one connects to the others.
+    const HostPort& source = job_.source.link.seeders.front();
+    const auto address = IpAddress::parse(source.host);
+    const bool is_beside_source =
+        !is_tunnelled && source.port == job_.port && address && is_own_address(*address);
+    P2P_TRY(start_engine(is_beside_source ? 0 : job_.port, job_.up_limit, std::move(network)));
     if (is_tunnelled) P2P_TRY(use_tunnel());
-    if (!job_.dry_run) send(copy::Listening{{address, port()}, is_tunnelled});
-    attempt();
+    if (!job_.dry_run && !is_beside_source) send(copy::Listening{{address_, port()}, is_tunnelled});
+    start_targets();
     return {};
   }
 
-  void attempt() {
-    engine::run_job(
-        loop_, copy::expand_home(job_.path), net::Loop::Job::kShort,
-        [job = job_] { return copy::choose_target(job); },
-        [this](const Result<copy::TargetChoice>& choice) {
-          if (!choice) return fail(choice.error());
-          job_.dry_run || choice->only_compares ? compare(*choice) : open(choice->target);
-        });
+  void start_targets() {
+    for (; engine_ && !is_leaving_ && at_work_ < kSourcesAtOnce && !fetch_jobs_.empty();
+         fetch_jobs_.pop_front()) {
+      ++at_work_;
+      fetch_jobs_.front().source.link.seeders = job_.source.link.seeders;
+      targets_.emplace_back(
+          loop_, *engine_, std::move(fetch_jobs_.front()), options_.home,
+          CopyTarget::Handlers{[this](const copy::PendingChange& change) { send(change); },
+                               [this](std::uint64_t more, std::uint64_t total) {
+                                 bytes_ += more;
+                                 total_ = total;
+                               },
+                               std::bind_front(&CopyHost::on_target_end, this),
+                               std::bind_front(&CopyHost::use_tunnel, this)});
+    }
   }
 
-  engine::Request request_for(const engine::Target& target) const {
-    return {.source = job_.source.link, .part = job_.part, .target = target};
+  void on_target_end(const Result<copy::Done>& done) {
+    if (--at_work_ == 0 && is_leaving_) loop_.stop();
+    if (is_leaving_) return;
+    if (!done) return fail(done.error());
+    send(*done);
+    start_targets();
   }
 
-  void open(const engine::Target& target) {
-    engine::Events events;
-    events.on_progress = [this](const engine::FetchProgress& progress) {
-      is_waiting_ &= progress.bytes_verified <= bytes_;
-      bytes_ = std::max<std::uint64_t>(bytes_, progress.bytes_verified);
-      total_ = progress.bytes_total;
-    };
-    events.on_complete = [this](const engine::FetchProgress& done) {
-      is_complete_ = true;
-      if (is_leaving_) return loop_.stop();
-      send(copy::Done{done.path, done.bytes_fetched, done.updated});
-    };
-    events.on_failed = [this](const Error& why) { on_failed(why); };
-    handle_ = engine_->open(request_for(target), std::move(events));
-  }
-
-  // `p2p cp` decides when a host has waited long enough.
-  void on_failed(const Error& why) {
-    handle_.reset();
-    if (is_leaving_) return loop_.stop();
-    if (is_complete_) return;
-    // Another host that shares the target over NFS may be writing it, or have just finished.
-    const bool may_be_shared = why.code == ErrorCode::kExists &&
-                               (why.cause == Cause::kInUse || !std::exchange(has_retried_, true));
-    if (!may_be_shared && (why.code != ErrorCode::kUnreachable || !use_tunnel())) return fail(why);
-    is_waiting_ = true;
-    retry_timer_.arm(net::Loop::now() + kTargetRetryPause);
-  }
-
-  // Writes nothing at the target.
-  void compare(const copy::TargetChoice& choice) {
-    // Without patterns, a chunk that does not match proves a difference.
-    const bool may_download = job_.dry_run || !job_.part.empty();
-    const auto difference = std::make_shared<std::optional<Error>>();
-    engine::run_job(
-        loop_, *choice.target.output, net::Loop::Job::kLong,
-        [=, overwrites = job_.overwrite,
-         job = Job{request_for(choice.target)}]() -> Result<std::shared_ptr<UpdatePlan>> {
-          P2P_ASSIGN(auto plan, plan_update(job, {}, may_download));
-          UpdateCounts counts = plan->counts();
-          if (!overwrites) counts.metadata = 0;
-          if (choice.only_compares && (counts != UpdateCounts() || copy::has_wrong_modes(*plan)))
-            *difference = copy::explain_difference(choice, *plan);
-          return plan;
-        },
-        [=, this](const Result<std::shared_ptr<UpdatePlan>>& plan) {
-          if (plan && !*difference) return send_plan(**plan, choice.only_compares);
-          const Error why = plan ? **difference : plan.error();
-          if (!job_.overwrite || why.code != ErrorCode::kExists) return on_failed(why);
-          engine::Target target = choice.target;
-          target.placement = {target.placement.restore, target.placement.allocates};
-          target.placement.is_exact = target.overwrite = true;
-          open(target);
-        });
-  }
-
-  void send_plan(const UpdatePlan& plan, bool stays) {
-    if (stays) return send(copy::Done{plan.target(), 0, UpdateCounts()});
-    for (const std::string& note : notes_of(plan, job_.placement.max_deletes)) net::log_warn(note);
-    for (const UpdatePlan::Line& line : plan.lines())
-      send(copy::PendingChange{word_for(line.change), line.path, line.detail});
-    send(copy::Done{plan.target(), 0, plan.counts()});
-  }
-
+  const CopyHostOptions options_;
   const Duration timeout_;
   net::Loop loop_;
   net::ByteStream input_{loop_, Fd(fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 3)),
@@ -299,19 +307,32 @@ class CopyHost {
   net::ByteStream output_{loop_, Fd(fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 3)), nullptr};
   copy::FrameReader frames_;
   copy::Tunnel tunnel_{loop_, [this](const copy::Frame& frame) { output_.write(frame.encode()); }};
-  net::Timer report_timer_{loop_, [this] { report(); }}, retry_timer_{loop_, [this] { attempt(); }};
+  net::Timer report_timer_{loop_, [this] { report(); }};
   Time heard_ = net::Loop::now();
   std::unique_ptr<engine::LocalEngine> engine_;
-  std::unique_ptr<engine::SeedHandle> seed_;
-  std::unique_ptr<engine::Handle> handle_;
-  copy::FetchJob job_;
+  // One secret for all sources lets them share their connections.
+  const Secret secret_ = Secret::random();
+  std::deque<copy::SeedJob> seed_jobs_;  // the first is at work
+  std::vector<std::unique_ptr<engine::SeedHandle>> seeds_;
+  copy::FetchJob job_;  // the first, with the address by which the source is reached
+  std::deque<copy::FetchJob> fetch_jobs_;
+  std::deque<CopyTarget> targets_;
+  std::size_t at_work_ = 0;
+  IpAddress address_;                                 // for the other hosts
   std::atomic<std::uint64_t> bytes_ = 0, total_ = 0;  // the scan sets them on its threads
   std::uint64_t disk_blocks_ = 0;
-  bool is_complete_ = false, is_waiting_ = false, has_retried_ = false, is_leaving_ = false;
+  bool is_leaving_ = false;
 };
 
-Result<int> serve_copy(const CopyHostOptions& options) {
-  if (options.version != copy::kProtocolVersion)
+// Some sudo keeps the login's variables, but root must leave no state in that home.
+void take_own_home() {
+  if (const passwd* const user = getpwuid(geteuid())) setenv("HOME", user->pw_dir, 1);
+  for (const char* name : {"XDG_STATE_HOME", "XDG_CACHE_HOME", "XDG_RUNTIME_DIR"}) unsetenv(name);
+}
+
+Result<int> serve_copy(const CopyHostOptions& given) {
+  CopyHostOptions options = given;
+  if (options.version == 0 || options.version > copy::kProtocolVersion)
     return Error{ErrorCode::kUsage, "unknown version of `p2p cp`", Cause::kUnsupported};
   struct stat input {};
   if (!options.only_checks &&
@@ -321,7 +342,14 @@ Result<int> serve_copy(const CopyHostOptions& options) {
   if (options.only_checks) return kOk;
   net::set_log_format(net::LogFormat::kJson);
   net::set_log_level(net::LogLevel::kWarn);
-  CopyHost(std::chrono::seconds(options.timeout_seconds)).run();
+  if (options.connection.empty()) {
+    const char* const connection = std::getenv("SSH_CONNECTION");
+    options.connection = connection != nullptr ? connection : "";
+    options.home = copy::own_home();
+  } else {
+    take_own_home();
+  }
+  CopyHost(std::move(options)).run();
 }
 
 }  // namespace
@@ -332,6 +360,8 @@ void add_cp_host(CommandSpec& app, Run& run) {
   command->add_option("VERSION", options->version, "Of the protocol")->required();
   command->add_option("SECONDS", options->timeout_seconds, "End after this silence")->required();
   command->add_flag("--check", options->only_checks, "Only say whether the version is supported");
+  command->add_option("--home", options->home, "Under sudo: the login's HOME");
+  command->add_option("--connection", options->connection, "Under sudo: its SSH_CONNECTION");
   command->callback([options, &run] { run = body_of(options, serve_copy); });
 }
 

@@ -13,9 +13,9 @@ RECEIVERS = ("a", "b", "c")
 SHELL = """sh -c 'cd "$RECEIVERS/$0" && exec "$1"'"""
 
 
-@step(1, host=HOSTS, item=FOLDERS, update=YES_NO, dead=("no", "no", "yes"), kill=ENDINGS)
-def copy_to_hosts(world, host, item, update, dead, kill):
-    require(host.tested and b"--rsh" in host.run("cp", "--help").out)
+@step(1, host=HOSTS, item=FOLDERS, update=YES_NO, dead=("no", "no", "yes"), kill=ENDINGS, several=YES_NO)
+def copy_to_hosts(world, host, item, update, dead, kill, several):
+    require(host.tested and (b"--sudo" if several == "yes" else b"--rsh") in host.run("cp", "--help").out)
     root, source = world.folder / "receivers", world.new_path(host.folder) / "app"
     write_tree(source, CONTENTS[item])
     if not root.exists():
@@ -25,7 +25,10 @@ def copy_to_hosts(world, host, item, update, dead, kill):
         (root / "bin/p2p").symlink_to(host.binary["path"])
     before = {name: files_at(root / name / "app") for name in RECEIVERS}
     shell = f"RECEIVERS={root} PATH={root}/bin:{os.defpath} {SHELL}"
-    process = host.run("cp", source, ",".join(RECEIVERS + ("dead",) * (dead == "yes")) + ":.", "--rsh", shell,
+    notes = [source.with_name("notes")] * (several == "yes")
+    for note in notes:
+        note.write_text("the same in every step")
+    process = host.run("cp", *notes, source, ",".join(RECEIVERS + ("dead",) * (dead == "yes")) + ":.", "--rsh", shell,
                        *["--update", "--delete"] * (update == "yes"), seconds=DEADLINE if kill == "never" else float(kill))
     wanted = CONTENTS[item]
     for name in RECEIVERS:
@@ -38,5 +41,7 @@ def copy_to_hosts(world, host, item, update, dead, kill):
         host.check(is_refused or (found == wanted if update == "yes" else wanted.items() <= found.items()), BYTES,
                    "cp left a host without its copy", detail)
         host.check(process.code != OK or wanted.items() <= found.items(), BYTES, "exit code 0 with wrong bytes for cp", detail)
+        host.check(process.code != OK or all((root / name / note.name).read_text() == note.read_text() for note in notes), BYTES,
+                   "exit code 0 without one of several sources", detail)
     allowed = (UNREACHABLE,) if dead == "yes" else (OK,)
     host.check(kill != "never" or process.code in allowed + (EXISTS, 1) * (update == "no"), EXIT_CODE, f"exit code {process.code} of cp", process)

@@ -544,6 +544,7 @@ Result<std::string> read(const CommandSpec& app, const Words& words, const FlagC
 Result<std::string> read_command_line(const CommandSpec& app, Words words,
                                       const FlagChecks& checks) {
   last_read() = LastRead();
+  last_read().origins.words = words;
   words = with_whole_links(
       with_help_flag(app, with_empty_values(app, with_separate_numbers(app, words))));
   for (const std::string& word : words) remember_secrets(word);

@@ -31,6 +31,7 @@ Result<std::string> read_command_line(const CommandSpec& app, Words words,
 // What was read last, for a daemon that reads again.
 struct Origins {
   std::string command;                 // "fetch"
+  std::vector<std::string> words;      // as they were typed
   std::string config_file;             // empty: there is none
   bool logs_json = false;              // also known after an error
   bool prints_json = false;            // --json; after an error, known if it was typed

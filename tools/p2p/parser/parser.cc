@@ -73,8 +73,13 @@ struct Parser::Impl {
       : program(spec), reversed_words(words.rbegin(), words.rend()), root(spec.help, spec.name) {}
 
   void declare(CLI::App& app, const CommandSpec& command) {
-    for (const FlagSpec& flag : command.flags)
+    bool follows_list = false;
+    for (const FlagSpec& flag : command.flags) {
       options[&flag] = make_option(app, flag, last_texts[&flag]);
+      // A list takes all words, and the command moves the last one on.
+      if (flag.is_positional() && std::exchange(follows_list, flag.repeats()))
+        options[&flag]->required(false);
+    }
     if (!command.subcommands.empty()) app.require_subcommand(command.on_chosen ? 0 : 1, 1);
     for (const CommandSpec& subcommand : command.subcommands) {
       CLI::App* below = app.add_subcommand(subcommand.name, subcommand.help);

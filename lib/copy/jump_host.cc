@@ -1,0 +1,124 @@
+#include "copy/jump_host.h"
+
+#include <fcntl.h>
+#include <termios.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdlib>
+#include <fstream>
+#include <sstream>
+#include <thread>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+#include "os/child_process.h"
+#include "os/rooted.h"
+
+namespace p2p::copy {
+namespace {
+
+// A busy sshd drops logins at random.
+constexpr int kJumpProbes = 3;
+constexpr auto kJumpProbePause = std::chrono::milliseconds(300);
+
+// The connection ends by itself if this process is killed.
+const std::vector<std::string> kMaster = {"-fN",
+                                          "-oControlMaster=yes",
+                                          "-oControlPersist=10",
+                                          "-oClearAllForwardings=yes",
+                                          "-oForwardAgent=no",
+                                          "-oPermitLocalCommand=no",
+                                          "-oConnectTimeout=10"};
+
+std::string setting(const std::string& settings, const std::string& key) {
+  for (const absl::string_view line : absl::StrSplit(settings, '\n'))
+    if (const std::pair<std::string, std::string> pair =
+            absl::StrSplit(line, absl::MaxSplits(' ', 1));
+        pair.first == key)
+      return pair.second;
+  return "";
+}
+
+// Including a file would subject it to ssh's check of its mode, which -F does not.
+std::string usual_configuration(const std::string& file) {
+  if (file.empty()) return "Include ~/.ssh/config\nInclude /etc/ssh/ssh_config\n";
+  std::ostringstream text;
+  if (file != "none") text << std::ifstream(file).rdbuf();
+  return text.str();
+}
+
+}  // namespace
+
+Result<std::unique_ptr<JumpHost>> JumpHost::open(SshCommand& ssh,
+                                                 const std::vector<std::string>& hosts) {
+  for (const std::string& host : hosts) {
+    if (!ssh.rsh.empty() || host.empty()) continue;
+    std::vector<std::string> words = ssh.shell_on(host);
+    words.insert(words.begin() + 1, "-G");
+    const std::string settings = output_of(std::move(words)).value_or(""),
+                      chain = setting(settings, "proxyjump");
+    if (chain.empty() && setting(settings, "proxycommand").empty()) continue;
+    auto jump = std::make_unique<JumpHost>();
+    if (!chain.empty()) P2P_TRY(jump->prepare(ssh, chain));
+    return jump;
+  }
+  return std::unique_ptr<JumpHost>();
+}
+
+Status JumpHost::prepare(SshCommand& ssh, const std::string& chain) {
+  const std::size_t comma = chain.rfind(',');
+  const std::string last = chain.substr(comma + 1);
+  if (!ssh.config.empty()) arguments_ = {"-F", ssh.config};
+  if (comma != std::string::npos)
+    arguments_.insert(arguments_.end(), {"-J", chain.substr(0, comma)});
+  arguments_.push_back(last.starts_with("ssh://") ? last : "ssh://" + last);
+  if (run_ssh({"-Ocheck"})) return {};  // the user's own shared connection
+
+  P2P_ASSIGN(folder_, TemporaryFolder::make("ssh"));
+  const std::string file = folder_->path() / "config", usual = usual_configuration(ssh.config);
+  const auto configure = [&](const std::string& more) -> Status {
+    if (!(std::ofstream(file) << "BatchMode yes\n" << more << usual << std::flush))
+      return system_error("write", file, errno);
+    ssh.config = file;
+    return {};
+  };
+  P2P_TRY(configure(""));
+  socket_ = absl::StrCat("ControlPath \"", folder_->path().string(), "/%C\"");
+  std::vector<std::string> master = kMaster;
+  master.push_back("-o" + socket_);
+  const Fd terminal(::open("/dev/tty", O_RDWR | O_CLOEXEC));
+  const bool may_ask =
+      (terminal && tcgetpgrp(terminal.get()) == getpgrp()) || std::getenv("SSH_ASKPASS") != nullptr;
+  const std::vector<std::string> asking = std::exchange(arguments_, {"-F", file});
+  arguments_.insert(arguments_.end(), asking.begin() + (asking.front() == "-F" ? 2 : 0),
+                    asking.end());
+  for (int probe = 0; probe < (may_ask ? 1 : kJumpProbes); ++probe) {
+    if (probe > 0) std::this_thread::sleep_for(kJumpProbePause);
+    // With a connection each, the hosts do not depend on the limits of one process there.
+    if (run_ssh(master)) return run_ssh({"-Oexit", "-o" + std::exchange(socket_, "")}), Status();
+  }
+  arguments_ = asking;
+  const bool has_logged_in = may_ask && run_ssh(master, true);
+  // A password that was typed once too often must not reach the user's shell.
+  if (may_ask && terminal) tcflush(terminal.get(), TCIFLUSH);
+  if (has_logged_in) return configure(socket_ + "\nControlMaster no\n");
+  failure_ = absl::StrCat(
+      "cannot log in to the jump host ", last,
+      may_ask ? "" : "; if it asks for a password or a second factor, run this on a terminal");
+  return {};
+}
+
+bool JumpHost::run_ssh(std::vector<std::string> options, bool may_ask) const {
+  options.insert(options.begin(), "ssh");
+  options.insert(options.end(), arguments_.begin(), arguments_.end());
+  auto child = ChildProcess::start(std::move(options), {.silent = !may_ask});
+  return child && child->wait() == 0;
+}
+
+JumpHost::~JumpHost() {
+  if (!socket_.empty() && failure_.empty()) run_ssh({"-Oexit", "-o" + socket_});
+}
+
+}  // namespace p2p::copy

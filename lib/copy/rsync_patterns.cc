@@ -1,0 +1,115 @@
+#include "copy/rsync_patterns.h"
+
+#include <fnmatch.h>
+
+#include <algorithm>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_replace.h"
+#include "content/name_pattern.h"
+
+namespace p2p::copy {
+namespace {
+
+// In .gitignore, "**" crosses folders only as a whole component.
+Result<std::vector<std::string>> without_inner_double_stars(const std::string& pattern) {
+  std::vector<std::string> all = {""};
+  for (std::size_t at = 0; at < pattern.size();) {
+    const std::size_t end =
+        std::max(std::min(pattern.find_first_not_of('*', at), pattern.size()), at + 1);
+    const bool is_whole =
+        (at == 0 || pattern[at - 1] == '/') && (end == pattern.size() || pattern[end] == '/');
+    const std::size_t count = all.size();
+    for (std::size_t i = 0; i < count; ++i) {
+      if (end - at > 1 && !is_whole) all.push_back(all[i] + "*/**/*");
+      all[i] += end - at > 1 && is_whole ? "**" : pattern.substr(at, 1);
+    }
+    if (all.size() > std::size_t{1} << kMaxInnerDoubleStars)
+      return Error{ErrorCode::kLimit, absl::StrCat("--exclude '", pattern, "' has more than ",
+                                                   kMaxInnerDoubleStars, " '**' within names")};
+    at = end;
+  }
+  return all;
+}
+
+Result<std::vector<std::string>> readings_of(const std::string& pattern, const std::string& name) {
+  const bool has_wildcard = pattern.find_first_of("*?[") != std::string::npos;
+  P2P_ASSIGN(const auto spellings,
+             without_inner_double_stars(
+                 has_wildcard ? pattern : absl::StrReplaceAll(pattern, {{"\\", "\\\\"}})));
+  std::vector<std::string> readings;
+  for (const std::string& each : spellings) {
+    const bool is_anchored = each.starts_with('/');
+    const std::string body = each.substr(is_anchored ? 1 : 0);
+    const std::size_t slash = std::min(body.find('/'), body.size());
+    const bool has_rest = slash + 1 < body.size();
+    if (each != pattern || (has_rest && !is_anchored))
+      readings.push_back(is_anchored ? each : "**/" + body);
+    if (name.empty()) continue;
+    // The first name of the pattern may stand for the source itself.
+    const std::string named = body.starts_with("**/") && has_rest ? body.substr(3) : body;
+    const std::size_t end = std::min(named.find('/'), named.size());
+    if (fnmatch(named.substr(0, end).c_str(), name.c_str(), 0) == 0)
+      readings.push_back(end + 1 < named.size() ? named.substr(end) : "*");
+  }
+  std::erase_if(readings, [](const std::string& each) { return !NamePattern::parse(each); });
+  return readings;
+}
+
+bool is_gitignore(const std::vector<std::string>& patterns) {
+  return std::ranges::any_of(patterns,
+                             [](const std::string& each) { return each.starts_with('!'); });
+}
+
+}  // namespace
+
+Result<std::vector<std::string>> accept_rsync_spellings(std::vector<std::string> patterns) {
+  for (std::string& pattern : patterns) {
+    if (pattern.starts_with("+ "))
+      return Error{ErrorCode::kUsage, "the exclude '" + pattern +
+                                          "' is an include of rsync; write '!" + pattern.substr(2) +
+                                          "' after the pattern that it overrides"};
+    if (pattern.starts_with("- ")) pattern.erase(0, 2);
+    if (pattern.size() > 4 && pattern.ends_with("/***")) pattern.resize(pattern.size() - 3);
+  }
+  return patterns;
+}
+
+Result<std::vector<std::string>> rsync_readings(const std::vector<std::string>& patterns,
+                                                const std::string& name) {
+  std::vector<std::string> all;
+  if (is_gitignore(patterns)) return all;
+  for (const std::string& pattern : patterns) {
+    P2P_ASSIGN(const auto readings, readings_of(pattern, name));
+    all.insert(all.end(), readings.begin(), readings.end());
+  }
+  return all;
+}
+
+Result<std::string> check_rsync_readings(const std::vector<std::string>& patterns,
+                                         const std::string& name, const Manifest& content) {
+  std::string warning;
+  if (content.root != Manifest::Root::kFolder || is_gitignore(patterns)) return warning;
+  const bool has_namesake = std::ranges::any_of(
+      content.entries, [&](const Entry& each) { return each.path.starts_with(name + "/"); });
+  for (const std::string& pattern : patterns) {
+    P2P_ASSIGN(const auto readings, readings_of(pattern, name));
+    for (const std::string& reading : readings) {
+      P2P_ASSIGN(NamePatterns matcher, NamePatterns::parse({reading}));
+      const auto entry = std::ranges::find_if(content.entries, [&](const Entry& each) {
+        return matcher.match(each.path, each.kind == Entry::Kind::kEmptyFolder);
+      });
+      if (entry == content.entries.end() || reading == "*") continue;
+      const std::string text =
+          absl::StrCat("--exclude '", pattern, "' does not exclude ", entry->path,
+                       " as it would in rsync; for that, write '", reading, "'");
+      if (!name.empty() && !has_namesake &&
+          pattern.substr(pattern.starts_with('/') ? 1 : 0).starts_with(name + "/"))
+        return Error{ErrorCode::kUsage, text};
+      if (warning.empty()) warning = text;
+    }
+  }
+  return warning;
+}
+
+}  // namespace p2p::copy

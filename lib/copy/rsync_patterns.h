@@ -1,0 +1,30 @@
+// The excludes of `p2p cp` have the syntax of .gitignore, but people type those of rsync(1), whose
+// "PATTERN MATCHING RULES" differ: "a/b" matches at any depth, "**" also within a name, and paths
+// begin with the source's name unless that was typed with a final slash.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "base/result.h"
+#include "content/manifest.h"
+
+namespace p2p::copy {
+
+// Each "**" within a name doubles the number of patterns that stand for it.
+inline constexpr std::size_t kMaxInnerDoubleStars = 4;
+
+// Translates the spellings that only rsync has: "- PATTERN" and "DIR/***". kUsage for its includes.
+Result<std::vector<std::string>> accept_rsync_spellings(std::vector<std::string> patterns);
+
+// Patterns that match all that rsync would exclude besides. `name` is the source's, or empty if it
+// was typed with a final slash. None for a list with a "!", which can only be meant as .gitignore.
+Result<std::vector<std::string>> rsync_readings(const std::vector<std::string>& patterns,
+                                                const std::string& name);
+
+// Returns a warning if the content has a file that rsync would have excluded; kUsage if its pattern
+// can mean nothing else.
+Result<std::string> check_rsync_readings(const std::vector<std::string>& patterns,
+                                         const std::string& name, const Manifest& content);
+
+}  // namespace p2p::copy

@@ -1,0 +1,92 @@
+#include "copy/ssh_command.h"
+
+#include <algorithm>
+#include <filesystem>
+#include <fstream>
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "os/child_process.h"
+
+namespace p2p::copy {
+namespace {
+
+// ssh also takes a public key, and then asks its agent.
+bool is_key_file(const std::string& path) {
+  std::string line;
+  std::getline(std::ifstream(path), line);
+  return absl::StrContains(line, "PRIVATE KEY") || line.starts_with("ssh-") ||
+         line.starts_with("ecdsa-") || line.starts_with("sk-");
+}
+
+bool ssh_accepts(const char* flag, const std::string& value) {
+  return output_of({"ssh", "-G", flag, value, "host"}).has_value();
+}
+
+Error not_for_ssh(const char* flag, const char* what) {
+  return {ErrorCode::kUsage,
+          absl::StrCat(flag, " takes ", what, " as in scp, and its value is none; omit rsync's ",
+                       flag)};
+}
+
+}  // namespace
+
+Status SshCommand::check(const std::vector<std::string>& typed) const {
+  for (const std::string& word : typed) {
+    if (word == "--") break;
+    const std::size_t at = word.find_first_not_of("arpvqTL", 1);
+    if (word.starts_with('-') && at > 1 && at != word.npos && absl::StrContains("iPoJF", word[at]))
+      return Error{ErrorCode::kUsage,
+                   absl::StrCat("-", word.substr(at, 1),
+                                " is for ssh, and takes a value as in scp; write it as a word of "
+                                "its own, or omit rsync's flag")};
+  }
+  if (!rsh.empty() &&
+      !(identities.empty() && options.empty() && port.empty() && jump.empty() && config.empty()))
+    return Error{ErrorCode::kUsage,
+                 "-i, -P, -o, -J and -F are for ssh; with --rsh, put them into its command"};
+  if (!std::ranges::all_of(identities, is_key_file))
+    return not_for_ssh("-i", "the file of an ssh key");
+  if (unsigned number = 0;
+      !port.empty() && (!absl::SimpleAtoi(port, &number) || number == 0 || number > UINT16_MAX))
+    return not_for_ssh("-P", "ssh's port");
+  for (const std::string& option : options)
+    if (!ssh_accepts("-o", option)) return not_for_ssh("-o", "an option of ssh, like User=root,");
+  if (std::error_code ignored;
+      !jump.empty() &&
+      (std::filesystem::exists(jump, ignored) ||
+       (absl::StrContains(jump, '/') && !jump.starts_with("ssh://")) || !ssh_accepts("-J", jump)))
+    return not_for_ssh("-J", "a jump host");
+  if (std::error_code ignored; !config.empty() && (std::filesystem::is_directory(config, ignored) ||
+                                                   !ssh_accepts("-F", config)))
+    return not_for_ssh("-F", "a configuration file of ssh");
+  return {};
+}
+
+std::vector<std::string> SshCommand::shell_on(const std::string& host) const {
+  if (!rsh.empty()) return {"sh", "-c", rsh + R"( "$@")", "sh", host, "sh"};
+  // Many hosts cannot share the terminal for prompts. The other options are those of scp: settings
+  // for interactive logins must neither break the copy nor forward anything. The first value wins.
+  std::vector<std::string> words = {"ssh",
+                                    "-T",
+                                    "-x",
+                                    "-oBatchMode=yes",
+                                    "-oClearAllForwardings=yes",
+                                    "-oForwardAgent=no",
+                                    "-oRemoteCommand=none",
+                                    "-oPermitLocalCommand=no"};
+  const auto add = [&](const char* flag, const std::string& value) {
+    if (!value.empty()) words.insert(words.end(), {flag, value});
+  };
+  for (const std::string& identity : identities) add("-i", identity);
+  for (const std::string& option : options) add("-o", option);
+  add("-p", port);
+  add("-J", jump);
+  add("-F", config);
+  words.insert(words.end(), {host, "sh"});
+  return words;
+}
+
+}  // namespace p2p::copy

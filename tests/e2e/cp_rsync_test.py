@@ -1,0 +1,95 @@
+"""Runs `rsync -r` and `p2p cp` with the same random arguments. Where they differ, p2p must have done no harm."""
+
+import os
+import random
+import re
+import shutil
+import subprocess
+import unittest
+
+from cp_test import Copies
+from harness import EXISTS, OK, USAGE
+
+FIRST_SEED, SEEDS = int(os.environ.get("P2P_CP_FIRST_SEED", "1")), int(os.environ.get("P2P_CP_SEEDS", "80"))
+FOLDERS, FILES = ("logs", "a", "model"), ("x.log", ".env", "b c", "cache", "y\\z")
+GLOBS = ("*", "*.log", "**", "**.log", "l**", "a**e", "?", "[a-m]*", "***")
+
+
+def draw_tree(rng):
+    return {"/".join([*rng.choices(FOLDERS, k=rng.choice((0, 0, 1, 1, 2))), rng.choice(FILES)]) for _ in range(rng.randint(1, 9))}
+
+
+def draw_exclude(rng):
+    names = [*rng.choices(FOLDERS + GLOBS[:3:2], k=rng.choice((0, 1, 1, 2))), rng.choice(rng.choice((FILES, FOLDERS, GLOBS)))]
+    return rng.choice(("", "", "", "- ")) + rng.choice(("", "", "/", "/model/", "model/")) + "/".join(names) + rng.choice(("", "", "", "/"))
+
+
+def write_tree(root, paths, text):
+    root.mkdir(parents=True, exist_ok=True)
+    for path in paths:
+        (root / path).parent.mkdir(parents=True, exist_ok=True)
+        (root / path).write_text(text)
+
+
+def files_in(root):
+    return {path.relative_to(root).as_posix(): path.read_text() for path in root.rglob("*") if path.is_file()}
+
+
+def modes_in(root):
+    return {path.relative_to(root).as_posix(): path.stat().st_mode & 0o7777 for path in root.rglob("*") if path.is_dir()}
+
+
+@unittest.skipUnless(shutil.which("rsync"), "there is no rsync")
+class BesideRsync(Copies):
+    def test_no_habit_does_harm(self):
+        codes = []
+        for seed in range(FIRST_SEED, FIRST_SEED + SEEDS):
+            with self.subTest(P2P_CP_FIRST_SEED=seed):
+                codes.append(self.compare(random.Random(seed)))
+        self.assertGreaterEqual(codes.count(OK), SEEDS // 3, "most commands were refused")
+
+    def compare(self, rng):
+        ours, theirs, source = self.folder / "ours", self.folder / "theirs", draw_tree(rng)
+        for folder in (self.source, ours, theirs):
+            shutil.rmtree(folder, ignore_errors=True)
+        write_tree(self.source, source, "new")
+        write_tree(ours / "srv", (), "")
+        for place in rng.sample(("srv", "srv/model", "srv/model/model", "srv/copy"), rng.choice((0, 1, 1, 1, 2))):
+            write_tree(ours / place, {path for path in sorted(source) if rng.random() < 0.8} | draw_tree(rng), "old")
+            (ours / place).chmod(rng.choice((0o755, 0o700, 0o2770)))
+        shutil.copytree(ours, theirs)
+        before, modes = files_in(ours), modes_in(ours)
+
+        typed = rng.choice(("model", "model/", "./model", "model/."))
+        target = rng.choice(("srv", "srv", "srv/model", "srv/model", "srv/copy")) + rng.choice(("", "/", "/."))
+        target = target if (ours / target).is_dir() else target.removesuffix("/.")
+        flags = rng.choice(([], ["--update"], ["--update", "--delete"], ["--update", "--delete"], ["--overwrite"])) + ["-T"] * (rng.random() < 0.4)
+        patterns = [draw_exclude(rng) for _ in range(rng.choice((0, 1, 1, 2)))]
+        (self.folder / "patterns").write_text("".join(f"{each}\n" for each in patterns))
+        excludes = ["--exclude-from=patterns"] if rng.random() < 0.3 else [f"--exclude={each}" for each in patterns]
+        subprocess.run(["rsync", "-rI", *["--delete"] * bool({"--delete", "--overwrite"} & set(flags)), *excludes,
+                        "model/" if "-T" in flags else typed, f"{theirs}/{target}"], cwd=self.folder, check=True, capture_output=True)
+        process = self.run_p2p("cp", typed, f"a:{ours}/{target}", *flags, *excludes, "--rsh", self.rsh)
+        after, wanted = files_in(ours), files_in(theirs)
+        story = f"cp {typed} {target} {flags} {patterns}\nsource: {sorted(source)}\nbefore: {sorted(before)}\n{process.error_text()}"
+
+        self.assertIn(process.wait(), (OK, USAGE, EXISTS), story)
+        if process.wait() != OK:
+            self.assertEqual((after, modes_in(ours)), (before, modes), story)
+            return process.wait()
+        top = os.path.normpath(re.search(rf"{ours}/(\S+) (on|is up)", process.error_text().splitlines()[-1])[1])
+        self.assertEqual((before.keys() - after.keys()) & wanted.keys(), set(), f"deleted\n{story}")
+        for path, mode in modes_in(ours).items():
+            if path in modes and not path.startswith(top + "/"):
+                self.assertEqual(mode, modes[path], f"{path} has another mode\n{story}")
+        stale = {path for path in before if wanted.get(path) == "new" and after.get(path) == "old"}
+        # .gitignore's "a/**/b" also excludes a/b.
+        if stale and not (any("**" in each for each in patterns) and all(path.startswith(top + "/") for path in stale)):
+            self.assertIn("-T", process.error_text(), f"stale: {stale}\n{story}")
+        if not patterns:
+            self.assertEqual({after.get(f"{top}/{path}") for path in source}, {"new"}, story)
+        return OK
+
+
+if __name__ == "__main__":
+    unittest.main()

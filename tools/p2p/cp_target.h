@@ -1,0 +1,57 @@
+// CopyTarget: brings one source of a `p2p cp` to its place on this host, and goes on serving it.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "copy/target_choice.h"
+#include "engine/engine.h"
+#include "net/loop.h"
+
+namespace p2p::cli {
+
+// Must live until the loop has stopped.
+class CopyTarget {
+ public:
+  struct Handlers {
+    std::function<void(const copy::PendingChange&)> on_change;
+    // The bytes that were verified since the last call, and the size.
+    std::function<void(std::uint64_t, std::uint64_t)> on_progress;
+    std::function<void(const Result<copy::Done>&)> on_end;  // once
+    // Returns another address of the source, which could not be reached.
+    std::function<Result<HostPort>()> find_tunnel;
+  };
+
+  // `home`: what "~" stands for.
+  CopyTarget(net::Loop& loop, engine::Engine& engine, copy::FetchJob job, std::string home,
+             Handlers handlers);
+
+  // Returns whether on_end will follow, once the verified bytes are recorded.
+  bool interrupt();
+  // For the source, or for another process that writes the target.
+  bool is_waiting() const { return is_waiting_; }
+
+ private:
+  void attempt();
+  void compare(const copy::TargetChoice& choice);
+  void on_compared(const copy::TargetChoice& choice, const UpdatePlan* plan,
+                   const std::optional<Error>& difference);
+  void open(const engine::Target& target);
+  void on_failed(const Error& why);
+  engine::Request request_for(const engine::Target& target) const;
+
+  net::Loop& loop_;
+  engine::Engine& engine_;
+  copy::FetchJob job_;
+  const std::string home_;
+  const Handlers handlers_;
+  net::Timer retry_timer_{loop_, [this] { attempt(); }};
+  std::unique_ptr<engine::Handle> handle_;
+  std::optional<UpdateCounts> planned_;  // by the comparison before --overwrite
+  std::uint64_t bytes_ = 0;
+  bool is_complete_ = false, is_waiting_ = false, has_retried_ = false, is_interrupted_ = false;
+};
+
+}  // namespace p2p::cli
