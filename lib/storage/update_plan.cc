@@ -1,5 +1,6 @@
 #include "storage/update_plan.h"
 
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -37,6 +38,16 @@ bool links_to(int folder, const std::string& name, const std::string& target) {
   std::string text(target.size() + 1, '\0');
   const ssize_t length = readlinkat(folder, name.c_str(), text.data(), text.size());
   return length == static_cast<ssize_t>(target.size()) && text.starts_with(target);
+}
+
+bool is_own_and_readable(const struct stat& status) {
+  static const uid_t user = geteuid();
+  return status.st_uid == user && (status.st_mode & S_IRUSR) != 0;
+}
+
+// False also if that cannot be told.
+bool lacks_xattrs(const fs::path& root, const std::string& path) {
+  return llistxattr((root.empty() ? path : root.native() + "/" + path).c_str(), nullptr, 0) == 0;
 }
 
 Error differs(const fs::path& path) {
@@ -192,9 +203,13 @@ Status UpdatePlan::look_at_entry(FolderCursor& cursor, std::size_t index) {
   if (entry.is_file() ? !has_size(found.status, entry) : !links_to(folder, name, entry.target))
     return {};
   if (restores_) {
-    const Opened file = entry.is_file() ? try_open_beneath(folder, name, O_RDONLY, 0) : Opened();
-    if (entry.is_file() && !file.fd) return {};
-    P2P_ASSIGN(const Metadata metadata, read_metadata(file.fd.get(), found.status, path));
+    // Few files have attributes, and opening each would take longer than all else.
+    const bool opens =
+        entry.is_file() && !(is_own_and_readable(found.status) && lacks_xattrs(shown_root_, path));
+    const Opened file = opens ? try_open_beneath(folder, name, O_RDONLY, 0) : Opened();
+    if (opens && !file.fd) return {};
+    P2P_ASSIGN(const Metadata metadata,
+               read_metadata(file.fd.get(), found.status, opens ? fs::path(path) : fs::path()));
     found.difference = metadata_difference(manifest_->archive->entries[index], metadata, false,
                                            placement_.restore);
   } else if (entry.is_file() &&

@@ -54,6 +54,12 @@ bool is_own_address(const IpAddress& address) {
   return !address.is_loopback() && net::source_address({address, 1}) == address;
 }
 
+bool has_several_networks() {
+  const auto addresses = net::host_addresses();
+  const auto v4 = std::ranges::count_if(addresses, &IpAddress::is_v4);
+  return v4 > 1 || std::ssize(addresses) - v4 > 1;
+}
+
 // srun passes on the variables of the login node, so only an address of this host counts.
 std::optional<IpAddress> address_of_login(const std::string& connection) {
   const std::vector<std::string> words = absl::StrSplit(connection, ' ');
@@ -212,9 +218,8 @@ class CopyHost {
     if (job_.source.link.secret) return start_targets();
     job_ = job;
     const auto address = address_of_login(options_.connection);
-    // With one address, a name server could only delay the copy.
-    if (address || job.host.empty() || net::host_addresses().size() < 2)
-      return choose_network(address);
+    // With one network, a name server could only delay the copy.
+    if (address || job.host.empty() || !has_several_networks()) return choose_network(address);
     loop_.resolve({job.host, 1}, [this](const Result<std::vector<Endpoint>>& found) {
       for (const Endpoint& each : found ? *found : std::vector<Endpoint>())
         if (is_own_address(each.address)) return choose_network(each.address);

@@ -1,7 +1,10 @@
 #!/usr/bin/env python3
 """`p2p cp` to hosts with real sshd, beside parallel scp, parallel rsync and pdcp (root).
 
-    cp.py [--hosts 16] [--mib 256] [--mbit 100] [--rounds 3] [--only p2p]
+    cp.py [file | update] [--hosts 16] [--mib 256] [--mbit 100] [--rounds 3] [--only p2p]
+
+file    one file to all hosts
+update  8 hosts have 20,000 small files, and one of them changes; beside `rsync -a` to all hosts at once
 
 The time counts from the command's start, with p2p's binary cached on the hosts. The bound is the size divided by the rate.
 """
@@ -14,6 +17,7 @@ import shlex
 import shutil
 import statistics
 import sys
+import time
 
 import network
 from scenario import Link
@@ -22,6 +26,8 @@ from lab import Failed
 
 SOURCE = "source"
 MOST_BOUNDS, MOST_COPIES = 1.25, 1.3
+UPDATED_HOSTS, SMALL_FILE_BYTES, FILES_PER_FOLDER = 8, 2000, 100
+SETTLE_SECONDS = 2.5  # p2p trusts no hash of a file that is younger
 
 
 def start_sshd(bed: Testbed, hosts: list[str]) -> pathlib.Path:
@@ -57,7 +63,7 @@ def contenders(binary: str, file: pathlib.Path, target: pathlib.Path, hosts: lis
             "pdcp": ["pdcp", "-R", "ssh", "-w", ",".join(hosts), str(file), str(target)]}
 
 
-def measure(options: argparse.Namespace) -> int:
+def measure_file(options: argparse.Namespace) -> int:
     hosts = [f"host{number}" for number in range(options.hosts)]
     rate, size = options.mbit * 1e6 / 8, int(options.mib * (1 << 20))
     with Testbed(network.Network({name: Link(rate, rate) for name in (SOURCE, *hosts)}), options.folder, None) as bed:
@@ -88,8 +94,52 @@ def measure(options: argparse.Namespace) -> int:
         return code
 
 
+def measure_update(options: argparse.Namespace) -> int:
+    hosts = [f"host{number}" for number in range(min(options.hosts, UPDATED_HOSTS))]
+    rate = options.mbit * 1e6 / 8
+    with Testbed(network.Network({name: Link(rate, rate) for name in (SOURCE, *hosts)}), options.folder, None) as bed:
+        variables = {"PATH": f"{start_sshd(bed, hosts)}:{os.environ['PATH']}"}
+        tree, home = bed.folder / "tree", bed.folder / "home"
+        names = [f"{number // FILES_PER_FOLDER}/{number}" for number in range(options.files)]
+        for name in names:
+            (tree / name).parent.mkdir(parents=True, exist_ok=True)
+            (tree / name).write_bytes(os.urandom(SMALL_FILE_BYTES))
+        commands = {"p2p": [options.binary, "cp", str(tree), f"{','.join(hosts)}:{home}/p2p", "--update"],
+                    "rsync": ["sh", "-c", f"printf '%s\\n' {' '.join(hosts)} | xargs -P 0 -I HOST rsync -a {tree} HOST:{home}/rsync"]}
+
+        def run(name: str) -> float:
+            seconds = bed.run_together([Command(SOURCE, commands[name], variables)], 300)[0]
+            if not all(filecmp.cmp(changed, bed.folder / host / name / changed.relative_to(bed.folder), shallow=False) for host in hosts):
+                raise Failed(f"{name} left wrong bytes")
+            return seconds
+
+        changed = tree / names[len(names) // 2]
+        times: dict[str, list[float]] = {name: [] for name in commands}
+        for _ in range(2 + options.rounds):
+            changed.write_bytes(os.urandom(SMALL_FILE_BYTES))
+            time.sleep(SETTLE_SECONDS)
+            for name in commands:
+                filecmp.clear_cache()
+                times[name].append(run(name))
+        # Other bytes with an equal size and time, at the source and then on a host.
+        for file in (changed, bed.folder / hosts[0] / "p2p" / changed.relative_to(bed.folder)):
+            before = file.stat()
+            file.write_bytes(os.urandom(SMALL_FILE_BYTES))
+            os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))
+            filecmp.clear_cache()
+            run("p2p")
+        medians = {name: statistics.median(each[2:]) for name, each in times.items()}
+        print("| one of many files changes | seconds |\n|---|---|\n" + "\n".join(f"| {name} | {each:.2f} |" for name, each in medians.items()))
+        if options.check and medians["p2p"] > medians["rsync"]:
+            print("cp: an update is slower than rsync's", file=sys.stderr)
+            return 1
+        return 0
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("row", nargs="?", choices=("file", "update"), help="default: both")
+    parser.add_argument("--files", type=positive(int), default=20_000)
     parser.add_argument("--binary", type=executable, default=str(pathlib.Path(__file__).resolve().parents[3] / "build/release/bin/p2p"))
     parser.add_argument("--hosts", type=positive(int), default=16)
     parser.add_argument("--mib", type=positive(float), default=256)
@@ -99,7 +149,8 @@ def main() -> int:
     parser.add_argument("--check", action="store_true", help="fail if p2p misses its target")
     parser.add_argument("--folder", default="/dev/shm", help="for the files of all hosts (default: %(default)s)")
     options = parser.parse_args()
-    return run_lab("cp", lambda: measure(options))
+    rows = {"file": measure_file, "update": measure_update}
+    return run_lab("cp", lambda: max(measure(options) for row, measure in rows.items() if options.row in (None, row)))
 
 
 if __name__ == "__main__":
