@@ -27,7 +27,10 @@ def repair_model_volume(world, host, damage, killed):
                 pod.start()
 
         def is_ready():
-            return read_tree(claims / "m") == bucket.tree() and report.read_text() == "ok\n"
+            try:
+                return read_tree(claims / "m") == bucket.tree() and report.read_text() == "ok\n"
+            except FileNotFoundError:  # the repair has just deleted a file
+                return False
 
         def is_removed():
             """A killed pod's own `p2p fetch` may still use the version, since no container ends with the pod here."""
