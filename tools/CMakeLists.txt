@@ -21,6 +21,7 @@ add_executable(p2p
   p2p/completion_command.cc
   p2p/cp_command.cc
   p2p/cp_host_command.cc
+  p2p/cp_run.cc
   p2p/cp_target.cc
   p2p/doctor_command.cc
   p2p/doctor_source.cc

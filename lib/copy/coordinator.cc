@@ -1,6 +1,7 @@
 #include "copy/coordinator.h"
 
 #include <algorithm>
+#include <filesystem>
 #include <tuple>
 #include <utility>
 
@@ -14,6 +15,21 @@ namespace {
 
 // At the source, the number of a stream has that of its host in these upper bits.
 constexpr int kHostShift = 32;
+
+FetchJob job_for(FetchJob job, const SeedJob& seed, const Seeding& source) {
+  job.source = source;
+  job.has_slash = seed.has_slash;
+  job.is_one_of_several = seed.is_one_of_several;
+  job.excludes = seed.tree.excludes;
+  // As in rsync, what is excluded is not deleted either. Only an update can keep it.
+  if (job.placement.deletes || job.overwrite)
+    job.part.except.insert(job.part.except.begin(), job.excludes.begin(), job.excludes.end());
+  if (job.overwrite && (job.dry_run || !job.part.empty())) {
+    job.overwrite = false;
+    job.placement.updates = job.placement.deletes = true;
+  }
+  return job;
+}
 
 }  // namespace
 
@@ -80,13 +96,12 @@ void Coordinator::on_ready(std::size_t number, Time now, bool is_earlier) {
       return on_closed(
           number, {ErrorCode::kIo, text + "has neither --up-limit nor several sources; upgrade it",
                    Cause::kUnsupported});
-    if (number > 0 && !plan_.fetch.excludes.empty() &&
-        (plan_.fetch.placement.deletes || plan_.fetch.overwrite)) {
+    if (number > 0 && (plan_.fetch.placement.deletes || plan_.fetch.overwrite)) {
       // The name is not known yet, so any pattern with a slash may begin with it.
       const auto is_plain = [](const std::string& each) {
         return each.find('/') >= each.size() - 1 && !absl::StrContains(each, "**");
       };
-      if (!std::ranges::all_of(plan_.fetch.excludes, is_plain))
+      if (!std::ranges::all_of(plan_.seeds.front().tree.excludes, is_plain))
         return on_closed(
             number,
             {ErrorCode::kIo, text + "may delete what these excludes protect in rsync; upgrade it",
@@ -107,10 +122,8 @@ void Coordinator::send_job(std::size_t number, Time now) {
   if (!source_) return;
   plan_.fetch.host = plan_.names[number].substr(plan_.names[number].rfind('@') + 1);
   for (std::size_t i = 0; i < seeded_.size(); ++i) {
-    plan_.fetch.source = seeded_[i];
-    plan_.fetch.has_slash = plan_.seeds[i].has_slash;
-    plan_.fetch.prefix = seeded_.size() > 1 && seeded_[i].is_folder ? seeded_[i].name + "/" : "";
-    send(number, frame_of(plan_.fetch));
+    plan_.fetch.namesakes = namesakes_[seeded_[i].name];
+    send(number, frame_of(job_for(plan_.fetch, plan_.seeds[i], seeded_[i])));
   }
   progressed_ = now;
 }
@@ -142,7 +155,7 @@ void Coordinator::forward(std::size_t number, Frame frame) {
 
 void Coordinator::on_message(std::size_t, const Seeding& seeding, Time now) {
   if (source_) return;
-  if (!seeded_names_.insert(seeding.name).second)
+  if (!namesakes_.try_emplace(seeding.name).second)
     return on_closed(0, {ErrorCode::kUsage, "two sources are named " + seeding.name +
                                                 ", and one would replace the other"});
   seeded_.push_back(seeding);
@@ -150,7 +163,12 @@ void Coordinator::on_message(std::size_t, const Seeding& seeding, Time now) {
   source_ =
       seeded_.size() == 1 ? seeding : Seeding{.name = absl::StrCat(seeded_.size(), " sources")};
   source_->bytes = 0;
-  for (const Seeding& each : seeded_) source_->bytes += each.bytes;
+  for (const Seeding& each : seeded_) {
+    source_->bytes += each.bytes;
+    for (const std::filesystem::path& name : std::filesystem::path(each.path))
+      if (const auto other = namesakes_.find(name); other != namesakes_.end() && name != each.name)
+        other->second.emplace_back(each.path, each.inode);
+  }
   for (std::size_t number = 1; number < started_; ++number) send_job(number, now);
 }
 

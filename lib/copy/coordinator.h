@@ -12,6 +12,7 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <set>
 #include <vector>
 
@@ -104,7 +105,7 @@ class Coordinator {
   std::set<std::pair<Time, std::size_t>> retries_;
   Time now_;
   std::vector<Seeding> seeded_;
-  std::set<std::string> seeded_names_;
+  std::map<std::string, decltype(FetchJob::namesakes)> namesakes_;  // by the sources' names
   std::optional<Seeding> source_;
   std::optional<Error> source_failure_;
   Time next_ping_, progressed_;

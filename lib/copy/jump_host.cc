@@ -76,7 +76,12 @@ Status JumpHost::prepare(SshCommand& ssh, const std::string& chain) {
   arguments_.push_back(last.starts_with("ssh://") ? last : "ssh://" + last);
   if (run_ssh({"-Ocheck"})) return {};  // the user's own shared connection
 
-  P2P_ASSIGN(folder_, TemporaryFolder::make("ssh"));
+  // TMPDIR may be too long for a socket, and ssh passes this path to a shell without quotes.
+  if (std::string path = "/tmp/p2p-ssh-XXXXXX"; mkdtemp(path.data()) != nullptr) {
+    folder_ = std::make_unique<TemporaryFolder>("/tmp", path);
+  } else {
+    P2P_ASSIGN(folder_, TemporaryFolder::make("ssh"));
+  }
   const std::string file = folder_->path() / "config", usual = usual_configuration(ssh.config);
   const auto configure = [&](const std::string& more) -> Status {
     if (!(std::ofstream(file) << "BatchMode yes\n" << more << usual << std::flush))

@@ -8,6 +8,9 @@
 // until their stdin ends.
 #pragma once
 
+#include <utility>
+#include <vector>
+
 #include "agent/fetch_json.h"
 #include "copy/frames.h"
 #include "net/exact_json.h"
@@ -20,10 +23,11 @@ struct SeedJob {
   TreeOptions tree = {};
   bool rehash = false;
   std::uint16_t port = 0;
-  bool has_slash = false;      // it was typed as rsync's users name the files in a folder
+  bool has_slash = false;  // it was typed as rsync's users name the files in a folder
+  bool is_one_of_several = false;
   std::uint64_t up_limit = 0;  // bytes per second; 0: none
   friend void json_fields(auto& f, SeedJob& r) {
-    P2P_KEYS(kOptional, path, name, tree, rehash, port, has_slash, up_limit);
+    P2P_KEYS(kOptional, path, name, tree, rehash, port, has_slash, is_one_of_several, up_limit);
   }
 };
 
@@ -37,9 +41,13 @@ struct Seeding {
   std::string path = {};
   std::uint64_t inode = 0;
   std::vector<std::string> sample = {};  // of its paths, by which a host recognizes a copy
+  // Some files in a subfolder with its own name that it does not also have at the top.
+  std::vector<std::string> nested = {};
+  unsigned mode = 0777;
+  std::string address = {};  // on the network on which the user has named its host, if known
   friend void json_fields(auto& f, Seeding& r) {
     P2P_KEYS(kRequired, link, name, is_folder, bytes, path, inode);
-    P2P_KEYS(kOptional, sample);
+    P2P_KEYS(kOptional, sample, nested, mode, address);
   }
 };
 
@@ -56,13 +64,15 @@ struct FetchJob {
   bool has_slash = false;                  // likewise
   std::uint64_t up_limit = 0;              // likewise
   bool lists = false;                      // it sends the changes also if it makes them
-  std::string prefix = {};                 // of the paths of its changes
-  std::string host = {};                   // as the user has named it
+  // The other sources that have this one's name in their path, with their inodes.
+  std::vector<std::pair<std::string, std::uint64_t>> namesakes = {};
+  bool is_one_of_several = false;
+  std::string host = {};  // as the user has named it
   friend void json_fields(auto& f, FetchJob& job) {
     {
       FetchJob& r = job;
       P2P_KEYS(kOptional, source, path, is_copy_itself, part, same_owner, overwrite, dry_run, port);
-      P2P_KEYS(kOptional, excludes, has_slash, up_limit, lists, prefix, host);
+      P2P_KEYS(kOptional, excludes, has_slash, up_limit, lists, is_one_of_several, namesakes, host);
     }
     Placement& r = job.placement;
     P2P_KEYS(kOptional, allocates, updates, deletes, rehashes, max_deletes);

@@ -75,7 +75,7 @@ RemoteShell::RemoteShell(net::Loop& loop, ShellProcesses& processes, const Boots
         close();
         if (failure_) return handlers_.on_closed(*failure_);
         std::string text = is_ready_ ? "lost the connection" : "cannot run a shell there";
-        if (!last_errors_.empty()) text += ": " + absl::StrJoin(last_errors_, " ");
+        if (!last_errors_.empty()) text += ": " + last_words();
         if (!is_ready_ && is_ssh_) text += " (ssh must log in without any prompt)";
         handlers_.on_closed({ErrorCode::kUnreachable, text, Cause::kConnectionLost});
       }) {
@@ -97,6 +97,8 @@ Status RemoteShell::start(net::Loop& loop, ShellProcesses& processes,
   if (!command.empty()) io_->write((as_root_ ? "as_root=yes; " : "as_root=; ") + bootstrap_.script);
   return {};
 }
+
+std::string RemoteShell::last_words() const { return absl::StrJoin(last_errors_, " "); }
 
 void RemoteShell::send(const Frame& frame) {
   if (io_) io_->write(frame.encode());

@@ -51,6 +51,8 @@ class RemoteShell {
 
   // The share of the binary that has been sent, while the host waits for it.
   std::optional<double> uploaded() const { return io_ && !is_ready_ ? uploaded_ : std::nullopt; }
+  // What ssh or its replacement has last said on stderr.
+  std::string last_words() const;
   void send(const Frame& frame);
   // The other side ends when it sees that. No handler runs afterwards.
   void close();

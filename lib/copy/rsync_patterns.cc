@@ -70,7 +70,10 @@ Result<std::vector<std::string>> accept_rsync_spellings(std::vector<std::string>
                                           "' is an include of rsync; write '!" + pattern.substr(2) +
                                           "' after the pattern that it overrides"};
     if (pattern.starts_with("- ")) pattern.erase(0, 2);
-    if (pattern.size() > 4 && pattern.ends_with("/***")) pattern.resize(pattern.size() - 3);
+    if (pattern.size() <= 4 || !pattern.ends_with("/***")) continue;
+    pattern.resize(pattern.size() - 3);
+    if (pattern.starts_with("**") && pattern.find_first_not_of('*') + 1 == pattern.size())
+      pattern = "*";
   }
   return patterns;
 }
@@ -84,6 +87,30 @@ Result<std::vector<std::string>> rsync_readings(const std::vector<std::string>& 
     all.insert(all.end(), readings.begin(), readings.end());
   }
   return all;
+}
+
+std::vector<std::string> patterns_within(const std::vector<std::string>& patterns,
+                                         const std::string& name) {
+  std::vector<std::string> within;
+  for (const std::string& pattern : patterns) {
+    const std::string sign = pattern.starts_with('!') ? "!" : "";
+    std::string body = pattern.substr(sign.size());
+    bool is_anchored = body.starts_with('/');
+    body.erase(0, is_anchored ? 1 : 0);
+    for (; body.starts_with("**/") && body.size() > 3; body.erase(0, 3)) is_anchored = false;
+    const std::size_t slash = std::min(body.find('/'), body.size());
+    const bool has_rest = slash + 1 < body.size();
+    if (!is_anchored) within.push_back(absl::StrCat(sign, has_rest ? "**/" : "", body));
+    if (!has_rest) continue;
+    // A "**" within the first name may end at any depth.
+    const std::string first = body.substr(0, slash);
+    const std::size_t stars = first.find("**");
+    if (fnmatch(first.c_str(), name.c_str(), 0) == 0) within.push_back(sign + body.substr(slash));
+    if (stars != std::string::npos &&
+        fnmatch(first.substr(0, stars + 1).c_str(), name.c_str(), 0) == 0)
+      within.push_back(absl::StrCat(sign, "**/", body.substr(stars + 1)));
+  }
+  return within;
 }
 
 Result<std::string> check_rsync_readings(const std::vector<std::string>& patterns,

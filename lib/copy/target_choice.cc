@@ -6,6 +6,7 @@
 #include <cstdlib>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
 #include "copy/rsync_patterns.h"
 #include "os/private_file.h"
 #include "storage/folders.h"
@@ -31,6 +32,11 @@ bool is_within(const fs::path& inner, const fs::path& outer) {
   return std::mismatch(outer.begin(), outer.end(), inner.begin(), inner.end()).first == outer.end();
 }
 
+bool is_on_this_disk(const std::string& path, std::uint64_t inode) {
+  struct stat status {};
+  return stat(path.c_str(), &status) == 0 && status.st_ino == inode;
+}
+
 Status check_overlap(const FetchJob& job, const fs::path& place, const std::string& login_home) {
   std::error_code ignored;
   const fs::path target = fs::weakly_canonical(fs::absolute(place, ignored), ignored);
@@ -43,10 +49,10 @@ Status check_overlap(const FetchJob& job, const fs::path& place, const std::stri
     if (const fs::path real = fs::canonical(home, ignored);
         deletes && !real.empty() && is_within(real, target))
       return refuse(" contains the home folder, which this would delete; name another path");
-  struct stat source {};
-  if (stat(job.source.path.c_str(), &source) != 0 || source.st_ino != job.source.inode ||
-      target == job.source.path)
-    return {};
+  for (const auto& [path, inode] : job.namesakes)
+    if (is_on_this_disk(path, inode) && is_within(path, target))
+      return refuse(" contains another source, which this would change; name another path");
+  if (!is_on_this_disk(job.source.path, job.source.inode) || target == job.source.path) return {};
   if (is_within(target, job.source.path)) return refuse(" is inside the source; name another path");
   if (deletes && is_within(job.source.path, target))
     return refuse(" contains the source, which this would delete; name another path");
@@ -56,10 +62,11 @@ Status check_overlap(const FetchJob& job, const fs::path& place, const std::stri
 // For rsync, "model/" means the files in that folder. Returns a warning, or an empty string.
 Result<std::string> check_level(const FetchJob& job, const fs::path& path) {
   std::error_code ignored;
-  const auto count_at = [&](const fs::path& folder) {
-    return std::ranges::count_if(job.source.sample, [&](const std::string& each) {
-      return fs::exists(fs::symlink_status(folder / each, ignored));
-    });
+  const auto count_at = [&](const fs::path& folder, bool of_nested = false) {
+    return std::ranges::count_if(of_nested ? job.source.nested : job.source.sample,
+                                 [&](const std::string& each) {
+                                   return fs::exists(fs::symlink_status(folder / each, ignored));
+                                 });
   };
   const fs::path inner = path / job.source.name;
   const auto at_path = count_at(path), at_inner = count_at(inner);
@@ -74,6 +81,8 @@ Result<std::string> check_level(const FetchJob& job, const fs::path& path) {
       return refuse(path, inner, "Omit -T, or run the command once without deleting");
     return std::string();
   }
+  if (job.has_slash && (job.overwrite || job.placement.deletes) && count_at(path, true) > 0)
+    return refuse(inner, path, "Pass -T for that, or else omit the source's final slash");
   const bool has_same_name = typed_name(path) == job.source.name ||
                              fs::canonical(path, ignored).filename() == job.source.name;
   if (at_path == 0 || (!has_same_name && !job.has_slash)) return std::string();
@@ -83,6 +92,19 @@ Result<std::string> check_level(const FetchJob& job, const fs::path& path) {
                       path.string(), "; pass -T to update those");
 }
 
+// A source from `mktemp -d` is private, and would close a folder that others need.
+Result<std::string> check_closing(const FetchJob& job, const fs::path& place, bool is_under_sudo) {
+  struct stat found {};
+  if (!job.is_copy_itself || !job.source.is_folder || stat(place.c_str(), &found) != 0 ||
+      !S_ISDIR(found.st_mode) || (found.st_mode & ~job.source.mode & (S_IXGRP | S_IXOTH)) == 0)
+    return std::string();
+  const std::string text = absl::StrFormat("%s to other users, since %s has the mode %o",
+                                           place.string(), job.source.name, job.source.mode);
+  if (!is_under_sudo && (found.st_mode & S_ISVTX) == 0) return "closing " + text;
+  return Error{ErrorCode::kUsage,
+               "this would close " + text + "; nothing was changed. Run chmod on one of them"};
+}
+
 }  // namespace
 
 std::vector<std::string> sample_of(const Manifest& content) {
@@ -90,6 +112,16 @@ std::vector<std::string> sample_of(const Manifest& content) {
   const std::size_t all = content.root == Manifest::Root::kFolder ? content.entries.size() : 0,
                     count = std::min(all, kSampledPaths);
   for (std::size_t i = 0; i < count; ++i) sample.push_back(content.entries[i * all / count].path);
+  return sample;
+}
+
+std::vector<std::string> nested_sample_of(const Manifest& content) {
+  std::vector<std::string> sample;
+  for (const Entry& entry : content.entries)
+    if (sample.size() < kSampledPaths && entry.path.starts_with(content.name + "/") &&
+        !std::ranges::binary_search(content.entries, entry.path.substr(content.name.size() + 1), {},
+                                    &Entry::path))
+      sample.push_back(entry.path);
   return sample;
 }
 
@@ -116,6 +148,8 @@ Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home)
   const fs::path place = is_inside ? path / job.source.name : with_own_name(path, failure);
   if (!failure) P2P_TRY(check_overlap(job, place, home));
   P2P_ASSIGN(std::string warning, check_level(job, path));
+  P2P_ASSIGN(const std::string closing, check_closing(job, place, home != own_home()));
+  if (warning.empty() && (job.placement.updates || job.overwrite)) warning = closing;
   if (!failure && !job.dry_run && place.has_parent_path())
     fs::create_directories(place.parent_path(), failure);
   if (failure) return system_error("create", path, failure.value());
@@ -149,7 +183,7 @@ engine::Target overwriting(const TargetChoice& choice, const UpdatePlan* plan) {
       plan->manifest().root == Manifest::Root::kFolder &&
       lstat(target.output->c_str(), &top) == 0 && S_ISDIR(top.st_mode) &&
       ((top.st_mode & 07777) != plan->manifest().archive->folders[0].mode ||
-       top.st_gid != getegid()))
+       top.st_gid != getegid() || (top.st_mode & S_IWUSR) == 0))
     return target;
   target.placement = {target.placement.restore, target.placement.allocates};
   target.placement.is_exact = target.overwrite = true;

@@ -29,9 +29,10 @@ Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home 
 
 // Up to 64 paths from all over the content, for Seeding.
 std::vector<std::string> sample_of(const Manifest& content);
+std::vector<std::string> nested_sample_of(const Manifest& content);
 
 // The target of --overwrite for a copy that differs. It is swapped as a whole, unless its top
-// folder would lose its group or mode by that.
+// folder would lose its group or mode by that, or is read-only and so cannot be moved.
 engine::Target overwriting(const TargetChoice& choice, const UpdatePlan* plan);
 
 // Whether others can read something at the target that they cannot read in the archive, or a

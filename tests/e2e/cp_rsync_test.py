@@ -83,12 +83,40 @@ class BesideRsync(Copies):
             if path in modes and not path.startswith(top + "/"):
                 self.assertEqual(mode, modes[path], f"{path} has another mode\n{story}")
         stale = {path for path in before if wanted.get(path) == "new" and after.get(path) == "old"}
-        # .gitignore's "a/**/b" also excludes a/b.
-        if stale and not (any("**" in each for each in patterns) and all(path.startswith(top + "/") for path in stale)):
+        if stale and patterns:
+            # .gitignore's "/a" and "a/**/b" exclude more than rsync's, and an excluded file is meant to stay as it is.
+            self.run_p2p("cp", typed, f"a:{ours}/fresh", "-T", *excludes, "--rsh", self.rsh).wait()
+            excluded = source - files_in(ours / "fresh").keys()
+            stale = {path for path in stale if not any(path.endswith("/" + each) for each in excluded)}
+        if stale:
             self.assertIn("-T", process.error_text(), f"stale: {stale}\n{story}")
         if not patterns:
             self.assertEqual({after.get(f"{top}/{path}") for path in source}, {"new"}, story)
         return OK
+
+    def test_several_sources_delete_and_exclude_as_in_rsync(self):
+        for seed in range(FIRST_SEED, FIRST_SEED + SEEDS // 4):
+            with self.subTest(P2P_CP_FIRST_SEED=seed):
+                self.compare_glob(random.Random(seed))
+
+    def compare_glob(self, rng):
+        ours, theirs, source = self.folder / "ours", self.folder / "theirs", draw_tree(rng) | {"logs/x.log", "cache"}
+        for folder in (self.source, ours, theirs):
+            shutil.rmtree(folder, ignore_errors=True)
+        write_tree(self.source, source, "new")
+        write_tree(ours, source | draw_tree(rng) | draw_tree(rng), "old")
+        shutil.copytree(ours, theirs)
+        before, names = files_in(ours), sorted(f"model/{each.name}" for each in self.source.iterdir())
+        excludes = [f"--exclude={draw_exclude(rng)}" for _ in range(rng.choice((0, 1, 1, 2)))]
+        subprocess.run(["rsync", "-rI", "--delete", *excludes, *names, theirs], cwd=self.folder, check=True, capture_output=True)
+        flags = rng.choice((["--update", "--delete"], ["--overwrite"]))
+        process = self.run_p2p("cp", *names, f"a:{ours}", *flags, *excludes, "--rsh", self.rsh)
+        after, wanted = files_in(ours), files_in(theirs)
+        story = f"cp {flags} {excludes}\nsource: {sorted(source)}\nbefore: {sorted(before)}\n{process.error_text()}"
+        self.assertIn(process.wait(), (OK, USAGE), story)
+        self.assertEqual((before.keys() - after.keys()) & wanted.keys(), set(), story)
+        if not re.search(r"\*\*|\\", "".join(excludes)):
+            self.assertEqual(after, wanted, story)
 
 
 if __name__ == "__main__":

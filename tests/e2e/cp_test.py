@@ -20,7 +20,7 @@ RSH = r"""#!/bin/sh
 home=$HOSTS/$1
 case $1 in
   dead*) echo "ssh: connect to host $1 port 22: No route to host" >&2; exit 255 ;;
-  stuck*) exec sleep 100 ;;
+  stuck*) echo "queued and waiting for resources" >&2; exec sleep 100 ;;
 esac
 mkdir -p "$home/tmp" && cd "$home" || exit
 [ ! -e login ] || . ./login
@@ -208,8 +208,10 @@ class Habits(Copies):
             self.assertEqual((top.stat().st_mode & 0o7777, top.stat().st_gid, (top / "version").read_text()), (0o2770, group, str(number)))
         self.assertIn("project is up to date", self.said("model", "a:project", "-T"))
         self.source.chmod(0o700)
-        self.said("model", "a:project", "-T", "--update")
+        self.assertIn("closing project to other users", self.said("model", "a:project", "-T", "--update"))
         self.assertEqual(top.stat().st_mode & 0o7777, 0o2700)
+        top.chmod(0o1777)
+        self.assertIn("would close", self.said("model", "a:project", "-T", "--update", code=USAGE))
 
     def test_the_summary_has_the_path_and_the_changes(self):
         self.assertRegex(self.said("model", "a:srv"), "to srv/model on 1 host in .*: 2 added, 0 replaced, 0 deleted")
@@ -248,6 +250,9 @@ class Habits(Copies):
         self.assertRegex(shown.decode(), r"model \[[#.]+\] \d+ % [\d.]+ [kM]B/s, .* left; 0 of 2 done; slowest: [ab]")
         self.assertRegex(shown.decode(), r"on 2 hosts in ([2-9]|\d\d)")
 
+    def test_a_shell_that_never_starts_is_quoted(self):
+        self.assertIn("s: queued and waiting", self.said("model", "stuck:", "--stall-timeout", "3", code=UNREACHABLE))
+
     def test_failed_hosts_can_be_pasted(self):
         self.assertIn("3 of 4 hosts failed: 'dead[08-10]'", self.said("model", "dead[08-10],a:", code=UNREACHABLE))
 
@@ -273,15 +278,31 @@ class Sources(Copies):
         self.random_file("secret.env", 10)
         self.cp("model", "secret.env", "a:dir", "--exclude", "*.env")
         self.assertEqual(os.listdir(self.hosts / "a/dir"), ["model"])
+        own = self.random_file("hosts/a/dir/model/sub/own", 10)
+        for pattern in ("model", "/model/", "model/sub"):
+            self.cp("model", "secret.env", "a:dir", "--update", "--delete", "--except", pattern)
+            self.assertTrue(own.exists(), pattern)
 
     def test_sources_that_cannot_go_together_are_refused_before_any_write(self):
         self.random_file("other/model", 10)
         self.random_file("hosts/b/file", 10)
-        for arguments in (["other/model"], ["other", "-T"], ["b:file"], ["https://127.0.0.1:1/file"]):
+        (self.folder / "link").symlink_to("other")
+        for arguments in (["other/model"], ["other", "-T"], ["b:file"], ["https://127.0.0.1:1/file"], ["link"], ["."], ["other", "--only", "a"],
+                          ["other", "--update", "--delete", "--max-delete", "3"]):
             self.cp("model", *arguments, "a:dir", code=USAGE)
         self.cp("model", "missing", "a:dir", code=FAILED)
         self.cp("b:file", "b:other", ".", code=USAGE)
         self.assertFalse((self.hosts / "a/dir").exists())
+
+    def test_a_file_named_like_the_home_is_that_file(self):
+        self.cp("model", self.random_file("~", 10).name, "a:dir")
+        self.assertEqual((sorted(os.listdir(self.hosts / "a/dir")), (self.hosts / "a/dir/~").is_file()), (["model", "~"], True))
+
+    def test_no_source_replaces_another(self):
+        data = self.random_file("run/model/data/file", 10)
+        for flags in (["--overwrite"], ["--update", "--delete"]):
+            self.assertIn("another source", self.cp("model", data.parent, f"a:{self.folder}/run", *flags, code=USAGE)["a"]["message"])
+            self.assertTrue(data.exists())
 
     def test_the_source_and_a_target_share_a_host_and_the_port(self):
         self.cp("model", "a,b:", "--port", free_port())
@@ -315,6 +336,9 @@ class Sudo(Copies):
             self.assert_same(self.source, place / "model")
             self.assertEqual((place / "model/sub/token").stat().st_uid, 0)
         self.assertFalse((self.home / "state").exists())
+        self.source.chmod(0o700)
+        self.cp("model", f"a:{self.folder}/system", "-T", "--update", "--sudo", code=USAGE)
+        self.source.chmod(0o755)
         for home in ("~", "/root"):
             self.cp("model", f"a:{home}", "-T", "--overwrite", "--sudo", code=USAGE)
 

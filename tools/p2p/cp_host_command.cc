@@ -33,7 +33,7 @@ namespace {
 constexpr Duration kHostReportInterval = std::chrono::milliseconds(250);
 // Long enough for one lost SYN.
 constexpr Duration kReachTimeout = std::chrono::milliseconds(1500);
-constexpr std::size_t kSourcesAtOnce = 16;
+constexpr std::size_t kSourcesAtOnce = 64;
 // For the journal's last entry, after which the process ends whatever hangs.
 constexpr unsigned kHostExitSeconds = 2;
 
@@ -165,17 +165,33 @@ class CopyHost {
     const auto use = job.rehash ? engine::KeptHashes::kReplace : engine::KeptHashes::kUse;
     engine::run_job(
         loop_, path, net::Loop::Job::kLong,
-        [=] { return engine::scan_with_kept_hashes({path}, how, use); },
+        [=]() -> Result<Scan> {
+          // A glob names symlinks too, which rsync keeps and scp follows.
+          if (std::error_code ignored;
+              job.is_one_of_several && !job.tree.dereference && is_symlink(path, ignored))
+            return Error{
+                ErrorCode::kUsage,
+                path.string() +
+                    " is a symlink; pass -L to follow symlinks, or copy its folder to keep them"};
+          return engine::scan_with_kept_hashes({path}, how, use);
+        },
         [=, this](Result<Scan> found) {
+          if (!found && found.error().cause == Cause::kNotFound &&
+              job.path.find('*') != std::string::npos)
+            return fail(found.error().reworded(
+                found.error().message +
+                "; no pattern is expanded there, so copy its folder with --only"));
           const Status seeded = found ? seed(job, path, *std::move(found)) : found.error();
           if (!seeded) fail(seeded.error());
         });
   }
 
   Status seed(const copy::SeedJob& job, const std::filesystem::path& path, Scan scan) {
-    P2P_ASSIGN(const std::string warning,
-               copy::check_rsync_readings(
-                   job.tree.excludes, job.has_slash ? "" : scan.manifest->name, *scan.manifest));
+    P2P_ASSIGN(
+        const std::string warning,
+        copy::check_rsync_readings(
+            job.tree.excludes, job.has_slash || job.is_one_of_several ? "" : scan.manifest->name,
+            *scan.manifest));
     if (!warning.empty()) net::log_warn(warning);
     if (!engine_)
       P2P_TRY(start_engine(job.port, job.up_limit,
@@ -190,11 +206,13 @@ class CopyHost {
     const std::string real = std::filesystem::canonical(path, ignored);
     struct stat source {};
     stat(real.c_str(), &source);
-    events.on_seeded = [this, manifest, real,
-                        inode = source.st_ino](const Result<engine::Seeded>& seeded) {
+    events.on_seeded = [this, manifest, real, source](const Result<engine::Seeded>& seeded) {
       if (!seeded) return fail(seeded.error());
+      const auto named = address_of_login(options_.connection);
       send(copy::Seeding{seeded->link, manifest->name, manifest->root == Manifest::Root::kFolder,
-                         manifest->layout().total_bytes, real, inode, copy::sample_of(*manifest)});
+                         manifest->layout().total_bytes, real, source.st_ino,
+                         copy::sample_of(*manifest), copy::nested_sample_of(*manifest),
+                         source.st_mode & 07777, named ? named->to_string() : ""});
       seed_jobs_.pop_front();
       if (!seed_jobs_.empty()) this->scan(seed_jobs_.front());
     };
@@ -234,9 +252,10 @@ class CopyHost {
     std::vector<HostPort> preferred, others;
     for (const HostPort& seeder : job_.source.link.seeders) {
       const auto address = IpAddress::parse(seeder.host);
-      (named && address && net::source_address({*address, seeder.port}) == named ? preferred
-                                                                                 : others)
-          .push_back(seeder);
+      const bool is_preferred =
+          named ? address && net::source_address({*address, seeder.port}) == named
+                : seeder.host == job_.source.address;
+      (is_preferred ? preferred : others).push_back(seeder);
     }
     reach_source(preferred, others);
   }

@@ -78,9 +78,11 @@ void CopyTarget::on_compared(const copy::TargetChoice& choice, const UpdatePlan*
   if (plan == nullptr) return open(copy::overwriting(choice, nullptr));
   if (!difference && choice.only_compares)
     return handlers_.on_end(copy::Done{plan->target(), 0, UpdateCounts()});
+  const std::string prefix =
+      job_.is_one_of_several && job_.source.is_folder ? job_.source.name + "/" : "";
   if (job_.dry_run || job_.lists)
     for (const UpdatePlan::Line& line : plan->lines())
-      handlers_.on_change({word_for(line.change), job_.prefix + line.path, line.detail});
+      handlers_.on_change({word_for(line.change), prefix + line.path, line.detail});
   if (job_.dry_run) {
     for (const std::string& note : notes_of(*plan, job_.placement.max_deletes)) net::log_warn(note);
     return handlers_.on_end(copy::Done{plan->target(), 0, plan->counts()});
