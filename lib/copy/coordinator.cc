@@ -20,7 +20,7 @@ FetchJob job_for(FetchJob job, const SeedJob& seed, const Seeding& source) {
   job.source = source;
   job.has_slash = seed.has_slash;
   job.is_one_of_several = seed.is_one_of_several;
-  job.excludes = seed.tree.excludes;
+  if (source.is_folder || !seed.is_one_of_several) job.excludes = seed.tree.excludes;
   // As in rsync, what is excluded is not deleted either. Only an update can keep it.
   if (job.placement.deletes || job.overwrite)
     job.part.except.insert(job.part.except.begin(), job.excludes.begin(), job.excludes.end());

@@ -89,26 +89,22 @@ Result<std::vector<std::string>> rsync_readings(const std::vector<std::string>& 
   return all;
 }
 
-std::vector<std::string> patterns_within(const std::vector<std::string>& patterns,
-                                         const std::string& name) {
+Result<std::vector<std::string>> patterns_within(const std::vector<std::string>& patterns,
+                                                 const std::string& name) {
   std::vector<std::string> within;
   for (const std::string& pattern : patterns) {
     const std::string sign = pattern.starts_with('!') ? "!" : "";
-    std::string body = pattern.substr(sign.size());
-    bool is_anchored = body.starts_with('/');
-    body.erase(0, is_anchored ? 1 : 0);
-    for (; body.starts_with("**/") && body.size() > 3; body.erase(0, 3)) is_anchored = false;
-    const std::size_t slash = std::min(body.find('/'), body.size());
-    const bool has_rest = slash + 1 < body.size();
-    if (!is_anchored) within.push_back(absl::StrCat(sign, has_rest ? "**/" : "", body));
-    if (!has_rest) continue;
-    // A "**" within the first name may end at any depth.
-    const std::string first = body.substr(0, slash);
-    const std::size_t stars = first.find("**");
-    if (fnmatch(first.c_str(), name.c_str(), 0) == 0) within.push_back(sign + body.substr(slash));
-    if (stars != std::string::npos &&
-        fnmatch(first.substr(0, stars + 1).c_str(), name.c_str(), 0) == 0)
-      within.push_back(absl::StrCat(sign, "**/", body.substr(stars + 1)));
+    P2P_ASSIGN(auto spellings, without_inner_double_stars(pattern.substr(sign.size())));
+    for (std::string& body : spellings) {
+      bool is_anchored = body.starts_with('/');
+      body.erase(0, is_anchored ? 1 : 0);
+      for (; body.starts_with("**/") && body.size() > 3; body.erase(0, 3)) is_anchored = false;
+      const std::size_t slash = std::min(body.find('/'), body.size());
+      const bool has_rest = slash + 1 < body.size();
+      if (!is_anchored) within.push_back(absl::StrCat(sign, has_rest ? "**/" : "", body));
+      if (has_rest && fnmatch(body.substr(0, slash).c_str(), name.c_str(), 0) == 0)
+        within.push_back(sign + body.substr(slash));
+    }
   }
   return within;
 }

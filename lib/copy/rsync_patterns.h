@@ -24,8 +24,8 @@ Result<std::vector<std::string>> rsync_readings(const std::vector<std::string>& 
 
 // With several sources, paths begin with a source's name, as in rsync. Returns the patterns as they
 // apply within the folder `name`.
-std::vector<std::string> patterns_within(const std::vector<std::string>& patterns,
-                                         const std::string& name);
+Result<std::vector<std::string>> patterns_within(const std::vector<std::string>& patterns,
+                                                 const std::string& name);
 
 // Returns a warning if the content has a file that rsync would have excluded; kUsage if its pattern
 // can mean nothing else.

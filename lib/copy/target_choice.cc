@@ -95,8 +95,9 @@ Result<std::string> check_level(const FetchJob& job, const fs::path& path) {
 // A source from `mktemp -d` is private, and would close a folder that others need.
 Result<std::string> check_closing(const FetchJob& job, const fs::path& place, bool is_under_sudo) {
   struct stat found {};
-  if (!job.is_copy_itself || !job.source.is_folder || stat(place.c_str(), &found) != 0 ||
-      !S_ISDIR(found.st_mode) || (found.st_mode & ~job.source.mode & (S_IXGRP | S_IXOTH)) == 0)
+  if (!(job.is_copy_itself || is_under_sudo) || !job.source.is_folder ||
+      stat(place.c_str(), &found) != 0 || !S_ISDIR(found.st_mode) ||
+      (found.st_mode & ~job.source.mode & (S_IXGRP | S_IXOTH)) == 0)
     return std::string();
   const std::string text = absl::StrFormat("%s to other users, since %s has the mode %o",
                                            place.string(), job.source.name, job.source.mode);
@@ -162,11 +163,16 @@ Result<TargetChoice> choose_target(const FetchJob& job, const std::string& home)
       {.output = place, .placement = job.placement}, false, false, std::move(warning)};
   Placement& placement = choice.target.placement;
   placement.is_exact = placement.keeps_top = true;
-  P2P_ASSIGN(
-      placement.spared,
-      rsync_readings(job.excludes, job.has_slash && job.is_copy_itself ? "" : job.source.name));
+  P2P_ASSIGN(placement.spared, rsync_readings(job.excludes, (job.has_slash && job.is_copy_itself) ||
+                                                                    job.is_one_of_several
+                                                                ? ""
+                                                                : job.source.name));
+  // A pattern may be meant for another source, so there is no warning if it matches nothing here.
+  if (job.is_one_of_several)
+    placement.spared.insert(placement.spared.end(), job.excludes.begin(), job.excludes.end());
   placement.restore = job.same_owner ? Restore::kAll : Restore::kUnprivileged;
   // Any user who can write to PATH could direct an update at any other folder.
+  choice.replaces_link = fs::is_symlink(found);
   choice.is_symlink = is_inside && job.source.is_folder && fs::is_symlink(found);
   if (!fs::exists(found) || (placement.updates && !choice.is_symlink)) return choice;
   const Fd folder = fs::is_directory(found) ? open_folder(place) : Fd();

@@ -19,6 +19,7 @@ struct TargetChoice {
   bool only_compares = false;  // `target` is then for an UpdatePlan
   bool is_symlink = false;
   std::string warning = {};
+  bool replaces_link = false;  // if it is overwritten; also with -T
 };
 
 // A folder becomes PATH/NAME, and so does a file if PATH is a folder or ends in a slash. Without

@@ -279,7 +279,7 @@ class Sources(Copies):
         self.cp("model", "secret.env", "a:dir", "--exclude", "*.env")
         self.assertEqual(os.listdir(self.hosts / "a/dir"), ["model"])
         own = self.random_file("hosts/a/dir/model/sub/own", 10)
-        for pattern in ("model", "/model/", "model/sub"):
+        for pattern in ("model", "/model/", "model/sub", "/**wn"):
             self.cp("model", "secret.env", "a:dir", "--update", "--delete", "--except", pattern)
             self.assertTrue(own.exists(), pattern)
 
@@ -338,6 +338,7 @@ class Sudo(Copies):
         self.assertFalse((self.home / "state").exists())
         self.source.chmod(0o700)
         self.cp("model", f"a:{self.folder}/system", "-T", "--update", "--sudo", code=USAGE)
+        self.cp("model", f"a:{self.folder}/system", "--update", "--sudo", code=USAGE)
         self.source.chmod(0o755)
         for home in ("~", "/root"):
             self.cp("model", f"a:{home}", "-T", "--overwrite", "--sudo", code=USAGE)

@@ -14,6 +14,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
     P2P_CHECK(!name.empty() && name[0] != '-' &&
               name.find_first_of(" ;$`'\"") == std::string::npos);
   (void)p2p::copy::host_ranges(hosts.names());
+  (void)p2p::copy::patterns_within({std::string(text)}, "name");
   (void)p2p::copy::rsync_readings({std::string(text)}, "name");
   for (const std::size_t sender : {0, 1}) {
     const auto ignore = [](const auto&...) {};

@@ -154,7 +154,9 @@ Status plan_sources(const CopyOptions& options, bool is_staged, copy::Coordinato
     if (has_several && name.empty())
       return Error{ErrorCode::kUsage,
                    "'" + path + "' has no name of its own, so it must be the only source"};
-    if (has_several) job.tree.excludes = copy::patterns_within(tree.excludes, name);
+    if (has_several) {
+      P2P_ASSIGN(job.tree.excludes, copy::patterns_within(tree.excludes, name));
+    }
     // A shell's glob knows nothing of the excludes.
     if (std::error_code ignored;
         !has_several ||

@@ -88,9 +88,11 @@ void CopyTarget::on_compared(const copy::TargetChoice& choice, const UpdatePlan*
     return handlers_.on_end(copy::Done{plan->target(), 0, plan->counts()});
   }
   if (!choice.only_compares) return open(choice.target);
-  // Overwriting replaces the files that were not compared too.
-  planned_ = plan->counts();
-  planned_->replaced += std::exchange(planned_->unverified, 0);
+  // Overwriting replaces a symlink itself, and otherwise also the files that were not compared.
+  if (!choice.replaces_link) {
+    planned_ = plan->counts();
+    planned_->replaced += std::exchange(planned_->unverified, 0);
+  }
   open(copy::overwriting(choice, plan));
 }
 
