@@ -3,13 +3,13 @@ add_library(p2p_copy_core STATIC
   coordinator.cc
   frames.cc
   host_list.cc
-  jump_host.cc
   rsync_patterns.cc
 )
 target_link_libraries(p2p_copy_core PUBLIC p2p_net)
 
 add_library(p2p_copy STATIC
   bootstrap.cc
+  jump_host.cc
   remote_shell.cc
   ssh_command.cc
   target_choice.cc

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
 #include "content/name_pattern.h"
@@ -95,6 +96,8 @@ Result<std::vector<std::string>> patterns_within(const std::vector<std::string>&
   for (const std::string& pattern : patterns) {
     const std::string sign = pattern.starts_with('!') ? "!" : "";
     P2P_ASSIGN(auto spellings, without_inner_double_stars(pattern.substr(sign.size())));
+    if (pattern.find_first_of("*?[") == std::string::npos && absl::StrContains(pattern, '\\'))
+      spellings.push_back(absl::StrReplaceAll(spellings.front(), {{"\\", "\\\\"}}));
     for (std::string& body : spellings) {
       bool is_anchored = body.starts_with('/');
       body.erase(0, is_anchored ? 1 : 0);
