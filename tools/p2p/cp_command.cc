@@ -341,7 +341,7 @@ void add_cp(CommandSpec& app, Run& run) {
       "Example:\n"
       "  p2p cp ./model 'gpu[01-16]:/scratch/'\n"
       "  p2p cp hf://org/model user@a,user@b:/data --update --delete\n"
-      "  p2p cp s3://bucket/data/ :/tmp --hosts nodes --rsh 'srun --overlap -u -N1 -n1 -w'");
+      "  p2p cp s3://logs/day/ :/tmp --hosts nodes --rsh 'srun --overlap -u -N1 -n1 -w'");
   command->callback([options, &run] { run = body_of(options, copy_to_hosts); });
 }
 
